@@ -1,59 +1,6 @@
 import { Failed, NotStarted, OncedError } from "./errors.js";
 import { Answer, Nodes } from "./nodes.js";
-import { KeyRecord, Probe } from "./probe.js";
-/** A string such as "250ms", "90s" or "1h30m", or a number of milliseconds. */
-export declare type Duration = string | number;
-/** Returns a duration in milliseconds. */
-export declare function ms(duration: Duration): number;
-/** A call that is to run once. */
-export interface Call {
-    /** Identifies the call: 8 to 256 of `A-Z a-z 0-9 . _ : -`. */
-    key: string;
-    /** The kind of work. */
-    operation?: string;
-    /**
-     * What the caller wants done. The same key with another request is a Conflict. Only its
-     * digest is sent.
-     */
-    request?: unknown;
-    /** How long the outcome is replayed. The default is set in the namespace. */
-    ttl?: Duration;
-    /**
-     * How long the key stays claimed if this program dies. The default is set in the namespace.
-     */
-    lease?: Duration;
-    /** How long to wait if another call is in progress. Without it InFlight is thrown at once. */
-    wait?: Duration;
-    /**
-     * Finds out what happened if the key is uncertain. It is asked for as long as `wait` says,
-     * and at least once, before Uncertain is thrown.
-     */
-    probe?: Probe;
-    /** Ends the claim and the wait. Work that has started can check its own signal. */
-    signal?: AbortSignal;
-    /** Members of the reserve that only web frameworks need. */
-    more?: Record<string, unknown>;
-}
-/** What guarded code can find out about its own run. */
-export interface Attempt {
-    key: string;
-    /** A fencing token: pass it on to systems that can compare it. */
-    token: string;
-    /** 1 for the first attempt with the key. */
-    number: number;
-    /** The attempt before. If it ended "lapsed" it may have run, so check before you start. */
-    previous?: {
-        attempt: number;
-        ended: string;
-    };
-    /**
-     * Ends when the lease is lost and somebody else may hold the key, or when the caller's signal
-     * ends.
-     */
-    signal: AbortSignal;
-    /** Set it to choose how long this outcome is replayed. */
-    ttl?: Duration;
-}
+import type { Attempt, Call, KeyRecord } from "./types.js";
 /** Claims and settles keys. */
 export declare class Cluster {
     readonly nodes: Nodes;

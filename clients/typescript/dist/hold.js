@@ -1,4 +1,5 @@
 import { digest } from "./canonical.js";
+import { ms, written } from "./duration.js";
 import { Failed, NotReplayable, NotStarted, Refused, Uncertain, Unrecorded, refused } from "./errors.js";
 import { Unreadable } from "./nodes.js";
 import { holder, now, randomId, sleep } from "./platform.js";
@@ -15,18 +16,6 @@ const LOST = [
     "idempotency_uncertain", "idempotency_stale_token", "idempotency_not_found", "idempotency_already_settled",
     "idempotency_cancelled", "idempotency_held", "namespace_not_found", "namespace_retired",
 ];
-/** Returns a duration in milliseconds. */
-export function ms(duration) {
-    if (typeof duration === "number")
-        return duration;
-    const units = { ms: 1, s: 1000, m: 60000, h: 3600000 };
-    const parts = [...duration.matchAll(/([\d.]+)(ms|s|m|h)/g)];
-    if (!parts.length || parts.map((part) => part[0]).join("") !== duration) {
-        throw new TypeError(`${JSON.stringify(duration)} is no duration such as "250ms", "90s", "1h30m" or "24h"`);
-    }
-    return parts.reduce((sum, [, n, unit]) => sum + Number(n) * units[unit], 0);
-}
-const written = (duration) => `${Math.round(ms(duration))}ms`;
 /** Claims and settles keys. */
 export class Cluster {
     constructor(nodes, budget, settleTimeout) {

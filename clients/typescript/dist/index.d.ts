@@ -1,10 +1,10 @@
-import { Attempt, Call, Cluster, Hold } from "./hold.js";
+import { Cluster, Hold } from "./hold.js";
 import { Fetch } from "./platform.js";
-import { KeyRecord, Probe } from "./probe.js";
+import type { Attempt, Call, KeyRecord, Probe } from "./types.js";
 export { Conflict, Expired, Failed, InFlight, NotReplayable, NotStarted, OncedError, Refused, Unavailable, Uncertain, Unrecorded } from "./errors.js";
-export type { Attempt, Call, Duration } from "./hold.js";
+export type { Duration } from "./duration.js";
 export type { Fetch } from "./platform.js";
-export type { Finding, KeyRecord, Probe } from "./probe.js";
+export type { Attempt, Call, Finding, KeyRecord, Probe } from "./types.js";
 /** How to reach the cluster. */
 export interface Options {
     /** The namespace of the keys. Default: "default". */

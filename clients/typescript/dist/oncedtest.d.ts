@@ -1,4 +1,4 @@
-import { Duration } from "./hold.js";
+import { Duration } from "./duration.js";
 import { Client, Options } from "./index.js";
 import { Reply } from "./platform.js";
 /** A cluster in memory. */

@@ -13,7 +13,7 @@
  * probes, but not `cancel` and no other policies, and it does not redact.
  */
 import { canonical, digest } from "./canonical.js";
-import { ms } from "./hold.js";
+import { ms } from "./duration.js";
 import { onced } from "./index.js";
 const DAY = 86400000;
 const STATUS = {

@@ -1,5 +1,5 @@
+import { ms } from "./duration.js";
 import { Refused, Uncertain, refused } from "./errors.js";
-import { ms } from "./hold.js";
 import { now, sleep } from "./platform.js";
 const LARGEST = 1 << 20; // limit for the characters of an answer
 const FIRST_PAUSE = 50, LONGEST_PAUSE = 2000; // ms; pauses between questions are random, up to these limits

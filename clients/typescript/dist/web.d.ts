@@ -1,6 +1,6 @@
-import { Duration } from "./hold.js";
+import type { Duration } from "./duration.js";
 import { Client } from "./index.js";
-import type { Probe } from "./probe.js";
+import type { Probe } from "./types.js";
 /** Which requests are guarded, and how. */
 export interface Rules<R> {
     /**

@@ -1,11 +1,10 @@
 import { digest } from "./canonical.js";
+import { ms, written } from "./duration.js";
 import { Failed, NotReplayable, NotStarted, OncedError, Refused, Uncertain, Unrecorded, refused } from "./errors.js";
 import { Answer, Nodes, Unreadable } from "./nodes.js";
 import { holder, now, randomId, sleep } from "./platform.js";
-import { KeyRecord, Probe, settler, untilKnown } from "./probe.js";
-
-/** A string such as "250ms", "90s" or "1h30m", or a number of milliseconds. */
-export type Duration = string | number;
+import { settler, untilKnown } from "./probe.js";
+import type { Attempt, Call, KeyRecord } from "./types.js";
 
 const LARGEST = 1 << 20; // bytes that a node accepts
 const DOUBT_PATIENCE = 1000; // ms that a caller waits until the cluster knows of a doubt
@@ -19,67 +18,6 @@ const LOST = [
   "idempotency_uncertain", "idempotency_stale_token", "idempotency_not_found", "idempotency_already_settled",
   "idempotency_cancelled", "idempotency_held", "namespace_not_found", "namespace_retired",
 ];
-
-/** Returns a duration in milliseconds. */
-export function ms(duration: Duration): number {
-  if (typeof duration === "number") return duration;
-  const units: Record<string, number> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000 };
-  const parts = [...duration.matchAll(/([\d.]+)(ms|s|m|h)/g)];
-  if (!parts.length || parts.map((part) => part[0]).join("") !== duration) {
-    throw new TypeError(`${JSON.stringify(duration)} is no duration such as "250ms", "90s", "1h30m" or "24h"`);
-  }
-  return parts.reduce((sum, [, n, unit]) => sum + Number(n) * units[unit], 0);
-}
-
-const written = (duration: Duration) => `${Math.round(ms(duration))}ms`;
-
-/** A call that is to run once. */
-export interface Call {
-  /** Identifies the call: 8 to 256 of `A-Z a-z 0-9 . _ : -`. */
-  key: string;
-  /** The kind of work. */
-  operation?: string;
-  /**
-   * What the caller wants done. The same key with another request is a Conflict. Only its
-   * digest is sent.
-   */
-  request?: unknown;
-  /** How long the outcome is replayed. The default is set in the namespace. */
-  ttl?: Duration;
-  /**
-   * How long the key stays claimed if this program dies. The default is set in the namespace.
-   */
-  lease?: Duration;
-  /** How long to wait if another call is in progress. Without it InFlight is thrown at once. */
-  wait?: Duration;
-  /**
-   * Finds out what happened if the key is uncertain. It is asked for as long as `wait` says,
-   * and at least once, before Uncertain is thrown.
-   */
-  probe?: Probe;
-  /** Ends the claim and the wait. Work that has started can check its own signal. */
-  signal?: AbortSignal;
-  /** Members of the reserve that only web frameworks need. */
-  more?: Record<string, unknown>;
-}
-
-/** What guarded code can find out about its own run. */
-export interface Attempt {
-  key: string;
-  /** A fencing token: pass it on to systems that can compare it. */
-  token: string;
-  /** 1 for the first attempt with the key. */
-  number: number;
-  /** The attempt before. If it ended "lapsed" it may have run, so check before you start. */
-  previous?: { attempt: number; ended: string };
-  /**
-   * Ends when the lease is lost and somebody else may hold the key, or when the caller's signal
-   * ends.
-   */
-  signal: AbortSignal;
-  /** Set it to choose how long this outcome is replayed. */
-  ttl?: Duration;
-}
 
 /** Claims and settles keys. */
 export class Cluster {

@@ -13,7 +13,7 @@
  * probes, but not `cancel` and no other policies, and it does not redact.
  */
 import { canonical, digest } from "./canonical.js";
-import { Duration, ms } from "./hold.js";
+import { Duration, ms } from "./duration.js";
 import { Client, Options, onced } from "./index.js";
 import { Reply } from "./platform.js";
 

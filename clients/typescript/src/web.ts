@@ -13,10 +13,11 @@
  */
 import { canonical, digest } from "./canonical.js";
 import { Failed, NotReplayable, NotStarted, OncedError, Refused, Uncertain, Unrecorded } from "./errors.js";
-import { Call, Cluster, Duration, Hold } from "./hold.js";
+import type { Duration } from "./duration.js";
+import { Cluster, Hold } from "./hold.js";
 import { Client } from "./index.js";
 import { Unreadable } from "./nodes.js";
-import type { Probe } from "./probe.js";
+import type { Call, Probe } from "./types.js";
 import { hmac, now, sha256 } from "./platform.js";
 
 /** Which requests are guarded, and how. */
