@@ -10,7 +10,6 @@ import (
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
-	"github.com/onced/onced/httpapi/console"
 	"github.com/onced/onced/idem"
 )
 
@@ -243,91 +242,4 @@ func mayLose(status *idem.ClusterStatus, id string, removed bool) *idem.Error {
 		return nil
 	}
 	return &idem.Error{Code: idem.CodeQuorumAtRisk, Detail: fmt.Sprintf("without %s, %d of %d votes would be left, and it takes %d%s", id, left, votes, needed, missing)}
-}
-
-type upgradeBody struct {
-	Action string  `json:"action"`
-	Reason *string `json:"reason"`
-	Actor  *string `json:"actor"`
-}
-
-// serveUpgrade activates the highest feature level that all nodes support (finish), or
-// postpones that until a later call (hold).
-func (c *call) serveUpgrade() *reply {
-	var body upgradeBody
-	err := c.decodeBody(&body, false)
-	if err != nil {
-		return c.refuse(err)
-	}
-	cmd := &fsm.Command{Op: fsmpb.Op_OP_LEVEL, CorrelationId: c.correlation, Credential: c.credential()}
-	if body.Reason != nil {
-		if cmd.Reason, err = required("reason", body.Reason, idem.CheckReason); err != nil {
-			return c.refuse(err)
-		}
-	}
-	if body.Actor != nil {
-		if cmd.Actor, err = required("actor", body.Actor, idem.CheckActor); err != nil {
-			return c.refuse(err)
-		}
-	}
-	switch body.Action {
-	case "hold":
-		cmd.Hold = true
-	case "finish":
-		u := c.clusterStatus().Upgrade
-		if u.Possible <= u.Active && u.Detail != "" {
-			return c.refuse(&idem.Error{Code: idem.CodeUpgradeNeeded, Detail: u.Detail})
-		}
-		cmd.Level, cmd.Force = u.Possible, true
-	default:
-		return c.refuse(invalid("action must be finish or hold"))
-	}
-	res, rep := c.decideOne(cmd)
-	if rep != nil {
-		return rep
-	}
-	if _, _, err := c.read(fsm.ReadOptions{MinIndex: res.index}, func(*fsm.Machine, fsm.Moment) {}); err != nil {
-		return c.refuse(err)
-	}
-	u := c.clusterStatus().Upgrade
-	rep = res.reply()
-	rep.body = &u
-	return rep
-}
-
-// serveRoot sends the console to a browser, and a short status text to any other
-// client.
-func (c *call) serveRoot() *reply {
-	if accept := c.r.Header["Accept"]; len(accept) > 0 && strings.Contains(accept[0], "text/html") {
-		return c.serveConsole()
-	}
-	if err := c.need(fsm.RoleRead, ""); err != nil {
-		return c.refuse(err)
-	}
-	status := c.clusterStatus()
-	var b strings.Builder
-	fmt.Fprintf(&b, "onced %s\nnode %s\n", c.srv.version, c.srv.node.ID())
-	leader := "unknown"
-	if status.Leader != nil {
-		leader = *status.Leader
-	}
-	fmt.Fprintf(&b, "leader %s, %d of %d voters reachable\n", leader, status.Quorum.Reachable, status.Quorum.Voters)
-	for _, n := range status.Nodes {
-		fmt.Fprintf(&b, "%s %s %s (peers %s)\n", n.ID, n.Role, n.HTTPAddress, n.PeerAddress)
-	}
-	b.WriteString("API /openapi.json, health /healthz /readyz?verbose, figures /metrics /v1/stats\n")
-	return &reply{status: http.StatusOK, outcome: "ok", body: text(b.String())}
-}
-
-var consoleFiles = console.Handler()
-
-// serveConsole sends a file of the console. It needs no credentials, because the files
-// contain no data of the cluster.
-func (c *call) serveConsole() *reply {
-	h := c.w.Header()
-	c.headers(h)
-	h["Vary"] = []string{"Accept"} // / answers by Accept
-	c.status, c.outcome, c.sent = http.StatusOK, "ok", true
-	consoleFiles.ServeHTTP(c.w, c.r)
-	return nil
 }

@@ -1,0 +1,181 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/onced/onced/idem"
+)
+
+const noClusterHint = "is a cluster running there? --endpoints or ONCED_ENDPOINTS says where; to try one: onced dev"
+
+// called says what a call was about. The hint after an error needs it.
+type called struct {
+	verb      string // reserve, commit, ...
+	namespace string
+	key       string
+	attemptID string // for reserve; a repeated call must carry it
+}
+
+// command returns a command line for the namespace of the call.
+func (c called) command(words string) string {
+	if c.namespace != "" && c.namespace != defaultNamespace {
+		words += " -n " + c.namespace
+	}
+	return "onced " + words
+}
+
+// onKey returns a command line about a key. A key that begins with a dash would be
+// taken for a flag, so it comes last, after "--".
+func (c called) onKey(verb, key string, flags ...string) string {
+	words := verb + " " + key
+	if strings.HasPrefix(key, "-") {
+		words, flags = verb, append(flags, "--", key)
+	}
+	return strings.Join(append([]string{c.command(words)}, flags...), " ")
+}
+
+// callError converts an error of apiClient.do into the error that ends the command: the
+// problem in words, its exit code, and what to type next. With -o json it also prints
+// the problem's body on stdout, for programs.
+func (a *app) callError(err error, c called, out output) error {
+	if own, ok := errors.AsType[*exitError](err); ok {
+		return own
+	}
+	if errors.Is(err, context.Canceled) {
+		return &exitError{exitInterrupted, "interrupted", a.repeatHint(c, true)}
+	}
+	if u, ok := errors.AsType[*unreachableError](err); ok {
+		hint := noClusterHint
+		if errors.As(u.err, &x509.UnknownAuthorityError{}) {
+			hint = "name the certificates that vouch for it: --ca-file FILE, or ONCED_CA_FILE (onced init writes it into admin/env.sh)"
+		}
+		if u.sent {
+			hint = a.repeatHint(c, true)
+		}
+		return &exitError{exitUnavailable, fmt.Sprintf("no node answered: %v", u.err), hint}
+	}
+	p, ok := errors.AsType[*problemError](err)
+	if !ok {
+		return &exitError{exitInternal, err.Error(), ""}
+	}
+	if out.json && len(p.body) > 0 {
+		fmt.Fprintf(a.stdout, "%s\n", bytes.TrimRight(p.body, "\r\n"))
+	}
+	return &exitError{
+		exitFor(p.problem.Code, p.status),
+		fmt.Sprintf("%s (%s)", p.problem.Detail, p.problem.Code),
+		a.problemHint(p, c),
+	}
+}
+
+// repeatHint returns a hint how to repeat a call without running anything twice.
+func (a *app) repeatHint(c called, unknown bool) string {
+	switch {
+	case c.verb == "reserve" && unknown:
+		return "it may have been decided: ask again with the same --attempt-id " + c.attemptID
+	case c.verb == "reserve":
+		return "ask again, best with the same --attempt-id " + c.attemptID
+	case c.verb == "ns set":
+		return "look what it is now, and set again if need be: onced ns get " + c.namespace
+	case c.verb == "commit" || c.verb == "fail" || c.verb == "release" || c.verb == "doubt" || c.verb == "extend" || c.verb == "resolve":
+		return "repeat the same command: with the same --token it changes nothing twice"
+	}
+	if strings.HasPrefix(c.verb, "token ") {
+		return "look what there is now: onced token ls"
+	}
+	if c.verb == "cancel" || c.verb == "sweep" || c.verb == "settle" || c.verb == "redact" || c.verb == "ns hold" || c.verb == "ns open" {
+		return "repeat the same command: it changes nothing twice"
+	}
+	return ""
+}
+
+func (a *app) problemHint(p *problemError, c called) string {
+	look := "look at it: " + c.onKey("key get", c.key)
+	switch p.problem.Code {
+	case idem.CodeUnavailable, idem.CodeOverloaded:
+		return a.repeatHint(c, p.problem.Applied != idem.AppliedNo)
+	case idem.CodeKeyMissing, idem.CodeKeyInvalid:
+		if c.verb == "get" {
+			return "a key is 8 to 256 of A-Z a-z 0-9 . _ : -; one that a client sent to a gateway: onced key get --sent KEY"
+		}
+		return "a key is 8 to 256 of A-Z a-z 0-9 . _ : -"
+	case idem.CodeKeyConflict:
+		return "use another key for another request; " + look
+	case idem.CodeInFlight:
+		switch c.verb {
+		case "reserve":
+			return fmt.Sprintf("wait for its outcome by asking again with --wait 30s --attempt-id %s", c.attemptID)
+		case "resolve":
+			return "see until when its lease runs: " + c.onKey("key get", c.key)
+		}
+		return look
+	case idem.CodeUncertain:
+		if c.verb == "cancel" || c.verb == "reserve" {
+			return "its holder may have run: find out, then say so: " + c.onKey("resolve", c.key, "--token TOKEN --verdict committed|failed|not_applied --reason WHY --actor YOU") + "\n  " + look
+		}
+		return look
+	case idem.CodeHeld:
+		return "see since when and why: onced ns get " + c.namespace + "; what to do: onced explain held"
+	case idem.CodeNamespaceNotHeld:
+		return "hold it first: onced ns hold " + c.namespace + " --reason WHY"
+	case idem.CodeNamespaceRetired:
+		return "its name is never given out again: take another; list them with: onced ns ls"
+	case idem.CodeNamespaceNotEmpty:
+		return "let its records expire, or drop them with their outcomes: onced ns rm " + c.namespace + " --force"
+	case idem.CodeAttemptSpent:
+		return "this attempt held the key before and lost it: leave --attempt-id out to make a new one"
+	case idem.CodeOtherCredentials:
+		return "send the credentials that the key was first used with, or take another key for another request"
+	case idem.CodeCallerChanged:
+		return "see the rule that keys are formed by now: onced ns get " + c.namespace
+	case idem.CodeStaleVersion:
+		if c.verb == "ns set" {
+			return "somebody changed it meanwhile: look at it, and set again: onced ns get " + c.namespace
+		}
+		return look
+	case idem.CodeStaleToken, idem.CodeAlreadySettled, idem.CodeDuplicate, idem.CodeCancelled, idem.CodeKeyExpired:
+		return look
+	case idem.CodeNotFound:
+		if c.verb == "get --sent" {
+			return "does the namespace have a caller rule (onced ns get " + cmp.Or(c.namespace, "NAME") + ")? Then say who sent it: --caller-id ID"
+		}
+		if c.verb == "resolve" || c.verb == "get" {
+			return "list what is there: " + c.command("key ls") + "; one that a client sent to a gateway: onced key get --sent KEY"
+		}
+		return "claim it first: " + c.onKey("reserve", c.key)
+	case idem.CodeUnauthorized:
+		return "set ONCED_TOKEN or --token-file to a token of this cluster; an admin makes one: onced token add NAME --role ROLE -n NAMESPACES"
+	case idem.CodeForbidden:
+		return "use a token with the role and the namespace; an admin sees who has what: onced token ls"
+	case idem.CodeQuorumAtRisk:
+		return "bring back the nodes that do not answer, or remove one that is lost for good: onced node remove NODE"
+	case idem.CodeNodeNotFound, idem.CodeNodeConflict:
+		return "see: onced node ls"
+	case idem.CodeCredentialNotFound:
+		return "list them with: onced token ls"
+	case idem.CodeCredentialConflict:
+		return "see: onced token ls"
+	case idem.CodeNamespaceNotFound:
+		if c.namespace == "" {
+			return "check the names: onced ns ls; namespaces are made first: onced ns set NAME"
+		}
+		return "check the name: onced ns ls; namespaces are made first: onced ns set " + c.namespace
+	}
+	if p.problem.Code == idem.CodeQuotaExceeded {
+		return "the namespace is full: onced sweep, or raise its quota: onced ns set " + c.namespace + " --max-records N"
+	}
+	if p.problem.Code == idem.CodeInvalidRequest || p.status == http.StatusInternalServerError {
+		return ""
+	}
+	if _, known := findExplanation(string(p.problem.Code)); known {
+		return "see: onced explain " + string(p.problem.Code)
+	}
+	return ""
+}

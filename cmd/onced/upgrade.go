@@ -1,0 +1,97 @@
+package main
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/onced/onced/idem"
+)
+
+func (a *app) upgradeCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "upgrade",
+		Short: "See, finish or hold the upgrade to a new version",
+		Long: `A new version comes in one node at a time, and until the upgrade is finished you
+can go back the same way. What came with the new version can be used after that.
+An upgrade finishes by itself once every node has run the new version for 24 hours.`,
+		Example: "  onced upgrade status\n  onced upgrade finish",
+		Args:    cobra.ArbitraryArgs,
+		RunE:    groupRun,
+	}
+	cmd.AddCommand(
+		a.upgradeStepCommand("status", "Which level is active, and what the next one waits for"),
+		a.upgradeStepCommand("finish", "Make use of the new version now; the version before cannot start after that"),
+		a.upgradeStepCommand("hold", "Do not finish by itself: wait for `onced upgrade finish`"),
+	)
+	return cmd
+}
+
+// upgradeStepCommand returns the command status, finish or hold. All three print the
+// state of the upgrade.
+func (a *app) upgradeStepCommand(verb, short string) *cobra.Command {
+	var client apiClient
+	var reason, actor string
+	cmd := &cobra.Command{
+		Use:     verb,
+		Short:   short,
+		Example: "  onced upgrade " + verb,
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			method, path, body := "GET", "/v1/cluster", []byte(nil)
+			if verb != "status" {
+				var err error
+				method, path = "POST", "/v1/cluster/upgrade"
+				if body, err = marshalBody(struct {
+					Action string `json:"action"`
+					Reason string `json:"reason,omitzero"`
+					Actor  string `json:"actor,omitzero"`
+				}{verb, reason, actor}); err != nil {
+					return err
+				}
+			}
+			r, err := client.do(cmd.Context(), a, method, path, body, 0)
+			if err != nil {
+				return a.callError(err, called{verb: "upgrade"}, client.out)
+			}
+			var status idem.ClusterStatus
+			into := any(&status.Upgrade)
+			if verb == "status" {
+				into = &status
+			}
+			if err := unmarshalReply(r, into); err != nil {
+				return err
+			}
+			if client.out.json {
+				return a.printJSON(status.Upgrade)
+			}
+			_, err = fmt.Fprintln(a.stdout, upgradeLine(status.Upgrade))
+			return err
+		},
+	}
+	cmd.Flags().SortFlags = false
+	if verb != "status" {
+		cmd.Flags().StringVar(&reason, "reason", "", "why, for the audit trail")
+		cmd.Flags().StringVar(&actor, "actor", "", "who says so, for the audit trail")
+	}
+	client.addFlags(cmd)
+	return cmd
+}
+
+// upgradeLine returns the state of the upgrade in one line, with what to do next.
+func upgradeLine(u idem.Upgrade) string {
+	line := fmt.Sprintf("feature level %d active", u.Active)
+	if u.Possible > u.Active {
+		line += fmt.Sprintf(", %d possible", u.Possible)
+	}
+	if u.Detail != "" {
+		line += ": " + u.Detail
+	}
+	if u.RisesAt != "" {
+		line += " (by itself at " + u.RisesAt + ")"
+	}
+	if u.Held {
+		line += " (held)"
+	}
+	return line
+}

@@ -1,0 +1,122 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+)
+
+// watchEvery is the time between two pictures of --watch.
+const watchEvery = 2 * time.Second
+
+func addWatchFlag(cmd *cobra.Command, watch *bool) {
+	cmd.Flags().BoolVarP(watch, "watch", "w", false, "show it again every 2 s, until interrupted")
+}
+
+// picture is the output for one round of --watch, and the size of the screen.
+type picture struct {
+	bytes.Buffer
+	columns, rows int
+}
+
+// watch calls print again and again until ctx ends, which is not an error. On a
+// terminal each picture replaces the one before. While no node answers, the last
+// picture stays, with its age.
+func (a *app) watch(ctx context.Context, print func(*app) error) error {
+	columns, rows := screenOf(a.stdout)
+	look := time.NewTicker(watchEvery)
+	defer look.Stop()
+	var last string
+	var seen time.Time
+	for {
+		now := &picture{columns: columns, rows: rows}
+		mine := *a
+		mine.stdout, mine.stderr = now, now
+		err := print(&mine)
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case err == nil:
+			last, seen = now.String(), time.Now()
+		case last == "" || exitOf(err) != exitUnavailable:
+			return err
+		}
+		shown := last
+		if err != nil {
+			shown = fmt.Sprintf("%s OLD: %v\n\n%s", span(time.Since(seen)), err, last)
+		}
+		if err := a.draw(shown, columns, rows); err != nil {
+			return err
+		}
+		select {
+		case <-look.C:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// draw prints a picture. On a terminal it begins at the top left, and prints as many
+// lines as there is room for.
+func (a *app) draw(text string, columns, rows int) error {
+	if rows == 0 || columns == 0 {
+		_, err := fmt.Fprintln(a.stdout, text)
+		return err
+	}
+	const top, endOfLine, endOfScreen = "\x1b[H", "\x1b[K\n", "\x1b[J"
+	shown := top
+	for line := range strings.Lines(text) {
+		line = strings.TrimSuffix(line, "\n")
+		rows -= 1 + max(0, utf8.RuneCountInString(line)-1)/columns // a long line takes several rows
+		if rows < 2 {
+			shown += "..." + endOfLine
+			break
+		}
+		shown += line + endOfLine
+	}
+	_, err := fmt.Fprint(a.stdout, shown, endOfScreen)
+	return err
+}
+
+// screenOf returns the size of the terminal that shows w, or 0 and 0 if there is none.
+func screenOf(w io.Writer) (columns, rows int) {
+	switch out := w.(type) {
+	case *stdout:
+		return screenOf(out.w)
+	case *picture:
+		return out.columns, out.rows
+	case *os.File:
+		if isTerminal(out) {
+			return screenSize(out)
+		}
+	}
+	return 0, 0
+}
+
+// screenSize returns the size of a terminal, or 0 and 0 if it is unknown.
+func screenSize(f *os.File) (columns, rows int) {
+	size, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ)
+	if err != nil {
+		return 0, 0
+	}
+	return int(size.Col), int(size.Row)
+}
+
+// isTerminal reports whether w is a terminal. Other devices, such as /dev/null, have no
+// size.
+func isTerminal(w io.Writer) bool {
+	f, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	_, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ)
+	return err == nil
+}

@@ -1,0 +1,105 @@
+package httpapi
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"strconv"
+
+	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/idem"
+)
+
+type toldBody struct {
+	audited
+	Outcomes []toldOutcome `json:"outcomes"`
+}
+
+type toldOutcome struct {
+	Key       string         `json:"key"`
+	Verdict   string         `json:"verdict"`
+	Response  jsontext.Value `json:"response"` // null is a response; a missing member means that there is none
+	ErrorCode *string        `json:"errorCode"`
+}
+
+// serveTold records a list of outcomes without a claim. An error in one of them does
+// not affect the others.
+func (c *call) serveTold() *reply {
+	var body toldBody
+	err := c.decodeBody(&body, false)
+	if err != nil {
+		return c.refuse(err)
+	}
+	if n := len(body.Outcomes); n < 1 || n > MaxBatchOperations {
+		return c.refuse(invalid(fmt.Sprintf("outcomes has %d items, 1 to %d are allowed", n, MaxBatchOperations)))
+	}
+	cmd := &fsm.Command{Op: fsmpb.Op_OP_SETTLE, Namespace: c.namespace, Credential: c.credential(), CorrelationId: c.correlation}
+	if err := body.take(cmd); err != nil {
+		return c.refuse(err)
+	}
+	told := idem.ToldAnswer{Refused: []idem.ToldError{}}
+	for i := range body.Outcomes {
+		s, err := c.settlement(&body.Outcomes[i])
+		if err == nil {
+			cmd.Settlements = append(cmd.Settlements, s)
+			continue
+		}
+		switch err.Code {
+		case idem.CodeInvalidRequest, idem.CodeKeyInvalid, idem.CodeKeyMissing:
+			_, st := problemTypeOf(err.Code)
+			told.Refused = append(told.Refused, idem.ToldError{
+				Key: body.Outcomes[i].Key, Code: err.Code, Detail: "outcomes[" + strconv.Itoa(i) + "]: " + cmp.Or(err.Detail, st.detail),
+			})
+		default: // an error of the namespace or of this node
+			return c.refuse(err)
+		}
+	}
+	if len(cmd.Settlements) == 0 {
+		return &reply{status: http.StatusOK, outcome: "settled", body: &told}
+	}
+	res, rep := c.decideOne(cmd)
+	if rep != nil {
+		return rep
+	}
+	told.Recorded = res.result.Recorded
+	told.Unchanged = len(cmd.Settlements) - told.Recorded - len(res.result.Unsettled)
+	for _, u := range res.result.Unsettled {
+		told.Refused = append(told.Refused, idem.ToldError{Key: u.Key, Code: idem.Code(u.Code), Detail: u.Detail})
+	}
+	rep = res.reply()
+	rep.body = &told
+	return rep
+}
+
+// settlement checks an outcome and prepares its response as for a commit.
+func (c *call) settlement(o *toldOutcome) (*fsmpb.Settlement, *idem.Error) {
+	if err := idem.CheckKey(o.Key); err != nil {
+		return nil, err
+	}
+	it := item{cmd: new(fsm.Command)}
+	kind, verdict := kindCommitted, fsmpb.Verdict_VERDICT_COMMITTED
+	switch {
+	case o.Verdict == "failed":
+		kind, verdict = kindFailed, fsmpb.Verdict_VERDICT_FAILED
+		if o.ErrorCode != nil {
+			if err := idem.CheckErrorCode(*o.ErrorCode); err != nil {
+				return nil, err
+			}
+			it.cmd.ErrorCode = *o.ErrorCode
+		}
+	case o.Verdict != "committed":
+		return nil, invalid("verdict must be committed or failed")
+	case o.ErrorCode != nil:
+		return nil, invalid("errorCode is not allowed with verdict committed")
+	}
+	if err := it.takeResponse(c, kind, o.Response); err != nil {
+		return nil, err
+	}
+	return &fsmpb.Settlement{
+		Key: o.Key, Verdict: verdict, ErrorCode: it.cmd.ErrorCode, OutcomeDigest: it.cmd.OutcomeDigest, Redacted: it.cmd.Redacted,
+		Response: it.cmd.Response, HasResponse: it.cmd.HasResponse, ResponseOmitted: it.cmd.ResponseOmitted,
+	}, nil
+}

@@ -1,0 +1,68 @@
+package httpapi
+
+import (
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/onced/onced/idem"
+)
+
+// Limits on what a node keeps in memory for callers that read slowly.
+const (
+	// maxUnwritten limits the bytes of large answers that wait to be written, over all
+	// connections. Beyond it further large answers are refused. Slow readers are
+	// disconnected.
+	maxUnwritten = 32 << 20
+	// largeAnswer is the size from which an answer counts. The kernel takes a smaller
+	// one at once, or it is small compared to what each connection costs.
+	largeAnswer = 16 << 10
+	// A caller has partTimeout to read each partSize of a large answer.
+	partSize    = 1 << 20
+	partTimeout = 10 * time.Second
+)
+
+// unwritten counts the bytes of large answers that their readers have not taken yet.
+type unwritten struct{ bytes atomic.Int64 }
+
+// room returns how many more bytes may wait.
+func (u *unwritten) room() int { return int(max(0, maxUnwritten-u.bytes.Load())) }
+
+// take reserves up to want bytes for an answer that is still to be encoded, and returns
+// how many it got.
+func (u *unwritten) take(want int) (got int) {
+	for {
+		now := u.bytes.Load()
+		got = int(max(0, min(int64(want), maxUnwritten-now)))
+		if u.bytes.CompareAndSwap(now, now+int64(got)) {
+			return got
+		}
+	}
+}
+
+// give releases n bytes.
+func (u *unwritten) give(n int) {
+	if n != 0 {
+		u.bytes.Add(-int64(n))
+	}
+}
+
+// overloadedByReaders refuses a large answer while too many are unwritten.
+var overloadedByReaders = &idem.Error{
+	Code:   idem.CodeOverloaded,
+	Detail: "too many large answers of this node wait for callers that read slowly: nothing was changed, repeat after Retry-After",
+}
+
+// writeLarge writes b in parts. A caller that does not read each part in time is
+// disconnected.
+func (c *call) writeLarge(b []byte) {
+	to := http.NewResponseController(c.w)
+	for len(b) > 0 {
+		_ = to.SetWriteDeadline(time.Now().Add(c.srv.partTime)) // every connection supports deadlines
+		n, err := c.w.Write(b[:min(len(b), partSize)])
+		if err != nil {
+			return // a caller that has disconnected will repeat its call
+		}
+		b = b[n:]
+	}
+}
