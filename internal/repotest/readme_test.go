@@ -1,4 +1,4 @@
-package onced_test
+package repotest
 
 import (
 	"flag"

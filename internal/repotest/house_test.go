@@ -1,6 +1,4 @@
-// Package onced_test holds the tests on the house itself: who may know whom,
-// what the pure packages may not touch, and which versions are pinned.
-package onced_test
+package repotest
 
 import (
 	"go/ast"
@@ -30,10 +28,11 @@ var arrows = map[string][]string{
 	"internal/pki":         {},
 	"internal/bench":       {"idem", "internal/pki"},
 	"internal/build":       {},
-	"internal/chaos":       {"client", "idem", "internal/pki"},
+	"internal/chaos":       {"idem", "internal/pki"},
 	"internal/events":      {"idem", "fsm"},
 	"internal/nodetest":    {},
 	"internal/openapitest": {},
+	"internal/repotest":    {},
 	"cmd/onced":            {"idem", "fsm", "cluster", "httpapi", "client", "gateway", "internal/bench", "internal/build", "internal/pki"},
 	"cmd/onced-chaos":      {"internal/build", "internal/chaos"},
 	"scripts":              {"idem", "fsm", "cluster", "internal/bench"},
@@ -99,7 +98,7 @@ func TestArrows(t *testing.T) {
 	for _, line := range golistLines(t, "-deps", "-f", "{{.ImportPath}} {{join .Imports \" \"}}", "./...") {
 		words := strings.Fields(line)
 		imports[words[0]] = words[1:]
-		if folder(words[0]) != "" { // but for the tests beside go.mod
+		if folder(words[0]) != "" {
 			own = append(own, words[0])
 		}
 	}
@@ -163,18 +162,11 @@ func TestPurity(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, bad := range impurities(t, file, src) {
-				if bad != seededIndex {
-					t.Errorf("%s", bad)
-				}
+				t.Errorf("%s", bad)
 			}
 		}
 	}
 }
-
-// seededIndex is the one exception: where the index keeps a record is chosen by a
-// seed, so that nobody can make keys that collide, and nothing is ever read in the
-// order of the index.
-var seededIndex = filepath.Join("fsm", "index.go") + ": imports hash/maphash"
 
 // TestPurityBarks shows that the check finds what it looks for.
 func TestPurityBarks(t *testing.T) {
