@@ -22,8 +22,8 @@ from datetime import datetime, timezone
 from typing import Any, Dict, List, Mapping, Optional, Tuple
 
 from onced import AsyncOnced, Onced, canonical
-from onced._hold import Duration, seconds
 from onced._http import Answer
+from onced._values import Duration, seconds
 
 _DAY = 86400.0
 _STATUS = {"idempotency_key_missing": 400, "idempotency_key_invalid": 400, "idempotency_token_missing": 400, "invalid_request": 400,

@@ -14,18 +14,14 @@ import socket
 import sys
 import time
 from dataclasses import dataclass, field
-from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Awaitable, Callable, Dict, Optional, Tuple, Union
+from typing import Any, Awaitable, Callable, Dict, Optional, Tuple
 
 from . import canonical
 from ._http import Answer, Unreadable
 from ._nodes import Nodes, read, record_of
+from ._probe import Probe
+from ._values import Duration, one_line, seconds, written
 from .errors import Error, Failed, NotReplayable, NotStarted, Refused, Uncertain, Unrecorded, refused
-
-if TYPE_CHECKING:
-    from ._probe import Probe
-
-Duration = Union[str, float, int, timedelta]  #: a string such as "90s" or "1h30m", or seconds
 
 log = logging.getLogger("onced")
 log.addHandler(logging.NullHandler())
@@ -40,34 +36,11 @@ _LOST = frozenset((
     "idempotency_uncertain", "idempotency_stale_token", "idempotency_not_found", "idempotency_already_settled",
     "idempotency_cancelled", "idempotency_held", "namespace_not_found", "namespace_retired",
 ))
-_UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600}
-
-
-def seconds(duration: Duration) -> float:
-    """Returns a duration in seconds."""
-    if isinstance(duration, timedelta):
-        return duration.total_seconds()
-    if isinstance(duration, str):
-        parts = re.findall(r"([\d.]+)(ms|s|m|h)", duration)
-        if not parts or "".join(n + unit for n, unit in parts) != duration:
-            raise ValueError(f'{duration!r} is no duration such as "250ms", "90s", "1h30m" or "24h"')
-        return sum(float(n) * _UNITS[unit] for n, unit in parts)
-    return float(duration)
-
-
-def written(duration: Duration) -> str:
-    """Formats a duration for the API."""
-    return f"{round(1000 * seconds(duration))}ms"
 
 
 def holder() -> str:
     """Returns who claims a key, for people: host, process and program."""
     return one_line(f"{socket.gethostname()} pid {os.getpid()} {os.path.basename(sys.argv[0]) if sys.argv else 'python'}")
-
-
-def one_line(text: str) -> str:
-    """Returns text in the form that the API accepts for names of people and programs."""
-    return "".join(c if c.isprintable() else " " for c in text).encode("utf-8", "replace")[:200].decode("utf-8", "ignore").strip()
 
 
 @dataclass

@@ -8,16 +8,14 @@ import logging
 import random
 import re
 import time
-from typing import TYPE_CHECKING, Any, Awaitable, Callable, Dict, Mapping, Optional, Union
+from typing import Any, Awaitable, Callable, Dict, Mapping, Optional, Protocol, Union
 from urllib.parse import quote, urlsplit
 
 from . import canonical
-from ._hold import Cluster, Duration, one_line, seconds
 from ._http import Http, Trust
+from ._nodes import Nodes
+from ._values import Duration, one_line, seconds
 from .errors import Error, Refused, Uncertain, refused
-
-if TYPE_CHECKING:
-    from .client import AsyncOnced, Onced
 
 Finding = Optional[Mapping[str, Any]]
 
@@ -27,6 +25,27 @@ _LARGEST = 1 << 20  # limit for the bytes of an answer
 _FIRST_PAUSE, _LONGEST_PAUSE = 0.05, 2.0  # pauses between questions are random, up to these limits
 #: codes of errors that a retry does not change
 _LASTING = ("invalid_request", "unauthorized", "forbidden", "idempotency_not_found")
+
+
+class Cluster(Protocol):
+    """What a probe needs of a cluster."""
+
+    nodes: Nodes
+    world: Any
+    budget: float
+
+    def doubted_for(self, token: str) -> float: ...
+
+    async def get(self, key: str) -> Dict[str, Any]: ...
+
+    async def resolve(self, key: str, token: str, verdict: str, actor: str, reason: str, **members: Any) -> Dict[str, Any]: ...
+
+
+class Client(Protocol):
+    """An Onced or an AsyncOnced."""
+
+    @property
+    def _cluster(self) -> Cluster: ...
 
 
 class Probe:
@@ -58,7 +77,7 @@ class Probe:
 
     def __init__(self, ask: Union[str, Callable[[Dict[str, Any]], Union[Finding, Awaitable[Finding]]]], *, final_after: Duration = 0,
                  name: str = "a probe", headers: Optional[Mapping[str, str]] = None,
-                 client: Union[Onced, AsyncOnced, None] = None) -> None:
+                 client: Optional[Client] = None) -> None:
         if not callable(ask) and urlsplit(ask).scheme not in ("http", "https"):
             raise ValueError(f"{ask!r} is neither a function nor a URL such as http://shop/orders/by-key/{{key}}")
         self.ask, self._name, self._headers, self._client = ask, one_line(name) or "a probe", headers or {}, client

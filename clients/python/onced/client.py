@@ -10,10 +10,11 @@ import time
 from typing import Any, Awaitable, Callable, Dict, Mapping, Optional, Sequence, TypeVar, Union
 
 from . import canonical
-from ._hold import Call, Cluster, Duration, Hold, seconds
+from ._hold import Call, Cluster, Hold
 from ._http import Http, Trust
 from ._nodes import Nodes, nodes_of
 from ._probe import Probe
+from ._values import Duration, seconds
 from ._world import Loop, Threads, run
 from .errors import Error, Failed, NotStarted
 

@@ -19,9 +19,10 @@ from decimal import Decimal
 from typing import Any, Awaitable, Callable, Dict, List, NamedTuple, Optional, Sequence, Tuple, Union
 
 from . import canonical
-from ._hold import Call, Cluster, Duration, Hold
+from ._hold import Call, Cluster, Hold
 from ._http import Answer, Unreadable
 from ._probe import Probe
+from ._values import Duration
 from .errors import Error, Failed, NotReplayable, NotStarted, Refused, Uncertain, Unrecorded
 
 log = logging.getLogger("onced")

@@ -1,0 +1,33 @@
+"""Durations and names, as users write them and as the API takes them."""
+
+from __future__ import annotations
+
+import re
+from datetime import timedelta
+from typing import Union
+
+Duration = Union[str, float, int, timedelta]  #: a string such as "90s" or "1h30m", or seconds
+
+_UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600}
+
+
+def seconds(duration: Duration) -> float:
+    """Returns a duration in seconds."""
+    if isinstance(duration, timedelta):
+        return duration.total_seconds()
+    if isinstance(duration, str):
+        parts = re.findall(r"([\d.]+)(ms|s|m|h)", duration)
+        if not parts or "".join(n + unit for n, unit in parts) != duration:
+            raise ValueError(f'{duration!r} is no duration such as "250ms", "90s", "1h30m" or "24h"')
+        return sum(float(n) * _UNITS[unit] for n, unit in parts)
+    return float(duration)
+
+
+def written(duration: Duration) -> str:
+    """Formats a duration for the API."""
+    return f"{round(1000 * seconds(duration))}ms"
+
+
+def one_line(text: str) -> str:
+    """Returns text in the form that the API accepts for names of people and programs."""
+    return "".join(c if c.isprintable() else " " for c in text).encode("utf-8", "replace")[:200].decode("utf-8", "ignore").strip()
