@@ -16,6 +16,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/gatewayserver"
 )
 
 var verdicts = []string{"committed", "failed", "not_applied"}
@@ -442,7 +443,7 @@ func (a *app) resolveByProbe(ctx context.Context, api *apiClient, c called, p pr
 	}
 	question := &client.Question{URL: p.url}
 	if p.headerFile != "" {
-		question.Header = headerFile(p.headerFile).header
+		question.Header = gatewayserver.HeaderFile(p.headerFile).Header
 	}
 	cl, err := client.New(append(api.trust.options(a), client.WithEndpoints(endpoints...), client.WithNamespace(c.namespace), client.WithoutDiscovery(),
 		a.clientToken(api.tokenFile), client.WithBudget(api.timeout))...)

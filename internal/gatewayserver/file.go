@@ -1,8 +1,9 @@
-package main
+package gatewayserver
 
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 	"net/url"
 	"os"
 	"regexp"
+	"strconv"
 	"strings"
 	"time"
 
@@ -75,20 +77,21 @@ type routeFile struct {
 	Probe           *string                `toml:"probe"`
 	ProbeStatus     []client.StatusVerdict `toml:"probe-status"`
 	ProbeFinalAfter *durationText          `toml:"probe-final-after"`
-	ProbeHeaderFile *headerFile            `toml:"probe-header-file"`
+	ProbeHeaderFile *HeaderFile            `toml:"probe-header-file"`
 }
 
-// headerFile is the name of a file with headers, one per line.
-type headerFile string
+// HeaderFile is the name of a file with headers, one per line.
+type HeaderFile string
 
 // UnmarshalText reads the name of the file, and checks that the file has headers.
-func (f *headerFile) UnmarshalText(b []byte) error {
-	*f = headerFile(b)
-	_, err := f.header()
+func (f *HeaderFile) UnmarshalText(b []byte) error {
+	*f = HeaderFile(b)
+	_, err := f.Header()
 	return err
 }
 
-func (f headerFile) header() (http.Header, error) {
+// Header reads the file.
+func (f HeaderFile) Header() (http.Header, error) {
 	text, err := os.ReadFile(string(f))
 	if err != nil {
 		return nil, err
@@ -166,14 +169,14 @@ func (r *recordText) UnmarshalText(b []byte) error {
 }
 
 // readGatewayFile reads the file. Its errors name the line.
-func readGatewayFile(name string) (*gatewayFile, []byte, error) {
+func readGatewayFile(name string, nearest func(string, []string) string) (*gatewayFile, []byte, error) {
 	f := &gatewayFile{}
 	if name == "" {
 		return f, nil, nil
 	}
 	text, err := os.ReadFile(name)
 	if err != nil {
-		return nil, nil, refusef("--config %s: %v", name, rootCause(err))
+		return nil, nil, refusef("--config %s: %v", name, cmp.Or(errors.Unwrap(err), err))
 	}
 	d := toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields()
 	err = d.Decode(f)
@@ -186,12 +189,12 @@ func readGatewayFile(name string) (*gatewayFile, []byte, error) {
 		e := &unknown.Errors[0]
 		line, _ := e.Position()
 		key := strings.Join(e.Key(), ".")
-		msg := fmt.Sprintf("--config %s, line %d: unknown key %s", name, line, quote(key))
+		msg := fmt.Sprintf("--config %s, line %d: unknown key %s", name, line, strconv.Quote(key))
 		last := e.Key()[len(e.Key())-1]
 		if near := nearest(last, gatewayKeys); near != "" {
-			return nil, nil, &exitError{exitRefused, msg, "did you mean: " + near}
+			return nil, nil, &ConfigError{msg, "did you mean: " + near}
 		}
-		return nil, nil, &exitError{exitRefused, msg, "the keys are in docs/gateways.md"}
+		return nil, nil, &ConfigError{msg, "the keys are in docs/gateways.md"}
 	case errors.As(err, &malformed):
 		line, _ := malformed.Position()
 		reason := strings.TrimPrefix(malformed.Error(), "toml: ")
@@ -314,7 +317,7 @@ func (r *routeFile) intoProbe(rule *gateway.Rule) {
 	lay(&p.FinalAfter, (*time.Duration)(r.ProbeFinalAfter))
 	layList(&p.Statuses, r.ProbeStatus)
 	if r.ProbeHeaderFile != nil {
-		p.Header = r.ProbeHeaderFile.header
+		p.Header = r.ProbeHeaderFile.Header
 	}
 	rule.Probe = &p
 }

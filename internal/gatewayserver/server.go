@@ -1,0 +1,202 @@
+// Package gatewayserver runs a gateway as a program: it reads the configuration, serves
+// callers, health and metrics, reloads the rules, and stops gracefully.
+package gatewayserver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"os/signal"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/onced/onced/gateway"
+)
+
+const (
+	// gatewayDrain is how long requests in progress may take to end when the gateway
+	// stops.
+	gatewayDrain = 40 * time.Second
+	// firstCheck is how long a start or a reload waits for the cluster to check the
+	// rules.
+	firstCheck = 3 * time.Second
+)
+
+// gatewayProcess is a running gateway.
+type gatewayProcess struct {
+	logger *slog.Logger
+	guard  *gateway.Guard
+	admin  *gatewayAdmin
+}
+
+// Serve runs the gateway until ctx ends, and then stops it gracefully. It calls started
+// once both ports are served. SIGHUP reloads the rules.
+func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(summary string)) error {
+	g := &gatewayProcess{logger: logger, admin: newGatewayAdmin()}
+	cl, err := c.client(g.logger)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	prober, err := c.prober(g.logger)
+	if err != nil {
+		return err
+	}
+	if prober != nil {
+		defer prober.Close()
+	}
+	g.guard, err = gateway.New(gateway.Config{Client: cl, Prober: prober, Rules: c.rules, Logger: g.logger, Observe: g.admin.observe})
+	if err != nil {
+		return c.ruleError(err)
+	}
+	g.admin.guard = g.guard
+	if err := g.check(ctx, c.rules); err != nil {
+		return err
+	}
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP)
+	defer signal.Stop(hangups)
+
+	public, err := net.Listen("tcp", c.listen)
+	if err != nil {
+		return &ListenError{"--listen", c.listen, err}
+	}
+	private, err := net.Listen("tcp", c.admin)
+	if err != nil {
+		public.Close()
+		return &ListenError{"--admin-listen", c.admin, err}
+	}
+	// Probing continues while requests in progress end, because some wait for its
+	// result.
+	var probing sync.WaitGroup
+	probes, endProbes := context.WithCancel(context.WithoutCancel(ctx))
+	probing.Go(func() { g.guard.Probe(probes) })
+	defer probing.Wait()
+	defer endProbes()
+	errorLog := slog.NewLogLogger(g.logger.Handler(), slog.LevelDebug)
+	server := &http.Server{
+		Handler: g.handler(), ReadHeaderTimeout: 5 * time.Second, IdleTimeout: 60 * time.Second,
+		MaxHeaderBytes: 64 << 10, ErrorLog: errorLog,
+	}
+	admin := &http.Server{Handler: g.admin.handler(), ReadHeaderTimeout: 5 * time.Second, ErrorLog: errorLog}
+	failed := make(chan error, 2)
+	for s, l := range map[*http.Server]net.Listener{server: public, admin: private} {
+		go func() {
+			if err := s.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+				failed <- err
+			}
+		}()
+	}
+	started(fmt.Sprintf("gateway on %s, admin on %s: %s", public.Addr(), private.Addr(), describeRules(c.rules)))
+	for {
+		select {
+		case <-hangups:
+			g.reload(ctx, c)
+		case err := <-failed:
+			server.Close()
+			admin.Close()
+			return fmt.Errorf("the gateway stopped: %w", err)
+		case <-ctx.Done():
+			return g.stop(server, admin, c.drainDelay)
+		}
+	}
+}
+
+// handler serves the callers. Once the gateway is about to stop, each answer ends its
+// connection.
+func (g *gatewayProcess) handler() http.Handler {
+	proxy := g.guard.Proxy()
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if g.admin.going.Load() {
+			w.Header().Set("Connection", "close")
+		}
+		proxy.ServeHTTP(w, r)
+	})
+}
+
+// check asks the cluster whether the rules can work. If the cluster does not answer,
+// that is not an error: the gateway refuses requests until it does, and /readyz says
+// so.
+func (g *gatewayProcess) check(ctx context.Context, rules []gateway.Rule) error {
+	ctx, cancel := context.WithTimeout(ctx, firstCheck)
+	defer cancel()
+	err := g.guard.CheckRules(ctx, rules)
+	if policy, ok := errors.AsType[*gateway.PolicyError](err); ok {
+		return &ConfigError{"namespace " + policy.Namespace + " " + policy.Problem, "set it with: " + policy.Command}
+	}
+	if err != nil {
+		g.logger.Warn("the cluster does not answer: requests are refused until it does", "cause", err)
+	}
+	return nil
+}
+
+// reload reads the file again and applies its rules. If there is an error, it logs the
+// reason and keeps the old rules.
+func (g *gatewayProcess) reload(ctx context.Context, old *Config) {
+	c, err := Load(old.source)
+	if err == nil {
+		if _, err = g.checked(c); err == nil {
+			err = g.check(ctx, c.rules)
+		}
+	}
+	if err == nil {
+		if err = g.guard.SetRules(c.rules); err != nil {
+			err = c.ruleError(err)
+		}
+	}
+	if err != nil {
+		g.admin.reloads.WithLabelValues("refused").Inc()
+		hint := ""
+		if e, ok := errors.AsType[*ConfigError](err); ok {
+			hint = e.Hint
+		}
+		g.logger.Error("reload refused, the old rules stay", "reason", err, "hint", hint)
+		return
+	}
+	g.admin.reloads.WithLabelValues("ok").Inc()
+	if c.listen != old.listen || c.admin != old.admin || c.tokenFile != old.tokenFile || c.probeToken != old.probeToken || c.trust != old.trust ||
+		c.drainDelay != old.drainDelay || c.LogLevel != old.LogLevel || c.LogJSON != old.LogJSON || fmt.Sprint(c.endpoints) != fmt.Sprint(old.endpoints) {
+		g.logger.Warn("listen, admin-listen, endpoints, token-file, probe-token-file, ca-file, client-cert, drain-delay, log-level and log-format are taken at a start only")
+	}
+	g.logger.Info("reloaded", "rules", describeRules(c.rules))
+}
+
+// checked validates the rules by themselves, before the cluster is asked.
+func (g *gatewayProcess) checked(c *Config) (*gateway.Guard, error) {
+	cl, err := c.client(g.logger)
+	if err != nil {
+		return nil, err
+	}
+	defer cl.Close()
+	guard, err := gateway.New(gateway.Config{Client: cl, Rules: c.rules})
+	if err != nil {
+		return nil, c.ruleError(err)
+	}
+	return guard, nil
+}
+
+// stop waits until the requests in progress have ended and their outcomes are recorded.
+func (g *gatewayProcess) stop(server, admin *http.Server, delay time.Duration) error {
+	g.admin.going.Store(true)
+	g.logger.Info("stopping: not ready from now on, serving for the drain delay", "delay", delay)
+	timer := time.NewTimer(delay)
+	<-timer.C
+	ctx, cancel := context.WithTimeout(context.Background(), gatewayDrain)
+	defer cancel()
+	err := server.Shutdown(ctx)
+	if err == nil {
+		err = g.guard.Wait(ctx)
+	}
+	admin.Close()
+	if err != nil {
+		server.Close()
+		return fmt.Errorf("stopped, but not cleanly: requests were under way after %s; their keys become uncertain", gatewayDrain)
+	}
+	g.logger.Info("stopped")
+	return nil
+}
