@@ -1,0 +1,87 @@
+#!/usr/bin/env bash
+# Runs a command with the pinned frameworks that the clients are tested against.
+#
+#   scripts/frameworks.sh current python clients/python/tests/test_client.py
+#   scripts/frameworks.sh oldest node --test clients/typescript/test/client.js
+#
+# "current" uses this machine's Python (3.11 or later) and Node (20 or later). "oldest"
+# gets Python 3.9 and Node 18 from conda-forge, and needs micromamba for that.
+# DEBIAN="haproxy caddy" also provides those Debian packages, without installing them.
+# Everything is downloaded once, into $ONCED_CACHE (default: ~/.cache/onced).
+#
+# To change a pin, edit requirements.in or package.json in scripts/frameworks/SET and run
+#   uv pip compile --python-version 3.11 --no-header --no-annotate requirements.in -o requirements.txt
+#   npm install --package-lock-only --omit-lockfile-registry-resolved
+# there (with 3.9 for the oldest set).
+set -euo pipefail
+root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+if [ $# -lt 2 ] || [[ $1 != current && $1 != oldest ]]; then
+	echo "usage: scripts/frameworks.sh current|oldest COMMAND..." >&2
+	exit 2
+fi
+export ONCED_FRAMEWORKS=$1
+shift
+pins=$root/scripts/frameworks/$ONCED_FRAMEWORKS
+cache=${ONCED_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/onced}
+mkdir -p "$cache"
+export NEXT_TELEMETRY_DISABLED=1
+
+# cached INSTALLER TEXT: sets $dir to the folder that INSTALLER fills, once for each TEXT.
+cached() {
+	dir=$cache/$1-$(sha256sum <<<"$2" | cut -c 1-12)
+	[ ! -e "$dir/complete" ] || return 0
+	(
+		flock 9
+		[ ! -e "$dir/complete" ] || exit 0
+		echo "frameworks: downloading into $dir"
+		rm -rf "$dir"
+		mkdir "$dir"
+		cd "$dir"
+		"$1"
+		touch complete
+	) 9>"$dir.lock" >&2
+}
+
+runtimes() {
+	command -v micromamba >/dev/null || {
+		echo "frameworks: the oldest set needs micromamba on PATH"
+		exit 1
+	}
+	micromamba create -q -y -p "$dir/env" -c conda-forge python=3.9 nodejs=18
+}
+
+python_packages() {
+	python3 -m venv .
+	bin/pip install -q --no-deps -r "$pins/requirements.txt"
+}
+
+node_packages() {
+	cp "$pins"/package*.json .
+	npm ci --ignore-scripts --no-audit --no-fund --no-update-notifier --loglevel=error
+}
+
+# Unpacking takes seconds and, unlike installing, starts no servers.
+debian_packages() {
+	local missing
+	apt-cache show "$package" >/dev/null 2>&1 || apt-get update -qq
+	missing=$(apt-get install -s --no-install-recommends "$package" | sed -n 's/^Inst \([^ ]*\).*/\1/p')
+	xargs -r apt-get download -qq -o APT::Sandbox::User=root <<<"$missing"
+	find . -maxdepth 1 -name '*.deb' -exec dpkg-deb -x {} . \; -delete
+}
+
+PATH=$PATH:/usr/sbin
+for package in ${DEBIAN:-}; do
+	! command -v "$package" >/dev/null || continue
+	cached debian_packages "$package"
+	PATH=$PATH:$dir/usr/bin:$dir/usr/sbin
+	export LD_LIBRARY_PATH=${LD_LIBRARY_PATH:+$LD_LIBRARY_PATH:}$dir/usr/lib/$HOSTTYPE-linux-gnu
+done
+if [ "$ONCED_FRAMEWORKS" = oldest ]; then
+	cached runtimes "3.9 18"
+	PATH=$dir/env/bin:$PATH
+fi
+cached python_packages "$(python3 -V && cat "$pins/requirements.txt")"
+PATH=$dir/bin:$PATH
+cached node_packages "$(cat "$pins/package-lock.json")"
+export PATH=$dir/node_modules/.bin:$PATH NODE_PATH=$dir/node_modules PYTHONPATH=$root/clients/python
+exec "$@"
