@@ -10,6 +10,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 )
 
 // MaxBatch is the largest number of operations in a batch.
@@ -122,10 +123,10 @@ func (c *Client) Batch(ctx context.Context, ops ...BatchOperation) ([]BatchResul
 			return nil, fmt.Errorf("operation %d of the batch: %w", i, err)
 		}
 	}
-	ctx, cancel := c.limited(ctx, 0)
+	ctx, cancel := c.api.Limited(ctx, 0)
 	defer cancel()
 	var last error
-	for jitter := c.jitter(); ; {
+	for jitter := c.api.Jitter(); ; {
 		retry, err := c.batch(ctx, items)
 		if err != nil {
 			last = err
@@ -189,9 +190,9 @@ func (c *Client) batch(ctx context.Context, items []batchItem) (retry time.Durat
 	if err != nil {
 		return 0, err
 	}
-	err = c.call(ctx, r, func(a *answer) error {
+	err = c.api.Call(ctx, r, func(a *apicall.Answer) error {
 		var ans idem.BatchAnswer
-		if err := json.Unmarshal(a.body, &ans); err != nil || len(ans.Results) != len(open) {
+		if err := json.Unmarshal(a.Body, &ans); err != nil || len(ans.Results) != len(open) {
 			return &unexpectedResponse{fmt.Sprintf("%d results to %d operations (%v)", len(ans.Results), len(open), err)}
 		}
 		retry = 0
@@ -208,13 +209,13 @@ func (c *Client) batch(ctx context.Context, items []batchItem) (retry time.Durat
 }
 
 // take reads the result of it. If there is no decision yet, it stays open.
-func (it *batchItem) take(res *idem.BatchResult, a *answer) (retry time.Duration, err error) {
+func (it *batchItem) take(res *idem.BatchResult, a *apicall.Answer) (retry time.Duration, err error) {
 	if res.Status/100 != 2 {
 		var p idem.Problem
 		if err := json.Unmarshal(res.Body, &p); err != nil || p.Code == "" {
 			return 0, &unexpectedResponse{fmt.Sprintf("a result with status %d that is no problem (%v)", res.Status, err)}
 		}
-		problem := problemError(&p)
+		problem := apicall.ProblemError(&p)
 		if w, ok := it.sent.(*idem.ReserveRequest); ok {
 			problem.AttemptID = w.AttemptID
 		}
@@ -231,11 +232,11 @@ func (it *batchItem) take(res *idem.BatchResult, a *answer) (retry time.Duration
 	return 0, err
 }
 
-func (it *batchItem) read(res *idem.BatchResult, a *answer) (BatchResult, error) {
+func (it *batchItem) read(res *idem.BatchResult, a *apicall.Answer) (BatchResult, error) {
 	if w, ok := it.sent.(*idem.ReserveRequest); ok {
-		r, err := reservation(w, res.Status, res.Body, a.sent)
+		r, err := reservation(w, res.Status, res.Body, a.Sent)
 		if err == nil {
-			r.Index = indexOf(a.header)
+			r.Index = indexOf(a.Header)
 		}
 		return BatchResult{Reservation: r}, err
 	}
@@ -251,8 +252,8 @@ func (it *batchItem) read(res *idem.BatchResult, a *answer) (BatchResult, error)
 		return BatchResult{}, err
 	}
 	if it.op == "extend" {
-		lease, err := leaseOf(ans, a.sent)
-		return BatchResult{Extension: &Extension{lease, ans.Record, indexOf(a.header)}}, err
+		lease, err := leaseOf(ans, a.Sent)
+		return BatchResult{Extension: &Extension{lease, ans.Record, indexOf(a.Header)}}, err
 	}
-	return BatchResult{Settlement: &Settlement{Outcome: ans.Outcome, Record: ans.Record, Index: indexOf(a.header)}}, nil
+	return BatchResult{Settlement: &Settlement{Outcome: ans.Outcome, Record: ans.Record, Index: indexOf(a.Header)}}, nil
 }

@@ -277,7 +277,7 @@ func (c *Client) claimWithin(ctx context.Context, req ReserveRequest, limit time
 // uncertain, and a person would have to find out that nothing happened.
 func (c *Client) giveBack(req ReserveRequest) {
 	req.Wait = 0
-	c.background.start(func(ctx context.Context) {
+	c.api.Go(func(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, c.settleTimeout)
 		defer cancel()
 		res, err := c.Reserve(ctx, req)

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"context"
 	"errors"
 
 	"github.com/onced/onced/idem"
@@ -54,62 +53,14 @@ func asError(err *idem.Error) error {
 	return err
 }
 
-// callError is the problem of a call with its cause, such as the last node's failure or
-// the end of the context.
-type callError struct {
-	problem *idem.Error
-	cause   error
-}
-
-func (e *callError) Error() string {
-	if e.cause == nil {
-		return e.problem.Error()
-	}
-	return e.problem.Error() + ": " + e.cause.Error()
-}
-
-func (e *callError) Unwrap() []error {
-	if e.cause == nil {
-		return []error{e.problem}
-	}
-	return []error{e.problem, e.cause}
-}
-
 // noDecision reports whether err leaves a call undecided. Otherwise a node has refused
 // the call.
 func noDecision(err error) bool {
 	return errors.Is(err, ErrUnavailable) || errors.Is(err, ErrOverloaded) || errors.Is(err, ErrInternal)
 }
 
-// attemptLog is what has happened in the tries of one call.
-type attemptLog struct {
-	reads   bool // the call changes nothing
-	unknown bool // a try may have been applied
-	last    *idem.Error
-	cause   error
-	strange int // tries that were answered by something that is not a node
-}
-
-// verdict returns the error of a call that ended without a decision. If one try may
-// have been applied, the result is unknown, even if a later try was certainly not
-// applied.
-func (t *attemptLog) verdict(ctx context.Context) error {
-	p := &idem.Error{Code: idem.CodeUnavailable, Detail: "no decision within the budget"}
-	if t.last != nil {
-		copied := *t.last
-		p = &copied
-	}
-	switch {
-	case t.reads:
-		p.Applied = ""
-	case t.unknown:
-		p.Applied = idem.AppliedUnknown
-	default:
-		p.Applied = idem.AppliedNo
-	}
-	cause := t.cause
-	if ended := context.Cause(ctx); ended != nil && !errors.Is(cause, ended) {
-		cause = errors.Join(ended, cause)
-	}
-	return &callError{p, cause}
+// problemOf returns the *idem.Error in err, or nil.
+func problemOf(err error) *idem.Error {
+	p, _ := errors.AsType[*idem.Error](err)
+	return p
 }

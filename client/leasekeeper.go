@@ -166,7 +166,7 @@ func (h *leaseKeeper) doubt(reason string, patience time.Duration) {
 		}
 	}
 	said := make(chan struct{})
-	if !h.c.background.start(func(ctx context.Context) {
+	if !h.c.api.Go(func(ctx context.Context) {
 		defer close(said)
 		say(ctx, h.c.settleTimeout)
 	}) {

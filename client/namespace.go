@@ -8,13 +8,14 @@ import (
 	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 )
 
 // GetNamespace returns the namespace of c and its policy, as of now. It returns
 // ErrNamespaceNotFound if the namespace was never created, and ErrNamespaceRetired if
 // it was deleted.
 func (c *Client) GetNamespace(ctx context.Context) (*idem.Namespace, error) {
-	return c.namespaceCall(ctx, &request{method: http.MethodGet, path: c.path()})
+	return c.namespaceCall(ctx, &apicall.Request{Method: http.MethodGet, Path: c.path()})
 }
 
 // PutNamespace creates the namespace of c, or changes those parts of its policy that
@@ -25,14 +26,14 @@ func (c *Client) PutNamespace(ctx context.Context, policy idem.Policy, version u
 	if err != nil {
 		return nil, err
 	}
-	return c.namespaceCall(ctx, &request{method: http.MethodPut, path: c.path(), body: b, match: version})
+	return c.namespaceCall(ctx, &apicall.Request{Method: http.MethodPut, Path: c.path(), Body: b, Match: version})
 }
 
-func (c *Client) namespaceCall(ctx context.Context, r *request) (*idem.Namespace, error) {
+func (c *Client) namespaceCall(ctx context.Context, r *apicall.Request) (*idem.Namespace, error) {
 	ns := &idem.Namespace{}
-	err := c.call(ctx, r, func(a *answer) error {
+	err := c.api.Call(ctx, r, func(a *apicall.Answer) error {
 		*ns = idem.Namespace{}
-		if err := json.Unmarshal(a.body, ns); err != nil || ns.Name != c.namespace {
+		if err := json.Unmarshal(a.Body, ns); err != nil || ns.Name != c.namespace {
 			return &unexpectedResponse{fmt.Sprintf("the answer is not the namespace that was asked for (%v)", err)}
 		}
 		return nil

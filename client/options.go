@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/pki"
 )
 
@@ -26,20 +27,13 @@ const (
 )
 
 type config struct {
+	apicall.Config
 	endpoints     []string
 	namespace     string
-	token         *token
 	holder        string
-	budget        time.Duration
-	tryTimeout    time.Duration
 	settleTimeout time.Duration
-	firstPause    time.Duration
-	longestPause  time.Duration
-	transport     http.RoundTripper
 	ownTransport  bool
 	certificates  pki.Files
-	discover      bool
-	log           *slog.Logger
 }
 
 // Option configures a Client. New returns an error if an option is invalid.
@@ -67,18 +61,17 @@ func WithNamespace(name string) Option {
 // endpoints. "" means no token. Without TLS the token is sent only to this machine: New
 // refuses other endpoints that do not use https.
 func WithToken(text string) Option {
-	return func(c *config) error {
-		c.token = &token{text: text}
-		return checkToken(text)
+	return func(c *config) (err error) {
+		c.Token, err = apicall.FixedToken(text)
+		return err
 	}
 }
 
 // WithTokenFile reads the token from a file. The file is read again every few seconds,
 // and when a node refuses the token. To rotate the token, replace the file.
 func WithTokenFile(path string) Option {
-	return func(c *config) error {
-		text, err := readToken(path)
-		c.token = &token{path: path, text: text, read: time.Now()}
+	return func(c *config) (err error) {
+		c.Token, err = apicall.TokenFile(path)
 		return err
 	}
 }
@@ -96,14 +89,14 @@ func WithHolder(text string) Option {
 // WithBudget limits how long a call keeps trying, including pauses, if its context has
 // no deadline. Otherwise the deadline applies.
 func WithBudget(d time.Duration) Option {
-	return positive("WithBudget", d, func(c *config) { c.budget = d })
+	return positive("WithBudget", d, func(c *config) { c.Budget = d })
 }
 
 // WithTryTimeout limits one try at one node. After that the next node is tried. With
 // several nodes a try gets at most half of the remaining budget, so that one silent
 // node cannot use up all of it.
 func WithTryTimeout(d time.Duration) Option {
-	return positive("WithTryTimeout", d, func(c *config) { c.tryTimeout = d })
+	return positive("WithTryTimeout", d, func(c *config) { c.TryTimeout = d })
 }
 
 // WithSettleTimeout limits how long Do tries to record the result of a run.
@@ -118,7 +111,7 @@ func WithBackOff(first, longest time.Duration) Option {
 		if first <= 0 || longest < first {
 			return invalid(fmt.Sprintf("WithBackOff: the pauses must be positive, and the longest not below the first: got %s and %s", first, longest))
 		}
-		c.firstPause, c.longestPause = first, longest
+		c.FirstPause, c.LongestPause = first, longest
 		return nil
 	}
 }
@@ -130,7 +123,7 @@ func WithTransport(rt http.RoundTripper) Option {
 		if rt == nil {
 			return invalid("WithTransport: the transport is nil")
 		}
-		c.transport, c.ownTransport = rt, false
+		c.Transport, c.ownTransport = rt, false
 		return nil
 	}
 }
@@ -159,7 +152,7 @@ func WithClientCertificate(name string) Option {
 // discovery.
 func WithoutDiscovery() Option {
 	return func(c *config) error {
-		c.discover = false
+		c.Discover = false
 		return nil
 	}
 }
@@ -169,7 +162,7 @@ func WithoutDiscovery() Option {
 func WithLogger(l *slog.Logger) Option {
 	return func(c *config) error {
 		if l != nil {
-			c.log = l
+			c.Log = l
 		}
 		return nil
 	}
@@ -187,9 +180,11 @@ func positive(name string, d time.Duration, set func(*config)) Option {
 
 func newConfig(opts []Option) (*config, error) {
 	c := &config{
-		namespace: DefaultNamespace, token: &token{}, holder: thisProgram(), budget: DefaultBudget, tryTimeout: DefaultTryTimeout,
-		settleTimeout: DefaultSettleTimeout, firstPause: 50 * time.Millisecond, longestPause: 2 * time.Second,
-		ownTransport: true, discover: true, log: slog.New(slog.DiscardHandler),
+		namespace: DefaultNamespace, holder: thisProgram(), settleTimeout: DefaultSettleTimeout, ownTransport: true,
+		Config: apicall.Config{
+			Token: &apicall.Token{}, Budget: DefaultBudget, TryTimeout: DefaultTryTimeout, FirstPause: 50 * time.Millisecond,
+			LongestPause: 2 * time.Second, Discover: true, Log: slog.New(slog.DiscardHandler), ShowSpan: showSpan,
+		},
 	}
 	for _, o := range opts {
 		if err := o(c); err != nil {
@@ -205,11 +200,11 @@ func newConfig(opts []Option) (*config, error) {
 		}
 		return c, nil
 	}
-	certificates, err := pki.Open(c.certificates, nil, c.log)
+	certificates, err := pki.Open(c.certificates, nil, c.Log)
 	if err != nil {
 		return nil, invalid("WithCAFile, WithClientCertificate: " + err.Error())
 	}
-	c.transport = newTransport(certificates)
+	c.Transport = newTransport(certificates)
 	return c, nil
 }
 

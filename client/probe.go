@@ -10,6 +10,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 )
 
 // Probe asks the service that does the work what happened to an uncertain key, and
@@ -69,11 +70,11 @@ func (c *Client) Probe(ctx context.Context, key string, p *Probe) (*idem.Record,
 	}
 	age := time.Duration(0)
 	if rec.DoubtedAt != "" {
-		age = by.doubts.of(doubtedAttempt{by.generation.highest.Load(), rec.Token})
+		age = by.doubts.of(doubtedAttempt{by.api.Generation(), rec.Token})
 	}
 	found, err := p.Ask(ctx, rec)
 	if err != nil {
-		return rec, &callError{unsettled("the service does not say what became of it"), err}
+		return rec, apicall.Because(unsettled("the service does not say what became of it"), err)
 	}
 	if why := p.doubts(&found, rec, age); why != "" {
 		return rec, unsettled(why)
@@ -149,9 +150,9 @@ var lasting = []idem.Code{idem.CodeInvalidRequest, idem.CodeUnauthorized, idem.C
 // findOut asks about a key until it is settled or patience has passed. It asks at least
 // once, for which it has the client's budget.
 func (c *Client) findOut(ctx context.Context, key string, p *Probe, patience time.Duration) (*idem.Record, error) {
-	ctx, cancel := context.WithTimeout(ctx, max(patience, c.budget))
+	ctx, cancel := context.WithTimeout(ctx, max(patience, c.api.Budget))
 	defer cancel()
-	until, pauses := time.Now().Add(patience), c.jitter()
+	until, pauses := time.Now().Add(patience), c.api.Jitter()
 	for {
 		rec, err := c.Probe(ctx, key, p)
 		if err == nil {

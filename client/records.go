@@ -10,6 +10,7 @@ import (
 	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 )
 
 // GetRequest selects the record that Get returns.
@@ -36,11 +37,11 @@ func (c *Client) Get(ctx context.Context, req GetRequest) (*idem.Record, error) 
 	if err := idem.CheckKey(req.Key); err != nil {
 		return nil, err
 	}
-	r := &request{method: http.MethodGet, path: c.path("records", req.Key) + query(url.Values{}, req.Local, req.MinIndex)}
+	r := &apicall.Request{Method: http.MethodGet, Path: c.path("records", req.Key) + query(url.Values{}, req.Local, req.MinIndex)}
 	rec := &idem.Record{}
-	err := c.call(ctx, r, func(a *answer) error {
+	err := c.api.Call(ctx, r, func(a *apicall.Answer) error {
 		*rec = idem.Record{}
-		if err := json.Unmarshal(a.body, rec); err != nil || rec.Key != req.Key || rec.Status == "" {
+		if err := json.Unmarshal(a.Body, rec); err != nil || rec.Key != req.Key || rec.Status == "" {
 			return &unexpectedResponse{fmt.Sprintf("the answer is not the record that was asked for (%v)", err)}
 		}
 		return nil
@@ -69,9 +70,9 @@ func (c *Client) List(ctx context.Context, req ListRequest) (*idem.RecordList, e
 // read gets a list. whole reports whether the decoded answer is one.
 func read[List any](ctx context.Context, c *Client, path string, whole func(*List) bool) (*List, error) {
 	var list *List
-	err := c.call(ctx, &request{method: http.MethodGet, path: path}, func(a *answer) error {
+	err := c.api.Call(ctx, &apicall.Request{Method: http.MethodGet, Path: path}, func(a *apicall.Answer) error {
 		list = new(List)
-		if err := json.Unmarshal(a.body, list); err != nil || !whole(list) {
+		if err := json.Unmarshal(a.Body, list); err != nil || !whole(list) {
 			return &unexpectedResponse{fmt.Sprintf("the answer is not a list of records (%v)", err)}
 		}
 		return nil

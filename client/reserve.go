@@ -12,6 +12,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 )
 
 // The outcomes of a reserve.
@@ -92,7 +93,7 @@ func (c *Client) Reserve(ctx context.Context, req ReserveRequest) (*Reservation,
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := c.limited(ctx, req.Wait)
+	ctx, cancel := c.api.Limited(ctx, req.Wait)
 	defer cancel()
 	waitUntil := time.Now().Add(req.Wait)
 	for {
@@ -123,25 +124,25 @@ func (c *Client) parkable(ctx context.Context, waitUntil time.Time) time.Duratio
 // node.
 func (c *Client) reserve(ctx context.Context, w *idem.ReserveRequest, waitUntil time.Time) (_ *Reservation, parked time.Duration, err error) {
 	var res *Reservation
-	r := &request{method: http.MethodPost, path: c.path("reserve"), claims: true}
-	r.renew = func(ctx context.Context) (err error) {
-		r.wait = c.parkable(ctx, waitUntil)
-		w.Wait = duration(r.wait)
-		r.body, err = body(w)
+	r := &apicall.Request{Method: http.MethodPost, Path: c.path("reserve"), Claims: true}
+	r.Renew = func(ctx context.Context) (err error) {
+		r.Wait = c.parkable(ctx, waitUntil)
+		w.Wait = duration(r.Wait)
+		r.Body, err = body(w)
 		return err
 	}
-	err = c.call(ctx, r, func(a *answer) error {
+	err = c.api.Call(ctx, r, func(a *apicall.Answer) error {
 		var err error
-		res, err = reservation(w, a.status, a.body, a.sent)
+		res, err = reservation(w, a.Status, a.Body, a.Sent)
 		if err == nil {
-			res.Index = indexOf(a.header)
+			res.Index = indexOf(a.Header)
 		}
 		return err
 	})
 	if err != nil {
-		return nil, r.wait, err
+		return nil, r.Wait, err
 	}
-	return res, r.wait, nil
+	return res, r.Wait, nil
 }
 
 // wire validates the request and creates its body. It also generates the attemptId, so
@@ -253,4 +254,19 @@ func withAttempt(err error, id string) error {
 		p.AttemptID = id
 	}
 	return err
+}
+
+// pause sleeps for d, or until ctx ends.
+func pause(ctx context.Context, d time.Duration) error {
+	if d <= 0 {
+		return context.Cause(ctx)
+	}
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
 }

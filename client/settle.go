@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 )
 
 // maxCallBytes is the largest body that a node accepts. A larger response is left out
@@ -204,13 +205,13 @@ func (c *Client) Extend(ctx context.Context, req ExtendRequest) (*Extension, err
 		return nil, err
 	}
 	var ext *Extension
-	err = c.call(ctx, r, func(a *answer) error {
-		ans, err := decodeAnswer(a.body, req.Key, "extended")
+	err = c.api.Call(ctx, r, func(a *apicall.Answer) error {
+		ans, err := decodeAnswer(a.Body, req.Key, "extended")
 		if err != nil {
 			return err
 		}
-		lease, err := leaseOf(ans, a.sent)
-		ext = &Extension{lease, ans.Record, indexOf(a.header)}
+		lease, err := leaseOf(ans, a.Sent)
+		ext = &Extension{lease, ans.Record, indexOf(a.Header)}
 		return err
 	})
 	if err != nil {
@@ -310,12 +311,12 @@ func holder(key, token string, version uint64, correlation string) (*idem.Settle
 	return w, nil
 }
 
-func (c *Client) post(op string, w any) (*request, error) {
+func (c *Client) post(op string, w any) (*apicall.Request, error) {
 	b, err := body(w)
 	if err != nil {
 		return nil, err
 	}
-	return &request{method: http.MethodPost, path: c.path(op), body: b, claims: op == "cancel" || op == "batch"}, nil
+	return &apicall.Request{Method: http.MethodPost, Path: c.path(op), Body: b, Claims: op == "cancel" || op == "batch"}, nil
 }
 
 // settle sends a call that has only one possible outcome besides an error.
@@ -325,18 +326,18 @@ func (c *Client) settle(ctx context.Context, op, outcome string, w *idem.SettleR
 		return nil, err
 	}
 	var s *Settlement
-	err = c.call(ctx, r, func(a *answer) error {
-		ans, err := decodeAnswer(a.body, *w.Key, outcome)
+	err = c.api.Call(ctx, r, func(a *apicall.Answer) error {
+		ans, err := decodeAnswer(a.Body, *w.Key, outcome)
 		if err != nil {
 			return err
 		}
 		s = &Settlement{
 			Outcome: ans.Outcome, Record: ans.Record,
-			Repeated: a.header.Get("Idempotent-Replayed") == "true", Index: indexOf(a.header),
+			Repeated: a.Header.Get("Idempotent-Replayed") == "true", Index: indexOf(a.Header),
 		}
 		return nil
 	})
-	if op == "release" && r.unsure && errors.Is(err, ErrStaleToken) {
+	if op == "release" && r.Unsure && errors.Is(err, ErrStaleToken) {
 		return &Settlement{Outcome: outcome, Record: problemOf(err).Record, Repeated: true}, nil
 	}
 	if err != nil {

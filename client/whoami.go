@@ -8,14 +8,15 @@ import (
 	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 )
 
 // Whoami returns the name of the client's credentials, and what they allow.
 func (c *Client) Whoami(ctx context.Context) (*idem.Identity, error) {
 	who := &idem.Identity{}
-	err := c.call(ctx, &request{method: http.MethodGet, path: "/v1/whoami"}, func(a *answer) error {
+	err := c.api.Call(ctx, &apicall.Request{Method: http.MethodGet, Path: "/v1/whoami"}, func(a *apicall.Answer) error {
 		*who = idem.Identity{}
-		if err := json.Unmarshal(a.body, who); err != nil || who.Role == "" {
+		if err := json.Unmarshal(a.Body, who); err != nil || who.Role == "" {
 			return &unexpectedResponse{fmt.Sprintf("the answer does not say who the caller is (%v)", err)}
 		}
 		return nil

@@ -12,6 +12,7 @@ import (
 	jsonv1 "github.com/go-json-experiment/json/v1"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 )
 
 // encoding are the options for all JSON that is sent. The digits, member order and
@@ -34,7 +35,7 @@ func value(field string, v any) (jsontext.Value, error) {
 	}
 	b, err := json.Marshal(v, encoding)
 	if err != nil {
-		return nil, &callError{&idem.Error{Code: idem.CodeInvalidRequest, Detail: field + " cannot be written as JSON"}, err}
+		return nil, apicall.Because(&idem.Error{Code: idem.CodeInvalidRequest, Detail: field + " cannot be written as JSON"}, err)
 	}
 	return b, nil
 }
@@ -43,7 +44,7 @@ func value(field string, v any) (jsontext.Value, error) {
 func body(v any) ([]byte, error) {
 	b, err := json.Marshal(v, encoding)
 	if err != nil {
-		return nil, &callError{&idem.Error{Code: idem.CodeInvalidRequest, Detail: "the call cannot be written as JSON"}, err}
+		return nil, apicall.Because(&idem.Error{Code: idem.CodeInvalidRequest, Detail: "the call cannot be written as JSON"}, err)
 	}
 	return b, nil
 }
@@ -105,3 +106,8 @@ func indexOf(h http.Header) uint64 {
 	n, _ := strconv.ParseUint(h.Get("Onced-Index"), 10, 64)
 	return n
 }
+
+// unexpectedResponse is an answer that no node of onced sends.
+type unexpectedResponse struct{ text string }
+
+func (e *unexpectedResponse) Error() string { return e.text }

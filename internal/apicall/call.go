@@ -1,4 +1,4 @@
-package client
+package apicall
 
 import (
 	"context"
@@ -14,16 +14,16 @@ import (
 // shortestTry is the shortest timeout of a try, unless the budget is shorter.
 const shortestTry = 250 * time.Millisecond
 
-// limited gives ctx a deadline if it has none: the budget plus the time that the node
+// Limited gives ctx a deadline if it has none: the budget plus the time that the node
 // may let the call wait.
-func (s *shared) limited(ctx context.Context, wait time.Duration) (context.Context, context.CancelFunc) {
+func (s *Caller) Limited(ctx context.Context, wait time.Duration) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return context.WithCancel(ctx)
 	}
-	return context.WithTimeout(ctx, s.budget+wait)
+	return context.WithTimeout(ctx, s.Budget+wait)
 }
 
-// call sends r until a node decides it, the budget ends, or a retry cannot help. accept
+// Call sends r until a node decides it, the budget ends, or a retry cannot help. accept
 // reads a 2xx answer. If it returns an error, the answer did not come from a node of
 // onced, and call tries the next endpoint. The error of call is an *idem.Error or wraps
 // one.
@@ -31,15 +31,15 @@ func (s *shared) limited(ctx context.Context, wait time.Duration) (context.Conte
 // Repeating r is safe after any failure, including broken connections and timeouts: r
 // has an attemptId or a token, or needs neither (cancel, reads), and a node answers the
 // same call in the same way.
-func (s *shared) call(ctx context.Context, r *request, accept func(*answer) error) error {
-	ctx, cancel := s.limited(ctx, r.wait)
+func (s *Caller) Call(ctx context.Context, r *Request, accept func(*Answer) error) error {
+	ctx, cancel := s.Limited(ctx, r.Wait)
 	defer cancel()
 	deadline, _ := ctx.Deadline()
 	p := &pacer{
-		list: s.endpoints.order(), deadline: deadline, jitter: s.jitter(),
+		list: s.endpoints.order(), deadline: deadline, jitter: s.Jitter(),
 	}
 	p.notBefore = make([]time.Time, len(p.list))
-	t := &attemptLog{reads: r.method == http.MethodGet}
+	t := &attemptLog{reads: r.Method == http.MethodGet}
 	var final error
 	_, err := backoff.Retry(ctx, func() (struct{}, error) {
 		done, err := s.try(ctx, p, r, t, accept)
@@ -52,7 +52,7 @@ func (s *shared) call(ctx context.Context, r *request, accept func(*answer) erro
 		}
 		return struct{}{}, err
 	}, backoff.WithBackOff(p), backoff.WithMaxElapsedTime(0))
-	r.unsure = t.unknown
+	r.Unsure = t.unknown
 	switch {
 	case final != nil:
 		return final
@@ -62,28 +62,28 @@ func (s *shared) call(ctx context.Context, r *request, accept func(*answer) erro
 	return nil
 }
 
-// jitter returns pauses that are random between 0 and a limit that doubles (full
+// Jitter returns pauses that are random between 0 and a limit that doubles (full
 // jitter). The library varies an interval by a factor; with the factor 1 the result is
 // between 0 and twice the interval.
-func (s *shared) jitter() *backoff.ExponentialBackOff {
+func (s *Caller) Jitter() *backoff.ExponentialBackOff {
 	return &backoff.ExponentialBackOff{
-		InitialInterval: s.firstPause / 2, MaxInterval: s.longestPause / 2, Multiplier: 2, RandomizationFactor: 1,
+		InitialInterval: s.FirstPause / 2, MaxInterval: s.LongestPause / 2, Multiplier: 2, RandomizationFactor: 1,
 	}
 }
 
 // try calls the endpoint whose turn it is. done means that the call is decided: the
 // answer was accepted, or the call was refused.
-func (s *shared) try(ctx context.Context, p *pacer, r *request, t *attemptLog, accept func(*answer) error) (done bool, err error) {
+func (s *Caller) try(ctx context.Context, p *pacer, r *Request, t *attemptLog, accept func(*Answer) error) (done bool, err error) {
 	if err := context.Cause(ctx); err != nil {
 		return false, err
 	}
-	if r.renew != nil {
-		if err := r.renew(ctx); err != nil {
+	if r.Renew != nil {
+		if err := r.Renew(ctx); err != nil {
 			return true, err
 		}
 	}
 	e := p.list[p.pos]
-	limit := s.tryLimit(time.Until(p.deadline), r.wait, len(p.list) > 1)
+	limit := s.tryLimit(time.Until(p.deadline), r.Wait, len(p.list) > 1)
 	a, err := s.send(ctx, e, r, p.deadline, limit)
 	if err != nil {
 		t.unknown = t.unknown || !neverSent(err)
@@ -96,19 +96,19 @@ func (s *shared) try(ctx context.Context, p *pacer, r *request, t *attemptLog, a
 		}
 		return false, err
 	}
-	if a.status/100 == 2 {
+	if a.Status/100 == 2 {
 		if err := accept(a); err != nil {
 			t.unknown, t.cause = true, err
 			return s.leaveUnexpected(e, t, p, err)
 		}
 		s.endpoints.keep(e)
-		s.learn(e, a.header)
+		s.learn(e, a.Header)
 		return true, nil
 	}
 	problem, final, cause := refusal(e, a)
 	if final {
 		s.endpoints.keep(e)
-		if problem.Code == idem.CodeUnauthorized && s.token.refused(a.token) {
+		if problem.Code == idem.CodeUnauthorized && s.Token.refused(a.token) {
 			t.last, t.cause = problem, cause // the token file has a newer one
 			return false, problem
 		}
@@ -123,7 +123,7 @@ func (s *shared) try(ctx context.Context, p *pacer, r *request, t *attemptLog, a
 		return false, problem
 	}
 	p.after(problem.RetryAfter)
-	if cause != nil && a.status/100 != 5 && a.status != http.StatusTooManyRequests {
+	if cause != nil && a.Status/100 != 5 && a.Status != http.StatusTooManyRequests {
 		return s.leaveUnexpected(e, t, p, cause)
 	}
 	s.leave(e, problem)
@@ -131,9 +131,9 @@ func (s *shared) try(ctx context.Context, p *pacer, r *request, t *attemptLog, a
 }
 
 // tryLimit returns the timeout of a try, when left is what remains of the budget.
-func (s *shared) tryLimit(left, wait time.Duration, several bool) time.Duration {
+func (s *Caller) tryLimit(left, wait time.Duration, several bool) time.Duration {
 	left -= wait
-	limit := min(s.tryTimeout, left)
+	limit := min(s.TryTimeout, left)
 	if several {
 		limit = min(limit, max(left/2, shortestTry))
 	}
@@ -141,14 +141,14 @@ func (s *shared) tryLimit(left, wait time.Duration, several bool) time.Duration 
 }
 
 // leave makes the next endpoint the preferred one.
-func (s *shared) leave(e *endpoint, why error) {
+func (s *Caller) leave(e *endpoint, why error) {
 	s.endpoints.leave(e)
-	s.log.Debug("a node did not decide", "endpoint", e.base, "cause", why)
+	s.Log.Debug("a node did not decide", "endpoint", e.base, "cause", why)
 }
 
 // leaveUnexpected leaves an endpoint that does not answer like a node. If that is true
 // of all endpoints, the configuration is wrong, and retries cannot help.
-func (s *shared) leaveUnexpected(e *endpoint, t *attemptLog, p *pacer, why error) (done bool, err error) {
+func (s *Caller) leaveUnexpected(e *endpoint, t *attemptLog, p *pacer, why error) (done bool, err error) {
 	s.leave(e, why)
 	if t.strange++; t.strange >= len(p.list) {
 		problem := &idem.Error{Code: idem.CodeUnavailable, Detail: "no endpoint is a node of onced: check the endpoints", Applied: idem.AppliedUnknown}
@@ -201,24 +201,3 @@ func (p *pacer) NextBackOff() time.Duration {
 
 // Reset implements backoff.BackOff.
 func (p *pacer) Reset() { p.jitter.Reset() }
-
-// pause sleeps for d, or until ctx ends.
-func pause(ctx context.Context, d time.Duration) error {
-	if d <= 0 {
-		return context.Cause(ctx)
-	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
-// problemOf returns the *idem.Error in err, or nil.
-func problemOf(err error) *idem.Error {
-	p, _ := errors.AsType[*idem.Error](err)
-	return p
-}

@@ -1,4 +1,4 @@
-package client
+package apicall
 
 import (
 	"fmt"
@@ -30,3 +30,6 @@ func (g *generation) hear(e *endpoint, h http.Header) error {
 		}
 	}
 }
+
+// Generation returns the highest generation that an answer has named.
+func (s *Caller) Generation() uint64 { return s.generation.highest.Load() }

@@ -1,4 +1,4 @@
-package client
+package apicall
 
 import (
 	"context"
@@ -52,11 +52,11 @@ func (l *discovery) asked(ok bool, now time.Time) {
 }
 
 // learn asks e, which has just answered, for the members if that is due.
-func (s *shared) learn(e *endpoint, header http.Header) {
+func (s *Caller) learn(e *endpoint, header http.Header) {
 	if s.learner == nil || e.path || !s.learner.due(header.Get("Onced-Members"), time.Now()) {
 		return
 	}
-	started := s.background.start(func(ctx context.Context) {
+	started := s.Go(func(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, learnTimeout)
 		defer cancel()
 		told, err := s.members(ctx, e)
@@ -71,16 +71,16 @@ func (s *shared) learn(e *endpoint, header http.Header) {
 }
 
 // members returns the endpoints of the nodes that e lists.
-func (s *shared) members(ctx context.Context, e *endpoint) ([]*endpoint, error) {
-	a, err := s.send(ctx, e, &request{method: http.MethodGet, path: "/v1/cluster"}, time.Time{}, learnTimeout)
+func (s *Caller) members(ctx context.Context, e *endpoint) ([]*endpoint, error) {
+	a, err := s.send(ctx, e, &Request{Method: http.MethodGet, Path: "/v1/cluster"}, time.Time{}, learnTimeout)
 	if err != nil {
 		return nil, err
 	}
-	if a.status != http.StatusOK {
+	if a.Status != http.StatusOK {
 		return nil, errStrange(e, a)
 	}
 	var status idem.ClusterStatus
-	if err := json.Unmarshal(a.body, &status); err != nil {
+	if err := json.Unmarshal(a.Body, &status); err != nil {
 		return nil, err
 	}
 	var told []*endpoint

@@ -1,4 +1,4 @@
-package client
+package apicall
 
 import (
 	"bytes"
@@ -19,27 +19,27 @@ import (
 // maxAnswerBytes limits the size of an answer. The largest ones are pages of records.
 const maxAnswerBytes = 64 << 20
 
-// request is a call as it is sent in every try. Its body, including the attemptId or
+// Request is a call as it is sent in every try. Its body, including the attemptId or
 // token, is the same each time; renew changes only the wait.
-type request struct {
-	method string
-	path   string // with its query
-	body   []byte
-	match  uint64                          // version that the resource must have; 0: any
-	wait   time.Duration                   // how long the node may let the call wait, in addition to deciding it
-	renew  func(ctx context.Context) error // if not nil, updates body and wait before each try
-	claims bool                            // the call has no token, so it must do nothing if it is applied after its caller has gone
-	unsure bool                            // set by call: a try without an answer may have been applied
+type Request struct {
+	Method string
+	Path   string // with its query
+	Body   []byte
+	Match  uint64                          // version that the resource must have; 0: any
+	Wait   time.Duration                   // how long the node may let the call wait, in addition to deciding it
+	Renew  func(ctx context.Context) error // if not nil, updates body and wait before each try
+	Claims bool                            // the call has no token, so it must do nothing if it is applied after its caller has gone
+	Unsure bool                            // set by call: a try without an answer may have been applied
 }
 
-// answer is a complete answer.
-type answer struct {
-	status int
-	header http.Header
-	body   []byte
-	// sent is when this try started, with a monotonic reading. A lease counts from here
+// Answer is a complete answer.
+type Answer struct {
+	Status int
+	Header http.Header
+	Body   []byte
+	// Sent is when this try started, with a monotonic reading. A lease counts from here
 	// (docs/SEMANTICS.md, section 1).
-	sent time.Time
+	Sent time.Time
 	// late means that the deadline in the try had already passed in log time. This
 	// client's estimate of log time was too old; the answer has corrected it.
 	late  bool
@@ -62,38 +62,38 @@ func (o once) Close() error               { return nil }
 // breaks. That would do no harm, because the attemptId or token is the same, but it
 // would not count against the budget. net/http still repeats a GET, and a call of which
 // nothing was written.
-func (s *shared) send(ctx context.Context, e *endpoint, r *request, deadline time.Time, limit time.Duration) (*answer, error) {
+func (s *Caller) send(ctx context.Context, e *endpoint, r *Request, deadline time.Time, limit time.Duration) (*Answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, r.method, e.base+r.path, nil)
+	req, err := http.NewRequestWithContext(ctx, r.Method, e.base+r.Path, nil)
 	if err != nil {
 		return nil, err
 	}
-	if r.body != nil {
-		req.Body, req.ContentLength = once{bytes.NewReader(r.body)}, int64(len(r.body))
+	if r.Body != nil {
+		req.Body, req.ContentLength = once{bytes.NewReader(r.Body)}, int64(len(r.Body))
 		req.Header.Set("Content-Type", "application/json")
 	}
 	req.Header.Set("Accept", "application/json")
 	req.Header.Set("User-Agent", "onced-go")
-	req.Header.Set("Onced-Timeout", nodeTimeout(limit-r.wait).String())
+	req.Header.Set("Onced-Timeout", nodeTimeout(limit-r.Wait).String())
 	until := ""
-	if r.claims {
+	if r.Claims {
 		until = s.logTime.header(deadline)
 	}
 	if until != "" {
 		req.Header.Set("Onced-Deadline", until)
 	}
-	if r.match != 0 {
-		req.Header.Set("If-Match", `"`+strconv.FormatUint(r.match, 10)+`"`)
+	if r.Match != 0 {
+		req.Header.Set("If-Match", `"`+strconv.FormatUint(r.Match, 10)+`"`)
 	}
-	if r.claims {
-		showSpan(ctx, req.Header)
+	if r.Claims {
+		s.ShowSpan(ctx, req.Header)
 	}
-	a := &answer{token: s.token.get()}
+	a := &Answer{token: s.Token.get()}
 	if a.token != "" {
 		req.Header.Set("Authorization", "Bearer "+a.token)
 	}
-	a.sent = time.Now()
+	a.Sent = time.Now()
 	res, err := s.http.Do(req)
 	if err != nil {
 		return nil, err
@@ -102,14 +102,14 @@ func (s *shared) send(ctx context.Context, e *endpoint, r *request, deadline tim
 	if err := s.generation.hear(e, res.Header); err != nil {
 		return nil, err
 	}
-	a.status, a.header = res.StatusCode, res.Header
-	s.logTime.hear(a.header, a.sent, r.wait > 0)
-	a.late = until != "" && a.header.Get("Onced-Time") > until
-	a.body, err = io.ReadAll(io.LimitReader(res.Body, maxAnswerBytes+1))
+	a.Status, a.Header = res.StatusCode, res.Header
+	s.logTime.hear(a.Header, a.Sent, r.Wait > 0)
+	a.late = until != "" && a.Header.Get("Onced-Time") > until
+	a.Body, err = io.ReadAll(io.LimitReader(res.Body, maxAnswerBytes+1))
 	if err != nil {
 		return nil, err
 	}
-	if len(a.body) > maxAnswerBytes {
+	if len(a.Body) > maxAnswerBytes {
 		return nil, fmt.Errorf("%s: the answer is larger than %d bytes", e.base, maxAnswerBytes)
 	}
 	return a, nil
@@ -128,23 +128,18 @@ func neverSent(err error) bool {
 	return ok && op.Op == "dial"
 }
 
-// unexpectedResponse is an answer that no node of onced sends.
-type unexpectedResponse struct{ text string }
-
-func (e *unexpectedResponse) Error() string { return e.text }
-
-func errStrange(e *endpoint, a *answer) error {
-	return &unexpectedResponse{fmt.Sprintf("%s answered %d (%s), and not as a node of onced does", e.base, a.status, a.header.Get("Content-Type"))}
+func errStrange(e *endpoint, a *Answer) error {
+	return fmt.Errorf("%s answered %d (%s), and not as a node of onced does", e.base, a.Status, a.Header.Get("Content-Type"))
 }
 
 // refusal reads an answer that is not a 2xx. final means that a retry would get the
 // same answer.
-func refusal(e *endpoint, a *answer) (problem *idem.Error, final bool, cause error) {
+func refusal(e *endpoint, a *Answer) (problem *idem.Error, final bool, cause error) {
 	var p idem.Problem
-	if err := json.Unmarshal(a.body, &p); err == nil && p.Code != "" && p.Status == a.status {
-		problem = problemError(&p)
+	if err := json.Unmarshal(a.Body, &p); err == nil && p.Code != "" && p.Status == a.Status {
+		problem = ProblemError(&p)
 		if problem.RetryAfter == 0 {
-			problem.RetryAfter = retryAfter(a.header)
+			problem.RetryAfter = retryAfter(a.Header)
 		}
 		switch p.Code {
 		case idem.CodeUnavailable, idem.CodeOverloaded, idem.CodeInternal:
@@ -154,7 +149,7 @@ func refusal(e *endpoint, a *answer) (problem *idem.Error, final bool, cause err
 	}
 	// Not an answer of a node, but of a proxy or of something else.
 	cause = errStrange(e, a)
-	switch a.status {
+	switch a.Status {
 	case http.StatusRequestEntityTooLarge:
 		return &idem.Error{Code: idem.CodeRequestTooLarge}, true, cause
 	case http.StatusUnauthorized:
@@ -163,12 +158,12 @@ func refusal(e *endpoint, a *answer) (problem *idem.Error, final bool, cause err
 		return &idem.Error{Code: idem.CodeForbidden}, true, cause
 	}
 	return &idem.Error{
-		Code: idem.CodeUnavailable, Applied: idem.AppliedUnknown, RetryAfter: retryAfter(a.header),
+		Code: idem.CodeUnavailable, Applied: idem.AppliedUnknown, RetryAfter: retryAfter(a.Header),
 	}, false, cause
 }
 
-// problemError converts p to the error that callers get with errors.As.
-func problemError(p *idem.Problem) *idem.Error {
+// ProblemError converts p to the error that callers get with errors.As.
+func ProblemError(p *idem.Problem) *idem.Error {
 	err := &idem.Error{
 		Code: p.Code, Detail: p.Detail, Applied: p.Applied,
 		RetryAfter: time.Duration(p.RetryAfterMs) * time.Millisecond,

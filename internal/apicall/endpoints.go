@@ -1,4 +1,4 @@
-package client
+package apicall
 
 import (
 	"fmt"
@@ -48,7 +48,7 @@ func parseEndpoint(s string) (*endpoint, error) {
 	u, err := url.Parse(full)
 	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "" ||
 		u.User != nil || u.RawQuery != "" || u.Fragment != "" {
-		return nil, invalid(fmt.Sprintf("endpoint %q is not a base URL such as %s", s, DefaultEndpoint))
+		return nil, invalid(fmt.Sprintf("endpoint %q is not a base URL such as http://127.0.0.1:4747", s))
 	}
 	return &endpoint{base: full, scheme: u.Scheme, host: u.Host, path: u.Path != ""}, nil
 }
@@ -117,7 +117,7 @@ func (e *endpoint) neighbour(address string) *endpoint {
 func (e *endpoint) exposes() bool { return e.scheme != "https" && !onlyThere(e.host) }
 
 // keepSecret refuses endpoints to which t must not be sent.
-func (s *endpoints) keepSecret(t *token) error {
+func (s *endpoints) keepSecret(t *Token) error {
 	for _, e := range s.given {
 		if t.get() != "" && e.exposes() {
 			return invalid("the token is not sent to " + e.base + ", where everybody on the way could read it: use https, or no token")

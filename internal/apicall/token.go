@@ -1,4 +1,4 @@
-package client
+package apicall
 
 import (
 	"os"
@@ -10,8 +10,8 @@ import (
 // tokenEvery is how often the token file is read while calls are made.
 const tokenEvery = 5 * time.Second
 
-// token is the token that calls send. It is fixed, or comes from a file.
-type token struct {
+// Token is the token that calls send. It is fixed, or comes from a file.
+type Token struct {
 	path string // "": the token is fixed
 
 	mu   sync.Mutex // guards all below
@@ -19,9 +19,18 @@ type token struct {
 	read time.Time
 }
 
+// FixedToken returns the token text. "" means no token.
+func FixedToken(text string) (*Token, error) { return &Token{text: text}, checkToken(text) }
+
+// TokenFile returns the token that is in a file.
+func TokenFile(path string) (*Token, error) {
+	text, err := readToken(path)
+	return &Token{path: path, text: text, read: time.Now()}, err
+}
+
 // get returns the token, or "" for none. If the file cannot be read, for example
 // because it is being replaced, get returns the previous token.
-func (t *token) get() string {
+func (t *Token) get() string {
 	if t.path == "" {
 		return t.text
 	}
@@ -38,7 +47,7 @@ func (t *token) get() string {
 
 // refused reports whether the file has a different token from the one that a node has
 // refused, so that the call can be repeated.
-func (t *token) refused(sent string) bool {
+func (t *Token) refused(sent string) bool {
 	if t.path == "" {
 		return false
 	}

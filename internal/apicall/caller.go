@@ -1,0 +1,60 @@
+// Package apicall sends calls to the HTTP API of a cluster, for package client and for
+// the command line. It chooses the node, tells a node's answer from anything else, and
+// knows whether a call that failed may have been applied.
+package apicall
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"time"
+)
+
+// Config configures a Caller. The options of package client describe its fields.
+type Config struct {
+	Transport                http.RoundTripper
+	Token                    *Token
+	Budget, TryTimeout       time.Duration
+	FirstPause, LongestPause time.Duration
+	Discover                 bool
+	Log                      *slog.Logger
+	ShowSpan                 func(context.Context, http.Header) // adds the trace to a call that claims
+}
+
+// Caller calls one cluster, and remembers what its answers have told. It is safe for
+// concurrent use.
+type Caller struct {
+	Config
+	*background
+	http       *http.Client
+	endpoints  *endpoints
+	logTime    logTime
+	generation generation
+	learner    *discovery // nil: discovery is off
+}
+
+// New returns a Caller for the nodes with these base URLs, at least one.
+func New(urls []string, c Config) (*Caller, error) {
+	set, err := newEndpoints(urls)
+	if err != nil {
+		return nil, err
+	}
+	s := &Caller{Config: c, background: newBackground(), endpoints: set, http: &http.Client{
+		Transport: c.Transport,
+		// A node never redirects. Anything that does is not a node, and must not
+		// decide where the call is sent.
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}}
+	if c.Discover {
+		s.learner = &discovery{}
+	}
+	return s, set.keepSecret(c.Token)
+}
+
+// Endpoints returns the known base URLs, in the order in which a call would try them.
+func (s *Caller) Endpoints() (urls []string) {
+	for _, e := range s.endpoints.order() {
+		urls = append(urls, e.base)
+	}
+	return urls
+}
