@@ -15,7 +15,7 @@ import (
 // programs: however many releases there are, they never displace a person's
 // verdict.
 const (
-	AuditKept       = 10_000  // newest entries by programs: release, doubt, cancel
+	AuditKept       = 10_000  // newest entries by programs: release, doubt, cancel, redrive
 	AuditKeptPeople = 100_000 // newest entries by people: resolve, changes of namespaces and so on
 	AuditKeptFor    = 90 * 24 * time.Hour
 )
@@ -43,7 +43,7 @@ func newAuditTrail() auditTrail {
 // treeOf returns the tree for an action. Programs cancel keys, too.
 func (a auditTrail) treeOf(action string) *btree.BTreeG[auditItem] {
 	switch action {
-	case "release", "doubt", "cancel":
+	case "release", "doubt", "cancel", "redrive":
 		return a.programs
 	}
 	return a.people

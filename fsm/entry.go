@@ -208,9 +208,6 @@ func appendCommand(b []byte, c *Command) ([]byte, error) {
 	b = appendTextField(b, 20, c.Actor)
 	b = appendUintField(b, 21, uint64(c.Verdict))
 	b = appendTextField(b, 22, c.CorrelationId)
-	if nextLevel(c) {
-		b = appendBoolField(b, nextLevelField, true)
-	}
 	var err error
 	if c.Policy != nil {
 		b, err = appendMessage(b, 23, c.Policy, err)
@@ -250,6 +247,8 @@ func appendCommand(b []byte, c *Command) ([]byte, error) {
 	}
 	b = appendTextField(b, 60, c.Probe)
 	b = appendTextField(b, 61, c.Traceparent)
+	b = appendUintField(b, 70, uint64(c.RedriveForUs))
+	b = appendBoolField(b, 71, c.AllAttempts)
 	if err == nil && !isUTF8(c) {
 		err = errNotUTF8
 	}
@@ -404,12 +403,6 @@ func readRareField(f *fields, c *Command) {
 		c.Level = uint32(f.varint())
 	case 39:
 		c.Hold = f.bool()
-	case nextLevelField:
-		if !withNextLevel {
-			f.unknown()
-			return
-		}
-		f.bool()
 	case 40:
 		c.Credential = f.string()
 	case 41:
@@ -424,6 +417,10 @@ func readRareField(f *fields, c *Command) {
 		c.Probe = f.string()
 	case 61:
 		c.Traceparent = f.string()
+	case 70:
+		c.RedriveForUs = int64(f.varint())
+	case 71:
+		c.AllAttempts = f.bool()
 	default:
 		f.unknown()
 	}

@@ -11,7 +11,11 @@ import (
 // its active level. The log raises that level only when every node knows the next
 // one. Until then nothing new is used, so the previous version can read all data
 // and continue with it. Each version also knows the level below its own.
-const Level = 2
+const Level = 3
+
+// ClosedLevel is the highest level that gains no more rules. An existing cluster
+// rises beyond it only if a person asks for that.
+const ClosedLevel = 2
 
 // feature is an operation or field that came after level 1.
 type feature struct {
@@ -23,7 +27,6 @@ type feature struct {
 // rule that changes without a new operation or field must check Machine.Level where
 // it is applied.
 var features = []feature{
-	{2, nextLevel},
 	{2, func(c *Command) bool {
 		return c.Op == fsmpb.Op_OP_TOKEN_PUT || c.Op == fsmpb.Op_OP_TOKEN_DELETE || c.Grant != nil || c.Credential != ""
 	}},
@@ -34,6 +37,7 @@ var features = []feature{
 		return c.Op >= fsmpb.Op_OP_NAMESPACE_HOLD && c.Op <= fsmpb.Op_OP_REDACT || len(c.Settlements) > 0 || c.Policy != nil && c.Policy.BirthLeadUs != nil
 	}},
 	{2, func(c *Command) bool { return c.Probe != "" || c.Traceparent != "" }},
+	{3, func(c *Command) bool { return c.RedriveForUs != 0 || c.AllAttempts }},
 }
 
 // LevelOf returns the level that a command needs.
@@ -74,3 +78,6 @@ func (m *Machine) setLevel(c *Command) Result {
 	}
 	return Result{Outcome: OutcomeDone, Changed: true}
 }
+
+// Level returns the active feature level of the view.
+func (v *View) Level() uint32 { return max(1, v.header.Level) }

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -12,7 +13,7 @@ import (
 
 // TestEverythingNewHasALevel checks that everything in a command that level 1 lacks
 // is in the table of features: a version that knows only level 1 halts at it.
-// testdata/level_1.txt must never change.
+// The files testdata/level_N.txt of closed levels must never change.
 func TestEverythingNewHasALevel(t *testing.T) {
 	t.Parallel()
 	commands := map[string]*Command{}
@@ -26,16 +27,21 @@ func TestEverythingNewHasALevel(t *testing.T) {
 		c := new(Command)
 		return c, c.ProtoReflect()
 	}, func(name string, c *Command) { commands[name] = c })
-	names := make([]string, 0, len(commands))
-	for name := range commands {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	first := strings.Fields(string(golden(t, "level_1.txt", []byte(strings.Join(names, "\n")+"\n"))))
-	for _, name := range names {
-		_, old := slices.BinarySearch(first, name)
-		if need := LevelOf(commands[name]); old != (need == 1) || need > Level {
-			t.Errorf("%s needs level %d: what level 1 has not must be in the table of features (fsm/level.go), with the level that is open", name, need)
+	for level := uint32(1); level <= ClosedLevel; level++ {
+		var names []string
+		for name, c := range commands {
+			if need := LevelOf(c); need <= level {
+				names = append(names, name)
+			} else if need > Level {
+				t.Errorf("%s needs level %d, which this version does not know", name, need)
+			}
+		}
+		slices.Sort(names)
+		closed := strings.Fields(string(golden(t, fmt.Sprintf("level_%d.txt", level), []byte(strings.Join(names, "\n")+"\n"))))
+		for name, c := range commands {
+			if slices.Contains(closed, name) != (LevelOf(c) <= level) {
+				t.Errorf("%s needs level %d, and level %d is closed: what is new must be in the table of features (fsm/level.go), with the level that is open", name, LevelOf(c), level)
+			}
 		}
 	}
 }

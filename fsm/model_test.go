@@ -45,6 +45,8 @@ type modelRecord struct {
 	spent                           string // attempts, one letter each
 	ttl, keep                       time.Duration
 	laxLease, laxExpired            bool
+	from, until                     Time // the window of redriveFor; 0: none
+	redrives                        uint32
 }
 
 type model struct {
@@ -177,6 +179,13 @@ func (d *model) call(c *Command) string {
 	if r != nil && row == "notapplied" && r.doubted && d.leases < r.lease && !c.Sure {
 		return "in_flight"
 	}
+	redrive := row == "other" && strings.IndexByte("ULD", column) >= 0 && (r.until != 0 || c.RedriveForUs != 0)
+	if redrive {
+		if refusal := d.noRedrive(r, c); refusal != "" {
+			return refusal
+		}
+		column = 'L'
+	}
 	if r != nil && strings.Contains(r.spent, c.AttemptId) &&
 		(row == "other" && strings.IndexByte("RPLD", column) >= 0 || (row == "other" || row == "mine") && column == 'X') {
 		return "attempt_spent"
@@ -194,6 +203,12 @@ func (d *model) call(c *Command) string {
 	if !changes {
 		return answer
 	}
+	if r != nil && r.until != 0 && answer != "granted" {
+		fails := c.Op == fsmpb.Op_OP_FAIL || c.Verdict == failed
+		if row == "notapplied" && !c.AllAttempts || r.redrives > 0 && (row == "release" || fails && !c.AllAttempts || next == "P" && d.now >= r.until) {
+			return "uncertain"
+		}
+	}
 	if lost && (answer == "granted" || row == "cancel") {
 		return "held"
 	}
@@ -204,6 +219,7 @@ func (d *model) call(c *Command) string {
 	switch next {
 	case "P":
 		if answer == "granted" {
+			was := *r
 			created, spent := r.created, r.spent+r.attempt
 			spent = spent[max(0, len(spent)-spentKept):]
 			if column == 'X' {
@@ -216,9 +232,18 @@ func (d *model) call(c *Command) string {
 				laxLease: p.RerunOnLeaseExpiry, laxExpired: p.RerunOnExpired,
 				spent: spent, credentials: c.CredentialDigest,
 			}
+			if c.RedriveForUs != 0 {
+				r.laxLease, r.from, r.until = false, d.now, d.now+Time(c.RedriveForUs)
+			}
+			if redrive {
+				r.from, r.until, r.redrives, r.lease = was.from, min(was.until, was.from+Time(c.RedriveForUs)), was.redrives+1, was.lease
+			}
 			if c.Fingerprint != "" {
 				d.latest[c.Namespace+"/"+c.Fingerprint] = key
 			}
+		}
+		if r.redrives > 0 {
+			p.Lease = min(p.Lease, r.until.Sub(d.now))
 		}
 		r.lease = max(r.lease, d.leases.Add(p.Lease+p.Lease/1000))
 	case "D":
@@ -240,6 +265,21 @@ func (d *model) call(c *Command) string {
 		r.laxExpired = r.laxExpired && p.RerunOnExpired
 	}
 	return answer
+}
+
+// noRedrive returns the refusal of a redrive, or "".
+func (d *model) noRedrive(r *modelRecord, c *Command) string {
+	switch {
+	case strings.Contains(r.spent, c.AttemptId):
+		return "attempt_spent"
+	case r.credentials != c.CredentialDigest, d.now.Add(d.policy[c.Namespace].Lease) > min(r.until, r.from+Time(c.RedriveForUs)):
+		return "uncertain"
+	case d.held[c.Namespace] != 0:
+		return "held"
+	case r.doubted: // the windows here are shorter than the pause
+		return "in_flight"
+	}
+	return ""
 }
 
 // settle records an outcome without a claim.
@@ -345,6 +385,11 @@ func TestMachineAgainstModel(t *testing.T) {
 			d.policy[ns], _ = Preset("strict")
 			setPolicy(ns, policies[rapid.IntRange(0, 3).Draw(rt, "policy")])
 		}
+		// A third of the runs is about redrives, with one key so that they happen.
+		keys, windows := keys, []int64{0}
+		if rapid.IntRange(0, 2).Draw(rt, "redrives") == 0 {
+			keys, windows = keys[:1], []int64{200_000, 40_000, 15_000, 0}
+		}
 		nsGen := rapid.SampledFrom([]string{"default", "team"})
 		for i := rapid.IntRange(1, 60).Draw(rt, "steps"); i > 0; i-- {
 			// Often jump exactly to an edge, or a microsecond beside it.
@@ -414,6 +459,7 @@ func TestMachineAgainstModel(t *testing.T) {
 					Verdict:          fsmpb.Verdict(rapid.IntRange(1, 3).Draw(rt, "verdict")),
 					CredentialDigest: rapid.SampledFrom([]string{"", "", "", "other"}).Draw(rt, "credentials"),
 					Unbound:          rapid.Bool().Draw(rt, "unbound"), Sure: rapid.Bool().Draw(rt, "sure"),
+					RedriveForUs: rapid.SampledFrom(windows).Draw(rt, "window"), AllAttempts: rapid.Bool().Draw(rt, "all attempts"),
 				}
 				if c.Op != fsmpb.Op_OP_RESOLVE {
 					c.Verdict = 0
@@ -485,6 +531,9 @@ func compareModel(rt *rapid.T, d *model, m *Machine) {
 			state: letter, attempt: r.AttemptID, digest: r.RequestDigest, operation: r.Operation, token: r.Token,
 			claims: r.Attempt, created: r.CreatedAt, lease: r.LeaseEnd,
 			laxLease: r.RerunOnLeaseExpiry, laxExpired: r.RerunOnExpired, gone: r.RetainedUntil,
+		}
+		if e := r.Effect; e != nil {
+			got.from, got.until, got.redrives = e.From, e.Until, e.Redrives
 		}
 		w := *want
 		got.credentials, got.spent, got.doubted, got.unbound = w.credentials, w.spent, r.Doubted(), r.Unbound

@@ -23,6 +23,7 @@ type Namespace struct {
 
 	CallerEpoch   uint32         // version of Policy.Caller, from 1
 	FormerCallers []FormerCaller // earlier rules that still have records, newest first
+	CallerInUse   bool           // a guard has claimed a key under the present rule, which is empty
 
 	HeldSince  Time // keys without a record are not granted; 0: not held
 	HoldReason string
@@ -66,6 +67,7 @@ func (m *Machine) namespacePut(c *Command) Result {
 			return refuseField(&FieldError{"caller", "was changed too often: records of " + strconv.Itoa(MaxFormerKeys) + " former rules are still kept; change it when the oldest are gone"})
 		}
 		n.CallerEpoch++
+		n.CallerInUse = false
 	}
 	n.Version++
 	n.Policy = policy
@@ -187,6 +189,20 @@ func changeCaller(sp *namespaceState) ([]FormerCaller, bool) {
 	return append([]FormerCaller{now}, ns.FormerCallers...), len(ns.FormerCallers) < MaxFormerKeys
 }
 
+// CallerInUseLevel is the feature level from which Namespace.CallerInUse is kept.
+const CallerInUseLevel = 3
+
+// noteCallerInUse remembers that a guard serves by the empty caller rule, so that a
+// middleware beside it leaves that rule alone. c is a reserve that was granted.
+func (m *Machine) noteCallerInUse(sp *namespaceState, c *Command) {
+	if c.CallerEpoch == 0 || sp.ns.CallerInUse || sp.ns.Policy.Caller != "" || m.Level() < CallerInUseLevel {
+		return
+	}
+	ns := *sp.ns
+	ns.CallerInUse = true
+	m.putNamespace(&ns)
+}
+
 // forgetFormers drops the former caller rules that have no records left.
 func (m *Machine) forgetFormers(sp *namespaceState) {
 	if len(sp.ns.FormerCallers) == 0 {
@@ -296,7 +312,7 @@ func namespaceToProto(ns *Namespace) *fsmpb.Namespace {
 		Name: ns.Name, Version: ns.Version, Policy: policyToProto(&ns.Policy), Retired: ns.Retired,
 		HorizonUs: int64(ns.Horizon), CreatedAtUs: int64(ns.CreatedAt), UpdatedAtUs: int64(ns.UpdatedAt),
 		LastChangeId: ns.lastChangeID, CallerEpoch: ns.CallerEpoch, FormerCallers: formersToProto(ns.FormerCallers),
-		HeldSinceUs: int64(ns.HeldSince), HoldReason: ns.HoldReason,
+		HeldSinceUs: int64(ns.HeldSince), HoldReason: ns.HoldReason, CallerInUse: ns.CallerInUse,
 	}
 }
 
@@ -305,7 +321,7 @@ func namespaceFromProto(p *fsmpb.Namespace) *Namespace {
 		Name: p.Name, Version: p.Version, Policy: policyFromProto(p.Policy), Retired: p.Retired,
 		Horizon: Time(p.HorizonUs), CreatedAt: Time(p.CreatedAtUs), UpdatedAt: Time(p.UpdatedAtUs),
 		lastChangeID: p.LastChangeId, CallerEpoch: p.CallerEpoch, FormerCallers: formersFromProto(p.FormerCallers),
-		HeldSince: Time(p.HeldSinceUs), HoldReason: p.HoldReason,
+		HeldSince: Time(p.HeldSinceUs), HoldReason: p.HoldReason, CallerInUse: p.CallerInUse,
 	}
 }
 

@@ -24,6 +24,7 @@ const (
 	flagRare    // there are fields that few records have
 	flagClaim   // there are fields about the claim
 	flagSource  // there is a probe or a trace
+	flagEffect
 )
 
 // pack appends r without its response.
@@ -48,6 +49,7 @@ func pack(b []byte, r *Record) packed {
 		{rare, flagRare},
 		{claim, flagClaim},
 		{source, flagSource},
+		{r.Effect != nil, flagEffect},
 	} {
 		if f.set {
 			flags |= f.bit
@@ -99,6 +101,11 @@ func pack(b []byte, r *Record) packed {
 	}
 	if source {
 		b = packText(packText(b, r.Probe), r.Traceparent)
+	}
+	if e := r.Effect; e != nil {
+		b = binary.AppendVarint(packText(b, e.ID), int64(e.From-r.CreatedAt))
+		b = binary.AppendVarint(b, int64(e.Until-r.CreatedAt))
+		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(e.Redrives)), e.Generation)
 	}
 	return b
 }
@@ -199,6 +206,9 @@ func unpack(b packed, namespace, key string) *Record {
 	}
 	if flags&flagSource != 0 {
 		r.Probe, r.Traceparent = d.string(), d.string()
+	}
+	if flags&flagEffect != 0 {
+		r.Effect = &Effect{ID: d.string(), From: r.CreatedAt + d.time(), Until: r.CreatedAt + d.time(), Redrives: uint32(d.uint()), Generation: d.uint()}
 	}
 	if len(d.b) > 0 {
 		r.Response = d.b[:len(d.b):len(d.b)]

@@ -64,6 +64,9 @@ func anyRecord(rt *rapid.T) *Record {
 			r.Spent = append(r.Spent, rapid.Uint64().Draw(rt, "spent id"))
 		}
 	}
+	if flag.Draw(rt, "effect") {
+		r.Effect = &Effect{ID: text("effect"), From: at("from"), Until: at("until"), Redrives: rapid.Uint32().Draw(rt, "redrives"), Generation: rapid.Uint64().Draw(rt, "generation")}
+	}
 	if flag.Draw(rt, "resolution") {
 		r.Resolution = &Resolution{Actor: text("actor"), Reason: text("reason"), At: at("said"), UncertainSince: at("since")}
 	}

@@ -79,6 +79,7 @@ type Record struct {
 	Traceparent      string   // the trace span of the claim, for those who get its outcome
 	CallerEpoch      uint32   // version of the caller rule that formed the key
 	Resolution       *Resolution
+	Effect           *Effect // nil unless it was claimed with redriveFor
 }
 
 // Resolution says who decided what became of an attempt, if it was not the holder.

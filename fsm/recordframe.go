@@ -81,7 +81,11 @@ func appendRecordFrame(b []byte, r *Record) []byte {
 	}
 	b = appendFixedField(b, 44, r.ResponseHash)
 	b = appendTextField(b, 60, r.Probe)
-	return appendTextField(b, 61, r.Traceparent)
+	b = appendTextField(b, 61, r.Traceparent)
+	if r.Effect != nil {
+		b = appendPart(b, 70, marshalled(effectToProto(r.Effect)))
+	}
+	return b
 }
 
 // readRecordFrame parses what appendRecordFrame wrote. It refuses unknown fields.
@@ -211,6 +215,12 @@ func readLaterField(f *fields, r *Record) {
 		r.Probe = f.string()
 	case 61:
 		r.Traceparent = f.string()
+	case 70:
+		p := readMessage[fsmpb.Effect](f, nil)
+		if r.Effect != nil || strange(p) {
+			f.unknown()
+		}
+		r.Effect = effectFromProto(p)
 	default:
 		f.unknown()
 	}
@@ -269,6 +279,7 @@ func recordToProto(p *fsmpb.Record, r *Record) {
 	p.KeyBornUs = int64(r.KeyBorn)
 	p.Unbound = r.Unbound
 	p.CallerEpoch = r.CallerEpoch
+	p.Effect = effectToProto(r.Effect)
 	p.Resolution = nil
 	if s := r.Resolution; s != nil {
 		p.Resolution = &fsmpb.Resolution{Actor: s.Actor, Reason: s.Reason, AtUs: int64(s.At), UncertainSinceUs: int64(s.UncertainSince)}
@@ -321,6 +332,7 @@ func recordFromProto(p *fsmpb.Record) *Record {
 		KeyBorn:            Time(p.KeyBornUs),
 		Unbound:            p.Unbound,
 		CallerEpoch:        p.CallerEpoch,
+		Effect:             effectFromProto(p.Effect),
 	}
 	if p.Resolution != nil {
 		r.Resolution = resolutionFromProto(p.Resolution)
@@ -340,4 +352,18 @@ func previousFromProto(q *fsmpb.PreviousAttempt) *PreviousAttempt {
 
 func resolutionFromProto(p *fsmpb.Resolution) *Resolution {
 	return &Resolution{Actor: p.Actor, Reason: p.Reason, At: Time(p.AtUs), UncertainSince: Time(p.UncertainSinceUs)}
+}
+
+func effectToProto(e *Effect) *fsmpb.Effect {
+	if e == nil {
+		return nil
+	}
+	return &fsmpb.Effect{Id: e.ID, FromUs: int64(e.From), UntilUs: int64(e.Until), Redrives: e.Redrives, Generation: e.Generation}
+}
+
+func effectFromProto(p *fsmpb.Effect) *Effect {
+	if p == nil {
+		return nil
+	}
+	return &Effect{ID: p.Id, From: Time(p.FromUs), Until: Time(p.UntilUs), Redrives: p.Redrives, Generation: p.Generation}
 }

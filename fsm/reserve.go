@@ -50,6 +50,8 @@ func (m *Machine) reserve(sp *namespaceState, c *Command) Result {
 		return replay(r, sp.ns, c)
 	case r.Status == Pending && r.AttemptID == c.AttemptId: // row 9
 		return m.resume(sp, r, c)
+	case r.UncertainAt(m.lease) && (r.Effect != nil || c.RedriveForUs > 0): // in place of rows 10 to 14
+		return m.redrive(sp, r, c, key)
 	case r.UncertainAt(m.lease) && !mayTakeOver(r, sp.ns): // row 10
 		return refuseUncertain(r)
 	case r.Status == Released && r.AttemptID == c.AttemptId, r.spent(c.AttemptId): // row 11
@@ -172,6 +174,10 @@ func (m *Machine) claim(sp *namespaceState, old *Record, c *Command, key, ended 
 		}
 	}
 	r.Token = m.nextToken()
+	if c.RedriveForUs > 0 {
+		m.bindEffect(r, old, c)
+	}
+	m.noteCallerInUse(sp, c)
 	m.put(sp, r)
 	if c.Fingerprint != "" {
 		m.pointFingerprint(r)
@@ -184,19 +190,21 @@ func (m *Machine) claim(sp *namespaceState, old *Record, c *Command, key, ended 
 // is refused.
 func (m *Machine) resume(sp *namespaceState, r *Record, c *Command) Result {
 	switch {
+	case m.mustStop(r):
+		return refuseRenewal(r)
 	case r.Doubted():
 		return refuseUncertain(r)
 	case m.mayBeSpent(sp.ns, r):
 		return refuseHeld(sp.ns, r)
 	}
 	changed := m.renew(sp, r, c)
-	return Result{Outcome: OutcomeReserved, Record: r, Resumed: true, Changed: changed, LeaseRemaining: m.leaseLeft(r)}
+	return Result{Outcome: OutcomeReserved, Record: r, Resumed: true, Changed: changed, LeaseRemaining: m.inWindow(r, m.leaseLeft(r))}
 }
 
 // renew restarts the lease now. It never shortens it.
 func (m *Machine) renew(sp *namespaceState, r *Record, c *Command) bool {
 	n := *r
-	if !m.grantLease(&n, leaseFor(c, &sp.ns.Policy)) {
+	if !m.grantLease(&n, m.inWindow(r, leaseFor(c, &sp.ns.Policy))) {
 		return false
 	}
 	m.take(sp, r)

@@ -37,6 +37,9 @@ func (m *Machine) resolve(sp *namespaceState, r *Record, c *Command) Result {
 	if res, stale := staleVersion(c, r); stale {
 		return res
 	}
+	if res, no := refuseNo(r, c, verdict); no {
+		return res
+	}
 	if verdict == Released {
 		m.free(sp, r, c)
 	} else {

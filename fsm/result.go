@@ -167,7 +167,7 @@ func (r *Result) Proto() *fsmpb.Result {
 			Name: ns.Name, Version: ns.Version, Policy: policyToProto(&ns.Policy),
 			CreatedAtUs: int64(ns.CreatedAt), UpdatedAtUs: int64(ns.UpdatedAt),
 			CallerEpoch: ns.CallerEpoch, FormerCallers: formersToProto(ns.FormerCallers),
-			HeldSinceUs: int64(ns.HeldSince), HoldReason: ns.HoldReason,
+			HeldSinceUs: int64(ns.HeldSince), HoldReason: ns.HoldReason, CallerInUse: ns.CallerInUse,
 		}
 	}
 	return p
@@ -190,7 +190,7 @@ func ResultFromProto(p *fsmpb.Result) Result {
 			Name: v.Name, Version: v.Version, Policy: policyFromProto(v.Policy),
 			CreatedAt: Time(v.CreatedAtUs), UpdatedAt: Time(v.UpdatedAtUs),
 			CallerEpoch: v.CallerEpoch, FormerCallers: formersFromProto(v.FormerCallers),
-			HeldSince: Time(v.HeldSinceUs), HoldReason: v.HoldReason,
+			HeldSince: Time(v.HeldSinceUs), HoldReason: v.HoldReason, CallerInUse: v.CallerInUse,
 		}
 	}
 	return r

@@ -26,6 +26,9 @@ func (m *Machine) settle(sp *namespaceState, r *Record, c *Command, verdict Stat
 	if res, stale := staleVersion(c, r); stale {
 		return res
 	}
+	if res, no := refuseNo(r, c, verdict); no {
+		return res
+	}
 	m.recordOutcome(sp, r, c, verdict)
 	return Result{Outcome: outcome, Record: r, Changed: true}
 }
@@ -74,6 +77,9 @@ func (m *Machine) release(sp *namespaceState, r *Record, c *Command) Result {
 	if res, stale := staleVersion(c, r); stale {
 		return res
 	}
+	if res, no := refuseNo(r, c, Released); no {
+		return res
+	}
 	m.free(sp, r, c)
 	m.trail(c, "release", attemptText(r))
 	return Result{Outcome: OutcomeReleased, Record: r, Changed: true}
@@ -103,6 +109,8 @@ func (m *Machine) extend(sp *namespaceState, r *Record, c *Command) Result {
 		return refuseSettled(r)
 	case r.Status != Pending:
 		return refuseGivenBack(r)
+	case m.mustStop(r):
+		return refuseRenewal(r)
 	case r.Doubted():
 		return refuseUncertain(r)
 	case m.mayBeLost(sp.ns, r):
@@ -112,7 +120,7 @@ func (m *Machine) extend(sp *namespaceState, r *Record, c *Command) Result {
 		return res
 	}
 	changed := m.renew(sp, r, c)
-	return Result{Outcome: OutcomeExtended, Record: r, Changed: changed, LeaseRemaining: m.leaseLeft(r)}
+	return Result{Outcome: OutcomeExtended, Record: r, Changed: changed, LeaseRemaining: m.inWindow(r, m.leaseLeft(r))}
 }
 
 // doubt records that the holder has stopped and does not know what became of its
@@ -157,8 +165,10 @@ func (m *Machine) grantLease(r *Record, d time.Duration) bool {
 }
 
 // leaseLeft returns the remaining lease that the holder of r is told, at least 0.
-func (m *Machine) leaseLeft(r *Record) time.Duration {
-	left := max(0, r.LeaseEnd.Sub(m.lease))
+func (m *Machine) leaseLeft(r *Record) time.Duration { return leaseLeftAt(r, m.lease) }
+
+func leaseLeftAt(r *Record, now LeaseTime) time.Duration {
+	left := max(0, r.LeaseEnd.Sub(now))
 	return (left - left/(leaseMargin+1)).Truncate(time.Microsecond)
 }
 

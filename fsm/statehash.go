@@ -153,6 +153,10 @@ func appendRecord(b []byte, r *Record) []byte {
 	if r.Traceparent != "" { // cannot be confused with a probe, which is a URL
 		b = appendString(b, r.Traceparent)
 	}
+	if e := r.Effect; e != nil { // neither text above has the length 0
+		b = appendTime(appendTime(appendString(append(b, 0), e.ID), e.From), e.Until)
+		b = appendUint(appendUint(b, uint64(e.Redrives)), e.Generation)
+	}
 	return b
 }
 
@@ -185,6 +189,9 @@ func appendNamespace(b []byte, ns *Namespace) []byte {
 	}
 	if ns.Held() {
 		b = appendString(appendTime(append(b, 'H'), ns.HeldSince), ns.HoldReason)
+	}
+	if ns.CallerInUse {
+		b = append(b, 'U')
 	}
 	return b
 }

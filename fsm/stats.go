@@ -18,6 +18,10 @@ type NamespaceStats struct {
 	Cancelled int64
 	Expired   int64 // committed or failed, and the ttl has ended; exact to the minute
 
+	// Of the uncertain claims with redriveFor, those that a retry may still settle, and
+	// those that it may not. Only the oldest claims are looked at: see mostEffects.
+	Redrivable, NotRedrivable int64
+
 	// OldestUncertain is the time since when the oldest uncertain claim has waited
 	// for a person; 0: there is none.
 	OldestUncertain Time
@@ -30,6 +34,7 @@ type Census struct {
 	now     Moment
 	after   string
 	counted map[string]NamespaceStats
+	read    int // records that the present step has read
 }
 
 // censusStep is how many namespaces a step counts.
@@ -44,8 +49,9 @@ func NewCensus(now Moment) *Census {
 // while more is true.
 func (c *Census) Step(m *Machine) (more bool) {
 	visited := 0
+	c.read = 0
 	m.names.Ascend(&Namespace{Name: c.after}, func(ns *Namespace) bool {
-		if visited == censusStep {
+		if visited == censusStep || visited > 1 && c.read >= mostEffects { // the first is the last of the step before
 			more = true
 			return false
 		}
@@ -77,34 +83,52 @@ func (c *Census) count(m *Machine, sp *namespaceState) NamespaceStats {
 		}
 	}
 	if pending := sp.count[Pending]; pending > 0 {
+		c.sortUncertain(m, sp.ns, &st)
 		m.countHeld(sp, c.now.Lease, &st)
 		st.Uncertain = pending - st.Pending
 	}
 	return st
 }
 
-// mostTakeovers limits how many claims that the next caller may take over are
-// skipped in the search for one that waits for a person.
-const mostTakeovers = 100
+// Apply waits while a census reads records. So in each namespace it stops after so
+// many uncertain claims with redriveFor, or so many without. The rest counts as
+// needing a person.
+const (
+	mostEffects = 1000
+	mostOthers  = 100
+)
 
-// countHeld counts the claims that somebody may be working on, and finds the oldest
-// one that waits for a person.
-func (m *Machine) countHeld(sp *namespaceState, now LeaseTime, st *NamespaceStats) {
-	o := order{kindPending, sp.ns.Name}
-	passed := 0
-	m.store.engine.Scan(m.store.left(o), func(place, _ []byte) bool {
+// sortUncertain finds the oldest claim that waits for a person, and counts those
+// that wait for a retry.
+func (c *Census) sortUncertain(m *Machine, ns *Namespace, st *NamespaceStats) {
+	others := 0
+	m.store.engine.Scan(m.store.left(order{kindPending, ns.Name}), func(place, _ []byte) bool {
 		_, from, key := splitTimed(place)
-		if LeaseTime(from) > now {
+		if LeaseTime(from) > c.now.Lease {
 			return false
 		}
-		r := m.store.find(sp.ns.Name, string(key))
-		if mayTakeOver(r, sp.ns) {
-			passed++
-			return passed < mostTakeovers
+		c.read++
+		r := m.store.find(ns.Name, string(key))
+		enough := st.Redrivable+st.NotRedrivable == mostEffects
+		switch {
+		case r.Effect == nil:
+			others++
+		case !enough && m.Redrivable(r, c.now):
+			st.Redrivable++
+			return true
+		default:
+			st.NotRedrivable++
 		}
-		st.OldestUncertain = r.UncertainSince()
-		return false
+		if st.OldestUncertain == 0 && !mayTakeOver(r, ns) {
+			st.OldestUncertain = r.UncertainSince()
+		}
+		return !enough && others < mostOthers
 	})
+}
+
+// countHeld counts the claims that somebody may be working on.
+func (m *Machine) countHeld(sp *namespaceState, now LeaseTime, st *NamespaceStats) {
+	o := order{kindPending, sp.ns.Name}
 	present := int64(now) / second
 	for in, n := range m.store.claims[o] {
 		if in > present {
@@ -192,6 +216,8 @@ func (s *NamespaceStats) add(o NamespaceStats) {
 	s.Released += o.Released
 	s.Cancelled += o.Cancelled
 	s.Expired += o.Expired
+	s.Redrivable += o.Redrivable
+	s.NotRedrivable += o.NotRedrivable
 	if s.OldestUncertain == 0 || o.OldestUncertain != 0 && o.OldestUncertain < s.OldestUncertain {
 		s.OldestUncertain = o.OldestUncertain
 	}

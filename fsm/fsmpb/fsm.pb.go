@@ -616,7 +616,11 @@ type Command struct {
 	// OP_RESERVE: the URL that says what became of the attempt.
 	Probe string `protobuf:"bytes,60,opt,name=probe,proto3" json:"probe,omitempty"`
 	// OP_RESERVE: the span of the call, in the form of W3C Trace Context.
-	Traceparent   string `protobuf:"bytes,61,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
+	Traceparent string `protobuf:"bytes,61,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
+	// OP_RESERVE: for how long a retry may be granted the key if it is uncertain.
+	RedriveForUs int64 `protobuf:"varint,70,opt,name=redrive_for_us,json=redriveForUs,proto3" json:"redrive_for_us,omitempty"`
+	// OP_FAIL, OP_RESOLVE: the verdict covers every attempt with the effect's id.
+	AllAttempts   bool `protobuf:"varint,71,opt,name=all_attempts,json=allAttempts,proto3" json:"all_attempts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -971,6 +975,20 @@ func (x *Command) GetTraceparent() string {
 		return x.Traceparent
 	}
 	return ""
+}
+
+func (x *Command) GetRedriveForUs() int64 {
+	if x != nil {
+		return x.RedriveForUs
+	}
+	return 0
+}
+
+func (x *Command) GetAllAttempts() bool {
+	if x != nil {
+		return x.AllAttempts
+	}
+	return false
 }
 
 // Settlement is the outcome of one key, as a person reports it. Its fields are
@@ -1880,7 +1898,8 @@ type Record struct {
 	// While pending: the URL that says what became of the attempt.
 	Probe string `protobuf:"bytes,60,opt,name=probe,proto3" json:"probe,omitempty"`
 	// The span in which the latest attempt claimed the key.
-	Traceparent   string `protobuf:"bytes,61,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
+	Traceparent   string  `protobuf:"bytes,61,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
+	Effect        *Effect `protobuf:"bytes,70,opt,name=effect,proto3" json:"effect,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2237,6 +2256,90 @@ func (x *Record) GetTraceparent() string {
 	return ""
 }
 
+func (x *Record) GetEffect() *Effect {
+	if x != nil {
+		return x.Effect
+	}
+	return nil
+}
+
+// Effect is what the attempts of a claim with redrive_for_us share.
+type Effect struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	FromUs        int64                  `protobuf:"varint,2,opt,name=from_us,json=fromUs,proto3" json:"from_us,omitempty"`
+	UntilUs       int64                  `protobuf:"varint,3,opt,name=until_us,json=untilUs,proto3" json:"until_us,omitempty"`
+	Redrives      uint32                 `protobuf:"varint,4,opt,name=redrives,proto3" json:"redrives,omitempty"`
+	Generation    uint64                 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Effect) Reset() {
+	*x = Effect{}
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Effect) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Effect) ProtoMessage() {}
+
+func (x *Effect) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Effect.ProtoReflect.Descriptor instead.
+func (*Effect) Descriptor() ([]byte, []int) {
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *Effect) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Effect) GetFromUs() int64 {
+	if x != nil {
+		return x.FromUs
+	}
+	return 0
+}
+
+func (x *Effect) GetUntilUs() int64 {
+	if x != nil {
+		return x.UntilUs
+	}
+	return 0
+}
+
+func (x *Effect) GetRedrives() uint32 {
+	if x != nil {
+		return x.Redrives
+	}
+	return 0
+}
+
+func (x *Effect) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
 // Resolution says who decided what became of an attempt, if it was not the holder.
 type Resolution struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -2250,7 +2353,7 @@ type Resolution struct {
 
 func (x *Resolution) Reset() {
 	*x = Resolution{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[12]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2262,7 +2365,7 @@ func (x *Resolution) String() string {
 func (*Resolution) ProtoMessage() {}
 
 func (x *Resolution) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[12]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2275,7 +2378,7 @@ func (x *Resolution) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resolution.ProtoReflect.Descriptor instead.
 func (*Resolution) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{12}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Resolution) GetActor() string {
@@ -2323,15 +2426,17 @@ type Namespace struct {
 	CallerEpoch   uint32          `protobuf:"varint,9,opt,name=caller_epoch,json=callerEpoch,proto3" json:"caller_epoch,omitempty"`
 	FormerCallers []*FormerCaller `protobuf:"bytes,10,rep,name=former_callers,json=formerCallers,proto3" json:"former_callers,omitempty"`
 	// Since when keys without a record are not granted; 0: it is not held.
-	HeldSinceUs   int64  `protobuf:"varint,11,opt,name=held_since_us,json=heldSinceUs,proto3" json:"held_since_us,omitempty"`
-	HoldReason    string `protobuf:"bytes,12,opt,name=hold_reason,json=holdReason,proto3" json:"hold_reason,omitempty"`
+	HeldSinceUs int64  `protobuf:"varint,11,opt,name=held_since_us,json=heldSinceUs,proto3" json:"held_since_us,omitempty"`
+	HoldReason  string `protobuf:"bytes,12,opt,name=hold_reason,json=holdReason,proto3" json:"hold_reason,omitempty"`
+	// A guard has claimed a key under the empty caller rule.
+	CallerInUse   bool `protobuf:"varint,13,opt,name=caller_in_use,json=callerInUse,proto3" json:"caller_in_use,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Namespace) Reset() {
 	*x = Namespace{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[13]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2343,7 +2448,7 @@ func (x *Namespace) String() string {
 func (*Namespace) ProtoMessage() {}
 
 func (x *Namespace) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[13]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2356,7 +2461,7 @@ func (x *Namespace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Namespace.ProtoReflect.Descriptor instead.
 func (*Namespace) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{13}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Namespace) GetName() string {
@@ -2443,6 +2548,13 @@ func (x *Namespace) GetHoldReason() string {
 	return ""
 }
 
+func (x *Namespace) GetCallerInUse() bool {
+	if x != nil {
+		return x.CallerInUse
+	}
+	return false
+}
+
 type FormerCaller struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Caller        string                 `protobuf:"bytes,1,opt,name=caller,proto3" json:"caller,omitempty"`
@@ -2453,7 +2565,7 @@ type FormerCaller struct {
 
 func (x *FormerCaller) Reset() {
 	*x = FormerCaller{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[14]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2465,7 +2577,7 @@ func (x *FormerCaller) String() string {
 func (*FormerCaller) ProtoMessage() {}
 
 func (x *FormerCaller) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[14]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2478,7 +2590,7 @@ func (x *FormerCaller) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerCaller.ProtoReflect.Descriptor instead.
 func (*FormerCaller) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{14}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *FormerCaller) GetCaller() string {
@@ -2508,7 +2620,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[15]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2520,7 +2632,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[15]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2533,7 +2645,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{15}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Response) GetNamespace() string {
@@ -2576,7 +2688,7 @@ type FingerprintPointer struct {
 
 func (x *FingerprintPointer) Reset() {
 	*x = FingerprintPointer{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[16]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2588,7 +2700,7 @@ func (x *FingerprintPointer) String() string {
 func (*FingerprintPointer) ProtoMessage() {}
 
 func (x *FingerprintPointer) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[16]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2601,7 +2713,7 @@ func (x *FingerprintPointer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FingerprintPointer.ProtoReflect.Descriptor instead.
 func (*FingerprintPointer) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{16}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *FingerprintPointer) GetNamespace() string {
@@ -2646,7 +2758,7 @@ type AuditEntry struct {
 
 func (x *AuditEntry) Reset() {
 	*x = AuditEntry{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[17]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2658,7 +2770,7 @@ func (x *AuditEntry) String() string {
 func (*AuditEntry) ProtoMessage() {}
 
 func (x *AuditEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[17]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2671,7 +2783,7 @@ func (x *AuditEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditEntry.ProtoReflect.Descriptor instead.
 func (*AuditEntry) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{17}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AuditEntry) GetSequence() uint64 {
@@ -2769,7 +2881,7 @@ type NodeState struct {
 
 func (x *NodeState) Reset() {
 	*x = NodeState{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[18]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2781,7 +2893,7 @@ func (x *NodeState) String() string {
 func (*NodeState) ProtoMessage() {}
 
 func (x *NodeState) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[18]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2794,7 +2906,7 @@ func (x *NodeState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeState.ProtoReflect.Descriptor instead.
 func (*NodeState) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{18}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *NodeState) GetNode() *Node {
@@ -2865,7 +2977,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[19]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2877,7 +2989,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[19]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2890,7 +3002,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{19}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SnapshotHeader) GetIndex() uint64 {
@@ -3009,7 +3121,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[20]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3021,7 +3133,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[20]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3034,7 +3146,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{20}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SnapshotTrailer) GetNamespaces() uint64 {
@@ -3119,7 +3231,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[21]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3131,7 +3243,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[21]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3144,7 +3256,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{21}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Result) GetOutcome() Outcome {
@@ -3250,7 +3362,7 @@ type Unsettled struct {
 
 func (x *Unsettled) Reset() {
 	*x = Unsettled{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[22]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3262,7 +3374,7 @@ func (x *Unsettled) String() string {
 func (*Unsettled) ProtoMessage() {}
 
 func (x *Unsettled) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[22]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3275,7 +3387,7 @@ func (x *Unsettled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unsettled.ProtoReflect.Descriptor instead.
 func (*Unsettled) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{22}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Unsettled) GetKey() string {
@@ -3311,13 +3423,15 @@ type NamespaceView struct {
 	FormerCallers []*FormerCaller        `protobuf:"bytes,7,rep,name=former_callers,json=formerCallers,proto3" json:"former_callers,omitempty"`
 	HeldSinceUs   int64                  `protobuf:"varint,11,opt,name=held_since_us,json=heldSinceUs,proto3" json:"held_since_us,omitempty"`
 	HoldReason    string                 `protobuf:"bytes,12,opt,name=hold_reason,json=holdReason,proto3" json:"hold_reason,omitempty"`
+	// A guard has claimed a key under the empty caller rule.
+	CallerInUse   bool `protobuf:"varint,13,opt,name=caller_in_use,json=callerInUse,proto3" json:"caller_in_use,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NamespaceView) Reset() {
 	*x = NamespaceView{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[23]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3329,7 +3443,7 @@ func (x *NamespaceView) String() string {
 func (*NamespaceView) ProtoMessage() {}
 
 func (x *NamespaceView) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[23]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3342,7 +3456,7 @@ func (x *NamespaceView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceView.ProtoReflect.Descriptor instead.
 func (*NamespaceView) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{23}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *NamespaceView) GetName() string {
@@ -3408,6 +3522,13 @@ func (x *NamespaceView) GetHoldReason() string {
 	return ""
 }
 
+func (x *NamespaceView) GetCallerInUse() bool {
+	if x != nil {
+		return x.CallerInUse
+	}
+	return false
+}
+
 var File_fsm_fsmpb_fsm_proto protoreflect.FileDescriptor
 
 const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
@@ -3418,7 +3539,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\bcommands\x18\x02 \x03(\v2\x15.onced.fsm.v1.CommandR\bcommands\x12\"\n" +
 	"\rlease_time_us\x18\x03 \x01(\x03R\vleaseTimeUs\x12\x1d\n" +
 	"\n" +
-	"lease_term\x18\x04 \x01(\x04R\tleaseTerm\"\xfe\v\n" +
+	"lease_term\x18\x04 \x01(\x04R\tleaseTerm\"\xc7\f\n" +
 	"\aCommand\x12 \n" +
 	"\x02op\x18\x01 \x01(\x0e2\x10.onced.fsm.v1.OpR\x02op\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x10\n" +
@@ -3475,7 +3596,9 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x04join\x18+ \x01(\v2\x14.onced.fsm.v1.SecretR\x04join\x12:\n" +
 	"\vsettlements\x182 \x03(\v2\x18.onced.fsm.v1.SettlementR\vsettlements\x12\x14\n" +
 	"\x05probe\x18< \x01(\tR\x05probe\x12 \n" +
-	"\vtraceparent\x18= \x01(\tR\vtraceparent\"\x9b\x02\n" +
+	"\vtraceparent\x18= \x01(\tR\vtraceparent\x12$\n" +
+	"\x0eredrive_for_us\x18F \x01(\x03R\fredriveForUs\x12!\n" +
+	"\fall_attempts\x18G \x01(\bR\vallAttempts\"\x9b\x02\n" +
 	"\n" +
 	"Settlement\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12/\n" +
@@ -3576,7 +3699,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x05ended\x18\x02 \x01(\tR\x05ended\x12\"\n" +
 	"\rclaimed_at_us\x18\x03 \x01(\x03R\vclaimedAtUs\x12-\n" +
 	"\x13lease_expires_at_us\x18\x04 \x01(\x03R\x10leaseExpiresAtUs\x12%\n" +
-	"\x0ecorrelation_id\x18\x05 \x01(\tR\rcorrelationId\"\xd7\f\n" +
+	"\x0ecorrelation_id\x18\x05 \x01(\tR\rcorrelationId\"\x85\r\n" +
 	"\x06Record\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x1c\n" +
@@ -3630,13 +3753,22 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"resolution\x12#\n" +
 	"\rresponse_hash\x18, \x01(\x06R\fresponseHash\x12\x14\n" +
 	"\x05probe\x18< \x01(\tR\x05probe\x12 \n" +
-	"\vtraceparent\x18= \x01(\tR\vtraceparent\"}\n" +
+	"\vtraceparent\x18= \x01(\tR\vtraceparent\x12,\n" +
+	"\x06effect\x18F \x01(\v2\x14.onced.fsm.v1.EffectR\x06effect\"\x88\x01\n" +
+	"\x06Effect\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x17\n" +
+	"\afrom_us\x18\x02 \x01(\x03R\x06fromUs\x12\x19\n" +
+	"\buntil_us\x18\x03 \x01(\x03R\auntilUs\x12\x1a\n" +
+	"\bredrives\x18\x04 \x01(\rR\bredrives\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x05 \x01(\x04R\n" +
+	"generation\"}\n" +
 	"\n" +
 	"Resolution\x12\x14\n" +
 	"\x05actor\x18\x01 \x01(\tR\x05actor\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x13\n" +
 	"\x05at_us\x18\x03 \x01(\x03R\x04atUs\x12,\n" +
-	"\x12uncertain_since_us\x18\x04 \x01(\x03R\x10uncertainSinceUs\"\xb9\x03\n" +
+	"\x12uncertain_since_us\x18\x04 \x01(\x03R\x10uncertainSinceUs\"\xdd\x03\n" +
 	"\tNamespace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12,\n" +
@@ -3652,7 +3784,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	" \x03(\v2\x1a.onced.fsm.v1.FormerCallerR\rformerCallers\x12\"\n" +
 	"\rheld_since_us\x18\v \x01(\x03R\vheldSinceUs\x12\x1f\n" +
 	"\vhold_reason\x18\f \x01(\tR\n" +
-	"holdReason\"<\n" +
+	"holdReason\x12\"\n" +
+	"\rcaller_in_use\x18\r \x01(\bR\vcallerInUse\"<\n" +
 	"\fFormerCaller\x12\x16\n" +
 	"\x06caller\x18\x01 \x01(\tR\x06caller\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\rR\x05epoch\"z\n" +
@@ -3740,7 +3873,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\tUnsettled\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x16\n" +
-	"\x06detail\x18\x03 \x01(\tR\x06detail\"\xde\x02\n" +
+	"\x06detail\x18\x03 \x01(\tR\x06detail\"\x82\x03\n" +
 	"\rNamespaceView\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12,\n" +
@@ -3751,7 +3884,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x0eformer_callers\x18\a \x03(\v2\x1a.onced.fsm.v1.FormerCallerR\rformerCallers\x12\"\n" +
 	"\rheld_since_us\x18\v \x01(\x03R\vheldSinceUs\x12\x1f\n" +
 	"\vhold_reason\x18\f \x01(\tR\n" +
-	"holdReason*\xc1\x03\n" +
+	"holdReason\x12\"\n" +
+	"\rcaller_in_use\x18\r \x01(\bR\vcallerInUse*\xc1\x03\n" +
 	"\x02Op\x12\x12\n" +
 	"\x0eOP_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -3843,7 +3977,7 @@ func file_fsm_fsmpb_fsm_proto_rawDescGZIP() []byte {
 }
 
 var file_fsm_fsmpb_fsm_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_fsm_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_fsm_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_fsm_fsmpb_fsm_proto_goTypes = []any{
 	(Op)(0),                    // 0: onced.fsm.v1.Op
 	(Status)(0),                // 1: onced.fsm.v1.Status
@@ -3863,18 +3997,19 @@ var file_fsm_fsmpb_fsm_proto_goTypes = []any{
 	(*ReplayCount)(nil),        // 15: onced.fsm.v1.ReplayCount
 	(*PreviousAttempt)(nil),    // 16: onced.fsm.v1.PreviousAttempt
 	(*Record)(nil),             // 17: onced.fsm.v1.Record
-	(*Resolution)(nil),         // 18: onced.fsm.v1.Resolution
-	(*Namespace)(nil),          // 19: onced.fsm.v1.Namespace
-	(*FormerCaller)(nil),       // 20: onced.fsm.v1.FormerCaller
-	(*Response)(nil),           // 21: onced.fsm.v1.Response
-	(*FingerprintPointer)(nil), // 22: onced.fsm.v1.FingerprintPointer
-	(*AuditEntry)(nil),         // 23: onced.fsm.v1.AuditEntry
-	(*NodeState)(nil),          // 24: onced.fsm.v1.NodeState
-	(*SnapshotHeader)(nil),     // 25: onced.fsm.v1.SnapshotHeader
-	(*SnapshotTrailer)(nil),    // 26: onced.fsm.v1.SnapshotTrailer
-	(*Result)(nil),             // 27: onced.fsm.v1.Result
-	(*Unsettled)(nil),          // 28: onced.fsm.v1.Unsettled
-	(*NamespaceView)(nil),      // 29: onced.fsm.v1.NamespaceView
+	(*Effect)(nil),             // 18: onced.fsm.v1.Effect
+	(*Resolution)(nil),         // 19: onced.fsm.v1.Resolution
+	(*Namespace)(nil),          // 20: onced.fsm.v1.Namespace
+	(*FormerCaller)(nil),       // 21: onced.fsm.v1.FormerCaller
+	(*Response)(nil),           // 22: onced.fsm.v1.Response
+	(*FingerprintPointer)(nil), // 23: onced.fsm.v1.FingerprintPointer
+	(*AuditEntry)(nil),         // 24: onced.fsm.v1.AuditEntry
+	(*NodeState)(nil),          // 25: onced.fsm.v1.NodeState
+	(*SnapshotHeader)(nil),     // 26: onced.fsm.v1.SnapshotHeader
+	(*SnapshotTrailer)(nil),    // 27: onced.fsm.v1.SnapshotTrailer
+	(*Result)(nil),             // 28: onced.fsm.v1.Result
+	(*Unsettled)(nil),          // 29: onced.fsm.v1.Unsettled
+	(*NamespaceView)(nil),      // 30: onced.fsm.v1.NamespaceView
 }
 var file_fsm_fsmpb_fsm_proto_depIdxs = []int32{
 	7,  // 0: onced.fsm.v1.Entry.commands:type_name -> onced.fsm.v1.Command
@@ -3893,23 +4028,24 @@ var file_fsm_fsmpb_fsm_proto_depIdxs = []int32{
 	15, // 13: onced.fsm.v1.ReplayBatch.counts:type_name -> onced.fsm.v1.ReplayCount
 	1,  // 14: onced.fsm.v1.Record.status:type_name -> onced.fsm.v1.Status
 	16, // 15: onced.fsm.v1.Record.previous:type_name -> onced.fsm.v1.PreviousAttempt
-	18, // 16: onced.fsm.v1.Record.resolution:type_name -> onced.fsm.v1.Resolution
-	12, // 17: onced.fsm.v1.Namespace.policy:type_name -> onced.fsm.v1.Policy
-	20, // 18: onced.fsm.v1.Namespace.former_callers:type_name -> onced.fsm.v1.FormerCaller
-	13, // 19: onced.fsm.v1.NodeState.node:type_name -> onced.fsm.v1.Node
-	5,  // 20: onced.fsm.v1.NodeState.wish:type_name -> onced.fsm.v1.NodeWish
-	10, // 21: onced.fsm.v1.NodeState.join:type_name -> onced.fsm.v1.Secret
-	3,  // 22: onced.fsm.v1.Result.outcome:type_name -> onced.fsm.v1.Outcome
-	17, // 23: onced.fsm.v1.Result.record:type_name -> onced.fsm.v1.Record
-	29, // 24: onced.fsm.v1.Result.namespace:type_name -> onced.fsm.v1.NamespaceView
-	28, // 25: onced.fsm.v1.Result.unsettled:type_name -> onced.fsm.v1.Unsettled
-	12, // 26: onced.fsm.v1.NamespaceView.policy:type_name -> onced.fsm.v1.Policy
-	20, // 27: onced.fsm.v1.NamespaceView.former_callers:type_name -> onced.fsm.v1.FormerCaller
-	28, // [28:28] is the sub-list for method output_type
-	28, // [28:28] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	19, // 16: onced.fsm.v1.Record.resolution:type_name -> onced.fsm.v1.Resolution
+	18, // 17: onced.fsm.v1.Record.effect:type_name -> onced.fsm.v1.Effect
+	12, // 18: onced.fsm.v1.Namespace.policy:type_name -> onced.fsm.v1.Policy
+	21, // 19: onced.fsm.v1.Namespace.former_callers:type_name -> onced.fsm.v1.FormerCaller
+	13, // 20: onced.fsm.v1.NodeState.node:type_name -> onced.fsm.v1.Node
+	5,  // 21: onced.fsm.v1.NodeState.wish:type_name -> onced.fsm.v1.NodeWish
+	10, // 22: onced.fsm.v1.NodeState.join:type_name -> onced.fsm.v1.Secret
+	3,  // 23: onced.fsm.v1.Result.outcome:type_name -> onced.fsm.v1.Outcome
+	17, // 24: onced.fsm.v1.Result.record:type_name -> onced.fsm.v1.Record
+	30, // 25: onced.fsm.v1.Result.namespace:type_name -> onced.fsm.v1.NamespaceView
+	29, // 26: onced.fsm.v1.Result.unsettled:type_name -> onced.fsm.v1.Unsettled
+	12, // 27: onced.fsm.v1.NamespaceView.policy:type_name -> onced.fsm.v1.Policy
+	21, // 28: onced.fsm.v1.NamespaceView.former_callers:type_name -> onced.fsm.v1.FormerCaller
+	29, // [29:29] is the sub-list for method output_type
+	29, // [29:29] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_fsm_fsmpb_fsm_proto_init() }
@@ -3924,7 +4060,7 @@ func file_fsm_fsmpb_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_fsmpb_fsm_proto_rawDesc), len(file_fsm_fsmpb_fsm_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

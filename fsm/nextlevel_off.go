@@ -1,5 +1,0 @@
-//go:build !nextlevel
-
-package fsm
-
-const withNextLevel = false

@@ -1,0 +1,164 @@
+package fsm
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"time"
+
+	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/idem"
+)
+
+// A redrive grants an uncertain key again. That is safe only because every attempt
+// sends one id to a receiver that runs an id once, and only while the receiver
+// remembers it. The numbers of the rules are those of docs/redrive.md.
+
+// Effect is what the attempts of a claim with redriveFor share. It is immutable.
+type Effect struct {
+	ID         string // what the receiver deduplicates by
+	From       Time   // the first attempt's claim
+	Until      Time   // the end of the window
+	Redrives   uint32 // attempts after the first
+	Generation uint64 // of the cluster that made the id
+}
+
+// The pause between a doubt and the next redrive doubles, within these limits.
+const (
+	firstRedrivePause   = time.Second
+	longestRedrivePause = time.Minute
+)
+
+// redriven reports whether an earlier attempt had the same effect id.
+func (r *Record) redriven() bool { return r.Effect != nil && r.Effect.Redrives > 0 }
+
+func windowOf(c *Command) time.Duration {
+	return Duration(min(c.RedriveForUs, Micros(idem.MaxRedriveFor)))
+}
+
+// until returns the end of the window for c. The shorter one wins (rule 3).
+func (e *Effect) until(c *Command) Time { return min(e.Until, e.From.Add(windowOf(c))) }
+
+// redrive decides a reserve of an uncertain key, if either attempt has redriveFor.
+func (m *Machine) redrive(sp *namespaceState, r *Record, c *Command, key string) Result {
+	if r.spent(c.AttemptId) {
+		return refuseSpent(r)
+	}
+	if why := m.noRedrive(sp.ns, r, c, m.Moment()); why != "" {
+		return refuseWith(idem.CodeUncertain, "nobody knows whether the work was done, and it is not redriven: "+why+"; the holder or a person settles the key", r)
+	}
+	if sp.ns.Held() {
+		return refuseHeld(sp.ns, r)
+	}
+	if pause := pauseLeft(r, m.lease); pause > 0 {
+		res := refuseWith(idem.CodeInFlight, "the last attempt ended in doubt; a retry after a pause redrives it", r)
+		res.RetryAfter = pause
+		return res
+	}
+	return m.claim(sp, r, c, key, "lapsed")
+}
+
+// noRedrive says why c must not redrive the uncertain r, or returns "".
+func (m *Machine) noRedrive(ns *Namespace, r *Record, c *Command, now Moment) string {
+	switch e := r.Effect; {
+	case e == nil: // rule 1
+		return "the earlier attempt had no redriveFor"
+	case c.RedriveForUs <= 0: // rule 1
+		return "this attempt has no redriveFor"
+	case r.CredentialDigest != c.CredentialDigest: // rule 2
+		return "the earlier attempt had other credentials"
+	case e.Generation != m.generation: // rule 8
+		return "it was claimed before the cluster was restored"
+	case now.Time.Add(leaseFor(c, &ns.Policy)) > e.until(c): // rules 3 and 4
+		return "a new lease would end after the window, which is open until " + idem.Timestamp(e.until(c).Std())
+	case leaseEndAt(r, now) > e.until(c): // rule 4
+		return "the lease of the earlier attempt ends after the window"
+	}
+	return ""
+}
+
+// leaseEndAt returns the log time at which the lease of r ends, or now if it is over.
+func leaseEndAt(r *Record, now Moment) Time { return now.Time.Add(leaseLeftAt(r, now.Lease)) }
+
+// pauseLeft returns how long a redrive of r must still wait.
+func pauseLeft(r *Record, now LeaseTime) time.Duration {
+	if !r.Doubted() {
+		return 0
+	}
+	pause := min(firstRedrivePause<<min(r.Effect.Redrives, 6), longestRedrivePause)
+	return max(0, r.DoubtedLease.Add(pause).Sub(now))
+}
+
+// RedrivePause returns how long the reserve c must wait before it redrives r. It
+// returns 0 if waiting would change nothing.
+func (m *Machine) RedrivePause(r *Record, c *Command, now LeaseTime) time.Duration {
+	sp, ok := m.spaces[r.Namespace]
+	if !ok || sp.ns.Held() || !r.Doubted() || m.noRedrive(sp.ns, r, c, m.Moment()) != "" {
+		return 0
+	}
+	return pauseLeft(r, now)
+}
+
+// bindEffect gives r, the new claim of a reserve with redriveFor, its effect: that
+// of old in a redrive, and otherwise a new one (rule 5). r must have its token.
+func (m *Machine) bindEffect(r, old *Record, c *Command) {
+	r.RerunOnLeaseExpiry = false
+	if old == nil || old.Status != Pending {
+		sum := sha256.Sum256(binary.BigEndian.AppendUint64([]byte(m.clusterID), r.Token))
+		r.Effect = &Effect{ID: hex.EncodeToString(sum[:16]), From: m.now, Until: m.now.Add(windowOf(c)), Generation: m.generation}
+		return
+	}
+	e := *old.Effect
+	e.Until = e.until(c)
+	e.Redrives++
+	r.Effect = &e
+	// The earlier request may be under way for as long as its lease (rule 4).
+	r.LeaseEnd, r.LeaseExpiresAt = max(r.LeaseEnd, old.LeaseEnd), max(r.LeaseExpiresAt, old.LeaseExpiresAt)
+	m.trail(&Command{Namespace: r.Namespace, Key: r.Key, CorrelationId: c.CorrelationId}, "redrive", attemptText(r))
+}
+
+// inWindow cuts a lease of d, from now, to what a redrive may have (rule 4).
+func (m *Machine) inWindow(r *Record, d time.Duration) time.Duration {
+	if !r.redriven() {
+		return d
+	}
+	return min(d, max(0, r.Effect.Until.Sub(m.now)))
+}
+
+// mustStop reports whether r is a redrive whose lease is not renewed any more.
+func (m *Machine) mustStop(r *Record) bool { return r.redriven() && m.now >= r.Effect.Until }
+
+func refuseRenewal(r *Record) Result {
+	return refuseWith(idem.CodeUncertain, "the window for redrives is over, so the lease is not renewed: send nothing more, and settle the key if you know the outcome", r)
+}
+
+// refuseNo refuses a release, failure or not_applied that does not cover every
+// attempt with the effect id (rule 6).
+func refuseNo(r *Record, c *Command, verdict Status) (Result, bool) {
+	var why string
+	switch {
+	case c.Op == fsmpb.Op_OP_RELEASE && r.redriven():
+		why = "a redrive cannot release the key, because an earlier attempt may have run: send doubt"
+	case c.AllAttempts:
+	case verdict == Failed && r.redriven():
+		why = "an earlier attempt may have succeeded: add allAttempts if the failure holds for every attempt with this effectId"
+	case verdict == Released && c.Op == fsmpb.Op_OP_RESOLVE && r.Effect != nil:
+		why = "the receiver knows this work by its effectId, not by the key: add allAttempts if no attempt with that id has run or will"
+	}
+	return refuseWith(idem.CodeUncertain, why, r), why != ""
+}
+
+// Redrivable reports whether r is uncertain, and its window is open for a retry.
+func (m *Machine) Redrivable(r *Record, now Moment) bool {
+	return r.Effect != nil && redrivable(m.Namespace, m.generation, r, now)
+}
+
+// Redrivable is like Machine.Redrivable, with the namespaces of the view.
+func (v *View) Redrivable(r *Record, now Moment) bool {
+	return r.Effect != nil && redrivable(v.Namespace, v.header.Generation, r, now)
+}
+
+func redrivable(namespace func(string) (*Namespace, bool), generation uint64, r *Record, now Moment) bool {
+	ns, ok := namespace(r.Namespace)
+	return ok && !ns.Held() && r.UncertainAt(now.Lease) && r.Effect.Generation == generation && leaseEndAt(r, now) < r.Effect.Until
+}

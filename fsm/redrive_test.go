@@ -1,0 +1,226 @@
+package fsm
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/idem"
+)
+
+func redriving(attempt string, window, lease time.Duration) *Command {
+	c := reserve(key1, attempt)
+	c.RedriveForUs, c.LeaseUs = Micros(window), Micros(lease)
+	return c
+}
+
+func retry(attempt string) *Command { return redriving(attempt, time.Hour, 30*time.Second) }
+
+func forAll(c *Command) *Command { c.AllAttempts = true; return c }
+
+// lapsedWith returns a rig one minute after the claim of first.
+func lapsedWith(t *testing.T, first *Command) (*rig, *Record) {
+	g := newRig(t)
+	r := g.must(first).Record
+	return g.pass(time.Minute), r
+}
+
+func (g *rig) notRedriven(c *Command, why string) {
+	g.tb.Helper()
+	if res := g.refused(idem.CodeUncertain, c); !strings.Contains(res.Detail, why) {
+		g.tb.Errorf("%q does not say %q", res.Detail, why)
+	}
+}
+
+func TestRedriveKeepsTheEffectAndFencesTheOldToken(t *testing.T) {
+	t.Parallel()
+	g, first := lapsedWith(t, retry("a"))
+	g.m = restored(t, snapshotOf(t, g.m))
+	second := g.must(retry("b")).Record
+	want := *first.Effect
+	want.Redrives = 1
+	if *second.Effect != want || len(want.ID) != 32 || second.Token <= first.Token || second.Previous.Ended != "lapsed" {
+		t.Fatalf("%+v with %+v, after %+v", second, second.Effect, first.Effect)
+	}
+	if said := g.m.Audit(0, 9); len(said) != 1 || said[0].Action != "redrive" || said[0].Key != key1 {
+		t.Errorf("the trail has %v", said)
+	}
+	for _, c := range []*Command{commit(key1, first.Token, "o1"), release(key1, first.Token), forAll(fail(key1, first.Token, "o1"))} {
+		g.refused(idem.CodeStaleToken, c)
+	}
+	g.refused(idem.CodeInFlight, retry("c"))
+	g.pass(time.Minute).refused(idem.CodeAttemptSpent, retry("a"))
+	g.must(commit(key1, second.Token, "o1"))
+	audit(t, g.m)
+}
+
+func TestRedriveNeedsBothAttemptsToDeclareIt(t *testing.T) {
+	t.Parallel()
+	for _, policy := range []*fsmpb.PolicyPatch{rerunNone(), rerunBoth()} {
+		g := newRig(t)
+		g.namespace("default", policy)
+		g.must(reserve(key1, "a"))
+		g.pass(time.Minute).notRedriven(retry("b"), "earlier attempt had no redriveFor")
+
+		g = newRig(t)
+		g.namespace("default", policy)
+		g.must(retry("a"))
+		g.pass(time.Minute).notRedriven(reserve(key1, "b"), "this attempt has no redriveFor")
+		g.pass(MaxTTL).must(sweep(MaxSweep))
+		g.rec(key1) // it waits for a person under every policy
+	}
+}
+
+func TestRedriveNeedsTheSameCredentials(t *testing.T) {
+	t.Parallel()
+	g, _ := lapsedWith(t, retry("a"))
+	c := retry("b")
+	c.CredentialDigest = "other"
+	g.notRedriven(c, "other credentials")
+}
+
+func TestRedriveWindow(t *testing.T) {
+	t.Parallel()
+	const over = "a new lease would end after the window"
+	g, _ := lapsedWith(t, retry("a"))
+	g.notRedriven(redriving("b", 89*time.Second, 30*time.Second), over)
+	g.must(redriving("b", 10*time.Minute, 30*time.Second))
+	g.pass(8*time.Minute+31*time.Second).notRedriven(retry("c"), over)
+	g.must(redriving("c", time.Hour, 29*time.Second))
+
+	g, _ = lapsedWith(t, retry("a")) // all nodes stand still for an hour
+	g.leaseLags += LeaseTime(Micros(time.Hour))
+	g.pass(time.Hour).notRedriven(retry("b"), over)
+}
+
+func TestRedriveLeasesEndInsideTheWindow(t *testing.T) {
+	t.Parallel()
+	g, first := lapsedWith(t, redriving("a", 2*time.Minute, 3*time.Minute))
+	g.must(doubt(key1, first.Token))
+	g.pass(time.Second).notRedriven(retry("b"), "lease of the earlier attempt")
+
+	g, first = lapsedWith(t, redriving("a", 4*time.Minute, 3*time.Minute))
+	g.must(doubt(key1, first.Token))
+	second := g.pass(time.Second).must(retry("b")).Record
+	if second.LeaseEnd != first.LeaseEnd {
+		t.Errorf("the lease ends at %d, the earlier one at %d", second.LeaseEnd, first.LeaseEnd)
+	}
+	renewals := []*Command{extend(key1, second.Token), retry("b")}
+	g.now = first.Effect.Until.Add(-time.Second)
+	for _, c := range renewals {
+		if res := g.must(c); res.LeaseRemaining != time.Second || res.Record.LeaseExpiresAt != first.Effect.Until {
+			t.Errorf("%v: %v left, until %d", c.Op, res.LeaseRemaining, res.Record.LeaseExpiresAt)
+		}
+	}
+	g.pass(time.Second)
+	for _, c := range renewals {
+		g.notRedriven(c, "not renewed")
+	}
+	g.must(commit(key1, second.Token, "o1"))
+}
+
+func TestRedriveIDsAreNeverShared(t *testing.T) {
+	t.Parallel()
+	seen := map[string]bool{}
+	for _, cluster := range []string{"one", "restored"} { // with the same tokens
+		g := newRig(t)
+		g.must(&Command{Op: fsmpb.Op_OP_INIT, ClusterId: cluster})
+		for _, attempt := range []string{"a", "b"} {
+			r := g.must(retry(attempt)).Record
+			seen[r.Effect.ID] = true
+			g.must(release(key1, r.Token))
+		}
+		if e := g.must(reserve(key1, "c")).Record.Effect; e != nil {
+			t.Errorf("a plain claim has %+v", e)
+		}
+	}
+	if len(seen) != 4 {
+		t.Errorf("four intents have the ids %v", seen)
+	}
+}
+
+func TestRedriveCannotSayNoForEarlierAttempts(t *testing.T) {
+	t.Parallel()
+	notApplied := func(token uint64) *Command { return resolve(key1, token, fsmpb.Verdict_VERDICT_NOT_APPLIED) }
+	for _, no := range []func(uint64) *Command{
+		notApplied,
+		func(token uint64) *Command { return fail(key1, token, "o1") },
+		func(token uint64) *Command { return resolve(key1, token, failed) },
+	} {
+		g, _ := lapsedWith(t, retry("a"))
+		token := g.must(retry("b")).Record.Token
+		g.pass(time.Minute).notRedriven(forAll(release(key1, token)), "cannot release")
+		g.notRedriven(no(token), "allAttempts")
+		g.must(forAll(no(token)))
+	}
+	g, first := lapsedWith(t, retry("a"))
+	g.notRedriven(notApplied(first.Token), "allAttempts")
+	g.must(fail(key1, first.Token, "o1"))
+}
+
+func TestRedriveStopsAtARestore(t *testing.T) {
+	t.Parallel()
+	for _, held := range []bool{true, false} {
+		g, _ := lapsedWith(t, retry("a"))
+		g.m.FenceRestore(g.now, "cluster-2", held)
+		g.must(open("default"))
+		g.notRedriven(retry("b"), "restored")
+		if g.m.Redrivable(g.rec(key1), g.moment()) {
+			t.Error("it is said to wait for a retry")
+		}
+	}
+	g, _ := lapsedWith(t, retry("a"))
+	g.must(hold("default"))
+	g.refused(idem.CodeHeld, retry("b"))
+	g.must(open("default"))
+	g.must(retry("b"))
+}
+
+func TestRedrivePauseDoubles(t *testing.T) {
+	t.Parallel()
+	g := newRig(t)
+	for i, seconds := range []time.Duration{1, 2, 4, 8, 16, 32, 60, 60} {
+		pause := seconds * time.Second
+		g.must(doubt(key1, g.must(retry(fmt.Sprint(i))).Record.Token))
+		if got := g.refused(idem.CodeInFlight, retry("early")).RetryAfter; got != pause || g.m.RedrivePause(g.rec(key1), retry("early"), g.lease()) != pause {
+			t.Fatalf("pause %d is %v, want %v", i, got, pause)
+		}
+		g.pass(pause)
+	}
+}
+
+func TestRedriveThatNobodyRetriesGoesToAPerson(t *testing.T) {
+	t.Parallel()
+	g, first := lapsedWith(t, retry("a"))
+	if st := g.m.Stats(g.moment())["default"]; st.Uncertain != 1 || st.Redrivable != 1 || st.OldestUncertain != 0 {
+		t.Errorf("inside the window: %+v", st)
+	}
+	g.pass(time.Hour)
+	if st := g.m.Stats(g.moment())["default"]; st.Redrivable != 0 || st.NotRedrivable != 1 || st.OldestUncertain != first.LeaseExpiresAt {
+		t.Errorf("after it: %+v", st)
+	}
+}
+
+func TestCallerInUse(t *testing.T) {
+	t.Parallel()
+	g := newRig(t)
+	claim := func(epoch uint32, want bool) {
+		t.Helper()
+		c := reserve(fmt.Sprint("order-000", g.m.Index()), "a")
+		c.CallerEpoch = epoch
+		g.must(c)
+		if ns, _ := restored(t, snapshotOf(t, g.m)).Namespace("default"); ns.CallerInUse != want {
+			t.Errorf("callerInUse is %v", ns.CallerInUse)
+		}
+	}
+	claim(1, false) // older nodes must get the same state
+	g.must(&Command{Op: fsmpb.Op_OP_LEVEL, Level: CallerInUseLevel})
+	claim(0, false)
+	claim(1, true)
+	g.namespace("default", &fsmpb.PolicyPatch{Caller: proto.String("none")})
+	claim(2, false)
+}
