@@ -64,6 +64,11 @@ type Call struct {
 	// record while the key is pending, and a gateway can ask there. Nodes that are
 	// older than this field refuse the call.
 	ProbeURL string
+	// RedriveFor lets a later call run the work again if the key is uncertain, for so
+	// long after the first attempt: 1 s to 30 days. Set it only if every effect of the
+	// run goes to a receiver that runs an Attempt.EffectID once, and remembers it for
+	// longer than that (docs/redrive.md). 0: an uncertain key is never run again.
+	RedriveFor time.Duration
 }
 
 // Attempt describes an execution to the function that does the work.
@@ -76,6 +81,14 @@ type Attempt struct {
 	// have been executed, so check before you start. It is reported until another
 	// attempt has been executed, even if attempts in between were released.
 	Previous *idem.PreviousAttempt
+
+	// EffectID is the id to send to the receiver, with Call.RedriveFor. All attempts
+	// at one effect have the same.
+	EffectID string
+	// Redrives counts the earlier attempts with this id. If there are any, NotStarted
+	// and Failed leave the key uncertain; see AllAttempts.
+	Redrives     uint32
+	RedriveUntil time.Time // the end of the window; zero if the cluster cannot redrive
 
 	hold *leaseKeeper // nil if the run is not guarded
 }
@@ -112,7 +125,7 @@ type Outcome[T any] struct {
 // DoOption changes how Do behaves.
 type DoOption func(*doOptions)
 
-type doOptions struct{ failOpen, detached bool }
+type doOptions struct{ failOpen, detached, ownEffectID bool }
 
 // Detached lets a run continue after ctx has ended. ctx then limits only the claim, and
 // the context of the run has no deadline from ctx. Servers need this: a caller that
@@ -173,10 +186,13 @@ func do[T any](ctx context.Context, c *Client, call Call, run func(ctx context.C
 		opt(&o)
 	}
 	var out Outcome[T]
-	res, err := c.claim(ctx, &call, o.failOpen)
+	if o.failOpen && call.RedriveFor != 0 {
+		return out, invalid("FailOpen cannot be used with RedriveFor: a run without a claim has no effect id")
+	}
+	res, err := c.claimRedriven(ctx, &call, o)
 	if call.Probe != nil && errors.Is(err, ErrUncertain) {
 		if _, unknown := c.findOut(ctx, cmp.Or(problemOf(err).Key, call.Key), call.Probe, call.Wait); unknown == nil {
-			res, err = c.claim(ctx, &call, o.failOpen)
+			res, err = c.claimRedriven(ctx, &call, o)
 		}
 	}
 	if err != nil {
@@ -203,6 +219,10 @@ func do[T any](ctx context.Context, c *Client, call Call, run func(ctx context.C
 	a := Attempt{
 		Key: res.Claim.Key, Token: res.Claim.Token, AttemptID: res.Claim.AttemptID,
 		Number: res.Claim.Attempt, Previous: res.Claim.Previous, hold: h,
+		EffectID: res.Claim.EffectID, Redrives: res.Claim.Redrives, RedriveUntil: res.Claim.RedriveUntil,
+	}
+	if a.EffectID == "" && call.RedriveFor != 0 && !o.ownEffectID {
+		a.EffectID = c.randomEffectID(&a)
 	}
 	runCtx := h.keep(ctx)
 	ended := false
@@ -228,7 +248,7 @@ func (c *Client) claim(ctx context.Context, call *Call, failOpen bool) (*Reserva
 	req := ReserveRequest{
 		Key: call.Key, Fingerprint: call.Fingerprint, Operation: call.Operation, Request: call.Request,
 		RequestHash: call.RequestHash, TTL: call.TTL, Lease: call.Lease,
-		Wait: call.Wait, CorrelationID: call.CorrelationID,
+		Wait: call.Wait, CorrelationID: call.CorrelationID, RedriveFor: call.RedriveFor,
 		Holder: call.Holder, CredentialHash: call.CredentialHash,
 		CallerEpoch: call.CallerEpoch, FormerKeys: call.FormerKeys, KeyBorn: call.KeyBorn, Probe: call.ProbeURL,
 		// Generated for this call of Do, and never taken from the caller: a second Do
@@ -284,7 +304,7 @@ func (c *Client) giveBack(req ReserveRequest) {
 		if err != nil || res.Claim == nil {
 			return
 		}
-		_, _ = c.Release(ctx, ReleaseRequest{Key: res.Claim.Key, Token: res.Claim.Token, Reason: "the answer to the claim was lost; nothing ran"})
+		_ = c.giveUp(ctx, res.Claim, "the answer to the claim was lost; nothing ran")
 	})
 }
 
@@ -299,8 +319,11 @@ func (h *leaseKeeper) begin(ctx context.Context) error {
 	}
 	settle, cancel := h.settleContext(ctx)
 	defer cancel()
-	if _, released := h.c.Release(settle, ReleaseRequest{Key: h.claim.Key, Token: h.claim.Token, Reason: "nothing ran"}); released != nil {
+	if released := h.c.giveUp(settle, h.claim, "nothing ran"); released != nil {
 		h.c.log.Warn("an unused claim could not be released", "cause", released)
+	}
+	if h.claim.Redrives > 0 {
+		return &UncertainError{Key: h.claim.Key, Token: h.claim.Token, AttemptID: h.claim.AttemptID, Err: err}
 	}
 	return &NotStartedError{h.claim.Key, err}
 }
@@ -318,6 +341,7 @@ func meaning(err error, a Attempt, lost error) error {
 	}
 	not, failed := classify(err)
 	switch {
+	case a.Redrives > 0 && (failed == nil || !failed.allAttempts): // an earlier attempt may have taken effect
 	case not != nil:
 		return &NotStartedError{a.Key, err}
 	case failed != nil:
@@ -382,6 +406,7 @@ func (h *leaseKeeper) commit(ctx context.Context, v any) (*Settlement, error) {
 func (h *leaseKeeper) fail(ctx context.Context, o *FailedError) (*Settlement, error) {
 	_, marked := classify(o.Err)
 	req := FailRequest{Key: h.claim.Key, Token: h.claim.Token, ErrorCode: o.Code, Response: marked.response, TTL: h.outcomeTTL()}
+	req.AllAttempts = marked.allAttempts && h.claim.EffectID != ""
 	s, err := h.c.Fail(ctx, req)
 	if marked.response != nil && errors.Is(err, ErrInvalid) {
 		req.Response, req.OmitResponse = nil, true

@@ -41,6 +41,8 @@ type failure struct {
 	code     string
 	err      error
 	response any
+
+	allAttempts bool
 }
 
 func (e *failure) Error() string { return e.code + ": " + e.err.Error() }
@@ -82,7 +84,7 @@ func FailedWith(code string, err error, response any) error {
 	if idem.CheckErrorCode(code) != nil {
 		code = "failed"
 	}
-	return &failure{code, err, response}
+	return &failure{code: code, err: err, response: response}
 }
 
 // classify returns the outermost mark in the error of a run. It does not look into

@@ -104,6 +104,8 @@ func (p *Probe) doubts(found *Finding, rec *idem.Record, age time.Duration) stri
 	switch {
 	case found.Final:
 		return ""
+	case rec.EffectID != "":
+		return what + ", and it has an effect id: only a final answer counts"
 	case rec.DoubtedAt == "":
 		return what + ", and its holder never said that it had stopped: only a final answer counts"
 	case p.FinalAfter <= 0:
@@ -118,7 +120,7 @@ func (p *Probe) doubts(found *Finding, rec *idem.Record, age time.Duration) stri
 // only a person may release a key.
 func (c *Client) judge(ctx context.Context, rec *idem.Record, name string, found *Finding) (*idem.Record, error) {
 	req := ResolveRequest{
-		Key: rec.Key, Token: rec.Token, Verdict: found.Verdict,
+		Key: rec.Key, Token: rec.Token, Verdict: found.Verdict, AllAttempts: found.Final && rec.EffectID != "",
 		Actor:  cmp.Or(oneLine(name, idem.MaxActorLength), "a probe"),
 		Reason: cmp.Or(oneLine(found.Reason, idem.MaxReasonLength), "the service says so"),
 	}

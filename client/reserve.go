@@ -52,6 +52,8 @@ type ReserveRequest struct {
 	// Probe is the URL where the service says what happened to this attempt. It is in
 	// the record, so that others can ask there.
 	Probe string
+
+	RedriveFor time.Duration // see Call
 }
 
 // Reservation is the result of a successful Reserve.
@@ -77,6 +79,11 @@ type Claim struct {
 	// have been executed, so check before you start. It is reported until another
 	// attempt has been executed, even if attempts in between were released.
 	Previous *idem.PreviousAttempt
+
+	// With RedriveFor; see Attempt.
+	EffectID     string
+	Redrives     uint32
+	RedriveUntil time.Time
 }
 
 // Reserve asks for the right to execute a key. If the error is nil, the caller holds
@@ -152,7 +159,7 @@ func (req *ReserveRequest) wire(c *Client) (*idem.ReserveRequest, error) {
 		Fingerprint: req.Fingerprint, Operation: req.Operation, RequestHash: req.RequestHash, AttemptID: req.AttemptID,
 		TTL: duration(req.TTL), Lease: duration(req.Lease), CorrelationID: req.CorrelationID,
 		Holder: cmp.Or(req.Holder, c.holder), CredentialHash: req.CredentialHash,
-		CallerEpoch: req.CallerEpoch, FormerKeys: req.FormerKeys, Probe: req.Probe,
+		CallerEpoch: req.CallerEpoch, FormerKeys: req.FormerKeys, Probe: req.Probe, RedriveFor: duration(req.RedriveFor),
 	}
 	if err := req.checkCaller(); err != nil {
 		return nil, err
@@ -171,6 +178,9 @@ func (req *ReserveRequest) wire(c *Client) (*idem.ReserveRequest, error) {
 	}
 	if req.TTL < 0 || req.Lease < 0 || req.Wait < 0 {
 		return nil, invalid("TTL, Lease and Wait cannot be negative")
+	}
+	if req.RedriveFor != 0 && (req.RedriveFor < idem.MinRedriveFor || req.RedriveFor > idem.MaxRedriveFor) {
+		return nil, invalid("RedriveFor must be 1 s to 30 days")
 	}
 	if w.RequestHash == "" {
 		v, err := value("Request", req.Request)
@@ -245,6 +255,7 @@ func reservation(w *idem.ReserveRequest, status int, b jsontext.Value, sent time
 		Key: ans.Record.Key, Token: ans.Token, AttemptID: ans.AttemptID, Attempt: ans.Attempt,
 		Resumed: ans.Resumed != nil && *ans.Resumed, Lease: lease, Previous: ans.PreviousAttempt,
 	}
+	res.Claim.takeEffect(ans)
 	return res, nil
 }
 

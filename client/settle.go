@@ -39,6 +39,7 @@ type FailRequest struct {
 	TTL             time.Duration
 	ExpectedVersion uint64
 	CorrelationID   string
+	AllAttempts     bool // the failure holds for every attempt with the effect id; a redrive needs it
 }
 
 // ReleaseRequest gives a claim back. Use it only if the work certainly was not done.
@@ -97,6 +98,9 @@ type ResolveRequest struct {
 	Actor           string
 	ExpectedVersion uint64
 	CorrelationID   string
+	// AllAttempts says that the verdict holds for every attempt with the effect id.
+	// not_applied needs it if the record has one, and failed after a redrive.
+	AllAttempts bool
 }
 
 // Settlement is the result of a call that settled a key, or gave it up.
@@ -256,7 +260,7 @@ func (req *FailRequest) wire() (*idem.SettleRequest, error) {
 	if err := idem.CheckErrorCode(req.ErrorCode); err != nil {
 		return nil, err
 	}
-	w.ErrorCode = req.ErrorCode
+	w.ErrorCode, w.AllAttempts = req.ErrorCode, req.AllAttempts
 	return w, setTTL(w, req.TTL)
 }
 
@@ -292,6 +296,7 @@ func (req *ResolveRequest) wire() (*idem.SettleRequest, error) {
 		return nil, err
 	}
 	w.Verdict, w.ErrorCode, w.Reason, w.Actor, w.Sure = req.Verdict, req.ErrorCode, req.Reason, req.Actor, req.Sure
+	w.AllAttempts = req.AllAttempts
 	w.Response, err = value("Response", req.Response)
 	return w, err
 }

@@ -40,7 +40,7 @@ func (c Config) checkLevel() error {
 	case at > c.level:
 		return storage.Refusef("the data in %s is at feature level %d, and onced %s knows only %d: start onced %s or later on it",
 			c.DataDir, at, c.Version, c.level, id.LevelVersion)
-	case at+1 < c.level && id.Initialised:
+	case max(at, 2)+1 < c.level && id.Initialised: // the release that knows level 2 may still run at 1
 		return storage.Refusef("the data in %s is at feature level %d, and onced %s knows %d and %d: start a version in between on all nodes first, and then: onced upgrade finish",
 			c.DataDir, at, c.Version, c.level-1, c.level)
 	}
@@ -177,7 +177,7 @@ func (n *Node) upgrade() (u idem.Upgrade, rises time.Time) {
 	switch newest := n.peers.newest(); {
 	case u.Possible > u.Active:
 		u.Detail = "onced upgrade finish makes use of it; until then you can go back to the version before"
-		if !u.Held {
+		if !u.Held && u.Active < fsm.ClosedLevel {
 			rises = since.Add(n.cfg.levelAfter)
 			u.RisesAt = idem.Timestamp(rises)
 		}
@@ -200,7 +200,7 @@ func (n *Node) raiseLevel(ctx context.Context) {
 		}
 		call, cancel := context.WithTimeout(ctx, defaultBudget)
 		_, err := n.proposeEntries(call, []*fsm.Command{{
-			Op: fsmpb.Op_OP_LEVEL, Level: u.Possible, Actor: n.cfg.NodeID, Reason: "every node has known it for " + n.cfg.levelAfter.String(),
+			Op: fsmpb.Op_OP_LEVEL, Level: min(u.Possible, fsm.ClosedLevel), Actor: n.cfg.NodeID, Reason: "every node has known it for " + n.cfg.levelAfter.String(),
 		}})
 		cancel()
 		if err != nil {

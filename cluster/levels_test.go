@@ -295,3 +295,18 @@ func TestIdentityOfALaterVersion(t *testing.T) {
 	_, err := Config{NodeID: "n1", DataDir: dir, Version: "v0.1", level: 1}.openIdentity()
 	wantHalt(t, err, ExitRefused, "start onced v7.0 or later")
 }
+
+// A level that is still open becomes active only if a person asks for it.
+func TestAnOpenLevelDoesNotRiseByItself(t *testing.T) {
+	t.Parallel()
+	n := &Node{
+		cfg: Config{NodeID: "n1", level: fsm.ClosedLevel + 1, Wall: time.Now}, fsm: newRaftFSM(nil),
+		id: &identityStore{current: identity{NodeID: "n1", Members: threeMembers[:1]}}, clock: newClock(time.Now, time.Now),
+	}
+	n.peers = newPeerMonitor(n)
+	n.peers.began = time.Now()
+	n.fsm.machine.Apply(1, &fsm.Entry{Commands: []*fsm.Command{{Op: fsmpb.Op_OP_LEVEL, Level: fsm.ClosedLevel}}})
+	if u, rises := n.upgrade(); u.Possible != fsm.ClosedLevel+1 || !rises.IsZero() {
+		t.Errorf("%+v, rises %v", u, rises)
+	}
+}

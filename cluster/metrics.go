@@ -57,7 +57,7 @@ func newCollector(n *Node) *collector {
 	add("onced_snapshot_timestamp_seconds", "When this node's newest snapshot was made, in seconds since 1970; 0: there is none. The log behind it can go.")
 	add("onced_sweep_lag_seconds", "How long the record that is next to be swept has been due; 0: none is.")
 	add("onced_peer_clock_offset_seconds", "How far a peer's wall clock is ahead of this node's.", "peer")
-	add("onced_records", "Records by namespace and status, expired ones apart. lapsed: the lease is over, and the next caller takes over. Beyond 1,000 namespaces those with fewest records are counted together, as _other.", "namespace", "status")
+	add("onced_records", "Records by namespace and status, expired ones apart. lapsed: the lease is over, and the next caller takes over. redrivable: a retry may still settle it. uncertain: it needs a person. Beyond 1,000 namespaces those with fewest records are counted together, as _other.", "namespace", "status")
 	add("onced_record_bytes", "Bytes that count against the quota of a namespace.", "namespace")
 	add("onced_namespace_max_records", "Limit on the records of a namespace; absent without one.", "namespace")
 	add("onced_namespace_max_bytes", "Limit on onced_record_bytes of a namespace; absent without one.", "namespace")
@@ -116,12 +116,13 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 			}
 		})
 		lapsed := int64(0)
+		s.Uncertain -= s.Redrivable
 		if policy.RerunOnLeaseExpiry { // the next caller takes them over: no alert is needed
-			lapsed, s.Uncertain = s.Uncertain, 0
+			lapsed, s.Uncertain = s.Uncertain-s.NotRedrivable, s.NotRedrivable
 		}
 		for status, v := range map[string]int64{
 			"pending": s.Pending, "uncertain": s.Uncertain, "lapsed": lapsed, "committed": s.Committed, "failed": s.Failed,
-			"released": s.Released, "cancelled": s.Cancelled, "expired": s.Expired,
+			"released": s.Released, "cancelled": s.Cancelled, "expired": s.Expired, "redrivable": s.Redrivable,
 		} {
 			gauge("onced_records", float64(v), name, status)
 		}

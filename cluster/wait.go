@@ -85,14 +85,17 @@ func (n *Node) redecide(ctx context.Context, c *fsm.Command) (*fsm.Decision, err
 
 // claimOfAnother returns the time until the lease has certainly ended, if this
 // node's memory shows that another attempt holds the key for the same request.
-// Otherwise it returns 0.
+// Otherwise it returns the pause before a redrive, or 0.
 func (n *Node) claimOfAnother(c *fsm.Command, key string) (lease time.Duration) {
 	n.fsm.read(func(m *fsm.Machine) {
 		r, ok := m.Record(c.Namespace, key)
 		now := n.leases.read()
-		if ok && m.InFlight(r, now) && r.AttemptID != c.AttemptId &&
-			r.RequestDigest == c.RequestDigest && r.Operation == c.Operation {
+		switch {
+		case !ok || r.AttemptID == c.AttemptId || r.RequestDigest != c.RequestDigest || r.Operation != c.Operation:
+		case m.InFlight(r, now):
 			lease = r.LeaseEnd.Sub(now) + time.Millisecond
+		default:
+			lease = m.RedrivePause(r, c, now)
 		}
 	})
 	return lease

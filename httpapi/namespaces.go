@@ -34,7 +34,7 @@ func (c *call) serveNamespaces() *reply {
 		var page []*fsm.Namespace
 		page, list.NextCursor = c.namespacesOf(v, cursor, limit)
 		for _, ns := range page {
-			list.Namespaces = append(list.Namespaces, *namespaceView(ns))
+			list.Namespaces = append(list.Namespaces, *namespaceView(ns, v.Level()))
 		}
 	})
 	if err != nil {
@@ -67,9 +67,11 @@ func (c *call) serveNamespace() *reply {
 		return c.refuse(err)
 	}
 	var ns *fsm.Namespace
+	var level uint32
 	var missing *idem.Error
 	index, at, err := c.read(o, func(m *fsm.Machine, _ fsm.Moment) {
 		ns, missing = namespaceError(m, c.namespace)
+		level = m.Level()
 	})
 	if err != nil {
 		return c.refuse(err)
@@ -77,7 +79,7 @@ func (c *call) serveNamespace() *reply {
 	if missing != nil {
 		return c.readRefused(missing, index, at)
 	}
-	return &reply{status: http.StatusOK, outcome: "ok", body: namespaceView(ns), etag: ns.Version, index: index, at: at}
+	return &reply{status: http.StatusOK, outcome: "ok", body: namespaceView(ns, level), etag: ns.Version, index: index, at: at}
 }
 
 // putNamespace creates a namespace, or changes the given parts of its policy. Only an
@@ -163,8 +165,10 @@ func (c *call) changeNamespace(cmd *fsm.Command) *reply {
 		return c.refuse(c.fault("%v without a namespace", cmd.Op))
 	}
 	c.srv.metrics.namespaces.learn(c.namespace)
+	var level uint32 // the change is made, so a read that fails only leaves callerInUse out
+	_, _, _ = c.read(fsm.ReadOptions{}, func(m *fsm.Machine, _ fsm.Moment) { level = m.Level() })
 	rep = res.reply()
-	rep.body, rep.etag = namespaceView(res.result.Namespace), res.result.Namespace.Version
+	rep.body, rep.etag = namespaceView(res.result.Namespace, level), res.result.Namespace.Version
 	return rep
 }
 
@@ -242,7 +246,7 @@ func policyPatch(p *idem.Policy) (*fsmpb.PolicyPatch, *idem.Error) {
 	return patch, nil
 }
 
-func namespaceView(ns *fsm.Namespace) *idem.Namespace {
+func namespaceView(ns *fsm.Namespace, level uint32) *idem.Namespace {
 	p := ns.Policy
 	duration := func(d time.Duration) *string { s := idem.FormatDuration(d); return &s }
 	choice := func(on bool, yes, no string) *string {
@@ -255,9 +259,14 @@ func namespaceView(ns *fsm.Namespace) *idem.Namespace {
 	for _, f := range ns.FormerCallers {
 		formers = append(formers, f.Caller)
 	}
+	var inUse *bool
+	if level >= fsm.CallerInUseLevel {
+		inUse = &ns.CallerInUse
+	}
 	return &idem.Namespace{
 		Name: ns.Name, Version: ns.Version, CreatedAt: stamp(ns.CreatedAt), UpdatedAt: stamp(ns.UpdatedAt),
 		CallerEpoch: ns.CallerEpoch, FormerCallers: formers, HeldSince: stamp(ns.HeldSince), HoldReason: ns.HoldReason,
+		CallerInUse: inUse,
 		Policy: idem.Policy{
 			TTL: duration(p.TTL), Retention: duration(p.Retention), Lease: duration(p.Lease), MaxLease: duration(p.MaxLease),
 			OnLeaseExpiry:    choice(p.RerunOnLeaseExpiry, "rerun", "uncertain"),

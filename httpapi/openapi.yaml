@@ -1978,6 +1978,7 @@ components:
         keyBornMs: {type: [integer, "null"], minimum: 0, description: "For gateways: when the caller's key was created, in milliseconds since 1970, if the formed key does not show it."}
         probe: {type: [string, "null"], minLength: 1, maxLength: 2048, description: "An http or https URL at which the service tells the outcome of the attempt, if nobody else can. Kept while the key is pending; never kept in a namespace with onExpired: rerun. Nodes do not call it: gateways and people do."}
         correlationId: {$ref: "#/components/schemas/CorrelationIDOrNull"}
+        redriveFor: {$ref: "#/components/schemas/DurationOrMs", description: "1s to 30 days. For so long after the first attempt, a retry that has it too is granted the key if it is uncertain. Only for a receiver that runs an effectId once. Needs feature level 3."}
     Commit:
       type: object
       additionalProperties: false
@@ -2007,6 +2008,7 @@ components:
         ttl: {$ref: "#/components/schemas/DurationOrMs", description: "How long the outcome is replayed, instead of the claim's ttl."}
         expectedVersion: {$ref: "#/components/schemas/VersionOrNull"}
         correlationId: {$ref: "#/components/schemas/CorrelationIDOrNull"}
+        allAttempts: {type: [boolean, "null"], description: "The verdict covers every attempt with the effectId. Needed for a failure after a redrive, and for not_applied on any record with an effectId."}
     Release:
       type: object
       additionalProperties: false
@@ -2071,6 +2073,7 @@ components:
         sure: {type: [boolean, "null"], description: "With not_applied, after a doubt and before the lease ends: the holder's request certainly takes no effect any more."}
         expectedVersion: {$ref: "#/components/schemas/VersionOrNull"}
         correlationId: {$ref: "#/components/schemas/CorrelationIDOrNull"}
+        allAttempts: {type: [boolean, "null"], description: "The verdict covers every attempt with the effectId. Needed for a failure after a redrive, and for not_applied on any record with an effectId."}
     Redact:
       type: object
       additionalProperties: false
@@ -2182,6 +2185,9 @@ components:
         leaseRemainingMs: {type: integer, minimum: 0, description: The same in milliseconds.}
         previousAttempt: {$ref: "#/components/schemas/PreviousAttempt"}
         record: {$ref: "#/components/schemas/Record"}
+        effectId: {type: string, pattern: "^[0-9a-f]{32}$", description: "With redriveFor: the id to send to the receiver. Only for those who may see the token."}
+        redriveUntil: {$ref: "#/components/schemas/Time", description: The end of the window for redrives.}
+        redrives: {type: integer, minimum: 1, description: Earlier attempts with this effectId.}
     PreviousAttempt:
       type: object
       additionalProperties: false
@@ -2231,6 +2237,10 @@ components:
         resolution: {$ref: "#/components/schemas/Resolution"}
         correlationId: {$ref: "#/components/schemas/CorrelationID"}
         traceparent: {type: string, description: "The span in which the latest attempt claimed the key, as the caller sent it in the header of that name."}
+        effectId: {type: string, pattern: "^[0-9a-f]{32}$", description: "With redriveFor: the id to send to the receiver. Only for those who may see the token."}
+        redriveUntil: {$ref: "#/components/schemas/Time", description: The end of the window for redrives.}
+        redrives: {type: integer, minimum: 1, description: Earlier attempts with this effectId.}
+        redrivable: {type: boolean, description: "With status uncertain: a retry before redriveUntil may settle it. Otherwise it needs a person."}
     Resolution:
       type: object
       additionalProperties: false
@@ -2379,6 +2389,7 @@ components:
         formerCallers: {type: array, items: {type: string}, description: "Earlier caller rules that still have records, newest first."}
         heldSince: {$ref: "#/components/schemas/Time", description: "Since when the namespace is held; absent if it is open."}
         holdReason: {type: string}
+        callerInUse: {type: boolean, description: "A guard has claimed a key under the empty caller rule, so no middleware changes that rule. Absent below feature level 3."}
     NamespaceList:
       type: object
       additionalProperties: false
@@ -2453,6 +2464,7 @@ components:
         grouped: {type: integer, minimum: 0, description: How many records the groups cover.}
         records: {type: array, items: {$ref: "#/components/schemas/Record"}}
         nextCursor: {type: string}
+        redrivable: {type: integer, minimum: 1, description: "Of the grouped records, those that a retry may still settle."}
     UncertainNamespace:
       type: object
       additionalProperties: false
@@ -2471,6 +2483,7 @@ components:
         holder: {type: string, description: Only for the roles operator and admin.}
         count: {type: integer, minimum: 0}
         oldest: {$ref: "#/components/schemas/Time"}
+        redrivable: {type: integer, minimum: 1, description: "Those that a retry may still settle."}
     EventKind:
       enum: [granted, duplicate, conflict, committed, failed, released, cancelled, doubted, uncertain, resolved, redacted, namespace, leader, no_leader, node_lost, node_back]
     Event:

@@ -217,6 +217,8 @@ type recordView struct {
 	takeover bool
 	over     bool // the ttl has ended: the response is not shown
 	secret   bool // show the attemptId and the token
+
+	redrivable bool
 }
 
 // Statuses that are derived from the time and not stored.
@@ -258,12 +260,14 @@ func viewOf(r *fsm.Record, now fsm.Moment, secret bool) recordView {
 type state interface {
 	Namespace(name string) (*fsm.Namespace, bool)
 	ViewStatus(r *fsm.Record, now fsm.Moment) (status, verdict string, takeover bool)
+	Redrivable(r *fsm.Record, now fsm.Moment) bool
 }
 
 // machineView is viewOf with the status under the current policy.
 func machineView(m state, r *fsm.Record, now fsm.Moment, secret bool) recordView {
 	v := viewOf(r, now, secret)
 	v.status, v.verdict, v.takeover = m.ViewStatus(r, now)
+	v.redrivable = m.Redrivable(r, now)
 	return v
 }
 
@@ -318,7 +322,24 @@ func (v *recordView) write(e *encoder) {
 	}
 	e.textIf(`"correlationId":`, r.CorrelationID)
 	e.textIf(`"traceparent":`, r.Traceparent)
+	writeEffect(e, r.Effect, v.secret)
+	e.flag(`"redrivable":`, v.redrivable)
 	e.raw("}")
+}
+
+// writeEffect writes the members of a claim with redriveFor. The id is a secret like the
+// token: at the receiver it may return the outcome.
+func writeEffect(e *encoder, effect *fsm.Effect, secret bool) {
+	if effect == nil {
+		return
+	}
+	if secret {
+		e.textIf(`"effectId":`, effect.ID)
+	}
+	e.timeIf(`"redriveUntil":`, effect.Until)
+	if effect.Redrives > 0 {
+		e.number(`"redrives":`, uint64(effect.Redrives))
+	}
 }
 
 // smallOutcome is the size that an outcome may have even if there is no room left.

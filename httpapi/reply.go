@@ -125,6 +125,9 @@ func (a *answer) write(e *encoder) {
 	}
 	e.name(`"record":`)
 	a.view.write(e)
+	if a.res.Outcome == fsm.OutcomeReserved {
+		writeEffect(e, r.Effect, true)
+	}
 	e.raw("}")
 }
 

@@ -21,6 +21,7 @@ type reserveBody struct {
 	TTL         jsontext.Value    `json:"ttl"`
 	Lease       jsontext.Value    `json:"lease"`
 	Wait        jsontext.Value    `json:"wait"`
+	RedriveFor  jsontext.Value    `json:"redriveFor"`
 
 	Holder         *string  `json:"holder"`
 	CredentialHash *string  `json:"credentialHash"`
@@ -83,6 +84,11 @@ func decodeReserve(c *call, in *input, it *item) *idem.Error {
 	if cmd.LeaseUs, err = micros("lease", b.Lease); err != nil {
 		return err
 	}
+	window, _, err := idem.ReadDuration("redriveFor", b.RedriveFor, idem.MinRedriveFor, idem.MaxRedriveFor)
+	if err != nil {
+		return err
+	}
+	cmd.RedriveForUs = fsm.Micros(window)
 	wait, waits, err := idem.ReadDuration("wait", b.Wait, 0, MaxWait)
 	switch {
 	case err != nil:

@@ -38,12 +38,13 @@ func decodeCancel(c *call, in *input, it *item) *idem.Error {
 
 type resolveBody struct {
 	holder
-	Verdict   *string        `json:"verdict"`
-	Response  jsontext.Value `json:"response"`
-	ErrorCode *string        `json:"errorCode"`
-	Reason    *string        `json:"reason"`
-	Actor     *string        `json:"actor"`
-	Sure      bool           `json:"sure"` // not_applied is certain, although the lease has not ended
+	Verdict     *string        `json:"verdict"`
+	Response    jsontext.Value `json:"response"`
+	ErrorCode   *string        `json:"errorCode"`
+	Reason      *string        `json:"reason"`
+	Actor       *string        `json:"actor"`
+	Sure        bool           `json:"sure"` // not_applied is certain, although the lease has not ended
+	AllAttempts bool           `json:"allAttempts"`
 }
 
 type resolveItem struct {
@@ -69,6 +70,7 @@ func decodeResolve(c *call, in *input, it *item) *idem.Error {
 	if it.cmd.Sure = b.Sure; b.Sure && (b.Verdict == nil || *b.Verdict != "not_applied") {
 		return invalid("sure is allowed only with verdict not_applied")
 	}
+	it.cmd.AllAttempts = b.AllAttempts
 	verdict := ""
 	if b.Verdict != nil {
 		verdict = *b.Verdict

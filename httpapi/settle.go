@@ -60,6 +60,7 @@ type failBody struct {
 	Response        jsontext.Value `json:"response"`
 	ResponseOmitted bool           `json:"responseOmitted"`
 	TTL             jsontext.Value `json:"ttl"`
+	AllAttempts     bool           `json:"allAttempts"`
 }
 
 type failItem struct {
@@ -83,7 +84,7 @@ func decodeFail(c *call, in *input, it *item) *idem.Error {
 	if err := idem.CheckErrorCode(*b.ErrorCode); err != nil {
 		return err
 	}
-	it.cmd.ErrorCode = *b.ErrorCode
+	it.cmd.ErrorCode, it.cmd.AllAttempts = *b.ErrorCode, b.AllAttempts
 	var err *idem.Error
 	if it.cmd.TtlUs, err = micros("ttl", b.TTL); err != nil {
 		return err

@@ -83,7 +83,7 @@ func storyOf(r *fsm.Record, now fsm.Moment, deeds []*fsmpb.AuditEntry, holds boo
 	}
 	if p := r.Previous; p != nil {
 		s.add(p.ClaimedAt, idem.StoryEvent{Kind: "claimed", Attempt: p.Attempt})
-		if p.Ended == "lapsed" {
+		if p.Ended == "lapsed" && (r.Effect == nil || p.LeaseExpiresAt <= r.ClaimedAt) { // after a doubt a redrive does not wait for the lease
 			s.add(p.LeaseExpiresAt, idem.StoryEvent{Kind: "lapsed", Attempt: p.Attempt})
 		}
 	}

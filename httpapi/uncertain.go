@@ -81,6 +81,9 @@ func (p *uncertainPage) write(e *encoder) {
 	e.name(`"records":`)
 	(&recordPage{records: p.records}).list(e)
 	e.textIf(`"nextCursor":`, p.NextCursor)
+	if p.Redrivable > 0 {
+		e.number(`"redrivable":`, uint64(p.Redrivable))
+	}
 	e.raw("}")
 }
 
@@ -184,10 +187,14 @@ func (c *call) fillUncertain(p *uncertainPage, v *fsm.View, in []fsm.UncertainIn
 		}
 		g.Count++
 		p.Grouped++
+		if view.redrivable {
+			g.Redrivable++
+			p.Redrivable++
+		}
 		return true
 	})
 	if !first {
-		p.Grouped = 0
+		p.Grouped, p.Redrivable = 0, 0
 		return
 	}
 	for _, g := range groups {

@@ -19,6 +19,7 @@ type UncertainList struct {
 	Grouped    int64                `json:"grouped"`          // number of records in the groups
 	Records    []Record             `json:"records"`
 	NextCursor string               `json:"nextCursor,omitempty"`
+	Redrivable int64                `json:"redrivable,omitzero"` // of Grouped, those that a retry may still settle
 }
 
 // UncertainNamespace counts the uncertain records of a namespace.
@@ -30,11 +31,12 @@ type UncertainNamespace struct {
 
 // UncertainGroup counts uncertain records that probably have the same cause.
 type UncertainGroup struct {
-	Namespace string `json:"namespace"`
-	Operation string `json:"operation"`
-	Holder    string `json:"holder,omitempty"` // only for callers that may resolve them
-	Count     int64  `json:"count"`
-	Oldest    string `json:"oldest"`
+	Namespace  string `json:"namespace"`
+	Operation  string `json:"operation"`
+	Holder     string `json:"holder,omitempty"` // only for callers that may resolve them
+	Count      int64  `json:"count"`
+	Oldest     string `json:"oldest"`
+	Redrivable int64  `json:"redrivable,omitzero"` // of Count, those that a retry may still settle
 }
 
 // Event is something that has happened, once or Count times.

@@ -25,6 +25,8 @@ type ReserveRequest struct {
 	FormerKeys  []string `json:"formerKeys,omitempty"` // names of Key under the former caller rules
 	KeyBornMs   int64    `json:"keyBornMs,omitzero"`   // when the caller's key was created, if Key does not contain that time
 	Probe       string   `json:"probe,omitempty"`      // URL to ask what happened to the attempt
+
+	RedriveFor string `json:"redriveFor,omitempty"` // for how long a retry may be granted the key if it is uncertain
 }
 
 // Fingerprint identifies a trade if the caller has no key of its own.
@@ -56,6 +58,7 @@ type SettleRequest struct {
 	Verdict         string         `json:"verdict,omitempty"`
 	Actor           string         `json:"actor,omitempty"`
 	CorrelationID   string         `json:"correlationId,omitempty"`
+	AllAttempts     bool           `json:"allAttempts,omitzero"` // fail, resolve: the verdict covers every attempt with the effectId
 }
 
 // Answer is the body of every 2xx answer about a key.
@@ -69,6 +72,11 @@ type Answer struct {
 	LeaseRemainingMs *int64           `json:"leaseRemainingMs,omitzero"` // the same in milliseconds
 	PreviousAttempt  *PreviousAttempt `json:"previousAttempt,omitempty"`
 	Record           *Record          `json:"record,omitempty"`
+
+	// With redriveFor.
+	EffectID     string `json:"effectId,omitempty"`     // the id to send to the receiver; shown like Token
+	RedriveUntil string `json:"redriveUntil,omitempty"` // the end of the window
+	Redrives     uint32 `json:"redrives,omitzero"`      // earlier attempts with this id
 }
 
 // PreviousAttempt is the claim before a new one. If that was released, and the lease of
@@ -117,6 +125,12 @@ type Record struct {
 	Resolution      *Resolution    `json:"resolution,omitempty"`
 	CorrelationID   string         `json:"correlationId,omitempty"`
 	Traceparent     string         `json:"traceparent,omitempty"` // the trace span in which it was claimed
+
+	// With redriveFor.
+	EffectID     string `json:"effectId,omitempty"`     // the id to send to the receiver; shown like Token
+	RedriveUntil string `json:"redriveUntil,omitempty"` // the end of the window
+	Redrives     uint32 `json:"redrives,omitzero"`      // earlier attempts with this id
+	Redrivable   bool   `json:"redrivable,omitzero"`    // with status uncertain: a retry may still settle it
 }
 
 // Resolution says who has resolved an uncertain attempt, and why.
@@ -184,6 +198,10 @@ type Namespace struct {
 
 	HeldSince  string `json:"heldSince,omitempty"` // since then, keys that the cluster does not know are not granted
 	HoldReason string `json:"holdReason,omitempty"`
+
+	// CallerInUse says that a guard has claimed a key under the empty caller rule. It is
+	// nil below feature level 3.
+	CallerInUse *bool `json:"callerInUse,omitzero"`
 }
 
 // ToldOutcome is the outcome of a key that was executed without a claim of this

@@ -21,6 +21,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/httpapi"
 	"github.com/onced/onced/idem"
 )
@@ -41,6 +42,7 @@ type Cluster struct {
 // Advance is called. Only Client uses t, so t may be nil if Client is not called.
 func New(t testing.TB) *Cluster {
 	c := &Cluster{t: t, machine: fsm.New(fsm.NewMemory()), now: time.Now(), changed: make(chan struct{})}
+	c.machine.Apply(1, &fsm.Entry{TimeUs: c.now.UnixMicro(), Commands: []*fsm.Command{{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level}}})
 	c.handler = httpapi.New(httpapi.Options{Node: node{c}})
 	return c
 }

@@ -1,0 +1,95 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/onced/onced/idem"
+)
+
+// AllAttempts marks an error of Failed or FailedWith as true for every attempt with
+// this Attempt.EffectID. Use it for a failure that the receiver has stored under the
+// id, such as a declined card. Without it, a failure in a redrive leaves the key
+// uncertain, because an earlier attempt may have succeeded. Any other error is
+// returned as it is.
+func AllAttempts(err error) error {
+	_, marked := classify(err)
+	if marked == nil {
+		return err
+	}
+	all := *marked
+	all.allAttempts = true
+	return &all
+}
+
+// OwnEffectID leaves Attempt.EffectID empty if the cluster cannot redrive yet. It is
+// for programs that then send the receiver an id of their own, as a gateway sends its
+// caller's key.
+func OwnEffectID() DoOption { return func(o *doOptions) { o.ownEffectID = true } }
+
+var errUpgradeNeeded = sentinel(idem.CodeUpgradeNeeded)
+
+// cannotRedrive reports whether a reserve was refused because the cluster is below
+// feature level 3.
+func cannotRedrive(err error) bool {
+	return errors.Is(err, errUpgradeNeeded) ||
+		errors.Is(err, ErrInvalid) && strings.Contains(problemOf(err).Detail, "redriveFor is not a member")
+}
+
+var warnOfNoRedrive sync.Once
+
+// claimRedriven claims the key, without RedriveFor if the cluster does not know it.
+func (c *Client) claimRedriven(ctx context.Context, call *Call, o doOptions) (*Reservation, error) {
+	res, err := c.claim(ctx, call, o.failOpen)
+	if call.RedriveFor == 0 || !cannotRedrive(err) {
+		return res, err
+	}
+	if !o.ownEffectID {
+		ns, unknown := c.GetNamespace(ctx)
+		if unknown != nil {
+			return nil, unknown
+		}
+		if p := ns.Policy.OnLeaseExpiry; p != nil && *p == "rerun" {
+			return nil, fmt.Errorf("RedriveFor needs feature level 3 under onLeaseExpiry: rerun, where each rerun would get another effect id: %w", err)
+		}
+	}
+	warnOfNoRedrive.Do(func() {
+		c.log.Warn("uncertain keys are not redriven until the cluster is at feature level 3: upgrade all nodes, then run onced upgrade finish")
+	})
+	plain := *call
+	plain.RedriveFor = 0
+	return c.claim(ctx, &plain, o.failOpen)
+}
+
+// randomEffectID returns an id for a run that the cluster has given none. Only the
+// log can tell a person which id the receiver has seen.
+func (c *Client) randomEffectID(a *Attempt) string {
+	var b [16]byte
+	_, _ = rand.Read(b[:]) // it never fails
+	id := hex.EncodeToString(b[:])
+	c.log.Info("the cluster gave no effect id, so this run has a random one", "key", a.Key, "effect_id", id)
+	return id
+}
+
+// takeEffect copies the effect of a grant into its claim.
+func (claim *Claim) takeEffect(ans *idem.Answer) {
+	claim.EffectID, claim.Redrives = ans.EffectID, ans.Redrives
+	claim.RedriveUntil, _ = time.Parse(time.RFC3339, ans.RedriveUntil) // zero without one
+}
+
+// giveUp ends a claim under which nothing ran. A redrive becomes uncertain again,
+// because an earlier attempt may have run.
+func (c *Client) giveUp(ctx context.Context, claim *Claim, reason string) (err error) {
+	if claim.Redrives > 0 {
+		_, err = c.Doubt(ctx, DoubtRequest{Key: claim.Key, Token: claim.Token, Reason: "a redrive did not start; an earlier attempt may have taken effect"})
+	} else {
+		_, err = c.Release(ctx, ReleaseRequest{Key: claim.Key, Token: claim.Token, Reason: reason})
+	}
+	return err
+}

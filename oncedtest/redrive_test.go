@@ -1,0 +1,108 @@
+package oncedtest_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/oncedtest"
+)
+
+var (
+	charge  = client.Call{Key: "charge-0001", RedriveFor: time.Hour}
+	errLost = errors.New("the answer was lost")
+)
+
+// try makes one call whose run ends with result. It returns the attempt, if it ran.
+func try(t *testing.T, c *client.Client, call client.Call, result error, opts ...client.DoOption) (ran client.Attempt, err error) {
+	_, err = client.Do(t.Context(), c, call, func(_ context.Context, a client.Attempt) (string, error) {
+		ran = a
+		return "receipt", result
+	}, opts...)
+	return ran, err
+}
+
+func TestRedriveSettlesOnlyWithAnOutcomeOfAllAttempts(t *testing.T) {
+	t.Parallel()
+	for status, last := range map[string]error{"committed": nil, "failed": client.AllAttempts(client.Failed("declined", nil))} {
+		cluster := oncedtest.New(t)
+		c := cluster.Client()
+		ids := map[string]bool{}
+		for i, result := range []error{errLost, client.NotStarted(nil), client.Failed("busy", nil)} {
+			a, err := try(t, c, charge, result)
+			if ids[a.EffectID] = true; !errors.Is(err, client.ErrUncertain) || errors.Is(err, client.ErrUnrecorded) || a.Redrives != uint32(i) {
+				t.Fatalf("%v: %+v, %v", result, a, err)
+			}
+			cluster.Advance(time.Minute)
+		}
+		if rec, err := c.Get(t.Context(), client.GetRequest{Key: charge.Key}); err != nil || !rec.Redrivable || !ids[rec.EffectID] || len(ids) != 1 {
+			t.Fatalf("%+v, %v; the ids were %v", rec, err, ids)
+		}
+		_, _ = try(t, c, charge, last)
+		if rec, err := c.Get(t.Context(), client.GetRequest{Key: charge.Key}); err != nil || rec.Status != status || rec.Redrives != 3 {
+			t.Errorf("%+v, %v; want %s", rec, err, status)
+		}
+	}
+}
+
+func TestRedriveIsNeverUnguarded(t *testing.T) {
+	t.Parallel()
+	if a, err := try(t, oncedtest.New(t).Client(), charge, nil, client.FailOpen()); a.Key != "" || !errors.Is(err, client.ErrInvalid) {
+		t.Errorf("%+v, %v", a, err)
+	}
+}
+
+func TestProbeFreesAnEffectOnlyWithAFinalAnswer(t *testing.T) {
+	t.Parallel()
+	cluster := oncedtest.New(t)
+	c := cluster.Client()
+	_, _ = try(t, c, charge, errLost)
+	cluster.Advance(time.Minute)
+	for _, final := range []bool{false, false, true} {
+		rec, err := c.Probe(t.Context(), charge.Key, &client.Probe{FinalAfter: 1, Ask: func(context.Context, *idem.Record) (client.Finding, error) {
+			return client.Finding{Verdict: "not_applied", Final: final}, nil
+		}})
+		if (err == nil) != final || (rec.Status == "released") != final {
+			t.Errorf("final %v: %s, %v", final, rec.Status, err)
+		}
+	}
+}
+
+// levelTwo is a cluster whose nodes refuse redriveFor as an unknown member.
+type levelTwo struct{ *oncedtest.Cluster }
+
+func (l levelTwo) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.Body != nil {
+		b, _ := io.ReadAll(r.Body)
+		b = bytes.Replace(b, []byte("redriveFor"), []byte("unknown redriveFor"), 1)
+		r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(b)), int64(len(b))
+	}
+	return l.Cluster.RoundTrip(r)
+}
+
+func TestRedriveForBeforeTheUpgrade(t *testing.T) {
+	t.Parallel()
+	cluster := oncedtest.New(t)
+	c := cluster.Client(client.WithTransport(levelTwo{cluster}))
+	if a, err := try(t, c, charge, errLost); len(a.EffectID) != 32 || !a.RedriveUntil.IsZero() {
+		t.Fatalf("%+v, %v", a, err)
+	}
+	cluster.Advance(time.Minute)
+	for _, by := range []*client.Client{c, cluster.Client()} { // before the upgrade, and after it
+		if a, err := try(t, by, charge, nil); a.Key != "" || !errors.Is(err, client.ErrUncertain) {
+			t.Errorf("ran again with another id: %+v, %v", a, err)
+		}
+	}
+	if _, err := c.PutNamespace(t.Context(), idem.Policy{OnLeaseExpiry: new("rerun")}, 0); err != nil {
+		t.Fatal(err)
+	}
+	if a, err := try(t, c, client.Call{Key: "charge-0002", RedriveFor: time.Hour}, nil); a.Key != "" || err == nil {
+		t.Errorf("ran under onLeaseExpiry rerun: %+v", a)
+	}
+}
