@@ -1,0 +1,66 @@
+#!/usr/bin/env bash
+# Lints the Python, TypeScript and JavaScript files that were added after 946f7a5: ruff
+# and eslint read all of them, mypy and tsc those that are not tests. Older files have
+# their checks in scripts/clients.sh.
+# Usage: scripts/lint.sh [python|node]
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+old=$(scripts/released.sh --source 946f7a5)/source
+failed=0
+
+# added PATTERN...: the new files, committed or not. dist is generated.
+added() {
+	local file
+	git ls-files --cached --others --exclude-standard -- "$@" ':!*/dist/*' | while read -r file; do
+		if [ -f "$file" ] && [ ! -e "$old/$file" ]; then echo "$file"; fi
+	done
+}
+without_tests() { grep -v -E '(^|/)(tests?|testdata)/|(^|/)test_[^/]*$|[._]test\.[a-z]+$' || true; }
+
+lint_python() {
+	local tools files folder
+	mapfile -t files < <(added '*.py')
+	echo "lint: ${#files[@]} Python files"
+	[ ${#files[@]} -gt 0 ] || return 0
+	tools=$(scripts/tools.sh python)
+	"$tools/bin/ruff" check --quiet --no-cache --config scripts/lint/ruff.toml "${files[@]}" || failed=1
+	# By folder, because two programs may have modules of the same name.
+	for folder in $(added '*.py' | without_tests | xargs -r dirname | sort -u); do
+		mapfile -t files < <(added ":(glob)$folder/*.py" | without_tests)
+		MYPYPATH=clients/python "$tools/bin/mypy" --config-file scripts/lint/mypy.ini --cache-dir bin/mypy --no-error-summary "${files[@]}" || failed=1
+	done
+}
+
+lint_node() {
+	local tools files
+	mapfile -t files < <(added '*.'{js,mjs,cjs,ts,tsx,mts,cts})
+	echo "lint: ${#files[@]} TypeScript and JavaScript files"
+	[ ${#files[@]} -gt 0 ] || return 0
+	tools=$(scripts/tools.sh node)/node_modules
+	NODE_PATH=$tools "$tools/.bin/eslint" --config scripts/lint/eslint.config.cjs --max-warnings 0 "${files[@]}" || failed=1
+	mapfile -t files < <(added '*.'{ts,tsx,mts,cts} | without_tests)
+	[ ${#files[@]} -gt 0 ] || return 0
+	mkdir -p bin/tsc
+	cat >bin/tsc/tsconfig.json <<-JSON
+		{
+		  "extends": "../../scripts/lint/tsconfig.json",
+		  "compilerOptions": {"typeRoots": ["$tools/@types"]},
+		  "files": [$(printf '"../../%s",' "${files[@]}")]
+		}
+	JSON
+	"$tools/.bin/tsc" -p bin/tsc || failed=1
+}
+
+case ${1:-} in
+python | node) "lint_$1" ;;
+"")
+	lint_python
+	lint_node
+	;;
+*)
+	echo "usage: scripts/lint.sh [python|node]" >&2
+	exit 2
+	;;
+esac
+exit "$failed"
