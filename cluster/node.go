@@ -141,7 +141,7 @@ func (n *Node) open(ctx context.Context) (err error) {
 	if err := n.checkFirstToken(m); err != nil {
 		return err
 	}
-	n.fsm.states = n.store.States
+	n.fsm.states, n.fsm.onInstall = n.store.States, n.store.Installed
 	n.fsm.take(m)
 	n.store.ServeSnapshots(n.fsm.view)
 	n.id.progress = n.progress

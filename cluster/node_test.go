@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand"
 	"os"
 	"path/filepath"
 	"strings"
@@ -31,11 +30,8 @@ func calmSim(t *testing.T, f func(t *testing.T, s *sim)) {
 func calmSimOn(t *testing.T, wrap func(raft.LogStore) raft.LogStore, f func(t *testing.T, s *sim)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		s := &sim{
-			t: t, rng: rand.New(rand.NewSource(1)), net: newSimNet(1),
-			hashes: map[uint64]uint64{}, acked: map[string]string{}, granted: map[string]map[uint64]bool{},
-			freed: map[string]int{}, faults: map[string]int{}, wrapLogs: wrap,
-		}
+		s := newSim(t, 1)
+		s.wrapLogs = wrap
 		s.start()
 		defer s.end()
 		time.Sleep(5 * time.Second)

@@ -27,6 +27,7 @@ type raftFSM struct {
 	onLive    func(stamp fsm.Time)          // called after each entry
 	onMember  func()                        // called when an entry has changed the cluster id or the nodes
 	onConfig  func(raft.Configuration)      // called when the members have changed
+	onInstall func() *HaltError             // called when a snapshot has replaced the state
 	onApplied func(index, stateHash uint64) // Config.onApplied
 
 	swept, others prometheus.Observer // how long entries take, with and without a sweep; nil: metrics are off
@@ -64,12 +65,13 @@ func newRaftFSM(halt func(*HaltError)) *raftFSM {
 	a := &raftFSM{
 		halt:    halt,
 		machine: m, states: s,
-		events:  events.New(),
-		leases:  newLeaseClock(time.Now),
-		keys:    newWaiters(),
-		applied: newIndexWatch(),
-		known:   fsm.Level,
-		onLevel: func(uint32) {}, onLive: func(fsm.Time) {}, onMember: func() {}, onConfig: func(raft.Configuration) {},
+		events:    events.New(),
+		leases:    newLeaseClock(time.Now),
+		keys:      newWaiters(),
+		applied:   newIndexWatch(),
+		known:     fsm.Level,
+		onInstall: func() *HaltError { return nil },
+		onLevel:   func(uint32) {}, onLive: func(fsm.Time) {}, onMember: func() {}, onConfig: func(raft.Configuration) {},
 	}
 	a.level.Store(1)
 	return a
@@ -207,6 +209,11 @@ func (a *raftFSM) Restore(r io.ReadCloser) error {
 	err := a.states.Install(r, a.take)
 	if err != nil {
 		return fmt.Errorf("snapshot refused: %w", err)
+	}
+	if halt := a.onInstall(); halt != nil {
+		a.stop(halt)
+		<-a.closing // raft must not go on with this log
+		return errHalted
 	}
 	a.onMember()
 	a.keys.wakeAll()

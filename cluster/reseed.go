@@ -195,16 +195,14 @@ func (r Reseed) catchUp(draft string, then func(*fsm.Machine) error) (left Survi
 		} else if len(marks) > 0 {
 			left.Index, left.Term, members = marks[0].Index, marks[0].Term, marks[0].Configuration
 		}
-		first, err1 := s.Logs.FirstIndex()
-		last, err2 := s.Logs.LastIndex()
-		if err := errors.Join(err1, err2); err != nil {
+		last, err := s.Logs.LastIndex()
+		if err != nil {
 			return err
 		}
-		for i := max(1, first); i <= last; i++ {
+		// From the mark on, not from the state's index: that may be past a change of members.
+		for i := left.Index + 1; i <= last; i++ {
 			var l raft.Log
-			if err := s.Logs.GetLog(i, &l); errors.Is(err, raft.ErrLogNotFound) && i <= m.Index() {
-				continue // below an installed snapshot
-			} else if err != nil {
+			if err := s.Logs.GetLog(i, &l); err != nil {
 				return fmt.Errorf("log entry %d: %w", i, err)
 			}
 			switch l.Type {

@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -101,6 +103,8 @@ type simNode struct {
 	log   *simLog
 	off   atomic.Int64 // the error of its wall clock, in nanoseconds
 	node  *Node        // nil while it is down
+
+	threshold uint64 // entries between its snapshots; 0: 200
 }
 
 // sim is a cluster of the product's own nodes in a synctest bubble.
@@ -109,6 +113,9 @@ type sim struct {
 	rng   *rand.Rand
 	net   *simNet
 	nodes []*simNode
+
+	learners int               // nodes beside the three voters
+	terms    map[uint64]uint64 // of the committed entries, by index
 
 	mu       sync.Mutex
 	hashes   map[uint64]uint64                 // state hash by index, from the first node that applied it
@@ -124,14 +131,22 @@ type sim struct {
 	faults   map[string]int
 }
 
+func newSim(t *testing.T, seed int64) *sim {
+	return &sim{
+		t: t, rng: rand.New(rand.NewSource(seed)), net: newSimNet(seed), terms: map[uint64]uint64{},
+		hashes: map[uint64]uint64{}, acked: map[string]string{}, granted: map[string]map[uint64]bool{},
+		freed: map[string]int{}, faults: map[string]int{},
+	}
+}
+
 func (s *sim) open(x *simNode) {
 	var members []Member
-	for _, y := range s.nodes {
-		members = append(members, Member{ID: y.id, Address: y.id + ":1"})
+	for i, y := range s.nodes {
+		members = append(members, Member{ID: y.id, Address: y.id + ":1", Learner: i >= 3})
 	}
 	n, err := Open(context.Background(), Config{
 		NodeID: x.id, Members: members, Listener: s.net.listen(x.id + ":1"), PeerAdvertise: x.id + ":1",
-		HTTPAdvertise: "http://" + x.id, Multiplier: 1, SnapshotThreshold: 200, snapshotEvery: 5 * time.Second,
+		HTTPAdvertise: "http://" + x.id, Multiplier: 1, SnapshotThreshold: cmp.Or(x.threshold, 200), snapshotEvery: 5 * time.Second,
 		OnHalt: func(e *HaltError) { s.t.Errorf("%s halted: %v", x.id, e) },
 		Wall:   func() time.Time { return time.Now().Add(time.Duration(x.off.Load())) },
 		memory: x.disk, dial: s.net.dialFrom(x.id + ":1"), wrapLogs: s.wrapLogs,
@@ -174,6 +189,7 @@ func (s *sim) client(ctx context.Context, seed int64) {
 		if ok && r.Outcome == fsm.OutcomeReserved {
 			s.note(key, r)
 			settle := &fsm.Command{Op: fsmpb.Op_OP_COMMIT, Namespace: "default", Key: key, Token: r.Record.Token, OutcomeDigest: "by-" + strconv.FormatUint(r.Record.Token, 10)}
+			settle.Response, settle.HasResponse = simResponse(settle.Token), true
 			if rng.Intn(6) == 0 {
 				settle = &fsm.Command{Op: fsmpb.Op_OP_RELEASE, Namespace: "default", Key: key, Token: r.Record.Token}
 				s.mu.Lock()
@@ -286,17 +302,9 @@ func (s *sim) fault() {
 	cut := func(a, b *simNode, on bool) { s.net.setCut(a.id+":1", b.id+":1", on) }
 	switch name {
 	case "isolate":
-		for _, on := range []bool{true, false} {
-			for _, o := range s.nodes {
-				if o != x {
-					cut(x, o, on)
-					cut(o, x, on)
-				}
-			}
-			if on {
-				time.Sleep(long)
-			}
-		}
+		s.isolate(x, true)
+		time.Sleep(long)
+		s.isolate(x, false)
 	case "one-way":
 		cut(x, y, true)
 		time.Sleep(long)
@@ -356,9 +364,9 @@ func (s *sim) up(x *simNode) {
 	s.open(x)
 }
 
-// start opens three nodes.
+// start opens three voters and the learners.
 func (s *sim) start() {
-	for i := range 3 {
+	for i := range 3 + s.learners {
 		disk := newMemory()
 		log := newSimLog(s.t, s.rng.Uint64())
 		crash := &crashStore{LogStore: log, StableStore: disk.store.Stable, SnapshotStore: disk.store.Snapshots}
@@ -387,7 +395,15 @@ func (s *sim) run(d time.Duration) {
 	}
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		time.Sleep(time.Duration(s.rng.Int63n(int64(10 * s.pace))))
-		s.fault()
+		if s.faults["outage"] == 0 && time.Until(end) < d/2 || s.rng.Intn(30) == 0 {
+			s.faults["outage"]++
+			began := time.Now()
+			s.outage(s.awaitLeader())
+			end = end.Add(time.Since(began)) // it takes no time from the other faults
+		} else {
+			s.fault()
+		}
+		s.checkLogs()
 	}
 	time.Sleep(10 * time.Second) // all faults are over: clients finish what hangs
 	cancel()
@@ -424,6 +440,8 @@ func (s *sim) check() {
 					s.t.Errorf("%s lost the acknowledged outcome of %s", x.id, key)
 				} else if r.OutcomeDigest != digest {
 					s.t.Errorf("%s has outcome %q (%v, token %d, version %d) of %s, acknowledged was %q", x.id, r.OutcomeDigest, r.Status, r.Token, r.Version, key, digest)
+				} else if r.ExpiresAt > m.Now() && !bytes.Equal(r.Response, simResponse(r.Token)) {
+					s.t.Errorf("%s has another response of %s, of %d bytes", x.id, key, len(r.Response))
 				}
 			}
 		})
@@ -434,10 +452,20 @@ func (s *sim) check() {
 	}
 }
 
+// simResponse returns the response of a claim: mostly small, and now and then as large as
+// the policy allows.
+func simResponse(token uint64) []byte {
+	size := 64
+	if kind := token % 53; kind <= 10 {
+		size <<= kind
+	}
+	return bytes.Repeat([]byte{'1' + byte(token%9)}, size)
+}
+
 func cloneCommand(c *fsm.Command) *fsm.Command {
 	return &fsm.Command{
 		Op: c.Op, Namespace: c.Namespace, Key: c.Key, RequestDigest: c.RequestDigest, LeaseUs: c.LeaseUs,
-		AttemptId: c.AttemptId, Token: c.Token, OutcomeDigest: c.OutcomeDigest,
+		AttemptId: c.AttemptId, Token: c.Token, OutcomeDigest: c.OutcomeDigest, Response: c.Response, HasResponse: c.HasResponse,
 	}
 }
 
@@ -450,17 +478,14 @@ var (
 
 // TestSimulation runs the product's own cluster in virtual time under faults: cuts
 // in one or both directions, resets, delays, crashes before and after each store
-// call, stops and wrong clocks.
+// call, stops, wrong clocks, and outages that end with a snapshot.
 func TestSimulation(t *testing.T) {
 	first, seeds, length, pace := *simFirst, *simSeeds, *simFor, *simPace
 	began := time.Now()
 	var ops, faults atomic.Int64
 	one := func(t *testing.T, seed int) {
-		s := &sim{
-			t: t, rng: rand.New(rand.NewSource(int64(seed))), net: newSimNet(int64(seed)),
-			hashes: map[uint64]uint64{}, acked: map[string]string{}, granted: map[string]map[uint64]bool{},
-			freed: map[string]int{}, faults: map[string]int{}, pace: pace,
-		}
+		s := newSim(t, int64(seed))
+		s.pace = pace
 		s.run(length)
 		n := 0
 		for _, k := range s.faults {

@@ -28,6 +28,10 @@ type stateOptions struct {
 	Stalled func() (over func())
 }
 
+// pebbleFormat is the format of the log's and the state's files. pebble raises the
+// format of what it opens for good, and then no earlier release could read it.
+const pebbleFormat = pebble.FormatValueSeparation
+
 // memtable is how much a state collects in memory before it writes a table. There
 // may be four of them. The write that starts a new one waits while its memory is
 // cleared.
@@ -65,7 +69,7 @@ func openDiskState(dir string, o stateOptions) (*diskState, error) {
 		MemTableStopWritesThreshold: 4,
 		L0StopWritesThreshold:       1000,
 		LBaseMaxBytes:               64 << 20,
-		FormatMajorVersion:          pebble.FormatNewest,
+		FormatMajorVersion:          pebbleFormat,
 		Logger:                      logger{"state", o.Logger, o.Failed},
 		EventListener:               events("state", o.Logger, o.Failed, o.Stalled),
 	}

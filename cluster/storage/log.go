@@ -123,7 +123,7 @@ func (l *Log) open(o LogOptions, readOnly bool) error {
 		L0StopWritesThreshold:       1000,
 		FlushDelayDeleteRange:       time.Second,
 		LBaseMaxBytes:               64 << 20,
-		FormatMajorVersion:          pebble.FormatNewest,
+		FormatMajorVersion:          pebbleFormat,
 		Logger:                      logger{"log", o.Logger, l.files.failed},
 		EventListener:               events("log", o.Logger, l.files.failed, nil),
 	}

@@ -22,12 +22,6 @@ type logCache struct {
 	bytes int        // of their data
 }
 
-// IsMonotonic implements raft.MonotonicLogStore: it returns what the store does.
-func (c *logCache) IsMonotonic() bool {
-	m, ok := c.LogStore.(raft.MonotonicLogStore)
-	return ok && m.IsMonotonic()
-}
-
 // GetLog implements raft.LogStore.
 func (c *logCache) GetLog(index uint64, l *raft.Log) error {
 	c.mu.RLock()
@@ -74,10 +68,17 @@ func (c *logCache) StoreLogs(logs []*raft.Log) error {
 
 // DeleteRange implements raft.LogStore.
 func (c *logCache) DeleteRange(from, to uint64) error {
-	c.mu.Lock()
-	c.forget(len(c.logs))
-	c.mu.Unlock()
+	c.drop(from, to)
 	return c.LogStore.DeleteRange(from, to)
+}
+
+// drop empties the cache if it has any of these entries.
+func (c *logCache) drop(from, to uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if n := len(c.logs); n > 0 && from <= c.logs[n-1].Index && c.logs[0].Index <= to {
+		c.forget(n)
+	}
 }
 
 // forget drops the n oldest entries.

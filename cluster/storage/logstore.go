@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
@@ -31,6 +32,7 @@ type logStore struct {
 	tip   raft.Log // the last stored entry, with its checksum; raft stores one batch after the other
 	// deletable, if set, returns the last index that a compaction may delete.
 	deletable func() (uint64, error)
+	anchor    atomic.Pointer[raft.Log] // see anchorOf; may be nil
 }
 
 // FirstIndex implements raft.LogStore.
@@ -50,6 +52,12 @@ func (s *logStore) LastIndex() (i uint64, err error) {
 func (s *logStore) GetLog(index uint64, log *raft.Log) error {
 	err := s.guard.run(fmt.Sprintf("log entry %d", index), func() error { return s.read(index, log) })
 	if errors.Is(err, raft.ErrLogNotFound) {
+		if a := s.anchor.Load(); a != nil && a.Index == index {
+			if first, _ := s.FirstIndex(); first == index+1 {
+				*log = *a
+				return nil
+			}
+		}
 		return raft.ErrLogNotFound
 	}
 	return err
@@ -127,7 +135,7 @@ func (s *logStore) DeleteRange(first, last uint64) error {
 		return err
 	}
 	high, err := s.LastIndex()
-	if err != nil {
+	if err != nil || high == 0 {
 		return err
 	}
 	if first <= low && last < high && s.deletable != nil {
@@ -139,6 +147,10 @@ func (s *logStore) DeleteRange(first, last uint64) error {
 			return nil
 		}
 	}
+	return s.remove(first, last)
+}
+
+func (s *logStore) remove(first, last uint64) error {
 	return s.guard.write("delete log entries", func() error { return s.inner.DeleteRange(first, last) })
 }
 

@@ -225,10 +225,5 @@ func (s *Store) Seed(index uint64, members raft.Configuration) error {
 	if err := s.Stable.SetUint64([]byte(keyTerm), term); err != nil {
 		return err
 	}
-	_, trans := raft.NewInmemTransport("") // keeps the addresses unchanged
-	sink, err := s.Snapshots.Create(1, index, term, members, index, trans)
-	if err != nil {
-		return err
-	}
-	return s.States.Snapshot().Persist(sink)
+	return s.mark(&raft.SnapshotMeta{Index: index, Term: term, Configuration: members, ConfigurationIndex: index})
 }

@@ -57,7 +57,9 @@ type Store struct {
 
 	Stalls atomic.Int32 // writes that the disk has not answered in time
 
-	snaps *liveSnapshots // the same as Snapshots
+	snaps     *liveSnapshots // the same as Snapshots
+	entries   *logStore      // Logs without its cache
+	beforeGap uint64         // the entry before the last gap that Open found in the log; 0: none
 
 	dir      string
 	settings *stableStore
@@ -98,7 +100,8 @@ func Open(o Options) (*Store, error) {
 		}
 		s := &Store{Stable: m.Stable, snaps: &liveSnapshots{SnapshotStore: m.Snapshots}, States: m.states}
 		s.Snapshots = s.snaps
-		s.Logs = &logStore{inner: o.WrapLog(m.Logs), guard: s.guard(o)}
+		s.entries = &logStore{inner: o.WrapLog(m.Logs), guard: s.guard(o)}
+		s.Logs = s.entries
 		return s, nil
 	}
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
@@ -163,7 +166,10 @@ func (s *Store) open(o Options) error {
 			return err
 		}
 	}
-	s.Logs = &logCache{LogStore: logs}
+	if n := len(ranges); n > 1 {
+		s.beforeGap = ranges[n-2].Last
+	}
+	s.entries, s.Logs = logs, &logCache{LogStore: logs}
 	return nil
 }
 
@@ -309,8 +315,20 @@ func (s *Store) deletable() (uint64, error) {
 }
 
 // OpenState opens this node's state machine. If a snapshot was received but not yet
-// installed, it installs that first.
+// installed, it installs that first. Then it deletes what the snapshot has replaced.
 func (s *Store) OpenState() (*fsm.Machine, error) {
+	m, err := s.openState()
+	if err != nil {
+		return nil, err
+	}
+	if _, err := s.dropStaleLog(); err != nil {
+		return nil, unopened(filepath.Join(s.dir, LogDir), err)
+	}
+	s.replaceReceived()
+	return m, nil
+}
+
+func (s *Store) openState() (*fsm.Machine, error) {
 	list, err := s.snaps.List()
 	if err != nil || len(list) == 0 {
 		return s.States.Open(0)

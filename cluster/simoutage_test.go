@@ -1,0 +1,138 @@
+package cluster
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
+)
+
+// until lets time pass until ok.
+func (s *sim) until(what string, ok func() bool) {
+	s.t.Helper()
+	for end := time.Now().Add(5 * time.Minute); !ok(); time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(end) {
+			s.t.Fatalf("waited in vain until %s", what)
+		}
+	}
+}
+
+func (s *sim) awaitLeader() (leader *simNode) {
+	s.until("a node leads", func() bool {
+		for _, x := range s.nodes {
+			if x.node != nil && x.node.leads() == nil {
+				leader = x
+			}
+		}
+		return leader != nil
+	})
+	return leader
+}
+
+func (s *sim) isolate(x *simNode, on bool) {
+	for _, o := range s.nodes {
+		if o != x {
+			s.net.setCut(x.id+":1", o.id+":1", on)
+			s.net.setCut(o.id+":1", x.id+":1", on)
+		}
+	}
+}
+
+// tick tries to add one entry to the log.
+func (x *simNode) tick() {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	x.node.proposeOnce(ctx, []*fsm.Command{{Op: fsmpb.Op_OP_TICK}})
+}
+
+func (x *simNode) last() uint64 { return x.node.raft.Load().LastIndex() }
+
+// leaveBehind writes until the running nodes have deleted the entries after index.
+func (s *sim) leaveBehind(index uint64) {
+	s.until("the logs are cut", func() bool {
+		s.awaitLeader().tick()
+		for _, x := range s.nodes {
+			if first, _ := x.log.FirstIndex(); x.node != nil && first <= index+1 {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// outage makes the leader x crash with an entry that nobody else has, and keeps it away
+// until it needs a snapshot. The other faults are too short for that.
+func (s *sim) outage(x *simNode) {
+	s.isolate(x, true)
+	x.tick()
+	had := x.last()
+	s.down(x, false)
+	s.isolate(x, false)
+	s.awaitLeader().tick()
+	s.checkLogs()
+	s.leaveBehind(had)
+	s.up(x)
+	s.until(x.id+" has caught up", x.node.caughtUp.Load)
+}
+
+// checkLogs compares the entries that the nodes count as committed. A wrong one does
+// harm only when a third node asks for just that entry, which chance hardly brings about.
+func (s *sim) checkLogs() {
+	for _, x := range s.nodes {
+		if x.node == nil || x.node.raft.Load() == nil {
+			continue
+		}
+		applied := x.node.raft.Load().AppliedIndex()
+		err := x.log.Walk(func(l *raft.Log) error {
+			switch term, seen := s.terms[l.Index]; {
+			case l.Index > applied:
+			case !seen:
+				s.terms[l.Index] = l.Term
+			case term != l.Term:
+				s.t.Errorf("%s keeps entry %d of term %d, but that of term %d was committed", x.id, l.Index, l.Term, term)
+			}
+			return nil
+		})
+		if err != nil {
+			s.t.Error(err)
+		}
+	}
+}
+
+// A deposed leader gets a snapshot and leads again. A learner lacks one call's worth of
+// entries, of which the last was never committed. sim.applied notices if it gets that.
+func TestAnUncommittedEntryIsNeverSentOn(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newSim(t, 1)
+		s.learners = 1
+		s.start()
+		defer s.end()
+		x, far := s.awaitLeader(), s.nodes[3]
+		time.Sleep(3 * time.Second)
+		had := far.last()
+		s.down(far, false)
+		for x.last() < had+uint64(raft.DefaultConfig().MaxAppendEntries)-1 {
+			x.tick()
+		}
+		uncommitted := x.last() + 1
+		x.threshold = 1 << 20 // a snapshot of its own would delete the old entries
+		s.outage(x)
+		s.until(x.id+" leads again", func() bool {
+			return s.awaitLeader().node.MoveLeader(t.Context(), x.id) == nil && s.awaitLeader() == x
+		})
+		time.Sleep(time.Second) // the former leader gives up its calls
+		s.mu.Lock()
+		if _, command := s.hashes[uncommitted]; !command {
+			s.hashes[uncommitted] = 0 // the next leader's first entry, which no state machine sees
+		}
+		s.mu.Unlock()
+		s.up(far)
+		s.until("the learner has caught up", far.node.caughtUp.Load)
+	})
+}
