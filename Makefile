@@ -18,7 +18,7 @@ COUNT ?= 6
 BENCHED := ./idem ./fsm ./httpapi ./cluster
 BASELINE := scripts/bench-baseline.txt
 
-.PHONY: build release test race lint smoke mutants fuzz bench bench-compare bench-baseline generate ci
+.PHONY: build release test race lint smoke mutants fuzz bench bench-compare bench-baseline generate reference ci
 
 build: ## bin/onced, and bin/onced-chaos, which tests it
 	$(GO) build -o bin/ ./cmd/onced ./cmd/onced-chaos
@@ -60,9 +60,14 @@ bench-compare: ## the last bench beside the baseline, where benchstat sees a dif
 bench-baseline: bench ## a new baseline, to be committed with the change that moved it
 	cp bin/bench.txt $(BASELINE)
 
-generate: ## fsm/fsmpb and cluster/peerpb from their .proto files
+generate: ## fsm/fsmpb and cluster/peerpb from their .proto files, then the reference
 	$(GO) build -o bin/protoc-gen-go google.golang.org/protobuf/cmd/protoc-gen-go
 	protoc --plugin=bin/protoc-gen-go -I . --go_out=. --go_opt=paths=source_relative fsm/fsmpb/fsm.proto cluster/peerpb/peer.proto
+	$(MAKE) reference
+
+reference: ## docs/reference, from the code
+	$(GO) build -o bin/ ./cmd/onced
+	$(GO) run ./scripts/reference bin/onced
 
 ci:
 	.ci/run

@@ -17,13 +17,13 @@ import (
 // against the block that follows them.
 func (m *machines) follow(page string) {
 	m.t.Helper()
-	b, err := os.ReadFile(operations)
+	b, err := os.ReadFile(clusterPage)
 	if err != nil {
 		m.t.Fatal(err)
 	}
 	_, text, ok := strings.Cut(string(b), "\n### "+page+"\n")
 	if !ok {
-		m.t.Fatalf("%s has no page %q", operations, page)
+		m.t.Fatalf("%s has no page %q", clusterPage, page)
 	}
 	text, _, _ = strings.Cut(text, "\n##")
 	printed := ""
@@ -97,7 +97,7 @@ func (m *machines) ends(host string) {
 }
 
 // A disk is lost, a machine is taken out for a while, gets another address, and then all
-// are replaced, with what OPERATIONS.md prints, under callers who notice nothing.
+// are replaced, with what cluster.md prints, under callers who notice nothing.
 func TestOperationsReplacesMachines(t *testing.T) {
 	nodetest.OnlyLong(t, "TestOperationsAddsNodes, TestMembersComeAndGo and TestNodeMoves")
 	t.Parallel()

@@ -137,14 +137,14 @@ func TestRecoverOneOfThreeDisks(t *testing.T) {
 	c.othersEnd()
 }
 
-// The pages of OPERATIONS.md on backups, a lost majority and a restore, as they are
+// The sections of backups.md on backups, a lost majority and a restore, as they are
 // printed.
 func TestOperationsBackupsAndRestores(t *testing.T) {
 	t.Parallel()
 	m, _ := startSecure(t)
 	const env = ". ./onced-cluster/admin/env.sh\n"
 	m.shell(env + "onced ns set payments")
-	backups := blocks(t, operations, "Backups")
+	backups := blocks(t, backupsPage, "Save a backup")
 	for i, want := range []string{"whole: index ", "", "-: whole: index "} {
 		out := m.shell(env + `gpg() { if [ "$1" = --decrypt ]; then cat "$2"; else cat; fi; }
 rclone() { if [ "$1" = rcat ]; then cat >uploaded; else cat uploaded; fi; }
@@ -165,7 +165,7 @@ rclone() { if [ "$1" = rcat ]; then cat >uploaded; else cat uploaded; fi; }
 		m.proc[0].Says("cluster n1 ready, leader n1, can lose 0 nodes")
 	}
 	const there = "cd 10.0.0.1\n"
-	majority := blocks(t, operations, "A lost majority")
+	majority := blocks(t, backupsPage, "A lost majority")
 	if out := m.shell(there + majority[0]); !strings.Contains(out, "onced recover --config n1/onced.toml --gone n2,n3") {
 		t.Errorf("it does not say how to go on:\n%s", out)
 	}
@@ -174,7 +174,7 @@ rclone() { if [ "$1" = rcat ]; then cat >uploaded; else cat uploaded; fi; }
 	start(server)
 	m.proc[0].Kill()
 
-	pages := blocks(t, operations, "Restore from a backup")
+	pages := blocks(t, backupsPage, "Restore from a backup")
 	restore, server, _ := strings.Cut(pages[0], "\n")
 	m.shell("cp payments.onced 10.0.0.1\n" + there + "rm -r n1/data\n" + restore)
 	start(server)

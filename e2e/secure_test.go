@@ -115,14 +115,18 @@ func (m *machines) awaitReady() {
 	}
 }
 
-const operations = "../docs/OPERATIONS.md"
+const (
+	clusterPage  = "../docs/cluster.md"
+	backupsPage  = "../docs/backups.md"
+	securityPage = "../docs/SECURITY.md"
+)
 
-// startSecure starts a cluster as the first page of OPERATIONS.md says, and gives
+// startSecure starts a cluster as the first section of cluster.md says, and gives
 // the commands that are for afterwards.
 func startSecure(t *testing.T) (m *machines, then string) {
 	t.Helper()
 	m = newMachines(t)
-	typed := blocks(t, operations, "Start a cluster")
+	typed := blocks(t, clusterPage, "Start a cluster")
 	if len(typed) < 3 {
 		t.Fatalf("%d blocks of commands", len(typed))
 	}
@@ -136,7 +140,7 @@ func startSecure(t *testing.T) (m *machines, then string) {
 	return m, strings.Join(typed[2:], "")
 }
 
-// The first page of OPERATIONS.md starts a secure cluster, as it is printed.
+// The first section of cluster.md starts a secure cluster, as it is printed.
 func TestOperationsStartsASecureCluster(t *testing.T) {
 	t.Parallel()
 	m, then := startSecure(t)
@@ -175,7 +179,7 @@ func (m *machines) refusals(t *testing.T) {
 			t.Errorf("with %s: %s", what, out)
 		}
 	}
-	out := m.shell("cd 10.0.0.1\n" + blocks(t, operations, "Who may call")[0])
+	out := m.shell("cd 10.0.0.1\n" + blocks(t, securityPage, "Who may call")[0])
 	found := regexp.MustCompile(`onced_a_\S+`).FindString(out)
 	if found == "" {
 		t.Fatalf("no new token for the admin: %s", out)

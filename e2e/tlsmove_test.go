@@ -54,7 +54,7 @@ func callAll(t *testing.T, name string, options ...client.Option) (end func()) {
 }
 
 // A cluster without TLS and tokens becomes one with both in two rolling restarts, as
-// OPERATIONS.md says, and no call fails.
+// SECURITY.md says, and no call fails.
 func TestFromPlaintextToTLS(t *testing.T) {
 	nodetest.OnlyLong(t, "TestPeerTLSOptional")
 	t.Parallel()

@@ -26,7 +26,7 @@ import (
 // wait.
 const DefaultRequestTimeout = 5 * time.Second
 
-// The limits of every call (docs/OPERATIONS.md, Sizes and limits).
+// The limits of every call (docs/SIZING.md, Sizes and limits).
 const (
 	MaxBodyBytes       = 1 << 20
 	MaxBatchOperations = 1000

@@ -192,8 +192,7 @@ finished
 check types types
 check mypy $python -m mypy --config-file clients/python/pyproject.toml clients/python/onced clients/python/oncedtest.py
 check wheel wheel
-sed -n '/^```ruby$/,/^```$/{/^```/!p}' docs/other-languages.md >"$tmp/client.rb"
-vectors other-languages ruby_ "$tmp/client.rb"
+vectors other-languages ruby_ examples/ruby/vectors.rb
 finished
 
 serve dev "$tmp/onced" dev -o json

@@ -15,32 +15,6 @@ import (
 
 const operations = "../../docs/OPERATIONS.md"
 
-// The commands that OPERATIONS.md has people type at night exist, with the
-// flags that they are typed with.
-func TestOperationsNamesRealCommands(t *testing.T) {
-	t.Parallel()
-	root := (&app{}).rootCommand()
-	flag := regexp.MustCompile(`(?:^|\s)--([a-z-]+)`)
-	seen := 0
-	for _, line := range onceds(t) {
-		words := strings.Fields(line)
-		cmd, _, err := root.Find(words[1:])
-		if err != nil || cmd == root || cmd.HasSubCommands() {
-			t.Errorf("no such command: %s", line)
-			continue
-		}
-		for _, m := range flag.FindAllStringSubmatch(line, -1) {
-			if cmd.Flags().Lookup(m[1]) == nil && m[1] != "help" {
-				t.Errorf("%s has no --%s: %s", cmd.CommandPath(), m[1], line)
-			}
-		}
-		seen++
-	}
-	if seen < 20 {
-		t.Errorf("only %d commands found", seen)
-	}
-}
-
 // What messages tell people to type exists, too.
 func TestMessagesNameRealCommands(t *testing.T) {
 	t.Parallel()
@@ -75,38 +49,6 @@ func TestMessagesNameRealCommands(t *testing.T) {
 	if seen < 50 {
 		t.Errorf("only %d commands found", seen)
 	}
-}
-
-// onceds gives the command lines of OPERATIONS.md, in code and in prose.
-func onceds(t *testing.T) (lines []string) {
-	t.Helper()
-	b, err := os.ReadFile(operations)
-	if err != nil {
-		t.Fatal(err)
-	}
-	code := false
-	inline := regexp.MustCompile("`(onced [^`]+)`")
-	for _, line := range strings.Split(string(b), "\n") {
-		if strings.HasPrefix(line, "```") {
-			code = !code
-			continue
-		}
-		if code {
-			line, _, _ = strings.Cut(line, " #")
-			for _, part := range strings.Split(line, "until ") {
-				if strings.HasPrefix(part, "onced ") {
-					part, _, _ = strings.Cut(part, " >")
-					part, _, _ = strings.Cut(part, " |")
-					lines = append(lines, part)
-				}
-			}
-			continue
-		}
-		for _, m := range inline.FindAllStringSubmatch(line, -1) {
-			lines = append(lines, m[1])
-		}
-	}
-	return lines
 }
 
 // The metrics and checks that OPERATIONS.md tells to watch are there, and no

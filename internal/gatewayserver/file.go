@@ -41,38 +41,39 @@ type gatewayFile struct {
 	Routes []routeFile `toml:"routes"`
 }
 
-// routeFile is one of the routes. nil means that a setting is missing.
+// routeFile is one of the routes. nil means that a setting is missing. The comments of
+// its fields go into docs/reference/settings.md.
 type routeFile struct {
-	Name            *string              `toml:"name"`
+	Name            *string              `toml:"name"` // name of the route in logs and metrics (default: its path)
 	Mode            *gateway.Mode        `toml:"mode"`
-	Path            *string              `toml:"path"`
+	Path            *string              `toml:"path"` // /orders, or /orders/* for all below it; the first match counts (default /*)
 	Upstream        *urlText             `toml:"upstream"`
-	PreserveHost    *bool                `toml:"preserve-host"`
+	PreserveHost    *bool                `toml:"preserve-host"` // send the caller's Host (default false)
 	Namespace       *string              `toml:"namespace"`
 	Preset          *presetText          `toml:"preset"`
 	Methods         []string             `toml:"methods"`
 	Key             []gateway.KeySource  `toml:"key"`
 	KeyRequired     *bool                `toml:"key-required"`
-	KeyMode         *string              `toml:"key-mode"`
+	KeyMode         *string              `toml:"key-mode"` // JSON pointer to "live" or "test", which becomes the last part of the key
 	Ignore          []gateway.Pattern    `toml:"ignore"`
-	Operation       *string              `toml:"operation"`
-	Status          []gateway.StatusRule `toml:"status"`
+	Operation       *string              `toml:"operation"` // stable name of the write (default: method and path)
+	Status          []gateway.StatusRule `toml:"status"`    // what a status does to the key, as in 409=release or 5xx=uncertain: commit, fail, release or uncertain
 	SoftFail        []gateway.Match      `toml:"soft-fail"`
-	SoftFailAction  *gateway.Action      `toml:"soft-fail-action"`
+	SoftFailAction  *gateway.Action      `toml:"soft-fail-action"` // what a soft failure does to the key (default release)
 	TTL             *durationText        `toml:"ttl"`
 	OnDuplicate     *gateway.Duplicates  `toml:"on-duplicate"`
-	Wait            *durationText        `toml:"wait"`
+	Wait            *durationText        `toml:"wait"` // how long a duplicate waits under on-duplicate wait (default: upstream-timeout + 10 s)
 	UpstreamTimeout *durationText        `toml:"upstream-timeout"`
-	Record          *recordText          `toml:"record"`
-	Headers         []string             `toml:"headers"`
-	MaxBody         *int64               `toml:"max-body"`
-	MaxRequestBody  *int64               `toml:"max-request-body"`
+	Record          *recordText          `toml:"record"`           // whole (default), or status: keep no body
+	Headers         []string             `toml:"headers"`          // keep only these headers of an answer (default: all but a few)
+	MaxBody         *int64               `toml:"max-body"`         // largest body to keep, in bytes (default: what the namespace accepts)
+	MaxRequestBody  *int64               `toml:"max-request-body"` // larger requests get 413, in bytes (default 1 MiB)
 
 	Caller         *gateway.Caller      `toml:"caller"`
 	TrustedProxies []networkText        `toml:"trusted-proxies"`
-	Credentials    []gateway.Credential `toml:"credentials"`
-	Accounts       []string             `toml:"accounts"`
-	Upgrade        *bool                `toml:"upgrade"`
+	Credentials    []gateway.Credential `toml:"credentials"` // what is compared if there is no caller rule: header:NAME, cookie:NAME (default: guessed from the names)
+	Accounts       []string             `toml:"accounts"`    // headers that choose an account, and so belong to the request (default: guessed from the names)
+	Upgrade        *bool                `toml:"upgrade"`     // unguarded requests may change protocol, as to websocket (default false)
 
 	Probe           *string                `toml:"probe"`
 	ProbeStatus     []client.StatusVerdict `toml:"probe-status"`

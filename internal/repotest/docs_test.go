@@ -2,6 +2,7 @@ package repotest
 
 import (
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -19,15 +20,11 @@ import (
 
 func documents(t *testing.T) []string {
 	t.Helper()
-	docs, err := filepath.Glob("docs/*.md")
-	if err != nil || len(docs) < 3 {
-		t.Fatalf("docs: %v, %v", docs, err)
+	docs := slices.Sorted(maps.Keys(textsOf(t, regexp.MustCompile(`\.md$`))))
+	if !slices.Contains(docs, guarantees) {
+		t.Fatalf("documents: %v", docs)
 	}
-	designs, err := filepath.Glob("*/*/DESIGN.md")
-	if err != nil || len(designs) == 0 {
-		t.Fatalf("pages of design: %v, %v", designs, err)
-	}
-	return append(append([]string{readme, "CONTRIBUTING.md"}, docs...), designs...)
+	return docs
 }
 
 // prose is a document without its fenced blocks.
@@ -48,7 +45,7 @@ func textsOf(t *testing.T, names *regexp.Regexp) map[string]string {
 		switch {
 		case err != nil:
 			return err
-		case d.IsDir() && path != "." && (strings.HasPrefix(d.Name(), ".") || path == "bin"): // what tests build and unpack
+		case d.IsDir() && path != "." && (strings.HasPrefix(d.Name(), ".") || path == "bin" || d.Name() == "node_modules"): // what tests build and unpack
 			return fs.SkipDir
 		case d.IsDir() || !names.MatchString(d.Name()):
 			return nil
@@ -266,33 +263,6 @@ func TestDocumentedMatrix(t *testing.T) {
 	}
 }
 
-// TestTheAPIIsDocumented: each path and each member of the OpenAPI document is
-// on the page for people, or with the rules.
-func TestTheAPIIsDocumented(t *testing.T) {
-	t.Parallel()
-	spec, err := os.ReadFile("httpapi/openapi.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
-	text := prose(t, "docs/API.md")
-	paths, schemas, _ := strings.Cut(string(spec), "\ncomponents:")
-	for _, m := range regexp.MustCompile(`(?m)^  (/.*):$`).FindAllStringSubmatch(paths, -1) {
-		if !strings.Contains(text, "`"+m[1]+"`") {
-			t.Errorf("docs/API.md lacks %s", m[1])
-		}
-	}
-	text += prose(t, "docs/SEMANTICS.md")
-	_, schemas, _ = strings.Cut(schemas, "\n  schemas:")
-	for _, m := range regexp.MustCompile(`(?m)^ {8,}(\w+): *(?:\{.*)?$`).FindAllStringSubmatch(schemas, -1) {
-		if !slices.Contains(grammar, m[1]) && !strings.Contains(text, "`"+m[1]+"`") {
-			t.Errorf("docs/API.md and docs/SEMANTICS.md lack the member %s", m[1])
-		}
-	}
-}
-
-// grammar are the words of OpenAPI itself that stand where members do.
-var grammar = []string{"additionalProperties", "anyOf", "enum", "items", "properties"}
-
 // TestAPI does what the page says, and TestFirstImport what the other one says.
 func TestAPI(t *testing.T) { readPage(t, "docs/API.md") }
 
@@ -377,60 +347,4 @@ func TestDocumentedRedaction(t *testing.T) {
 			}
 		}
 	}
-}
-
-// TestDocumentedCodes holds the table of codes against idem/code.go and against
-// the one table of httpapi/status.go.
-func TestDocumentedCodes(t *testing.T) {
-	t.Parallel()
-	source, err := os.ReadFile("idem/code.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var want []string
-	for _, m := range regexp.MustCompile(`Code = "([a-z_]+)"`).FindAllStringSubmatch(string(source), -1) {
-		want = append(want, m[1])
-	}
-	edge, err := os.ReadFile("httpapi/status.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	exits, err := os.ReadFile("cmd/onced/exit.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	yes := map[string]bool{"yes": true, "no": false}
-	var got []string
-	for _, row := range table(t, "docs/API.md", "codes") {
-		name, status, wait, newKey := codes(row[0])[0], row[1][0], row[2][0], row[3][0]
-		got = append(got, name)
-		code := idem.Code(name)
-		if w, ok := yes[wait]; !ok || w != code.Retryable() {
-			t.Errorf("%s: wait %s", name, wait)
-		}
-		if k, ok := yes[newKey]; !ok || k != code.SafeNewKey() {
-			t.Errorf("%s: new key %s", name, newKey)
-		}
-		if !regexp.MustCompile(`idem\.` + constantOf(string(source), name) + `:\s+\{` + status + `,`).Match(edge) {
-			t.Errorf("%s: status %s is not that of httpapi/status.go", name, status)
-		}
-		exit := regexp.MustCompile(`idem\.` + constantOf(string(source), name) + `:\s+(\w+),`).FindSubmatch(exits)
-		if exit == nil || !regexp.MustCompile(string(exit[1])+`\s+= `+row[4][0]+`\b`).Match(exits) {
-			t.Errorf("%s: exit code %s is not that of cmd/onced/exit.go", name, row[4][0])
-		}
-	}
-	slices.Sort(want)
-	slices.Sort(got)
-	if !slices.Equal(got, want) {
-		t.Errorf("docs/API.md lists\n%q\nand not\n%q", got, want)
-	}
-}
-
-// constantOf gives the name of the constant of a code.
-func constantOf(source, code string) string {
-	m := regexp.MustCompile(`(Code\w+)\s+Code = "` + code + `"`).FindStringSubmatch(source)
-	if m == nil {
-		return "no constant"
-	}
-	return m[1]
 }

@@ -27,8 +27,10 @@ const (
 var updatePages = flag.Bool("update", false, "write what the commands of README.md and docs/tutorial.md print into their output blocks")
 
 const (
-	// buildCommand tells of its progress, which no page shows.
-	buildCommand = "go build -v -o bin/ ./cmd/onced"
+	runCommand  = "go run ./cmd/onced dev"
+	testCommand = "go test ./..."
+	// The other pages say how to build the program, and then use it.
+	buildCommand = "go build -o bin/ ./cmd/onced"
 	devCommand   = "bin/onced dev"
 	// devLastLine is printed when all nodes are ready.
 	devLastLine = "Ctrl-C stops the cluster."
@@ -77,8 +79,8 @@ func fences(t *testing.T, file string) []fence {
 // The README's first commands are those that a new user types.
 func TestREADME(t *testing.T) {
 	blocks := fences(t, readme)
-	if len(blocks) < 2 || blocks[0].text != buildCommand+"\n" || blocks[1].text != devCommand+"\n" {
-		t.Errorf("%s does not begin with %q and %q", readme, buildCommand, devCommand)
+	if len(blocks) < 2 || blocks[0].text != runCommand+"\n" || blocks[1].text != testCommand+"\n" || blocks[1].end > 24 {
+		t.Errorf("%s does not begin with %q and %q", readme, runCommand, testCommand)
 	}
 	readPage(t, readme)
 }
@@ -100,7 +102,9 @@ func readPage(t *testing.T, page string) {
 			t.Fatalf("the commands of %s need %s: %v", page, tool, err)
 		}
 	}
-	// The tutorial goes on from the README, where this was typed.
+	if !strings.Contains(prose(t, page), buildCommand) {
+		t.Errorf("%s does not say how to build the program", page)
+	}
 	if out, err := build(); err != nil {
 		t.Fatalf("%s: %v\n%s", buildCommand, err, out)
 	}
@@ -152,15 +156,15 @@ type update struct {
 func (r *reader) follow(f fence, output *fence) {
 	r.t.Helper()
 	command := strings.TrimSuffix(f.text, "\n")
-	if command == buildCommand {
-		return // done before the page was begun
+	if command == testCommand {
+		return // this test is part of it
 	}
 	want := ""
 	if output != nil {
 		want = output.text
 	}
 	var got string
-	if command == devCommand {
+	if command == devCommand || command == runCommand {
 		got = r.startDev(command)
 		if output == nil {
 			return // the tutorial shows it

@@ -1,0 +1,75 @@
+package main
+
+import (
+	"fmt"
+	"go/ast"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+var metricName = regexp.MustCompile(`^onced_\w*[a-z0-9]$`)
+
+type metric struct {
+	name, help string
+	labels     []string
+}
+
+// declaredMetric reads calls of the forms f(Opts{Name, Help}, labels) and f(name, help,
+// labels). Metrics come from the source because a node shows many only after an event.
+func declaredMetric(call *ast.CallExpr) (m metric, ok bool) {
+	if len(call.Args) == 0 {
+		return m, false
+	}
+	switch first := call.Args[0].(type) {
+	case *ast.CompositeLit:
+		fields := map[string]string{}
+		for _, kv := range find[*ast.KeyValueExpr](first) {
+			fields[lastName(kv.Key)] = text(kv.Value)
+		}
+		m = metric{name: fields["Name"], help: fields["Help"]}
+		if strings.HasSuffix(lastName(call.Fun), "Vec") {
+			m.labels = texts(call.Args[1:]...)
+		}
+		if lastName(first.Type) == "HistogramOpts" {
+			m.help += " A histogram."
+		}
+	case *ast.BasicLit:
+		if len(call.Args) > 1 {
+			m = metric{text(first), text(call.Args[1]), texts(call.Args[2:]...)}
+		}
+	}
+	return m, metricName.MatchString(m.name) && strings.Contains(m.help, " ")
+}
+
+func writeMetrics(p *page, code source) error {
+	files := slices.DeleteFunc(slices.Concat(slices.Collect(maps.Values(code))...), func(f *ast.File) bool {
+		return !slices.Contains(texts(f.Imports...), "github.com/prometheus/client_golang/prometheus")
+	})
+	metrics := map[string]metric{}
+	for _, call := range find[*ast.CallExpr](files...) {
+		if m, ok := declaredMetric(call); ok {
+			metrics[m.name] = m
+		}
+	}
+	for _, s := range texts(files...) {
+		if _, known := metrics[s]; !known && metricName.MatchString(s) {
+			return fmt.Errorf("found no help for the metric %s", s)
+		}
+	}
+	p.add("# Metrics",
+		"A node serves `/metrics` on its HTTP port, a gateway on `admin-listen`. Both also have Prometheus' metrics of Go and\n"+
+			"of the process. [Monitoring](../OPERATIONS.md#monitoring) has the alerts.",
+		"To see node names instead of addresses, add this to an expression: `* on (job, instance) group_left (node) onced_node_info`.")
+	for _, of := range []string{"Node", "Gateway"} {
+		p.add("## " + of)
+		p.table("metric", "labels", "meaning")
+		for _, name := range slices.Sorted(maps.Keys(metrics)) {
+			if strings.HasPrefix(name, "onced_gateway_") == (of == "Gateway") {
+				p.row(literal(name), literal(metrics[name].labels...), plain(metrics[name].help))
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,130 @@
+package main
+
+import (
+	"go/ast"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/onced/onced/internal/nodetest"
+)
+
+const root = "../.."
+
+// pagesIn returns the texts of the pages in a folder, by their names.
+func pagesIn(t *testing.T, dir string) map[string]string {
+	t.Helper()
+	files, _ := filepath.Glob(filepath.Join(root, dir, "*.md"))
+	if len(files) == 0 {
+		t.Fatalf("no pages in %s", dir)
+	}
+	pages := map[string]string{}
+	for _, file := range files {
+		b, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		pages[filepath.Base(file)] = string(b)
+	}
+	return pages
+}
+
+func TestReferenceIsCurrent(t *testing.T) {
+	t.Parallel()
+	want, err := generate(root, program(nodetest.Onced(t)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := pagesIn(t, folder)
+	for name := range want {
+		if got[name] != want[name] {
+			t.Errorf("%s/%s is stale, run: make reference", folder, name)
+		}
+	}
+	// One of each kind of thing that is read, in case the code takes another shape.
+	for name, samples := range map[string][]string{
+		"commands.md": {"## onced backup restore\n", "| `--no-hold string` |", "| `--endpoints"},
+		"settings.md": {"| `data-dir` |", "| `ca-file` | no | yes |", "| `path` | yes | no |"},
+		"errors.md":   {"(#idempotency_in_flight) | 409 | yes | no | 6 |", "(#caller_unknown) | 401 |", "### caller_unknown\n\nThis is"},
+		"metrics.md":  {"| `onced_node_info` | `node` |", "| `onced_gateway_reloads_total` | `result` |", "| `onced_backup_bytes` |"},
+		"http.md":     {"### DELETE /v1/tokens/{name}\n", "| `outcomes[].key` (required) |", "| query `minIndex` |", "| `Onced-Deadline` |"},
+	} {
+		for _, sample := range samples {
+			if !strings.Contains(want[name], sample) {
+				t.Errorf("%s lacks %q", name, sample)
+			}
+		}
+	}
+}
+
+func TestEveryExitCodeIsExplained(t *testing.T) {
+	t.Parallel()
+	code, err := readSource(root)
+	if err != nil {
+		t.Fatal(err)
+	}
+	explanations, seen := exitCodes+pagesIn(t, "docs")["gateways.md"], 0
+	for _, spec := range find[*ast.ValueSpec](slices.Concat(code["cmd/onced"], code["cluster/storage"])...) {
+		if name := spec.Names[0].Name; strings.HasPrefix(strings.ToLower(name), "exit") && len(spec.Values) == 1 {
+			if number, ok := spec.Values[0].(*ast.BasicLit); ok {
+				seen++
+				if !regexp.MustCompile(`(?m)^\| (\d+, )*` + number.Value + `\b`).MatchString(explanations) {
+					t.Errorf("%s = %s is not explained", name, number.Value)
+				}
+			}
+		}
+	}
+	if seen < 15 {
+		t.Errorf("found only %d exit codes", seen)
+	}
+}
+
+// The commands, flags and metrics that the written pages name exist.
+func TestPagesNameWhatExists(t *testing.T) {
+	t.Parallel()
+	commands, err := program(nodetest.Onced(t)).commands()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var (
+		code    = regexp.MustCompile("(?ms)^```.*?^```$|`[^`]+`")
+		typed   = regexp.MustCompile("(?m)(?:^|`|[|&] |until )(?:bin/)?onced ([a-z][^|>#;&`\n]*)")
+		flags   = regexp.MustCompile(` --([a-z-]+)`)
+		metrics = regexp.MustCompile("`(onced_[a-z_]+_(?:total|seconds|bytes|info))\\b")
+	)
+	knownMetrics, seen := pagesIn(t, folder)["metrics.md"], 0
+	for name, text := range pagesIn(t, "docs") {
+		for _, m := range metrics.FindAllStringSubmatch(text, -1) {
+			if !strings.Contains(knownMetrics, literal(m[1])) {
+				t.Errorf("%s: there is no metric %s", name, m[1])
+			}
+		}
+		for _, m := range typed.FindAllStringSubmatch(strings.Join(code.FindAllString(text, -1), "\n"), -1) {
+			seen++
+			line, _, _ := strings.Cut(m[1]+" ", " -- ")
+			var known []string
+			for _, c := range commands {
+				if strings.HasPrefix(line+" ", c.name+" ") || strings.HasPrefix(c.name, line) {
+					known = append(known, "help")
+					for _, f := range c.flags {
+						known = append(known, f.name)
+					}
+				}
+			}
+			if known == nil {
+				t.Errorf("%s: no such command: onced %s", name, line)
+			}
+			for _, f := range flags.FindAllStringSubmatch(line, -1) {
+				if !slices.Contains(known, f[1]) {
+					t.Errorf("%s: no flag --%s: onced %s", name, f[1], line)
+				}
+			}
+		}
+	}
+	if seen < 100 {
+		t.Errorf("found only %d commands", seen)
+	}
+}
