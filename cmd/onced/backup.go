@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/cluster"
-	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/httpapi"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/backup"
 )
 
 func (a *app) backupCommand() *cobra.Command {
@@ -44,18 +44,18 @@ that all of it was whole.`,
   onced backup save - | age -r age1... >payments.onced.age`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			backup, err := client.open(cmd.Context(), a, httpapi.BackupPath, httpapi.BackupTime)
+			from, err := client.open(cmd.Context(), a, httpapi.BackupPath, httpapi.BackupTime)
 			if err != nil {
 				return a.callError(err, called{verb: "backup"}, client.out)
 			}
-			defer backup.Close()
-			var info *backupInfo
+			defer from.Close()
+			var info *backup.Info
 			tell, left := a.stdout, "no file was written"
 			if args[0] == "-" {
 				tell, left = a.stderr, "what was written is no backup: throw it away"
-				info, err = readBackup(io.TeeReader(backup, a.stdout))
+				info, err = backup.Read(io.TeeReader(from, a.stdout))
 			} else {
-				info, err = writeBackup(args[0], cmd.Context().Err, func(w io.Writer) error { _, err := io.Copy(w, backup); return err })
+				info, err = backup.Write(args[0], cmd.Context().Err, func(w io.Writer) error { _, err := io.Copy(w, from); return err })
 			}
 			if errors.Is(err, context.Canceled) {
 				return &exitError{exitInterrupted, "interrupted", left}
@@ -133,23 +133,19 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 }
 
 // readBackupArg reads the backup that an argument names; - is standard input.
-func (a *app) readBackupArg(file string) (info *backupInfo, err error) {
+func (a *app) readBackupArg(file string) (info *backup.Info, err error) {
 	if file == "-" {
-		info, err = readBackup(a.stdin)
+		info, err = backup.Read(a.stdin)
 	} else {
-		info, err = readBackupFile(file)
+		info, err = backup.ReadFile(file)
 	}
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, &exitError{exitNotFound, err.Error(), ""}
 	}
 	if err != nil {
-		return nil, badBackup(file, err)
+		return nil, &backup.DamagedError{Name: file, Err: err}
 	}
 	return info, nil
-}
-
-func badBackup(file string, err error) error {
-	return &exitError{exitInternal, fmt.Sprintf("%s is no backup, or it is damaged: %v", file, err), "take an older one"}
 }
 
 func (a *app) backupRestoreCommand() *cobra.Command {
@@ -171,12 +167,12 @@ have said which ones ran since. It prints how to go on.`,
 			if err != nil {
 				return err
 			}
-			backup, err := os.Open(args[0])
+			from, err := os.Open(args[0])
 			if err != nil {
 				return &exitError{exitNotFound, err.Error(), ""}
 			}
-			defer backup.Close()
-			made, err := r.FromBackup(cluster.Member{ID: c.nodeID, Address: c.peerAdvertise}, backup)
+			defer from.Close()
+			made, err := r.FromBackup(cluster.Member{ID: c.nodeID, Address: c.peerAdvertise}, from)
 			if err != nil {
 				return unchanged(err)
 			}
@@ -211,20 +207,21 @@ run since the backup, as far as that node has heard.`,
 				return err
 			}
 			defer after.Close()
-			d := &backupDiff{app: a, out: out}
-			if d.before, err = fsm.NewSnapshotReader(before); err != nil {
-				return badBackup(args[0], err)
+			lines := []string{"NAMESPACE\tKEY\tBEFORE\tSTATUS\tAT\tOPERATION\tCORRELATION"}
+			err = backup.Diff(args[0], before, args[1], after, func(c backup.Change) (err error) {
+				if out.json {
+					return a.printJSON(c)
+				}
+				lines = append(lines, strings.Join([]string{c.Namespace, c.Key, orDash(c.Before), c.Status, c.At, orDash(c.Operation), orDash(c.CorrelationID)}, "\t"))
+				if len(lines) == largestPage {
+					err, lines = table(a.stdout, lines...), nil
+				}
+				return err
+			})
+			if err != nil || out.json {
+				return err
 			}
-			if d.after, err = fsm.NewSnapshotReader(after); err != nil {
-				return badBackup(args[1], err)
-			}
-			switch old, next := d.before.Machine(), d.after.Machine(); {
-			case old.ClusterID() != next.ClusterID():
-				return usagef("%s is of cluster %s, %s of cluster %s: compare two of the same", args[0], old.ClusterID(), args[1], next.ClusterID())
-			case old.Index() > next.Index():
-				return usagef("%s is older than %s: name the older one first", args[1], args[0])
-			}
-			return d.print(args)
+			return table(a.stdout, lines...)
 		},
 	}
 	out.addFlag(cmd)
@@ -246,84 +243,4 @@ func openBackup(path string) (io.ReadCloser, error) {
 		w.CloseWithError(reseed(path).Backup(w))
 	}()
 	return r, nil
-}
-
-// backupDiff compares two backups. It reads both at the same time, because both are
-// sorted by namespace and key.
-type backupDiff struct {
-	app           *app
-	out           output
-	before, after *fsm.SnapshotReader
-}
-
-// changedRecord is a record that differs between the backups.
-type changedRecord struct {
-	Namespace     string `json:"namespace"`
-	Key           string `json:"key"`
-	Before        string `json:"before,omitzero"` // status in the older backup; "": it was not there
-	Status        string `json:"status"`
-	At            string `json:"at"` // when it was last claimed, settled, cancelled or freed
-	Operation     string `json:"operation,omitzero"`
-	CorrelationID string `json:"correlationId,omitzero"`
-}
-
-func (d *backupDiff) print(files []string) error {
-	lines := []string{"NAMESPACE\tKEY\tBEFORE\tSTATUS\tAT\tOPERATION\tCORRELATION"}
-	flush := func() error {
-		err := table(d.app.stdout, lines...)
-		lines = lines[:0]
-		return err
-	}
-	old, err := d.before.Next()
-	for {
-		r, err2 := d.after.Next()
-		if errors.Is(err2, io.EOF) {
-			break
-		}
-		if err2 != nil {
-			return badBackup(files[1], err2)
-		}
-		for err == nil && strings.Compare(old.Namespace+"\x00"+old.Key, r.Namespace+"\x00"+r.Key) < 0 {
-			old, err = d.before.Next() // removed since then
-		}
-		if err != nil && !errors.Is(err, io.EOF) {
-			return badBackup(files[0], err)
-		}
-		was := old
-		if err != nil || old.Namespace != r.Namespace || old.Key != r.Key {
-			was = nil
-		} else if old.Token == r.Token && old.Version == r.Version {
-			continue
-		}
-		c := d.changed(was, r)
-		if d.out.json {
-			if err := d.app.printJSON(c); err != nil {
-				return err
-			}
-			continue
-		}
-		lines = append(lines, strings.Join([]string{c.Namespace, c.Key, orDash(c.Before), c.Status, c.At, orDash(c.Operation), orDash(c.CorrelationID)}, "\t"))
-		if len(lines) == largestPage {
-			if err := flush(); err != nil {
-				return err
-			}
-		}
-	}
-	if d.out.json {
-		return nil
-	}
-	return flush()
-}
-
-func (d *backupDiff) changed(was, r *fsm.Record) changedRecord {
-	m := d.after.Machine()
-	c := changedRecord{
-		Namespace: r.Namespace, Key: r.Key, At: idem.Timestamp(max(r.ClaimedAt, r.SettledAt).Std()),
-		Operation: r.Operation, CorrelationID: r.CorrelationID,
-	}
-	c.Status, _, _ = m.ViewStatus(r, m.Moment())
-	if was != nil {
-		c.Before, _, _ = d.before.Machine().ViewStatus(was, d.before.Machine().Moment())
-	}
-	return c
 }

@@ -2,20 +2,28 @@ package main
 
 import (
 	"bytes"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
 )
 
 // backupOf gives a backup of a cluster that is so many days old.
 func backupOf(t *testing.T, days int) []byte {
 	t.Helper()
-	_, n := testSchedule(t)
-	for range days {
-		n.pass()
+	n := fsm.New(fsm.NewMemory())
+	for day := range days + 1 {
+		n.Apply(n.Index()+1, &fsm.Entry{TimeUs: time.Date(2026, 12, 1+day, 0, 0, 0, 0, time.UTC).UnixMicro(), Commands: []*fsm.Command{
+			{Op: fsmpb.Op_OP_INIT, ClusterId: "c0ffee"},
+			{Op: fsmpb.Op_OP_RESERVE, Namespace: "default", Key: fmt.Sprintf("order-%04d", day), RequestDigest: "sha256-0", AttemptId: fmt.Sprintf("attempt-%012d", day)},
+		}})
 	}
 	var b bytes.Buffer
 	view := n.View()
@@ -77,8 +85,9 @@ func TestB19_HalfABackupIsNone(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if b, err := os.ReadFile(file); err != nil || !bytes.Equal(b, whole) || len(names(t, dir)) != 1 {
-		t.Errorf("there are %v, %v", names(t, dir), err)
+	left, _ := os.ReadDir(dir)
+	if b, err := os.ReadFile(file); err != nil || !bytes.Equal(b, whole) || len(left) != 1 {
+		t.Errorf("there are %v, %v", left, err)
 	}
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("its mode is %v", info.Mode())

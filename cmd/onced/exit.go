@@ -12,6 +12,7 @@ import (
 
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/backup"
 )
 
 // Exit codes of all commands.
@@ -63,14 +64,26 @@ func haltExit(nodeID string, err error) error {
 	return &exitError{code: exitInternal, msg: msg}
 }
 
+// asExit returns the exit code and the hint for an error of a command, or of a package
+// that it calls. It returns nil if err has none.
+func asExit(err error) *exitError {
+	if e, ok := errors.AsType[*exitError](err); ok {
+		return e
+	}
+	if e, ok := errors.AsType[*backup.DamagedError](err); ok {
+		return &exitError{exitInternal, e.Error(), "take an older one"}
+	}
+	return nil
+}
+
 // report prints err for the user on stderr and returns the exit code. An error without
 // an exit code comes from cobra, and means wrong usage.
 func (a *app) report(cmd *cobra.Command, err error) int {
 	if quiet, ok := errors.AsType[*silentExit](err); ok {
 		return quiet.code
 	}
-	e, ok := errors.AsType[*exitError](err)
-	if !ok {
+	e := asExit(err)
+	if e == nil {
 		e = &exitError{code: exitUsage, msg: err.Error()}
 	}
 	if e.code == exitUsage && e.hint == "" {

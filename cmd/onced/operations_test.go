@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/onced/onced/internal/backup"
 )
 
 const operations = "../../docs/OPERATIONS.md"
@@ -84,7 +86,7 @@ func TestOperationsNamesRealMetrics(t *testing.T) {
 		metrics += "\nonced_certificate_expires_seconds 1\n"
 	}
 	withBackups := prometheus.NewRegistry()
-	newBackupSchedule(serverConfig{}, &instance{metrics: withBackups}, nil)
+	backup.NewSchedule(backup.Plan{}, nil, withBackups, nil)
 	families, err := withBackups.Gather()
 	if err != nil {
 		t.Fatal(err)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/backup"
 )
 
 func (a *app) serverCommand() *cobra.Command {
@@ -133,9 +134,9 @@ func (a *app) serve(ctx context.Context, c serverConfig, logger *slog.Logger) er
 	if certificates != nil {
 		go warnOfEnd(watch, certificates, logger)
 	}
-	var backups *backupSchedule
-	if c.backupDir != "" {
-		backups = newBackupSchedule(c, i, logger)
+	var backups *backup.Schedule
+	if c.backups.Dir != "" {
+		backups = backup.NewSchedule(c.backups, i.node, i.metrics, logger)
 	}
 	go func() {
 		status, err := i.untilReady(watch, func(why string) { fmt.Fprintf(a.stdout, "not ready yet: %s\n", why) })
@@ -144,7 +145,7 @@ func (a *app) serve(ctx context.Context, c serverConfig, logger *slog.Logger) er
 		}
 		fmt.Fprintln(a.stdout, readyLine(status))
 		if backups != nil {
-			backups.run(watch)
+			backups.Run(watch)
 		}
 	}()
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/httpapi"
+	"github.com/onced/onced/internal/backup"
 	"github.com/onced/onced/internal/pki"
 )
 
@@ -38,10 +39,8 @@ type serverConfig struct {
 	snapshotThreshold uint64
 	requestTimeout    time.Duration
 	drainDelay        time.Duration
-	backupDir         string // "": no backups
-	backupEvery       time.Duration
-	backupKeep        int
-	firstToken        []byte // hash of the first admin's token; nil: no admin is created
+	backups           backup.Plan // without a Dir there are none
+	firstToken        []byte      // hash of the first admin's token; nil: no admin is created
 	logLevel          slog.Level
 	logJSON           bool
 }
@@ -255,18 +254,18 @@ func isUnspecified(host string) bool {
 
 // setBackups parses and checks the settings of scheduled backups.
 func (c *serverConfig) setBackups(values map[string]string) (err error) {
-	c.backupDir = values["backup-dir"]
-	if c.backupEvery, err = time.ParseDuration(values["backup-every"]); err != nil || c.backupEvery < time.Second {
+	c.backups.Dir = values["backup-dir"]
+	if c.backups.Every, err = time.ParseDuration(values["backup-every"]); err != nil || c.backups.Every < time.Second {
 		return refusef("--backup-every %s: use a duration of 1s or more, as in 1h", quote(values["backup-every"]))
 	}
-	if c.backupKeep, err = strconv.Atoi(values["backup-keep"]); err != nil || c.backupKeep < 1 {
+	if c.backups.Keep, err = strconv.Atoi(values["backup-keep"]); err != nil || c.backups.Keep < 1 {
 		return refusef("--backup-keep %s: use a number, 1 or more", quote(values["backup-keep"]))
 	}
-	if c.backupDir == "" {
+	if c.backups.Dir == "" {
 		return nil
 	}
-	if inside, err := filepath.Rel(c.dataDir, c.backupDir); err == nil && inside != ".." && !strings.HasPrefix(inside, "../") {
-		return refusef("--backup-dir %s is in --data-dir %s, and would be lost with it: name another", c.backupDir, c.dataDir)
+	if inside, err := filepath.Rel(c.dataDir, c.backups.Dir); err == nil && inside != ".." && !strings.HasPrefix(inside, "../") {
+		return refusef("--backup-dir %s is in --data-dir %s, and would be lost with it: name another", c.backups.Dir, c.dataDir)
 	}
 	return nil
 }

@@ -1,4 +1,6 @@
-package main
+// Package backup writes, checks and compares backups, and keeps a node's schedule of
+// them. Restoring one is cluster.Reseed.
+package backup
 
 import (
 	"errors"
@@ -14,26 +16,26 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// backupInfo describes an intact backup.
-type backupInfo struct {
-	ClusterID  string             `json:"clusterId"`
-	Index      uint64             `json:"index"`
-	Time       string             `json:"time"` // log time
-	Level      uint32             `json:"level"`
-	Bytes      int64              `json:"bytes"`
-	Records    int64              `json:"records"`
-	Namespaces []*backupNamespace `json:"namespaces"`
+// Info describes an intact backup.
+type Info struct {
+	ClusterID  string       `json:"clusterId"`
+	Index      uint64       `json:"index"`
+	Time       string       `json:"time"` // log time
+	Level      uint32       `json:"level"`
+	Bytes      int64        `json:"bytes"`
+	Records    int64        `json:"records"`
+	Namespaces []*Namespace `json:"namespaces"`
 }
 
-// backupNamespace counts records by their status at the time of the backup.
-type backupNamespace struct {
+// Namespace counts records by their status at the time of the backup.
+type Namespace struct {
 	Name            string           `json:"name"`
 	Records         map[string]int64 `json:"records"`
 	OldestUncertain string           `json:"oldestUncertain,omitzero"`
 }
 
 // String returns a summary in one line.
-func (i *backupInfo) String() string {
+func (i *Info) String() string {
 	records := "records"
 	if i.Records == 1 {
 		records = "record"
@@ -51,16 +53,16 @@ func sizeText(n int64) string {
 	return fmt.Sprintf("%d GB", n)
 }
 
-// readBackup reads a backup to its end. It returns an error unless all of it is as it
+// Read reads a backup to its end. It returns an error unless all of it is as it
 // was written.
-func readBackup(r io.Reader) (*backupInfo, error) {
+func Read(r io.Reader) (*Info, error) {
 	var size countedBytes
 	s, err := fsm.NewSnapshotReader(io.TeeReader(r, &size))
 	if err != nil {
 		return nil, err
 	}
 	m := s.Machine()
-	info := &backupInfo{ClusterID: m.ClusterID(), Index: m.Index(), Time: idem.Timestamp(m.Now().Std()), Level: m.Level()}
+	info := &Info{ClusterID: m.ClusterID(), Index: m.Index(), Time: idem.Timestamp(m.Now().Std()), Level: m.Level()}
 	var oldest fsm.Time
 	for {
 		r, err := s.Next()
@@ -74,7 +76,7 @@ func readBackup(r io.Reader) (*backupInfo, error) {
 		info.Records++
 		n := len(info.Namespaces)
 		if n == 0 || info.Namespaces[n-1].Name != r.Namespace {
-			info.Namespaces = append(info.Namespaces, &backupNamespace{Name: r.Namespace, Records: map[string]int64{}})
+			info.Namespaces = append(info.Namespaces, &Namespace{Name: r.Namespace, Records: map[string]int64{}})
 			oldest, n = 0, n+1
 		}
 		ns := info.Namespaces[n-1]
@@ -93,11 +95,11 @@ func (c *countedBytes) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// writeBackup calls fill to write a backup to a temporary file, and reads it back. Only
+// Write calls fill to write a backup to a temporary file, and reads it back. Only
 // if the backup is intact does the file get its name, and replace any file that had it.
 // pause is called before each read and write, and stops the backup by returning an
 // error.
-func writeBackup(path string, pause func() error, fill func(io.Writer) error) (*backupInfo, error) {
+func Write(path string, pause func() error, fill func(io.Writer) error) (*Info, error) {
 	part, err := renameio.NewPendingFile(path, renameio.WithTempDir(filepath.Dir(path)), renameio.WithStaticPermissions(0o600))
 	if err != nil {
 		return nil, err
@@ -113,7 +115,7 @@ func writeBackup(path string, pause func() error, fill func(io.Writer) error) (*
 	if _, err := part.Seek(0, io.SeekStart); err != nil {
 		return nil, err
 	}
-	info, err := readBackup(slow)
+	info, err := Read(slow)
 	if err != nil {
 		return nil, fmt.Errorf("what was written to %s is not whole, is its disk well? %w", filepath.Dir(path), err)
 	}
@@ -153,11 +155,12 @@ func (p *paused) Write(b []byte) (int, error) {
 	return n, err
 }
 
-func readBackupFile(path string) (*backupInfo, error) {
+// ReadFile is Read for a file.
+func ReadFile(path string) (*Info, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	return readBackup(f)
+	return Read(f)
 }

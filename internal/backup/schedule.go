@@ -1,4 +1,4 @@
-package main
+package backup
 
 import (
 	"cmp"
@@ -26,15 +26,23 @@ import (
 // on the same disk, and a node whose disk is full confirms no writes.
 const leaveFree = 256 << 20
 
-// backupSchedule regularly writes a backup into a directory of this node.
-type backupSchedule struct {
-	dir   string
-	every time.Duration
-	keep  int
-	node  interface {
-		Read(context.Context, fsm.ReadOptions, func(*fsm.Machine, fsm.Moment)) (uint64, fsm.Time, error)
-		View() *fsm.View
-	}
+// Plan says where backups go, how often one is written, and how many are kept.
+type Plan struct {
+	Dir   string
+	Every time.Duration
+	Keep  int
+}
+
+// Node is what a schedule needs of a node.
+type Node interface {
+	Read(context.Context, fsm.ReadOptions, func(*fsm.Machine, fsm.Moment)) (uint64, fsm.Time, error)
+	View() *fsm.View
+}
+
+// Schedule regularly writes a backup into a directory of this node.
+type Schedule struct {
+	Plan
+	node Node
 	log  *slog.Logger
 	last prometheus.Gauge // log time of the newest backup
 	size prometheus.Gauge
@@ -42,9 +50,10 @@ type backupSchedule struct {
 	through func(io.Writer) io.Writer // set by tests, to damage what is written; may be nil
 }
 
-func newBackupSchedule(c serverConfig, i *instance, log *slog.Logger) *backupSchedule {
-	s := &backupSchedule{
-		dir: c.backupDir, every: c.backupEvery, keep: c.backupKeep, node: i.node, log: log,
+// NewSchedule returns a schedule, and registers its metrics.
+func NewSchedule(p Plan, node Node, metrics prometheus.Registerer, log *slog.Logger) *Schedule {
+	s := &Schedule{
+		Plan: p, node: node, log: log,
 		last: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "onced_backup_last_success_seconds", Help: "Log time of this node's newest whole backup, in seconds since 1970; 0: there is none.",
 		}),
@@ -52,7 +61,7 @@ func newBackupSchedule(c serverConfig, i *instance, log *slog.Logger) *backupSch
 			Name: "onced_backup_bytes", Help: "Size of this node's newest whole backup.",
 		}),
 	}
-	i.metrics.MustRegister(s.last, s.size)
+	metrics.MustRegister(s.last, s.size)
 	return s
 }
 
@@ -67,8 +76,8 @@ type scheduledBackup struct {
 var backupName = regexp.MustCompile(`^([0-9a-f]+)-(\d{8}T\d{6}Z)-(\d+)\.onced$`)
 
 // there returns the backups of a cluster in the directory, newest first.
-func (s *backupSchedule) there(clusterID string) (found []scheduledBackup, err error) {
-	entries, err := os.ReadDir(s.dir)
+func (s *Schedule) there(clusterID string) (found []scheduledBackup, err error) {
+	entries, err := os.ReadDir(s.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
@@ -89,9 +98,9 @@ func (s *backupSchedule) there(clusterID string) (found []scheduledBackup, err e
 
 const backupTimeFormat = "20060102T150405Z"
 
-// run writes backups until ctx ends. Call it when the node is ready.
-func (s *backupSchedule) run(ctx context.Context) {
-	wait := min(s.every, s.every-time.Since(s.newest()))
+// Run writes backups until ctx ends. Call it when the node is ready.
+func (s *Schedule) Run(ctx context.Context) {
+	wait := min(s.Every, s.Every-time.Since(s.newest()))
 	for {
 		t := time.NewTimer(wait)
 		select {
@@ -100,12 +109,12 @@ func (s *backupSchedule) run(ctx context.Context) {
 			t.Stop()
 			return
 		}
-		wait = s.every
+		wait = s.Every
 		switch file, err := s.save(ctx); {
 		case ctx.Err() != nil:
 			return
 		case err != nil:
-			wait = s.every / 10
+			wait = s.Every / 10
 			s.log.Error("no backup was written; those that are there stay", "error", err, "again in", wait)
 		default:
 			s.log.Info("backup", "file", file)
@@ -115,7 +124,7 @@ func (s *backupSchedule) run(ctx context.Context) {
 
 // newest returns the time of the newest backup of this cluster, or the zero time if
 // there is none. It also sets the metrics.
-func (s *backupSchedule) newest() time.Time {
+func (s *Schedule) newest() time.Time {
 	view := s.node.View()
 	id := view.ClusterID()
 	view.Release()
@@ -124,7 +133,7 @@ func (s *backupSchedule) newest() time.Time {
 		return time.Time{}
 	}
 	s.last.Set(float64(found[0].at.Unix()))
-	if info, err := os.Stat(filepath.Join(s.dir, found[0].name)); err == nil {
+	if info, err := os.Stat(filepath.Join(s.Dir, found[0].name)); err == nil {
 		s.size.Set(float64(info.Size()))
 	}
 	return found[0].at
@@ -132,8 +141,8 @@ func (s *backupSchedule) newest() time.Time {
 
 // save writes a backup that includes everything acknowledged before, and then removes
 // old backups.
-func (s *backupSchedule) save(ctx context.Context) (file string, err error) {
-	if err := os.MkdirAll(s.dir, 0o700); err != nil {
+func (s *Schedule) save(ctx context.Context) (file string, err error) {
+	if err := os.MkdirAll(s.Dir, 0o700); err != nil {
 		return "", fmt.Errorf("%w: make it writable for this user, or name another with --backup-dir", err)
 	}
 	if _, _, err := s.node.Read(ctx, fsm.ReadOptions{Strong: true}, func(*fsm.Machine, fsm.Moment) {}); err != nil {
@@ -141,9 +150,9 @@ func (s *backupSchedule) save(ctx context.Context) (file string, err error) {
 	}
 	view := s.node.View()
 	defer view.Release()
-	file = filepath.Join(s.dir, view.BackupName())
+	file = filepath.Join(s.Dir, view.BackupName())
 	s.removeParts(view.ClusterID())
-	info, err := writeBackup(file, s.pause(ctx), func(w io.Writer) error {
+	info, err := Write(file, s.pause(ctx), func(w io.Writer) error {
 		if s.through != nil {
 			w = s.through(w)
 		}
@@ -158,24 +167,24 @@ func (s *backupSchedule) save(ctx context.Context) (file string, err error) {
 	return file, s.removeOld(view)
 }
 
-// removeOld removes the oldest scheduled backups of this cluster, so that s.keep are
+// removeOld removes the oldest scheduled backups of this cluster, so that s.Keep are
 // left. It never removes newest.
-func (s *backupSchedule) removeOld(newest *fsm.View) error {
+func (s *Schedule) removeOld(newest *fsm.View) error {
 	found, err := s.there(newest.ClusterID())
-	for _, old := range found[min(s.keep, len(found)):] {
+	for _, old := range found[min(s.Keep, len(found)):] {
 		if old.name != newest.BackupName() {
-			err = errors.Join(err, os.Remove(filepath.Join(s.dir, old.name)))
+			err = errors.Join(err, os.Remove(filepath.Join(s.Dir, old.name)))
 		}
 	}
 	return err
 }
 
 // removeParts removes unfinished backup files of processes that were killed.
-func (s *backupSchedule) removeParts(clusterID string) {
-	entries, _ := os.ReadDir(s.dir)
+func (s *Schedule) removeParts(clusterID string) {
+	entries, _ := os.ReadDir(s.Dir)
 	for _, e := range entries {
 		if name, ours := strings.CutPrefix(e.Name(), "."+clusterID+"-"); ours && strings.Contains(name, ".onced") {
-			_ = os.Remove(filepath.Join(s.dir, e.Name()))
+			_ = os.Remove(filepath.Join(s.Dir, e.Name()))
 		}
 	}
 }
@@ -183,11 +192,11 @@ func (s *backupSchedule) removeParts(clusterID string) {
 // pause returns a function that makes a backup sleep three times as long as it has
 // worked, so that callers hardly notice it. The function returns an error, which stops
 // the backup, when ctx ends or the disk is almost full.
-func (s *backupSchedule) pause(ctx context.Context) func() error {
+func (s *Schedule) pause(ctx context.Context) func() error {
 	began := time.Now()
 	return func() error {
-		if free, err := storage.FreeBytes(s.dir); err == nil && free < leaveFree {
-			return fmt.Errorf("the disk of %s has less than %d MB left: make room there, or keep fewer with --backup-keep", s.dir, leaveFree>>20)
+		if free, err := storage.FreeBytes(s.Dir); err == nil && free < leaveFree {
+			return fmt.Errorf("the disk of %s has less than %d MB left: make room there, or keep fewer with --backup-keep", s.Dir, leaveFree>>20)
 		}
 		t := time.NewTimer(3 * time.Since(began))
 		defer t.Stop()

@@ -1,4 +1,4 @@
-package main
+package backup
 
 import (
 	"context"
@@ -38,13 +38,10 @@ func (n *machineNode) pass() {
 	}})
 }
 
-func testSchedule(t *testing.T) (*backupSchedule, *machineNode) {
+func testSchedule(t *testing.T) (*Schedule, *machineNode) {
 	n := &machineNode{Machine: fsm.New(fsm.NewMemory())}
 	n.pass()
-	return &backupSchedule{
-		dir: filepath.Join(t.TempDir(), "backups"), every: time.Hour, keep: 3, node: n, log: slog.New(slog.DiscardHandler),
-		last: prometheus.NewGauge(prometheus.GaugeOpts{}), size: prometheus.NewGauge(prometheus.GaugeOpts{}),
-	}, n
+	return NewSchedule(Plan{filepath.Join(t.TempDir(), "backups"), time.Hour, 3}, n, prometheus.NewRegistry(), slog.New(slog.DiscardHandler)), n
 }
 
 func names(t *testing.T, dir string) (names []string) {
@@ -66,11 +63,11 @@ func TestBackupsAreKept(t *testing.T) {
 	others := []string{
 		"bad0-20261201T000000Z-1.onced", "c0ffee-20261201T000000Z-1.onced.gpg", "notes.txt", "payments.onced",
 	}
-	if err := os.Mkdir(s.dir, 0o700); err != nil {
+	if err := os.Mkdir(s.Dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range append([]string{".c0ffee-20261201T000000Z-1.onced123"}, others...) { // the first is of a killed process
-		if err := os.WriteFile(filepath.Join(s.dir, name), nil, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(s.Dir, name), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -82,16 +79,16 @@ func TestBackupsAreKept(t *testing.T) {
 			t.Fatal(err)
 		}
 		made = append(made, filepath.Base(file))
-		want := slices.Concat(others, made[max(0, len(made)-s.keep):])
+		want := slices.Concat(others, made[max(0, len(made)-s.Keep):])
 		slices.Sort(want)
-		if got := names(t, s.dir); !slices.Equal(got, want) {
+		if got := names(t, s.Dir); !slices.Equal(got, want) {
 			t.Fatalf("there are\n%s\nand not\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 		}
 	}
 	if want := "c0ffee-20261213T000000Z-13.onced"; made[11] != want {
 		t.Errorf("the last is %s, want %s", made[11], want)
 	}
-	if info, err := os.Stat(filepath.Join(s.dir, made[11])); err != nil || info.Mode().Perm() != 0o600 {
+	if info, err := os.Stat(filepath.Join(s.Dir, made[11])); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("%v %v", info.Mode(), err)
 	}
 	if at := s.newest(); !at.Equal(time.Date(2026, 12, 13, 0, 0, 0, 0, time.UTC)) {
@@ -115,11 +112,11 @@ func (s spoiled) Write(b []byte) (int, error) {
 func TestSpoiledBackupsAreNoticed(t *testing.T) {
 	t.Parallel()
 	s, n := testSchedule(t)
-	s.keep = 1
+	s.Keep = 1
 	if _, err := s.save(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	before := names(t, s.dir)
+	before := names(t, s.Dir)
 	for what, spoil := range map[string]func(b []byte) []byte{
 		"changed": func(b []byte) []byte { b[len(b)/2] ^= 1; return b },
 		"cut":     func(b []byte) []byte { return b[:len(b)-1] },
@@ -130,7 +127,7 @@ func TestSpoiledBackupsAreNoticed(t *testing.T) {
 		if file, err := s.save(t.Context()); err == nil || !strings.Contains(err.Error(), "is not whole") {
 			t.Errorf("%s: %s, %v", what, file, err)
 		}
-		if after := names(t, s.dir); !slices.Equal(after, before) {
+		if after := names(t, s.Dir); !slices.Equal(after, before) {
 			t.Errorf("%s: %v, before %v", what, after, before)
 		}
 	}
