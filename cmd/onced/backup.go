@@ -172,7 +172,7 @@ have said which ones ran since. It prints how to go on.`,
 				return &exitError{exitNotFound, err.Error(), ""}
 			}
 			defer from.Close()
-			made, err := r.FromBackup(cluster.Member{ID: c.nodeID, Address: c.peerAdvertise}, from)
+			made, err := r.FromBackup(cluster.Member{ID: c.NodeID, Address: c.PeerAdvertise}, from)
 			if err != nil {
 				return unchanged(err)
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/internal/netaddr"
 	"github.com/onced/onced/internal/pki"
 )
 
@@ -47,7 +48,7 @@ func (a *app) token(flag string, endpoints []string) (string, error) {
 		return "", usagef("the token has a blank, a line break or a character that tokens do not have: copy it again")
 	}
 	for _, e := range endpoints {
-		if u, err := url.Parse(e); err == nil && u.Scheme != "https" && !isLoopback(u.Hostname()) {
+		if u, err := url.Parse(e); err == nil && u.Scheme != "https" && !netaddr.IsLoopback(u.Hostname()) {
 			return "", &exitError{
 				exitUsage, "the token is not sent to " + e + ": everybody on the way could read it there, and use it",
 				"name the endpoint with https://; a cluster without TLS takes no token: leave out ONCED_TOKEN and --token-file",

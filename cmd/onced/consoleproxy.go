@@ -16,6 +16,7 @@ import (
 	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/netaddr"
 )
 
 // consoleDoor lets one browser on this machine use the API with the token of the user
@@ -99,7 +100,7 @@ func (d *consoleDoor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // ofThisMachine reports whether a Host header names this machine. A DNS name that
 // resolves to this machine does not count.
 func ofThisMachine(host string) bool {
-	return isLoopback((&url.URL{Host: host}).Hostname())
+	return netaddr.IsLoopback((&url.URL{Host: host}).Hostname())
 }
 
 // fromConsole reports whether r comes from the console's own page, or from a user who

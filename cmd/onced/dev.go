@@ -22,6 +22,7 @@ import (
 
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/server"
 )
 
 // devReadyTime is how long dev waits for its own nodes. On an idle machine they
@@ -72,6 +73,7 @@ Ctrl-C stops all nodes gracefully, a second Ctrl-C at once.`,
 				// mean nothing to the user who pressed Ctrl-C.
 				context.AfterFunc(cmd.Context(), func() { logged.Set(slog.LevelError + 1) })
 			}
+			server.TuneProcess(cmd.Context())
 			return a.dev(cmd.Context(), o, newLogger(a.stderr, &logged, false))
 		},
 	}
@@ -109,7 +111,7 @@ func (a *app) dev(ctx context.Context, o devOptions, logger *slog.Logger) error 
 		defer cancel()
 		for _, i := range instances {
 			var err error
-			if status, err = i.untilReady(limit, nil); err != nil {
+			if status, err = i.UntilReady(limit, nil); err != nil {
 				ready <- err
 				return
 			}
@@ -228,12 +230,12 @@ func keepPort(dir string, nodes, port int) error {
 
 // openBlock opens all nodes at the same time, because on the first start each waits for
 // the others.
-func openBlock(ctx context.Context, block *portBlock, o devOptions, logger *slog.Logger, onHalt func(*cluster.HaltError)) ([]*instance, error) {
+func openBlock(ctx context.Context, block *portBlock, o devOptions, logger *slog.Logger, onHalt func(*cluster.HaltError)) ([]*server.Instance, error) {
 	members := make([]cluster.Member, o.nodes)
 	for n := range members {
 		members[n] = cluster.Member{ID: "n" + strconv.Itoa(n+1), Address: block.peers[n].Addr().String()}
 	}
-	instances := make([]*instance, o.nodes)
+	instances := make([]*server.Instance, o.nodes)
 	var group errgroup.Group
 	for n := range instances {
 		group.Go(func() (err error) {
@@ -248,11 +250,11 @@ func openBlock(ctx context.Context, block *portBlock, o devOptions, logger *slog
 			if o.dataDir != "" {
 				config.DataDir = filepath.Join(o.dataDir, members[n].ID)
 			}
-			instances[n], err = openInstance(ctx, instanceConfig{
-				cluster:        config,
-				requestTimeout: 5 * time.Second,
-				logger:         logger,
-				listenHTTP:     func() (net.Listener, error) { return block.http[n], nil },
+			instances[n], err = server.Open(ctx, server.Options{
+				Cluster:        config,
+				RequestTimeout: 5 * time.Second,
+				Logger:         logger,
+				ListenHTTP:     func() (net.Listener, error) { return block.http[n], nil },
 			})
 			return err
 		})
@@ -265,12 +267,12 @@ func openBlock(ctx context.Context, block *portBlock, o devOptions, logger *slog
 
 // closeAll stops all nodes at the same time. The leader does not hand over leadership,
 // because no node is left to take it.
-func closeAll(instances []*instance) error {
+func closeAll(instances []*server.Instance) error {
 	errs := make([]error, len(instances))
 	var group sync.WaitGroup
 	for n, i := range instances {
 		if i != nil {
-			group.Go(func() { errs[n] = i.close(0) })
+			group.Go(func() { errs[n] = i.Close(0) })
 		}
 	}
 	group.Wait()
@@ -330,7 +332,7 @@ it does not run: you get its recorded output.
 
 To watch what happens, open %[4]s in a browser.
 Ctrl-C stops the cluster.
-`, readyLine(status), strings.Join(endpoints, ","), try, endpoints[0])
+`, server.ReadyLine(status), strings.Join(endpoints, ","), try, endpoints[0])
 	return err
 }
 

@@ -23,6 +23,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/cmdline"
 )
 
 // Exit codes of exec's own failures. env, nice and timeout use the same ones.
@@ -110,7 +111,7 @@ func (a *app) exec(ctx context.Context, o execOptions, args []string) error {
 	if list == "" {
 		list = defaultEndpoint
 	}
-	c, err := client.New(append(o.trust.options(a), client.WithEndpoints(splitList(list)...), client.WithNamespace(o.namespace),
+	c, err := client.New(append(o.trust.options(a), client.WithEndpoints(cmdline.List(list)...), client.WithNamespace(o.namespace),
 		a.clientToken(o.tokenFile), client.WithBudget(o.timeout), client.WithSettleTimeout(execSettle))...)
 	if err != nil {
 		return usagef("%v", err)

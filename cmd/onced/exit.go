@@ -13,6 +13,7 @@ import (
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/backup"
+	"github.com/onced/onced/internal/server"
 )
 
 // Exit codes of all commands.
@@ -69,6 +70,12 @@ func haltExit(nodeID string, err error) error {
 func asExit(err error) *exitError {
 	if e, ok := errors.AsType[*exitError](err); ok {
 		return e
+	}
+	if e, ok := errors.AsType[*server.ConfigError](err); ok {
+		return &exitError{exitRefused, e.Message, e.Hint}
+	}
+	if e, ok := errors.AsType[*server.ListenError](err); ok {
+		return busy(e.Flag, e.Address, e.Err)
 	}
 	if e, ok := errors.AsType[*backup.DamagedError](err); ok {
 		return &exitError{exitInternal, e.Error(), "take an older one"}
@@ -215,3 +222,11 @@ func rootCause(err error) error {
 // quote returns s in double quotes and escaped, because user input may contain
 // anything.
 func quote(s string) string { return strconv.Quote(s) }
+
+func busy(flag, address string, err error) *exitError {
+	return &exitError{
+		exitRefused,
+		fmt.Sprintf("%s %s cannot be listened on: %v", flag, address, rootCause(err)),
+		"stop what uses that port, or choose another with " + flag,
+	}
+}

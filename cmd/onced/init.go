@@ -18,6 +18,8 @@ import (
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/httpapi"
+	"github.com/onced/onced/internal/cmdline"
+	"github.com/onced/onced/internal/netaddr"
 	"github.com/onced/onced/internal/pki"
 )
 
@@ -232,23 +234,16 @@ export ONCED_ENDPOINTS=%s
 export ONCED_CA_FILE="$onced_admin/ca.crt"
 export ONCED_TOKEN=%s
 unset onced_admin
-`, shellQuote(here), strings.Join(endpoints, ","), token)
+`, cmdline.Quote(here), strings.Join(endpoints, ","), token)
 }
 
 // shell returns the folder as the user types it in a shell. It begins with / or ., so
 // that the shell's command . takes it for a path.
 func (f clusterFolder) shell() string {
 	if s := string(f); strings.HasPrefix(s, "/") || strings.HasPrefix(s, ".") {
-		return shellQuote(s)
+		return cmdline.Quote(s)
 	}
-	return shellQuote("./" + string(f))
-}
-
-func shellQuote(s string) string {
-	if strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-") == "" {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+	return cmdline.Quote("./" + string(f))
 }
 
 // authority reads the certificate and the key that sign all others. It also returns
@@ -400,7 +395,7 @@ func (p place) hosts(more []string) []string {
 // every address of the machine, because others may reach it by one that it does not
 // know.
 func (p place) listen(port int) string {
-	if isLoopback(p.host) {
+	if netaddr.IsLoopback(p.host) {
 		return p.at(port)
 	}
 	return ":" + strconv.Itoa(port)
@@ -470,7 +465,7 @@ func parsePlace(arg string) (p place, err error) {
 // isHost reports whether host is a name or an address by which others could reach a
 // machine.
 func isHost(host string) bool {
-	return !isUnspecified(host) && (net.ParseIP(host) != nil || hostPattern.MatchString(host))
+	return !netaddr.IsUnspecified(host) && (net.ParseIP(host) != nil || hostPattern.MatchString(host))
 }
 
 const hostUsage = "more names that callers reach the nodes under, as that of a load balancer"

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/cmdline"
 )
 
 func (a *app) keyCommand() *cobra.Command {
@@ -297,7 +298,7 @@ func (l *keyLook) printChoices(record *idem.Record) error {
 		text = "\nIt waits for nobody: the namespace says onLeaseExpiry rerun, and THE NEXT CALLER RUNS. Only if that must\nnot be, say what happened, with one of these:\n"
 	}
 	if record.Probe != "" {
-		text += "\n# ask the service, which knows as a rule\n" + resolve("--probe "+shellQuote(record.Probe)+" --actor \"$USER\"")
+		text += "\n# ask the service, which knows as a rule\n" + resolve("--probe "+cmdline.Quote(record.Probe)+" --actor \"$USER\"")
 	}
 	for _, choice := range []struct{ verdict, meaning string }{
 		{"committed", "it ran; add what callers are to be answered: --response '{...}'"},

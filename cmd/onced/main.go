@@ -1,10 +1,9 @@
 // Command onced runs a node (server), a gateway, or a whole cluster to try things out
 // (dev). It also has the client commands, which call the HTTP API of any node.
 //
-// Each file has one command, or a few that belong together: attempt.go reserves and
-// settles a key, and cluster.go has leader, check, upgrade and sweep. The code that all
-// commands share is in apiclient.go, settings.go, output.go and exit.go. An instance is
-// a node that runs in this process.
+// A command reads flags, calls a package, prints, and picks the exit code. Each file has
+// one command, or a few that belong together: attempt.go reserves and settles a key. The
+// code that all commands share is in apiclient.go, settings.go, output.go and exit.go.
 package main
 
 import (

@@ -14,6 +14,7 @@ import (
 
 	"github.com/onced/onced/httpapi"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/netaddr"
 	"github.com/onced/onced/internal/pki"
 )
 
@@ -175,7 +176,7 @@ func (a *app) addNode(cmd *cobra.Command, client *apiClient, f clusterFolder, ca
 		files["tls/node.crt"], files["tls/node.key"], files["tls/ca.crt"] = pair.Cert, pair.Key, caCert
 		more = "tls-dir = \"tls\"\n" + more
 	} else {
-		if !isLoopback(p.host) {
+		if !netaddr.IsLoopback(p.host) {
 			more = "insecure = true\n" + more
 		}
 		if client.token != "" { // callers need credentials, as at the other nodes

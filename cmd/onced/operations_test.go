@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/onced/onced/internal/backup"
+	"github.com/onced/onced/internal/server"
 )
 
 const operations = "../../docs/OPERATIONS.md"
@@ -81,7 +82,7 @@ func TestOperationsNamesRealMetrics(t *testing.T) {
 	}
 	metrics := get("/metrics")
 	withTLS := make(chan *prometheus.Desc, 1)
-	certificateEnd(nil).Describe(withTLS)
+	server.CertificateEnd(nil).Describe(withTLS)
 	if d := (<-withTLS).String(); strings.Contains(d, `"onced_certificate_expires_seconds"`) {
 		metrics += "\nonced_certificate_expires_seconds 1\n"
 	}

@@ -15,6 +15,9 @@ import (
 
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/cmdline"
+	"github.com/onced/onced/internal/netaddr"
+	"github.com/onced/onced/internal/server"
 )
 
 func (a *app) recoverCommand() *cobra.Command {
@@ -106,15 +109,15 @@ func (f *reseedFlags) add(cmd *cobra.Command, shown ...string) {
 }
 
 // reseed returns the settings of the node, and the cluster.Reseed that creates it.
-func (f *reseedFlags) reseed(a *app, cmd *cobra.Command) (c serverConfig, r cluster.Reseed, err error) {
+func (f *reseedFlags) reseed(a *app, cmd *cobra.Command) (c server.Config, r cluster.Reseed, err error) {
 	values, err := a.settingsOf(cmd, f.config)
 	if err != nil {
 		return c, r, err
 	}
-	if c, err = parseServerConfig(values); err != nil {
+	if c, err = server.ParseConfig(values); err != nil {
 		return c, r, err
 	}
-	r = reseed(c.dataDir)
+	r = reseed(c.DataDir)
 	r.NoHold = f.noHold
 	if f.notBefore != "" {
 		at, err := time.Parse(time.RFC3339, f.notBefore)
@@ -140,11 +143,11 @@ func unchanged(err error) error {
 
 // nextSteps prints the steps from the new cluster of one node to a cluster like the
 // former one.
-func (a *app) nextSteps(cmd *cobra.Command, config string, c serverConfig, made cluster.NewCluster) error {
+func (a *app) nextSteps(cmd *cobra.Command, config string, c server.Config, made cluster.NewCluster) error {
 	others := "NAME=HOST"
-	for _, m := range c.members {
-		if m.ID != c.nodeID {
-			others = m.ID + "=" + hostOf(m.Address)
+	for _, m := range c.Members {
+		if m.ID != c.NodeID {
+			others = m.ID + "=" + netaddr.Host(m.Address)
 			if _, port, _ := net.SplitHostPort(m.Address); port != strconv.Itoa(defaultBasePort+1) {
 				others += ":HTTPPORT:" + port
 			}
@@ -181,7 +184,7 @@ func (a *app) nextSteps(cmd *cobra.Command, config string, c serverConfig, made 
 func serverCommand(cmd *cobra.Command, config string) string {
 	line := "onced server"
 	if config != "" {
-		line += " --config " + shellQuote(config)
+		line += " --config " + cmdline.Quote(config)
 	}
 	for _, s := range serverSettings {
 		if flag := cmd.Flags().Lookup(s.name); flag.Changed {
@@ -189,7 +192,7 @@ func serverCommand(cmd *cobra.Command, config string) string {
 			if s.isBool {
 				between = "="
 			}
-			line += " --" + s.name + between + shellQuote(flag.Value.String())
+			line += " --" + s.name + between + cmdline.Quote(flag.Value.String())
 		}
 	}
 	return line

@@ -4,9 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
-
-	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/internal/server"
 )
 
 // serverValues gives the defaults of all settings, changed by "name=value".
@@ -60,9 +58,8 @@ func TestServerConfigRefuses(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			_, err := parseServerConfig(serverValues(strings.Fields(tc.changes)...))
-			e, ok := err.(*exitError)
-			if !ok || e.code != exitRefused || !strings.Contains(e.msg+" "+e.hint, tc.message) {
+			_, err := server.ParseConfig(serverValues(strings.Fields(tc.changes)...))
+			if e := asExit(err); e == nil || e.code != exitRefused || !strings.Contains(e.msg+" "+e.hint, tc.message) {
 				t.Errorf("got %#v, want exit 78 and %q", err, tc.message)
 			}
 		})
@@ -77,19 +74,10 @@ func TestServerConfigAddresses(t *testing.T) {
 		{"by flag", "peer-advertise=n1.example:1 http-advertise=https://n1.example/", "https://n1.example", "n1.example:1"},
 		{"loopback by name", "peer-addr=localhost:4748 cluster=n1=localhost:4748,n2=localhost:4758", "http://127.0.0.1:4747", "localhost:4748"},
 	} {
-		c, err := parseServerConfig(serverValues(strings.Fields(tc.changes)...))
-		if err != nil || c.httpAdvertise != tc.http || c.peerAdvertise != tc.peer {
-			t.Errorf("%s: %s and %s, %v; want %s and %s", tc.name, c.httpAdvertise, c.peerAdvertise, err, tc.http, tc.peer)
+		c, err := server.ParseConfig(serverValues(strings.Fields(tc.changes)...))
+		if err != nil || c.HTTPAdvertise != tc.http || c.PeerAdvertise != tc.peer {
+			t.Errorf("%s: %s and %s, %v; want %s and %s", tc.name, c.HTTPAdvertise, c.PeerAdvertise, err, tc.http, tc.peer)
 		}
-	}
-}
-
-func TestParseMembers(t *testing.T) {
-	t.Parallel()
-	got, err := parseMembers(" n1=127.0.0.1:1, n2=host:2,,n3=[::1]:3 ", nil)
-	want := []cluster.Member{{ID: "n1", Address: "127.0.0.1:1"}, {ID: "n2", Address: "host:2"}, {ID: "n3", Address: "[::1]:3"}}
-	if diff := cmp.Diff(want, got); diff != "" || err != nil {
-		t.Error(diff, err)
 	}
 }
 
@@ -109,9 +97,9 @@ func TestWhoIsAsked(t *testing.T) {
 		{[]string{"tls-dir=tls", "http-tls=optional"}, false}, // on the way to TLS
 		{[]string{"tls-dir=tls", "http-tls=optional", hash}, true},
 	} {
-		c, err := parseServerConfig(serverValues(tc.changes...))
-		if err != nil || c.asksCallers() != tc.want {
-			t.Errorf("%v: %t, %v", tc.changes, c.asksCallers(), err)
+		c, err := server.ParseConfig(serverValues(tc.changes...))
+		if err != nil || c.AsksCallers() != tc.want {
+			t.Errorf("%v: %t, %v", tc.changes, c.AsksCallers(), err)
 		}
 	}
 }

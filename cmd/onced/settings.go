@@ -14,6 +14,8 @@ import (
 	"github.com/knadh/koanf/providers/posflag"
 	"github.com/knadh/koanf/v2"
 	"github.com/spf13/cobra"
+
+	"github.com/onced/onced/internal/server"
 )
 
 func (a *app) configCommand() *cobra.Command {
@@ -95,14 +97,14 @@ whether the ports are free and the data fits is not looked at.`,
 			if err != nil {
 				return err
 			}
-			c, err := parseServerConfig(values)
+			c, err := server.ParseConfig(values)
 			if err != nil {
 				return err
 			}
-			if _, err := c.certificates(nil); err != nil {
+			if _, err := c.Certificates(nil); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(a.stdout, "ok: node %s, API %s, other nodes at %s, data in %s\n", c.nodeID, c.httpAdvertise, c.peerAdvertise, c.dataDir)
+			_, err = fmt.Fprintf(a.stdout, "ok: node %s, API %s, other nodes at %s, data in %s\n", c.NodeID, c.HTTPAdvertise, c.PeerAdvertise, c.DataDir)
 			return err
 		},
 	}
@@ -152,8 +154,8 @@ var serverSettings = []setting{
 	{name: "join", usage: "token of onced node add: join the cluster of the other nodes in --cluster; ignored once this node has"},
 	{name: "witness-file", isPath: true, usage: "where this node remembers how far each node's data had got; on another disk it notices an old copy of its own (default: in --data-dir)"},
 	{name: "tls-dir", isPath: true, usage: "directory with node.crt, node.key and ca.crt, as onced init makes it: TLS on both ports"},
-	{name: "http-tls", value: tlsRequired, usage: "required, or optional: callers without TLS are served too, while they move to https://"},
-	{name: "peer-tls", value: tlsRequired, usage: "required, or optional: nodes without TLS are spoken to as well, until each has its --tls-dir"},
+	{name: "http-tls", value: server.TLSRequired, usage: "required, or optional: callers without TLS are served too, while they move to https://"},
+	{name: "peer-tls", value: server.TLSRequired, usage: "required, or optional: nodes without TLS are spoken to as well, until each has its --tls-dir"},
 	{name: "raft-multiplier", value: "2", usage: "1 to 10: times the base timeouts of 200 ms; higher for slow networks"},
 	{name: "snapshot-threshold", value: "32768", usage: "log entries between snapshots"},
 	{name: "request-timeout", value: "5s", usage: "a call is decided within this, or answers 503"},
@@ -267,13 +269,4 @@ func loadSettings(cmd *cobra.Command, settings []setting, configFile string, env
 		values[name] = strings.TrimSpace(k.String(name))
 	}
 	return values, warnings, nil
-}
-
-func splitList(s string) (parts []string) {
-	for part := range strings.SplitSeq(s, ",") {
-		if part = strings.TrimSpace(part); part != "" {
-			parts = append(parts, part)
-		}
-	}
-	return parts
 }

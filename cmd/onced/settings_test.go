@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -9,6 +8,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/spf13/cobra"
+
+	"github.com/onced/onced/internal/server"
 )
 
 // load runs loadSettings as server does, on a command line of its own.
@@ -152,9 +153,9 @@ func FuzzSettings(f *testing.F) {
 			}
 			values, _, err := loadSettings(cmd, serverSettings, file, environ)
 			if err == nil {
-				_, err = parseServerConfig(values)
+				_, err = server.ParseConfig(values)
 			}
-			if e, ok := errors.AsType[*exitError](err); err != nil && (!ok || e.code != exitRefused || e.msg == "") {
+			if e := asExit(err); err != nil && (e == nil || e.code != exitRefused || e.msg == "") {
 				t.Fatalf("refused with %#v", err)
 			}
 			return values, err

@@ -11,6 +11,7 @@ import (
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/httpapi"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/cmdline"
 )
 
 func (a *app) tokenCommand() *cobra.Command {
@@ -54,12 +55,12 @@ func (a *app) tokenAddCommand() *cobra.Command {
 				return &exitError{exitUsage, "what may " + args[0] + " do?", "say --role read, write, operator or admin"}
 			case !ok:
 				return usagef("--role %s: use read, write, operator or admin", quote(role))
-			case len(splitList(namespaces)) == 0:
+			case len(cmdline.List(namespaces)) == 0:
 				return &exitError{exitUsage, "where may " + args[0] + " do it?", "name the namespaces, as in -n payments,refunds, or all: -n '*'"}
 			}
 			secret := httpapi.NewSecret(r)
 			return a.putToken(cmd, &client, "add", args[0], "/v1/tokens", secret, map[string]any{
-				"name": args[0], "role": role, "namespaces": splitList(namespaces), "secretHash": hashText(secret),
+				"name": args[0], "role": role, "namespaces": cmdline.List(namespaces), "secretHash": hashText(secret),
 			})
 		},
 	}

@@ -1,6 +1,7 @@
-package main
+package server
 
 import (
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -10,7 +11,7 @@ import (
 // ports for a while: the next one waits for them, and says so once.
 func TestListenWaitsForThePort(t *testing.T) {
 	t.Parallel()
-	before, err := listenLoopback(0)
+	before, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}

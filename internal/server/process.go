@@ -1,0 +1,84 @@
+package server
+
+import (
+	"context"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// TuneProcess sets up the Go runtime for a process that runs nodes, until ctx ends.
+func TuneProcess(ctx context.Context) {
+	relaxGC(ctx)
+	addProcessor()
+}
+
+// gcPercent lets the heap grow to five times the live data before it is collected,
+// because a node produces much garbage that is short-lived. Near memoryLimit the node
+// collects as often as it must. The limit includes the caches of the state, which are
+// on the heap.
+const (
+	gcPercent   = 400
+	memoryLimit = 448 << 20
+)
+
+// relaxGC sets both, unless the environment of the process has GOGC or GOMEMLIMIT.
+func relaxGC(ctx context.Context) {
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(gcPercent)
+	}
+	if os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(memoryLimit)
+		go keepRoom(ctx)
+	}
+}
+
+// keepRoom raises the memory limit when there is more live data. The filter for absent
+// keys grows with the records, and nodes that run in memory keep all records there. A
+// node that has no room for garbage does nothing but collect it.
+func keepRoom(ctx context.Context) {
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	for t := time.NewTicker(5 * time.Second); ; {
+		select {
+		case <-ctx.Done():
+			t.Stop()
+			return
+		case <-t.C:
+			metrics.Read(live)
+			debug.SetMemoryLimit(limitFor(int64(live[0].Value.Uint64())))
+		}
+	}
+}
+
+// limitFor returns a memory limit that leaves room for garbage: at least half the size
+// of the live data.
+func limitFor(live int64) int64 { return max(memoryLimit, live+live/2) }
+
+// addProcessor lets one more thread run Go code than there are processors, unless
+// GOMAXPROCS is set. The thread that syncs the log counts as running until the runtime
+// notices that it is blocked. On two processors that is half of the threads. With one
+// more, 64 clients of a leader got a fifth more done.
+var addProcessor = sync.OnceFunc(func() {
+	if os.Getenv("GOMAXPROCS") == "" {
+		runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 1)
+	}
+})
+
+// ownFiles is how many files, and connections to other nodes, a node may need.
+const ownFiles = 2048
+
+// mostCallers returns how many connections callers may have. It leaves ownFiles to the
+// node, because the storage engine ends the process if it cannot open a file. If few
+// files are allowed, callers get a quarter of them. 0 means no limit.
+func mostCallers() int {
+	var l syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil {
+		return 0
+	}
+	files := int(min(uint64(l.Cur), 1<<30))
+	return max(files-ownFiles, files/4)
+}

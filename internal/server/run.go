@@ -1,0 +1,114 @@
+// Package server runs a node with its HTTP API. Run is the whole life of one, from its
+// settings. Open is for a process that runs several.
+package server
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"strings"
+
+	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/backup"
+	"github.com/onced/onced/internal/build"
+)
+
+// Run runs the node until ctx ends, and then shuts it down gracefully. It writes news
+// for people to out. If the node halts, the error is a *cluster.HaltError.
+func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) error {
+	certificates, err := c.Certificates(logger)
+	if err != nil {
+		return err
+	}
+	// If the HTTP port is busy, the command fails here, before anything is opened. The
+	// port is bound for good once the node is open.
+	say := func(s string) { fmt.Fprintln(out, s) }
+	api, err := listen(ctx, "--http-addr", c.httpAddr, c.PortPatience, say)
+	if err != nil {
+		return err
+	}
+	api.Close()
+	peers, err := listen(ctx, "--peer-addr", c.peerAddr, c.PortPatience, say)
+	if err != nil {
+		return err
+	}
+	defer peers.Close()
+	halted := make(chan *cluster.HaltError, 1)
+	i, err := Open(ctx, Options{
+		Cluster: cluster.Config{
+			NodeID:            c.NodeID,
+			DataDir:           c.DataDir,
+			Members:           c.Members,
+			JoinToken:         c.joinToken,
+			WitnessFile:       c.witnessFile,
+			Listener:          peers,
+			PeerAdvertise:     c.PeerAdvertise,
+			HTTPAdvertise:     c.HTTPAdvertise,
+			TLS:               certificates,
+			PlaintextToo:      c.peerPlaintext,
+			Multiplier:        c.multiplier,
+			SnapshotThreshold: c.snapshotThreshold,
+			Wall:              c.Wall,
+			FirstToken:        c.firstToken,
+			OnHalt:            func(e *cluster.HaltError) { halted <- e },
+		},
+		credentials:    c.AsksCallers(),
+		RequestTimeout: c.RequestTimeout,
+		httpPlaintext:  c.httpPlaintext,
+		Logger:         logger,
+		ListenHTTP: func() (net.Listener, error) {
+			return listen(ctx, "--http-addr", c.httpAddr, c.PortPatience, say)
+		},
+	})
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(out, "onced %s: node %s, API %s, other nodes at %s, data in %s\n",
+		build.Read().Version, c.NodeID, c.HTTPAdvertise, c.PeerAdvertise, c.DataDir)
+	watch, stopWatching := context.WithCancel(ctx)
+	defer stopWatching()
+	if certificates != nil {
+		go warnOfEnd(watch, certificates, logger)
+	}
+	var backups *backup.Schedule
+	if c.backups.Dir != "" {
+		backups = backup.NewSchedule(c.backups, i.node, i.metrics, logger)
+	}
+	go func() {
+		status, err := i.UntilReady(watch, func(why string) { fmt.Fprintf(out, "not ready yet: %s\n", why) })
+		if err != nil {
+			return
+		}
+		fmt.Fprintln(out, ReadyLine(status))
+		if backups != nil {
+			backups.Run(watch)
+		}
+	}()
+
+	select {
+	case e := <-halted:
+		// A halted node must not continue, not even to drain.
+		return e
+	case err := <-i.serveErr:
+		return fmt.Errorf("the HTTP API stopped: %v", err)
+	case <-ctx.Done():
+	}
+	stopWatching()
+	return i.stop(c.drainDelay, halted, logger)
+}
+
+// ReadyLine returns what people want to know when the cluster is ready.
+func ReadyLine(s idem.ClusterStatus) string {
+	ids := make([]string, 0, len(s.Nodes))
+	for _, n := range s.Nodes {
+		ids = append(ids, n.ID)
+	}
+	plural := "s"
+	if s.Quorum.CanLose == 1 {
+		plural = ""
+	}
+	return fmt.Sprintf("cluster %s ready, leader %s, can lose %d node%s", strings.Join(ids, ","), *s.Leader, s.Quorum.CanLose, plural)
+}
