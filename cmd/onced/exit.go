@@ -13,6 +13,7 @@ import (
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/backup"
+	"github.com/onced/onced/internal/clusterdir"
 	"github.com/onced/onced/internal/server"
 )
 
@@ -76,6 +77,10 @@ func asExit(err error) *exitError {
 	}
 	if e, ok := errors.AsType[*server.ListenError](err); ok {
 		return busy(e.Flag, e.Address, e.Err)
+	}
+	if e, ok := errors.AsType[*clusterdir.Error](err); ok {
+		codes := [...]int{clusterdir.Failed: exitInternal, clusterdir.Invalid: exitUsage, clusterdir.Exists: exitConflict, clusterdir.Missing: exitNotFound}
+		return &exitError{codes[e.Kind], e.Message, e.Hint}
 	}
 	if e, ok := errors.AsType[*backup.DamagedError](err); ok {
 		return &exitError{exitInternal, e.Error(), "take an older one"}

@@ -1,10 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/url"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,8 +14,7 @@ import (
 
 	"github.com/onced/onced/httpapi"
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/netaddr"
-	"github.com/onced/onced/internal/pki"
+	"github.com/onced/onced/internal/clusterdir"
 )
 
 func (a *app) nodeCommand() *cobra.Command {
@@ -118,14 +117,14 @@ matter. An id may be used again once its node is removed.`,
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			p, err := parsePlace(args[0])
+			p, err := clusterdir.ParsePlace(args[0])
 			if err != nil {
 				return err
 			}
-			if err := checkHosts(hosts); err != nil {
+			if err := clusterdir.CheckHosts(hosts); err != nil {
 				return err
 			}
-			return a.addNode(cmd, &client, clusterFolder(dir), ca, p, learner, hosts)
+			return a.addNode(cmd, &client, clusterdir.Folder(dir), ca, p, learner, hosts)
 		},
 	}
 	cmd.Flags().SortFlags = false
@@ -137,9 +136,8 @@ matter. An id may be used again once its node is removed.`,
 	return cmd
 }
 
-// addNode tells the cluster to expect a new node, and makes the node's folder. It first
-// does everything that can fail here, and only then changes the cluster.
-func (a *app) addNode(cmd *cobra.Command, client *apiClient, f clusterFolder, ca string, p place, learner bool, hosts []string) error {
+// addNode tells the cluster to expect a new node, and makes the node's folder.
+func (a *app) addNode(cmd *cobra.Command, client *apiClient, f clusterdir.Folder, ca string, p clusterdir.Place, learner bool, hosts []string) error {
 	r, err := client.do(cmd.Context(), a, "GET", "/v1/cluster", nil, 0)
 	if err != nil {
 		return a.callError(err, called{verb: "node add"}, client.out)
@@ -150,58 +148,31 @@ func (a *app) addNode(cmd *cobra.Command, client *apiClient, f clusterFolder, ca
 	}
 	var members []string
 	for _, n := range status.Nodes {
-		if n.Role != "invited" && n.ID != p.id {
+		if n.Role != "invited" && n.ID != p.ID {
 			members = append(members, n.ID+"="+n.PeerAddress)
 		}
 	}
 	token := httpapi.NewJoinToken()
-	more := fmt.Sprintf("# Good for this disk and one hour. Once the node has joined it is not looked at.\njoin = %q\n", token)
-	files := map[string][]byte{}
 	endpoints, err := client.endpoints(a)
 	if err != nil {
 		return err
 	}
+	join := clusterdir.Join{Members: members, Token: token, Hosts: hosts}
 	if strings.HasPrefix(endpoints[0], "https://") {
-		if ca == "" {
-			ca = filepath.Join(string(f), "ca")
-		}
-		authority, caCert, err := readAuthority(ca)
-		if err != nil {
-			return err
-		}
-		pair, err := authority.Issue(pki.Node, p.id, p.hosts(hosts), time.Now())
-		if err != nil {
-			return initError(err)
-		}
-		files["tls/node.crt"], files["tls/node.key"], files["tls/ca.crt"] = pair.Cert, pair.Key, caCert
-		more = "tls-dir = \"tls\"\n" + more
-	} else {
-		if !netaddr.IsLoopback(p.host) {
-			more = "insecure = true\n" + more
-		}
-		if client.token != "" { // callers need credentials, as at the other nodes
-			more += fmt.Sprintf("bootstrap-token-hash = %q\n", hashText(client.token))
-		}
+		join.CA = cmp.Or(ca, filepath.Join(string(f), "ca"))
+	} else if client.token != "" { // callers need credentials, as at the other nodes
+		join.AdminHash = hashText(client.token)
 	}
-	files["onced.toml"] = []byte(p.settings(append(members, p.id+"="+p.at(p.peer)), more))
-	folder := filepath.Join(string(f), p.id)
-	fresh := folder + ".new"
-	defer func() {
-		_ = os.RemoveAll(fresh)
-		_ = os.Remove(string(f)) // only if it is empty
-	}()
-	if err := write(fresh, files); err != nil {
-		return err
-	}
-
-	body, err := marshalBody(map[string]any{"id": p.id, "peerAddress": p.at(p.peer), "learner": learner, "tokenHash": hashText(token)})
+	body, err := marshalBody(map[string]any{"id": p.ID, "peerAddress": p.At(p.Peer), "learner": learner, "tokenHash": hashText(token)})
 	if err != nil {
 		return err
 	}
-	if r, err = client.do(cmd.Context(), a, "POST", "/v1/cluster/nodes", body, 0); err != nil {
-		return a.callError(err, called{verb: "node add"}, client.out)
-	}
-	former, err := f.replace(p.id, fresh)
+	former, err := f.AddNode(p, join, func() (err error) {
+		if r, err = client.do(cmd.Context(), a, "POST", "/v1/cluster/nodes", body, 0); err != nil {
+			return a.callError(err, called{verb: "node add"}, client.out)
+		}
+		return nil
+	})
 	if err != nil {
 		return err
 	}
@@ -214,7 +185,7 @@ func (a *app) addNode(cmd *cobra.Command, client *apiClient, f clusterFolder, ca
 	_, err = fmt.Fprintf(a.stdout, `made %s%s
   copy it to %s within an hour, and there: onced server --config %s/onced.toml
   then see how it comes in: onced node ls
-`, folder, former, p.host, p.id)
+`, filepath.Join(string(f), p.ID), former, p.Host, p.ID)
 	return err
 }
 

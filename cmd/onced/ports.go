@@ -4,16 +4,11 @@ import (
 	"fmt"
 	"net"
 	"strconv"
+
+	"github.com/onced/onced/internal/clusterdir"
 )
 
-// The ports of a cluster on one machine. Node i, counted from 1, serves HTTP on
-// base+10(i-1), and the other nodes on the port after it.
-const (
-	defaultBasePort = 4747
-	portStep        = 10
-)
-
-func httpPort(base, i int) int { return base + portStep*(i-1) }
+func httpPort(base, i int) int { return base + clusterdir.PortStep*(i-1) }
 
 // portBlock has the open listeners of nodes 1 to n: for each node one for HTTP, and one
 // for the other nodes.
@@ -57,7 +52,7 @@ func bindBlock(base, nodes int) (*portBlock, error) {
 // bindFreeBlock binds the default block or, if that is busy, the next free one. first
 // then says why the default block was not possible.
 func bindFreeBlock(nodes int) (b *portBlock, first error, err error) {
-	for base := defaultBasePort; httpPort(base, nodes)+1 <= 65535; base += portStep * nodes {
+	for base := clusterdir.DefaultPort; httpPort(base, nodes)+1 <= 65535; base += clusterdir.PortStep * nodes {
 		b, err = bindBlock(base, nodes)
 		if err == nil {
 			return b, first, nil

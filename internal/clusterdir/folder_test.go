@@ -1,4 +1,4 @@
-package main
+package clusterdir
 
 import (
 	"os"
@@ -10,7 +10,7 @@ import (
 // waits for the token in it.
 func TestFoldersOfOneSecond(t *testing.T) {
 	t.Parallel()
-	f := clusterFolder(t.TempDir())
+	f := Folder(t.TempDir())
 	kept := map[string]bool{}
 	for range 20 {
 		fresh := filepath.Join(string(f), "fresh")

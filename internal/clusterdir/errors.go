@@ -1,0 +1,28 @@
+package clusterdir
+
+import "fmt"
+
+// Kind says why something was not done.
+type Kind int
+
+// The kinds of an Error.
+const (
+	Failed  Kind = iota // a file or a certificate could not be made or read
+	Invalid             // an argument is wrong
+	Exists
+	Missing
+)
+
+// Error is an error of this package, with a hint what to do, or "".
+type Error struct {
+	Kind          Kind
+	Message, Hint string
+}
+
+func (e *Error) Error() string { return e.Message }
+
+func failed(err error) error { return &Error{Failed, err.Error(), ""} }
+
+func invalidf(format string, args ...any) error {
+	return &Error{Invalid, fmt.Sprintf(format, args...), ""}
+}
