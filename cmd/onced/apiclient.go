@@ -6,16 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 	"time"
 
 	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/idem"
@@ -294,75 +291,6 @@ func asProblem(endpoint string, r *reply) (*problemError, error) {
 	}
 }
 
-// longestLook is how long a user waits for a leader before the command shows what one
-// node knows. An election takes about a second.
-const longestLook = 2 * time.Second
-
-// reading says how up to date the answers to a command must be.
-type reading struct {
-	consistency string        // "": strong, but local for users when there is no leader
-	told        bool          // the user was told that the answers may be old
-	leaderless  *problemError // why the answers are local, if the user did not ask for that
-}
-
-func (r *reading) addFlag(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&r.consistency, "consistency", "", "strong, or local: what one node knows, which may be old (default strong, and local for people when no leader answers)")
-	_ = cmd.RegisterFlagCompletionFunc("consistency", cobra.FixedCompletions([]string{"strong", "local"}, cobra.ShellCompDirectiveNoFileComp))
-}
-
-// get returns the answer to a GET request. If there is no leader, a user gets what one
-// node knows, with a note that it may be old. A program (-o json) gets an error,
-// because it might take an old answer for a current one.
-func (r *reading) get(ctx context.Context, a *app, client *apiClient, path string, query url.Values) (*reply, error) {
-	switch r.consistency {
-	case "strong":
-		return client.do(ctx, a, "GET", withQuery(path, query), nil, 0)
-	case "local":
-		return r.local(ctx, a, client, path, query)
-	case "":
-	default:
-		return nil, usagef("--consistency %s: use strong or local", quote(r.consistency))
-	}
-	if client.out.json {
-		return client.do(ctx, a, "GET", withQuery(path, query), nil, 0)
-	}
-	if r.leaderless == nil {
-		quick := *client
-		quick.timeout = min(client.timeout, longestLook)
-		answer, err := quick.do(ctx, a, "GET", withQuery(path, query), nil, 0)
-		problem, refused := errors.AsType[*problemError](err)
-		if !refused || problem.problem.Code != idem.CodeUnavailable {
-			return answer, err
-		}
-		r.leaderless = problem
-	}
-	answer, err := r.local(ctx, a, client, path, query)
-	if err != nil {
-		return nil, r.leaderless // one node's "not found" proves nothing
-	}
-	return answer, nil
-}
-
-// local returns what one node knows. For users it also prints, once, that this may be
-// old.
-func (r *reading) local(ctx context.Context, a *app, client *apiClient, path string, query url.Values) (*reply, error) {
-	query = maps.Clone(query)
-	if query == nil {
-		query = url.Values{}
-	}
-	query.Set("consistency", "local")
-	answer, err := client.do(ctx, a, "GET", withQuery(path, query), nil, 0)
-	if err == nil && !r.told && !client.out.json {
-		r.told = true
-		why := ""
-		if r.leaderless != nil {
-			why = "no leader answers, and "
-		}
-		fmt.Fprintf(a.stderr, "MAY BE OLD: %sthis is what one node knows\n\n", why)
-	}
-	return answer, err
-}
-
 // queryOf returns a query from names and values in turn. It leaves out empty values.
 func queryOf(parameters ...string) url.Values {
 	query := url.Values{}
@@ -388,57 +316,4 @@ func namespacePath(namespace string, parts ...string) string {
 		path += "/" + url.PathEscape(p)
 	}
 	return path
-}
-
-// maxArgumentBytes limits how much is read for one argument. It is more than the API
-// accepts, so that the user sees the API's own error.
-const maxArgumentBytes = 4 << 20
-
-// jsonArgument reads the JSON value of a flag: the text itself, @FILE, or - for
-// standard input. It returns the text unchanged, with the same digits, member order and
-// escapes.
-func (a *app) jsonArgument(flag, value string) (jsontext.Value, error) {
-	text := []byte(value)
-	var err error
-	switch {
-	case value == "-":
-		text, err = io.ReadAll(io.LimitReader(a.stdin, maxArgumentBytes))
-	case strings.HasPrefix(value, "@"):
-		var f *os.File
-		if f, err = os.Open(value[1:]); err == nil {
-			text, err = io.ReadAll(io.LimitReader(f, maxArgumentBytes))
-			f.Close()
-		}
-	}
-	if err != nil {
-		return nil, usagef("%s: %v", flag, err)
-	}
-	v := jsontext.Value(text)
-	if !v.IsValid() {
-		var any any
-		return nil, &exitError{
-			exitUsage,
-			fmt.Sprintf("%s is not JSON: %v", flag, json.Unmarshal(text, &any)),
-			"put JSON in single quotes, text in double quotes within: " + flag + ` '{"amount":10}'  or  ` + flag + ` '"text"'`,
-		}
-	}
-	return v, nil
-}
-
-// marshalBody returns the JSON body of a call.
-func marshalBody(body any) ([]byte, error) {
-	b, err := json.Marshal(body, jsontext.PreserveRawStrings(true))
-	if err != nil {
-		return nil, &exitError{exitInternal, err.Error(), ""}
-	}
-	return b, nil
-}
-
-// unmarshalReply parses a 2xx answer. It ignores members that this binary does not
-// know, because the node may be newer.
-func unmarshalReply(r *reply, to any) error {
-	if err := json.Unmarshal(r.body, to, jsontext.AllowDuplicateNames(false)); err != nil {
-		return &exitError{exitInternal, fmt.Sprintf("the node's answer cannot be read: %v", err), "check --endpoints and ONCED_ENDPOINTS"}
-	}
-	return nil
 }

@@ -1,0 +1,64 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+)
+
+// maxArgumentBytes limits how much is read for one argument. It is more than the API
+// accepts, so that the user sees the API's own error.
+const maxArgumentBytes = 4 << 20
+
+// jsonArgument reads the JSON value of a flag: the text itself, @FILE, or - for
+// standard input. It returns the text unchanged, with the same digits, member order and
+// escapes.
+func (a *app) jsonArgument(flag, value string) (jsontext.Value, error) {
+	text := []byte(value)
+	var err error
+	switch {
+	case value == "-":
+		text, err = io.ReadAll(io.LimitReader(a.stdin, maxArgumentBytes))
+	case strings.HasPrefix(value, "@"):
+		var f *os.File
+		if f, err = os.Open(value[1:]); err == nil {
+			text, err = io.ReadAll(io.LimitReader(f, maxArgumentBytes))
+			f.Close()
+		}
+	}
+	if err != nil {
+		return nil, usagef("%s: %v", flag, err)
+	}
+	v := jsontext.Value(text)
+	if !v.IsValid() {
+		var any any
+		return nil, &exitError{
+			exitUsage,
+			fmt.Sprintf("%s is not JSON: %v", flag, json.Unmarshal(text, &any)),
+			"put JSON in single quotes, text in double quotes within: " + flag + ` '{"amount":10}'  or  ` + flag + ` '"text"'`,
+		}
+	}
+	return v, nil
+}
+
+// marshalBody returns the JSON body of a call.
+func marshalBody(body any) ([]byte, error) {
+	b, err := json.Marshal(body, jsontext.PreserveRawStrings(true))
+	if err != nil {
+		return nil, &exitError{exitInternal, err.Error(), ""}
+	}
+	return b, nil
+}
+
+// unmarshalReply parses a 2xx answer. It ignores members that this binary does not
+// know, because the node may be newer.
+func unmarshalReply(r *reply, to any) error {
+	if err := json.Unmarshal(r.body, to, jsontext.AllowDuplicateNames(false)); err != nil {
+		return &exitError{exitInternal, fmt.Sprintf("the node's answer cannot be read: %v", err), "check --endpoints and ONCED_ENDPOINTS"}
+	}
+	return nil
+}
