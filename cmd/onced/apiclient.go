@@ -1,34 +1,22 @@
 package main
 
 import (
-	"bytes"
+	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"strings"
 	"time"
 
-	"github.com/go-json-experiment/json"
 	"github.com/spf13/cobra"
 
-	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 )
 
-const (
-	defaultEndpoint = "http://127.0.0.1:4747"
-	maxReplyBytes   = 64 << 20
-)
+const defaultEndpoint = "http://127.0.0.1:4747"
 
-// apiClient sends a call to one node after the other until one answers. It is kept
-// simple: each call tries every node at most once.
-//
-// Trying the next node after a broken connection is safe. Every call that changes
-// anything carries an attemptId or a token, which is the same on each try, so the state
-// machine returns the same answer again.
+// apiClient has the flags of a command that calls the API.
 type apiClient struct {
 	endpointList string
 	trust        trust
@@ -36,8 +24,7 @@ type apiClient struct {
 	out          output
 	tokenFile    string
 	token        string // from tokenFile or the environment; set by endpoints
-	ifMatch      string // If-Match header of every call; "": none
-	lastEvent    string // Last-Event-ID header of every call; "": none
+	ifMatch      uint64 // version that the resource of every call must have; 0: any
 }
 
 func (c *apiClient) addFlags(cmd *cobra.Command) {
@@ -84,211 +71,39 @@ func (c *apiClient) endpoints(a *app) ([]string, error) {
 	return endpoints, err
 }
 
-// reply is a node's answer.
-type reply struct {
-	status int
-	body   []byte
-	at     time.Time // the cluster's time
+// round returns what sends calls as the flags say.
+func (c *apiClient) round(a *app) (r apicall.Round, err error) {
+	if r.Endpoints, err = c.endpoints(a); err != nil {
+		return r, err
+	}
+	r.Token, r.Timeout, r.Heard = c.token, c.timeout, cmp.Or(a.heard, &apicall.Heard{})
+	r.Header = http.Header{"User-Agent": {"onced/" + buildVersion()}}
+	r.Certificates, err = c.trust.open(a)
+	return r, err
 }
-
-// unreachableError means that no node answered a call.
-type unreachableError struct {
-	err  error // from the last node
-	sent bool  // a request may have reached a node
-}
-
-func (e *unreachableError) Error() string { return e.err.Error() }
-func (e *unreachableError) Unwrap() error { return e.err }
-
-// problemError is an answer with a status other than 2xx.
-type problemError struct {
-	status  int
-	problem idem.Problem
-	body    []byte
-}
-
-func (e *problemError) Error() string { return e.problem.Detail }
 
 // do sends a call. body is its JSON, or nil if it has none. wait is how long the call
-// may wait in addition to the time for a decision. If a node cannot be reached, breaks
-// the connection or answers 503, do tries the next one. The error is a *problemError,
-// an *unreachableError, an *exitError or the error of ctx.
-func (c *apiClient) do(ctx context.Context, a *app, method, path string, body []byte, wait time.Duration) (*reply, error) {
-	endpoints, err := c.endpoints(a)
+// may wait in addition to the time for a decision. callError explains its errors.
+func (c *apiClient) do(ctx context.Context, a *app, method, path string, body []byte, wait time.Duration) (*apicall.Answer, error) {
+	round, err := c.round(a)
 	if err != nil {
 		return nil, err
 	}
-	client, err := c.httpClient(a, wait)
-	if err != nil {
-		return nil, err
-	}
-	var problem *problemError
-	unreachable := &unreachableError{}
-	for _, endpoint := range endpoints {
-		r, err := c.once(ctx, client, method, endpoint+path, body)
-		if ctx.Err() != nil {
-			return nil, ctx.Err()
-		}
-		if err != nil {
-			unreachable.err = err
-			unreachable.sent = unreachable.sent || !notSent(err)
-			continue
-		}
-		if r.status/100 == 2 {
-			return r, nil
-		}
-		if problem, err = asProblem(endpoint, r); err != nil {
-			return nil, err
-		}
-		if r.status != http.StatusServiceUnavailable {
-			return nil, problem
-		}
-		unreachable.sent = unreachable.sent || problem.problem.Applied != idem.AppliedNo
-	}
-	if problem == nil {
-		return nil, unreachable
-	}
-	if unreachable.sent {
-		problem.problem.Applied = idem.AppliedUnknown // one of the nodes may have applied it
-	}
-	return nil, problem
+	claims := method == http.MethodPost && (strings.HasSuffix(path, "/reserve") || strings.HasSuffix(path, "/cancel"))
+	return round.Do(ctx, &apicall.Request{Method: method, Path: path, Body: body, Wait: wait, Match: c.ifMatch, Claims: claims})
 }
 
-// httpClient returns an HTTP client for one call.
-func (c *apiClient) httpClient(a *app, wait time.Duration) (*http.Client, error) {
-	certificates, err := c.trust.open(a)
-	if err != nil {
-		return nil, err
-	}
-	transport := http.DefaultTransport.(*http.Transport).Clone()
-	transport.DisableKeepAlives = true
-	certificates.Use(transport, &net.Dialer{})
-	// The node answers within timeout + wait. The extra second is for the network.
-	return &http.Client{Transport: transport, Timeout: c.timeout + wait + time.Second}, nil
-}
-
-// open sends a GET request and returns the body of the answer as a stream, which may
-// take up to atMost. If a node cannot be reached, or answers 503 or 429, open tries the
-// next one. It returns the same errors as do.
+// open is do for a GET whose answer is a stream, which may take up to atMost.
 func (c *apiClient) open(ctx context.Context, a *app, path string, atMost time.Duration) (io.ReadCloser, error) {
-	endpoints, err := c.endpoints(a)
+	round, err := c.round(a)
 	if err != nil {
 		return nil, err
 	}
-	client, err := c.httpClient(a, atMost)
+	r, err := round.Do(ctx, &apicall.Request{Method: http.MethodGet, Path: path, Wait: atMost, Stream: true})
 	if err != nil {
 		return nil, err
 	}
-	client.Transport.(*http.Transport).ResponseHeaderTimeout = c.timeout + time.Second
-	var problem *problemError
-	for _, endpoint := range endpoints {
-		res, sent := c.send(ctx, client, http.MethodGet, endpoint+path, nil)
-		if ctx.Err() != nil {
-			return nil, ctx.Err()
-		}
-		if sent != nil {
-			err = &unreachableError{err: sent}
-			continue
-		}
-		if res.StatusCode == http.StatusOK {
-			return res.Body, nil
-		}
-		r, read := readReply(res)
-		if read != nil {
-			err = &unreachableError{err: read}
-			continue
-		}
-		if problem, err = asProblem(endpoint, r); err != nil {
-			return nil, err
-		}
-		if r.status != http.StatusServiceUnavailable && r.status != http.StatusTooManyRequests {
-			break
-		}
-	}
-	if problem != nil {
-		return nil, problem
-	}
-	return nil, err
-}
-
-func (c *apiClient) once(ctx context.Context, client *http.Client, method, url string, body []byte) (*reply, error) {
-	res, err := c.send(ctx, client, method, url, body)
-	if err != nil {
-		return nil, err
-	}
-	return readReply(res)
-}
-
-func readReply(res *http.Response) (*reply, error) {
-	defer res.Body.Close()
-	b, err := io.ReadAll(io.LimitReader(res.Body, maxReplyBytes))
-	if err != nil {
-		return nil, err
-	}
-	at, err := time.Parse(time.RFC3339, res.Header.Get("Onced-Time"))
-	if err != nil {
-		at = time.Now() // answers without a decision have no Onced-Time
-	}
-	return &reply{res.StatusCode, b, at}, nil
-}
-
-func (c *apiClient) send(ctx context.Context, client *http.Client, method, url string, body []byte) (*http.Response, error) {
-	var r io.Reader
-	if body != nil {
-		r = bytes.NewReader(body)
-	}
-	req, err := http.NewRequestWithContext(ctx, method, url, r)
-	if err != nil {
-		return nil, err
-	}
-	if body != nil {
-		req.Header.Set("Content-Type", "application/json")
-	}
-	if c.token != "" {
-		req.Header.Set("Authorization", "Bearer "+c.token)
-	}
-	if c.ifMatch != "" {
-		req.Header.Set("If-Match", c.ifMatch)
-	}
-	if c.lastEvent != "" {
-		req.Header.Set("Last-Event-ID", c.lastEvent)
-	}
-	req.Header.Set("Onced-Timeout", c.timeout.String())
-	req.Header.Set("User-Agent", "onced/"+buildVersion())
-	return client.Do(req)
-}
-
-// notSent reports whether err means that no byte of the call reached a node.
-func notSent(err error) bool {
-	op, ok := errors.AsType[*net.OpError](err)
-	return ok && op.Op == "dial"
-}
-
-// asProblem parses an error answer. It returns an error if the answer does not come
-// from a node. A 503 from a proxy counts as the problem "unavailable".
-func asProblem(endpoint string, r *reply) (*problemError, error) {
-	p := &problemError{status: r.status, body: r.body}
-	if err := json.Unmarshal(r.body, &p.problem); err == nil && p.problem.Code != "" {
-		if p.problem.Detail == "" {
-			p.problem.Detail = p.problem.Title
-		}
-		return p, nil
-	}
-	if r.status == http.StatusServiceUnavailable { // from a proxy in between
-		p.problem.Code = idem.CodeUnavailable
-		p.problem.Detail = endpoint + " answered 503"
-		p.problem.Applied = idem.AppliedUnknown
-		return p, nil
-	}
-	hint := "check --endpoints and ONCED_ENDPOINTS"
-	if strings.HasPrefix(endpoint, "http://") && bytes.Contains(r.body, []byte("https://")) {
-		hint = "it speaks TLS: write https:// for http:// in --endpoints or ONCED_ENDPOINTS"
-	}
-	return nil, &exitError{
-		exitFor("", r.status),
-		fmt.Sprintf("%s answered %d, and not as a node of onced does", endpoint, r.status),
-		hint,
-	}
+	return r.Stream, nil
 }
 
 // queryOf returns a query from names and values in turn. It leaves out empty values.

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 )
 
 const defaultNamespace = "default"
@@ -338,7 +339,7 @@ func (a *app) settle(cmd *cobra.Command, client *apiClient, c called, body any, 
 }
 
 // printAnswer prints the answer to a call of the data plane.
-func (a *app) printAnswer(r *reply, c called, out output) error {
+func (a *app) printAnswer(r *apicall.Answer, c called, out output) error {
 	var answer idem.Answer
 	if err := unmarshalReply(r, &answer); err != nil {
 		return err
@@ -376,7 +377,7 @@ func (a *app) printAnswer(r *reply, c called, out output) error {
 		lines = append(lines, "lease\t"+answer.LeaseRemaining)
 	}
 	if answer.Record != nil {
-		lines = append(lines, recordLines(answer.Record, r.at)...)
+		lines = append(lines, recordLines(answer.Record, r.Time())...)
 	}
 	return table(a.stdout, lines...)
 }

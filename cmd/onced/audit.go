@@ -13,6 +13,8 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 	"github.com/spf13/cobra"
+
+	"github.com/onced/onced/internal/apicall"
 )
 
 // followEvery is how often audit --follow asks for new entries.
@@ -128,7 +130,7 @@ func byProgram(raw jsontext.Value) bool {
 }
 
 func readAuditEntry(raw jsontext.Value) (e auditEntry, err error) {
-	err = unmarshalReply(&reply{body: raw}, &e)
+	err = unmarshalReply(&apicall.Answer{Body: raw}, &e)
 	return e, err
 }
 

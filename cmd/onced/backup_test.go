@@ -42,6 +42,7 @@ func TestB19_HalfABackupIsNone(t *testing.T) {
 	sends := whole
 	breaks := false
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Onced-Node", "n1")
 		_, _ = w.Write(sends)
 		if breaks {
 			_ = http.NewResponseController(w).Flush()

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 )
 
 const noClusterHint = "is a cluster running there? --endpoints or ONCED_ENDPOINTS says where; to try one: onced dev"
@@ -45,34 +46,49 @@ func (c called) onKey(verb, key string, flags ...string) string {
 // problem in words, its exit code, and what to type next. With -o json it also prints
 // the problem's body on stdout, for programs.
 func (a *app) callError(err error, c called, out output) error {
-	if own, ok := errors.AsType[*exitError](err); ok {
+	if own := asExit(err); own != nil {
+		if s, ok := errors.AsType[*apicall.Stranger](err); ok && s.Sent {
+			own.hint = cmp.Or(a.repeatHint(c, true), own.hint)
+		}
 		return own
 	}
 	if errors.Is(err, context.Canceled) {
 		return &exitError{exitInterrupted, "interrupted", a.repeatHint(c, true)}
 	}
-	if u, ok := errors.AsType[*unreachableError](err); ok {
+	if u, ok := errors.AsType[*apicall.Unanswered](err); ok {
 		hint := noClusterHint
-		if errors.As(u.err, &x509.UnknownAuthorityError{}) {
+		if errors.As(u.Err, &x509.UnknownAuthorityError{}) {
 			hint = "name the certificates that vouch for it: --ca-file FILE, or ONCED_CA_FILE (onced init writes it into admin/env.sh)"
 		}
-		if u.sent {
+		if u.Sent {
 			hint = a.repeatHint(c, true)
 		}
-		return &exitError{exitUnavailable, fmt.Sprintf("no node answered: %v", u.err), hint}
+		return &exitError{exitUnavailable, fmt.Sprintf("no node answered: %v", u.Err), hint}
 	}
-	p, ok := errors.AsType[*problemError](err)
+	p, ok := errors.AsType[*apicall.Refusal](err)
 	if !ok {
 		return &exitError{exitInternal, err.Error(), ""}
 	}
-	if out.json && len(p.body) > 0 {
-		fmt.Fprintf(a.stdout, "%s\n", bytes.TrimRight(p.body, "\r\n"))
+	if out.json && len(p.Body) > 0 {
+		fmt.Fprintf(a.stdout, "%s\n", bytes.TrimRight(p.Body, "\r\n"))
 	}
 	return &exitError{
-		exitFor(p.problem.Code, p.status),
-		fmt.Sprintf("%s (%s)", p.problem.Detail, p.problem.Code),
+		exitFor(p.Problem.Code, p.Status),
+		fmt.Sprintf("%s (%s)", p.Problem.Detail, p.Problem.Code),
 		a.problemHint(p, c),
 	}
+}
+
+func strangerHint(e *apicall.Stranger) string {
+	switch status := e.Answer.Status; {
+	case status/100 == 2:
+		return "check --endpoints and ONCED_ENDPOINTS; a proxy in between must pass on the header Onced-Node"
+	case status/100 == 3:
+		return "redirects are not followed: name the nodes themselves in --endpoints or ONCED_ENDPOINTS"
+	case strings.HasPrefix(e.Endpoint, "http://") && bytes.Contains(e.Answer.Body, []byte("https://")):
+		return "it speaks TLS: write https:// for http:// in --endpoints or ONCED_ENDPOINTS"
+	}
+	return "check --endpoints and ONCED_ENDPOINTS"
 }
 
 // repeatHint returns a hint how to repeat a call without running anything twice.
@@ -96,11 +112,11 @@ func (a *app) repeatHint(c called, unknown bool) string {
 	return ""
 }
 
-func (a *app) problemHint(p *problemError, c called) string {
+func (a *app) problemHint(p *apicall.Refusal, c called) string {
 	look := "look at it: " + c.onKey("key get", c.key)
-	switch p.problem.Code {
+	switch p.Problem.Code {
 	case idem.CodeUnavailable, idem.CodeOverloaded:
-		return a.repeatHint(c, p.problem.Applied != idem.AppliedNo)
+		return a.repeatHint(c, p.Problem.Applied != idem.AppliedNo)
 	case idem.CodeKeyMissing, idem.CodeKeyInvalid:
 		if c.verb == "get" {
 			return "a key is 8 to 256 of A-Z a-z 0-9 . _ : -; one that a client sent to a gateway: onced key get --sent KEY"
@@ -168,14 +184,14 @@ func (a *app) problemHint(p *problemError, c called) string {
 		}
 		return "check the name: onced ns ls; namespaces are made first: onced ns set " + c.namespace
 	}
-	if p.problem.Code == idem.CodeQuotaExceeded {
+	if p.Problem.Code == idem.CodeQuotaExceeded {
 		return "the namespace is full: onced sweep, or raise its quota: onced ns set " + c.namespace + " --max-records N"
 	}
-	if p.problem.Code == idem.CodeInvalidRequest || p.status == http.StatusInternalServerError {
+	if p.Problem.Code == idem.CodeInvalidRequest || p.Status == http.StatusInternalServerError {
 		return ""
 	}
-	if _, known := findExplanation(string(p.problem.Code)); known {
-		return "see: onced explain " + string(p.problem.Code)
+	if _, known := findExplanation(string(p.Problem.Code)); known {
+		return "see: onced explain " + string(p.Problem.Code)
 	}
 	return ""
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 )
 
 func (a *app) checkCommand() *cobra.Command {
@@ -41,18 +42,14 @@ well: give the one of the node that is meant.`,
 		Example: "  onced check " + name + " --endpoints http://127.0.0.1:4747\n  HEALTHCHECK CMD [\"onced\", \"check\", \"" + name + "\"]",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			endpoints, err := client.endpoints(a)
+			round, err := client.round(a)
 			if err != nil {
 				return err
 			}
-			asking, err := client.httpClient(a, 0)
-			if err != nil {
-				return err
-			}
-			results := make([]checkResult, len(endpoints))
+			results := make([]checkResult, len(round.Endpoints))
 			bad := ""
-			for i, e := range endpoints {
-				results[i] = client.check(cmd.Context(), asking, e, path)
+			for i, e := range round.Endpoints {
+				results[i] = checkNode(cmd.Context(), round, e, path)
 				if !results[i].OK && bad == "" {
 					bad = e + ": " + results[i].Detail
 				}
@@ -85,12 +82,12 @@ type checkResult struct {
 	Checks   []idem.Check `json:"checks,omitempty"`
 }
 
-// check asks one node for its health, once.
-func (c *apiClient) check(ctx context.Context, client *http.Client, endpoint, path string) checkResult {
+// checkNode asks one node for its health, once.
+func checkNode(ctx context.Context, round apicall.Round, endpoint, path string) checkResult {
 	result := checkResult{Endpoint: endpoint}
-	r, err := c.once(ctx, client, "GET", endpoint+path, nil)
-	if brief, _, verbose := strings.Cut(path, "?"); err == nil && verbose && (r.status == http.StatusUnauthorized || r.status == http.StatusForbidden) {
-		r, err = c.once(ctx, client, "GET", endpoint+brief, nil) // the short form needs no credentials
+	r, err := round.Ask(ctx, endpoint, &apicall.Request{Method: "GET", Path: path})
+	if brief, _, verbose := strings.Cut(path, "?"); err == nil && verbose && (r.Status == http.StatusUnauthorized || r.Status == http.StatusForbidden) {
+		r, err = round.Ask(ctx, endpoint, &apicall.Request{Method: "GET", Path: brief}) // the short form needs no credentials
 	}
 	if err != nil {
 		result.Detail = fmt.Sprintf("no answer: %v", rootCause(err))
@@ -101,13 +98,13 @@ func (c *apiClient) check(ctx context.Context, client *http.Client, endpoint, pa
 		Reason string       `json:"reason"`
 		Checks []idem.Check `json:"checks"`
 	}
-	if err := json.Unmarshal(r.body, &body); err != nil || body.Status == "" {
-		result.Detail = fmt.Sprintf("answered %d, and not as a node of onced does", r.status)
+	if err := json.Unmarshal(r.Body, &body); err != nil || body.Status == "" || !r.Named() {
+		result.Detail = fmt.Sprintf("answered %d, and not as a node of onced does", r.Status)
 		return result
 	}
-	result.OK, result.Detail, result.Checks = r.status == http.StatusOK, body.Reason, body.Checks
+	result.OK, result.Detail, result.Checks = r.Status == http.StatusOK, body.Reason, body.Checks
 	if !result.OK && result.Detail == "" {
-		result.Detail = fmt.Sprintf("answered %d", r.status)
+		result.Detail = fmt.Sprintf("answered %d", r.Status)
 	}
 	return result
 }

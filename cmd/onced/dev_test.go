@@ -17,6 +17,7 @@ import (
 	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 )
 
 // startDev runs dev in this process until the test ends, and gives the
@@ -124,7 +125,7 @@ func TestDevAndClientCommands(t *testing.T) {
 	got := reserve(1, append(request, "-o", "json", "--attempt-id", "attempt-0123456789")...)
 	expect(got, exitOK, `"outcome":"reserved"`)
 	var answer idem.Answer
-	if err := unmarshalReply(&reply{body: []byte(got.stdout)}, &answer); err != nil {
+	if err := unmarshalReply(&apicall.Answer{Body: []byte(got.stdout)}, &answer); err != nil {
 		t.Fatal(err)
 	}
 	expect(reserve(2, append(request, "--attempt-id", "attempt-0123456789")...), exitOK, "(resumed)")
@@ -211,7 +212,7 @@ func TestDevKeepsItsData(t *testing.T) {
 	list := strings.Join(endpoints, ",")
 	got := runCommand(t, nil, "", "reserve", "order-0001", "-o", "json", "--endpoints", list)
 	var answer idem.Answer
-	if err := unmarshalReply(&reply{body: []byte(got.stdout)}, &answer); err != nil {
+	if err := unmarshalReply(&apicall.Answer{Body: []byte(got.stdout)}, &answer); err != nil {
 		t.Fatal(err, got)
 	}
 	if got := runCommand(t, nil, "", "commit", "order-0001", "--token", answer.Token, "--response", "7", "--endpoints", list); got.code != exitOK {

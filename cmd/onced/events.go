@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 )
 
 // longestSilence is how long a node may send nothing before it counts as lost. A node
@@ -49,9 +50,8 @@ With -o json: one event a line, as the HTTP API has it.`,
   onced events -o json >>events.jsonl`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			client.lastEvent = lastEvent
 			query := queryOf("namespace", namespace, "kind", kind, "key", key)
-			return a.followEvents(cmd.Context(), &client, withQuery("/v1/events", query))
+			return a.followEvents(cmd.Context(), &client, withQuery("/v1/events", query), lastEvent)
 		},
 	}
 	flags := cmd.Flags()
@@ -66,26 +66,25 @@ With -o json: one event a line, as the HTTP API has it.`,
 
 // followEvents prints events until ctx ends, which is not an error. It asks one node
 // after the other, each for the events after the last one received.
-func (a *app) followEvents(ctx context.Context, client *apiClient, path string) error {
-	endpoints, err := client.endpoints(a)
+func (a *app) followEvents(ctx context.Context, client *apiClient, path, after string) error {
+	round, err := client.round(a)
 	if err != nil {
 		return err
 	}
-	asking, err := client.httpClient(a, 0)
-	if err != nil {
-		return err
+	if after != "" {
+		round.Header.Set("Last-Event-ID", after)
 	}
-	asking.Timeout = 0 // the stream has no end
-	asking.Transport.(*http.Transport).ResponseHeaderTimeout = client.timeout + time.Second
+	endpoints := round.Endpoints
 	leaderless := false
 	for silent := false; ; {
 		known := leaderless
-		heard, err := a.streamEvents(ctx, asking, client, endpoints[0]+path, &leaderless)
+		round.Endpoints = endpoints[:1]
+		heard, err := a.streamEvents(ctx, round, client, path, &leaderless)
 		if ctx.Err() != nil {
 			return nil
 		}
 		if exitOf(err) != exitUnavailable {
-			if _, refused := errors.AsType[*problemError](err); refused {
+			if _, refused := errors.AsType[*apicall.Refusal](err); refused {
 				return a.callError(err, called{verb: "events"}, client.out)
 			}
 			return err
@@ -107,31 +106,23 @@ func (a *app) followEvents(ctx context.Context, client *apiClient, path string) 
 // whether the node answered. *leaderless says whether the last node that answered knew
 // no leader. It is kept between calls, so that a missing leader is printed once, and
 // not for each node.
-func (a *app) streamEvents(ctx context.Context, asking *http.Client, client *apiClient, address string, leaderless *bool) (heard bool, err error) {
+func (a *app) streamEvents(ctx context.Context, round apicall.Round, client *apiClient, path string, leaderless *bool) (heard bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	res, err := client.send(ctx, asking, http.MethodGet, address, nil)
+	res, err := round.Do(ctx, &apicall.Request{Method: http.MethodGet, Path: path, Stream: true})
+	if silent, ok := errors.AsType[*apicall.Unanswered](err); ok {
+		silent.Err = rootCause(silent.Err)
+	}
 	if err != nil {
-		return false, &unreachableError{err: rootCause(err)}
+		return false, err
 	}
-	if res.StatusCode != http.StatusOK {
-		r, err := readReply(res)
-		if err != nil {
-			return false, &unreachableError{err: err}
-		}
-		problem, err := asProblem(address, r)
-		if err != nil {
-			return false, err
-		}
-		return false, problem
-	}
-	defer res.Body.Close()
+	defer res.Stream.Close()
 	silence := time.AfterFunc(longestSilence, func() { cancel(fmt.Errorf("it has said nothing for %s", longestSilence)) })
 	defer silence.Stop()
 	election := time.AfterFunc(longestElection, func() { cancel(errors.New("it knows no leader")) })
 	election.Stop()
 	defer election.Stop()
-	lines := bufio.NewReader(res.Body)
+	lines := bufio.NewReader(res.Stream)
 	var now serverEvent
 	for {
 		line, err := lines.ReadString('\n')
@@ -142,14 +133,14 @@ func (a *app) streamEvents(ctx context.Context, asking *http.Client, client *api
 			err = ended
 		}
 		if err != nil {
-			return true, &unreachableError{err: rootCause(err)}
+			return true, &apicall.Unanswered{Err: rootCause(err)}
 		}
 		silence.Reset(longestSilence)
 		if !now.take(strings.TrimRight(line, "\r\n")) {
 			continue
 		}
 		if now.id != "" {
-			client.lastEvent = now.id
+			round.Header.Set("Last-Event-ID", now.id)
 		}
 		known := now.kind == "no_leader" && now.id == "" && *leaderless // the state of this node, not an event, and printed before
 		switch {
@@ -194,7 +185,7 @@ func (a *app) printEvent(from *serverEvent, out output) error {
 		idem.Event
 		Missed int64 `json:"missed"` // for a gap; 0: unknown
 	}
-	if err := unmarshalReply(&reply{body: []byte(from.data)}, &e); err != nil {
+	if err := unmarshalReply(&apicall.Answer{Body: []byte(from.data)}, &e); err != nil {
 		return err
 	}
 	gap := from.kind == "gap"

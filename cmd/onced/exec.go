@@ -23,6 +23,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/cmdline"
 )
 
@@ -175,7 +176,7 @@ func execRefused(err error, o execOptions, child *execChild) error {
 		return &exitError{exitExecFailed, fmt.Sprintf("nothing ran: %v", err), ""}
 	}
 	sentence := fmt.Sprintf("nothing ran: %s (%s)", cmp.Or(p.Detail, "it was refused"), p.Code)
-	hint := child.problemHint(&problemError{problem: idem.Problem{Code: p.Code}}, called{verb: "exec", namespace: o.namespace, key: o.key})
+	hint := child.problemHint(&apicall.Refusal{Problem: idem.Problem{Code: p.Code}}, called{verb: "exec", namespace: o.namespace, key: o.key})
 	switch p.Code {
 	case idem.CodeUncertain:
 		sentence = "an earlier run began and nobody knows how it ended (" + string(p.Code) + ")"
@@ -186,6 +187,9 @@ func execRefused(err error, o execOptions, child *execChild) error {
 	case idem.CodeUnavailable, idem.CodeOverloaded:
 		sentence = "the cluster does not decide, so nothing ran (" + string(p.Code) + ")"
 		hint = "see why: onced node ls; then run the same command again"
+		if p.Detail == apicall.NoNode {
+			sentence = fmt.Sprintf("nothing ran: %v", err)
+		}
 	case idem.CodeInFlight:
 		sentence = "another machine is running it, for longer than --wait (" + string(p.Code) + ")"
 	}

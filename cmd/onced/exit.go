@@ -12,6 +12,7 @@ import (
 
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/backup"
 	"github.com/onced/onced/internal/clusterdir"
 	"github.com/onced/onced/internal/server"
@@ -81,6 +82,9 @@ func asExit(err error) *exitError {
 	if e, ok := errors.AsType[*clusterdir.Error](err); ok {
 		codes := [...]int{clusterdir.Failed: exitInternal, clusterdir.Invalid: exitUsage, clusterdir.Exists: exitConflict, clusterdir.Missing: exitNotFound}
 		return &exitError{codes[e.Kind], e.Message, e.Hint}
+	}
+	if e, ok := errors.AsType[*apicall.Stranger](err); ok {
+		return &exitError{exitFor("", e.Answer.Status), "no node of onced answered: " + e.Error(), strangerHint(e)}
 	}
 	if e, ok := errors.AsType[*backup.DamagedError](err); ok {
 		return &exitError{exitInternal, e.Error(), "take an older one"}
@@ -191,13 +195,13 @@ func exitFor(code idem.Code, status int) int {
 
 // exitOf returns the exit code for an error of apiClient.do, or of a command.
 func exitOf(err error) int {
-	if e, ok := errors.AsType[*exitError](err); ok {
+	if e := asExit(err); e != nil {
 		return e.code
 	}
-	if p, ok := errors.AsType[*problemError](err); ok {
-		return exitFor(p.problem.Code, p.status)
+	if p, ok := errors.AsType[*apicall.Refusal](err); ok {
+		return exitFor(p.Problem.Code, p.Status)
 	}
-	if _, ok := errors.AsType[*unreachableError](err); ok {
+	if _, ok := errors.AsType[*apicall.Unanswered](err); ok {
 		return exitUnavailable
 	}
 	return exitInternal

@@ -8,6 +8,8 @@ import (
 
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/onced/onced/internal/apicall"
 )
 
 // maxArgumentBytes limits how much is read for one argument. It is more than the API
@@ -56,8 +58,8 @@ func marshalBody(body any) ([]byte, error) {
 
 // unmarshalReply parses a 2xx answer. It ignores members that this binary does not
 // know, because the node may be newer.
-func unmarshalReply(r *reply, to any) error {
-	if err := json.Unmarshal(r.body, to, jsontext.AllowDuplicateNames(false)); err != nil {
+func unmarshalReply(r *apicall.Answer, to any) error {
+	if err := json.Unmarshal(r.Body, to, jsontext.AllowDuplicateNames(false)); err != nil {
 		return &exitError{exitInternal, fmt.Sprintf("the node's answer cannot be read: %v", err), "check --endpoints and ONCED_ENDPOINTS"}
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/cmdline"
 )
 
@@ -199,12 +200,12 @@ func (l *keyLook) find(ctx context.Context, key string) (found []idem.Record, at
 		return nil, at, l.notFound(key)
 	}
 	if !l.client.out.json || len(found) < 2 {
-		return found, r.at, nil
+		return found, r.Time(), nil
 	}
 	var names []string
 	for _, record := range found {
 		if record.Namespace == defaultNamespace {
-			return []idem.Record{record}, r.at, nil
+			return []idem.Record{record}, r.Time(), nil
 		}
 		names = append(names, record.Namespace)
 	}
@@ -225,7 +226,7 @@ func (l *keyLook) notFound(key string) error {
 	if err != nil {
 		return err
 	}
-	return &problemError{p.Status, p, body}
+	return &apicall.Refusal{Status: p.Status, Problem: p, Body: body}
 }
 
 // list prints the records of a key that several namespaces have.
@@ -241,12 +242,12 @@ func (l *keyLook) list(found []idem.Record, at time.Time) error {
 	return err
 }
 
-func (l *keyLook) print(ctx context.Context, r *reply) error {
+func (l *keyLook) print(ctx context.Context, r *apicall.Answer) error {
 	var record idem.Record
 	if err := unmarshalReply(r, &record); err != nil {
 		return err
 	}
-	if err := table(l.stdout, append([]string{"key\t" + record.Key, "namespace\t" + record.Namespace}, recordLines(&record, r.at)...)...); err != nil {
+	if err := table(l.stdout, append([]string{"key\t" + record.Key, "namespace\t" + record.Namespace}, recordLines(&record, r.Time())...)...); err != nil {
 		return err
 	}
 	if err := l.printStory(ctx, &record); err != nil || record.Status != "uncertain" || record.Token == "" {
@@ -385,7 +386,7 @@ func (a *app) listKeys(ctx context.Context, client *apiClient, reading *reading,
 		if client.out.json {
 			err = a.printRecordsJSON(page, first, last)
 		} else {
-			err = a.printRecords(page, r.at, first)
+			err = a.printRecords(page, r.Time(), first)
 		}
 		if err != nil {
 			return err

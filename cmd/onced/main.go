@@ -19,6 +19,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/build"
 )
 
@@ -30,8 +31,9 @@ type app struct {
 	stderr  io.Writer
 	environ []string // KEY=VALUE, as os.Environ returns it
 
-	portPatience time.Duration // how long to wait for a port that is in use
-	claimed      string        // printed if the answer is lost: what the command holds now, and what to do with it
+	heard        *apicall.Heard // from the answers to this command
+	portPatience time.Duration  // how long to wait for a port that is in use
+	claimed      string         // printed if the answer is lost: what the command holds now, and what to do with it
 }
 
 func main() {
@@ -63,7 +65,7 @@ func untilSignal() context.Context {
 func (a *app) run(ctx context.Context, args ...string) int {
 	out := &stdout{w: a.stdout}
 	mine := *a
-	mine.stdout = out
+	mine.stdout, mine.heard = out, &apicall.Heard{}
 	root := mine.rootCommand()
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 )
 
 func (a *app) nsCommand() *cobra.Command {
@@ -47,7 +48,7 @@ func (a *app) nsLsCommand() *cobra.Command {
 			lines := []string{"NAME\tTTL\tRETENTION\tLEASE\tON LEASE EXPIRY\tON EXPIRED\tON DUPLICATE\tMAX RECORDS\tVERSION\tHELD SINCE"}
 			for _, raw := range all {
 				var ns idem.Namespace
-				if err := unmarshalReply(&reply{body: raw}, &ns); err != nil {
+				if err := unmarshalReply(&apicall.Answer{Body: raw}, &ns); err != nil {
 					return err
 				}
 				p := ns.Policy
@@ -155,7 +156,7 @@ func oneNamespace(_ *cobra.Command, args []string) error {
 
 // printNamespace prints a namespace. did is what the command did to it, or "" if it
 // only read it.
-func (a *app) printNamespace(r *reply, did string, out output) error {
+func (a *app) printNamespace(r *apicall.Answer, did string, out output) error {
 	if out.json {
 		return a.printReply(r)
 	}
@@ -333,26 +334,24 @@ twice does no harm.`,
 			did := "changed"
 			if !cmd.Flags().Changed("expected-version") {
 				r, err := client.do(cmd.Context(), a, "GET", namespacePath(name), nil, 0)
-				switch problem, _ := errors.AsType[*problemError](err); {
+				switch problem, _ := errors.AsType[*apicall.Refusal](err); {
 				case err == nil:
 					var ns idem.Namespace
 					if err := unmarshalReply(r, &ns); err != nil {
 						return err
 					}
 					expected = ns.Version
-				case problem != nil && problem.problem.Code == idem.CodeNamespaceNotFound:
+				case problem != nil && problem.Problem.Code == idem.CodeNamespaceNotFound:
 				default:
 					return a.callError(err, c, client.out)
 				}
 			}
-			if expected > 0 {
-				client.ifMatch = quote(strconv.FormatUint(expected, 10))
-			}
+			client.ifMatch = expected
 			r, err := client.do(cmd.Context(), a, "PUT", namespacePath(name), body, 0)
 			if err != nil {
 				return a.callError(err, c, client.out)
 			}
-			if r.status == http.StatusCreated {
+			if r.Status == http.StatusCreated {
 				did = "made"
 			}
 			return a.printNamespace(r, did, client.out)

@@ -13,6 +13,8 @@ import (
 
 	"github.com/go-json-experiment/json"
 	"github.com/spf13/cobra"
+
+	"github.com/onced/onced/internal/apicall"
 )
 
 // output is the -o flag: text for people, or the HTTP API's JSON for programs.
@@ -58,8 +60,8 @@ func (a *app) printJSON(v any) error {
 }
 
 // printReply writes a node's answer as it was sent.
-func (a *app) printReply(r *reply) error {
-	_, err := fmt.Fprintf(a.stdout, "%s\n", bytes.TrimRight(r.body, "\r\n"))
+func (a *app) printReply(r *apicall.Answer) error {
+	_, err := fmt.Fprintf(a.stdout, "%s\n", bytes.TrimRight(r.Body, "\r\n"))
 	return err
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 )
 
 // longestLook is how long a user waits for a leader before the command shows what one
@@ -19,9 +20,9 @@ const longestLook = 2 * time.Second
 
 // reading says how up to date the answers to a command must be.
 type reading struct {
-	consistency string        // "": strong, but local for users when there is no leader
-	told        bool          // the user was told that the answers may be old
-	leaderless  *problemError // why the answers are local, if the user did not ask for that
+	consistency string           // "": strong, but local for users when there is no leader
+	told        bool             // the user was told that the answers may be old
+	leaderless  *apicall.Refusal // why the answers are local, if the user did not ask for that
 }
 
 func (r *reading) addFlag(cmd *cobra.Command) {
@@ -32,7 +33,7 @@ func (r *reading) addFlag(cmd *cobra.Command) {
 // get returns the answer to a GET request. If there is no leader, a user gets what one
 // node knows, with a note that it may be old. A program (-o json) gets an error,
 // because it might take an old answer for a current one.
-func (r *reading) get(ctx context.Context, a *app, client *apiClient, path string, query url.Values) (*reply, error) {
+func (r *reading) get(ctx context.Context, a *app, client *apiClient, path string, query url.Values) (*apicall.Answer, error) {
 	switch r.consistency {
 	case "strong":
 		return client.do(ctx, a, "GET", withQuery(path, query), nil, 0)
@@ -49,8 +50,8 @@ func (r *reading) get(ctx context.Context, a *app, client *apiClient, path strin
 		quick := *client
 		quick.timeout = min(client.timeout, longestLook)
 		answer, err := quick.do(ctx, a, "GET", withQuery(path, query), nil, 0)
-		problem, refused := errors.AsType[*problemError](err)
-		if !refused || problem.problem.Code != idem.CodeUnavailable {
+		problem, refused := errors.AsType[*apicall.Refusal](err)
+		if !refused || problem.Problem.Code != idem.CodeUnavailable {
 			return answer, err
 		}
 		r.leaderless = problem
@@ -64,7 +65,7 @@ func (r *reading) get(ctx context.Context, a *app, client *apiClient, path strin
 
 // local returns what one node knows. For users it also prints, once, that this may be
 // old.
-func (r *reading) local(ctx context.Context, a *app, client *apiClient, path string, query url.Values) (*reply, error) {
+func (r *reading) local(ctx context.Context, a *app, client *apiClient, path string, query url.Values) (*apicall.Answer, error) {
 	query = maps.Clone(query)
 	if query == nil {
 		query = url.Values{}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/gatewayserver"
 )
 
@@ -365,7 +366,7 @@ func (all *resolveAll) batch(ctx context.Context, a *app, client *apiClient, ver
 	for i := range endpoints {
 		ask := *client
 		ask.endpointList = strings.Join(endpoints[i:], ",")
-		var r *reply
+		var r *apicall.Answer
 		if r, err = ask.do(ctx, a, "POST", namespacePath(all.namespace, "batch"), body, 0); err != nil {
 			return err
 		}
@@ -384,7 +385,7 @@ func (done *resolvedAll) decided() int { return done.Resolved + done.Before + le
 // somebody else. If body has no record, it assumes so.
 func says(body jsontext.Value, verdict idem.SettleRequest) bool {
 	var answer idem.Answer
-	if unmarshalReply(&reply{body: body}, &answer) != nil || answer.Record == nil {
+	if unmarshalReply(&apicall.Answer{Body: body}, &answer) != nil || answer.Record == nil {
 		return true
 	}
 	by := answer.Record.Resolution
@@ -393,7 +394,7 @@ func says(body jsontext.Value, verdict idem.SettleRequest) bool {
 
 // add counts the answers to a batch. If the node could not decide about some of the
 // keys, it returns that problem.
-func (done *resolvedAll) add(r *reply, keys []doubtful, verdict idem.SettleRequest) error {
+func (done *resolvedAll) add(r *apicall.Answer, keys []doubtful, verdict idem.SettleRequest) error {
 	var answer idem.BatchAnswer
 	if err := unmarshalReply(r, &answer); err != nil {
 		return err
@@ -411,15 +412,15 @@ func (done *resolvedAll) add(r *reply, keys []doubtful, verdict idem.SettleReque
 			}
 			continue
 		}
-		problem := &problemError{status: result.Status}
-		if err := unmarshalReply(&reply{body: result.Body}, &problem.problem); err != nil {
+		problem := &apicall.Refusal{Status: result.Status}
+		if err := unmarshalReply(&apicall.Answer{Body: result.Body}, &problem.Problem); err != nil {
 			return err
 		}
 		if exitOf(problem) == exitUnavailable {
 			undecided = problem
 			continue
 		}
-		done.Refused = append(done.Refused, idem.ToldError{Key: keys[i].key, Code: problem.problem.Code, Detail: problem.problem.Detail})
+		done.Refused = append(done.Refused, idem.ToldError{Key: keys[i].key, Code: problem.Problem.Code, Detail: problem.Problem.Detail})
 	}
 	return undecided
 }
@@ -483,7 +484,7 @@ func (a *app) probeError(err error, rec *idem.Record, c called) error {
 	if !ok {
 		return &exitError{exitInternal, err.Error(), ""}
 	}
-	hint := a.problemHint(&problemError{problem: idem.Problem{Code: problem.Code}}, c)
+	hint := a.problemHint(&apicall.Refusal{Problem: idem.Problem{Code: problem.Code}}, c)
 	if problem.Code == idem.CodeUncertain && rec != nil {
 		hint = "find out in another way, then say so: " + c.onKey("resolve", c.key, "--token "+rec.Token+" --verdict committed|failed|not_applied --reason WHY --actor YOU")
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/oncedtest"
 )
 
@@ -193,7 +194,7 @@ func TestResolveByProbe(t *testing.T) {
 func TestPartOfABatchIsCounted(t *testing.T) {
 	t.Parallel()
 	done := &resolvedAll{}
-	r := &reply{body: []byte(`{"results":[{"status":200,"body":{}},{"status":503,"body":{"code":"idempotency_unavailable","status":503}}]}`)}
+	r := &apicall.Answer{Body: []byte(`{"results":[{"status":200,"body":{}},{"status":503,"body":{"code":"idempotency_unavailable","status":503}}]}`)}
 	err := done.add(r, make([]doubtful, 2), idem.SettleRequest{})
 	if exitOf(err) != exitUnavailable || done.Resolved != 1 || done.decided() != 1 {
 		t.Errorf("%v, %+v", err, done)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/onced/onced/httpapi"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 )
 
 func (a *app) statusCommand() *cobra.Command {
@@ -80,7 +81,7 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reading *readin
 			Cluster   jsontext.Value `json:"cluster"`
 			Uncertain jsontext.Value `json:"uncertain"`
 			Stats     jsontext.Value `json:"stats"`
-		}{nodes.body, waiting.body, records.body})
+		}{nodes.Body, waiting.Body, records.Body})
 	}
 	var page uncertainPage
 	if err := unmarshalReply(waiting, &page); err != nil {
@@ -92,7 +93,7 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reading *readin
 	}
 	fmt.Fprintf(a.stdout, "%s\n\n", healthLine(&cluster))
 	a.printHealth(&cluster)
-	fmt.Fprintf(a.stdout, "\n%s\n", uncertainLine(&page, waiting.at))
+	fmt.Fprintf(a.stdout, "\n%s\n", uncertainLine(&page, waiting.Time()))
 	if page.Total > 0 {
 		fmt.Fprintln(a.stdout, "  look at them: onced uncertain")
 	}
@@ -102,12 +103,12 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reading *readin
 // whoKnowsALeader returns the cluster's state from a node that knows a leader, and a
 // client that asks that node first. A node that is cut off believes that the others are
 // lost, so its answer counts only if no node knows a leader.
-func (a *app) whoKnowsALeader(ctx context.Context, client *apiClient) (*apiClient, *reply, error) {
+func (a *app) whoKnowsALeader(ctx context.Context, client *apiClient) (*apiClient, *apicall.Answer, error) {
 	endpoints, err := client.endpoints(a)
 	if err != nil {
 		return client, nil, err
 	}
-	var cutOff *reply
+	var cutOff *apicall.Answer
 	for range endpoints {
 		ask := *client
 		ask.endpointList = endpoints[0]

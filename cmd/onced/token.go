@@ -11,6 +11,7 @@ import (
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/httpapi"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/cmdline"
 )
 
@@ -191,7 +192,7 @@ func (a *app) tokenRmCommand() *cobra.Command {
 	return cmd
 }
 
-func (a *app) credentials(cmd *cobra.Command, client *apiClient) (*reply, []idem.Credential, error) {
+func (a *app) credentials(cmd *cobra.Command, client *apiClient) (*apicall.Answer, []idem.Credential, error) {
 	r, err := client.do(cmd.Context(), a, "GET", "/v1/tokens", nil, 0)
 	if err != nil {
 		return nil, nil, a.callError(err, called{verb: "token ls"}, client.out)

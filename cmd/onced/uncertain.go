@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 )
 
 // uncertainFilter selects uncertain keys.
@@ -127,7 +128,7 @@ func (a *app) uncertain(ctx context.Context, client *apiClient, reading *reading
 			return nil, at, err
 		}
 		if all == nil {
-			all, at = page, r.at
+			all, at = page, r.Time()
 		} else {
 			all.Records, all.NextCursor = append(all.Records, page.Records...), page.NextCursor
 		}
@@ -139,7 +140,7 @@ func (a *app) uncertain(ctx context.Context, client *apiClient, reading *reading
 }
 
 func readRecord(raw jsontext.Value) (r idem.Record, err error) {
-	err = unmarshalReply(&reply{body: raw}, &r)
+	err = unmarshalReply(&apicall.Answer{Body: raw}, &r)
 	return r, err
 }
 

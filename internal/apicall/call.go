@@ -151,7 +151,7 @@ func (s *Caller) leave(e *endpoint, why error) {
 func (s *Caller) leaveUnexpected(e *endpoint, t *attemptLog, p *pacer, why error) (done bool, err error) {
 	s.leave(e, why)
 	if t.strange++; t.strange >= len(p.list) {
-		problem := &idem.Error{Code: idem.CodeUnavailable, Detail: "no endpoint is a node of onced: check the endpoints", Applied: idem.AppliedUnknown}
+		problem := &idem.Error{Code: idem.CodeUnavailable, Detail: NoNode, Applied: idem.AppliedUnknown}
 		return true, &callError{problem, why}
 	}
 	return false, why

@@ -26,11 +26,10 @@ type Config struct {
 type Caller struct {
 	Config
 	*background
-	http       *http.Client
-	endpoints  *endpoints
-	logTime    logTime
-	generation generation
-	learner    *discovery // nil: discovery is off
+	http      *http.Client
+	endpoints *endpoints
+	Heard
+	learner *discovery // nil: discovery is off
 }
 
 // New returns a Caller for the nodes with these base URLs, at least one.
@@ -39,12 +38,7 @@ func New(urls []string, c Config) (*Caller, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Caller{Config: c, background: newBackground(), endpoints: set, http: &http.Client{
-		Transport: c.Transport,
-		// A node never redirects. Anything that does is not a node, and must not
-		// decide where the call is sent.
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}}
+	s := &Caller{Config: c, background: newBackground(), endpoints: set, http: httpClient(c.Transport)}
 	if c.Discover {
 		s.learner = &discovery{}
 	}

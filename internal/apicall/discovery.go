@@ -77,7 +77,7 @@ func (s *Caller) members(ctx context.Context, e *endpoint) ([]*endpoint, error) 
 		return nil, err
 	}
 	if a.Status != http.StatusOK {
-		return nil, errStrange(e, a)
+		return nil, &Stranger{Endpoint: e.base, Answer: a}
 	}
 	var status idem.ClusterStatus
 	if err := json.Unmarshal(a.Body, &status); err != nil {

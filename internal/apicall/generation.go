@@ -14,7 +14,7 @@ type generation struct{ highest atomic.Uint64 }
 
 // hear refuses the answer of a node that was left behind. An answer without the node's
 // name, such as a proxy's, is ignored.
-func (g *generation) hear(e *endpoint, h http.Header) error {
+func (g *generation) hear(base string, h http.Header) error {
 	if h.Get("Onced-Node") == "" {
 		return nil
 	}
@@ -23,7 +23,7 @@ func (g *generation) hear(e *endpoint, h http.Header) error {
 		highest := g.highest.Load()
 		if told < highest {
 			return fmt.Errorf("%s was left behind when the cluster was restored (generation %d, the cluster is at %d): its answer does not count; stop it, and take it out of the endpoints",
-				e.base, told, highest)
+				base, told, highest)
 		}
 		if told == highest || g.highest.CompareAndSwap(highest, told) {
 			return nil

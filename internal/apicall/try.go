@@ -29,14 +29,16 @@ type Request struct {
 	Wait   time.Duration                   // how long the node may let the call wait, in addition to deciding it
 	Renew  func(ctx context.Context) error // if not nil, updates body and wait before each try
 	Claims bool                            // the call has no token, so it must do nothing if it is applied after its caller has gone
+	Stream bool                            // only in a Round: leave the body of a 200 open, for Wait or, if that is 0, without end
 	Unsure bool                            // set by call: a try without an answer may have been applied
 }
 
-// Answer is a complete answer.
+// Answer is what an endpoint has answered.
 type Answer struct {
 	Status int
 	Header http.Header
 	Body   []byte
+	Stream io.ReadCloser // in place of Body, see Request.Stream
 	// Sent is when this try started, with a monotonic reading. A lease counts from here
 	// (docs/SEMANTICS.md, section 1).
 	Sent time.Time
@@ -44,6 +46,14 @@ type Answer struct {
 	// client's estimate of log time was too old; the answer has corrected it.
 	late  bool
 	token string // that was sent with the try
+}
+
+// Time returns the cluster's time, or this machine's if the answer has no decision.
+func (a *Answer) Time() time.Time {
+	if at, err := time.Parse(time.RFC3339, a.Header.Get("Onced-Time")); err == nil {
+		return at
+	}
+	return time.Now()
 }
 
 // once is a body that can be read only once. net/http can rewind the readers of the
@@ -56,29 +66,49 @@ func (o once) Close() error               { return nil }
 
 // send makes one try at e with the timeout limit. deadline is how long the caller waits
 // for the whole call.
+func (s *Caller) send(ctx context.Context, e *endpoint, r *Request, deadline time.Time, limit time.Duration) (*Answer, error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	header := http.Header{"Accept": {"application/json"}, "User-Agent": {"onced-go"}, "Onced-Timeout": {nodeTimeout(limit - r.Wait).String()}}
+	if r.Claims {
+		s.ShowSpan(ctx, header)
+	}
+	return s.exchange(ctx, s.http, e.base, s.Token.get(), header, r, deadline)
+}
+
+// httpClient follows no redirect. A node never redirects. Anything that does is not a
+// node, and must not decide where the call is sent.
+func httpClient(t http.RoundTripper) *http.Client {
+	return &http.Client{Transport: t, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+}
+
+// Heard is what the answers of a cluster have told so far. Its zero value is ready for
+// use.
+type Heard struct {
+	logTime    logTime
+	generation generation
+}
+
+// exchange sends r to the node at base, with header and the headers that r needs.
 //
 // The key is in the body and not in an Idempotency-Key header, and the request has no
 // GetBody. Otherwise net/http would repeat the call itself when a reused connection
 // breaks. That would do no harm, because the attemptId or token is the same, but it
 // would not count against the budget. net/http still repeats a GET, and a call of which
 // nothing was written.
-func (s *Caller) send(ctx context.Context, e *endpoint, r *Request, deadline time.Time, limit time.Duration) (*Answer, error) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, r.Method, e.base+r.Path, nil)
+func (h *Heard) exchange(ctx context.Context, client *http.Client, base, token string, header http.Header, r *Request, deadline time.Time) (*Answer, error) {
+	req, err := http.NewRequestWithContext(ctx, r.Method, base+r.Path, nil)
 	if err != nil {
 		return nil, err
 	}
+	req.Header = header
 	if r.Body != nil {
 		req.Body, req.ContentLength = once{bytes.NewReader(r.Body)}, int64(len(r.Body))
 		req.Header.Set("Content-Type", "application/json")
 	}
-	req.Header.Set("Accept", "application/json")
-	req.Header.Set("User-Agent", "onced-go")
-	req.Header.Set("Onced-Timeout", nodeTimeout(limit-r.Wait).String())
 	until := ""
 	if r.Claims {
-		until = s.logTime.header(deadline)
+		until = h.logTime.header(deadline)
 	}
 	if until != "" {
 		req.Header.Set("Onced-Deadline", until)
@@ -86,31 +116,33 @@ func (s *Caller) send(ctx context.Context, e *endpoint, r *Request, deadline tim
 	if r.Match != 0 {
 		req.Header.Set("If-Match", `"`+strconv.FormatUint(r.Match, 10)+`"`)
 	}
-	if r.Claims {
-		s.ShowSpan(ctx, req.Header)
-	}
-	a := &Answer{token: s.Token.get()}
+	a := &Answer{token: token}
 	if a.token != "" {
 		req.Header.Set("Authorization", "Bearer "+a.token)
 	}
 	a.Sent = time.Now()
-	res, err := s.http.Do(req)
+	res, err := client.Do(req)
 	if err != nil {
 		return nil, err
 	}
-	defer res.Body.Close()
-	if err := s.generation.hear(e, res.Header); err != nil {
+	if err := h.generation.hear(base, res.Header); err != nil {
+		res.Body.Close()
 		return nil, err
 	}
 	a.Status, a.Header = res.StatusCode, res.Header
-	s.logTime.hear(a.Header, a.Sent, r.Wait > 0)
+	h.logTime.hear(a.Header, a.Sent, r.Wait > 0)
 	a.late = until != "" && a.Header.Get("Onced-Time") > until
+	if r.Stream && a.Status == http.StatusOK {
+		a.Stream = res.Body
+		return a, nil
+	}
+	defer res.Body.Close()
 	a.Body, err = io.ReadAll(io.LimitReader(res.Body, maxAnswerBytes+1))
 	if err != nil {
 		return nil, err
 	}
 	if len(a.Body) > maxAnswerBytes {
-		return nil, fmt.Errorf("%s: the answer is larger than %d bytes", e.base, maxAnswerBytes)
+		return nil, fmt.Errorf("%s: the answer is larger than %d bytes", base, maxAnswerBytes)
 	}
 	return a, nil
 }
@@ -126,10 +158,6 @@ func nodeTimeout(limit time.Duration) time.Duration {
 func neverSent(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
 	return ok && op.Op == "dial"
-}
-
-func errStrange(e *endpoint, a *Answer) error {
-	return fmt.Errorf("%s answered %d (%s), and not as a node of onced does", e.base, a.Status, a.Header.Get("Content-Type"))
 }
 
 // refusal reads an answer that is not a 2xx. final means that a retry would get the
@@ -148,7 +176,7 @@ func refusal(e *endpoint, a *Answer) (problem *idem.Error, final bool, cause err
 		return problem, true, nil
 	}
 	// Not an answer of a node, but of a proxy or of something else.
-	cause = errStrange(e, a)
+	cause = &Stranger{Endpoint: e.base, Answer: a}
 	switch a.Status {
 	case http.StatusRequestEntityTooLarge:
 		return &idem.Error{Code: idem.CodeRequestTooLarge}, true, cause
