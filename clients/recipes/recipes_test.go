@@ -2,8 +2,6 @@ package recipes_test
 
 import (
 	"context"
-	"database/sql"
-	"database/sql/driver"
 	"errors"
 	"io"
 	"net/http"
@@ -20,31 +18,6 @@ import (
 )
 
 var errBroke = errors.New("broke")
-
-func TestPlaceOrder(t *testing.T) {
-	t.Parallel()
-	c := oncedtest.New(t).Client()
-	table := &orders{}
-	db := sql.OpenDB(table)
-	defer db.Close()
-	place := func(id string, want string, wantErr error) {
-		t.Helper()
-		if got, err := recipes.PlaceOrder(t.Context(), c, db, id, 10); got != want || !errors.Is(err, wantErr) {
-			t.Errorf("%s: %q, %v", id, got, err)
-		}
-	}
-	table.refuses = true
-	place("0001", "", client.ErrNotStarted)
-	table.refuses = false
-	place("0001", "receipt of 0001", nil)
-	place("0001", "receipt of 0001", nil)
-	table.loses = true // the commit is done, but its answer is lost
-	place("0002", "receipt of 0002", nil)
-	place("0002", "receipt of 0002", nil)
-	if len(table.rows) != 2 {
-		t.Errorf("the orders are %q", table.rows)
-	}
-}
 
 func TestConsume(t *testing.T) {
 	t.Parallel()
@@ -131,60 +104,4 @@ func TestImport(t *testing.T) {
 	if err != nil || len(doubtful) != 1 || booked["0001"] != 1 || booked["0003"] != 1 {
 		t.Errorf("%v, %v, %v", booked, doubtful, err)
 	}
-}
-
-// orders is a database with one table. It supports only the two statements of
-// PlaceOrder.
-type orders struct {
-	rows    [][]driver.Value
-	pending []driver.Value
-	refuses bool // inserts
-	loses   bool // the answers to commits
-}
-
-func (o *orders) Connect(context.Context) (driver.Conn, error) { return o, nil }
-func (o *orders) Driver() driver.Driver                        { return nil }
-func (o *orders) Close() error                                 { return nil }
-func (o *orders) Begin() (driver.Tx, error)                    { return o, nil }
-func (o *orders) Rollback() error                              { return nil }
-func (o *orders) Prepare(query string) (driver.Stmt, error)    { return statement{o}, nil }
-
-func (o *orders) Commit() error {
-	o.rows = append(o.rows, o.pending)
-	if o.loses {
-		return io.ErrUnexpectedEOF
-	}
-	return nil
-}
-
-type statement struct{ *orders }
-
-func (s statement) NumInput() int { return -1 }
-
-func (s statement) Exec(args []driver.Value) (driver.Result, error) {
-	if s.refuses {
-		return nil, errBroke
-	}
-	s.pending = args
-	return driver.RowsAffected(1), nil
-}
-
-func (s statement) Query(args []driver.Value) (driver.Rows, error) {
-	i := slices.IndexFunc(s.rows, func(row []driver.Value) bool { return row[0] == args[0] })
-	if i < 0 {
-		return &found{}, nil
-	}
-	return &found{s.rows[i][2:]}, nil
-}
-
-type found struct{ left []driver.Value }
-
-func (f *found) Columns() []string { return []string{"receipt"} }
-func (f *found) Close() error      { return nil }
-func (f *found) Next(dest []driver.Value) error {
-	if len(f.left) == 0 {
-		return io.EOF
-	}
-	dest[0], f.left = f.left[0], nil
-	return nil
 }

@@ -1,0 +1,193 @@
+// Package txtest tests client.Tx against a real PostgreSQL. It is a module of its own,
+// so that onced depends on no driver:
+//
+//	scripts/postgres.sh go test -C clients/txtest ./...
+package txtest
+
+import (
+	"bufio"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/clients/recipes"
+	"github.com/onced/onced/oncedtest"
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func connect(isolation string, tracer pgx.QueryTracer) *sql.DB {
+	config := must(pgx.ParseConfig(os.Getenv("ONCED_TEST_POSTGRES")))
+	config.Tracer = tracer
+	config.RuntimeParams["search_path"], config.RuntimeParams["default_transaction_isolation"] = "gotx", isolation
+	return stdlib.OpenDB(*config)
+}
+
+// empty returns a database whose orders have no unique constraint.
+func empty(t *testing.T) *sql.DB {
+	db := connect("read committed", nil)
+	t.Cleanup(func() { db.Close() })
+	must(db.Exec(`DROP SCHEMA IF EXISTS gotx CASCADE; CREATE SCHEMA gotx;
+		CREATE TABLE orders (id text, amount int, receipt serial);
+		CREATE TABLE onced_effects (effect_id text PRIMARY KEY, outcome text, created_at timestamptz NOT NULL DEFAULT now())`))
+	return db
+}
+
+func number(db *sql.DB, query string, args ...any) (n int) {
+	must(0, db.QueryRow(query, args...).Scan(&n))
+	return n
+}
+
+// fate stops its process before COMMIT until its input ends, and then kills it before,
+// during or after that statement, or never.
+type fate struct {
+	when       string
+	committing bool
+}
+
+func die() { _ = syscall.Kill(os.Getpid(), syscall.SIGKILL); select {} }
+
+func (f *fate) TraceQueryStart(ctx context.Context, _ *pgx.Conn, q pgx.TraceQueryStartData) context.Context {
+	if f.committing = q.SQL == "commit"; f.committing {
+		fmt.Println("at commit")
+		_, _ = os.Stdin.Read(make([]byte, 1))
+		switch f.when {
+		case "before":
+			die()
+		case "during":
+			go die()
+		}
+	}
+	return ctx
+}
+
+func (f *fate) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {
+	if f.committing && f.when == "after" {
+		die()
+	}
+}
+
+func TestMain(m *testing.M) {
+	switch job := strings.Fields(os.Getenv("TXTEST_JOB")); {
+	case os.Getenv("ONCED_TEST_POSTGRES") == "":
+		panic("run these tests under scripts/postgres.sh")
+	case len(job) == 3:
+		c := must(client.New(client.WithEndpoints(job[0]), client.WithoutDiscovery()))
+		fmt.Println(recipes.PlaceOrder(context.Background(), c, connect("read committed", &fate{when: job[1]}), job[2], 10))
+	default:
+		m.Run()
+	}
+}
+
+// atMarker is called just before the marker is inserted.
+type atMarker struct{ do func() }
+
+func (a *atMarker) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
+func (a *atMarker) TraceQueryStart(ctx context.Context, _ *pgx.Conn, q pgx.TraceQueryStartData) context.Context {
+	if strings.HasPrefix(q.SQL, "INSERT INTO onced_effects") {
+		a.do()
+	}
+	return ctx
+}
+
+// A retry races with a process that has outlived its lease and dies around COMMIT.
+func TestRacesWithKills(t *testing.T) {
+	db, cluster, retry := empty(t), oncedtest.New(t), &atMarker{}
+	node, c := httptest.NewServer(cluster), cluster.Client()
+	defer node.Close()
+	pools := []*sql.DB{connect("read committed", retry), connect("repeatable read", retry), connect("serializable", retry)}
+	for i := range 600 {
+		id, when := fmt.Sprintf("%04d", i), []string{"before", "during", "after", "never"}[i%4]
+		first := exec.CommandContext(t.Context(), os.Args[0])
+		first.Env = append(os.Environ(), "TXTEST_JOB="+node.URL+" "+when+" "+id)
+		in, out := must(first.StdinPipe()), bufio.NewReader(must(first.StdoutPipe()))
+		must(0, first.Start())
+		if said, err := out.ReadString('\n'); said != "at commit\n" {
+			t.Fatalf("the first attempt says %q, %v", said, err)
+		}
+		cluster.Advance(time.Minute)
+		retry.do = func() { in.Close() }
+		receipt, err := recipes.PlaceOrder(t.Context(), c, pools[i%3], id, 10)
+		if err != nil {
+			t.Fatalf("%s, killed %s: %v", id, when, err)
+		}
+		_ = first.Wait()
+		if n := number(db, "SELECT count(*) FROM orders WHERE id = $1", id); n != 1 {
+			t.Fatalf("%s, killed %s: %d rows", id, when, n)
+		}
+		if want := fmt.Sprint(number(db, "SELECT receipt FROM orders WHERE id = $1", id)); receipt != want {
+			t.Fatalf("%s, killed %s: the receipt is %s, the row has %s", id, when, receipt, want)
+		}
+	}
+}
+
+func TestWhatTheFunctionMayDo(t *testing.T) {
+	for name, row := range map[string]struct {
+		end          func(*oncedtest.Cluster, *sql.Tx) error
+		first, retry error
+		runs, rows   int
+	}{
+		"succeeds": {func(*oncedtest.Cluster, *sql.Tx) error { return nil }, nil, nil, 1, 1},
+		"breaks":   {func(*oncedtest.Cluster, *sql.Tx) error { return errors.New("no") }, client.ErrNotStarted, nil, 2, 1},
+		"ignores an error": {func(_ *oncedtest.Cluster, tx *sql.Tx) error {
+			_, _ = tx.Exec("SELECT 1/0")
+			return nil
+		}, client.ErrNotStarted, nil, 2, 1},
+		"fails without a quorum": {func(c *oncedtest.Cluster, _ *sql.Tx) error {
+			c.SetDown(true)
+			return client.Failed("declined", nil)
+		}, client.ErrUnrecorded, client.ErrFailed, 1, 0},
+		"commits by itself": {func(_ *oncedtest.Cluster, tx *sql.Tx) error {
+			return client.NotStarted(tx.Commit())
+		}, client.ErrUncertain, client.ErrUncertain, 1, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			db, cluster, runs := empty(t), oncedtest.New(t), 0
+			for _, want := range []error{row.first, row.retry} {
+				c := cluster.Client(client.WithSettleTimeout(time.Second))
+				_, err := client.Tx(t.Context(), c, db, client.Call{Key: "order-0001"}, func(_ context.Context, tx *sql.Tx) (int, error) {
+					must(tx.Exec("INSERT INTO orders (id) VALUES ('1')"))
+					if runs++; runs > 1 {
+						return 7, nil
+					}
+					return 7, row.end(cluster, tx)
+				})
+				if !errors.Is(err, want) {
+					t.Fatalf("%v, want %v", err, want)
+				}
+				_ = c.Close()
+				cluster.SetDown(false)
+				cluster.Advance(time.Minute)
+			}
+			if rows := number(db, "SELECT count(*) FROM orders"); runs != row.runs || rows != row.rows {
+				t.Errorf("%d runs, %d rows", runs, rows)
+			}
+		})
+	}
+}
+
+func TestMissingTableIsNamed(t *testing.T) {
+	db := empty(t)
+	must(db.Exec("DROP TABLE onced_effects"))
+	_, err := recipes.PlaceOrder(t.Context(), oncedtest.New(t).Client(), db, "0001", 10)
+	if !errors.Is(err, client.ErrNotStarted) || !strings.Contains(err.Error(), "create the table") {
+		t.Error(err)
+	}
+}
