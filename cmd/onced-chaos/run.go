@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/internal/chaos"
+	"github.com/onced/onced/internal/docblock"
 )
 
 // runOptions are the flags of run.
@@ -191,15 +192,7 @@ func (o *runOptions) print(cmd *cobra.Command, report *chaos.Report) error {
 // document puts the tables of a report where --update-doc says.
 func (o *runOptions) document(r *chaos.Report) error {
 	file, block, _ := strings.Cut(o.updateDoc, "#")
-	old, err := os.ReadFile(file)
-	if err != nil {
-		return usagef("--update-doc: %w", err)
-	}
-	text, err := chaos.IntoDocument(string(old), block, r.Markdown())
-	if err == nil {
-		err = os.WriteFile(file, []byte(text), 0o644)
-	}
-	if err != nil {
+	if err := docblock.Chaos.Write(file, block, r.Markdown()); err != nil {
 		return usagef("--update-doc: %w", err)
 	}
 	return nil

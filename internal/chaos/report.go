@@ -1,10 +1,7 @@
 package chaos
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"fmt"
-	"regexp"
 	"sort"
 	"strings"
 )
@@ -153,50 +150,4 @@ func (r *Report) Markdown() string {
 		line("| %s | %d | %d | %d ms, %d ms | %s |", f.Name, times, leader, quantile(ms, 0.5), quantile(ms, 1), proof)
 	}
 	return b.String()
-}
-
-// A document can have blocks that runs have written. The first line of each block
-// has its hash, so that changes by hand are found.
-
-var blockPattern = regexp.MustCompile(`(?s)<!-- chaos ([\w,-]+) ([0-9a-f]{16}): written by the command, do not edit -->\n(.*?)<!-- /chaos -->`)
-
-func block(name, body string) string {
-	return fmt.Sprintf("<!-- chaos %s %s: written by the command, do not edit -->\n%s<!-- /chaos -->", name, blockSum(name, body), body)
-}
-
-func blockSum(name, body string) string {
-	sum := sha256.Sum256([]byte(name + "\n" + body))
-	return hex.EncodeToString(sum[:8])
-}
-
-// IntoDocument replaces the block with that name in a document by a run's tables.
-// It returns an error if there is no such block.
-func IntoDocument(document, name, body string) (string, error) {
-	done := false
-	out := blockPattern.ReplaceAllStringFunc(document, func(old string) string {
-		if blockPattern.FindStringSubmatch(old)[1] != name {
-			return old
-		}
-		done = true
-		return block(name, body)
-	})
-	if !done {
-		return "", fmt.Errorf("the document has no block %q; begin it with:\n%s", name, block(name, ""))
-	}
-	return out, nil
-}
-
-// CheckDocument returns an error if a block was changed by hand, and the names of
-// all blocks.
-func CheckDocument(document string) (names []string, err error) {
-	for _, m := range blockPattern.FindAllStringSubmatch(document, -1) {
-		names = append(names, m[1])
-		if blockSum(m[1], m[3]) != m[2] {
-			return names, fmt.Errorf("the block %q was changed by hand: run scripts/chaos.sh again and let it write", m[1])
-		}
-	}
-	if n := strings.Count(document, "<!-- chaos "); n != len(names) {
-		return names, fmt.Errorf("%d blocks begin, %d are whole", n, len(names))
-	}
-	return names, nil
 }

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/onced/onced/internal/docblock"
 )
 
 // TestSystems starts each installed system and runs each of its workloads for a moment,
@@ -359,11 +361,7 @@ const benchmarks = "../../docs/BENCHMARKS.md"
 // TestTheTablesAreTheCommands fails if a table in the document was changed by hand, or
 // is missing.
 func TestTheTablesAreTheCommands(t *testing.T) {
-	text, err := os.ReadFile(benchmarks)
-	if err != nil {
-		t.Fatal(err)
-	}
-	names, err := checkDocument(string(text))
+	names, err := docblock.Bench.Check(benchmarks)
 	if err != nil {
 		t.Error(err)
 	}
@@ -371,23 +369,5 @@ func TestTheTablesAreTheCommands(t *testing.T) {
 		if !slices.Contains(names, b.name) {
 			t.Errorf("no place for %s", b.name)
 		}
-	}
-}
-
-func TestDocumentBarks(t *testing.T) {
-	out, err := intoDocument("before\n"+block("a", "")+"\nafter", "a", "| 1 |\n")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if names, err := checkDocument(out); err != nil || !slices.Equal(names, []string{"a"}) {
-		t.Errorf("%v, %v", names, err)
-	}
-	for _, bad := range []string{strings.Replace(out, "| 1 |", "| 2 |", 1), strings.Replace(out, "<!-- /bench -->", "", 1)} {
-		if _, err := checkDocument(bad); err == nil {
-			t.Errorf("nothing found in %s", bad)
-		}
-	}
-	if _, err := intoDocument(out, "b", ""); err == nil {
-		t.Error("a block that is not there is written")
 	}
 }

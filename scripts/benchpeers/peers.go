@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/onced/onced/internal/docblock"
 )
 
 // member is one of the compared systems.
@@ -174,15 +176,10 @@ func (r *report) publish(o options) error {
 	if o.document == "" {
 		return nil
 	}
-	text, err := os.ReadFile(o.document)
-	if err != nil {
-		return err
-	}
-	out := string(text)
 	for _, b := range blocks {
-		if out, err = intoDocument(out, b.name, b.body); err != nil {
+		if err := docblock.Bench.Write(o.document, b.name, b.body); err != nil {
 			return err
 		}
 	}
-	return os.WriteFile(o.document, []byte(out), 0o644)
+	return nil
 }

@@ -6,9 +6,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
+
+	"github.com/onced/onced/internal/docblock"
 )
 
 func TestParseMetrics(t *testing.T) {
@@ -179,42 +180,11 @@ time=2026-11-30T22:18:34.908Z level=INFO msg="snapshot complete up to" node=n1 c
 	}
 }
 
-func TestWriteDocument(t *testing.T) {
-	t.Parallel()
-	file := filepath.Join(t.TempDir(), "x.md")
-	write := func(text string) {
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	write("before\n" + block(blockName, "old\n") + "\nbetween\n" + block("other", "kept\n") + "\nafter\n")
-	if err := writeDocument(file, "new $1\n"); err != nil {
-		t.Fatal(err)
-	}
-	got, _ := os.ReadFile(file)
-	if want := "before\n" + block(blockName, "new $1\n") + "\nbetween\n" + block("other", "kept\n") + "\nafter\n"; string(got) != want {
-		t.Errorf("got\n%s", got)
-	}
-	write("no block")
-	if err := writeDocument(file, "new\n"); err == nil {
-		t.Error("written into a document without a place for it")
-	}
-}
-
 // TestDocument checks that the table in docs/BENCHMARKS.md was not changed by hand.
 func TestDocument(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../../docs/BENCHMARKS.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	found := blockPattern.FindAllString(string(text), -1)
-	if len(found) != 1 {
-		t.Fatalf("%d blocks", len(found))
-	}
-	_, body, _ := strings.Cut(found[0], "\n")
-	if found[0] != block(blockName, strings.TrimSuffix(body, "<!-- /bench -->")) {
-		t.Error("the table was changed by hand: run scripts/bench.sh scale again")
+	if names, err := docblock.Bench.Check("../../docs/BENCHMARKS.md"); err != nil || !slices.Contains(names, "scale") {
+		t.Errorf("blocks %v: %v", names, err)
 	}
 }
 

@@ -1,7 +1,7 @@
 // Command benchscale measures onced with different numbers of records and nodes, and
 // during failures. It starts real processes with their data on a disk, and prints a
 // table. Run it with scripts/bench.sh scale, on a machine that does nothing else. It
-// does not fail if a target is missed.
+// does not fail if a figure is poor.
 package main
 
 import (
@@ -18,6 +18,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/onced/onced/internal/docblock"
 )
 
 // Processes end with the thread that started them: see processAttributes.
@@ -100,11 +102,11 @@ func run(ctx context.Context, p plan, onced, out, document string) (err error) {
 	}
 	table := r.table.markdown(r.setting())
 	if out != "" {
-		return os.WriteFile(out, []byte(block(blockName, table)+"\n"), 0o644)
+		return os.WriteFile(out, []byte(table+"\n"), 0o644)
 	}
-	fmt.Println(block(blockName, table))
+	fmt.Println(table)
 	if document != "" {
-		return writeDocument(document, table)
+		return docblock.Bench.Write(document, "scale", table)
 	}
 	return nil
 }

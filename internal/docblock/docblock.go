@@ -1,0 +1,90 @@
+// Package docblock keeps measured figures in a Markdown page. A command writes them as a
+// block whose first line has a checksum, so that a change by hand is found.
+package docblock
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Kind names the command that writes a block.
+type Kind string
+
+// The kinds of blocks.
+const (
+	Bench Kind = "bench"
+	Chaos Kind = "chaos"
+)
+
+func (k Kind) format(name, body string) string {
+	sum := sha256.Sum256([]byte(name + "\n" + body))
+	return fmt.Sprintf("<!-- %s %s %x: written by the command, do not edit -->\n%s<!-- /%[1]s -->", k, name, sum[:8], body)
+}
+
+// read returns a page and its blocks, each as its whole text, its name and its body.
+func (k Kind) read(file string) (page string, blocks [][]string, err error) {
+	b, err := os.ReadFile(file)
+	if err != nil {
+		return "", nil, err
+	}
+	page = strings.ReplaceAll(string(b), "\r\n", "\n")
+	pattern := fmt.Sprintf(`(?s)<!-- %s ([\w,-]+) [0-9a-f]{16}: written by the command, do not edit -->\n(.*?)<!-- /%[1]s -->`, k)
+	blocks = regexp.MustCompile(pattern).FindAllStringSubmatch(page, -1)
+	if n := strings.Count(page, "<!-- "+string(k)+" "); n != len(blocks) {
+		return "", nil, fmt.Errorf("%s: %d blocks begin, %d are whole", file, n, len(blocks))
+	}
+	return page, blocks, nil
+}
+
+// Check returns the names of the blocks in a file, or an error if one was changed by hand.
+func (k Kind) Check(file string) (names []string, err error) {
+	_, blocks, err := k.read(file)
+	for _, b := range blocks {
+		if b[0] != k.format(b[1], b[2]) {
+			return nil, fmt.Errorf("%s: the block %q was changed by hand: let scripts/%s.sh write it", file, b[1], k)
+		}
+		names = append(names, b[1])
+	}
+	return names, err
+}
+
+// Write replaces the body of a block, which must be in the file once.
+func (k Kind) Write(file, name, body string) error {
+	return k.update(file, name, func(string) string { return body })
+}
+
+// WriteRow puts a row into the table that a block holds: in the place of the row with the
+// same first cell, or at the end. An empty block gets the head first.
+func (k Kind) WriteRow(file, name, head, row string) error {
+	if _, err := k.Check(file); err != nil {
+		return err // the new checksum would vouch for the other rows
+	}
+	first, _, _ := strings.Cut(row, " | ")
+	return k.update(file, name, func(table string) string {
+		if table == "" {
+			return head + row
+		}
+		for old := range strings.Lines(table) {
+			if strings.HasPrefix(old, first+" | ") {
+				return strings.Replace(table, old, row, 1)
+			}
+		}
+		return table + row
+	})
+}
+
+func (k Kind) update(file, name string, change func(body string) string) error {
+	page, blocks, err := k.read(file)
+	if err != nil {
+		return err
+	}
+	blocks = slices.DeleteFunc(blocks, func(b []string) bool { return b[1] != name })
+	if len(blocks) != 1 {
+		return fmt.Errorf("%s has %d blocks %q; it needs one, begun as:\n%s", file, len(blocks), name, k.format(name, ""))
+	}
+	return os.WriteFile(file, []byte(strings.Replace(page, blocks[0][0], k.format(name, change(blocks[0][2])), 1)), 0o644)
+}
