@@ -145,7 +145,7 @@ func judgeFirstStart(self identity, m Member, r *peerpb.HelloReply) *handshakeRe
 
 // checkState returns an error if a node with this identity must not start on what
 // its storage holds. An emptied directory opens as a new one: on a node that has
-// started before, that is lost data, not a first start (docs/ARCHITECTURE.md, trap
+// started before, that is lost data, not a first start (cluster/DESIGN.md, trap
 // 0.9). The exception is a node that was admitted and then killed before the leader
 // had sent it anything. It has no data yet. It gets a vote only once it has, and is
 // no longer Joining then.

@@ -329,7 +329,7 @@ func TestTheFirstToken(t *testing.T) {
 // TestB09_EmptiedLogIsRefused removes the log, term and vote of two of three nodes.
 // If they started with new ones, two nodes without a memory would elect one of
 // them, and everything acknowledged would be lost (hashicorp/raft#122,
-// docs/ARCHITECTURE.md, trap 0.9).
+// cluster/DESIGN.md, trap 0.9).
 func TestB09_EmptiedLogIsRefused(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 3, t.TempDir(), nil)

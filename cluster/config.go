@@ -1,6 +1,6 @@
 // Package cluster replicates commands with Raft. A Node proposes commands, forwards
 // them to the leader, applies committed entries, and answers duplicates of settled
-// keys from its own memory. It uses hashicorp/raft; docs/ARCHITECTURE.md explains
+// keys from its own memory. It uses hashicorp/raft; cluster/DESIGN.md explains
 // each workaround.
 package cluster
 

@@ -27,7 +27,7 @@ const identityFile = "identity.json"
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // identity says who this node is. It is kept outside the log: an empty log must not
-// pass for a new node (docs/ARCHITECTURE.md, trap 0.9), nor a wiped disk for the
+// pass for a new node (cluster/DESIGN.md, trap 0.9), nor a wiped disk for the
 // old one.
 type identity struct {
 	ClusterID string `json:"clusterId"` // empty until the first log entry has set it

@@ -15,7 +15,7 @@ import (
 )
 
 // errNotSent is wrapped by the error of a call that certainly never reached the
-// other node's handler. After any other error it may have (docs/ARCHITECTURE.md,
+// other node's handler. After any other error it may have (cluster/DESIGN.md,
 // trap 0.4).
 var errNotSent = errors.New("not sent")
 

@@ -179,7 +179,7 @@ func (a *raftFSM) observe(e *fsm.Entry, results []fsm.Result, took time.Duration
 }
 
 // StoreConfiguration implements raft.ConfigurationStore. Without it, a snapshot
-// right after a membership change fails (docs/ARCHITECTURE.md, trap R9). The
+// right after a membership change fails (cluster/DESIGN.md, trap R9). The
 // machine takes the index of the change, because a start refuses a state that is
 // older than its snapshot.
 func (a *raftFSM) StoreConfiguration(index uint64, c raft.Configuration) {

@@ -171,7 +171,7 @@ func TestAFarBehindNodeGetsASnapshot(t *testing.T) {
 
 // TestDamagedNewestSnapshot starts a node whose newest snapshot is damaged, cut,
 // emptied or missing. The node uses the older one and the log after it. Source:
-// docs/ARCHITECTURE.md, trap 0.10 (log not found) and hashicorp/raft#85.
+// cluster/DESIGN.md, trap 0.10 (log not found) and hashicorp/raft#85.
 func TestDamagedNewestSnapshot(t *testing.T) {
 	t.Parallel()
 	for name, damage := range map[string]func(path string) error{

@@ -8,7 +8,7 @@ usage() {
 usage: bench.sh COMMAND [ARGUMENTS]
 
   peers     onced beside etcd, Redis and PostgreSQL, each asked in turn, and
-            the ratios against the project's targets. A full run takes about
+            the ratios between them. A full run takes about
             15 minutes on a quiet machine and writes the tables of
             docs/BENCHMARKS.md; only if it measures all systems. Needs etcd, redis-server and postgresql (Debian: apt-get
             install etcd-server redis-server postgresql). Arguments:

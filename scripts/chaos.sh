@@ -13,7 +13,7 @@
 #   scripts/chaos.sh soak        the same repeatedly, for SOAK_MINUTES (60)
 #
 # SEED=N sets the first seed; the default is random. DAMAGES is the number of damaged
-# copies in ci. WRITE=1 makes successful runs write their tables into
+# copies in ci. WRITE=1 makes successful runs write their rows into
 # docs/RELIABILITY.md. A failed run keeps its directory, and prints the command that
 # repeats it.
 set -eu
@@ -57,7 +57,7 @@ figure() { # NAME: a figure in the last verdict
 
 run() { # BLOCK LENGTH FAULTS WORKLOAD AT_LEAST [FLAG]: runs until there were AT_LEAST faults, however long that takes
 	local into=() block=$1
-	if [ "${WRITE:-}" = 1 ] && grep -q "^<!-- chaos $block " docs/RELIABILITY.md; then into=(--update-doc "docs/RELIABILITY.md#$block"); fi
+	if [ "${WRITE:-}" = 1 ]; then into=(--update-doc "docs/RELIABILITY.md#runs/$block"); fi
 	echo "=== $block: $2 of $3 under $4, seed $seed"
 	proof run --for "$2" --at-least "$5" --faults "$3" --workload "$4" --seed "$seed" "${@:6}" ${into[@]+"${into[@]}"}
 	operations=$((operations + $(figure operations)))

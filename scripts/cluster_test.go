@@ -232,7 +232,7 @@ func alive(pid int) bool {
 }
 
 // A node with a known id and an empty disk is refused before it answers anything, with
-// an error that says what to do (docs/ARCHITECTURE.md, traps R34 and R35, B09).
+// an error that says what to do (cluster/DESIGN.md, traps R34 and R35, B09).
 func TestB09_WipedNodeIsRefused(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

@@ -302,7 +302,7 @@ func (s *Store) ServeSnapshots(view func() *fsm.View) { s.snaps.view = view }
 // deletable returns the index of the older of the two newest snapshots. The log
 // after it must be kept, so that it can replace a damaged newest one. raft's
 // TrailingLogs is not enough: there may be any number of entries between two
-// snapshots (docs/ARCHITECTURE.md, trap 0.10, hashicorp/raft#85).
+// snapshots (cluster/DESIGN.md, trap 0.10, hashicorp/raft#85).
 func (s *Store) deletable() (uint64, error) {
 	snaps, err := s.snaps.List()
 	if err != nil {

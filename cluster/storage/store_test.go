@@ -539,7 +539,7 @@ func TestLogStoreRefusesWrongEntries(t *testing.T) {
 }
 
 // Whatever raft wants to delete, the older of the two newest snapshots can still
-// replace the newest (docs/ARCHITECTURE.md, trap 0.10).
+// replace the newest (cluster/DESIGN.md, trap 0.10).
 func TestLogStaysBehindTheOlderSnapshot(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

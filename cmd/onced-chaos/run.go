@@ -73,10 +73,10 @@ the answers, a picture; and says what to type to run it again.`,
 	f.Uint64Var(&o.Seed, "seed", 0, "of workload and faults (default: any)")
 	f.StringVar(&o.Dir, "dir", "", "where data, logs and history go (default: a directory that goes when the run passes)")
 	f.BoolVar(&o.keep, "keep", false, "keep the directory when the run passes, too")
-	f.StringVarP(&o.format, "output", "o", "text", "text, json, or md (the tables of docs/RELIABILITY.md)")
+	f.StringVarP(&o.format, "output", "o", "text", "text, json, or md (tables of all figures)")
 	f.BoolVar(&o.Plaintext, "plaintext", false, "no TLS between the nodes and with clients")
 	f.DurationVar(&o.CheckWithin, "check-within", chaos.CheckTime, "how long the check may take; what it does not decide fails the run")
-	f.StringVar(&o.updateDoc, "update-doc", "", "FILE#BLOCK: put the tables of a run that passed into that block of a document")
+	f.StringVar(&o.updateDoc, "update-doc", "", "FILE#BLOCK: put the tables of a run that passed into that block of a document; FILE#BLOCK/NAME: only one row, as in docs/RELIABILITY.md")
 	return cmd
 }
 
@@ -192,7 +192,13 @@ func (o *runOptions) print(cmd *cobra.Command, report *chaos.Report) error {
 // document puts the tables of a report where --update-doc says.
 func (o *runOptions) document(r *chaos.Report) error {
 	file, block, _ := strings.Cut(o.updateDoc, "#")
-	if err := docblock.Chaos.Write(file, block, r.Markdown()); err != nil {
+	var err error
+	if table, row, isRow := strings.Cut(block, "/"); isRow {
+		err = docblock.Chaos.WriteRow(file, table, chaos.RowHead, r.Row(row))
+	} else {
+		err = docblock.Chaos.Write(file, block, r.Markdown())
+	}
+	if err != nil {
 		return usagef("--update-doc: %w", err)
 	}
 	return nil

@@ -98,7 +98,16 @@ func quantile(sorted []int64, q float64) int64 {
 	return sorted[min(len(sorted)-1, int(q*float64(len(sorted))))]
 }
 
-// Markdown returns the tables for docs/RELIABILITY.md.
+// RowHead is the head of a table of rows.
+const RowHead = "| run | `onced-chaos run` with | commit | operations | faults | longest time without a write |\n|---|---|---|--:|--:|--:|\n"
+
+// Row returns a run that has passed as one row, for docs/RELIABILITY.md.
+func (r *Report) Row(name string) string {
+	return fmt.Sprintf("| %s | `%s` | %s | %d | %d | %d ms |\n",
+		name, strings.TrimPrefix(r.Command, "onced-chaos run "), r.Commit, r.Operations, len(r.Faults), r.LongestGapMs)
+}
+
+// Markdown returns all figures of a run as tables.
 func (r *Report) Markdown() string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }

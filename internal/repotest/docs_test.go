@@ -217,7 +217,7 @@ func TestPublicBugsAreListed(t *testing.T) {
 	t.Parallel()
 	number := regexp.MustCompile(`B[0-9]{2}`)
 	listed := map[string][]string{}
-	for _, row := range table(t, "docs/PUBLIC-BUGS.md", "public bugs") {
+	for _, row := range table(t, "internal/repotest/PUBLIC-BUGS.md", "public bugs") {
 		listed[row[0][0]] = codes(row[3])
 	}
 	for _, names := range testsOf(t) {
@@ -227,11 +227,11 @@ func TestPublicBugsAreListed(t *testing.T) {
 			}
 			for n, tests := range listed {
 				if slices.Contains(tests, name) != slices.Contains(number.FindAllString(name, -1), n) {
-					t.Errorf("docs/PUBLIC-BUGS.md: %s and line %s do not fit", name, n)
+					t.Errorf("internal/repotest/PUBLIC-BUGS.md: %s and line %s do not fit", name, n)
 				}
 			}
 			if listed[name[4:7]] == nil {
-				t.Errorf("docs/PUBLIC-BUGS.md has no line %s for %s", name[4:7], name)
+				t.Errorf("internal/repotest/PUBLIC-BUGS.md has no line %s for %s", name[4:7], name)
 			}
 		}
 	}

@@ -245,3 +245,17 @@ func (r *reader) rewrite() {
 		r.t.Fatal(err)
 	}
 }
+
+// The README's figures are those of the run in BENCHMARKS.md.
+func TestDocumentedSpeed(t *testing.T) {
+	t.Parallel()
+	measured := prose(t, "docs/BENCHMARKS.md")
+	for _, row := range table(t, readme, "speed") {
+		for i, system := range []string{"onced", "etcd", "redis"} {
+			line := fmt.Sprintf("| %s | %s | %s | %s |", row[0][0], row[1][0], system, strings.TrimSuffix(row[2+i][0], "/s"))
+			if !strings.Contains(measured, line) {
+				t.Errorf("docs/BENCHMARKS.md has no row %s", line)
+			}
+		}
+	}
+}

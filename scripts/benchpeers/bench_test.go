@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"fmt"
-	"math"
 	"net"
 	"os"
 	"os/exec"
@@ -262,72 +261,38 @@ func TestRESP(t *testing.T) {
 	}
 }
 
-// TestEveryTargetIsMeasured fails if a target needs a figure that no round measures.
-func TestEveryTargetIsMeasured(t *testing.T) {
+// TestEveryRatioIsMeasured fails if a ratio needs a figure that no round measures.
+func TestEveryRatioIsMeasured(t *testing.T) {
 	r := results{limits: []limit{{Name: limitF, P50: 1}}}
 	for _, s := range plan {
 		for _, turn := range s.turns {
 			r.figures = append(r.figures, figure{System: turn.system, Work: turn.work, Clients: s.clients, OpsPerSecond: 2, P50: 2, ServerCPU: 2, Flushes: 2})
 		}
 	}
-	for _, x := range targets {
-		if v := x.value(r); math.IsNaN(v) {
-			t.Errorf("%s, %s is not measured", x.ID, x.What)
-		}
-		if x.Aim > 0 && (x.Aim < x.Accept) != x.LowerIsBetter && x.Aim != x.Accept {
-			t.Errorf("%s, %s: to aim at %v is no more than to accept %v", x.ID, x.What, x.Aim, x.Accept)
-		}
-		if v := x.judge([]results{{}}); v.Reached != "" {
-			t.Errorf("%s is reached without a figure", x.ID)
+	for _, x := range ratios {
+		if len(x.values([]results{r, {}})) != 1 {
+			t.Errorf("%s: want a value for a whole round, and none for an empty one", x.What)
 		}
 	}
 }
 
-// TestTargetTable checks the verdicts. A target that was not measured has none.
-func TestTargetTable(t *testing.T) {
+func TestRatioTable(t *testing.T) {
 	figures := []figure{
 		{System: nameOnced, Work: guard, Clients: 64, OpsPerSecond: 20},
 		{System: nameEtcd, Work: guard, Clients: 64, OpsPerSecond: 10},
+		{Round: 1, System: nameOnced, Work: guard, Clients: 64, OpsPerSecond: 5},
+		{Round: 1, System: nameEtcd, Work: guard, Clients: 64, OpsPerSecond: 5},
 		{System: nameOnced, Work: dupBatch, Clients: 16, OpsPerSecond: 9},
 		{System: nameRedis, Work: dupBatch, Clients: 16, OpsPerSecond: 10},
 	}
-	table := (&report{Floors: [][]limit{{}}, Figures: figures}).targetTable()
+	table := (&report{Floors: [][]limit{{}, {}}, Figures: figures}).ratioTable()
 	for _, line := range []string{
-		"| onced | reached |\n",
-		"| **2 x**, 2 to 2 | no |\n",
-		"| **0.9 x**, 0.9 to 0.9 | aim |\n",
+		"| – | – |\n",
+		"| 1.5 x | 1 to 2 |\n",
+		"| 0.9 x | 0.9 to 0.9 |\n",
 	} {
 		if !strings.Contains(table, line) {
 			t.Errorf("no %sin\n%s", line, table)
-		}
-	}
-}
-
-func TestJudge(t *testing.T) {
-	more := target{Accept: 3, Aim: 5}
-	less := target{Accept: 3, Aim: 1, LowerIsBetter: true}
-	for _, c := range []struct {
-		t      target
-		values []float64
-		median float64
-		want   string
-	}{
-		{more, []float64{9, 5, 1}, 5, "aim"},
-		{more, []float64{4.9, 4.9}, 4.9, "accept"},
-		{more, []float64{2, 2, 9}, 2, "no"},
-		{less, []float64{1}, 1, "aim"},
-		{less, []float64{4, 1, 2}, 2, "accept"},
-		{less, []float64{3, 4}, 3.5, "no"},
-		{target{Accept: 3}, []float64{9}, 9, "accept"},
-		{more, []float64{math.NaN(), 4}, 4, "accept"},
-	} {
-		rounds := make([]results, len(c.values))
-		for i, v := range c.values {
-			rounds[i].figures = []figure{{OpsPerSecond: v}}
-		}
-		c.t.value = func(r results) float64 { return r.figures[0].OpsPerSecond }
-		if v := c.t.judge(rounds); v.Reached != c.want || v.Median != c.median {
-			t.Errorf("%v: %+v, want %s", c.values, v, c.want)
 		}
 	}
 }

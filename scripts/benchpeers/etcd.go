@@ -94,7 +94,7 @@ func etcdClaim(t clientv3.Txn, key string, opts ...clientv3.OpOption) clientv3.T
 		Then(clientv3.OpPut(key, claim(key), opts...)).Else(clientv3.OpGet(key))
 }
 
-// etcdGuard is W1: it claims the key, and settles it if nobody has changed it since.
+// etcdGuard is a guarded operation: it claims the key, and settles it if nobody has changed it since.
 // With a lease the key disappears after its ttl; without one it stays until somebody
 // removes it.
 func etcdGuard(ctx context.Context, c *clientv3.Client, key string, lease bool) error {

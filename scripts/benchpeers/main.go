@@ -1,6 +1,6 @@
 // Command benchpeers compares onced with etcd, Redis and PostgreSQL on this machine. It
-// measures them alternately in the same run, and checks the ratios against the
-// project's targets. scripts/bench.sh peers and floor run it. docs/BENCHMARKS.md
+// measures them alternately in the same run, and prints the ratios.
+// scripts/bench.sh peers and floor run it. docs/BENCHMARKS.md
 // explains what each system does, and why. It needs Linux.
 package main
 

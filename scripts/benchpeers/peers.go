@@ -145,7 +145,7 @@ type tables struct{ name, body string }
 func (r *report) blocks() []tables {
 	return []tables{
 		{"machine", r.machineLines()},
-		{"targets", r.targetTable()},
+		{"ratios", r.ratioTable()},
 		{"figures", r.figureTable() + "\n" + r.errorLines()},
 		{"floor", floorTable(r.Floors)},
 	}

@@ -134,7 +134,7 @@ const (
 	readRow   = `SELECT settled, response FROM guarded WHERE key = $1`
 )
 
-// guardRow is W1 on one connection. It needs two transactions, because the guarded work
+// guardRow is a guarded operations on one connection. It needs two transactions, because the guarded work
 // happens between them.
 func guardRow(ctx context.Context, c *pgx.Conn, key string) error {
 	var token string

@@ -125,7 +125,7 @@ func (r *redis) load(ctx context.Context, w work) (load, error) {
 	}, nil
 }
 
-// guard is W1: SET NX, and then the commit.
+// guard is a guarded operation: SET NX, and then the commit.
 func (c *resp) guard(commit func(key string)) bench.Op {
 	return func(ctx context.Context) (int, error) {
 		key := freshKey()
@@ -137,7 +137,7 @@ func (c *resp) guard(commit func(key string)) bench.Op {
 	}
 }
 
-// guardPipeline runs W1 50 times, with a pipeline of claims and one of commits.
+// guardPipeline runs a guarded operation 50 times, with a pipeline of claims and one of commits.
 func (c *resp) guardPipeline(ctx context.Context) (int, error) {
 	var keys [batch]string
 	for i := range keys {

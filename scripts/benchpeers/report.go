@@ -31,7 +31,7 @@ type idleUsage struct {
 	CPU    float64 `json:"cpu"` // fraction of one core
 }
 
-// rounds groups the figures for the targets.
+// rounds groups the figures for the ratios.
 func (r *report) rounds() []results {
 	all := make([]results, len(r.Floors))
 	for i := range all {
@@ -45,27 +45,17 @@ func (r *report) rounds() []results {
 	return all
 }
 
-// targetTable compares the figures with the targets.
-func (r *report) targetTable() string {
+// ratioTable lists the ratios, each with its lowest and highest round.
+func (r *report) ratioTable() string {
 	var b strings.Builder
-	b.WriteString("| target | figure | accept | aim | onced | reached |\n|---|---|---|---|---|---|\n")
+	b.WriteString("| onced | median | rounds |\n|---|---|---|\n")
 	rounds := r.rounds()
-	for _, t := range targets {
-		sign := "≥ "
-		if t.LowerIsBetter {
-			sign = "≤ "
-		}
-		aim := "–"
-		if t.Aim > 0 {
-			aim = sign + with(t.Aim, t.Unit)
-		}
-		fmt.Fprintf(&b, "| %s | %s | %s | %s |", t.ID, t.What, sign+with(t.Accept, t.Unit), aim)
-		if v := t.judge(rounds); v.Reached == "" {
-			b.WriteString(" – | – |")
+	for _, t := range ratios {
+		if v := t.values(rounds); len(v) == 0 {
+			fmt.Fprintf(&b, "| %s | – | – |\n", t.What)
 		} else {
-			fmt.Fprintf(&b, " **%s**, %s to %s | %s |", with(v.Median, t.Unit), short(v.Lowest), short(v.Highest), v.Reached)
+			fmt.Fprintf(&b, "| %s | %s | %s to %s |\n", t.What, with(median(v), t.Unit), short(v[0]), short(v[len(v)-1]))
 		}
-		b.WriteString("\n")
 	}
 	return b.String()
 }

@@ -14,7 +14,7 @@ import (
 const (
 	keyBytes    = 40  // of each key
 	valueBytes  = 64  // of each recorded response
-	duplicates  = 512 // number of committed keys for the duplicates of W2
+	duplicates  = 512 // number of committed keys for duplicates
 	batch       = 50  // operations in a batch or pipeline
 	ttlMillis   = "86400000"
 	ttlSeconds  = 24 * 60 * 60
@@ -25,15 +25,15 @@ const (
 type work string
 
 const (
-	guard        work = "W1"            // reserve a new key, then commit it
-	guardHonest  work = "W1, all of it" // with everything that the cheapest way leaves out
-	reserve      work = "reserve"       // half of W1
-	duplicate    work = "W2"            // read the outcome of a committed key
-	duplicateTxn work = "W2 as a claim" // the same, with the call that would claim the key
-	guardBatch   work = "W1 in batches" // or pipelines
-	dupBatch     work = "W2 in batches" // or pipelines
-	guardAny     work = "W1, any node"  // clients are spread over all nodes
-	duplicateAny work = "W2, any node"  //
+	guard        work = "guarded operation"             // reserve a new key, then commit it
+	guardHonest  work = "guarded operation, complete"   // with everything that the cheapest way leaves out
+	reserve      work = "reserve"                       // its first half
+	duplicate    work = "duplicate"                     // read the outcome of a committed key
+	duplicateTxn work = "duplicate as a claim"          // the same, with the call that would claim the key
+	guardBatch   work = "guarded operations in batches" // or pipelines
+	dupBatch     work = "duplicates in batches"         // or pipelines
+	guardAny     work = "guarded operation, any node"   // clients are spread over all nodes
+	duplicateAny work = "duplicate, any node"           //
 )
 
 // load is what the clients do to a system. start returns the operation of one client,
@@ -89,7 +89,7 @@ func claim(key string) string { return "pending:" + key[6:22] }
 // response is the recorded outcome: 64 bytes of JSON.
 const response = `"0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcd"`
 
-// kept are the keys that W2 reads.
+// kept are the keys that duplicates read.
 type kept []string
 
 // commit creates the keys once, with a function that reserves and commits one key.
@@ -97,7 +97,7 @@ func (k *kept) commit(ctx context.Context, one func(ctx context.Context, key str
 	for len(*k) < duplicates {
 		key := freshKey()
 		if err := one(ctx, key); err != nil {
-			return fmt.Errorf("a key for W2: %w", err)
+			return fmt.Errorf("a key for duplicates: %w", err)
 		}
 		*k = append(*k, key)
 	}

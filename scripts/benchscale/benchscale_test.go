@@ -35,38 +35,19 @@ go_memstats_alloc_bytes 1.114592e+06
 	}
 }
 
-func TestReached(t *testing.T) {
-	t.Parallel()
-	var all table
-	all.add("", 1, times, "")
-	all.target("", "", 10, times, 20, 10, "")
-	all.target("", "", 20, times, 20, 10, "")
-	all.target("", "", 20.1, times, 20, 10, "")
-	all.floor("", "", 1, times, 0.9, 1, "")
-	all.floor("", "", 0.9, times, 0.9, 1, "")
-	all.floor("", "", 0.89, times, 0.9, 1, "")
-	var got []string
-	for _, f := range all.figures {
-		got = append(got, f.reached())
-	}
-	if want := []string{"", "aim", "accept", "no", "aim", "accept", "no"}; !slices.Equal(got, want) {
-		t.Errorf("%q, want %q", got, want)
-	}
-}
-
 func TestMarkdown(t *testing.T) {
 	t.Parallel()
 	var all table
-	all.add("W1", 12345.6, perSecond, "a note")
-	all.target("G20", "gap", 2.111, times, 2.5, 2, "")
-	all.floor("G24", "rate", 0.5, times, 0.9, 1, "")
+	all.add("guarded operation", 12345.6, perSecond, "a note")
+	all.add("gap", 2.111, times, "")
+	all.add("rate", 0.5, times, "")
 	want := `Where.
 
-| target | figure | measured | accept | aim | reached | |
-|---|---|---:|---:|---:|---|---|
-|  | W1 | 12,346/s |  |  |  | a note |
-| G20 | gap | 2.11x | ≤ 2.50x | ≤ 2.00x | accept |  |
-| G24 | rate | 0.5x | ≥ 0.9x | ≥ 1.00x | no |  |
+| figure | measured | note |
+|---|---:|---|
+| guarded operation | 12,346/s | a note |
+| gap | 2.11x |  |
+| rate | 0.5x |  |
 `
 	if got := all.markdown("Where."); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)

@@ -35,8 +35,8 @@ func (r *runner) failover(ctx context.Context) error {
 	}
 	note := fmt.Sprintf("of an election timeout of %s, %d times; calls that began after the kill, at the two that are left", electionTimeout, r.failovers)
 	worst := quantile(gaps, 1)
-	r.table.target("G20", "kill -9 of the leader to the next success, median", median(gaps), times, 2.5, 2, note)
-	r.table.target("G20", "worst", worst, times, 4, 2, number(worst*ms(electionTimeout), milliseconds))
+	r.table.add("kill -9 of the leader to the next success, median", median(gaps), times, note)
+	r.table.add("worst", worst, times, number(worst*ms(electionTimeout), milliseconds))
 
 	var handGaps, calm []float64
 	operations, refused := 0, 0
@@ -50,10 +50,10 @@ func (r *runner) failover(ctx context.Context) error {
 		operations, refused = operations+h.operations, refused+h.refused
 	}
 	worst = quantile(handGaps, 1)
-	r.table.target("G22", "hand-over under load: longest time without a success, median", median(handGaps), milliseconds, 50, 10,
+	r.table.add("hand-over under load: longest time without a success, median", median(handGaps), milliseconds,
 		fmt.Sprintf("SIGTERM of the leader, %d times, %d clients; worst %s; without one: %s",
 			r.handovers, handOverClients, number(worst, milliseconds), number(median(calm), milliseconds)))
-	r.table.target("G22", "operations refused in it", float64(refused), count, 0, 0, fmt.Sprintf("of %s operations, each request sent once, to a node whose last /readyz was 200", number(float64(operations), count)))
+	r.table.add("operations refused in it", float64(refused), count, fmt.Sprintf("of %s operations, each request sent once, to a node whose last /readyz was 200", number(float64(operations), count)))
 	return r.drop(c)
 }
 

@@ -15,7 +15,7 @@ type grown struct {
 	c    *cluster
 }
 
-// growth measures W1 on clusters of different sizes, alternately, because the speed of
+// growth measures guarded operations on clusters of different sizes, alternately, because the speed of
 // the machine changes from minute to minute. The small cluster is created anew each
 // time, because a round makes it several times as large.
 func (r *runner) growth(ctx context.Context) error {
@@ -35,7 +35,7 @@ func (r *runner) growth(ctx context.Context) error {
 		}
 		rates[size] = append(rates[size], res.OpsPerSecond)
 		tails[size] = append(tails[size], res.LatencyMs.P99)
-		r.say("growth: W1 over %s records: %.0f a second, p99 %.1f ms", sized(size), res.OpsPerSecond, res.LatencyMs.P99)
+		r.say("growth: guarded operations over %s records: %.0f a second, p99 %.1f ms", sized(size), res.OpsPerSecond, res.LatencyMs.P99)
 		return nil
 	}
 	for range r.rounds {
@@ -56,7 +56,7 @@ func (r *runner) growth(ctx context.Context) error {
 		}
 	}
 	rate, tail := median(rates[smallSize]), median(tails[smallSize])
-	r.table.add("W1 over 10k records", rate, perSecond, "three nodes, 64 clients at the leader; the sizes in turn")
+	r.table.add("guarded operations over 10k records", rate, perSecond, "three nodes, 64 clients at the leader; the sizes in turn")
 	r.table.add("p99 of it", tail, milliseconds, "")
 	for _, g := range r.grown {
 		if err := r.room(ctx, g); err != nil {
@@ -66,8 +66,8 @@ func (r *runner) growth(ctx context.Context) error {
 			continue
 		}
 		now, nowTail := median(rates[g.size]), median(tails[g.size])
-		r.table.floor("G24", fmt.Sprintf("W1 over %s against 10k", sized(g.size)), now/rate, times, 0.9, 1, number(now, perSecond))
-		r.table.target("G24", fmt.Sprintf("p99 over %s against 10k", sized(g.size)), nowTail/tail, times, 1.2, 1, number(nowTail, milliseconds))
+		r.table.add(fmt.Sprintf("guarded operations over %s against 10k", sized(g.size)), now/rate, times, number(now, perSecond))
+		r.table.add(fmt.Sprintf("p99 over %s against 10k", sized(g.size)), nowTail/tail, times, number(nowTail, milliseconds))
 	}
 	return nil
 }
@@ -98,7 +98,7 @@ func (r *runner) room(ctx context.Context, g *grown) error {
 	}
 	r.table.add("disk of a node at "+sized(g.size), median(state)+median(log), megabytes,
 		fmt.Sprintf("the state %s, the log %s", number(median(state), megabytes), number(median(log), megabytes)))
-	r.table.target("G16", "memory of a node at "+sized(g.size), quantile(all, 1), megabytes, 800, 500,
+	r.table.add("memory of a node at "+sized(g.size), quantile(all, 1), megabytes,
 		fmt.Sprintf("the process, all of it, after the load; the most of three, the least is %s", number(quantile(all, 0), megabytes)))
 	return nil
 }
@@ -123,8 +123,8 @@ func (r *runner) grownRestarts(ctx context.Context) error {
 			r.say("growth: restart at %s: %.2f s", sized(g.size), took.Seconds())
 			all = append(all, took.Seconds())
 		}
-		r.table.target("G19", fmt.Sprintf("restart at %s, kill -9 to ready", sized(g.size)), median(all), seconds, 3, 1,
-			fmt.Sprintf("median of %d; the target is for 5M", len(all)))
+		r.table.add(fmt.Sprintf("restart at %s, kill -9 to ready", sized(g.size)), median(all), seconds,
+			fmt.Sprintf("median of %d", len(all)))
 		if err := r.drop(g.c); err != nil {
 			return err
 		}

@@ -39,7 +39,7 @@ func (r *runner) hotKey(ctx context.Context) error {
 		rates = append(rates, beside.OpsPerSecond/alone.OpsPerSecond)
 		r.say("hotkey: p99 %.1f ms alone, %.1f ms beside a storm of %d", alone.LatencyMs.P99, beside.LatencyMs.P99, stormers)
 	}
-	r.table.target("", fmt.Sprintf("%d clients storm one key: p99 of W1 on other keys", stormers), median(tails), times, 2, 1,
+	r.table.add(fmt.Sprintf("%d clients storm one key: p99 of guarded operations on other keys", stormers), median(tails), times,
 		fmt.Sprintf("%d clients over all nodes, with the storm against without; %s of the rate", clients, number(median(rates), times)))
 	return r.drop(c)
 }

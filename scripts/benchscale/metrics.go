@@ -73,7 +73,7 @@ func (a applied) add(b applied, times float64) {
 }
 
 // quantile returns, in seconds, the smallest bound that a fraction q of the entries did
-// not exceed. Without entries it returns infinity, so that no target is reached.
+// not exceed. Without entries it returns infinity, which nobody takes for a good figure.
 func (a applied) quantile(q float64) float64 {
 	for _, le := range slices.Sorted(maps.Keys(a)) {
 		if a[le] > 0 && a[le] >= q*a[math.Inf(1)] {

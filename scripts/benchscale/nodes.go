@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// compareNodes measures W1 and W2 on clusters with different numbers of nodes,
+// compareNodes measures guarded operations and duplicates on clusters with different numbers of nodes,
 // alternately. Then it measures how a node catches up.
 func (r *runner) compareNodes(ctx context.Context) error {
 	var all []*cluster
@@ -26,12 +26,12 @@ func (r *runner) compareNodes(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			r.say("nodes: %s, W1 %.0f a second, p99 %.1f ms", name, res.OpsPerSecond, res.LatencyMs.P99)
+			r.say("nodes: %s, guarded operations %.0f a second, p99 %.1f ms", name, res.OpsPerSecond, res.LatencyMs.P99)
 			w1[i] = kind{append(w1[i].rates, res.OpsPerSecond), append(w1[i].middles, res.LatencyMs.P50), append(w1[i].tails, res.LatencyMs.P99)}
 			if res, err = r.w2(ctx, c); err != nil {
 				return err
 			}
-			r.say("nodes: %s, W2 %.0f a second, p99 %.1f ms", name, res.OpsPerSecond, res.LatencyMs.P99)
+			r.say("nodes: %s, duplicates %.0f a second, p99 %.1f ms", name, res.OpsPerSecond, res.LatencyMs.P99)
 			w2[i] = kind{append(w2[i].rates, res.OpsPerSecond), append(w2[i].middles, res.LatencyMs.P50), append(w2[i].tails, res.LatencyMs.P99)}
 		}
 	}
@@ -40,7 +40,7 @@ func (r *runner) compareNodes(ctx context.Context) error {
 			what  string
 			kind  kind
 			where string
-		}{{"W1", w1[i], "at the leader"}, {"W2", w2[i], "spread over all nodes"}} {
+		}{{"guarded operations", w1[i], "at the leader"}, {"duplicates", w2[i], "spread over all nodes"}} {
 			r.table.add(fmt.Sprintf("%s on %s", k.what, nodeCount(n)), median(k.kind.rates), perSecond, fmt.Sprintf("64 clients %s; p50 %s, p99 %s",
 				k.where, number(median(k.kind.middles), milliseconds), number(median(k.kind.tails), milliseconds)))
 		}

@@ -94,7 +94,7 @@ func (p *plan) set(records, nodes, only string, rest []string) (err error) {
 }
 
 // sweepSize is how many records expire at once, and how many a node misses: the largest
-// size up to a million, for which the targets are defined.
+// size up to a million.
 func (p *plan) sweepSize() int {
 	size := p.records[0]
 	for _, n := range p.records {
@@ -134,8 +134,8 @@ func (r *runner) all(ctx context.Context) error {
 		}
 	}
 	if r.saturated > 0 {
-		r.table.target("G21", fmt.Sprintf("elections in %.1f minutes at saturation", r.saturated.Minutes()), r.elections, count, 0, 0,
-			"all throughput runs and fillings; the target is for ten minutes")
+		r.table.add(fmt.Sprintf("elections in %.1f minutes at saturation", r.saturated.Minutes()), r.elections, count,
+			"all throughput runs and fillings")
 	}
 	return nil
 }
@@ -161,7 +161,7 @@ func (r *runner) say(format string, args ...any) {
 // setting returns the paragraph above the table.
 func (r *runner) setting() string {
 	return fmt.Sprintf("Measured %s at %s, in %s: %d cores, %s, load generator and all nodes on this one machine, %s, fsync on, default settings "+
-		"unless a line says otherwise; key 40 bytes, response 64. W1 is reserve and commit, W2 the reserve of a committed key. Medians of %d.",
+		"unless a line says otherwise; key 40 bytes, response 64. Medians of %d.",
 		r.began.UTC().Format(time.DateOnly), revision(), time.Since(r.began).Round(time.Second), runtime.NumCPU(), processor(), r.fileSystem, r.rounds)
 }
 

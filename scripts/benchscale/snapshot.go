@@ -56,11 +56,7 @@ func (r *runner) snapshots(ctx context.Context, g *grown) error {
 	slowest := quantile(written, 1)
 	what := fmt.Sprintf("writing a snapshot of %s, synced", sized(g.size))
 	note := fmt.Sprintf("median of %d on three nodes, some at the same time; worst %s", len(written), number(slowest, seconds))
-	if g.size <= 1_000_000 {
-		r.table.target("G19", what, median(written), seconds, 0.5, 0.1, note)
-	} else {
-		r.table.add(what, median(written), seconds, note)
-	}
+	r.table.add(what, median(written), seconds, note)
 	during, beside, failed := k.split(spans)
 	if failed > 0 {
 		r.say("growth: %d calls failed beside snapshots", failed)
@@ -72,9 +68,9 @@ func (r *runner) snapshots(ctx context.Context, g *grown) error {
 	}
 	entries.add(before, -1)
 	note = fmt.Sprintf("at most; of %.0f log entries, on three nodes", entries[math.Inf(1)])
-	r.table.target("G18", what+": p99 of applying an entry", 1000*entries.quantile(0.99), milliseconds, 5, 1, note)
-	r.table.target("G18", what+": worst", 1000*entries.quantile(1), milliseconds, 10, 3, note)
-	r.stall("G18", what, during, beside)
+	r.table.add(what+": p99 of applying an entry", 1000*entries.quantile(0.99), milliseconds, note)
+	r.table.add(what+": worst", 1000*entries.quantile(1), milliseconds, note)
+	r.stall(what, during, beside)
 	return nil
 }
 
@@ -95,12 +91,12 @@ func (c *cluster) applied(ctx context.Context, entry string) (applied, error) {
 // stall adds how an event affected guarded operations: how much slower the slow calls
 // were than the slow calls without it, and how much slower the slowest call was than a
 // typical one.
-func (r *runner) stall(goal, what string, during, beside []time.Duration) {
+func (r *runner) stall(what string, during, beside []time.Duration) {
 	with, without := ms(quantile(during, 0.99)), ms(quantile(beside, 0.99))
-	r.table.target(goal, what+": p99 of W1 added", max(0, with-without), milliseconds, 5, 1,
+	r.table.add(what+": p99 of guarded operations added", max(0, with-without), milliseconds,
 		fmt.Sprintf("%s instead of %s; %d a second over all nodes, %d beside it", number(with, milliseconds), number(without, milliseconds), besideRate, len(during)))
 	worst, usual := ms(quantile(during, 1)), ms(median(beside))
-	r.table.target(goal, what+": worst W1, less a usual one", max(0, worst-usual), milliseconds, 20, 5,
+	r.table.add(what+": worst guarded operation, less a usual one", max(0, worst-usual), milliseconds,
 		fmt.Sprintf("%s; usual %s, worst without %s", number(worst, milliseconds), number(usual, milliseconds), number(ms(quantile(beside, 1)), milliseconds)))
 }
 

@@ -76,11 +76,11 @@ func (r *runner) sweep(ctx context.Context) error {
 	}
 	r.table.add("removal of "+size+" at once, to the last", swept.to.Sub(swept.from).Seconds(), seconds,
 		fmt.Sprintf("%.0f sweeps on three nodes, beside the calls", entries[math.Inf(1)]))
-	r.table.target("G25", "removal of "+size+": p99 of applying a sweep", 1000*entries.quantile(0.99), milliseconds, 5, 1, "at most, on three nodes")
-	r.table.target("G25", "removal of "+size+": worst", 1000*entries.quantile(1), milliseconds, 5, 1, "at most, on three nodes")
+	r.table.add("removal of "+size+": p99 of applying a sweep", 1000*entries.quantile(0.99), milliseconds, "at most, on three nodes")
+	r.table.add("removal of "+size+": worst", 1000*entries.quantile(1), milliseconds, "at most, on three nodes")
 	during, beside, failed := k.split([]span{swept})
 	r.failed(failed)
-	r.stall("G25", "expiry and removal of "+size, during, beside)
+	r.stall("expiry and removal of "+size, during, beside)
 	return r.drop(c)
 }
 

@@ -20,37 +20,12 @@ const (
 	count        unit = ""
 )
 
-// figure is a line of the table. Accept and aim are the limits of the target with that
-// name. They are upper limits, or lower limits if higher is better. All three are empty
-// for a figure without a target.
+// figure is a line of the table.
 type figure struct {
-	goal        string
-	what        string
-	value       float64
-	unit        unit
-	higher      bool
-	hasTarget   bool
-	accept, aim float64
-	note        string
-}
-
-// reached returns the better limit that the figure keeps.
-func (f figure) reached() string {
-	keeps := func(bound float64) bool {
-		if f.higher {
-			return f.value >= bound
-		}
-		return f.value <= bound
-	}
-	switch {
-	case !f.hasTarget:
-		return ""
-	case keeps(f.aim):
-		return "aim"
-	case keeps(f.accept):
-		return "accept"
-	}
-	return "no"
+	what  string
+	value float64
+	unit  unit
+	note  string
 }
 
 // number returns v with three significant digits and its unit.
@@ -88,37 +63,17 @@ func grouped(s string) string {
 // table has the figures in the order in which they were added.
 type table struct{ figures []figure }
 
-// add adds a figure without a target.
 func (t *table) add(what string, value float64, u unit, note string) {
 	t.figures = append(t.figures, figure{what: what, value: value, unit: u, note: note})
-}
-
-// target adds a figure that should be at most accept, or better at most aim.
-func (t *table) target(goal, what string, value float64, u unit, accept, aim float64, note string) {
-	t.figures = append(t.figures, figure{goal: goal, what: what, value: value, unit: u, hasTarget: true, accept: accept, aim: aim, note: note})
-}
-
-// floor adds a figure that should be at least accept, or better at least aim.
-func (t *table) floor(goal, what string, value float64, u unit, accept, aim float64, note string) {
-	t.target(goal, what, value, u, accept, aim, note)
-	t.figures[len(t.figures)-1].higher = true
 }
 
 // markdown returns the table, below a paragraph that describes the machine and the run.
 func (t *table) markdown(setting string) string {
 	var b strings.Builder
 	b.WriteString(setting)
-	b.WriteString("\n\n| target | figure | measured | accept | aim | reached | |\n|---|---|---:|---:|---:|---|---|\n")
+	b.WriteString("\n\n| figure | measured | note |\n|---|---:|---|\n")
 	for _, f := range t.figures {
-		accept, aim := "", ""
-		if f.hasTarget {
-			sign := "≤ "
-			if f.higher {
-				sign = "≥ "
-			}
-			accept, aim = sign+number(f.accept, f.unit), sign+number(f.aim, f.unit)
-		}
-		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | %s | %s |\n", f.goal, f.what, number(f.value, f.unit), accept, aim, f.reached(), f.note)
+		fmt.Fprintf(&b, "| %s | %s | %s |\n", f.what, number(f.value, f.unit), f.note)
 	}
 	return b.String()
 }
