@@ -133,7 +133,9 @@ func (t *terminal) end(test *testing.T) {
 				test.Errorf("Ctrl-C did not end %s within %v", t.cmd.Args[2], endTimeout)
 			}
 		}
-		if test != nil && t.err != nil {
+		// After Ctrl-C go run exits with 1. It names the program's own status if that is not 0.
+		clean := t.err == nil || strings.HasPrefix(t.cmd.Args[2], "go run ") && !regexp.MustCompile(`(?m)^(exit status|signal:) `).MatchString(t.errors())
+		if test != nil && !clean {
 			test.Errorf("after Ctrl-C %s ended with %v\n%s", t.cmd.Args[2], t.err, t.errors())
 		}
 	})
