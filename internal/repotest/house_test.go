@@ -36,13 +36,14 @@ var arrows = map[string][]string{
 	"internal/bench":         {"idem", "internal/pki"},
 	"internal/build":         {},
 	"internal/chaos":         {"idem", "internal/pki"},
+	"internal/docblock":      {},
 	"internal/events":        {"idem", "fsm"},
 	"internal/nodetest":      {},
 	"internal/openapitest":   {},
 	"internal/repotest":      {},
 	"cmd/onced":              {"idem", "fsm", "cluster", "httpapi", "client", "gateway", "internal/bench", "internal/build", "internal/gatewayserver", "internal/pki", "internal/backup", "internal/netaddr", "internal/cmdline", "internal/server", "internal/clusterdir", "internal/apicall"},
-	"cmd/onced-chaos":        {"internal/build", "internal/chaos"},
-	"scripts":                {"idem", "fsm", "cluster", "internal/bench"},
+	"cmd/onced-chaos":        {"internal/build", "internal/chaos", "internal/docblock"},
+	"scripts":                {"idem", "fsm", "cluster", "internal/bench", "internal/docblock"},
 	"e2e":                    {"idem", "fsm", "cluster", "httpapi"},
 	// What a reader copies: a program of its own that links the client or the
 	// middleware.
