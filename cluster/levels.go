@@ -12,6 +12,7 @@ import (
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/oldrelease"
 )
 
 const (
@@ -33,6 +34,11 @@ func (c Config) checkLevel() error {
 		return nil
 	}
 	id, err := readIdentity(filepath.Join(c.DataDir, identityFile))
+	if id.Level == 0 { // e7d9c7e had no levels
+		if err := oldrelease.Check(c.DataDir); err != nil {
+			return storage.Refusef("%w", err)
+		}
+	}
 	if err != nil {
 		return nil // openIdentity says what is wrong
 	}

@@ -21,12 +21,13 @@ const module = "github.com/onced/onced"
 var arrows = map[string][]string{
 	"idem":                   {},
 	"fsm":                    {"idem"},
-	"cluster":                {"idem", "fsm", "internal/events", "internal/pki"},
+	"cluster":                {"idem", "fsm", "internal/events", "internal/pki", "internal/oldrelease"},
 	"httpapi":                {"idem", "fsm", "internal/events"},
 	"internal/apicall":       {"idem", "internal/pki"},
 	"client":                 {"idem", "internal/apicall", "internal/pki"},
 	"gateway":                {"client", "idem"},
 	"internal/gatewayserver": {"gateway", "client", "idem"},
+	"internal/oldrelease":    {},
 	"internal/pki":           {},
 	"internal/backup":        {"idem", "fsm", "cluster"},
 	"internal/netaddr":       {},
@@ -43,7 +44,7 @@ var arrows = map[string][]string{
 	"internal/repotest":      {},
 	"cmd/onced":              {"idem", "fsm", "cluster", "httpapi", "client", "gateway", "internal/bench", "internal/build", "internal/gatewayserver", "internal/pki", "internal/backup", "internal/netaddr", "internal/cmdline", "internal/server", "internal/clusterdir", "internal/apicall"},
 	"cmd/onced-chaos":        {"internal/build", "internal/chaos", "internal/docblock"},
-	"scripts":                {"idem", "fsm", "cluster", "internal/bench", "internal/docblock"},
+	"scripts":                {"idem", "fsm", "cluster", "internal/bench", "internal/docblock", "internal/oldrelease"},
 	"e2e":                    {"idem", "fsm", "cluster", "httpapi"},
 	// What a reader copies: a program of its own that links the client or the
 	// middleware.
