@@ -27,7 +27,7 @@ func main() {
 	kills := flag.Int("kills", 1, "times the leader is killed")
 	rounds := flag.Int("rolling", 1, "rounds of a rolling restart")
 	older := flag.String("old", "", "binary of the version before; with -new: an upgrade, and nothing else")
-	newer := flag.String("new", "", "binary of the new version, built with the tag nextlevel")
+	newer := flag.String("new", "", "binary of the new version")
 	flag.Parse()
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer cancel()

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -10,6 +11,9 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/idem"
 )
 
 // upgrade changes the binary of the nodes one by one under load: up, down, up and
@@ -21,6 +25,11 @@ func (c *cluster) upgrade(ctx context.Context, older, newer string, clients int)
 	if err := c.start(); err != nil {
 		return "", err
 	}
+	level, err := c.activeLevel(ctx)
+	if err != nil {
+		return "", err
+	}
+	rises := level < fsm.Level
 	runs := []string{older, older, older} // the binary of each node
 	acked, err := c.underLoad(ctx, clients, func(ctx context.Context, r *roller) error {
 		for _, bin := range []string{newer, older, newer} {
@@ -29,13 +38,16 @@ func (c *cluster) upgrade(ctx context.Context, older, newer string, clients int)
 				if err := c.change(ctx, r, n, runs); err != nil {
 					return err
 				}
-				if bin == newer {
+				if bin == newer && rises {
 					if err := c.asksForNew(ctx, n, http.StatusConflict); err != nil {
 						return err
 					}
 				}
 			}
 			fmt.Println("upgrade: all nodes run", bin)
+		}
+		if !rises {
+			return nil
 		}
 		if err := c.finish(ctx); err != nil {
 			return err
@@ -53,8 +65,10 @@ func (c *cluster) upgrade(ctx context.Context, older, newer string, clients int)
 	if err := c.sameHashes(ctx); err != nil {
 		return "", err
 	}
-	if err := c.refusesOlder(older); err != nil {
-		return "", err
+	if rises {
+		if err := c.refusesOlder(older); err != nil {
+			return "", err
+		}
 	}
 	if err := verify(ctx, c.endpoints, acked); err != nil {
 		return "", err
@@ -87,9 +101,9 @@ func (c *cluster) change(ctx context.Context, r *roller, n int, runs []string) e
 	return fmt.Errorf("n%d never came to lead", n+1)
 }
 
-// asksForNew sends node n a call that needs the new version.
+// asksForNew sends node n a call that needs feature level 3.
 func (c *cluster) asksForNew(ctx context.Context, n, want int) error {
-	body := fmt.Sprintf(`{"key":"next-%d-%d","operation":"next-level"}`, n, time.Now().UnixNano())
+	body := fmt.Sprintf(`{"key":"next-%d-%d","redriveFor":"10m"}`, n, time.Now().UnixNano())
 	status, reply, err := post(ctx, c.endpoints[n]+"/v1/namespaces/default/reserve", []byte(body))
 	if err != nil {
 		return err
@@ -98,6 +112,21 @@ func (c *cluster) asksForNew(ctx context.Context, n, want int) error {
 		return fmt.Errorf("the new operation on n%d is answered %d, not %d: %s", n+1, status, want, reply)
 	}
 	return nil
+}
+
+func (c *cluster) activeLevel(ctx context.Context) (uint32, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.endpoints[0]+"/v1/cluster", nil)
+	if err != nil {
+		return 0, err
+	}
+	res, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return 0, err
+	}
+	defer res.Body.Close()
+	var status struct{ Upgrade idem.Upgrade }
+	err = json.NewDecoder(res.Body).Decode(&status)
+	return status.Upgrade.Active, err
 }
 
 func (c *cluster) finish(ctx context.Context) error {
