@@ -2409,6 +2409,9 @@ components:
       properties:
         removed: {type: integer, minimum: 0, description: How many records it removed.}
         more: {type: boolean, description: More records are due and were left to the next sweep.}
+        dropped: {type: integer, minimum: 0, deprecated: true, description: The former name of `removed`.}
+        tombstoned: {type: integer, minimum: 0, deprecated: true, description: "Always 0: the end of a ttl needs no sweep."}
+        remaining: {type: integer, minimum: 0, deprecated: true, description: "Use `more`. The due records that are left, counted up to 10,000."}
     Role: {type: string, enum: [read, write, operator, admin], description: Each role includes the rights of those before it.}
     CredentialList:
       type: object

@@ -15,6 +15,7 @@ type sweepBody struct {
 type sweepAnswer struct {
 	Removed int  `json:"removed"` // records
 	More    bool `json:"more"`    // more records are due; the next sweep removes them
+	formerSweep
 }
 
 // serveSweep runs one sweep now, with the same limits as the leader's periodic ones.
@@ -35,6 +36,6 @@ func (c *call) serveSweep() *reply {
 		return rep
 	}
 	rep = res.reply()
-	rep.body = &sweepAnswer{res.result.Removed, res.result.More}
+	rep.body = &sweepAnswer{res.result.Removed, res.result.More, c.formerSweepOf(rep.index, res.result.Removed, res.result.More)}
 	return rep
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,6 +27,7 @@ type runOptions struct {
 	keep      bool
 	format    string
 	updateDoc string
+	commit    string
 }
 
 func runCommand(onced *string) *cobra.Command {
@@ -77,6 +79,8 @@ the answers, a picture; and says what to type to run it again.`,
 	f.BoolVar(&o.Plaintext, "plaintext", false, "no TLS between the nodes and with clients")
 	f.DurationVar(&o.CheckWithin, "check-within", chaos.CheckTime, "how long the check may take; what it does not decide fails the run")
 	f.StringVar(&o.updateDoc, "update-doc", "", "FILE#BLOCK: put the tables of a run that passed into that block of a document; FILE#BLOCK/NAME: only one row, as in docs/RELIABILITY.md")
+	f.StringVar(&o.updateDoc, "update-doc", "", "FILE#BLOCK: put the tables of a run that passed into that block of a document")
+	addFormerFlags(cmd, &o)
 	return cmd
 }
 
@@ -133,6 +137,7 @@ func (o *runOptions) run(cmd *cobra.Command) (err error) {
 	if err != nil {
 		return o.notMade(cmd.Context(), err, made)
 	}
+	report.Commit = cmp.Or(o.commit, report.Commit)
 	for _, reason := range report.Reasons {
 		o.Progress("wrong: %s", reason)
 	}

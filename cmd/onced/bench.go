@@ -115,6 +115,7 @@ Ctrl-C ends the run early, with the figures so far.`,
 	o.client.trust.addFlags(cmd)
 	addTokenFlag(cmd, &o.client.tokenFile)
 	o.client.out.addFlag(cmd)
+	addFormerBenchFlags(cmd)
 	o.client.timeout = 1 // not used here, but endpoints requires a timeout above zero
 	_ = cmd.RegisterFlagCompletionFunc("target", cobra.FixedCompletions([]string{"leader", "any", "all"}, cobra.ShellCompDirectiveNoFileComp))
 	return cmd

@@ -128,7 +128,7 @@ Start with a whole cluster in one process. It prints what to try next:
 		cmd.GroupID = "tend"
 		root.AddCommand(cmd)
 	}
-	root.AddCommand(a.explainCommand(), a.configCommand(), a.versionCommand(), a.benchCommand())
+	root.AddCommand(a.explainCommand(), a.configCommand(), a.versionCommand(), a.benchCommand(), a.chaosCommand())
 	return root
 }
 

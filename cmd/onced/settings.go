@@ -52,6 +52,9 @@ file. The output is a file for --config.`,
 				b = append(b, '{')
 			}
 			for i, s := range serverSettings {
+				if s.former != "" {
+					continue
+				}
 				text := values[s.name]
 				if full, err := filepath.Abs(text); s.isPath && text != "" && err == nil {
 					text = full // the output may be saved in another folder
@@ -140,6 +143,7 @@ type setting struct {
 	isBool bool   // a switch: true or false
 	isPath bool   // in a file it is relative to the file's folder
 	usage  string
+	former string // the note for a setting of a former release, which is not shown
 }
 
 var serverSettings = []setting{
@@ -167,6 +171,7 @@ var serverSettings = []setting{
 	{name: "log-format", value: "text", usage: "text or json"},
 	{name: "bootstrap-token-hash", usage: "SHA-256 of the first admin's token, in hexadecimal; ignored once there is an admin. With it, as with TLS, callers need credentials (onced token)"},
 	{name: "insecure", value: "false", isBool: true, usage: "serve on more than loopback without TLS: only on a network whose every host is trusted"},
+	logStoreSetting,
 }
 
 const envPrefix = "ONCED_"
@@ -187,6 +192,7 @@ func addSettingFlags(cmd *cobra.Command, settings []setting) {
 			continue
 		}
 		cmd.Flags().String(s.name, s.value, s.usage)
+		cmd.Flag(s.name).Hidden = s.former != ""
 	}
 }
 
@@ -268,5 +274,6 @@ func loadSettings(cmd *cobra.Command, settings []setting, configFile string, env
 	for _, name := range names {
 		values[name] = strings.TrimSpace(k.String(name))
 	}
-	return values, warnings, nil
+	notes, err := formerSettings(settings, values)
+	return values, append(warnings, notes...), err
 }

@@ -65,6 +65,9 @@ func TestSettingsPrecedence(t *testing.T) {
 func TestSettingsEverySource(t *testing.T) {
 	t.Parallel()
 	for _, s := range serverSettings {
+		if s.former != "" {
+			continue // see former.txtar
+		}
 		value := "x1"
 		if s.isBool {
 			value = "true"

@@ -14,8 +14,7 @@ func (a *app) sweepCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sweep",
 		Short: "Remove now what is due, instead of waiting for the leader's timer",
-		Long: `Do one sweep now: outcomes past their ttl lose their response and keep their
-verdict, and what is past its retention is removed. The leader does this by
+		Long: `Do one sweep now: what is past its retention is removed. The leader does this by
 itself; a sweep by hand is for who waits for room under a quota. An uncertain key
 is never removed.`,
 		Example: "  onced sweep\n  onced sweep --limit 10000",
