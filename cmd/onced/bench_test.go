@@ -20,6 +20,7 @@ func benchNode(t *testing.T, status int, body string) (endpoint string, calls *a
 	t.Helper()
 	calls = &atomic.Int64{}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Onced-Node", "n1")
 		_, _ = io.Copy(io.Discard, r.Body)
 		if r.Method == http.MethodPost {
 			calls.Add(1)
@@ -68,6 +69,7 @@ func TestBenchExitCodes(t *testing.T) {
 	}
 	// It answered once, and then no more.
 	hijack := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Onced-Node", "n1")
 		if r.Method == http.MethodPost {
 			if c, _, err := w.(http.Hijacker).Hijack(); err == nil {
 				c.Close()

@@ -53,6 +53,7 @@ token add ci --role write -n pay
 token rotate ci
 token rm ci
 sweep
+bench lifecycle --for 10ms --warmup 0s
 node add n4=127.0.0.1 --dir FILE
 node remove n2
 node drain n2

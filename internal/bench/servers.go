@@ -2,6 +2,7 @@ package bench
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,7 +22,7 @@ import (
 )
 
 // ErrNoAnswer means that none of the endpoints answered.
-var ErrNoAnswer = errors.New("no endpoint answered")
+var ErrNoAnswer = errors.New("no node of onced answered")
 
 // probeTime limits one question to one endpoint.
 const probeTime = 3 * time.Second
@@ -37,7 +38,7 @@ func get(ctx context.Context, certificates *pki.Source, token, url string) (http
 	if token != "" {
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
-	client := http.Client{}
+	client := http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	if certificates != nil {
 		t := http.DefaultTransport.(*http.Transport).Clone()
 		certificates.Use(t, &net.Dialer{})
@@ -109,11 +110,11 @@ func Leader(ctx context.Context, certificates *pki.Source, token string, endpoin
 func Answering(ctx context.Context, certificates *pki.Source, endpoints []string) error {
 	var cause error
 	for _, e := range endpoints {
-		if _, _, err := get(ctx, certificates, "", e+"/healthz"); err == nil {
+		header, _, err := get(ctx, certificates, "", e+"/healthz")
+		if err == nil && header.Get("Onced-Node") != "" {
 			return nil
-		} else {
-			cause = err
 		}
+		cause = cmp.Or(err, fmt.Errorf("the answer of %s has no header Onced-Node", e))
 	}
 	return fmt.Errorf("%w: %w", ErrNoAnswer, cause)
 }
