@@ -105,8 +105,8 @@ func refusesCaller(status int) bool {
 }
 
 // actionFor returns the action for a status: that of a rule for the status, then of a
-// rule for its class, then the default.
-func actionFor(rules []StatusRule, status int) Action {
+// rule for its class, or else usual.
+func actionFor(rules []StatusRule, status int, usual Action) Action {
 	for _, want := range []int{status, status / 100} {
 		for _, r := range rules {
 			if r.Status == want {
@@ -114,15 +114,19 @@ func actionFor(rules []StatusRule, status int) Action {
 			}
 		}
 	}
-	return defaultActions(status)
+	return usual
 }
 
 // evaluated is the largest body that is searched for a soft failure.
 const evaluated = 1 << 20
 
 // judge returns the action for a complete answer.
-func (r *Rule) judge(answer *captured) Action {
-	action := actionFor(r.Statuses, answer.status)
+func (r *Rule) judge(q *http.Request, answer *captured) Action {
+	usual := defaultActions(answer.status)
+	if slashRedirect(q, answer.status, answer.sent.Get("Location")) {
+		usual = Release
+	}
+	action := actionFor(r.Statuses, answer.status, usual)
 	if answer.status/100 != 2 || len(r.SoftFail) == 0 || action == Release {
 		return action
 	}
@@ -135,10 +139,10 @@ func (r *Rule) judge(answer *captured) Action {
 	return action
 }
 
-// givenBack returns the error that releases the key after an answer with this status.
-func givenBack(status int) error {
-	err := fmt.Errorf("the answer was %d", status)
-	if refusesCaller(status) {
+// givenBack returns the error that releases the key after this answer to q.
+func givenBack(q *http.Request, answer *captured) error {
+	err := fmt.Errorf("the answer was %d", answer.status)
+	if refusesCaller(answer.status) || slashRedirect(q, answer.status, answer.sent.Get("Location")) {
 		return client.Unbound(err)
 	}
 	return client.NotStarted(err)

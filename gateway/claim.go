@@ -3,6 +3,8 @@ package gateway
 import (
 	"context"
 	"errors"
+	"net/http"
+	"slices"
 	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
@@ -22,8 +24,16 @@ type claim struct {
 	call client.Call
 
 	policy *policy  // the namespace's policy when the key was formed
-	hashes []string // hashes of the caller according to the former caller rules
+	hashes []string // hashes of the caller according to the former caller rules and the other reading of the key
+
+	respelt *http.Request // the request as the record spells its path; nil: as it was sent
 }
+
+// mostFormerKeys is how many former keys the cluster accepts.
+const mostFormerKeys = 4
+
+// names returns all names that the record may have.
+func (c *claim) names() []string { return append([]string{c.call.Key}, c.call.FormerKeys...) }
 
 // claim prepares the call for a request. It returns nil if the request has no key and
 // may pass without one. address must complete the call before it is made.
@@ -46,6 +56,9 @@ func (g *Guard) claim(in *incoming, rule *Rule, correlation string) (*claim, *id
 	if rule.OnDuplicate == Wait {
 		c.call.Wait = rule.Wait
 	}
+	if rule.Mode == Enforce {
+		c.call.RedriveFor = rule.RedriveFor
+	}
 	return c, nil
 }
 
@@ -53,7 +66,7 @@ func (g *Guard) claim(in *incoming, rule *Rule, correlation string) (*claim, *id
 // namespace, and its names according to the former caller rules that records still
 // depend on.
 func (c *claim) address() *idem.Error {
-	ctx, cancel := context.WithTimeout(c.in.r.Context(), claimTimeout+whoamiTime)
+	ctx, cancel := context.WithTimeout(c.in.r.Context(), claimTimeout+whoamiTime+c.rule.ConnectWait)
 	defer cancel()
 	p, err := c.ns.policy(ctx, c.g.alive.Go)
 	if err == nil {
@@ -65,12 +78,14 @@ func (c *claim) address() *idem.Error {
 		}
 		return refusalOf(err)
 	}
-	now, refused := c.name(ctx, p.callers.now)
+	by := c.rule.callerUnder(p)
+	c.g.warnRedrive(c.rule, by)
+	now, refused := c.name(ctx, by, p.callers.now.Kind == "")
 	if refused != nil {
 		return refused
 	}
 	c.call.ProbeURL = ""
-	if c.rule.Probe != nil {
+	if c.rule.Probe != nil && !c.id.recoded {
 		if problem, _ := c.rule.fits(p); problem == "" {
 			c.call.ProbeURL = c.rule.Probe.at(c.id.sent, now.who)
 		}
@@ -81,8 +96,15 @@ func (c *claim) address() *idem.Error {
 	if born, ok := idem.BirthOfUUIDv7(c.id.sent); ok && now.key != c.id.sent {
 		c.call.KeyBorn = time.UnixMilli(born)
 	}
+	all := []named{now}
+	if by.Kind != p.callers.now.Kind { // a neighbour may have recorded it, by the credentials
+		theirs, _ := c.name(ctx, Caller{}, true) // without an identity nothing is refused
+		if theirs.hash != "" {
+			c.hashes, all = append(c.hashes, theirs.hash), append(all, theirs)
+		}
+	}
 	for _, former := range p.callers.formers {
-		before, refused := c.name(ctx, former)
+		before, refused := c.name(ctx, former, false)
 		if refused != nil {
 			return refused
 		}
@@ -92,6 +114,19 @@ func (c *claim) address() *idem.Error {
 		}
 		c.call.FormerKeys = append(c.call.FormerKeys, key)
 		c.hashes = append(c.hashes, before.hash)
+		all = append(all, before)
+	}
+	for _, n := range all {
+		if c.id.other == "" {
+			break
+		}
+		if key := idem.StoredKey(c.id.other, n.owner); len(c.call.FormerKeys) < mostFormerKeys && !slices.Contains(c.call.FormerKeys, key) {
+			c.call.FormerKeys = append(c.call.FormerKeys, key)
+		}
+		c.hashes = append(c.hashes, c.hash(n.by, n.who, c.id.other))
+	}
+	if c.call.Wait > 0 && c.outerMark(c.names()...) != "" {
+		c.call.Wait = 0 // it would wait for itself
 	}
 	return nil
 }
@@ -102,49 +137,64 @@ type named struct {
 	key         string
 	fingerprint *idem.Fingerprint
 	hash        string
+	by          Caller
 	who         string // the caller's identity, or ""
+	owner       string // who, if it is part of the key
 }
 
-func (c *claim) name(ctx context.Context, by Caller) (n named, refused *idem.Error) {
+// name names the key under a caller rule. If keys are shared, the identity only decides
+// who may see the outcome.
+func (c *claim) name(ctx context.Context, by Caller, shared bool) (n named, refused *idem.Error) {
 	sent := c.id.key
 	if c.id.fingerprint != nil {
 		sent, _ = c.id.fingerprint.Form() // checked when it was made
 	}
 	who := ""
-	switch by.Kind {
-	case "":
-		n.hash = c.g.credentialHash(c.in.r, c.rule, c.ns.Namespace(), sent)
-	case CallerNone:
-	default:
+	if by.Kind != "" && by.Kind != CallerNone {
 		if who, refused = c.g.identityOf(c.in.r.WithContext(ctx), c.rule, by); refused != nil {
 			return n, refused
 		}
-		n.hash, n.who = identityHash(by, who, sent), who
+	}
+	n.by, n.who, n.hash = by, who, c.hash(by, who, sent)
+	if !shared {
+		n.owner = who
 	}
 	if c.id.fingerprint == nil {
-		n.key = idem.StoredKey(c.id.key, who)
+		n.key = idem.StoredKey(c.id.key, n.owner)
 		return n, nil
 	}
 	f := *c.id.fingerprint
-	f.Caller = who
+	f.Caller = n.owner
 	n.fingerprint = &f
 	return n, nil
+}
+
+// hash returns what decides who may see the outcome of a key under a caller rule.
+func (c *claim) hash(by Caller, who, key string) string {
+	switch by.Kind {
+	case "":
+		return c.g.credentialHash(c.in.r, c.rule, c.ns.Namespace(), key)
+	case CallerNone:
+		return ""
+	}
+	return identityHash(by, who, key)
 }
 
 var errUpgradeNeeded error = &idem.Error{Code: idem.CodeUpgradeNeeded}
 
 // do makes the call with the client on. Until the request has been executed, do repeats
-// the call in two cases: the namespace's caller rule has changed, or there is an
-// outcome from before such a change. That outcome is shown to the caller who could see
-// it then.
+// the call if the namespace's caller rule has changed, or if the record may be that of
+// the same request in another form. An outcome from before a change of the rule is shown
+// to the caller who could see it then.
 func (c *claim) do(ctx context.Context, on *client.Client, run func(context.Context, client.Attempt) (jsontext.Value, error)) (out client.Outcome[jsontext.Value], err error) {
 	ran := false
 	once := func(ctx context.Context, a client.Attempt) (jsontext.Value, error) {
 		ran = true
 		return run(ctx, a)
 	}
-	for range 10 {
-		out, err = client.Do(ctx, on, c.call, once, client.Detached())
+	bodiless := false
+	for range 20 {
+		out, err = client.Do(ctx, on, c.call, once, client.Detached(), client.OwnEffectID())
 		switch {
 		case ran:
 			return out, err
@@ -157,6 +207,13 @@ func (c *claim) do(ctx context.Context, on *client.Client, run func(context.Cont
 			c.call.ProbeURL = "" // nodes of the previous version do not know it, and newer nodes refuse it until all are upgraded
 		case errors.Is(err, client.ErrOtherCredentials) && len(c.hashes) > 0:
 			c.call.CredentialHash, c.hashes = c.hashes[0], c.hashes[1:]
+		case c.rule.Operation == "" && c.respelt == nil && onlyOperationDiffers(err):
+			if err = c.respell(ctx, on, err); err != nil {
+				return out, err
+			}
+		case c.in.parsed && !bodiless && errors.Is(err, client.ErrConflict):
+			bodiless = true // earlier versions left a parsed form out of the digest
+			c.call.Request = (&incoming{r: c.in.r}).request(c.rule.accountOf(c.in.r), nil)
 		default:
 			return out, err
 		}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/internal/warn"
 )
 
 // Config configures a Guard.
@@ -24,10 +25,11 @@ type Config struct {
 	// the role operator. nil: Client.
 	Prober *client.Client
 	// Rules are matched in order; the first that matches the path of a request applies.
-	// nil: a single zero Rule.
+	// A request that this leaves unguarded goes by the narrowest rule for its path. nil: a
+	// single zero Rule.
 	Rules []Rule
 	// Logger gets what an operator should know. Keys are logged as digests. nil:
-	// nothing is logged.
+	// warnings and errors go to the default logger of slog, each warning once.
 	Logger *slog.Logger
 	// Observe is called after each answer, by several goroutines at once. nil: it is
 	// not called.
@@ -48,6 +50,9 @@ type Event struct {
 	Status   int           // as answered; 0 if the request passed to the handler unguarded
 	Duration time.Duration // total
 	Upstream time.Duration // part of Duration that the handler or the upstream took
+	// Unguarded means that the request has an Idempotency-Key and a changing method, and
+	// that no rule guards it.
+	Unguarded bool
 }
 
 // Guard guards requests according to its rules. It is safe for concurrent use.
@@ -66,8 +71,13 @@ type Guard struct {
 	sample     sampleLog                 // limits what is logged about observed requests
 	identities memory[string]            // answers of whoami
 	passwords  memory[[sha256.Size]byte] // slow digests of credentials
+	preflights memory[permission]        // what services allow web pages
+
+	strays   warn.Once // routes of unguarded requests
+	mistakes warn.Once // faults of the set-up
 
 	prober prober
+	fleet  fleet
 
 	alive sync.WaitGroup // work that continues after the answer
 }
@@ -91,6 +101,7 @@ func New(cfg Config) (*Guard, error) {
 		client: cfg.Client, log: cfg.Logger, observe: cfg.Observe, send: newTransport(), namespaces: map[string]*namespace{},
 		observed:   make(chan struct{}, mostObserved),
 		identities: memory[string]{age: whoamiAge, most: whoamiKept},
+		preflights: memory[permission]{age: preflightAge, most: preflightsKept},
 		passwords:  memory[[sha256.Size]byte]{age: passwordAge, most: passwordsKept},
 	}
 	g.prober = prober{g: g, pursued: map[doubted]*pursuit{}}
@@ -98,8 +109,9 @@ func New(cfg Config) (*Guard, error) {
 		g.resolver = g.client
 	}
 	if g.log == nil {
-		g.log = slog.New(slog.DiscardHandler)
+		g.log = warn.Default()
 	}
+	g.fleet.send, g.fleet.log = g.send, g.log
 	if g.observe == nil {
 		g.observe = func(Event) {}
 	}
@@ -122,8 +134,22 @@ func (g *Guard) SetRules(rules []Rule) error {
 			return err
 		}
 	}
+	set.warnHidden(g.log)
+	for i := range set.rules {
+		g.warnRedrive(&set.rules[i], set.rules[i].Caller)
+	}
+	g.mu.Lock() // the fleet must be that of the rules that are stored last
+	defer g.mu.Unlock()
+	g.fleet.adopt(set.rules)
 	g.rules.Store(set)
 	return nil
+}
+
+// warnOnce logs a fault of the set-up, once for each rule.
+func (g *Guard) warnOnce(r *Rule, message string, args ...any) {
+	if g.mistakes.First(r.Name, message) {
+		g.log.Warn(message, append([]any{"rule", r.Name}, args...)...)
+	}
 }
 
 // RuleError says which of several rules is wrong, and why.
@@ -169,16 +195,6 @@ func (s *ruleset) has(r *Rule) bool {
 	return false
 }
 
-// match returns the rule for a path, or nil.
-func (s *ruleset) match(path string) *Rule {
-	for i := range s.rules {
-		if s.rules[i].matches(path) {
-			return &s.rules[i]
-		}
-	}
-	return nil
-}
-
 // namespace returns the namespace of a rule.
 func (g *Guard) namespace(r *Rule) (*namespace, error) {
 	name := r.Namespace
@@ -194,7 +210,7 @@ func (g *Guard) namespace(r *Rule) (*namespace, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &namespace{Client: c, log: g.log}
+	n := &namespace{Client: c, log: g.log, shared: map[string]uint32{}}
 	g.namespaces[name] = n
 	return n, nil
 }
@@ -243,6 +259,7 @@ func (g *Guard) check(ctx context.Context, set *ruleset) error {
 // Wait waits until all work that continues after an answer is done, or until ctx ends.
 // Call it after the last request.
 func (g *Guard) Wait(ctx context.Context) error {
+	defer g.fleet.watch(false)
 	done := make(chan struct{})
 	go func() { defer close(done); g.alive.Wait() }()
 	select {
@@ -260,7 +277,9 @@ func (g *Guard) Wait(ctx context.Context) error {
 //
 // For a guarded request, next gets a body that is already in memory, and a context that
 // does not end when the caller disconnects; it ends when the claim is lost. The answer
-// of next decides what happens to the key. If next panics, the key becomes uncertain.
+// of next decides what happens to the key. If next panics, the key becomes uncertain,
+// unless the value is an error of client.NotStarted or client.Failed. See also AttemptOf
+// and SetAction.
 func (g *Guard) Middleware(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		g.serve(w, r, next, next, true)

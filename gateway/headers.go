@@ -21,7 +21,7 @@ var neverKept = map[string]bool{
 	"Proxy-Authentication-Info": true, "Te": true, "Trailer": true, "Transfer-Encoding": true, "Upgrade": true,
 	"Set-Cookie": true, "Set-Cookie2": true, "Authorization": true, "Www-Authenticate": true,
 	"Date": true, "Server": true, "Content-Length": true, correlationHeader: true,
-	"Idempotent-Replayed": true, "Onced-Outcome": true, "Onced-Response-Omitted": true,
+	"Idempotent-Replayed": true, "Onced-Outcome": true, "Onced-Response-Omitted": true, guardHeader: true,
 }
 
 // keptHeaders returns the headers of an answer that are recorded, sorted by name. Lines
@@ -31,7 +31,7 @@ func keptHeaders(h http.Header, names []string) [][2]string {
 	list := make([]string, 0, len(h))
 	for name := range h {
 		switch {
-		case neverKept[name], strings.HasPrefix(name, http.TrailerPrefix):
+		case neverKept[http.CanonicalHeaderKey(name)], strings.HasPrefix(name, http.TrailerPrefix):
 		case slices.Contains(perConnection, name):
 		case names != nil && !slices.Contains(names, name):
 		default:
@@ -99,16 +99,22 @@ func (r *Rule) refuseTricks(q *http.Request) *idem.Error {
 			return &idem.Error{Code: idem.CodeKeyInvalid, Detail: "the header " + name + " looks like " + folded + ": send exactly that"}
 		}
 	}
-	if !r.guards(q.Method) {
-		for _, name := range overrides {
-			for _, method := range q.Header[name] {
-				if r.guards(strings.TrimSpace(method)) {
-					return trick("the header " + name + " would make a guarded method of an unguarded one")
-				}
+	if name := r.overridden(q); name != "" && !r.guards(q.Method) {
+		return trick("the header " + name + " would make a guarded method of an unguarded one")
+	}
+	return nil
+}
+
+// overridden returns the name of a header that asks for a guarded method, or "".
+func (r *Rule) overridden(q *http.Request) string {
+	for _, name := range overrides {
+		for _, method := range q.Header[name] {
+			if r.guards(strings.TrimSpace(method)) {
+				return name
 			}
 		}
 	}
-	return nil
+	return ""
 }
 
 // names recognises headers and cookies by words in their names. Services use thousands

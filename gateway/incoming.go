@@ -29,8 +29,9 @@ const bodyTime = 30 * time.Second
 
 // incoming is a guarded request whose body has been read.
 type incoming struct {
-	r    *http.Request
-	body []byte
+	r      *http.Request
+	body   []byte
+	parsed bool // body was made from the form that an outer handler has parsed
 
 	looked  bool // doc and refused are set
 	doc     jsontext.Value
@@ -66,6 +67,28 @@ func read(w http.ResponseWriter, r *http.Request, limit int64) (*incoming, *idem
 	in.body = buf.Bytes()
 	return in, nil
 }
+
+const bodyGone = "an earlier handler has read the body, so requests cannot be compared and are not run: put the guard before that handler, or let it restore Request.Body"
+
+// restore reports whether the whole body is known, although outer handlers may have read
+// from it. A form that they have parsed takes its place.
+func (in *incoming) restore() bool {
+	q := in.r
+	switch {
+	case len(in.body) > 0:
+		// A body that was replaced, for example by its decoded form, may have any length.
+		return int64(len(in.body)) >= q.ContentLength || !slices.Contains(serverBodies, fmt.Sprintf("%T", q.Body))
+	case q.MultipartForm != nil:
+		return false
+	case len(q.PostForm) > 0:
+		in.body, in.parsed = []byte(q.PostForm.Encode()), true
+		return true
+	}
+	return q.ContentLength <= 0
+}
+
+// serverBodies are the types of the bodies that net/http hands to a handler.
+var serverBodies = []string{"*http.body", "*http.expectContinueReader", "*http.http2requestBody", "*http2.requestBody"}
 
 // isJSON reports whether the request declares its body as JSON.
 func (in *incoming) isJSON() bool {
@@ -205,13 +228,17 @@ func (r *Rule) operation(q *http.Request) string {
 	if r.Operation != "" {
 		return r.Operation
 	}
-	name := strings.ToUpper(q.Method) + " " + q.URL.EscapedPath()
+	return operationOf(q.Method, q.URL.EscapedPath())
+}
+
+func operationOf(method, path string) string {
+	name := strings.ToUpper(method) + " " + path
 	if idem.CheckOperation(name) == nil {
 		return name
 	}
 	quoted, _ := jsontext.AppendQuote(nil, strings.ToValidUTF8(name, "?"))
 	sum, _ := idem.Digest(quoted) // a JSON string always has one
-	return strings.ToUpper(q.Method) + " " + sum
+	return strings.ToUpper(method) + " " + sum
 }
 
 func (r *Rule) completeAccounts() error {

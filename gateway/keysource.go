@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/go-json-experiment/json/jsontext"
 
@@ -65,6 +66,8 @@ func (k KeySource) validate() error {
 type identity struct {
 	sent        string // the key as the client sent it, or ""
 	key         string // with the mode appended, if the rule uses it
+	other       string // key as a guard reads it that takes headers for Latin-1; "": the same
+	recoded     bool   // the key was not UTF-8, so it is not known how the service reads it
 	fingerprint *idem.Fingerprint
 	absent      bool // no source has a key, not even a malformed one
 }
@@ -89,6 +92,12 @@ func (r *Rule) identify(in *incoming) (identity, *idem.Error) {
 			return id, &idem.Error{Code: idem.CodeKeyInvalid, Detail: from + " and " + source.String() + " have different keys: send one of them"}
 		case id.key == "":
 			id.key, from = key, source.String()
+		}
+		if present && source.Kind == FromHeader {
+			id.recoded = !utf8.ValidString(in.r.Header[source.Name][0])
+			if other := latin1(key); other != key && !id.recoded && r.KeyMode == "" {
+				id.other = other
+			}
 		}
 	}
 	switch {
@@ -133,7 +142,11 @@ func sourceNames(sources []KeySource) string {
 // read reads the key from one source.
 func (k KeySource) read(in *incoming) (key string, present bool, err *idem.Error) {
 	if k.Kind == FromHeader {
-		return idem.SentHeaderKey(in.r.Header[k.Name])
+		lines := in.r.Header[k.Name]
+		if len(lines) == 1 && !utf8.ValidString(lines[0]) {
+			lines = []string{latin1(lines[0])}
+		}
+		return idem.SentHeaderKey(lines)
 	}
 	doc, err := in.json()
 	if err != nil || doc == nil {
@@ -148,13 +161,26 @@ func (k KeySource) read(in *incoming) (key string, present bool, err *idem.Error
 	switch v.Kind() {
 	case 'n':
 		return "", true, &idem.Error{Code: idem.CodeKeyMissing, Detail: "the key at " + k.Name + " is null"}
+	case '0':
+		if !bytes.ContainsAny(v, ".eE") {
+			return string(v), true, idem.CheckSentKey(string(v))
+		}
 	case '"':
 		text, fault := jsontext.AppendUnquote(nil, v)
 		if fault == nil {
 			return string(text), true, idem.CheckSentKey(string(text))
 		}
 	}
-	return "", true, &idem.Error{Code: idem.CodeKeyInvalid, Detail: "the key at " + k.Name + " is not a string"}
+	return "", true, &idem.Error{Code: idem.CodeKeyInvalid, Detail: "the key at " + k.Name + " is neither a string nor a whole number"}
+}
+
+// latin1 returns the text in which each byte of s is one character.
+func latin1(s string) string {
+	text := make([]byte, 0, len(s))
+	for i := range len(s) {
+		text = utf8.AppendRune(text, rune(s[i]))
+	}
+	return string(text)
 }
 
 // mode returns live or test. A request that has neither is live.

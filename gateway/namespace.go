@@ -29,11 +29,12 @@ type namespace struct {
 	*client.Client
 	log *slog.Logger
 
-	mu     sync.Mutex // guards known, asked, asking and told
+	mu     sync.Mutex // guards known, asked, asking, told and shared
 	known  *policy    // nil: not known yet, or no longer valid
 	asked  time.Time
 	asking *look
-	told   uint32 // epoch of the caller rules that were logged last
+	told   uint32            // epoch of the caller rules that were logged last
+	shared map[string]uint32 // for a middleware's caller rule: the epoch in which it may not be stored
 
 	observing     sync.Mutex     // guards all below, and is held while the cluster is asked
 	observed      *client.Client // see observations; nil: not created yet

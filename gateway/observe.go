@@ -10,7 +10,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/http/httptrace"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -41,8 +40,7 @@ type observation struct {
 	ended chan struct{} // closed when the fields below are final
 
 	answer   *answerTap
-	written  atomic.Bool // the request's header was written, so it may have been executed
-	failed   error       // why there is no answer
+	failed   error // why there is no answer
 	panicked bool
 
 	ev Event
@@ -65,9 +63,7 @@ func (g *Guard) pass(w http.ResponseWriter, r *http.Request, rule *Rule, next ht
 		refused = ambiguousPath()
 	}
 	if refused == nil && !rule.guards(r.Method) {
-		next.ServeHTTP(w, r.WithContext(ctx))
-		o.ev.Duration = time.Since(began)
-		g.observe(o.ev)
+		g.untouched(w, r.WithContext(ctx), rule, next)
 		return
 	}
 	select {
@@ -87,10 +83,7 @@ func (g *Guard) pass(w http.ResponseWriter, r *http.Request, rule *Rule, next ht
 	if len(rule.SoftFail) > 0 {
 		o.answer.most = evaluated
 	}
-	ctx = httptrace.WithClientTrace(context.WithValue(ctx, observationKey{}, o), &httptrace.ClientTrace{
-		WroteHeaders: func() { o.written.Store(true) },
-	})
-	r = r.WithContext(ctx)
+	r = r.WithContext(context.WithValue(ctx, observationKey{}, o))
 	claim := func() { o.begun.Do(func() { g.alive.Go(func() { o.observe(refused) }) }) }
 	o.body = &bodyTap{ReadCloser: r.Body, length: r.ContentLength, limit: rule.MaxRequestBody, whole: claim}
 	if r.Body == nil || r.Body == http.NoBody {
@@ -185,14 +178,14 @@ func (o *observation) run(context.Context, client.Attempt) (jsontext.Value, erro
 	<-o.ended
 	action := Uncertain
 	switch {
-	case o.failed != nil && !o.written.Load():
+	case unsent(o.failed):
 		action = Release
 	case o.failed != nil, o.panicked, o.answer.cut():
 	default:
 		if o.answer.status == 0 {
 			o.answer.status = http.StatusOK
 		}
-		action = o.rule.judge(&o.answer.captured)
+		action = o.rule.judge(o.r, &o.answer.captured)
 	}
 	o.ev.Would = past(action)
 	err := fmt.Errorf("the answer was %d", o.answer.status)
@@ -200,7 +193,7 @@ func (o *observation) run(context.Context, client.Attempt) (jsontext.Value, erro
 	case Commit:
 		return nil, nil
 	case Release:
-		return nil, givenBack(o.answer.status)
+		return nil, givenBack(o.r, &o.answer.captured)
 	case Fail:
 		return nil, client.Failed(fmt.Sprintf("http_%d", o.answer.status), err)
 	}

@@ -38,7 +38,7 @@ type Probe struct {
 	Header func() (http.Header, error)
 
 	whole string         // URL with that of the upstream in front of it
-	made  *regexp.Regexp // matches every URL that can be made from whole, and captures the caller
+	made  *regexp.Regexp // matches every URL that can be made for any instance, and captures the caller
 	done  *witnesses
 	// turns limit how many keys are asked about at once: true for keys that a caller
 	// waits for, false for the others, of which there may be thousands.
@@ -95,7 +95,11 @@ func (r *Rule) completeProbe() error {
 	}
 	// QuoteMeta puts a backslash before each brace.
 	value := strings.NewReplacer(regexp.QuoteMeta(probeKey), escapedText, regexp.QuoteMeta(probeCaller), "("+escapedText+")")
-	p.made = regexp.MustCompile("^" + value.Replace(regexp.QuoteMeta(p.whole)) + "$")
+	var bases []string
+	for _, u := range r.Upstreams {
+		bases = append(bases, regexp.QuoteMeta(strings.TrimSuffix(u.String(), "/")))
+	}
+	p.made = regexp.MustCompile("^(?:" + strings.Join(bases, "|") + ")" + value.Replace(regexp.QuoteMeta(p.URL)) + "$")
 	return nil
 }
 
@@ -143,7 +147,7 @@ func (r *Rule) fits(p *policy) (problem, mend string) {
 	if r.Probe == nil {
 		return "", ""
 	}
-	now := p.callers.now
+	now := r.callerUnder(p)
 	known := now.Kind != "" && now.Kind != CallerNone
 	switch named := strings.Contains(r.Probe.whole, probeCaller); {
 	case p.reruns:

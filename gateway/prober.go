@@ -213,7 +213,7 @@ func (p *prober) settle(ctx context.Context, q *pursuit, ns *namespace, rules *r
 			if err != nil {
 				return client.Finding{}, err
 			}
-			found, err := rule.ask(ctx, p.g.send, rec, policy.limit)
+			found, err := rule.ask(ctx, &hop{transport: p.g.send, rule: rule}, rec, policy.limit)
 			if p.g.rules.Load() != rules {
 				return client.Finding{}, errors.New("the routes have changed meanwhile")
 			}
@@ -319,13 +319,13 @@ func (u *run) told(w http.ResponseWriter, ev *Event, rec *idem.Record) bool {
 	if rec.Attempt != u.attempt || u.rec.passing || u.thrown != nil && u.problem == nil || rec.Status != "committed" && rec.Status != "failed" {
 		return false
 	}
-	a, err := answerOf(rec)
+	a, err := u.answerFor(rec)
 	if err != nil {
 		return false
 	}
 	ev.Outcome, ev.Status = rec.Status, a.status
 	w.Header().Set("Onced-Outcome", rec.Status)
-	a.write(w)
+	a.write(w, u.in.r)
 	return true
 }
 

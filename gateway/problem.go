@@ -149,7 +149,9 @@ func writeProblem(w http.ResponseWriter, status int, e *idem.Error, correlation 
 		panic(err) // cannot happen: p has only valid strings and numbers
 	}
 	h.Set("Content-Type", "application/problem+json")
-	h.Set("Content-Length", strconv.Itoa(len(body)))
+	if !compresses(h) {
+		h.Set("Content-Length", strconv.Itoa(len(body)))
+	}
 	h.Set("Cache-Control", "no-store")
 	h.Set(correlationHeader, correlation)
 	w.WriteHeader(status)

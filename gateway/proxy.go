@@ -1,6 +1,8 @@
 package gateway
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"io"
 	"log"
@@ -29,17 +31,23 @@ func ruleOf(r *http.Request) *Rule {
 // timeout (504), a reset, or an incomplete or malformed answer (502), the request may
 // have taken effect: the key becomes uncertain, the code is idempotency_uncertain, and
 // the request is not sent again.
+//
+// From this call until Wait, the instances of rules with UpstreamReady are asked.
 func (g *Guard) Proxy() http.Handler {
+	g.fleet.watch(true)
 	proxy := &httputil.ReverseProxy{
-		Transport: g.send,
+		Transport: balancer{g.send},
 		Rewrite:   rewrite,
 		// A caller that reads a stream gets each part at once (recorder holds back what
 		// it may). ReverseProxy does that by default only for answers without a length.
 		ModifyResponse: func(res *http.Response) error {
 			res.Header.Del(correlationHeader) // the caller gets the id of its request
 			if upstreamCallOf(res.Request.Context()) == nil {
-				res.Header.Del(ttlHeader) // for a guarded request it is read first
+				res.Header.Del(ttlHeader) // for a guarded request these are read first
+				res.Header.Del(guardHeader)
 			}
+			g.sawPreflight(received(res.Request), res)
+			g.relocate(res)
 			return nil
 		},
 		ErrorLog: log.New(io.Discard, "", 0),
@@ -63,6 +71,7 @@ func (g *Guard) Proxy() http.Handler {
 			if safe(r.Method) {
 				e.Applied = idem.AppliedNo
 			}
+			g.allowPage(w.Header(), received(r), ruleOf(r))
 			writeProblem(w, status, e, r.Header.Get(correlationHeader))
 		},
 	}
@@ -74,20 +83,54 @@ func (g *Guard) Proxy() http.Handler {
 	})
 }
 
-// rewrite directs a request to the upstream of its rule.
+// balancer sends each request to an instance of its rule's service.
+type balancer struct{ send *transport }
+
+// RoundTrip implements http.RoundTripper.
+func (b balancer) RoundTrip(req *http.Request) (*http.Response, error) {
+	rule := ruleOf(req)
+	return (&hop{transport: b.send, rule: rule, wait: rule.ConnectWait}).RoundTrip(req)
+}
+
+type receivedKey struct{}
+
+// received returns the caller's request for one that goes to an upstream.
+func received(out *http.Request) *http.Request {
+	in, _ := out.Context().Value(receivedKey{}).(*http.Request)
+	return cmp.Or(in, out)
+}
+
+// rewrite turns a caller's request into that for the upstream.
 func rewrite(p *httputil.ProxyRequest) {
-	rule := ruleOf(p.In)
-	p.SetURL(rule.Upstream)
-	if rule.PreserveHost {
+	ruleOf(p.In).direct(p)
+	for name := range p.Out.Header {
+		if len(name) > len("Onced-") && name[:len("Onced-")] == "Onced-" {
+			delete(p.Out.Header, name)
+		}
+	}
+	if h := handlingOf(p.In.Context()); h != nil {
+		p.Out.Header.Set(guardHeader, h.mark)
+		ruleOf(p.In).sendEffectID(p.Out.Header, h.attempt.EffectID) // again: the caller's Connection header may have removed it
+	}
+	p.Out = p.Out.WithContext(context.WithValue(p.Out.Context(), receivedKey{}, p.In))
+}
+
+// forwarded are the headers in which a proxy says what its client has asked for.
+var forwarded = []string{"Forwarded", "X-Forwarded-Proto", "X-Forwarded-Host"}
+
+// direct addresses a request to the rule's upstream, and says where it comes from.
+func (r *Rule) direct(p *httputil.ProxyRequest) {
+	p.SetURL(r.Upstream)
+	if r.PreserveHost {
 		p.Out.Host = p.In.Host
 	}
 	// Send the query exactly as it was digested: net/url would change it.
 	p.Out.URL.RawQuery = p.In.URL.RawQuery
 	p.Out.Header["X-Forwarded-For"] = p.In.Header["X-Forwarded-For"]
 	p.SetXForwarded()
-	for name := range p.Out.Header {
-		if len(name) > len("Onced-") && name[:len("Onced-")] == "Onced-" {
-			delete(p.Out.Header, name)
+	for _, name := range forwarded {
+		if lines := p.In.Header[name]; lines != nil && r.trusts(p.In.RemoteAddr) {
+			p.Out.Header[name] = lines
 		}
 	}
 }

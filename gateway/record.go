@@ -149,28 +149,6 @@ func decode(v jsontext.Value) (*answer, error) {
 	return a, nil
 }
 
-// write sends the answer as a replay.
-func (a *answer) write(w http.ResponseWriter) {
-	h := w.Header()
-	for _, kept := range a.headers {
-		if !neverKept[kept[0]] {
-			h[kept[0]] = append(h[kept[0]], kept[1])
-		}
-	}
-	if _, typed := h["Content-Type"]; !typed {
-		h["Content-Type"] = nil // do not guess it: the original answer had none
-	}
-	h.Set("Idempotent-Replayed", "true")
-	if a.omitted {
-		h.Set("Onced-Response-Omitted", "true")
-	}
-	if bodyAllowed(a.status) {
-		h.Set("Content-Length", strconv.Itoa(len(a.body)))
-	}
-	w.WriteHeader(a.status)
-	_, _ = w.Write(a.body) // a caller that has disconnected will repeat its request
-}
-
 // answerOf returns the answer in a settled record.
 func answerOf(rec *idem.Record) (*answer, error) {
 	if a, err := decode(rec.Response); err == nil {

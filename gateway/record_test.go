@@ -94,7 +94,7 @@ func TestB49_B51_ReplayIsExact(t *testing.T) {
 			t.Errorf("%s: the first answer is not whole: %v %.100q", path, first.header, first.body)
 		}
 		for range 2 {
-			again := f.post(path, key, "")
+			again := f.post(path, key, "", "Accept-Encoding", "gzip")
 			f.same(first, again)
 			for name, v := range a.header {
 				if !slices.Equal(again.header[name], v) {

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"bytes"
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -22,18 +23,42 @@ type recorder struct {
 	w       http.ResponseWriter
 	hold    int64         // limit of the bytes that are held back
 	patient time.Duration // timeout of each write to the caller
-	sniff   bool          // detect a missing Content-Type, as net/http does
+	// middleware means that the handler expects what net/http does: it sees the headers of
+	// outer handlers, and a missing Content-Type is detected.
+	middleware bool
 
+	outer   http.Header // the headers that outer handlers have set
 	header  http.Header
-	ttl     string // the answer's Onced-TTL header
-	passing bool   // the status and the body so far have been sent to the caller
-	last    []byte // last byte of a body that is otherwise sent
+	head    http.Header // header when the status was written; sent is the handler's part of it
+	echo    string      // the answer's guardHeader
+	ttl     string      // the answer's Onced-TTL header
+	passing bool        // the status and the body so far have been sent to the caller
+	last    []byte      // last byte of a body that is otherwise sent
 	gone    bool
+
+	sealed   bool          // the handler has flushed its whole answer, and changes nothing any more
+	complete chan struct{} // closed when sealed is set
 }
 
-func newRecorder(w http.ResponseWriter, capture, hold int64, patient time.Duration, sniff bool) *recorder {
-	return &recorder{w: w, captured: captured{most: max(capture, hold)}, hold: hold, patient: patient, sniff: sniff, header: http.Header{}}
+func newRecorder(w http.ResponseWriter, capture, hold int64, patient time.Duration, middleware bool) *recorder {
+	r := &recorder{w: w, captured: captured{most: max(capture, hold)}, hold: hold, patient: patient, middleware: middleware, header: http.Header{}}
+	if middleware {
+		r.outer, r.header, r.complete = w.Header().Clone(), w.Header().Clone(), make(chan struct{})
+	}
+	return r
 }
+
+// SetWriteDeadline is for http.ResponseController. There is no Unwrap, because a handler
+// could answer past the recorder with it.
+func (r *recorder) SetWriteDeadline(t time.Time) error {
+	return http.NewResponseController(r.w).SetWriteDeadline(t)
+}
+
+// SetReadDeadline is for http.ResponseController. The body has been read already.
+func (r *recorder) SetReadDeadline(time.Time) error { return nil }
+
+// EnableFullDuplex is for http.ResponseController. The body can be read at any time.
+func (r *recorder) EnableFullDuplex() error { return nil }
 
 // Header returns the handler's headers. They are sent with the status.
 func (r *recorder) Header() http.Header { return r.header }
@@ -59,11 +84,27 @@ func (r *recorder) WriteHeader(status int) {
 		return
 	}
 	r.status = status
-	r.ttl = r.header.Get(ttlHeader)
-	r.header.Del(ttlHeader)
-	r.sent = r.header.Clone()
+	r.ttl, r.echo = r.header.Get(ttlHeader), r.header.Get(guardHeader)
+	for _, name := range []string{ttlHeader, guardHeader, "Onced-Outcome"} {
+		delete(r.header, name)
+	}
+	r.head = r.header.Clone()
+	r.sent = maps.Clone(r.head)
+	for name, outer := range r.outer {
+		if all := r.sent[name]; name != "Content-Type" && len(all) >= len(outer) && slices.Equal(all[:len(outer)], outer) {
+			r.sent[name] = all[len(outer):]
+		}
+	}
 	if streams(r.sent) || r.length() > r.hold {
 		r.pass()
+	}
+}
+
+// sniff detects a missing Content-Type from the body so far, as net/http does.
+func (r *recorder) sniff() {
+	if _, typed := r.head["Content-Type"]; r.middleware && !r.passing && !typed && r.sent.Get("Content-Encoding") == "" && r.body.Len() > 0 {
+		detected := []string{http.DetectContentType(r.body.Bytes())}
+		r.head["Content-Type"], r.sent["Content-Type"] = detected, detected
 	}
 }
 
@@ -80,13 +121,16 @@ func streams(h http.Header) bool {
 // Write implements http.ResponseWriter.
 func (r *recorder) Write(b []byte) (int, error) {
 	if r.status == 0 {
-		if _, typed := r.header["Content-Type"]; r.sniff && !typed && r.header.Get("Content-Encoding") == "" && len(b) > 0 {
-			r.header.Set("Content-Type", http.DetectContentType(b))
-		}
 		r.WriteHeader(http.StatusOK)
 	}
 	if !bodyAllowed(r.status) {
 		return 0, http.ErrBodyNotAllowed
+	}
+	if r.sealed || r.size == r.length() {
+		if len(b) == 0 {
+			return 0, nil
+		}
+		return 0, http.ErrContentLength
 	}
 	r.take(b)
 	switch {
@@ -102,10 +146,19 @@ func (r *recorder) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Flush sends everything so far: the handler wants it to be read now.
+// Flush sends everything so far: the handler wants it to be read now. A whole answer
+// is settled first, without waiting for the handler to return.
 func (r *recorder) Flush() {
 	if r.status == 0 {
 		r.WriteHeader(http.StatusOK)
+	}
+	if r.sealed {
+		return
+	}
+	if r.middleware && (!bodyAllowed(r.status) || r.size == r.length()) && len(r.head["Trailer"]) == 0 {
+		r.sealed = true
+		close(r.complete)
+		return
 	}
 	r.pass()
 	if !r.gone {
@@ -123,12 +176,18 @@ func (r *recorder) pass() {
 }
 
 func (r *recorder) passHead() {
+	r.sniff()
 	r.passing = true
 	h := r.w.Header()
-	for name, v := range r.sent {
+	for name := range r.outer {
+		if name != correlationHeader {
+			delete(h, name) // the handler may have removed it
+		}
+	}
+	for name, v := range r.head {
 		h[name] = slices.Clone(v)
 	}
-	if _, typed := r.sent["Content-Type"]; !typed {
+	if _, typed := r.head["Content-Type"]; !typed && !r.middleware {
 		h["Content-Type"] = nil
 	}
 	h.Set("Idempotent-Replayed", "false")
@@ -162,10 +221,10 @@ func (r *recorder) finish() {
 	}
 	r.pass()
 	r.put(r.last)
-	if len(r.sent["Trailer"]) == 0 && !hasTrailers(r.header) {
+	if r.sealed || len(r.head["Trailer"]) == 0 && !hasTrailers(r.header) {
 		return
 	}
-	announced := connectionList(r.sent["Trailer"])
+	announced := connectionList(r.head["Trailer"])
 	for name, v := range r.header {
 		if strings.HasPrefix(name, http.TrailerPrefix) || slices.Contains(announced, name) {
 			r.w.Header()[name] = v

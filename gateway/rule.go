@@ -20,9 +20,10 @@ type Rule struct {
 	Name string // name in logs and metrics; "": the path
 	Mode Mode   // Enforce, or Observe to only count what guarding would do
 	// Path is the path that the rule applies to: "/orders" is only that path,
-	// "/orders/*" is everything below it, and "" or "/*" is every path.
+	// "/orders/*" is everything below it, and "" or "/*" is every path. A segment
+	// {id}, :id or <id> stands for any one segment.
 	Path    string
-	Methods []string    // methods that are guarded; others pass. nil: POST, PUT, PATCH, DELETE
+	Methods []string    // methods that are guarded; others pass. nil, "*" or "ALL": POST, PUT, PATCH, DELETE
 	Keys    []KeySource // where the key is found; nil: the Idempotency-Key header
 	// KeyOptional lets requests without a key pass, unguarded. Otherwise they are
 	// refused. A malformed key is always refused.
@@ -45,7 +46,8 @@ type Rule struct {
 	TTL time.Duration
 	// OnDuplicate says what a duplicate gets.
 	OnDuplicate Duplicates
-	// Wait is how long a duplicate waits if OnDuplicate is Wait. 0: Timeout + 10 s.
+	// Wait is how long a duplicate waits if OnDuplicate is Wait. 0: ConnectWait + Timeout
+	// + 10 s.
 	Wait time.Duration
 	// Timeout is how long the upstream may take to start its answer, and how long it
 	// may pause while it sends it. The lease is 10 s longer. 0: 30 s. In a middleware,
@@ -59,7 +61,7 @@ type Rule struct {
 	MaxRequestBody int64 // limit of a guarded request's body; 0: 1 MiB
 
 	Caller         Caller         // how callers are identified; zero: as the namespace says
-	TrustedProxies []netip.Prefix // addresses that a Caller header is accepted from
+	TrustedProxies []netip.Prefix // addresses that a Caller header and forwarded headers are accepted from
 	// Credentials decide who may see an outcome if there is no Caller to identify
 	// callers, and are sent with whoami requests. nil: all headers and cookies that
 	// look like credentials (docs/gateways.md). They are never part of a key.
@@ -68,10 +70,33 @@ type Rule struct {
 
 	Probe *Probe // how the service is asked about uncertain keys; nil: people must resolve them
 
+	// RedriveFor lets a caller's retry execute an uncertain request again, for so long after
+	// the first attempt. The service must run each effect id once, even for concurrent
+	// requests, and remember it for longer than this. 0: never.
+	RedriveFor time.Duration
+	// EffectHeader is the header in which each attempt carries the effect id. "":
+	// Idempotency-Key, in place of the caller's key.
+	EffectHeader string
+
 	Upstream     *url.URL // where Guard.Proxy sends requests
 	PreserveHost bool     // send the caller's Host header to the upstream
 
-	pace *pace // how long the executed requests took
+	// Upstreams are several instances of one service, in place of Upstream. They take
+	// turns. A request goes to the next one only while nothing of it was written.
+	Upstreams []*url.URL
+	// ConnectWait is how long a request keeps trying if no instance can be reached. 0: each
+	// is tried once.
+	ConnectWait time.Duration
+	// UpstreamIdle is how long an unused connection is kept. It must be shorter than the
+	// service's own limit. 0: DefaultUpstreamIdle. Below zero: no connection is reused.
+	UpstreamIdle time.Duration
+	// UpstreamReady is a path that each instance is asked for every second. Without a 2xx it
+	// gets no new requests. "": instances are not asked.
+	UpstreamReady string
+
+	shape shape
+	pool  *pool // nil without an upstream
+	pace  *pace // how long the executed requests took
 	// Upgrade allows unguarded requests to change to another protocol, such as
 	// websocket.
 	Upgrade bool
@@ -157,7 +182,7 @@ func (r Rule) complete() (Rule, error) {
 		r.Name = r.Path
 	}
 	if r.Methods == nil {
-		r.Methods = []string{http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete}
+		r.Methods = changing
 	}
 	for _, m := range r.Methods {
 		if !idem.IsHeaderName(m) || m != strings.ToUpper(m) || m == http.MethodConnect || m == http.MethodTrace {
@@ -193,11 +218,11 @@ func (r Rule) complete() (Rule, error) {
 			return r, err
 		}
 	}
-	r.pace = &pace{}
+	r.pace, r.shape = &pace{}, shapeOf(r.Path)
 	if r.SoftFailAction == 0 {
 		r.SoftFailAction = Release
 	}
-	for name, d := range map[string]time.Duration{"ttl": r.TTL, "wait": r.Wait, "upstream-timeout": r.Timeout} {
+	for name, d := range map[string]time.Duration{"ttl": r.TTL, "wait": r.Wait, "upstream-timeout": r.Timeout, "connect-wait": r.ConnectWait} {
 		if d < 0 {
 			return r, fmt.Errorf("%s: %s is below zero", name, d)
 		}
@@ -209,13 +234,16 @@ func (r Rule) complete() (Rule, error) {
 		r.Timeout = DefaultTimeout
 	}
 	if r.Wait == 0 {
-		r.Wait = r.Timeout + leaseMargin
+		r.Wait = r.ConnectWait + r.Timeout + leaseMargin
 	}
 	if r.MaxRequestBody == 0 {
 		r.MaxRequestBody = DefaultMaxRequestBody
 	}
 	if r.MaxBody < 0 || r.MaxRequestBody < 0 {
 		return r, fmt.Errorf("max-body and max-request-body cannot be below zero")
+	}
+	if err := r.completeUpstreams(); err != nil {
+		return r, err
 	}
 	if err := r.completeCaller(); err != nil {
 		return r, err
@@ -229,8 +257,8 @@ func (r Rule) complete() (Rule, error) {
 			return r, fmt.Errorf("headers: %s is never kept: it belongs to one caller or one connection", r.Headers[i])
 		}
 	}
-	if u := r.Upstream; u != nil && (u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.RawQuery != "" || u.Fragment != "" || u.User != nil) {
-		return r, fmt.Errorf("upstream %q: use a base URL such as http://127.0.0.1:8080", u.Redacted())
+	if err := r.completeRedrive(); err != nil {
+		return r, err
 	}
 	return r, r.completeProbe()
 }
@@ -238,6 +266,11 @@ func (r Rule) complete() (Rule, error) {
 // guards reports whether requests with this method are guarded. Some upstreams treat
 // "post" as POST, so case does not matter.
 func (r *Rule) guards(method string) bool {
+	return r.names(method) || (r.names("*") || r.names("ALL")) && slices.Contains(changing, strings.ToUpper(method))
+}
+
+// names reports whether a method is in the rule's list.
+func (r *Rule) names(method string) bool {
 	for _, m := range r.Methods {
 		if strings.EqualFold(m, method) {
 			return true

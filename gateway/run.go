@@ -1,13 +1,11 @@
 package gateway
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"runtime/debug"
 	"sync"
 	"time"
 
@@ -26,17 +24,20 @@ type run struct {
 	once     sync.Once
 	finished chan struct{} // closed when the fields below are final
 
-	ran     bool
-	key     string // key of the record
-	attempt uint32 // number of the attempt
-	flight  *upstreamCall
-	outcome Action
-	cause   error       // reason for an outcome other than Commit
-	problem *idem.Error // what the caller gets instead of the recorded answer
-	status  int         // of the problem; 0: the status of its code
-	thrown  any         // the value that the handler panicked with
-	took    time.Duration
-	asked   *pursuit // the service is being asked about the key; nil: it is not
+	ran      bool
+	key      string // key of the record
+	attempt  uint32 // number of the attempt
+	handling *handling
+	flight   *upstreamCall
+	outcome  Action
+	cause    error       // reason for an outcome other than Commit
+	problem  *idem.Error // what the caller gets instead of the recorded answer
+	status   int         // of the problem; 0: the status of its code
+	thrown   any         // the value that the handler panicked with
+	took     time.Duration
+	asked    *pursuit // the service is being asked about the key; nil: it is not
+
+	redrivable bool // the outcome is uncertain, and a retry can still settle it
 }
 
 func (u *run) finish() { u.once.Do(func() { close(u.finished) }) }
@@ -47,11 +48,15 @@ func (u *run) run(ctx context.Context, a client.Attempt) (jsontext.Value, error)
 	u.key, u.attempt = a.Key, a.Number
 	u.ran, u.outcome = true, Uncertain // until the result is known
 	u.flight = &upstreamCall{body: u.in.body, timeout: u.rule.Timeout}
+	u.handling = &handling{attempt: a, mark: newMark(u.ns.Namespace(), a.Key), ended: make(chan struct{})}
 	began := time.Now()
 	u.serve(ctx)
 	u.took = time.Since(began)
 	u.rule.pace.took(u.took)
 	v, err := u.settle()
+	if u.rule.RedriveFor > 0 {
+		err = u.redriven(err)
+	}
 	if u.outcome == Commit && u.rule.Probe != nil {
 		u.rule.Probe.done.saw(u.call.Operation, u.call.ProbeURL, u.rule.Probe.FinalAfter)
 	}
@@ -60,44 +65,16 @@ func (u *run) run(ctx context.Context, a client.Attempt) (jsontext.Value, error)
 	return v, err
 }
 
-// serve passes the request to the next handler, with its body and its own context.
-func (u *run) serve(ctx context.Context) {
-	ctx = context.WithValue(ctx, ruleKey{}, u.rule)
-	r := u.in.r.WithContext(context.WithValue(ctx, upstreamCallKey{}, u.flight))
-	r.Header = u.in.r.Header.Clone()
-	// The body has been read completely, so these headers no longer apply.
-	for _, name := range []string{"Expect", "Upgrade", "Http2-Settings", "Trailer"} {
-		delete(r.Header, name)
-	}
-	passSpan(ctx, r.Header)
-	r.Trailer, r.TransferEncoding = nil, nil
-	r.Body = io.NopCloser(bytes.NewReader(u.in.body))
-	r.ContentLength = int64(len(u.in.body))
-	if len(u.in.body) == 0 {
-		r.Body = http.NoBody
-	}
-	// A later caller that gets the replay may not support the encodings that this one
-	// accepts, and neither may a soft-fail rule.
-	r.Header.Set("Accept-Encoding", "identity")
-	u.thrown = http.ErrAbortHandler // remains set after runtime.Goexit
-	defer func() {
-		if v := recover(); v != nil {
-			if u.thrown = v; v != http.ErrAbortHandler {
-				u.g.log.Error("the handler panicked", "rule", u.rule.Name, "panic", v, "stack", string(debug.Stack()))
-			}
-		}
-	}()
-	u.next.ServeHTTP(u.rec, r)
-	u.thrown = nil
-}
-
 // settle decides what happens to the key.
 func (u *run) settle() (jsontext.Value, error) {
 	f := u.flight
 	switch {
 	case u.thrown != nil && f.failed == nil:
+		if err, ok := u.thrown.(error); ok && u.rec.status == 0 {
+			return nil, fmt.Errorf("the handler panicked: %w", err) // Do looks for NotStarted and Failed
+		}
 		return nil, fmt.Errorf("the handler panicked: %v", u.thrown)
-	case f.failed != nil && !f.written.Load():
+	case unsent(f.failed):
 		u.outcome = Release
 		u.problem = &idem.Error{Code: CodeUpstreamUnreachable, Detail: "nothing was sent: the upstream cannot be reached; the key was given back", RetryAfter: time.Second}
 		return nil, client.NotStarted(f.failed)
@@ -116,10 +93,18 @@ func (u *run) settle() (jsontext.Value, error) {
 		return nil, io.ErrUnexpectedEOF
 	}
 	status := u.rec.status
-	u.outcome = u.rule.judge(&u.rec.captured)
+	if u.blockedItself() {
+		u.outcome = Release
+		u.g.warnOnce(u.rule, "two guards in a row claim the same key, so nothing runs: use one guard, or two namespaces", "namespace", u.ns.Namespace())
+		return nil, client.Unbound(errors.New("a second guard has refused the request"))
+	}
+	u.rec.sniff()
+	if u.outcome = Action(u.handling.action.Load()); u.outcome == 0 {
+		u.outcome = u.rule.judge(u.request(), &u.rec.captured)
+	}
 	switch u.outcome {
 	case Release:
-		return nil, givenBack(status)
+		return nil, givenBack(u.request(), &u.rec.captured)
 	case Commit:
 		return u.record(), nil
 	case Fail:
@@ -148,7 +133,6 @@ func (u *run) give(w http.ResponseWriter, ev *Event, outcome string, refuse func
 		}
 		u.problem.Key = u.key
 		u.promise(u.problem)
-		clear(w.Header()) // set by informational answers
 		w.Header().Set("Onced-Outcome", outcome)
 		refuse(u.status, u.problem)
 		return
@@ -165,6 +149,11 @@ func (u *run) warnDoubt(namespace string) {
 	cause := u.cause
 	if u.thrown != nil {
 		cause = fmt.Errorf("the handler panicked: %v", u.thrown)
+	}
+	if u.redrivable {
+		u.g.log.Info("a key is in doubt, and a retry of its caller can settle it", "rule", u.rule.Name, "namespace", namespace,
+			"key", digest(u.key), "correlation", u.call.CorrelationID, "cause", cause, "until", u.handling.attempt.RedriveUntil)
+		return
 	}
 	u.g.log.Warn("a key is in doubt: its request may have had its effect, and will not be run again until somebody says what happened",
 		"rule", u.rule.Name, "namespace", namespace, "key", digest(u.key), "correlation", u.call.CorrelationID, "cause", cause,

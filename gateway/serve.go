@@ -20,11 +20,21 @@ import (
 const settleWait = 3 * time.Second
 
 // serve answers one request. unmatched handles requests without a rule.
-func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched http.Handler, sniff bool) {
+func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched http.Handler, middleware bool) {
 	began := time.Now()
 	set := g.rules.Load()
-	rule := set.match(r.URL.Path)
-	r, correlation := correlate(w, withoutUpgrade(r, rule, sniff))
+	var rule *Rule
+	if middleware {
+		rule = set.mounted(r)
+	} else {
+		rule = set.match(r, r.URL.Path)
+	}
+	ambiguous := set.paths && !clean(r.URL.EscapedPath())
+	if middleware && r.Method != "PRI" && !rule.concerns(r) && (!ambiguous || !set.mayGuard(r)) {
+		g.untouched(w, withoutUpgrade(r, rule, true), rule, next)
+		return
+	}
+	r, correlation := correlate(w, withoutUpgrade(r, rule, middleware))
 	if rule != nil && rule.Mode == Observe && (set.observes || clean(r.URL.EscapedPath())) {
 		g.pass(w, r, rule, next)
 		return
@@ -39,18 +49,21 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 			status = problemText[e.Code].status
 		}
 		ev.Code, ev.Status = string(e.Code), status
+		if !middleware {
+			g.allowPage(w.Header(), r, rule)
+		}
 		writeProblem(w, status, e, correlation)
 	}
 	if r.Method == "PRI" { // an HTTP/2 preface on an HTTP/1.1 connection
 		refuse(0, &idem.Error{Code: idem.CodeInvalidRequest, Detail: "HTTP/2 without TLS is not supported"})
 		return
 	}
-	if set.paths && !clean(r.URL.EscapedPath()) {
+	if ambiguous {
 		refuse(0, ambiguousPath())
 		return
 	}
 	if rule == nil {
-		ev.Outcome = "passed"
+		ev.Outcome, ev.Unguarded = "passed", g.unguarded(r)
 		unmatched.ServeHTTP(w, r)
 		return
 	}
@@ -60,7 +73,7 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 		return
 	}
 	if !rule.guards(r.Method) {
-		ev.Outcome = "passed"
+		ev.Outcome, ev.Unguarded = "passed", g.unguarded(r)
 		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), ruleKey{}, rule)))
 		return
 	}
@@ -69,6 +82,10 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 		return
 	}
 	in, e := read(w, r, rule.MaxRequestBody)
+	if e == nil && middleware && !in.restore() {
+		g.warnOnce(rule, bodyGone)
+		e = &idem.Error{Code: idem.CodeUnavailable, Detail: bodyGone}
+	}
 	if e != nil {
 		refuse(0, e)
 		return
@@ -91,8 +108,22 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 	if len(rule.SoftFail) > 0 {
 		capture = evaluated
 	}
-	run.rec = newRecorder(w, capture, max(kept, usualLimit), rule.Timeout, sniff)
+	run.rec = newRecorder(w, capture, max(kept, usualLimit), rule.Timeout, middleware)
 	run.answer(w, &ev, refuse)
+	run.linger(w)
+}
+
+// untouched passes on a request that does not concern the guard. rule may be nil.
+func (g *Guard) untouched(w http.ResponseWriter, r *http.Request, rule *Rule, next http.Handler) {
+	began, ev := time.Now(), Event{Outcome: "passed", Unguarded: g.unguarded(r)}
+	if rule != nil {
+		ev.Rule = rule.Name
+	}
+	defer func() {
+		ev.Duration = time.Since(began)
+		g.observe(ev)
+	}()
+	next.ServeHTTP(w, r)
 }
 
 func ambiguousPath() *idem.Error {
@@ -107,7 +138,7 @@ func (u *run) answer(w http.ResponseWriter, ev *Event, refuse func(int, *idem.Er
 	done := make(chan struct{})
 	u.g.alive.Go(func() {
 		defer close(done)
-		defer u.finish() // also after a runtime.Goexit in the handler
+		defer u.finish()
 		ctx := spanOf(u.in.r)
 		out, err = u.do(ctx, u.ns.Client, u.run)
 		if !u.ran && errors.Is(err, client.ErrUncertain) && u.verdict(keyOf(err, u.call.Key), max(probePatience, u.call.Wait)) != nil {
@@ -129,6 +160,14 @@ func (u *run) answer(w http.ResponseWriter, ev *Event, refuse func(int, *idem.Er
 	ev.Upstream = u.took
 	switch {
 	case u.ran:
+		if settled && u.thrown != nil { // the panic may have been a verdict
+			switch err.(type) {
+			case *client.NotStartedError:
+				u.outcome = Release
+			case *client.FailedError:
+				u.outcome = Fail
+			}
+		}
 		outcome := past(u.outcome)
 		switch {
 		case u.outcome == Uncertain:
@@ -156,6 +195,9 @@ func (u *run) answer(w http.ResponseWriter, ev *Event, refuse func(int, *idem.Er
 		e := refusalOf(err)
 		if e.Code == idem.CodeInFlight {
 			e.RetryAfter = u.rule.pace.retryAfter(e.RetryAfter)
+			if mark := u.outerMark(append(u.names(), e.Key)...); mark != "" {
+				w.Header().Set(guardHeader, mark)
+			}
 		}
 		u.promise(e)
 		if u.in.r.Context().Err() == nil && (e.Code == idem.CodeUnavailable || e.Code == idem.CodeOverloaded) {
@@ -174,13 +216,18 @@ func (u *run) replay(w http.ResponseWriter, ev *Event, rec *idem.Record, refuse 
 		duplicate("the key has an outcome: " + rec.Status)
 		return
 	}
-	a, err := answerOf(rec)
+	a, err := u.answerFor(rec)
 	if err != nil {
 		duplicate("the key has an outcome (" + rec.Status + "), and no answer was kept that could be given again")
 		return
 	}
+	if u.respelt != nil && slashRedirect(u.respelt, a.status, a.header("Location")) {
+		// It would lead back here, and the request may have run by following it.
+		refuse(0, &idem.Error{Code: idem.CodeKeyConflict, Detail: "the key was used with another spelling of the path, and its answer was a redirect", Key: rec.Key})
+		return
+	}
 	ev.Outcome, ev.Status = "replayed", a.status
-	a.write(w)
+	a.write(w, u.in.r)
 }
 
 // past returns the Event.Outcome of an action.

@@ -91,7 +91,7 @@ func TestHeaders_Smuggling(t *testing.T) {
 		{"two keys", "POST /x HTTP/1.1\r\nHost: a\r\nIdempotency-Key: KEY\r\nIdempotency-Key: KEY\r\nContent-Length: 0\r\n\r\n", 400, ""},
 		{"two keys, other case", "POST /x HTTP/1.1\r\nHost: a\r\nIdempotency-Key: KEY\r\nidempotency-key: order-9999\r\nContent-Length: 0\r\n\r\n", 400, ""},
 		{"a list", "POST /x HTTP/1.1\r\nHost: a\r\nIdempotency-Key: KEY, order-9999\r\nContent-Length: 0\r\n\r\n", 400, ""},
-		{"raw 0xFF", "POST /x HTTP/1.1\r\nHost: a\r\nIdempotency-Key: KEY\xff\r\nContent-Length: 0\r\n\r\n", 400, ""},
+		{"raw 0x85", "POST /x HTTP/1.1\r\nHost: a\r\nIdempotency-Key: KEY\x85\r\nContent-Length: 0\r\n\r\n", 400, ""},
 		{"NUL", "POST /x HTTP/1.1\r\nHost: a\r\nIdempotency-Key: KEY\x00\r\nContent-Length: 0\r\n\r\n", 400, ""},
 		{"folded line", "POST /x HTTP/1.1\r\nHost: a\r\nIdempotency-Key: KEY\r\n order\r\nContent-Length: 0\r\n\r\n", 201, `POST /x key=["KEY order"] auth=[] te=[] body=""`},
 		{"space before the colon", "POST /x HTTP/1.1\r\nHost: a\r\nIdempotency-Key : KEY\r\nContent-Length: 0\r\n\r\n", 400, ""},

@@ -156,7 +156,7 @@ func TestB55_Keys(t *testing.T) {
 		"characters":     {f.post(path, "order\t0001", `{}`), "idempotency_key_invalid"},
 		"list":           {f.post(path, "order-0001, order-0002", `{}`), "idempotency_key_invalid"},
 		"body null":      {f.post(path, "order-0001", `{"meta":{"key":null}}`), "idempotency_key_missing"},
-		"body number":    {f.post(path, "", `{"meta":{"key":12345678}}`), "idempotency_key_invalid"},
+		"body fraction":  {f.post(path, "", `{"meta":{"key":12345678.5}}`), "idempotency_key_invalid"},
 		"body line":      {f.post(path, "", `{"meta":{"key":"a\nb"}}`), "idempotency_key_invalid"},
 		"differ":         {f.post(path, "order-0001", `{"meta":{"key":"order-0002"}}`), "idempotency_key_invalid"},
 		"headers differ": {f.post(path, "order-0001", `{}`, "X-Request-Key", "order-0002"), "idempotency_key_invalid"},

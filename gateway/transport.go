@@ -2,16 +2,14 @@ package gateway
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptrace"
 	"sync"
-	"sync/atomic"
-	"syscall"
 	"time"
 )
 
@@ -34,15 +32,36 @@ import (
 // A request that changes to another protocol has a connection of its own. So does a GET
 // with a body: a service that does not read the body takes it for the next request on
 // the connection, and that request would have bypassed the guard.
-type transport struct{ base, alone *http.Transport }
+type transport struct {
+	alone *http.Transport // uses a new connection each time
+
+	mu     sync.Mutex                        // guards pooled
+	pooled map[time.Duration]*http.Transport // by how long they keep an idle connection
+}
 
 func newTransport() *transport {
-	t := &transport{base: newBase(), alone: newBase()}
+	t := &transport{alone: newBase(0), pooled: map[time.Duration]*http.Transport{}}
 	t.alone.DisableKeepAlives = true
 	return t
 }
 
-func newBase() *http.Transport {
+// keeping returns the transport that keeps unused connections for so long.
+func (t *transport) keeping(idle time.Duration) *http.Transport {
+	if idle < 0 {
+		return t.alone
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.pooled[idle] == nil {
+		t.pooled[idle] = newBase(idle)
+	}
+	return t.pooled[idle]
+}
+
+// connectTimeKey is the context key of a shorter limit for the connect.
+type connectTimeKey struct{}
+
+func newBase(idle time.Duration) *http.Transport {
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
 	return &http.Transport{
@@ -52,7 +71,7 @@ func newBase() *http.Transport {
 		TLSNextProto:        map[string]func(string, *tls.Conn) http.RoundTripper{},
 		Protocols:           protocols,
 		MaxIdleConnsPerHost: 256,
-		IdleConnTimeout:     60 * time.Second,
+		IdleConnTimeout:     idle,
 		DisableCompression:  true, // answers are recorded byte for byte
 	}
 }
@@ -65,7 +84,8 @@ func dialUpstream(secure *tls.Config) func(ctx context.Context, network, address
 		dial = (&tls.Dialer{NetDialer: plain, Config: secure}).DialContext
 	}
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
-		ctx, cancel := context.WithTimeout(ctx, 20*time.Second) // 10 s for the connection and 10 s for TLS
+		limit, _ := ctx.Value(connectTimeKey{}).(time.Duration)
+		ctx, cancel := context.WithTimeout(ctx, cmp.Or(limit, 20*time.Second)) // 10 s for the connection and 10 s for TLS
 		defer cancel()
 		c, err := dial(ctx, network, address)
 		if err != nil {
@@ -76,47 +96,42 @@ func dialUpstream(secure *tls.Config) func(ctx context.Context, network, address
 }
 
 // closeIdle closes unused connections.
-func (t *transport) closeIdle() { t.base.CloseIdleConnections() }
-
-// RoundTrip sends a request. If a reused connection was stale and certainly nothing was
-// written, it tries again.
-func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
-	f := upstreamCallOf(req.Context())
-	if f == nil {
-		return t.unguarded(req)
-	}
-	over := t.base
-	for try := 0; ; try++ {
-		reused := false
-		res, err := t.send(over, req, f, &reused)
-		if err == nil || f.written.Load() || !reused || try == 2 || req.Context().Err() != nil {
-			return res, err
-		}
-		if err == errNotSent {
-			over = t.alone
-		}
+func (t *transport) closeIdle() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, over := range t.pooled {
+		over.CloseIdleConnections()
 	}
 }
 
-// send tries once to send a guarded request.
-func (t *transport) send(over *http.Transport, req *http.Request, f *upstreamCall, reused *bool) (*http.Response, error) {
+// RoundTrip sends a request to the host that it names.
+func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
+	return t.once(req, DefaultUpstreamIdle)
+}
+
+// once sends a request. If a reused connection was stale and certainly nothing was
+// written, it tries a new one.
+func (t *transport) once(req *http.Request, idle time.Duration) (*http.Response, error) {
+	send := t.unguarded
+	if upstreamCallOf(req.Context()) != nil {
+		send = t.guarded
+	}
+	res, err := send(t.keeping(idle), req)
+	if unsent(err) && errors.Is(err, errStale) && req.Context().Err() == nil {
+		return send(t.alone, req)
+	}
+	return res, err
+}
+
+// guarded tries once to send a guarded request.
+func (t *transport) guarded(over *http.Transport, req *http.Request) (*http.Response, error) {
+	f := upstreamCallOf(req.Context())
 	ctx, idle := watch(req.Context(), f.timeout)
-	var unsent atomic.Bool
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GotConn: func(info httptrace.GotConnInfo) { *reused = info.Reused },
-		// Called when the header is complete in the connection's buffer. Before that,
-		// no complete request can have been sent.
-		WroteHeaders: func() { f.written.Store(!unsent.Load()) },
-	})
 	out := req.WithContext(ctx)
 	frame(out, f.body)
 	res, err := exchange(over, out)
-	if err == errNotSent {
-		unsent.Store(true)
-		f.written.Store(false) // the header was only in the buffer
-	}
 	if err != nil {
-		if errors.Is(context.Cause(ctx), errTimeout) {
+		if !unsent(err) && errors.Is(context.Cause(ctx), errTimeout) {
 			err = errTimeout
 		}
 		idle.stop()
@@ -189,29 +204,23 @@ func (b *fedBody) Close() error {
 
 // unguarded sends a request that passes through. It is streamed, and its context is the
 // caller's. net/http must not repeat it either if it is not safe.
-func (t *transport) unguarded(req *http.Request) (*http.Response, error) {
+func (t *transport) unguarded(over *http.Transport, req *http.Request) (*http.Response, error) {
 	bodiless := req.Body == nil || req.Body == http.NoBody
 	if len(req.Header["Upgrade"]) > 0 || safe(req.Method) && !bodiless {
-		return t.alone.RoundTrip(req)
+		over = t.alone
 	}
-	over := t.base
-	for {
-		out := req
-		if !safe(req.Method) {
-			out = req.WithContext(req.Context())
-			if bodiless {
-				frame(out, nil)
-			} else {
-				out.GetBody = nil
-				out.Body = &streamed{out.Body}
-			}
-		}
-		res, err := exchange(over, out)
-		if err != errNotSent || !bodiless || req.Context().Err() != nil {
-			return res, err
-		}
-		over = t.alone // it uses a new connection each time
+	out, body := req.WithContext(req.Context()), &streamed{body: req.Body}
+	switch {
+	case !bodiless:
+		out.GetBody, out.Body = nil, body
+	case !safe(req.Method):
+		frame(out, nil)
 	}
+	res, err := exchange(over, out)
+	if unsent(err) && !body.takeBack() {
+		err = errors.Unwrap(err) // another try would lack the start of the body
+	}
+	return res, err
 }
 
 // safe reports whether a method is defined to have no effect (RFC 9110 section 9.2.1).
@@ -223,19 +232,34 @@ func safe(method string) bool {
 	return false
 }
 
-// streamed hides the type of a body.
-type streamed struct{ body io.ReadCloser }
+// streamed lends a body to one try, and hides its type. The proxy closes the body.
+type streamed struct {
+	body   io.Reader
+	decide sync.Once // by the first of Read and takeBack
+	read   bool
+}
 
-func (s *streamed) Read(p []byte) (int, error) { return s.body.Read(p) }
-func (s *streamed) Close() error               { return s.body.Close() }
+func (s *streamed) Read(p []byte) (int, error) {
+	if s.decide.Do(func() { s.read = true }); !s.read {
+		return 0, http.ErrBodyReadAfterClose
+	}
+	return s.body.Read(p)
+}
+
+func (s *streamed) Close() error { return nil }
+
+// takeBack reports whether the body is unread. If so, this try will never read it.
+func (s *streamed) takeBack() bool {
+	s.decide.Do(func() {})
+	return !s.read
+}
 
 // upstreamCall is a guarded request on its way to the upstream: what the transport
 // sends, and what it finds out.
 type upstreamCall struct {
 	body    []byte
 	timeout time.Duration
-	written atomic.Bool // the request's header was written, so it may have been executed
-	failed  error       // why there is no complete answer; set only by the handler's goroutine
+	failed  error // why there is no complete answer; set only by the handler's goroutine
 }
 
 // errTimeout is the cause of a context that ended because the upstream was too slow.
@@ -268,157 +292,4 @@ func (w *idleTimer) pause() { w.timer.Stop() }
 func (w *idleTimer) stop() {
 	w.timer.Stop()
 	w.end(nil)
-}
-
-// errNotSent means that nothing was written, because the connection still had data from
-// an earlier answer.
-var errNotSent = errors.New("the connection had unread data, so nothing was sent")
-
-// readBuffer is the size of net/http's read buffer. net/http reads that much only when
-// the buffer is empty.
-const readBuffer = 4 << 10
-
-// cleanWait is how long begin waits for the connection's reader.
-const cleanWait = time.Second
-
-// upstreamConn is a connection that never gives a request the answer to another one.
-//
-// Some services send more than they should: a body with 204 or after a HEAD, or an
-// answer twice. net/http would take the rest for the answer to the next request, which
-// may be another customer's. So the first write of a request on a reused connection
-// waits until the reader has read everything, and fails if that does not happen.
-type upstreamConn struct {
-	net.Conn
-	raw  syscall.RawConn // nil: the connection cannot be checked for unread data
-	came chan struct{}   // signals that the reader wants more
-
-	mu    sync.Mutex // guards asked, turn and the fields of all turns
-	asked int        // how much the reader is waiting for; 0: it is not waiting
-	turn  *turn      // nil while the connection is new
-}
-
-// turn is the use of a connection by one request. Other turns may follow before that
-// request checks its own. At most one of the fields becomes true, and then stays true.
-type turn struct{ sent, void bool }
-
-// newUpstreamConn wraps a connection, with or without TLS.
-func newUpstreamConn(c net.Conn) *upstreamConn {
-	u := &upstreamConn{Conn: c, came: make(chan struct{}, 1)}
-	if secure, ok := c.(*tls.Conn); ok {
-		c = secure.NetConn()
-	}
-	if s, ok := c.(syscall.Conn); ok {
-		u.raw, _ = s.SyscallConn()
-	}
-	return u
-}
-
-func (c *upstreamConn) Read(p []byte) (int, error) {
-	c.ask(len(p))
-	select {
-	case c.came <- struct{}{}:
-	default:
-	}
-	n, err := c.Conn.Read(p)
-	c.ask(0)
-	return n, err
-}
-
-func (c *upstreamConn) ask(n int) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.asked = n
-}
-
-func (c *upstreamConn) Write(p []byte) (int, error) {
-	if !c.begin() {
-		return 0, errNotSent
-	}
-	return c.Conn.Write(p)
-}
-
-// begin reports whether the request whose turn it is may be written.
-func (c *upstreamConn) begin() bool {
-	c.mu.Lock()
-	t := c.turn
-	c.mu.Unlock()
-	if t == nil {
-		return true
-	}
-	var late <-chan time.Time
-	for {
-		if sent, known := c.look(t); known {
-			return sent
-		}
-		if late == nil {
-			late = time.After(cleanWait)
-		}
-		select {
-		case <-c.came:
-		case <-late:
-			return c.sent(t)
-		}
-	}
-}
-
-// look decides whether the request may be written. known is false if the reader has not
-// returned to the connection yet.
-func (c *upstreamConn) look(t *turn) (sent, known bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !t.sent && !t.void {
-		if c.asked == 0 {
-			return false, false
-		}
-		t.sent = c.asked >= readBuffer && !c.pending()
-		t.void = !t.sent
-	}
-	return t.sent, true
-}
-
-// pending reports whether the connection has unread data or was closed.
-func (c *upstreamConn) pending() (some bool) {
-	if c.raw == nil {
-		return false
-	}
-	return c.raw.Control(func(fd uintptr) { some = readable(fd) }) != nil || some
-}
-
-// take starts the turn of a request.
-func (c *upstreamConn) take() *turn {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.turn = &turn{}
-	return c.turn
-}
-
-// sent reports whether the request of a turn was written, at least in part. If not, it
-// never will be.
-func (c *upstreamConn) sent(t *turn) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	t.void = !t.sent
-	return t.sent
-}
-
-// exchange sends a request and returns the answer to it. After errNotSent, certainly
-// nothing was written.
-func exchange(over *http.Transport, req *http.Request) (*http.Response, error) {
-	var conn *upstreamConn
-	var own *turn
-	ctx := httptrace.WithClientTrace(req.Context(), &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
-		if own = nil; info.Reused {
-			conn = info.Conn.(*upstreamConn)
-			own = conn.take()
-		}
-	}})
-	res, err := over.RoundTrip(req.WithContext(ctx))
-	if own == nil || conn.sent(own) {
-		return res, err
-	}
-	if err == nil { // the answer belongs to another request
-		conn.Close()
-		res.Body.Close()
-	}
-	return nil, errNotSent
 }

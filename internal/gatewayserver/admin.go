@@ -20,14 +20,15 @@ const readyTime = time.Second
 
 // gatewayAdmin serves the second port of a gateway: health, readiness and metrics.
 type gatewayAdmin struct {
-	guard    *gateway.Guard
-	going    atomic.Bool // the gateway is about to stop; /readyz says so
-	registry *prometheus.Registry
-	requests *prometheus.CounterVec
-	observed *prometheus.CounterVec
-	inside   *prometheus.HistogramVec
-	upstream *prometheus.HistogramVec
-	reloads  *prometheus.CounterVec
+	guard     *gateway.Guard
+	going     atomic.Bool // the gateway is about to stop; /readyz says so
+	registry  *prometheus.Registry
+	requests  *prometheus.CounterVec
+	observed  *prometheus.CounterVec
+	inside    *prometheus.HistogramVec
+	upstream  *prometheus.HistogramVec
+	unguarded *prometheus.CounterVec
+	reloads   *prometheus.CounterVec
 }
 
 func newGatewayAdmin() *gatewayAdmin {
@@ -46,16 +47,41 @@ func newGatewayAdmin() *gatewayAdmin {
 		upstream: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "onced_gateway_upstream_seconds", Help: "Time of guarded requests in the upstream.", Buckets: buckets,
 		}, []string{"route"}),
+		unguarded: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "onced_gateway_unguarded_total", Help: "Requests with an Idempotency-Key and a changing method that no route guards.",
+		}, []string{"route"}),
 		reloads: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "onced_gateway_reloads_total", Help: "Reloads of the rules by result: ok or refused.",
 		}, []string{"result"}),
 	}
-	a.registry.MustRegister(a.requests, a.observed, a.inside, a.upstream, a.reloads,
+	a.registry.MustRegister(a.requests, a.observed, a.inside, a.upstream, a.reloads, a.unguarded, instanceGauge{a},
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return a
 }
 
+// instanceGauge reports the instances of the present rules.
+type instanceGauge struct{ admin *gatewayAdmin }
+
+var instanceUp = prometheus.NewDesc("onced_gateway_upstream_up", "1 if an instance passes upstream-ready and the last connect to it has not failed, else 0.", []string{"upstream"}, nil)
+
+// Describe implements prometheus.Collector.
+func (instanceGauge) Describe(to chan<- *prometheus.Desc) { to <- instanceUp }
+
+// Collect implements prometheus.Collector.
+func (g instanceGauge) Collect(to chan<- prometheus.Metric) {
+	for upstream, up := range g.admin.guard.Upstreams() {
+		value := 0.0
+		if up {
+			value = 1
+		}
+		to <- prometheus.MustNewConstMetric(instanceUp, prometheus.GaugeValue, value, upstream)
+	}
+}
+
 func (a *gatewayAdmin) observe(e gateway.Event) {
+	if e.Unguarded {
+		a.unguarded.WithLabelValues(e.Rule).Inc()
+	}
 	if e.Would != "" {
 		a.observed.WithLabelValues(e.Rule, e.Would, e.Code).Inc()
 		e.Code = "" // it belongs to Would, not to what the caller got

@@ -30,6 +30,7 @@ type trust struct{ caFile, clientCert string }
 // Config is the checked configuration of a gateway.
 type Config struct {
 	source        Source
+	notes         []string // on settings that have another name now
 	listen, admin string
 	endpoints     []string
 	token         client.Option
@@ -52,6 +53,10 @@ func Load(from Source) (*Config, error) {
 	if err != nil {
 		return nil, err
 	}
+	notes, err := f.modernize()
+	if err != nil {
+		return nil, refusef("--config %s: %v", configFile, err)
+	}
 	for name, fromFile := range map[string]string{
 		"listen": f.Listen, "admin-listen": f.AdminListen, "endpoints": strings.Join(f.Endpoints, ","), "token-file": f.TokenFile,
 		"ca-file": f.CAFile, "client-cert": f.ClientCert, "probe-token-file": f.ProbeTokenFile,
@@ -64,7 +69,7 @@ func Load(from Source) (*Config, error) {
 	if err := f.routeFile.fromValues(values); err != nil {
 		return nil, err
 	}
-	c := &Config{source: from, listen: values["listen"], admin: values["admin-listen"], trust: trust{values["ca-file"], values["client-cert"]}}
+	c := &Config{source: from, notes: notes, listen: values["listen"], admin: values["admin-listen"], trust: trust{values["ca-file"], values["client-cert"]}}
 	if err := c.parse(values); err != nil {
 		return nil, err
 	}
@@ -79,7 +84,7 @@ func Load(from Source) (*Config, error) {
 		return refusef("--config %s, line %d: %v", configFile, lines[of.Index], of.Err)
 	}
 	for i := range c.rules {
-		if c.rules[i].Upstream == nil {
+		if len(c.rules[i].Upstreams) == 0 {
 			if configFile == "" {
 				return nil, refusef("which service is guarded? Set --upstream, as in: --upstream http://127.0.0.1:8080")
 			}
@@ -95,6 +100,9 @@ func (r *routeFile) fromValues(values map[string]string) error {
 	if v := values["namespace"]; v != "" {
 		r.Namespace = &v
 	}
+	if values["upstream"] != "" {
+		r.Upstreams = nil
+	}
 	if v := values["probe"]; v != "" {
 		r.Probe = &v
 	}
@@ -103,7 +111,13 @@ func (r *routeFile) fromValues(values map[string]string) error {
 	}
 	for name, set := range map[string]func(string) error{
 		"upstream":         func(s string) error { return scalar(&r.Upstream, s) },
-		"mode":             func(s string) error { return scalar(&r.Mode, s) },
+		"mode":             func(s string) error { r.Mode = &modeText{}; return r.Mode.mode.UnmarshalText([]byte(s)) },
+		"upstreams":        func(s string) error { return list(&r.Upstreams, s) },
+		"connect-wait":     func(s string) error { return scalar(&r.ConnectWait, s) },
+		"upstream-idle":    func(s string) error { return scalar(&r.UpstreamIdle, s) },
+		"upstream-ready":   func(s string) error { r.UpstreamReady = &s; return nil },
+		"redrive-for":      func(s string) error { return scalar(&r.RedriveFor, s) },
+		"effect-header":    func(s string) error { r.EffectHeader = &s; return nil },
 		"key-required":     r.setKeyRequired,
 		"ignore":           func(s string) error { return list(&r.Ignore, s) },
 		"ttl":              func(s string) error { return scalar(&r.TTL, s) },
@@ -231,7 +245,11 @@ func describeRules(rules []gateway.Rule) string {
 		if r.Mode == gateway.Observe {
 			does = r.Mode.String()
 		}
-		parts[i] = fmt.Sprintf("%s -> %s (%s)", path, r.Upstream, does)
+		var instances []string
+		for _, u := range r.Upstreams {
+			instances = append(instances, u.String())
+		}
+		parts[i] = fmt.Sprintf("%s -> %s (%s)", path, strings.Join(instances, " "), does)
 	}
 	return strings.Join(parts, ", ")
 }

@@ -45,7 +45,7 @@ type gatewayFile struct {
 // its fields go into docs/reference/settings.md.
 type routeFile struct {
 	Name            *string              `toml:"name"` // name of the route in logs and metrics (default: its path)
-	Mode            *gateway.Mode        `toml:"mode"`
+	Mode            *modeText            `toml:"mode"`
 	Path            *string              `toml:"path"` // /orders, or /orders/* for all below it; the first match counts (default /*)
 	Upstream        *urlText             `toml:"upstream"`
 	PreserveHost    *bool                `toml:"preserve-host"` // send the caller's Host (default false)
@@ -69,6 +69,14 @@ type routeFile struct {
 	MaxBody         *int64               `toml:"max-body"`         // largest body to keep, in bytes (default: what the namespace accepts)
 	MaxRequestBody  *int64               `toml:"max-request-body"` // larger requests get 413, in bytes (default 1 MiB)
 
+	Upstreams     []urlText  `toml:"upstreams"`
+	ConnectWait   *pauseText `toml:"connect-wait"`
+	UpstreamIdle  *pauseText `toml:"upstream-idle"`
+	UpstreamReady *string    `toml:"upstream-ready"`
+
+	RedriveFor   *pauseText `toml:"redrive-for"`
+	EffectHeader *string    `toml:"effect-header"`
+
 	Caller         *gateway.Caller      `toml:"caller"`
 	TrustedProxies []networkText        `toml:"trusted-proxies"`
 	Credentials    []gateway.Credential `toml:"credentials"` // what is compared if there is no caller rule: header:NAME, cookie:NAME (default: guessed from the names)
@@ -80,6 +88,9 @@ type routeFile struct {
 	ProbeFinalAfter *durationText          `toml:"probe-final-after"`
 	ProbeHeaderFile *HeaderFile            `toml:"probe-header-file"`
 }
+
+// byteOrderMark is what editors on Windows put before UTF-8.
+var byteOrderMark = []byte("\ufeff")
 
 // HeaderFile is the name of a file with headers, one per line.
 type HeaderFile string
@@ -97,7 +108,7 @@ func (f HeaderFile) Header() (http.Header, error) {
 	if err != nil {
 		return nil, err
 	}
-	h, err := textproto.NewReader(bufio.NewReader(bytes.NewReader(append(bytes.TrimSpace(text), "\r\n\r\n"...)))).ReadMIMEHeader()
+	h, err := textproto.NewReader(bufio.NewReader(bytes.NewReader(append(bytes.TrimSpace(bytes.TrimPrefix(text, byteOrderMark)), "\r\n\r\n"...)))).ReadMIMEHeader()
 	if err != nil || len(h) == 0 {
 		return nil, fmt.Errorf("%s has no headers such as Authorization: Bearer TOKEN, one a line", string(f))
 	}
@@ -146,6 +157,18 @@ func (d *durationText) UnmarshalText(b []byte) error {
 	return nil
 }
 
+type pauseText time.Duration
+
+// UnmarshalText reads a Go duration that may be zero.
+func (d *pauseText) UnmarshalText(b []byte) error {
+	v, err := time.ParseDuration(string(b))
+	if err != nil || v < 0 {
+		return fmt.Errorf("%q is not a duration such as 5s, 500ms or 0s", b)
+	}
+	*d = pauseText(v)
+	return nil
+}
+
 type presetText string
 
 // UnmarshalText reads the name of a preset.
@@ -179,6 +202,7 @@ func readGatewayFile(name string, nearest func(string, []string) string) (*gatew
 	if err != nil {
 		return nil, nil, refusef("--config %s: %v", name, cmp.Or(errors.Unwrap(err), err))
 	}
+	text = bytes.TrimPrefix(text, byteOrderMark)
 	d := toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields()
 	err = d.Decode(f)
 	var unknown *toml.StrictMissingError
@@ -228,7 +252,7 @@ var gatewayKeys = []string{
 	"listen", "admin-listen", "endpoints", "token-file", "log-level", "log-format", "drain-delay", "routes", "name", "mode", "path",
 	"upstream", "preserve-host", "namespace", "preset", "methods", "key", "key-required", "key-mode", "ignore", "operation", "status", "soft-fail",
 	"soft-fail-action", "ttl", "on-duplicate", "wait", "upstream-timeout", "record", "headers", "max-body", "max-request-body",
-	"caller", "trusted-proxies", "credentials", "accounts", "upgrade",
+	"caller", "trusted-proxies", "credentials", "accounts", "upgrade", "upstreams", "connect-wait", "upstream-idle", "upstream-ready", "redrive-for", "effect-header",
 	"probe", "probe-status", "probe-final-after", "probe-header-file", "probe-token-file", "ca-file", "client-cert",
 }
 
@@ -268,7 +292,9 @@ func first[T any](options ...*T) *T {
 // into copies the settings of the route into rule. Missing settings change nothing.
 func (r *routeFile) into(rule *gateway.Rule) {
 	lay(&rule.Name, r.Name)
-	lay(&rule.Mode, r.Mode)
+	if r.Mode != nil {
+		rule.Mode = r.Mode.mode
+	}
 	lay(&rule.Path, r.Path)
 	lay(&rule.PreserveHost, r.PreserveHost)
 	lay(&rule.Namespace, r.Namespace)
@@ -295,6 +321,8 @@ func (r *routeFile) into(rule *gateway.Rule) {
 	lay(&rule.Upgrade, r.Upgrade)
 	layList(&rule.Credentials, r.Credentials)
 	layList(&rule.Accounts, r.Accounts)
+	lay(&rule.RedriveFor, (*time.Duration)(r.RedriveFor))
+	lay(&rule.EffectHeader, r.EffectHeader)
 	r.intoProbe(rule)
 	if r.TrustedProxies != nil {
 		rule.TrustedProxies = nil
@@ -302,9 +330,24 @@ func (r *routeFile) into(rule *gateway.Rule) {
 			rule.TrustedProxies = append(rule.TrustedProxies, netip.Prefix(n))
 		}
 	}
+	r.intoUpstreams(rule)
+}
+
+// intoUpstreams does the same for the way to the service.
+func (r *routeFile) intoUpstreams(rule *gateway.Rule) {
 	if r.Upstream != nil {
-		u := r.Upstream.URL
-		rule.Upstream = &u
+		rule.Upstreams = []*url.URL{&r.Upstream.URL}
+	}
+	if r.Upstreams != nil {
+		rule.Upstreams = nil
+		for i := range r.Upstreams {
+			rule.Upstreams = append(rule.Upstreams, &r.Upstreams[i].URL)
+		}
+	}
+	lay(&rule.ConnectWait, (*time.Duration)(r.ConnectWait))
+	lay(&rule.UpstreamReady, r.UpstreamReady)
+	if r.UpstreamIdle != nil {
+		rule.UpstreamIdle = cmp.Or(time.Duration(*r.UpstreamIdle), -1) // in a Rule, zero is the default
 	}
 }
 

@@ -38,6 +38,9 @@ type gatewayProcess struct {
 // once both ports are served. SIGHUP reloads the rules.
 func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(summary string)) error {
 	g := &gatewayProcess{logger: logger, admin: newGatewayAdmin()}
+	for _, note := range c.notes {
+		logger.Warn(note)
+	}
 	cl, err := c.client(g.logger)
 	if err != nil {
 		return err
@@ -173,7 +176,7 @@ func (g *gatewayProcess) checked(c *Config) (*gateway.Guard, error) {
 		return nil, err
 	}
 	defer cl.Close()
-	guard, err := gateway.New(gateway.Config{Client: cl, Rules: c.rules})
+	guard, err := gateway.New(gateway.Config{Client: cl, Rules: c.rules, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return nil, c.ruleError(err)
 	}

@@ -1,0 +1,80 @@
+package gateway_test
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"testing"
+
+	"github.com/onced/onced/gateway"
+)
+
+func TestProxy_Location(t *testing.T) {
+	t.Parallel()
+	redirect := func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Location", r.Header.Get("To"))
+		w.WriteHeader(307)
+	}
+	at := newQuietServer(t, redirect)
+	host := parseURL(t, at).Host
+	f := newFront(t, at+"/base/", gateway.Rule{})
+	raw, _ := asMiddleware(t)(f.cluster, redirect, gateway.Rule{}) // records it unchanged
+	for to, want := range map[string]string{
+		at + "/base/a%2Fb?c=%zz#d": "/a%2Fb?c=%zz#d", "HTTPS://" + host + "/base?a": "/?a", "//" + host + "/base/base/100%25": "/base/100%25",
+		at + "/base//shop.example": "/shop.example", at + `/base/\shop.example`: "/shop.example",
+		at + "/basement": "", at + "0/base/a": "", at + "@shop.example/base/a": "", "/base/thanks": "",
+	} {
+		raw.post("/pay", "old "+to, "", "To", to)
+		for i, g := range []got{f.send("GET", "/pay", "", "", "To", to), f.post("/pay", to, "", "To", to), f.post("/pay", to, ""), f.post("/pay", "old "+to, "")} {
+			if got := g.header.Get("Location"); got != cmp.Or(want, to) {
+				t.Errorf("%s, answer %d: %q", to, i, got)
+			}
+		}
+	}
+	if g := f.post("/pay", "order-0001", "", "To", "/base/pay/"); g.header.Get("Location") != "/pay/" || g.header.Get("Onced-Outcome") != "released" {
+		t.Errorf("%v", g.header)
+	}
+}
+
+func TestProxy_Forwarded(t *testing.T) {
+	t.Parallel()
+	at := newQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, r.Header["Forwarded"], r.Header["X-Forwarded-Proto"], r.Header["X-Forwarded-Host"])
+	})
+	for _, rule := range []gateway.Rule{{}, {TrustedProxies: loopback}, {TrustedProxies: loopback, Mode: gateway.Observe}} {
+		f := newFront(t, at, rule)
+		want := "[proto=https] [https] [shop.example]"
+		if rule.TrustedProxies == nil {
+			want = "[] [http] [" + f.server.Listener.Addr().String() + "]"
+		}
+		if g := f.post("/", "order-0001", "", "Forwarded", "proto=https", "X-Forwarded-Proto", "https", "X-Forwarded-Host", "shop.example"); string(g.body) != want {
+			t.Errorf("%s, want %s", g.body, want)
+		}
+	}
+}
+
+func TestProxy_PagesReadRefusals(t *testing.T) {
+	t.Parallel()
+	const shop = "https://shop.example"
+	var asked till
+	f, _ := asProxy(t)(newCluster(t), func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != "OPTIONS" {
+			panic(http.ErrAbortHandler)
+		}
+		if r.Header.Get("Origin") == shop && r.Header.Get("Access-Control-Request-Method") == "POST" && r.URL.Path != "/private" {
+			w.Header().Set("Access-Control-Allow-Origin", shop)
+			w.Header().Set("Access-Control-Allow-Credentials", "true")
+		}
+		asked.ring(w, r)
+	}, gateway.Rule{})
+	f.send("OPTIONS", "/seen", "", "", "Origin", shop, "Access-Control-Request-Method", "POST")
+	for _, c := range [][3]string{{"/seen", shop, shop + "trueRetry-After"}, {"/pay", shop, shop + "trueRetry-After"}, {"/pay", "null", ""}, {"/private", shop, ""}} {
+		for _, key := range []string{"", "order-0001", "order-0001"} {
+			h := f.post(c[0], key, "", "Origin", c[1]).header
+			if h.Get("Access-Control-Allow-Origin")+h.Get("Access-Control-Allow-Credentials")+h.Get("Access-Control-Expose-Headers") != c[2] || h.Get("Vary") != "Origin" {
+				t.Errorf("%q: %v", c, h)
+			}
+		}
+	}
+	asked.ran(t, 4)
+}

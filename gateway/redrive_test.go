@@ -1,0 +1,117 @@
+package gateway_test
+
+import (
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/idem"
+)
+
+// receiver answers as the headers of each try say, and notes its keys and effect ids.
+func receiver(seen chan<- [2]string) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		seen <- [2]string{r.Header.Get("Idempotency-Key"), r.Header.Get("X-Effect-Id") + r.Header.Get("X_effect_id")}
+		status, _ := strconv.Atoi(r.Header.Get("Status"))
+		w.Header().Set("Idempotent-Replayed", r.Header.Get("Stored"))
+		w.Header().Set("Location", "/pay/")
+		w.WriteHeader(status)
+		fmt.Fprint(w, r.Header.Get("Body"))
+	}
+}
+
+func TestRedrive_Answers(t *testing.T) {
+	bothGuards(t, func(t *testing.T, guard guarding) {
+		seen := make(chan [2]string, 3)
+		f, _ := guard(newCluster(t), receiver(seen), gateway.Rule{Path: "/pay", RedriveFor: time.Hour, SoftFail: []gateway.Match{{Pointer: "/ok", Value: "false"}}, SoftFailAction: gateway.Commit})
+		for i, c := range []struct {
+			status             int
+			stored, body, want string
+		}{
+			{201, "", "", "committed"},
+			{402, "true", "", "failed"},
+			{402, "", "", "uncertain"},
+			{401, "true", "", "uncertain"},
+			{409, "true", "", "uncertain"},
+			{429, "", "", "uncertain"},
+			{302, "", "", "uncertain"},
+			{307, "", "", "uncertain"},
+			{500, "true", "", "uncertain"},
+			{200, "", `{"ok":false}`, "uncertain"},
+		} {
+			key := fmt.Sprint("order-000", i)
+			first := f.is(f.post("/pay", key, "", "Status", "500"), 500, "")
+			f.set(func() { f.ahead += 2 * time.Second })
+			f.is(f.post("/pay", key, "", "Status", "201", "Authorization", "other"), 409, "idempotency_uncertain")
+			again := f.is(f.post("/pay", key, "", "Status", strconv.Itoa(c.status), "Stored", c.stored, "Body", c.body), c.status, "")
+			f.want(t, key, c.want)
+			if a, b := <-seen, <-seen; a != b || len(a[0]) != 32 {
+				t.Errorf("the effect ids are %q and %q", a, b)
+			}
+			if first.header.Get("Retry-After") != "1" || (again.header.Get("Retry-After") == "2") != (c.want == "uncertain") || again.header.Get("Onced-Outcome") != c.want {
+				t.Errorf("%+v: %v, then %v", c, first.header, again.header)
+			}
+		}
+	})
+}
+
+func TestRedrive_OwnHeader(t *testing.T) {
+	bothGuards(t, func(t *testing.T, guard guarding) {
+		seen := make(chan [2]string, 1)
+		f, log := guard(newCluster(t), receiver(seen), gateway.Rule{Path: "/pay", RedriveFor: time.Second, EffectHeader: "x-effect-id", Caller: gateway.Caller{Kind: "none"}})
+		log.has(t, 1, "not longer than the lease")
+		log.has(t, 1, "one account")
+		g := f.is(f.post("/pay", "order-0001", "", "Status", "500", "X-Effect-Id", "mine", "X_effect_id", "mine", "Connection", "X-Effect-Id"), 500, "")
+		if got := <-seen; got[0] != "order-0001" || len(got[1]) != 32 || g.header.Get("Retry-After") != "" {
+			t.Errorf("the service sees %q, the caller %v", got, g.header)
+		}
+	})
+}
+
+func TestRedrive_OldCluster(t *testing.T) {
+	bothGuards(t, func(t *testing.T, guard guarding) {
+		seen := make(chan [2]string, 2)
+		f, log := guard(newCluster(t), receiver(seen), gateway.Rule{Path: "/pay", RedriveFor: time.Hour})
+		f.set(func() { f.old = idem.CodeUpgradeNeeded })
+		f.is(f.post("/pay", "order-0001", "", "Status", "500"), 500, "")
+		f.is(f.post("/pay", "order-0001", "", "Status", "201"), 409, "idempotency_uncertain")
+		if got := <-seen; got[0] != "order-0001" {
+			t.Errorf("the service sees %q", got)
+		}
+		log.has(t, 1, "feature level 3")
+	})
+}
+
+func TestRedrive_NotSent(t *testing.T) {
+	t.Parallel()
+	f, _ := asProxy(t)(newCluster(t), func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, gateway.Rule{RedriveFor: time.Hour})
+	cut := f.beside(gateway.Rule{RedriveFor: time.Hour, Upstream: newMember(t, nil).url})
+	cut.serve(cut.guard.Proxy())
+	for _, by := range []*front{f, cut} {
+		if g := f.is(by.post("/pay", "order-0001", ""), 502, "idempotency_uncertain"); g.header.Get("Stripe-Should-Retry") != "true" {
+			t.Errorf("%s", g.body)
+		}
+		f.want(t, "order-0001", "uncertain")
+		f.set(func() { f.ahead += 2 * time.Second })
+	}
+}
+
+func TestRedrive_Refused(t *testing.T) {
+	t.Parallel()
+	f := frontOf(t)
+	for words, rule := range map[string]gateway.Rule{
+		"1s to 720h":     {Path: "/pay", RedriveFor: 721 * time.Hour},
+		"name the path":  {RedriveFor: time.Hour},
+		"cannot carry":   {Path: "/pay", RedriveFor: time.Hour, EffectHeader: "authorization"},
+		"after a 5xx":    {Path: "/pay", RedriveFor: time.Hour, Statuses: []gateway.StatusRule{{Status: 503, Action: gateway.Release}}},
+		"another header": {Path: "/pay", RedriveFor: time.Hour, Probe: &gateway.Probe{URL: "http://shop.example/{key}"}},
+	} {
+		if err := f.guard.SetRules([]gateway.Rule{rule}); err == nil || !strings.Contains(err.Error(), words) {
+			t.Errorf("%s: %v", words, err)
+		}
+	}
+}

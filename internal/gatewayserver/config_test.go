@@ -1,0 +1,96 @@
+package gatewayserver
+
+import (
+	"fmt"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/oncedtest"
+)
+
+// loadText loads a file with this text. flags are pairs of name and value.
+func loadText(t *testing.T, text string, flags ...string) (*Config, error) {
+	name := filepath.Join(t.TempDir(), "gateway.toml")
+	if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	values := map[string]string{"listen": "127.0.0.1:0", "admin-listen": "127.0.0.1:0", "drain-delay": "0s", "log-level": "info", "log-format": "text"}
+	for pair := range slices.Chunk(flags, 2) {
+		values[pair[0]] = pair[1]
+	}
+	return Load(Source{
+		File: name, Values: values, Token: client.WithToken,
+		Said:    func(flag string) bool { return slices.Contains(flags, flag) },
+		Nearest: func(string, []string) string { return "" },
+	})
+}
+
+func TestLoad_FormerMode(t *testing.T) {
+	const top = "upstream = 'http://a.example'\nmode = '/env'\n"
+	c, err := loadText(t, top+"[[routes]]\n[[routes]]\nmode = '/mode'\n[[routes]]\npreset = 'trading-webhook'\nmode = ''\n", "mode", "observe")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, want := range []string{"/env", "/mode", ""} {
+		if r := c.rules[i]; r.KeyMode != want || r.Mode != gateway.Observe || !strings.Contains(c.notes[i], fmt.Sprintf("key-mode = %q", want)) {
+			t.Errorf("route %d: %q, %s, %q", i, r.KeyMode, r.Mode, c.notes)
+		}
+	}
+	for _, bad := range []string{"key-mode = '/other'", "[[routes]]\nmode = 'watch'"} {
+		if _, err := loadText(t, top+bad); err == nil {
+			t.Errorf("%q is taken", bad)
+		}
+	}
+}
+
+func TestLoad_Upstreams(t *testing.T) {
+	text := "\ufeff" + strings.ReplaceAll(`upstreams = ["http://a.example", "http://b.example"]
+connect-wait = "5s"
+upstream-ready = "/ready"
+redrive-for = "18h"
+[[routes]]
+effect-header = "X-Id"
+[[routes]]
+upstream = "http://c.example"
+upstream-idle = "0s"
+upstream-ready = ""
+redrive-for = "0s"
+`, "\n", "\r\n")
+	for flag, first := range map[string]string{"": "[http://a.example http://b.example]", "http://d.example": "[http://d.example]"} {
+		c, err := loadText(t, text, "upstream", flag)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i, want := range []string{first + " 5s 0s /ready 18h0m0s X-Id\n", "[http://c.example] 5s -1ns  0s \n"} {
+			r := c.rules[i]
+			if got := fmt.Sprintln(r.Upstreams, r.ConnectWait, r.UpstreamIdle, r.UpstreamReady, r.RedriveFor, r.EffectHeader); got != want {
+				t.Errorf("%q, want %q", got, want)
+			}
+		}
+	}
+}
+
+func TestAdmin_Metrics(t *testing.T) {
+	a := newGatewayAdmin()
+	var err error
+	a.guard, err = gateway.New(gateway.Config{Client: oncedtest.New(t).Client(), Rules: []gateway.Rule{{Upstream: &url.URL{Scheme: "http", Host: "a.example"}}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	a.observe(gateway.Event{Rule: "/*", Outcome: "passed", Unguarded: true})
+	a.observe(gateway.Event{Rule: "/*", Outcome: "passed"})
+	w := httptest.NewRecorder()
+	a.handler().ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
+	for _, line := range []string{`onced_gateway_unguarded_total{route="/*"} 1`, `onced_gateway_upstream_up{upstream="http://a.example"} 1`} {
+		if !strings.Contains(w.Body.String(), line) {
+			t.Errorf("%s is missing", line)
+		}
+	}
+}

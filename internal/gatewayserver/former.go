@@ -1,0 +1,43 @@
+package gatewayserver
+
+import (
+	"fmt"
+
+	"github.com/onced/onced/gateway"
+)
+
+// modeText is a value of mode. In a file it may also be a JSON pointer, or empty: that is
+// the former spelling of key-mode. Whoever deleted such a line would rename every key.
+type modeText struct {
+	mode    gateway.Mode
+	keyMode *string
+}
+
+// UnmarshalText reads enforce, observe or a JSON pointer.
+func (m *modeText) UnmarshalText(b []byte) error {
+	if len(b) == 0 || b[0] == '/' {
+		m.keyMode = new(string(b))
+		return nil
+	}
+	return m.mode.UnmarshalText(b)
+}
+
+// modernize moves former settings to their present places, and returns a note on each.
+func (f *gatewayFile) modernize() (notes []string, err error) {
+	routes := []*routeFile{&f.routeFile}
+	for i := range f.Routes {
+		routes = append(routes, &f.Routes[i])
+	}
+	for _, r := range routes {
+		if r.Mode == nil || r.Mode.keyMode == nil {
+			continue
+		}
+		pointer := *r.Mode.keyMode
+		if r.KeyMode != nil && *r.KeyMode != pointer {
+			return nil, fmt.Errorf("mode = %q and key-mode = %q are the same setting: keep the one that the keys were made with, as key-mode", pointer, *r.KeyMode)
+		}
+		r.Mode, r.KeyMode = nil, &pointer
+		notes = append(notes, fmt.Sprintf("mode = %[1]q is now written key-mode = %[1]q; rename it, and do not delete it: it is part of each key", pointer))
+	}
+	return notes, nil
+}

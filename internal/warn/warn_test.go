@@ -1,0 +1,40 @@
+package warn
+
+import (
+	"fmt"
+	"log/slog"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+func TestOnce_Bounded(t *testing.T) {
+	var o Once
+	firsts := 0
+	for i := range 6 * mostCauses {
+		if o.First(strconv.Itoa(i / 2)) {
+			firsts++
+		}
+	}
+	if firsts != mostCauses || len(o.seen) != mostCauses {
+		t.Errorf("%d reported, %d kept", firsts, len(o.seen))
+	}
+	if o.newest = o.newest.Add(-silence); !o.First("later") || len(o.seen) != 1 {
+		t.Errorf("after the silence %d are kept", len(o.seen))
+	}
+}
+
+func TestDefault(t *testing.T) {
+	var out strings.Builder
+	defer slog.SetDefault(slog.Default())
+	slog.SetDefault(slog.New(slog.NewTextHandler(&out, nil)))
+	l := Default()
+	for i := range 4 {
+		l.Info("news")
+		l.Warn("mistake", "rule", strconv.Itoa(i%2), "cause", fmt.Errorf("try %d", i))
+		l.Error("loss")
+	}
+	if s := out.String(); strings.Contains(s, "news") || strings.Count(s, "mistake") != 2 || strings.Count(s, "loss") != 4 {
+		t.Error(s)
+	}
+}
