@@ -2,12 +2,11 @@ package e2e
 
 import (
 	"fmt"
-	"path/filepath"
 	"strconv"
-	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/onced/onced/internal/localcluster"
 	"github.com/onced/onced/internal/nodetest"
 )
 
@@ -21,7 +20,7 @@ func dev(t testing.TB) *nodes {
 type trio struct {
 	*nodes
 	dir  string // with a folder for each
-	base int
+	plan *localcluster.Plan
 	args []string
 	open int // files that each may have open; 0: as the system says
 	proc [3]*nodetest.Process
@@ -31,55 +30,27 @@ type trio struct {
 // returns when all are ready.
 func startTrio(t testing.TB, args ...string) *trio {
 	t.Helper()
-	return launch(t, true, args)
+	return trioOf(t, nodetest.StartCluster(t, args...), args)
 }
 
 // startPlainTrio starts three that speak plaintext and ask for no token.
 func startPlainTrio(t testing.TB) *trio {
 	t.Helper()
-	return launch(t, false, nil)
+	return trioOf(t, nodetest.StartPlainCluster(t), nil)
 }
 
-func launch(t testing.TB, secure bool, args []string) *trio {
-	t.Helper()
-	for range 5 {
-		c := &trio{dir: filepath.Join(t.TempDir(), "cluster"), base: nodetest.FreeBlock(t), args: args}
-		c.nodes = newNodes(t, c.base)
-		if secure {
-			c.init(c.dir, "127.0.0.1", "127.0.0.1", "127.0.0.1")
-		}
-		c.startAll()
-		busy := false
-		nodetest.Eventually(t, "three nodes are ready", func() bool {
-			ready := true
-			for i := range 3 {
-				busy = busy || !c.proc[i].Running() && strings.Contains(c.proc[i].Stderr.String(), "cannot be listened on")
-				ready = ready && c.get(i, "/readyz").status == 200
-			}
-			return ready || busy
-		})
-		if !busy {
-			return c
-		}
-		c.stopAll()
+func trioOf(t testing.TB, started *nodetest.Cluster, args []string) *trio {
+	c := &trio{nodes: newNodes(t, started.Port), plan: started.Plan, dir: started.Dir, args: args, proc: [3]*nodetest.Process(started.Procs)}
+	if started.CAFile != "" {
+		c.use(c.dir)
 	}
-	t.Fatal("five free blocks of ports were taken by others")
-	return nil
+	return c
 }
 
 // start starts node i (0 to 2) on whatever data it has.
 func (c *trio) start(i int) *nodetest.Process {
 	c.t.Helper()
-	id := "n" + strconv.Itoa(i+1)
-	args := []string{"server", "--config", filepath.Join(c.dir, id, "onced.toml")}
-	if c.folder == "" {
-		args = []string{
-			"server", "--node-id", id, "--data-dir", c.data(i),
-			"--http-addr", nodetest.Address(c.base + 10*i), "--peer-addr", nodetest.Address(c.base + 10*i + 1),
-			"--cluster", fmt.Sprintf("n1=%s,n2=%s,n3=%s", nodetest.Address(c.base+1), nodetest.Address(c.base+11), nodetest.Address(c.base+21)),
-		}
-	}
-	args = append(args, c.args...)
+	args := c.plan.Args(i, c.args...)
 	if c.open == 0 {
 		c.proc[i] = nodetest.Start(c.t, args...)
 		return c.proc[i]
@@ -88,7 +59,7 @@ func (c *trio) start(i int) *nodetest.Process {
 	return c.proc[i]
 }
 
-func (c *trio) data(i int) string { return filepath.Join(c.dir, "n"+strconv.Itoa(i+1), "data") }
+func (c *trio) data(i int) string { return c.plan.Nodes[i].Data }
 
 func (c *trio) startAll() {
 	for i := range 3 {

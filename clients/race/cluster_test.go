@@ -3,16 +3,9 @@
 package race
 
 import (
-	"crypto/tls"
-	"crypto/x509"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"regexp"
 	"sync"
 	"syscall"
 	"testing"
@@ -27,50 +20,19 @@ import (
 // cluster is a cluster of three processes, set up with onced init. Each is behind a
 // door that the test can close.
 type cluster struct {
+	*nodetest.Cluster
 	t         *testing.T
-	dir       string
-	caFile    string
-	token     string
-	admin     *http.Client
 	endpoints []string // the doors
-	nodes     [3]*nodetest.Process
 	doors     [3]*door
 }
 
 func startCluster(t *testing.T) *cluster {
-	port := nodetest.FreeBlock(t)
-	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "cluster")}
-	args := []string{"init", "--dir", c.dir}
-	for i := range c.nodes {
-		args = append(args, fmt.Sprintf("n%d=%s", i+1, nodetest.Address(port+10*i)))
-		c.doors[i] = newDoor(t, nodetest.Address(port+10*i))
+	c := &cluster{Cluster: nodetest.StartCluster(t), t: t}
+	for i, n := range c.Nodes {
+		c.doors[i] = newDoor(t, n.HTTP)
 		c.endpoints = append(c.endpoints, "https://"+c.doors[i].Addr().String())
 	}
-	if out, err := exec.Command(nodetest.Onced(t), args...).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	c.caFile = filepath.Join(c.dir, "admin", "ca.crt")
-	env, err := os.ReadFile(filepath.Join(c.dir, "admin", "env.sh"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	ca, err := os.ReadFile(c.caFile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(ca)
-	c.admin = &http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}}
-	c.token = regexp.MustCompile(`onced_a_[\w-]+`).FindString(string(env))
-	for i := range c.nodes {
-		c.start(i)
-	}
-	c.ready()
 	return c
-}
-
-func (c *cluster) start(i int) {
-	c.nodes[i] = nodetest.Start(c.t, "server", "--config", filepath.Join(c.dir, fmt.Sprintf("n%d", i+1), "onced.toml"))
 }
 
 // ready waits until every node is ready, and returns the position of the leader.
@@ -82,8 +44,8 @@ func (c *cluster) ready() (leader int) {
 			if err != nil {
 				c.t.Fatal(err)
 			}
-			req.Header.Set("Authorization", "Bearer "+c.token)
-			res, err := c.admin.Do(req)
+			req.Header.Set("Authorization", "Bearer "+c.Token)
+			res, err := c.Client.Do(req)
 			if err != nil {
 				return false
 			}
@@ -116,8 +78,8 @@ func (c *cluster) faults(over <-chan struct{}) (kills, pauses, cuts int) {
 		switch n % 4 {
 		case 0:
 			leader := c.ready()
-			c.nodes[leader].Kill()
-			c.start(leader)
+			c.Procs[leader].Kill()
+			c.Start(leader)
 			kills++
 		case 1, 3:
 			for _, d := range c.doors {
@@ -125,7 +87,7 @@ func (c *cluster) faults(over <-chan struct{}) (kills, pauses, cuts int) {
 			}
 			cuts++
 		case 2:
-			node := c.nodes[(c.ready()+n/4%2)%3] // the leader, or another
+			node := c.Procs[(c.ready()+n/4%2)%3] // the leader, or another
 			node.Signal(syscall.SIGSTOP)
 			<-pace.C
 			node.Signal(syscall.SIGCONT)

@@ -131,7 +131,7 @@ type effect struct {
 var errBroke = errors.New("broke")
 
 func raceInGo(t *testing.T, c *cluster, bank string, say func(int, string)) {
-	cl, err := client.New(client.WithEndpoints(c.endpoints...), client.WithCAFile(c.caFile), client.WithToken(c.token), client.WithoutDiscovery())
+	cl, err := client.New(client.WithEndpoints(c.endpoints...), client.WithCAFile(c.CAFile), client.WithToken(c.Token), client.WithoutDiscovery())
 	if err != nil {
 		t.Error(err)
 		return
@@ -206,7 +206,7 @@ func (c *cluster) racer(t *testing.T, bank string, program ...string) func(say f
 	return func(say func(int, string)) {
 		args := append(program[1:], bank, strconv.Itoa(*keys), strconv.Itoa(atOnce))
 		cmd := exec.CommandContext(t.Context(), program[0], args...)
-		cmd.Env = append(os.Environ(), "PYTHONPATH=../python", "ONCED_ENDPOINTS="+strings.Join(c.endpoints, ","), "ONCED_CA_FILE="+c.caFile, "ONCED_TOKEN="+c.token)
+		cmd.Env = append(os.Environ(), "PYTHONPATH=../python", "ONCED_ENDPOINTS="+strings.Join(c.endpoints, ","), "ONCED_CA_FILE="+c.CAFile, "ONCED_TOKEN="+c.Token)
 		var stderr strings.Builder
 		cmd.Stderr = &stderr
 		out, err := cmd.StdoutPipe()

@@ -23,6 +23,7 @@ import (
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/clusterdir"
+	"github.com/onced/onced/internal/localcluster"
 	"github.com/onced/onced/internal/server"
 )
 
@@ -60,7 +61,7 @@ Ctrl-C stops all nodes gracefully, a second Ctrl-C at once.`,
 			if o.nodes < 1 || o.nodes > 5 {
 				return usagef("--nodes %d: use 1 to 5 (3 can lose one)", o.nodes)
 			}
-			if cmd.Flags().Changed("port") && (o.port < 1 || httpPort(o.port, o.nodes)+1 > 65535) {
+			if cmd.Flags().Changed("port") && (o.port < 1 || localcluster.HTTPPort(o.port, o.nodes)+1 > 65535) {
 				return usagef("--port %d: use 1 to %d", o.port, 65534-clusterdir.PortStep*(o.nodes-1))
 			}
 			var level slog.Level
@@ -93,11 +94,11 @@ func (a *app) dev(ctx context.Context, o devOptions, logger *slog.Logger) error 
 	if err != nil {
 		return err
 	}
-	defer block.close()
+	defer block.Close()
 	if notice != "" {
 		fmt.Fprintln(a.stderr, notice)
 	}
-	if err := a.printStart(block.base, o); err != nil {
+	if err := a.printStart(block.Base, o); err != nil {
 		return err
 	}
 	halted := make(chan *cluster.HaltError, o.nodes)
@@ -125,7 +126,7 @@ func (a *app) dev(ctx context.Context, o devOptions, logger *slog.Logger) error 
 			return closeAll(instances)
 		}
 		if err == nil {
-			err = a.printReady(block.base, o, status)
+			err = a.printReady(block.Base, o, status)
 		}
 		if err != nil {
 			return errors.Join(&exitError{exitInternal, fmt.Sprintf("the nodes are not ready: %v", err), ""}, closeAll(instances))
@@ -143,7 +144,7 @@ func (a *app) dev(ctx context.Context, o devOptions, logger *slog.Logger) error 
 
 // bind listens on the ports of the nodes. notice is a message for the user if these are
 // not the default ports.
-func (o *devOptions) bind() (b *portBlock, notice string, err error) {
+func (o *devOptions) bind() (b *localcluster.Block, notice string, err error) {
 	port := o.port
 	kept, err := keptPort(o.dataDir, o.nodes)
 	if err != nil {
@@ -160,7 +161,7 @@ func (o *devOptions) bind() (b *portBlock, notice string, err error) {
 		port = kept
 	}
 	if port != 0 {
-		b, err = bindBlock(port, o.nodes)
+		b, err = localcluster.BindBlock(port, o.nodes)
 		if err != nil {
 			hint := "stop what uses it, choose another --port, or leave --port out to take the next free ports"
 			if kept != 0 {
@@ -170,17 +171,17 @@ func (o *devOptions) bind() (b *portBlock, notice string, err error) {
 		}
 	} else {
 		var busy error
-		b, busy, err = bindFreeBlock(o.nodes)
+		b, busy, err = localcluster.BindFreeBlock(o.nodes)
 		if err != nil {
 			return nil, "", &exitError{exitRefused, "no free ports: " + err.Error(), ""}
 		}
 		if busy != nil {
-			notice = fmt.Sprintf("%v: taking the next free ports, from %d on", busy, b.base)
+			notice = fmt.Sprintf("%v: taking the next free ports, from %d on", busy, b.Base)
 		}
 	}
 	if o.dataDir != "" && kept == 0 {
-		if err := keepPort(o.dataDir, o.nodes, b.base); err != nil {
-			b.close()
+		if err := keepPort(o.dataDir, o.nodes, b.Base); err != nil {
+			b.Close()
 			return nil, "", err
 		}
 	}
@@ -231,10 +232,11 @@ func keepPort(dir string, nodes, port int) error {
 
 // openBlock opens all nodes at the same time, because on the first start each waits for
 // the others.
-func openBlock(ctx context.Context, block *portBlock, o devOptions, logger *slog.Logger, onHalt func(*cluster.HaltError)) ([]*server.Instance, error) {
+func openBlock(ctx context.Context, block *localcluster.Block, o devOptions, logger *slog.Logger, onHalt func(*cluster.HaltError)) ([]*server.Instance, error) {
+	plan := o.plan(block.Base)
 	members := make([]cluster.Member, o.nodes)
-	for n := range members {
-		members[n] = cluster.Member{ID: "n" + strconv.Itoa(n+1), Address: block.peers[n].Addr().String()}
+	for n, node := range plan.Nodes {
+		members[n] = cluster.Member{ID: node.ID, Address: node.Peer}
 	}
 	instances := make([]*server.Instance, o.nodes)
 	var group errgroup.Group
@@ -243,19 +245,17 @@ func openBlock(ctx context.Context, block *portBlock, o devOptions, logger *slog
 			config := cluster.Config{
 				NodeID:        members[n].ID,
 				Members:       members,
-				Listener:      block.peers[n],
-				HTTPAdvertise: "http://" + block.http[n].Addr().String(),
+				Listener:      block.Peers[n],
+				HTTPAdvertise: plan.URLs()[n],
+				DataDir:       plan.Nodes[n].Data,
 				Multiplier:    1,
 				OnHalt:        onHalt,
-			}
-			if o.dataDir != "" {
-				config.DataDir = filepath.Join(o.dataDir, members[n].ID)
 			}
 			instances[n], err = server.Open(ctx, server.Options{
 				Cluster:        config,
 				RequestTimeout: 5 * time.Second,
 				Logger:         logger,
-				ListenHTTP:     func() (net.Listener, error) { return block.http[n], nil },
+				ListenHTTP:     func() (net.Listener, error) { return block.HTTP[n], nil },
 			})
 			return err
 		})
@@ -280,13 +280,8 @@ func closeAll(instances []*server.Instance) error {
 	return errors.Join(errs...)
 }
 
-// endpoints returns the base URLs of the nodes.
-func (o *devOptions) endpoints(base int) []string {
-	all := make([]string, o.nodes)
-	for n := range all {
-		all[n] = "http://127.0.0.1:" + strconv.Itoa(httpPort(base, n+1))
-	}
-	return all
+func (o *devOptions) plan(port int) *localcluster.Plan {
+	return localcluster.NewPlan(o.dataDir, port, o.nodes)
 }
 
 // printStart prints at once what this process does, because the nodes need a moment to
@@ -304,7 +299,7 @@ func (a *app) printStart(base int, o devOptions) error {
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "Starting %s in this process. %s\n\n", nodes, where)
-	for n, e := range o.endpoints(base) {
+	for n, e := range o.plan(base).URLs() {
 		fmt.Fprintf(&b, "  n%d  %s\n", n+1, e)
 	}
 	_, err := fmt.Fprintln(a.stdout, b.String())
@@ -315,7 +310,7 @@ func (a *app) printStart(base int, o devOptions) error {
 // The key is new at each start, and the lines run only what has no outcome yet. So they
 // end in a replay, however often they are pasted.
 func (a *app) printReady(base int, o devOptions, status idem.ClusterStatus) error {
-	endpoints := o.endpoints(base)
+	endpoints := o.plan(base).URLs()
 	if o.out.json {
 		return a.printJSON(struct {
 			Endpoints []string `json:"endpoints"`

@@ -187,7 +187,7 @@ func TestB31_NoRoomToGrow(t *testing.T) {
 	l := newLab(t, 1, nil)
 	n := l.nodes.All[0]
 	limit := func(bytes string) {
-		if err := command("prlimit", "--pid", strconv.Itoa(n.process().pid()), "--fsize="+bytes+":"); err != nil {
+		if err := command("prlimit", "--pid", strconv.Itoa(n.process().Pid()), "--fsize="+bytes+":"); err != nil {
 			t.Error(err)
 		}
 	}
@@ -202,7 +202,7 @@ func TestB31_NoRoomToGrow(t *testing.T) {
 		limit("unlimited")
 		l.moreAcks(40)
 		limit("65536")
-		if _, ended := n.process().exit(30 * time.Second); !ended {
+		if _, ended := n.process().Wait(30 * time.Second); !ended {
 			t.Error("the node goes on with a log that cannot grow")
 			n.kill()
 		}
@@ -211,7 +211,7 @@ func TestB31_NoRoomToGrow(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if code := n.process().cmd.ProcessState.ExitCode(); code != 71 {
+	if code := n.process().Cmd.ProcessState.ExitCode(); code != 71 {
 		t.Errorf("it ended with %d: %s", code, n.lastWords())
 	}
 	if strings.Contains(string(log), "goroutine ") {

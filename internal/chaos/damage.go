@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/onced/onced/internal/localcluster"
 )
 
 // DamageConfig configures DamageRun.
@@ -65,7 +67,7 @@ const (
 func DamageRun(ctx context.Context, c DamageConfig) (*DamageReport, error) {
 	r := &DamageReport{Seed: c.Seed, Times: c.Times}
 	workers := min(c.Times, 2*runtime.GOMAXPROCS(0))
-	base, err := freeBlock(2 * workers)
+	base, err := localcluster.FreePorts(2 * workers)
 	if err != nil {
 		return nil, err
 	}
@@ -282,7 +284,7 @@ func (d *damager) once(ctx context.Context, rng *rand.Rand) (what string, refuse
 		// It answers, but may be about to end because of damage that it has just
 		// found.
 		if err != nil {
-			if _, ended := d.node.process().exit(10 * time.Second); !ended {
+			if _, ended := d.node.process().Wait(10 * time.Second); !ended {
 				return what, false, fmt.Errorf("it serves, but not all: %w", err)
 			}
 		}
@@ -300,7 +302,7 @@ func (d *damager) once(ctx context.Context, rng *rand.Rand) (what string, refuse
 
 // refusal checks how the node ended.
 func (d *damager) refusal() error {
-	code := d.node.process().cmd.ProcessState.ExitCode()
+	code := d.node.process().Cmd.ProcessState.ExitCode()
 	log, err := os.ReadFile(d.node.Log)
 	switch {
 	case err != nil:

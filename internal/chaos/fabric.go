@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"path/filepath"
 	"strconv"
@@ -15,6 +14,8 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/onced/onced/internal/localcluster"
 )
 
 // Fabric is the network between the nodes. It can cut nodes from each other, while
@@ -48,7 +49,7 @@ func isolate(f Fabric, nodes, node int) error {
 // loopback returns n nodes on 127.0.0.1. They reach each other through addresses
 // for newProxies, which this process can cut without root. dir is for their files.
 func loopback(n int, dir string) ([]*Node, error) {
-	base, err := freeBlock(3 * n)
+	base, err := localcluster.FreePorts(3 * n)
 	if err != nil {
 		return nil, err
 	}
@@ -61,27 +62,6 @@ func loopback(n int, dir string) ([]*Node, error) {
 		}
 	}
 	return nodes, nil
-}
-
-// freeBlock returns the first of n consecutive ports on which nobody listens. They
-// are below the ports that systems use for outgoing connections.
-func freeBlock(n int) (int, error) {
-	for range 200 {
-		base := 12000 + rand.IntN(18000)
-		free := true
-		for port := base; port < base+n && free; port++ {
-			l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
-			if err != nil {
-				free = false
-				break
-			}
-			l.Close()
-		}
-		if free {
-			return base, nil
-		}
-	}
-	return 0, errors.New("no free block of ports")
 }
 
 // helloTime is how long a new connection may take to send its hello.

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/onced/onced/internal/localcluster"
 )
 
 var diskFaults = []*Fault{
@@ -31,7 +33,7 @@ func (r *rig) revive(n *Node) (string, error) {
 	if n.running() {
 		return "it went on", nil
 	}
-	code := n.process().cmd.ProcessState.ExitCode()
+	code := n.process().Cmd.ProcessState.ExitCode()
 	return fmt.Sprintf("it ended with %d", code), r.nodes.start(n)
 }
 
@@ -52,7 +54,7 @@ func (r *rig) cutPower(victims []*Node) (struck int64, err error) {
 	}
 	// A host stops when it loses power: no process may continue without its disk.
 	for _, n := range victims {
-		_ = n.process().signal(syscall.SIGKILL)
+		_ = n.process().Signal(syscall.SIGKILL)
 	}
 	lost := 0
 	for _, n := range victims {
@@ -166,7 +168,7 @@ func diskHang(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 			waited := <-stuck
 			// A node that ends because its disk hangs can only end now.
 			p := n.process()
-			p.exit(500 * time.Millisecond)
+			p.Wait(500 * time.Millisecond)
 			fate, err := r.revive(n)
 			if waited < hold/2 {
 				return "", err
@@ -187,7 +189,7 @@ func diskReadOnly(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error)
 			refused := !n.disk.writable()
 			fate := "it went on"
 			if !n.running() {
-				fate = fmt.Sprintf("it ended with %d", n.process().cmd.ProcessState.ExitCode())
+				fate = fmt.Sprintf("it ended with %d", n.process().Cmd.ProcessState.ExitCode())
 			}
 			n.kill()
 			if err := n.disk.repair(); err != nil {
@@ -206,7 +208,7 @@ func (r *rig) tamper(n *Node, inject string) (t *tampering, err error) {
 	log := filepath.Join(r.dir, n.ID+".strace")
 	_ = os.Remove(log)
 	p, err := startProcess(filepath.Join(r.dir, "strace.log"), nil,
-		"strace", "-f", "-q", "-o", log, "-e", "trace=fdatasync,fsync", "-e", "inject=fdatasync,fsync:"+inject, "-p", fmt.Sprint(n.process().pid()))
+		"strace", "-f", "-q", "-o", log, "-e", "trace=fdatasync,fsync", "-e", "inject=fdatasync,fsync:"+inject, "-p", fmt.Sprint(n.process().Pid()))
 	if err != nil {
 		return nil, err
 	}
@@ -215,7 +217,7 @@ func (r *rig) tamper(n *Node, inject string) (t *tampering, err error) {
 
 // tampering is an strace that changes what syncs of a node do.
 type tampering struct {
-	p   *process
+	p   *localcluster.Process
 	log string
 }
 
@@ -240,9 +242,9 @@ const biteTime = 12 * time.Second
 
 // stop ends the strace, and returns how many syncs it has changed.
 func (t *tampering) stop() (int, error) {
-	_ = t.p.signal(syscall.SIGINT)
-	if _, ended := t.p.exit(5 * time.Second); !ended {
-		t.p.kill()
+	_ = t.p.Signal(syscall.SIGINT)
+	if _, ended := t.p.Wait(5 * time.Second); !ended {
+		t.p.Kill()
 	}
 	return t.times()
 }
@@ -413,7 +415,7 @@ func (r *rig) afterDamage(ctx context.Context, n *Node, what string) (string, er
 		n.kill()
 		return what + "; it did not serve, and was replaced", r.anew(ctx, n)
 	}
-	code := n.process().cmd.ProcessState.ExitCode()
+	code := n.process().Cmd.ProcessState.ExitCode()
 	if code != 70 && code != 71 && code != 78 {
 		return what, fmt.Errorf("the damaged node ended with %d: %s", code, n.lastWords())
 	}

@@ -22,7 +22,7 @@ var limitFaults = []*Fault{
 // noDescriptors prevents a node from opening any further files.
 func noDescriptors(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 	n, leads := r.victim(ctx, rng)
-	pid := strconv.Itoa(n.process().pid())
+	pid := strconv.Itoa(n.process().Pid())
 	before, err := softLimit(pid)
 	if err != nil {
 		return nil, err
@@ -42,7 +42,7 @@ func noDescriptors(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error
 			if n.running() {
 				if err := command("prlimit", "--pid", pid, "--nofile="+before+":"); err != nil {
 					// It may be ending now: a node needs new files for its log.
-					if _, ended := n.process().exit(time.Second); !ended {
+					if _, ended := n.process().Wait(time.Second); !ended {
 						return "", err
 					}
 				}
@@ -138,7 +138,7 @@ func (g *group) free(n *Node) error {
 	if !n.running() {
 		return nil
 	}
-	err := os.WriteFile(filepath.Join(g.home, "cgroup.procs"), []byte(strconv.Itoa(n.process().pid())), 0o644)
+	err := os.WriteFile(filepath.Join(g.home, "cgroup.procs"), []byte(strconv.Itoa(n.process().Pid())), 0o644)
 	if err != nil && n.running() {
 		return err
 	}
@@ -149,7 +149,7 @@ func (g *group) free(n *Node) error {
 // memory limit. The kernel may still be doing that when the limit is lifted. Its
 // count is correct once the process is gone.
 func (g *group) killed(n *Node) bool {
-	status, ok := n.process().cmd.ProcessState.Sys().(syscall.WaitStatus)
+	status, ok := n.process().Cmd.ProcessState.Sys().(syscall.WaitStatus)
 	return ok && status.Signaled() && status.Signal() == syscall.SIGKILL && g.read("memory.oom_control", "oom_kill") > 0
 }
 
@@ -167,7 +167,7 @@ func (g *group) remove() error {
 
 func littleCPU(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 	n, leads := r.victim(ctx, rng)
-	g, err := newGroup("cpu", n.process().pid(), map[string]string{"cpu.cfs_period_us": "100000", "cpu.cfs_quota_us": "5000"})
+	g, err := newGroup("cpu", n.process().Pid(), map[string]string{"cpu.cfs_period_us": "100000", "cpu.cfs_quota_us": "5000"})
 	if err != nil {
 		return nil, err
 	}
@@ -189,7 +189,7 @@ func littleCPU(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 
 func littleMemory(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 	n, leads := r.victim(ctx, rng)
-	g, err := newGroup("memory", n.process().pid(), map[string]string{"memory.limit_in_bytes": "524288"})
+	g, err := newGroup("memory", n.process().Pid(), map[string]string{"memory.limit_in_bytes": "524288"})
 	if err != nil {
 		return nil, err
 	}

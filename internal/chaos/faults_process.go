@@ -25,12 +25,12 @@ var processFaults = []*Fault{
 
 func kill(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 	n, leads := r.victim(ctx, rng)
-	pid := n.process().pid()
+	pid := n.process().Pid()
 	n.kill()
 	return &injured{
 		target: n.ID, leader: leads, hold: between(rng, 200*time.Millisecond, 2*time.Second),
 		heal: func(context.Context) (string, error) {
-			return fmt.Sprintf("pid %d gone, exit %d", pid, n.process().cmd.ProcessState.ExitCode()), r.nodes.start(n)
+			return fmt.Sprintf("pid %d gone, exit %d", pid, n.process().Cmd.ProcessState.ExitCode()), r.nodes.start(n)
 		},
 	}, nil
 }
@@ -38,7 +38,7 @@ func kill(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 func killAll(_ context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 	struck := r.history.now()
 	for _, n := range r.nodes.All {
-		if err := n.process().signal(syscall.SIGKILL); err != nil {
+		if err := n.process().Signal(syscall.SIGKILL); err != nil {
 			return nil, fmt.Errorf("%s: %w", n.ID, err)
 		}
 	}
@@ -61,18 +61,18 @@ func killAll(_ context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 
 func pauseNode(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 	n, leads := r.victim(ctx, rng)
-	if err := n.process().signal(syscall.SIGSTOP); err != nil {
+	if err := n.process().Signal(syscall.SIGSTOP); err != nil {
 		return nil, err
 	}
 	return &injured{
 		target: n.ID, leader: leads, hold: between(rng, 500*time.Millisecond, 3*time.Second),
 		heal: func(context.Context) (string, error) {
-			state := procState(n.process().pid())
+			state := procState(n.process().Pid())
 			proof := ""
 			if state == "T" {
 				proof = "process state T"
 			}
-			return proof, n.process().signal(syscall.SIGCONT)
+			return proof, n.process().Signal(syscall.SIGCONT)
 		},
 	}, nil
 }
@@ -87,14 +87,14 @@ func oversleep(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 	followers := slices.DeleteFunc(slices.Clone(r.nodes.All), func(n *Node) bool { return n == leader })
 	all := func(s syscall.Signal) (errs error) {
 		for _, n := range followers {
-			errs = errors.Join(errs, n.process().signal(s))
+			errs = errors.Join(errs, n.process().Signal(s))
 		}
 		return errs
 	}
 	struck := r.history.now()
 	err := all(syscall.SIGSTOP)
 	_ = pause(ctx, between(rng, time.Second, 5*time.Second))
-	if err := errors.Join(err, leader.process().signal(syscall.SIGSTOP), all(syscall.SIGCONT)); err != nil {
+	if err := errors.Join(err, leader.process().Signal(syscall.SIGSTOP), all(syscall.SIGCONT)); err != nil {
 		return nil, err
 	}
 	return &injured{
@@ -113,7 +113,7 @@ func oversleep(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 				proof = next.ID + " stood still and led next"
 				return true, nil
 			})
-			return proof, leader.process().signal(syscall.SIGCONT)
+			return proof, leader.process().Signal(syscall.SIGCONT)
 		},
 	}, nil
 }
@@ -205,11 +205,11 @@ func throttle(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 	go func() {
 		stops := 0
 		for work.Err() == nil {
-			if p.signal(syscall.SIGSTOP) != nil {
+			if p.Signal(syscall.SIGSTOP) != nil {
 				break
 			}
 			_ = pause(work, 95*time.Millisecond)
-			if p.signal(syscall.SIGCONT) != nil {
+			if p.Signal(syscall.SIGCONT) != nil {
 				break
 			}
 			stops++

@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/onced/onced/internal/localcluster"
 )
 
 // bites names, for every fault, the test that shows its effect. TestRun and the
@@ -76,13 +78,13 @@ func TestParseFaults(t *testing.T) {
 }
 
 // start runs a program until the end of the test.
-func start(t *testing.T, args ...string) *process {
+func start(t *testing.T, args ...string) *localcluster.Process {
 	t.Helper()
 	p, err := startProcess(filepath.Join(t.TempDir(), "log"), nil, args...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(p.kill)
+	t.Cleanup(p.Kill)
 	return p
 }
 
@@ -99,12 +101,12 @@ func soon(t *testing.T, what string, f func() bool) {
 func TestAKilledProcessIsGone(t *testing.T) {
 	t.Parallel()
 	p := start(t, "sleep", "60")
-	pid := p.pid()
-	p.kill()
+	pid := p.Pid()
+	p.Kill()
 	if err := syscall.Kill(pid, 0); err != syscall.ESRCH {
 		t.Errorf("the process is still there: %v", err)
 	}
-	if code, ended := p.exit(time.Second); !ended || code != -1 {
+	if code, ended := p.Wait(time.Second); !ended || code != -1 {
 		t.Errorf("exit code %d, %v", code, ended)
 	}
 }
@@ -112,14 +114,14 @@ func TestAKilledProcessIsGone(t *testing.T) {
 func TestAStoppedProcessDoesNothing(t *testing.T) {
 	t.Parallel()
 	p := start(t, "sh", "-c", "while :; do :; done")
-	if err := p.signal(syscall.SIGSTOP); err != nil {
+	if err := p.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	soon(t, "the process is stopped", func() bool { return procState(p.pid()) == "T" })
-	if err := p.signal(syscall.SIGCONT); err != nil {
+	soon(t, "the process is stopped", func() bool { return procState(p.Pid()) == "T" })
+	if err := p.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
-	soon(t, "the process runs again", func() bool { return procState(p.pid()) == "R" })
+	soon(t, "the process runs again", func() bool { return procState(p.Pid()) == "R" })
 }
 
 func TestDamage(t *testing.T) {

@@ -24,7 +24,7 @@ func interrupted(t *testing.T, s syscall.Signal, until string, args ...string) (
 	t.Helper()
 	binary := onced(t)
 	cmd := exec.Command(binary+"-chaos", args...)
-	cmd.SysProcAttr = childAttributes()
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 	stderr, err := cmd.StderrPipe()
 	if err != nil {
 		t.Fatal(err)

@@ -132,7 +132,7 @@ func (c *Nodes) dismiss(ctx context.Context, n *Node) error {
 
 // refused waits until a node ends because it must not take part. It must say why.
 func (n *Node) refused(sentence string) error {
-	code, ended := n.process().exit(refuseTime)
+	code, ended := n.process().Wait(refuseTime)
 	switch {
 	case !ended:
 		n.kill()

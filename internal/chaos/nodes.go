@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -20,6 +21,7 @@ import (
 	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/localcluster"
 	"github.com/onced/onced/internal/pki"
 )
 
@@ -44,7 +46,7 @@ type Node struct {
 	lostBytes int   // of the canary, in its last power cut
 
 	procMu sync.Mutex // guards all below
-	proc   *process
+	proc   *localcluster.Process
 	fault  func() bool // see blame; nil: none
 }
 
@@ -73,13 +75,12 @@ func newNodes(binary, dir string, all []*Node, guest *Node) *Nodes {
 		}
 		n.Log = filepath.Join(dir, n.ID+".log")
 		n.Clock = filepath.Join(dir, n.ID+".clock")
-		n.args = []string{
-			"server", "--node-id", n.ID, "--data-dir", filepath.Join(n.Dir, "data"),
-			"--http-addr", n.HTTP, "--peer-addr", n.Peer, "--peer-advertise", n.advertise,
+		n.args = localcluster.Node{ID: n.ID, HTTP: n.HTTP, Peer: n.Peer, Data: n.data()}.Args(
+			"--peer-advertise", n.advertise,
 			"--raft-multiplier", "1",
 			"--snapshot-threshold", "3000", "--drain-delay", "300ms",
 			"--bootstrap-token-hash", tokenHash(),
-		}
+		)
 		switch {
 		case n.tls != nil:
 			n.args = append(n.args, "--tls-dir", n.tlsDir)
@@ -117,7 +118,7 @@ func freshClient() *http.Client {
 // data returns the node's data directory.
 func (n *Node) data() string { return filepath.Join(n.Dir, "data") }
 
-func (n *Node) process() *process {
+func (n *Node) process() *localcluster.Process {
 	n.procMu.Lock()
 	defer n.procMu.Unlock()
 	return n.proc
@@ -125,14 +126,14 @@ func (n *Node) process() *process {
 
 func (n *Node) running() bool {
 	p := n.process()
-	return p != nil && p.running()
+	return p != nil && p.Running()
 }
 
 // start starts a node on its present data.
 func (c *Nodes) start(n *Node) error {
 	n.procMu.Lock()
 	defer n.procMu.Unlock()
-	if n.proc != nil && n.proc.running() {
+	if n.proc != nil && n.proc.Running() {
 		return fmt.Errorf("%s runs already", n.ID)
 	}
 	if err := os.MkdirAll(n.Dir, 0o700); err != nil {
@@ -150,6 +151,13 @@ func (c *Nodes) start(n *Node) error {
 	}
 	n.proc, n.fault = p, nil
 	return nil
+}
+
+// startProcess runs args, with env added to the environment.
+func startProcess(log string, env []string, args ...string) (*localcluster.Process, error) {
+	cmd := exec.Command(args[0], args[1:]...)
+	cmd.Env = append(os.Environ(), env...)
+	return localcluster.StartLogged(log, cmd)
 }
 
 // blame sets a function that says whether a fault, which is already over, has ended
@@ -171,23 +179,23 @@ func (n *Node) endedByFault() bool {
 // kill kills the node with SIGKILL, even if it is stopped.
 func (n *Node) kill() {
 	if p := n.process(); p != nil {
-		p.kill()
+		p.Kill()
 	}
 }
 
 // stop shuts a node down gracefully.
 func (n *Node) stop(ctx context.Context) error {
 	p := n.process()
-	if p == nil || !p.running() {
+	if p == nil || !p.Running() {
 		return nil
 	}
-	if err := p.signal(syscall.SIGTERM); err != nil {
+	if err := p.Signal(syscall.SIGTERM); err != nil {
 		return err
 	}
-	code, ended := p.exit(15 * time.Second)
+	code, ended := p.Wait(15 * time.Second)
 	switch {
 	case !ended:
-		p.kill()
+		p.Kill()
 		return fmt.Errorf("%s did not stop within 15 s", n.ID)
 	case code != 0:
 		return fmt.Errorf("%s stopped with exit code %d", n.ID, code)
@@ -365,11 +373,11 @@ func pause(ctx context.Context, d time.Duration) error {
 // certify makes the nodes' certificates with `onced init`, as users do, and copies
 // them to where the nodes read them.
 func certify(binary, folder string, all []*Node) error {
-	args := []string{"init", "--dir", folder}
+	plan := localcluster.NewPlan(folder, 0, 0)
 	for _, n := range all {
-		args = append(args, n.ID+"="+n.HTTP)
+		plan.Nodes = append(plan.Nodes, localcluster.Node{ID: n.ID, HTTP: n.HTTP})
 	}
-	if err := command(binary, args...); err != nil {
+	if err := plan.Secure(binary); err != nil {
 		return err
 	}
 	for _, n := range all {

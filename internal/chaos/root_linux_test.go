@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/onced/onced/internal/localcluster"
 )
 
 func needRoot(t *testing.T, programs ...string) {
@@ -286,32 +288,32 @@ func TestNoDescriptorsLeft(t *testing.T) {
 	// Only the redirection counts. If sleep cannot start because there are no
 	// descriptors, the loop continues.
 	p := start(t, "sh", "-c", "while true; do sleep 0.05; : <>/dev/null || exit 9; done")
-	limit, err := softLimit(strconv.Itoa(p.pid()))
+	limit, err := softLimit(strconv.Itoa(p.Pid()))
 	if err != nil || limit == "3" {
 		t.Fatal(limit, err)
 	}
-	if err := command("prlimit", "--pid", strconv.Itoa(p.pid()), "--nofile=3:"); err != nil {
+	if err := command("prlimit", "--pid", strconv.Itoa(p.Pid()), "--nofile=3:"); err != nil {
 		t.Fatal(err)
 	}
-	if code, ended := p.exit(20 * time.Second); !ended || code == 0 {
+	if code, ended := p.Wait(20 * time.Second); !ended || code == 0 {
 		t.Errorf("a process without descriptors went on: %d, %v", code, ended)
 	}
 }
 
 // groupHere creates a group, or skips the test if there are none of version 1.
-func groupHere(t *testing.T, controller string, p *process, settings map[string]string) (*group, *Node) {
+func groupHere(t *testing.T, controller string, p *localcluster.Process, settings map[string]string) (*group, *Node) {
 	t.Helper()
 	needRoot(t)
 	if _, err := os.Stat(filepath.Join("/sys/fs/cgroup", controller, "cgroup.procs")); err != nil {
 		t.Skip("needs control groups of version 1")
 	}
-	g, err := newGroup(controller, p.pid(), settings)
+	g, err := newGroup(controller, p.Pid(), settings)
 	if err != nil {
 		t.Fatal(err)
 	}
 	n := &Node{proc: p}
 	t.Cleanup(func() {
-		p.kill()
+		p.Kill()
 		_ = g.leave(n)
 		if _, err := os.Stat(g.dir); err == nil {
 			t.Errorf("the group %s is still there", g.dir)
@@ -351,9 +353,9 @@ func TestAKillByTheLimitIsNoEndOfItsOwn(t *testing.T) {
 				t.Fatal(err)
 			}
 		} else {
-			p.kill()
+			p.Kill()
 		}
-		if _, ended := p.exit(20 * time.Second); !ended {
+		if _, ended := p.Wait(20 * time.Second); !ended {
 			t.Fatal("it did not end")
 		}
 		if n.endedByFault() != starved {

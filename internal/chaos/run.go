@@ -27,6 +27,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/onced/onced/internal/localcluster"
 )
 
 // Config configures a run.
@@ -91,7 +93,7 @@ type runner struct {
 	history *History
 	caller  *Caller
 	rig     *rig
-	ledger  *process
+	ledger  *localcluster.Process
 	fills   string // the ledger's file
 	load    *load
 	hashes  *hashes
@@ -200,7 +202,7 @@ func (r *runner) startLedger(ctx context.Context) (*exchange, error) {
 	defer cancel()
 	address := ""
 	err = poll(ctx, func() (bool, error) {
-		if !r.ledger.running() {
+		if !r.ledger.Running() {
 			return false, errors.New("the exchange ended: see " + log)
 		}
 		f, err := os.Open(log)
@@ -339,7 +341,7 @@ func (r *runner) end() {
 		r.rig = nil
 	}
 	if r.ledger != nil {
-		r.ledger.kill()
+		r.ledger.Kill()
 		r.ledger = nil
 	}
 	if r.caller != nil {

@@ -4,6 +4,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/onced/onced/internal/localcluster"
 )
 
 // Dev starts a cluster of three nodes in memory with `onced dev`. It waits until
@@ -27,5 +29,5 @@ func Dev(t testing.TB) (port int) {
 
 // Endpoints returns the URLs of the three nodes of a block of ports.
 func Endpoints(port int) []string {
-	return []string{"http://" + Address(port), "http://" + Address(port+10), "http://" + Address(port+20)}
+	return localcluster.NewPlan("", port, 3).URLs()
 }

@@ -2,25 +2,23 @@ package nodetest
 
 import (
 	"bytes"
-	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
-	"runtime"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/onced/onced/internal/localcluster"
 )
 
 // Process is a running program.
 type Process struct {
+	*localcluster.Process
 	Stdout, Stderr Output
 
-	t     testing.TB
-	cmd   *exec.Cmd
-	ended chan struct{}
+	t testing.TB
 }
 
 // Start starts onced with these arguments.
@@ -34,50 +32,24 @@ func Start(t testing.TB, args ...string) *Process {
 // last lines.
 func StartProgram(t testing.TB, program string, args ...string) *Process {
 	t.Helper()
-	p := &Process{t: t, cmd: exec.Command(program, args...), ended: make(chan struct{})}
-	p.cmd.Stdout, p.cmd.Stderr = &p.Stdout, &p.Stderr
-	p.cmd.SysProcAttr = endWithParent()
+	p, cmd := &Process{t: t}, exec.Command(program, args...)
+	cmd.Stdout, cmd.Stderr = &p.Stdout, &p.Stderr
 	for _, v := range os.Environ() {
 		if !strings.HasPrefix(v, "ONCED_") {
-			p.cmd.Env = append(p.cmd.Env, v)
+			cmd.Env = append(cmd.Env, v)
 		}
 	}
-	started := make(chan error, 1)
-	go func() {
-		// Linux ends the child together with the thread that started it. So this
-		// thread must do nothing else while the child runs.
-		runtime.LockOSThread()
-		defer runtime.UnlockOSThread()
-		err := p.cmd.Start()
-		started <- err
-		if err == nil {
-			_ = p.cmd.Wait()
-			close(p.ended)
-		}
-	}()
-	if err := <-started; err != nil {
+	var err error
+	if p.Process, err = localcluster.Start(cmd); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
 		p.Kill()
 		if t.Failed() {
-			t.Logf("%s\n%v. Its last lines:\n%s\n%s", strings.Join(p.cmd.Args, " "), p.cmd.ProcessState, p.Stdout.Tail(), p.Stderr.Tail())
+			t.Logf("%s\n%v. Its last lines:\n%s\n%s", strings.Join(p.Cmd.Args, " "), p.Cmd.ProcessState, p.Stdout.Tail(), p.Stderr.Tail())
 		}
 	})
 	return p
-}
-
-// Pid returns the id of the process.
-func (p *Process) Pid() int { return p.cmd.Process.Pid }
-
-// Running reports whether the process has not ended.
-func (p *Process) Running() bool {
-	select {
-	case <-p.ended:
-		return false
-	default:
-		return true
-	}
 }
 
 // Signal sends s, unless the process has ended. After SIGSTOP it returns once every
@@ -87,44 +59,20 @@ func (p *Process) Signal(s syscall.Signal) {
 	if !p.Running() {
 		return
 	}
-	_ = p.cmd.Process.Signal(s)
+	_ = p.Process.Signal(s)
 	if s == syscall.SIGSTOP {
-		Eventually(p.t, "the process has stopped", p.stopped)
+		Eventually(p.t, "the process has stopped", p.Paused)
 	}
-}
-
-// stopped reports whether all threads are stopped. It returns true if there is no
-// /proc to ask.
-func (p *Process) stopped() bool {
-	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", p.cmd.Process.Pid))
-	for _, file := range threads {
-		b, err := os.ReadFile(file)
-		if err != nil {
-			continue // the thread has ended
-		}
-		if _, state, _ := strings.Cut(string(b), ") "); !strings.HasPrefix(state, "T") {
-			return false
-		}
-	}
-	return true
-}
-
-// Kill kills the process with SIGKILL, and returns when it has ended.
-func (p *Process) Kill() {
-	p.Signal(syscall.SIGKILL)
-	<-p.ended
 }
 
 // Exit waits for the end of the process and returns its exit code.
 func (p *Process) Exit() int {
 	p.t.Helper()
-	select {
-	case <-p.ended:
-		return p.cmd.ProcessState.ExitCode()
-	case <-time.After(20 * time.Second):
-		p.t.Fatalf("%s did not end within 20 s", strings.Join(p.cmd.Args, " "))
-		return 0
+	code, ended := p.Wait(20 * time.Second)
+	if !ended {
+		p.t.Fatalf("%s did not end within 20 s", strings.Join(p.Cmd.Args, " "))
 	}
+	return code
 }
 
 // Says waits until the process has written text, to stdout or stderr, and returns
@@ -142,7 +90,7 @@ func (p *Process) Says(text string) (line string) {
 			}
 		}
 		if !running {
-			p.t.Fatalf("%s ended without saying %q", strings.Join(p.cmd.Args, " "), text)
+			p.t.Fatalf("%s ended without saying %q", strings.Join(p.Cmd.Args, " "), text)
 		}
 		return false
 	})

@@ -6,17 +6,19 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"os/signal"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/onced/onced/internal/nodetest"
 )
 
 // The two terminals in which a page's commands are typed, and their ports.
@@ -265,21 +267,4 @@ func movePorts(s string, from, to int) string {
 	})
 }
 
-func freePorts(t *testing.T) int {
-	t.Helper()
-next:
-	for range 100 {
-		// Below the ports that systems give to outgoing connections.
-		base := 10_000 + rand.IntN(20_000)
-		for _, o := range offsets {
-			l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(base+o)))
-			if err != nil {
-				continue next
-			}
-			_ = l.Close()
-		}
-		return base
-	}
-	t.Fatal("no free block of ports")
-	return 0
-}
+func freePorts(t *testing.T) int { return nodetest.FreePorts(t, slices.Max(offsets)+1) }

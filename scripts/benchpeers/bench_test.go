@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/internal/docblock"
+	"github.com/onced/onced/internal/localcluster"
 )
 
 // TestSystems starts each installed system and runs each of its workloads for a moment,
@@ -84,22 +85,22 @@ func TestWhatIsLaunchedIsEnded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := await(t.Context(), "deaf", []*process{p}, func(context.Context) error {
-		if said, err := os.ReadFile(p.log); err != nil || len(said) == 0 {
+	if err := await(t.Context(), "deaf", []*localcluster.Process{p}, func(context.Context) error {
+		if said, err := os.ReadFile(p.Log); err != nil || len(said) == 0 {
 			return fmt.Errorf("silent: %v", err)
 		}
 		return nil
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if err := p.ended(); err != nil {
+	if err := p.Ended(); err != nil {
 		t.Fatal(err)
 	}
-	stop(syscall.SIGTERM, p)
-	if err := p.ended(); err == nil || !strings.Contains(err.Error(), "started") {
+	localcluster.Stop(syscall.SIGTERM, p)
+	if err := p.Ended(); err == nil || !strings.Contains(err.Error(), "started") {
 		t.Errorf("it runs, or does not tell what it said: %v", err)
 	}
-	_ = syscall.Kill(-p.pid(), syscall.SIGKILL) // its sleep is in the same group
+	_ = syscall.Kill(-p.Pid(), syscall.SIGKILL) // its sleep is in the same group
 }
 
 func TestTreeCPU(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/internal/bench"
+	"github.com/onced/onced/internal/localcluster"
 )
 
 // echoClients is the number of clients of the echo server.
@@ -42,10 +43,10 @@ func echo(ctx context.Context, dir string, each time.Duration) (limit, error) {
 	if err != nil {
 		return limit{}, err
 	}
-	defer stop(syscall.SIGTERM, server)
+	defer localcluster.Stop(syscall.SIGTERM, server)
 	url := ""
-	err = await(ctx, "the echo", []*process{server}, func(context.Context) error {
-		said, err := os.ReadFile(server.log)
+	err = await(ctx, "the echo", []*localcluster.Process{server}, func(context.Context) error {
+		said, err := os.ReadFile(server.Log)
 		if err == nil && !strings.HasSuffix(string(said), "\n") {
 			err = errors.New("no address yet")
 		}
@@ -74,7 +75,7 @@ func echo(ctx context.Context, dir string, each time.Duration) (limit, error) {
 	}
 	got, err := bench.Load{
 		Clients: echoClients, For: each, Warmup: each / 4, Start: start,
-		CPU: func() (time.Duration, error) { return treeCPU([]int{server.pid()}) },
+		CPU: func() (time.Duration, error) { return treeCPU([]int{server.Pid()}) },
 	}.Run(ctx, nil)
 	if err != nil {
 		return limit{}, err

@@ -12,27 +12,28 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/onced/onced/internal/bench"
+	"github.com/onced/onced/internal/localcluster"
 )
 
 // etcd is a cluster of three nodes.
 type etcd struct {
-	nodes     []*process
+	nodes     []*localcluster.Process
 	endpoints []string
 	keys      kept
 }
 
 func (e *etcd) begin(ctx context.Context, dir string) error {
-	ports, err := freePorts(6)
+	port, err := localcluster.FreePorts(6)
 	if err != nil {
 		return err
 	}
 	var members []string
 	for i := range 3 {
-		members = append(members, fmt.Sprintf("n%d=http://127.0.0.1:%d", i+1, ports[3+i]))
-		e.endpoints = append(e.endpoints, fmt.Sprintf("http://127.0.0.1:%d", ports[i]))
+		members = append(members, fmt.Sprintf("n%d=http://127.0.0.1:%d", i+1, port+3+i))
+		e.endpoints = append(e.endpoints, fmt.Sprintf("http://127.0.0.1:%d", port+i))
 	}
 	for i := range 3 {
-		name, peer := fmt.Sprintf("n%d", i+1), fmt.Sprintf("http://127.0.0.1:%d", ports[3+i])
+		name, peer := fmt.Sprintf("n%d", i+1), fmt.Sprintf("http://127.0.0.1:%d", port+3+i)
 		p, err := launch(dir, name, nil, "etcd", "--name", name, "--data-dir", name+".data",
 			"--listen-client-urls", e.endpoints[i], "--advertise-client-urls", e.endpoints[i],
 			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
@@ -49,7 +50,7 @@ func (e *etcd) begin(ctx context.Context, dir string) error {
 	})
 }
 
-func (e *etcd) end() { stop(syscall.SIGTERM, e.nodes...) }
+func (e *etcd) end() { localcluster.Stop(syscall.SIGTERM, e.nodes...) }
 
 func (e *etcd) pids() []int { return pidsOf(e.nodes) }
 

@@ -12,16 +12,11 @@ import (
 	"log"
 	"os"
 	"os/signal"
-	"runtime"
 	"slices"
 	"strings"
 	"syscall"
 	"time"
 )
-
-// The servers end with the thread that started them (see launch), so main must stay on
-// its thread.
-func init() { runtime.LockOSThread() }
 
 // options are the command-line options.
 type options struct {

@@ -4,19 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"path/filepath"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/onced/onced/internal/bench"
+	"github.com/onced/onced/internal/localcluster"
 )
 
 // onced is a cluster of three nodes with the real binary.
 type onced struct {
 	bin       string
 	args      []string // additional arguments for each node
-	nodes     []*process
+	nodes     []*localcluster.Process
 	endpoints []string
 }
 
@@ -25,47 +26,22 @@ func (o *onced) begin(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	ports, err := freePorts(6)
+	plan, err := localcluster.FreePlan(".", 3) // the nodes run in dir
 	if err != nil {
 		return err
 	}
-	var members []string
-	for i := range 3 {
-		members = append(members, fmt.Sprintf("n%d=127.0.0.1:%d", i+1, ports[3+i]))
-		o.endpoints = append(o.endpoints, fmt.Sprintf("http://127.0.0.1:%d", ports[i]))
-	}
-	for i := range 3 {
-		name := fmt.Sprintf("n%d", i+1)
-		args := append([]string{
-			"server", "--node-id", name, "--data-dir", name, "--cluster", strings.Join(members, ","),
-			"--http-addr", fmt.Sprintf("127.0.0.1:%d", ports[i]), "--peer-addr", fmt.Sprintf("127.0.0.1:%d", ports[3+i]),
-		}, o.args...)
-		p, err := launch(dir, name, nil, bin, args...)
+	o.endpoints = plan.URLs()
+	for i, n := range plan.Nodes {
+		p, err := launch(dir, n.ID, nil, bin, plan.Args(i, o.args...)...)
 		if err != nil {
 			return err
 		}
 		o.nodes = append(o.nodes, p)
 	}
-	return await(ctx, nameOnced, o.nodes, func(ctx context.Context) error {
-		for _, e := range o.endpoints {
-			req, err := http.NewRequestWithContext(ctx, http.MethodGet, e+"/readyz", nil)
-			if err != nil {
-				return err
-			}
-			res, err := http.DefaultClient.Do(req)
-			if err != nil {
-				return err
-			}
-			res.Body.Close()
-			if res.StatusCode != http.StatusOK {
-				return fmt.Errorf("%s is not ready", e)
-			}
-		}
-		return nil
-	})
+	return localcluster.Await(ctx, 30*time.Second, plan.Ready, o.nodes...)
 }
 
-func (o *onced) end() { stop(syscall.SIGTERM, o.nodes...) }
+func (o *onced) end() { localcluster.Stop(syscall.SIGTERM, o.nodes...) }
 
 func (o *onced) pids() []int { return pidsOf(o.nodes) }
 
@@ -120,10 +96,10 @@ func (o *onced) load(ctx context.Context, w work) (load, error) {
 	}}, nil
 }
 
-func pidsOf(all []*process) []int {
+func pidsOf(all []*localcluster.Process) []int {
 	var pids []int
 	for _, p := range all {
-		pids = append(pids, p.pid())
+		pids = append(pids, p.Pid())
 	}
 	return pids
 }

@@ -16,11 +16,12 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/onced/onced/internal/bench"
+	"github.com/onced/onced/internal/localcluster"
 )
 
 // postgres is a server with synchronous commit.
 type postgres struct {
-	server *process
+	server *localcluster.Process
 	url    string
 	keys   kept
 }
@@ -48,27 +49,27 @@ func (p *postgres) begin(ctx context.Context, dir string) error {
 		return err
 	}
 	select {
-	case <-initdb.gone:
+	case <-initdb.Done:
 	case <-ctx.Done():
-		stop(syscall.SIGTERM, initdb)
+		localcluster.Stop(syscall.SIGTERM, initdb)
 		return ctx.Err()
 	}
-	if !initdb.cmd.ProcessState.Success() {
-		return initdb.ended()
+	if !initdb.Cmd.ProcessState.Success() {
+		return initdb.Ended()
 	}
-	ports, err := freePorts(1)
+	port, err := localcluster.FreePorts(1)
 	if err != nil {
 		return err
 	}
-	args := []string{"-D", data, "-h", "127.0.0.1", "-p", strconv.Itoa(ports[0]), "-k", ""}
+	args := []string{"-D", data, "-h", "127.0.0.1", "-p", strconv.Itoa(port), "-k", ""}
 	for _, s := range postgresSettings {
 		args = append(args, "-c", s)
 	}
 	if p.server, err = launch(dir, "postgres", owner, filepath.Join(bin, "postgres"), args...); err != nil {
 		return err
 	}
-	p.url = fmt.Sprintf("postgres://postgres@127.0.0.1:%d/postgres?sslmode=disable", ports[0])
-	return await(ctx, "PostgreSQL", []*process{p.server}, func(ctx context.Context) error {
+	p.url = fmt.Sprintf("postgres://postgres@127.0.0.1:%d/postgres?sslmode=disable", port)
+	return await(ctx, "PostgreSQL", []*localcluster.Process{p.server}, func(ctx context.Context) error {
 		c, err := pgx.Connect(ctx, p.url)
 		if err != nil {
 			return err
@@ -116,11 +117,11 @@ func postgresOwner(dir string) (*syscall.Credential, error) {
 
 func (p *postgres) end() {
 	if p.server != nil {
-		stop(syscall.SIGQUIT, p.server) // at once, because the data is no longer needed
+		localcluster.Stop(syscall.SIGQUIT, p.server) // at once, because the data is no longer needed
 	}
 }
 
-func (p *postgres) pids() []int { return []int{p.server.pid()} }
+func (p *postgres) pids() []int { return []int{p.server.Pid()} }
 
 func (p *postgres) facts() facts {
 	bin, _ := postgresBin()

@@ -9,11 +9,12 @@ import (
 	"syscall"
 
 	"github.com/onced/onced/internal/bench"
+	"github.com/onced/onced/internal/localcluster"
 )
 
 // redis is a server that syncs its append-only file before it answers.
 type redis struct {
-	server  *process
+	server  *localcluster.Process
 	address string
 	keys    kept
 }
@@ -21,16 +22,16 @@ type redis struct {
 var redisSettings = []string{"--appendonly", "yes", "--appendfsync", "always", "--save", "", "--auto-aof-rewrite-percentage", "0"}
 
 func (r *redis) begin(ctx context.Context, dir string) error {
-	ports, err := freePorts(1)
+	port, err := localcluster.FreePorts(1)
 	if err != nil {
 		return err
 	}
-	r.address = fmt.Sprintf("127.0.0.1:%d", ports[0])
-	args := append([]string{"--bind", "127.0.0.1", "--port", fmt.Sprint(ports[0]), "--dir", dir}, redisSettings...)
+	r.address = fmt.Sprintf("127.0.0.1:%d", port)
+	args := append([]string{"--bind", "127.0.0.1", "--port", fmt.Sprint(port), "--dir", dir}, redisSettings...)
 	if r.server, err = launch(dir, "redis", nil, "redis-server", args...); err != nil {
 		return err
 	}
-	return await(ctx, "redis", []*process{r.server}, func(ctx context.Context) error {
+	return await(ctx, "redis", []*localcluster.Process{r.server}, func(ctx context.Context) error {
 		c, err := dialRESP(r.address)
 		if err != nil {
 			return err
@@ -43,11 +44,11 @@ func (r *redis) begin(ctx context.Context, dir string) error {
 
 func (r *redis) end() {
 	if r.server != nil {
-		stop(syscall.SIGTERM, r.server)
+		localcluster.Stop(syscall.SIGTERM, r.server)
 	}
 }
 
-func (r *redis) pids() []int { return []int{r.server.pid()} }
+func (r *redis) pids() []int { return []int{r.server.Pid()} }
 
 func (r *redis) facts() facts {
 	said, _ := output("redis-server", "--version")

@@ -3,22 +3,21 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
-	"strings"
-	"syscall"
+	"slices"
 	"time"
+
+	"github.com/onced/onced/internal/localcluster"
 )
 
 // node is a server, with the arguments that start it.
 type node struct {
-	id   string
+	localcluster.Node
+	*localcluster.Process
 	url  string
-	peer string // where the other nodes reach it
-	dir  string
 	args []string
-	*process
 }
 
 // cluster is a set of nodes.
@@ -40,13 +39,6 @@ func (r *runner) newCluster(ctx context.Context, nodes int, more ...string) (*cl
 	if err != nil {
 		return nil, err
 	}
-	var members []string
-	for _, n := range c.nodes {
-		members = append(members, n.id+"="+n.peer)
-	}
-	for _, n := range c.nodes {
-		n.args = append(n.args, "--cluster", strings.Join(members, ","))
-	}
 	return c, c.start(ctx, c.nodes...)
 }
 
@@ -58,25 +50,11 @@ func (r *runner) layOut(nodes int, more ...string) (*cluster, error) {
 	}
 	c := &cluster{onced: r.onced, dir: dir, more: more}
 	r.clusters = append(r.clusters, c)
-	for i := range nodes {
-		httpPort, err := freePort()
-		if err != nil {
-			return nil, err
-		}
-		peerPort, err := freePort()
-		if err != nil {
-			return nil, err
-		}
-		n := &node{id: fmt.Sprintf("n%d", i+1), url: fmt.Sprintf("http://127.0.0.1:%d", httpPort)}
-		n.dir = filepath.Join(dir, n.id)
-		n.peer = fmt.Sprintf("127.0.0.1:%d", peerPort)
-		n.args = []string{
-			"server", "--node-id", n.id, "--data-dir", n.dir,
-			"--http-addr", strings.TrimPrefix(n.url, "http://"), "--peer-addr", n.peer,
-		}
-		c.nodes = append(c.nodes, n)
+	plan, err := localcluster.FreePlan(dir, nodes)
+	for i, n := range plan.Nodes {
+		c.nodes = append(c.nodes, &node{Node: n, url: plan.URLs()[i], args: plan.Args(i)})
 	}
-	return c, nil
+	return c, err
 }
 
 // start starts nodes with their existing data, and returns when they are ready.
@@ -95,59 +73,23 @@ func (c *cluster) start(ctx context.Context, nodes ...*node) error {
 }
 
 func (c *cluster) launch(n *node) (err error) {
-	n.process, err = launch(filepath.Join(c.dir, n.id+".log"), c.onced, append(n.args[:len(n.args):len(n.args)], c.more...)...)
+	n.Process, err = localcluster.StartLogged(filepath.Join(c.dir, n.ID+".log"), exec.Command(c.onced, slices.Concat(n.args, c.more)...))
 	return err
 }
 
 // ready waits until the node is ready.
 func (n *node) ready(ctx context.Context) error {
-	return until(ctx, startTime, func() error {
+	return localcluster.Await(ctx, startTime, func() error {
 		_, err := ask(ctx, "GET", n.url+"/readyz", "")
 		return err
 	}, n)
 }
 
-// until calls answer repeatedly until it returns nil. It gives up after limit, when ctx
-// ends, or if one of the nodes has ended.
-func until(ctx context.Context, limit time.Duration, answer func() error, nodes ...*node) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := answer()
-		if err == nil {
-			return nil
-		}
-		for _, n := range nodes {
-			if ended := n.ended(); ended != nil {
-				return ended
-			}
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return errors.Join(ctx.Err(), err)
-		}
-	}
-}
-
-// kill stops a node at once.
-func (n *node) kill() {
-	n.signal(syscall.SIGKILL)
-	<-n.gone
-}
-
 // stop kills all nodes. A graceful shutdown would take longer, and is not needed.
 func (c *cluster) stop() {
 	for _, n := range c.nodes {
-		if n.process != nil {
-			n.signal(syscall.SIGKILL)
-		}
-	}
-	for _, n := range c.nodes {
-		if n.process != nil {
-			<-n.gone
+		if n.Process != nil {
+			n.Kill()
 		}
 	}
 }
@@ -169,7 +111,7 @@ func (c *cluster) urls() []string {
 // leader waits until a node leads and can decide, and returns it and the others. All
 // nodes must be running.
 func (c *cluster) leader(ctx context.Context) (leader *node, others []*node, err error) {
-	err = until(ctx, startTime, func() error {
+	err = localcluster.Await(ctx, startTime, func() error {
 		leader, others = nil, nil
 		for _, n := range c.nodes {
 			if m, err := scrape(ctx, n.url); err == nil && m["onced_leader"] == 1 {

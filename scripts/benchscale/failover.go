@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/internal/bench"
+	"github.com/onced/onced/internal/localcluster"
 )
 
 // electionTimeout is raft's election timeout with the smallest multiplier that a node
@@ -81,7 +82,7 @@ func killLeader(ctx context.Context, c *cluster) (time.Duration, error) {
 	defer cancel()
 	first := make(chan time.Time, len(ops))
 	began := time.Now()
-	leader.kill()
+	leader.Kill()
 	for _, op := range ops {
 		go func() {
 			for callCtx.Err() == nil {
@@ -150,8 +151,7 @@ func (r *runner) handOver(ctx context.Context, c *cluster) (h handOver, err erro
 	}
 	left := time.Now()
 	if err == nil {
-		leader.signal(syscall.SIGTERM)
-		leader.wait(15 * time.Second)
+		localcluster.Stop(syscall.SIGTERM, leader.Process)
 		err = pause(ctx, 500*time.Millisecond)
 	}
 	ended := time.Now()

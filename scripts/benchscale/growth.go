@@ -136,7 +136,7 @@ func (r *runner) grownRestarts(ctx context.Context) error {
 // restart kills a follower and starts it again at once.
 func restart(ctx context.Context, c *cluster, n *node) (time.Duration, error) {
 	began := time.Now()
-	n.kill()
+	n.Kill()
 	if err := c.start(ctx, n); err != nil {
 		return 0, err
 	}

@@ -5,13 +5,6 @@ import (
 	"syscall"
 )
 
-// processAttributes puts a server into its own process group, so that Ctrl-C affects it
-// only through this program. The kernel stops the server when the thread that started
-// it ends, even after a kill -9.
-func processAttributes() *syscall.SysProcAttr {
-	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-}
-
 // fileSystem returns the type of dir's file system. It refuses file systems in memory,
 // where a sync costs nothing.
 func fileSystem(dir string) (string, error) {

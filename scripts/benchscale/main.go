@@ -13,7 +13,6 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
@@ -21,9 +20,6 @@ import (
 
 	"github.com/onced/onced/internal/docblock"
 )
-
-// Processes end with the thread that started them: see processAttributes.
-func init() { runtime.LockOSThread() }
 
 func main() {
 	p := fullPlan

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/onced/onced/internal/localcluster"
 )
 
 // compareNodes measures guarded operations and duplicates on clusters with different numbers of nodes,
@@ -81,7 +83,7 @@ func (r *runner) catchUp(ctx context.Context, c *cluster) error {
 		return err
 	}
 	r.say("nodes: one is killed while %s records are committed", sized(r.sweepSize()))
-	behind.kill()
+	behind.Kill()
 	if err := fillAt(ctx, leader.url, "default", r.sweepSize()); err != nil {
 		return err
 	}
@@ -93,7 +95,7 @@ func (r *runner) catchUp(ctx context.Context, c *cluster) error {
 	if err := c.launch(behind); err != nil {
 		return err
 	}
-	err = until(ctx, startTime, func() error {
+	err = localcluster.Await(ctx, startTime, func() error {
 		at, err := behind.applied(ctx)
 		if err == nil && at < want {
 			_ = pause(ctx, 20*time.Millisecond) // each request costs the node time

@@ -18,6 +18,7 @@ import (
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/internal/localcluster"
 )
 
 // seedFrom is the size from which a cluster is not filled by calls but begins with a
@@ -43,14 +44,14 @@ func (r *runner) newSeeded(ctx context.Context, n int) (*cluster, error) {
 	}
 	first := c.nodes[0]
 	began = time.Now()
-	if err := r.run(ctx, "backup", "restore", backup, "--no-hold", seedCluster, "--data-dir", first.dir, "--node-id", first.id, "--peer-advertise", first.peer); err != nil {
+	if err := r.run(ctx, "backup", "restore", backup, "--no-hold", seedCluster, "--data-dir", first.Data, "--node-id", first.ID, "--peer-advertise", first.Peer); err != nil {
 		return nil, err
 	}
 	if err := os.Remove(backup); err != nil { // the disk is needed
 		return nil, err
 	}
 	r.table.add("restore of a backup of "+sized(n), time.Since(began).Seconds(), seconds, "onced backup restore; the file has "+number(float64(size)/1e6, megabytes))
-	first.args = append(first.args, "--cluster", first.id+"="+first.peer)
+	first.args = first.Args("--cluster", first.ID+"="+first.Peer)
 	if err := c.start(ctx, first); err != nil {
 		return nil, err
 	}
@@ -59,7 +60,7 @@ func (r *runner) newSeeded(ctx context.Context, n int) (*cluster, error) {
 		if err := r.join(ctx, c, other); err != nil {
 			return nil, err
 		}
-		r.say("growth: %s joined in %.0f s", other.id, time.Since(began).Seconds())
+		r.say("growth: %s joined in %.0f s", other.ID, time.Since(began).Seconds())
 	}
 	r.table.add("a new node joins "+sized(n), time.Since(began).Seconds(), seconds, "from its start to its vote; the others idle")
 	return c, nil
@@ -67,16 +68,16 @@ func (r *runner) newSeeded(ctx context.Context, n int) (*cluster, error) {
 
 // join adds a node with empty data, and returns when it has its vote.
 func (r *runner) join(ctx context.Context, c *cluster, n *node) error {
-	at := strings.TrimPrefix(n.url, "http://") + n.peer[strings.LastIndexByte(n.peer, ':'):]
+	at := strings.TrimPrefix(n.url, "http://") + n.Peer[strings.LastIndexByte(n.Peer, ':'):]
 	folders := filepath.Join(c.dir, "folders")
-	if err := r.run(ctx, "node", "add", "--endpoints", c.nodes[0].url, "--dir", folders, n.id+"="+at); err != nil {
+	if err := r.run(ctx, "node", "add", "--endpoints", c.nodes[0].url, "--dir", folders, n.ID+"="+at); err != nil {
 		return err
 	}
-	n.args = []string{"server", "--config", filepath.Join(folders, n.id, "onced.toml"), "--data-dir", n.dir}
+	n.args = []string{"server", "--config", filepath.Join(folders, n.ID, "onced.toml"), "--data-dir", n.Data}
 	if err := c.start(ctx, n); err != nil {
 		return err
 	}
-	return until(ctx, startTime, func() error {
+	return localcluster.Await(ctx, startTime, func() error {
 		b, err := ask(ctx, "GET", n.url+"/v1/cluster", "")
 		if err == nil && (strings.Contains(string(b), `"learner"`) || strings.Contains(string(b), `"invited"`)) {
 			err = errors.New("it has no vote yet")

@@ -38,12 +38,12 @@ func (r *runner) snapshots(ctx context.Context, g *grown) error {
 	var written []float64
 	var spans []span
 	for _, n := range c.nodes {
-		w, err := snapshotWrites(filepath.Join(n.dir, "snapshots"), since)
+		w, err := snapshotWrites(filepath.Join(n.Data, "snapshots"), since)
 		if err != nil {
 			return err
 		}
 		written = append(written, w...)
-		s, err := snapshotSpans(n.log, since)
+		s, err := snapshotSpans(n.Log, since)
 		if err != nil {
 			return err
 		}

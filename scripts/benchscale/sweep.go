@@ -6,6 +6,8 @@ import (
 	"math"
 	"strings"
 	"time"
+
+	"github.com/onced/onced/internal/localcluster"
 )
 
 // shortPolicy returns the policy of the namespace whose records expire soon, and are
@@ -60,7 +62,7 @@ func (r *runner) sweep(ctx context.Context) error {
 		return err
 	}
 	k, err := r.beside(ctx, c, func(ctx context.Context) error {
-		err := until(ctx, startTime, func() error { return nothingLeft(ctx, c) }, c.nodes...)
+		err := localcluster.Await(ctx, startTime, func() error { return nothingLeft(ctx, c) }, c.nodes...)
 		swept.to = time.Now()
 		if err != nil {
 			return err

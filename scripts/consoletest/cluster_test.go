@@ -2,15 +2,12 @@ package main
 
 import (
 	"bytes"
-	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -22,47 +19,13 @@ import (
 // cluster is a cluster of three processes with TLS and credentials, set up with onced
 // init.
 type cluster struct {
-	t     testing.TB // the current subtest
-	whole testing.TB // the whole test: its end stops the nodes
-	dir   string
-	port  int // of n1
-	token string
-	http  http.Client
-	nodes [3]*nodetest.Process
+	*nodetest.Cluster
+	t testing.TB // the current subtest
 }
 
-func startCluster(t testing.TB) *cluster {
-	t.Helper()
-	c := &cluster{t: t, whole: t, dir: filepath.Join(t.TempDir(), "onced-cluster"), port: nodetest.FreeBlock(t)}
-	args := []string{"init", "--dir", c.dir}
-	for i := range c.nodes {
-		args = append(args, fmt.Sprintf("n%d=%s", i+1, nodetest.Address(c.port+10*i)))
-	}
-	if out, err := exec.Command(nodetest.Onced(t), args...).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	env, err := os.ReadFile(filepath.Join(c.dir, "admin", "env.sh"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.token = regexp.MustCompile(`onced_a_[\w-]+`).FindString(string(env))
-	c.http.Transport = &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
-	t.Cleanup(c.http.CloseIdleConnections)
-	for i := range c.nodes {
-		c.start(i)
-	}
-	for _, n := range c.nodes {
-		n.Says("ready, leader")
-	}
-	return c
-}
+func startCluster(t testing.TB) *cluster { return &cluster{nodetest.StartCluster(t), t} }
 
-func (c *cluster) start(i int) {
-	c.t.Helper()
-	c.nodes[i] = nodetest.Start(c.whole, "server", "--config", filepath.Join(c.dir, fmt.Sprintf("n%d", i+1), "onced.toml"))
-}
-
-func (c *cluster) url(i int) string { return "https://" + nodetest.Address(c.port+10*i) }
+func (c *cluster) url(i int) string { return c.URLs()[i] }
 
 // call sends a call to node i as the admin. With a nil body it is a GET.
 func (c *cluster) call(i int, path string, body, into any) int {
@@ -77,8 +40,8 @@ func (c *cluster) call(i int, path string, body, into any) int {
 		c.t.Fatal(err)
 	}
 	r.Header.Set("Content-Type", "application/json")
-	r.Header.Set("Authorization", "Bearer "+c.token)
-	answer, err := c.http.Do(r)
+	r.Header.Set("Authorization", "Bearer "+c.Token)
+	answer, err := c.Client.Do(r)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -105,7 +68,7 @@ func (c *cluster) leader(ask int) (leads, follows int) {
 		leads = int((*s.Leader)[1] - '1')
 		return true
 	})
-	return leads, (leads + 1) % len(c.nodes)
+	return leads, (leads + 1) % len(c.Procs)
 }
 
 // leave claims keys with such a short lease that they are uncertain at once.
@@ -127,8 +90,8 @@ func (c *cluster) namespace(name string) {
 	c.t.Helper()
 	r, _ := http.NewRequest(http.MethodPut, c.url(0)+"/v1/namespaces/"+name, strings.NewReader("{}"))
 	r.Header.Set("Content-Type", "application/json")
-	r.Header.Set("Authorization", "Bearer "+c.token)
-	answer, err := c.http.Do(r)
+	r.Header.Set("Authorization", "Bearer "+c.Token)
+	answer, err := c.Client.Do(r)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -170,7 +133,7 @@ func (c *cluster) settleOne(t *testing.T) {
 	c.t = t
 	c.leave("payments", "charges.create", "gw-1", "charge-7001")
 	b := open(t, c.url(0), "#/")
-	b.tokenIs(c.token)
+	b.tokenIs(c.Token)
 	b.shows("main h2", "Waits for a person")
 	b.shows("nav", "Uncertain1")
 	b.press("/")
@@ -241,7 +204,7 @@ func (c *cluster) settleMany(t *testing.T) {
 		return list.Total == 3600
 	})
 	b := open(t, c.url(1), "#/uncertain?namespace=mail")
-	b.tokenIs(c.token)
+	b.tokenIs(c.Token)
 	b.shows("main h1", "3,600 uncertain keys")
 	b.do(click(".groups tbody tr:nth-child(1) input"))
 	b.shows(".tray", "3,000 keys selected")
@@ -270,7 +233,7 @@ func (c *cluster) settleMany(t *testing.T) {
 func (c *cluster) follow(t *testing.T) {
 	c.t = t
 	b := open(t, c.url(2), "#/live")
-	b.tokenIs(c.token)
+	b.tokenIs(c.Token)
 	b.shows("main", "Connected")
 	c.leave("payments", "charges.create", "gw-1", "charge-7003")
 	b.shows(".live li", "charge-7003")
@@ -279,11 +242,11 @@ func (c *cluster) follow(t *testing.T) {
 func (c *cluster) door(t *testing.T) {
 	c.t = t
 	token := filepath.Join(t.TempDir(), "token")
-	if err := os.WriteFile(token, []byte(c.token), 0o600); err != nil {
+	if err := os.WriteFile(token, []byte(c.Token), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	door := nodetest.Start(t, "console", "--no-open", "-o", "json", "--endpoints", c.url(0)+","+c.url(1),
-		"--ca-file", filepath.Join(c.dir, "admin", "ca.crt"), "--token-file", token)
+		"--ca-file", filepath.Join(c.Dir, "admin", "ca.crt"), "--token-file", token)
 	var made struct{ Address string }
 	if err := json.Unmarshal([]byte(door.Says("address")), &made); err != nil {
 		t.Fatal(err)
@@ -303,9 +266,9 @@ func (c *cluster) lead(t *testing.T) {
 	c.t = t
 	first, stays := c.leader(0)
 	b := open(t, c.url(stays), "#/")
-	b.tokenIs(c.token)
+	b.tokenIs(c.Token)
 	b.shows("#health", fmt.Sprintf("n%d leads", first+1))
-	c.nodes[first].Kill()
+	c.Procs[first].Kill()
 	killed := time.Now()
 	b.shows("#health", "Working, but the next loss stops all writes.")
 	second, _ := c.leader(stays)
@@ -313,21 +276,21 @@ func (c *cluster) lead(t *testing.T) {
 	b.shows("#health", fmt.Sprintf("n%d leads", second+1))
 	t.Logf("killed, %.1f s later elected, %.1f s later on the page", elected.Sub(killed).Seconds(), time.Since(elected).Seconds())
 	b.shows("main", "unreachable")
-	c.start(first)
-	c.nodes[first].Says("ready, leader")
+	c.Start(first)
+	c.Procs[first].Says("ready, leader")
 	b.shows("#health", "3 of 3 nodes answer")
 }
 
 func (c *cluster) outlive(t *testing.T) {
 	c.t = t
 	b := open(t, c.url(0), "#/nodes")
-	b.tokenIs(c.token)
+	b.tokenIs(c.Token)
 	b.shows("#health", "Healthy")
-	c.nodes[0].Kill()
-	b.shows("#health", nodetest.Address(c.port)+" does not answer. This is the last picture")
+	c.Procs[0].Kill()
+	b.shows("#health", nodetest.Address(c.Port)+" does not answer. This is the last picture")
 	b.shows("main", "follower") // from the last update
 	b.until(fmt.Sprintf("document.querySelector('#health a').href === %q", c.url(1)+"/"))
-	c.start(0)
+	c.Start(0)
 	b.shows("#health", "Healthy")
 }
 
@@ -335,10 +298,10 @@ func (c *cluster) alone(t *testing.T) {
 	c.t = t
 	c.leave("payments", "charges.create", "gw-1", "charge-7004")
 	b := open(t, c.url(0), "#/uncertain?namespace=payments")
-	b.tokenIs(c.token)
+	b.tokenIs(c.Token)
 	b.shows("main", "charge-7004")
-	c.nodes[1].Kill()
-	c.nodes[2].Kill()
+	c.Procs[1].Kill()
+	c.Procs[2].Kill()
 	b.shows("#health", "No majority: 1 of 3 nodes answers, 2 are needed.")
 	b.do(click(`a[href$="charge-7004"]`))
 	b.shows("form", "Nothing can be recorded now")

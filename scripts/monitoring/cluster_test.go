@@ -3,18 +3,12 @@
 package monitoring_test
 
 import (
-	"crypto/tls"
-	"crypto/x509"
-	"fmt"
 	"io"
 	"net/http"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/onced/onced/internal/nodetest"
 )
@@ -22,43 +16,13 @@ import (
 // cluster is a cluster of three processes, set up with onced init: TLS, tokens and
 // backups.
 type cluster struct {
-	t     *testing.T
-	port  int
-	dir   string // the folder of onced init
-	token string
-	http  *http.Client
-	nodes [3]*nodetest.Process
+	*nodetest.Cluster
+	t *testing.T
 }
 
-func startCluster(t *testing.T) *cluster {
-	t.Helper()
-	c := &cluster{t: t, port: nodetest.FreeBlock(t), dir: filepath.Join(t.TempDir(), "onced-cluster")}
-	args := []string{"init", "--dir", c.dir}
-	for i := range c.nodes {
-		args = append(args, fmt.Sprintf("n%d=%s", i+1, c.address(i)))
-	}
-	if out, err := exec.Command(nodetest.Onced(t), args...).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM([]byte(read(t, c.caFile())))
-	c.http = &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}}
-	t.Cleanup(c.http.CloseIdleConnections)
-	c.token = regexp.MustCompile(`onced_a_[\w-]+`).FindString(read(t, filepath.Join(c.dir, "admin", "env.sh")))
-	for i := range c.nodes {
-		c.nodes[i] = nodetest.Start(t, "server", "--config", filepath.Join(c.dir, fmt.Sprintf("n%d", i+1), "onced.toml"))
-	}
-	for i := range c.nodes {
-		nodetest.Eventually(t, "all nodes are ready", func() bool {
-			status, _ := c.ask(i, "GET", "/readyz", "")
-			return status == http.StatusOK
-		})
-	}
-	return c
-}
+func startCluster(t *testing.T) *cluster { return &cluster{nodetest.StartCluster(t), t} }
 
-func (c *cluster) address(i int) string { return nodetest.Address(c.port + 10*i) }
-func (c *cluster) caFile() string       { return filepath.Join(c.dir, "admin", "ca.crt") }
+func (c *cluster) address(i int) string { return c.Nodes[i].HTTP }
 
 // ask sends a call to a node. Status 0 means that there was no answer.
 func (c *cluster) ask(i int, method, path, body string) (status int, answer string) {
@@ -67,9 +31,9 @@ func (c *cluster) ask(i int, method, path, body string) (status int, answer stri
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	req.Header.Set("Authorization", "Bearer "+c.token)
+	req.Header.Set("Authorization", "Bearer "+c.Token)
 	req.Header.Set("Content-Type", "application/json")
-	res, err := c.http.Do(req)
+	res, err := c.Client.Do(req)
 	if err != nil {
 		return 0, err.Error()
 	}

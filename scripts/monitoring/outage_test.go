@@ -99,7 +99,7 @@ func startPrometheus(t *testing.T, c *cluster, pager string) *prometheus {
 		Secret string `json:"secret"`
 	}{}
 	add := exec.Command(nodetest.Onced(t), "token", "add", "prometheus", "--role", "read", "-n", "*", "-o", "json")
-	add.Env = append(os.Environ(), "ONCED_ENDPOINTS=https://"+c.address(0), "ONCED_CA_FILE="+c.caFile(), "ONCED_TOKEN="+c.token)
+	add.Env = append(os.Environ(), "ONCED_ENDPOINTS=https://"+c.address(0), "ONCED_CA_FILE="+c.CAFile, "ONCED_TOKEN="+c.Token)
 	out, err := add.Output()
 	if err == nil {
 		err = json.Unmarshal(out, &token)
@@ -120,7 +120,7 @@ func startPrometheus(t *testing.T, c *cluster, pager string) *prometheus {
 	}
 	for name, text := range map[string]string{
 		"prometheus.yml": hasten(t, settings), "alerts.yaml": hasten(t, read(t, "alerts.yaml")), "texts.yaml": texts(t),
-		"onced.token": token.Secret, "ca.crt": read(t, c.caFile()),
+		"onced.token": token.Secret, "ca.crt": read(t, c.CAFile),
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -255,7 +255,7 @@ func (c *cluster) call() {
 	over := make(chan struct{})
 	var callers sync.WaitGroup
 	c.t.Cleanup(func() { close(over); callers.Wait() })
-	for i := range c.nodes {
+	for i := range c.Procs {
 		callers.Add(1)
 		go func() {
 			defer callers.Done()
@@ -305,13 +305,13 @@ func TestOneOutageIsOnePage(t *testing.T) {
 	p.speaks()
 
 	leader := c.leader()
-	c.nodes[(leader+1)%3].Kill()
+	c.Procs[(leader+1)%3].Kill()
 	p.becomes("OncedCanLoseNone of payments")
 	if told := pager.told(); !slices.Equal(told, []string{"OncedCanLoseNone"}) {
 		t.Errorf("one node lost: the pager was told of %q", told)
 	}
 
-	c.nodes[leader].Kill()
+	c.Procs[leader].Kill()
 	p.becomes("OncedNoMajority of payments")
 	if told := pager.told(); !slices.Equal(told, []string{"OncedCanLoseNone", "OncedNoMajority"}) {
 		t.Errorf("two nodes lost: the pager was told of %q", told)

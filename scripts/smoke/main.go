@@ -11,7 +11,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -20,6 +19,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/onced/onced/internal/localcluster"
 )
 
 func main() {
@@ -77,7 +78,7 @@ func smoke(ctx context.Context, bin string, story func(*cluster) (string, error)
 	if err != nil {
 		return "", err
 	}
-	port, err := freeBlock()
+	port, err := localcluster.FreePorts(30)
 	if err != nil {
 		return "", err
 	}
@@ -220,28 +221,4 @@ func projectRoot(ctx context.Context) (string, error) {
 		return "", errors.New("run it in the project: go run ./scripts/smoke")
 	}
 	return filepath.Dir(mod), nil
-}
-
-// freeBlock returns a CLUSTER_PORT whose six ports are unused, below the range for
-// outgoing connections.
-func freeBlock() (int, error) {
-	start := 10_000 + os.Getpid()%200*100
-	for try := range 100 {
-		base := 10_000 + (start-10_000+try*40)%20_000
-		if free(base, base+1, base+10, base+11, base+20, base+21) {
-			return base, nil
-		}
-	}
-	return 0, errors.New("no free block of ports from 10000 to 30000")
-}
-
-func free(ports ...int) bool {
-	for _, p := range ports {
-		l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(p)))
-		if err != nil {
-			return false
-		}
-		l.Close()
-	}
-	return true
 }
