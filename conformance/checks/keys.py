@@ -1,0 +1,57 @@
+"""G3: what the key is."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from harness.check import check
+from harness.cluster import stored_key
+from harness.expect import equal, fresh, refused, replays
+from harness.trial import Trial
+
+
+def utf8(text: str) -> str:
+    return text.encode().decode("latin-1")
+
+
+ASCII = {"braces": "{@}", "base64": "@+/==", "a space": "@ 1", "a reserved prefix": "sent:@", "255 characters": "@" + "k" * 235}
+#: Read as Latin-1, the first is printable and the others are not. The last byte of à is white space there.
+UNICODE = {"umlaut": utf8("gebühr-@"), "euro": utf8("€-@"), "Japanese": utf8("注文-@"), "final à": utf8("@-voilà")}
+
+
+@check("G3", {**ASCII, **UNICODE})
+def key(t: Trial, sent: str) -> None:
+    first = fresh(t.send(key=sent))
+    replays(t.send(key=sent), first)
+    t.ran(1)
+    if sent.isascii():
+        equal("the record", t.service.namespace.record(stored_key(sent.replace("@", t.key))).get("status"), "committed")
+
+
+@check("G3", {"quotes": ("@", '"@"'), "an escape": ("@\\1", '"@\\\\1"'), "white space": ("@", " @\t"), "a quoted comma": ('"@,1"', '"@,1"')})
+def same_key(t: Trial, one: str, other: str) -> None:
+    first = fresh(t.send(key=one))
+    replays(t.send(key=other), first)
+    t.ran(1)
+
+
+@check("G3", {"case": ("@a", "@A"), "escaping": ("@%41", "@A"), "accents": (utf8("@é"), utf8("@è"))})
+def different_keys(t: Trial, *keys: str) -> None:
+    firsts = {sent: fresh(t.send(key=sent)) for sent in keys}
+    for sent, first in firsts.items():
+        replays(t.send(key=sent), first)
+    t.ran(2)
+
+
+@check("G3", {
+    "none": ({"key": None}, "missing"),
+    "empty": ({"key": ""}, "missing"),
+    "a list": ({"key": "@, b"}, "invalid"),
+    "two headers": ({"headers": {"idempotency-key": "another-key"}}, "invalid"),
+    "an open quote": ({"key": '"@'}, "invalid"),
+    "a tab": ({"key": "@\t1"}, "invalid"),
+    "256 characters": ({"key": "k" * 256}, "invalid"),
+})
+def bad_key(t: Trial, request: dict[str, Any], code: str) -> None:
+    refused(t.send(**request), 400, "idempotency_key_" + code)
+    t.ran(0)

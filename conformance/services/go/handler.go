@@ -1,0 +1,103 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"os"
+	"strconv"
+	"strings"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/gateway"
+)
+
+// report tells the runner of a run.
+type report struct {
+	Headers  map[string]string `json:"headers"`
+	Body     []byte            `json:"body"`
+	Attempt  uint32            `json:"attempt,omitempty"`
+	EffectID string            `json:"effectId,omitempty"`
+}
+
+// plan is what the runner asks the handler to do.
+type plan struct {
+	Do, File string
+	Status   int
+	Headers  [][2]string
+	Body     []byte
+}
+
+func tell(path string, run *report) (p plan) {
+	body, _ := json.Marshal(run) // strings and numbers
+	answer, err := http.Post(os.Getenv("RUNNER")+path, "application/json", bytes.NewReader(body))
+	if err != nil {
+		panic(err)
+	}
+	defer answer.Body.Close()
+	if err := json.NewDecoder(answer.Body).Decode(&p); err != nil {
+		panic(err)
+	}
+	return p
+}
+
+type handler struct{ client *client.Client }
+
+func (h handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	run := &report{Headers: map[string]string{}}
+	for name, lines := range r.Header {
+		run.Headers[name] = strings.Join(lines, ", ")
+	}
+	run.Body, _ = io.ReadAll(r.Body) // refusing a cut body is up to the guard
+	addAttempt(run, r)
+	p := tell("/run", run)
+	for _, header := range p.Headers {
+		w.Header().Add(header[0], header[1])
+	}
+	switch p.Do {
+	case "raise":
+		panic("the handler broke")
+	case "not-started":
+		setAction(r.Context(), gateway.Release)
+		http.Error(w, "the bank is closed", http.StatusInternalServerError)
+	case "failed":
+		setAction(r.Context(), gateway.Fail)
+		http.Error(w, "declined", http.StatusInternalServerError)
+	case "nested":
+		call := client.Call{Key: "nested-" + r.Header.Get("X-Trial"), Operation: "nested", Request: 1}
+		_, err := client.Do(r.Context(), h.client, call, func(context.Context, client.Attempt) (int, error) {
+			return 0, client.NotStarted(errors.New("the bank is closed"))
+		})
+		panic(err)
+	case "throw":
+		http.Error(w, "refused", p.Status)
+	case "file":
+		http.ServeFile(w, r, p.File)
+	case "stream", "raise-midway":
+		flush(w, p.Status, p.Body[:5])
+		if p.Do == "raise-midway" {
+			panic("the stream broke")
+		}
+		_, _ = w.Write(p.Body[5:])
+	case "after", "raise-after":
+		w.Header().Set("Content-Length", strconv.Itoa(len(p.Body)))
+		w.Header().Set("Connection", "close") // or the panic would break a gateway's next request
+		flush(w, p.Status, p.Body)
+		if p.Do == "after" {
+			tell("/after", run)
+		}
+		panic("the work after the answer broke")
+	default:
+		w.WriteHeader(p.Status)
+		_, _ = w.Write(p.Body)
+	}
+}
+
+func flush(w http.ResponseWriter, status int, body []byte) {
+	w.WriteHeader(status)
+	_, _ = w.Write(body)
+	_ = http.NewResponseController(w).Flush()
+}

@@ -1,0 +1,112 @@
+// Command go is the service of conformance/README.md. Without arguments it uses the Go
+// middleware. With -gateway it runs that gateway in front of the bare handler, and with
+// -unguarded it has no guard at all.
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"strings"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/gateway"
+)
+
+var (
+	address = "127.0.0.1:" + os.Getenv("PORT")
+	prefix  = os.Getenv("PREFIX")
+	paths   = []string{"/guarded/*", "/starred/*", "/orders/{id}/pay"}
+)
+
+// The service is also built against releases, without current.go, which sets these.
+var (
+	addRedrive = func(*gateway.Rule) {}
+	addAttempt = func(*report, *http.Request) {}
+	setAction  = func(context.Context, gateway.Action) {}
+)
+
+func main() {
+	binary := flag.String("gateway", "", "the onced binary to run as a gateway")
+	unguarded := flag.Bool("unguarded", false, "use no guard")
+	flag.Parse()
+	c, err := client.New(client.WithEndpoints(strings.Split(os.Getenv("ONCED_ENDPOINTS"), ",")...), client.WithNamespace(os.Getenv("NAMESPACE")))
+	if err != nil {
+		log.Fatal(err)
+	}
+	shop := http.NewServeMux()
+	for _, path := range append(paths, "/bare/*") {
+		shop.Handle(strings.TrimSuffix(path, "*"), handler{c})
+	}
+	switch {
+	case *binary != "":
+		log.Fatal(runGateway(*binary, httptest.NewServer(outer(http.StripPrefix(prefix, shop))).URL))
+	case *unguarded:
+		log.Fatal(http.ListenAndServe(address, outer(http.StripPrefix(prefix, shop))))
+	}
+	guard, err := gateway.New(gateway.Config{Client: c, Rules: rules()})
+	if err != nil {
+		log.Fatal(err)
+	}
+	log.Fatal(http.ListenAndServe(address, outer(http.StripPrefix(prefix, guard.Middleware(shop)))))
+}
+
+func outer(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Frame-Options", "DENY")
+		if origin := r.Header.Get("Origin"); origin != "" {
+			w.Header().Set("Access-Control-Allow-Origin", origin)
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+func rules() (list []gateway.Rule) {
+	for _, path := range paths {
+		rule := gateway.Rule{Path: path, Methods: []string{"POST", "PUT", "DELETE"}, Caller: gateway.Caller{Kind: gateway.CallerNone}}
+		if os.Getenv("CALLER") == "user" {
+			rule.Caller = gateway.CallerFunc(userOf)
+		}
+		addRedrive(&rule)
+		list = append(list, rule)
+	}
+	return list
+}
+
+func userOf(r *http.Request) (string, error) {
+	switch user := r.Header.Get("X-User"); user {
+	case "raise":
+		return "", errors.New("the session has expired")
+	case "object":
+		return fmt.Sprint(&user), nil
+	default:
+		return user, nil
+	}
+}
+
+func runGateway(binary, upstream string) error {
+	caller := cmp.Or(map[string]string{"user": "header:X-User"}[os.Getenv("CALLER")], "none")
+	config := fmt.Sprintf("listen = %q\nadmin-listen = '127.0.0.1:0'\nupstream = %q\nendpoints = [%q]\nnamespace = %q\ncaller = %q\ntrusted-proxies = ['127.0.0.1']\n",
+		address, upstream, os.Getenv("ONCED_ENDPOINTS"), os.Getenv("NAMESPACE"), caller)
+	for _, path := range paths {
+		config += fmt.Sprintf("[[routes]]\npath = %q\nmethods = ['POST', 'PUT', 'DELETE']\npreserve-host = true\n", prefix+path)
+		if window := os.Getenv("REDRIVE_FOR"); window != "" {
+			config += fmt.Sprintf("redrive-for = %q\n", window)
+		}
+	}
+	config += "[[routes]]\npath = '/*'\nmethods = []\n"
+	file := fmt.Sprintf("%s/gateway-%d.toml", os.TempDir(), os.Getpid())
+	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
+		return err
+	}
+	cmd := exec.Command(binary, "gateway", "--config", file)
+	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	return cmd.Run()
+}
