@@ -21,6 +21,7 @@ import (
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/httpapi"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/memnode"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -29,19 +30,21 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // decides at once. Its clock is wrong by years, so that a client that relies on
 // absolute times fails.
 type cluster struct {
+	*memnode.Node
 	mu      sync.Mutex // guards all below
 	machine *fsm.Machine
 	began   time.Time     // start of lease time
 	ahead   time.Duration // how far log time has jumped
-	changed chan struct{}
-	fault   error // returned instead of every decision
+	fault   error         // returned instead of every decision
 	members []idem.NodeStatus
 }
 
 const clockOffset = 26 * 365 * 24 * time.Hour
 
 func newCluster() *cluster {
-	return &cluster{machine: fsm.New(fsm.NewMemory()), began: time.Now(), changed: make(chan struct{})}
+	n := &cluster{machine: fsm.New(fsm.NewMemory()), began: time.Now()}
+	n.Node = memnode.New(&n.mu, n.machine, n.now, func([]*fsm.Command) error { return n.fault })
+	return n
 }
 
 func (n *cluster) now() fsm.Moment {
@@ -54,74 +57,13 @@ type clusterNode struct {
 	id string
 }
 
-func (n clusterNode) ID() string     { return n.id }
-func (n clusterNode) Leader() string { return "n1" }
-
-func (n *cluster) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
-	over := time.NewTimer(wait)
-	defer over.Stop()
-	for {
-		n.mu.Lock()
-		if n.fault != nil {
-			defer n.mu.Unlock()
-			return nil, n.fault
-		}
-		index := n.machine.Index() + 1
-		now := n.now()
-		results := n.machine.Apply(index, &fsm.Entry{TimeUs: int64(now.Time), LeaseTimeUs: int64(now.Lease), Commands: cmds})
-		d := &fsm.Decision{Index: index, Time: now.Time, Lease: now.Lease, Results: results}
-		inFlight := wait > 0 && results[0].Code == idem.CodeInFlight
-		if !inFlight {
-			close(n.changed)
-			n.changed = make(chan struct{})
-		}
-		changed := n.changed
-		n.mu.Unlock()
-		if !inFlight {
-			return d, nil
-		}
-		select {
-		case <-changed:
-		case <-over.C:
-			return d, nil
-		case <-ctx.Done():
-			return nil, &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo}
-		}
-	}
-}
-
-func (n *cluster) Read(_ context.Context, _ fsm.ReadOptions, f func(*fsm.Machine, fsm.Moment)) (uint64, fsm.Time, error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.fault != nil {
-		return 0, 0, n.fault
-	}
-	f(n.machine, n.now())
-	return n.machine.Index(), n.now().Time, nil
-}
-
-func (n *cluster) View() *fsm.View {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.machine.View()
-}
-
-func (n *cluster) MoveLeader(context.Context, string) error { return nil }
-
-func (n *cluster) Ready() []idem.Check   { return nil }
-func (n *cluster) Sizes() (int64, int64) { return 0, 0 }
+func (n clusterNode) ID() string { return n.id }
 
 func (n *cluster) Status(context.Context) idem.ClusterStatus {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	leader := "n1"
 	return idem.ClusterStatus{ClusterID: "c1", Leader: &leader, Nodes: n.members}
-}
-
-func (n *cluster) Generation() uint64 {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.machine.Generation()
 }
 
 func (n *cluster) MembersTag() string {

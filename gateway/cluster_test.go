@@ -21,6 +21,7 @@ import (
 	"github.com/onced/onced/gateway"
 	"github.com/onced/onced/httpapi"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/memnode"
 	"github.com/onced/onced/internal/nodetest"
 )
 
@@ -32,13 +33,13 @@ func TestMain(m *testing.M) {
 // cluster is the real state machine behind the real HTTP API, but without a log. A test
 // can set its clock forward.
 type cluster struct {
+	*memnode.Node
 	server *httptest.Server
 
 	mu      sync.Mutex // guards all below
 	machine *fsm.Machine
 	ahead   time.Duration
-	at      time.Time // time that the clock shows if it stands still
-	changed chan struct{}
+	at      time.Time     // time that the clock shows if it stands still
 	fault   error         // returned instead of every decision
 	stuck   chan struct{} // decisions wait until it is closed
 	settled func() error  // called instead of every decision except a reserve
@@ -46,16 +47,12 @@ type cluster struct {
 }
 
 func newCluster(t testing.TB) *cluster {
-	n := &cluster{machine: fsm.New(fsm.NewMemory()), changed: make(chan struct{})}
+	n := &cluster{machine: fsm.New(fsm.NewMemory())}
+	n.Node = memnode.New(&n.mu, n.machine, n.moment, n.faultOf)
 	n.server = httptest.NewServer(httpapi.New(httpapi.Options{Node: n}))
 	t.Cleanup(n.server.Close)
 	return n
 }
-
-func (n *cluster) ID() string         { return "n1" }
-func (n *cluster) Leader() string     { return "n1" }
-func (n *cluster) MembersTag() string { return "" }
-func (n *cluster) Generation() uint64 { return 0 }
 
 func (n *cluster) now() fsm.Time {
 	if !n.at.IsZero() {
@@ -69,75 +66,31 @@ func (n *cluster) moment() fsm.Moment {
 }
 
 func (n *cluster) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
-	over := time.NewTimer(wait)
-	defer over.Stop()
 	n.mu.Lock()
 	stuck := n.stuck
 	n.mu.Unlock()
 	if stuck != nil {
 		<-stuck
 	}
-	for {
-		n.mu.Lock()
-		fault := n.fault
-		if n.old != "" {
-			cmds[0].Traceparent = "" // like a node that does not know it
-			if fsm.LevelOf(cmds[0]) > 1 {
-				fault = &idem.Error{Code: n.old, Applied: idem.AppliedNo}
-			}
-		}
-		if n.settled != nil && cmds[0].Token != 0 {
-			fault = n.settled()
-		}
-		if fault != nil {
-			n.mu.Unlock()
-			return nil, fault
-		}
-		index := n.machine.Index() + 1
-		results := n.machine.Apply(index, &fsm.Entry{TimeUs: int64(n.now()), LeaseTimeUs: int64(n.now()), Commands: cmds})
-		d := &fsm.Decision{Index: index, Time: n.machine.Now(), Lease: n.machine.Moment().Lease, Results: results}
-		inFlight := wait > 0 && results[0].Code == idem.CodeInFlight
-		if !inFlight {
-			close(n.changed)
-			n.changed = make(chan struct{})
-		}
-		changed := n.changed
-		n.mu.Unlock()
-		if !inFlight {
-			return d, nil
-		}
-		select {
-		case <-changed:
-		case <-over.C:
-			return d, nil
-		case <-ctx.Done():
-			return nil, &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo}
+	return n.Node.Propose(ctx, cmds, wait)
+}
+
+func (n *cluster) faultOf(cmds []*fsm.Command) error {
+	fault := n.fault
+	if cmds == nil {
+		return fault
+	}
+	if n.old != "" {
+		cmds[0].Traceparent = "" // like a node that does not know it
+		if fsm.LevelOf(cmds[0]) > 1 {
+			fault = &idem.Error{Code: n.old, Applied: idem.AppliedNo}
 		}
 	}
-}
-
-func (n *cluster) Read(_ context.Context, _ fsm.ReadOptions, f func(*fsm.Machine, fsm.Moment)) (uint64, fsm.Time, error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.fault != nil {
-		return 0, 0, n.fault
+	if n.settled != nil && cmds[0].Token != 0 {
+		fault = n.settled()
 	}
-	f(n.machine, n.moment())
-	return n.machine.Index(), n.now(), nil
+	return fault
 }
-
-func (n *cluster) View() *fsm.View {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.machine.View()
-}
-
-func (n *cluster) MoveLeader(context.Context, string) error { return nil }
-
-func (n *cluster) Ready() []idem.Check   { return nil }
-func (n *cluster) Sizes() (int64, int64) { return 0, 0 }
-
-func (n *cluster) Status(context.Context) idem.ClusterStatus { return idem.ClusterStatus{} }
 
 // set changes fields that mu guards.
 func (n *cluster) set(f func()) {

@@ -11,7 +11,6 @@
 package oncedtest
 
 import (
-	"context"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -23,27 +22,28 @@ import (
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/httpapi"
-	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/memnode"
 )
 
 // Cluster is a cluster in memory. It is safe for concurrent use.
 type Cluster struct {
 	t       testing.TB
 	handler http.Handler
+	node    *memnode.Node
 
 	mu      sync.Mutex // guards all below
 	machine *fsm.Machine
 	now     time.Time
-	changed chan struct{} // closed and replaced after each decision
 	down    bool
 }
 
 // New returns a cluster. Its clock shows the current time and stands still until
 // Advance is called. Only Client uses t, so t may be nil if Client is not called.
 func New(t testing.TB) *Cluster {
-	c := &Cluster{t: t, machine: fsm.New(fsm.NewMemory()), now: time.Now(), changed: make(chan struct{})}
+	c := &Cluster{t: t, machine: fsm.New(fsm.NewMemory()), now: time.Now()}
 	c.machine.Apply(1, &fsm.Entry{TimeUs: c.now.UnixMicro(), Commands: []*fsm.Command{{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level}}})
-	c.handler = httpapi.New(httpapi.Options{Node: node{c}})
+	c.node = memnode.New(&c.mu, c.machine, func() fsm.Moment { return memnode.At(c.now) }, c.fault)
+	c.handler = httpapi.New(httpapi.Options{Node: c.node})
 	return c
 }
 
@@ -64,7 +64,7 @@ func (c *Cluster) Advance(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.now = c.now.Add(max(0, d))
-	c.tell()
+	c.node.Wake()
 }
 
 // SetDown(true) makes the cluster answer every call as if it had no quorum, until
@@ -96,79 +96,9 @@ func (c *Cluster) RoundTrip(r *http.Request) (*http.Response, error) {
 	return answer.Result(), nil
 }
 
-// tell wakes the calls that wait for an outcome. c.mu must be held.
-func (c *Cluster) tell() {
-	close(c.changed)
-	c.changed = make(chan struct{})
-}
-
-func (c *Cluster) moment() fsm.Moment {
-	return fsm.Moment{Time: fsm.TimeOf(c.now), Lease: fsm.LeaseTime(c.now.UnixMicro())}
-}
-
-// node implements httpapi.Node.
-type node struct{ *Cluster }
-
-func (n node) ID() string     { return "n1" }
-func (n node) Leader() string { return "n1" }
-
-func (n node) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
-	over := time.NewTimer(wait)
-	defer over.Stop()
-	for {
-		decision, changed, err := n.decide(cmds)
-		if err != nil || wait <= 0 || decision.Results[0].Code != idem.CodeInFlight {
-			return decision, err
-		}
-		select {
-		case <-changed:
-		case <-over.C:
-			return decision, nil
-		case <-ctx.Done():
-			return nil, unavailable()
-		}
+func (c *Cluster) fault([]*fsm.Command) error {
+	if c.down {
+		return memnode.Unavailable()
 	}
-}
-
-// decide applies commands. The returned channel is closed when the result may have
-// changed.
-func (n node) decide(cmds []*fsm.Command) (*fsm.Decision, <-chan struct{}, error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.down {
-		return nil, nil, unavailable()
-	}
-	now, index := n.moment(), n.machine.Index()+1
-	results := n.machine.Apply(index, &fsm.Entry{TimeUs: int64(now.Time), LeaseTimeUs: int64(now.Lease), Commands: cmds})
-	if results[0].Code != idem.CodeInFlight {
-		n.tell()
-	}
-	return &fsm.Decision{Index: index, Time: now.Time, Lease: now.Lease, Results: results}, n.changed, nil
-}
-
-func unavailable() error { return &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} }
-
-func (n node) Read(_ context.Context, _ fsm.ReadOptions, f func(*fsm.Machine, fsm.Moment)) (uint64, fsm.Time, error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.down {
-		return 0, 0, unavailable()
-	}
-	f(n.machine, n.moment())
-	return n.machine.Index(), n.moment().Time, nil
-}
-
-func (n node) View() *fsm.View {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.machine.View()
-}
-
-func (n node) Generation() uint64                       { return 0 }
-func (n node) MembersTag() string                       { return "" }
-func (n node) Ready() []idem.Check                      { return nil }
-func (n node) Sizes() (int64, int64)                    { return 0, 0 }
-func (n node) MoveLeader(context.Context, string) error { return nil }
-func (n node) Status(context.Context) idem.ClusterStatus {
-	return idem.ClusterStatus{ClusterID: "oncedtest"}
+	return nil
 }

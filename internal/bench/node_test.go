@@ -16,60 +16,26 @@ import (
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/httpapi"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/memnode"
 )
 
 // machineNode is a cluster of one without a log: the rules of the product behind
 // its HTTP API.
-type machineNode struct {
-	mu      sync.Mutex // guards machine
-	machine *fsm.Machine
-}
-
-func (n *machineNode) ID() string         { return "n1" }
-func (n *machineNode) Leader() string     { return "n1" }
-func (n *machineNode) Generation() uint64 { return 0 }
-func (n *machineNode) MembersTag() string { return "" }
-
-func (n *machineNode) Propose(_ context.Context, cmds []*fsm.Command, _ time.Duration) (*fsm.Decision, error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	index := n.machine.Index() + 1
-	now := int64(fsm.TimeOf(time.Now()))
-	results := n.machine.Apply(index, &fsm.Entry{TimeUs: now, LeaseTimeUs: now, Commands: cmds})
-	return &fsm.Decision{Index: index, Time: n.machine.Now(), Lease: n.machine.Moment().Lease, Results: results}, nil
-}
-
-func (n *machineNode) Read(_ context.Context, _ fsm.ReadOptions, f func(*fsm.Machine, fsm.Moment)) (uint64, fsm.Time, error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	f(n.machine, n.machine.Moment())
-	return n.machine.Index(), n.machine.Now(), nil
-}
-
-func (n *machineNode) View() *fsm.View {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.machine.View()
-}
-
-func (n *machineNode) MoveLeader(context.Context, string) error { return nil }
-
-func (n *machineNode) Ready() []idem.Check { return []idem.Check{{Name: "leader", OK: true}} }
+type machineNode struct{ *memnode.Node }
 
 func (n *machineNode) Status(context.Context) idem.ClusterStatus {
 	leader := "n1"
 	return idem.ClusterStatus{Leader: &leader, Nodes: []idem.NodeStatus{{ID: "n1", HTTPAddress: "http://127.0.0.1:1"}}}
 }
 
-func (n *machineNode) Sizes() (logBytes, snapshotBytes int64) { return 0, 0 }
-
 // startNode serves the product's API on a machine of its own. wrap may be nil.
 func startNode(t *testing.T, wrap func(http.Handler) http.Handler) (endpoint string) {
 	t.Helper()
+	node := memnode.New(new(sync.Mutex), fsm.New(fsm.NewMemory()), func() fsm.Moment { return memnode.At(time.Now()) }, func([]*fsm.Command) error { return nil })
 	ids := 0
 	var mu sync.Mutex // guards ids
 	var h http.Handler = httpapi.NewHTTPServer(httpapi.New(httpapi.Options{
-		Node: &machineNode{machine: fsm.New(fsm.NewMemory())}, Logger: slog.New(slog.DiscardHandler), Registry: prometheus.NewRegistry(),
+		Node: &machineNode{node}, Logger: slog.New(slog.DiscardHandler), Registry: prometheus.NewRegistry(),
 		RequestTimeout: 5 * time.Second, Version: "test", Now: time.Now,
 		NewID: func() string {
 			mu.Lock()

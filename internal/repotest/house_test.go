@@ -36,6 +36,7 @@ var arrows = map[string][]string{
 	"internal/clusterdir":    {"internal/cmdline", "internal/netaddr", "internal/pki"},
 	"internal/localcluster":  {"internal/clusterdir", "internal/pki"},
 	"conformance":            {"client", "gateway"},
+	"internal/memnode":       {"idem", "fsm"},
 	"internal/bench":         {"idem", "internal/pki"},
 	"internal/build":         {},
 	"internal/chaos":         {"idem", "internal/pki", "internal/localcluster"},
@@ -53,7 +54,7 @@ var arrows = map[string][]string{
 	"examples": {"client", "gateway"},
 	"clients":  {"client", "gateway", "idem", "oncedtest"},
 	// A cluster for the unit tests of other people's programs.
-	"oncedtest": {"client", "fsm", "httpapi", "idem"},
+	"oncedtest": {"client", "fsm", "httpapi", "idem", "internal/memnode"},
 }
 
 // barred is what a folder must not reach, even through others.
