@@ -27,7 +27,50 @@ type unreachableError struct{ err error }
 func (e *unreachableError) Error() string { return e.err.Error() }
 func (e *unreachableError) Unwrap() error { return e.err }
 
-// AppendEntries sends entries to a follower. While the follower cannot be reached,
+const (
+	maxAppendBytes = 1 << 20                // in one call, which must cross a slow link within raftTimeout
+	appendsFor     = 250 * time.Millisecond // then raft learns how far the follower has got
+)
+
+// AppendEntries implements raft.Transport. raft passes 64 entries of any size; they are
+// sent in calls of limited bytes. Those that were not sent are cut from args, where raft
+// counts them.
+func (t safeTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	part, sent := *args, 0
+	for began := time.Now(); ; {
+		part.Entries = appendPrefix(args.Entries[sent:])
+		// A follower commits up to the end of its own log, which may not be the leader's.
+		part.LeaderCommitIndex = min(args.LeaderCommitIndex, part.PrevLogEntry+uint64(len(part.Entries)))
+		var reply raft.AppendEntriesResponse
+		if err := t.appendPart(id, target, &part, &reply); err != nil || !reply.Success {
+			if sent > 0 && reply.Term <= args.Term {
+				break // raft's next call meets the failure
+			}
+			*resp = reply
+			return err
+		}
+		*resp = reply
+		if sent += len(part.Entries); sent == len(args.Entries) || time.Since(began) > appendsFor {
+			break
+		}
+		part.PrevLogEntry, part.PrevLogTerm = args.Entries[sent-1].Index, args.Entries[sent-1].Term
+	}
+	args.Entries = args.Entries[:sent]
+	return nil
+}
+
+// appendPrefix returns the entries that fit into one call: at least one, if there is any.
+func appendPrefix(entries []*raft.Log) []*raft.Log {
+	bytes := 0
+	for i, l := range entries {
+		if bytes += len(l.Data); bytes > maxAppendBytes && i > 0 {
+			return entries[:i]
+		}
+	}
+	return entries
+}
+
+// appendPart sends entries to a follower. While the follower cannot be reached,
 // it keeps redialling instead of returning an error. raft doubles its pause after
 // every failure, up to 10.24 s, and does not cut the pause short when the follower
 // is back: the follower gets heartbeats, but no entries. If its vote is needed for
@@ -38,7 +81,7 @@ func (e *unreachableError) Unwrap() error { return e.err }
 // A leader whose disk does not answer sends nothing. Its heartbeats would keep the
 // others from electing a leader that works (hashicorp/raft#503). If the disk comes
 // back in time, the node goes on as a follower.
-func (t safeTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t safeTransport) appendPart(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	heartbeat := len(args.Entries) == 0 && args.PrevLogEntry == 0 && args.LeaderCommitIndex == 0
 	if a := t.n.news.sentAhead(id, args); a != nil && a.answer(t.n.ctx.Done()) {
 		*resp = a.resp

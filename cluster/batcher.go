@@ -34,6 +34,7 @@ type proposal struct {
 	ctx   context.Context
 	cmds  []*fsm.Command
 	bytes int
+	fence bool         // strong reads of another node came with the commands
 	state atomic.Int32 // waiting, taken or given up
 	// waited reports whether the proposal has waited for so long that the callers
 	// of another node, which forwarded it, may have left. nil: there are no such
@@ -181,6 +182,9 @@ func (n *Node) commit(ctx context.Context, batch []*proposal) outcome {
 	term := n.ready.Load()
 	if err := n.leads(); err != nil {
 		return outcome{fate: rejected, err: err}
+	}
+	if short := n.shortOfRoom(); short != "" {
+		return n.commitWithoutClaims(ctx, term, batch, short)
 	}
 	e := &fsm.Entry{LeaseTerm: term, Commands: commandsOf(batch)}
 	if len(e.Commands) == 0 {

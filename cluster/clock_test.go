@@ -440,7 +440,7 @@ func TestNoReplayFromAnOldDisk(t *testing.T) {
 	old := c.follower()
 	settled(t, c.nodes[old], "kept-on-disk")
 	c.eventually("it has applied the outcome", func() error {
-		if d := c.nodes[old].localAnswer([]*fsm.Command{reserveCmd("kept-on-disk")}); d == nil {
+		if d := c.nodes[old].localAnswer([]*fsm.Command{reserveCmd("kept-on-disk")}, allResponses); d == nil {
 			return errors.New("not yet")
 		}
 		return nil

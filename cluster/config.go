@@ -84,7 +84,8 @@ type Config struct {
 
 	stateCache int64 // for tests with many nodes in a process: bytes; 0: the usual size
 
-	diskRoom func() bool // for tests: whether the disk has room for writes; nil: the disk is asked
+	diskRoom func() bool          // for tests: whether the disk has room for writes; nil: the disk is asked
+	space    func() storage.Space // for tests; nil: the disk is asked
 
 	diskStall time.Duration // for tests that delay the log for longer; 0: the usual time
 

@@ -56,7 +56,7 @@ func (n *Node) forward(ctx context.Context, req *peerpb.Request) outcome {
 	if run := resp.GetRefusal().GetRun(); run != 0 {
 		link.run.Store(run)
 	}
-	return n.refill(ctx, outcomeOf(resp), resp.GetDecision().GetStripped())
+	return outcomeOf(resp)
 }
 
 // outcomeOf converts the leader's reply.
@@ -118,7 +118,7 @@ func (n *Node) serveProposal(ctx context.Context, req *peerpb.Propose) *peerpb.R
 			return refusalOf(peerpb.Refusal_REASON_UNSPECIFIED, fmt.Sprintf("unknown command %d", c.GetOp()))
 		}
 	}
-	if d := n.localAnswer(cmds); d != nil && !req.Fence {
+	if d := n.localAnswer(cmds, maxDecisionBytes); d != nil && !req.Fence {
 		n.local.Add(uint64(len(cmds)))
 		return &peerpb.Response{Body: &peerpb.Response_Decision{Decision: decisionProto(d)}}
 	}
@@ -127,6 +127,7 @@ func (n *Node) serveProposal(ctx context.Context, req *peerpb.Propose) *peerpb.R
 	defer cancel()
 	n.untilReady(ctx)
 	p := newProposal(ctx, cmds)
+	p.fence = req.Fence
 	if slices.ContainsFunc(cmds, fsm.Tokenless) {
 		p.waited = func() bool { return n.pulse.number() != req.Run }
 	}
@@ -151,8 +152,8 @@ func (n *Node) serveProposal(ctx context.Context, req *peerpb.Propose) *peerpb.R
 	return resp
 }
 
-// maxDecisionBytes limits the responses in a reply between nodes; the rest are left
-// out.
+// maxDecisionBytes limits the responses that an entry reads, and those in a reply between
+// nodes; the rest are left out.
 const maxDecisionBytes = 4 << 20
 
 // decisionProto converts a decision. Responses beyond maxDecisionBytes are left
@@ -163,7 +164,7 @@ func decisionProto(d *fsm.Decision) *peerpb.Decision {
 	for i := range d.Results {
 		r := d.Results[i].Proto()
 		if rec := r.GetRecord(); rec != nil {
-			if bytes += len(rec.Response); bytes > maxDecisionBytes && len(rec.Response) > 0 {
+			if bytes += len(rec.Response); bytes > maxDecisionBytes && len(rec.Response) > 0 || d.Results[i].Record.LacksResponse(d.Time) {
 				rec.Response = nil
 				p.Stripped = append(p.Stripped, uint32(i))
 			}
@@ -173,37 +174,26 @@ func decisionProto(d *fsm.Decision) *peerpb.Decision {
 	return p
 }
 
-// refill restores the responses that were left out of the leader's reply, from this
-// node's own records. If a record has changed since the decision, the outcome is
-// indeterminate, and the call is repeated.
-func (n *Node) refill(ctx context.Context, o outcome, stripped []uint32) outcome {
-	lost := outcome{fate: indeterminate, err: errors.New("the leader's answer was too large to send whole")}
-	if len(stripped) == 0 {
+// refill restores the responses that were left out of a decision, from this node's own
+// records. If a record has changed since the decision, the outcome is indeterminate, and
+// the call is repeated.
+func (n *Node) refill(ctx context.Context, o outcome) outcome {
+	if o.fate != committed {
 		return o
 	}
-	if !n.applied(ctx, o.decision.Index) {
-		return lost
-	}
-	whole := true
-	n.fsm.read(func(m *fsm.Machine) {
-		for _, i := range stripped {
-			if int(i) >= len(o.decision.Results) || o.decision.Results[i].Record == nil {
-				whole = false
-				return
-			}
-			r := &o.decision.Results[i]
-			now, ok := m.Record(r.Record.Namespace, r.Record.Key)
-			if !ok || now.Token != r.Record.Token || now.OutcomeDigest != r.Record.OutcomeDigest || len(now.Response) == 0 {
-				whole = false
-				return
-			}
-			filled := *r.Record
-			filled.Response = now.Response
-			r.Record = &filled
+	d := o.decision
+	for i := range d.Results {
+		r := &d.Results[i]
+		if !r.Record.LacksResponse(d.Time) {
+			continue
 		}
-	})
-	if !whole {
-		return lost
+		whole := n.applied(ctx, d.Index)
+		if whole {
+			n.fsm.read(func(m *fsm.Machine) { r.Record, whole = m.WithResponse(r.Record) })
+		}
+		if !whole {
+			return outcome{fate: indeterminate, err: errors.New("the leader's answer was too large to send whole")}
+		}
 	}
 	return o
 }

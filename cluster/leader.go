@@ -184,6 +184,7 @@ func (n *Node) establish(ctx context.Context) (stop func()) {
 			o := n.appendEntry(ctx, e)
 			if o.fate == committed && n.letFirstIn(ctx) == committed {
 				n.caughtUp.Store(true)
+				n.behind.Store(false)
 				n.ready.Store(term)
 				n.leader.nudge()
 				return

@@ -207,7 +207,7 @@ func (n *Node) raiseLevel(ctx context.Context) {
 		call, cancel := context.WithTimeout(ctx, defaultBudget)
 		_, err := n.proposeEntries(call, []*fsm.Command{{
 			Op: fsmpb.Op_OP_LEVEL, Level: min(u.Possible, fsm.ClosedLevel), Actor: n.cfg.NodeID, Reason: "every node has known it for " + n.cfg.levelAfter.String(),
-		}})
+		}}, allResponses)
 		cancel()
 		if err != nil {
 			n.log.Warn("the feature level could not be raised", "error", err)

@@ -19,9 +19,8 @@ import (
 )
 
 const (
-	memberEvery  = time.Second
-	memberStep   = 10 * time.Second // limit for one change of raft's configuration
-	memberBehind = 1000             // log entries that a new node may lack when it gets its vote
+	memberEvery = time.Second
+	memberStep  = 10 * time.Second // limit for one change of raft's configuration
 )
 
 // changeMembers runs on the leader. It compares the nodes that people want, which
@@ -122,9 +121,8 @@ func (n *Node) addMember(ctx context.Context, x *fsmpb.NodeState, servers []raft
 	if x.Wish != fsmpb.NodeWish_NODE_WISH_VOTER || s.Suffrage == raft.Voter {
 		return false, nil
 	}
-	reached := n.fsm.index()
-	pong, ok := n.peers.ping(ctx, s)
-	if !ok || pong.Joining || pong.AppliedIndex+memberBehind < reached || pong.Level < n.fsm.level.Load() {
+	pong, ok := n.peers.reaches(ctx, s, n.fsm.index())
+	if !ok || pong.Joining || pong.Level < n.fsm.level.Load() {
 		return false, nil
 	}
 	with := slices.Clone(servers)
@@ -161,7 +159,7 @@ func serverIndex(servers []raft.Server, id string) int {
 	return slices.IndexFunc(servers, func(s raft.Server) bool { return string(s.ID) == id })
 }
 
-// holds reports whether a majority of the voters among servers answers now. It asks
+// holds reports whether a majority of the voters among servers can confirm now. It asks
 // them, because a node that answered a second ago may be dead, and the step cannot
 // be taken back.
 func (n *Node) holds(ctx context.Context, servers []raft.Server) bool {
@@ -175,7 +173,7 @@ func (n *Node) holds(ctx context.Context, servers []raft.Server) bool {
 		voters++
 		asked.Go(func() {
 			if string(s.ID) != n.cfg.NodeID {
-				if pong, ok := n.peers.ping(ctx, s); !ok || !votes(pong) {
+				if pong, ok := n.peers.reaches(ctx, s, n.fsm.index()); !ok || !votes(pong) {
 					return
 				}
 			}
@@ -194,8 +192,8 @@ func (n *Node) successor(servers []raft.Server, nodes []*fsmpb.NodeState) (best 
 		stays := !slices.ContainsFunc(nodes, func(x *fsmpb.NodeState) bool {
 			return x.Node.Id == id && (x.Draining || x.Wish >= fsmpb.NodeWish_NODE_WISH_GONE)
 		})
-		if h, ok := n.peers.last(id); ok && !h.missed && stays && s.Suffrage == raft.Voter && h.pong.AppliedIndex >= most {
-			most, best = h.pong.AppliedIndex, &s
+		if h, ok := n.peers.last(id); ok && !h.missed && stays && s.Suffrage == raft.Voter && heldBy(h.pong) >= most {
+			most, best = heldBy(h.pong), &s
 		}
 	}
 	return best

@@ -47,13 +47,15 @@ func newCollector(n *Node) *collector {
 	add("onced_log_entries_total", "Log entries that this node proposed.")
 	add("onced_log_commands_total", "Commands in the log entries that this node proposed.")
 	add("onced_abandoned_entries_total", "Log entries whose fate this node stopped waiting for, at its end.")
-	add("onced_waiting_commands", "Commands that wait for a log entry on this node.")
+	add("onced_waiting_commands", "Commands that wait for a log entry on this node. A large one counts once for each 16 KiB.")
 	add("onced_forwarded_total", "Messages that this node sent to a leader to have commands decided.")
 	add("onced_local_answers_total", "Commands that this node answered from its own memory.")
 	add("onced_parked_calls", "Calls that wait on this node for another attempt.")
 	add("onced_log_bytes", "Bytes of the log store on disk.")
 	add("onced_state_bytes", "Bytes of the state on disk.")
 	add("onced_disk_free_bytes", "Room on the disk of the data directory; +Inf in memory.")
+	add("onced_disk_reserve_bytes", "Room on that disk that is not for new claims.")
+	add("onced_claims_refused_for_room", "1 while this node leads and refuses new claims, because disks are nearly full.")
 	add("onced_snapshot_timestamp_seconds", "When this node's newest snapshot was made, in seconds since 1970; 0: there is none. The log behind it can go.")
 	add("onced_sweep_lag_seconds", "How long the record that is next to be swept has been due; 0: none is.")
 	add("onced_peer_clock_offset_seconds", "How far a peer's wall clock is ahead of this node's.", "peer")
@@ -164,6 +166,8 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	if free, err := n.freeBytes(); err == nil {
 		gauge("onced_disk_free_bytes", free)
 	}
+	gauge("onced_disk_reserve_bytes", float64(n.space().Reserve()))
+	flag("onced_claims_refused_for_room", n.leads() == nil && n.shortOfRoom() != "")
 	if at, err := n.lastSnapshot(); err == nil {
 		gauge("onced_snapshot_timestamp_seconds", at)
 	}

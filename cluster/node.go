@@ -39,14 +39,17 @@ type Node struct {
 
 	leader   leaderWatch
 	ready    atomic.Uint64 // leader: the term in which an entry of its own was applied; 0: none
-	caughtUp atomic.Bool   // has applied what the leader had when it was first heard
-	target   atomic.Uint64 // the index of that; 0: no leader heard yet
+	caughtUp atomic.Bool   // has caught up with a leader since the start
+	behind   atomic.Bool   // has fallen behind again
+	target   atomic.Uint64 // an index that the leader had, and this node must reach; 0: no leader heard yet
 	leaving  atomic.Bool   // Close was called
 	starting atomic.Value  // string: what the first start is waiting for
 	learned  chan struct{} // holds a value after the log has changed the nodes
 	roster   atomic.Value  // string; MembersTag
 	wished   chan struct{} // the same, for the leader's changeMembers
 	draining chan struct{} // closed by Drain
+
+	shortVoters atomic.Value // string: the voters that a majority needs, and whose disks are short
 
 	entries   atomic.Uint64 // log entries proposed here
 	commands  atomic.Uint64 // commands in them
@@ -232,6 +235,9 @@ func (n *Node) join() error {
 	n.task(n.peers.run)
 	n.task(n.announce)
 	n.task(n.sweep)
+	n.task(n.boundLog)
+	n.task(n.purgeState)
+	n.task(n.watchRoom)
 	n.task(n.raiseLevel)
 	n.task(n.flushReplays)
 	n.task(n.readState)

@@ -31,6 +31,8 @@ type peerMonitor struct {
 	mu    sync.Mutex
 	heard map[string]heardPeer
 	busy  map[string]bool
+
+	targetAt time.Time // when the leader had Node.target
 }
 
 // heardPeer is the latest reply of a node, and when it arrived.
@@ -62,7 +64,7 @@ func (p *peerMonitor) run(ctx context.Context) {
 			}
 		}
 		every := pingEvery
-		if live, _ := p.node.clock.isLive(); !live || !p.node.caughtUp.Load() {
+		if live, _ := p.node.clock.isLive(); !live || !p.node.keepsUp() {
 			every = pingSoon
 		}
 		if beat(ctx, every) {
@@ -148,10 +150,7 @@ func (p *peerMonitor) ping(ctx context.Context, s raft.Server) (*peerpb.Pong, bo
 	n.witness.heard(pong.NodeId, n.id.get().Instances[pong.NodeId], pong.AppliedIndex)
 	if pong.LogTimeUs > 0 { // it leads, and may decide
 		n.clock.heardLeader(fsm.Time(pong.LogTimeUs))
-		n.target.CompareAndSwap(0, pong.AppliedIndex)
-		if n.fsm.index() >= n.target.Load() {
-			n.caughtUp.Store(true)
-		}
+		p.chase(pong.AppliedIndex)
 	}
 	return pong, true
 }
@@ -224,10 +223,7 @@ func (n *Node) pong() *peerpb.Pong {
 	p := &peerpb.Pong{
 		NodeId: n.cfg.NodeID, WallUs: int64(fsm.TimeOf(n.cfg.Wall())), Role: n.role(),
 		LeaderId: n.Leader(), Version: n.cfg.Version, Run: n.pulse.number(), Level: n.cfg.level,
-		Joining: n.id.get().Joining,
-	}
-	if r := n.raft.Load(); r != nil {
-		p.Term = r.CurrentTerm()
+		Joining: n.id.get().Joining, Room: n.room(),
 	}
 	n.fsm.read(func(m *fsm.Machine) {
 		p.AppliedIndex, p.StateHash = m.Index(), m.StateHash()
@@ -235,6 +231,9 @@ func (n *Node) pong() *peerpb.Pong {
 			p.LogTimeUs = int64(n.clock.estimate(m.Now()))
 		}
 	})
+	if r := n.raft.Load(); r != nil {
+		p.Term, p.LogIndex = r.CurrentTerm(), max(1, r.LastIndex())
+	}
 	return p
 }
 

@@ -20,6 +20,7 @@ const (
 	handshakeTimeout = 5 * time.Second // for the first byte and the hello of an accepted connection
 	dialTimeout      = time.Second     // for dial and hello of a connection to another node; twice that with TLS
 	writeTimeout     = 5 * time.Second // for one message
+	ackTimeout       = 2 * time.Second // for the other host to acknowledge data
 	maxAccepted      = 1024            // connections from others, of all kinds
 	refusalsEvery    = 10 * time.Second
 	maxRefusals      = 20   // logged refusals in that time
@@ -148,7 +149,7 @@ func (n *network) accept() {
 			}
 			continue
 		}
-		setUserTimeout(c)
+		setUserTimeout(c, ackTimeout)
 		t, err := n.track(c, true)
 		if err != nil {
 			n.sayRefused("connection", c.RemoteAddr().String(), err.Error())
@@ -325,7 +326,7 @@ func (n *network) connect(ctx context.Context, addr string, withTLS bool) (c *tr
 	if err != nil {
 		return nil, "", err
 	}
-	setUserTimeout(raw)
+	setUserTimeout(raw, ackTimeout)
 	if c, err = n.track(raw, false); err != nil {
 		return nil, "", err
 	}

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -29,12 +30,28 @@ const defaultBudget = 5 * time.Second
 // fate, or CodeOverloaded. If some commands of a list were decided, the others have
 // a Result with CodeUnavailable instead.
 func (n *Node) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
+	return n.propose(ctx, cmds, wait, allResponses)
+}
+
+// How many bytes of responses a call reads for itself.
+const (
+	allResponses = math.MaxInt
+	fewResponses = 256 << 10
+)
+
+// ProposeSparingly is Propose for a long list. Its records may lack their responses
+// (fsm.Record.LacksResponse), which the caller reads if it has room for them.
+func (n *Node) ProposeSparingly(ctx context.Context, cmds []*fsm.Command) (*fsm.Decision, error) {
+	return n.propose(ctx, cmds, 0, fewResponses)
+}
+
+func (n *Node) propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration, responses int) (*fsm.Decision, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, defaultBudget+wait)
 		defer cancel()
 	}
-	d := n.localAnswer(cmds)
+	d := n.localAnswer(cmds, responses)
 	var err error
 	switch {
 	case d != nil:
@@ -42,7 +59,7 @@ func (n *Node) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Durat
 	case wait > 0 && len(cmds) == 1 && cmds[0].Op == fsmpb.Op_OP_RESERVE:
 		d, err = n.decideWaiting(ctx, cmds[0], wait)
 	default:
-		d, err = n.proposeEntries(ctx, cmds)
+		d, err = n.proposeEntries(ctx, cmds, responses)
 	}
 	if err != nil {
 		return nil, err
@@ -55,7 +72,7 @@ func (n *Node) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Durat
 // duplicates whose answer can never change (docs/SEMANTICS.md, section 7). It
 // returns nil if the log must decide. That includes every call before this node has
 // heard log time after its start: it cannot tell yet what has expired.
-func (n *Node) localAnswer(cmds []*fsm.Command) (d *fsm.Decision) {
+func (n *Node) localAnswer(cmds []*fsm.Command, responses int) (d *fsm.Decision) {
 	if len(cmds) == 0 || n.isHalted() {
 		return nil
 	}
@@ -71,7 +88,7 @@ func (n *Node) localAnswer(cmds []*fsm.Command) (d *fsm.Decision) {
 		}
 		var results []fsm.Result
 		for _, c := range cmds {
-			r, ok := m.Replay(c, now)
+			r, ok := m.ReplayWithin(c, now, &responses)
 			if !ok {
 				return
 			}
@@ -87,14 +104,14 @@ func (n *Node) localAnswer(cmds []*fsm.Command) (d *fsm.Decision) {
 
 // proposeEntries decides a list through the log, in as few entries as their size
 // allows.
-func (n *Node) proposeEntries(ctx context.Context, cmds []*fsm.Command) (*fsm.Decision, error) {
+func (n *Node) proposeEntries(ctx context.Context, cmds []*fsm.Command, responses int) (*fsm.Decision, error) {
 	if err := n.setDeadline(ctx, cmds); err != nil {
 		return nil, unavailable(rejected, err)
 	}
 	all := &fsm.Decision{}
 	for len(cmds) > 0 {
 		part := cmds[:entryPrefix(cmds)]
-		d, err := n.proposeWithRetry(ctx, part)
+		d, err := n.retry(ctx, part, responses)
 		switch whole := len(all.Results) == 0 && len(part) == len(cmds); {
 		case whole && err != nil: // a nil *idem.Error would be a non-nil error
 			return nil, err
@@ -169,11 +186,18 @@ func (n *Node) whyNot() error {
 // proposeWithRetry decides commands that fit into one entry. It tries again until
 // ctx ends.
 func (n *Node) proposeWithRetry(ctx context.Context, cmds []*fsm.Command) (*fsm.Decision, *idem.Error) {
+	return n.retry(ctx, cmds, allResponses)
+}
+
+func (n *Node) retry(ctx context.Context, cmds []*fsm.Command, responses int) (*fsm.Decision, *idem.Error) {
 	lost := false // an earlier try may have been applied
 	var cause error
 	for pause := 2 * time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
 		_, _, changed := n.leader.current()
 		o := n.proposeOnce(ctx, cmds)
+		if responses == allResponses {
+			o = n.refill(ctx, o)
+		}
 		switch o.fate {
 		case committed:
 			if lost {

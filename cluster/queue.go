@@ -15,6 +15,8 @@ const (
 	maxSameAlone = 32
 	// The reserves of one key may fill at most 1/sameKeyShare of the queue.
 	sameKeyShare = 4
+	// commandBytes is how many bytes count as one command.
+	commandBytes = 16 << 10
 )
 
 // fairQueue holds the proposals that wait for a batch. It serves the namespaces in
@@ -68,8 +70,9 @@ func newFairQueue(most int) *fairQueue {
 	return &fairQueue{most: most, lanes: map[string]*queueLane{}, some: make(chan struct{}, 1)}
 }
 
-// weight is what a proposal counts towards the limits.
-func (p *proposal) weight() int { return max(1, len(p.cmds)) }
+// weight is what a proposal counts towards the limits. Large commands count as several,
+// so that a queue is limited in bytes, too.
+func (p *proposal) weight() int { return max(1, len(p.cmds), p.bytes/commandBytes) }
 
 // namespace returns the namespace whose share a proposal counts towards: that of
 // its first command.

@@ -104,7 +104,7 @@ func (a *raftFSM) Apply(l *raft.Log) any {
 		a.applied.set(l.Index)
 		return decided{}
 	}
-	results := a.machine.Apply(l.Index, e)
+	results := a.machine.ApplyWithin(l.Index, e, maxDecisionBytes)
 	a.reached.Store(l.Index)
 	now := a.machine.Moment()
 	at, ours, theirs, diverged := a.machine.Diverged()

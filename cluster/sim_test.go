@@ -17,6 +17,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
@@ -104,7 +105,8 @@ type simNode struct {
 	off   atomic.Int64 // the error of its wall clock, in nanoseconds
 	node  *Node        // nil while it is down
 
-	threshold uint64 // entries between its snapshots; 0: 200
+	threshold uint64                        // entries between its snapshots; 0: 200
+	space     atomic.Pointer[storage.Space] // of its disk; nil: plenty
 }
 
 // sim is a cluster of the product's own nodes in a synctest bubble.
@@ -150,6 +152,7 @@ func (s *sim) open(x *simNode) {
 		OnHalt: func(e *HaltError) { s.t.Errorf("%s halted: %v", x.id, e) },
 		Wall:   func() time.Time { return time.Now().Add(time.Duration(x.off.Load())) },
 		memory: x.disk, dial: s.net.dialFrom(x.id + ":1"), wrapLogs: s.wrapLogs,
+		space: func() storage.Space { return *cmp.Or(x.space.Load(), &storage.Space{Free: 1 << 40, Total: 1 << 40}) },
 		onApplied: func(index, hash uint64) {
 			s.applied(x.id, index, hash)
 			_ = x.crash.call(func() error { return nil }) // a crash between two applies

@@ -14,7 +14,8 @@ import (
 // simNet is an in-memory network for a testing/synctest bubble. Links can be cut in
 // one or both directions, with or without an error, and each message takes a while.
 type simNet struct {
-	rng *rand.Rand
+	rng  *rand.Rand
+	slow sync.Map // address -> bytes a second on each connection to it
 
 	mu        sync.Mutex // guards rng and all below
 	listeners map[string]*simListener
@@ -176,6 +177,9 @@ func (c *simConn) pump() {
 		select {
 		case b := <-c.out:
 			time.Sleep(c.net.someDelay())
+			if rate, ok := c.net.slow.Load(c.to); ok {
+				time.Sleep(time.Duration(len(b)) * time.Second / time.Duration(rate.(int)))
+			}
 			if c.net.isCut(c.from, c.to) {
 				// A stream has no holes: lost data breaks it later.
 				c.net.mu.Lock()

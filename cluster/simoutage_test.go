@@ -72,6 +72,7 @@ func (s *sim) outage(x *simNode) {
 	x.tick()
 	had := x.last()
 	s.down(x, false)
+	time.Sleep(time.Second) // what it has sent is lost
 	s.isolate(x, false)
 	s.awaitLeader().tick()
 	s.checkLogs()

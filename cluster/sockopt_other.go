@@ -2,7 +2,10 @@
 
 package cluster
 
-import "net"
+import (
+	"net"
+	"time"
+)
 
 // setUserTimeout does nothing here. Keep-alive and the deadlines of calls must do.
-func setUserTimeout(net.Conn) {}
+func setUserTimeout(net.Conn, time.Duration) {}

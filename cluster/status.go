@@ -47,7 +47,7 @@ func (n *Node) Ready() []idem.Check {
 		check("running", !n.isHalted() && !n.leaving.Load(), "the node has halted or is stopping"),
 		check("joined", joined, why),
 		check("leader", n.Leader() != "" && leads, noLeader),
-		check("caughtUp", n.caughtUp.Load(), "this node has not yet applied what the leader had when it was first heard"),
+		check("caughtUp", n.keepsUp(), "this node is behind the leader, and cannot confirm writes yet"),
 		check("clock", live, "the leader's time has not been heard since the start"),
 		check("announced", n.isAnnounced(), "this node's address is not in the log yet"),
 	}
@@ -110,11 +110,18 @@ func (n *Node) Status(ctx context.Context) idem.ClusterStatus {
 		}
 	}
 	st.Quorum.Needed = st.Quorum.Voters/2 + 1
-	st.Quorum.CanLose = max(0, st.Quorum.Reachable-st.Quorum.Needed)
+	late, able := n.peers.catchingUp(ctx, servers, pongs, newest), st.Quorum.Reachable
 	for i, s := range servers {
 		st.Nodes[i] = n.nodeStatus(s, pongs[i], known[string(s.ID)], newest)
+		if x := &st.Nodes[i]; late[i] {
+			x.CatchingUp, x.Detail = true, cmp.Or(x.Detail, "is catching up, and cannot confirm writes yet")
+			able--
+		} else if pongs[i].GetRoom() == peerpb.Room_ROOM_SHORT {
+			x.Detail = cmp.Or(x.Detail, "its disk is nearly full")
+		}
 		delete(known, string(s.ID))
 	}
+	st.Quorum.CanLose = max(0, able-st.Quorum.Needed)
 	for _, x := range known {
 		if s, ok := outsiderStatus(x); ok {
 			st.Nodes = append(st.Nodes, s)
@@ -175,7 +182,7 @@ func (n *Node) nodeStatus(s raft.Server, p *peerpb.Pong, known *fsmpb.NodeState,
 	if x.Role == "follower" && !x.Voter {
 		x.Role = "learner"
 	}
-	x.Lag = int64(newest - p.AppliedIndex)
+	x.Lag = int64(newest - heldBy(p))
 	x.StateHash = fmt.Sprintf("%016x", p.StateHash)
 	x.LastContactMs = 0
 	if off, ok := n.clock.offset(id); ok && id != n.cfg.NodeID {

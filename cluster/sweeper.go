@@ -69,16 +69,19 @@ func (n *Node) sweep(ctx context.Context) {
 			sleep(ctx, p.rests*took)
 		}
 		checked = n.checkDue(ctx, checked)
-		n.tellLapsed(ctx)
+		n.tellTime(ctx)
 	}
 }
 
-// tellLapsed adds an entry to a quiet log when a lease has ended. People who watch
-// events learn only from an entry that a claim has become uncertain.
-func (n *Node) tellLapsed(ctx context.Context) {
-	now, lapsed := n.leases.read(), false
-	n.fsm.read(func(m *fsm.Machine) { lapsed = m.AnyLapsed(m.Moment().Lease, now) })
-	if lapsed {
+// tellTime adds an entry to a quiet log when a lease or a ttl has ended. People who watch
+// events learn only from an entry that a claim has become uncertain, and only an entry
+// removes expired responses.
+func (n *Node) tellTime(ctx context.Context) {
+	now, ended := n.leases.read(), false
+	n.fsm.read(func(m *fsm.Machine) {
+		ended = m.AnyLapsed(m.Moment().Lease, now) || m.ResponsesDue(n.clock.estimate(m.Now()))
+	})
+	if ended {
 		n.proposeOnce(ctx, []*fsm.Command{{Op: fsmpb.Op_OP_TICK}})
 	}
 }

@@ -15,7 +15,6 @@ import (
 
 // raftTimeout limits a raft call to a node that is reachable but slow, including
 // its disk. If the node cannot be reached, the call ends sooner (setUserTimeout).
-// raft scales the limit for snapshots.
 const raftTimeout = 10 * time.Second
 
 // safeTransport is raft's network transport without its heartbeat fast path. That

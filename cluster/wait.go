@@ -76,11 +76,11 @@ func (n *Node) isDraining() bool { return isClosed(n.draining) }
 // redecide asks again: memory first, then the log.
 func (n *Node) redecide(ctx context.Context, c *fsm.Command) (*fsm.Decision, error) {
 	cmds := []*fsm.Command{c}
-	if d := n.localAnswer(cmds); d != nil {
+	if d := n.localAnswer(cmds, allResponses); d != nil {
 		n.local.Add(1)
 		return d, nil
 	}
-	return n.proposeEntries(ctx, cmds)
+	return n.proposeEntries(ctx, cmds, allResponses)
 }
 
 // claimOfAnother returns the time until the lease has certainly ended, if this

@@ -282,7 +282,7 @@ func audit(tb testing.TB, m *Machine) {
 			tb.Fatalf("%s has not its response", r.Key)
 		}
 		if b, ok := m.store.recent.get(id[1:]); ok {
-			if kept := unpack(b, ns, r.Key); !bytes.Equal(appendRecord(nil, kept), appendRecord(nil, r)) || r.ResponseSize > 0 && m.now < r.ExpiresAt && hashOf(kept.Response) != r.ResponseHash {
+			if kept := unpack(b, ns, r.Key); !bytes.Equal(appendRecord(nil, kept), appendRecord(nil, r)) || kept.Response != nil && hashOf(kept.Response) != r.ResponseHash {
 				tb.Fatalf("%s is otherwise in memory", r.Key)
 			}
 		}

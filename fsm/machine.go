@@ -8,6 +8,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"math"
 
 	"github.com/tidwall/btree"
 
@@ -129,6 +130,12 @@ func newTree[T any](less func(a, b T) bool) *btree.BTreeG[T] {
 // for each command, and no content makes it panic. It keeps references into e,
 // which must not be changed afterwards.
 func (m *Machine) Apply(index uint64, e *Entry) []Result {
+	return m.ApplyWithin(index, e, math.MaxInt)
+}
+
+// ApplyWithin is Apply with a budget of bytes for the responses in its results. Records
+// beyond it lack theirs (Record.LacksResponse). The state does not depend on the budget.
+func (m *Machine) ApplyWithin(index uint64, e *Entry, budget int) []Result {
 	m.index = index
 	m.now = max(m.now, min(Time(e.GetTimeUs()), maxTime))
 	m.lease = max(m.lease, min(LeaseTime(e.GetLeaseTimeUs()), LeaseTime(maxTime)))
@@ -145,6 +152,7 @@ func (m *Machine) Apply(index uint64, e *Entry) []Result {
 	if ticked {
 		m.recordTick()
 	}
+	m.addResponses(results, budget)
 	m.save()
 	return results
 }

@@ -250,6 +250,13 @@ func ttlFor(c *Command, usual time.Duration) time.Duration {
 // the log must decide. now is the caller's estimate of log time, which must not be
 // ahead of it.
 func (m *Machine) Replay(c *Command, now Time) (Result, bool) {
+	budget := math.MaxInt
+	return m.ReplayWithin(c, now, &budget)
+}
+
+// ReplayWithin is Replay, and takes the bytes of the response from a budget. If they are
+// too many, the record lacks its response.
+func (m *Machine) ReplayWithin(c *Command, now Time, budget *int) (Result, bool) {
 	if c.GetOp() != fsmpb.Op_OP_RESERVE || c.Fingerprint != "" || c.Key == "" || late(c, now) {
 		return Result{}, false
 	}
@@ -260,8 +267,11 @@ func (m *Machine) Replay(c *Command, now Time) (Result, bool) {
 	if c.CallerEpoch != 0 && c.CallerEpoch != sp.ns.CallerEpoch {
 		return Result{}, false
 	}
-	r := m.store.find(c.Namespace, c.Key)
-	if r == nil || !r.Settled() || r.RerunOnExpired || now >= r.ExpiresAt || r.ResponseSize > 0 && r.Response == nil || differs(r, c) != "" {
+	r := m.store.read(c.Namespace, c.Key, false)
+	if r == nil || !r.Settled() || r.RerunOnExpired || now >= r.ExpiresAt || differs(r, c) != "" {
+		return Result{}, false
+	}
+	if r, ok = m.within(r, budget); !ok {
 		return Result{}, false
 	}
 	res := replay(r, sp.ns, c)

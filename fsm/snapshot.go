@@ -345,6 +345,7 @@ type restorer struct {
 	last   frameKind
 	counts [frameCredential + 1]uint64
 	latest *Record // the last record
+	bytes  int     // of the frames since the last commit
 
 	record   []byte // id of the last record
 	response []byte // key of the last response
@@ -362,6 +363,7 @@ func (x *restorer) frame(kind frameKind, payload []byte) error {
 	}
 	x.last = kind
 	x.counts[kind]++
+	x.bytes += len(payload)
 	switch kind {
 	case frameHeader:
 		return x.readHeader(payload)
@@ -457,7 +459,7 @@ func (x *restorer) readResponse(payload []byte) error {
 	if !rises(&x.response, key) || Time(p.ExpiresAtUs) <= x.m.now {
 		return damaged("responses out of order")
 	}
-	x.m.store.set(key, bytes.Clone(p.Response))
+	x.m.store.set(key, p.Response)
 	x.m.store.expect(order{kindResponse, p.Namespace}, Time(p.ExpiresAtUs))
 	return x.pass()
 }
@@ -487,11 +489,16 @@ func rises(last *[]byte, next []byte) bool {
 	return ok
 }
 
+// restoreBatch is how many bytes a restore collects before it commits them.
+const restoreBatch = 4 << 20
+
 // pass commits the changes so far, if there are many. The meta value is written
 // last, so that an interrupted restore leaves no valid state.
 func (x *restorer) pass() error {
-	if s := x.m.store; len(s.changes) >= 4096 {
+	if s := x.m.store; len(s.changes) >= 4096 || x.bytes >= restoreBatch {
 		s.engine.Commit(s.changes)
+		clear(s.changes)
+		x.bytes = 0
 		s.changes, s.arena = s.changes[:0], s.arena[:0]
 	}
 	return nil
@@ -507,7 +514,7 @@ func (x *restorer) readAudit(payload []byte) error {
 	}
 	x.audited = e.Sequence
 	x.m.keepAudit(e)
-	return nil
+	return x.pass()
 }
 
 func (x *restorer) readCredential(payload []byte) error {

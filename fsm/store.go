@@ -39,29 +39,35 @@ func newStore(e Engine) *store {
 	return &store{engine: e, recent: newRecent(), slots: map[string]*slot{}, claims: map[order]moments{}, firsts: map[order]Time{}}
 }
 
-// find reads a record: from memory if it was used lately, and otherwise from the
-// engine, unless the filter says that there is none. It is safe for concurrent use.
-func (s *store) find(namespace, key string) *Record {
+// find reads a record with its response.
+func (s *store) find(namespace, key string) *Record { return s.read(namespace, key, true) }
+
+// read reads a record: from memory if it was used lately, and otherwise from the
+// engine, unless the filter says that there is none. Unless whole is set, the record has
+// its response only if that was in memory. It is safe for concurrent use.
+func (s *store) read(namespace, key string, whole bool) *Record {
 	var room [256 + 64]byte
 	id := appendID(append(room[:0], kindRecord), namespace, key)
-	if b, ok := s.recent.get(id[1:]); ok {
-		return unpack(b, namespace, key)
-	}
-	if s.absent != nil && !s.absent.has(hashOf(id[1:])) {
-		return nil
-	}
-	b, ok := s.engine.Get(id, nil)
-	if !ok {
-		return nil
-	}
-	r := unpack(b, namespace, key)
-	if r.HasResponse {
-		if response, ok := readResponse(s.engine, r); ok {
-			b = append(b, response...)
-			r.Response = b[len(b)-len(response):]
+	b, cached := s.recent.get(id[1:])
+	if !cached {
+		if s.absent != nil && !s.absent.has(hashOf(id[1:])) {
+			return nil
+		}
+		var ok bool
+		if b, ok = s.engine.Get(id, nil); !ok {
+			return nil
 		}
 	}
-	s.recent.put(string(id[1:]), b)
+	r := unpack(b, namespace, key)
+	if whole && r.HasResponse && r.Response == nil {
+		// Clipped, because other readers share b.
+		if both, ok := s.engine.Get(responseKey(nil, r), slices.Clip(b)); ok {
+			r.Response, b, cached = slices.Clip(both[len(b):]), both, false
+		}
+	}
+	if !cached {
+		s.recent.put(string(id[1:]), b)
+	}
 	return r
 }
 
@@ -78,7 +84,7 @@ func (s *store) slot(namespace, key string) *slot {
 	if x, ok := s.slots[string(s.room)]; ok {
 		return x
 	}
-	x := &slot{id: string(s.room), was: s.find(namespace, key)}
+	x := &slot{id: string(s.room), was: s.read(namespace, key, false)}
 	x.now = x.was
 	s.slots[x.id] = x
 	return x
@@ -151,29 +157,17 @@ func (s *store) end(now Time, meta []byte) {
 	s.changes, s.cleared, s.arena = s.changes[:0], s.cleared[:0], s.arena[:0]
 }
 
-// tidy removes, once a minute, the responses whose ttl has ended.
-func (s *store) tidy(now Time) {
-	if now-s.tidied < minute {
-		return
-	}
-	s.tidied = now
-	for o, first := range s.firsts {
-		if o.kind == kindResponse && first <= now {
-			s.cleared = append(s.cleared, Span{o.at(int64(first)), o.at(int64(now) + 1)})
-			s.first(o, now+1)
-		}
-	}
-}
-
 // write buffers all engine changes for a changed record. It returns what the cache
-// keeps: the packed record and its response.
+// keeps: the packed record, and its response if that is at hand.
 func (s *store) write(x *slot, now Time) packed {
 	timed := 1 + 8 + len(x.id) // length of the record's keys in the time indexes
 	record := append(append(s.alloc(timed), kindRecord), x.id...)
 	if was := x.was; was != nil {
 		s.orders(was, nil, timed)
 		if was.HasResponse && was.ExpiresAt > now && (x.now == nil || !x.now.HasResponse || x.now.ExpiresAt != was.ExpiresAt) {
-			s.set(responseKey(s.alloc(timed), was), nil)
+			// As a span, because an engine removes those from its files.
+			to := append(responseKey(s.alloc(timed+1), was), 0)
+			s.cleared = append(s.cleared, Span{to[:timed], to})
 		}
 	}
 	r := x.now
@@ -184,7 +178,7 @@ func (s *store) write(x *slot, now Time) packed {
 	value := pack(make([]byte, 0, 224+len(r.Response)), r)
 	s.set(record, value)
 	s.orders(r, x.removal.append(s.alloc(64)), timed)
-	if len(r.Response) > 0 {
+	if len(r.Response) > 0 && !sameResponse(x.was, r) {
 		s.set(responseKey(s.alloc(timed), r), r.Response)
 		s.expect(order{kindResponse, r.Namespace}, r.ExpiresAt)
 	}

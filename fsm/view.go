@@ -68,6 +68,7 @@ type ListOptions struct {
 	After  string // only keys after this one: the next of the previous page
 	Limit  int    // the largest page; values below 1 mean 1
 	Rest   func() // called at intervals while many records are read; may be nil
+	Bytes  int    // a page ends once its responses have so many; 0: no limit
 }
 
 // Records returns a page of ns in key order. next is the After of the following
@@ -81,13 +82,13 @@ func (v *View) Records(ns string, o ListOptions, now Moment) (recs []*Record, ne
 		return nil, ""
 	}
 	limit := max(1, o.Limit)
-	visited, last := 0, ""
+	visited, bytes, last := 0, 0, ""
 	span := all(appendID([]byte{kindRecord}, ns, o.Prefix))
 	if o.After >= o.Prefix {
 		span.From = append(appendID([]byte{kindRecord}, ns, o.After), 0)
 	}
 	v.state.Scan(span, func(id, value []byte) bool {
-		if len(recs) == limit || visited == maxVisited {
+		if len(recs) == limit || visited == maxVisited || o.Bytes > 0 && bytes >= o.Bytes {
 			next = last
 			return false
 		}
@@ -104,6 +105,7 @@ func (v *View) Records(ns string, o ListOptions, now Moment) (recs []*Record, ne
 		}
 		if r.HasResponse {
 			r.Response, _ = readResponse(v.state, r)
+			bytes += len(r.Response)
 		}
 		recs = append(recs, r)
 		return true

@@ -47,19 +47,12 @@ func (a *batchAnswer) fit(e *encoder, waiting *unwritten) (taken int) {
 
 // outcomeSize returns an upper bound of what writeOutcome writes for a body.
 func outcomeSize(body any) int {
-	var r *fsm.Record
-	switch b := body.(type) {
-	case *answer:
-		r = b.res.Record
-	case *problem:
-		if b.record.outcome {
-			r = b.record.rec
-		}
-	}
-	if r == nil || !r.Settled() {
+	place := shownRecord(body)
+	if place == nil || *place == nil || !(*place).Settled() {
 		return 0
 	}
-	size := len(r.Response) + 64 // the members' names
+	r := *place
+	size := int(r.ResponseSize) + 64 // the members' names
 	for _, pointer := range r.Redacted {
 		size += 6*len(pointer) + 3 // every character escaped
 	}
@@ -137,7 +130,7 @@ func (c *call) serveBatch() *reply {
 	}
 	ctx := c.context(0, true)
 	defer ctx.end()
-	d, fault := c.srv.node.Propose(ctx, cmds, 0)
+	d, fault := c.proposeBatch(ctx, cmds)
 	var refused *idem.Error
 	if fault != nil {
 		refused = c.asError(fault)

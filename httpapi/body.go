@@ -5,11 +5,13 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/onced/onced/idem"
 )
@@ -20,18 +22,22 @@ type body struct {
 	data    []byte
 	members []idem.Member
 	items   []idem.Item
+
+	counted   int64 // bytes that it holds of countedIn
+	countedIn *semaphore.Weighted
 }
 
 var bodies = sync.Pool{New: func() any { return &body{data: make([]byte, 0, 1024)} }}
 
 // free returns b, which may be nil, to the pool.
 func (b *body) free() {
+	b.release()
 	if b == nil || cap(b.data) > 64<<10 || cap(b.members) > 8<<10 {
 		return
 	}
 	clear(b.members[:cap(b.members)])
 	clear(b.items[:cap(b.items)])
-	*b = body{b.data[:0], b.members[:0], b.items[:0]}
+	*b = body{data: b.data[:0], members: b.members[:0], items: b.items[:0]}
 	bodies.Put(b)
 }
 
@@ -69,6 +75,9 @@ func (c *call) body(optional bool) (*body, *idem.Error) {
 	fault := b.readFrom(c)
 	switch {
 	case fault == nil:
+	case errors.Is(fault, errNoRoomForBody):
+		b.free()
+		return nil, overloadedByBodies
 	case isTooLarge(fault):
 		b.free()
 		return nil, &idem.Error{Code: idem.CodeRequestTooLarge}
@@ -103,7 +112,7 @@ func (b *body) readFrom(c *call) error {
 	var r io.Reader = c.r.Body
 	if c.r.ContentLength < 0 {
 		r = http.MaxBytesReader(c.w, c.r.Body, MaxBodyBytes)
-	} else if n := int(c.r.ContentLength) + 1; n > cap(b.data) {
+	} else if n := min(int(c.r.ContentLength), largeBody) + 1; n > cap(b.data) {
 		b.data = make([]byte, 0, n)
 	}
 	for {
@@ -114,6 +123,12 @@ func (b *body) readFrom(c *call) error {
 		b.data = b.data[:len(b.data)+n]
 		if len(b.data) > MaxBodyBytes {
 			return &http.MaxBytesError{Limit: MaxBodyBytes}
+		}
+		if len(b.data) > largeBody && b.counted == 0 {
+			if err := b.admit(c); err != nil {
+				return err
+			}
+			b.data = slices.Grow(b.data, max(0, int(c.r.ContentLength)+1-len(b.data)))
 		}
 		if err == io.EOF {
 			return nil

@@ -232,6 +232,8 @@ func mayLose(status *idem.ClusterStatus, id string, removed bool) *idem.Error {
 			missing += "; " + n.ID + " does not answer"
 		case n.Role == "diskFull":
 			missing += "; the disk of " + n.ID + " is full"
+		case n.CatchingUp:
+			missing += "; " + n.ID + " is still catching up"
 		case !n.Alive():
 			missing += "; " + n.ID + " is " + n.Role
 		default:

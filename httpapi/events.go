@@ -22,6 +22,7 @@ const (
 	mostReaders      = 64 // event streams on a node
 	mostReadersEach  = 8  // event streams with one credential
 	eventsAtOnce     = 2048
+	eventsBytes      = 256 << 10              // of the texts in one write
 	eventsLook       = 64                     // events looked at in one step, because Apply waits for it
 	eventsUnread     = 64 << 10               // bytes that the kernel buffers for a reader
 	eventsPause      = 100 * time.Millisecond // between two writes, so that many readers of a busy cluster cost little
@@ -262,11 +263,14 @@ func (s *stream) run() {
 // next searches until it has found enough events or reached the end. Otherwise a reader
 // that wants few events would fall behind because of those that it does not want.
 func (s *stream) next() (found []events.Event, missed uint64, more <-chan struct{}) {
-	for more == nil && len(found) < eventsAtOnce {
+	for bytes := 0; more == nil && len(found) < eventsAtOnce && bytes < eventsBytes; {
 		var part []events.Event
 		var lost uint64
 		part, lost, more = s.reader.Next(eventsLook, s.want)
 		found, missed = append(found, part...), missed+lost
+		for _, e := range part {
+			bytes += len(e.Namespace) + len(e.Key) + len(e.Operation) + len(e.Holder) + len(e.Detail)
+		}
 	}
 	return found, missed, more
 }

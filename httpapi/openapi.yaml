@@ -2617,6 +2617,7 @@ components:
               level: {type: integer, description: The highest feature level that the node knows.}
               clockOffsetMs: {type: integer}
               drained: {type: boolean, description: "The node does not lead, and callers are sent to other nodes."}
+              catchingUp: {type: boolean, description: "The node has a vote, but is too far behind to confirm a write."}
               detail: {type: string, description: What the node is doing or waiting for.}
         upgrade: {$ref: "#/components/schemas/Upgrade"}
     Quorum:

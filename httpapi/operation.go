@@ -224,6 +224,10 @@ func (c *call) serveSingle(op string, decode decoder) *reply {
 		return c.refuseItem(&it, err)
 	}
 	c.correlation, c.key = it.correlation, it.key
+	if it.wait > 0 && b.counted > 0 { // a call that is parked must not keep others out
+		b.release()
+		*b, in = body{}, input{}
+	}
 	ctx := c.context(it.wait, !tokenless(op))
 	defer ctx.end()
 	d, fault := c.srv.node.Propose(ctx, []*fsm.Command{it.cmd}, it.wait)

@@ -92,7 +92,7 @@ func (c *call) serveRecords() *reply {
 		if _, missing = namespaceError(v, c.namespace); missing != nil {
 			return
 		}
-		list.Rest = restThrice()
+		list.Rest, list.Bytes = restThrice(), pageBytes
 		records, next := v.Records(c.namespace, list, now)
 		page.next = next
 		// The bytes are counted before the page is encoded. Otherwise many concurrent
@@ -135,6 +135,10 @@ func (c *call) serveFind() *reply {
 			after, more = m.Find(after, key, func(r *fsm.Record) {
 				if !c.by.Covers(r.Namespace) {
 					return
+				}
+				if len(r.Response) > smallOutcome { // it is not shown, and there may be one in each namespace
+					bare := *r
+					bare.Response, r = nil, &bare
 				}
 				view := machineView(m, r, now, false)
 				view.secret = c.seesSecrets(view.status)
@@ -349,7 +353,7 @@ const smallOutcome = 256
 // for it in this answer.
 func writeOutcome(e *encoder, r *fsm.Record) {
 	room := max(e.room, smallOutcome)
-	if !e.bounded || len(r.Response) <= room {
+	if read := len(r.Response) > 0 || r.ResponseSize == 0; !e.bounded || read && len(r.Response) <= room {
 		from := len(e.b)
 		if r.HasResponse {
 			e.value(`"response":`, r.Response)

@@ -159,6 +159,7 @@ func (c *call) send(rep *reply) {
 	}()
 	if b, ok := rep.body.(*batchAnswer); ok {
 		waits = b.fit(e, &c.srv.unwritten)
+		c.readResponses(rep, b, waits)
 	}
 	rep, contentType := c.encode(e, rep)
 	if more := len(e.b) - waits; len(e.b) >= largeAnswer {

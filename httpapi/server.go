@@ -16,6 +16,7 @@ import (
 
 	"github.com/gorilla/mux"
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
@@ -114,6 +115,7 @@ type Server struct {
 
 	backupTime time.Duration // for a caller to read a backup
 
+	bodies    *semaphore.Weighted // bytes of large request bodies
 	unwritten unwritten
 	partTime  time.Duration // for a caller to read a part of a large answer
 }
@@ -125,7 +127,7 @@ func New(o Options) *Server {
 		node: o.Node, log: o.Logger, timeout: o.RequestTimeout,
 		newID: o.NewID, version: o.Version, now: o.Now,
 		openAPI: sync.OnceValues(openAPIDocument), bodyTime: bodyTimeout,
-		listing: make(chan struct{}, 1), partTime: partTimeout,
+		listing: make(chan struct{}, 1), partTime: partTimeout, bodies: semaphore.NewWeighted(maxBodies),
 		backup: make(chan struct{}, 1), backupTime: BackupTime,
 		readers: readers{each: map[string]int{}, end: make(chan struct{}), turn: make(chan struct{}, 1)},
 	}

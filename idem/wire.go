@@ -310,6 +310,8 @@ type NodeStatus struct {
 	ClockOffsetMs int64  `json:"clockOffsetMs"`
 	Drained       bool   `json:"drained,omitempty"` // it does not lead, and callers are sent to other nodes
 	Detail        string `json:"detail,omitempty"`  // what it is currently doing
+
+	CatchingUp bool `json:"catchingUp,omitzero"` // it has a vote, but is too far behind to confirm a write
 }
 
 // Alive reports whether the node answers and is a working member.

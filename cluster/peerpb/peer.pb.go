@@ -25,6 +25,56 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Room is how much space a node's disk has left.
+type Room int32
+
+const (
+	Room_ROOM_AMPLE Room = 0
+	Room_ROOM_TIGHT Room = 1
+	Room_ROOM_SHORT Room = 2 // only the reserve, which is not for new claims
+)
+
+// Enum value maps for Room.
+var (
+	Room_name = map[int32]string{
+		0: "ROOM_AMPLE",
+		1: "ROOM_TIGHT",
+		2: "ROOM_SHORT",
+	}
+	Room_value = map[string]int32{
+		"ROOM_AMPLE": 0,
+		"ROOM_TIGHT": 1,
+		"ROOM_SHORT": 2,
+	}
+)
+
+func (x Room) Enum() *Room {
+	p := new(Room)
+	*p = x
+	return p
+}
+
+func (x Room) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Room) Descriptor() protoreflect.EnumDescriptor {
+	return file_cluster_peerpb_peer_proto_enumTypes[0].Descriptor()
+}
+
+func (Room) Type() protoreflect.EnumType {
+	return &file_cluster_peerpb_peer_proto_enumTypes[0]
+}
+
+func (x Room) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Room.Descriptor instead.
+func (Room) EnumDescriptor() ([]byte, []int) {
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{0}
+}
+
 type Refusal_Reason int32
 
 const (
@@ -67,11 +117,11 @@ func (x Refusal_Reason) String() string {
 }
 
 func (Refusal_Reason) Descriptor() protoreflect.EnumDescriptor {
-	return file_cluster_peerpb_peer_proto_enumTypes[0].Descriptor()
+	return file_cluster_peerpb_peer_proto_enumTypes[1].Descriptor()
 }
 
 func (Refusal_Reason) Type() protoreflect.EnumType {
-	return &file_cluster_peerpb_peer_proto_enumTypes[0]
+	return &file_cluster_peerpb_peer_proto_enumTypes[1]
 }
 
 func (x Refusal_Reason) Number() protoreflect.EnumNumber {
@@ -1263,8 +1313,10 @@ type Pong struct {
 	LogTimeUs int64 `protobuf:"varint,9,opt,name=log_time_us,json=logTimeUs,proto3" json:"log_time_us,omitempty"`
 	// The number of the run since this node was last paused; never 0.
 	Run           uint64 `protobuf:"varint,10,opt,name=run,proto3" json:"run,omitempty"`
-	Level         uint32 `protobuf:"varint,11,opt,name=level,proto3" json:"level,omitempty"`     // the highest feature level that this node knows
-	Joining       bool   `protobuf:"varint,12,opt,name=joining,proto3" json:"joining,omitempty"` // it may have no data yet, and must not get a vote
+	Level         uint32 `protobuf:"varint,11,opt,name=level,proto3" json:"level,omitempty"`                       // the highest feature level that this node knows
+	Joining       bool   `protobuf:"varint,12,opt,name=joining,proto3" json:"joining,omitempty"`                   // it may have no data yet, and must not get a vote
+	LogIndex      uint64 `protobuf:"varint,13,opt,name=log_index,json=logIndex,proto3" json:"log_index,omitempty"` // where its log ends, at least 1; 0 from earlier versions
+	Room          Room   `protobuf:"varint,14,opt,name=room,proto3,enum=onced.peer.v1.Room" json:"room,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1383,6 +1435,20 @@ func (x *Pong) GetJoining() bool {
 	return false
 }
 
+func (x *Pong) GetLogIndex() uint64 {
+	if x != nil {
+		return x.LogIndex
+	}
+	return 0
+}
+
+func (x *Pong) GetRoom() Room {
+	if x != nil {
+		return x.Room
+	}
+	return Room_ROOM_AMPLE
+}
+
 var File_cluster_peerpb_peer_proto protoreflect.FileDescriptor
 
 const file_cluster_peerpb_peer_proto_rawDesc = "" +
@@ -1486,7 +1552,7 @@ const file_cluster_peerpb_peer_proto_rawDesc = "" +
 	"\aCLOSING\x10\x04\x12\x0f\n" +
 	"\vSTOOD_STILL\x10\x05\"!\n" +
 	"\aUnknown\x12\x16\n" +
-	"\x06detail\x18\x01 \x01(\tR\x06detail\"\xbd\x02\n" +
+	"\x06detail\x18\x01 \x01(\tR\x06detail\"\x83\x03\n" +
 	"\x04Pong\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x17\n" +
 	"\awall_us\x18\x02 \x01(\x03R\x06wallUs\x12\x12\n" +
@@ -1501,7 +1567,16 @@ const file_cluster_peerpb_peer_proto_rawDesc = "" +
 	"\x03run\x18\n" +
 	" \x01(\x04R\x03run\x12\x14\n" +
 	"\x05level\x18\v \x01(\rR\x05level\x12\x18\n" +
-	"\ajoining\x18\f \x01(\bR\ajoiningB'Z%github.com/onced/onced/cluster/peerpbb\x06proto3"
+	"\ajoining\x18\f \x01(\bR\ajoining\x12\x1b\n" +
+	"\tlog_index\x18\r \x01(\x04R\blogIndex\x12'\n" +
+	"\x04room\x18\x0e \x01(\x0e2\x13.onced.peer.v1.RoomR\x04room*6\n" +
+	"\x04Room\x12\x0e\n" +
+	"\n" +
+	"ROOM_AMPLE\x10\x00\x12\x0e\n" +
+	"\n" +
+	"ROOM_TIGHT\x10\x01\x12\x0e\n" +
+	"\n" +
+	"ROOM_SHORT\x10\x02B'Z%github.com/onced/onced/cluster/peerpbb\x06proto3"
 
 var (
 	file_cluster_peerpb_peer_proto_rawDescOnce sync.Once
@@ -1515,52 +1590,54 @@ func file_cluster_peerpb_peer_proto_rawDescGZIP() []byte {
 	return file_cluster_peerpb_peer_proto_rawDescData
 }
 
-var file_cluster_peerpb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_cluster_peerpb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
 var file_cluster_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_cluster_peerpb_peer_proto_goTypes = []any{
-	(Refusal_Reason)(0),   // 0: onced.peer.v1.Refusal.Reason
-	(*Member)(nil),        // 1: onced.peer.v1.Member
-	(*Hello)(nil),         // 2: onced.peer.v1.Hello
-	(*HelloReply)(nil),    // 3: onced.peer.v1.HelloReply
-	(*Request)(nil),       // 4: onced.peer.v1.Request
-	(*Propose)(nil),       // 5: onced.peer.v1.Propose
-	(*Fence)(nil),         // 6: onced.peer.v1.Fence
-	(*Ping)(nil),          // 7: onced.peer.v1.Ping
-	(*Join)(nil),          // 8: onced.peer.v1.Join
-	(*Joined)(nil),        // 9: onced.peer.v1.Joined
-	(*Lead)(nil),          // 10: onced.peer.v1.Lead
-	(*Response)(nil),      // 11: onced.peer.v1.Response
-	(*Decision)(nil),      // 12: onced.peer.v1.Decision
-	(*Refusal)(nil),       // 13: onced.peer.v1.Refusal
-	(*Unknown)(nil),       // 14: onced.peer.v1.Unknown
-	(*Pong)(nil),          // 15: onced.peer.v1.Pong
-	(*fsmpb.Command)(nil), // 16: onced.fsm.v1.Command
-	(*fsmpb.Node)(nil),    // 17: onced.fsm.v1.Node
-	(*fsmpb.Result)(nil),  // 18: onced.fsm.v1.Result
+	(Room)(0),             // 0: onced.peer.v1.Room
+	(Refusal_Reason)(0),   // 1: onced.peer.v1.Refusal.Reason
+	(*Member)(nil),        // 2: onced.peer.v1.Member
+	(*Hello)(nil),         // 3: onced.peer.v1.Hello
+	(*HelloReply)(nil),    // 4: onced.peer.v1.HelloReply
+	(*Request)(nil),       // 5: onced.peer.v1.Request
+	(*Propose)(nil),       // 6: onced.peer.v1.Propose
+	(*Fence)(nil),         // 7: onced.peer.v1.Fence
+	(*Ping)(nil),          // 8: onced.peer.v1.Ping
+	(*Join)(nil),          // 9: onced.peer.v1.Join
+	(*Joined)(nil),        // 10: onced.peer.v1.Joined
+	(*Lead)(nil),          // 11: onced.peer.v1.Lead
+	(*Response)(nil),      // 12: onced.peer.v1.Response
+	(*Decision)(nil),      // 13: onced.peer.v1.Decision
+	(*Refusal)(nil),       // 14: onced.peer.v1.Refusal
+	(*Unknown)(nil),       // 15: onced.peer.v1.Unknown
+	(*Pong)(nil),          // 16: onced.peer.v1.Pong
+	(*fsmpb.Command)(nil), // 17: onced.fsm.v1.Command
+	(*fsmpb.Node)(nil),    // 18: onced.fsm.v1.Node
+	(*fsmpb.Result)(nil),  // 19: onced.fsm.v1.Result
 }
 var file_cluster_peerpb_peer_proto_depIdxs = []int32{
-	1,  // 0: onced.peer.v1.Hello.members:type_name -> onced.peer.v1.Member
-	1,  // 1: onced.peer.v1.HelloReply.members:type_name -> onced.peer.v1.Member
-	5,  // 2: onced.peer.v1.Request.propose:type_name -> onced.peer.v1.Propose
-	6,  // 3: onced.peer.v1.Request.fence:type_name -> onced.peer.v1.Fence
-	7,  // 4: onced.peer.v1.Request.ping:type_name -> onced.peer.v1.Ping
-	8,  // 5: onced.peer.v1.Request.join:type_name -> onced.peer.v1.Join
-	10, // 6: onced.peer.v1.Request.lead:type_name -> onced.peer.v1.Lead
-	16, // 7: onced.peer.v1.Propose.commands:type_name -> onced.fsm.v1.Command
-	17, // 8: onced.peer.v1.Join.node:type_name -> onced.fsm.v1.Node
-	1,  // 9: onced.peer.v1.Joined.members:type_name -> onced.peer.v1.Member
-	12, // 10: onced.peer.v1.Response.decision:type_name -> onced.peer.v1.Decision
-	13, // 11: onced.peer.v1.Response.refusal:type_name -> onced.peer.v1.Refusal
-	14, // 12: onced.peer.v1.Response.unknown:type_name -> onced.peer.v1.Unknown
-	15, // 13: onced.peer.v1.Response.pong:type_name -> onced.peer.v1.Pong
-	9,  // 14: onced.peer.v1.Response.joined:type_name -> onced.peer.v1.Joined
-	18, // 15: onced.peer.v1.Decision.results:type_name -> onced.fsm.v1.Result
-	0,  // 16: onced.peer.v1.Refusal.reason:type_name -> onced.peer.v1.Refusal.Reason
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	2,  // 0: onced.peer.v1.Hello.members:type_name -> onced.peer.v1.Member
+	2,  // 1: onced.peer.v1.HelloReply.members:type_name -> onced.peer.v1.Member
+	6,  // 2: onced.peer.v1.Request.propose:type_name -> onced.peer.v1.Propose
+	7,  // 3: onced.peer.v1.Request.fence:type_name -> onced.peer.v1.Fence
+	8,  // 4: onced.peer.v1.Request.ping:type_name -> onced.peer.v1.Ping
+	9,  // 5: onced.peer.v1.Request.join:type_name -> onced.peer.v1.Join
+	11, // 6: onced.peer.v1.Request.lead:type_name -> onced.peer.v1.Lead
+	17, // 7: onced.peer.v1.Propose.commands:type_name -> onced.fsm.v1.Command
+	18, // 8: onced.peer.v1.Join.node:type_name -> onced.fsm.v1.Node
+	2,  // 9: onced.peer.v1.Joined.members:type_name -> onced.peer.v1.Member
+	13, // 10: onced.peer.v1.Response.decision:type_name -> onced.peer.v1.Decision
+	14, // 11: onced.peer.v1.Response.refusal:type_name -> onced.peer.v1.Refusal
+	15, // 12: onced.peer.v1.Response.unknown:type_name -> onced.peer.v1.Unknown
+	16, // 13: onced.peer.v1.Response.pong:type_name -> onced.peer.v1.Pong
+	10, // 14: onced.peer.v1.Response.joined:type_name -> onced.peer.v1.Joined
+	19, // 15: onced.peer.v1.Decision.results:type_name -> onced.fsm.v1.Result
+	1,  // 16: onced.peer.v1.Refusal.reason:type_name -> onced.peer.v1.Refusal.Reason
+	0,  // 17: onced.peer.v1.Pong.room:type_name -> onced.peer.v1.Room
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_cluster_peerpb_peer_proto_init() }
@@ -1587,7 +1664,7 @@ func file_cluster_peerpb_peer_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_peerpb_peer_proto_rawDesc), len(file_cluster_peerpb_peer_proto_rawDesc)),
-			NumEnums:      1,
+			NumEnums:      2,
 			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   0,

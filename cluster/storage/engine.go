@@ -44,8 +44,11 @@ type diskState struct {
 	files  *files
 	failed func(error)
 
-	mu     sync.Mutex // guards all below
-	users  int        // frozen views that are not released, plus one for the owner
+	writeMu sync.Mutex // orders the writes of a purge and of the state machine
+
+	mu     sync.Mutex                // guards all below
+	views  map[*frozen]chan struct{} // each is closed at the release
+	users  int                       // frozen views that are not released, a purge, and the owner
 	closed bool
 	onGone func() // removes the directory; nil: it stays
 }
@@ -53,7 +56,7 @@ type diskState struct {
 // openDiskState opens the state in dir, or creates an empty one. Damage that shows
 // at once is an error.
 func openDiskState(dir string, o stateOptions) (*diskState, error) {
-	s := &diskState{files: &files{FS: o.FS, dir: dir, log: o.Logger, failed: o.Failed}, failed: o.Failed, users: 1}
+	s := &diskState{files: &files{FS: o.FS, dir: dir, log: o.Logger, failed: o.Failed}, failed: o.Failed, users: 1, views: map[*frozen]chan struct{}{}}
 	if o.FS == nil {
 		s.files.FS = vfs.Default
 	}
@@ -203,9 +206,12 @@ func scan(s *diskState, r pebble.Reader, span fsm.Span, visit func(key, value []
 
 // Commit implements fsm.Engine.
 func (s *diskState) Commit(changes []fsm.Change, cleared ...fsm.Span) {
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	b := s.db.NewBatch()
 	for _, span := range cleared {
 		s.must(b.DeleteRange(span.From, span.To, nil))
+		s.must(b.Set(purgeKey(span), span.To, nil))
 	}
 	for _, c := range changes {
 		if c.Value == nil {
@@ -220,7 +226,7 @@ func (s *diskState) Commit(changes []fsm.Change, cleared ...fsm.Span) {
 
 // Flush writes everything committed to the disk, if there is room.
 func (s *diskState) Flush() error {
-	if err := s.files.room(writeRoom); err != nil {
+	if err := s.files.room(upkeepRoom); err != nil {
 		return fmt.Errorf("write the state: %w", err)
 	}
 	return caught(s.db.Flush)
@@ -231,7 +237,9 @@ func (s *diskState) Freeze() fsm.Frozen {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.users++
-	return &frozen{s, s.db.NewSnapshot()}
+	f := &frozen{s, s.db.NewSnapshot()}
+	s.views[f] = make(chan struct{})
+	return f
 }
 
 type frozen struct {
@@ -246,6 +254,10 @@ func (f *frozen) Scan(span fsm.Span, visit func(key, value []byte) bool) {
 
 func (f *frozen) Release() {
 	f.state.must(f.shot.Close())
+	f.state.mu.Lock()
+	close(f.state.views[f])
+	delete(f.state.views, f)
+	f.state.mu.Unlock()
 	_ = f.state.leave()
 }
 

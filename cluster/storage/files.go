@@ -32,6 +32,8 @@ const (
 	// It is enough to write out what is in memory and begin another file. So the
 	// disk cannot become full in the middle, where the database could not continue.
 	writeRoom = 48 << 20
+	// What makes room may go on down to here: ticks, sweeps, marks and purges.
+	upkeepRoom = 20 << 20
 	// Deletions free space, and need little.
 	deleteRoom = 4 << 20
 )
@@ -46,8 +48,8 @@ func (fs *files) room(need uint64) error {
 
 // FreeBytes returns the free bytes of the disk that holds dir.
 func FreeBytes(dir string) (uint64, error) {
-	u, err := vfs.Default.GetDiskUsage(dir)
-	return u.AvailBytes, err
+	space, err := SpaceOf(dir)
+	return space.Free, err
 }
 
 // Unwrap implements vfs.FS.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"sync"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -41,54 +40,21 @@ func (k kept) Release() {}
 // includes.
 type liveSnapshots struct {
 	raft.SnapshotStore
-	view func() *fsm.View
+	view  func() *fsm.View
+	sizes *logSizes
 
-	mu   sync.Mutex
-	held map[uint64]int // the log after these indexes is still needed
+	mu        sync.Mutex
+	transfers map[*Transfer]struct{} // those that hold the log
 }
 
-// holdLog is how long the log after a snapshot is kept once another node has installed
-// it: that node continues from there.
-const holdLog = 2 * time.Minute
-
-// Open implements raft.SnapshotStore.
+// Open implements raft.SnapshotStore. For a mark it returns a *Transfer, which alone
+// knows its size.
 func (s *liveSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, r, live, err := s.open(id)
 	if err != nil || !live {
 		return meta, r, err
 	}
-	s.hold(meta.Index, 1)
-	view := s.view()
-	size, err := view.WriteTo(io.Discard) // raft needs the size first
-	if err != nil {
-		view.Release()
-		s.hold(meta.Index, -1)
-		return nil, nil, err
-	}
-	now := *meta
-	now.Size = size
-	out, in := io.Pipe()
-	go func() {
-		defer view.Release()
-		_, err := view.WriteTo(in)
-		in.CloseWithError(err)
-	}()
-	return &now, &sent{out, sync.OnceFunc(func() {
-		time.AfterFunc(holdLog, func() { s.hold(meta.Index, -1) })
-	})}, nil
-}
-
-// sent is a snapshot that is being sent. raft closes it when the other node has
-// answered, which it does once it has installed everything: with many records, minutes
-// after the last byte was read.
-type sent struct {
-	*io.PipeReader
-	done func()
-}
-
-func (s *sent) Close() error {
-	s.done()
-	return s.PipeReader.Close()
+	return meta, s.newTransfer(meta.Index), nil
 }
 
 // open opens a stored snapshot. live means that it is only a mark for the state in
@@ -107,28 +73,6 @@ func (s *liveSnapshots) open(id string) (meta *raft.SnapshotMeta, r io.ReadClose
 		return meta, r, true, r.Close()
 	}
 	return meta, &rest{io.MultiReader(bytes.NewReader(head[:n]), r), r}, false, nil
-}
-
-func (s *liveSnapshots) hold(index uint64, n int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.held == nil {
-		s.held = map[uint64]int{}
-	}
-	if s.held[index] += n; s.held[index] == 0 {
-		delete(s.held, index)
-	}
-}
-
-// needed returns the lowest index after which the log must be kept, or most if no
-// lower one is held.
-func (s *liveSnapshots) needed(most uint64) uint64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for index := range s.held {
-		most = min(most, index)
-	}
-	return most
 }
 
 // rest is a reader whose first bytes were already read.

@@ -26,7 +26,7 @@ func TestLogStaysUntilSnapshotIsTakenIn(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := fsm.New(fsm.NewMemory())
-		s := &liveSnapshots{SnapshotStore: oneSnapshot{}, view: m.View}
+		s := &liveSnapshots{SnapshotStore: oneSnapshot{}, view: m.View, sizes: new(logSizes)}
 		_, r, err := s.Open("any")
 		if err != nil {
 			t.Fatal(err)
@@ -35,18 +35,19 @@ func TestLogStaysUntilSnapshotIsTakenIn(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Hour) // the other node works on it
-		if got := s.needed(math.MaxUint64); got != 7 {
+		if got := s.needed(); got != 7 {
 			t.Errorf("while it is taken in, the log is needed behind index %d, want 7", got)
 		}
+		r.(*Transfer).Installed(func() uint64 { return 0 })
 		if err := r.Close(); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(holdLog / 2)
-		if got := s.needed(math.MaxUint64); got != 7 {
+		if got := s.needed(); got != 7 {
 			t.Errorf("right after it was taken in, the log is needed behind index %d, want 7", got)
 		}
 		time.Sleep(holdLog)
-		if got := s.needed(math.MaxUint64); got != math.MaxUint64 {
+		if got := s.needed(); got != math.MaxUint64 {
 			t.Errorf("long after it, the log is still needed behind index %d", got)
 		}
 	})

@@ -250,7 +250,15 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	return l.write(writeRoom, func() error {
+	err := l.append(entries, writeRoom)
+	if noSpace(err) && onlyUpkeep(entries) {
+		return l.append(entries, upkeepRoom)
+	}
+	return err
+}
+
+func (l *Log) append(entries []*raft.Log, room uint64) error {
+	return l.write(room, func() error {
 		size := 64
 		for _, e := range entries {
 			size += 32 + len(e.Extensions) + len(e.Data)

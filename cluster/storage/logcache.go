@@ -19,7 +19,7 @@ type logCache struct {
 
 	mu    sync.RWMutex
 	logs  []raft.Log // with consecutive indexes
-	bytes int        // of their data
+	bytes int
 }
 
 // GetLog implements raft.LogStore.
@@ -56,11 +56,11 @@ func (c *logCache) StoreLogs(logs []*raft.Log) error {
 			c.forget(n)
 		}
 		c.logs = append(c.logs, *l)
-		c.bytes += len(l.Data)
+		c.bytes += len(l.Data) + entryExtra
 	}
 	n := 0
 	for left := c.bytes; left > logCacheBytes; n++ {
-		left -= len(c.logs[n].Data)
+		left -= len(c.logs[n].Data) + entryExtra
 	}
 	c.forget(n)
 	return nil
@@ -84,7 +84,7 @@ func (c *logCache) drop(from, to uint64) {
 // forget drops the n oldest entries.
 func (c *logCache) forget(n int) {
 	for i := range n {
-		c.bytes -= len(c.logs[i].Data)
+		c.bytes -= len(c.logs[i].Data) + entryExtra
 		c.logs[i] = raft.Log{}
 	}
 	c.logs = c.logs[n:]

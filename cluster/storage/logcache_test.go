@@ -51,7 +51,7 @@ func TestLogCacheIsBounded(t *testing.T) {
 	for i := range uint64(last) {
 		store(i+1, 1)
 	}
-	if n := len(c.logs); n != logCacheBytes/size || c.bytes != n*size {
+	if n := len(c.logs); n != logCacheBytes/(size+entryExtra) || c.bytes != n*(size+entryExtra) {
 		t.Errorf("it keeps %d entries, and counts %d bytes", n, c.bytes)
 	}
 	if err := c.DeleteRange(last-1, last); err != nil { // a conflicting suffix

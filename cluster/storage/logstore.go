@@ -33,6 +33,7 @@ type logStore struct {
 	// deletable, if set, returns the last index that a compaction may delete.
 	deletable func() (uint64, error)
 	anchor    atomic.Pointer[raft.Log] // see anchorOf; may be nil
+	sizes     logSizes
 }
 
 // FirstIndex implements raft.LogStore.
@@ -110,6 +111,7 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	if err == nil {
 		s.tip = *summed[len(summed)-1]
 		s.tip.Data = nil
+		s.sizes.add(logs...)
 	}
 	return err
 }
@@ -151,7 +153,11 @@ func (s *logStore) DeleteRange(first, last uint64) error {
 }
 
 func (s *logStore) remove(first, last uint64) error {
-	return s.guard.write("delete log entries", func() error { return s.inner.DeleteRange(first, last) })
+	err := s.guard.write("delete log entries", func() error { return s.inner.DeleteRange(first, last) })
+	if err == nil {
+		s.sizes.remove(first, last)
+	}
+	return err
 }
 
 // checksumExtension returns the extension for l, which follows an entry with the

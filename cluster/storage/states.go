@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"sync"
 
 	"github.com/hashicorp/raft"
 
@@ -24,6 +25,7 @@ type States struct {
 	options stateOptions // for each state
 	number  int          // of the present state
 	engine  engine
+	mu      sync.Mutex // held to replace engine, and to read it beside raft's goroutine
 }
 
 // engine is an fsm.Engine that can be flushed and removed.
@@ -184,7 +186,9 @@ func (s *States) Install(r io.Reader, take func(*fsm.Machine)) error {
 		return errors.Join(err, next.Close())
 	}
 	old, gone := s.engine, s.path(s.number)
+	s.mu.Lock()
 	s.engine, s.number = next, number
+	s.mu.Unlock()
 	take(m)
 	if old != nil {
 		old.Remove(func() {

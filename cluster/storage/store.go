@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"math"
 	"os"
 	"path/filepath"
 	"sync/atomic"
@@ -101,7 +100,7 @@ func Open(o Options) (*Store, error) {
 		s := &Store{Stable: m.Stable, snaps: &liveSnapshots{SnapshotStore: m.Snapshots}, States: m.states}
 		s.Snapshots = s.snaps
 		s.entries = &logStore{inner: o.WrapLog(m.Logs), guard: s.guard(o)}
-		s.Logs = s.entries
+		s.Logs, s.snaps.sizes = s.entries, &s.entries.sizes
 		return s, nil
 	}
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
@@ -146,7 +145,8 @@ func (s *Store) open(o Options) error {
 		return unopened(path, err)
 	}
 	logs := &logStore{inner: o.WrapLog(s.log), guard: guard, deletable: s.deletable}
-	ranges, err := CheckLog(s.log)
+	s.snaps.sizes = &logs.sizes
+	ranges, err := checkLog(s.log, &logs.sizes)
 	if err != nil {
 		return unopened(path, err)
 	}
@@ -245,7 +245,9 @@ func carried(snaps *snapshotFiles, ranges []IndexRange, logs *logStore) (newest 
 
 // CheckLog reads every entry once, because raft panics on one that it cannot read.
 // It returns their indexes.
-func CheckLog(log *Log) (ranges []IndexRange, err error) {
+func CheckLog(log *Log) (ranges []IndexRange, err error) { return checkLog(log, new(logSizes)) }
+
+func checkLog(log *Log, sizes *logSizes) (ranges []IndexRange, err error) {
 	var term uint64
 	var before uint32
 	err = Recovered(func() error {
@@ -262,6 +264,7 @@ func CheckLog(log *Log) (ranges []IndexRange, err error) {
 				return fmt.Errorf("log entry %d: term %d after %d", l.Index, l.Term, term)
 			}
 			term = l.Term
+			sizes.add(l)
 			if follows {
 				ranges[len(ranges)-1].Last = l.Index
 			} else {
@@ -309,9 +312,9 @@ func (s *Store) deletable() (uint64, error) {
 		return 0, err
 	}
 	if len(snaps) < 2 {
-		return s.snaps.needed(math.MaxUint64), nil
+		return s.snaps.needed(), nil
 	}
-	return s.snaps.needed(snaps[1].Index), nil
+	return min(s.snaps.needed(), snaps[1].Index), nil
 }
 
 // OpenState opens this node's state machine. If a snapshot was received but not yet

@@ -16,6 +16,9 @@ import (
 const (
 	firstRoom   = 4 << 10  // initial size of the read buffer
 	largestRoom = 32 << 10 // larger buffers are not kept while a connection is idle
+	// mostBuffered limits those larger buffers, over all connections. Further large requests
+	// go to net/http, which leaves a body in the socket until the handler reads it.
+	mostBuffered = 32 << 20
 	// patience is how long the rest of a request may take. Slower callers are handed
 	// over to net/http, which has its own timeouts.
 	patience = time.Second
@@ -31,6 +34,7 @@ type conn struct {
 	req    request
 	resp   response
 	in     []byte // data that was read but not served yet
+	large  int64  // what in counts in Server.buffered
 	reads  deadline
 	writes deadline
 	used   bool // a request has been served
@@ -63,6 +67,7 @@ func (c *conn) serve() {
 	handed := false
 	defer func() {
 		c.cancel()
+		c.count(0)
 		if !handed {
 			_ = c.net.Close()
 			c.place.free()
@@ -104,6 +109,7 @@ func (c *conn) next() (verdict, int) {
 	c.skipEmptyLine()
 	if len(c.in) == 0 && cap(c.in) > largestRoom {
 		c.in = make([]byte, 0, firstRoom)
+		c.count(0)
 	}
 	if len(c.in) > 0 {
 		if what, n := c.req.parse(c.in); what != partial {
@@ -123,6 +129,9 @@ func (c *conn) next() (verdict, int) {
 			c.reads.exactly(patience)
 		}
 		if len(c.in) == cap(c.in) {
+			if size := 2 * cap(c.in); size > largestRoom && c.count(size) > mostBuffered {
+				return foreign, 0
+			}
 			c.in = append(make([]byte, 0, 2*cap(c.in)), c.in...)
 		}
 		n, err := c.net.Read(c.in[len(c.in):cap(c.in)])
@@ -142,6 +151,13 @@ func (c *conn) next() (verdict, int) {
 			return partial, 0
 		}
 	}
+}
+
+// count notes the size of this connection's large buffer, and returns that of all.
+func (c *conn) count(size int) int64 {
+	more := int64(size) - c.large
+	c.large = int64(size)
+	return c.server.buffered.Add(more)
 }
 
 // skipEmptyLine removes one CRLF after a POST. It returns true if more data is needed,

@@ -42,6 +42,8 @@ type Server struct {
 
 	closing atomic.Bool // set with mu held; read for each answer
 
+	buffered atomic.Int64 // bytes of the read buffers that are larger than largestRoom
+
 	resting atomic.Bool   // watch is waiting for called
 	called  chan struct{} // the next call sends to it
 	looked  []*conn       // reused by watch for its list of connections

@@ -1,0 +1,149 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/onced/onced/cluster/peerpb"
+	"github.com/onced/onced/cluster/storage"
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/idem"
+)
+
+// What a leader does when disks run short: it refuses new claims, before they are in the
+// log. The state machine must never depend on a disk.
+
+const roomEvery = 500 * time.Millisecond
+
+func (n *Node) space() storage.Space {
+	if n.cfg.space != nil {
+		return n.cfg.space()
+	}
+	return n.store.Space()
+}
+
+// room returns what this node tells the others about its disk.
+func (n *Node) room() peerpb.Room {
+	switch space := n.space(); {
+	case space.Short():
+		return peerpb.Room_ROOM_SHORT
+	case space.Tight():
+		return peerpb.Room_ROOM_TIGHT
+	}
+	return peerpb.Room_ROOM_AMPLE
+}
+
+// watchRoom notes whether a majority has room. If it has, a leader that runs short hands
+// over: one small disk must not stop the cluster.
+func (n *Node) watchRoom(ctx context.Context) {
+	for was := false; !beat(ctx, roomEvery); {
+		space := n.space()
+		switch {
+		case space.Short() && !was:
+			n.log.Warn("the disk is nearly full: only the reserve is left", "free", space.Free, "reserve", space.Reserve())
+		case was && !space.Short():
+			n.log.Info("the disk has room again", "free", space.Free)
+		}
+		was = space.Short()
+		short, ample := n.countRoom()
+		n.shortVoters.Store(strings.Join(short, ", "))
+		if space.Tight() && len(short) == 0 && n.leads() == nil {
+			n.yieldTo(ctx, ample)
+		}
+	}
+}
+
+// countRoom returns the voters that are short of room, if there is no majority without
+// them, and those that have plenty.
+func (n *Node) countRoom() (short []string, ample []raft.Server) {
+	servers, able := n.servers(), 0
+	for _, s := range servers {
+		h, answers := n.peers.last(string(s.ID))
+		room := h.pong.GetRoom()
+		if string(s.ID) == n.cfg.NodeID {
+			room, answers = n.room(), true
+		}
+		switch {
+		case s.Suffrage != raft.Voter || !answers || h.missed:
+		case room == peerpb.Room_ROOM_SHORT:
+			short = append(short, string(s.ID))
+		case room == peerpb.Room_ROOM_AMPLE:
+			ample = append(ample, s)
+			fallthrough
+		default:
+			able++
+		}
+	}
+	if able > voters(servers)/2 {
+		short = nil
+	}
+	return short, ample
+}
+
+// yieldTo hands over to the best of the voters, if that one still has plenty of room. It
+// does so a little before this node would refuse claims.
+func (n *Node) yieldTo(ctx context.Context, ample []raft.Server) {
+	var nodes []*fsmpb.NodeState
+	n.fsm.read(func(m *fsm.Machine) { nodes = m.Nodes() })
+	to := n.successor(ample, nodes)
+	if space := n.space(); to == nil || space.Free > space.Reserve()*5/4 {
+		return
+	}
+	if pong, ok := n.peers.reaches(ctx, *to, n.fsm.index()); ok && votes(pong) && pong.Room == peerpb.Room_ROOM_AMPLE {
+		if err := n.leadershipTo(ctx, to); err != nil {
+			n.log.Warn("leadership could not be handed to a node with more room", "error", err)
+		}
+	}
+}
+
+// shortOfRoom names the nodes whose disks keep this leader from granting new claims, or
+// returns "".
+func (n *Node) shortOfRoom() string {
+	short, _ := n.shortVoters.Load().(string)
+	if short == "" && n.space().Short() {
+		return n.cfg.NodeID
+	}
+	return short
+}
+
+// commitWithoutClaims is commit while the disks of the nodes in short are nearly full.
+// All earlier entries are applied, so the state says which commands would add records.
+func (n *Node) commitWithoutClaims(ctx context.Context, term uint64, batch []*proposal, short string) outcome {
+	cmds := commandsOf(batch)
+	d := &fsm.Decision{Results: make([]fsm.Result, len(cmds))}
+	e := &fsm.Entry{LeaseTerm: term}
+	var places []int
+	refusal := fsm.Result{
+		Code: idem.CodeUnavailable, RetryAfter: retryAfter,
+		Detail: "the disk is nearly full on " + short + ": new keys are refused until records expire or room is made; commits and replays go on",
+	}
+	n.fsm.read(func(m *fsm.Machine) {
+		d.Index, d.Time, d.Lease = m.Index(), n.clock.estimate(m.Now()), m.Moment().Lease
+		for i, c := range cmds {
+			if m.NeedsRoom(c, d.Time) {
+				d.Results[i] = refusal
+			} else {
+				e.Commands, places = append(e.Commands, c), append(places, i)
+			}
+		}
+	})
+	if len(places) == 0 {
+		if !slices.ContainsFunc(batch, func(p *proposal) bool { return len(p.cmds) == 0 || p.fence }) {
+			return outcome{fate: committed, decision: d}
+		}
+		e.Commands = []*fsm.Command{{Op: fsmpb.Op_OP_TICK}} // strong reads need an entry
+	}
+	o := n.appendEntry(ctx, e)
+	if o.fate == committed {
+		for from, to := range places {
+			d.Results[to] = o.decision.Results[from]
+		}
+		o.decision.Results = d.Results
+	}
+	return o
+}

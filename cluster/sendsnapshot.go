@@ -1,0 +1,67 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+
+	"github.com/onced/onced/cluster/peerpb"
+	"github.com/onced/onced/cluster/storage"
+)
+
+// snapshotPatience is how long the receiver of a snapshot may read nothing. It syncs as
+// it reads, and a transfer that is given up starts from its first byte.
+const snapshotPatience = 30 * time.Second
+
+// InstallSnapshot implements raft.Transport. It reads the state only for a node that
+// answers and has room, and sends it over a connection of its own.
+func (t safeTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	transfer, live := data.(*storage.Transfer)
+	if live {
+		err := t.checkReceiver(target)
+		if err == nil {
+			args.Size, err = transfer.Begin(t.n.ctx)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	own := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Logger: hclog.NewNullLogger(), Timeout: snapshotPatience,
+		Stream: patientLayer{&streamLayer{n: t.n, done: make(chan struct{})}},
+	})
+	defer own.Close()
+	err := own.InstallSnapshot(id, target, args, resp, data)
+	if live && err == nil && resp.Success {
+		transfer.Installed(func() uint64 { return t.n.news.confirmed()[string(id)] })
+	}
+	return err
+}
+
+// checkReceiver returns an error unless the node can take a snapshot.
+func (t safeTransport) checkReceiver(target raft.ServerAddress) error {
+	ctx, cancel := context.WithTimeout(t.n.ctx, t.n.dialTime()+pingTimeout)
+	defer cancel()
+	resp, err := t.n.call(ctx, string(target), &peerpb.Request{Body: &peerpb.Request_Ping{Ping: &peerpb.Ping{}}})
+	if pong := resp.GetPong(); pong != nil && !votes(pong) {
+		return errors.New("the node can store nothing: " + pong.Role)
+	}
+	return err
+}
+
+// patientLayer opens connections for snapshots, and accepts none.
+type patientLayer struct{ *streamLayer }
+
+// Dial implements raft.StreamLayer.
+func (l patientLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	c, err := l.streamLayer.Dial(address, timeout)
+	if err == nil {
+		setUserTimeout(c.(*trackedConn).raw, snapshotPatience)
+	}
+	return c, err
+}

@@ -1,0 +1,143 @@
+package storage
+
+import (
+	"bytes"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/onced/onced/fsm"
+)
+
+// A deletion only hides bytes. They stay in pebble's files until a compaction happens
+// to pass, which in a quiet cluster is never. So each span that the state machine
+// clears is noted in the same batch, under this byte and the span's beginning, until
+// its files are rewritten. The state machine has no such keys, and never reads them.
+const kindPurge = 0x01
+
+// purgeAtOnce limits the notes that one Purge keeps in memory.
+const purgeAtOnce = 10_000
+
+func purgeKey(span fsm.Span) []byte { return append([]byte{kindPurge}, span.From...) }
+
+// Purge rewrites the files that hold expired or redacted responses, or the records of a
+// deleted namespace. It waits for backups and transfers that may still read them.
+func (s *States) Purge(ctx context.Context) error {
+	return s.onDisk(func(d *diskState) error { return d.purge(ctx) })
+}
+
+// Compact rewrites all files, a few at a time, which gives back the room of swept
+// records.
+func (s *States) Compact(ctx context.Context) error {
+	return s.onDisk(func(d *diskState) error { return d.compact(ctx) })
+}
+
+// onDisk calls f with the present state, unless that is in memory. A snapshot may replace
+// the state meanwhile.
+func (s *States) onDisk(f func(*diskState) error) error {
+	s.mu.Lock()
+	d, ok := s.engine.(*diskState)
+	if ok {
+		d.mu.Lock()
+		d.users++
+		d.mu.Unlock()
+		defer func() { _ = d.leave() }()
+	}
+	s.mu.Unlock()
+	if !ok {
+		return nil
+	}
+	return oneLine(caught(func() error { return f(d) }))
+}
+
+func (s *diskState) purge(ctx context.Context) error {
+	var spans []fsm.Span
+	s.Scan(fsm.Span{From: []byte{kindPurge}, To: []byte{kindPurge + 1}}, func(key, to []byte) bool {
+		spans = append(spans, fsm.Span{From: bytes.Clone(key[1:]), To: bytes.Clone(to)})
+		return len(spans) < purgeAtOnce
+	})
+	if len(spans) == 0 {
+		return nil
+	}
+	if err := s.awaitViews(ctx); err != nil {
+		return err
+	}
+	for _, span := range spans {
+		s.clearAgain(span)
+	}
+	for _, span := range spans {
+		if err := s.rewrite(ctx, span); err != nil {
+			return err
+		}
+		s.purged(span)
+	}
+	return nil
+}
+
+// awaitViews waits until the views that exist now are released.
+func (s *diskState) awaitViews(ctx context.Context) error {
+	s.mu.Lock()
+	views := slices.Collect(maps.Values(s.views))
+	s.mu.Unlock()
+	for _, released := range views {
+		select {
+		case <-released:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+// clearAgain repeats the deletion of a span that is still empty. For the sake of a view,
+// the first one may have reached the lowest level together with what it hides, and
+// pebble rewrites a file there only if something comes from above.
+func (s *diskState) clearAgain(span fsm.Span) {
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	empty := true
+	s.Scan(span, func(_, _ []byte) bool { empty = false; return false })
+	if empty {
+		s.must(s.db.DeleteRange(span.From, span.To, pebble.NoSync))
+	}
+}
+
+// purged removes the note of a span, unless the span has grown since.
+func (s *diskState) purged(span fsm.Span) {
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	if to, _ := s.Get(purgeKey(span), nil); bytes.Equal(to, span.To) {
+		s.must(s.db.Delete(purgeKey(span), pebble.NoSync))
+	}
+}
+
+func (s *diskState) rewrite(ctx context.Context, span fsm.Span) error {
+	if err := s.files.room(upkeepRoom); err != nil {
+		return err
+	}
+	return s.db.Compact(ctx, span.From, span.To, false)
+}
+
+// compact goes by the files of the lowest level. All at once would need room for a second
+// copy of the state.
+func (s *diskState) compact(ctx context.Context) error {
+	if err := s.awaitViews(ctx); err != nil {
+		return err
+	}
+	levels, err := s.db.SSTables()
+	if err != nil {
+		return err
+	}
+	from := []byte{0}
+	for _, table := range levels[len(levels)-1] {
+		if to := table.Largest.UserKey; bytes.Compare(from, to) < 0 {
+			if err := s.rewrite(ctx, fsm.Span{From: from, To: to}); err != nil {
+				return err
+			}
+			from = append(bytes.Clone(to), 0) // pebble includes the end
+		}
+	}
+	return s.rewrite(ctx, fsm.Span{From: from, To: []byte{0xff}})
+}

@@ -1,0 +1,111 @@
+package storage
+
+import (
+	"context"
+	"io"
+	"math"
+	"time"
+)
+
+// holdLog is how long the log is kept for a node that has installed a snapshot, and
+// comes no closer to the end of the log.
+const holdLog = 2 * time.Minute
+
+// Transfer is what raft reads when it opens a mark: the present state, on its way to
+// another node. It costs nothing until it begins, because raft opens a snapshot before
+// it knows whether that node can be reached. It holds the log after the mark.
+type Transfer struct {
+	snaps *liveSnapshots
+	out   *io.PipeReader // nil until it has begun
+
+	// Guarded by snaps.mu:
+	index     uint64        // the log after it is needed
+	confirmed func() uint64 // nil until the snapshot is installed
+	closest   uint64        // the fewest bytes that the node has lacked
+	closestAt time.Time
+}
+
+// Begin freezes the state, and returns how many bytes Read will return.
+func (t *Transfer) Begin(ctx context.Context) (size int64, err error) {
+	view := t.snaps.view()
+	if size, err = view.WriteTo(discardUntil{ctx}); err != nil {
+		view.Release()
+		return 0, err
+	}
+	out, in := io.Pipe()
+	t.out = out
+	go func() {
+		defer view.Release()
+		_, err := view.WriteTo(in)
+		in.CloseWithError(err)
+	}()
+	return size, nil
+}
+
+type discardUntil struct{ ctx context.Context }
+
+func (d discardUntil) Write(b []byte) (int, error) { return len(b), d.ctx.Err() }
+
+// Read implements io.Reader.
+func (t *Transfer) Read(b []byte) (int, error) {
+	if t.out == nil {
+		if _, err := t.Begin(context.Background()); err != nil {
+			return 0, err
+		}
+	}
+	return t.out.Read(b)
+}
+
+// Installed keeps the log beyond Close, for as long as the other node gains on its end.
+// confirmed returns the last entry that the node has.
+func (t *Transfer) Installed(confirmed func() uint64) {
+	t.snaps.mu.Lock()
+	defer t.snaps.mu.Unlock()
+	t.confirmed, t.closest, t.closestAt = confirmed, t.snaps.sizes.after(t.index), time.Now()
+}
+
+// Close implements io.Closer. raft calls it when the other node has answered: with many
+// records, minutes after the last byte was read.
+func (t *Transfer) Close() error {
+	t.snaps.mu.Lock()
+	defer t.snaps.mu.Unlock()
+	if t.confirmed == nil {
+		delete(t.snaps.transfers, t)
+	}
+	if t.out == nil {
+		return nil
+	}
+	return t.out.Close()
+}
+
+func (s *liveSnapshots) newTransfer(index uint64) *Transfer {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.transfers == nil {
+		s.transfers = map[*Transfer]struct{}{}
+	}
+	t := &Transfer{snaps: s, index: index}
+	s.transfers[t] = struct{}{}
+	return t
+}
+
+// needed returns the lowest index after which a transfer needs the log.
+func (s *liveSnapshots) needed() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	lowest := uint64(math.MaxUint64)
+	for t := range s.transfers {
+		if t.confirmed != nil {
+			t.index = max(t.index, t.confirmed())
+			if lacks := s.sizes.after(t.index); lacks < t.closest {
+				t.closest, t.closestAt = lacks, time.Now()
+			}
+			if time.Since(t.closestAt) > holdLog {
+				delete(s.transfers, t)
+				continue
+			}
+		}
+		lowest = min(lowest, t.index)
+	}
+	return lowest
+}

@@ -1,0 +1,65 @@
+package cluster
+
+import (
+	"context"
+	"time"
+
+	"github.com/onced/onced/fsm"
+)
+
+// How each node gives room back to its disk.
+
+const (
+	boundLogEvery = 500 * time.Millisecond
+	purgeEvery    = 2 * time.Second
+	purgeRests    = 9      // pause after a purge, as a multiple of its duration, while there is room
+	compactLeast  = 10_000 // swept records that are worth a compaction
+)
+
+// boundLog keeps the log within its bytes.
+func (n *Node) boundLog(ctx context.Context) {
+	for !beat(ctx, boundLogEvery) {
+		var unmarked error // raft has logged it
+		err := n.store.BoundLog(n.space(), func() { unmarked = await(ctx, n.raft.Load().Snapshot()) })
+		if err != nil {
+			n.log.Warn("the log cannot be cut", "error", err)
+		}
+		if err != nil || unmarked != nil {
+			sleep(ctx, purgeEvery)
+		}
+	}
+}
+
+// purgeState removes from the state's files what the state machine has deleted.
+func (n *Node) purgeState(ctx context.Context) {
+	var rested time.Time
+	var most int64 // records since the last compaction
+	// Nobody knows what was swept before the start.
+	compact := n.space().Short()
+	for !beat(ctx, purgeEvery) {
+		var records int64
+		n.fsm.read(func(m *fsm.Machine) { records = m.RecordCount() })
+		most = max(most, records)
+		began, tight := time.Now(), n.space().Tight()
+		if began.Before(rested) && !tight {
+			continue
+		}
+		err := n.store.States.Purge(ctx)
+		rested = time.Now().Add(min(purgeRests*time.Since(began), time.Minute))
+		if compact = compact || worthCompacting(most, records, tight); compact && err == nil {
+			if err = n.store.States.Compact(ctx); err == nil {
+				most, compact = records, false
+			}
+		}
+		if err != nil && ctx.Err() == nil {
+			n.log.Warn("deleted data cannot be removed from the disk yet", "error", err)
+		}
+	}
+}
+
+// worthCompacting reports whether the state has shrunk by so much that all its files
+// should be rewritten. While new records replace the old ones, pebble does that itself.
+func worthCompacting(most, records int64, tight bool) bool {
+	gone := most - records
+	return gone >= compactLeast && (gone >= most/2 || tight && gone >= most/20)
+}

@@ -1,0 +1,88 @@
+package fsm
+
+// A response may be a thousand times as large as its record, and no rule depends on its
+// bytes. So it is read only for a caller, and within a budget.
+
+// smallResponse is the size up to which a response is outside of any budget.
+const smallResponse = 256
+
+// LacksResponse reports whether r, which may be nil, has a response at now that was not
+// read with it.
+func (r *Record) LacksResponse(now Time) bool {
+	return r != nil && r.ResponseSize > 0 && len(r.Response) == 0 && !ttlOver(r, now)
+}
+
+// WithResponse returns a copy of r with its response, or false if that has expired or was
+// redacted since r was read.
+func (m *Machine) WithResponse(r *Record) (*Record, bool) {
+	stored := m.store.find(r.Namespace, r.Key)
+	if stored == nil || stored.Token != r.Token || !sameResponse(stored, r) || len(stored.Response) == 0 {
+		return r, false
+	}
+	whole := *r
+	whole.Response = stored.Response
+	return &whole, true
+}
+
+// sameResponse reports whether two versions of a record have the same response, in the
+// same place.
+func sameResponse(a, b *Record) bool {
+	return a != nil && b != nil && a.HasResponse && b.HasResponse && a.ExpiresAt == b.ExpiresAt &&
+		a.OutcomeDigest == b.OutcomeDigest && a.ResponseSize == b.ResponseSize && a.ResponseHash == b.ResponseHash
+}
+
+// within returns r with its response if the budget allows that, and otherwise without.
+// It returns false if the response is gone.
+func (m *Machine) within(r *Record, budget *int) (*Record, bool) {
+	if size := int(r.ResponseSize); size > smallResponse {
+		if size > *budget {
+			bare := *r
+			bare.Response = nil
+			return &bare, true
+		}
+		*budget -= size
+	}
+	if r.ResponseSize == 0 || len(r.Response) > 0 {
+		return r, true
+	}
+	return m.WithResponse(r)
+}
+
+// addResponses gives the results of an entry their responses. The entry must not be saved
+// yet: a later command of it may have redacted one.
+func (m *Machine) addResponses(results []Result, budget int) {
+	for i := range results {
+		if r := results[i].Record; r != nil && r.ResponseSize > 0 && !ttlOver(r, m.now) {
+			results[i].Record, _ = m.within(r, &budget)
+		}
+	}
+}
+
+// tidyEvery is the step of log time in which expired responses are removed. All nodes
+// take the same steps, so the leader knows when the others need an entry.
+const tidyEvery = 10 * second
+
+// tidy removes the responses whose ttl has ended.
+func (s *store) tidy(now Time) {
+	if now -= now % tidyEvery; now <= s.tidied {
+		return
+	}
+	s.tidied = now
+	for o, first := range s.firsts {
+		if o.kind == kindResponse && first <= now {
+			s.cleared = append(s.cleared, Span{o.at(0), o.at(int64(now) + 1)})
+			s.first(o, now+1)
+		}
+	}
+}
+
+// ResponsesDue reports whether any entry at now would remove expired responses.
+func (m *Machine) ResponsesDue(now Time) bool {
+	now -= now % tidyEvery
+	for o, first := range m.store.firsts {
+		if o.kind == kindResponse && first <= now {
+			return now > m.store.tidied
+		}
+	}
+	return false
+}

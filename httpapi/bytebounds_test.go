@@ -1,0 +1,77 @@
+package httpapi
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/idem"
+)
+
+// sparing leaves all responses out of a batch. That of the key lost-0001 is gone afterwards.
+type sparing struct{ Node }
+
+func (n sparing) ProposeSparingly(ctx context.Context, cmds []*fsm.Command) (*fsm.Decision, error) {
+	d, err := n.Propose(ctx, cmds, 0)
+	for i := range d.Results {
+		bare := *d.Results[i].Record
+		bare.Response, d.Results[i].Record = nil, &bare
+		if bare.Key == "lost-0001" {
+			bare.ResponseHash++
+		}
+	}
+	return d, err
+}
+
+func TestABatchReadsTheResponsesThatItHasRoomFor(t *testing.T) {
+	t.Parallel()
+	e := newEdge(t, func(o *Options) { o.Node = sparing{o.Node} })
+	response := strings.Repeat("x", 1000)
+	var ops []string
+	for _, key := range []string{"kept-0001", "lost-0001", "kept-0002"} {
+		token := e.post("reserve", fmt.Sprintf(`{"key":%q}`, key)).ok(201).str("token")
+		e.post("commit", fmt.Sprintf(`{"key":%q,"token":%q,"response":%q}`, key, token, response)).ok(200)
+		ops = append(ops, fmt.Sprintf(`{"op":"reserve","key":%q}`, key))
+	}
+	e.srv.unwritten.take(maxUnwritten - 2500)
+	for i, result := range e.post("batch", `{"operations":[`+strings.Join(ops, ",")+`]}`).ok(200).at("results").([]any) {
+		r := result.(map[string]any)["body"].(map[string]any)["record"].(map[string]any)
+		if (r["response"] == response) != (i == 0) || (r["responseLeftOut"] == true) != (i > 0) || r["responseOmitted"] != nil {
+			t.Errorf("result %d: %v", i, r)
+		}
+	}
+}
+
+func TestLargeBodiesShareOneLimit(t *testing.T) {
+	t.Parallel()
+	e := newEdge(t, func(o *Options) { o.RequestTimeout = time.Second })
+	large := func(key string) string {
+		return fmt.Sprintf(`{"key":%q,"wait":"1s","request":%q}`, key, strings.Repeat("x", 2*largeBody))
+	}
+	e.post("reserve", large("large-0001")).ok(201)
+	e.post("reserve", large("large-0001")+"]").problem(400, idem.CodeInvalidRequest)
+	if !e.srv.bodies.TryAcquire(maxBodies) {
+		t.Fatal("a body that was answered still counts")
+	}
+	e.unchanged(func() { e.post("reserve", large("large-0002")).problem(503, idem.CodeOverloaded) })
+	e.post("reserve", `{"key":"small-0001"}`).ok(201)
+	e.srv.bodies.Release(maxBodies)
+	e.post("reserve", large("large-0002")).ok(201)
+}
+
+func TestANodeThatCatchesUpDoesNotCount(t *testing.T) {
+	t.Parallel()
+	status := &idem.ClusterStatus{Nodes: []idem.NodeStatus{
+		{ID: "n1", Role: "leader", Voter: true}, {ID: "n2", Role: "follower", Voter: true}, {ID: "n3", Role: "follower", Voter: true, CatchingUp: true},
+	}}
+	status.Quorum.Voters = 3
+	if err := mayLose(status, "n2", false); err == nil || !strings.Contains(err.Detail, "n3 is still catching up") {
+		t.Errorf("without n2: %v", err)
+	}
+	if err := mayLose(status, "n3", false); err != nil {
+		t.Errorf("without n3: %v", err)
+	}
+}
