@@ -1,0 +1,227 @@
+package main
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+
+	"github.com/google/renameio/v2"
+
+	"github.com/onced/onced/cluster/storage"
+	"github.com/onced/onced/internal/oldrelease"
+)
+
+// Names in a data directory.
+const (
+	identityFile     = "identity.json"
+	nextIdentityFile = "identity.migrated"
+	oldDir           = "before-migration"
+	movingDir        = oldDir + ".part" // oldDir, until all old files are in it
+	receiptFile      = "migration.json" // in oldDir
+	draftsDir        = "migration.part"
+)
+
+var (
+	oldData = []string{"raft.db", "wal", "snapshots"}
+	newData = []string{"raft.db", "log", "snapshots", "state", nextIdentityFile}
+)
+
+// directory is the data directory of a node. Each method that changes it can be
+// repeated after a crash at any point.
+type directory string
+
+func (d directory) path(names ...string) string {
+	return filepath.Join(string(d), filepath.Join(names...))
+}
+
+func (d directory) has(names ...string) bool {
+	_, err := os.Lstat(d.path(names...))
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+func (d directory) same(other directory) bool {
+	a, errA := os.Stat(string(d))
+	b, errB := os.Stat(string(other))
+	return errA == nil && errB == nil && os.SameFile(a, b)
+}
+
+// blocked reports whether a migration keeps all versions from starting on d.
+func (d directory) blocked() bool { return oldrelease.Migrating(string(d)) }
+
+// migrated reports whether a new node may have run on d.
+func (d directory) migrated() bool {
+	return !d.blocked() && d.receipt().State != "" && !oldrelease.Wrote(string(d))
+}
+
+// used reports whether one has: each start stores the term.
+func (d directory) used() bool {
+	sum, _ := digest(d.path("raft.db"))
+	return sum != d.receipt().Votes
+}
+
+// receipt has the digests of what fill wrote. It is empty before that.
+type receipt struct{ State, Votes string }
+
+func (d directory) receipt() (r receipt) {
+	if b, err := os.ReadFile(d.path(oldDir, receiptFile)); err == nil {
+		_ = json.Unmarshal(b, &r)
+	}
+	return r
+}
+
+// copyOld copies the old files, wherever an earlier run has left them.
+func (d directory) copyOld(to string) error {
+	if d.has(oldDir) && !d.blocked() {
+		return fmt.Errorf("%s is left from another migration: move it away", d.path(oldDir))
+	}
+	if err := os.Mkdir(to, 0o700); err != nil {
+		return err
+	}
+	for _, name := range append([]string{identityFile}, oldData...) {
+		if d.has(oldDir) {
+			name = filepath.Join(oldDir, name)
+		} else if d.blocked() && d.has(movingDir, name) {
+			name = filepath.Join(movingDir, name)
+		}
+		if !d.has(name) {
+			continue
+		}
+		if out, err := exec.Command("cp", "-RL", "--", d.path(name), to).CombinedOutput(); err != nil {
+			return fmt.Errorf("cannot copy %s to TMPDIR: %w: %s", d.path(name), err, out)
+		}
+	}
+	return nil
+}
+
+// setAside blocks d, and moves the old files to oldDir. d never looks empty meanwhile,
+// or a node would start on it as new.
+func (d directory) setAside(say func(string, ...any)) error {
+	if d.has(oldDir) {
+		return nil
+	}
+	if !d.blocked() {
+		identity, err := os.ReadFile(d.path(identityFile))
+		if err != nil {
+			return err
+		}
+		if err := os.MkdirAll(d.path(movingDir), 0o700); err != nil {
+			return err
+		}
+		if err := d.write(filepath.Join(movingDir, identityFile), identity); err != nil {
+			return err
+		}
+		if err := d.write(identityFile, []byte(oldrelease.Marker)); err != nil {
+			return err
+		}
+	}
+	for _, name := range oldData {
+		if !d.has(name) {
+			continue
+		}
+		say("%s: moving %s to %s", d, name, oldDir)
+		if err := move(d.path(name), d.path(movingDir, name)); err != nil {
+			return err
+		}
+	}
+	return move(d.path(movingDir), d.path(oldDir))
+}
+
+// fill moves into d what seed makes of the file state.
+func (d directory) fill(state string, seed func(draft string) error) error {
+	for _, name := range append([]string{filepath.Join(oldDir, receiptFile), draftsDir}, newData...) {
+		if err := os.RemoveAll(d.path(name)); err != nil {
+			return err
+		}
+	}
+	if err := os.Mkdir(d.path(draftsDir), 0o700); err != nil {
+		return err
+	}
+	draft, err := os.MkdirTemp(d.path(draftsDir), "") // a new name: the writer of a killed run may live on
+	if err != nil {
+		return err
+	}
+	if err := seed(draft); err != nil {
+		return err
+	}
+	if err := errors.Join(d.handOver(draft), d.handOver(d.path(oldDir)), d.handOver(d.path("LOCK"))); err != nil {
+		return err
+	}
+	for _, name := range newData {
+		if err := move(filepath.Join(draft, name), d.path(name)); err != nil {
+			return err
+		}
+	}
+	if err := os.RemoveAll(d.path(draftsDir)); err != nil {
+		return err
+	}
+	var r receipt
+	if r.State, err = digest(state); err != nil {
+		return err
+	}
+	if r.Votes, err = digest(d.path("raft.db")); err != nil {
+		return err
+	}
+	b, _ := json.Marshal(r) // two strings
+	return d.write(filepath.Join(oldDir, receiptFile), b)
+}
+
+// open lets a new node start on d.
+func (d directory) open() error {
+	if !d.blocked() {
+		return nil
+	}
+	return move(d.path(nextIdentityFile), d.path(identityFile))
+}
+
+// handOver syncs a tree. Under root it also gives it to the owner of the old data, as
+// whom the node runs.
+func (d directory) handOver(tree string) error {
+	info, err := os.Stat(d.path(oldDir, "raft.db"))
+	if err != nil {
+		return err
+	}
+	owner := info.Sys().(*syscall.Stat_t)
+	return filepath.WalkDir(tree, func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && os.Geteuid() == 0 {
+			err = os.Lchown(path, int(owner.Uid), int(owner.Gid))
+		}
+		if err == nil && entry.Type() != fs.ModeSymlink {
+			err = storage.SyncDir(path) // works for files, too
+		}
+		return err
+	})
+}
+
+func (d directory) write(name string, b []byte) error {
+	folder := filepath.Dir(d.path(name))
+	if err := renameio.WriteFile(d.path(name), b, 0o600, renameio.WithTempDir(folder)); err != nil {
+		return err
+	}
+	return errors.Join(storage.SyncDir(folder), storage.SyncDir(string(d)))
+}
+
+func move(from, to string) error {
+	if err := os.Rename(from, to); err != nil {
+		return err
+	}
+	return errors.Join(storage.SyncDir(filepath.Dir(to)), storage.SyncDir(filepath.Dir(from)))
+}
+
+func digest(file string) (string, error) {
+	f, err := os.Open(file)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	sum := sha256.New()
+	_, err = io.Copy(sum, f)
+	return hex.EncodeToString(sum.Sum(nil)), err
+}
