@@ -86,7 +86,7 @@ func (c *cluster) change(ctx context.Context, r *roller, n int, runs []string) e
 	if err := restart(n); err != nil {
 		return err
 	}
-	for move := range 12 {
+	for move := range 30 {
 		leader, err := c.run("leader")
 		if err != nil {
 			return err

@@ -1,0 +1,166 @@
+package compat
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/onced/onced/internal/nodetest"
+)
+
+func gatewayConfig(r release) string {
+	modes := "key-mode = \"/mode\"\n"
+	callers := "[[routes]]\npath = \"/callers\"\nnamespace = \"callers\"\ncaller = \"header:X-User\"\ntrusted-proxies = [\"127.0.0.1\"]\nignore = [\"/sentAt\"]\n"
+	if r.migrate {
+		modes, callers = "mode = \"/mode\"\n", ""
+	}
+	return `namespace = "web"
+[[routes]]
+path = "/trades"
+key = ["body:/id", "fingerprint:trade"]
+` + modes + callers + `[[routes]]
+path = "/*"
+status = ["402=fail"]
+`
+}
+
+// requests has one of each kind of stored key, digest and answer. Add to it, but change
+// none: the fixtures have their records.
+var requests = map[string]struct {
+	path, key, body string
+	headers         []string
+	later           bool // e7d9c7e cannot guard it
+	conflicts       bool // e7d9c7e compared less, so a retry across versions gets 422
+}{
+	"json":     {path: "/orders?b=2&a=%C3%A9", key: "key-json", body: `{"b": 1.50, "a": ["é", null]}`},
+	"empty":    {path: "/orders/a%20b", key: `"key-empty"`},
+	"form":     {path: "/orders", key: "key-form", body: "b=2&a=1", headers: []string{"Content-Type", "application/x-www-form-urlencoded"}},
+	"binary":   {path: "/binary", key: "key-binary", body: "\xff\x00", headers: []string{"Content-Type", "application/octet-stream"}},
+	"declined": {path: "/declined", key: "key-declined", body: `{}`},
+	"trade:":   {path: "/orders", key: "trade:000001", body: `{}`},
+	"sent:":    {path: "/orders", key: "sent:000001", body: `{}`},
+	"caller:":  {path: "/orders", key: "caller:000001", body: `{}`},
+	"mode":     {path: "/trades", body: `{"id":"key-of-a-trade","mode":"test"}`},
+	"keyless":  {path: "/trades", body: `{"exchange":"binance","symbol":"BTCUSDT","action":"buy","quantity":0.50}`},
+	"bearer":   {path: "/orders", key: "key-bearer", body: `{}`, headers: []string{"Authorization", "Bearer customer-1"}, conflicts: true},
+	"account":  {path: "/orders", key: "key-account", body: `{}`, headers: []string{"Stripe-Account", "acct_1"}, conflicts: true},
+	"multipart": {
+		path: "/orders", key: "key-multipart", body: "--b\r\nContent-Disposition: form-data; name=\"a\"\r\n\r\n1\r\n--b--\r\n",
+		headers: []string{"Content-Type", "multipart/form-data; boundary=b"}, conflicts: true,
+	},
+	"short key": {path: "/orders", key: "{7}", body: `{}`, later: true},
+	"caller":    {path: "/callers", key: "key-caller", body: `{"a":1,"sentAt":5}`, headers: []string{"X-User", "u1"}, later: true},
+}
+
+// gateway starts one in front of a service that counts its effects.
+func (s *site) gateway(program string) (p *nodetest.Process, url, admin string, effects *atomic.Int64) {
+	effects = new(atomic.Int64)
+	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		n := effects.Add(1)
+		switch r.URL.Path {
+		case "/binary":
+			w.Header().Set("Content-Type", "application/octet-stream")
+			fmt.Fprint(w, "\x00\xfe", n)
+		case "/declined":
+			http.Error(w, fmt.Sprint("declined ", n), http.StatusPaymentRequired)
+		default:
+			w.Header().Set("Content-Type", "application/json")
+			w.Header().Set("Location", fmt.Sprint("/orders/", n))
+			w.WriteHeader(http.StatusCreated)
+			fmt.Fprintf(w, `{"order":%d}`, n)
+		}
+	}))
+	s.t.Cleanup(service.Close)
+	port := nodetest.FreeBlock(s.t)
+	url, admin = nodetest.Address(port), nodetest.Address(port+1)
+	p = nodetest.StartProgram(s.t, program, "gateway", "--config", s.path("gateway.toml"), "--token-file", s.path("token"),
+		"--listen", url, "--admin-listen", admin, "--upstream", service.URL, "--endpoints", s.url(s.via))
+	ready(s.t, p, "http://"+admin+"/readyz")
+	return p, "http://" + url, "http://" + admin, effects
+}
+
+// guarded sends the wanted requests through a gateway of program, and runs two commands
+// with its exec. It returns the answers, and how many of them took effect.
+func (s *site) guarded(program string, wanted func(name string) bool) (map[string]answer, int) {
+	answers := map[string]answer{}
+	gateway, url, _, effects := s.gateway(program)
+	defer gateway.Kill()
+	for name, r := range requests {
+		if !wanted(name) {
+			continue
+		}
+		if r.key != "" {
+			r.headers = append([]string{"Idempotency-Key", r.key}, r.headers...)
+		}
+		nodetest.Eventually(s.t, name+" is decided", func() bool {
+			answers[name] = send("POST", url+r.path, r.body, r.headers...)
+			return answers[name].Status != http.StatusServiceUnavailable
+		})
+	}
+	nodetest.Eventually(s.t, "the gateway has recorded all answers", func() bool {
+		pending := func(ns string) int {
+			return len(s.call("GET", "namespaces/"+ns+"/records?status=pending", "")["records"].([]any))
+		}
+		return pending("web")+pending("callers") == 0
+	})
+	s.write("runs", "")
+	for _, code := range []string{"0", "3"} {
+		p := nodetest.StartProgram(s.t, "env", "RUNS="+s.path("runs"), "ONCED_TOKEN="+adminToken, program,
+			"exec", "--endpoints", s.url(s.via), "--key", "key-exec-"+code, "--", "sh", "-c", `echo >>"$RUNS"; printf 'report %s \377' $$; exit `+code)
+		exit := p.Exit()
+		answers["exec "+code] = answer{Status: exit, Body: []byte(p.Stdout.String())}
+	}
+	return answers, int(effects.Load()) + strings.Count(string(must(os.ReadFile(s.path("runs")))(s.t)), "\n")
+}
+
+func (s *site) firstCalls(program string) map[string]answer {
+	answers, effects := s.guarded(program, func(name string) bool { return !requests[name].later || !s.release.migrate })
+	if effects != len(answers) {
+		s.t.Fatalf("%d effects for %d first calls: %v", effects, len(answers), answers)
+	}
+	return answers
+}
+
+func (s *site) retries(program string, first map[string]answer) {
+	answers, effects := s.guarded(program, func(name string) bool { _, sent := first[name]; return sent })
+	if effects != 0 {
+		s.t.Errorf("%d retries ran again", effects)
+	}
+	for name, want := range first {
+		got := answers[name]
+		if s.release.migrate && requests[name].conflicts && got.Status == http.StatusUnprocessableEntity {
+			continue
+		}
+		if got.String() != want.String() {
+			s.t.Errorf("%s: the retry gets %v, the first call got %v", name, got, want)
+		}
+	}
+}
+
+// The gateway and exec, and with them the Go client, work with the other version's
+// server, and each version replays what the other recorded.
+func TestMixedVersions(t *testing.T) {
+	mixed := func(t *testing.T, r release, server, callers string) {
+		s := newSite(t, r, nodetest.FreeBlock(t)).configure()
+		s.start(server, 1, 2, 3)
+		s.makeNamespaces()
+		first := s.firstCalls(callers)
+		s.retries(callers, first)
+		if r.migrate { // only a migration gives these their new names: docs/compatibility.md
+			delete(first, "trade:")
+			delete(first, "sent:")
+			delete(first, "caller:")
+		}
+		s.retries(server, first)
+	}
+	t.Run("new server", func(t *testing.T) {
+		eachRelease(t, all, func(t *testing.T, r release) { mixed(t, r, nodetest.Onced(t), r.onced(t)) })
+	})
+	t.Run("released server", func(t *testing.T) {
+		eachRelease(t, release.rolls, func(t *testing.T, r release) { mixed(t, r, r.onced(t), nodetest.Onced(t)) })
+	})
+}

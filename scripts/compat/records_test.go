@@ -1,0 +1,187 @@
+package compat
+
+import (
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/nodetest"
+)
+
+const (
+	pay        = "namespaces/pay/"
+	payRequest = `"operation":"charge","request":{"b":[1.50,"é"],"a":1e2}`
+	payOutcome = `,"response":{"charge":"ch_1","amount":10.50,"password":"x"}`
+)
+
+func (s *site) reserve(key, attempt, more string) object {
+	return s.ask("POST", pay+"reserve", fmt.Sprintf(`{"key":%q,"attemptId":"attempt-%s-of-the-test",%s%s}`, key, attempt, payRequest, more))
+}
+
+func (s *site) settle(verb, key string, token any, more string) {
+	s.t.Helper()
+	s.call("POST", pay+verb, fmt.Sprintf(`{"key":%q,"token":%q%s}`, key, token, more))
+}
+
+func (s *site) awaitStatus(key, status string) {
+	nodetest.Eventually(s.t, key+" is "+status, func() bool { return s.call("GET", pay+"records/"+key, "")["status"] == status })
+}
+
+func (s *site) makeNamespaces() {
+	s.call("PUT", "namespaces/pay", `{"ttl":"48h","lease":"1h","maxLease":"1h","redact":true,"maxResponseBytes":2048,"maxRecords":1000}`)
+	s.call("PUT", "namespaces/web", `{"fingerprintWindow":"1h"}`)
+	s.call("PUT", "namespaces/callers", `{}`)
+}
+
+// makeRecords stores a record in every status, and whatever else the release can store.
+func (s *site) makeRecords(seen *observed) {
+	claim := func(key, more string) any {
+		grant := s.reserve(key, "1", `,"correlationId":"trace-7"`+more)
+		if grant["token"] == nil {
+			s.t.Fatalf("%s: %v", key, grant)
+		}
+		seen.Tokens[key] = grant["token"]
+		return grant["token"]
+	}
+	finish := func(verb, key, more string) { s.settle(verb, key, claim(key, ""), more) }
+	const who = `"reason":"the bank says so","actor":"operator"`
+
+	claim("key-uncertain", `,"lease":"1s"`)
+	claim("key-resolved", `,"lease":"1s"`)
+	s.settle("commit", "key-expired", claim("key-expired", `,"ttl":"1s"`), payOutcome)
+	claim("key-pending", "")
+	finish("commit", "key-committed", payOutcome)
+	finish("commit", "key-no-response", "")
+	finish("commit", "key-too-large", `,"response":"`+strings.Repeat("x ", 2000)+`"`)
+	finish("fail", "key-failed", `,"errorCode":"declined","response":{"why":"funds"}`)
+	finish("release", "key-released", "")
+	finish("release", "key-second-attempt", "")
+	seen.Tokens["key-second-attempt"] = s.reserve("key-second-attempt", "2", "")["token"]
+	s.call("POST", pay+"cancel", `{"key":"key-cancelled","reason":"withdrawn"}`)
+	s.awaitStatus("key-expired", "expired")
+	s.awaitStatus("key-resolved", "uncertain")
+	s.settle("resolve", "key-resolved", seen.Tokens["key-resolved"], `,"verdict":"committed",`+who+payOutcome)
+	s.call("POST", "sweep", `{}`)
+	s.call("PUT", "namespaces/deleted", `{}`)
+	s.call("POST", "namespaces/deleted/reserve", `{"key":"key-deleted","attemptId":"attempt-1-of-the-test"}`)
+	s.ask("DELETE", "namespaces/deleted?force=true", "")
+	if s.release.migrate {
+		return
+	}
+	finish("doubt", "key-doubted", `,"reason":"timed out"`)
+	claim("key-with-probe", `,"holder":"worker 1","probe":"https://shop.example/orders/1"`)
+	finish("commit", "key-redacted", payOutcome)
+	s.call("POST", pay+"redact", `{"key":"key-redacted",`+who+`}`)
+	s.call("PUT", "namespaces/held", `{}`)
+	s.call("POST", "namespaces/held/hold", `{`+who+`}`)
+	s.call("POST", "namespaces/held/settle", `{`+who+`,"outcomes":[{"key":"key-imported","verdict":"committed","response":1}]}`)
+	seen.Secret = s.call("POST", "tokens", `{"name":"reader","role":"read","namespaces":["pay"]}`)["secret"].(string)
+}
+
+// read returns all that the API shows of the stored data, by path.
+func (s *site) read() object {
+	shown := object{}
+	for _, entry := range s.call("GET", "audit", "")["entries"].([]any) {
+		shown[fmt.Sprint("audit/", entry.(object)["sequence"])] = entry
+	}
+	if !s.release.migrate {
+		shown["tokens"] = s.call("GET", "tokens", "")
+	}
+	for _, ns := range s.call("GET", "namespaces?consistency=strong", "")["namespaces"].([]any) {
+		path := fmt.Sprint("namespaces/", ns.(object)["name"])
+		shown[path] = ns
+		for _, record := range s.call("GET", path+"/records?consistency=strong", "")["records"].([]any) {
+			key := record.(object)["key"].(string)
+			shown[path+"/records/"+key] = s.call("GET", path+"/records/"+url.PathEscape(key), "")
+		}
+	}
+	return shown
+}
+
+// compare checks that all that the release showed is still shown, and no other record.
+func (s *site) compare(was object) {
+	s.t.Helper()
+	now := s.read()
+	for _, line := range lost("", was, now) {
+		s.t.Errorf("n%d: %s", s.via, line)
+	}
+	for path := range was {
+		delete(now, path)
+		if ns, key, ok := strings.Cut(path, "/records/"); ok && s.release.migrate {
+			delete(now, ns+"/records/"+idem.StoredKey(key, ""))
+		}
+	}
+	for path := range now {
+		if strings.HasPrefix(path, "namespaces/") {
+			s.t.Errorf("n%d: %s has appeared", s.via, path)
+		}
+	}
+}
+
+// lost lists what a JSON value had and has no more. Objects may gain members.
+func lost(path string, was, now any) (lines []string) {
+	switch was := was.(type) {
+	case object:
+		if now, ok := now.(object); ok {
+			for _, name := range slices.Sorted(maps.Keys(was)) {
+				lines = append(lines, lost(path+"/"+name, was[name], now[name])...)
+			}
+			return lines
+		}
+	case []any:
+		if now, ok := now.([]any); ok && len(now) == len(was) {
+			for i := range was {
+				lines = append(lines, lost(fmt.Sprint(path, "/", i), was[i], now[i])...)
+			}
+			return lines
+		}
+	default:
+		if was == now {
+			return nil
+		}
+	}
+	return []string{fmt.Sprintf("%s was %v, and is %v", path, was, now)}
+}
+
+// useRecords checks that outcomes replay, claims stand, and their tokens commit.
+func (s *site) useRecords(seen *observed) {
+	expect := func(key string, want any) object {
+		got := s.reserve(key, "3", "")
+		if text := fmt.Sprint(want); got["outcome"] != text && got["code"] != text {
+			s.t.Errorf("a retry of %s is not answered %s: %v", key, want, got)
+		}
+		return got
+	}
+	for _, key := range []string{"key-committed", "key-no-response", "key-too-large", "key-failed", "key-resolved"} {
+		response := seen.Shown[pay+"records/"+key].(object)["response"]
+		for _, line := range lost(key, object{"record": object{"response": response}}, expect(key, "replayed")) {
+			s.t.Error(line)
+		}
+	}
+	s.settle("commit", "key-committed", seen.Tokens["key-committed"], payOutcome) // a repeat, by the outcome's digest
+	expect("key-cancelled", idem.CodeCancelled)
+	expect("key-expired", idem.CodeKeyExpired)
+	expect("key-released", "reserved")
+	for key, code := range map[string]idem.Code{"key-pending": idem.CodeInFlight, "key-second-attempt": idem.CodeInFlight, "key-uncertain": idem.CodeUncertain} {
+		expect(key, code)
+		s.settle("commit", key, seen.Tokens[key], payOutcome)
+		expect(key, "replayed")
+	}
+	if got := s.ask("PUT", "namespaces/deleted", `{}`); got["code"] != string(idem.CodeNamespaceRetired) {
+		s.t.Errorf("a deleted namespace is made again: %v", got)
+	}
+	if s.release.migrate {
+		return
+	}
+	if got := s.ask("POST", "namespaces/held/reserve", `{"key":"key-unknown"}`); got["code"] != string(idem.CodeHeld) {
+		s.t.Errorf("the hold is gone: %v", got)
+	}
+	for ns, want := range map[string]int{"pay": 200, "web": 403} {
+		if got := send("GET", s.url(s.via)+"/v1/namespaces/"+ns, "", "Authorization", "Bearer "+seen.Secret); got.Status != want {
+			s.t.Errorf("the reader's token in %s: %v", ns, got)
+		}
+	}
+}

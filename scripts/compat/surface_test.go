@@ -1,0 +1,224 @@
+package compat
+
+import (
+	"fmt"
+	"maps"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/getkin/kin-openapi/openapi3"
+
+	"github.com/onced/onced/internal/nodetest"
+)
+
+// names is a part of the public surface.
+type names map[string]bool
+
+func matches(pattern, text string) names {
+	found := names{}
+	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
+		found[m[1]] = true
+	}
+	return found
+}
+
+func (n names) without(other names) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(n)), func(name string) bool { return other[name] })
+}
+
+// kept compares one kind of names. known shows that they were found at all.
+func kept(t *testing.T, known string, was, now names) {
+	t.Helper()
+	if !was[known] {
+		t.Errorf("%q is not among the release's %d names", known, len(was))
+	}
+	for _, name := range was.without(now) {
+		t.Errorf("gone: %s", name)
+	}
+}
+
+// commandLine adds a command with its flags and subcommands, as the help lists them.
+func (n names) commandLine(t *testing.T, program string, command ...string) names {
+	_, help, _ := strings.Cut(run(t, program, append(command, "--help")...), "Usage:\n")
+	for _, section := range strings.Split(help, "\n\n")[1:] {
+		heading, _, _ := strings.Cut(section, "\n")
+		switch {
+		case strings.HasSuffix(heading, "Flags:"):
+			for _, m := range regexp.MustCompile(`(?m)^  (?:(-\w), |    )(--[\w-]+)`).FindAllStringSubmatch(section, -1) {
+				n[strings.TrimSpace(strings.Join(append(command, m[1]), " "))] = true
+				n[strings.Join(append(command, m[2]), " ")] = true
+			}
+			n[strings.Join(command, " ")] = true
+		case heading == "Examples:", heading == "Aliases:", strings.HasPrefix(heading, " "):
+		default:
+			for sub := range matches(`(?m)^  ([a-z][\w-]*) `, section) {
+				n.commandLine(t, program, append(slices.Clone(command), sub)...)
+			}
+		}
+	}
+	return n
+}
+
+// accepts reports whether a command or flag exists, though the help may hide it.
+func accepts(program, name string) bool {
+	command, _, _ := strings.Cut(" "+name, " -")
+	usage := regexp.MustCompile(`(?m)^  ` + filepath.Base(program) + command + `( |$)`)
+	if out, _ := exec.Command(program, strings.Fields(command+" --help")...).CombinedOutput(); !usage.Match(out) {
+		return false
+	}
+	out, err := exec.Command(program, strings.Fields(command+" --help"+strings.TrimPrefix(" "+name, command))...).CombinedOutput()
+	return err == nil || strings.Contains(string(out), "needs an argument")
+}
+
+func TestCommandsAndFlags(t *testing.T) {
+	compare := func(t *testing.T, known, released, program string) {
+		was, now := names{}.commandLine(t, released), names{}.commandLine(t, program)
+		for _, name := range was.without(now) {
+			now[name] = accepts(program, name)
+		}
+		kept(t, known, was, now)
+	}
+	eachRelease(t, release.rolls, func(t *testing.T, r release) {
+		compare(t, "ns set --ttl", r.onced(t), nodetest.Onced(t))
+		folder := filepath.Dir(r.onced(t))
+		run(t, "go", "build", "-C", folder+"/source", "-buildvcs=false", "-o", folder, "./cmd/onced-chaos")
+		compare(t, "check", folder+"/onced-chaos", nodetest.Build(t, "onced-chaos", "./cmd/onced-chaos")+"/onced-chaos")
+	})
+}
+
+// inSource finds names in the Go source of a tree. Not all show in a running program.
+func inSource(t *testing.T, tree, pattern string) names {
+	args := []string{"-rhoE", "--include=*.go", "--exclude=*_test.go", "--exclude-dir=chaos", "--exclude-dir=bench", pattern}
+	for _, folder := range []string{"client", "cluster", "cmd", "gateway", "httpapi", "internal"} {
+		args = append(args, filepath.Join(tree, folder))
+	}
+	return matches(pattern, run(t, "grep", args...))
+}
+
+func TestSettings(t *testing.T) {
+	eachRelease(t, release.rolls, func(t *testing.T, r release) {
+		ofServer := func(program string) names {
+			return matches(`(?m)^([\w-]+) = `, run(t, program, "config", "show", "--data-dir", t.TempDir()))
+		}
+		kept(t, "node-id", ofServer(r.onced(t)), ofServer(nodetest.Onced(t)))
+		tree := filepath.Dir(r.onced(t)) + "/source"
+		for known, pattern := range map[string]string{"key-mode": `toml:"([a-z-]+)`, "ONCED_ENDPOINTS": `"(ONCED_[A-Z_]+)["=]`} {
+			kept(t, known, inSource(t, tree, pattern), inSource(t, "../..", pattern))
+		}
+	})
+}
+
+// api is what a caller may send and read, and what it must send.
+type api struct{ offered, demanded names }
+
+func readAPI(t *testing.T, tree string) api {
+	a := api{names{}, names{}}
+	for path, item := range must(openapi3.NewLoader().LoadFromFile(tree + "/httpapi/openapi.yaml"))(t).Paths.Map() {
+		for method, op := range item.Operations() {
+			route := method + " " + path
+			a.offered[route], a.offered[route+" as "+op.OperationID] = true, true
+			for _, p := range slices.Concat(item.Parameters, op.Parameters) {
+				a.add(route+" "+p.Value.In+" "+p.Value.Name, p.Value.Schema, true)
+				if p.Value.Required {
+					a.demanded[route+" needs "+p.Value.Name] = true
+				}
+			}
+			if op.RequestBody != nil {
+				for _, media := range op.RequestBody.Value.Content {
+					a.add(route+" body", media.Schema, true)
+				}
+			}
+			for status, res := range op.Responses.Map() {
+				a.offered[route+" "+status] = true
+				for header := range res.Value.Headers {
+					a.offered[route+" "+status+" header "+header] = true
+				}
+				for _, media := range res.Value.Content {
+					a.add(route+" "+status, media.Schema, false)
+				}
+			}
+		}
+	}
+	return a
+}
+
+func (a api) add(at string, ref *openapi3.SchemaRef, sent bool) {
+	if ref == nil {
+		return
+	}
+	s := ref.Value
+	a.offered[at] = true
+	for _, kind := range s.Type.Slice() {
+		a.offered[at+" as "+kind] = true
+	}
+	for _, value := range s.Enum {
+		a.offered[fmt.Sprint(at, " = ", value)] = true
+	}
+	for _, name := range s.Required {
+		if sent {
+			a.demanded[at+" needs "+name] = true
+		} else {
+			a.offered[at+" always has "+name] = true
+		}
+	}
+	for name, member := range s.Properties {
+		a.add(at+"."+name, member, sent)
+	}
+	for _, part := range slices.Concat(s.AllOf, s.AnyOf, s.OneOf) {
+		a.add(at, part, sent)
+	}
+	a.add(at+"[]", s.Items, sent)
+	a.add(at+".*", s.AdditionalProperties.Schema, sent)
+}
+
+// The tests of httpapi hold the server to this document.
+func TestRoutes(t *testing.T) {
+	eachRelease(t, release.rolls, func(t *testing.T, r release) {
+		was, now := readAPI(t, filepath.Dir(r.onced(t))+"/source"), readAPI(t, "../..")
+		kept(t, "POST /v1/namespaces/{ns}/reserve 201.token", was.offered, now.offered)
+		for _, demand := range now.demanded.without(was.demanded) {
+			if at, _, _ := strings.Cut(demand, " needs "); was.offered[at] {
+				t.Errorf("new: %s", demand)
+			}
+		}
+	})
+}
+
+// scrape returns the type and the labels of each metric of a cluster and a gateway.
+func scrape(t *testing.T, r release, program string) map[string]names {
+	s := newSite(t, r, nodetest.FreeBlock(t)).configure()
+	s.start(program, 1, 2, 3)
+	defer s.kill()
+	s.makeNamespaces()
+	_, url, admin, _ := s.gateway(program)
+	send("POST", url+"/orders", "{}", "Idempotency-Key", "key-json")
+	metrics := map[string]names{}
+	for _, base := range append(nodetest.Endpoints(s.port), admin) {
+		page := send("GET", base+"/metrics", "", "Authorization", "Bearer "+adminToken)
+		for _, m := range regexp.MustCompile(`(?m)^# TYPE (onced_\w+) (\w+)\n(.*)`).FindAllStringSubmatch(string(page.Body), -1) {
+			metrics[m[1]] = matches(`[{,](\w+=)"`, m[3])
+			metrics[m[1]][m[2]] = true
+		}
+	}
+	if !metrics["onced_request_duration_seconds"]["histogram"] {
+		t.Fatalf("the metrics were not read: %v", metrics)
+	}
+	return metrics
+}
+
+func TestMetrics(t *testing.T) {
+	eachRelease(t, release.rolls, func(t *testing.T, r release) {
+		const pattern = `"(onced_[a-z_]*[a-z])"`
+		kept(t, "onced_request_duration_seconds", inSource(t, filepath.Dir(r.onced(t))+"/source", pattern), inSource(t, "../..", pattern))
+		was := scrape(t, r, r.onced(t))
+		for name, now := range scrape(t, r, nodetest.Onced(t)) {
+			if gone := was[name].without(now); len(gone) > 0 {
+				t.Errorf("gone from %s: %v", name, gone)
+			}
+		}
+	})
+}

@@ -1,0 +1,96 @@
+#!/usr/bin/env bash
+# Installs the last commit outside the checkout, in each way that users can. Each
+# installation must have the licence, and must run a guarded call once when asked twice.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+. scripts/compat/lib.sh
+
+module=github.com/onced/onced
+url=file://$work/onced.git
+commit=$(git rev-parse HEAD)
+git clone --quiet --bare . "$work/onced.git"
+git -C "$work/onced.git" update-ref refs/heads/main "$commit"
+git -C "$work/onced.git" symbolic-ref HEAD refs/heads/main
+git clone --quiet "$url" "$work/clone"
+python3 -m venv "$work/pip"
+unset PYTHONPATH NODE_PATH
+export PIP_DISABLE_PIP_VERSION_CHECK=1 npm_config_audit=false npm_config_fund=false npm_config_update_notifier=false
+
+# once COMMAND...: the command guards $KEY. Its work prints "ran", and the result is
+# "charged".
+once() {
+	export KEY=install-${PWD##*.}
+	{ "$@" && "$@"; } >said
+	printf '%s\n' ran charged charged | diff - said
+}
+
+licensed() { cmp "$root/LICENSE" "$(find "$@" -name LICENSE -print -quit)"; }
+
+charge_by_exec() {
+	: >effects
+	"$1" exec --key "$KEY" -- sh -c 'echo ran >effects; echo charged' >result
+	cat effects result
+}
+
+archive() {
+	licensed "$work/archive"
+	once charge_by_exec "$work/archive/onced"
+}
+
+# Git fetches the module from our URL, and from no network.
+go_from_git() {
+	GOPRIVATE=github.com/onced GIT_ALLOW_PROTOCOL=file \
+		GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0="url.$url.insteadOf" GIT_CONFIG_VALUE_0=https://$module go "$@"
+}
+
+go_binary() {
+	GOBIN=$PWD go_from_git install "$module/cmd/onced@$commit"
+	once charge_by_exec ./onced
+}
+
+go_client() {
+	cp "$root/scripts/compat/testdata/charge.go" .
+	go mod init shop
+	go_from_git get "$module/client@$commit"
+	licensed "$(go_from_git list -m -f '{{.Dir}}' $module)" -maxdepth 1
+	go_from_git build
+	once ./shop
+}
+
+pip_install() {
+	python3 -m venv --without-pip env
+	"$work/pip/bin/pip" --python env/bin/python install "$1"
+	licensed env/lib/*/site-packages/onced-*.dist-info
+	cp "$root/scripts/compat/testdata/charge.py" .
+	once env/bin/python charge.py
+}
+
+wheel() {
+	"$work/pip/bin/pip" wheel --no-deps "$work/clone/clients/python"
+	pip_install ./*.whl
+}
+
+npm_install() {
+	echo '{"private": true}' >package.json
+	npm install "$1"
+	licensed node_modules/onced
+	cp "$root/scripts/compat/testdata/charge.mjs" .
+	once node charge.mjs
+}
+
+tarball() {
+	npm pack "$work/clone/clients/typescript"
+	npm_install ./*.tgz
+}
+
+OUT=$work/archive scripts/release.sh v0.0.1-test "$(go env GOOS)/$(go env GOARCH)" >/dev/null
+tar -xzf "$work"/archive/*.tar.gz -C "$work/archive"
+serve "$work/archive/onced"
+check "release archive" archive
+check "go install from git" go_binary
+check "go get from git" go_client
+check "wheel" wheel
+check "pip from git" pip_install "git+$url#subdirectory=clients/python"
+check "npm tarball" tarball
+check "npm from git" npm_install "git+$url"
+exit "$failed"
