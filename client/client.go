@@ -7,6 +7,7 @@ import (
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
+	"github.com/onced/onced/internal/warn"
 )
 
 // Client calls a cluster. It is safe for concurrent use. Create one and reuse it,
@@ -24,6 +25,7 @@ type shared struct {
 	ownTransport  bool
 	log           *slog.Logger
 	doubts        doubtAges
+	warned        warn.Once // of values
 }
 
 // New returns a Client with the given options. It does not use the network, so an

@@ -5,10 +5,8 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"time"
-
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/idem"
 )
@@ -207,7 +205,7 @@ func do[T any](ctx context.Context, c *Client, call Call, run func(ctx context.C
 	}
 	if res.Outcome == Replayed {
 		out.Replayed, out.Record = true, res.Record
-		return out, replay(res.Record, &out.Value)
+		return out, c.replay(res.Record, &out.Value)
 	}
 	h := newLeaseKeeper(c, res.Claim, call.Lease)
 	if err := h.begin(ctx); err != nil {
@@ -235,7 +233,7 @@ func do[T any](ctx context.Context, c *Client, call Call, run func(ctx context.C
 	out.Value, err = run(runCtx, a)
 	h.stop()
 	out.LeaseLost = h.lostCause()
-	out.Record, err = h.settle(ctx, a, out.Value, meaning(err, a, out.LeaseLost))
+	out.Record, err = h.settle(ctx, a, &out.Value, meaning(err, a, out.LeaseLost))
 	ended = true
 	if doubt, ok := err.(*UncertainError); ok && call.Probe != nil {
 		out.Record, err = c.afterDoubt(ctx, &call, a.Number, doubt, &out.Value)
@@ -353,14 +351,14 @@ func meaning(err error, a Attempt, lost error) error {
 // settle records the result of the run with the token of its claim, even after the
 // lease has ended: the effect has happened (docs/SEMANTICS.md, section 4). Without a
 // value, NotStarted or Failed, the result is uncertain.
-func (h *leaseKeeper) settle(ctx context.Context, a Attempt, v any, outcome error) (*idem.Record, error) {
+func (h *leaseKeeper) settle(ctx context.Context, a Attempt, p any, outcome error) (*idem.Record, error) {
 	settle, cancel := h.settleContext(ctx)
 	defer cancel()
 	var s *Settlement
 	var err error
 	switch o := outcome.(type) {
 	case nil:
-		s, err = h.commit(settle, v)
+		s, err = h.commit(settle, p)
 	case *NotStartedError:
 		mark, _ := classify(o.Err)
 		s, err = h.c.Release(settle, ReleaseRequest{Key: a.Key, Token: a.Token, Reason: "not started", Unbound: mark.unbound})
@@ -382,19 +380,23 @@ func (h *leaseKeeper) settle(ctx context.Context, a Attempt, v any, outcome erro
 	if s == nil {
 		return nil, outcome
 	}
+	h.c.warnRedacted("replays of a result will lack what was taken for secrets", s.Record)
 	if failed, ok := outcome.(*FailedError); ok {
 		failed.Response = s.Record.Response
 	}
 	return s.Record, outcome
 }
 
-// commit records a value. If it cannot be encoded as JSON, or a node refuses it, the
-// value is recorded as omitted, because the effect has happened.
-func (h *leaseKeeper) commit(ctx context.Context, v any) (*Settlement, error) {
+// commit records the value that p points to. If it cannot be encoded as JSON, or a node
+// refuses it, it is recorded as omitted, because the effect has happened.
+func (h *leaseKeeper) commit(ctx context.Context, p any) (*Settlement, error) {
 	req := CommitRequest{Key: h.claim.Key, Token: h.claim.Token, TTL: h.outcomeTTL()}
-	if b, err := json.Marshal(v, encoding); err == nil {
-		req.Response = jsontext.Value(b)
+	if b := h.c.encodeResult(p); b != nil {
+		req.Response = b
 		s, err := h.c.Commit(ctx, req)
+		if errors.Is(err, ErrInvalid) || err == nil && s.Record.ResponseOmitted {
+			h.c.warnOnce("the cluster does not keep a result, so retries get ErrReplay: it is larger than the namespace's maxResponseBytes, or refused", "type", fmt.Sprintf("%T", p)[1:], "bytes", len(b), "refusal", err)
+		}
 		if !errors.Is(err, ErrInvalid) {
 			return s, err
 		}
@@ -405,7 +407,7 @@ func (h *leaseKeeper) commit(ctx context.Context, v any) (*Settlement, error) {
 
 func (h *leaseKeeper) fail(ctx context.Context, o *FailedError) (*Settlement, error) {
 	_, marked := classify(o.Err)
-	req := FailRequest{Key: h.claim.Key, Token: h.claim.Token, ErrorCode: o.Code, Response: marked.response, TTL: h.outcomeTTL()}
+	req := FailRequest{Key: h.claim.Key, Token: h.claim.Token, ErrorCode: o.Code, Response: failureResponse(marked.response), TTL: h.outcomeTTL()}
 	req.AllAttempts = marked.allAttempts && h.claim.EffectID != ""
 	s, err := h.c.Fail(ctx, req)
 	if marked.response != nil && errors.Is(err, ErrInvalid) {
@@ -413,18 +415,4 @@ func (h *leaseKeeper) fail(ctx context.Context, o *FailedError) (*Settlement, er
 		return h.c.Fail(ctx, req)
 	}
 	return s, err
-}
-
-// replay decodes a recorded outcome into v.
-func replay(rec *idem.Record, v any) error {
-	if rec.Status == "failed" {
-		return &FailedError{Key: rec.Key, Code: rec.ErrorCode, Replayed: true, Response: rec.Response}
-	}
-	if rec.ResponseOmitted || rec.Response == nil {
-		return &replayError{rec.Key, errors.New("it was recorded without its response")}
-	}
-	if err := json.Unmarshal(rec.Response, v, decoding); err != nil {
-		return &replayError{rec.Key, err}
-	}
-	return nil
 }

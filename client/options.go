@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"net"
@@ -10,6 +11,7 @@ import (
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/pki"
+	"github.com/onced/onced/internal/warn"
 )
 
 // The defaults of a Client.
@@ -34,6 +36,7 @@ type config struct {
 	settleTimeout time.Duration
 	ownTransport  bool
 	certificates  pki.Files
+	environment   bool
 }
 
 // Option configures a Client. New returns an error if an option is invalid.
@@ -157,8 +160,9 @@ func WithoutDiscovery() Option {
 	}
 }
 
-// WithLogger sets the logger for failovers, lost leases and unguarded runs. By default
-// nothing is logged. Keys and tokens of callers are never logged.
+// WithLogger sets the logger for failovers, lost leases, unguarded runs and values that
+// JSON does not keep. By default each warning goes once to the default logger of slog.
+// Keys and tokens of callers are never logged.
 func WithLogger(l *slog.Logger) Option {
 	return func(c *config) error {
 		if l != nil {
@@ -182,8 +186,8 @@ func newConfig(opts []Option) (*config, error) {
 	c := &config{
 		namespace: DefaultNamespace, holder: thisProgram(), settleTimeout: DefaultSettleTimeout, ownTransport: true,
 		Config: apicall.Config{
-			Token: &apicall.Token{}, Budget: DefaultBudget, TryTimeout: DefaultTryTimeout, FirstPause: 50 * time.Millisecond,
-			LongestPause: 2 * time.Second, Discover: true, Log: slog.New(slog.DiscardHandler), ShowSpan: showSpan,
+			Budget: DefaultBudget, TryTimeout: DefaultTryTimeout, FirstPause: 50 * time.Millisecond,
+			LongestPause: 2 * time.Second, Discover: true, Log: warn.Default(), ShowSpan: showSpan,
 		},
 	}
 	for _, o := range opts {
@@ -191,6 +195,12 @@ func newConfig(opts []Option) (*config, error) {
 			return nil, err
 		}
 	}
+	if c.environment {
+		if err := c.readEnvironment(); err != nil {
+			return nil, err
+		}
+	}
+	c.Token = cmp.Or(c.Token, &apicall.Token{})
 	if len(c.endpoints) == 0 {
 		c.endpoints = []string{DefaultEndpoint}
 	}

@@ -179,7 +179,7 @@ func (c *Client) afterDoubt(ctx context.Context, call *Call, attempt uint32, dou
 		c.log.Warn("a run is in doubt, and nobody could say what came of it", "cause", err)
 	case rec.Attempt != attempt: // a later attempt, perhaps by another caller
 	case rec.Status == "committed", rec.Status == "failed":
-		return rec, replay(rec, value)
+		return rec, c.replay(rec, value)
 	case rec.Status == "released":
 		return nil, &NotStartedError{doubt.Key, doubt.Err}
 	}

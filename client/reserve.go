@@ -169,6 +169,9 @@ func (req *ReserveRequest) wire(c *Client) (*idem.ReserveRequest, error) {
 	}
 	if req.Key != "" || req.Fingerprint == nil {
 		if err := idem.CheckKey(req.Key); err != nil {
+			if err.Code == idem.CodeKeyInvalid {
+				err.Detail += "; client.KeyOf makes a key of any id"
+			}
 			return nil, err
 		}
 		w.Key = &req.Key
@@ -192,6 +195,7 @@ func (req *ReserveRequest) wire(c *Client) (*idem.ReserveRequest, error) {
 			return nil, refused
 		}
 		w.RequestHash = digest
+		c.warnHidden(req.Request)
 	}
 	if w.AttemptID == "" {
 		w.AttemptID = rand.Text()

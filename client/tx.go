@@ -34,7 +34,13 @@ func Tx[T any](ctx context.Context, c *Client, db *sql.DB, call Call, run func(c
 		m, err := transaction{db, a.EffectID}.do(ctx, func(tx *sql.Tx) (_ any, err error) {
 			ran = true
 			first, err = run(ctx, tx)
-			return first, err
+			if err != nil {
+				return nil, err
+			}
+			if b := c.encodeResult(&first); b != nil {
+				return b, nil
+			}
+			return omitted{}, nil
 		})
 		if err != nil {
 			return nil, err
@@ -43,7 +49,7 @@ func Tx[T any](ctx context.Context, c *Client, db *sql.DB, call Call, run func(c
 	}, append(slices.Clip(opts), func(o *doOptions) { o.ownEffectID = false })...)
 	out := Outcome[T]{Value: first, Record: raw.Record, LeaseLost: raw.LeaseLost}
 	if out.Replayed = !ran && raw.Record != nil && raw.Record.Status != "released"; out.Replayed {
-		err = replay(raw.Record, &out.Value)
+		err = c.replay(raw.Record, &out.Value)
 	}
 	return out, err
 }
@@ -142,7 +148,7 @@ func (t transaction) work(ctx context.Context, tx *sql.Tx, run func(*sql.Tx) (an
 	m := &marker{Verdict: "committed"}
 	v, err := run(tx)
 	if _, failed := classify(err); failed != nil {
-		m, v = &marker{Verdict: "failed", ErrorCode: failed.code, cause: failed.err}, failed.response
+		m, v = &marker{Verdict: "failed", ErrorCode: failed.code, cause: failed.err}, failureResponse(failed.response)
 		_, err = tx.ExecContext(ctx, "ROLLBACK TO SAVEPOINT onced_effect")
 	}
 	if err != nil {

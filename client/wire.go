@@ -21,10 +21,6 @@ import (
 // format, and a value must not remain unrecorded because of that.
 var encoding = json.JoinOptions(jsontext.PreserveRawStrings(true), json.Deterministic(true), jsonv1.FormatDurationAsNano(true))
 
-// decoding are the options for callers' values. Unknown members are ignored, because a
-// newer program may have written them.
-var decoding = jsonv1.FormatDurationAsNano(true)
-
 // value encodes v as JSON. It returns nil for nil, and a jsontext.Value as it is.
 func value(field string, v any) (jsontext.Value, error) {
 	switch v := v.(type) {

@@ -46,7 +46,9 @@ func TestExamples(t *testing.T) {
 		t.Parallel()
 		once := filepath.Join(built, "once")
 		run := func(args ...string) string {
-			out, err := exec.Command(once, append([]string{"-endpoints", endpoint}, args...)...).CombinedOutput()
+			cmd := exec.Command(once, args...)
+			cmd.Env = []string{"ONCED_ENDPOINTS=" + endpoint}
+			out, err := cmd.CombinedOutput()
 			if err != nil {
 				t.Fatalf("%v: %s", err, out)
 			}

@@ -18,5 +18,8 @@ func Nightly(ctx context.Context, c *client.Client, night time.Time, job func(co
 		Wait:      time.Hour,       // longer than the job takes
 	}
 	out, err := client.Do(ctx, c, call, func(ctx context.Context, _ client.Attempt) (string, error) { return job(ctx) })
+	if after(err) == done {
+		return out.Value, nil // the report is empty if it was not kept
+	}
 	return out.Value, err
 }

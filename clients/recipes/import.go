@@ -2,7 +2,6 @@ package recipes
 
 import (
 	"context"
-	"errors"
 
 	"github.com/onced/onced/client"
 )
@@ -14,15 +13,20 @@ type Row struct {
 }
 
 // Import books each row of a file once. It can be started again after a crash: rows
-// that are booked are skipped. It returns the uncertain rows, and does not repeat them.
+// that are booked are skipped. It returns the rows that need a person: uncertain ones,
+// and those that have no id or have changed. After an error, start it again.
 func Import(ctx context.Context, c *client.Client, file string, rows []Row, book func(context.Context, Row) error) (doubtful []Row, err error) {
 	for _, row := range rows {
-		_, err := client.Do(ctx, c, client.Call{Key: file + ":" + row.ID, Operation: "book", Request: row}, func(ctx context.Context, _ client.Attempt) (bool, error) {
-			return true, book(ctx, row)
-		})
-		if errors.Is(err, client.ErrUncertain) {
+		key, err := client.KeyOf(file, row.ID)
+		if err == nil {
+			_, err = client.Do(ctx, c, client.Call{Key: key, Operation: "book", Request: row}, func(ctx context.Context, _ client.Attempt) (bool, error) {
+				return true, book(ctx, row)
+			})
+		}
+		switch after(err) {
+		case person:
 			doubtful = append(doubtful, row)
-		} else if err != nil && !errors.Is(err, client.ErrFailed) {
+		case again:
 			return doubtful, err
 		}
 	}

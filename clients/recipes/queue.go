@@ -2,7 +2,7 @@ package recipes
 
 import (
 	"context"
-	"errors"
+	"unicode/utf8"
 
 	"github.com/onced/onced/client"
 )
@@ -18,15 +18,19 @@ type Message struct {
 // acknowledge it. An uncertain message goes to people, because it must not be handled
 // again.
 func Consume(ctx context.Context, c *client.Client, m Message, handle func(context.Context, string) error, toPeople func(Message, error)) (ack bool) {
-	_, err := client.Do(ctx, c, client.Call{Key: "message:" + m.ID, Operation: "handle", Request: m}, func(ctx context.Context, _ client.Attempt) (bool, error) {
-		return true, handle(ctx, m.Body)
-	})
-	switch {
-	case err == nil:
-		return true
-	case errors.Is(err, client.ErrInFlight), errors.Is(err, client.ErrNotStarted), errors.Is(err, client.ErrUnavailable):
-		return false // it will be delivered again
+	key, err := client.KeyOf("message", m.ID)
+	if err == nil {
+		call := client.Call{Key: key, Operation: "handle", Request: m}
+		if !utf8.ValidString(m.Body) {
+			call.Request = []byte(m.Body)
+		}
+		_, err = client.Do(ctx, c, call, func(ctx context.Context, _ client.Attempt) (bool, error) { return true, handle(ctx, m.Body) })
 	}
-	toPeople(m, err)
+	switch after(err) {
+	case again:
+		return false // it will be delivered again
+	case failed, person:
+		toPeople(m, err)
+	}
 	return true
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"log/slog"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -113,6 +114,7 @@ func (a *app) exec(ctx context.Context, o execOptions, args []string) error {
 		list = defaultEndpoint
 	}
 	c, err := client.New(append(o.trust.options(a), client.WithEndpoints(cmdline.List(list)...), client.WithNamespace(o.namespace),
+		client.WithLogger(slog.New(slog.DiscardHandler)),
 		a.clientToken(o.tokenFile), client.WithBudget(o.timeout), client.WithSettleTimeout(execSettle))...)
 	if err != nil {
 		return usagef("%v", err)

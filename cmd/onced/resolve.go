@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"strconv"
@@ -447,6 +448,7 @@ func (a *app) resolveByProbe(ctx context.Context, api *apiClient, c called, p pr
 		question.Header = gatewayserver.HeaderFile(p.headerFile).Header
 	}
 	cl, err := client.New(append(api.trust.options(a), client.WithEndpoints(endpoints...), client.WithNamespace(c.namespace), client.WithoutDiscovery(),
+		client.WithLogger(slog.New(slog.DiscardHandler)),
 		a.clientToken(api.tokenFile), client.WithBudget(api.timeout))...)
 	if err != nil {
 		return usagef("%v", err)

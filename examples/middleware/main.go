@@ -28,12 +28,16 @@ import (
 )
 
 func main() {
-	endpoints := flag.String("endpoints", client.DefaultEndpoint, "nodes of the cluster, comma-separated")
+	endpoints := flag.String("endpoints", "", "nodes of the cluster, comma-separated (default $ONCED_ENDPOINTS)")
 	listen := flag.String("listen", "127.0.0.1:8080", "address to serve on")
 	plain := flag.Bool("plain", false, "serve without the middleware")
 	flag.Parse()
 
-	c, err := client.New(client.WithEndpoints(strings.Split(*endpoints, ",")...))
+	options := []client.Option{client.WithEnvironment()}
+	if *endpoints != "" {
+		options = append(options, client.WithEndpoints(strings.Split(*endpoints, ",")...))
+	}
+	c, err := client.New(options...)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -61,13 +65,16 @@ func main() {
 		server.Handler = mux
 	}
 	stop, _ := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	drained := make(chan struct{})
 	go func() {
+		defer close(drained)
 		<-stop.Done()
 		_ = server.Shutdown(context.Background())
 	}()
 	if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 		log.Fatal(err)
 	}
+	<-drained
 	// Wait until every answer that has been sent is also recorded.
 	late, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()

@@ -36,12 +36,16 @@ func charge(_ context.Context, o order) (receipt, error) {
 }
 
 func main() {
-	endpoints := flag.String("endpoints", client.DefaultEndpoint, "nodes of the cluster, comma-separated")
+	endpoints := flag.String("endpoints", "", "nodes of the cluster, comma-separated (default $ONCED_ENDPOINTS)")
 	key := flag.String("key", "order-0001", "names the order")
 	amount := flag.Int("amount", 10, "what to charge")
 	flag.Parse()
 
-	c, err := client.New(client.WithEndpoints(strings.Split(*endpoints, ",")...))
+	options := []client.Option{client.WithEnvironment()}
+	if *endpoints != "" {
+		options = append(options, client.WithEndpoints(strings.Split(*endpoints, ",")...))
+	}
+	c, err := client.New(options...)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -56,9 +60,9 @@ func main() {
 		fmt.Printf("%s replayed=%t\n", out.Value.ChargeID, out.Replayed)
 	case errors.As(err, &failed):
 		fmt.Printf("declined: %s replayed=%t\n", failed.Code, failed.Replayed)
-	case errors.Is(err, client.ErrUncertain):
+	case errors.Is(err, client.ErrUncertain), errors.Is(err, client.ErrUnrecorded):
 		fmt.Println("it may have been charged: look, then onced resolve", *key)
 	default:
-		fmt.Println("not charged:", err)
+		fmt.Println("not charged by this call:", err)
 	}
 }

@@ -1,0 +1,41 @@
+package client
+
+import (
+	"fmt"
+	"os"
+	"strings"
+)
+
+// WithEnvironment takes what no other option sets from the variables that the onced
+// command reads: ONCED_ENDPOINTS (comma-separated), ONCED_TOKEN or ONCED_TOKEN_FILE,
+// ONCED_CA_FILE and ONCED_CLIENT_CERT. An empty variable counts as unset.
+func WithEnvironment() Option {
+	return func(c *config) error {
+		c.environment = true
+		return nil
+	}
+}
+
+// readEnvironment fills in what the options have left open.
+func (c *config) readEnvironment() error {
+	if len(c.endpoints) == 0 {
+		c.endpoints = strings.Fields(strings.ReplaceAll(os.Getenv("ONCED_ENDPOINTS"), ",", " "))
+	}
+	for _, v := range []struct {
+		name   string
+		open   bool
+		option func(string) Option
+	}{
+		{"ONCED_TOKEN", c.Token == nil, WithToken},
+		{"ONCED_TOKEN_FILE", c.Token == nil && os.Getenv("ONCED_TOKEN") == "", WithTokenFile},
+		{"ONCED_CA_FILE", c.ownTransport && c.certificates.CA == "", WithCAFile},
+		{"ONCED_CLIENT_CERT", c.ownTransport && c.certificates.Cert == "", WithClientCertificate},
+	} {
+		if text := strings.TrimSpace(os.Getenv(v.name)); v.open && text != "" {
+			if err := v.option(text)(c); err != nil {
+				return fmt.Errorf("%s: %w", v.name, err)
+			}
+		}
+	}
+	return nil
+}

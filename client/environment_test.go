@@ -1,0 +1,48 @@
+package client_test
+
+import (
+	"encoding/pem"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/oncedtest"
+)
+
+func TestWithEnvironment(t *testing.T) {
+	cluster, shown := oncedtest.New(t), make(chan string, 1)
+	node := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		shown <- r.Header.Get("Authorization")
+		r.Header.Del("Authorization")
+		cluster.ServeHTTP(w, r)
+	}))
+	defer node.Close()
+	ca := filepath.Join(t.TempDir(), "ca.crt")
+	if err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: node.Certificate().Raw}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for name, v := range map[string]string{"ENDPOINTS": " " + node.URL + ", ", "TOKEN": "of-the-variable\r\n", "CA_FILE": ca, "TOKEN_FILE": "", "CLIENT_CERT": ""} {
+		t.Setenv("ONCED_"+name, v)
+	}
+	for want, opts := range map[string][]client.Option{"of-the-variable": nil, "own": {client.WithToken("own")}} {
+		c, err := client.New(append(opts, client.WithEnvironment(), client.WithoutDiscovery())...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if _, err := c.GetNamespace(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if got := <-shown; got != "Bearer "+want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+	t.Setenv("ONCED_TOKEN", "two\nlines")
+	if _, err := client.New(client.WithEnvironment()); err == nil || !strings.Contains(err.Error(), "ONCED_TOKEN") {
+		t.Errorf("%v", err)
+	}
+}

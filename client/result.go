@@ -1,0 +1,169 @@
+package client
+
+import (
+	"bytes"
+	"cmp"
+	stdjson "encoding/json"
+	"errors"
+	"reflect"
+	"strconv"
+	"strings"
+
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+	jsonv1 "github.com/go-json-experiment/json/v1"
+
+	"github.com/onced/onced/idem"
+)
+
+var keepNil = json.JoinOptions(encoding, json.FormatNilSliceAsNull(true), json.FormatNilMapAsNull(true))
+
+// writers are the ways to write a result. The first is the usual one. The others are for
+// values that it refuses or changes, and that encoding/json keeps.
+var writers = []func(any) ([]byte, error){
+	func(v any) ([]byte, error) { return json.Marshal(v, encoding) },
+	func(v any) ([]byte, error) { return json.Marshal(v, keepNil) },
+	func(v any) ([]byte, error) {
+		return json.Marshal(v, keepNil, jsonv1.OmitEmptyWithLegacySemantics(true))
+	},
+	stdjson.Marshal,
+}
+
+// encodeResult writes the value that p points to in the form that is read back best. It
+// returns nil if there is none, and warns if a replay will differ.
+func (c *Client) encodeResult(p any) jsontext.Value {
+	v := reflect.ValueOf(p).Elem()
+	switch raw := v.Interface().(type) {
+	case omitted:
+		return nil
+	case jsontext.Value:
+		b, _ := writers[0](raw)
+		if !jsontext.Value(b).IsValid() {
+			return nil
+		}
+		return b
+	}
+	var best []byte
+	var least losses
+	var refused error
+	for _, write := range writers {
+		b, err := write(p)
+		if err != nil {
+			refused = cmp.Or(refused, err)
+			continue
+		}
+		if bytes.Equal(b, best) {
+			continue
+		}
+		lost := lossesOf(v, b)
+		if refused != nil && string(b) == "{}" && lost.first != "" {
+			continue // ErrReplay is better than a value of which nothing is left
+		}
+		if best == nil || lost.count < least.count {
+			best, least = b, lost
+		}
+		if least.count == 0 {
+			break
+		}
+	}
+	switch name := v.Type().String(); {
+	case best == nil:
+		c.warnOnce("a result cannot be written as JSON, so retries get ErrReplay", "type", name, "cause", refused)
+	case least.first != "":
+		c.warnOnce("a replay will differ from the first result: return a type that JSON keeps, or give it MarshalJSON and UnmarshalJSON", "type", name, "difference", least.first)
+	}
+	return escapeTags(best)
+}
+
+// failureResponse returns the response of FailedWith in a form that can be sent, if it
+// has one. It is replayed as JSON, so there is no type to read it back into.
+func failureResponse(v any) any {
+	if _, err := value("Response", v); err != nil {
+		if b, err := stdjson.Marshal(v); err == nil && string(b) != "{}" {
+			return jsontext.Value(b)
+		}
+	}
+	return v
+}
+
+var (
+	decoding = json.JoinOptions(jsonv1.FormatDurationAsNano(true), json.WithUnmarshalers(json.UnmarshalFromFunc(exactNumber)))
+	anyCase  = json.JoinOptions(decoding, json.MatchCaseInsensitiveNames(true), jsonv1.MatchCaseSensitiveDelimiter(true))
+)
+
+// readers are the ways to read a result, the most exact first. Members that the type
+// lacks are ignored in the end, because a newer program may have written them.
+var readers = []func([]byte, any) error{
+	func(b []byte, p any) error { return json.Unmarshal(b, p, decoding, json.RejectUnknownMembers(true)) },
+	func(b []byte, p any) error { return json.Unmarshal(b, p, anyCase) },
+	stdjson.Unmarshal,
+	func(b []byte, p any) error { return json.Unmarshal(b, p, decoding) },
+}
+
+func decodeResult(b []byte, t reflect.Type) (v reflect.Value, err error) {
+	for _, read := range readers {
+		v = reflect.New(t)
+		if err = read(b, v.Interface()); err == nil {
+			break
+		}
+	}
+	return v.Elem(), err
+}
+
+// exactNumber reads a number into an any. It is a float64 unless that would change the
+// digits of a whole number, such as an id.
+func exactNumber(dec *jsontext.Decoder, p *any) error {
+	if dec.PeekKind() != '0' || *p != nil {
+		return errors.ErrUnsupported
+	}
+	raw, err := dec.ReadValue()
+	if err != nil {
+		return err
+	}
+	text := string(raw)
+	f, err := strconv.ParseFloat(text, 64)
+	if err == nil && (strings.ContainsAny(text, ".eE") || text == strconv.FormatFloat(f, 'f', -1, 64) || text == strconv.FormatFloat(f, 'f', 0, 64)) {
+		*p = f
+	} else if n, err := strconv.ParseInt(text, 10, 64); err == nil {
+		*p = n
+	} else if n, err := strconv.ParseUint(text, 10, 64); err == nil {
+		*p = n
+	} else {
+		*p = stdjson.Number(text)
+	}
+	return nil
+}
+
+// replay decodes a recorded outcome into what p points to.
+func (c *Client) replay(rec *idem.Record, p any) error {
+	c.warnRedacted("a replayed result lacks what was taken for secrets", rec)
+	if rec.Status == "failed" {
+		return &FailedError{Key: rec.Key, Code: rec.ErrorCode, Replayed: true, Response: rec.Response}
+	}
+	if rec.ResponseOmitted || rec.Response == nil {
+		return &replayError{rec.Key, errors.New("it was recorded without its response")}
+	}
+	if raw, ok := p.(*jsontext.Value); ok {
+		*raw = rec.Response.Clone()
+		return nil
+	}
+	v, err := decodeResult(unescapeTags(rec.Response), reflect.TypeOf(p).Elem())
+	if err != nil {
+		return &replayError{rec.Key, err}
+	}
+	reflect.ValueOf(p).Elem().Set(v)
+	return nil
+}
+
+func (c *Client) warnRedacted(message string, rec *idem.Record) {
+	if len(rec.Redacted) > 0 {
+		c.warnOnce(message, "operation", rec.Operation, "redacted", rec.Redacted, "setting", "onced ns set "+c.namespace+" --redact false")
+	}
+}
+
+// warnOnce logs a warning once for each value of its first attribute.
+func (c *Client) warnOnce(message, name, value string, more ...any) {
+	if c.warned.First(message, c.namespace, value) {
+		c.log.Warn(message, append([]any{name, value}, more...)...)
+	}
+}

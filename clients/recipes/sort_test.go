@@ -1,0 +1,50 @@
+package recipes
+
+import (
+	"context"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/oncedtest"
+)
+
+func TestAfter(t *testing.T) {
+	for want, errs := range map[next][]error{
+		done:   {nil, client.ErrReplay, &idem.Error{Code: idem.CodeKeyExpired, Verdict: "committed"}, &idem.Error{Code: idem.CodeDuplicate, Record: &idem.Record{Status: "committed"}}},
+		failed: {&client.FailedError{}, &idem.Error{Code: idem.CodeKeyExpired, Verdict: "failed"}},
+		person: {client.ErrExpired, client.ErrUncertain, client.ErrConflict, &client.UncertainError{Err: client.ErrReplay}, &client.UnrecordedError{Err: client.ErrUnavailable}},
+		again:  {client.ErrQuota, client.ErrHeld, client.ErrUnauthorized, context.Canceled, &idem.Error{Code: "new"}, &client.NotStartedError{Err: client.ErrUncertain}},
+	} {
+		for _, err := range errs {
+			if got := after(err); got != want {
+				t.Errorf("%v: %d, want %d", err, got, want)
+			}
+		}
+	}
+}
+
+// Ids and bodies as they come, also after the outcomes have expired.
+func TestOrdinaryInputs(t *testing.T) {
+	cluster, runs := oncedtest.New(t), 0
+	c := cluster.Client()
+	for range 2 {
+		for _, id := range []string{"7", "<ann@shop.example>", "größe 1/2", strings.Repeat("x", 300)} {
+			ack := Consume(t.Context(), c, Message{id, "\xff"}, func(context.Context, string) error { runs++; return nil }, func(_ Message, err error) { t.Error(err) })
+			doubtful, err := Import(t.Context(), c, "June 2026.csv", []Row{{"", 1}, {id, 1}}, func(context.Context, Row) error { runs++; return nil })
+			w, r := httptest.NewRecorder(), httptest.NewRequest("POST", "/", strings.NewReader("\xff"))
+			r.Header.Set("Webhook-Id", id)
+			Webhook(c, func([]byte) error { runs++; return nil }).ServeHTTP(w, r)
+			if !ack || len(doubtful) != 1 || err != nil || w.Code != 204 {
+				t.Errorf("%s: %t, %v, %v, %d", id, ack, doubtful, err, w.Code)
+			}
+		}
+		cluster.Advance(25 * time.Hour)
+	}
+	if runs != 12 {
+		t.Errorf("%d runs", runs)
+	}
+}
