@@ -1,4 +1,5 @@
-import { Client, Failed, Uncertain } from "onced";
+import { Client } from "onced";
+import { outcomeOf } from "./outcome.js";
 
 export interface Row {
   id: string;
@@ -7,7 +8,7 @@ export interface Row {
 
 /**
  * Books each row of a file once. It can be started again after a crash: rows that are booked
- * are skipped. It returns the uncertain rows, and does not repeat them.
+ * are skipped. It returns the rows that a person must look at, and does not repeat them.
  */
 export async function importRows(client: Client, file: string, rows: Row[], book: (row: Row) => Promise<void>): Promise<Row[]> {
   const once = client.wrap(book, { key: (row) => `${file}:${row.id}`, operation: "book" });
@@ -16,8 +17,9 @@ export async function importRows(client: Client, file: string, rows: Row[], book
     try {
       await once(row);
     } catch (e) {
-      if (e instanceof Uncertain) doubtful.push(row);
-      else if (!(e instanceof Failed)) throw e;
+      const outcome = outcomeOf(e);
+      if (outcome === "again") throw e;
+      if (outcome === "person") doubtful.push(row);
     }
   }
   return doubtful;

@@ -1,4 +1,5 @@
-import { Client, InFlight, NotStarted, Unavailable } from "onced";
+import { Client } from "onced";
+import { outcomeOf } from "./outcome.js";
 
 /** One delivery of a message. The queue delivers it again until it is acknowledged. */
 export interface Message {
@@ -16,8 +17,9 @@ export function consumer(client: Client, handle: (body: string) => Promise<void>
     try {
       await once(message);
     } catch (e) {
-      if (e instanceof InFlight || e instanceof NotStarted || e instanceof Unavailable) return false; // it will be delivered again
-      toPeople(message, e); // uncertain or failed: it must not be handled again
+      const outcome = outcomeOf(e);
+      if (outcome === "again") return false;
+      if (outcome !== "done") await toPeople(message, e); // if this throws, the message stays in the queue
     }
     return true;
   };

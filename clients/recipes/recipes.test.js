@@ -1,10 +1,12 @@
-// Tests of the recipes, with a cluster in memory.
+// Tests of the recipes, with a cluster in memory and the PostgreSQL of scripts/postgres.sh.
 import assert from "node:assert/strict";
 import test, { beforeEach } from "node:test";
-import { NotStarted } from "onced";
+import { Expired, NotStarted, Refused } from "onced";
 import { Cluster } from "onced/oncedtest";
+import pg from "pg";
 import { nightly } from "./cron.js";
 import { importRows } from "./import.js";
+import { outcomeOf } from "./outcome.js";
 import { consumer } from "./queue.js";
 import { placeOrder } from "./transaction.js";
 import { webhook } from "./webhook.js";
@@ -16,22 +18,24 @@ beforeEach(() => {
 });
 const broke = async () => { throw new Error("broke"); };
 
-test("transaction", async () => {
-  const table = new Map();
-  let row;
-  const db = {
-    insert: broke,
-    commit: async () => { table.set(row.key, row); },
-    rollback: async () => undefined,
-    find: async (key) => table.get(key),
-  };
-  await assert.rejects(placeOrder(client, db, "0001", 10), NotStarted);
-  db.insert = async (values) => { row = values; };
-  for (let i = 0; i < 2; i++) assert.equal(await placeOrder(client, db, "0001", 10), "receipt of 0001");
-  const commit = db.commit;
-  db.commit = () => commit().then(broke); // the commit is done, but its answer is lost
-  for (let i = 0; i < 2; i++) assert.equal(await placeOrder(client, db, "0002", 10), "receipt of 0002");
-  assert.equal(table.size, 2);
+test("transaction", async (t) => {
+  const pool = new pg.Pool({ connectionString: process.env.ONCED_TEST_POSTGRES ?? assert.fail("no database"), max: 1, idleTimeoutMillis: 0 });
+  t.after(() => pool.end());
+  await pool.query(`CREATE TEMP TABLE orders (id text, amount int CHECK (amount > 0), receipt text DEFAULT gen_random_uuid());
+    CREATE TEMP TABLE onced_effects (effect_id text PRIMARY KEY, outcome text)`);
+  await assert.rejects(placeOrder(client, pool, "6", 0), NotStarted);
+  const receipt = await placeOrder(client, pool, "7", 10);
+  assert.equal(await placeOrder(client, pool, "7", 10), receipt);
+  assert.deepEqual((await pool.query("SELECT receipt FROM orders")).rows, [{ receipt }]);
+});
+
+test("only work that was done counts as done", async () => {
+  const sorted = (request) => client.once({ key: "message:1", request }, () => "x".repeat(70_000)).catch(outcomeOf);
+  await sorted(1);
+  assert.deepEqual([await sorted(1), await sorted(2)], ["done", "person"]);
+  cluster.advance("25h");
+  assert.deepEqual([await sorted(1), outcomeOf(new Expired("idempotency_key_expired"))], ["done", "person"]);
+  for (const code of ["quota_exceeded", "idempotency_held", "unauthorized", "of_a_later_version"]) assert.equal(outcomeOf(new Refused(code)), "again");
 });
 
 test("queue", async () => {
@@ -49,15 +53,15 @@ test("queue", async () => {
 });
 
 test("webhook", async () => {
-  const runs = [], got = [];
+  const runs = [], got = [], people = [];
   const receive = webhook(client, async (event) => {
     runs.push(event);
     if (event === "bad") await broke();
-  });
-  for (const [id, body] of [["0001", "paid"], ["0001", "paid"], ["0002", "bad"], ["0002", "bad"]]) {
+  }, (id) => people.push(id));
+  for (const [id, body] of [["", "paid"], ["a/1", "paid"], ["a/1", "paid"], ["0002", "bad"], ["0002", "bad"]]) {
     got.push((await receive(new Request("http://shop/", { method: "POST", headers: { "Webhook-Id": id }, body }))).status);
   }
-  assert.deepEqual([got, runs], [[204, 204, 503, 503], ["paid", "bad"]]);
+  assert.deepEqual([got, runs, people], [[400, 204, 204, 503, 503], ["paid", "bad"], ["0002", "0002"]]);
 });
 
 test("cron", async () => {
@@ -75,6 +79,6 @@ test("import", async () => {
     if (id === "0003" && crash.length) throw crash.pop();
     booked.push(id);
   };
-  await assert.rejects(importRows(client, "june.csv", rows, book), NotStarted);
-  assert.deepEqual([await importRows(client, "june.csv", rows, book), booked], [[rows[1]], ["0001", "0003"]]);
+  await assert.rejects(importRows(client, "data/june 1.csv", rows, book), NotStarted);
+  assert.deepEqual([await importRows(client, "data/june 1.csv", rows, book), booked], [[rows[1]], ["0001", "0003"]]);
 });

@@ -1,5 +1,5 @@
 import { sha256 } from "./platform.js";
-const MAX_DEPTH = 64;
+export const MAX_DEPTH = 64;
 /**
  * Returns the canonical JSON of a value: RFC 8785, except that integers keep all digits. A
  * bigint is an integer. See docs/GUARANTEES.md, "Requests: what counts as the same".

@@ -1,5 +1,5 @@
 /** A string such as "250ms", "90s" or "1h30m", or a number of milliseconds. */
-export declare type Duration = string | number;
+export type Duration = string | number;
 /** Returns a duration in milliseconds. */
 export declare function ms(duration: Duration): number;
 /** Returns a duration as the API takes it. */

@@ -2,8 +2,8 @@
 export function ms(duration) {
     if (typeof duration === "number")
         return duration;
-    const units = { ms: 1, s: 1000, m: 60000, h: 3600000 };
-    const parts = [...duration.matchAll(/([\d.]+)(ms|s|m|h)/g)];
+    const units = { ms: 1, s: 1000, m: 60_000, h: 3_600_000 };
+    const parts = [...duration.matchAll(/(\d+\.?\d*|\.\d+)(ms|s|m|h)/g)];
     if (!parts.length || parts.map((part) => part[0]).join("") !== duration) {
         throw new TypeError(`${JSON.stringify(duration)} is no duration such as "250ms", "90s", "1h30m" or "24h"`);
     }

@@ -10,6 +10,8 @@ export declare class OncedError extends Error {
     constructor(code: string, message: string, options?: {
         cause?: unknown;
     });
+    /** Also recognises the errors of another copy of this package, as `require` and `import` load. */
+    static [Symbol.hasInstance](value: unknown): boolean;
 }
 /**
  * The work certainly did not start and will not. The next caller runs it. A refused connection
@@ -29,11 +31,17 @@ export declare class NotStarted extends OncedError {
  * `code` is recorded, and so is `response`, which may be any JSON.
  */
 export declare class Failed extends OncedError {
-    readonly response?: unknown;
+    readonly response?: unknown | undefined;
     /** Whether an earlier attempt has failed, and nothing ran now. */
     replayed: boolean;
-    constructor(code?: string, response?: unknown, options?: {
+    /**
+     * The failure holds for every attempt with this `effectId`, because the receiver has stored
+     * it. Without this a failure in a redrive leaves the key uncertain.
+     */
+    readonly allAttempts: boolean;
+    constructor(code?: string, response?: unknown | undefined, options?: {
         cause?: unknown;
+        allAttempts?: boolean;
     });
 }
 /**
@@ -44,8 +52,11 @@ export declare class Failed extends OncedError {
  */
 export declare class Uncertain extends OncedError {
     readonly token?: string | undefined;
+    /** With `redriveFor`: until when a retry of the call can settle the key. */
+    readonly redriveUntil?: string;
     constructor(message: string, key: string, token?: string | undefined, options?: {
         cause?: unknown;
+        redriveUntil?: string;
     });
 }
 /**
@@ -54,8 +65,8 @@ export declare class Uncertain extends OncedError {
  */
 export declare class Unrecorded extends OncedError {
     readonly token: string;
-    readonly value?: unknown;
-    constructor(message: string, key: string, token: string, value?: unknown, options?: {
+    readonly value?: unknown | undefined;
+    constructor(message: string, key: string, token: string, value?: unknown | undefined, options?: {
         cause?: unknown;
     });
 }
@@ -71,6 +82,10 @@ export interface Told {
     retryAfter?: number;
     /** What the cluster shows of the key. */
     record?: Record<string, unknown>;
+    /** The key of the record. */
+    key?: string;
+    /** With Expired: how the work had ended, if that is known. */
+    verdict?: string;
     cause?: unknown;
 }
 /** Nothing ran. `code` is the reason (docs/API.md lists them). */
@@ -79,6 +94,8 @@ export declare class Refused extends OncedError {
     applied?: "no" | "unknown";
     readonly retryAfter: number;
     readonly record?: Record<string, unknown>;
+    /** With Expired: `committed` or `failed`, if it is known how the work had ended. */
+    readonly verdict?: string;
     constructor(code: string, detail?: string, told?: Told);
 }
 /** Another call is doing the work. Call again later, or with `wait`. */
@@ -87,11 +104,16 @@ export declare class InFlight extends Refused {
 /** The key was used for another request or operation. This is a bug: do not retry. */
 export declare class Conflict extends Refused {
 }
-/** The work was done long ago, and its outcome is no longer kept. It does not run again. */
+/** The key is too old to run or to be replayed. Without a `verdict` its work may never have run. */
 export declare class Expired extends Refused {
 }
 /** No node decided in time, so nothing ran. Call again later. */
 export declare class Unavailable extends Refused {
 }
+/**
+ * Reports whether guarded code says with this error what happened to its work. An error with a
+ * key comes from another call inside it, and says nothing about the rest.
+ */
+export declare const isVerdict: (error: unknown) => error is NotStarted | Failed;
 /** Returns an error of the class for the code. */
 export declare function refused(code: string, detail?: string, told?: Told): Refused;

@@ -1,3 +1,4 @@
+const KINDS = Symbol.for("onced.errorKinds");
 /**
  * The base class of all errors of a guarded call. Guarded code throws `NotStarted` and `Failed`
  * to say what happened to its work. The call throws all of these errors.
@@ -7,6 +8,12 @@ export class OncedError extends Error {
         super(message, options);
         this.code = code;
         this.name = this.constructor.name;
+    }
+    /** Also recognises the errors of another copy of this package, as `require` and `import` load. */
+    static [Symbol.hasInstance](value) {
+        if (!Object.hasOwn(this.prototype, KINDS))
+            return Function.prototype[Symbol.hasInstance].call(this, value); // a user's subclass
+        return kindsOf(value).includes(kindsOf(this.prototype)[0]);
     }
 }
 /**
@@ -31,6 +38,7 @@ export class Failed extends OncedError {
         this.response = response;
         /** Whether an earlier attempt has failed, and nothing ran now. */
         this.replayed = false;
+        this.allAttempts = options?.allAttempts ?? false;
     }
 }
 /**
@@ -43,6 +51,7 @@ export class Uncertain extends OncedError {
     constructor(message, key, token, options) {
         super("idempotency_uncertain", message, options);
         this.token = token;
+        this.redriveUntil = options?.redriveUntil;
         this.key = key;
     }
 }
@@ -72,6 +81,8 @@ export class Refused extends OncedError {
         this.applied = told.applied;
         this.retryAfter = told.retryAfter ?? 0;
         this.record = told.record;
+        this.key = told.key;
+        this.verdict = told.verdict;
     }
 }
 /** Another call is doing the work. Call again later, or with `wait`. */
@@ -80,12 +91,21 @@ export class InFlight extends Refused {
 /** The key was used for another request or operation. This is a bug: do not retry. */
 export class Conflict extends Refused {
 }
-/** The work was done long ago, and its outcome is no longer kept. It does not run again. */
+/** The key is too old to run or to be replayed. Without a `verdict` its work may never have run. */
 export class Expired extends Refused {
 }
 /** No node decided in time, so nothing ran. Call again later. */
 export class Unavailable extends Refused {
 }
+const kindsOf = (value) => value?.[KINDS] ?? [];
+for (const [kind, { prototype }] of Object.entries({ OncedError, NotStarted, Failed, Uncertain, Unrecorded, NotReplayable, Refused, InFlight, Conflict, Expired, Unavailable })) {
+    Object.defineProperty(prototype, KINDS, { value: [kind, ...kindsOf(prototype)] });
+}
+/**
+ * Reports whether guarded code says with this error what happened to its work. An error with a
+ * key comes from another call inside it, and says nothing about the rest.
+ */
+export const isVerdict = (error) => (error instanceof NotStarted || error instanceof Failed) && !error.key;
 /** Returns an error of the class for the code. */
 export function refused(code, detail, told) {
     const classes = {

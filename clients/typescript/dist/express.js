@@ -1,115 +1,112 @@
 /**
- * The middleware for Express. Use it after the middleware that reads bodies:
+ * The middleware for Express 4 and 5. Use it after the middleware that authenticates, because a
+ * replay goes no further:
  *
  *     import { onced } from "onced";
  *     import { idempotent } from "onced/express";
  *
- *     app.use(express.json());
- *     app.post("/charges", idempotent(onced(), { caller: (request) => request.user.id }), handler);
+ *     app.post("/charges", authenticate, idempotent(onced(), { caller: (request) => request.user.id }), express.json(), handler);
  *
  * The first POST, PUT, PATCH or DELETE with an Idempotency-Key is run, and every repetition
  * gets the same answer. The answer is sent only when it is complete and recorded.
  */
-import { canonical } from "./canonical.js";
-import { Guard, headerName } from "./web.js";
+import { NotStarted } from "./errors.js";
+import { Guard } from "./guard/guard.js";
+import { Held, fieldsOf, setFields } from "./guard/held.js";
+import { headerName, withOuter } from "./guard/message.js";
+import { bodyLost, bodyOf } from "./guard/nodebody.js";
+import { nodeBuffer } from "./platform.js";
+export { attemptOf } from "./guard/run.js";
 /** Returns the middleware. The rules are those of "onced/web". */
 export function idempotent(client, rules) {
-    const guard = new Guard(client, rules);
+    const guard = new Guard(client, rules), passed = new WeakSet();
     return (request, response, next) => {
-        if (!guard.guards(request.method, request.headers["idempotency-key"] !== undefined))
+        const [path, query = ""] = request.originalUrl.split(/\?([^]*)/);
+        const head = { method: request.method, path, query, headers: rawFields(request).map(([name, value]) => [headerName(name), value]) };
+        // A key that only earlier middleware has set is refused as missing, rather than passed unguarded.
+        if (passed.has(request) || !(guard.guards(request.method, request.headers["idempotency-key"] !== undefined) || guard.covers(head)))
             return next();
-        serve(guard, request, response, next).catch(next);
+        if (rules.redriveFor !== undefined && !request.route && !request.baseUrl) {
+            return next(new TypeError("onced: redriveFor would run every handler again: use it on the routes that pass the effect id on, as in app.post(path, idempotent(...), handler)"));
+        }
+        passed.add(request); // it may be mounted on both the application and a route
+        serve(guard, head, request, response, next).catch(next);
     };
 }
-async function serve(guard, request, response, next) {
-    const held = new Held(response);
-    const served = await guard.serve(incoming(request), request, () => {
-        const answer = held.answer();
-        next();
-        return answer;
-    });
-    if ("first" in served) {
-        for (const [name, value] of served.first)
-            response.setHeader(name, value);
-        held.release();
-        return;
-    }
-    response.statusCode = served.answer.status;
-    for (const name of response.getHeaderNames())
-        if (name !== "x-powered-by")
-            response.removeHeader(name);
-    for (const [name, value] of served.answer.headers)
-        response.appendHeader ? response.appendHeader(name, value) : response.setHeader(name, value);
-    response.end(served.answer.body);
-}
-function incoming(request) {
-    const headers = [];
-    for (let i = 0; i < request.rawHeaders.length; i += 2)
-        headers.push([headerName(request.rawHeaders[i]), request.rawHeaders[i + 1]]);
-    const [path, query = ""] = request.originalUrl.split(/\?([^]*)/);
-    const what = { method: request.method, path, query, headers, body: new Uint8Array() };
-    if (!(Number(request.headers["content-length"] ?? 0) > 0 || request.headers["transfer-encoding"]))
-        return what;
-    const { body } = request;
-    if (body === undefined || (!request._body && !(body instanceof Uint8Array))) {
-        throw new TypeError("the body is not read yet: use express.json(), or what reads it, before idempotent");
-    }
-    if (body instanceof Uint8Array)
-        return { ...what, body };
-    // Bodies with the same value are the same request, because the handler sees only the value.
-    return { ...what, body: new TextEncoder().encode(typeof body === "string" ? body : canonical(body)), json: body };
-}
-/** Holds an answer back while it is written. */
-class Held {
-    constructor(response) {
-        this.response = response;
-        this.parts = [];
-        this.own = {};
-    }
-    /** Returns the answer when it is complete, before it is sent. */
-    answer() {
-        const { response, own, parts } = this;
-        for (const name of ["write", "end", "writeHead", "flushHeaders"])
-            own[name] = response[name];
-        return new Promise((resolve) => {
-            const take = (chunk, encoding) => {
-                if (chunk && typeof chunk !== "function")
-                    parts.push(typeof chunk === "string" ? toBytes(chunk, encoding) : chunk);
-            };
-            response.flushHeaders = () => undefined;
-            response.writeHead = (status, ...more) => {
-                response.statusCode = status;
-                const headers = more.find((given) => typeof given === "object") ?? {};
-                const pairs = Array.isArray(headers) ? headers.flatMap((name, i) => (i % 2 ? [] : [[name, headers[i + 1]]])) : Object.entries(headers);
-                for (const [name, value] of pairs)
-                    response.setHeader(name, value);
-                return response;
-            };
-            response.write = (chunk, encoding, done) => {
-                take(chunk, encoding);
-                (typeof encoding === "function" ? encoding : done)?.();
-                return true;
-            };
-            response.end = (chunk, encoding) => {
-                take(chunk, encoding);
-                const headers = Object.entries(response.getHeaders()).flatMap(([name, value]) => [value].flat().map((v) => [headerName(name), String(v)]));
-                resolve({ status: response.statusCode, headers, body: this.body() });
-                return response;
-            };
+async function serve(guard, head, request, response, next) {
+    const encodings = request.headers["accept-encoding"];
+    let held, served;
+    response.once("finish", () => request.resume()); // Node discards only a body that nobody has touched
+    try {
+        served = await guard.serve({ ...head, ...(await bodyOf(request, guard.maxBody)) }, request, (run) => {
+            held = new Held(response);
+            if (bodyLost(request))
+                throw new NotStarted("the caller has gone");
+            for (const [name, value] of run.changes)
+                setRequestHeader(request, name, value);
+            watch(run, held, request, response);
+            next();
+            return held.answer;
         });
     }
-    body() {
-        const all = new Uint8Array(this.parts.reduce((sum, part) => sum + part.length, 0));
-        this.parts.reduce((at, part) => (all.set(part, at), at + part.length), 0);
-        return all;
+    catch (e) {
+        if (held)
+            return held.abort();
+        served = guard.refuse(e);
     }
-    /** Sends the answer to the caller. */
-    release() {
-        Object.assign(this.response, this.own);
-        this.response.end(this.body());
-    }
+    if ("answer" in served)
+        return send(response, served.answer);
+    setRequestHeader(request, "Accept-Encoding", encodings); // for compression by outer middleware
+    held?.release(served.first);
 }
-function toBytes(text, encoding) {
-    const { Buffer } = globalThis;
-    return Buffer.from(text, typeof encoding === "string" ? encoding : "utf8");
+function send(response, { status, headers, body }) {
+    const outer = fieldsOf(response);
+    response.statusCode = status;
+    for (const [name] of outer)
+        if (name === "Content-Length" || name === "Content-Encoding")
+            response.removeHeader(name);
+    setFields(response, withOuter(outer, headers));
+    response.end(nodeBuffer()?.from(body) ?? body);
+}
+const rawFields = ({ rawHeaders }) => rawHeaders.flatMap((name, i) => (i % 2 ? [] : [[name, rawHeaders[i + 1]]]));
+function setRequestHeader(request, name, value) {
+    const { headers, headersDistinct = {} } = request, lower = name.toLowerCase();
+    request.rawHeaders = rawFields(request).filter(([other]) => other.toLowerCase() !== lower).flat();
+    delete headers[lower];
+    delete headersDistinct[lower];
+    if (value === undefined)
+        return;
+    request.rawHeaders.push(name, value);
+    headers[lower] = value;
+    headersDistinct[lower] = [value];
+}
+const listeners = new WeakMap(); // for the errors of guarded requests
+const watched = new WeakMap(); // the methods for which a route ends with noteError
+function noteError(error, request, _response, next) {
+    listeners.get(request)?.(error);
+    next(error);
+}
+/**
+ * Tells the run of a hang-up, and of errors that leave the handler. Express shows errors only to
+ * later handlers, so each route that a guarded request enters gets one that passes them on.
+ */
+function watch(run, held, request, response) {
+    if (response.destroyed)
+        run.hungUp();
+    else
+        response.once("close", () => run.hungUp());
+    listeners.set(request, (error) => (held.begun ? held.fail(error) : (run.thrown = error)));
+    let current;
+    const enter = (route) => {
+        current = route;
+        if (!route?.methods)
+            return;
+        const own = request.method.toLowerCase(), method = route.methods[own] ? own : "all", done = watched.get(route) ?? [];
+        if (done.includes(method) || (method === "all" && own === "head"))
+            return; // HEAD also enters routes of other methods
+        watched.set(route, [...done, method]);
+        route[method](noteError);
+    };
+    enter(request.route);
+    Object.defineProperty(request, "route", { configurable: true, enumerable: true, get: () => current, set: enter });
 }

@@ -1,9 +1,25 @@
-import { Cluster, Hold } from "./hold.js";
+/**
+ * Do something only once: a charge, an e-mail, a job.
+ *
+ *     import { onced } from "onced";
+ *     const client = onced("http://127.0.0.1:4747");
+ *     const receipt = await client.once({ key: `charge:${order.id}`, request: order }, () => bank.pay(order));
+ *
+ * However often this is called, and on however many machines, the bank is asked once. All
+ * callers get the same receipt. See https://github.com/onced/onced.
+ */
+import { Cluster } from "./cluster.js";
+import { Hold } from "./hold.js";
 import { Fetch } from "./platform.js";
+import { Concrete, Recorded } from "./result.js";
+import { Connection, Pool } from "./tx.js";
 import type { Attempt, Call, KeyRecord, Probe } from "./types.js";
 export { Conflict, Expired, Failed, InFlight, NotReplayable, NotStarted, OncedError, Refused, Unavailable, Uncertain, Unrecorded } from "./errors.js";
 export type { Duration } from "./duration.js";
+export { keyOf } from "./keys.js";
 export type { Fetch } from "./platform.js";
+export type { Recorded } from "./result.js";
+export type { Connection, Pool } from "./tx.js";
 export type { Attempt, Call, Finding, KeyRecord, Probe } from "./types.js";
 /** How to reach the cluster. */
 export interface Options {
@@ -43,8 +59,8 @@ export interface Options {
     fetch?: Fetch;
 }
 /** The options of Client.wrap. */
-export interface Wrapping<A extends unknown[]> extends Omit<Call, "key" | "request"> {
-    /** Returns the key of a call. */
+export interface Wrapping<A extends unknown[]> extends Omit<Call, "key" | "request" | "redriveFor"> {
+    /** Returns the key of a call: any printable text (see `keyOf`). */
     key: (...args: A) => string;
     /**
      * Returns what the caller wants done. It is not needed for a function with a single object as
@@ -66,6 +82,8 @@ export interface Resolution {
      * can still take effect.
      */
     sure?: boolean;
+    /** For a key with an `effectId`: the verdict holds for every attempt with that id. */
+    allAttempts?: boolean;
 }
 /**
  * A client of the cluster. Create one and reuse it, because it remembers which node answers.
@@ -76,14 +94,26 @@ export declare class Client {
     constructor(endpoints?: string | string[], options?: Options);
     /**
      * Calls `run` if the work of the key has not been done, otherwise returns the recorded
-     * result. The result is recorded as JSON, and every caller gets it from there, including the
-     * first.
+     * result. Every caller gets it as it is recorded (see `Recorded`). A warning says if a
+     * retry will get something else than the first caller.
      *
      * An error that `run` throws says what happened to the work: `NotStarted`, `Failed`, or any
      * other error. After any other error the outcome is not known, and the work does not run
      * again.
      */
+    once<T>(call: Call & Concrete<T>, run: (attempt: Attempt) => T | Promise<T>): Promise<Recorded<Awaited<T>>>;
     once<T>(call: Call, run: (attempt: Attempt) => T | Promise<T>): Promise<T>;
+    /**
+     * Like `once`, for work that is one PostgreSQL transaction. It commits a marker in the table
+     * `onced_effects` with the work, so that a retry settles an uncertain key without a person.
+     * `redriveFor` is 24 h by default.
+     *
+     * `run` gets a client of the pool inside the transaction. It must have no effect outside, and
+     * must not commit or roll back. If it throws, its writes are undone: `Failed` is recorded,
+     * and any other error becomes the cause of a `NotStarted`.
+     */
+    tx<C extends Connection, T>(pool: Pool<C>, call: Call & Concrete<T>, run: (db: C, attempt: Attempt) => T | Promise<T>): Promise<Recorded<Awaited<T>>>;
+    tx<C extends Connection, T>(pool: Pool<C>, call: Call, run: (db: C, attempt: Attempt) => T | Promise<T>): Promise<T>;
     /**
      * Returns a function that runs once for each key:
      *
@@ -92,11 +122,14 @@ export declare class Client {
      * The default operation is the name of the function. Set it yourself if your build shortens
      * names.
      */
+    wrap<A extends unknown[], R>(run: (...args: A) => R | Promise<R>, how: Wrapping<A> & Concrete<R>): (...args: A) => Promise<Recorded<Awaited<R>>>;
     wrap<A extends unknown[], R>(run: (...args: A) => R | Promise<R>, how: Wrapping<A>): (...args: A) => Promise<R>;
     /** Records that the work of an uncertain attempt was done. */
     commit(key: string, token: string, response?: unknown): Promise<void>;
     /** Records that the work of an uncertain attempt has failed, and must not be tried again. */
-    fail(key: string, token: string, code: string, response?: unknown): Promise<void>;
+    fail(key: string, token: string, code: string, response?: unknown, options?: {
+        allAttempts?: boolean;
+    }): Promise<void>;
     /** Records that the work of an uncertain attempt was not done, and will not be. */
     release(key: string, token: string): Promise<void>;
     /**
@@ -118,7 +151,8 @@ export declare class Client {
      */
     probe(key: string, probe: Probe): Promise<KeyRecord>;
     /**
-     * Waits for the work in the background. On an edge runtime pass the result to `waitUntil`.
+     * Waits for the work in the background, including that of middleware. Call it before the
+     * program ends.
      */
     idle(): Promise<void>;
     /** Returns what settles an attempt that has ended. */

@@ -8,12 +8,17 @@
  * However often this is called, and on however many machines, the bank is asked once. All
  * callers get the same receipt. See https://github.com/onced/onced.
  */
+import { Cluster } from "./cluster.js";
 import { Failed, NotStarted } from "./errors.js";
-import { Cluster, Hold } from "./hold.js";
+import { Hold } from "./hold.js";
+import { EMPTY_PART, keyOf } from "./keys.js";
 import { Nodes } from "./nodes.js";
 import { env, fetchWith, node, now } from "./platform.js";
 import { askOnce } from "./probe.js";
+import { checkWork, resultOf } from "./result.js";
+import { Transaction } from "./tx.js";
 export { Conflict, Expired, Failed, InFlight, NotReplayable, NotStarted, OncedError, Refused, Unavailable, Uncertain, Unrecorded } from "./errors.js";
+export { keyOf } from "./keys.js";
 /**
  * A client of the cluster. Create one and reuse it, because it remembers which node answers.
  */
@@ -26,36 +31,35 @@ export class Client {
         const caFile = options.caFile ?? env("ONCED_CA_FILE"), certificate = options.certificate ?? env("ONCED_CLIENT_CERT");
         const send = options.fetch ?? (caFile || certificate ? fetchWith(caFile, certificate) : (url, init) => fetch(url, init));
         const token = file ? tokenOf(file) : async () => text;
-        this.cluster = new Cluster(new Nodes(nodes, options.namespace ?? "default", token, Boolean(text || file), send, options.tryTimeout ?? 5000, options.discovery ?? true, options.traceparent), options.budget ?? 10000, options.settleTimeout ?? 30000);
+        this.cluster = new Cluster(new Nodes(nodes, options.namespace ?? "default", token, Boolean(text || file), send, options.tryTimeout ?? 5000, options.discovery ?? true, options.traceparent), options.budget ?? 10_000, options.settleTimeout ?? 30_000);
     }
-    /**
-     * Calls `run` if the work of the key has not been done, otherwise returns the recorded
-     * result. The result is recorded as JSON, and every caller gets it from there, including the
-     * first.
-     *
-     * An error that `run` throws says what happened to the work: `NotStarted`, `Failed`, or any
-     * other error. After any other error the outcome is not known, and the work does not run
-     * again.
-     */
     async once(call, run) {
-        return this.cluster.once(call, run);
+        checkWork(run);
+        return this.cluster.once(call, (hold) => hold.work(run));
     }
-    /**
-     * Returns a function that runs once for each key:
-     *
-     *     const charge = client.wrap(async function charge(order: Order) {...}, { key: (order) => `charge:${order.id}` });
-     *
-     * The default operation is the name of the function. Set it yourself if your build shortens
-     * names.
-     */
+    async tx(pool, call, run) {
+        checkWork(run);
+        if (typeof pool?.totalCount !== "number")
+            throw new TypeError("tx needs a Pool of node-postgres: a single client may be inside another transaction");
+        return this.cluster.once({ ...call, redriveFor: call.redriveFor ?? "24h" }, (hold) => new Transaction(pool, hold, run).settle());
+    }
     wrap(run, how) {
+        if (how.redriveFor !== undefined)
+            throw new TypeError("a wrapped function cannot read its effectId: use redriveFor with once");
         const operation = how.operation ?? run.name;
-        return async (...args) => {
+        const call = async (self, args) => {
+            checkWork(run);
             const [only] = args;
             if (!how.request && (args.length !== 1 || typeof only !== "object" || only === null)) {
                 throw new TypeError(`${operation || "the function"} does not take one object: say what its request is, as in request: (id, amount) => ({ id, amount })`);
             }
-            return this.once({ ...how, operation, key: how.key(...args), request: how.request ? how.request(...args) : only }, () => run(...args));
+            const text = how.key(...args), request = how.request ? how.request(...args) : only, key = await keyOf(text);
+            if (EMPTY_PART.test(key))
+                this.cluster.warn(`the key ${key} seems to lack an id, so different calls may share it`, `key of ${operation}`);
+            return this.once({ ...how, operation, key, request }, () => run.apply(self, args));
+        };
+        return function (...args) {
+            return call(this, args);
         };
     }
     /** Records that the work of an uncertain attempt was done. */
@@ -63,8 +67,11 @@ export class Client {
         await this.past(key, token).commit(response);
     }
     /** Records that the work of an uncertain attempt has failed, and must not be tried again. */
-    async fail(key, token, code, response) {
-        settled(await this.past(key, token).fail(new Failed(code, response)));
+    async fail(key, token, code, response, options) {
+        const hold = this.past(key, token);
+        if (options?.allAttempts)
+            hold.attempt.redriveUntil = (await this.get(key)).redriveUntil;
+        settled(await hold.fail(new Failed(code, response, options)));
     }
     /** Records that the work of an uncertain attempt was not done, and will not be. */
     async release(key, token) {
@@ -89,7 +96,9 @@ export class Client {
     async resolve(key, token, verdict, { code, ...found }) {
         if (verdict === "committed")
             found.response ??= null;
-        await this.cluster.resolve({ ...found, key, token, verdict, errorCode: code });
+        if (found.response !== undefined)
+            found.response = resultOf(found.response, this.cluster.warn).json;
+        await this.cluster.resolve({ ...found, key, token, verdict, errorCode: code, allAttempts: found.allAttempts || undefined });
     }
     /**
      * Asks once what happened to a key, and settles it if the answer is certain. Returns the
@@ -99,14 +108,15 @@ export class Client {
         return askOnce(this.cluster, key, probe, this.cluster.budget);
     }
     /**
-     * Waits for the work in the background. On an edge runtime pass the result to `waitUntil`.
+     * Waits for the work in the background, including that of middleware. Call it before the
+     * program ends.
      */
     idle() {
         return this.cluster.idle();
     }
     /** Returns what settles an attempt that has ended. */
     past(key, token) {
-        return new Hold(this.cluster, { status: 201, sent: 0, body: { record: { key }, token, attempt: 0, leaseRemainingMs: 0 } });
+        return new Hold(this.cluster, { status: 201, sent: 0, text: "", body: { record: { key }, token, attempt: 0, leaseRemainingMs: 0 } });
     }
 }
 /**

@@ -3,6 +3,8 @@ import { Fetch } from "./platform.js";
 export interface Answer {
     status: number;
     body: any;
+    /** The body before it was parsed. */
+    text: string;
     /** When the call was sent, by the monotonic clock: a lease counts from here. */
     sent: number;
 }

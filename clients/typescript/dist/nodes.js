@@ -2,8 +2,8 @@ import { Refused, refused } from "./errors.js";
 import { now, sleep } from "./platform.js";
 const SHORTEST_TRY = 250; // ms; a try gets at least this, unless the call has less left
 const FIRST_PAUSE = 50, LONGEST_PAUSE = 2000; // ms; pauses between rounds over all nodes are random, up to these limits
-const LONGEST_PARKED = 20000; // ms that one call may wait at a node, so that a node that disappears is noticed
-const LEARN_AGAIN = 1000, LEARN_SELDOM = 30000; // ms; the pause after a failed request for the members, and the longest: it doubles each time
+const LONGEST_PARKED = 20_000; // ms that one call may wait at a node, so that a node that disappears is noticed
+const LEARN_AGAIN = 1000, LEARN_SELDOM = 30_000; // ms; the pause after a failed request for the members, and the longest: it doubles each time
 const LEARN_TIMEOUT = 2000; // ms; of a request for the members
 const UNDECIDED = ["idempotency_unavailable", "overloaded", "internal"];
 const NEVER_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "EHOSTUNREACH", "ENETUNREACH", "UND_ERR_CONNECT_TIMEOUT"];
@@ -82,7 +82,7 @@ export class Nodes {
             try {
                 const { reply, text, sent, late, token } = await this.send(node, request, Math.max(limit, 1) + parked, parked);
                 if (Math.trunc(reply.status / 100) === 2) {
-                    const result = accept({ status: reply.status, body: parse(text), sent });
+                    const result = accept({ status: reply.status, body: parse(text), text, sent });
                     this.first = node;
                     const tag = reply.headers.get("Onced-Members") ?? "";
                     if (tag !== this.membersTag && now() >= this.learnAt && new URL(node).pathname === "/")
@@ -175,6 +175,8 @@ export class Nodes {
         // first.
         let timer = setTimeout(() => (timer = setTimeout(stop, 10)), limit);
         request.signal?.addEventListener("abort", stop);
+        if (request.signal?.aborted)
+            stop();
         try {
             const sent = now();
             const reply = await this.fetch(node + path, {
@@ -226,7 +228,7 @@ function problemOf(node, reply, text) {
     let retryAfter = /^\d+$/.test(after) ? 1000 * Number(after) : Math.max(0, Date.parse(after) - Date.now()) || 0;
     if (told?.code && told.status === reply.status) {
         retryAfter = told.retryAfterMs || retryAfter;
-        return refused(told.code, told.detail ?? told.title, { applied: told.applied, retryAfter, record: told.record });
+        return refused(told.code, told.detail ?? told.title, { applied: told.applied, retryAfter, record: told.record, key: told.key, verdict: told.verdict });
     }
     const strange = `${node} answered ${reply.status} (${reply.headers.get("Content-Type")}), and not as a node of onced does`;
     const code = { 413: "request_too_large", 401: "unauthorized", 403: "forbidden" }[reply.status];

@@ -8,6 +8,7 @@ export declare class Cluster {
     private now;
     private lastToken;
     private caller;
+    private callerInUse;
     private readonly records;
     /** Returns a client of the cluster. */
     client(options?: Options): Client;
@@ -29,6 +30,10 @@ export declare class Cluster {
     /** Answers one call of the API. */
     answer(_method: string, path: string, body: any): Promise<[number, Record<string, unknown>]>;
     private reserve;
+    /** Prepares an uncertain record for its next attempt, or refuses that. */
+    private redrive;
+    private checkRenewal;
+    private doubt;
     private lease;
     /** Returns the record that the token belongs to. */
     private held;

@@ -10,23 +10,25 @@
  *
  * It follows the rules of a namespace with the default policy (docs/SEMANTICS.md), without a
  * network. Only the test moves its clock. It supports the calls that clients make, including
- * probes, but not `cancel` and no other policies, and it does not redact.
+ * probes and redrives, but not `cancel` and no other policies, and it does not redact.
  */
 import { canonical, digest } from "./canonical.js";
 import { ms } from "./duration.js";
 import { onced } from "./index.js";
-const DAY = 86400000;
+const DAY = 86_400_000;
 const STATUS = {
     idempotency_key_missing: 400, idempotency_key_invalid: 400, idempotency_token_missing: 400, invalid_request: 400,
     idempotency_not_found: 404, route_not_found: 404, idempotency_key_expired: 410, idempotency_key_conflict: 422,
     idempotency_other_credentials: 422, idempotency_unavailable: 503,
 };
+const leaseOf = (asked = 30_000) => Math.min(ms(asked), 3_600_000);
 class Refusal {
     constructor(code, members = {}) {
         this.code = code;
         this.members = members;
     }
 }
+const notAllAttempts = () => new Refusal("idempotency_uncertain", { detail: "the verdict does not cover every attempt with this effectId" });
 /** The state of one key. */
 class Rec {
     constructor() {
@@ -44,9 +46,16 @@ class Rec {
         this.leaseEnds = 0;
         this.settled = 0;
         this.ttl = 0;
+        this.doubted = 0; // when
     }
     get isSettled() {
         return this.state === "committed" || this.state === "failed";
+    }
+    get window() {
+        return this.effect ? { redriveUntil: new Date(this.effect.until).toISOString(), redrives: this.effect.redrives || undefined } : {};
+    }
+    leaseLeft(now) {
+        return Math.max(0, Math.round((this.leaseEnds - now) / 1.001));
     }
     status(now) {
         if (this.isSettled && now >= this.settled + this.ttl)
@@ -64,6 +73,7 @@ export class Cluster {
         this.now = Date.now();
         this.lastToken = 0;
         this.caller = "";
+        this.callerInUse = false;
         this.records = new Map();
     }
     /** Returns a client of the cluster. */
@@ -92,31 +102,32 @@ export class Cluster {
     }
     /** Answers one call of the API. */
     async answer(_method, path, body) {
-        const [, , , , op, key] = path.split("/");
+        const [, , , , op, key] = path.split("?")[0].split("/");
         const request = op === "reserve" ? body.requestHash ?? (await digest(body.request)) : "";
         try {
             if (this.down)
                 throw new Refusal("idempotency_unavailable", { applied: "no" });
             switch (op) {
                 case undefined:
+                    if ((body.caller ?? this.caller) !== this.caller)
+                        this.callerInUse = false;
                     this.caller = body.caller ?? this.caller;
-                    return [200, { name: "default", version: 1, callerEpoch: 1, policy: { caller: this.caller, maxResponseBytes: 1 << 16 } }];
+                    return [200, { name: "default", version: 1, callerEpoch: 1, callerInUse: this.callerInUse, policy: { caller: this.caller, maxResponseBytes: 1 << 16 } }];
                 case "reserve":
                     return this.reserve(body, request);
                 case "commit":
                 case "fail":
                     return [200, this.conclude(op === "commit" ? "committed" : "failed", body)];
                 case "release":
-                    return [200, this.release(body)];
+                    return [200, this.release(body, false)];
                 case "extend":
                     return [200, this.extend(body)];
                 case "doubt":
-                    this.unsettled(body, true).state = "doubted";
-                    return [200, { outcome: "doubted", record: this.shown(body.key) }];
+                    return [200, this.doubt(body)];
                 case "resolve":
                     return [200, this.resolve(body)];
                 case "records":
-                    return [200, this.record(key)];
+                    return [200, key === undefined ? { records: [...this.records.keys()].map((name) => this.shown(name)) } : this.record(key)];
             }
             throw new Refusal("route_not_found", { detail: `oncedtest does not know ${op}` });
         }
@@ -134,6 +145,9 @@ export class Cluster {
         if (!/^[A-Za-z0-9._:-]{8,256}$/.test(key)) {
             throw new Refusal("idempotency_key_invalid", { detail: "a key has 8 to 256 letters, digits and . _ : -" });
         }
+        const window = body.redriveFor === undefined ? undefined : ms(body.redriveFor);
+        if (window !== undefined && (window < 1000 || window > 30 * DAY))
+            throw new Refusal("invalid_request", { detail: "redriveFor is not between 1s and 720h" });
         const record = this.records.get(key) ?? new Rec();
         this.records.set(key, record);
         const status = record.status(this.now);
@@ -149,7 +163,9 @@ export class Cluster {
             return [200, { outcome: "replayed", record: this.shown(key) }];
         }
         const resumed = status !== "released" && record.attemptId === attemptId;
-        if (resumed ? record.state === "doubted" : status === "uncertain")
+        if (resumed)
+            this.checkRenewal(record);
+        else if (status === "uncertain" && !record.effect && !window)
             throw new Refusal("idempotency_uncertain");
         if (!resumed) {
             if (record.spent.includes(attemptId))
@@ -157,6 +173,11 @@ export class Cluster {
             if (status === "pending")
                 throw new Refusal("idempotency_in_flight", { retryAfterMs: 10 }); // a client that waits tries again soon
             this.lastToken = Math.max(this.lastToken + 1, this.now * 1000);
+            if (status === "uncertain")
+                this.redrive(record, window, credentialHash, body.lease);
+            else
+                record.effect = window ? { id: this.lastToken.toString(16).padStart(32, "0"), from: this.now, until: this.now + window, redrives: 0 } : undefined;
+            this.callerInUse ||= Boolean(body.callerEpoch) && !this.caller;
             Object.assign(record, {
                 attempt: record.attempt + 1, attemptId, token: String(this.lastToken), state: "pending", unbound: false,
                 request, operation, credentials: credentialHash, ttl: ms(body.ttl ?? DAY),
@@ -164,11 +185,37 @@ export class Cluster {
         }
         const { token, attempt, ended } = record;
         const previousAttempt = ended && { attempt: attempt - 1, ended };
-        return [201, { outcome: "reserved", token, attemptId, attempt, resumed, previousAttempt, ...this.lease(record, body.lease), record: this.shown(key) }];
+        const effect = { effectId: record.effect?.id, ...record.window };
+        return [201, { outcome: "reserved", ...effect, token, attemptId, attempt, resumed, previousAttempt, ...this.lease(record, body.lease), record: this.shown(key) }];
     }
-    lease(record, asked = 30000) {
-        record.leaseEnds = Math.max(record.leaseEnds, this.now + 1.001 * Math.min(ms(asked), 3600000));
-        const left = Math.round((record.leaseEnds - this.now) / 1.001);
+    /** Prepares an uncertain record for its next attempt, or refuses that. */
+    redrive(record, window, credentials, lease) {
+        const { effect } = record;
+        if (!effect || !window || record.credentials !== credentials) {
+            throw new Refusal("idempotency_uncertain", { detail: "both attempts need redriveFor and the same credentials" });
+        }
+        const until = Math.min(effect.until, effect.from + window);
+        if (this.now + Math.max(leaseOf(lease), record.leaseLeft(this.now)) > until)
+            throw new Refusal("idempotency_uncertain", { detail: "a lease would end after the window" });
+        if (record.state === "doubted" && this.now < record.doubted + Math.min(1000 * 2 ** effect.redrives, 60_000)) {
+            throw new Refusal("idempotency_in_flight", { detail: "a redrive waits after a doubt: advance the clock", retryAfterMs: 10 });
+        }
+        Object.assign(record, { effect: { ...effect, until, redrives: effect.redrives + 1 }, ended: "lapsed", spent: [...record.spent, record.attemptId].slice(-8) });
+    }
+    checkRenewal({ state, effect }) {
+        if (state === "doubted" || (effect?.redrives && this.now >= effect.until))
+            throw new Refusal("idempotency_uncertain");
+    }
+    doubt(body) {
+        const record = this.unsettled(body, true);
+        if (record.state !== "doubted")
+            Object.assign(record, { state: "doubted", doubted: this.now });
+        return { outcome: "doubted", record: this.shown(body.key) };
+    }
+    lease(record, asked) {
+        const most = record.effect?.redrives ? record.effect.until - this.now : Infinity;
+        record.leaseEnds = Math.max(record.leaseEnds, this.now + 1.001 * Math.min(leaseOf(asked), most));
+        const left = Math.min(record.leaseLeft(this.now), most);
         return { leaseRemaining: `${left}ms`, leaseRemainingMs: left };
     }
     /** Returns the record that the token belongs to. */
@@ -191,6 +238,8 @@ export class Cluster {
                 throw new Refusal("idempotency_already_settled", { record: this.shown(body.key) });
         }
         else {
+            if (state === "failed" && record.effect?.redrives && !body.allAttempts)
+                throw notAllAttempts();
             const outcome = large ? { errorCode, responseOmitted: true } : { response, errorCode, responseOmitted };
             Object.assign(record, { state, outcome, whole, settled: this.now, ttl: ms(body.ttl ?? record.ttl) });
         }
@@ -204,17 +253,18 @@ export class Cluster {
             throw new Refusal("idempotency_stale_token");
         return record;
     }
-    release(body) {
+    release(body, resolved) {
         const record = this.unsettled(body);
         if (record.state !== "released") {
+            if (resolved ? record.effect && !body.allAttempts : record.effect?.redrives)
+                throw notAllAttempts();
             Object.assign(record, { state: "released", ended: "released", unbound: Boolean(body.unbound), leaseEnds: 0, spent: [...record.spent, record.attemptId].slice(-8) });
         }
         return { outcome: "released", record: this.shown(body.key) };
     }
     extend(body) {
         const record = this.unsettled(body, true);
-        if (record.state === "doubted")
-            throw new Refusal("idempotency_uncertain");
+        this.checkRenewal(record);
         return { outcome: "extended", ...this.lease(record, body.lease), record: this.shown(body.key) };
     }
     resolve(body) {
@@ -224,7 +274,7 @@ export class Cluster {
             throw new Refusal("idempotency_in_flight", { retryAfterMs: 10 });
         if (verdict === "not_applied") {
             const ended = record.state === "released" ? record.ended : verdict;
-            this.release(body);
+            this.release(body, true);
             record.ended = ended;
         }
         else if (record.state !== verdict || "response" in body || "errorCode" in body) {
@@ -237,12 +287,13 @@ export class Cluster {
         if (!record?.attempt)
             throw new Refusal("idempotency_not_found");
         const shown = this.shown(key), token = shown.status === "uncertain" ? record.token : undefined;
-        return { ...shown, version: 1, token, doubtedAt: record.state === "doubted" ? "some time ago" : undefined };
+        const effect = token ? record.effect : undefined, redrivable = (effect && this.now + record.leaseLeft(this.now) < effect.until) || undefined;
+        return { ...shown, version: 1, token, effectId: effect?.id, redrivable, doubtedAt: record.state === "doubted" ? "some time ago" : undefined };
     }
     shown(key) {
         const record = this.records.get(key), status = record.status(this.now);
         const { response, errorCode, responseOmitted } = record.outcome;
-        const shown = { key, status, operation: record.operation, attempt: record.attempt, errorCode };
+        const shown = { key, status, operation: record.operation, attempt: record.attempt, errorCode, ...record.window };
         return status === "expired" ? shown : { ...shown, response, responseOmitted };
     }
 }

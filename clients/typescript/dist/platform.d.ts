@@ -3,6 +3,11 @@
  * packages.
  */
 export declare const node: (name: string) => Promise<any>;
+interface Buffers {
+    from(data: string | Uint8Array, encoding?: string): Uint8Array;
+}
+/** Returns Node's class Buffer, if the runtime has it. */
+export declare const nodeBuffer: () => Buffers | undefined;
 export declare const env: (name: string) => string | undefined;
 /** Returns who claims a key, for people. */
 export declare function holder(): Promise<string>;
@@ -22,7 +27,7 @@ export interface Reply {
     text(): Promise<string>;
 }
 /** Sends one HTTP request, like the global fetch. */
-export declare type Fetch = (url: string, init: {
+export type Fetch = (url: string, init: {
     method: string;
     headers: Record<string, string>;
     body?: string;
@@ -34,3 +39,4 @@ export declare type Fetch = (url: string, init: {
  * files. The files are read again when they change.
  */
 export declare function fetchWith(caFile?: string, certificate?: string): Fetch;
+export {};

@@ -3,7 +3,9 @@
  * Loads a module of Node. The name is hidden from bundlers, which would look for it in
  * packages.
  */
-export const node = (name) => import(/* @vite-ignore */ /* webpackIgnore: true */ `node:${name}`);
+export const node = async (name) => (typeof process !== "undefined" && process.getBuiltinModule?.(name)) || import(/* @vite-ignore */ /* webpackIgnore: true */ `node:${name}`);
+/** Returns Node's class Buffer, if the runtime has it. */
+export const nodeBuffer = () => globalThis.Buffer;
 export const env = (name) => (typeof process === "undefined" ? undefined : process.env?.[name] || undefined);
 /** Returns who claims a key, for people. */
 export async function holder() {

@@ -1,6 +1,7 @@
 import { ms } from "./duration.js";
 import { Refused, Uncertain, refused } from "./errors.js";
 import { now, sleep } from "./platform.js";
+import { resultOf } from "./result.js";
 const LARGEST = 1 << 20; // limit for the characters of an answer
 const FIRST_PAUSE = 50, LONGEST_PAUSE = 2000; // ms; pauses between questions are random, up to these limits
 /** Codes of errors that a retry does not change. */
@@ -45,7 +46,9 @@ export async function askOnce(cluster, key, probe, patience) {
     const why = doubts(found, record, age, ms(probe.finalAfter ?? 0));
     if (why)
         throw new Uncertain(`${key}: ${why}`, key);
-    return judge(by, record, found, probe.name);
+    // A function's response is a value like a result. That of a URL is JSON already.
+    const isValue = typeof probe.ask !== "string" && !probe.asked && found.response !== undefined;
+    return judge(by, record, isValue ? { ...found, response: resultOf(found.response, by.warn).json } : found, probe.name);
 }
 /**
  * Asks about an uncertain key until it is settled or `wait` has passed, and at least once. If
@@ -68,7 +71,7 @@ export async function untilKnown(cluster, call, probe, doubt) {
     }
 }
 async function question(template, probe, record, signal) {
-    const url = template.replace(/\{(key|caller)\}/g, (_, name) => {
+    const url = template.replace(/\{(key|caller|effectId)\}/g, (_, name) => {
         const value = String(record[name] ?? "");
         if (/[/\\]|^\.*$/.test(value))
             throw new Error(`the ${name} ${JSON.stringify(value)} would lead to another place`);
@@ -100,6 +103,8 @@ function doubts({ verdict, final }, record, age, finalAfter) {
     const what = verdict === "failed" ? "the service may mean the attempt before, which failed" : "the service has no trace of it yet";
     if (final === true)
         return undefined;
+    if (record.effectId && (verdict === "not_applied" || record.redrives))
+        return `${what}, and only a final answer covers every attempt with its effectId`;
     if (!record.doubtedAt)
         return `${what}, and its holder never said that it had stopped: only a final answer counts`;
     if (!(finalAfter > 0))
@@ -110,9 +115,11 @@ function doubts({ verdict, final }, record, age, finalAfter) {
  * Settles the attempt of the record. It does not set sure: before the lease has ended, only a
  * person may release a key.
  */
-async function judge(by, { key, token, version }, { verdict, response, errorCode }, name = "") {
+async function judge(by, { key, token, version, effectId }, { verdict, response, errorCode, final }, name = "") {
     const actor = name.replace(/[^ -~]/g, " ").slice(0, 200).trim() || "a probe";
     const body = { key, token, verdict, actor, reason: "the service says so" };
+    if (effectId && final === true && verdict !== "committed")
+        body.allAttempts = true;
     if (verdict === "not_applied")
         body.expectedVersion = version;
     else if (verdict === "failed" && /^[ -~]{1,128}$/.test(errorCode ?? ""))

@@ -5,7 +5,7 @@ export type Duration = string | number;
 export function ms(duration: Duration): number {
   if (typeof duration === "number") return duration;
   const units: Record<string, number> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000 };
-  const parts = [...duration.matchAll(/([\d.]+)(ms|s|m|h)/g)];
+  const parts = [...duration.matchAll(/(\d+\.?\d*|\.\d+)(ms|s|m|h)/g)];
   if (!parts.length || parts.map((part) => part[0]).join("") !== duration) {
     throw new TypeError(`${JSON.stringify(duration)} is no duration such as "250ms", "90s", "1h30m" or "24h"`);
   }

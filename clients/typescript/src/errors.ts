@@ -1,3 +1,5 @@
+const KINDS = Symbol.for("onced.errorKinds");
+
 /**
  * The base class of all errors of a guarded call. Guarded code throws `NotStarted` and `Failed`
  * to say what happened to its work. The call throws all of these errors.
@@ -9,6 +11,12 @@ export class OncedError extends Error {
 
   constructor(readonly code: string, message: string, options?: { cause?: unknown }) {
     super(message, options);
+  }
+
+  /** Also recognises the errors of another copy of this package, as `require` and `import` load. */
+  static override [Symbol.hasInstance](value: unknown): boolean {
+    if (!Object.hasOwn(this.prototype, KINDS)) return Function.prototype[Symbol.hasInstance].call(this, value); // a user's subclass
+    return kindsOf(value).includes(kindsOf(this.prototype)[0]);
   }
 }
 
@@ -34,9 +42,15 @@ export class NotStarted extends OncedError {
 export class Failed extends OncedError {
   /** Whether an earlier attempt has failed, and nothing ran now. */
   replayed = false;
+  /**
+   * The failure holds for every attempt with this `effectId`, because the receiver has stored
+   * it. Without this a failure in a redrive leaves the key uncertain.
+   */
+  readonly allAttempts: boolean;
 
-  constructor(code = "failed", readonly response?: unknown, options?: { cause?: unknown }) {
+  constructor(code = "failed", readonly response?: unknown, options?: { cause?: unknown; allAttempts?: boolean }) {
     super(/^[ -~]{1,128}$/.test(code) ? code : "failed", code, options);
+    this.allAttempts = options?.allAttempts ?? false;
   }
 }
 
@@ -47,8 +61,12 @@ export class Failed extends OncedError {
  * resolve`. If there is no token, an earlier attempt is uncertain, and this call ran nothing.
  */
 export class Uncertain extends OncedError {
-  constructor(message: string, key: string, readonly token?: string, options?: { cause?: unknown }) {
+  /** With `redriveFor`: until when a retry of the call can settle the key. */
+  readonly redriveUntil?: string;
+
+  constructor(message: string, key: string, readonly token?: string, options?: { cause?: unknown; redriveUntil?: string }) {
     super("idempotency_uncertain", message, options);
+    this.redriveUntil = options?.redriveUntil;
     this.key = key;
   }
 }
@@ -79,6 +97,10 @@ export interface Told {
   retryAfter?: number;
   /** What the cluster shows of the key. */
   record?: Record<string, unknown>;
+  /** The key of the record. */
+  key?: string;
+  /** With Expired: how the work had ended, if that is known. */
+  verdict?: string;
   cause?: unknown;
 }
 
@@ -87,12 +109,16 @@ export class Refused extends OncedError {
   applied?: "no" | "unknown";
   readonly retryAfter: number;
   readonly record?: Record<string, unknown>;
+  /** With Expired: `committed` or `failed`, if it is known how the work had ended. */
+  readonly verdict?: string;
 
   constructor(code: string, readonly detail = "", told: Told = {}) {
     super(code, detail ? `${code}: ${detail}` : code, told);
     this.applied = told.applied;
     this.retryAfter = told.retryAfter ?? 0;
     this.record = told.record;
+    this.key = told.key;
+    this.verdict = told.verdict;
   }
 }
 
@@ -100,10 +126,22 @@ export class Refused extends OncedError {
 export class InFlight extends Refused {}
 /** The key was used for another request or operation. This is a bug: do not retry. */
 export class Conflict extends Refused {}
-/** The work was done long ago, and its outcome is no longer kept. It does not run again. */
+/** The key is too old to run or to be replayed. Without a `verdict` its work may never have run. */
 export class Expired extends Refused {}
 /** No node decided in time, so nothing ran. Call again later. */
 export class Unavailable extends Refused {}
+
+const kindsOf = (value: unknown): string[] => (value as { [KINDS]?: string[] } | undefined)?.[KINDS] ?? [];
+
+for (const [kind, { prototype }] of Object.entries({ OncedError, NotStarted, Failed, Uncertain, Unrecorded, NotReplayable, Refused, InFlight, Conflict, Expired, Unavailable })) {
+  Object.defineProperty(prototype, KINDS, { value: [kind, ...kindsOf(prototype)] });
+}
+
+/**
+ * Reports whether guarded code says with this error what happened to its work. An error with a
+ * key comes from another call inside it, and says nothing about the rest.
+ */
+export const isVerdict = (error: unknown): error is NotStarted | Failed => (error instanceof NotStarted || error instanceof Failed) && !error.key;
 
 /** Returns an error of the class for the code. */
 export function refused(code: string, detail?: string, told?: Told): Refused {

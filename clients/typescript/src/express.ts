@@ -1,112 +1,124 @@
 /**
- * The middleware for Express. Use it after the middleware that reads bodies:
+ * The middleware for Express 4 and 5. Use it after the middleware that authenticates, because a
+ * replay goes no further:
  *
  *     import { onced } from "onced";
  *     import { idempotent } from "onced/express";
  *
- *     app.use(express.json());
- *     app.post("/charges", idempotent(onced(), { caller: (request) => request.user.id }), handler);
+ *     app.post("/charges", authenticate, idempotent(onced(), { caller: (request) => request.user.id }), express.json(), handler);
  *
  * The first POST, PUT, PATCH or DELETE with an Idempotency-Key is run, and every repetition
  * gets the same answer. The answer is sent only when it is complete and recorded.
  */
-import { canonical } from "./canonical.js";
-import { Client } from "./index.js";
-import { Guard, Incoming, Outgoing, Rules, headerName } from "./web.js";
+import { NotStarted } from "./errors.js";
+import { Guard, Served } from "./guard/guard.js";
+import { Held, NodeResponse, fieldsOf, setFields } from "./guard/held.js";
+import { Fields, Incoming, Outgoing, headerName, withOuter } from "./guard/message.js";
+import { NodeRequest, bodyLost, bodyOf } from "./guard/nodebody.js";
+import type { Rules } from "./guard/rules.js";
+import type { Run } from "./guard/run.js";
+import type { Client } from "./index.js";
+import { nodeBuffer } from "./platform.js";
+
+export type { Rules } from "./guard/rules.js";
+export { attemptOf } from "./guard/run.js";
+
+type Next = (error?: unknown) => void;
+type Route = Record<string, (handler: typeof noteError) => unknown> & { methods?: Record<string, boolean> };
+
+interface ExpressRequest extends NodeRequest {
+  method: string;
+  originalUrl: string;
+  baseUrl?: string;
+  rawHeaders: string[];
+  headersDistinct?: Record<string, string[]>;
+  route?: Route;
+}
 
 /** Returns the middleware. The rules are those of "onced/web". */
 export function idempotent<R = any>(client: Client, rules: Rules<R>): (request: any, response: any, next: (error?: unknown) => void) => void {
-  const guard = new Guard(client, rules);
-  return (request, response, next) => {
-    if (!guard.guards(request.method, request.headers["idempotency-key"] !== undefined)) return next();
-    serve(guard, request, response, next).catch(next);
+  const guard = new Guard(client, rules), passed = new WeakSet<ExpressRequest>();
+  return (request: ExpressRequest, response, next) => {
+    const [path, query = ""] = request.originalUrl.split(/\?([^]*)/);
+    const head = { method: request.method, path, query, headers: rawFields(request).map(([name, value]): Fields[0] => [headerName(name), value]) };
+    // A key that only earlier middleware has set is refused as missing, rather than passed unguarded.
+    if (passed.has(request) || !(guard.guards(request.method, request.headers["idempotency-key"] !== undefined) || guard.covers(head))) return next();
+    if (rules.redriveFor !== undefined && !request.route && !request.baseUrl) {
+      return next(new TypeError("onced: redriveFor would run every handler again: use it on the routes that pass the effect id on, as in app.post(path, idempotent(...), handler)"));
+    }
+    passed.add(request); // it may be mounted on both the application and a route
+    serve(guard, head, request, response, next).catch(next);
   };
 }
 
-async function serve<R>(guard: Guard<R>, request: any, response: any, next: () => void): Promise<void> {
-  const held = new Held(response);
-  const served = await guard.serve(incoming(request), request, () => {
-    const answer = held.answer();
-    next();
-    return answer;
-  });
-  if ("first" in served) {
-    for (const [name, value] of served.first) response.setHeader(name, value);
-    held.release();
-    return;
-  }
-  response.statusCode = served.answer.status;
-  for (const name of response.getHeaderNames()) if (name !== "x-powered-by") response.removeHeader(name);
-  for (const [name, value] of served.answer.headers) response.appendHeader ? response.appendHeader(name, value) : response.setHeader(name, value);
-  response.end(served.answer.body);
-}
-
-function incoming(request: any): Incoming {
-  const headers: [string, string][] = [];
-  for (let i = 0; i < request.rawHeaders.length; i += 2) headers.push([headerName(request.rawHeaders[i]), request.rawHeaders[i + 1]]);
-  const [path, query = ""] = request.originalUrl.split(/\?([^]*)/);
-  const what = { method: request.method, path, query, headers, body: new Uint8Array() };
-  if (!(Number(request.headers["content-length"] ?? 0) > 0 || request.headers["transfer-encoding"])) return what;
-  const { body } = request;
-  if (body === undefined || (!request._body && !(body instanceof Uint8Array))) {
-    throw new TypeError("the body is not read yet: use express.json(), or what reads it, before idempotent");
-  }
-  if (body instanceof Uint8Array) return { ...what, body };
-  // Bodies with the same value are the same request, because the handler sees only the value.
-  return { ...what, body: new TextEncoder().encode(typeof body === "string" ? body : canonical(body)), json: body };
-}
-
-/** Holds an answer back while it is written. */
-class Held {
-  private readonly parts: Uint8Array[] = [];
-  private readonly own: Record<string, any> = {};
-
-  constructor(private readonly response: any) {}
-
-  /** Returns the answer when it is complete, before it is sent. */
-  answer(): Promise<Outgoing> {
-    const { response, own, parts } = this;
-    for (const name of ["write", "end", "writeHead", "flushHeaders"]) own[name] = response[name];
-    return new Promise((resolve) => {
-      const take = (chunk: any, encoding?: any) => {
-        if (chunk && typeof chunk !== "function") parts.push(typeof chunk === "string" ? toBytes(chunk, encoding) : chunk);
-      };
-      response.flushHeaders = () => undefined;
-      response.writeHead = (status: number, ...more: any[]) => {
-        response.statusCode = status;
-        const headers = more.find((given) => typeof given === "object") ?? {};
-        const pairs = Array.isArray(headers) ? headers.flatMap((name, i) => (i % 2 ? [] : [[name, headers[i + 1]]])) : Object.entries(headers);
-        for (const [name, value] of pairs) response.setHeader(name, value);
-        return response;
-      };
-      response.write = (chunk: any, encoding?: any, done?: any) => {
-        take(chunk, encoding);
-        (typeof encoding === "function" ? encoding : done)?.();
-        return true;
-      };
-      response.end = (chunk?: any, encoding?: any) => {
-        take(chunk, encoding);
-        const headers = Object.entries<any>(response.getHeaders()).flatMap(([name, value]) => [value].flat().map((v): [string, string] => [headerName(name), String(v)]));
-        resolve({ status: response.statusCode, headers, body: this.body() });
-        return response;
-      };
+async function serve<R>(guard: Guard<R>, head: Omit<Incoming, "body">, request: ExpressRequest, response: NodeResponse, next: Next): Promise<void> {
+  const encodings = request.headers["accept-encoding"];
+  let held: Held | undefined, served: Served;
+  response.once("finish", () => request.resume()); // Node discards only a body that nobody has touched
+  try {
+    served = await guard.serve({ ...head, ...(await bodyOf(request, guard.maxBody)) }, request as R, (run) => {
+      held = new Held(response);
+      if (bodyLost(request)) throw new NotStarted("the caller has gone");
+      for (const [name, value] of run.changes) setRequestHeader(request, name, value);
+      watch(run, held, request, response);
+      next();
+      return held.answer;
     });
+  } catch (e) {
+    if (held) return held.abort();
+    served = guard.refuse(e);
   }
-
-  private body(): Uint8Array {
-    const all = new Uint8Array(this.parts.reduce((sum, part) => sum + part.length, 0));
-    this.parts.reduce((at, part) => (all.set(part, at), at + part.length), 0);
-    return all;
-  }
-
-  /** Sends the answer to the caller. */
-  release(): void {
-    Object.assign(this.response, this.own);
-    this.response.end(this.body());
-  }
+  if ("answer" in served) return send(response, served.answer);
+  setRequestHeader(request, "Accept-Encoding", encodings); // for compression by outer middleware
+  held?.release(served.first);
 }
 
-function toBytes(text: string, encoding?: string): Uint8Array {
-  const { Buffer } = globalThis as any;
-  return Buffer.from(text, typeof encoding === "string" ? encoding : "utf8");
+function send(response: NodeResponse, { status, headers, body }: Outgoing): void {
+  const outer = fieldsOf(response);
+  response.statusCode = status;
+  for (const [name] of outer) if (name === "Content-Length" || name === "Content-Encoding") response.removeHeader(name);
+  setFields(response, withOuter(outer, headers));
+  response.end(nodeBuffer()?.from(body) ?? body);
+}
+
+const rawFields = ({ rawHeaders }: ExpressRequest): Fields => rawHeaders.flatMap((name, i): Fields => (i % 2 ? [] : [[name, rawHeaders[i + 1]]]));
+
+function setRequestHeader(request: ExpressRequest, name: string, value: string | undefined): void {
+  const { headers, headersDistinct = {} } = request, lower = name.toLowerCase();
+  request.rawHeaders = rawFields(request).filter(([other]) => other.toLowerCase() !== lower).flat();
+  delete headers[lower];
+  delete headersDistinct[lower];
+  if (value === undefined) return;
+  request.rawHeaders.push(name, value);
+  headers[lower] = value;
+  headersDistinct[lower] = [value];
+}
+
+const listeners = new WeakMap<ExpressRequest, Next>(); // for the errors of guarded requests
+const watched = new WeakMap<Route, string[]>(); // the methods for which a route ends with noteError
+
+function noteError(error: unknown, request: ExpressRequest, _response: unknown, next: Next): void {
+  listeners.get(request)?.(error);
+  next(error);
+}
+
+/**
+ * Tells the run of a hang-up, and of errors that leave the handler. Express shows errors only to
+ * later handlers, so each route that a guarded request enters gets one that passes them on.
+ */
+function watch(run: Run, held: Held, request: ExpressRequest, response: NodeResponse): void {
+  if (response.destroyed) run.hungUp();
+  else response.once("close", () => run.hungUp());
+  listeners.set(request, (error) => (held.begun ? held.fail(error) : (run.thrown = error)));
+  let current: Route | undefined;
+  const enter = (route?: Route): void => {
+    current = route;
+    if (!route?.methods) return;
+    const own = request.method.toLowerCase(), method = route.methods[own] ? own : "all", done = watched.get(route) ?? [];
+    if (done.includes(method) || (method === "all" && own === "head")) return; // HEAD also enters routes of other methods
+    watched.set(route, [...done, method]);
+    route[method](noteError);
+  };
+  enter(request.route);
+  Object.defineProperty(request, "route", { configurable: true, enumerable: true, get: () => current, set: enter });
 }

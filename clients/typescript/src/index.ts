@@ -8,16 +8,23 @@
  * However often this is called, and on however many machines, the bank is asked once. All
  * callers get the same receipt. See https://github.com/onced/onced.
  */
+import { Cluster } from "./cluster.js";
 import { Failed, NotStarted, OncedError } from "./errors.js";
-import { Cluster, Hold } from "./hold.js";
+import { Hold } from "./hold.js";
+import { EMPTY_PART, keyOf } from "./keys.js";
 import { Nodes } from "./nodes.js";
 import { Fetch, env, fetchWith, node, now } from "./platform.js";
 import { askOnce } from "./probe.js";
+import { Concrete, Recorded, checkWork, resultOf } from "./result.js";
+import { Connection, Pool, Transaction } from "./tx.js";
 import type { Attempt, Call, KeyRecord, Probe } from "./types.js";
 
 export { Conflict, Expired, Failed, InFlight, NotReplayable, NotStarted, OncedError, Refused, Unavailable, Uncertain, Unrecorded } from "./errors.js";
 export type { Duration } from "./duration.js";
+export { keyOf } from "./keys.js";
 export type { Fetch } from "./platform.js";
+export type { Recorded } from "./result.js";
+export type { Connection, Pool } from "./tx.js";
 export type { Attempt, Call, Finding, KeyRecord, Probe } from "./types.js";
 
 /** How to reach the cluster. */
@@ -59,8 +66,8 @@ export interface Options {
 }
 
 /** The options of Client.wrap. */
-export interface Wrapping<A extends unknown[]> extends Omit<Call, "key" | "request"> {
-  /** Returns the key of a call. */
+export interface Wrapping<A extends unknown[]> extends Omit<Call, "key" | "request" | "redriveFor"> {
+  /** Returns the key of a call: any printable text (see `keyOf`). */
   key: (...args: A) => string;
   /**
    * Returns what the caller wants done. It is not needed for a function with a single object as
@@ -83,6 +90,8 @@ export interface Resolution {
    * can still take effect.
    */
   sure?: boolean;
+  /** For a key with an `effectId`: the verdict holds for every attempt with that id. */
+  allAttempts?: boolean;
 }
 
 /**
@@ -108,15 +117,35 @@ export class Client {
 
   /**
    * Calls `run` if the work of the key has not been done, otherwise returns the recorded
-   * result. The result is recorded as JSON, and every caller gets it from there, including the
-   * first.
+   * result. Every caller gets it as it is recorded (see `Recorded`). A warning says if a
+   * retry will get something else than the first caller.
    *
    * An error that `run` throws says what happened to the work: `NotStarted`, `Failed`, or any
    * other error. After any other error the outcome is not known, and the work does not run
    * again.
    */
-  async once<T>(call: Call, run: (attempt: Attempt) => T | Promise<T>): Promise<T> {
-    return this.cluster.once(call, run);
+  once<T>(call: Call & Concrete<T>, run: (attempt: Attempt) => T | Promise<T>): Promise<Recorded<Awaited<T>>>;
+  once<T>(call: Call, run: (attempt: Attempt) => T | Promise<T>): Promise<T>;
+  async once(call: Call, run: (attempt: Attempt) => unknown): Promise<unknown> {
+    checkWork(run);
+    return this.cluster.once(call, (hold) => hold.work(run));
+  }
+
+  /**
+   * Like `once`, for work that is one PostgreSQL transaction. It commits a marker in the table
+   * `onced_effects` with the work, so that a retry settles an uncertain key without a person.
+   * `redriveFor` is 24 h by default.
+   *
+   * `run` gets a client of the pool inside the transaction. It must have no effect outside, and
+   * must not commit or roll back. If it throws, its writes are undone: `Failed` is recorded,
+   * and any other error becomes the cause of a `NotStarted`.
+   */
+  tx<C extends Connection, T>(pool: Pool<C>, call: Call & Concrete<T>, run: (db: C, attempt: Attempt) => T | Promise<T>): Promise<Recorded<Awaited<T>>>;
+  tx<C extends Connection, T>(pool: Pool<C>, call: Call, run: (db: C, attempt: Attempt) => T | Promise<T>): Promise<T>;
+  async tx<C extends Connection>(pool: Pool<C>, call: Call, run: (db: C, attempt: Attempt) => unknown): Promise<unknown> {
+    checkWork(run);
+    if (typeof pool?.totalCount !== "number") throw new TypeError("tx needs a Pool of node-postgres: a single client may be inside another transaction");
+    return this.cluster.once({ ...call, redriveFor: call.redriveFor ?? "24h" }, (hold) => new Transaction(pool, hold, run).settle());
   }
 
   /**
@@ -127,14 +156,23 @@ export class Client {
    * The default operation is the name of the function. Set it yourself if your build shortens
    * names.
    */
-  wrap<A extends unknown[], R>(run: (...args: A) => R | Promise<R>, how: Wrapping<A>): (...args: A) => Promise<R> {
+  wrap<A extends unknown[], R>(run: (...args: A) => R | Promise<R>, how: Wrapping<A> & Concrete<R>): (...args: A) => Promise<Recorded<Awaited<R>>>;
+  wrap<A extends unknown[], R>(run: (...args: A) => R | Promise<R>, how: Wrapping<A>): (...args: A) => Promise<R>;
+  wrap<A extends unknown[]>(run: (...args: A) => unknown, how: Wrapping<A>): (...args: A) => Promise<unknown> {
+    if ((how as Pick<Call, "redriveFor">).redriveFor !== undefined) throw new TypeError("a wrapped function cannot read its effectId: use redriveFor with once");
     const operation = how.operation ?? run.name;
-    return async (...args) => {
+    const call = async (self: unknown, args: A): Promise<unknown> => {
+      checkWork(run);
       const [only] = args;
       if (!how.request && (args.length !== 1 || typeof only !== "object" || only === null)) {
         throw new TypeError(`${operation || "the function"} does not take one object: say what its request is, as in request: (id, amount) => ({ id, amount })`);
       }
-      return this.once({ ...how, operation, key: how.key(...args), request: how.request ? how.request(...args) : only }, () => run(...args));
+      const text = how.key(...args), request = how.request ? how.request(...args) : only, key = await keyOf(text);
+      if (EMPTY_PART.test(key)) this.cluster.warn(`the key ${key} seems to lack an id, so different calls may share it`, `key of ${operation}`);
+      return this.once({ ...how, operation, key, request }, () => run.apply(self, args));
+    };
+    return function (this: unknown, ...args) {
+      return call(this, args);
     };
   }
 
@@ -144,8 +182,10 @@ export class Client {
   }
 
   /** Records that the work of an uncertain attempt has failed, and must not be tried again. */
-  async fail(key: string, token: string, code: string, response?: unknown): Promise<void> {
-    settled(await this.past(key, token).fail(new Failed(code, response)));
+  async fail(key: string, token: string, code: string, response?: unknown, options?: { allAttempts?: boolean }): Promise<void> {
+    const hold = this.past(key, token);
+    if (options?.allAttempts) hold.attempt.redriveUntil = (await this.get(key)).redriveUntil;
+    settled(await hold.fail(new Failed(code, response, options)));
   }
 
   /** Records that the work of an uncertain attempt was not done, and will not be. */
@@ -173,7 +213,8 @@ export class Client {
    */
   async resolve(key: string, token: string, verdict: "committed" | "failed" | "not_applied", { code, ...found }: Resolution): Promise<void> {
     if (verdict === "committed") found.response ??= null;
-    await this.cluster.resolve({ ...found, key, token, verdict, errorCode: code });
+    if (found.response !== undefined) found.response = resultOf(found.response, this.cluster.warn).json;
+    await this.cluster.resolve({ ...found, key, token, verdict, errorCode: code, allAttempts: found.allAttempts || undefined });
   }
 
   /**
@@ -185,7 +226,8 @@ export class Client {
   }
 
   /**
-   * Waits for the work in the background. On an edge runtime pass the result to `waitUntil`.
+   * Waits for the work in the background, including that of middleware. Call it before the
+   * program ends.
    */
   idle(): Promise<void> {
     return this.cluster.idle();
@@ -193,7 +235,7 @@ export class Client {
 
   /** Returns what settles an attempt that has ended. */
   past(key: string, token: string): Hold {
-    return new Hold(this.cluster, { status: 201, sent: 0, body: { record: { key }, token, attempt: 0, leaseRemainingMs: 0 } });
+    return new Hold(this.cluster, { status: 201, sent: 0, text: "", body: { record: { key }, token, attempt: 0, leaseRemainingMs: 0 } });
   }
 }
 

@@ -13,6 +13,8 @@ const NEVER_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "EHOSTUNREACH", "E
 export interface Answer {
   status: number;
   body: any;
+  /** The body before it was parsed. */
+  text: string;
   /** When the call was sent, by the monotonic clock: a lease counts from here. */
   sent: number;
 }
@@ -115,7 +117,7 @@ export class Nodes {
       try {
         const { reply, text, sent, late, token } = await this.send(node, request, Math.max(limit, 1) + parked, parked);
         if (Math.trunc(reply.status / 100) === 2) {
-          const result = accept({ status: reply.status, body: parse(text), sent });
+          const result = accept({ status: reply.status, body: parse(text), text, sent });
           this.first = node;
           const tag = reply.headers.get("Onced-Members") ?? "";
           if (tag !== this.membersTag && now() >= this.learnAt && new URL(node).pathname === "/") this.learning = this.learn(node, tag);
@@ -196,6 +198,7 @@ export class Nodes {
     // first.
     let timer = setTimeout(() => (timer = setTimeout(stop, 10)), limit);
     request.signal?.addEventListener("abort", stop);
+    if (request.signal?.aborted) stop();
     try {
       const sent = now();
       const reply = await this.fetch(node + path, {
@@ -245,7 +248,7 @@ function problemOf(node: string, reply: Reply, text: string): Refused {
   let retryAfter = /^\d+$/.test(after) ? 1000 * Number(after) : Math.max(0, Date.parse(after) - Date.now()) || 0;
   if (told?.code && told.status === reply.status) {
     retryAfter = told.retryAfterMs || retryAfter;
-    return refused(told.code, told.detail ?? told.title, { applied: told.applied, retryAfter, record: told.record } as Told);
+    return refused(told.code, told.detail ?? told.title, { applied: told.applied, retryAfter, record: told.record, key: told.key, verdict: told.verdict } as Told);
   }
   const strange = `${node} answered ${reply.status} (${reply.headers.get("Content-Type")}), and not as a node of onced does`;
   const code = ({ 413: "request_too_large", 401: "unauthorized", 403: "forbidden" } as Record<number, string>)[reply.status];

@@ -10,7 +10,7 @@
  *
  * It follows the rules of a namespace with the default policy (docs/SEMANTICS.md), without a
  * network. Only the test moves its clock. It supports the calls that clients make, including
- * probes, but not `cancel` and no other policies, and it does not redact.
+ * probes and redrives, but not `cancel` and no other policies, and it does not redact.
  */
 import { canonical, digest } from "./canonical.js";
 import { Duration, ms } from "./duration.js";
@@ -24,9 +24,13 @@ const STATUS: Record<string, number> = {
   idempotency_other_credentials: 422, idempotency_unavailable: 503,
 };
 
+const leaseOf = (asked: Duration = 30_000): number => Math.min(ms(asked), 3_600_000);
+
 class Refusal {
   constructor(readonly code: string, readonly members: Record<string, unknown> = {}) {}
 }
+
+const notAllAttempts = (): Refusal => new Refusal("idempotency_uncertain", { detail: "the verdict does not cover every attempt with this effectId" });
 
 /** The state of one key. */
 class Rec {
@@ -45,9 +49,19 @@ class Rec {
   settled = 0;
   ttl = 0;
   ended?: string; // how the previous attempt ended
+  doubted = 0; // when
+  effect?: { id: string; from: number; until: number; redrives: number };
 
   get isSettled(): boolean {
     return this.state === "committed" || this.state === "failed";
+  }
+
+  get window(): Record<string, unknown> {
+    return this.effect ? { redriveUntil: new Date(this.effect.until).toISOString(), redrives: this.effect.redrives || undefined } : {};
+  }
+
+  leaseLeft(now: number): number {
+    return Math.max(0, Math.round((this.leaseEnds - now) / 1.001));
   }
 
   status(now: number): string {
@@ -64,6 +78,7 @@ export class Cluster {
   private now = Date.now();
   private lastToken = 0;
   private caller = "";
+  private callerInUse = false;
   private readonly records = new Map<string, Rec>();
 
   /** Returns a client of the cluster. */
@@ -96,30 +111,30 @@ export class Cluster {
 
   /** Answers one call of the API. */
   async answer(_method: string, path: string, body: any): Promise<[number, Record<string, unknown>]> {
-    const [, , , , op, key] = path.split("/");
+    const [, , , , op, key] = path.split("?")[0].split("/");
     const request = op === "reserve" ? body.requestHash ?? (await digest(body.request)) : "";
     try {
       if (this.down) throw new Refusal("idempotency_unavailable", { applied: "no" });
       switch (op) {
         case undefined:
+          if ((body.caller ?? this.caller) !== this.caller) this.callerInUse = false;
           this.caller = body.caller ?? this.caller;
-          return [200, { name: "default", version: 1, callerEpoch: 1, policy: { caller: this.caller, maxResponseBytes: 1 << 16 } }];
+          return [200, { name: "default", version: 1, callerEpoch: 1, callerInUse: this.callerInUse, policy: { caller: this.caller, maxResponseBytes: 1 << 16 } }];
         case "reserve":
           return this.reserve(body, request);
         case "commit":
         case "fail":
           return [200, this.conclude(op === "commit" ? "committed" : "failed", body)];
         case "release":
-          return [200, this.release(body)];
+          return [200, this.release(body, false)];
         case "extend":
           return [200, this.extend(body)];
         case "doubt":
-          this.unsettled(body, true).state = "doubted";
-          return [200, { outcome: "doubted", record: this.shown(body.key) }];
+          return [200, this.doubt(body)];
         case "resolve":
           return [200, this.resolve(body)];
         case "records":
-          return [200, this.record(key)];
+          return [200, key === undefined ? { records: [...this.records.keys()].map((name) => this.shown(name)) } : this.record(key)];
       }
       throw new Refusal("route_not_found", { detail: `oncedtest does not know ${op}` });
     } catch (e) {
@@ -135,6 +150,8 @@ export class Cluster {
     if (!/^[A-Za-z0-9._:-]{8,256}$/.test(key)) {
       throw new Refusal("idempotency_key_invalid", { detail: "a key has 8 to 256 letters, digits and . _ : -" });
     }
+    const window = body.redriveFor === undefined ? undefined : ms(body.redriveFor);
+    if (window !== undefined && (window < 1000 || window > 30 * DAY)) throw new Refusal("invalid_request", { detail: "redriveFor is not between 1s and 720h" });
     const record = this.records.get(key) ?? new Rec();
     this.records.set(key, record);
     const status = record.status(this.now);
@@ -148,11 +165,15 @@ export class Cluster {
       return [200, { outcome: "replayed", record: this.shown(key) }];
     }
     const resumed = status !== "released" && record.attemptId === attemptId;
-    if (resumed ? record.state === "doubted" : status === "uncertain") throw new Refusal("idempotency_uncertain");
+    if (resumed) this.checkRenewal(record);
+    else if (status === "uncertain" && !record.effect && !window) throw new Refusal("idempotency_uncertain");
     if (!resumed) {
       if (record.spent.includes(attemptId)) throw new Refusal("idempotency_attempt_spent");
       if (status === "pending") throw new Refusal("idempotency_in_flight", { retryAfterMs: 10 }); // a client that waits tries again soon
       this.lastToken = Math.max(this.lastToken + 1, this.now * 1000);
+      if (status === "uncertain") this.redrive(record, window, credentialHash, body.lease);
+      else record.effect = window ? { id: this.lastToken.toString(16).padStart(32, "0"), from: this.now, until: this.now + window, redrives: 0 } : undefined;
+      this.callerInUse ||= Boolean(body.callerEpoch) && !this.caller;
       Object.assign(record, {
         attempt: record.attempt + 1, attemptId, token: String(this.lastToken), state: "pending", unbound: false,
         request, operation, credentials: credentialHash, ttl: ms(body.ttl ?? DAY),
@@ -160,12 +181,38 @@ export class Cluster {
     }
     const { token, attempt, ended } = record;
     const previousAttempt = ended && { attempt: attempt - 1, ended };
-    return [201, { outcome: "reserved", token, attemptId, attempt, resumed, previousAttempt, ...this.lease(record, body.lease), record: this.shown(key) }];
+    const effect = { effectId: record.effect?.id, ...record.window };
+    return [201, { outcome: "reserved", ...effect, token, attemptId, attempt, resumed, previousAttempt, ...this.lease(record, body.lease), record: this.shown(key) }];
   }
 
-  private lease(record: Rec, asked: Duration = 30_000): Record<string, unknown> {
-    record.leaseEnds = Math.max(record.leaseEnds, this.now + 1.001 * Math.min(ms(asked), 3_600_000));
-    const left = Math.round((record.leaseEnds - this.now) / 1.001);
+  /** Prepares an uncertain record for its next attempt, or refuses that. */
+  private redrive(record: Rec, window: number | undefined, credentials: string, lease?: Duration): void {
+    const { effect } = record;
+    if (!effect || !window || record.credentials !== credentials) {
+      throw new Refusal("idempotency_uncertain", { detail: "both attempts need redriveFor and the same credentials" });
+    }
+    const until = Math.min(effect.until, effect.from + window);
+    if (this.now + Math.max(leaseOf(lease), record.leaseLeft(this.now)) > until) throw new Refusal("idempotency_uncertain", { detail: "a lease would end after the window" });
+    if (record.state === "doubted" && this.now < record.doubted + Math.min(1000 * 2 ** effect.redrives, 60_000)) {
+      throw new Refusal("idempotency_in_flight", { detail: "a redrive waits after a doubt: advance the clock", retryAfterMs: 10 });
+    }
+    Object.assign(record, { effect: { ...effect, until, redrives: effect.redrives + 1 }, ended: "lapsed", spent: [...record.spent, record.attemptId].slice(-8) });
+  }
+
+  private checkRenewal({ state, effect }: Rec): void {
+    if (state === "doubted" || (effect?.redrives && this.now >= effect.until)) throw new Refusal("idempotency_uncertain");
+  }
+
+  private doubt(body: any): Record<string, unknown> {
+    const record = this.unsettled(body, true);
+    if (record.state !== "doubted") Object.assign(record, { state: "doubted", doubted: this.now });
+    return { outcome: "doubted", record: this.shown(body.key) };
+  }
+
+  private lease(record: Rec, asked?: Duration): Record<string, unknown> {
+    const most = record.effect?.redrives ? record.effect.until - this.now : Infinity;
+    record.leaseEnds = Math.max(record.leaseEnds, this.now + 1.001 * Math.min(leaseOf(asked), most));
+    const left = Math.min(record.leaseLeft(this.now), most);
     return { leaseRemaining: `${left}ms`, leaseRemainingMs: left };
   }
 
@@ -185,6 +232,7 @@ export class Cluster {
     if (record.isSettled) {
       if (record.whole !== whole) throw new Refusal("idempotency_already_settled", { record: this.shown(body.key) });
     } else {
+      if (state === "failed" && record.effect?.redrives && !body.allAttempts) throw notAllAttempts();
       const outcome = large ? { errorCode, responseOmitted: true } : { response, errorCode, responseOmitted };
       Object.assign(record, { state, outcome, whole, settled: this.now, ttl: ms(body.ttl ?? record.ttl) });
     }
@@ -198,9 +246,10 @@ export class Cluster {
     return record;
   }
 
-  private release(body: any): Record<string, unknown> {
+  private release(body: any, resolved: boolean): Record<string, unknown> {
     const record = this.unsettled(body);
     if (record.state !== "released") {
+      if (resolved ? record.effect && !body.allAttempts : record.effect?.redrives) throw notAllAttempts();
       Object.assign(record, { state: "released", ended: "released", unbound: Boolean(body.unbound), leaseEnds: 0, spent: [...record.spent, record.attemptId].slice(-8) });
     }
     return { outcome: "released", record: this.shown(body.key) };
@@ -208,7 +257,7 @@ export class Cluster {
 
   private extend(body: any): Record<string, unknown> {
     const record = this.unsettled(body, true);
-    if (record.state === "doubted") throw new Refusal("idempotency_uncertain");
+    this.checkRenewal(record);
     return { outcome: "extended", ...this.lease(record, body.lease), record: this.shown(body.key) };
   }
 
@@ -218,7 +267,7 @@ export class Cluster {
     if (underWay || record.status(this.now) === "pending") throw new Refusal("idempotency_in_flight", { retryAfterMs: 10 });
     if (verdict === "not_applied") {
       const ended = record.state === "released" ? record.ended : verdict;
-      this.release(body);
+      this.release(body, true);
       record.ended = ended;
     } else if (record.state !== verdict || "response" in body || "errorCode" in body) {
       this.conclude(verdict, body);
@@ -230,13 +279,14 @@ export class Cluster {
     const record = this.records.get(key);
     if (!record?.attempt) throw new Refusal("idempotency_not_found");
     const shown = this.shown(key), token = shown.status === "uncertain" ? record.token : undefined;
-    return { ...shown, version: 1, token, doubtedAt: record.state === "doubted" ? "some time ago" : undefined };
+    const effect = token ? record.effect : undefined, redrivable = (effect && this.now + record.leaseLeft(this.now) < effect.until) || undefined;
+    return { ...shown, version: 1, token, effectId: effect?.id, redrivable, doubtedAt: record.state === "doubted" ? "some time ago" : undefined };
   }
 
   private shown(key: string): Record<string, unknown> {
     const record = this.records.get(key)!, status = record.status(this.now);
     const { response, errorCode, responseOmitted } = record.outcome;
-    const shown = { key, status, operation: record.operation, attempt: record.attempt, errorCode };
+    const shown = { key, status, operation: record.operation, attempt: record.attempt, errorCode, ...record.window };
     return status === "expired" ? shown : { ...shown, response, responseOmitted };
   }
 }

@@ -1,12 +1,20 @@
 // Functions that differ between runtimes, or are missing in some.
 
-declare const process: { env: Record<string, string | undefined>; pid: number; argv: string[] } | undefined;
+declare const process: { env: Record<string, string | undefined>; pid: number; argv: string[]; getBuiltinModule?(name: string): unknown } | undefined;
 
 /**
  * Loads a module of Node. The name is hidden from bundlers, which would look for it in
  * packages.
  */
-export const node = (name: string): Promise<any> => import(/* @vite-ignore */ /* webpackIgnore: true */ `node:${name}`);
+export const node = async (name: string): Promise<any> =>
+  (typeof process !== "undefined" && process.getBuiltinModule?.(name)) || import(/* @vite-ignore */ /* webpackIgnore: true */ `node:${name}`);
+
+interface Buffers {
+  from(data: string | Uint8Array, encoding?: string): Uint8Array;
+}
+
+/** Returns Node's class Buffer, if the runtime has it. */
+export const nodeBuffer = (): Buffers | undefined => (globalThis as { Buffer?: Buffers }).Buffer;
 
 export const env = (name: string): string | undefined => (typeof process === "undefined" ? undefined : process.env?.[name] || undefined);
 
@@ -27,7 +35,7 @@ export const hex = (bytes: ArrayBuffer | Uint8Array): string =>
 
 export async function sha256(data: string | Uint8Array): Promise<string> {
   const bytes = typeof data === "string" ? new TextEncoder().encode(data) : data;
-  return hex(await (await webcrypto()).subtle.digest("SHA-256", bytes));
+  return hex(await (await webcrypto()).subtle.digest("SHA-256", bytes as BufferSource));
 }
 
 export async function hmac(secret: string, text: string): Promise<string> {
@@ -97,7 +105,7 @@ export function fetchWith(caFile?: string, certificate?: string): Fetch {
         answer.on("end", () => resolve({
           status: answer.statusCode,
           headers: { get: (name) => answer.headers[name.toLowerCase()] ?? null },
-          text: () => new Blob(parts).text(),
+          text: () => new Blob(parts as BlobPart[]).text(),
         }));
       });
       sent.on("error", reject);

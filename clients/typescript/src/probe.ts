@@ -1,6 +1,7 @@
 import { ms } from "./duration.js";
 import { OncedError, Refused, Uncertain, refused } from "./errors.js";
 import { now, sleep } from "./platform.js";
+import { resultOf } from "./result.js";
 import type { Call, Finding, KeyRecord, Probe, Settler } from "./types.js";
 
 const LARGEST = 1 << 20; // limit for the characters of an answer
@@ -43,7 +44,9 @@ export async function askOnce(cluster: Settler, key: string, probe: Probe, patie
   }
   const why = doubts(found, record, age, ms(probe.finalAfter ?? 0));
   if (why) throw new Uncertain(`${key}: ${why}`, key);
-  return judge(by, record, found, probe.name);
+  // A function's response is a value like a result. That of a URL is JSON already.
+  const isValue = typeof probe.ask !== "string" && !probe.asked && found.response !== undefined;
+  return judge(by, record, isValue ? { ...found, response: resultOf(found.response, by.warn).json } : found, probe.name);
 }
 
 /**
@@ -67,7 +70,7 @@ export async function untilKnown(cluster: Settler, call: Call, probe: Probe, dou
 }
 
 async function question(template: string, probe: Probe, record: KeyRecord, signal: AbortSignal): Promise<Finding> {
-  const url = template.replace(/\{(key|caller)\}/g, (_, name) => {
+  const url = template.replace(/\{(key|caller|effectId)\}/g, (_, name) => {
     const value = String(record[name] ?? "");
     if (/[/\\]|^\.*$/.test(value)) throw new Error(`the ${name} ${JSON.stringify(value)} would lead to another place`);
     return encodeURIComponent(value);
@@ -95,6 +98,7 @@ function doubts({ verdict, final }: Finding, record: KeyRecord, age: number, fin
   if (verdict !== "failed" && verdict !== "not_applied") return "the service does not say what became of it";
   const what = verdict === "failed" ? "the service may mean the attempt before, which failed" : "the service has no trace of it yet";
   if (final === true) return undefined;
+  if (record.effectId && (verdict === "not_applied" || record.redrives)) return `${what}, and only a final answer covers every attempt with its effectId`;
   if (!record.doubtedAt) return `${what}, and its holder never said that it had stopped: only a final answer counts`;
   if (!(finalAfter > 0)) return `${what}, and it is not known for how long a request can be under way: see finalAfter`;
   return age > finalAfter ? undefined : `${what}, and a request may still be under way`;
@@ -104,9 +108,10 @@ function doubts({ verdict, final }: Finding, record: KeyRecord, age: number, fin
  * Settles the attempt of the record. It does not set sure: before the lease has ended, only a
  * person may release a key.
  */
-async function judge(by: Settler, { key, token, version }: KeyRecord, { verdict, response, errorCode }: Finding, name = ""): Promise<KeyRecord> {
+async function judge(by: Settler, { key, token, version, effectId }: KeyRecord, { verdict, response, errorCode, final }: Finding, name = ""): Promise<KeyRecord> {
   const actor = name.replace(/[^ -~]/g, " ").slice(0, 200).trim() || "a probe";
   const body: Record<string, unknown> = { key, token, verdict, actor, reason: "the service says so" };
+  if (effectId && final === true && verdict !== "committed") body.allAttempts = true;
   if (verdict === "not_applied") body.expectedVersion = version;
   else if (verdict === "failed" && /^[ -~]{1,128}$/.test(errorCode ?? "")) body.errorCode = errorCode;
   if (response !== undefined && verdict !== "not_applied") {

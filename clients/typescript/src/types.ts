@@ -1,8 +1,9 @@
 import type { Duration } from "./duration.js";
+import type { Warn } from "./warnings.js";
 
 /** A call that is to run once. */
 export interface Call {
-  /** Identifies the call: 8 to 256 of `A-Z a-z 0-9 . _ : -`. */
+  /** Identifies the call: 8 to 256 of `A-Z a-z 0-9 . _ : -`. `keyOf` makes one of any text. */
   key: string;
   /** The kind of work. */
   operation?: string;
@@ -24,6 +25,12 @@ export interface Call {
    * and at least once, before Uncertain is thrown.
    */
   probe?: Probe;
+  /**
+   * For how long after the first attempt a retry may run an uncertain key again: 1 s to 30
+   * days. Every effect of the work must go to a receiver that runs the attempt's `effectId`
+   * once, and remembers it for longer than this. Otherwise the effect can happen twice.
+   */
+  redriveFor?: Duration;
   /** Ends the claim and the wait. Work that has started can check its own signal. */
   signal?: AbortSignal;
   /** Members of the reserve that only web frameworks need. */
@@ -37,6 +44,12 @@ export interface Attempt {
   token: string;
   /** 1 for the first attempt with the key. */
   number: number;
+  /** With `redriveFor`: the id by which the receiver recognises this effect in every attempt. */
+  effectId?: string;
+  /** How many earlier attempts had the same `effectId`. */
+  redrives?: number;
+  /** The end of the window for redrives, in the cluster's time. Absent if there will be none. */
+  redriveUntil?: string;
   /** The attempt before. If it ended "lapsed" it may have run, so check before you start. */
   previous?: { attempt: number; ended: string };
   /**
@@ -58,6 +71,12 @@ export interface KeyRecord {
   token?: string;
   /** Set if the holder has reported that it does not know whether its work took effect. */
   doubtedAt?: string;
+  /** Shown like the token. The receiver knows the work by this id, not by the key. */
+  effectId?: string;
+  redrives?: number;
+  redriveUntil?: string;
+  /** The key is uncertain, and a retry can still settle it. */
+  redrivable?: boolean;
   response?: unknown;
   errorCode?: string;
   [member: string]: unknown;
@@ -74,7 +93,7 @@ export interface Finding {
   response?: unknown;
   /** Only with `failed`. */
   errorCode?: string;
-  /** The service will refuse the key from now on. */
+  /** The service will refuse the key, and its `effectId` if it has one, from now on. */
   final?: boolean;
 }
 
@@ -87,7 +106,7 @@ export interface Probe {
   /**
    * A URL such as `http://shop/orders/by-key/{key}` that answers 200 and `{"verdict":
    * "committed", "response": {"id": "ch_1"}}`, or a function that returns the same. Every error
-   * settles nothing.
+   * settles nothing. With `redriveFor` ask by `{effectId}`.
    */
   ask: string | ((record: KeyRecord) => Finding | undefined | Promise<Finding | undefined>);
   /**
@@ -115,6 +134,7 @@ export interface Probe {
 export interface Settler {
   readonly nodes: { readonly namespace: string };
   readonly budget: number;
+  readonly warn: Warn;
   get(key: string): Promise<KeyRecord>;
   resolve(body: Record<string, unknown>): Promise<KeyRecord>;
   doubtedFor(token: string): number;

@@ -5,7 +5,7 @@ import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import test from "node:test";
-import { Conflict, Expired, Failed, InFlight, NotReplayable, NotStarted, Refused, Unavailable, Uncertain, onced } from "../dist/index.js";
+import { Conflict, Expired, Failed, InFlight, NotStarted, Refused, Unavailable, Uncertain, onced } from "../dist/index.js";
 import { neighbour } from "../dist/nodes.js";
 
 const client = onced();
@@ -52,12 +52,6 @@ test("anything else is uncertain, until somebody has found out", async () => {
 test("another call's error says nothing of the rest", async () => {
   const inner = () => client.once({ key: newKey() }, () => { throw new NotStarted(); });
   await assert.rejects(client.once({ key: newKey() }, inner), Uncertain);
-});
-
-test("what is no JSON is recorded all the same", async () => {
-  const key = newKey();
-  assert.equal(await client.once({ key }, () => 7n), 7n);
-  await assert.rejects(client.once({ key }, never), NotReplayable);
 });
 
 test("the signal ends when the lease is lost", async () => {

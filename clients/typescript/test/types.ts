@@ -1,6 +1,7 @@
 // Tests of the types. This file is compiled, not run.
-import { Failed, NotStarted, Uncertain, onced } from "../dist/index.js";
-import { idempotent } from "../dist/web.js";
+import type { Pool, PoolClient } from "pg";
+import { Client, Failed, NotStarted, Uncertain, onced } from "onced";
+import { idempotent } from "onced/web";
 
 interface Order { id: string; amount: number }
 interface Receipt { chargeId: string }
@@ -26,3 +27,27 @@ export async function charge(order: Order): Promise<Receipt> {
     throw e;
   }
 }
+
+type Same<A, B> = [A] extends [B] ? ([B] extends [A] ? true : false) : false;
+declare function is<Want>(): <Got>(got: Got, same: Same<Want, Got>) => void;
+type Tree = string | Tree[] | { [name: string]: Tree };
+declare const tree: Tree;
+declare class Invoice { at: Date; lines: [number, Date][]; note?: string; total(): number }
+
+export async function results(client: Client, pool: Pool, key: string): Promise<void> {
+  is<{ at: string; ids: Set<Date> }>()(await client.once({ key }, async ({ number }) => ({ at: new Date(number), ids: new Set<Date>() })), true);
+  is<{ at: string; lines: [number, string][]; note?: string }>()(await client.once({ key }, () => new Invoice()), true);
+  is<{ at: Date; id: bigint }>()(await client.once({ key }, () => ({ at: new Date(), id: BigInt(1) })), true);
+  is<string>()(await client.wrap(async (order: Order) => new Date(order.amount), { key: (order) => order.id })({ id: "1", amount: 1 }), true);
+  is<Tree>()(await client.once({ key }, () => tree), true);
+  is<void>()(await client.once({ key }, async () => {}), true);
+  is<Receipt>()(await client.once<Receipt>({ key }, () => ({ chargeId: "" })), true);
+  is<{ state: "paid" }>()(await literal(client), true);
+  // @ts-expect-error: a retry gets no Response
+  (await client.once({ key }, () => new Response())).json();
+  await client.tx(pool, { key }, (db) => is<PoolClient>()(db, true));
+}
+
+const literal = (client: Client): Promise<{ state: "paid" }> => client.once({ key: "literal-1" }, async () => ({ state: "paid" }));
+export const generic = <T,>(client: Client, job: () => Promise<T>): Promise<T> => client.once({ key: "generic-1" }, job);
+export const nested = <T,>(client: Client, value: T): Promise<{ value: T }> => client.once({ key: "generic-2" }, () => ({ value }));

@@ -1,0 +1,12 @@
+#!/usr/bin/env bash
+# Compiles src into dist, or into the given folder, for import and for require. dist is
+# committed, so that npm can install the package from Git. Use the pinned compiler:
+#
+#   scripts/frameworks.sh current clients/typescript/build.sh
+set -eu
+here=$(dirname "${BASH_SOURCE[0]}")
+out=${1:-$here/dist}
+[ $# -gt 0 ] || rm -rf "$out"
+tsc -p "$here" --outDir "$out"
+tsc -p "$here" --outDir "$out/cjs" --module commonjs --noCheck
+echo '{"type": "commonjs"}' >"$out/cjs/package.json"

@@ -1,0 +1,55 @@
+"use strict";
+// Conversions between bytes and text.
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.byName = exports.ungrouped = exports.grouped = exports.base64 = exports.utf8 = void 0;
+exports.fromUtf8 = fromUtf8;
+exports.latin1 = latin1;
+exports.fromLatin1 = fromLatin1;
+exports.concat = concat;
+exports.framed = framed;
+const utf8 = (text) => new TextEncoder().encode(text);
+exports.utf8 = utf8;
+/** Returns the text of valid UTF-8, including a byte order mark, otherwise undefined. */
+function fromUtf8(bytes) {
+    try {
+        return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
+    }
+    catch {
+        return undefined;
+    }
+}
+function latin1(text) {
+    const bytes = new Uint8Array(text.length);
+    for (let i = 0; i < text.length; i++)
+        bytes[i] = text.charCodeAt(i);
+    return bytes;
+}
+function fromLatin1(bytes) {
+    let text = "";
+    for (let at = 0; at < bytes.length; at += 8192)
+        text += Reflect.apply(String.fromCharCode, undefined, bytes.subarray(at, at + 8192));
+    return text;
+}
+const base64 = (bytes) => btoa(fromLatin1(bytes));
+exports.base64 = base64;
+/** Returns base64 in groups that are too short for redaction to take them for a secret. */
+const grouped = (bytes) => (0, exports.base64)(bytes).replace(/.{12}(?=.)/g, "$& ");
+exports.grouped = grouped;
+const ungrouped = (text) => latin1(atob(text.replace(/ /g, "")));
+exports.ungrouped = ungrouped;
+function concat(list) {
+    const all = new Uint8Array(list.reduce((sum, b) => sum + b.length, 0));
+    list.reduce((at, b) => (all.set(b, at), at + b.length), 0);
+    return all;
+}
+/** Joins parts, each with its length, so that different lists never have the same bytes. */
+function framed(parts) {
+    return concat(parts.flatMap((part) => {
+        const length = new Uint8Array(8);
+        new DataView(length.buffer).setUint32(4, part.length);
+        return [length, part];
+    }));
+}
+/** Sorts pairs by their first element. Equal ones keep their order. */
+const byName = (pairs) => [...pairs].sort(([a], [b]) => (a < b ? -1 : a > b ? 1 : 0));
+exports.byName = byName;

@@ -1,0 +1,78 @@
+import { Hold } from "./hold.js";
+import { Answer, Nodes } from "./nodes.js";
+import type { Call, KeyRecord } from "./types.js";
+import { Warn } from "./warnings.js";
+/** A call with what only this package sets. */
+export interface Claim extends Call {
+    /** Returns the request as earlier versions digested it. It is tried after a conflict. */
+    formerRequest?: () => Promise<unknown>;
+    /** The work can do without an `effectId` if the cluster gives none. */
+    idOptional?: boolean;
+}
+/** The right to do the work, or the record of who did, with its response as JSON text. */
+export type Claimed = {
+    hold: Hold;
+} | {
+    record: KeyRecord;
+    response: string;
+};
+/** Some members of a namespace as in the API. */
+export interface Namespace {
+    name: string;
+    version: number;
+    callerEpoch?: number;
+    formerCallers?: string[];
+    /** Absent below feature level 3. */
+    callerInUse?: boolean;
+    policy: {
+        caller?: string;
+        maxResponseBytes?: number;
+        onLeaseExpiry?: string;
+    };
+}
+/** Claims and settles keys. */
+export declare class Cluster {
+    readonly nodes: Nodes;
+    readonly budget: number;
+    readonly settleTimeout: number;
+    readonly warn: Warn;
+    private readonly background;
+    private readonly doubts;
+    constructor(nodes: Nodes, budget: number, settleTimeout: number, warn?: Warn, background?: Set<Promise<unknown>>);
+    /** Returns the cluster with another time limit. Both share warnings and background work. */
+    within(limit: number): Cluster;
+    /** Returns a Warn that names an operation. */
+    warnAbout(operation?: string): Warn;
+    /** Runs work in the background. */
+    start(work: Promise<unknown>): void;
+    /** Waits for the work that is still running in the background. */
+    idle(): Promise<void>;
+    /**
+     * Returns how many milliseconds ago this was first called for the attempt. Log time cannot
+     * say for how long its holder's doubt is known, because it jumps when clocks are corrected.
+     * After a restore the count starts again, because the cluster may have forgotten a later
+     * attempt.
+     */
+    doubtedFor(token: string): number;
+    /** Does the work if nobody has done it, and returns the outcome. */
+    once(call: Call, work: (hold: Hold) => Promise<unknown>): Promise<unknown>;
+    /** Returns a Hold if the caller must do the work, otherwise the record. */
+    claim(call: Claim): Promise<Claimed>;
+    private claimOnce;
+    /** Reserves, and amends the reserve once for each refusal that another form of it can avoid. */
+    private negotiate;
+    private reserve;
+    /** Returns the record of a key. */
+    get(key: string): Promise<KeyRecord>;
+    /** Records what happened to an uncertain attempt, and returns the record of the key. */
+    resolve(body: Record<string, unknown>): Promise<KeyRecord>;
+    /** Sends a call that settles a key. */
+    settle(op: string, outcome: string, body: Record<string, unknown>, deadline?: number): Promise<Answer>;
+    /** Returns the namespace, after changing its policy if one is given. */
+    namespace(policy?: Namespace["policy"], version?: number): Promise<Namespace>;
+    /**
+     * Releases a claim that may have been granted although its answer was lost. Otherwise the key
+     * would become uncertain, and a person would have to find out that nothing happened.
+     */
+    private giveBack;
+}

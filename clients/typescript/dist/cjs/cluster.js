@@ -1,0 +1,247 @@
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.Cluster = void 0;
+const canonical_js_1 = require("./canonical.js");
+const duration_js_1 = require("./duration.js");
+const errors_js_1 = require("./errors.js");
+const hold_js_1 = require("./hold.js");
+const jsontext_js_1 = require("./jsontext.js");
+const keys_js_1 = require("./keys.js");
+const nodes_js_1 = require("./nodes.js");
+const platform_js_1 = require("./platform.js");
+const probe_js_1 = require("./probe.js");
+const request_js_1 = require("./request.js");
+const warnings_js_1 = require("./warnings.js");
+const MOST_DOUBTS = 20_000; // attempts that are remembered
+/** Claims and settles keys. */
+class Cluster {
+    constructor(nodes, budget, settleTimeout, warn = (0, warnings_js_1.warnings)(), background = new Set()) {
+        this.nodes = nodes;
+        this.budget = budget;
+        this.settleTimeout = settleTimeout;
+        this.warn = warn;
+        this.background = background;
+        this.doubts = new Map(); // when attempts were first known to be in doubt
+    }
+    /** Returns the cluster with another time limit. Both share warnings and background work. */
+    within(limit) {
+        return new Cluster(this.nodes, limit, limit, this.warn, this.background);
+    }
+    /** Returns a Warn that names an operation. */
+    warnAbout(operation) {
+        return (message, cause) => this.warn(operation ? `${operation}: ${message}` : message, cause);
+    }
+    /** Runs work in the background. */
+    start(work) {
+        const done = work.catch(() => undefined).finally(() => this.background.delete(done));
+        this.background.add(done);
+    }
+    /** Waits for the work that is still running in the background. */
+    async idle() {
+        while (this.background.size)
+            await Promise.all(this.background);
+        await this.nodes.learning;
+    }
+    /**
+     * Returns how many milliseconds ago this was first called for the attempt. Log time cannot
+     * say for how long its holder's doubt is known, because it jumps when clocks are corrected.
+     * After a restore the count starts again, because the cluster may have forgotten a later
+     * attempt.
+     */
+    doubtedFor(token) {
+        const attempt = `${this.nodes.generation} ${token}`, since = this.doubts.get(attempt);
+        if (since !== undefined)
+            return (0, platform_js_1.now)() - since;
+        if (this.doubts.size >= MOST_DOUBTS)
+            this.doubts.clear();
+        this.doubts.set(attempt, (0, platform_js_1.now)());
+        return 0;
+    }
+    /** Does the work if nobody has done it, and returns the outcome. */
+    async once(call, work) {
+        const claimed = await this.claim(call), warn = this.warnAbout(call.operation);
+        if ("record" in claimed) {
+            if (/\d{16}/.test(claimed.response) && (0, jsontext_js_1.numbersOf)(claimed.response).some((n) => /^-?\d{16,}$/.test(n) && String(Number(n)) !== n)) {
+                warn("the recorded result has an integer that JavaScript rounds: record it as a string");
+            }
+            return (0, hold_js_1.replay)(claimed.record, warn);
+        }
+        try {
+            return await work(claimed.hold);
+        }
+        catch (e) {
+            if (!call.probe || !(e instanceof errors_js_1.Uncertain))
+                throw e;
+            const record = await (0, probe_js_1.untilKnown)(this, call, call.probe, e);
+            if (record?.attempt !== claimed.hold.attempt.number)
+                throw e; // a later attempt, perhaps by another caller
+            if (record.status === "committed" || record.status === "failed")
+                return (0, hold_js_1.replay)(record, warn);
+            if (record.status !== "released")
+                throw e;
+            throw Object.assign(new errors_js_1.NotStarted("the service says that it did not happen: the next caller runs it", { cause: e.cause }), { key: call.key });
+        }
+    }
+    /** Returns a Hold if the caller must do the work, otherwise the record. */
+    async claim(call) {
+        const { probe } = call;
+        if (!probe)
+            return this.claimOnce(call);
+        (0, probe_js_1.settler)(this, probe); // throws at once if the probe is not valid
+        return this.claimOnce(call).catch(async (e) => {
+            if (!(e instanceof errors_js_1.Uncertain) || !(await (0, probe_js_1.untilKnown)(this, call, probe, e)))
+                throw e;
+            return this.claimOnce(call);
+        });
+    }
+    async claimOnce(call) {
+        const reserve = { key: call.key, operation: call.operation ?? "", holder: await (0, platform_js_1.holder)(), ...call.more };
+        try {
+            reserve.requestHash = await (0, request_js_1.requestDigest)(call.request, this.warnAbout(call.operation));
+        }
+        catch (e) {
+            throw (0, errors_js_1.refused)("invalid_request", e.message, { cause: e });
+        }
+        if (call.ttl !== undefined)
+            reserve.ttl = (0, duration_js_1.written)(call.ttl);
+        if (call.lease !== undefined)
+            reserve.lease = (0, duration_js_1.written)(call.lease);
+        if (call.redriveFor !== undefined)
+            reserve.redriveFor = (0, duration_js_1.written)(call.redriveFor);
+        const waitUntil = (0, platform_js_1.now)() + (0, duration_js_1.ms)(call.wait ?? 0), deadline = waitUntil + this.budget;
+        // Generated for this call, and never taken from the caller: a second call with the same
+        // attemptId would get the first one's claim, and repeat what may already have run.
+        reserve.attemptId = await (0, platform_js_1.randomId)();
+        try {
+            const granted = await this.negotiate(call, reserve, deadline, waitUntil);
+            if (granted.body.outcome === "replayed")
+                return { record: granted.body.record, response: (0, jsontext_js_1.memberText)((0, jsontext_js_1.memberText)(granted.text, "record"), "response") };
+            const hold = new hold_js_1.Hold(this, granted, call);
+            if (call.redriveFor !== undefined && !hold.attempt.effectId && !call.idOptional) {
+                hold.attempt.effectId = await (0, platform_js_1.randomId)();
+                this.warn(`${hold.attempt.key} runs with the random effectId ${hold.attempt.effectId}, which its record does not keep`, hold.attempt.effectId);
+            }
+            await hold.begin();
+            return { hold };
+        }
+        catch (e) {
+            if (!(e instanceof errors_js_1.Refused))
+                throw e;
+            e.key ??= call.key;
+            if (e.code === "idempotency_key_invalid")
+                e.message += `; ${keys_js_1.KEY_REMEDY}`;
+            if (e.code === "idempotency_uncertain") {
+                const why = reserve.redriveFor && e.detail ? ` (${e.detail})` : "";
+                throw new errors_js_1.Uncertain(`${call.key}: an earlier attempt may have done it, and nobody knows: find out, then onced resolve${why}`, call.key, undefined, { cause: e });
+            }
+            if (e.applied === "unknown")
+                this.start(this.giveBack(reserve));
+            throw e;
+        }
+    }
+    /** Reserves, and amends the reserve once for each refusal that another form of it can avoid. */
+    async negotiate(call, reserve, deadline, waitUntil) {
+        for (const seen = new Set();;) {
+            try {
+                return await this.reserve(reserve, deadline, waitUntil, call.signal);
+            }
+            catch (e) {
+                if (!(e instanceof errors_js_1.Refused) || seen.has(e.code))
+                    throw e;
+                seen.add(e.code);
+                if (e.code === "idempotency_attempt_spent") {
+                    // The answer was lost for so long that the key went on without it. Nothing ran with
+                    // this attemptId, so the call can start again with a new one.
+                    reserve.attemptId = await (0, platform_js_1.randomId)();
+                }
+                else if (e instanceof errors_js_1.Conflict) {
+                    // Records of earlier versions have a digest in which every container is {}.
+                    const former = await (0, canonical_js_1.digest)(call.formerRequest ? await call.formerRequest() : call.request).catch(() => reserve.requestHash);
+                    if (former === reserve.requestHash)
+                        throw e;
+                    reserve.requestHash = former;
+                }
+                else if (reserve.redriveFor && (e.code === "upgrade_needed" || (e.code === "invalid_request" && e.detail.includes("redriveFor is not a member")))) {
+                    if (!call.idOptional && (await this.namespace()).policy.onLeaseExpiry === "rerun") {
+                        throw (0, errors_js_1.refused)("upgrade_needed", "redriveFor needs feature level 3: with onLeaseExpiry rerun this cluster would repeat the work with another effectId");
+                    }
+                    this.warn("redriveFor needs feature level 3: until the cluster is upgraded, uncertain keys wait for a person");
+                    delete reserve.redriveFor;
+                }
+                else {
+                    throw e;
+                }
+            }
+        }
+    }
+    async reserve(reserve, deadline, waitUntil, signal) {
+        for (;;) {
+            const asked = (0, platform_js_1.now)();
+            try {
+                return await this.nodes.call({ op: "reserve", body: reserve, deadline, waitUntil, signal }, (answer) => granted(reserve, answer));
+            }
+            catch (e) {
+                const at = (0, platform_js_1.now)();
+                if (!(e instanceof errors_js_1.Refused) || e.code !== "idempotency_in_flight" || at >= waitUntil)
+                    throw e;
+                // If a node does not wait as long as it was asked to, do not call it in a tight loop.
+                if (at - asked < Math.min(waitUntil - asked, 20_000) / 2)
+                    await (0, platform_js_1.sleep)(Math.min(e.retryAfter || 1000, 1000, waitUntil - at), signal);
+            }
+        }
+    }
+    /** Returns the record of a key. */
+    async get(key) {
+        if (!keys_js_1.API_KEY.test(key)) { // it would change the path
+            throw (0, errors_js_1.refused)("idempotency_key_invalid", `${JSON.stringify(key)} is no key: a key has 8 to 256 letters, digits and . _ : -; ${keys_js_1.KEY_REMEDY}`);
+        }
+        return this.nodes.call({ op: `records/${key}`, method: "GET", deadline: (0, platform_js_1.now)() + this.budget }, ({ body }) => {
+            if (body.key !== key || !body.status)
+                throw new nodes_js_1.Unreadable("an answer that is not the record that was asked for");
+            return body;
+        });
+    }
+    /** Records what happened to an uncertain attempt, and returns the record of the key. */
+    async resolve(body) {
+        return (await this.settle("resolve", "resolved", body, (0, platform_js_1.now)() + this.budget)).body.record;
+    }
+    /** Sends a call that settles a key. */
+    settle(op, outcome, body, deadline = (0, platform_js_1.now)() + this.settleTimeout) {
+        return this.nodes.call({ op, body, deadline }, (answer) => {
+            if (answer.body.outcome !== outcome || answer.body.record?.key !== body.key)
+                throw new nodes_js_1.Unreadable("an answer that is none to this call");
+            return answer;
+        });
+    }
+    /** Returns the namespace, after changing its policy if one is given. */
+    namespace(policy, version) {
+        return this.nodes.call({ op: "", method: policy ? "PUT" : "GET", body: policy, version, deadline: (0, platform_js_1.now)() + this.budget }, ({ body }) => {
+            if (!body.name || !body.policy)
+                throw new nodes_js_1.Unreadable("an answer that is no namespace");
+            return body;
+        });
+    }
+    /**
+     * Releases a claim that may have been granted although its answer was lost. Otherwise the key
+     * would become uncertain, and a person would have to find out that nothing happened.
+     */
+    async giveBack(reserve) {
+        const { body } = await this.reserve(reserve, (0, platform_js_1.now)() + this.settleTimeout, 0);
+        if (body.outcome === "reserved") {
+            const [op, outcome] = body.redrives ? ["doubt", "doubted"] : ["release", "released"]; // a redrive cannot release
+            await this.settle(op, outcome, { key: body.record.key, token: body.token, reason: "the answer to the claim was lost; nothing ran" });
+        }
+    }
+}
+exports.Cluster = Cluster;
+/** Checks a 2xx answer: the work may start only if this attempt was granted this key. */
+function granted(reserve, answer) {
+    const { outcome, record, attemptId, token, leaseRemainingMs } = answer.body;
+    const ours = record?.key === reserve.key || reserve.formerKeys?.includes(record?.key);
+    const good = outcome === "replayed"
+        ? answer.status === 200 && ["committed", "failed"].includes(record?.status)
+        : outcome === "reserved" && answer.status === 201 && attemptId === reserve.attemptId && /^\d+$/.test(token) && leaseRemainingMs >= 0;
+    if (!ours || !good)
+        throw new nodes_js_1.Unreadable(`an answer (${answer.status}) that grants nothing to this attempt`);
+    return answer;
+}

@@ -1,0 +1,6 @@
+/** A string such as "250ms", "90s" or "1h30m", or a number of milliseconds. */
+export type Duration = string | number;
+/** Returns a duration in milliseconds. */
+export declare function ms(duration: Duration): number;
+/** Returns a duration as the API takes it. */
+export declare const written: (duration: Duration) => string;

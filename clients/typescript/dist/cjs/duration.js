@@ -1,0 +1,18 @@
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.written = void 0;
+exports.ms = ms;
+/** Returns a duration in milliseconds. */
+function ms(duration) {
+    if (typeof duration === "number")
+        return duration;
+    const units = { ms: 1, s: 1000, m: 60_000, h: 3_600_000 };
+    const parts = [...duration.matchAll(/(\d+\.?\d*|\.\d+)(ms|s|m|h)/g)];
+    if (!parts.length || parts.map((part) => part[0]).join("") !== duration) {
+        throw new TypeError(`${JSON.stringify(duration)} is no duration such as "250ms", "90s", "1h30m" or "24h"`);
+    }
+    return parts.reduce((sum, [, n, unit]) => sum + Number(n) * units[unit], 0);
+}
+/** Returns a duration as the API takes it. */
+const written = (duration) => `${Math.round(ms(duration))}ms`;
+exports.written = written;

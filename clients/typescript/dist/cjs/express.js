@@ -1,0 +1,117 @@
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.attemptOf = void 0;
+exports.idempotent = idempotent;
+/**
+ * The middleware for Express 4 and 5. Use it after the middleware that authenticates, because a
+ * replay goes no further:
+ *
+ *     import { onced } from "onced";
+ *     import { idempotent } from "onced/express";
+ *
+ *     app.post("/charges", authenticate, idempotent(onced(), { caller: (request) => request.user.id }), express.json(), handler);
+ *
+ * The first POST, PUT, PATCH or DELETE with an Idempotency-Key is run, and every repetition
+ * gets the same answer. The answer is sent only when it is complete and recorded.
+ */
+const errors_js_1 = require("./errors.js");
+const guard_js_1 = require("./guard/guard.js");
+const held_js_1 = require("./guard/held.js");
+const message_js_1 = require("./guard/message.js");
+const nodebody_js_1 = require("./guard/nodebody.js");
+const platform_js_1 = require("./platform.js");
+var run_js_1 = require("./guard/run.js");
+Object.defineProperty(exports, "attemptOf", { enumerable: true, get: function () { return run_js_1.attemptOf; } });
+/** Returns the middleware. The rules are those of "onced/web". */
+function idempotent(client, rules) {
+    const guard = new guard_js_1.Guard(client, rules), passed = new WeakSet();
+    return (request, response, next) => {
+        const [path, query = ""] = request.originalUrl.split(/\?([^]*)/);
+        const head = { method: request.method, path, query, headers: rawFields(request).map(([name, value]) => [(0, message_js_1.headerName)(name), value]) };
+        // A key that only earlier middleware has set is refused as missing, rather than passed unguarded.
+        if (passed.has(request) || !(guard.guards(request.method, request.headers["idempotency-key"] !== undefined) || guard.covers(head)))
+            return next();
+        if (rules.redriveFor !== undefined && !request.route && !request.baseUrl) {
+            return next(new TypeError("onced: redriveFor would run every handler again: use it on the routes that pass the effect id on, as in app.post(path, idempotent(...), handler)"));
+        }
+        passed.add(request); // it may be mounted on both the application and a route
+        serve(guard, head, request, response, next).catch(next);
+    };
+}
+async function serve(guard, head, request, response, next) {
+    const encodings = request.headers["accept-encoding"];
+    let held, served;
+    response.once("finish", () => request.resume()); // Node discards only a body that nobody has touched
+    try {
+        served = await guard.serve({ ...head, ...(await (0, nodebody_js_1.bodyOf)(request, guard.maxBody)) }, request, (run) => {
+            held = new held_js_1.Held(response);
+            if ((0, nodebody_js_1.bodyLost)(request))
+                throw new errors_js_1.NotStarted("the caller has gone");
+            for (const [name, value] of run.changes)
+                setRequestHeader(request, name, value);
+            watch(run, held, request, response);
+            next();
+            return held.answer;
+        });
+    }
+    catch (e) {
+        if (held)
+            return held.abort();
+        served = guard.refuse(e);
+    }
+    if ("answer" in served)
+        return send(response, served.answer);
+    setRequestHeader(request, "Accept-Encoding", encodings); // for compression by outer middleware
+    held?.release(served.first);
+}
+function send(response, { status, headers, body }) {
+    const outer = (0, held_js_1.fieldsOf)(response);
+    response.statusCode = status;
+    for (const [name] of outer)
+        if (name === "Content-Length" || name === "Content-Encoding")
+            response.removeHeader(name);
+    (0, held_js_1.setFields)(response, (0, message_js_1.withOuter)(outer, headers));
+    response.end((0, platform_js_1.nodeBuffer)()?.from(body) ?? body);
+}
+const rawFields = ({ rawHeaders }) => rawHeaders.flatMap((name, i) => (i % 2 ? [] : [[name, rawHeaders[i + 1]]]));
+function setRequestHeader(request, name, value) {
+    const { headers, headersDistinct = {} } = request, lower = name.toLowerCase();
+    request.rawHeaders = rawFields(request).filter(([other]) => other.toLowerCase() !== lower).flat();
+    delete headers[lower];
+    delete headersDistinct[lower];
+    if (value === undefined)
+        return;
+    request.rawHeaders.push(name, value);
+    headers[lower] = value;
+    headersDistinct[lower] = [value];
+}
+const listeners = new WeakMap(); // for the errors of guarded requests
+const watched = new WeakMap(); // the methods for which a route ends with noteError
+function noteError(error, request, _response, next) {
+    listeners.get(request)?.(error);
+    next(error);
+}
+/**
+ * Tells the run of a hang-up, and of errors that leave the handler. Express shows errors only to
+ * later handlers, so each route that a guarded request enters gets one that passes them on.
+ */
+function watch(run, held, request, response) {
+    if (response.destroyed)
+        run.hungUp();
+    else
+        response.once("close", () => run.hungUp());
+    listeners.set(request, (error) => (held.begun ? held.fail(error) : (run.thrown = error)));
+    let current;
+    const enter = (route) => {
+        current = route;
+        if (!route?.methods)
+            return;
+        const own = request.method.toLowerCase(), method = route.methods[own] ? own : "all", done = watched.get(route) ?? [];
+        if (done.includes(method) || (method === "all" && own === "head"))
+            return; // HEAD also enters routes of other methods
+        watched.set(route, [...done, method]);
+        route[method](noteError);
+    };
+    enter(request.route);
+    Object.defineProperty(request, "route", { configurable: true, enumerable: true, get: () => current, set: enter });
+}

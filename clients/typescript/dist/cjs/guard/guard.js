@@ -1,0 +1,182 @@
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.Guard = void 0;
+const duration_js_1 = require("../duration.js");
+const errors_js_1 = require("../errors.js");
+const platform_js_1 = require("../platform.js");
+const warnings_js_1 = require("../warnings.js");
+const digest_js_1 = require("./digest.js");
+const encoding_js_1 = require("./encoding.js");
+const message_js_1 = require("./message.js");
+const operation_js_1 = require("./operation.js");
+const policy_js_1 = require("./policy.js");
+const problem_js_1 = require("./problem.js");
+const record_js_1 = require("./record.js");
+const rules_js_1 = require("./rules.js");
+const run_js_1 = require("./run.js");
+const sender_js_1 = require("./sender.js");
+const DECIDED = 3000; // ms for a claim, and for recording an answer
+const LEASE = "40s";
+/** Answers each request with a key once. */
+class Guard {
+    constructor(client, rules) {
+        this.client = client;
+        this.rules = rules;
+        this.warnUnguarded = (0, warnings_js_1.warnings)(); // apart from the others, because callers choose the paths
+        (0, rules_js_1.checkRules)(rules);
+        this.maxBody = rules.maxBody ?? 1 << 20;
+        this.methods = (0, rules_js_1.methodsOf)(rules);
+        this.cluster = client.cluster.within(DECIDED);
+        this.policies = new policy_js_1.Policies(this.cluster, rules.caller === "none" ? "none" : "function");
+        if (rules.redriveFor === undefined)
+            return;
+        if (rules.caller === "none")
+            this.cluster.warn('redriveFor with caller "none": all callers must use one account at the receiver, or an effect can happen twice');
+        if ((0, duration_js_1.ms)(rules.redriveFor) <= (0, duration_js_1.ms)(rules.lease ?? LEASE))
+            this.cluster.warn("redriveFor is not longer than the lease, so no key will be redriven");
+    }
+    /** Reports whether a request must go through serve. */
+    guards(method, keyed) {
+        return this.methods.includes(method.toUpperCase()) && (keyed || this.rules.keyRequired !== false);
+    }
+    /** Like guards, but it also reads method overrides, and warns if a key has no effect. */
+    covers({ method, path, headers }) {
+        const keyed = (0, message_js_1.lines)(headers, "Idempotency-Key").length > 0;
+        if (this.guards(method, keyed))
+            return true;
+        if (!keyed)
+            return false;
+        if (message_js_1.OVERRIDES.flatMap((name) => (0, message_js_1.header)(headers, name).split(",")).some((other) => other && this.guards(other.trim(), true)))
+            return true;
+        if (rules_js_1.CHANGING.includes(method.toUpperCase())) {
+            const route = path.split("/").map((segment) => (/\d/.test(segment) && !/^v\d+$/.test(segment) ? "*" : segment)).join("/");
+            this.warnUnguarded(`${method} ${path.slice(0, 200)} has an Idempotency-Key and is not guarded, so a retry runs again: add ${method} to methods`, `${method} ${route}`);
+        }
+        return false;
+    }
+    /** Returns the answer for a refusal. Any other error is thrown on. */
+    refuse(error) {
+        if (!(error instanceof errors_js_1.OncedError))
+            throw error;
+        return { answer: (0, problem_js_1.problem)(error, this.cluster.warn, Boolean(this.rules.probe)) };
+    }
+    /**
+     * Answers a request: with handle if it is the first, otherwise with the recorded answer. If
+     * handle was called, its answer goes to the caller with the headers in `first`.
+     */
+    async serve(request, of, handle) {
+        const outer = (0, run_js_1.runOf)(of);
+        let run;
+        try {
+            run = await this.admit(request, of);
+        }
+        catch (e) {
+            const { answer } = this.refuse(e);
+            if (e instanceof errors_js_1.InFlight && e.key) {
+                if (await this.heldBySender(request, e.key))
+                    answer.headers.push(["Onced-Guard", (0, message_js_1.header)(request.headers, "Onced-Guard")]);
+                if (outer && this.heldBy(outer, e.key))
+                    outer.blocksInner = true;
+            }
+            return { answer };
+        }
+        if (!(run instanceof run_js_1.Run))
+            return { answer: await (0, encoding_js_1.acceptable)(run, request.headers) };
+        this.prepare(run, request.headers);
+        run.attach(of);
+        let answer;
+        try {
+            answer = await handle(run);
+        }
+        catch (e) {
+            await this.tracked(run.failed(e));
+            throw e;
+        }
+        return { first: await this.tracked(run.answered(answer)) };
+    }
+    /** Lets Client.idle wait for an outcome whose caller may have gone. */
+    tracked(work) {
+        this.cluster.start(work);
+        return work;
+    }
+    prepare({ changes, hold }, headers) {
+        if ((0, message_js_1.lines)(headers, "Onced-Guard").length)
+            changes.set("Onced-Guard", undefined);
+        // Every guard can decode gzip for a retry that does not accept it.
+        if ((0, message_js_1.header)(headers, "Accept-Encoding"))
+            changes.set("Accept-Encoding", (0, encoding_js_1.accepts)(headers, "gzip") ? "gzip" : "identity");
+        const name = (0, rules_js_1.effectHeaderOf)(this.rules);
+        if (hold.attempt.effectId || name !== "Idempotency-Key")
+            changes.set(name, hold.attempt.effectId);
+    }
+    /** Reports whether a gateway that forwarded the request says that it holds this record. */
+    async heldBySender({ headers }, key) {
+        const named = /^[\da-f]{32}\.([\da-f]{64})$/.exec((0, message_js_1.header)(headers, "Onced-Guard"));
+        return named !== null && named[1] === (await (0, platform_js_1.sha256)(`${this.cluster.nodes.namespace}\n${key}`));
+    }
+    /** Reports whether another guard in this process holds this record for the same request. */
+    heldBy(outer, key) {
+        return outer?.guard !== this && outer?.hold.attempt.key === key && outer.cluster.nodes.namespace === this.cluster.nodes.namespace;
+    }
+    /** Returns a Run if the handler must run, otherwise the recorded answer. Throws refusals. */
+    async admit(request, of) {
+        const { rules } = this, { caller } = rules, readings = (0, sender_js_1.sentKeys)((0, message_js_1.lines)(request.headers, "Idempotency-Key"));
+        if (request.body.length > this.maxBody)
+            throw (0, problem_js_1.tooLarge)(this.maxBody);
+        const identity = caller === "none" ? "" : await (0, sender_js_1.identityOf)(() => caller.call(rules, of), this.cluster.warn);
+        const call = {
+            operation: await (0, operation_js_1.operationOf)(request.method, request.path),
+            request: await (0, digest_js_1.digested)(request, this.cluster.warn), formerRequest: () => (0, digest_js_1.formerlyDigested)(request),
+            ttl: rules.ttl, lease: rules.lease ?? LEASE, redriveFor: rules.redriveFor, idOptional: true,
+        };
+        for (let tries = 1;; tries++) {
+            const policy = await this.policies.get(), { key, formerKeys, hashes, keyBornMs } = await (0, sender_js_1.addressOf)(readings, identity, policy);
+            const more = { callerEpoch: policy.epoch, formerKeys: formerKeys.length ? formerKeys : undefined, keyBornMs };
+            // With shared keys, a question about this caller could settle the attempt of another.
+            const probe = rules.probe && (policy.rule || !identity) ? { ...rules.probe, asked: { key: readings[0], caller: identity } } : undefined;
+            const wait = this.heldBy((0, run_js_1.runOf)(of), key) || (await this.heldBySender(request, key)) ? 0 : rules.wait;
+            try {
+                return await this.claim(request, { ...call, key, more, probe, wait }, hashes, policy);
+            }
+            catch (e) {
+                if (e.code !== "idempotency_caller_changed" || tries === 3)
+                    throw e;
+                this.policies.forget(policy);
+            }
+        }
+    }
+    /** Claims a key. An existing record may have another spelling of the path, or another of the hashes. */
+    async claim(request, call, hashes, policy) {
+        let { operation } = call, claimed, conflict, spellings = [];
+        while (!claimed) {
+            try {
+                claimed = await this.cluster.claim({ ...call, operation, more: { ...call.more, credentialHash: hashes[0] } });
+            }
+            catch (e) {
+                if (e.code === "idempotency_other_credentials" && hashes.length > 1) {
+                    hashes = hashes.slice(1);
+                    continue;
+                }
+                if (!(e instanceof errors_js_1.Conflict))
+                    throw e;
+                if (!conflict && e.detail.includes("operation")) {
+                    spellings = await (0, operation_js_1.otherOperations)(request, await this.cluster.get(e.key ?? call.key).then((found) => String(found.operation), () => undefined));
+                }
+                conflict ??= e;
+                operation = spellings.shift();
+                if (operation === undefined)
+                    throw conflict;
+            }
+        }
+        if ("hold" in claimed)
+            return new run_js_1.Run(this, this.client.cluster, claimed.hold, policy, request);
+        const { record, response } = claimed, answer = (0, record_js_1.replay)(record, response);
+        if (!answer)
+            throw new errors_js_1.Refused("idempotency_duplicate", `the key has an outcome (${record.status}), and no answer was kept that could be given again`, { key: record.key, record });
+        const target = (0, operation_js_1.redirectedTo)(request, answer);
+        if (conflict && target !== undefined && (0, operation_js_1.samePath)(target, request.path))
+            throw conflict; // its replay would loop
+        return answer;
+    }
+}
+exports.Guard = Guard;

@@ -1,0 +1,168 @@
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.Held = exports.fieldsOf = void 0;
+exports.setFields = setFields;
+const bytes_js_1 = require("../bytes.js");
+const platform_js_1 = require("../platform.js");
+const message_js_1 = require("./message.js");
+const record_js_1 = require("./record.js");
+const SETTERS = ["setHeader", "appendHeader", "removeHeader"];
+const fieldsOf = (response) => Object.entries(response.getHeaders()).flatMap(([name, value]) => [value].flat().map((line) => [(0, message_js_1.headerName)(name), String(line)]));
+exports.fieldsOf = fieldsOf;
+function setFields(response, fields) {
+    for (const [name] of fields) {
+        const values = (0, message_js_1.lines)(fields, name);
+        response.setHeader(name, values.length === 1 ? values[0] : values);
+    }
+}
+/**
+ * Holds an answer back until it is recorded. To the framework it looks as if it were being sent,
+ * and once it is complete nothing changes it.
+ */
+class Held {
+    constructor(response) {
+        this.response = response;
+        this.parts = [];
+        this.size = 0;
+        this.ended = false;
+        this.released = false;
+        this.undo = [];
+        this.answer = new Promise((resolve, reject) => ([this.resolve, this.reject] = [resolve, reject]));
+        const { write, end, writeHead } = response;
+        [this.write, this.end] = [write.bind(response), end.bind(response)];
+        this.undo.push(() => (response.writeHead = writeHead)); // hooks of inner middleware have run
+        this.replace("writeHead", (status, ...more) => this.writeHead(Number(status), more));
+        this.replace("flushHeaders", () => this.take([]));
+        this.replace("write", (...args) => {
+            this.take(args);
+            for (const done of args)
+                if (typeof done === "function")
+                    queueMicrotask(() => done());
+            return true;
+        });
+        this.replace("end", (...args) => {
+            if (this.head && !this.body && response.statusCode >= 500 && response.statusCode !== this.head.status)
+                this.fail(new Error("the handler failed in the middle of its answer"));
+            this.take(args);
+            for (const done of args)
+                if (typeof done === "function")
+                    response.once("finish", () => done());
+            this.ended = true;
+            this.finish();
+            return response;
+        });
+        for (const name of SETTERS) {
+            const set = response[name];
+            this.replace(name, (...args) => {
+                if (!this.head)
+                    return set.apply(response, args);
+                if (this.body)
+                    return response; // an error could end the process before the answer is recorded
+                throw Object.assign(new Error("Cannot set headers after they are sent to the client"), { code: "ERR_HTTP_HEADERS_SENT" });
+            });
+        }
+        this.pretend("headersSent", () => this.head !== undefined);
+        this.pretend("writableEnded", () => this.ended);
+    }
+    get begun() {
+        return this.head !== undefined;
+    }
+    /** Says that the answer will not be completed. This does nothing if it is. */
+    fail(error) {
+        this.reject(error);
+    }
+    /** Sends the complete answer, with more headers. */
+    release(more) {
+        const { response, head, body } = this;
+        this.restore();
+        try {
+            Object.assign(response, { statusCode: head?.status, statusMessage: head?.message });
+            for (const name of record_js_1.FOR_THE_GUARD)
+                response.removeHeader(name);
+            setFields(response, more);
+            (this.ended ? this.end : this.write)(body && ((0, platform_js_1.nodeBuffer)()?.from(body) ?? body));
+        }
+        finally {
+            this.afterwards?.();
+        }
+    }
+    /** Closes the connection, so that the caller notices that the answer is incomplete. */
+    abort() {
+        this.response.destroy();
+        this.restore();
+        this.afterwards?.();
+    }
+    restore() {
+        this.released = true;
+        for (const step of this.undo)
+            step();
+    }
+    /** Replaces a method until the release. It is not put back, because inner middleware may have wrapped it. */
+    replace(name, by) {
+        const { response } = this, original = response[name];
+        if (original)
+            response[name] = (...args) => (this.released ? original.apply(response, args) : by(...args));
+    }
+    pretend(name, get) {
+        const { response } = this, before = Object.getOwnPropertyDescriptor(response, name);
+        Object.defineProperty(response, name, { configurable: true, get });
+        this.undo.push(() => (before ? Object.defineProperty(response, name, before) : Reflect.deleteProperty(response, name)));
+    }
+    writeHead(status, more) {
+        const { response } = this;
+        if (this.body || this.head?.status === status)
+            return response;
+        response.statusCode = status;
+        if (this.head)
+            throw Object.assign(new Error("Cannot write headers after they are sent to the client"), { code: "ERR_HTTP_HEADERS_SENT" });
+        if (!(status >= 100 && status <= 999))
+            throw new RangeError(`Invalid status code: ${status}`);
+        if (typeof more[0] === "string")
+            response.statusMessage = more[0];
+        const given = more.find((argument) => argument && typeof argument === "object") ?? {};
+        const flat = !Array.isArray(given) ? Object.entries(given).flat() : Array.isArray(given[0]) ? given.flat() : given;
+        setFields(response, flat.flatMap((name, i) => (i % 2 ? [] : [flat[i + 1]].flat().map((value) => [String(name), String(value)]))));
+        this.head = { status, message: response.statusMessage, headers: (0, exports.fieldsOf)(response) };
+        return response;
+    }
+    take([chunk, encoding]) {
+        if (this.body)
+            return;
+        let bytes = new Uint8Array();
+        if (typeof chunk === "string")
+            bytes = (0, platform_js_1.nodeBuffer)()?.from(chunk, typeof encoding === "string" ? encoding : "utf8") ?? (0, bytes_js_1.utf8)(chunk);
+        else if (ArrayBuffer.isView(chunk))
+            bytes = new Uint8Array(chunk); // a copy: the writer may reuse it
+        else if (chunk && typeof chunk !== "function")
+            throw new TypeError("a part of an answer must be a string, a Buffer or a Uint8Array");
+        if (!this.head)
+            this.response.writeHead(this.response.statusCode); // as Node does, for hooks of inner middleware
+        this.parts.push(bytes);
+        this.size += bytes.length;
+        if (this.size >= ((0, message_js_1.declaredLength)(this.head?.headers ?? []) ?? Infinity))
+            this.finish();
+    }
+    finish() {
+        if (this.body || !this.head)
+            return;
+        const { status, headers } = this.head;
+        this.body = (0, bytes_js_1.concat)(this.parts.splice(0)).subarray(0, (0, message_js_1.declaredLength)(headers));
+        this.keepOpen();
+        this.resolve({ status, headers, body: this.body });
+    }
+    /** After an error, Express closes the connection of an answer that looks sent. That must wait until it is. */
+    keepOpen() {
+        const { socket } = this.response;
+        if (!socket)
+            return;
+        const { destroy } = socket;
+        socket.destroy = (error) => {
+            if (error || this.released)
+                return destroy.call(socket, error);
+            this.afterwards = () => setTimeout(() => socket.destroy());
+            return socket;
+        };
+        this.undo.push(() => (socket.destroy = destroy));
+    }
+}
+exports.Held = Held;

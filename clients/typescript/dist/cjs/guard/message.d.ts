@@ -1,0 +1,38 @@
+/** Header lines. A value has one character for each byte. */
+export type Fields = [name: string, value: string][];
+/** A request, independent of the framework. */
+export interface Incoming {
+    method: string;
+    path: string;
+    query: string;
+    /** The host in URLs that the framework builds, if that may differ from the Host header. */
+    host?: string;
+    headers: Fields;
+    body: Uint8Array;
+    /** The body as JSON, if it has already been parsed. */
+    json?: unknown;
+}
+/** A complete answer. */
+export interface Outgoing {
+    status: number;
+    headers: Fields;
+    body: Uint8Array;
+}
+export declare const HEADER_NAME: RegExp;
+/** Headers that make some services treat a request as one with another method. */
+export declare const OVERRIDES: string[];
+/** Returns the name of a header in the form Http-Header. */
+export declare const headerName: (name: string) => string;
+export declare const lines: (headers: Fields, name: string) => string[];
+export declare const header: (headers: Fields, name: string) => string;
+export declare const without: (headers: Fields, names: string[]) => Fields;
+/** Reads the bytes of a header as UTF-8. Returns undefined if they are not. */
+export declare const asUtf8: (value: string) => string | undefined;
+export declare const hasBody: (status: number) => boolean;
+/** Returns the Content-Length, if there is a valid one. */
+export declare function declaredLength(headers: Fields): number | undefined;
+/**
+ * Returns the headers of a replay or refusal with those of outer middleware. Its own ones win,
+ * except for CORS, which depends on who asks now, and for Vary and Link, which add up.
+ */
+export declare function withOuter(outer: Fields, own: Fields): Fields;

@@ -1,0 +1,37 @@
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.hasBody = exports.asUtf8 = exports.without = exports.header = exports.lines = exports.headerName = exports.OVERRIDES = exports.HEADER_NAME = void 0;
+exports.declaredLength = declaredLength;
+exports.withOuter = withOuter;
+const bytes_js_1 = require("../bytes.js");
+exports.HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
+/** Headers that make some services treat a request as one with another method. */
+exports.OVERRIDES = ["X-Http-Method-Override", "X-Http-Method", "X-Method-Override"];
+/** Returns the name of a header in the form Http-Header. */
+const headerName = (name) => name.toLowerCase().replace(/(^|-)[a-z]/g, (c) => c.toUpperCase());
+exports.headerName = headerName;
+const lines = (headers, name) => headers.filter(([other]) => other === name).map(([, value]) => value);
+exports.lines = lines;
+const header = (headers, name) => (0, exports.lines)(headers, name).join(", ");
+exports.header = header;
+const without = (headers, names) => headers.filter(([name]) => !names.includes(name));
+exports.without = without;
+/** Reads the bytes of a header as UTF-8. Returns undefined if they are not. */
+const asUtf8 = (value) => (/[\u0100-\uffff]/.test(value) ? value : (0, bytes_js_1.fromUtf8)((0, bytes_js_1.latin1)(value)));
+exports.asUtf8 = asUtf8;
+const hasBody = (status) => status >= 200 && ![204, 205, 304].includes(status);
+exports.hasBody = hasBody;
+/** Returns the Content-Length, if there is a valid one. */
+function declaredLength(headers) {
+    const text = (0, exports.header)(headers, "Content-Length");
+    return /^\d+$/.test(text) ? Number(text) : undefined;
+}
+/**
+ * Returns the headers of a replay or refusal with those of outer middleware. Its own ones win,
+ * except for CORS, which depends on who asks now, and for Vary and Link, which add up.
+ */
+function withOuter(outer, own) {
+    const kept = (0, exports.without)(own, outer.map(([name]) => name).filter((name) => name.startsWith("Access-Control-")));
+    const added = outer.filter(([name, value]) => ["Vary", "Link"].includes(name) && (0, exports.header)(own, name) && !`, ${(0, exports.header)(own, name)},`.includes(`, ${value},`));
+    return [...added, ...(0, exports.without)(outer, ["Content-Length", "Content-Encoding", ...kept.map(([name]) => name)]), ...kept];
+}

@@ -1,0 +1,9 @@
+import { Members } from "../tags.js";
+import type { KeyRecord } from "../types.js";
+import { Outgoing } from "./message.js";
+/** Headers of an answer that are meant for the guard, and do not reach the caller. */
+export declare const FOR_THE_GUARD: string[];
+/** Returns an answer in at most limit bytes of JSON, if need be without its body and headers. */
+export declare function record(answer: Outgoing, limit: number): Members;
+/** Returns the replay of a settled record, whose response is text as JSON, if it has an answer. */
+export declare function replay(settled: KeyRecord, text: string): Outgoing | undefined;

@@ -1,0 +1,36 @@
+import type { Cluster } from "../cluster.js";
+import type { Hold } from "../hold.js";
+import type { Attempt } from "../types.js";
+import { Fields, Incoming, Outgoing } from "./message.js";
+import type { Policy } from "./policy.js";
+/** Returns the run of the nearest guard that a framework's request has passed. */
+export declare const runOf: (request: unknown) => Run | undefined;
+/** Returns the attempt that a handler's request belongs to, or undefined if it is not guarded. */
+export declare const attemptOf: (request: object) => Attempt | undefined;
+/** A request that has its claim. It decides what the handler's answer means for the key. */
+export declare class Run {
+    readonly guard: object;
+    readonly cluster: Cluster;
+    readonly hold: Hold;
+    private readonly policy;
+    private readonly request;
+    /** Request headers that the handler must see changed, or not at all. */
+    readonly changes: Map<string, string | undefined>;
+    /** An error that left the handler, and that the framework made an answer of. */
+    thrown?: unknown;
+    /** Set by an inner guard that ran nothing, because this one holds its record. */
+    blocksInner: boolean;
+    constructor(guard: object, cluster: Cluster, hold: Hold, policy: Policy, request: Incoming);
+    /** Lets attemptOf and inner guards find this run by the framework's request. */
+    attach(request: unknown): void;
+    /** Says that the caller has gone, and the answer may never end. */
+    hungUp(): void;
+    /** Records what an answer stands for, and returns the headers that say so. */
+    answered(answer: Outgoing): Promise<Fields>;
+    /** Records what an error stands for, and returns the outcome. */
+    failed(error: unknown): Promise<string>;
+    private settle;
+    /** Returns undefined if the answer commits, otherwise the error that it stands for. */
+    private judge;
+    private takeTtl;
+}

@@ -1,0 +1,106 @@
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.Run = exports.attemptOf = exports.runOf = void 0;
+const duration_js_1 = require("../duration.js");
+const errors_js_1 = require("../errors.js");
+const warnings_js_1 = require("../warnings.js");
+const message_js_1 = require("./message.js");
+const operation_js_1 = require("./operation.js");
+const record_js_1 = require("./record.js");
+// Shared by all copies of this package.
+const runs = () => (globalThis[Symbol.for("onced.runs")] ??= new WeakMap());
+/** Returns the run of the nearest guard that a framework's request has passed. */
+const runOf = (request) => runs().get(request);
+exports.runOf = runOf;
+/** Returns the attempt that a handler's request belongs to, or undefined if it is not guarded. */
+const attemptOf = (request) => (0, exports.runOf)(request)?.hold.attempt;
+exports.attemptOf = attemptOf;
+/** A request that has its claim. It decides what the handler's answer means for the key. */
+class Run {
+    constructor(guard, cluster, hold, policy, request) {
+        this.guard = guard;
+        this.cluster = cluster;
+        this.hold = hold;
+        this.policy = policy;
+        this.request = request;
+        /** Request headers that the handler must see changed, or not at all. */
+        this.changes = new Map();
+        /** Set by an inner guard that ran nothing, because this one holds its record. */
+        this.blocksInner = false;
+    }
+    /** Lets attemptOf and inner guards find this run by the framework's request. */
+    attach(request) {
+        if (typeof request === "object" && request !== null)
+            runs().set(request, this);
+    }
+    /** Says that the caller has gone, and the answer may never end. */
+    hungUp() {
+        if (!this.policy.reruns)
+            this.hold.abandon(); // otherwise a retry could run beside the handler
+    }
+    /** Records what an answer stands for, and returns the headers that say so. */
+    async answered(answer) {
+        const { attempt } = this.hold;
+        this.takeTtl((0, message_js_1.header)(answer.headers, "Onced-Ttl"));
+        const recorded = (0, record_js_1.record)(answer, this.policy.limit), error = this.judge(answer, recorded);
+        const outcome = await (error ? this.failed(error) : this.settle((by) => by.record({ json: recorded, first: undefined }).then(() => "committed", () => "unrecorded")));
+        const headers = [["Idempotent-Replayed", "false"], ["Onced-Outcome", outcome]];
+        if (outcome === "uncertain" && Date.parse(attempt.redriveUntil ?? "") > Date.now() && !(0, message_js_1.header)(answer.headers, "Retry-After")) {
+            headers.push(["Retry-After", String(Math.min(2 ** (attempt.redrives ?? 0), 60))]);
+        }
+        return headers;
+    }
+    /** Records what an error stands for, and returns the outcome. */
+    failed(error) {
+        return this.settle(async (by) => {
+            const told = await by.failWith(error);
+            if (told instanceof errors_js_1.Unrecorded)
+                return "unrecorded";
+            if (told instanceof errors_js_1.NotStarted || told instanceof errors_js_1.Failed)
+                return told instanceof errors_js_1.Failed ? "failed" : "released";
+            this.cluster.warn(`${told.message} (${(0, warnings_js_1.messageOf)(error)}). onced uncertain -n ${this.cluster.nodes.namespace} lists such keys`, "a key is in doubt");
+            return "uncertain";
+        });
+    }
+    async settle(say) {
+        const outcome = await say(this.hold);
+        if (outcome === "unrecorded") {
+            this.cluster.warn(`${this.hold.attempt.key}: the outcome is not recorded yet; trying again in the background`, outcome);
+            this.cluster.start(say(this.hold.through(this.cluster)));
+        }
+        return outcome;
+    }
+    /** Returns undefined if the answer commits, otherwise the error that it stands for. */
+    judge(answer, recorded) {
+        const { status, headers, body } = answer, { thrown } = this;
+        const success = status >= 200 && status < 300, refusal = status >= 400 && status < 500;
+        if (this.blocksInner && status === 409) {
+            this.cluster.warn("two guards in a row claim the same key, so nothing runs: use one guard, or two namespaces");
+            return new errors_js_1.NotStarted(undefined, { unbound: true });
+        }
+        // An error handler that answers with a success may have done the work in another way.
+        if ((0, errors_js_1.isVerdict)(thrown) && !success)
+            return thrown instanceof errors_js_1.Failed && refusal ? new errors_js_1.Failed(thrown.code, recorded, { allAttempts: thrown.allAttempts }) : thrown;
+        if ((0, message_js_1.hasBody)(status) && this.request.method !== "HEAD" && body.length < ((0, message_js_1.declaredLength)(headers) ?? 0))
+            return new Error("the answer ended before its Content-Length");
+        if ([401, 403, 407, 425, 429].includes(status) || (0, operation_js_1.isSlashRedirect)(this.request, answer))
+            return new errors_js_1.NotStarted(`the answer was ${status}`, { unbound: status < 425 });
+        if (refusal && status !== 408 && status !== 409)
+            return new errors_js_1.Failed(`http_${status}`, recorded, { allAttempts: (0, message_js_1.header)(headers, "Idempotent-Replayed") === "true" });
+        // In a redrive, a redirect says nothing about the earlier attempts.
+        return success || (status >= 300 && status < 400 && !this.hold.attempt.redrives) ? undefined : new Error(`the answer was ${status}`);
+    }
+    takeTtl(text) {
+        if (!text)
+            return;
+        try {
+            if ((0, duration_js_1.ms)(text) < 1 || (0, duration_js_1.ms)(text) > (0, duration_js_1.ms)("8760h"))
+                throw new RangeError(`${text} is not between 1ms and 8760h`);
+            this.hold.attempt.ttl = text;
+        }
+        catch (e) {
+            this.cluster.warn(`an answer is replayed for the usual time, because its Onced-TTL is malformed: ${(0, warnings_js_1.messageOf)(e)}`, "Onced-TTL");
+        }
+    }
+}
+exports.Run = Run;

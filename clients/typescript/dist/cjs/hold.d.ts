@@ -1,0 +1,59 @@
+import { Failed, NotStarted, OncedError } from "./errors.js";
+import type { Answer } from "./nodes.js";
+import { Result } from "./result.js";
+import type { Attempt, Call, KeyRecord } from "./types.js";
+import { Warn } from "./warnings.js";
+/** What a Hold needs of a cluster. */
+export interface Keeper {
+    readonly budget: number;
+    readonly settleTimeout: number;
+    warnAbout(operation?: string): Warn;
+    start(work: Promise<unknown>): void;
+    settle(op: string, outcome: string, body: Record<string, unknown>, deadline?: number): Promise<Answer>;
+}
+/** Returns the value of a settled record, or throws its failure. */
+export declare function replay(record: Partial<KeyRecord>, warn: Warn): unknown;
+/** A claimed key. It renews the lease until the outcome is known. */
+export declare class Hold {
+    private readonly cluster;
+    private readonly granted;
+    private readonly call;
+    readonly attempt: Attempt;
+    readonly warn: Warn;
+    private readonly lost;
+    private readonly ended;
+    private length;
+    private sent;
+    private renewUntil;
+    constructor(cluster: Keeper, granted: Answer, call?: Pick<Call, "lease" | "signal" | "operation">);
+    /** Returns a Hold that settles the same attempt with the time limits of another cluster. */
+    through(cluster: Keeper): Hold;
+    /** Stops renewing after one more lease. An outcome can still be recorded later. */
+    abandon(): void;
+    private body;
+    /** Makes sure that the work starts in the first 80 % of the lease. */
+    begin(): Promise<void>;
+    private extend;
+    /** Extends the lease after a third of it, and retries if necessary. */
+    private renew;
+    /** Runs the guarded code, and records its outcome. */
+    work(run: (attempt: Attempt) => unknown): Promise<unknown>;
+    /** Records the outcome that the error stands for, and returns the error to throw. */
+    failWith(error: unknown): Promise<OncedError>;
+    /** Records that the work was successful, and returns the value for the first caller. */
+    commit(value: unknown): Promise<any>;
+    /** Commits a result that is prepared already. */
+    record({ json, first }: Result, value?: unknown): Promise<unknown>;
+    /** Records an outcome, without its response if that does not fit. */
+    private conclude;
+    fail(error: Failed, prepared?: Pick<Result, "json">): Promise<OncedError>;
+    release(error: NotStarted): Promise<OncedError>;
+    /**
+     * Tells the cluster that the work has stopped and its outcome is not known. After a second
+     * this continues in the background.
+     */
+    private doubt;
+    private outcome;
+    private unrecorded;
+    private told;
+}

@@ -1,0 +1,165 @@
+/**
+ * Do something only once: a charge, an e-mail, a job.
+ *
+ *     import { onced } from "onced";
+ *     const client = onced("http://127.0.0.1:4747");
+ *     const receipt = await client.once({ key: `charge:${order.id}`, request: order }, () => bank.pay(order));
+ *
+ * However often this is called, and on however many machines, the bank is asked once. All
+ * callers get the same receipt. See https://github.com/onced/onced.
+ */
+import { Cluster } from "./cluster.js";
+import { Hold } from "./hold.js";
+import { Fetch } from "./platform.js";
+import { Concrete, Recorded } from "./result.js";
+import { Connection, Pool } from "./tx.js";
+import type { Attempt, Call, KeyRecord, Probe } from "./types.js";
+export { Conflict, Expired, Failed, InFlight, NotReplayable, NotStarted, OncedError, Refused, Unavailable, Uncertain, Unrecorded } from "./errors.js";
+export type { Duration } from "./duration.js";
+export { keyOf } from "./keys.js";
+export type { Fetch } from "./platform.js";
+export type { Recorded } from "./result.js";
+export type { Connection, Pool } from "./tx.js";
+export type { Attempt, Call, Finding, KeyRecord, Probe } from "./types.js";
+/** How to reach the cluster. */
+export interface Options {
+    /** The namespace of the keys. Default: "default". */
+    namespace?: string;
+    /**
+     * The credentials. Default: `ONCED_TOKEN`. Without TLS the token is sent only to this
+     * machine.
+     */
+    token?: string;
+    /**
+     * For Node: a file with the token, which is read again when it changes. Default:
+     * `ONCED_TOKEN_FILE`.
+     */
+    tokenFile?: string;
+    /** For Node: a file with the CA certificates for https:// nodes. Default: `ONCED_CA_FILE`. */
+    caFile?: string;
+    /** For Node: a client certificate, with its key next to it. Default: `ONCED_CLIENT_CERT`. */
+    certificate?: string;
+    /** How many milliseconds a call may take to be decided. Default: 10,000. */
+    budget?: number;
+    /** After how many milliseconds the next node is tried. Default: 5,000. */
+    tryTimeout?: number;
+    /** For how many milliseconds the client tries to record an outcome. Default: 30,000. */
+    settleTimeout?: number;
+    /**
+     * Whether the client asks the nodes for the other nodes of the cluster, and uses them after
+     * the endpoints. Default: true.
+     */
+    discovery?: boolean;
+    /**
+     * Returns the current span in the format of the header `traceparent`. The record keeps the
+     * span of the call that did the work.
+     */
+    traceparent?: () => string | undefined;
+    /** Sends the calls instead of the global fetch. */
+    fetch?: Fetch;
+}
+/** The options of Client.wrap. */
+export interface Wrapping<A extends unknown[]> extends Omit<Call, "key" | "request" | "redriveFor"> {
+    /** Returns the key of a call: any printable text (see `keyOf`). */
+    key: (...args: A) => string;
+    /**
+     * Returns what the caller wants done. It is not needed for a function with a single object as
+     * its argument: then that object is the request.
+     */
+    request?: (...args: A) => unknown;
+}
+/** The details of a resolution. */
+export interface Resolution {
+    /** Who has checked, for the audit trail. `reason` says how the result is known. */
+    actor: string;
+    reason: string;
+    /** What callers get. */
+    response?: unknown;
+    /** Only with `failed`. */
+    code?: string;
+    /**
+     * Allows `not_applied` before the lease has ended. It means that nothing the holder has sent
+     * can still take effect.
+     */
+    sure?: boolean;
+    /** For a key with an `effectId`: the verdict holds for every attempt with that id. */
+    allAttempts?: boolean;
+}
+/**
+ * A client of the cluster. Create one and reuse it, because it remembers which node answers.
+ */
+export declare class Client {
+    /** For the other parts of this package. */
+    readonly cluster: Cluster;
+    constructor(endpoints?: string | string[], options?: Options);
+    /**
+     * Calls `run` if the work of the key has not been done, otherwise returns the recorded
+     * result. Every caller gets it as it is recorded (see `Recorded`). A warning says if a
+     * retry will get something else than the first caller.
+     *
+     * An error that `run` throws says what happened to the work: `NotStarted`, `Failed`, or any
+     * other error. After any other error the outcome is not known, and the work does not run
+     * again.
+     */
+    once<T>(call: Call & Concrete<T>, run: (attempt: Attempt) => T | Promise<T>): Promise<Recorded<Awaited<T>>>;
+    once<T>(call: Call, run: (attempt: Attempt) => T | Promise<T>): Promise<T>;
+    /**
+     * Like `once`, for work that is one PostgreSQL transaction. It commits a marker in the table
+     * `onced_effects` with the work, so that a retry settles an uncertain key without a person.
+     * `redriveFor` is 24 h by default.
+     *
+     * `run` gets a client of the pool inside the transaction. It must have no effect outside, and
+     * must not commit or roll back. If it throws, its writes are undone: `Failed` is recorded,
+     * and any other error becomes the cause of a `NotStarted`.
+     */
+    tx<C extends Connection, T>(pool: Pool<C>, call: Call & Concrete<T>, run: (db: C, attempt: Attempt) => T | Promise<T>): Promise<Recorded<Awaited<T>>>;
+    tx<C extends Connection, T>(pool: Pool<C>, call: Call, run: (db: C, attempt: Attempt) => T | Promise<T>): Promise<T>;
+    /**
+     * Returns a function that runs once for each key:
+     *
+     *     const charge = client.wrap(async function charge(order: Order) {...}, { key: (order) => `charge:${order.id}` });
+     *
+     * The default operation is the name of the function. Set it yourself if your build shortens
+     * names.
+     */
+    wrap<A extends unknown[], R>(run: (...args: A) => R | Promise<R>, how: Wrapping<A> & Concrete<R>): (...args: A) => Promise<Recorded<Awaited<R>>>;
+    wrap<A extends unknown[], R>(run: (...args: A) => R | Promise<R>, how: Wrapping<A>): (...args: A) => Promise<R>;
+    /** Records that the work of an uncertain attempt was done. */
+    commit(key: string, token: string, response?: unknown): Promise<void>;
+    /** Records that the work of an uncertain attempt has failed, and must not be tried again. */
+    fail(key: string, token: string, code: string, response?: unknown, options?: {
+        allAttempts?: boolean;
+    }): Promise<void>;
+    /** Records that the work of an uncertain attempt was not done, and will not be. */
+    release(key: string, token: string): Promise<void>;
+    /**
+     * Returns the record of a key as in the API. Throws `Refused` with the code
+     * `idempotency_not_found` if there is none.
+     */
+    get(key: string): Promise<KeyRecord>;
+    /** Makes sure that a key never starts, even if a request for it arrives later. */
+    cancel(key: string, reason: string): Promise<void>;
+    /**
+     * Records what happened to an uncertain key that somebody else held: its work is `committed`,
+     * has `failed`, or was `not_applied` and will not be. This needs the role operator, which
+     * also sees the token in `get`.
+     */
+    resolve(key: string, token: string, verdict: "committed" | "failed" | "not_applied", { code, ...found }: Resolution): Promise<void>;
+    /**
+     * Asks once what happened to a key, and settles it if the answer is certain. Returns the
+     * record. Throws `Uncertain` with the reason if the key remains uncertain.
+     */
+    probe(key: string, probe: Probe): Promise<KeyRecord>;
+    /**
+     * Waits for the work in the background, including that of middleware. Call it before the
+     * program ends.
+     */
+    idle(): Promise<void>;
+    /** Returns what settles an attempt that has ended. */
+    past(key: string, token: string): Hold;
+}
+/**
+ * Creates a client. The endpoints are the base URLs of nodes, the nearest first. Default:
+ * `ONCED_ENDPOINTS`.
+ */
+export declare const onced: (endpoints?: string | string[], options?: Options) => Client;

@@ -1,0 +1,168 @@
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.onced = exports.Client = exports.keyOf = exports.Unrecorded = exports.Uncertain = exports.Unavailable = exports.Refused = exports.OncedError = exports.NotStarted = exports.NotReplayable = exports.InFlight = exports.Failed = exports.Expired = exports.Conflict = void 0;
+/**
+ * Do something only once: a charge, an e-mail, a job.
+ *
+ *     import { onced } from "onced";
+ *     const client = onced("http://127.0.0.1:4747");
+ *     const receipt = await client.once({ key: `charge:${order.id}`, request: order }, () => bank.pay(order));
+ *
+ * However often this is called, and on however many machines, the bank is asked once. All
+ * callers get the same receipt. See https://github.com/onced/onced.
+ */
+const cluster_js_1 = require("./cluster.js");
+const errors_js_1 = require("./errors.js");
+const hold_js_1 = require("./hold.js");
+const keys_js_1 = require("./keys.js");
+const nodes_js_1 = require("./nodes.js");
+const platform_js_1 = require("./platform.js");
+const probe_js_1 = require("./probe.js");
+const result_js_1 = require("./result.js");
+const tx_js_1 = require("./tx.js");
+var errors_js_2 = require("./errors.js");
+Object.defineProperty(exports, "Conflict", { enumerable: true, get: function () { return errors_js_2.Conflict; } });
+Object.defineProperty(exports, "Expired", { enumerable: true, get: function () { return errors_js_2.Expired; } });
+Object.defineProperty(exports, "Failed", { enumerable: true, get: function () { return errors_js_2.Failed; } });
+Object.defineProperty(exports, "InFlight", { enumerable: true, get: function () { return errors_js_2.InFlight; } });
+Object.defineProperty(exports, "NotReplayable", { enumerable: true, get: function () { return errors_js_2.NotReplayable; } });
+Object.defineProperty(exports, "NotStarted", { enumerable: true, get: function () { return errors_js_2.NotStarted; } });
+Object.defineProperty(exports, "OncedError", { enumerable: true, get: function () { return errors_js_2.OncedError; } });
+Object.defineProperty(exports, "Refused", { enumerable: true, get: function () { return errors_js_2.Refused; } });
+Object.defineProperty(exports, "Unavailable", { enumerable: true, get: function () { return errors_js_2.Unavailable; } });
+Object.defineProperty(exports, "Uncertain", { enumerable: true, get: function () { return errors_js_2.Uncertain; } });
+Object.defineProperty(exports, "Unrecorded", { enumerable: true, get: function () { return errors_js_2.Unrecorded; } });
+var keys_js_2 = require("./keys.js");
+Object.defineProperty(exports, "keyOf", { enumerable: true, get: function () { return keys_js_2.keyOf; } });
+/**
+ * A client of the cluster. Create one and reuse it, because it remembers which node answers.
+ */
+class Client {
+    constructor(endpoints = [], options = {}) {
+        const nodes = [endpoints].flat().concat(endpoints.length ? [] : ((0, platform_js_1.env)("ONCED_ENDPOINTS") ?? "http://127.0.0.1:4747").split(",").filter((e) => e.trim()));
+        const given = options.token !== undefined || options.tokenFile !== undefined;
+        const text = options.token ?? (given ? undefined : (0, platform_js_1.env)("ONCED_TOKEN"));
+        const file = text ? undefined : options.tokenFile ?? (given ? undefined : (0, platform_js_1.env)("ONCED_TOKEN_FILE"));
+        const caFile = options.caFile ?? (0, platform_js_1.env)("ONCED_CA_FILE"), certificate = options.certificate ?? (0, platform_js_1.env)("ONCED_CLIENT_CERT");
+        const send = options.fetch ?? (caFile || certificate ? (0, platform_js_1.fetchWith)(caFile, certificate) : (url, init) => fetch(url, init));
+        const token = file ? tokenOf(file) : async () => text;
+        this.cluster = new cluster_js_1.Cluster(new nodes_js_1.Nodes(nodes, options.namespace ?? "default", token, Boolean(text || file), send, options.tryTimeout ?? 5000, options.discovery ?? true, options.traceparent), options.budget ?? 10_000, options.settleTimeout ?? 30_000);
+    }
+    async once(call, run) {
+        (0, result_js_1.checkWork)(run);
+        return this.cluster.once(call, (hold) => hold.work(run));
+    }
+    async tx(pool, call, run) {
+        (0, result_js_1.checkWork)(run);
+        if (typeof pool?.totalCount !== "number")
+            throw new TypeError("tx needs a Pool of node-postgres: a single client may be inside another transaction");
+        return this.cluster.once({ ...call, redriveFor: call.redriveFor ?? "24h" }, (hold) => new tx_js_1.Transaction(pool, hold, run).settle());
+    }
+    wrap(run, how) {
+        if (how.redriveFor !== undefined)
+            throw new TypeError("a wrapped function cannot read its effectId: use redriveFor with once");
+        const operation = how.operation ?? run.name;
+        const call = async (self, args) => {
+            (0, result_js_1.checkWork)(run);
+            const [only] = args;
+            if (!how.request && (args.length !== 1 || typeof only !== "object" || only === null)) {
+                throw new TypeError(`${operation || "the function"} does not take one object: say what its request is, as in request: (id, amount) => ({ id, amount })`);
+            }
+            const text = how.key(...args), request = how.request ? how.request(...args) : only, key = await (0, keys_js_1.keyOf)(text);
+            if (keys_js_1.EMPTY_PART.test(key))
+                this.cluster.warn(`the key ${key} seems to lack an id, so different calls may share it`, `key of ${operation}`);
+            return this.once({ ...how, operation, key, request }, () => run.apply(self, args));
+        };
+        return function (...args) {
+            return call(this, args);
+        };
+    }
+    /** Records that the work of an uncertain attempt was done. */
+    async commit(key, token, response) {
+        await this.past(key, token).commit(response);
+    }
+    /** Records that the work of an uncertain attempt has failed, and must not be tried again. */
+    async fail(key, token, code, response, options) {
+        const hold = this.past(key, token);
+        if (options?.allAttempts)
+            hold.attempt.redriveUntil = (await this.get(key)).redriveUntil;
+        settled(await hold.fail(new errors_js_1.Failed(code, response, options)));
+    }
+    /** Records that the work of an uncertain attempt was not done, and will not be. */
+    async release(key, token) {
+        settled(await this.past(key, token).release(new errors_js_1.NotStarted()));
+    }
+    /**
+     * Returns the record of a key as in the API. Throws `Refused` with the code
+     * `idempotency_not_found` if there is none.
+     */
+    get(key) {
+        return this.cluster.get(key);
+    }
+    /** Makes sure that a key never starts, even if a request for it arrives later. */
+    async cancel(key, reason) {
+        await this.cluster.settle("cancel", "cancelled", { key, reason }, (0, platform_js_1.now)() + this.cluster.budget);
+    }
+    /**
+     * Records what happened to an uncertain key that somebody else held: its work is `committed`,
+     * has `failed`, or was `not_applied` and will not be. This needs the role operator, which
+     * also sees the token in `get`.
+     */
+    async resolve(key, token, verdict, { code, ...found }) {
+        if (verdict === "committed")
+            found.response ??= null;
+        if (found.response !== undefined)
+            found.response = (0, result_js_1.resultOf)(found.response, this.cluster.warn).json;
+        await this.cluster.resolve({ ...found, key, token, verdict, errorCode: code, allAttempts: found.allAttempts || undefined });
+    }
+    /**
+     * Asks once what happened to a key, and settles it if the answer is certain. Returns the
+     * record. Throws `Uncertain` with the reason if the key remains uncertain.
+     */
+    probe(key, probe) {
+        return (0, probe_js_1.askOnce)(this.cluster, key, probe, this.cluster.budget);
+    }
+    /**
+     * Waits for the work in the background, including that of middleware. Call it before the
+     * program ends.
+     */
+    idle() {
+        return this.cluster.idle();
+    }
+    /** Returns what settles an attempt that has ended. */
+    past(key, token) {
+        return new hold_js_1.Hold(this.cluster, { status: 201, sent: 0, text: "", body: { record: { key }, token, attempt: 0, leaseRemainingMs: 0 } });
+    }
+}
+exports.Client = Client;
+/**
+ * Creates a client. The endpoints are the base URLs of nodes, the nearest first. Default:
+ * `ONCED_ENDPOINTS`.
+ */
+const onced = (endpoints, options) => new Client(endpoints, options);
+exports.onced = onced;
+function settled(error) {
+    if (!(error instanceof errors_js_1.Failed || error instanceof errors_js_1.NotStarted))
+        throw error;
+}
+/**
+ * Returns a function that reads the token from a file, every few seconds and after a node has
+ * refused it.
+ */
+function tokenOf(file) {
+    let text, read = -Infinity;
+    return async (anew) => {
+        if (anew || (0, platform_js_1.now)() - read > 5000) {
+            read = (0, platform_js_1.now)();
+            const { readFile } = await (0, platform_js_1.node)("fs/promises");
+            // If the file cannot be read, for example because it is being replaced, use the previous
+            // token.
+            const told = await readFile(file, "utf8").catch((e) => {
+                if (text === undefined)
+                    throw e;
+            });
+            text = told?.trim() || text;
+        }
+        return text;
+    };
+}

@@ -1,0 +1,6 @@
+/** Returns the numbers of well-formed JSON as they are written. */
+export declare const numbersOf: (text: string) => string[];
+/** Returns the text of a member of a well-formed JSON object, or "" if there is none. */
+export declare function memberText(text: string, name: string): string;
+/** Returns the canonical form of a document as the cluster defines it. Throws if it has none. */
+export declare function canonicalText(text: string): string;

@@ -1,0 +1,18 @@
+/** The keys that the API takes. */
+export declare const API_KEY: RegExp;
+export declare const UNPRINTABLE: RegExp;
+/** What an object without a toString of its own leaves in a text. */
+export declare const OBJECT_TEXT: RegExp;
+/** What a missing id leaves in a key. */
+export declare const EMPTY_PART: RegExp;
+export declare const KEY_REMEDY = "await keyOf(text) makes a key of any printable text";
+/**
+ * Returns the key of the record if the client's own key is not valid in the API, or belongs to
+ * one of several callers.
+ */
+export declare function storedKey(sent: string, caller?: string): Promise<string>;
+/**
+ * Makes a key of any printable text, such as `pay:ann@example.com`, as `wrap` does. A text
+ * that the API takes as a key stays as it is. Any other is hashed.
+ */
+export declare function keyOf(text: string): Promise<string>;

@@ -1,0 +1,246 @@
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.Nodes = exports.Unreadable = void 0;
+exports.neighbour = neighbour;
+const errors_js_1 = require("./errors.js");
+const platform_js_1 = require("./platform.js");
+const SHORTEST_TRY = 250; // ms; a try gets at least this, unless the call has less left
+const FIRST_PAUSE = 50, LONGEST_PAUSE = 2000; // ms; pauses between rounds over all nodes are random, up to these limits
+const LONGEST_PARKED = 20_000; // ms that one call may wait at a node, so that a node that disappears is noticed
+const LEARN_AGAIN = 1000, LEARN_SELDOM = 30_000; // ms; the pause after a failed request for the members, and the longest: it doubles each time
+const LEARN_TIMEOUT = 2000; // ms; of a request for the members
+const UNDECIDED = ["idempotency_unavailable", "overloaded", "internal"];
+const NEVER_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "EHOSTUNREACH", "ENETUNREACH", "UND_ERR_CONNECT_TIMEOUT"];
+/** The answer did not come from a node. */
+class Unreadable extends Error {
+}
+exports.Unreadable = Unreadable;
+function parseEndpoint(text) {
+    const base = (text.includes("://") ? text : `http://${text}`).trim().replace(/\/+$/, "");
+    let url;
+    try {
+        url = new URL(base);
+    }
+    catch {
+        // told below
+    }
+    if (!url || !/^https?:$/.test(url.protocol) || url.username || url.search || url.hash) {
+        throw new TypeError(`${JSON.stringify(text)} is no base URL of a node, such as http://127.0.0.1:4747`);
+    }
+    return base;
+}
+/** Reports whether base is valid only on the machine itself, such as localhost. */
+const onlyThere = (base) => /^(localhost|127\.\d+\.\d+\.\d+|0\.0\.0\.0|\[::1?\])$/.test(new URL(base).hostname);
+/** Reports whether others on the network could read what is sent to base. */
+const exposes = (base) => !base.startsWith("https:") && !onlyThere(base);
+/**
+ * Returns the endpoint of a node that another node has listed. Returns undefined if this client
+ * cannot use the address, or must not trust it: another scheme could send the token over an
+ * unencrypted connection.
+ */
+function neighbour(node, address) {
+    if (!address)
+        return undefined;
+    const { protocol } = new URL(node);
+    try {
+        const base = parseEndpoint(address.includes("://") ? address : `${protocol}//${address}`), url = new URL(base);
+        return url.protocol !== protocol || url.pathname !== "/" || (onlyThere(base) && !onlyThere(node)) ? undefined : base;
+    }
+    catch {
+        return undefined;
+    }
+}
+/** Calls a cluster through any of its nodes. */
+class Nodes {
+    constructor(endpoints, namespace, token, secret, fetch, tryTimeout, discovery = false, traceparent) {
+        this.namespace = namespace;
+        this.token = token;
+        this.fetch = fetch;
+        this.tryTimeout = tryTimeout;
+        this.traceparent = traceparent;
+        this.learnPause = LEARN_AGAIN;
+        this.generation = 0; // of the cluster; it rises with each restore
+        this.given = this.endpoints = [...new Set(endpoints.map(parseEndpoint))];
+        this.first = this.given[0];
+        this.learnAt = discovery ? (0, platform_js_1.now)() : Infinity;
+        const open = secret && this.endpoints.find(exposes);
+        if (open)
+            throw new TypeError(`the token is not sent to ${open}, where everybody on the way could read it: use https, or no token`);
+    }
+    /**
+     * Tries one node after another until one decides, and returns what accept returns for its
+     * answer. Each try has the same attemptId or token, so a lost answer does no harm. Throws
+     * `Refused` if nothing was done, or if that is not known (`applied`).
+     */
+    async call(request, accept) {
+        const at = Math.max(0, this.endpoints.indexOf(this.first));
+        const nodes = [...this.endpoints.slice(at), ...this.endpoints.slice(0, at)];
+        const later = nodes.map(() => 0);
+        const { deadline, signal } = request;
+        let place = 0, pause = FIRST_PAUSE, strange = 0, unknown = false, last = (0, errors_js_1.refused)("idempotency_unavailable", "no node decided in time");
+        while (!signal?.aborted) {
+            const node = nodes[place], left = deadline - (0, platform_js_1.now)();
+            const parked = Math.max(0, Math.min((request.waitUntil ?? 0) - (0, platform_js_1.now)(), LONGEST_PARKED, left - Math.min(1000, left / 4)));
+            let limit = Math.min(this.tryTimeout, left - parked);
+            if (nodes.length > 1)
+                limit = Math.min(limit, Math.max((left - parked) / 2, SHORTEST_TRY));
+            try {
+                const { reply, text, sent, late, token } = await this.send(node, request, Math.max(limit, 1) + parked, parked);
+                if (Math.trunc(reply.status / 100) === 2) {
+                    const result = accept({ status: reply.status, body: parse(text), text, sent });
+                    this.first = node;
+                    const tag = reply.headers.get("Onced-Members") ?? "";
+                    if (tag !== this.membersTag && (0, platform_js_1.now)() >= this.learnAt && new URL(node).pathname === "/")
+                        this.learning = this.learn(node, tag);
+                    return result;
+                }
+                const problem = problemOf(node, reply, text);
+                if (!UNDECIDED.includes(problem.code)) {
+                    this.first = node;
+                    // The token's file may contain a new one.
+                    if (problem.code !== "unauthorized" || (await this.token(true)) === token)
+                        throw problem;
+                }
+                last = problem;
+                unknown ||= problem.applied !== "no";
+                if (!late)
+                    later[place] = (0, platform_js_1.now)() + problem.retryAfter;
+            }
+            catch (e) {
+                if (e instanceof errors_js_1.Refused)
+                    throw e;
+                const cause = e.cause ?? e;
+                unknown ||= !NEVER_SENT.includes(cause?.code ?? "");
+                if (e instanceof Unreadable && ++strange >= nodes.length) {
+                    throw (0, errors_js_1.refused)("idempotency_unavailable", `no endpoint is a node of onced, check the endpoints: ${e.message}`, { applied: "unknown", cause: e });
+                }
+                last = (0, errors_js_1.refused)("idempotency_unavailable", `no node decided in time; ${node}: ${cause?.code ?? e.message}`, { cause: e });
+            }
+            if (this.first === node)
+                this.first = nodes[(nodes.indexOf(node) + 1) % nodes.length];
+            const at = (0, platform_js_1.now)(), next = later.findIndex((time, i) => i > place && time <= at);
+            if (next >= 0) {
+                place = next;
+                continue;
+            }
+            place = later.indexOf(Math.min(...later));
+            const rest = Math.random() * pause + Math.max(0, later[place] - at);
+            pause = Math.min(2 * pause, LONGEST_PAUSE);
+            if (at + rest >= deadline)
+                break;
+            await (0, platform_js_1.sleep)(rest, signal);
+        }
+        last.applied = unknown ? "unknown" : "no";
+        throw last;
+    }
+    /** Asks a node that has just answered for the other nodes. */
+    async learn(node, tag) {
+        this.membersTag = tag;
+        this.learnAt = (0, platform_js_1.now)() + this.learnPause;
+        try {
+            const { text, token } = await this.send(node, { op: "/v1/cluster", method: "GET", deadline: 0 }, LEARN_TIMEOUT, 0);
+            const told = parse(text).nodes.map((member) => neighbour(node, member.httpAddress));
+            this.endpoints = [...new Set([...this.given, ...told.filter((base) => base !== undefined && !(token && exposes(base)))])];
+            this.learnAt = 0;
+            this.learnPause = LEARN_AGAIN;
+        }
+        catch {
+            this.membersTag = undefined; // keep the known members, and ask again
+            this.learnPause = Math.min(2 * this.learnPause, LEARN_SELDOM);
+        }
+    }
+    async send(node, request, limit, parked) {
+        const decide = limit - parked;
+        const headers = {
+            Accept: "application/json",
+            // A little less than the timeout of the try, so that the node's own "no decision"
+            // arrives.
+            "Onced-Timeout": `${Math.max(1, Math.trunc(decide - Math.min(decide / 10, 500)))}ms`,
+        };
+        const path = request.op.startsWith("/") ? request.op : `/v1/namespaces/${this.namespace}${request.op && "/"}${request.op}`;
+        let body = request.body, until = "";
+        if (request.op === "reserve" || request.op === "cancel") {
+            if (this.time)
+                until = headers["Onced-Deadline"] = new Date(this.time.told + request.deadline - this.time.sent + 1).toISOString();
+            if (parked >= 1)
+                body = { ...body, wait: `${Math.trunc(parked)}ms` };
+        }
+        const span = request.op === "reserve" && this.traceparent?.();
+        if (span)
+            headers.traceparent = span;
+        if (body)
+            headers["Content-Type"] = "application/json";
+        if (request.version !== undefined)
+            headers["If-Match"] = `"${request.version}"`;
+        const token = await this.token(false);
+        if (token)
+            headers.Authorization = `Bearer ${token}`;
+        const ends = new AbortController(), stop = () => ends.abort();
+        // If the program was busy for longer than the timeout, an answer that has arrived is read
+        // first.
+        let timer = setTimeout(() => (timer = setTimeout(stop, 10)), limit);
+        request.signal?.addEventListener("abort", stop);
+        if (request.signal?.aborted)
+            stop();
+        try {
+            const sent = (0, platform_js_1.now)();
+            const reply = await this.fetch(node + path, {
+                method: request.method ?? "POST", headers, body: body && JSON.stringify(body), signal: ends.signal, redirect: "manual",
+            });
+            const text = await reply.text(), told = reply.headers.get("Onced-Time") ?? "";
+            this.hear(node, reply);
+            const time = Date.parse(told);
+            // If the call waited at the node, its log time is from long after the sending.
+            if (time && (!parked || !this.time || this.time.told + (0, platform_js_1.now)() - this.time.sent < time))
+                this.time = { told: time, sent };
+            return { reply, text, sent, late: until !== "" && told > until, token };
+        }
+        finally {
+            clearTimeout(timer);
+            request.signal?.removeEventListener("abort", stop);
+        }
+    }
+    /** Refuses the answer of a node that was left behind when its cluster was restored. */
+    hear(node, reply) {
+        if (!reply.headers.get("Onced-Node"))
+            return; // from a proxy
+        const told = Number(reply.headers.get("Onced-Generation") ?? 0);
+        if (told < this.generation) {
+            throw new Error(`${node} was left behind when the cluster was restored (generation ${told}, the cluster is at ${this.generation}): ` +
+                "its answer does not count; stop it, and take it out of the endpoints");
+        }
+        this.generation = told;
+    }
+}
+exports.Nodes = Nodes;
+function parse(text) {
+    try {
+        return JSON.parse(text) ?? {};
+    }
+    catch {
+        throw new Unreadable("an answer that is no JSON");
+    }
+}
+/** Reads an answer that is not a 2xx. */
+function problemOf(node, reply, text) {
+    let told;
+    try {
+        told = JSON.parse(text);
+    }
+    catch {
+        // from a proxy
+    }
+    const after = reply.headers.get("Retry-After") ?? "";
+    let retryAfter = /^\d+$/.test(after) ? 1000 * Number(after) : Math.max(0, Date.parse(after) - Date.now()) || 0;
+    if (told?.code && told.status === reply.status) {
+        retryAfter = told.retryAfterMs || retryAfter;
+        return (0, errors_js_1.refused)(told.code, told.detail ?? told.title, { applied: told.applied, retryAfter, record: told.record, key: told.key, verdict: told.verdict });
+    }
+    const strange = `${node} answered ${reply.status} (${reply.headers.get("Content-Type")}), and not as a node of onced does`;
+    const code = { 413: "request_too_large", 401: "unauthorized", 403: "forbidden" }[reply.status];
+    if (code)
+        return (0, errors_js_1.refused)(code, strange);
+    if (reply.status < 500 && reply.status !== 429)
+        throw new Unreadable(strange);
+    return (0, errors_js_1.refused)("idempotency_unavailable", strange, { applied: "unknown", retryAfter });
+}

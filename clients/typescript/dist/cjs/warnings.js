@@ -1,0 +1,22 @@
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.messageOf = void 0;
+exports.warnings = warnings;
+const MOST = 256; // causes that are remembered
+const LONGEST = 300; // characters of a cause
+/** Returns a Warn that writes to stderr. It forgets the oldest causes if there are many. */
+function warnings() {
+    const seen = new Set();
+    return (message, cause = message) => {
+        const name = cause.slice(0, LONGEST);
+        if (seen.has(name))
+            return;
+        if (seen.size === MOST)
+            seen.delete([...seen][0]);
+        seen.add(name);
+        console.warn(`onced: ${message.replace(/\p{Cc}/gu, " ")}`);
+    };
+}
+/** Returns the text of anything that was thrown. */
+const messageOf = (error) => error?.message || String(error);
+exports.messageOf = messageOf;

@@ -1,0 +1,153 @@
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.storedKey = exports.attemptOf = exports.headerName = exports.Guard = void 0;
+exports.idempotent = idempotent;
+/**
+ * Guards the requests of a web service by their Idempotency-Key. This is for handlers that get
+ * a Request and return a Response, as in Hono and Next. For Express use "onced/express".
+ *
+ *     import { onced } from "onced";
+ *     import { idempotent } from "onced/web";
+ *
+ *     const caller = async (request) => (await verifySession(request))?.userId;
+ *     export const POST = idempotent(onced(), { caller }, async (request) => {...});
+ *
+ * A replay does not reach the handler, so `caller` must verify who asks. Keys, digests and
+ * recorded answers are the same as those of the gateway and of the middleware in other
+ * languages, so each of them can replay what another has recorded.
+ */
+const bytes_js_1 = require("./bytes.js");
+const guard_js_1 = require("./guard/guard.js");
+const message_js_1 = require("./guard/message.js");
+const problem_js_1 = require("./guard/problem.js");
+const record_js_1 = require("./guard/record.js");
+var guard_js_2 = require("./guard/guard.js");
+Object.defineProperty(exports, "Guard", { enumerable: true, get: function () { return guard_js_2.Guard; } });
+var message_js_2 = require("./guard/message.js");
+Object.defineProperty(exports, "headerName", { enumerable: true, get: function () { return message_js_2.headerName; } });
+var run_js_1 = require("./guard/run.js");
+Object.defineProperty(exports, "attemptOf", { enumerable: true, get: function () { return run_js_1.attemptOf; } });
+var keys_js_1 = require("./keys.js");
+Object.defineProperty(exports, "storedKey", { enumerable: true, get: function () { return keys_js_1.storedKey; } });
+const isHono = (value) => typeof value?.newResponse === "function";
+/**
+ * Guards a handler that gets a Request and returns a Response. Further arguments are passed on.
+ * In Hono pass the context, so that headers of outer middleware reach replays and refusals:
+ * `app.post("/charges", (c) => guarded(c.req.raw, c))`.
+ */
+function idempotent(client, rules, handler) {
+    const guard = new guard_js_1.Guard(client, rules);
+    const running = new WeakMap(); // the headers as they were sent, while a handler sees them changed
+    return async (request, ...more) => {
+        const url = new URL(request.url), headers = running.get(request) ?? fieldsOf(request.headers), hono = more.find(isHono);
+        if (!(0, message_js_1.header)(headers, "Host"))
+            headers.push(["Host", url.host]);
+        const head = { method: request.method, path: url.pathname, query: url.search.slice(1), host: url.host, headers };
+        if (!guard.covers(head))
+            return handler(request, ...more);
+        let first, answer, thrown;
+        const handle = (run) => withChanges(request, run, async (changed) => {
+            running.set(request, headers);
+            if (hono?.req.raw === request)
+                hono.req.raw = changed;
+            try {
+                first = await handler(changed, ...more);
+                run.thrown = hono?.error;
+            }
+            catch (e) {
+                first = answerIn(e);
+                thrown = e;
+            }
+            return (answer = await outgoing(first, run, request.signal));
+        }).finally(() => running.delete(request));
+        const served = await bodyOf(request, headers, guard.maxBody).then((body) => guard.serve({ ...head, body }, request, handle), (e) => guard.refuse(e));
+        if ("answer" in served)
+            return response({ ...served.answer, headers: (0, message_js_1.withOuter)(hono ? fieldsOf(hono.newResponse(null).headers) : [], served.answer.headers) });
+        if (thrown)
+            throw thrown;
+        if (first.status < 200)
+            return first;
+        const own = (0, message_js_1.without)(answer.headers, [...record_js_1.FOR_THE_GUARD, ...served.first.map(([name]) => name)]);
+        return response({ ...answer, headers: [...own, ...served.first] }, first.statusText);
+    };
+}
+const fieldsOf = (headers) => Array.from(headers, ([name, value]) => [(0, message_js_1.headerName)(name), value]);
+const response = ({ status, headers, body }, statusText) => new Response((0, message_js_1.hasBody)(status) ? body : null, { status, statusText, headers: new Headers(headers) });
+/** Returns the Content-Length, unless the body may have been decoded since, as fetch does. */
+const lengthOf = (headers) => ((0, message_js_1.header)(headers, "Content-Encoding") ? undefined : (0, message_js_1.declaredLength)(headers));
+/** Reads a stream to its end, or until it has given enough bytes. */
+async function read(stream, enough = Infinity) {
+    const reader = stream?.getReader(), parts = [];
+    for (let size = 0; reader && size < enough;) {
+        const { done, value } = await reader.read();
+        if (done)
+            break;
+        const part = typeof value === "string" ? new TextEncoder().encode(value) : new Uint8Array(value); // servers take both
+        parts.push(part);
+        size += part.length;
+    }
+    reader?.releaseLock();
+    return (0, bytes_js_1.concat)(parts);
+}
+async function bodyOf(request, headers, limit) {
+    if (request.bodyUsed || request.body?.locked) {
+        throw new TypeError("onced: the body was read before idempotent(): validate inside the guarded handler, or pass a request.clone() made earlier (Hono: await cloneRawRequest(c.req))");
+    }
+    if (((0, message_js_1.declaredLength)(headers) ?? 0) > limit)
+        throw (0, problem_js_1.tooLarge)(limit);
+    const body = await read(request.clone().body, limit + 1).catch(() => undefined);
+    if (!body || (request.body && body.length < (lengthOf(headers) ?? 0)))
+        throw (0, problem_js_1.cutBody)();
+    return body;
+}
+/** Reads an answer. It is complete at its end or at its Content-Length. */
+async function outgoing(answer, run, gone) {
+    const { status, body: stream } = answer, headers = fieldsOf(answer.headers), length = lengthOf(headers);
+    if (gone.aborted)
+        run.hungUp();
+    else
+        gone.addEventListener("abort", () => run.hungUp());
+    const body = (await read(stream, length)).subarray(0, length);
+    if (body.length === length)
+        stream?.pipeTo(new WritableStream()).catch(() => undefined); // its writer may have more to do
+    return { status, headers, body };
+}
+/** Returns the answer that a thrown value stands for. Any other error is thrown on. */
+function answerIn(error) {
+    const isResponse = (value) => typeof value?.clone === "function" && typeof value.status === "number";
+    if (isResponse(error))
+        return error.clone();
+    const thrown = Object(error);
+    if (typeof thrown.getResponse === "function") { // Hono's HTTPException, whose body Hono still needs
+        const answer = isResponse(thrown.res) ? new Response(thrown.res.clone().body, { status: thrown.status, headers: thrown.res.headers }) : thrown.getResponse();
+        if (isResponse(answer))
+            return answer;
+    }
+    const digest = typeof thrown.digest === "string" ? thrown.digest : "";
+    const redirect = /^NEXT_REDIRECT;\w+;([^]*);(30\d);$/.exec(digest), refusal = /^NEXT_NOT_FOUND$|^NEXT_HTTP_ERROR_FALLBACK;(4\d\d)$/.exec(digest);
+    if (redirect)
+        return new Response(null, { status: Number(redirect[2]), headers: { Location: redirect[1] } });
+    if (refusal)
+        return new Response(null, { status: Number(refusal[1] ?? 404) });
+    throw error;
+}
+/**
+ * Calls use with the headers that the handler must see. They are changed in place if the runtime
+ * allows it, so that the handler gets the framework's own request.
+ */
+async function withChanges(request, run, use) {
+    const apply = (headers, changes) => {
+        changes.forEach((value, name) => (value === undefined ? headers.delete(name) : headers.set(name, value)));
+        return headers;
+    };
+    const before = new Map([...run.changes.keys()].map((name) => [name, request.headers.get(name) ?? undefined]));
+    try {
+        apply(request.headers, run.changes);
+    }
+    catch {
+        const copy = new request.constructor(request, { headers: apply(new Headers(request.headers), run.changes) });
+        run.attach(copy);
+        return use(copy);
+    }
+    return use(request).finally(() => apply(request.headers, before));
+}

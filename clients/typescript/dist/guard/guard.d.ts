@@ -1,0 +1,45 @@
+import type { Client } from "../index.js";
+import { Fields, Incoming, Outgoing } from "./message.js";
+import { Rules } from "./rules.js";
+import { Run } from "./run.js";
+/** The headers to add to the handler's answer, or the answer if the handler did not run. */
+export type Served = {
+    first: Fields;
+} | {
+    answer: Outgoing;
+};
+/** Answers each request with a key once. */
+export declare class Guard<R> {
+    private readonly client;
+    private readonly rules;
+    readonly maxBody: number;
+    private readonly cluster;
+    private readonly policies;
+    private readonly methods;
+    private readonly warnUnguarded;
+    constructor(client: Client, rules: Rules<R>);
+    /** Reports whether a request must go through serve. */
+    guards(method: string, keyed: boolean): boolean;
+    /** Like guards, but it also reads method overrides, and warns if a key has no effect. */
+    covers({ method, path, headers }: Omit<Incoming, "body">): boolean;
+    /** Returns the answer for a refusal. Any other error is thrown on. */
+    refuse(error: unknown): {
+        answer: Outgoing;
+    };
+    /**
+     * Answers a request: with handle if it is the first, otherwise with the recorded answer. If
+     * handle was called, its answer goes to the caller with the headers in `first`.
+     */
+    serve(request: Incoming, of: R, handle: (run: Run) => Promise<Outgoing>): Promise<Served>;
+    /** Lets Client.idle wait for an outcome whose caller may have gone. */
+    private tracked;
+    private prepare;
+    /** Reports whether a gateway that forwarded the request says that it holds this record. */
+    private heldBySender;
+    /** Reports whether another guard in this process holds this record for the same request. */
+    private heldBy;
+    /** Returns a Run if the handler must run, otherwise the recorded answer. Throws refusals. */
+    private admit;
+    /** Claims a key. An existing record may have another spelling of the path, or another of the hashes. */
+    private claim;
+}

@@ -1,0 +1,56 @@
+import { Fields, Outgoing } from "./message.js";
+type Method = (...args: unknown[]) => unknown;
+declare const SETTERS: readonly ["setHeader", "appendHeader", "removeHeader"];
+/** What is used of Node's ServerResponse. */
+export interface NodeResponse extends Record<"write" | "end" | "writeHead" | "flushHeaders" | (typeof SETTERS)[number], Method> {
+    statusCode: number;
+    statusMessage: string;
+    readonly destroyed: boolean;
+    readonly socket: {
+        destroy: Method;
+    } | null;
+    getHeaders(): Record<string, unknown>;
+    once(event: string, listener: () => void): unknown;
+    destroy(): unknown;
+}
+export declare const fieldsOf: (response: NodeResponse) => Fields;
+export declare function setFields(response: NodeResponse, fields: Fields): void;
+/**
+ * Holds an answer back until it is recorded. To the framework it looks as if it were being sent,
+ * and once it is complete nothing changes it.
+ */
+export declare class Held {
+    private readonly response;
+    /** The complete answer. */
+    readonly answer: Promise<Outgoing>;
+    private resolve;
+    private reject;
+    private head?;
+    private readonly parts;
+    private size;
+    private body?;
+    private ended;
+    private released;
+    private readonly write;
+    private readonly end;
+    private readonly undo;
+    private afterwards?;
+    constructor(response: NodeResponse);
+    get begun(): boolean;
+    /** Says that the answer will not be completed. This does nothing if it is. */
+    fail(error: unknown): void;
+    /** Sends the complete answer, with more headers. */
+    release(more: Fields): void;
+    /** Closes the connection, so that the caller notices that the answer is incomplete. */
+    abort(): void;
+    private restore;
+    /** Replaces a method until the release. It is not put back, because inner middleware may have wrapped it. */
+    private replace;
+    private pretend;
+    private writeHead;
+    private take;
+    private finish;
+    /** After an error, Express closes the connection of an answer that looks sent. That must wait until it is. */
+    private keepOpen;
+}
+export {};

@@ -1,0 +1,26 @@
+import { fromUtf8, latin1 } from "../bytes.js";
+export const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
+/** Headers that make some services treat a request as one with another method. */
+export const OVERRIDES = ["X-Http-Method-Override", "X-Http-Method", "X-Method-Override"];
+/** Returns the name of a header in the form Http-Header. */
+export const headerName = (name) => name.toLowerCase().replace(/(^|-)[a-z]/g, (c) => c.toUpperCase());
+export const lines = (headers, name) => headers.filter(([other]) => other === name).map(([, value]) => value);
+export const header = (headers, name) => lines(headers, name).join(", ");
+export const without = (headers, names) => headers.filter(([name]) => !names.includes(name));
+/** Reads the bytes of a header as UTF-8. Returns undefined if they are not. */
+export const asUtf8 = (value) => (/[\u0100-\uffff]/.test(value) ? value : fromUtf8(latin1(value)));
+export const hasBody = (status) => status >= 200 && ![204, 205, 304].includes(status);
+/** Returns the Content-Length, if there is a valid one. */
+export function declaredLength(headers) {
+    const text = header(headers, "Content-Length");
+    return /^\d+$/.test(text) ? Number(text) : undefined;
+}
+/**
+ * Returns the headers of a replay or refusal with those of outer middleware. Its own ones win,
+ * except for CORS, which depends on who asks now, and for Vary and Link, which add up.
+ */
+export function withOuter(outer, own) {
+    const kept = without(own, outer.map(([name]) => name).filter((name) => name.startsWith("Access-Control-")));
+    const added = outer.filter(([name, value]) => ["Vary", "Link"].includes(name) && header(own, name) && !`, ${header(own, name)},`.includes(`, ${value},`));
+    return [...added, ...without(outer, ["Content-Length", "Content-Encoding", ...kept.map(([name]) => name)]), ...kept];
+}

@@ -1,0 +1,83 @@
+// The body of a request in Express: as a parser left it, or read here and put back.
+import { concat, utf8 } from "../bytes.js";
+import { canonical } from "../canonical.js";
+import { Refused } from "../errors.js";
+import { sleep } from "../platform.js";
+import { isObject } from "../tags.js";
+import { messageOf } from "../warnings.js";
+import { cutBody, tooLarge } from "./problem.js";
+const BYTES = Symbol.for("onced.body");
+/** Reports whether a body that was put back can no longer reach its parser. */
+export const bodyLost = (request) => Boolean(request[BYTES]?.length) && request.destroyed && !request.readableEnded;
+export async function bodyOf(request, limit) {
+    const { headers, body } = request, length = Number(headers["content-length"]);
+    if (!(length > 0 || headers["transfer-encoding"]))
+        return { body: new Uint8Array() };
+    if (request[BYTES])
+        return { body: request[BYTES] };
+    if (ArrayBuffer.isView(body))
+        return { body: body };
+    if (request.readableEnded === false && !request.readableDidRead && !request.readableFlowing && !request.readableEncoding) {
+        if (length > limit)
+            throw tooLarge(limit);
+        return { body: (request[BYTES] = await peek(request, limit)) };
+    }
+    if (request.complete === false && request.destroyed)
+        throw cutBody();
+    if (!parsedWhole(request)) {
+        throw new TypeError("onced: the body was read, and request.body does not have all of it: put idempotent() before the middleware that reads it, such as multer");
+    }
+    try {
+        // Bodies with the same value are the same request, because the handler sees only the value.
+        return { body: utf8(typeof body === "string" ? body : canonical(body)), json: body };
+    }
+    catch (e) {
+        throw new Refused("invalid_request", messageOf(e));
+    }
+}
+function parsedWhole(request) {
+    const { body, headers } = request, type = headers["content-type"] ?? "";
+    if (body === undefined || request.complete === false)
+        return false;
+    if (!isObject(body))
+        return true;
+    if (/^\s*multipart\//i.test(type))
+        return false; // the files are elsewhere
+    if (Object.keys(body).length || "_body" in request)
+        return true;
+    // The parsers of Express 4 leave {}, and no _body, if they skip a body. Those of Express 5 leave undefined.
+    return /json/i.test(type) && (Boolean(headers["content-encoding"]) || !(Number(headers["content-length"]) >= '{"a":1}'.length));
+}
+/** Reads the whole body, and puts it back before the stream ends. */
+async function peek(request, limit) {
+    if (request.headers["transfer-encoding"])
+        await sleep(0); // it may be empty, and then listening would end it
+    if (request.destroyed)
+        throw cutBody();
+    if (request.complete && !request.readableLength && !request.headers["content-length"])
+        return new Uint8Array();
+    return new Promise((resolve, reject) => {
+        const parts = [];
+        let size = 0;
+        const look = () => {
+            while (request.readableLength && !request.destroyed) {
+                const part = request.read();
+                parts.push(part);
+                size += part.length;
+            }
+            if (!request.complete && !request.destroyed && size <= limit)
+                return;
+            request.off("readable", look);
+            request.off("close", look);
+            if (request.destroyed)
+                return reject(cutBody());
+            if (size > limit)
+                return reject(tooLarge(limit));
+            const bytes = concat(parts);
+            request.unshift(bytes);
+            resolve(bytes);
+        };
+        request.on("readable", look);
+        request.on("close", look);
+    });
+}

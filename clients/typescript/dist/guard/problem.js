@@ -1,0 +1,51 @@
+import { utf8 } from "../bytes.js";
+import { Refused, Uncertain } from "../errors.js";
+const PROBLEMS = {
+    idempotency_key_missing: [400, "Idempotency key missing"],
+    idempotency_key_invalid: [400, "Idempotency key invalid"],
+    invalid_request: [400, "Invalid request"],
+    caller_unknown: [401, "Caller unknown"],
+    idempotency_in_flight: [409, "Attempt in flight"],
+    idempotency_uncertain: [409, "Outcome uncertain"],
+    idempotency_held: [409, "Idempotency key held"],
+    idempotency_cancelled: [409, "Idempotency key cancelled"],
+    idempotency_duplicate: [409, "Duplicate request"],
+    idempotency_key_expired: [410, "Idempotency key expired"],
+    request_too_large: [413, "Request too large"],
+    idempotency_key_conflict: [422, "Idempotency key used for another request"],
+    idempotency_other_credentials: [422, "Idempotency key used with other credentials"],
+    quota_exceeded: [429, "Quota exceeded"],
+    overloaded: [503, "Overloaded"],
+    upgrade_needed: [503, "Upgrade needed"],
+    idempotency_unavailable: [503, "Idempotency unavailable"],
+};
+const SHOWN = ["status", "attempt", "version", "createdAt", "leaseExpiresAt", "expiresAt"]; // of a record
+export const tooLarge = (limit) => new Refused("request_too_large", `the body is larger than the ${limit} bytes that are guarded`);
+export const cutBody = () => new Refused("invalid_request", "the body did not arrive completely; nothing was run");
+/** Returns the answer for a request that was not run. `probed`: a retry asks about an uncertain key. */
+export function problem(error, warn, probed) {
+    const told = error instanceof Refused ? error : error.cause instanceof Refused ? error.cause : undefined;
+    let { code } = error, detail = told?.detail || error.message;
+    if (!Object.hasOwn(PROBLEMS, code) || (code === "idempotency_unavailable" && told?.applied)) {
+        // Problems between this service and the cluster are not shown to its callers.
+        warn(`requests get 503, because the cluster does not serve this service: ${error.message}`, code);
+        [code, detail] = ["idempotency_unavailable", "the cluster does not serve this service, whose log says why; nothing was run"];
+    }
+    if (error instanceof Uncertain && probed)
+        warn(error.message, "a probe did not settle a key");
+    const [status, title] = PROBLEMS[code];
+    const retryable = status >= 429 || code === "idempotency_in_flight" || (error instanceof Uncertain && (probed || Boolean(error.redriveUntil)));
+    const retryAfterMs = retryable ? told?.retryAfter || 1000 : undefined;
+    const headers = [["Content-Type", "application/problem+json"], ["Cache-Control", "no-store"], ["Stripe-Should-Retry", String(retryable)]];
+    if (retryAfterMs)
+        headers.push(["Retry-After", String(Math.ceil(retryAfterMs / 1000))]);
+    const body = {
+        type: `https://onced.dev/problems/${code}`, title, status, detail, code, retryable,
+        safeNewKey: ["idempotency_key_missing", "idempotency_key_invalid", "idempotency_cancelled"].includes(code),
+        key: error.key, verdict: told?.verdict, retryAfterMs,
+        record: told?.record && Object.fromEntries(Object.entries(told.record).filter(([name]) => SHOWN.includes(name))),
+        // Stripe's SDKs take an answer without this member for the requested object.
+        error: { type: retryable ? "api_error" : "idempotency_error", code, message: detail, status: retryable ? String(status) : undefined },
+    };
+    return { status, headers, body: utf8(JSON.stringify(body)) };
+}

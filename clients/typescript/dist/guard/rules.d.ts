@@ -1,0 +1,46 @@
+import { Duration } from "../duration.js";
+import type { Probe } from "../types.js";
+/** Which requests are guarded, and how. */
+export interface Rules<R> {
+    /**
+     * Returns who sent a request, as a value that never changes, such as a user's number.
+     * Different callers can then use the same key, and do not see each other's answers. Use
+     * "none" if there is only one caller, or if all may see each other's answers.
+     *
+     * A replay does not reach the handler, so the caller must be authenticated here or before.
+     */
+    caller: "none" | ((request: R) => string | number | null | undefined | Promise<string | number | null | undefined>);
+    /** The guarded methods. Default: POST, PUT, PATCH and DELETE, for which "*" and "ALL" stand too. */
+    methods?: string[];
+    /**
+     * Whether a request without a key is refused. If false, it passes unguarded. Default: true.
+     */
+    keyRequired?: boolean;
+    /** How long an answer is replayed. */
+    ttl?: Duration;
+    /** How long a duplicate waits for the first answer. Default: it gets 409 at once. */
+    wait?: Duration;
+    /**
+     * Finds out what happened to a request whose handler threw an error or died, when the request
+     * is repeated. It gets the key that was sent, and `caller`: as members of the record, or in
+     * the URL. Its `response` is JSON, or an answer as in docs/gateways.md.
+     */
+    probe?: Probe;
+    /** How long a key stays claimed if the program dies. Default: 40 s. */
+    lease?: Duration;
+    /**
+     * For how long a retry may run the handler again if its outcome is uncertain. Every effect of
+     * the handler must go to a receiver that runs the effect id once. Set it only on such routes.
+     */
+    redriveFor?: Duration;
+    /** The request header in which the handler finds the effect id. Default: Idempotency-Key. */
+    effectHeader?: string;
+    /** The largest body that is guarded. Default: 1 MiB. */
+    maxBody?: number;
+}
+export declare const CHANGING: string[];
+/** Returns the guarded methods in upper case. */
+export declare function methodsOf<R>({ methods }: Rules<R>): string[];
+export declare const effectHeaderOf: <R>(rules: Rules<R>) => string;
+/** Throws if the rules cannot work. */
+export declare function checkRules<R>(rules: Rules<R>): void;

@@ -1,0 +1,29 @@
+import { ms } from "../duration.js";
+import { HEADER_NAME, headerName } from "./message.js";
+export const CHANGING = ["POST", "PUT", "PATCH", "DELETE"];
+/** Returns the guarded methods in upper case. */
+export function methodsOf({ methods = CHANGING }) {
+    return String(methods ?? CHANGING).toUpperCase().split(/[\s,|]+/).flatMap((method) => (method === "*" || method === "ALL" ? CHANGING : [method]));
+}
+export const effectHeaderOf = (rules) => headerName(rules.effectHeader ?? "Idempotency-Key");
+/** Throws if the rules cannot work. */
+export function checkRules(rules) {
+    if (rules?.caller !== "none" && typeof rules?.caller !== "function") {
+        throw new TypeError('caller: name a function that tells who sent a request, or "none" if there is one caller alone');
+    }
+    if (rules.caller !== "none" && typeof rules.probe?.ask === "string" && !/\{(caller|effectId)\}/.test(rules.probe.ask)) {
+        throw new TypeError("probe: its URL needs {caller}, as two callers may use the same key: one would be told what the other did");
+    }
+    if (rules.redriveFor === undefined) {
+        if (rules.effectHeader !== undefined)
+            throw new TypeError("effectHeader: there is an effect id only with redriveFor");
+        return;
+    }
+    if (!(ms(rules.redriveFor) >= ms("1s") && ms(rules.redriveFor) <= ms("720h")))
+        throw new TypeError('redriveFor: use "1s" to "720h"');
+    if (!HEADER_NAME.test(effectHeaderOf(rules)))
+        throw new TypeError(`effectHeader: ${JSON.stringify(rules.effectHeader)} is no header name`);
+    if (rules.probe && effectHeaderOf(rules) === "Idempotency-Key") {
+        throw new TypeError("probe: it asks about the caller's key, which redriveFor replaces: name another header in effectHeader");
+    }
+}

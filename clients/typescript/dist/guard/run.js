@@ -1,0 +1,100 @@
+import { ms } from "../duration.js";
+import { Failed, NotStarted, Unrecorded, isVerdict } from "../errors.js";
+import { messageOf } from "../warnings.js";
+import { declaredLength, hasBody, header } from "./message.js";
+import { isSlashRedirect } from "./operation.js";
+import { record } from "./record.js";
+// Shared by all copies of this package.
+const runs = () => (globalThis[Symbol.for("onced.runs")] ??= new WeakMap());
+/** Returns the run of the nearest guard that a framework's request has passed. */
+export const runOf = (request) => runs().get(request);
+/** Returns the attempt that a handler's request belongs to, or undefined if it is not guarded. */
+export const attemptOf = (request) => runOf(request)?.hold.attempt;
+/** A request that has its claim. It decides what the handler's answer means for the key. */
+export class Run {
+    constructor(guard, cluster, hold, policy, request) {
+        this.guard = guard;
+        this.cluster = cluster;
+        this.hold = hold;
+        this.policy = policy;
+        this.request = request;
+        /** Request headers that the handler must see changed, or not at all. */
+        this.changes = new Map();
+        /** Set by an inner guard that ran nothing, because this one holds its record. */
+        this.blocksInner = false;
+    }
+    /** Lets attemptOf and inner guards find this run by the framework's request. */
+    attach(request) {
+        if (typeof request === "object" && request !== null)
+            runs().set(request, this);
+    }
+    /** Says that the caller has gone, and the answer may never end. */
+    hungUp() {
+        if (!this.policy.reruns)
+            this.hold.abandon(); // otherwise a retry could run beside the handler
+    }
+    /** Records what an answer stands for, and returns the headers that say so. */
+    async answered(answer) {
+        const { attempt } = this.hold;
+        this.takeTtl(header(answer.headers, "Onced-Ttl"));
+        const recorded = record(answer, this.policy.limit), error = this.judge(answer, recorded);
+        const outcome = await (error ? this.failed(error) : this.settle((by) => by.record({ json: recorded, first: undefined }).then(() => "committed", () => "unrecorded")));
+        const headers = [["Idempotent-Replayed", "false"], ["Onced-Outcome", outcome]];
+        if (outcome === "uncertain" && Date.parse(attempt.redriveUntil ?? "") > Date.now() && !header(answer.headers, "Retry-After")) {
+            headers.push(["Retry-After", String(Math.min(2 ** (attempt.redrives ?? 0), 60))]);
+        }
+        return headers;
+    }
+    /** Records what an error stands for, and returns the outcome. */
+    failed(error) {
+        return this.settle(async (by) => {
+            const told = await by.failWith(error);
+            if (told instanceof Unrecorded)
+                return "unrecorded";
+            if (told instanceof NotStarted || told instanceof Failed)
+                return told instanceof Failed ? "failed" : "released";
+            this.cluster.warn(`${told.message} (${messageOf(error)}). onced uncertain -n ${this.cluster.nodes.namespace} lists such keys`, "a key is in doubt");
+            return "uncertain";
+        });
+    }
+    async settle(say) {
+        const outcome = await say(this.hold);
+        if (outcome === "unrecorded") {
+            this.cluster.warn(`${this.hold.attempt.key}: the outcome is not recorded yet; trying again in the background`, outcome);
+            this.cluster.start(say(this.hold.through(this.cluster)));
+        }
+        return outcome;
+    }
+    /** Returns undefined if the answer commits, otherwise the error that it stands for. */
+    judge(answer, recorded) {
+        const { status, headers, body } = answer, { thrown } = this;
+        const success = status >= 200 && status < 300, refusal = status >= 400 && status < 500;
+        if (this.blocksInner && status === 409) {
+            this.cluster.warn("two guards in a row claim the same key, so nothing runs: use one guard, or two namespaces");
+            return new NotStarted(undefined, { unbound: true });
+        }
+        // An error handler that answers with a success may have done the work in another way.
+        if (isVerdict(thrown) && !success)
+            return thrown instanceof Failed && refusal ? new Failed(thrown.code, recorded, { allAttempts: thrown.allAttempts }) : thrown;
+        if (hasBody(status) && this.request.method !== "HEAD" && body.length < (declaredLength(headers) ?? 0))
+            return new Error("the answer ended before its Content-Length");
+        if ([401, 403, 407, 425, 429].includes(status) || isSlashRedirect(this.request, answer))
+            return new NotStarted(`the answer was ${status}`, { unbound: status < 425 });
+        if (refusal && status !== 408 && status !== 409)
+            return new Failed(`http_${status}`, recorded, { allAttempts: header(headers, "Idempotent-Replayed") === "true" });
+        // In a redrive, a redirect says nothing about the earlier attempts.
+        return success || (status >= 300 && status < 400 && !this.hold.attempt.redrives) ? undefined : new Error(`the answer was ${status}`);
+    }
+    takeTtl(text) {
+        if (!text)
+            return;
+        try {
+            if (ms(text) < 1 || ms(text) > ms("8760h"))
+                throw new RangeError(`${text} is not between 1ms and 8760h`);
+            this.hold.attempt.ttl = text;
+        }
+        catch (e) {
+            this.cluster.warn(`an answer is replayed for the usual time, because its Onced-TTL is malformed: ${messageOf(e)}`, "Onced-TTL");
+        }
+    }
+}

@@ -1,0 +1,79 @@
+// Reads JSON as text, where JSON.parse would round numbers or hide repeated members.
+import { byName } from "./bytes.js";
+import { MAX_DEPTH, canonical } from "./canonical.js";
+/** Returns the tokens of well-formed JSON, without commas and colons, each with its offset. */
+function* tokens(text) {
+    const start = /["{}[\]]|[\w.+-]+/g;
+    for (let found = start.exec(text); found; found = start.exec(text)) {
+        if (found[0] === '"') {
+            let end = found.index + 1;
+            while (end < text.length && text[end] !== '"')
+                end += text[end] === "\\" ? 2 : 1;
+            start.lastIndex = end + 1;
+        }
+        yield [text.slice(found.index, start.lastIndex), found.index];
+    }
+}
+/** Returns the numbers of well-formed JSON as they are written. */
+export const numbersOf = (text) => Array.from(tokens(text), ([token]) => token).filter((token) => /^[-\d]/.test(token));
+/** Returns the text of a member of a well-formed JSON object, or "" if there is none. */
+export function memberText(text, name) {
+    let depth = 0, from = 0, member;
+    for (const [token, at] of tokens(text)) {
+        if (depth === 1 && member === undefined && token[0] === '"') {
+            member = JSON.parse(token);
+            continue;
+        }
+        if (depth === 1)
+            from = at;
+        if (token === "{" || token === "[")
+            depth++;
+        if (token === "}" || token === "]")
+            depth--;
+        if (depth !== 1)
+            continue;
+        if (member === name)
+            return text.slice(from, at + token.length);
+        member = undefined;
+    }
+    return "";
+}
+/** Returns the canonical form of a document as the cluster defines it. Throws if it has none. */
+export function canonicalText(text) {
+    JSON.parse(text);
+    const rest = tokens(text), next = () => rest.next().value[0];
+    function value(token, depth) {
+        if (token !== "[" && token !== "{")
+            return /^[-\d]/.test(token) ? number(token) : canonical(JSON.parse(token));
+        if (depth === MAX_DEPTH)
+            throw new TypeError(`it nests deeper than ${MAX_DEPTH} levels`);
+        if (token === "[") {
+            const items = [];
+            for (let item = next(); item !== "]"; item = next())
+                items.push(value(item, depth + 1));
+            return `[${items.join()}]`;
+        }
+        const members = new Map();
+        for (let quoted = next(); quoted !== "}"; quoted = next()) {
+            const name = JSON.parse(quoted);
+            if (members.has(name))
+                throw new TypeError(`it has the member ${quoted} twice`);
+            members.set(name, value(next(), depth + 1));
+        }
+        return `{${byName(members).map(([name, member]) => `${canonical(name)}:${member}`).join()}}`;
+    }
+    return value(next(), 0);
+}
+const significant = (token) => /[1-9](\d*[1-9])?/.exec(token.replace(/[eE].*|\./g, ""))?.[0] ?? "";
+/** Integers keep their digits. Other numbers must not have the form of a different one. */
+function number(token) {
+    const value = Number(token), form = canonical(value);
+    if (/^-?\d+$/.test(token))
+        return value === 0 ? "0" : token;
+    const digits = significant(token);
+    if (!digits || (digits.length === 17 && Math.abs(value) >= 2 ** -1022 && !Number.isInteger(value)))
+        return form;
+    if (digits.length > 17 || significant(value.toExponential(digits.length - 1)) !== digits)
+        throw new TypeError(`no float holds ${token}`);
+    return form;
+}

@@ -1,0 +1,39 @@
+import { concat, framed, utf8 } from "./bytes.js";
+import { refused } from "./errors.js";
+import { sha256 } from "./platform.js";
+/** The keys that the API takes. */
+export const API_KEY = /^[A-Za-z0-9._:-]{8,256}$/;
+export const UNPRINTABLE = /[\p{C}\p{Zl}\p{Zp}]/u;
+/** What an object without a toString of its own leaves in a text. */
+export const OBJECT_TEXT = /\[object [^[\]]+\]/;
+/** What a missing id leaves in a key. */
+export const EMPTY_PART = /^\s*(:|$)|:\s*$|(^|[:./_-])(undefined|null|NaN)(:|$)/;
+export const KEY_REMEDY = "await keyOf(text) makes a key of any printable text";
+/**
+ * Returns the key of the record if the client's own key is not valid in the API, or belongs to
+ * one of several callers.
+ */
+export async function storedKey(sent, caller = "") {
+    if (!caller && API_KEY.test(sent) && !/^(sent|caller|trade):/.test(sent))
+        return sent;
+    return (caller ? "caller:" : "sent:") + (await sha256(concat([utf8("onced stored key 1\n"), framed((caller ? [sent, caller] : [sent]).map(utf8))])));
+}
+/**
+ * Makes a key of any printable text, such as `pay:ann@example.com`, as `wrap` does. A text
+ * that the API takes as a key stays as it is. Any other is hashed.
+ */
+export async function keyOf(text) {
+    if (typeof text !== "string")
+        throw refused("idempotency_key_invalid", `a key is a string, and this is of type ${typeof text}`);
+    if (API_KEY.test(text))
+        return text;
+    if (!text.trim())
+        throw refused("idempotency_key_missing", "the key is empty");
+    const faults = [
+        [OBJECT_TEXT, "an object's default text: use its id"], [EMPTY_PART, "an empty part: an id is missing"], [UNPRINTABLE, "a character that is not printable"],
+    ];
+    const fault = faults.find(([pattern]) => pattern.test(text));
+    if (fault)
+        throw refused("idempotency_key_invalid", `the key ${JSON.stringify(text.slice(0, 100))} has ${fault[1]}`);
+    return storedKey(text);
+}

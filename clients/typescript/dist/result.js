@@ -1,0 +1,140 @@
+import { MAX_DEPTH } from "./canonical.js";
+import { bytesTag, className, entry, hasToJSON, hidesContent, isObject, isPlain, kindOf, tag } from "./tags.js";
+import { messageOf } from "./warnings.js";
+/** Refuses, before a claim, what would not do its work when it is called. */
+export function checkWork(run) {
+    if (typeof run !== "function")
+        throw new TypeError("the work must be a function, as in () => pay(order)");
+    if (kindOf(run).endsWith("GeneratorFunction"))
+        throw new TypeError("a generator works only after it has returned: use a function that returns an array");
+}
+/** Waits for work that a returned value still stands for: a generator, or promises inside it. */
+export async function finished(value) {
+    if (/^((Async)?Generator|Iterator Helper)$/.test(kindOf(value))) {
+        const items = [];
+        for await (const item of value)
+            items.push(item);
+        value = items;
+    }
+    const found = new Set([value]);
+    for (const item of found) {
+        let inside = [];
+        if (Array.isArray(item) || item instanceof Map || item instanceof Set)
+            inside = item.values();
+        else if (isObject(item) && isPlain(item))
+            inside = Object.values(Object.getOwnPropertyDescriptors(item)).map((member) => member.value);
+        for (const inner of inside)
+            if (typeof inner === "object")
+                found.add(inner);
+    }
+    for (const end of await Promise.allSettled([...found].filter((item) => kindOf(item) === "Promise"))) {
+        // Wrapped, because a NotStarted of one part says nothing about the others.
+        if (end.status === "rejected")
+            throw new Error("a promise in the result was rejected", { cause: end.reason });
+    }
+    return value;
+}
+/**
+ * Prepares a value for its record. What JSON has a form for gets that form, also for the first
+ * caller. What JSON would empty or refuse gets a tag, and the first caller keeps the original.
+ */
+export function resultOf(value, warn) {
+    try {
+        const writer = new Writer(warn), { json = null, first = null } = writer.write(value, "", 0, false);
+        return writer.beyondJson ? { json: writer.write(value, "", 0, true).json, first: value } : { json, first };
+    }
+    catch (e) {
+        warn(`the result cannot be recorded (${messageOf(e)}): a retry gets NotReplayable`);
+        return { json: undefined, first: value };
+    }
+}
+class Writer {
+    constructor(warn) {
+        this.warn = warn;
+        /** JSON.stringify would refuse the value. */
+        this.beyondJson = false;
+    }
+    /** With `exact` the first caller keeps the original, so dates and buffers need tags too. */
+    write(given, name, depth, exact) {
+        let value = given;
+        if (exact && kindOf(value) === "Date" && value.toJSON())
+            return { json: tag("datetime", value.toJSON()), first: value };
+        if (exact && kindOf(value) === "Uint8Array" && hasToJSON(value))
+            return { json: bytesTag(given, "Buffer"), first: value };
+        if (hasToJSON(value)) {
+            if (exact)
+                this.differs(className(value));
+            value = value.toJSON(name);
+        }
+        if (isObject(value) && ["Number", "String", "Boolean", "BigInt"].includes(kindOf(value)))
+            value = value.valueOf();
+        if (typeof value !== "object" || value === null)
+            return { json: this.scalar(value, exact), first: value };
+        if (depth === MAX_DEPTH)
+            throw new TypeError(`it is circular, or nests deeper than ${MAX_DEPTH} levels`);
+        if (Array.isArray(value)) {
+            const items = Array.from(value, (item, i) => this.write(item, String(i), depth + 1, exact));
+            return { json: items.map((item) => item.json ?? null), first: items.map((item) => item.first ?? null) };
+        }
+        const json = this.tagged(value, (item) => this.write(item, "", depth + 1, true).json ?? null);
+        return json ? { json, first: value } : this.object(value, depth, exact);
+    }
+    scalar(value, exact) {
+        switch (typeof value) {
+            case "bigint":
+                this.beyondJson ||= !exact;
+                return tag("bigint", String(value));
+            case "number":
+                return Number.isFinite(value) ? value : tag("number", String(value));
+            case "string":
+                return this.text(value);
+            case "function":
+            case "symbol":
+                this.differs(typeof value);
+                return undefined;
+        }
+        return value;
+    }
+    text(value) {
+        const whole = value.replace(/\p{Surrogate}/gu, "\ufffd");
+        if (whole !== value)
+            this.warn("the result has half of a surrogate pair, which is no text: a retry gets U+FFFD in its place");
+        return whole;
+    }
+    tagged(value, inner) {
+        const kind = kindOf(value), entries = () => Array.from(value, ([key, item]) => entry(inner(key), inner(item)));
+        switch (kind) {
+            case "Map":
+                return tag("map", entries());
+            case "Set":
+                return tag("set", Array.from(value, inner));
+            case "URLSearchParams":
+                return tag("pairs", entries());
+            case "Headers":
+            case "FormData":
+                return tag("pairs", entries(), kind);
+            case "Uint8Array":
+                return bytesTag(value);
+            case "ArrayBuffer":
+            case "DataView":
+                return bytesTag(value, kind);
+            case "RegExp":
+                return tag("regexp", [value.source, value.flags]);
+        }
+        return undefined;
+    }
+    object(value, depth, exact) {
+        const members = Object.entries(value).map(([name, item]) => ({ name, ...this.write(item, name, depth + 1, exact) }));
+        const json = Object.fromEntries(members.filter((member) => member.json !== undefined).map((member) => [this.text(member.name), member.json]));
+        const original = hidesContent(value) || ArrayBuffer.isView(value) || (exact && !isPlain(value));
+        if (original)
+            this.differs(className(value));
+        return {
+            json: "$onced" in json ? tag("object", json) : json,
+            first: original ? value : Object.fromEntries(members.filter((member) => member.first !== undefined).map((member) => [member.name, member.first])),
+        };
+    }
+    differs(what) {
+        this.warn(`the result has a ${what}, of which a retry gets only what JSON.stringify shows: return plain data, or give it a toJSON method`);
+    }
+}

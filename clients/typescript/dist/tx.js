@@ -1,0 +1,128 @@
+// An effect and its marker in one PostgreSQL transaction.
+import { Failed, NotStarted, OncedError, isVerdict } from "./errors.js";
+import { replay } from "./hold.js";
+import { finished, resultOf } from "./result.js";
+import { untag } from "./tags.js";
+import { messageOf } from "./warnings.js";
+const MARK = "INSERT INTO onced_effects (effect_id) VALUES ($1) ON CONFLICT DO NOTHING";
+const TABLE = "CREATE TABLE onced_effects (effect_id text PRIMARY KEY, outcome text, created_at timestamptz NOT NULL DEFAULT now())";
+const SERIALIZATION_FAILURE = "40001", UNDEFINED_TABLE = "42P01";
+const MOST_BEGINS = 10;
+const sqlState = (error) => error?.code;
+/** One attempt at a transaction. */
+export class Transaction {
+    constructor(pool, hold, run) {
+        this.pool = pool;
+        this.hold = hold;
+        this.run = run;
+        this.stage = "before";
+        this.id = hold.attempt.effectId;
+    }
+    /** Runs the function unless its marker exists, and settles the key. */
+    async settle() {
+        const { hold } = this;
+        let outcome, own;
+        try {
+            [outcome, own] = await this.connected(async (db) => ((await this.mark(db)) ? this.work(db) : [await this.stored(db), undefined]));
+        }
+        catch (e) {
+            throw await hold.failWith(await this.verdictOn(e));
+        }
+        if (outcome.verdict === "failed") {
+            const failure = own instanceof Failed ? own : Object.assign(new Failed(outcome.errorCode, untag(outcome.response)), { replayed: true });
+            throw await hold.fail(Object.assign(failure, { allAttempts: true }), { json: outcome.response });
+        }
+        if (own && "first" in own)
+            return hold.record(own);
+        await hold.record({ json: outcome.response, first: untag(outcome.response) });
+        return replay({ ...outcome, key: hold.attempt.key, status: "committed" }, hold.warn);
+    }
+    async connected(use) {
+        const db = await this.pool.connect();
+        let broken = false;
+        const broke = () => { broken = true; };
+        db.on("error", broke); // without a listener a lost connection ends the process
+        try {
+            return await use(db);
+        }
+        catch (e) {
+            await db.query("ROLLBACK").catch(broke);
+            throw e;
+        }
+        finally {
+            db.release(broken);
+            db.off("error", broke);
+        }
+    }
+    /** Begins, and reports whether the marker is new. This waits for a concurrent attempt. */
+    async mark(db) {
+        for (let begins = 1;; begins++) {
+            await db.query("BEGIN");
+            try {
+                return (await db.query(MARK, [this.id])).rowCount === 1;
+            }
+            catch (e) {
+                if (sqlState(e) !== SERIALIZATION_FAILURE || begins === MOST_BEGINS)
+                    throw e;
+                await db.query("ROLLBACK");
+            }
+        }
+    }
+    async stored(db) {
+        this.stage = "may have committed";
+        const { rows } = await db.query("SELECT outcome FROM onced_effects WHERE effect_id = $1", [this.id]);
+        await db.query("ROLLBACK");
+        const outcome = JSON.parse(String(rows[0]?.outcome ?? null));
+        if (!["committed", "failed"].includes(outcome?.verdict))
+            throw new Error(`the marker ${this.id} has no outcome: the function ended the transaction itself`);
+        return outcome;
+    }
+    async work(db) {
+        const { attempt, warn } = this.hold;
+        let outcome, own;
+        await db.query("SAVEPOINT onced_effect");
+        attempt.signal.throwIfAborted();
+        this.stage = "running";
+        try {
+            own = resultOf(await finished(await this.run(db, attempt)), warn);
+            outcome = own.json === undefined ? { verdict: "committed", responseOmitted: true } : { verdict: "committed", response: own.json };
+        }
+        catch (e) {
+            if (!isVerdict(e) || !(e instanceof Failed))
+                throw e;
+            await db.query("ROLLBACK TO SAVEPOINT onced_effect");
+            own = e;
+            outcome = { verdict: "failed", errorCode: e.code, response: e.response === undefined ? undefined : resultOf(e.response, warn).json };
+        }
+        const { rowCount } = await db.query("UPDATE onced_effects SET outcome = $2 WHERE effect_id = $1 AND outcome IS NULL", [this.id, JSON.stringify(outcome)]);
+        this.stage = "may have committed";
+        if (rowCount !== 1) {
+            // What it wrote after its ROLLBACK may be there. A marker without an outcome stops redrives.
+            await db.query("ROLLBACK");
+            await db.query(MARK, [this.id]);
+            throw new Error("the function rolled the transaction back itself: throw an error instead");
+        }
+        await db.query("COMMIT");
+        return [outcome, own];
+    }
+    /** Returns NotStarted if the attempt certainly left nothing, otherwise an error that is a doubt. */
+    async verdictOn(cause) {
+        if (this.stage === "may have committed" || (cause instanceof OncedError && cause.key))
+            return cause;
+        if (this.stage === "running" && !(await this.unmarked()))
+            return new Error("the transaction may have been committed", { cause });
+        if (cause instanceof NotStarted)
+            return cause;
+        const remedy = this.stage === "before" && sqlState(cause) === UNDEFINED_TABLE ? `; run ${TABLE}` : "";
+        return new NotStarted(`nothing was committed: ${messageOf(cause)}${remedy}`, { cause });
+    }
+    /** Looks for the marker with an INSERT, because a SELECT would not wait for a COMMIT under way. */
+    unmarked() {
+        return this.connected(async (db) => {
+            await db.query("BEGIN; SET LOCAL lock_timeout = '5s'");
+            const { rowCount } = await db.query(MARK, [this.id]);
+            await db.query("ROLLBACK");
+            return rowCount === 1;
+        }).catch(() => false);
+    }
+}

@@ -1,0 +1,6 @@
+/** Prints a warning once for each cause. The default cause is the message. */
+export type Warn = (message: string, cause?: string) => void;
+/** Returns a Warn that writes to stderr. It forgets the oldest causes if there are many. */
+export declare function warnings(): Warn;
+/** Returns the text of anything that was thrown. */
+export declare const messageOf: (error: unknown) => string;

@@ -1,0 +1,49 @@
+// Conversions between bytes and text.
+
+export const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
+
+/** Returns the text of valid UTF-8, including a byte order mark, otherwise undefined. */
+export function fromUtf8(bytes: Uint8Array): string | undefined {
+  try {
+    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
+  } catch {
+    return undefined;
+  }
+}
+
+export function latin1(text: string): Uint8Array {
+  const bytes = new Uint8Array(text.length);
+  for (let i = 0; i < text.length; i++) bytes[i] = text.charCodeAt(i);
+  return bytes;
+}
+
+export function fromLatin1(bytes: Uint8Array): string {
+  let text = "";
+  for (let at = 0; at < bytes.length; at += 8192) text += Reflect.apply(String.fromCharCode, undefined, bytes.subarray(at, at + 8192));
+  return text;
+}
+
+export const base64 = (bytes: Uint8Array): string => btoa(fromLatin1(bytes));
+
+/** Returns base64 in groups that are too short for redaction to take them for a secret. */
+export const grouped = (bytes: Uint8Array): string => base64(bytes).replace(/.{12}(?=.)/g, "$& ");
+
+export const ungrouped = (text: string): Uint8Array => latin1(atob(text.replace(/ /g, "")));
+
+export function concat(list: Uint8Array[]): Uint8Array {
+  const all = new Uint8Array(list.reduce((sum, b) => sum + b.length, 0));
+  list.reduce((at, b) => (all.set(b, at), at + b.length), 0);
+  return all;
+}
+
+/** Joins parts, each with its length, so that different lists never have the same bytes. */
+export function framed(parts: Uint8Array[]): Uint8Array {
+  return concat(parts.flatMap((part) => {
+    const length = new Uint8Array(8);
+    new DataView(length.buffer).setUint32(4, part.length);
+    return [length, part];
+  }));
+}
+
+/** Sorts pairs by their first element. Equal ones keep their order. */
+export const byName = <T>(pairs: Iterable<[string, T]>): [string, T][] => [...pairs].sort(([a], [b]) => (a < b ? -1 : a > b ? 1 : 0));

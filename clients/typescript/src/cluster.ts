@@ -1,0 +1,250 @@
+import { digest } from "./canonical.js";
+import { ms, written } from "./duration.js";
+import { Conflict, NotStarted, Refused, Uncertain, refused } from "./errors.js";
+import { Hold, replay } from "./hold.js";
+import { memberText, numbersOf } from "./jsontext.js";
+import { API_KEY, KEY_REMEDY } from "./keys.js";
+import { Answer, Nodes, Unreadable } from "./nodes.js";
+import { holder, now, randomId, sleep } from "./platform.js";
+import { settler, untilKnown } from "./probe.js";
+import { requestDigest } from "./request.js";
+import type { Call, KeyRecord } from "./types.js";
+import { Warn, warnings } from "./warnings.js";
+
+const MOST_DOUBTS = 20_000; // attempts that are remembered
+
+/** A call with what only this package sets. */
+export interface Claim extends Call {
+  /** Returns the request as earlier versions digested it. It is tried after a conflict. */
+  formerRequest?: () => Promise<unknown>;
+  /** The work can do without an `effectId` if the cluster gives none. */
+  idOptional?: boolean;
+}
+
+/** The right to do the work, or the record of who did, with its response as JSON text. */
+export type Claimed = { hold: Hold } | { record: KeyRecord; response: string };
+
+/** Some members of a namespace as in the API. */
+export interface Namespace {
+  name: string;
+  version: number;
+  callerEpoch?: number;
+  formerCallers?: string[];
+  /** Absent below feature level 3. */
+  callerInUse?: boolean;
+  policy: { caller?: string; maxResponseBytes?: number; onLeaseExpiry?: string };
+}
+
+/** Claims and settles keys. */
+export class Cluster {
+  private readonly doubts = new Map<string, number>(); // when attempts were first known to be in doubt
+
+  constructor(
+    readonly nodes: Nodes, readonly budget: number, readonly settleTimeout: number,
+    readonly warn: Warn = warnings(), private readonly background = new Set<Promise<unknown>>(),
+  ) {}
+
+  /** Returns the cluster with another time limit. Both share warnings and background work. */
+  within(limit: number): Cluster {
+    return new Cluster(this.nodes, limit, limit, this.warn, this.background);
+  }
+
+  /** Returns a Warn that names an operation. */
+  warnAbout(operation?: string): Warn {
+    return (message, cause) => this.warn(operation ? `${operation}: ${message}` : message, cause);
+  }
+
+  /** Runs work in the background. */
+  start(work: Promise<unknown>): void {
+    const done = work.catch(() => undefined).finally(() => this.background.delete(done));
+    this.background.add(done);
+  }
+
+  /** Waits for the work that is still running in the background. */
+  async idle(): Promise<void> {
+    while (this.background.size) await Promise.all(this.background);
+    await this.nodes.learning;
+  }
+
+  /**
+   * Returns how many milliseconds ago this was first called for the attempt. Log time cannot
+   * say for how long its holder's doubt is known, because it jumps when clocks are corrected.
+   * After a restore the count starts again, because the cluster may have forgotten a later
+   * attempt.
+   */
+  doubtedFor(token: string): number {
+    const attempt = `${this.nodes.generation} ${token}`, since = this.doubts.get(attempt);
+    if (since !== undefined) return now() - since;
+    if (this.doubts.size >= MOST_DOUBTS) this.doubts.clear();
+    this.doubts.set(attempt, now());
+    return 0;
+  }
+
+  /** Does the work if nobody has done it, and returns the outcome. */
+  async once(call: Call, work: (hold: Hold) => Promise<unknown>): Promise<unknown> {
+    const claimed = await this.claim(call), warn = this.warnAbout(call.operation);
+    if ("record" in claimed) {
+      if (/\d{16}/.test(claimed.response) && numbersOf(claimed.response).some((n) => /^-?\d{16,}$/.test(n) && String(Number(n)) !== n)) {
+        warn("the recorded result has an integer that JavaScript rounds: record it as a string");
+      }
+      return replay(claimed.record, warn);
+    }
+    try {
+      return await work(claimed.hold);
+    } catch (e) {
+      if (!call.probe || !(e instanceof Uncertain)) throw e;
+      const record = await untilKnown(this, call, call.probe, e);
+      if (record?.attempt !== claimed.hold.attempt.number) throw e; // a later attempt, perhaps by another caller
+      if (record.status === "committed" || record.status === "failed") return replay(record, warn);
+      if (record.status !== "released") throw e;
+      throw Object.assign(new NotStarted("the service says that it did not happen: the next caller runs it", { cause: e.cause }), { key: call.key });
+    }
+  }
+
+  /** Returns a Hold if the caller must do the work, otherwise the record. */
+  async claim(call: Claim): Promise<Claimed> {
+    const { probe } = call;
+    if (!probe) return this.claimOnce(call);
+    settler(this, probe); // throws at once if the probe is not valid
+    return this.claimOnce(call).catch(async (e) => {
+      if (!(e instanceof Uncertain) || !(await untilKnown(this, call, probe, e))) throw e;
+      return this.claimOnce(call);
+    });
+  }
+
+  private async claimOnce(call: Claim): Promise<Claimed> {
+    const reserve: Record<string, unknown> = { key: call.key, operation: call.operation ?? "", holder: await holder(), ...call.more };
+    try {
+      reserve.requestHash = await requestDigest(call.request, this.warnAbout(call.operation));
+    } catch (e) {
+      throw refused("invalid_request", (e as Error).message, { cause: e });
+    }
+    if (call.ttl !== undefined) reserve.ttl = written(call.ttl);
+    if (call.lease !== undefined) reserve.lease = written(call.lease);
+    if (call.redriveFor !== undefined) reserve.redriveFor = written(call.redriveFor);
+    const waitUntil = now() + ms(call.wait ?? 0), deadline = waitUntil + this.budget;
+    // Generated for this call, and never taken from the caller: a second call with the same
+    // attemptId would get the first one's claim, and repeat what may already have run.
+    reserve.attemptId = await randomId();
+    try {
+      const granted = await this.negotiate(call, reserve, deadline, waitUntil);
+      if (granted.body.outcome === "replayed") return { record: granted.body.record, response: memberText(memberText(granted.text, "record"), "response") };
+      const hold = new Hold(this, granted, call);
+      if (call.redriveFor !== undefined && !hold.attempt.effectId && !call.idOptional) {
+        hold.attempt.effectId = await randomId();
+        this.warn(`${hold.attempt.key} runs with the random effectId ${hold.attempt.effectId}, which its record does not keep`, hold.attempt.effectId);
+      }
+      await hold.begin();
+      return { hold };
+    } catch (e) {
+      if (!(e instanceof Refused)) throw e;
+      e.key ??= call.key;
+      if (e.code === "idempotency_key_invalid") e.message += `; ${KEY_REMEDY}`;
+      if (e.code === "idempotency_uncertain") {
+        const why = reserve.redriveFor && e.detail ? ` (${e.detail})` : "";
+        throw new Uncertain(`${call.key}: an earlier attempt may have done it, and nobody knows: find out, then onced resolve${why}`, call.key, undefined, { cause: e });
+      }
+      if (e.applied === "unknown") this.start(this.giveBack(reserve));
+      throw e;
+    }
+  }
+
+  /** Reserves, and amends the reserve once for each refusal that another form of it can avoid. */
+  private async negotiate(call: Claim, reserve: Record<string, unknown>, deadline: number, waitUntil: number): Promise<Answer> {
+    for (const seen = new Set<string>(); ; ) {
+      try {
+        return await this.reserve(reserve, deadline, waitUntil, call.signal);
+      } catch (e) {
+        if (!(e instanceof Refused) || seen.has(e.code)) throw e;
+        seen.add(e.code);
+        if (e.code === "idempotency_attempt_spent") {
+          // The answer was lost for so long that the key went on without it. Nothing ran with
+          // this attemptId, so the call can start again with a new one.
+          reserve.attemptId = await randomId();
+        } else if (e instanceof Conflict) {
+          // Records of earlier versions have a digest in which every container is {}.
+          const former = await digest(call.formerRequest ? await call.formerRequest() : call.request).catch(() => reserve.requestHash);
+          if (former === reserve.requestHash) throw e;
+          reserve.requestHash = former;
+        } else if (reserve.redriveFor && (e.code === "upgrade_needed" || (e.code === "invalid_request" && e.detail.includes("redriveFor is not a member")))) {
+          if (!call.idOptional && (await this.namespace()).policy.onLeaseExpiry === "rerun") {
+            throw refused("upgrade_needed", "redriveFor needs feature level 3: with onLeaseExpiry rerun this cluster would repeat the work with another effectId");
+          }
+          this.warn("redriveFor needs feature level 3: until the cluster is upgraded, uncertain keys wait for a person");
+          delete reserve.redriveFor;
+        } else {
+          throw e;
+        }
+      }
+    }
+  }
+
+  private async reserve(reserve: Record<string, unknown>, deadline: number, waitUntil: number, signal?: AbortSignal): Promise<Answer> {
+    for (;;) {
+      const asked = now();
+      try {
+        return await this.nodes.call({ op: "reserve", body: reserve, deadline, waitUntil, signal }, (answer) => granted(reserve, answer));
+      } catch (e) {
+        const at = now();
+        if (!(e instanceof Refused) || e.code !== "idempotency_in_flight" || at >= waitUntil) throw e;
+        // If a node does not wait as long as it was asked to, do not call it in a tight loop.
+        if (at - asked < Math.min(waitUntil - asked, 20_000) / 2) await sleep(Math.min(e.retryAfter || 1000, 1000, waitUntil - at), signal);
+      }
+    }
+  }
+
+  /** Returns the record of a key. */
+  async get(key: string): Promise<KeyRecord> {
+    if (!API_KEY.test(key)) { // it would change the path
+      throw refused("idempotency_key_invalid", `${JSON.stringify(key)} is no key: a key has 8 to 256 letters, digits and . _ : -; ${KEY_REMEDY}`);
+    }
+    return this.nodes.call({ op: `records/${key}`, method: "GET", deadline: now() + this.budget }, ({ body }) => {
+      if (body.key !== key || !body.status) throw new Unreadable("an answer that is not the record that was asked for");
+      return body;
+    });
+  }
+
+  /** Records what happened to an uncertain attempt, and returns the record of the key. */
+  async resolve(body: Record<string, unknown>): Promise<KeyRecord> {
+    return (await this.settle("resolve", "resolved", body, now() + this.budget)).body.record;
+  }
+
+  /** Sends a call that settles a key. */
+  settle(op: string, outcome: string, body: Record<string, unknown>, deadline = now() + this.settleTimeout): Promise<Answer> {
+    return this.nodes.call({ op, body, deadline }, (answer) => {
+      if (answer.body.outcome !== outcome || answer.body.record?.key !== body.key) throw new Unreadable("an answer that is none to this call");
+      return answer;
+    });
+  }
+
+  /** Returns the namespace, after changing its policy if one is given. */
+  namespace(policy?: Namespace["policy"], version?: number): Promise<Namespace> {
+    return this.nodes.call({ op: "", method: policy ? "PUT" : "GET", body: policy, version, deadline: now() + this.budget }, ({ body }) => {
+      if (!body.name || !body.policy) throw new Unreadable("an answer that is no namespace");
+      return body;
+    });
+  }
+
+  /**
+   * Releases a claim that may have been granted although its answer was lost. Otherwise the key
+   * would become uncertain, and a person would have to find out that nothing happened.
+   */
+  private async giveBack(reserve: Record<string, unknown>): Promise<void> {
+    const { body } = await this.reserve(reserve, now() + this.settleTimeout, 0);
+    if (body.outcome === "reserved") {
+      const [op, outcome] = body.redrives ? ["doubt", "doubted"] : ["release", "released"]; // a redrive cannot release
+      await this.settle(op, outcome, { key: body.record.key, token: body.token, reason: "the answer to the claim was lost; nothing ran" });
+    }
+  }
+}
+
+/** Checks a 2xx answer: the work may start only if this attempt was granted this key. */
+function granted(reserve: Record<string, unknown>, answer: Answer): Answer {
+  const { outcome, record, attemptId, token, leaseRemainingMs } = answer.body;
+  const ours = record?.key === reserve.key || (reserve.formerKeys as string[] | undefined)?.includes(record?.key);
+  const good = outcome === "replayed"
+    ? answer.status === 200 && ["committed", "failed"].includes(record?.status)
+    : outcome === "reserved" && answer.status === 201 && attemptId === reserve.attemptId && /^\d+$/.test(token) && leaseRemainingMs >= 0;
+  if (!ours || !good) throw new Unreadable(`an answer (${answer.status}) that grants nothing to this attempt`);
+  return answer;
+}

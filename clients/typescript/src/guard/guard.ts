@@ -1,0 +1,174 @@
+import type { Claim, Claimed, Cluster } from "../cluster.js";
+import { ms } from "../duration.js";
+import { Conflict, InFlight, OncedError, Refused } from "../errors.js";
+import type { Client } from "../index.js";
+import { sha256 } from "../platform.js";
+import { warnings } from "../warnings.js";
+import { digested, formerlyDigested } from "./digest.js";
+import { acceptable, accepts } from "./encoding.js";
+import { Fields, Incoming, OVERRIDES, Outgoing, header, lines } from "./message.js";
+import { operationOf, otherOperations, redirectedTo, samePath } from "./operation.js";
+import { Policies, Policy } from "./policy.js";
+import { problem, tooLarge } from "./problem.js";
+import { replay } from "./record.js";
+import { CHANGING, Rules, checkRules, effectHeaderOf, methodsOf } from "./rules.js";
+import { Run, runOf } from "./run.js";
+import { addressOf, identityOf, sentKeys } from "./sender.js";
+
+const DECIDED = 3000; // ms for a claim, and for recording an answer
+const LEASE = "40s";
+
+/** The headers to add to the handler's answer, or the answer if the handler did not run. */
+export type Served = { first: Fields } | { answer: Outgoing };
+
+/** Answers each request with a key once. */
+export class Guard<R> {
+  readonly maxBody: number;
+  private readonly cluster: Cluster;
+  private readonly policies: Policies;
+  private readonly methods: string[];
+  private readonly warnUnguarded = warnings(); // apart from the others, because callers choose the paths
+
+  constructor(private readonly client: Client, private readonly rules: Rules<R>) {
+    checkRules(rules);
+    this.maxBody = rules.maxBody ?? 1 << 20;
+    this.methods = methodsOf(rules);
+    this.cluster = client.cluster.within(DECIDED);
+    this.policies = new Policies(this.cluster, rules.caller === "none" ? "none" : "function");
+    if (rules.redriveFor === undefined) return;
+    if (rules.caller === "none") this.cluster.warn('redriveFor with caller "none": all callers must use one account at the receiver, or an effect can happen twice');
+    if (ms(rules.redriveFor) <= ms(rules.lease ?? LEASE)) this.cluster.warn("redriveFor is not longer than the lease, so no key will be redriven");
+  }
+
+  /** Reports whether a request must go through serve. */
+  guards(method: string, keyed: boolean): boolean {
+    return this.methods.includes(method.toUpperCase()) && (keyed || this.rules.keyRequired !== false);
+  }
+
+  /** Like guards, but it also reads method overrides, and warns if a key has no effect. */
+  covers({ method, path, headers }: Omit<Incoming, "body">): boolean {
+    const keyed = lines(headers, "Idempotency-Key").length > 0;
+    if (this.guards(method, keyed)) return true;
+    if (!keyed) return false;
+    if (OVERRIDES.flatMap((name) => header(headers, name).split(",")).some((other) => other && this.guards(other.trim(), true))) return true;
+    if (CHANGING.includes(method.toUpperCase())) {
+      const route = path.split("/").map((segment) => (/\d/.test(segment) && !/^v\d+$/.test(segment) ? "*" : segment)).join("/");
+      this.warnUnguarded(`${method} ${path.slice(0, 200)} has an Idempotency-Key and is not guarded, so a retry runs again: add ${method} to methods`, `${method} ${route}`);
+    }
+    return false;
+  }
+
+  /** Returns the answer for a refusal. Any other error is thrown on. */
+  refuse(error: unknown): { answer: Outgoing } {
+    if (!(error instanceof OncedError)) throw error;
+    return { answer: problem(error, this.cluster.warn, Boolean(this.rules.probe)) };
+  }
+
+  /**
+   * Answers a request: with handle if it is the first, otherwise with the recorded answer. If
+   * handle was called, its answer goes to the caller with the headers in `first`.
+   */
+  async serve(request: Incoming, of: R, handle: (run: Run) => Promise<Outgoing>): Promise<Served> {
+    const outer = runOf(of);
+    let run: Run | Outgoing;
+    try {
+      run = await this.admit(request, of);
+    } catch (e) {
+      const { answer } = this.refuse(e);
+      if (e instanceof InFlight && e.key) {
+        if (await this.heldBySender(request, e.key)) answer.headers.push(["Onced-Guard", header(request.headers, "Onced-Guard")]);
+        if (outer && this.heldBy(outer, e.key)) outer.blocksInner = true;
+      }
+      return { answer };
+    }
+    if (!(run instanceof Run)) return { answer: await acceptable(run, request.headers) };
+    this.prepare(run, request.headers);
+    run.attach(of);
+    let answer: Outgoing;
+    try {
+      answer = await handle(run);
+    } catch (e) {
+      await this.tracked(run.failed(e));
+      throw e;
+    }
+    return { first: await this.tracked(run.answered(answer)) };
+  }
+
+  /** Lets Client.idle wait for an outcome whose caller may have gone. */
+  private tracked<T>(work: Promise<T>): Promise<T> {
+    this.cluster.start(work);
+    return work;
+  }
+
+  private prepare({ changes, hold }: Run, headers: Fields): void {
+    if (lines(headers, "Onced-Guard").length) changes.set("Onced-Guard", undefined);
+    // Every guard can decode gzip for a retry that does not accept it.
+    if (header(headers, "Accept-Encoding")) changes.set("Accept-Encoding", accepts(headers, "gzip") ? "gzip" : "identity");
+    const name = effectHeaderOf(this.rules);
+    if (hold.attempt.effectId || name !== "Idempotency-Key") changes.set(name, hold.attempt.effectId);
+  }
+
+  /** Reports whether a gateway that forwarded the request says that it holds this record. */
+  private async heldBySender({ headers }: Incoming, key: string): Promise<boolean> {
+    const named = /^[\da-f]{32}\.([\da-f]{64})$/.exec(header(headers, "Onced-Guard"));
+    return named !== null && named[1] === (await sha256(`${this.cluster.nodes.namespace}\n${key}`));
+  }
+
+  /** Reports whether another guard in this process holds this record for the same request. */
+  private heldBy(outer: Run | undefined, key: string): boolean {
+    return outer?.guard !== this && outer?.hold.attempt.key === key && outer.cluster.nodes.namespace === this.cluster.nodes.namespace;
+  }
+
+  /** Returns a Run if the handler must run, otherwise the recorded answer. Throws refusals. */
+  private async admit(request: Incoming, of: R): Promise<Run | Outgoing> {
+    const { rules } = this, { caller } = rules, readings = sentKeys(lines(request.headers, "Idempotency-Key"));
+    if (request.body.length > this.maxBody) throw tooLarge(this.maxBody);
+    const identity = caller === "none" ? "" : await identityOf(() => caller.call(rules, of), this.cluster.warn);
+    const call = {
+      operation: await operationOf(request.method, request.path),
+      request: await digested(request, this.cluster.warn), formerRequest: () => formerlyDigested(request),
+      ttl: rules.ttl, lease: rules.lease ?? LEASE, redriveFor: rules.redriveFor, idOptional: true,
+    };
+    for (let tries = 1; ; tries++) {
+      const policy = await this.policies.get(), { key, formerKeys, hashes, keyBornMs } = await addressOf(readings, identity, policy);
+      const more = { callerEpoch: policy.epoch, formerKeys: formerKeys.length ? formerKeys : undefined, keyBornMs };
+      // With shared keys, a question about this caller could settle the attempt of another.
+      const probe = rules.probe && (policy.rule || !identity) ? { ...rules.probe, asked: { key: readings[0], caller: identity } } : undefined;
+      const wait = this.heldBy(runOf(of), key) || (await this.heldBySender(request, key)) ? 0 : rules.wait;
+      try {
+        return await this.claim(request, { ...call, key, more, probe, wait }, hashes, policy);
+      } catch (e) {
+        if ((e as Refused).code !== "idempotency_caller_changed" || tries === 3) throw e;
+        this.policies.forget(policy);
+      }
+    }
+  }
+
+  /** Claims a key. An existing record may have another spelling of the path, or another of the hashes. */
+  private async claim(request: Incoming, call: Claim, hashes: (string | undefined)[], policy: Policy): Promise<Run | Outgoing> {
+    let { operation } = call, claimed: Claimed | undefined, conflict: Conflict | undefined, spellings: string[] = [];
+    while (!claimed) {
+      try {
+        claimed = await this.cluster.claim({ ...call, operation, more: { ...call.more, credentialHash: hashes[0] } });
+      } catch (e) {
+        if ((e as Refused).code === "idempotency_other_credentials" && hashes.length > 1) {
+          hashes = hashes.slice(1);
+          continue;
+        }
+        if (!(e instanceof Conflict)) throw e;
+        if (!conflict && e.detail.includes("operation")) {
+          spellings = await otherOperations(request, await this.cluster.get(e.key ?? call.key).then((found) => String(found.operation), () => undefined));
+        }
+        conflict ??= e;
+        operation = spellings.shift();
+        if (operation === undefined) throw conflict;
+      }
+    }
+    if ("hold" in claimed) return new Run(this, this.client.cluster, claimed.hold, policy, request);
+    const { record, response } = claimed, answer = replay(record, response);
+    if (!answer) throw new Refused("idempotency_duplicate", `the key has an outcome (${record.status}), and no answer was kept that could be given again`, { key: record.key, record });
+    const target = redirectedTo(request, answer);
+    if (conflict && target !== undefined && samePath(target, request.path)) throw conflict; // its replay would loop
+    return answer;
+  }
+}

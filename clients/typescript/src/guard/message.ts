@@ -1,0 +1,58 @@
+import { fromUtf8, latin1 } from "../bytes.js";
+
+/** Header lines. A value has one character for each byte. */
+export type Fields = [name: string, value: string][];
+
+/** A request, independent of the framework. */
+export interface Incoming {
+  method: string;
+  path: string;
+  query: string;
+  /** The host in URLs that the framework builds, if that may differ from the Host header. */
+  host?: string;
+  headers: Fields;
+  body: Uint8Array;
+  /** The body as JSON, if it has already been parsed. */
+  json?: unknown;
+}
+
+/** A complete answer. */
+export interface Outgoing {
+  status: number;
+  headers: Fields;
+  body: Uint8Array;
+}
+
+export const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
+/** Headers that make some services treat a request as one with another method. */
+export const OVERRIDES = ["X-Http-Method-Override", "X-Http-Method", "X-Method-Override"];
+
+/** Returns the name of a header in the form Http-Header. */
+export const headerName = (name: string): string => name.toLowerCase().replace(/(^|-)[a-z]/g, (c) => c.toUpperCase());
+
+export const lines = (headers: Fields, name: string): string[] => headers.filter(([other]) => other === name).map(([, value]) => value);
+
+export const header = (headers: Fields, name: string): string => lines(headers, name).join(", ");
+
+export const without = (headers: Fields, names: string[]): Fields => headers.filter(([name]) => !names.includes(name));
+
+/** Reads the bytes of a header as UTF-8. Returns undefined if they are not. */
+export const asUtf8 = (value: string): string | undefined => (/[\u0100-\uffff]/.test(value) ? value : fromUtf8(latin1(value)));
+
+export const hasBody = (status: number): boolean => status >= 200 && ![204, 205, 304].includes(status);
+
+/** Returns the Content-Length, if there is a valid one. */
+export function declaredLength(headers: Fields): number | undefined {
+  const text = header(headers, "Content-Length");
+  return /^\d+$/.test(text) ? Number(text) : undefined;
+}
+
+/**
+ * Returns the headers of a replay or refusal with those of outer middleware. Its own ones win,
+ * except for CORS, which depends on who asks now, and for Vary and Link, which add up.
+ */
+export function withOuter(outer: Fields, own: Fields): Fields {
+  const kept = without(own, outer.map(([name]) => name).filter((name) => name.startsWith("Access-Control-")));
+  const added = outer.filter(([name, value]) => ["Vary", "Link"].includes(name) && header(own, name) && !`, ${header(own, name)},`.includes(`, ${value},`));
+  return [...added, ...without(outer, ["Content-Length", "Content-Encoding", ...kept.map(([name]) => name)]), ...kept];
+}

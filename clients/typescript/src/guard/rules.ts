@@ -1,0 +1,70 @@
+import { Duration, ms } from "../duration.js";
+import type { Probe } from "../types.js";
+import { HEADER_NAME, headerName } from "./message.js";
+
+/** Which requests are guarded, and how. */
+export interface Rules<R> {
+  /**
+   * Returns who sent a request, as a value that never changes, such as a user's number.
+   * Different callers can then use the same key, and do not see each other's answers. Use
+   * "none" if there is only one caller, or if all may see each other's answers.
+   *
+   * A replay does not reach the handler, so the caller must be authenticated here or before.
+   */
+  caller: "none" | ((request: R) => string | number | null | undefined | Promise<string | number | null | undefined>);
+  /** The guarded methods. Default: POST, PUT, PATCH and DELETE, for which "*" and "ALL" stand too. */
+  methods?: string[];
+  /**
+   * Whether a request without a key is refused. If false, it passes unguarded. Default: true.
+   */
+  keyRequired?: boolean;
+  /** How long an answer is replayed. */
+  ttl?: Duration;
+  /** How long a duplicate waits for the first answer. Default: it gets 409 at once. */
+  wait?: Duration;
+  /**
+   * Finds out what happened to a request whose handler threw an error or died, when the request
+   * is repeated. It gets the key that was sent, and `caller`: as members of the record, or in
+   * the URL. Its `response` is JSON, or an answer as in docs/gateways.md.
+   */
+  probe?: Probe;
+  /** How long a key stays claimed if the program dies. Default: 40 s. */
+  lease?: Duration;
+  /**
+   * For how long a retry may run the handler again if its outcome is uncertain. Every effect of
+   * the handler must go to a receiver that runs the effect id once. Set it only on such routes.
+   */
+  redriveFor?: Duration;
+  /** The request header in which the handler finds the effect id. Default: Idempotency-Key. */
+  effectHeader?: string;
+  /** The largest body that is guarded. Default: 1 MiB. */
+  maxBody?: number;
+}
+
+export const CHANGING = ["POST", "PUT", "PATCH", "DELETE"];
+
+/** Returns the guarded methods in upper case. */
+export function methodsOf<R>({ methods = CHANGING }: Rules<R>): string[] {
+  return String(methods ?? CHANGING).toUpperCase().split(/[\s,|]+/).flatMap((method) => (method === "*" || method === "ALL" ? CHANGING : [method]));
+}
+
+export const effectHeaderOf = <R>(rules: Rules<R>): string => headerName(rules.effectHeader ?? "Idempotency-Key");
+
+/** Throws if the rules cannot work. */
+export function checkRules<R>(rules: Rules<R>): void {
+  if (rules?.caller !== "none" && typeof rules?.caller !== "function") {
+    throw new TypeError('caller: name a function that tells who sent a request, or "none" if there is one caller alone');
+  }
+  if (rules.caller !== "none" && typeof rules.probe?.ask === "string" && !/\{(caller|effectId)\}/.test(rules.probe.ask)) {
+    throw new TypeError("probe: its URL needs {caller}, as two callers may use the same key: one would be told what the other did");
+  }
+  if (rules.redriveFor === undefined) {
+    if (rules.effectHeader !== undefined) throw new TypeError("effectHeader: there is an effect id only with redriveFor");
+    return;
+  }
+  if (!(ms(rules.redriveFor) >= ms("1s") && ms(rules.redriveFor) <= ms("720h"))) throw new TypeError('redriveFor: use "1s" to "720h"');
+  if (!HEADER_NAME.test(effectHeaderOf(rules))) throw new TypeError(`effectHeader: ${JSON.stringify(rules.effectHeader)} is no header name`);
+  if (rules.probe && effectHeaderOf(rules) === "Idempotency-Key") {
+    throw new TypeError("probe: it asks about the caller's key, which redriveFor replaces: name another header in effectHeader");
+  }
+}

@@ -1,0 +1,101 @@
+import type { Cluster } from "../cluster.js";
+import { ms } from "../duration.js";
+import { Failed, NotStarted, Unrecorded, isVerdict } from "../errors.js";
+import type { Hold } from "../hold.js";
+import type { Attempt } from "../types.js";
+import { messageOf } from "../warnings.js";
+import { Fields, Incoming, Outgoing, declaredLength, hasBody, header } from "./message.js";
+import { isSlashRedirect } from "./operation.js";
+import type { Policy } from "./policy.js";
+import { record } from "./record.js";
+
+// Shared by all copies of this package.
+const runs = (): WeakMap<object, Run> => ((globalThis as unknown as Record<symbol, WeakMap<object, Run>>)[Symbol.for("onced.runs")] ??= new WeakMap());
+
+/** Returns the run of the nearest guard that a framework's request has passed. */
+export const runOf = (request: unknown): Run | undefined => runs().get(request as object);
+
+/** Returns the attempt that a handler's request belongs to, or undefined if it is not guarded. */
+export const attemptOf = (request: object): Attempt | undefined => runOf(request)?.hold.attempt;
+
+/** A request that has its claim. It decides what the handler's answer means for the key. */
+export class Run {
+  /** Request headers that the handler must see changed, or not at all. */
+  readonly changes = new Map<string, string | undefined>();
+  /** An error that left the handler, and that the framework made an answer of. */
+  thrown?: unknown;
+  /** Set by an inner guard that ran nothing, because this one holds its record. */
+  blocksInner = false;
+
+  constructor(readonly guard: object, readonly cluster: Cluster, readonly hold: Hold, private readonly policy: Policy, private readonly request: Incoming) {}
+
+  /** Lets attemptOf and inner guards find this run by the framework's request. */
+  attach(request: unknown): void {
+    if (typeof request === "object" && request !== null) runs().set(request, this);
+  }
+
+  /** Says that the caller has gone, and the answer may never end. */
+  hungUp(): void {
+    if (!this.policy.reruns) this.hold.abandon(); // otherwise a retry could run beside the handler
+  }
+
+  /** Records what an answer stands for, and returns the headers that say so. */
+  async answered(answer: Outgoing): Promise<Fields> {
+    const { attempt } = this.hold;
+    this.takeTtl(header(answer.headers, "Onced-Ttl"));
+    const recorded = record(answer, this.policy.limit), error = this.judge(answer, recorded);
+    const outcome = await (error ? this.failed(error) : this.settle((by) => by.record({ json: recorded, first: undefined }).then(() => "committed", () => "unrecorded")));
+    const headers: Fields = [["Idempotent-Replayed", "false"], ["Onced-Outcome", outcome]];
+    if (outcome === "uncertain" && Date.parse(attempt.redriveUntil ?? "") > Date.now() && !header(answer.headers, "Retry-After")) {
+      headers.push(["Retry-After", String(Math.min(2 ** (attempt.redrives ?? 0), 60))]);
+    }
+    return headers;
+  }
+
+  /** Records what an error stands for, and returns the outcome. */
+  failed(error: unknown): Promise<string> {
+    return this.settle(async (by) => {
+      const told = await by.failWith(error);
+      if (told instanceof Unrecorded) return "unrecorded";
+      if (told instanceof NotStarted || told instanceof Failed) return told instanceof Failed ? "failed" : "released";
+      this.cluster.warn(`${told.message} (${messageOf(error)}). onced uncertain -n ${this.cluster.nodes.namespace} lists such keys`, "a key is in doubt");
+      return "uncertain";
+    });
+  }
+
+  private async settle(say: (by: Hold) => Promise<string>): Promise<string> {
+    const outcome = await say(this.hold);
+    if (outcome === "unrecorded") {
+      this.cluster.warn(`${this.hold.attempt.key}: the outcome is not recorded yet; trying again in the background`, outcome);
+      this.cluster.start(say(this.hold.through(this.cluster)));
+    }
+    return outcome;
+  }
+
+  /** Returns undefined if the answer commits, otherwise the error that it stands for. */
+  private judge(answer: Outgoing, recorded: unknown): Error | undefined {
+    const { status, headers, body } = answer, { thrown } = this;
+    const success = status >= 200 && status < 300, refusal = status >= 400 && status < 500;
+    if (this.blocksInner && status === 409) {
+      this.cluster.warn("two guards in a row claim the same key, so nothing runs: use one guard, or two namespaces");
+      return new NotStarted(undefined, { unbound: true });
+    }
+    // An error handler that answers with a success may have done the work in another way.
+    if (isVerdict(thrown) && !success) return thrown instanceof Failed && refusal ? new Failed(thrown.code, recorded, { allAttempts: thrown.allAttempts }) : thrown;
+    if (hasBody(status) && this.request.method !== "HEAD" && body.length < (declaredLength(headers) ?? 0)) return new Error("the answer ended before its Content-Length");
+    if ([401, 403, 407, 425, 429].includes(status) || isSlashRedirect(this.request, answer)) return new NotStarted(`the answer was ${status}`, { unbound: status < 425 });
+    if (refusal && status !== 408 && status !== 409) return new Failed(`http_${status}`, recorded, { allAttempts: header(headers, "Idempotent-Replayed") === "true" });
+    // In a redrive, a redirect says nothing about the earlier attempts.
+    return success || (status >= 300 && status < 400 && !this.hold.attempt.redrives) ? undefined : new Error(`the answer was ${status}`);
+  }
+
+  private takeTtl(text: string): void {
+    if (!text) return;
+    try {
+      if (ms(text) < 1 || ms(text) > ms("8760h")) throw new RangeError(`${text} is not between 1ms and 8760h`);
+      this.hold.attempt.ttl = text;
+    } catch (e) {
+      this.cluster.warn(`an answer is replayed for the usual time, because its Onced-TTL is malformed: ${messageOf(e)}`, "Onced-TTL");
+    }
+  }
+}

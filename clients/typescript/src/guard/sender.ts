@@ -1,0 +1,64 @@
+// Who sent a request, with which key, and what its record is called.
+import { Refused } from "../errors.js";
+import { OBJECT_TEXT, UNPRINTABLE, storedKey } from "../keys.js";
+import { hmac } from "../platform.js";
+import { Warn, messageOf } from "../warnings.js";
+import { asUtf8 } from "./message.js";
+import type { Policy } from "./policy.js";
+
+const MOST_FORMER_KEYS = 4;
+
+/**
+ * Returns the readings of the Idempotency-Key header, plain or in quotes. The first names new
+ * records: the bytes as Latin-1, if that is printable. Guards in Go read them as UTF-8.
+ */
+export function sentKeys(lines: string[]): string[] {
+  if (!lines.length) throw new Refused("idempotency_key_missing", "the request has no Idempotency-Key header: send one that names this intent");
+  const text = lines[0].trim(), quoted = /^"((?:[ !#-[\]-~]|\\["\\])*)"$/.exec(text);
+  // There is no fallback: a part of a key, or one of two keys, would be a different key.
+  if (!quoted && /^"|,/.test(text)) throw new Refused("idempotency_key_invalid", "the Idempotency-Key header has more than one key, or a broken one: send exactly one");
+  const readings = quoted ? [quoted[1].replace(/\\(.)/g, "$1")] : [text, asUtf8(lines[0])?.replace(/^[ \t]+|[ \t]+$/g, "") ?? text];
+  const valid = [...new Set(readings)].filter((key) => [...key].length <= 255 && !UNPRINTABLE.test(key));
+  if (lines.length > 1 || !valid.length) throw new Refused("idempotency_key_invalid", "an Idempotency-Key has 1 to 255 printable characters, and is there once");
+  if (!valid[0].trim()) throw new Refused("idempotency_key_missing", "the Idempotency-Key header is empty: send a key that names this intent");
+  return valid;
+}
+
+/** Reports whether an identity is a typical value for "not signed in". */
+const nobody = (identity: string): boolean => /^(null|\(null\)|nil|none|undefined)?$/i.test(identity.replace(/^[ \-0]+|[ \-0]+$/g, ""));
+
+/** Returns the identity that the caller function gives. Refuses one that names nobody. */
+export async function identityOf(caller: () => unknown, warn: Warn): Promise<string> {
+  try {
+    const value = await caller(), identity = String(value ?? "");
+    if (OBJECT_TEXT.test(identity) || typeof value === "function" || value === false || Number.isNaN(value) || identity === "AnonymousUser") {
+      const what = typeof value === "function" ? "a function" : OBJECT_TEXT.exec(identity)?.[0] ?? identity;
+      warn(`caller returned ${what}, which names nobody, so the request got 401: return the id of the authenticated user, as in user.id`, "caller names nobody");
+    } else if (!nobody(identity)) {
+      return identity;
+    }
+  } catch (e) {
+    warn(`caller threw an error, so the request got 401: ${messageOf(e)}`, "caller throws");
+  }
+  throw new Refused("caller_unknown", "it is not known who sent the request; nothing was run");
+}
+
+/** How a request is known to the cluster. */
+export interface Address {
+  key: string;
+  formerKeys: string[];
+  /** The credentialHash of a new record, then those that an existing one may have. */
+  hashes: (string | undefined)[];
+  keyBornMs?: number;
+}
+
+export async function addressOf(readings: string[], identity: string, policy: Policy): Promise<Address> {
+  const names = readings.flatMap((sent) => [policy.rule, ...policy.formers].map((rule) => storedKey(sent, rule === "function" ? identity : "")));
+  const [key, ...formerKeys] = new Set(await Promise.all(names)), [sent] = readings;
+  const hashes: Address["hashes"] = [];
+  if (identity) for (const reading of readings) hashes.push(`sha256-${await hmac(`onced identity 1\nfunction\n${identity}`, `0  ${reading}`)}`);
+  if (!identity || policy.formers.includes("none")) hashes.push(undefined);
+  // A UUIDv7 contains the time when it was created, which its hash hides.
+  const dated = key !== sent && /^[\da-f]{8}-[\da-f]{4}-7[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/i.test(sent);
+  return { key, formerKeys: formerKeys.slice(0, MOST_FORMER_KEYS), hashes, keyBornMs: dated ? parseInt(sent.slice(0, 13).replace("-", ""), 16) : undefined };
+}

@@ -1,0 +1,161 @@
+import { MAX_DEPTH } from "./canonical.js";
+import { Members, Pairs, bytesTag, className, entry, hasToJSON, hidesContent, isObject, isPlain, kindOf, tag } from "./tags.js";
+import { Warn, messageOf } from "./warnings.js";
+
+/** What a function returned, ready to be recorded. */
+export interface Result {
+  /** What is recorded. Undefined if it cannot be. */
+  json: unknown;
+  /** What the first caller gets. */
+  first: unknown;
+}
+
+/** Refuses, before a claim, what would not do its work when it is called. */
+export function checkWork(run: unknown): void {
+  if (typeof run !== "function") throw new TypeError("the work must be a function, as in () => pay(order)");
+  if (kindOf(run).endsWith("GeneratorFunction")) throw new TypeError("a generator works only after it has returned: use a function that returns an array");
+}
+
+/** Waits for work that a returned value still stands for: a generator, or promises inside it. */
+export async function finished(value: unknown): Promise<unknown> {
+  if (/^((Async)?Generator|Iterator Helper)$/.test(kindOf(value))) {
+    const items: unknown[] = [];
+    for await (const item of value as AsyncIterable<unknown>) items.push(item);
+    value = items;
+  }
+  const found = new Set([value]);
+  for (const item of found) {
+    let inside: Iterable<unknown> = [];
+    if (Array.isArray(item) || item instanceof Map || item instanceof Set) inside = item.values();
+    else if (isObject(item) && isPlain(item)) inside = Object.values(Object.getOwnPropertyDescriptors(item)).map((member) => member.value);
+    for (const inner of inside) if (typeof inner === "object") found.add(inner);
+  }
+  for (const end of await Promise.allSettled([...found].filter((item) => kindOf(item) === "Promise"))) {
+    // Wrapped, because a NotStarted of one part says nothing about the others.
+    if (end.status === "rejected") throw new Error("a promise in the result was rejected", { cause: end.reason });
+  }
+  return value;
+}
+
+/**
+ * Prepares a value for its record. What JSON has a form for gets that form, also for the first
+ * caller. What JSON would empty or refuse gets a tag, and the first caller keeps the original.
+ */
+export function resultOf(value: unknown, warn: Warn): Result {
+  try {
+    const writer = new Writer(warn), { json = null, first = null } = writer.write(value, "", 0, false);
+    return writer.beyondJson ? { json: writer.write(value, "", 0, true).json, first: value } : { json, first };
+  } catch (e) {
+    warn(`the result cannot be recorded (${messageOf(e)}): a retry gets NotReplayable`);
+    return { json: undefined, first: value };
+  }
+}
+
+class Writer {
+  /** JSON.stringify would refuse the value. */
+  beyondJson = false;
+
+  constructor(private readonly warn: Warn) {}
+
+  /** With `exact` the first caller keeps the original, so dates and buffers need tags too. */
+  write(given: unknown, name: string, depth: number, exact: boolean): Result {
+    let value = given;
+    if (exact && kindOf(value) === "Date" && (value as Date).toJSON()) return { json: tag("datetime", (value as Date).toJSON()), first: value };
+    if (exact && kindOf(value) === "Uint8Array" && hasToJSON(value)) return { json: bytesTag(given as Uint8Array, "Buffer"), first: value };
+    if (hasToJSON(value)) {
+      if (exact) this.differs(className(value));
+      value = value.toJSON(name);
+    }
+    if (isObject(value) && ["Number", "String", "Boolean", "BigInt"].includes(kindOf(value))) value = value.valueOf();
+    if (typeof value !== "object" || value === null) return { json: this.scalar(value, exact), first: value };
+    if (depth === MAX_DEPTH) throw new TypeError(`it is circular, or nests deeper than ${MAX_DEPTH} levels`);
+    if (Array.isArray(value)) {
+      const items = Array.from(value, (item, i) => this.write(item, String(i), depth + 1, exact));
+      return { json: items.map((item) => item.json ?? null), first: items.map((item) => item.first ?? null) };
+    }
+    const json = this.tagged(value, (item) => this.write(item, "", depth + 1, true).json ?? null);
+    return json ? { json, first: value } : this.object(value, depth, exact);
+  }
+
+  private scalar(value: unknown, exact: boolean): unknown {
+    switch (typeof value) {
+      case "bigint":
+        this.beyondJson ||= !exact;
+        return tag("bigint", String(value));
+      case "number":
+        return Number.isFinite(value) ? value : tag("number", String(value));
+      case "string":
+        return this.text(value);
+      case "function":
+      case "symbol":
+        this.differs(typeof value);
+        return undefined;
+    }
+    return value;
+  }
+
+  private text(value: string): string {
+    const whole = value.replace(/\p{Surrogate}/gu, "\ufffd");
+    if (whole !== value) this.warn("the result has half of a surrogate pair, which is no text: a retry gets U+FFFD in its place");
+    return whole;
+  }
+
+  private tagged(value: object, inner: (item: unknown) => unknown): Members | undefined {
+    const kind = kindOf(value), entries = (): unknown[] => Array.from(value as Pairs, ([key, item]) => entry(inner(key), inner(item)));
+    switch (kind) {
+      case "Map":
+        return tag("map", entries());
+      case "Set":
+        return tag("set", Array.from(value as Set<unknown>, inner));
+      case "URLSearchParams":
+        return tag("pairs", entries());
+      case "Headers":
+      case "FormData":
+        return tag("pairs", entries(), kind);
+      case "Uint8Array":
+        return bytesTag(value as Uint8Array);
+      case "ArrayBuffer":
+      case "DataView":
+        return bytesTag(value as ArrayBuffer, kind);
+      case "RegExp":
+        return tag("regexp", [(value as RegExp).source, (value as RegExp).flags]);
+    }
+    return undefined;
+  }
+
+  private object(value: object, depth: number, exact: boolean): Result {
+    const members = Object.entries(value).map(([name, item]) => ({ name, ...this.write(item, name, depth + 1, exact) }));
+    const json = Object.fromEntries(members.filter((member) => member.json !== undefined).map((member) => [this.text(member.name), member.json]));
+    const original = hidesContent(value) || ArrayBuffer.isView(value) || (exact && !isPlain(value));
+    if (original) this.differs(className(value));
+    return {
+      json: "$onced" in json ? tag("object", json) : json,
+      first: original ? value : Object.fromEntries(members.filter((member) => member.first !== undefined).map((member) => [member.name, member.first])),
+    };
+  }
+
+  private differs(what: string): void {
+    this.warn(`the result has a ${what}, of which a retry gets only what JSON.stringify shows: return plain data, or give it a toJSON method`);
+  }
+}
+
+type Tagged = ReadonlyMap<unknown, unknown> | ReadonlySet<unknown> | URLSearchParams | Headers | FormData | Uint8Array | ArrayBuffer | DataView | RegExp;
+type Callable = (...args: never[]) => unknown;
+type HasBigint<T, Depth extends 0[] = []> =
+  unknown extends T ? never : T extends bigint ? true : Depth["length"] extends 5 ? never
+  : T extends Tagged | Callable | { toJSON(): unknown } ? never
+  : T extends readonly unknown[] ? HasBigint<T[number], [...Depth, 0]>
+  : T extends object ? HasBigint<T[keyof T], [...Depth, 0]> : never;
+type Json<T> =
+  unknown extends T ? T : T extends string | number | boolean ? T : T extends { toJSON(): infer J } ? J : T extends Tagged ? T
+  : T extends Generator<infer Item> | AsyncGenerator<infer Item> ? Json<Item>[]
+  : T extends Response | Blob | Promise<unknown> ? Partial<T>
+  : T extends (infer Item)[] ? (Item[] extends T ? Json<Item>[] : { [K in keyof T]: Json<T[K]> })
+  : T extends readonly (infer Item)[] ? (Item[] extends T ? readonly Json<Item>[] : { [K in keyof T]: Json<T[K]> })
+  : T extends object ? { [K in keyof T as unknown extends T[K] ? K : T[K] extends Callable ? never : K]: Json<T[K]> } : T;
+
+/** What callers get of a result of type T. For example a Date is a string, and methods are gone. */
+export type Recorded<T> = true extends HasBigint<T> ? T : Json<T>;
+
+/** Matches unless T depends on a type parameter. Generic code then gets an overload that returns T. */
+export type Concrete<T> = Recorded<T> extends infer R ? R | unknown : never;

@@ -1,0 +1,20 @@
+const MOST = 256; // causes that are remembered
+const LONGEST = 300; // characters of a cause
+
+/** Prints a warning once for each cause. The default cause is the message. */
+export type Warn = (message: string, cause?: string) => void;
+
+/** Returns a Warn that writes to stderr. It forgets the oldest causes if there are many. */
+export function warnings(): Warn {
+  const seen = new Set<string>();
+  return (message, cause = message) => {
+    const name = cause.slice(0, LONGEST);
+    if (seen.has(name)) return;
+    if (seen.size === MOST) seen.delete([...seen][0]);
+    seen.add(name);
+    console.warn(`onced: ${message.replace(/\p{Cc}/gu, " ")}`);
+  };
+}
+
+/** Returns the text of anything that was thrown. */
+export const messageOf = (error: unknown): string => (error as Error | undefined)?.message || String(error);

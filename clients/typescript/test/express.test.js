@@ -1,0 +1,127 @@
+// What is special to Express. conformance/ checks what all guards share.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import test from "node:test";
+import { attemptOf, idempotent } from "../dist/express.js";
+import { Failed, NotStarted } from "../dist/index.js";
+import { Cluster } from "../dist/oncedtest.js";
+import { gate, listen, load, never, newKey, warnings } from "./support.js";
+
+const json = (body, more) => ({ headers: { "Content-Type": "application/json", ...more }, body });
+const upload = (boundary, content) => ({
+  headers: { "Content-Type": `multipart/form-data; boundary=${boundary}` },
+  body: `--${boundary}\r\nContent-Disposition: form-data; name="f"; filename="a"\r\n\r\n${content}\r\n--${boundary}--\r\n`,
+});
+
+for (const name of ["express", "express4"]) {
+  const express = load(name);
+  const check = (title, body) => test(`${name}: ${title}`, async (t) => {
+    const cluster = new Cluster(), client = cluster.client(), app = express().set("env", "test"), send = cluster.fetch.bind(cluster);
+    cluster.fetch = (...args) => new Promise((done) => setTimeout(done, 2)).then(() => send(...args)); // as over a network, Express goes on meanwhile
+    await body({ app, cluster, client, key: newKey(), said: warnings(t), post: await listen(t, app), guard: (rules) => idempotent(client, { caller: "none", ...rules }) });
+  });
+
+  check("before the parsers, it reads the body and puts it back", async ({ app, post, guard, key }) => {
+    app.use(guard({ maxBody: 400_000 }), express.json({ limit: "1mb" }), load("multer")().single("f"), (req, res) => res.json(req.file?.size ?? req.body?.length ?? 0));
+    for (const headers of [{}, { "Transfer-Encoding": "chunked" }]) {
+      for (const n of [0, 1, 150_000]) assert.equal((await post(newKey(), json(n ? `[${Array(n).fill(1)}]` : "", headers))).text, String(n));
+      assert.equal((await post(newKey(), json(" ".repeat(400_001), { ...headers, Connection: "keep-alive" }))).status, 413);
+    }
+    assert.equal((await post(key, upload("a", "one"))).text, "3");
+    assert.equal((await post(key, upload("b", "one"))).headers["idempotent-replayed"], "true");
+    assert.equal((await post(key, upload("a", "two"))).status, 422);
+  });
+
+  check("after the parsers, other bodies are conflicts", async ({ app, post, guard }) => {
+    app.use(express.json(), express.text(), express.urlencoded({ extended: true }), guard(), (req, res) => res.send("paid"));
+    for (const type of ["application/json", "text/plain", "application/x-www-form-urlencoded", "application/unparsed"]) {
+      const key = newKey();
+      for (const [body, status] of [["{ }", 200], ["{ }", 200], ['{"a":1}', 422]]) assert.equal((await post(key, { body, headers: { "Content-Type": type } })).status, status, type);
+    }
+  });
+
+  check("a body that a parser kept in part claims nothing", async ({ app, post, guard, key, cluster }) => {
+    app.post("/pay", load("multer")().single("f"), guard(), never);
+    app.post("/own", express.text(), (req, res, next) => req.resume().on("end", next), guard(), never);
+    for (const init of [upload("a", "one"), { ...json('{"a":1}'), path: "/own" }]) assert.match((await post(key, init)).text, /put idempotent\(\) before/);
+    assert.equal(cluster.status(key), undefined);
+  });
+
+  check("the first caller gets what it gets without the guard", async ({ app, post, guard, cluster }) => {
+    const handlers = {
+      throwsAfter(req, res) { res.json("paid"); throw new NotStarted(); },
+      changesAfter(req, res) { res.send("paid").status(500).end(); },
+      neverEnds(req, res) { res.set("Content-Length", 4).write("paid"); },
+      head(req, res) { res.writeHead(201, "Charged", { "X-A": ["1", "2"] }).end(`${res.headersSent} ${res.writableEnded}`); },
+      reuses(req, res) { const part = Buffer.from("aa"); res.write(part, () => res.end(part.fill("b"))); },
+      file(req, res) { res.sendFile("LICENSE", { root: new URL("..", import.meta.url).pathname }); },
+      compressed: [load("compression")({ threshold: 0 }), (req, res) => res.send("paid")],
+    };
+    for (const [path, handler] of Object.entries(handlers)) {
+      app.post(`/bare/${path}`, handler).post(`/guarded/${path}`, guard(), handler);
+      const key = newKey(), seen = [];
+      for (const way of ["bare", "guarded"]) {
+        const { headers, ...answer } = await post(key, { path: `/${way}/${path}`, headers: { "Accept-Encoding": "gzip" } });
+        seen.push([answer, headers["x-a"], headers["content-encoding"], headers.etag]);
+      }
+      assert.deepEqual([seen[1], cluster.status(key)], [seen[0], "committed"], path);
+    }
+    app.use("/last", guard(), handlers.throwsAfter);
+    assert.equal((await post(newKey(), { path: "/last" })).text, '"paid"');
+  });
+
+  check("an answer that breaks off is a doubt", async ({ app, post, guard, key, cluster }) => {
+    app.post("/pay", guard(), (req, res) => { res.write("pa"); throw new Error("broke"); });
+    app.use((error, req, res, next) => (error ? res.end("sorry") : next()));
+    await assert.rejects(post(key));
+    assert.equal(cluster.status(key), "uncertain");
+  });
+
+  check("a verdict counts if it leaves the handler", async ({ app, post, guard, cluster, client }) => {
+    let thrown, status;
+    app.use(guard(), express.Router().post("/pay", (req, res, next) => setImmediate(next, thrown)));
+    app.use((error, req, res, next) => (status ? res.status(status).send("handled") : next(error)));
+    const nested = await client.once({ key: newKey() }, () => { throw new NotStarted(); }).catch((e) => e);
+    for (const row of [[new NotStarted(), 0, "released"], [new NotStarted(), 200, "committed", 200], [new Failed("no"), 402, "failed", 402], [new Failed("no"), 0, "failed", 422], [nested, 0, "uncertain", 409]]) {
+      const key = newKey();
+      [thrown, status] = row;
+      await post(key);
+      assert.equal(cluster.status(key), row[2]);
+      if (row[3]) assert.equal((await post(key)).status, row[3]);
+    }
+    assert.equal((await post(newKey(), { method: "OPTIONS" })).text, "POST");
+  });
+
+  check("after a hang-up the lease ends, and a late answer is recorded", async ({ app, post, guard, key, client, cluster }) => {
+    const gone = new AbortController(), answered = gate();
+    app.post("/pay", guard({ lease: "600ms" }), async (req, res) => {
+      gone.abort();
+      await once(attemptOf(req).signal, "abort");
+      cluster.advance("1s");
+      res.send(cluster.status(key));
+      setImmediate(answered.open);
+    });
+    await assert.rejects(post(key, { signal: gone.signal }));
+    await answered;
+    await client.idle();
+    assert.equal((await post(key)).text, "uncertain");
+  });
+
+  check("two guards in a row leave no doubt", async ({ app, post, guard, key, cluster, said }) => {
+    const one = guard();
+    app.use(one).post("/pay", guard({ wait: "1h" }), never).post("/same", one, (req, res) => res.send("paid"));
+    assert.deepEqual([(await post(key, json("{}"))).status, cluster.status(key)], [409, "released"]);
+    assert.match(said.join(), /one guard, or two namespaces/);
+    assert.equal((await post(key, { path: "/same" })).text, "paid");
+  });
+
+  check("a redrive has the same effect id, on named routes only", async ({ app, post, guard, key, cluster }) => {
+    const ids = [];
+    app.post("/pay", guard({ redriveFor: "1h" }), (req, res) => res.sendStatus(ids.push(req.get("Idempotency-Key"), attemptOf(req).effectId) > 2 ? 201 : 500));
+    app.use(guard({ redriveFor: "1h" }), never);
+    assert.equal((await post(key)).headers["retry-after"], "1");
+    cluster.advance("1s");
+    assert.deepEqual([(await post(key)).status, new Set(ids).size, ids[0].length], [201, 1, 32]);
+    assert.match((await post(newKey(), { path: "/other" })).text, /use it on the routes/);
+  });
+}

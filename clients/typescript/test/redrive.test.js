@@ -1,0 +1,100 @@
+import assert from "node:assert/strict";
+import test from "node:test";
+import { Failed, InFlight, NotStarted, Uncertain } from "../dist/index.js";
+import { Cluster } from "../dist/oncedtest.js";
+import { idempotent } from "../dist/web.js";
+import { never, newClient, newKey, request, throws, warnings } from "./support.js";
+
+/** Returns a call whose next attempt is a redrive. */
+async function inDoubt() {
+  const cluster = new Cluster(), client = cluster.client(), call = { key: newKey(), redriveFor: "1h" };
+  await assert.rejects(client.once(call, throws()), Uncertain);
+  await assert.rejects(client.once(call, never), InFlight);
+  cluster.advance("1s");
+  return { cluster, client, call };
+}
+
+test("a retry runs with the same effectId", async () => {
+  const client = await newClient(), call = { key: newKey(), redriveFor: "1h", wait: "30s" };
+  const { cause: first, redriveUntil } = await client.once(call, (attempt) => { throw attempt; }).catch((e) => e);
+  assert.match(`${first.effectId} ${redriveUntil}`, /^[\da-f]{32} \d{4}-/);
+  await assert.rejects(client.once({ key: call.key }, never), Uncertain);
+  const { cause: second, token } = await client.once(call, (attempt) => { throw attempt; }).catch((e) => e);
+  assert.deepEqual([second.effectId, second.redrives], [first.effectId, 1]);
+  await assert.rejects(client.fail(call.key, token, "declined"), /allAttempts/);
+  await client.fail(call.key, token, "declined", null, { allAttempts: true });
+  await assert.rejects(client.once(call, never), Failed);
+});
+
+test("a redrive's no is a doubt, unless it covers all attempts", async () => {
+  for (const [error, want] of [[new NotStarted(), Uncertain], [new Failed(), Uncertain], [new Failed("no", 1, { allAttempts: true }), Failed]]) {
+    const { cluster, client, call } = await inDoubt();
+    await assert.rejects(client.once(call, throws(error)), want);
+    assert.equal(cluster.status(call.key), want.name.toLowerCase());
+  }
+});
+
+test("a first attempt that was redriven meanwhile does not say that nothing ran", async () => {
+  const cluster = new Cluster(), client = cluster.client(), call = { key: newKey(), redriveFor: "1h" };
+  await assert.rejects(client.once(call, async () => {
+    cluster.advance("1m");
+    await client.once(call, () => "paid");
+    throw new NotStarted();
+  }), Uncertain);
+});
+
+test("a redrive's unused claim gets a doubt", async () => {
+  for (const lost of [true, false]) {
+    const { cluster, client, call } = await inDoubt(), stop = new AbortController(), send = cluster.fetch.bind(cluster), ran = [];
+    cluster.fetch = async (...args) => {
+      cluster.fetch = send;
+      const reply = await send(...args);
+      stop.abort();
+      return lost ? new Response("garbled") : reply;
+    };
+    await assert.rejects(client.once({ ...call, signal: stop.signal }, () => ran.push(1)));
+    await client.idle();
+    assert.deepEqual([cluster.status(call.key), ran], ["uncertain", []]);
+  }
+});
+
+test("a probe's not_applied counts only if it is final", async () => {
+  const { cluster, client, call } = await inDoubt();
+  cluster.advance("1m");
+  await assert.rejects(client.probe(call.key, { ask: () => ({ verdict: "not_applied" }), finalAfter: 1 }), /every attempt/);
+  assert.equal((await client.probe(call.key, { ask: ({ effectId }) => ({ verdict: "not_applied", final: Boolean(effectId) }) })).status, "released");
+});
+
+test("in a redrive a guard takes only a success or a replayed failure for an outcome", async (t) => {
+  warnings(t);
+  for (const [status, want, headers] of [[201, "committed"], [402, "failed", { "Idempotent-Replayed": "true" }], ...[303, 401, 402, 404, 409, 429].map((s) => [s, "uncertain"])]) {
+    const cluster = new Cluster(), key = newKey(), answers = [{ status: 500 }, { status, headers }];
+    const guarded = idempotent(cluster.client(), { caller: "none", redriveFor: "1h" }, () => new Response("", answers.shift()));
+    await guarded(request(key));
+    cluster.advance("1s");
+    const answer = await guarded(request(key));
+    assert.deepEqual([answer.status, answer.headers.get("Onced-Outcome"), cluster.status(key)], [status, want, want]);
+  }
+});
+
+test("below level 3 the work runs without redrive", async (t) => {
+  const said = warnings(t);
+  for (const problem of [{ status: 409, code: "upgrade_needed" }, { status: 400, code: "invalid_request", detail: "redriveFor is not a member of this call" }]) {
+    const old = { fetch: async (url, init) => (/redriveFor|allAttempts/.test(init.body) ? new Response(JSON.stringify(problem), problem) : fetch(url, init)) };
+    const client = await newClient({}, old), key = newKey(), call = () => ({ key: newKey(), redriveFor: "1h" });
+    const id = await client.once(call(), ({ effectId }) => effectId);
+    assert.match(said.splice(0).join(), new RegExp(`level 3.*${id}`));
+    await assert.rejects(client.once(call(), throws(new Failed("no", 1, { allAttempts: true }))), Failed);
+    const guarded = idempotent(client, { caller: () => 7, redriveFor: "1h" }, ({ headers }) => new Response(headers.get("Idempotency-Key")));
+    assert.equal(await (await guarded(request(key))).text(), key);
+    await assert.rejects((await newClient({ onLeaseExpiry: "rerun" }, old)).once(call(), never), { code: "upgrade_needed" });
+  }
+});
+
+test("settings that cannot work are refused at once", () => {
+  const client = new Cluster().client();
+  for (const rules of [{ redriveFor: 10 }, { redriveFor: "1d" }, { effectHeader: "X-Id" }, { redriveFor: "1h", effectHeader: "a b" }, { redriveFor: "1h", probe: { ask: never } }]) {
+    assert.throws(() => idempotent(client, { caller: () => 7, ...rules }, never), TypeError);
+  }
+  assert.throws(() => client.wrap(never, { key: newKey, redriveFor: "1h" }), /effectId/);
+});

@@ -1,0 +1,54 @@
+// What the tests share. They need a cluster at ONCED_ENDPOINTS, and the frameworks in NODE_PATH.
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { once } from "node:events";
+import http from "node:http";
+import { createRequire } from "node:module";
+import { onced } from "../dist/index.js";
+
+export const load = createRequire(import.meta.url);
+export const [endpoint] = process.env.ONCED_ENDPOINTS.split(",");
+export const newKey = () => randomBytes(8).toString("hex");
+export const never = () => assert.fail("it ran");
+export const throws = (error = new Error("broke")) => () => { throw error; };
+
+export const api = async (method, path, body) =>
+  (await fetch(`${endpoint}/v1/namespaces/${path}`, { method, headers: { "Content-Type": "application/json" }, body })).json();
+
+/** Returns a client of a new namespace. */
+export async function newClient(policy = {}, options = {}) {
+  const namespace = `test-${newKey()}`;
+  assert.equal((await api("PUT", namespace, JSON.stringify(policy))).name, namespace);
+  return onced(endpoint, { namespace, ...options });
+}
+
+/** Returns the list that a test's warnings go to. */
+export function warnings(t) {
+  const said = [];
+  t.mock.method(console, "warn", (line) => said.push(line));
+  return said;
+}
+
+/** Returns a promise with its resolve function as `open`. */
+export function gate() {
+  let open;
+  return Object.assign(new Promise((resolve) => (open = resolve)), { open });
+}
+
+/** Returns a seeded generator of whole numbers below its argument. */
+export const dice = (seed) => (below) => (seed = (seed * 48271) % 2147483647) % below;
+
+export const request = (key, { path = "/pay", headers, ...init } = {}) =>
+  new Request(`http://127.0.0.1${path}`, { method: "POST", headers: { "Idempotency-Key": key, ...headers }, ...init });
+
+/** Serves until the test ends, and returns a function that posts to the server. */
+export async function listen(t, listener) {
+  const server = http.createServer(listener).listen(0, "127.0.0.1");
+  await once(server, "listening");
+  t.after(() => server.close().closeAllConnections());
+  return async (key, { path = "/pay", headers, body, ...init } = {}) => {
+    const sent = http.request({ host: "127.0.0.1", port: server.address().port, agent: false, method: "POST", path, headers: { "Idempotency-Key": key, ...headers }, ...init });
+    const [answer] = await once(sent.end(body), "response");
+    return { status: answer.statusCode, message: answer.statusMessage, headers: answer.headers, text: Buffer.concat(await answer.toArray()).toString() };
+  };
+}

@@ -1,0 +1,151 @@
+// Keys, requests and results of wrapped functions.
+import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
+import test from "node:test";
+import { runInNewContext, runInThisContext } from "node:vm";
+import { digest } from "../dist/canonical.js";
+import { Conflict, Failed, NotReplayable, NotStarted, Uncertain, keyOf, onced } from "../dist/index.js";
+import { canonicalText, memberText } from "../dist/jsontext.js";
+import { Cluster } from "../dist/oncedtest.js";
+import { requestDigest } from "../dist/request.js";
+import { resultOf } from "../dist/result.js";
+import { untag } from "../dist/tags.js";
+import { api, dice, endpoint, load, never, newKey, throws, warnings } from "./support.js";
+
+const client = onced(endpoint);
+const form = (value) => {
+  const data = new FormData();
+  data.append("a", value);
+  return data;
+};
+async function twice(value, by = client) {
+  const key = newKey();
+  return [await by.once({ key }, () => value), await by.once({ key }, never).catch((e) => e)];
+}
+class Money {
+  #cents;
+  currency = "EUR";
+  constructor(cents) { this.#cents = cents; }
+  cents() { return this.#cents; }
+}
+
+test("the tags are those of the other languages", async () => {
+  const { results, data, requests } = load("../../vectors/values.json");
+  for (const { json, javascript } of results.filter((row) => row.javascript)) {
+    assert.deepEqual(resultOf(runInThisContext(javascript), assert.fail).json, json);
+    assert.deepEqual(untag(json), runInThisContext(javascript));
+  }
+  for (const json of data) assert.deepEqual(untag(json), json);
+  for (const { json, javascript } of requests.filter((row) => row.javascript)) assert.equal(await requestDigest(runInThisContext(javascript), assert.fail), await digest(json));
+});
+
+test("a key takes any printable id", async () => {
+  const pay = new Cluster().client().wrap(newKey, { key: ({ id }) => `pay:${id}`, request: () => null }), receipts = new Set();
+  const ids = [7, "ann@example.com", "Zoë", "gid://shop/Order/1", "arn:aws:s3:::a/b", "x".repeat(999)];
+  for (const id of [...ids, ...ids]) receipts.add(await pay({ id }));
+  assert.equal(receipts.size, ids.length);
+  for (const id of [{}, "", " ", "a\nb", "a@b:undefined", Promise.resolve(1)]) await assert.rejects(pay({ id }), { code: "idempotency_key_invalid" });
+  await assert.rejects(client.once({ key: "pay:7" }, never), /keyOf/);
+  const text = `${newKey()}@`;
+  await assert.rejects(client.wrap(throws(), { key: () => text })({}), { key: await keyOf(text) });
+});
+
+test("containers in a request count by their content", async () => {
+  for (const make of [
+    (n) => new Map([[{ n }, 1]]), (n) => [new Set([new Set([n])])], (n) => new URLSearchParams({ n }), (n) => new Headers({ n }), form,
+    (n) => form(new Blob([n])), (n) => new DataView(Uint8Array.of(0, n).buffer, 1), (n) => new RegExp(n), (n) => runInNewContext(`new Set([${n}])`),
+    (n) => ({ toJSON: () => new Set([n]) }), (n) => new URLSearchParams(n === "1" ? "a=1&a=2" : "a=2&a=1"),
+  ]) {
+    const fake = new Cluster().client(), key = newKey();
+    await fake.once({ key, request: make("1") }, () => 1);
+    assert.equal(await fake.once({ key, request: make("1") }, never), 1);
+    await assert.rejects(fake.once({ key, request: make("2") }, never), Conflict, String(make));
+  }
+  assert.equal(await requestDigest([new Set([1, 2]), new URLSearchParams("a=1&b=2")]), await requestDigest([new Set([2, 1]), new URLSearchParams("b=2&a=1")]));
+});
+
+test("hidden content of a request warns once", async (t) => {
+  const said = warnings(t);
+  for (const request of [new Money(1), new Money(2), new (class Order { id = 1; })()]) await client.once({ key: newKey(), request }, () => 1);
+  assert.match(said.join("\n"), /^onced: .*Money.*toJSON.*$/);
+});
+
+test("standard values are replayed with their types", async (t) => {
+  const said = warnings(t);
+  for (const value of [
+    { id: 2n ** 70n, at: new Date(0), raw: Buffer.from("ab") }, new Map([["__proto__", new Set([new Date(1)])]]), [NaN, Uint8Array.of(1, 2).subarray(1)],
+    { $onced: "object", value: { $onced: 1n } },
+  ]) assert.deepEqual(await twice(value), [value, value]);
+  for (const value of [form("1"), new Headers({ a: "1" })]) {
+    const [, again] = await twice(value);
+    assert.deepEqual([again.constructor, [...again]], [value.constructor, [["a", "1"]]]);
+  }
+  const key = newKey(), response = new Set([1n]);
+  for (const run of [throws(new Failed("declined", response)), never]) await assert.rejects(client.once({ key }, run), { response });
+  assert.deepEqual(said, []);
+});
+
+test("the first call warns if a retry will differ, and keeps its value", async (t) => {
+  const said = warnings(t), circle = {};
+  circle.a = circle.b = circle;
+  for (const [value, replayed, warning] of [
+    [new Response("paid"), {}, /Response/], [new Money(1), { currency: "EUR" }, /toJSON/], ["a😀".slice(0, 2), "a\ufffd", /surrogate/],
+    [new Map([["password", "hunter2"]]), new Map([["password", "[REDACTED]"]]), /\/password.*onced ns set default --redact=false/],
+    [circle, NotReplayable, /circular/], ["x".repeat(70_000), NotReplayable, /too large/],
+  ]) {
+    const key = newKey();
+    assert.equal((await client.once({ key }, () => [value]))[0], value);
+    assert.match(said.splice(0).join(), warning);
+    const retry = onced(endpoint).once({ key }, never);
+    if (replayed === NotReplayable) await assert.rejects(retry, NotReplayable);
+    else assert.deepEqual(await retry, [replayed]);
+    assert.equal(said.splice(0).length, value instanceof Map ? 1 : 0);
+  }
+});
+
+test("a wrapped method keeps its this and its arguments", async () => {
+  const shop = { fee: 2, pay: client.wrap(function pay(...args) { return [this.fee, args.length]; }, { key: newKey }) };
+  assert.deepEqual(await shop.pay({}), [2, 1]);
+});
+
+test("lazy work is awaited, or refused before the claim", async () => {
+  const cluster = new Cluster(), fake = cluster.client(), key = newKey();
+  async function* lazy() { yield cluster.status(key); }
+  for (const run of [lazy, Promise.resolve()]) await assert.rejects(fake.once({ key }, run), TypeError);
+  assert.equal(cluster.status(key), undefined);
+  assert.deepEqual(await fake.once({ key }, () => lazy()), ["pending"]);
+  await assert.rejects(fake.once({ key: newKey() }, () => ({ sent: [Promise.resolve(), Promise.reject(new NotStarted())] })), Uncertain);
+});
+
+test("a cancellation at any moment before the first line leaves the key free", async () => {
+  for (let turns = 0, ran = false; !ran; turns++) {
+    const cluster = new Cluster(), fake = cluster.client(), key = newKey(), stop = new AbortController(), send = cluster.fetch.bind(cluster);
+    cluster.fetch = (...args) => {
+      Array(turns).fill().reduce((before) => before.then(), Promise.resolve()).then(() => stop.abort());
+      return send(...args);
+    };
+    await fake.once({ key, signal: stop.signal }, () => assert.ok((ran = !stop.signal.aborted))).catch(() => undefined);
+    await fake.idle();
+    assert.equal(cluster.status(key), ran ? "committed" : "released");
+  }
+});
+
+test("random JSON texts have the cluster's digest, or none for both", async () => {
+  const roll = dice(29), pick = (...list) => list[roll(list.length)], digits = (n) => Array.from({ length: n }, () => roll(10)).join("");
+  const text = () => pick('"a"', '"\\u0061"', '"\\\\"', '"\\"]}"', '"😀"', '"\uffee"', '""', '"10"', '"9"', '"__proto__"', pick('"b"', '"\\ud800"'));
+  const number = () => `${pick("", "-")}${pick("0", 1 + digits(roll(19)))}${pick("", `.${digits(1 + roll(17))}`, ".0")}${pick("", "", `e${roll(660) - 330}`)}`;
+  const some = (make) => Array.from({ length: roll(4) }, make).join(pick(",", " ,\n"));
+  const value = () => pick(number, number, number, text, () => "null", () => `[${some(value)}]`, () => `{${some(() => `${text()} : ${value()}`)}}`)();
+  const kinds = new Set();
+  for (let round = 0; round < 10; round++) {
+    await Promise.all(Array.from({ length: 30 }, value).map(async (json) => {
+      const body = `{"key": "${newKey()}", "request": ${json} }`;
+      assert.equal(memberText(body, "request"), json);
+      const { record } = await api("POST", "default/reserve", body);
+      kinds.add(Boolean(record));
+      if (record) assert.equal(`sha256-${createHash("sha256").update(canonicalText(json)).digest("hex")}`, record.requestHash, json);
+      else assert.throws(() => canonicalText(json), TypeError, json);
+    }));
+  }
+  assert.equal(kinds.size, 2);
+});

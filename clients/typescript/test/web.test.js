@@ -1,0 +1,109 @@
+// What is special to onced/web. conformance/ checks what all guards share.
+import assert from "node:assert/strict";
+import test from "node:test";
+import { record } from "../dist/guard/record.js";
+import { Cluster } from "../dist/oncedtest.js";
+import { attemptOf, idempotent } from "../dist/web.js";
+import { api, dice, gate, load, never, newClient, newKey, request, throws, warnings } from "./support.js";
+
+const { Hono } = load("hono"), { HTTPException } = load("hono/http-exception");
+const guard = (handler, rules) => idempotent(new Cluster().client(), { caller: "none", ...rules }, handler);
+const paid = () => new Response("paid");
+
+test("Hono: a thrown answer keeps its body, and outer headers reach replays and refusals", async () => {
+  const guarded = guard(throws(new HTTPException(402, { res: new Response("declined", { status: 402 }) }))), key = newKey();
+  const app = new Hono().use((c, next) => (c.header("X-Outer", "1"), next())).post("/pay", (c) => guarded(c.req.raw, c));
+  assert.equal(await (await app.fetch(request(key))).text(), "declined");
+  const again = await app.fetch(request(key)), other = await app.fetch(request(key, { body: "1" }));
+  assert.deepEqual([again.status, await again.text(), again.headers.get("X-Outer"), other.status, other.headers.get("X-Outer")], [402, "declined", "1", 422, "1"]);
+});
+
+if (process.env.ONCED_FRAMEWORKS !== "oldest") {
+  test("Next: redirect and notFound are recorded, and thrown on", async () => {
+    const { redirect, permanentRedirect, notFound } = load("next/navigation");
+    for (const [handler, ...want] of [[() => redirect("/a;b"), 307, "/a;b"], [() => permanentRedirect("/b"), 308, "/b"], [notFound, 404, null]]) {
+      const guarded = guard(handler), key = newKey();
+      await assert.rejects(guarded(request(key)), /NEXT_/);
+      const again = await guarded(request(key));
+      assert.deepEqual([again.status, again.headers.get("Location")], want);
+    }
+  });
+}
+
+test("a body that is gone, cut or endless runs nothing", async () => {
+  const guarded = guard(never), used = request(newKey(), { body: "1" });
+  await used.text();
+  await assert.rejects(guarded(used), /before idempotent/);
+  for (const [pull, status] of [[throws(), 400], [(stream) => stream.enqueue(new Uint8Array(1 << 16)), 413]]) {
+    assert.equal((await guarded(request(newKey(), { body: new ReadableStream({ pull }), duplex: "half" }))).status, status);
+  }
+});
+
+test("values that name nobody are no callers", async (t) => {
+  const said = warnings(t), nobodies = [{ id: 1 }, [{}], `user:${Promise.resolve(1)}`, Object.create(null), () => 1, false, NaN];
+  for (const value of nobodies) assert.equal((await guard(never, { caller: () => value })(request(newKey()))).status, 401);
+  assert.equal(said.length, nobodies.length);
+  for (const value of [7, 7n, ["acme", 7], { toString: () => "65f0" }]) assert.equal((await guard(paid, { caller: () => value })(request(newKey()))).status, 200);
+});
+
+test("methods in any spelling are guarded, and others warn once for a route", async (t) => {
+  const said = warnings(t), guarded = async (handler, init) => (await handler(request(newKey(), init))).headers.has("Onced-Outcome");
+  for (const method of ["post", "*", "ALL"]) assert.ok(await guarded(guard(paid, { methods: [method] })));
+  const put = guard(paid, { methods: ["PUT"] });
+  assert.ok(await guarded(put, { headers: { "X-HTTP-Method-Override": "put" } }));
+  for (const init of [{ path: "/orders/1" }, { path: "/orders/2" }, { method: "GET" }]) assert.ok(!(await guarded(put, init)));
+  assert.match(said.join("\n"), /^onced: POST \/orders\/1 has an Idempotency-Key.*$/);
+});
+
+test("the effect id never becomes the key of a Request that is used again", async () => {
+  const began = gate(), end = gate(), same = request(newKey());
+  const guarded = guard((given) => (began.open(given.headers.get("Idempotency-Key")), end), { caller: () => 7, redriveFor: "1h" }), first = guarded(same);
+  assert.equal(await began, attemptOf(same).effectId);
+  assert.equal((await guarded(same)).status, 409);
+  end.open(paid());
+  await first;
+  assert.equal((await guarded(same)).headers.get("Idempotent-Replayed"), "true");
+});
+
+test("a resolved answer keeps its digits, and a tag in it is data", async (t) => {
+  warnings(t);
+  const client = await newClient(), key = newKey(), guarded = idempotent(client, { caller: "none" }, throws());
+  await assert.rejects(guarded(request(key)));
+  const { namespace, token } = await client.get(key), body = '{"id":9007199254740993,"status":200,"x":{"$onced":"bigint","value":"1"}}';
+  await api("POST", `${namespace}/resolve`, `{"key":"${key}","token":"${token}","verdict":"committed","actor":"a","reason":"r","response":${body}}`);
+  assert.equal(await (await guarded(request(key))).text(), body);
+});
+
+test("with shared keys no probe is asked, because the attempt may be another caller's", async (t) => {
+  warnings(t);
+  const client = new Cluster().client(), key = newKey(), ask = t.mock.fn();
+  await client.once({ key: newKey(), more: { callerEpoch: 1 } }, () => 1); // like a gateway
+  const as = (user) => idempotent(client, { caller: () => user, probe: { ask } }, throws())(request(key));
+  await assert.rejects(as("alice"));
+  assert.deepEqual([(await as("bob")).status, ask.mock.callCount()], [409, 0]);
+});
+
+test("idle waits until a guard has given back a claim whose answer was lost", async (t) => {
+  warnings(t);
+  const cluster = new Cluster(), client = cluster.client(), key = newKey(), send = cluster.fetch.bind(cluster);
+  let reserves = 0;
+  cluster.fetch = async (url, init) => {
+    await new Promise(setImmediate);
+    const reply = await send(url, init);
+    return url.endsWith("/reserve") && !reserves++ ? new Response("garbled") : reply;
+  };
+  assert.equal((await idempotent(client, { caller: "none" }, never)(request(key))).status, 503);
+  await client.idle();
+  assert.equal(cluster.status(key), "released");
+});
+
+test("a body is kept as text exactly if the cluster does not redact it", async (t) => {
+  warnings(t);
+  const roll = dice(8), parts = ["eyJa", "eyJ.b.", ".", "a", "-", "_", " ", "AKIA", "A".repeat(16), "S", "B".repeat(55), "ghp_", "sk_live_", "-----BEGIN ", "PRIVATE KEY-----"];
+  const texts = Array.from({ length: 1200 }, () => Array.from({ length: 2 + roll(2) }, () => parts[roll(parts.length)]).join(""));
+  const client = await newClient(), key = newKey();
+  await client.once({ key }, () => texts);
+  for (const [i, stored] of (await client.once({ key }, never)).entries()) {
+    assert.equal("body" in record({ status: 200, headers: [], body: Buffer.from(texts[i].padEnd(900)) }, 1000), stored === texts[i], texts[i]);
+  }
+});
