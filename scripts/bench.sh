@@ -30,8 +30,14 @@ usage: bench.sh COMMAND [ARGUMENTS]
             -o FILE; --help tells more
   secure    the processor time that credentials and TLS cost a call, held against
             their limits; about five minutes. ROUNDS (7) and LENGTH (4s) are variables
+  age       three nodes whose data turns over twenty times; five minutes. Fails
+            unless disk and memory stay flat, and writes the plot of
+            docs/BENCHMARKS.md. The disks are 1 GiB of memory each: needs Linux
+            and unshare. Arguments: -turnovers N, -rate N, -document FILE or ""
+  release   throughput for small records against a release, in turn; three
+            minutes. Arguments: COMMIT, then -rounds N (9), -for LENGTH (3s)
 
-All data goes to TMPDIR (default /tmp), which must be on a disk.
+All other data goes to TMPDIR (default /tmp), which must be on a disk.
 USAGE
 }
 
@@ -50,6 +56,22 @@ floor | peers) # the clients of the peers are in a module of their own
 	if [ -n "$(git status --porcelain -- '*.go' go.mod 2>/dev/null)" ]; then commit="$commit and changes"; fi
 	go build -o bin/ ./cmd/onced
 	exec bin/benchpeers peers --onced bin/onced --commit "$commit" --document docs/BENCHMARKS.md "$@"
+	;;
+age)
+	shift
+	go build -o bin/ ./cmd/onced ./scripts/benchage
+	mkdir -p bin/age/n{1,2,3}
+	rm -f bin/age/*.log
+	# Only this process and its children see the mounts, which end with them.
+	exec unshare --map-root-user --mount sh -ec '
+		for disk in bin/age/n?; do mount -t tmpfs -o size=1g none "$disk"; done
+		exec bin/benchage -dir bin/age -document docs/BENCHMARKS.md "$@"' sh "$@"
+	;;
+release)
+	released=$(scripts/released.sh "${2:?name the commit of a release}")
+	shift 2
+	go build -o bin/ ./cmd/onced ./scripts/benchrelease
+	exec bin/benchrelease -released "$released/onced" "$@"
 	;;
 secure) exec scripts/benchsecure.sh ;;
 scale)

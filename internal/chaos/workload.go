@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 )
@@ -294,7 +295,7 @@ func (x *slot) op(client int, rng *rand.Rand) *Op {
 		}
 	case roll < 90:
 		o.Kind, o.Token, o.Verdict = Commit, token, "committed"
-		o.Response = fmt.Sprintf(`{"n":%d}`, rng.IntN(1000))
+		o.Response = fmt.Sprintf(`{"n":%d%s}`, rng.IntN(1000), ballast(rng))
 		if rng.IntN(2) == 0 {
 			o.ExpectedVersion = max(1, x.version-min(x.version, uint64(rng.IntN(3)/2)))
 		}
@@ -304,6 +305,15 @@ func (x *slot) op(client int, rng *rand.Rand) *Op {
 		o.Kind = Get
 	}
 	return o
+}
+
+// ballast returns a member that makes one response in eight larger, up to nearly the
+// default maxResponseBytes.
+func ballast(rng *rand.Rand) string {
+	if rng.IntN(8) > 0 {
+		return ""
+	}
+	return `,"ballast":"` + strings.Repeat("x", 60<<rng.IntN(11)) + `"`
 }
 
 // answers are responses that must be returned byte for byte: digits, escapes and

@@ -48,7 +48,7 @@ var arrows = map[string][]string{
 	"internal/repotest":      {},
 	"cmd/onced":              {"idem", "fsm", "cluster", "httpapi", "client", "gateway", "internal/bench", "internal/build", "internal/gatewayserver", "internal/pki", "internal/backup", "internal/netaddr", "internal/cmdline", "internal/server", "internal/clusterdir", "internal/apicall", "internal/localcluster"},
 	"cmd/onced-chaos":        {"internal/build", "internal/chaos", "internal/docblock"},
-	"scripts":                {"idem", "fsm", "cluster", "internal/bench", "internal/docblock", "internal/oldrelease", "internal/localcluster"},
+	"scripts":                {"idem", "client", "fsm", "cluster", "internal/bench", "internal/docblock", "internal/oldrelease", "internal/localcluster"},
 	"e2e":                    {"idem", "fsm", "cluster", "httpapi"},
 	// What a reader copies: a program of its own that links the client or the
 	// middleware.

@@ -68,13 +68,15 @@ groups:
           runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#onceduncertainburst
 
       - alert: OncedDiskFull
-        expr: min by (job) (onced_disk_free_bytes) < 2e9
+        expr: >-
+          min by (job) (onced_disk_free_bytes < 2e9 or onced_disk_free_bytes
+          and predict_linear(onced_disk_free_bytes[6h], 4 * 3600) < 2e9 and onced_disk_free_bytes offset 1h)
         for: 2m
         labels: {severity: page}
         annotations:
           summary: "onced {{ $labels.job }}: a node has {{ $value | humanize }}B left on its disk"
           description: >-
-            A node with less than 48 MiB can confirm nothing, and all nodes hold the same data: the others are next. Make room,
+            New keys are refused below onced_disk_reserve_bytes, and all nodes hold the same data: the others are next. Make room,
             or give it a larger disk. onced_disk_free_bytes shows which node it is.
           runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#onceddiskfull
 

@@ -173,6 +173,19 @@ tests:
         eval_time: 1h
         exp_samples: [{labels: 'ALERTS{alertname="OncedDiskFull",alertstate="firing",job="one",severity="page"}', value: 1}]
 
+  - name: OncedDiskFull hours ahead
+    interval: 15s
+    input_series:
+      - *up
+      - *info
+      - *ready
+      - *known
+      - {series: 'onced_disk_free_bytes{job="one",instance="a"}', values: '100000000000-100000000x400'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 70m
+        exp_samples: [{labels: 'ALERTS{alertname="OncedDiskFull",alertstate="firing",job="one",severity="page"}', value: 1}]
+
   - name: all tickets about figures
     interval: 15s
     input_series:

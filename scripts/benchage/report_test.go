@@ -1,0 +1,22 @@
+package main
+
+import (
+	"fmt"
+	"testing"
+)
+
+func TestJudge(t *testing.T) {
+	for want, change := range map[string]func(s []sample){
+		"<nil>":                         func(s []sample) { s[0].disk[0], s[2].memory[2], s[3].disk[1] = 1, 0, 114 },
+		"the disk of n2 is not flat":    func(s []sample) { s[3].disk[1] = 116 },
+		"the memory of n3 is not flat":  func(s []sample) { s[3].memory[2] = 0 },
+		"a node took 1200 MB of memory": func(s []sample) { s[2].memory[0] = 1200 },
+	} {
+		even := sample{disk: [nodes]float64{100, 100, 100}, memory: [nodes]float64{400, 400, 400}}
+		samples := []sample{even, even, even, even}
+		change(samples)
+		if _, err := judge(samples); fmt.Sprint(err) != want {
+			t.Errorf("got %v, want %s", err, want)
+		}
+	}
+}
