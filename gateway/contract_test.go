@@ -134,6 +134,12 @@ func TestKey_Readings(t *testing.T) {
 	})
 }
 
+func TestKey_HeaderNameInAnyCase(t *testing.T) {
+	t.Parallel()
+	f := newWrapped(t, new(till).ring, gateway.Rule{KeyOptional: true, Keys: []gateway.KeySource{{Kind: "header", Name: "X-Request-ID"}}})
+	f.same(f.post("/", "", "", "X-Request-ID", "7"), f.post("/", "", "", "X-Request-ID", "7"))
+}
+
 func TestOperation_Spellings(t *testing.T) {
 	bothGuards(t, func(t *testing.T, guard guarding) {
 		var shop till

@@ -200,6 +200,10 @@ func (r Rule) complete() (Rule, error) {
 			return r, fmt.Errorf("keys: %w", err)
 		}
 	}
+	// Beside other sources, a header that is found from now on could rename a request.
+	if k := r.Keys[0]; len(r.Keys) == 1 && k.Kind == FromHeader {
+		r.Keys = []KeySource{{FromHeader, http.CanonicalHeaderKey(k.Name)}}
+	}
 	if r.KeyMode != "" {
 		if err := checkPointer(r.KeyMode); err != nil {
 			return r, fmt.Errorf("key-mode: %w", err)
