@@ -103,14 +103,25 @@ func (a *Authority) Renew(p Pair, more []string, now time.Time) (Pair, error) {
 	if !ok || name.Cluster != a.Cluster {
 		return Pair{}, fmt.Errorf("it is not of cluster %s", a.Cluster)
 	}
-	hosts := old.DNSNames
-	for _, ip := range old.IPAddresses {
-		hosts = append(hosts, ip.String())
-	}
+	hosts := HostsIn(p.Cert)
 	if name.Kind == Node {
 		hosts = append(hosts, more...)
 	}
 	return a.Issue(name.Kind, name.ID, hosts, now)
+}
+
+// HostsIn returns the names and addresses of the first certificate in PEM text.
+func HostsIn(text []byte) []string {
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if c, err := x509.ParseCertificate(block.Bytes); err == nil {
+			hosts := c.DNSNames
+			for _, ip := range c.IPAddresses {
+				hosts = append(hosts, ip.String())
+			}
+			return hosts
+		}
+	}
+	return nil
 }
 
 // NotAfter returns when the certificate expires.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -40,9 +41,12 @@ type Source struct {
 
 // Loaded has the certificates of a Source at one moment. It must not be changed.
 type Loaded struct {
-	Cert  *tls.Certificate // nil: none
-	Roots *x509.CertPool   // nil: those of the system
-	Name  Name             // the name in Cert; zero: it has no name of a cluster
+	Cert  *tls.Certificate    // nil: none
+	Chain []*x509.Certificate // Cert, and the authorities that follow it in its file
+	Roots *x509.CertPool      // nil: those of the system
+	Name  Name                // the name in Cert; zero: it has no name of a cluster
+
+	end time.Time
 }
 
 // Open reads the files for the first time, and returns an error if they cannot be
@@ -124,6 +128,8 @@ func (s *Source) read() (found [3][]byte, err error) {
 		if found[i], err = os.ReadFile(name); err != nil {
 			return found, err
 		}
+		// Joined files have a byte order mark in the middle, or no line break between them.
+		found[i] = []byte(strings.NewReplacer("\ufeff", "", "----------BEGIN", "-----\n-----BEGIN").Replace(string(found[i])))
 	}
 	return found, nil
 }
@@ -143,7 +149,11 @@ func (s *Source) judge(found [3][]byte) (*Loaded, error) {
 			return nil, fmt.Errorf("%s: %w", s.files.Cert, err)
 		}
 		l.Cert = c
+		if l.Chain, err = x509.ParseCertificates(bytes.Join(c.Certificate, nil)); err != nil {
+			return nil, fmt.Errorf("%s: %w", s.files.Cert, err)
+		}
 		l.Name, _ = NameIn(c.Leaf)
+		l.end = l.lastDay()
 	}
 	if s.check != nil {
 		if err := s.check(l); err != nil {
@@ -160,15 +170,27 @@ func keyPair(cert, key []byte) (*tls.Certificate, error) {
 	case err == nil:
 		return &c, nil
 	case strings.Contains(err.Error(), "does not match"):
-		return nil, errors.New("its key is that of another certificate: copy the files of this certificate again, all of them")
+		return nil, errors.New("its key is that of another certificate: copy the files of this certificate again, all of them; in a chain it comes first")
 	}
 	return nil, errors.New(strings.TrimPrefix(err.Error(), "tls: "))
 }
 
-// NotAfter returns when this certificate expires, or zero if there is none.
-func (l *Loaded) NotAfter() time.Time {
-	if l.Cert == nil {
-		return time.Time{}
+// NotAfter returns when this certificate expires, or an authority that it depends on. It
+// is zero if there is no certificate.
+func (l *Loaded) NotAfter() time.Time { return l.end }
+
+// lastDay returns the end of the trusted chain that lasts longest, or else of the
+// certificate itself.
+func (l *Loaded) lastDay() (end time.Time) {
+	chains, err := l.verify(l.Chain, x509.ExtKeyUsageAny, time.Now())
+	if err != nil {
+		return l.Chain[0].NotAfter
 	}
-	return l.Cert.Leaf.NotAfter
+	for _, chain := range chains {
+		first := slices.MinFunc(chain, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
+		if first.NotAfter.After(end) {
+			end = first.NotAfter
+		}
+	}
+	return end
 }

@@ -23,19 +23,13 @@ func (l *Loaded) Verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now t
 	if named {
 		holder = string(name.Kind) + " " + name.ID
 	}
-	between := x509.NewCertPool()
-	for _, c := range chain[1:] {
-		between.AddCert(c)
-	}
-	_, err := leaf.Verify(x509.VerifyOptions{
-		Roots: l.Roots, Intermediates: between, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{usage},
-	})
+	_, err := l.verify(chain, usage, now)
 	invalid := x509.CertificateInvalidError{}
 	switch {
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired && now.Before(leaf.NotBefore):
 		return Name{}, fmt.Errorf("this machine's clock says %s, and the certificate of %s is valid only from %s: set the clock",
 			now.Format(day), holder, leaf.NotBefore.Format(day))
-	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
+	case errors.As(err, &invalid) && invalid.Reason == x509.Expired && now.After(leaf.NotAfter):
 		return Name{}, fmt.Errorf("the certificate of %s ended on %s: make new ones with \"onced init --renew\" and copy them there; no restart is needed",
 			holder, leaf.NotAfter.Format(day))
 	case errors.As(err, &x509.UnknownAuthorityError{}):
@@ -46,4 +40,14 @@ func (l *Loaded) Verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now t
 		return Name{}, errors.New("the certificate does not name a node or a client of a cluster")
 	}
 	return name, nil
+}
+
+func (l *Loaded) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now time.Time) ([][]*x509.Certificate, error) {
+	between := x509.NewCertPool()
+	for _, c := range chain[1:] {
+		between.AddCert(c)
+	}
+	return chain[0].Verify(x509.VerifyOptions{
+		Roots: l.Roots, Intermediates: between, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{usage},
+	})
 }

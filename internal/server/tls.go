@@ -50,7 +50,7 @@ func (c *Config) Certificates(logger *slog.Logger) (*pki.Source, error) {
 		Cert: filepath.Join(c.tlsDir, "node.crt"), Key: filepath.Join(c.tlsDir, "node.key"), CA: filepath.Join(c.tlsDir, "ca.crt"),
 	}, func(l *pki.Loaded) error {
 		// The other nodes will check the same.
-		name, err := l.Verify([]*x509.Certificate{l.Cert.Leaf}, x509.ExtKeyUsageClientAuth, time.Now())
+		name, err := l.Verify(l.Chain, x509.ExtKeyUsageClientAuth, time.Now())
 		switch {
 		case err != nil:
 			return err
