@@ -158,7 +158,10 @@ func (a *app) addNode(cmd *cobra.Command, client *apiClient, f clusterdir.Folder
 		return err
 	}
 	join := clusterdir.Join{Members: members, Token: token, Hosts: hosts}
+	var shared []string
 	if strings.HasPrefix(endpoints[0], "https://") {
+		shared = f.SharedHosts(members)
+		join.Hosts = append(join.Hosts, shared...)
 		join.CA = cmp.Or(ca, filepath.Join(string(f), "ca"))
 	} else if client.token != "" { // callers need credentials, as at the other nodes
 		join.AdminHash = hashText(client.token)
@@ -182,10 +185,14 @@ func (a *app) addNode(cmd *cobra.Command, client *apiClient, f clusterdir.Folder
 	if former != "" {
 		former = "; the former one is in " + former
 	}
-	_, err = fmt.Fprintf(a.stdout, `made %s%s
+	names := ""
+	if len(shared) > 0 {
+		names = "\n  its certificate has the names that the others share: " + strings.Join(shared, ", ")
+	}
+	_, err = fmt.Fprintf(a.stdout, `made %s%s%s
   copy it to %s within an hour, and there: onced server --config %s/onced.toml
   then see how it comes in: onced node ls
-`, filepath.Join(string(f), p.ID), former, p.Host, p.ID)
+`, filepath.Join(string(f), p.ID), former, names, p.Host, p.ID)
 	return err
 }
 
