@@ -60,6 +60,7 @@ func newCollector(n *Node) *collector {
 	add("onced_sweep_lag_seconds", "How long the record that is next to be swept has been due; 0: none is.")
 	add("onced_peer_clock_offset_seconds", "How far a peer's wall clock is ahead of this node's.", "peer")
 	add("onced_records", "Records by namespace and status, expired ones apart. lapsed: the lease is over, and the next caller takes over. redrivable: a retry may still settle it. uncertain: it needs a person. Beyond 1,000 namespaces those with fewest records are counted together, as _other.", "namespace", "status")
+	add("onced_namespaces_held", "Namespaces that refuse new keys until a person opens them, after a restore or for an import.")
 	add("onced_record_bytes", "Bytes that count against the quota of a namespace.", "namespace")
 	add("onced_namespace_max_records", "Limit on the records of a namespace; absent without one.", "namespace")
 	add("onced_namespace_max_bytes", "Limit on onced_record_bytes of a namespace; absent without one.", "namespace")
@@ -104,6 +105,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		if due, ok := m.NextDue(); ok && due < now {
 			lag = now.Sub(due).Seconds()
 		}
+		gauge("onced_namespaces_held", float64(len(m.HeldNamespaces())))
 		gauge("onced_sweep_lag_seconds", lag)
 		census = fsm.NewCensus(fsm.Moment{Time: now, Lease: n.leases.read()})
 	})

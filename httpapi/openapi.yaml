@@ -1833,7 +1833,7 @@ components:
       description: Changes when a node comes, goes or gets another HTTP address. Then GET /v1/cluster lists the nodes anew.
       schema: {type: string}
     Onced-Generation:
-      description: How often the cluster was restored or recovered; absent if never. Ignore an answer with a lower number than you have seen, or with none, because it comes from a node that was left behind.
+      description: Rises with each restore or recovery; absent if there was none. Ignore an answer with a lower number than you have seen, or with none, because it comes from a node that was left behind.
       schema: {type: string, pattern: "^[1-9][0-9]*$"}
     Retry-After:
       description: Whole seconds, at least 1; retryAfterMs is exact.
@@ -2583,6 +2583,18 @@ components:
               cancelled: {type: integer}
               expired: {type: integer}
               bytes: {type: integer}
+              redrivable: {type: integer, minimum: 1, description: "Of the uncertain records, those that a retry may still settle."}
+        held:
+          type: array
+          description: The held namespaces that the caller may see; absent if there is none.
+          items:
+            type: object
+            additionalProperties: false
+            required: [namespace, since]
+            properties:
+              namespace: {type: string}
+              since: {type: string, format: date-time}
+              reason: {type: string}
         appliedIndex: {type: integer}
         stateHash: {type: string, pattern: "^[0-9a-f]{16}$"}
         heapBytes: {type: integer}

@@ -6,6 +6,7 @@ import (
 	rtmetrics "runtime/metrics"
 
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/idem"
 )
 
 // NamespaceStats counts the records of a namespace by status.
@@ -18,11 +19,21 @@ type NamespaceStats struct {
 	Cancelled int64 `json:"cancelled"`
 	Expired   int64 `json:"expired"`
 	Bytes     int64 `json:"bytes"`
+
+	Redrivable int64 `json:"redrivable,omitzero"` // of Uncertain, those that a retry may still settle
+}
+
+// Hold is a namespace that grants no key without a record.
+type Hold struct {
+	Namespace string `json:"namespace"`
+	Since     string `json:"since"`
+	Reason    string `json:"reason,omitzero"`
 }
 
 // stats is what this node knows of itself.
 type stats struct {
 	Namespaces   map[string]NamespaceStats `json:"namespaces"`
+	Held         []Hold                    `json:"held,omitzero"`
 	AppliedIndex uint64                    `json:"appliedIndex"`
 	StateHash    string                    `json:"stateHash"`
 	HeapBytes    uint64                    `json:"heapBytes"`
@@ -35,8 +46,9 @@ type stats struct {
 func (c *call) serveStats() *reply {
 	body := &stats{Namespaces: map[string]NamespaceStats{}, HeapBytes: heapBytes()}
 	var census *fsm.Census
+	var held []*fsm.Namespace
 	index, at, err := c.read(fsm.ReadOptions{}, func(m *fsm.Machine, now fsm.Moment) {
-		census = fsm.NewCensus(now)
+		census, held = fsm.NewCensus(now), m.HeldNamespaces()
 		body.AppliedIndex = m.Index()
 		body.StateHash = fmt.Sprintf("%016x", m.StateHash())
 	})
@@ -52,7 +64,12 @@ func (c *call) serveStats() *reply {
 	for name, s := range census.Largest(fsm.NamespacesApart) {
 		body.Namespaces[name] = NamespaceStats{
 			Pending: s.Pending, Uncertain: s.Uncertain, Committed: s.Committed, Failed: s.Failed,
-			Released: s.Released, Cancelled: s.Cancelled, Expired: s.Expired, Bytes: s.Bytes,
+			Released: s.Released, Cancelled: s.Cancelled, Expired: s.Expired, Bytes: s.Bytes, Redrivable: s.Redrivable,
+		}
+	}
+	for _, ns := range held {
+		if c.by.Covers(ns.Name) {
+			body.Held = append(body.Held, Hold{ns.Name, idem.Timestamp(ns.HeldSince.Std()), ns.HoldReason})
 		}
 	}
 	body.LogBytes, body.StateBytes = c.srv.node.Sizes()

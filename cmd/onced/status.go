@@ -53,6 +53,7 @@ With -o json: {"cluster":...,"uncertain":...,"stats":...}, each as the HTTP API 
 // nodeStats is the part of GET /v1/stats that status shows.
 type nodeStats struct {
 	Namespaces map[string]httpapi.NamespaceStats `json:"namespaces"`
+	Held       []httpapi.Hold                    `json:"held"`
 }
 
 func (a *app) showStatus(ctx context.Context, client *apiClient, reading *reading) error {
@@ -91,7 +92,7 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reading *readin
 	if err := unmarshalReply(records, &stats); err != nil {
 		return err
 	}
-	fmt.Fprintf(a.stdout, "%s\n\n", healthLine(&cluster))
+	fmt.Fprintf(a.stdout, "%s\n\n", headline(&cluster, stats.Held, waiting.Time()))
 	a.printHealth(&cluster)
 	fmt.Fprintf(a.stdout, "\n%s\n", uncertainLine(&page, waiting.Time()))
 	if page.Total > 0 {
@@ -132,6 +133,28 @@ func (a *app) whoKnowsALeader(ctx context.Context, client *apiClient) (*apiClien
 		err = nil
 	}
 	return client, cutOff, err
+}
+
+// headline is healthLine with the held namespaces. Only a lost majority comes before them.
+func headline(s *idem.ClusterStatus, held []httpapi.Hold, now time.Time) string {
+	health := healthLine(s)
+	if len(held) == 0 {
+		return health
+	}
+	names := make([]string, len(held))
+	for i, h := range held {
+		names[i] = h.Namespace
+	}
+	first := held[0]
+	text := fmt.Sprintf("HELD: %s. New keys are refused there.\n  %s is held for %s", shortList(names), first.Namespace, spanSince(first.Since, now))
+	if first.Reason != "" {
+		text += ": " + quote(first.Reason)
+	}
+	text += fmt.Sprintf("\n  record what ran: onced settle -n %s --from FILE; then: onced ns open %[1]s --reason WHY", first.Namespace)
+	if s.Leader == nil {
+		return health + "\n" + text
+	}
+	return text + "\n" + strings.TrimPrefix(health, "Healthy. ")
 }
 
 // healthLine returns how the cluster is, and what to do, in a sentence or two.

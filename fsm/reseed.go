@@ -1,0 +1,34 @@
+package fsm
+
+// SkipGenerations makes the next FenceRestore reach at least the clock's Unix seconds.
+// A backup does not know of later restores, so counting alone would repeat their numbers.
+func (m *Machine) SkipGenerations(clock Time) {
+	m.generation = max(m.generation, uint64(max(0, clock.Std().Unix()-1)))
+}
+
+// RemovedBy counts the settled records whose retention ends after the machine's time,
+// and no later than at.
+func (m *Machine) RemovedBy(at Time) (records int64) {
+	m.names.Scan(func(ns *Namespace) bool {
+		m.store.engine.Scan(order{kindRemoval, ns.Name}.span(), func(place, _ []byte) bool {
+			_, due, _ := splitTimed(place)
+			if m.now < Time(due) && Time(due) <= at {
+				records++
+			}
+			return Time(due) <= at
+		})
+		return true
+	})
+	return records
+}
+
+// HeldNamespaces returns the live namespaces that are held, in name order.
+func (m *Machine) HeldNamespaces() (held []*Namespace) {
+	m.names.Scan(func(ns *Namespace) bool {
+		if ns.Held() && !ns.Retired {
+			held = append(held, ns)
+		}
+		return true
+	})
+	return held
+}
