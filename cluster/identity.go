@@ -47,6 +47,9 @@ type identity struct {
 	// RestoredFrom lists the ids of the clusters that this one was made from, by
 	// restores or recoveries.
 	RestoredFrom string `json:"restoredFrom,omitzero"`
+	// Successor is the id of a cluster that was made from this one. Once it is set, the
+	// node does not start.
+	Successor string `json:"successor,omitzero"`
 	// Instances has the known instance of each node id, including this node's.
 	Instances map[string]string `json:"instances"`
 	// Came is the log index at which a node's instance joined, if that was after

@@ -208,6 +208,9 @@ func (n *Node) join() error {
 	}
 	halt := func(why string) { n.fsm.stop(&HaltError{ExitCode: ExitRefused, Err: errors.New(why)}) }
 	n.net.mustHalt.Store(&halt)
+	if err := checkSuccessor(n.id.get()); err != nil { // it may have called just now
+		return err
+	}
 	var r *raft.Raft
 	err := storage.Recovered(func() (err error) { // raft panics on a hole in the log
 		r, err = raft.NewRaft(n.raftConfig(), n.fsm, parallelLogStore{n.collector.timed(n.store.Logs), n.sendInParallel}, n.store.Stable, n.store.Snapshots, n.net.raftTransport())
@@ -325,7 +328,7 @@ func isClosed(c <-chan struct{}) bool {
 // ID returns the node's id.
 func (n *Node) ID() string { return n.cfg.NodeID }
 
-// Generation returns how often the cluster was restored or recovered. It takes no
+// Generation returns a number that rises with each restore or recovery. It takes no
 // lock.
 func (n *Node) Generation() uint64 { return n.fsm.generation.Load() }
 

@@ -191,7 +191,7 @@ func (n *network) open(c *trackedConn) {
 	if who != "" && who != hello.NodeId {
 		reply = &peerpb.HelloReply{Refused: "the certificate is that of " + who + ", the hello that of " + hello.NodeId}
 	} else {
-		n.heed(superseded(self, hello))
+		n.heedSuccessor(hello)
 	}
 	// The caller may ask for a vote next, before this node has contacted it.
 	if reply.Refused == "" && hello.KnownInstance == self.Instance && self.Progress < hello.KnownIndex {
@@ -286,7 +286,7 @@ func (n *network) dial(ctx context.Context, kind byte, addr string) (*trackedCon
 	if reply.Halt {
 		n.heed(reply.Refused)
 	}
-	n.heed(superseded(n.id.get(), reply))
+	n.heedSuccessor(reply)
 	return c, reply, nil
 }
 

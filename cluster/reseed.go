@@ -35,6 +35,8 @@ type Reseed struct {
 	Version string
 	Logger  *slog.Logger
 	Rand    io.Reader
+
+	Approver Approver // may be nil
 }
 
 // NewCluster describes the result of a Reseed.
@@ -53,23 +55,18 @@ type Survivor struct {
 	Members           []Member // including this node
 	Index, Term       uint64   // of the last log entry
 	Time              time.Time
+	Successor         string // the cluster that has replaced this one, if the node has met it
 }
 
-// clockSlack is the difference between clocks that is tolerated.
-const clockSlack = 10 * time.Second
+// ClockSlack is the difference between clocks that is tolerated.
+const ClockSlack = 10 * time.Second
 
 // FromBackup makes a cluster of self. The data directory must be empty or missing.
 func (r Reseed) FromBackup(self Member, backup io.Reader) (made NewCluster, err error) {
 	err = storage.Fill(r.DataDir, func(draft string) (err error) {
-		made, err = r.seed(draft, self, func(s *storage.Store) (m *fsm.Machine, err error) {
+		made, err = r.seed(draft, Outline{Self: self}, func(s *storage.Store) (m *fsm.Machine, err error) {
 			err = s.States.Install(backup, func(restored *fsm.Machine) { m = restored })
-			switch {
-			case errors.Is(err, fsm.ErrUnknownFormat):
-				err = storage.Refusef("the backup was made by a later version of onced, restore it with that one: %w", err)
-			case errors.Is(err, fsm.ErrDamaged):
-				err = storage.Refusef("the backup is damaged, take another: %w", err)
-			}
-			return m, err
+			return m, unreadable(err)
 		})
 		return err
 	})
@@ -118,7 +115,7 @@ func (r Reseed) FromSurvivor(gone []string) (made NewCluster, err error) {
 			if err := storage.ForgetLog(draft); err != nil {
 				return err
 			}
-			made, err = r.seed(draft, self, (*storage.Store).OpenState)
+			made, err = r.seed(draft, Outline{Self: self, FromDisk: true, Members: left.Members}, (*storage.Store).OpenState)
 			return err
 		})
 	})
@@ -158,6 +155,7 @@ func (s Survivor) without(gone []string) (self Member, err error) {
 	switch {
 	case self.ID == "":
 		return self, storage.Refusef("%s is no member of its cluster any more: recover another node", s.NodeID)
+	case len(others) == 0 && s.Successor != "": // it does not start as it is
 	case len(others) == 0:
 		return self, storage.Refusef("%s is alone in its cluster, and needs nobody else: start it", s.NodeID)
 	case !slices.Equal(others, gone):
@@ -179,7 +177,7 @@ func (r Reseed) catchUp(draft string, then func(*fsm.Machine) error) (left Survi
 	if err := storage.Copy(r.DataDir, draft); err != nil {
 		return left, err
 	}
-	left.NodeID = id.NodeID
+	left.NodeID, left.Successor = id.NodeID, id.Successor
 	return left, r.offline(draft, func(s *storage.Store) error {
 		m, err := s.OpenState()
 		if err != nil {
@@ -225,9 +223,10 @@ func (r Reseed) catchUp(draft string, then func(*fsm.Machine) error) (left Survi
 	})
 }
 
-// seed creates the data of a new cluster of self in draft, with the state that load
+// seed creates the data of a new cluster of o.Self in draft, with the state that load
 // returns.
-func (r Reseed) seed(draft string, self Member, load func(*storage.Store) (*fsm.Machine, error)) (made NewCluster, err error) {
+func (r Reseed) seed(draft string, o Outline, load func(*storage.Store) (*fsm.Machine, error)) (made NewCluster, err error) {
+	self := o.Self
 	made = NewCluster{ID: randomHex(r.Rand, 16), NodeID: self.ID}
 	id := identity{
 		ClusterID: made.ID, NodeID: self.ID, Instance: randomHex(r.Rand, 16), Initialised: true, Members: []Member{self},
@@ -238,10 +237,12 @@ func (r Reseed) seed(draft string, self Member, load func(*storage.Store) (*fsm.
 		if err != nil {
 			return err
 		}
-		if err := r.fits(m); err != nil {
+		o.Ended = m.RemovedBy(fsm.TimeOf(r.Now))
+		if err := r.approve(m, o); err != nil {
 			return err
 		}
 		made.Former, made.Index, made.Time = m.ClusterID(), m.Index(), m.Now().Std()
+		m.SkipGenerations(fsm.TimeOf(time.Now())) // not r.Now, which may be far ahead
 		m.FenceRestore(fsm.TimeOf(r.Now), made.ID, r.NoHold == "")
 		id.RestoredFrom = m.RestoredFrom()
 		id.rise(m.Level(), r.Version)
@@ -263,7 +264,7 @@ func (r Reseed) fits(m *fsm.Machine) error {
 		return storage.Refusef("the data is at feature level %d, and onced %s knows only %d: take a later version", m.Level(), r.Version, fsm.Level)
 	case r.NoHold != "" && r.NoHold != m.ClusterID():
 		return storage.Refusef("--no-hold %s: the data is of another cluster. Keys of real payments would run twice, so name the right one", r.NoHold)
-	case r.Now.Add(clockSlack).Before(at):
+	case r.Now.Add(ClockSlack).Before(at):
 		return storage.Refusef("the clock of this machine says %s, and the data is of %s: set the clock first, or give a time with --not-before that is later than every decision of the former cluster",
 			r.Now.UTC().Format(time.RFC3339), at.Format(time.RFC3339))
 	}

@@ -104,7 +104,8 @@ func (w *witness) save() error {
 	return err
 }
 
-// openWitness reads what this node knew, and refuses its own data if that is older.
+// openWitness reads what this node knew, and refuses its own data if that is older,
+// or of a cluster that was replaced.
 func (n *Node) openWitness() error {
 	path := n.cfg.WitnessFile
 	if path == "" && n.cfg.DataDir != "" {
@@ -116,6 +117,9 @@ func (n *Node) openWitness() error {
 	}
 	n.witness, n.id.witness = w, w
 	self := n.id.get()
+	if err := checkSuccessor(self); err != nil {
+		return err
+	}
 	if had := w.index(self.NodeID, self.Instance); self.Initialised && self.Progress < had {
 		return storage.Refusef("%w", wentBack(self.NodeID, had, self.Progress))
 	}

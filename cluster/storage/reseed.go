@@ -60,7 +60,7 @@ func Replace(dir string, build func(draft string) error) error {
 // empty or missing again.
 func Fill(dir string, build func(draft string) error) (err error) {
 	_, missing := os.Lstat(dir)
-	if err := holdsNothing(dir); err != nil {
+	if err := HoldsNothing(dir); err != nil {
 		return err
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -71,7 +71,7 @@ func Fill(dir string, build func(draft string) error) (err error) {
 		return err
 	}
 	defer func() { _ = unlock() }()
-	if err := holdsNothing(dir); err != nil { // another process was faster
+	if err := HoldsNothing(dir); err != nil { // another process was faster
 		return err
 	}
 	if err = Replace(dir, build); err != nil {
@@ -83,7 +83,8 @@ func Fill(dir string, build func(draft string) error) (err error) {
 	return err
 }
 
-func holdsNothing(dir string) error {
+// HoldsNothing returns an error unless dir is empty or missing.
+func HoldsNothing(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return Refusef("data directory %s cannot be read: %w", dir, err)

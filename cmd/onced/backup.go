@@ -7,12 +7,11 @@ import (
 	"io"
 	"os"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
-	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/httpapi"
-	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/backup"
 )
 
@@ -32,47 +31,88 @@ response: keep it as you keep the data.`,
 }
 
 func (a *app) backupSaveCommand() *cobra.Command {
-	var client apiClient
+	var (
+		client      apiClient
+		compression string
+	)
 	cmd := &cobra.Command{
 		Use:   "save FILE|-",
 		Short: "Save the state of the cluster to a file",
 		Long: `Save the state of the cluster to a file, with everything that was acknowledged
 before. The file is read back and has its name only when it is whole. With - it
 goes to standard output, for programs that encrypt or upload it: exit code 0 says
-that all of it was whole.`,
+that all of it was whole. So it is with a pipe or a device. Links are followed.`,
 		Example: `  onced backup save payments.onced
   onced backup save - | age -r age1... >payments.onced.age`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			from, err := client.open(cmd.Context(), a, httpapi.BackupPath, httpapi.BackupTime)
+			if !cmd.Flag("compression").Changed && strings.HasSuffix(args[0], backup.Zstd.Suffix()) {
+				compression = string(backup.Zstd)
+			}
+			c, err := backup.ParseCompression(compression)
 			if err != nil {
-				return a.callError(err, called{verb: "backup"}, client.out)
+				return usagef("--compression %v", err)
 			}
-			defer from.Close()
-			var info *backup.Info
-			tell, left := a.stdout, "no file was written"
-			if args[0] == "-" {
-				tell, left = a.stderr, "what was written is no backup: throw it away"
-				info, err = backup.Read(io.TeeReader(from, a.stdout))
-			} else {
-				info, err = backup.Write(args[0], cmd.Context().Err, func(w io.Writer) error { _, err := io.Copy(w, from); return err })
-			}
-			if errors.Is(err, context.Canceled) {
-				return &exitError{exitInterrupted, "interrupted", left}
-			}
-			if err != nil {
-				return &exitError{exitInternal, "the backup is not whole: " + err.Error(), left}
-			}
-			if client.out.json && args[0] != "-" {
-				return a.printJSON(info)
-			}
-			_, err = fmt.Fprintf(tell, "saved: %v; read back and whole\n", info)
-			return err
+			return a.saveBackup(cmd.Context(), &client, args[0], c)
 		},
 	}
 	cmd.Flags().SortFlags = false
+	cmd.Flags().StringVar(&compression, "compression", string(backup.None), "none or zstd; a FILE that ends in .zst gets zstd")
 	client.addFlags(cmd)
 	return cmd
+}
+
+func (a *app) saveBackup(ctx context.Context, client *apiClient, name string, c backup.Compression) error {
+	left := "no file was written"
+	failed := func(what string, err error) error {
+		if errors.Is(err, context.Canceled) {
+			return &exitError{exitInterrupted, "interrupted", left}
+		}
+		return &exitError{exitInternal, what + ": " + err.Error(), left}
+	}
+	var stream io.Writer
+	tell := a.stdout
+	path, isStream, err := backup.Target(name)
+	switch {
+	case name == "-" || isStream && isStdout(path):
+		stream, tell = a.stdout, a.stderr
+	case err != nil:
+		return failed(name+" cannot be written", err)
+	case isStream:
+		f, err := backup.Open(ctx, path, os.O_WRONLY|os.O_TRUNC)
+		if err != nil {
+			return failed(name+" cannot be written", err)
+		}
+		defer f.Close()
+		stream = f
+	}
+	from, err := client.open(ctx, a, httpapi.BackupPath, httpapi.BackupTime)
+	if err != nil {
+		return a.callError(err, called{verb: "backup"}, client.out)
+	}
+	defer from.Close()
+	var info *backup.Info
+	if stream != nil {
+		left = "what was written is no backup: throw it away"
+		info, err = backup.Copy(stream, c, from)
+	} else {
+		info, err = backup.Write(path, c, ctx.Err, func(w io.Writer) error { _, err := io.Copy(w, from); return err })
+	}
+	if err != nil {
+		return failed("the backup is not whole", err)
+	}
+	if client.out.json && stream != a.stdout {
+		return a.printJSON(info)
+	}
+	_, err = fmt.Fprintf(tell, "saved: %v; read back and whole\n", info)
+	return err
+}
+
+// isStdout reports whether path is another name of standard output, as /dev/stdout is.
+func isStdout(path string) bool {
+	named, _ := os.Stat(path)
+	out, _ := os.Stdout.Stat()
+	return os.SameFile(named, out)
 }
 
 func (a *app) backupInspectCommand() *cobra.Command {
@@ -82,8 +122,8 @@ func (a *app) backupInspectCommand() *cobra.Command {
 		Short:   "Tell what is in a backup: its cluster, its time, its records by status",
 		Example: "  onced backup inspect payments.onced",
 		Args:    cobra.ExactArgs(1),
-		RunE: func(_ *cobra.Command, args []string) error {
-			info, err := a.readBackupArg(args[0])
+		RunE: func(cmd *cobra.Command, args []string) error {
+			info, err := a.readBackupArg(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}
@@ -91,19 +131,23 @@ func (a *app) backupInspectCommand() *cobra.Command {
 				return a.printJSON(info)
 			}
 			fmt.Fprintf(a.stdout, "cluster %s, feature level %d\n%v\n", info.ClusterID, info.Level, info)
-			lines := []string{"\nNAMESPACE\t" + strings.ToUpper(strings.Join(recordStatuses, "\t")) + "\tOLDEST UNCERTAIN"}
-			for _, ns := range info.Namespaces {
-				line := ns.Name
-				for _, status := range recordStatuses {
-					line += fmt.Sprintf("\t%d", ns.Records[status])
-				}
-				lines = append(lines, line+"\t"+orDash(ns.OldestUncertain))
-			}
-			return table(a.stdout, lines...)
+			return a.printBackupCounts(info)
 		},
 	}
 	out.addFlag(cmd)
 	return cmd
+}
+
+func (a *app) printBackupCounts(info *backup.Info) error {
+	lines := []string{"\nNAMESPACE\t" + strings.ToUpper(strings.Join(recordStatuses, "\t")) + "\tOLDEST UNCERTAIN"}
+	for _, ns := range info.Namespaces {
+		line := ns.Name
+		for _, status := range recordStatuses {
+			line += fmt.Sprintf("\t%d", ns.Records[status])
+		}
+		lines = append(lines, line+"\t"+orDash(ns.OldestUncertain))
+	}
+	return table(a.stdout, lines...)
 }
 
 func (a *app) backupVerifyCommand() *cobra.Command {
@@ -113,9 +157,9 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 		Example: `  onced backup verify backups/*.onced
   age -d -i key.txt payments.onced.age | onced backup verify -`,
 		Args: cobra.MinimumNArgs(1),
-		RunE: func(_ *cobra.Command, args []string) (err error) {
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			for _, file := range args {
-				info, bad := a.readBackupArg(file)
+				info, bad := a.readBackupArg(cmd.Context(), file)
 				if bad != nil {
 					err = bad
 					if len(args) > 1 {
@@ -132,57 +176,43 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 	}
 }
 
-// readBackupArg reads the backup that an argument names; - is standard input.
-func (a *app) readBackupArg(file string) (info *backup.Info, err error) {
-	if file == "-" {
-		info, err = backup.Read(a.stdin)
-	} else {
-		info, err = backup.ReadFile(file)
+// openBackupArg opens the file that an argument names; - is standard input.
+func (a *app) openBackupArg(ctx context.Context, name string) (io.ReadCloser, error) {
+	if name == "-" {
+		return io.NopCloser(a.stdin), nil
 	}
-	if errors.Is(err, os.ErrNotExist) {
+	f, err := backup.Open(ctx, name, os.O_RDONLY)
+	switch {
+	case errors.Is(err, context.Canceled):
+		return nil, &exitError{exitInterrupted, "interrupted", ""}
+	case errors.Is(err, os.ErrNotExist):
 		return nil, &exitError{exitNotFound, err.Error(), ""}
+	case err != nil:
+		return nil, &exitError{exitInternal, err.Error(), ""}
 	}
+	return f, nil
+}
+
+// readBackupArg reads the backup that an argument names.
+func (a *app) readBackupArg(ctx context.Context, name string) (*backup.Info, error) {
+	f, err := a.openBackupArg(ctx, name)
 	if err != nil {
-		return nil, &backup.DamagedError{Name: file, Err: err}
+		return nil, err
+	}
+	defer f.Close()
+	info, err := backup.Read(f)
+	if err != nil {
+		return nil, unreadBackup(name, err)
 	}
 	return info, nil
 }
 
-func (a *app) backupRestoreCommand() *cobra.Command {
-	var flags reseedFlags
-	cmd := &cobra.Command{
-		Use:   "restore FILE",
-		Short: "Make a new cluster of one node from a backup",
-		Long: `Make a new cluster of one node from a backup, in an empty data directory. The
-others join it with empty ones. No node of the former cluster may run any more.
-
-What was decided since the backup is forgotten, so every namespace is held:
-outcomes are replayed, and keys that are not known are run by nobody until you
-have said which ones ran since. It prints how to go on.`,
-		Example: `  onced backup restore payments.onced --config n1/onced.toml
-  onced backup restore payments.onced --data-dir ./n1-data --node-id n1`,
-		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			c, r, err := flags.reseed(a, cmd)
-			if err != nil {
-				return err
-			}
-			from, err := os.Open(args[0])
-			if err != nil {
-				return &exitError{exitNotFound, err.Error(), ""}
-			}
-			defer from.Close()
-			made, err := r.FromBackup(cluster.Member{ID: c.NodeID, Address: c.PeerAdvertise}, from)
-			if err != nil {
-				return unchanged(err)
-			}
-			fmt.Fprintf(a.stdout, "restored as a new cluster of one (%s): index %d, log time %s. Everything decided since is forgotten.\n",
-				made.NodeID, made.Index, idem.Timestamp(made.Time))
-			return a.nextSteps(cmd, flags.config, c, made)
-		},
+// unreadBackup advises an older backup only if this one may be damaged.
+func unreadBackup(name string, err error) error {
+	if _, wrapped := errors.AsType[*backup.WrappedError](err); wrapped || errors.Is(err, syscall.EISDIR) {
+		return &exitError{exitInternal, name + ": " + err.Error(), ""}
 	}
-	flags.add(cmd, "data-dir", "node-id", "peer-advertise")
-	return cmd
+	return &backup.DamagedError{Name: name, Err: err}
 }
 
 func (a *app) backupDiffCommand() *cobra.Command {
@@ -196,13 +226,13 @@ run since the backup, as far as that node has heard.`,
 		Example: `  onced backup diff monday.onced tuesday.onced
   onced backup diff payments.onced /var/lib/onced -o json`,
 		Args: cobra.ExactArgs(2),
-		RunE: func(_ *cobra.Command, args []string) error {
-			before, err := openBackup(args[0])
+		RunE: func(cmd *cobra.Command, args []string) error {
+			before, err := a.openBackup(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}
 			defer before.Close()
-			after, err := openBackup(args[1])
+			after, err := a.openBackup(cmd.Context(), args[1])
 			if err != nil {
 				return err
 			}
@@ -230,13 +260,21 @@ run since the backup, as far as that node has heard.`,
 
 // openBackup opens a backup file. If path is the data directory of a stopped node, it
 // makes a backup of that and returns it as a stream.
-func openBackup(path string) (io.ReadCloser, error) {
+func (a *app) openBackup(ctx context.Context, path string) (io.ReadCloser, error) {
 	if at, err := os.Stat(path); err != nil || !at.IsDir() {
-		f, err := os.Open(path)
+		f, err := a.openBackupArg(ctx, path)
 		if err != nil {
-			return nil, &exitError{exitNotFound, err.Error(), ""}
+			return nil, err
 		}
-		return f, nil
+		plain, err := backup.Unpack(f)
+		if err != nil {
+			_ = f.Close()
+			return nil, unreadBackup(path, err)
+		}
+		return struct {
+			io.Reader
+			io.Closer
+		}{plain, f}, nil
 	}
 	r, w := io.Pipe()
 	go func() {

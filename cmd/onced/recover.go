@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -52,12 +53,13 @@ onced backup restore.`,
 				}
 				return a.showSurvivor(cmd, left)
 			}
-			made, err := r.FromSurvivor(strings.Split(gone, ","))
+			made, err := r.FromSurvivor(cmdline.List(gone))
 			if err != nil {
 				return unchanged(err)
 			}
 			fmt.Fprintf(a.stdout, "recovered as a new cluster of one (%s): index %d, log time %s. What only %s had is forgotten.\n",
 				made.NodeID, made.Index, idem.Timestamp(made.Time), strings.ReplaceAll(gone, ",", " and "))
+			a.printOutline(&flags.look)
 			return a.nextSteps(cmd, flags.config, c, made)
 		},
 	}
@@ -74,11 +76,18 @@ func (a *app) showSurvivor(cmd *cobra.Command, left cluster.Survivor) error {
 			others = append(others, m.ID)
 		}
 	}
+	again := strings.Replace(serverCommand(cmd, cmd.Flag("config").Value.String()), "onced server", "onced recover", 1)
+	if left.Successor != "" {
+		fmt.Fprintf(a.stdout, "Cluster %s has taken the place of this one. Recover only if that was a mistake, and stop it for good first.\n", left.Successor)
+		if len(others) == 0 {
+			_, err := fmt.Fprintf(a.stdout, "Then: %s --gone none\n", again)
+			return err
+		}
+	}
 	if len(others) == 0 {
 		_, err := fmt.Fprintf(a.stdout, "%s is alone in cluster %s and needs nobody else: start it\n", left.NodeID, left.ClusterID)
 		return err
 	}
-	again := strings.Replace(serverCommand(cmd, cmd.Flag("config").Value.String()), "onced server", "onced recover", 1)
 	_, err := fmt.Fprintf(a.stdout, `%s of cluster %s: term %d, last entry %d, log time %s; members %s
 Nothing was changed. Do the same with every other disk that is left, and recover the one with the highest term, then the
 highest last entry.
@@ -94,7 +103,10 @@ func reseed(dataDir string) cluster.Reseed {
 }
 
 // reseedFlags are the flags of restore and recover that are not settings of the node.
-type reseedFlags struct{ config, notBefore, noHold string }
+type reseedFlags struct {
+	config, notBefore, noHold string
+	look                      server.Look
+}
 
 // add adds these flags and the settings of server to cmd, so that the same file,
 // environment and flags start the node afterwards. The help lists only the settings in
@@ -106,6 +118,8 @@ func (f *reseedFlags) add(cmd *cobra.Command, shown ...string) {
 	}
 	addConfigFlag(cmd, &f.config)
 	cmd.Flags().StringVar(&f.notBefore, "not-before", "", "a TIME that the former cluster did not get past, as in 2026-12-17T13:00:00Z (default: what the clock says)")
+	cmd.Flags().BoolVar(&f.look.FarAhead, "far-ahead", false, "accept a --not-before that is more than a day ahead of the clock")
+	cmd.Flags().BoolVar(&f.look.IgnoreRunning, "ignore-running", false, "go on although the former cluster, or one made from it, still runs")
 	cmd.Flags().StringVar(&f.noHold, "no-hold", "", "for test data alone: let keys run again; give the id of the former cluster")
 }
 
@@ -119,7 +133,10 @@ func (f *reseedFlags) reseed(a *app, cmd *cobra.Command) (c server.Config, r clu
 		return c, r, err
 	}
 	r = reseed(c.DataDir)
-	r.NoHold = f.noHold
+	a.addSources(&c, cmd, f.config)
+	f.look.Context, f.look.Config, f.look.Clock = cmd.Context(), c, r.Now
+	f.look.Warn = func(s string) { fmt.Fprintln(a.stderr, "warning:", s) }
+	r.NoHold, r.Approver = f.noHold, &f.look
 	if f.notBefore != "" {
 		at, err := time.Parse(time.RFC3339, f.notBefore)
 		if err != nil {
@@ -135,6 +152,12 @@ func (f *reseedFlags) reseed(a *app, cmd *cobra.Command) (c server.Config, r clu
 // unchanged returns the error of a restore or a recovery that was refused or has
 // failed.
 func unchanged(err error) error {
+	if e, ok := errors.AsType[*server.ConfigError](err); ok {
+		return &exitError{exitRefused, e.Message, "nothing was changed; " + e.Hint}
+	}
+	if errors.Is(err, context.Canceled) {
+		return &exitError{exitInterrupted, "interrupted", "nothing was changed"}
+	}
 	code := exitInternal
 	if halt, ok := errors.AsType[*cluster.HaltError](err); ok {
 		code = halt.ExitCode

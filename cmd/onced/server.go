@@ -1,12 +1,15 @@
 package main
 
 import (
+	"cmp"
 	"io"
 	"log/slog"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/onced/onced/internal/cmdline"
 	"github.com/onced/onced/internal/server"
 )
 
@@ -51,6 +54,7 @@ entry, a diverged state), 71 the disk does not answer, 78 refused to start.`,
 			for _, w := range warnings {
 				logger.Warn(w)
 			}
+			a.addSources(&c, cmd, configFile)
 			c.Wall, c.PortPatience = wallClock(), a.portPatience
 			server.TuneProcess(cmd.Context())
 			if err = server.Run(cmd.Context(), c, a.stdout, logger); err != nil && asExit(err) == nil {
@@ -62,6 +66,20 @@ entry, a diverged state), 71 the disk does not answer, 78 refused to start.`,
 	addSettingFlags(cmd, serverSettings)
 	addConfigFlag(cmd, &configFile)
 	return cmd
+}
+
+// addSources tells c where its settings came from.
+func (a *app) addSources(c *server.Config, cmd *cobra.Command, configFile string) {
+	configFile = cmp.Or(configFile, a.getenv("ONCED_CONFIG"))
+	for _, environ := range [][]string{nil, a.environ} {
+		if values, _, err := loadSettings(&cobra.Command{}, serverSettings, configFile, environ); err == nil {
+			c.Overridden = append(c.Overridden, values)
+		}
+	}
+	c.Flags = strings.TrimPrefix(serverCommand(cmd, configFile), "onced server")
+	if !cmd.Flag("data-dir").Changed && a.getenv(envName("data-dir")) != "" { // a shell lacks a service's environment
+		c.Flags += " --data-dir " + cmdline.Quote(c.DataDir)
+	}
 }
 
 func newLogger(w io.Writer, level slog.Leveler, asJSON bool) *slog.Logger {

@@ -32,6 +32,8 @@ type Namespace struct {
 	Name            string           `json:"name"`
 	Records         map[string]int64 `json:"records"`
 	OldestUncertain string           `json:"oldestUncertain,omitzero"`
+
+	oldest fsm.Time
 }
 
 // String returns a summary in one line.
@@ -54,16 +56,19 @@ func sizeText(n int64) string {
 }
 
 // Read reads a backup to its end. It returns an error unless all of it is as it
-// was written.
+// was written. It may be compressed.
 func Read(r io.Reader) (*Info, error) {
 	var size countedBytes
-	s, err := fsm.NewSnapshotReader(io.TeeReader(r, &size))
+	r, err := Unpack(io.TeeReader(r, &size))
+	if err != nil {
+		return nil, err
+	}
+	s, err := fsm.NewSnapshotReader(r)
 	if err != nil {
 		return nil, err
 	}
 	m := s.Machine()
 	info := &Info{ClusterID: m.ClusterID(), Index: m.Index(), Time: idem.Timestamp(m.Now().Std()), Level: m.Level()}
-	var oldest fsm.Time
 	for {
 		r, err := s.Next()
 		if errors.Is(err, io.EOF) {
@@ -73,18 +78,21 @@ func Read(r io.Reader) (*Info, error) {
 		if err != nil {
 			return nil, err
 		}
-		info.Records++
-		n := len(info.Namespaces)
-		if n == 0 || info.Namespaces[n-1].Name != r.Namespace {
-			info.Namespaces = append(info.Namespaces, &Namespace{Name: r.Namespace, Records: map[string]int64{}})
-			oldest, n = 0, n+1
-		}
-		ns := info.Namespaces[n-1]
-		status, _, _ := m.ViewStatus(r, m.Moment())
-		ns.Records[status]++
-		if since := r.UncertainSince(); status == "uncertain" && (oldest == 0 || since < oldest) {
-			oldest, ns.OldestUncertain = since, idem.Timestamp(since.Std())
-		}
+		info.Count(m, r)
+	}
+}
+
+// Count adds a record of m. Records must come in the order of their namespaces.
+func (i *Info) Count(m *fsm.Machine, r *fsm.Record) {
+	i.Records++
+	if n := len(i.Namespaces); n == 0 || i.Namespaces[n-1].Name != r.Namespace {
+		i.Namespaces = append(i.Namespaces, &Namespace{Name: r.Namespace, Records: map[string]int64{}})
+	}
+	ns := i.Namespaces[len(i.Namespaces)-1]
+	status, _, _ := m.ViewStatus(r, m.Moment())
+	ns.Records[status]++
+	if since := r.UncertainSince(); status == "uncertain" && (ns.oldest == 0 || since < ns.oldest) {
+		ns.oldest, ns.OldestUncertain = since, idem.Timestamp(since.Std())
 	}
 }
 
@@ -99,14 +107,14 @@ func (c *countedBytes) Write(b []byte) (int, error) {
 // if the backup is intact does the file get its name, and replace any file that had it.
 // pause is called before each read and write, and stops the backup by returning an
 // error.
-func Write(path string, pause func() error, fill func(io.Writer) error) (*Info, error) {
+func Write(path string, c Compression, pause func() error, fill func(io.Writer) error) (*Info, error) {
 	part, err := renameio.NewPendingFile(path, renameio.WithTempDir(filepath.Dir(path)), renameio.WithStaticPermissions(0o600))
 	if err != nil {
 		return nil, err
 	}
 	defer part.Cleanup()
 	slow := &paused{file: part.File, pause: pause}
-	if err := fill(slow); err != nil {
+	if err := c.pack(slow, fill); err != nil {
 		return nil, err
 	}
 	if err := part.Sync(); err != nil {

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -22,15 +23,14 @@ import (
 	"github.com/onced/onced/fsm"
 )
 
-// leaveFree is how many bytes backups leave free on their disk. The node's data may be
-// on the same disk, and a node whose disk is full confirms no writes.
-const leaveFree = 256 << 20
-
 // Plan says where backups go, how often one is written, and how many are kept.
 type Plan struct {
 	Dir   string
 	Every time.Duration
 	Keep  int
+
+	Compression Compression
+	DataDir     string // of the node; on its disk, old backups give way
 }
 
 // Node is what a schedule needs of a node.
@@ -42,10 +42,16 @@ type Node interface {
 // Schedule regularly writes a backup into a directory of this node.
 type Schedule struct {
 	Plan
-	node Node
-	log  *slog.Logger
-	last prometheus.Gauge // log time of the newest backup
-	size prometheus.Gauge
+	node  Node
+	log   *slog.Logger
+	last  prometheus.Gauge // log time of the newest backup
+	size  prometheus.Gauge
+	early prometheus.Counter
+
+	removing sync.Mutex      // guards checked, and the removal of files
+	checked  map[string]bool // whether the files that were read are whole
+
+	space func(dir string) (storage.Space, error)
 
 	through func(io.Writer) io.Writer // set by tests, to damage what is written; may be nil
 }
@@ -53,7 +59,10 @@ type Schedule struct {
 // NewSchedule returns a schedule, and registers its metrics.
 func NewSchedule(p Plan, node Node, metrics prometheus.Registerer, log *slog.Logger) *Schedule {
 	s := &Schedule{
-		Plan: p, node: node, log: log,
+		Plan: p, node: node, log: log, space: storage.SpaceOf, checked: map[string]bool{},
+		early: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "onced_backups_removed_early_total", Help: "Backups that this node removed before their turn, because the disk of its data ran short.",
+		}),
 		last: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "onced_backup_last_success_seconds", Help: "Log time of this node's newest whole backup, in seconds since 1970; 0: there is none.",
 		}),
@@ -61,39 +70,56 @@ func NewSchedule(p Plan, node Node, metrics prometheus.Registerer, log *slog.Log
 			Name: "onced_backup_bytes", Help: "Size of this node's newest whole backup.",
 		}),
 	}
-	metrics.MustRegister(s.last, s.size)
+	metrics.MustRegister(s.last, s.size, s.early)
 	return s
 }
 
-// scheduledBackup is a backup file that a node wrote by itself. Such files are
-// recognised by their names.
-type scheduledBackup struct {
-	name  string
-	at    time.Time
-	index uint64
+// Scheduled is a backup file that a node wrote by itself. Such files are recognised by
+// their names.
+type Scheduled struct {
+	Path, ClusterID string
+	At              time.Time
+	Index           uint64
+
+	suffix string // after .onced
 }
 
-var backupName = regexp.MustCompile(`^([0-9a-f]+)-(\d{8}T\d{6}Z)-(\d+)\.onced$`)
+var backupName = regexp.MustCompile(`^([0-9a-f]+)-(\d{8}T\d{6}Z)-(\d+)\.onced(\..+)?$`)
 
-// there returns the backups of a cluster in the directory, newest first.
-func (s *Schedule) there(clusterID string) (found []scheduledBackup, err error) {
-	entries, err := os.ReadDir(s.Dir)
+// List returns the scheduled backups in a directory, the highest index first.
+func List(dir string) (found []Scheduled, err error) {
+	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
 	for _, e := range entries {
 		m := backupName.FindStringSubmatch(e.Name())
-		if m == nil || m[1] != clusterID {
+		if m == nil {
 			continue
 		}
 		at, bad := time.Parse(backupTimeFormat, m[2])
 		index, worse := strconv.ParseUint(m[3], 10, 64)
 		if bad == nil && worse == nil {
-			found = append(found, scheduledBackup{e.Name(), at, index})
+			found = append(found, Scheduled{filepath.Join(dir, e.Name()), m[1], at, index, m[4]})
 		}
 	}
-	slices.SortFunc(found, func(a, b scheduledBackup) int { return cmp.Compare(b.index, a.index) })
+	slices.SortStableFunc(found, func(a, b Scheduled) int { return cmp.Compare(b.Index, a.Index) })
 	return found, err
+}
+
+// there returns the backups of a cluster that this schedule may remove, newest first. A
+// file with a suffix that it does not write is somebody else's copy.
+func (s *Schedule) there(clusterID string) ([]Scheduled, error) {
+	found, err := List(s.Dir)
+	return slices.DeleteFunc(found, func(b Scheduled) bool {
+		return b.ClusterID != clusterID || b.suffix != "" && b.suffix != s.Compression.Suffix()
+	}), err
+}
+
+func (s *Schedule) clusterID() string {
+	view := s.node.View()
+	defer view.Release()
+	return view.ClusterID()
 }
 
 const backupTimeFormat = "20060102T150405Z"
@@ -125,18 +151,15 @@ func (s *Schedule) Run(ctx context.Context) {
 // newest returns the time of the newest backup of this cluster, or the zero time if
 // there is none. It also sets the metrics.
 func (s *Schedule) newest() time.Time {
-	view := s.node.View()
-	id := view.ClusterID()
-	view.Release()
-	found, err := s.there(id)
+	found, err := s.there(s.clusterID())
 	if err != nil || len(found) == 0 {
 		return time.Time{}
 	}
-	s.last.Set(float64(found[0].at.Unix()))
-	if info, err := os.Stat(filepath.Join(s.Dir, found[0].name)); err == nil {
+	s.last.Set(float64(found[0].At.Unix()))
+	if info, err := os.Stat(found[0].Path); err == nil {
 		s.size.Set(float64(info.Size()))
 	}
-	return found[0].at
+	return found[0].At
 }
 
 // save writes a backup that includes everything acknowledged before, and then removes
@@ -150,9 +173,9 @@ func (s *Schedule) save(ctx context.Context) (file string, err error) {
 	}
 	view := s.node.View()
 	defer view.Release()
-	file = filepath.Join(s.Dir, view.BackupName())
+	file = filepath.Join(s.Dir, view.BackupName()+s.Compression.Suffix())
 	s.removeParts(view.ClusterID())
-	info, err := Write(file, s.pause(ctx), func(w io.Writer) error {
+	info, err := Write(file, s.Compression, s.pause(ctx), func(w io.Writer) error {
 		if s.through != nil {
 			w = s.through(w)
 		}
@@ -164,16 +187,19 @@ func (s *Schedule) save(ctx context.Context) (file string, err error) {
 	}
 	s.last.Set(float64(view.Moment().Time.Std().Unix()))
 	s.size.Set(float64(info.Bytes))
-	return file, s.removeOld(view)
+	return file, s.removeOld(view.ClusterID(), file)
 }
 
 // removeOld removes the oldest scheduled backups of this cluster, so that s.Keep are
 // left. It never removes newest.
-func (s *Schedule) removeOld(newest *fsm.View) error {
-	found, err := s.there(newest.ClusterID())
+func (s *Schedule) removeOld(clusterID, newest string) error {
+	s.removing.Lock()
+	defer s.removing.Unlock()
+	s.checked = map[string]bool{newest: true}
+	found, err := s.there(clusterID)
 	for _, old := range found[min(s.Keep, len(found)):] {
-		if old.name != newest.BackupName() {
-			err = errors.Join(err, os.Remove(filepath.Join(s.Dir, old.name)))
+		if old.Path != newest {
+			err = errors.Join(err, os.Remove(old.Path))
 		}
 	}
 	return err
@@ -195,8 +221,8 @@ func (s *Schedule) removeParts(clusterID string) {
 func (s *Schedule) pause(ctx context.Context) func() error {
 	began := time.Now()
 	return func() error {
-		if free, err := storage.FreeBytes(s.Dir); err == nil && free < leaveFree {
-			return fmt.Errorf("the disk of %s has less than %d MB left: make room there, or keep fewer with --backup-keep", s.Dir, leaveFree>>20)
+		if err := s.roomToWrite(); err != nil {
+			return err
 		}
 		t := time.NewTimer(3 * time.Since(began))
 		defer t.Stop()

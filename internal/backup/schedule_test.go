@@ -41,7 +41,7 @@ func (n *machineNode) pass() {
 func testSchedule(t *testing.T) (*Schedule, *machineNode) {
 	n := &machineNode{Machine: fsm.New(fsm.NewMemory())}
 	n.pass()
-	return NewSchedule(Plan{filepath.Join(t.TempDir(), "backups"), time.Hour, 3}, n, prometheus.NewRegistry(), slog.New(slog.DiscardHandler)), n
+	return NewSchedule(Plan{Dir: filepath.Join(t.TempDir(), "backups"), Every: time.Hour, Keep: 3}, n, prometheus.NewRegistry(), slog.New(slog.DiscardHandler)), n
 }
 
 func names(t *testing.T, dir string) (names []string) {

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"net"
@@ -28,6 +29,7 @@ type Config struct {
 	PeerAdvertise     string // host:port
 	Members           []cluster.Member
 	joinToken         string // "": the node is one of the first of its cluster
+	newCluster        bool   // an empty start is meant
 	witnessFile       string
 	tlsDir            string // "": no TLS
 	httpPlaintext     bool   // callers without TLS are served too
@@ -43,7 +45,9 @@ type Config struct {
 
 	// These are not settings: the caller of Run adds them.
 	Wall         func() time.Time
-	PortPatience time.Duration // how long to wait for a port that is in use
+	PortPatience time.Duration       // how long to wait for a port that is in use
+	Overridden   []map[string]string // the settings of the file alone, and with the environment
+	Flags        string              // give another command these settings; begins with a space
 }
 
 // ConfigError says why a node refuses its settings, and names the flag to change.
@@ -105,6 +109,9 @@ func ParseConfig(values map[string]string) (Config, error) {
 		if c.firstToken, err = httpapi.ParseSecretHash(hash); err != nil {
 			return c, refusef("--bootstrap-token-hash %v, as of: printf %%s \"$ONCED_TOKEN\" | sha256sum", err)
 		}
+	}
+	if c.newCluster, err = strconv.ParseBool(cmp.Or(values["new-cluster"], "false")); err != nil {
+		return c, refusef("--new-cluster %s: use true or false", strconv.Quote(values["new-cluster"]))
 	}
 	insecure, err := strconv.ParseBool(values["insecure"])
 	if err != nil {
@@ -239,7 +246,10 @@ func checkAddress(address string) error {
 
 // setBackups parses and checks the settings of scheduled backups.
 func (c *Config) setBackups(values map[string]string) (err error) {
-	c.backups.Dir = values["backup-dir"]
+	c.backups.Dir, c.backups.DataDir = values["backup-dir"], c.DataDir
+	if c.backups.Compression, err = backup.ParseCompression(cmp.Or(values["backup-compression"], string(backup.None))); err != nil {
+		return refusef("--backup-compression %v", err)
+	}
 	if c.backups.Every, err = time.ParseDuration(values["backup-every"]); err != nil || c.backups.Every < time.Second {
 		return refusef("--backup-every %s: use a duration of 1s or more, as in 1h", strconv.Quote(values["backup-every"]))
 	}

@@ -23,6 +23,9 @@ func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) erro
 	if err != nil {
 		return err
 	}
+	if err := c.lookBeforeStart(ctx, certificates, logger); err != nil {
+		return err
+	}
 	// If the HTTP port is busy, the command fails here, before anything is opened. The
 	// port is bound for good once the node is open.
 	say := func(s string) { fmt.Fprintln(out, s) }
@@ -76,6 +79,7 @@ func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) erro
 	var backups *backup.Schedule
 	if c.backups.Dir != "" {
 		backups = backup.NewSchedule(c.backups, i.node, i.metrics, logger)
+		go backups.GiveWay(watch) // also while the node is not ready, as with a full disk
 	}
 	go func() {
 		status, err := i.UntilReady(watch, func(why string) { fmt.Fprintf(out, "not ready yet: %s\n", why) })

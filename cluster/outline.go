@@ -1,0 +1,89 @@
+package cluster
+
+import (
+	"errors"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/onced/onced/cluster/storage"
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
+)
+
+// Outline describes what a Reseed is about to do.
+type Outline struct {
+	Self     Member
+	FromDisk bool // a recovery, and no restore
+
+	// Of the former cluster, as far as the data knows it.
+	ClusterID   string
+	Ancestors   []string
+	Members     []Member
+	Index       uint64
+	Time        time.Time
+	Credentials []string // their names
+
+	Continues time.Time // log time of the new cluster
+	Ended     int64     // records whose retention ends between Time and Continues
+}
+
+// Approver can refuse a Reseed before anything is changed.
+type Approver interface{ Approve(Outline) error }
+
+// approve returns an error if a new cluster must not start with m. o has what m does not
+// know.
+func (r Reseed) approve(m *fsm.Machine, o Outline) error {
+	if err := r.fits(m); err != nil || r.Approver == nil {
+		return err
+	}
+	o.ClusterID, o.Ancestors, o.Index = m.ClusterID(), strings.Fields(m.RestoredFrom()), m.Index()
+	o.Time, o.Continues = m.Now().Std(), max(m.Now(), fsm.TimeOf(r.Now)).Std()
+	for _, n := range m.Nodes() {
+		if !o.FromDisk && n.Wish != fsmpb.NodeWish_NODE_WISH_OUT && n.Node.PeerAddress != "" {
+			o.Members = append(o.Members, Member{n.Node.Id, n.Node.PeerAddress, n.Wish == fsmpb.NodeWish_NODE_WISH_LEARNER})
+		}
+	}
+	for _, c := range m.Credentials().List() {
+		o.Credentials = append(o.Credentials, c.Name)
+	}
+	return r.Approver.Approve(o)
+}
+
+// Rehearse makes the checks of FromBackup, and writes nothing. It calls each for every
+// record; ended means that its retention ends before the new cluster begins.
+func (r Reseed) Rehearse(self Member, backup io.Reader, each func(m *fsm.Machine, record *fsm.Record, ended bool)) error {
+	if err := storage.HoldsNothing(r.DataDir); err != nil {
+		return err
+	}
+	s, err := fsm.NewSnapshotReader(backup)
+	if err != nil {
+		return unreadable(err)
+	}
+	m, o := s.Machine(), Outline{Self: self}
+	for {
+		record, err := s.Next()
+		if errors.Is(err, io.EOF) {
+			return r.approve(m, o)
+		}
+		if err != nil {
+			return unreadable(err)
+		}
+		ended := m.Now() < record.RetainedUntil && record.RetainedUntil <= fsm.TimeOf(r.Now)
+		if ended {
+			o.Ended++
+		}
+		each(m, record, ended)
+	}
+}
+
+// unreadable says what to do about an error from reading a backup.
+func unreadable(err error) error {
+	switch {
+	case errors.Is(err, fsm.ErrUnknownFormat):
+		return storage.Refusef("the backup was made by a later version of onced, restore it with that one: %w", err)
+	case errors.Is(err, fsm.ErrDamaged):
+		return storage.Refusef("the backup is damaged, take another: %w", err)
+	}
+	return err
+}

@@ -1,0 +1,85 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/onced/onced/cluster/storage"
+	"github.com/onced/onced/internal/pki"
+)
+
+// Standing says to which cluster a node or a data directory belongs.
+type Standing struct {
+	NodeID    string
+	ClusterID string
+	Started   bool     // it is past its first start
+	Members   []Member // as far as it knows
+	Ancestors []string // the clusters that this one was restored or recovered from, newest first
+	Refused   string   // why a node answers but tells nothing; then only NodeID is set
+}
+
+// StandingOf reads the standing of a data directory. That of an empty one is zero.
+func StandingOf(dataDir string) (Standing, error) {
+	id, err := readIdentity(filepath.Join(dataDir, identityFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	return Standing{NodeID: id.NodeID, ClusterID: id.ClusterID, Started: id.Initialised, Members: id.Members, Ancestors: strings.Fields(id.RestoredFrom)}, err
+}
+
+// Survey returns the standing of the nodes that answer, sorted by id. asker is the node
+// that the certificates name; they may be nil.
+//
+// Its hello names no disk and no cluster. So every version refuses it, says who it is,
+// and changes nothing.
+func Survey(ctx context.Context, asker string, certificates *pki.Source, nodes []Member) []Standing {
+	n := &network{
+		cfg: Config{TLS: certificates, PlaintextToo: true, Wall: time.Now}, ctx: ctx,
+		id: &identityStore{current: identity{NodeID: asker}}, conns: map[*trackedConn]struct{}{},
+	}
+	found := make([]Standing, len(nodes))
+	var asked sync.WaitGroup
+	for i, m := range nodes {
+		asked.Go(func() {
+			switch r, err := n.handshake(ctx, m.Address); {
+			case err != nil:
+			case r.NodeId == "":
+				found[i] = Standing{NodeID: m.ID, Refused: r.Refused}
+			default:
+				found[i] = Standing{NodeID: r.NodeId, ClusterID: r.ClusterId, Started: r.Initialised, Members: members(r.Members), Ancestors: strings.Fields(r.RestoredFrom)}
+			}
+		})
+	}
+	asked.Wait()
+	found = slices.DeleteFunc(found, func(s Standing) bool { return s.NodeID == "" })
+	slices.SortFunc(found, func(a, b Standing) int { return strings.Compare(a.NodeID+" "+a.ClusterID, b.NodeID+" "+b.ClusterID) })
+	return slices.CompactFunc(found, func(a, b Standing) bool { return a.NodeID == b.NodeID && a.ClusterID == b.ClusterID })
+}
+
+// heedSuccessor stops this node if the other one's cluster was made from its own. It
+// writes that down first: at the next start the other node may be away.
+func (n *network) heedSuccessor(other speaker) {
+	why := superseded(n.id.get(), other)
+	if why == "" {
+		return
+	}
+	if err := n.id.update(func(id *identity) { id.Successor = other.GetClusterId() }); err != nil {
+		why += ". Its next start will not remember this: " + err.Error()
+	}
+	n.heed(why)
+}
+
+// checkSuccessor refuses data whose cluster was replaced.
+func checkSuccessor(id identity) error {
+	if id.Successor == "" {
+		return nil
+	}
+	return storage.Refusef("cluster %s was restored or recovered from that of this node, %s: both would run the same keys. To have %s in the new cluster: empty its data directory, and add it there with onced node add. If the new cluster was a mistake, stop it for good, and run onced recover on this data",
+		id.Successor, id.ClusterID, id.NodeID)
+}

@@ -1,0 +1,79 @@
+package backup
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/onced/onced/cluster/storage"
+)
+
+// smallDisk has 1,000 MiB, of which each file takes 100 and the data the given number.
+func smallDisk(t *testing.T, s *Schedule, data *int) {
+	s.DataDir = t.TempDir()
+	s.space = func(dir string) (storage.Space, error) {
+		return storage.Space{Total: 1000 << 20, Free: uint64(max(0, 1000-*data-100*len(names(t, dir)))) << 20}, nil
+	}
+}
+
+func saveSome(t *testing.T, s *Schedule, n *machineNode, count int) (made []string) {
+	t.Helper()
+	for range count {
+		n.pass()
+		file, err := s.save(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		made = append(made, filepath.Base(file))
+	}
+	return made
+}
+
+func TestBackupsGiveWayToTheData(t *testing.T) {
+	t.Parallel()
+	for _, c := range []Compression{None, Zstd} {
+		s, n := testSchedule(t)
+		s.Keep, s.Compression = 48, c
+		data := 300
+		smallDisk(t, s, &data)
+		made := saveSome(t, s, n, 6)
+		want := func(when string, files ...string) {
+			t.Helper()
+			if got := names(t, s.Dir); !slices.Equal(got, files) {
+				t.Fatalf("%s, %s: %v, want %v", c, when, got, files)
+			}
+		}
+		want("new ones push out the oldest", made[2:]...)
+		data = 400
+		s.makeRoom()
+		want("the data has grown", made[3:]...)
+
+		const foreign = "bad0-20261101T000000Z-1.onced"
+		for _, name := range []string{foreign, made[5]} {
+			if err := os.WriteFile(filepath.Join(s.Dir, name), []byte("damaged"), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		clear(s.checked) // as after a restart
+		data = 1000
+		n.pass()
+		if _, err := s.save(t.Context()); err == nil {
+			t.Error("a backup was written to a full disk")
+		}
+		want("the newest whole one stays", foreign, made[4], made[5])
+	}
+}
+
+func TestBackupsOnAnotherDiskStay(t *testing.T) {
+	t.Parallel()
+	s, n := testSchedule(t)
+	data := 0
+	smallDisk(t, s, &data)
+	made := saveSome(t, s, n, 3)
+	data, s.DataDir = 1000, "/dev"
+	s.makeRoom()
+	if got := names(t, s.Dir); !slices.Equal(got, made) {
+		t.Errorf("%v are left of %v", got, made)
+	}
+}

@@ -1,0 +1,159 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/cmdline"
+	"github.com/onced/onced/internal/netaddr"
+)
+
+// Look is the cluster.Approver of restore and recover. It looks at the clock, at nodes
+// that still run, and at newer data. Its refusals are *ConfigError.
+type Look struct {
+	Context context.Context
+	Config  Config
+	Clock   time.Time // of this machine
+	Warn    func(string)
+
+	FarAhead      bool // log time may begin more than a day ahead of the clock
+	IgnoreRunning bool // nodes that run cause a warning, and no refusal
+
+	Outline cluster.Outline // the last one that Approve saw
+}
+
+// Approve implements cluster.Approver.
+func (l *Look) Approve(o cluster.Outline) error {
+	l.Outline = o
+	clockIsBehind := l.Clock.Add(cluster.ClockSlack).Before(o.Time)
+	if ahead := o.Continues.Sub(l.Clock); ahead > 24*time.Hour && !clockIsBehind && !l.FarAhead {
+		return &ConfigError{
+			fmt.Sprintf("--not-before %s is %.1f days ahead of this machine's clock, and log time never goes back. Records whose retention ends by then, and whose keys could run again: %d",
+				o.Continues.Format(time.RFC3339), ahead.Hours()/24, o.Ended),
+			"correct the time; if the former cluster really got that far, add --far-ahead",
+		}
+	}
+	if err := l.askNodes(o); err != nil {
+		return err
+	}
+	l.warnOfFiles(o)
+	return nil
+}
+
+func (l *Look) warnOfFiles(o cluster.Outline) {
+	c := &l.Config
+	for _, b := range c.scheduledBackups() {
+		if b.ClusterID == o.ClusterID && b.Index > o.Index || b.ClusterID != o.ClusterID && b.At.After(o.Time) {
+			l.Warn(fmt.Sprintf("there is a newer backup, of %s: %s", idem.Timestamp(b.At), b.Path))
+			break
+		}
+	}
+	if dir := c.dataElsewhere(); dir != "" {
+		l.Warn(fmt.Sprintf("%s has data of %s, which may be newer; see: onced recover --data-dir %s", dir, c.NodeID, cmdline.Quote(dir)))
+	}
+	if info, err := os.Stat(c.DataDir); err == nil {
+		if owner, ok := info.Sys().(*syscall.Stat_t); ok && os.Geteuid() == 0 && owner.Uid != 0 {
+			l.Warn(fmt.Sprintf("the new files belong to root; before the node starts: chown -R %d:%d %s", owner.Uid, owner.Gid, cmdline.Quote(c.DataDir)))
+		}
+	}
+}
+
+// askNodes refuses to make a cluster in the place of one that still runs. Elsewhere it
+// only warns, so that a restore can be practised.
+func (l *Look) askNodes(o cluster.Outline) error {
+	c := l.Config
+	c.NodeID, c.PeerAdvertise = o.Self.ID, o.Self.Address
+	if len(c.Members) == 0 && !slices.ContainsFunc(o.Members, c.isAt) {
+		return nil // nothing ties this node to the addresses in the backup
+	}
+	certificates, err := c.Certificates(nil)
+	if err != nil {
+		l.Warn(err.Error())
+	}
+	nodes := slices.Concat(c.Members, o.Members)
+	running := c.survey(l.Context, certificates, nodes)
+	var later []cluster.Member // joined since the backup
+	for _, s := range running {
+		for _, m := range s.Members {
+			if s.ClusterID == o.ClusterID && !slices.Contains(nodes, m) {
+				nodes, later = append(nodes, m), append(later, m)
+			}
+		}
+	}
+	running = append(running, c.survey(l.Context, certificates, later)...)
+	if err := l.Context.Err(); err != nil {
+		return err
+	}
+	why := l.judge(o, running)
+	switch {
+	case why == nil:
+	case l.IgnoreRunning || !slices.ContainsFunc(nodes, func(m cluster.Member) bool { return c.takesPlaceOf(l.Context, m) }):
+		l.Warn(why.Message + ". Keep callers and those nodes away from this one")
+	default:
+		why.Hint += "\n  to replace that cluster, stop all its nodes first; to go on although they run, add --ignore-running"
+		return why
+	}
+	return nil
+}
+
+// judge returns why the running nodes speak against a new cluster, or nil.
+func (l *Look) judge(o cluster.Outline, running []cluster.Standing) *ConfigError {
+	lineage := append([]string{o.ClusterID}, o.Ancestors...)
+	members := o.Members
+	var former []string
+	for _, s := range running {
+		switch {
+		case s.Refused != "":
+			l.Warn(fmt.Sprintf("%s does not say in which cluster it is (%s): give this node's --config", s.NodeID, s.Refused))
+			former = append(former, s.NodeID)
+		case s.ClusterID == o.ClusterID:
+			former, members = append(former, s.NodeID), s.Members
+		case !slices.Contains(lineage, s.ClusterID) && shareOne(s.Ancestors, lineage):
+			return &ConfigError{
+				fmt.Sprintf("%s runs in cluster %s, which has already taken the place of %s: a second one would run the same keys", s.NodeID, s.ClusterID, o.ClusterID),
+				fmt.Sprintf("let this node join it, with empty data: onced node add %s=HOST", o.Self.ID),
+			}
+		case s.Started:
+			l.Warn(fmt.Sprintf("%s runs in another cluster, %s, which may grant the same keys: stop it", s.NodeID, s.ClusterID))
+		}
+	}
+	if len(former) == 0 {
+		return nil
+	}
+	voters, left := 0, 0
+	for _, m := range members {
+		if !m.Learner {
+			voters++
+			if slices.Contains(former, m.ID) || o.FromDisk && m.ID == o.Self.ID {
+				left++
+			}
+		}
+	}
+	found := fmt.Sprintf("cluster %s still runs on %s", o.ClusterID, strings.Join(slices.Compact(slices.Sorted(slices.Values(former))), ", "))
+	switch {
+	case left <= voters/2:
+		l.Warn(found + ", without a majority. That data may be newer: stop the node, and look at it with onced recover")
+		return nil
+	case o.FromDisk:
+		return &ConfigError{found + ": with this node that is a majority, and nothing is lost", "start this node: onced server" + l.Config.Flags}
+	}
+	return &ConfigError{
+		found + ": that is a majority, with all data. A restored node in a member's place stops them for good",
+		fmt.Sprintf("replace only this node: onced node remove %s, then onced node add %[1]s=HOST", o.Self.ID),
+	}
+}
+
+// takesPlaceOf reports whether connections to m would reach this node.
+func (c *Config) takesPlaceOf(ctx context.Context, m cluster.Member) bool {
+	host, port, _ := net.SplitHostPort(m.Address)
+	listenHost, listenPort, _ := net.SplitHostPort(c.peerAddr)
+	return (c.isAt(m) || port == listenPort && (host == listenHost || netaddr.IsUnspecified(listenHost))) && netaddr.IsLocal(ctx, host)
+}
