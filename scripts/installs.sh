@@ -24,7 +24,11 @@ once() {
 	printf '%s\n' ran charged charged | diff - said
 }
 
-licensed() { cmp "$root/LICENSE" "$(find "$@" -name LICENSE -print -quit)"; }
+licensed() {
+	local file
+	file=$(find "$@" -name LICENSE -print -quit)
+	cmp "$root/LICENSE" "${file:?the package has no LICENSE}"
+}
 
 charge_by_exec() {
 	: >effects

@@ -12,8 +12,8 @@ failed=0
 # added PATTERN...: the new files, committed or not. dist is generated.
 added() {
 	local file
-	git ls-files --cached --others --exclude-standard -- "$@" ':!*/dist/*' | while read -r file; do
-		if [ -f "$file" ] && [ ! -e "$old/$file" ]; then echo "$file"; fi
+	git ls-files --cached --others --exclude-standard -- "$@" | while read -r file; do
+		if [[ -f $file && ! -e $old/$file && $file != */dist/* ]]; then echo "$file"; fi
 	done
 }
 without_tests() { grep -v -E '(^|/)(tests?|testdata)/|(^|/)test_[^/]*$|[._]test\.[a-z]+$' || true; }
