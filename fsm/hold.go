@@ -175,7 +175,7 @@ func (m *Machine) forgetNodes() {
 	m.nodes = nil
 }
 
-// Generation returns how often the cluster was restored or recovered.
+// Generation returns a number that rises with each restore or recovery.
 func (m *Machine) Generation() uint64 { return m.generation }
 
 // RestoredFrom returns the ids of the clusters that this one was made from, newest

@@ -30,7 +30,7 @@ type Machine struct {
 	level     uint32 // the active feature level; 0: the first
 	levelHeld bool
 
-	generation   uint64 // how often the cluster was restored or recovered
+	generation   uint64 // rises with each restore or recovery
 	restoredFrom string // the ids of the former clusters, newest first
 	restoredAt   Time   // the first decision of this generation; 0: none yet; 1: restored without a hold
 

@@ -430,6 +430,9 @@ func TestGenerationHeader(t *testing.T) {
 	all("")
 	e.node.set(func() { e.node.machine.FenceRestore(e.node.machine.Now().Add(time.Second), "cluster-2", true) })
 	all("1")
+	if g := e.do("GET", "/v1/stats", "").ok(200); !strings.Contains(g.raw, `"held":[{"namespace":"default","since":`) {
+		t.Errorf("stats: %s", g.raw)
+	}
 	if g := e.post("reserve", `{"key":"order-0001"}`).problem(409, idem.CodeHeld); g.header.Get("Onced-Generation") != "1" {
 		t.Errorf("%v", g.header)
 	}

@@ -60,7 +60,7 @@ type Options struct {
 type Node interface {
 	// ID returns the node's id.
 	ID() string
-	// Generation returns how often the cluster was restored or recovered; 0: never.
+	// Generation returns a number that rises with each restore or recovery; 0: none.
 	Generation() uint64
 	// Leader returns the id of the leader that this node knows of, or "".
 	Leader() string

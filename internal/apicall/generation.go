@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 )
 
-// generation is the highest generation that an answer has named: how often the cluster
-// was restored or recovered. A node that was left behind by that still answers, and
+// generation is the highest generation that an answer has named. It rises when the cluster
+// is restored or recovered. A node that was left behind by that still answers, and
 // would grant keys that the cluster grants too.
 type generation struct{ highest atomic.Uint64 }
 

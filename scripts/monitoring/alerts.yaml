@@ -54,6 +54,18 @@ groups:
             {{ .Labels.outcome }} in {{ .Labels.namespace }};{{ end }} the runbook has what to do about each.
           runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedrefusing
 
+      # The leader's figure: a node that is cut off does not hear that one was opened.
+      - alert: OncedNamespaceHeld
+        expr: max by (job) (onced_namespaces_held and on (job, instance) onced_leader == 1) > 0
+        for: 15m
+        labels: {severity: page}
+        annotations:
+          summary: "onced {{ $labels.job }}: held namespaces refuse new keys: {{ $value }}"
+          description: >-
+            After a restore, or for an import, new work does not run there until a person has recorded what ran before and
+            opened them. "onced status" names them.
+          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncednamespaceheld
+
       - alert: OncedUncertainBurst
         expr: >-
           sum by (job) (clamp_min(max by (job, namespace) (delta(onced_records{status="uncertain"}[5m])), 0)) > 50
@@ -181,6 +193,16 @@ groups:
             Its log says why: a full disk, or a directory that it may not write to. onced_backup_last_success_seconds shows which
             node it is.
           runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncednobackup
+
+      - alert: OncedBackupsGiveWay
+        expr: max by (job) (increase(onced_backups_removed_early_total[3h])) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "onced {{ $labels.job }}: a node removes backups early, to leave room for its data"
+          description: >-
+            It keeps fewer than --backup-keep. Give the backups another disk. onced_backups_removed_early_total shows which node
+            it is.
+          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedbackupsgiveway
 
       - alert: OncedCertificateEnds
         expr: min by (job) (onced_certificate_expires_seconds) < 14 * 86400

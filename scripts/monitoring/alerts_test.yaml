@@ -57,6 +57,10 @@ tests:
       - {series: 'onced_record_bytes{job="one",instance="a",namespace="default"}', values: '890x400'}
       - {series: 'onced_namespace_max_bytes{job="one",instance="a",namespace="default"}', values: '1000x400'}
       - {series: 'onced_backup_last_success_seconds{job="one",instance="a"}', values: '-7100x400'}
+      - {series: 'onced_backups_removed_early_total{job="one",instance="a"}', values: '3x400'}
+      - {series: 'onced_leader{job="one",instance="a"}', values: '1x400'}
+      - {series: 'onced_namespaces_held{job="one",instance="a"}', values: '0x400'}
+      - {series: 'onced_namespaces_held{job="one",instance="b"}', values: '1x400'}
       - {series: 'onced_certificate_expires_seconds{job="one",instance="a"}', values: '1300000x400'}
       - {series: 'onced_peer_clock_offset_seconds{job="one",instance="a",peer="n2"}', values: '-9x400'}
     promql_expr_test:
@@ -207,6 +211,9 @@ tests:
       - {series: 'onced_record_bytes{job="one",instance="a",namespace="mail"}', values: '910x400'}
       - {series: 'onced_namespace_max_bytes{job="one",instance="a",namespace="mail"}', values: '1000x400'}
       - {series: 'onced_backup_last_success_seconds{job="one",instance="a"}', values: '-8500x400'}
+      - {series: 'onced_backups_removed_early_total{job="one",instance="a"}', values: '0x100 1x300'}
+      - {series: 'onced_leader{job="one",instance="a"}', values: '1x400'}
+      - {series: 'onced_namespaces_held{job="one",instance="a"}', values: '1x400'}
       - {series: 'onced_certificate_expires_seconds{job="one",instance="a"}', values: '1200000x400'}
       # n2 has the wrong clock: all others differ from it, and it differs from them.
       - {series: 'onced_peer_clock_offset_seconds{job="one",instance="a",peer="n2"}', values: '-12x400'}
@@ -223,6 +230,8 @@ tests:
           - {labels: 'ALERTS{alertname="OncedQuotaNear",alertstate="firing",job="one",namespace="default",severity="ticket"}', value: 1}
           - {labels: 'ALERTS{alertname="OncedQuotaNear",alertstate="firing",job="one",namespace="mail",severity="ticket"}', value: 1}
           - {labels: 'ALERTS{alertname="OncedNoBackup",alertstate="firing",job="one",severity="ticket"}', value: 1}
+          - {labels: 'ALERTS{alertname="OncedBackupsGiveWay",alertstate="firing",job="one",severity="ticket"}', value: 1}
+          - {labels: 'ALERTS{alertname="OncedNamespaceHeld",alertstate="firing",job="one",severity="page"}', value: 1}
           - {labels: 'ALERTS{alertname="OncedCertificateEnds",alertstate="firing",job="one",severity="ticket"}', value: 1}
           - {labels: 'ALERTS{alertname="OncedClockOff",alertstate="firing",job="one",peer="n2",severity="ticket"}', value: 1}
 
