@@ -14,7 +14,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-	"unicode"
 
 	"github.com/google/renameio/v2"
 	"github.com/spf13/cobra"
@@ -23,6 +22,7 @@ import (
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/clusterdir"
+	"github.com/onced/onced/internal/cmdline"
 	"github.com/onced/onced/internal/localcluster"
 	"github.com/onced/onced/internal/server"
 )
@@ -345,10 +345,5 @@ func shellName() string {
 			return "onced"
 		}
 	}
-	if strings.ContainsFunc(self, func(r rune) bool {
-		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("/._-+@", r)
-	}) {
-		return "'" + strings.ReplaceAll(self, "'", `'\''`) + "'"
-	}
-	return self
+	return cmdline.Quote(self)
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/internal/cmdline"
 )
 
 // Source is where a configuration comes from.
@@ -107,7 +108,7 @@ func (r *routeFile) fromValues(values map[string]string) error {
 		r.Probe = &v
 	}
 	if v := values["methods"]; v != "" {
-		r.Methods = splitList(v)
+		r.Methods = cmdline.List(v)
 	}
 	for name, set := range map[string]func(string) error{
 		"upstream":         func(s string) error { return scalar(&r.Upstream, s) },
@@ -168,7 +169,7 @@ func list[T any, P interface {
 	encoding.TextUnmarshaler
 }](dst *[]T, s string) error {
 	*dst = nil
-	for _, part := range splitList(s) {
+	for _, part := range cmdline.List(s) {
 		v := new(T)
 		if err := P(v).UnmarshalText([]byte(part)); err != nil {
 			return err
@@ -185,7 +186,7 @@ func (c *Config) parse(values map[string]string) error {
 			return refusef("%s %s: use host:port, as in 127.0.0.1:4780", l.flag, strconv.Quote(l.address))
 		}
 	}
-	c.endpoints = splitList(values["endpoints"])
+	c.endpoints = cmdline.List(values["endpoints"])
 	if len(c.endpoints) == 0 {
 		c.endpoints = []string{client.DefaultEndpoint}
 	}
@@ -252,13 +253,4 @@ func describeRules(rules []gateway.Rule) string {
 		parts[i] = fmt.Sprintf("%s -> %s (%s)", path, strings.Join(instances, " "), does)
 	}
 	return strings.Join(parts, ", ")
-}
-
-func splitList(s string) (parts []string) {
-	for part := range strings.SplitSeq(s, ",") {
-		if part = strings.TrimSpace(part); part != "" {
-			parts = append(parts, part)
-		}
-	}
-	return parts
 }

@@ -26,7 +26,7 @@ var arrows = map[string][]string{
 	"internal/apicall":       {"idem", "internal/pki"},
 	"client":                 {"idem", "internal/apicall", "internal/pki", "internal/warn"},
 	"gateway":                {"client", "idem", "internal/warn"},
-	"internal/gatewayserver": {"gateway", "client", "idem"},
+	"internal/gatewayserver": {"gateway", "client", "idem", "internal/cmdline"},
 	"internal/oldrelease":    {},
 	"internal/pki":           {},
 	"internal/warn":          {},
