@@ -239,6 +239,9 @@ func TestSuperseded(t *testing.T) {
 			if want := fmt.Sprintf("n%d is in cluster new, ", 2-old); !strings.HasPrefix(why, want) {
 				t.Error(why)
 			}
+			if checkSuccessor(nodes[old].id.get()) == nil {
+				t.Error("its next start would not be refused")
+			}
 		case <-time.After(20 * time.Second):
 			t.Errorf("n%d is not told", old+1)
 		}

@@ -187,6 +187,10 @@ rclone() { if [ "$1" = rcat ]; then cat >uploaded; else cat uploaded; fi; }
 	if out := m.shell(env + reserve); !strings.Contains(out, "idempotency_held") {
 		t.Errorf("the namespace is not held: %s", out)
 	}
+	if out := m.shell(env + `onced status; curl -s --cacert $ONCED_CA_FILE -H "Authorization: Bearer $ONCED_TOKEN" https://10.0.0.1:4747/metrics | grep _held`); !strings.HasPrefix(out, "HELD: default, payments.") ||
+		strings.Contains(out, "Healthy") || !strings.Contains(out, "\nonced_namespaces_held 2\n") {
+		t.Errorf("the hold does not show: %s", out)
+	}
 	out := m.shell(env + "printf 'key,verdict\\norder-0001,committed\\n' >ran.csv\n" + pages[2] + reserve + "\nonced reserve -n payments order-0001")
 	if !strings.Contains(out, "reserved  order-0002") || !strings.Contains(out, "\nreplayed ") {
 		t.Errorf("after it was opened:\n%s", out)

@@ -1,0 +1,88 @@
+package server
+
+import (
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/internal/backup"
+	"github.com/onced/onced/internal/nodetest"
+)
+
+// runningNode starts a cluster of one, and returns what its data directory says.
+func runningNode(t *testing.T, dir string) (s cluster.Standing) {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	n, err := cluster.Open(t.Context(), cluster.Config{NodeID: "n2", DataDir: dir, Listener: l, Multiplier: 1, OnHalt: func(e *cluster.HaltError) { t.Error(e) }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = closeNode(n, 0) })
+	nodetest.Eventually(t, "the cluster has an id", func() bool {
+		s, _ = cluster.StandingOf(dir)
+		return s.ClusterID != ""
+	})
+	return s
+}
+
+func TestFirstStartLooksAround(t *testing.T) {
+	t.Parallel()
+	data, backups := t.TempDir(), backup.Plan{Dir: t.TempDir()}
+	n2 := runningNode(t, data)
+	if err := os.WriteFile(filepath.Join(backups.Dir, "c0ffee-20261201T000000Z-7.onced.gz"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for what, c := range map[string]struct {
+		Config
+		says string
+	}{
+		"no backups":            {Config{backups: backup.Plan{Dir: t.TempDir()}}, "<nil>"},
+		"backups":               {Config{backups: backups}, "backups of cluster c0ffee"},
+		"overridden backups":    {Config{Overridden: []map[string]string{{"backup-dir": backups.Dir}}}, "backups of cluster c0ffee"},
+		"a new cluster":         {Config{backups: backups, newCluster: true}, "<nil>"},
+		"a joiner":              {Config{backups: backups, joinToken: "token"}, "<nil>"},
+		"a member has started":  {Config{backups: backups, Members: n2.Members}, "<nil>"},
+		"its data is elsewhere": {Config{NodeID: "n2", Overridden: []map[string]string{{"data-dir": data}}}, "but in " + data},
+		"another node's data":   {Config{NodeID: "n1", Overridden: []map[string]string{{"data-dir": data}}}, "<nil>"},
+	} {
+		c.DataDir = t.TempDir()
+		if err := c.lookBeforeStart(t.Context(), nil, slog.New(slog.DiscardHandler)); !strings.Contains(fmt.Sprint(err), c.says) {
+			t.Errorf("%s: %v, want %s", what, err, c.says)
+		}
+		if left, _ := os.ReadDir(c.DataDir); len(left) > 0 {
+			t.Errorf("%s: %v is in the way of a restore", what, left)
+		}
+	}
+}
+
+func TestRunningNodesAreAsked(t *testing.T) {
+	t.Parallel()
+	n2 := runningNode(t, t.TempDir())
+	for what, c := range map[string]struct {
+		address, cluster string
+		ignore           bool
+		says             string
+	}{
+		"in a member's place": {"127.0.0.1:1", n2.ClusterID, false, "refused: cluster " + n2.ClusterID + " still runs on n2"},
+		"overridden":          {"127.0.0.1:1", n2.ClusterID, true, "away from this one; refused: <nil>"},
+		"a drill elsewhere":   {"192.0.2.1:1", n2.ClusterID, false, "away from this one; refused: <nil>"},
+		"another cluster":     {"127.0.0.1:1", "c0ffee", false, "stop it; refused: <nil>"},
+	} {
+		self := cluster.Member{ID: "n1", Address: c.address} // never dialled
+		var warned string
+		l := Look{Context: t.Context(), Clock: time.Now(), IgnoreRunning: c.ignore, Warn: func(s string) { warned += s }}
+		err := l.Approve(cluster.Outline{Self: self, ClusterID: c.cluster, Members: []cluster.Member{self, n2.Members[0]}})
+		if got := fmt.Sprint(warned, "; refused: ", err); !strings.Contains(got, c.says) {
+			t.Errorf("%s: %s", what, got)
+		}
+	}
+}
