@@ -13,8 +13,8 @@ import random
 import sys
 from urllib.parse import urlsplit
 
-KEYS = 5  # at a time; they are replaced by new ones after a while
-CALLS = 3000
+KEYS = 6  # at a time; they are replaced by new ones after a while
+CALLS = 5000
 JUMPS = ["1ms", "1s", "20s", "31s", "30m", "25h"]
 
 
@@ -24,6 +24,7 @@ class Server:
         at = urlsplit(url)
         self.connection = http.client.HTTPConnection(at.hostname, at.port, timeout=20)
         self.tokens = {}  # by attempt: each server has its own
+        self.effects = {}  # and its own effect ids, which are numbered to compare them
 
     def post(self, path, body, method="POST"):
         self.connection.request(method, path, json.dumps(body), {"Content-Type": "application/json"})
@@ -41,7 +42,8 @@ class Server:
         if "token" in told:
             self.tokens[body["key"], told["attempt"]] = told["token"]
         record = told.get("record") or {}
-        seen = {name: told.get(name) for name in ("outcome", "code", "attempt", "resumed", "verdict")}
+        seen = {name: told.get(name) for name in ("outcome", "code", "attempt", "resumed", "verdict", "redrives")}
+        seen.update(self.effect(told))
         if status < 300:
             seen.update({name: record.get(name) for name in ("status", "response", "errorCode", "responseOmitted", "attempt")})
         if "leaseRemainingMs" in told:
@@ -49,23 +51,37 @@ class Server:
         seen["before"] = (told.get("previousAttempt") or {}).get("ended")
         return status, seen
 
+    def effect(self, told):
+        return {"effect": told.get("effectId") and self.effects.setdefault(told["effectId"], len(self.effects)), "window": "redriveUntil" in told}
+
+    def caller_in_use(self):
+        return self.post("/v1/namespaces/default", {}, "GET")[1]["callerInUse"]
+
     def get(self, key, token):
         status, told = self.post("/v1/namespaces/default/records/" + key, {}, "GET")
         seen = {name: told.get(name) for name in ("code", "status", "response", "errorCode", "attempt")}
         uncertain = told["status"] == "uncertain"
+        if uncertain:
+            seen.update(self.effect(told), redrives=told.get("redrives"), redrivable=told.get("redrivable"))
         return status, {**seen, "outcome": None, "doubted": bool(told.get("doubtedAt")), "token": uncertain and told["token"] == token}
 
 
 def call(dice, key, attempts):
     """Returns a random call."""
-    op = dice.choices(["reserve", "commit", "fail", "release", "extend", "doubt", "resolve", "get"], [10, 2, 1, 3, 3, 1, 2, 3])[0]
+    redriven = key[-1] in "012"  # these keys are seldom settled, so that they have many attempts
+    weights = [16, 0.3, 1, 2, 4, 8, 1, 3] if redriven else [10, 2, 1, 3, 3, 1, 2, 3]
+    op = dice.choices(["reserve", "commit", "fail", "release", "extend", "doubt", "resolve", "get"], weights)[0]
     body = {"key": key}
     if op == "reserve":
-        body.update(attemptId=f"attempt-of-{key}-{dice.randrange(4)}", request=dice.choices([1, 2], [9, 1])[0], operation=dice.choices(["pay", "refund"], [19, 1])[0])
+        body.update(attemptId=f"attempt-of-{key}-{dice.randrange(8 if redriven else 4)}", request=dice.choices([1, 2], [9, 1])[0], operation=dice.choices(["pay", "refund"], [19, 1])[0])
         if dice.random() < 0.2:
             body["ttl"] = dice.choice(["1s", "30m", "48h"])
         if dice.random() < 0.1:
             body["credentialHash"] = dice.choice(["aaaa", "bbbb"])
+        if dice.random() < (0.9 if redriven else 0.05):
+            body["redriveFor"] = dice.choice(["45500ms", "100500ms", "45m", "720h", "720h", "720h", "720h"])
+        if dice.random() < 0.02:
+            body["callerEpoch"] = 1
     if op in ("reserve", "extend") and dice.random() < 0.3:
         body["lease"] = dice.choice(["1s", "60s", "2h"])
     if op in ("commit", "fail"):
@@ -80,6 +96,8 @@ def call(dice, key, attempts):
             body["response"] = dice.choice([1, {"a": [1, None]}])
         if body["verdict"] == "not_applied" and dice.random() < 0.3:
             body["sure"] = True
+    if (op == "fail" or op == "resolve" and body["verdict"] != "committed") and dice.random() < 0.3:
+        body["allAttempts"] = True
     if op == "release" and dice.random() < 0.3:
         body["unbound"] = True
     return op, body, dice.choices([attempts, attempts - 1], [9, 1])[0]
@@ -88,7 +106,7 @@ def call(dice, key, attempts):
 def main():
     seed = int(os.environ.get("SEED", random.randrange(10**6)))
     dice, servers = random.Random(seed), [Server(url) for url in sys.argv[1:]]
-    attempts, log, seen = {}, {}, set()
+    attempts, log, seen, redrives = {}, {}, set(), 0
     for n in range(CALLS):
         if dice.random() < 0.1:
             jump = dice.choice(JUMPS)
@@ -100,13 +118,17 @@ def main():
         key = f"key-{seed}-{n // 150}-{dice.randrange(KEYS)}"
         op, body, attempt = call(dice, key, attempts.get(key, 0))
         answers = [server.play(op, body, attempt) for server in servers]
+        if "callerEpoch" in body or n % 100 == 0:
+            for server, answer in zip(servers, answers):
+                answer[1]["callerInUse"] = server.caller_in_use()
+        redrives += bool(op == "reserve" and answers[0][1]["redrives"] and not answers[0][1]["resumed"])
         attempts[key] = answers[0][1]["attempt"] or attempts.get(key, 0)
         log.setdefault(key, []).append(f"{op} {str(body)[:200]} of attempt {attempt}: {str(answers[0])[:200]}")
         seen.add((op, answers[0][1]["code"] or answers[0][1]["outcome"]))
         for server, answer in zip(servers[1:], answers[1:]):
             if answer != answers[0]:
                 sys.exit("\n".join([*log[key], f"SEED={seed}: {server.url} answers", str(answer)[:400], "and the state machine", str(answers[0])[:400]]))
-    print(f"{CALLS} calls to {len(servers) - 1} fakes, {len(seen)} kinds of answers, all as the state machine has them")
+    print(f"{CALLS} calls to {len(servers) - 1} fakes, {len(seen)} kinds of answers, {redrives} redrives, all as the state machine has them")
 
 
 if __name__ == "__main__":

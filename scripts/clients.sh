@@ -190,7 +190,7 @@ vectors typescript node clients/typescript/test/vectors.js
 finished
 
 check types types
-check mypy $python -m mypy --config-file clients/python/pyproject.toml clients/python/onced clients/python/oncedtest.py
+check mypy $python -m mypy --config-file clients/python/pyproject.toml clients/python/onced clients/python/oncedtest clients/python/tests/returned.py
 check wheel wheel
 vectors other-languages ruby_ examples/ruby/vectors.rb
 finished
@@ -209,7 +209,7 @@ serve machine-typescript "$tmp/machine"
 check probes-typescript env ONCED_ENDPOINTS="$said" node --test clients/typescript/test/probe.js
 serve machine "$tmp/machine"
 machine=$said
-serve fake-python $python clients/python/oncedtest.py
+serve fake-python $python -m oncedtest
 fakes=("$said")
 serve fake-typescript node clients/typescript/test/fake.js
 fakes+=("$said")

@@ -1,11 +1,12 @@
 """Books each row of a file once. It can be started again after a crash: rows that are booked
 are skipped."""
 
-from onced import Failed, Uncertain
+from onced import Error
+from sorting import AGAIN, PERSON, sort
 
 
 def import_rows(client, file, rows, book):
-    """Returns the uncertain rows. They are not repeated."""
+    """Returns the rows that need a person. If it raises an error, start it again."""
 
     @client.once(key="{file}:{row[id]}", operation="book", request=lambda file, row: row)
     def once(file, row):
@@ -15,8 +16,9 @@ def import_rows(client, file, rows, book):
     for row in rows:
         try:
             once(file, row)
-        except Uncertain:
-            doubtful.append(row)
-        except Failed:
-            pass  # final, and recorded
+        except Error as e:
+            if sort(e) == AGAIN:
+                raise
+            if sort(e) == PERSON:
+                doubtful.append(row)
     return doubtful

@@ -1,6 +1,7 @@
 """Handles a message once, however often the queue delivers it."""
 
-from onced import Error, InFlight, NotStarted, Unavailable
+from onced import Error
+from sorting import AGAIN, DONE, sort
 
 
 def consumer(client, handle, to_people):
@@ -13,10 +14,11 @@ def consumer(client, handle, to_people):
     def consume(id, body):
         try:
             once(id, body)
-        except (InFlight, NotStarted, Unavailable):
-            return False  # it will be delivered again
-        except Error as e:  # uncertain or failed: it must not be handled again
-            to_people(id, e)
+        except Error as e:
+            if sort(e) == AGAIN:
+                return False
+            if sort(e) != DONE:
+                to_people(id, e)
         return True
 
     return consume

@@ -1,15 +1,14 @@
-"""Tests of the recipes, with a cluster in memory."""
+"""Tests of the recipes, with a cluster in memory. That of the transaction is in clients/python/tests/postgres.py."""
 
-import sqlite3
 import threading
 import unittest
+from unittest import mock
 
 import oncedtest
 from batch_import import import_rows
 from cron import nightly
-from onced import NotStarted
+from onced import NotStarted, Refused
 from queue_consumer import consumer
-from transaction import orders
 from webhook import webhook
 
 
@@ -18,24 +17,28 @@ class Recipes(unittest.TestCase):
         self.cluster = oncedtest.Cluster()
         self.client = self.cluster.client(budget=0.05)
 
-    def test_transaction(self):
-        class Database(sqlite3.Connection):
-            loses = False  # the commit is done, but its answer is lost
+    def test_refusals_are_sorted(self):
+        done, again, person = (True, 204, [], 0), (False, 503, None, 0), (True, 503, [{"id": 7}], 2)
+        for code, more, want in (
+            ("quota_exceeded", {}, again), ("idempotency_held", {}, again), ("forbidden", {}, again), ("of_a_later_version", {}, again),
+            ("idempotency_duplicate", {}, done), ("idempotency_key_expired", {"verdict": "committed"}, done),
+            ("idempotency_key_expired", {}, person), ("idempotency_key_conflict", {}, person), ("idempotency_uncertain", {}, person),
+        ):
+            people = mock.Mock()
+            with self.subTest(code), mock.patch.object(self.cluster, "answer", return_value=(409, {"status": 409, "code": code, **more})):
+                try:
+                    left = import_rows(self.client, "data/rows.csv", [{"id": 7}], self.fail)
+                except Refused:
+                    left = None
+                got = consumer(self.client, self.fail, people)(7, b"{}"), webhook(self.client, self.fail, people)(7, b"{}")
+                self.assertEqual((*got, left, people.call_count), want)
 
-            def commit(self):
-                super().commit()
-                if self.loses:
-                    raise sqlite3.OperationalError("connection lost")
-
-        db = sqlite3.connect(":memory:", factory=Database)
-        place = orders(self.client, db)
-        with self.assertRaises(NotStarted):
-            place("0001", 10)  # the table does not exist yet
-        db.execute("CREATE TABLE orders (key PRIMARY KEY, amount, receipt)")
-        self.assertEqual([place("0001", 10) for _ in range(2)], ["receipt of 0001"] * 2)
-        db.loses = True
-        self.assertEqual([place("0002", 10) for _ in range(2)], ["receipt of 0002"] * 2)
-        self.assertEqual(db.execute("SELECT count(*) FROM orders").fetchone(), (2,))
+    def test_ordinary_ids_and_bodies(self):
+        runs = []
+        for _ in range(2):
+            self.assertEqual(webhook(self.client, runs.append)(7, b"\xff"), 204)
+            self.assertEqual(import_rows(self.client, "data/rows.csv", [{"id": 1}], runs.append), [])
+        self.assertEqual(runs, [b"\xff", {"id": 1}])
 
     def test_queue(self):
         results, runs, people = [NotStarted(), None, RuntimeError("broke")], [], []

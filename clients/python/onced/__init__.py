@@ -15,11 +15,12 @@ other calls get what it returned. See https://github.com/onced/onced.
 """
 
 from ._hold import Attempt, attempt
+from ._keys import stored_key
 from ._probe import Probe
 from .client import AsyncClaim, AsyncOnced, Claim, Onced
 from .errors import Conflict, Error, Expired, Failed, InFlight, NotReplayable, NotStarted, Refused, Unavailable, Uncertain, Unrecorded
 
 __all__ = [
     "AsyncClaim", "AsyncOnced", "Attempt", "Claim", "Conflict", "Error", "Expired", "Failed", "InFlight", "NotReplayable",
-    "NotStarted", "Onced", "Probe", "Refused", "Unavailable", "Uncertain", "Unrecorded", "attempt",
+    "NotStarted", "Onced", "Probe", "Refused", "Unavailable", "Uncertain", "Unrecorded", "attempt", "stored_key",
 ]

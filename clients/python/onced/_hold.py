@@ -4,29 +4,29 @@ docs/client.md."""
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
 import json
-import logging
 import os
 import re
 import secrets
 import socket
 import sys
 import time
+import weakref
 from dataclasses import dataclass, field
-from typing import Any, Awaitable, Callable, Dict, Optional, Tuple
+from datetime import datetime
+from typing import Any, Awaitable, Callable, Dict, Iterator, Optional, Tuple
 
-from . import canonical
+from . import _keys, _lazy, canonical
 from ._http import Answer, Unreadable
+from ._log import log, warn_once
 from ._nodes import Nodes, read, record_of
 from ._probe import Probe
-from ._values import Duration, one_line, seconds, written
-from .errors import Error, Failed, NotReplayable, NotStarted, Refused, Uncertain, Unrecorded, refused
+from ._results import OMITTED, Result, replay, result_of, warn_of_redaction
+from ._values import Duration, one_line, seconds, window, written
+from .errors import Conflict, Error, Failed, NotStarted, Refused, Uncertain, Unrecorded, refused
 
-log = logging.getLogger("onced")
-log.addHandler(logging.NullHandler())
-
-_LARGEST = 1 << 20  # bytes that a node accepts
 _DOUBT_PATIENCE = 1.0  # seconds that a caller waits until the cluster knows of a doubt
 _MOST_DOUBTS = 20_000  # attempts that are remembered
 _GIVE_BACK = "the answer to the claim was lost; nothing ran"
@@ -43,6 +43,15 @@ def holder() -> str:
     return one_line(f"{socket.gethostname()} pid {os.getpid()} {os.path.basename(sys.argv[0]) if sys.argv else 'python'}")
 
 
+def error_code(code: Any) -> str:
+    """Returns the code of a failure as the API accepts it."""
+    return code if isinstance(code, str) and re.fullmatch(r"[ -~]{1,128}", code) else "failed"
+
+
+def only_operation_differs(conflict: Refused) -> bool:
+    return str(conflict).endswith("used with another operation")
+
+
 @dataclass
 class Call:
     """A call that is to run once."""
@@ -55,6 +64,10 @@ class Call:
     wait: Optional[Duration] = None
     more: Dict[str, Any] = field(default_factory=dict)  # members of the reserve that only web frameworks need
     probe: Optional[Probe] = None
+    redrive_for: Optional[Duration] = None
+    own_id: bool = False  # if the cluster gives no effect id, the caller has something else to send
+    converted: bool = False  # the result goes through a function that expects what a replay has
+    former_request: Optional[Callable[[], Any]] = None  # the request as older clients saw it
 
 
 @dataclass
@@ -67,6 +80,9 @@ class Attempt:
     previous: Optional[Dict[str, Any]]  #: the attempt before. If it ended "lapsed" it may have run, so check before you start
     lost: bool = False  #: the lease is lost and somebody else may hold the key: stop
     ttl: Optional[Duration] = None  #: set it to choose how long this outcome is replayed
+    effect_id: Optional[str] = None  #: with redrive_for: send it with each effect, as the receiver's idempotency key
+    redrives: int = 0  #: how many earlier attempts had this effect id. They may have run, or still be running
+    redrive_until: Optional[datetime] = None  #: until when a retry can redrive the key; None: never
 
 
 _attempt: contextvars.ContextVar[Attempt] = contextvars.ContextVar("onced_attempt")
@@ -84,6 +100,7 @@ class Cluster:
     def __init__(self, nodes: Nodes, world: Any, budget: float, settle_timeout: float) -> None:
         self.nodes, self.world, self.budget, self.settle_timeout = nodes, world, budget, settle_timeout
         self._doubts: Dict[Tuple[int, str], float] = {}  # when attempts were first known to be in doubt
+        self.lazy: weakref.WeakSet[Hold] = weakref.WeakSet()  # claims whose callers have the rest of the work
 
     def doubted_for(self, token: str) -> float:
         """Returns how many seconds ago this was first called for the attempt. Log time
@@ -96,8 +113,8 @@ class Cluster:
         return now - self._doubts.setdefault((self.nodes.generation, token), now)
 
     async def claim(self, call: Call) -> Tuple[Optional["Hold"], Any]:
-        """Returns a Hold if the caller must do the work, otherwise None and the recorded
-        value."""
+        """Returns a Hold if the caller must do the work, otherwise None and the settled
+        record."""
         if call.probe is None:
             return await self._claim(call)
         call.probe.by(self)
@@ -110,16 +127,16 @@ class Cluster:
 
     async def once(self, call: Call, work: Callable[[], Awaitable[Any]]) -> Any:
         """Does the work if nobody has done it, and returns the outcome."""
-        hold, value = await self.claim(call)
+        hold, record = await self.claim(call)
         if hold is None:
-            return value
+            return replay(record)
         try:
             return await hold.work(work)
         except Uncertain as doubt:
             record = call.probe and await call.probe.until_known(self, call.key, seconds(call.wait or 0))
             if record and record["attempt"] == hold.attempt.number:  # otherwise it is a later attempt, perhaps by another caller
                 if record["status"] in ("committed", "failed"):
-                    return _replay(record)
+                    return replay(record)
                 if record["status"] == "released":
                     raise hold.told(NotStarted("the service says that it did not happen: the next caller runs it")) from doubt.__cause__
             raise
@@ -133,30 +150,32 @@ class Cluster:
         for name, duration in (("ttl", call.ttl), ("lease", call.lease)):
             if duration is not None:
                 reserve[name] = written(duration)
+        if call.redrive_for is not None:
+            reserve["redriveFor"] = written(window(call.redrive_for))
         wait_until = time.monotonic() + seconds(call.wait or 0)
         deadline = wait_until + self.budget
         # Generated for this call, and never taken from the caller: a second call with the same
         # attemptId would get the first one's claim, and repeat what may already have run.
         reserve["attemptId"] = secrets.token_hex(16)
         try:
-            try:
-                told, sent = await self._reserve(reserve, deadline, wait_until)
-            except Refused as e:
-                if e.code != "idempotency_attempt_spent":
-                    raise
-                # The answer was lost for so long that the key went on without it. Nothing ran
-                # with this attemptId, so the call can start again with a new one.
-                reserve["attemptId"] = secrets.token_hex(16)
-                told, sent = await self._reserve(reserve, deadline, wait_until)
+            told, sent = await self._negotiate(call, reserve, deadline, wait_until)
             if told["outcome"] == "replayed":
-                return None, _replay(told["record"])
-            hold = Hold(self, told, sent, call.lease)
+                return None, told["record"]
+            hold = Hold(self, told, sent, call)
+            if call.redrive_for is not None and not hold.attempt.effect_id and not call.own_id:
+                if (hold.attempt.previous or {}).get("ended") == "lapsed":
+                    raise await hold.fail_with(RuntimeError("an earlier attempt may have run with another effect id"))
+                hold.attempt.effect_id = secrets.token_hex(16)
             await hold.begin()
             return hold, None
         except Refused as e:
             e.key = call.key
+            if e.code == "idempotency_key_invalid":
+                e.args = (f"{e} (onced.stored_key(text) makes a key of any text)",)
             if e.code == "idempotency_uncertain":
                 message = f"{call.key}: an earlier attempt may have done it, and nobody knows: find out, then onced resolve"
+                if call.redrive_for is not None:
+                    message += f" ({e})"
                 raise Uncertain(message, key=call.key) from e
             if e.applied == "unknown":
                 self.world.start(self._give_back(reserve))
@@ -166,6 +185,33 @@ class Cluster:
         except BaseException:  # interrupted or cancelled, maybe with a claim that nobody will use
             self.world.start(self._give_back(reserve))
             raise
+
+    async def _negotiate(self, call: Call, reserve: Dict[str, Any], deadline: float, wait_until: float) -> Tuple[Dict[str, Any], float]:
+        """Reserves. After a refusal that another form of the call avoids, it changes reserve
+        and asks again, once for each kind."""
+        spent = False
+        while True:
+            try:
+                return await self._reserve(reserve, deadline, wait_until)
+            except Conflict as e:
+                former = None if only_operation_differs(e) else _former_digest(call)
+                if former in (None, reserve["requestHash"]):
+                    raise
+                reserve["requestHash"] = former
+            except Refused as e:
+                too_new = e.code == "upgrade_needed" or e.code == "invalid_request" and "redriveFor is not a member" in str(e)
+                if e.code == "idempotency_attempt_spent" and not spent:
+                    # The answer was lost for so long that the key went on without it. Nothing ran
+                    # with this attemptId, so the call can start again with a new one.
+                    reserve["attemptId"], spent = secrets.token_hex(16), True
+                elif too_new and "redriveFor" in reserve:
+                    if not call.own_id and (await self.namespace())["policy"].get("onLeaseExpiry") == "rerun":
+                        raise refused("upgrade_needed", "the cluster gives no effect id yet, and onLeaseExpiry: rerun would repeat the work "
+                                      "under another one: upgrade the cluster; nothing was run") from e
+                    warn_once("redrive_for has no effect in namespace %s until the cluster is upgraded: uncertain keys need a person", self.nodes.namespace)
+                    del reserve["redriveFor"]
+                else:
+                    raise
 
     async def _reserve(self, reserve: Dict[str, Any], deadline: float, wait_until: float) -> Tuple[Dict[str, Any], float]:
         def accept(answer: Answer) -> Tuple[Dict[str, Any], float]:
@@ -184,10 +230,23 @@ class Cluster:
                 if now - asked < min(wait_until - asked, 20) / 2:
                     await self.world.sleep(min(e.retry_after or 1.0, 1.0, wait_until - now))
 
+    async def namespace(self, change: Optional[Dict[str, Any]] = None, version: Optional[int] = None) -> Dict[str, Any]:
+        """Returns the namespace, after a change of its policy if there is one."""
+        def accept(answer: Answer) -> Dict[str, Any]:
+            try:
+                told: Dict[str, Any] = json.loads(answer.body)
+                if told["name"] and told["policy"] is not None and told["callerEpoch"] >= 0:
+                    return told
+            except (ValueError, KeyError, TypeError):
+                pass
+            raise Unreadable("an answer that is no namespace")
+
+        return await self.nodes.call("", change or {}, time.monotonic() + self.budget, accept, method="PUT" if change else "GET", version=version)
+
     async def get(self, key: str) -> Dict[str, Any]:
         """Returns the record of a key."""
-        if not re.fullmatch(r"[A-Za-z0-9._:-]{8,256}", key):  # it would change the path
-            raise refused("idempotency_key_invalid", f"{key!r} is no key: a key has 8 to 256 letters, digits and . _ : -")
+        if not _keys.valid(key):  # it would change the path
+            raise refused("idempotency_key_invalid", f"{key!r} is no key: {_keys.INVALID}")
         record: Dict[str, Any] = await self.nodes.call(
             "records/" + key, {}, time.monotonic() + self.budget, lambda answer: record_of(answer, key), method="GET")
         return record
@@ -206,23 +265,23 @@ class Cluster:
         told: Dict[str, Any] = await self.nodes.call(op, body, deadline, lambda answer: read(answer, body["key"], outcome))
         return told
 
-    async def conclude(self, op: str, outcome: str, body: Dict[str, Any], response: Any) -> Tuple[Any, bool]:
-        """Records an outcome, without its response if that does not fit. Returns the
-        response as replays will have it, and whether it was recorded."""
-        deadline = time.monotonic() + self.settle_timeout
+    async def conclude(self, op: str, outcome: str, body: Dict[str, Any], result: Result) -> bool:
+        """Records an outcome, without its response if the cluster refuses that. Returns
+        whether it was sent whole."""
+        deadline, refusal = time.monotonic() + self.settle_timeout, ""
         try:
-            response = canonical.plain(response)
-            if len(json.dumps(response, allow_nan=False)) <= _LARGEST:
-                await self.settle(op, outcome, dict(body, response=response), deadline)
-                return response, True
-        except (TypeError, ValueError, OverflowError, RecursionError) as e:
-            log.warning("%s: its response is not kept, and cannot be replayed: %s", body["key"], e)
+            told = await self.settle(op, outcome, {**body, **result.members}, deadline)
         except Refused as e:
-            if e.code not in ("request_too_large", "invalid_request"):
+            if e.code not in ("request_too_large", "invalid_request") or "response" not in result.members:
                 raise
-        # The work was done, and the record must say so.
-        await self.settle(op, outcome, dict(body, responseOmitted=True), deadline)
-        return response, False
+            # The work was done, and the record must say so.
+            told, refusal = await self.settle(op, outcome, {**body, **OMITTED}, deadline), str(e)
+        record = told["record"]
+        warn_of_redaction(record)
+        if record.get("responseOmitted") and "response" in result.members:
+            warn_once("the result of %r is not kept, and a retry gets NotReplayable: %s", record.get("operation", ""),
+                      refusal or "it is larger than the namespace's max-response-bytes")
+        return not refusal
 
     async def _give_back(self, reserve: Dict[str, Any]) -> None:
         """Releases a claim that may have been granted although its answer was lost.
@@ -232,7 +291,8 @@ class Cluster:
         try:
             told, _ = await self._reserve(reserve, deadline, 0.0)
             if told["outcome"] == "reserved":
-                await self.settle("release", "released", {"key": reserve["key"], "token": told["token"], "reason": _GIVE_BACK}, deadline)
+                body = {"key": told["record"]["key"], "token": told["token"], "reason": _GIVE_BACK}
+                await self.settle(*(("doubt", "doubted") if told.get("redrives") else ("release", "released")), body, deadline)
         except Refused:
             pass
 
@@ -255,28 +315,33 @@ def _granted(reserve: Dict[str, Any], answer: Answer) -> Dict[str, Any]:
     raise Unreadable(f"an answer ({answer.status}) that grants nothing to this attempt")
 
 
-def _replay(record: Dict[str, Any]) -> Any:
-    if record["status"] == "failed":
-        failed = Failed(record.get("errorCode") or "failed", record.get("response"), replayed=True)
-        failed.key = record["key"]
-        raise failed
-    if record.get("responseOmitted") or "response" not in record:
-        error = NotReplayable(f"{record['key']}: it was done before, and what it gave was not kept")
-        error.key = record["key"]
-        raise error
-    return record["response"]
+def _former_digest(call: Call) -> Optional[str]:
+    try:
+        return canonical.former_digest(call.former_request() if call.former_request else call.request)
+    except (TypeError, ValueError, OverflowError, RecursionError):
+        return None  # older clients refused the request
 
 
 class Hold:
     """A claimed key. It renews the lease until the outcome is known."""
 
-    def __init__(self, cluster: Cluster, told: Dict[str, Any], sent: float, lease: Optional[Duration]) -> None:
-        self.attempt = Attempt(told["record"]["key"], told["token"], told["attempt"], told.get("previousAttempt"))
+    def __init__(self, cluster: Cluster, told: Dict[str, Any], sent: float, call: Call) -> None:
+        self.attempt = Attempt(told["record"]["key"], told["token"], told["attempt"], told.get("previousAttempt"),
+                               effect_id=told.get("effectId"), redrives=told.get("redrives", 0))
+        if told.get("redriveUntil"):
+            self.attempt.redrive_until = datetime.fromisoformat(told["redriveUntil"].replace("Z", "+00:00"))
         self.interrupt: Callable[[], Any] = lambda: None  # stops the work when the lease is lost
+        self.interrupted = False  # the work was cancelled for that reason alone
         self.settled = False
-        self._cluster, self._lease = cluster, lease
+        self.has_effect = bool(told.get("effectId"))  # otherwise the node may not know allAttempts
+        self._cluster, self._call, self._lease = cluster, call, call.lease
         self._length, self._sent = told["leaseRemainingMs"] / 1000, sent
         self._stopped = cluster.world.event()
+
+    def through(self, cluster: Cluster) -> "Hold":
+        """Makes further calls with the time limits of another Cluster."""
+        self._cluster = cluster
+        return self
 
     def _body(self, **members: Any) -> Dict[str, Any]:
         return {"key": self.attempt.key, "token": self.attempt.token, **members}
@@ -286,12 +351,14 @@ class Hold:
         try:
             for _ in range(3):
                 if time.monotonic() - self._sent < 0.8 * self._length:
-                    self._cluster.world.start(self._renew())
+                    self._cluster.world.accompany(self._renew())
                     return
                 await self._extend(time.monotonic() + self._cluster.budget)
             why: Exception = TimeoutError(f"a lease of {self._length} s ends before the answers arrive: ask for a longer lease")
         except Refused as e:
             why = e
+        if self.attempt.redrives:
+            raise await self._doubt(why)
         try:
             await self._settle("release", "released", self._body(reason="nothing ran"))
         except Refused as e:
@@ -331,16 +398,38 @@ class Hold:
             self.interrupt()
             return
 
-    async def work(self, function: Callable[[], Awaitable[Any]]) -> Any:
-        """Runs the guarded code, and records its outcome."""
+    @contextlib.contextmanager
+    def running(self) -> Iterator[None]:
+        """Lets the code inside find its attempt."""
         mark = _attempt.set(self.attempt)
         try:
-            value = await self._cluster.world.work(function, self)
-        except BaseException as e:
-            raise await self._cluster.world.finish(self.fail_with(e))
+            yield
         finally:
             _attempt.reset(mark)
-        return await self._cluster.world.finish(self.commit(value))
+
+    async def work(self, function: Callable[[], Awaitable[Any]]) -> Any:
+        """Runs the guarded code, and records its outcome."""
+        world = self._cluster.world
+        try:
+            with self.running():
+                value = await world.work(function, self)
+        except BaseException as e:
+            raise await world.finish(self.fail_with(e))
+        if _lazy.is_lazy(value, world.blocking):
+            warn_once("%r returned a %s, so its key is settled when that ends, and no result is kept. Finish the work inside the function; "
+                      "for async code, use AsyncOnced", self._call.operation, type(value).__name__)
+            self._cluster.lazy.add(self)
+            return _lazy.follow(value, self, world)
+        return await world.finish(self.commit(value))
+
+    async def end(self, error: Optional[BaseException]) -> None:
+        """Records the end of lazy work, whose caller gets the result or the error directly."""
+        try:
+            told = await (self.commit(Result(OMITTED, None)) if error is None else self.fail_with(error))
+        except Unrecorded as e:
+            told = e
+        if isinstance(told, (Uncertain, Unrecorded)):
+            log.warning("%s", told)
 
     async def fail_with(self, error: BaseException) -> BaseException:
         """Records the outcome that the error stands for, and returns the error to raise."""
@@ -356,27 +445,32 @@ class Hold:
         """Records that the work was successful, and returns the value as everybody else will
         get it."""
         self.stop()
+        result = result_of(value, self._call.operation, self._call.converted)
+        given = result.value if value is result else value
         try:
-            response, kept = await self._cluster.conclude("commit", "committed", self._outcome(), value)
+            whole = await self._cluster.conclude("commit", "committed", self._outcome(), result)
         except Refused as e:
-            raise self._unrecorded(e, value) from e
-        return response if kept else value
+            raise self._unrecorded(e, given) from e
+        return result.value if whole else given
 
-    async def fail(self, error: Failed) -> Error:
+    async def fail(self, error: Failed) -> BaseException:
+        if self.attempt.redrives and not error.all_attempts:
+            return await self._doubt(error)
         self.stop()
-        if not re.fullmatch(r"[ -~]{1,128}", error.code):
-            error.code = "failed"
+        result = Result({}, None) if error.response is None else result_of(error.response, self._call.operation)
+        error.code, error.response = error_code(error.code), result.value
         body = self._outcome(errorCode=error.code)
+        if error.all_attempts and self.has_effect:
+            body["allAttempts"] = True
         try:
-            if error.response is None:
-                await self._settle("fail", "failed", body)
-            else:
-                error.response, _ = await self._cluster.conclude("fail", "failed", body, error.response)
+            await self._cluster.conclude("fail", "failed", body, result)
         except Refused as e:
             return self._because(self._unrecorded(e), error)
         return self.told(error)
 
-    async def release(self, error: NotStarted) -> Error:
+    async def release(self, error: NotStarted) -> BaseException:
+        if self.attempt.redrives:  # it says nothing about the earlier attempts
+            return await self._doubt(error)
         self.stop()
         body = self._body(reason="not started")
         if error.unbound:
@@ -396,9 +490,11 @@ class Hold:
         said = self._cluster.world.event()
         self._cluster.world.start(self._say_doubt(_why(error), said))
         await self._cluster.world.wait(said, _DOUBT_PATIENCE)
-        if not isinstance(error, Exception) and not self.attempt.lost:
+        if not isinstance(error, Exception) and not (self.interrupted and isinstance(error, asyncio.CancelledError)):
             return error  # an interrupt or a cancellation is raised unchanged
         message = f"{self.attempt.key}: nobody knows whether it was done, and nobody runs it again: find out, then onced resolve"
+        if self.attempt.redrive_until:
+            message = f"{self.attempt.key}: nobody knows whether it was done: call again before {self.attempt.redrive_until:%Y-%m-%d %H:%M:%S} UTC to redrive it"
         return self._because(Uncertain(message, key=self.attempt.key, token=self.attempt.token), error)
 
     async def _say_doubt(self, reason: str, said: Any) -> None:
@@ -417,7 +513,10 @@ class Hold:
 
     def _outcome(self, **members: Any) -> Dict[str, Any]:
         if self.attempt.ttl is not None:
-            members["ttl"] = written(min(max(seconds(self.attempt.ttl), 0.001), 365 * 86400))
+            try:
+                members["ttl"] = written(min(max(seconds(self.attempt.ttl), 0.001), 365 * 86400))
+            except (TypeError, ValueError) as e:  # the work is done, so it must be recorded anyway
+                warn_once("the ttl of an attempt is ignored: %s", str(e))
         return self._body(**members)
 
     async def _settle(self, op: str, outcome: str, body: Dict[str, Any]) -> None:

@@ -44,7 +44,8 @@ class Trust:
 
     def context(self) -> ssl.SSLContext:
         files = [name for name in (self._ca, self._certificate) if name]
-        stamp = [os.stat(name).st_mtime_ns for name in files]
+        # gevent replaces the class, often after a fork, and cannot use a context of the old one.
+        stamp = [os.getpid(), ssl.SSLContext, *(os.stat(name).st_mtime_ns for name in files)]
         if self._made[1] is None or self._made[0] != stamp:
             made = ssl.create_default_context(cafile=self._ca)
             made.minimum_version = ssl.TLSVersion.TLSv1_2

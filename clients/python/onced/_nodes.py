@@ -15,12 +15,13 @@ from typing import Any, Callable, Dict, List, Mapping, Optional, Sequence, Tuple
 from urllib.parse import urlsplit
 
 from ._http import Answer, NeverSent, Unreadable
+from ._values import json_bytes
 from .errors import Refused, refused
 
 try:  # for programs that use OpenTelemetry
     from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator as _Trace
 except ImportError:
-    _Trace = None
+    _Trace = None  # type: ignore[assignment, misc, unused-ignore]
 
 T = TypeVar("T")
 
@@ -112,6 +113,7 @@ class Nodes:
         self._learn_at = time.monotonic() if discovery else math.inf
         self._learn_pause = _LEARN_AGAIN
         self._members_tag = None  # type: Optional[str]  # the Onced-Members of the answer after which the members were asked for
+        self.namespace = namespace
         self.path = f"/v1/namespaces/{namespace}"
         self._token, self._transport, self._world, self._try_timeout = token, transport, world, try_timeout
         self._log_time = _LogTime()
@@ -194,7 +196,7 @@ class Nodes:
             # arrives.
             "Onced-Timeout": f"{max(1, int(1000 * (decide - min(decide / 10, 0.5))))}ms",
         }
-        if op == "reserve" and _Trace:
+        if op == "reserve" and _Trace is not None:
             _Trace().inject(headers)  # the record keeps the span that did the work
         path = op if op.startswith("/") else f"{self.path}/{op}" if op else self.path
         until = None
@@ -207,7 +209,7 @@ class Nodes:
         data = b""
         if body:
             headers["Content-Type"] = "application/json"
-            data = json.dumps(body).encode("ascii")
+            data = json_bytes(body)
         if version is not None:
             headers["If-Match"] = f'"{version}"'
         token = self._token(False)
@@ -268,7 +270,7 @@ def _problem(node: str, answer: Answer) -> Tuple[Refused, float]:
         if told["status"] == answer.status and told["code"]:
             retry_after = told.get("retryAfterMs", 0) / 1000 or retry_after
             return refused(told["code"], told.get("detail") or told.get("title") or "", applied=told.get("applied"),
-                           retry_after=retry_after, record=told.get("record")), retry_after
+                           retry_after=retry_after, record=told.get("record"), verdict=told.get("verdict")), retry_after
     except (ValueError, KeyError, TypeError):
         pass
     strange = f"{node} answered {answer.status} ({answer.headers.get('Content-Type')}), and not as a node of onced does"

@@ -11,9 +11,9 @@ import time
 from typing import Any, Awaitable, Callable, Dict, Mapping, Optional, Protocol, Union
 from urllib.parse import quote, urlsplit
 
-from . import canonical
 from ._http import Http, Trust
 from ._nodes import Nodes
+from ._results import result_of
 from ._values import Duration, one_line, seconds
 from .errors import Error, Refused, Uncertain, refused
 
@@ -63,7 +63,7 @@ class Probe:
         ``committed`` or ``failed`` (with an ``errorCode``) if the work has ended, and
         ``not_applied`` if it never started. Anything else, and every error, settles nothing.
         ``response`` is what callers get. ``"final": True`` means that the service will refuse
-        the key from now on.
+        the key from now on. With ``redrive_for`` it must hold for the record's ``effectId``.
     final_after: how long the holder's doubt must have been known before a ``not_applied`` that
         is not final counts. Choose the longest time in which a request that was sent can still
         take effect, plus the replication lag of the data that the service reads for its answer.
@@ -172,6 +172,8 @@ class Probe:
             return "the service does not say what became of it"
         if found.get("final") is True:
             return None
+        if record.get("redrives") or record.get("effectId") and verdict == "not_applied":
+            return what + ", and that must hold for every attempt with its effect id: only a final answer counts"
         if not record.get("doubtedAt"):
             return what + ", and its holder never said that it had stopped: only a final answer counts"
         if self._final_after <= 0:
@@ -188,12 +190,13 @@ class Probe:
             members["expectedVersion"] = record["version"]
         elif verdict == "failed" and re.fullmatch(r"[ -~]{1,128}", str(found.get("errorCode", ""))):
             members["errorCode"] = str(found["errorCode"])
+        if verdict != "committed" and record.get("effectId") and found.get("final") is True:
+            members["allAttempts"] = True
         told = record["key"], record["token"], verdict, self._name, "the service says so"
-        if "response" in found and verdict != "not_applied":
+        kept = result_of(found["response"], record.get("operation", ""), True).members if "response" in found else {}
+        if "response" in kept and verdict != "not_applied":
             try:
-                return await by.resolve(*told, **members, response=canonical.plain(found["response"]))
-            except (TypeError, ValueError, OverflowError, RecursionError) as e:
-                log.warning("%s: what the service gave is not kept, and cannot be replayed: %s", record["key"], e)
+                return await by.resolve(*told, **members, response=kept["response"])
             except Refused as e:
                 if e.code not in ("request_too_large", "invalid_request"):
                     raise

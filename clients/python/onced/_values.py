@@ -1,10 +1,11 @@
-"""Durations and names, as users write them and as the API takes them."""
+"""Durations, names and JSON, as users write them and as the API takes them."""
 
 from __future__ import annotations
 
+import json
 import re
 from datetime import timedelta
-from typing import Union
+from typing import Any, Union
 
 Duration = Union[str, float, int, timedelta]  #: a string such as "90s" or "1h30m", or seconds
 
@@ -26,6 +27,18 @@ def seconds(duration: Duration) -> float:
 def written(duration: Duration) -> str:
     """Formats a duration for the API."""
     return f"{round(1000 * seconds(duration))}ms"
+
+
+def window(redrive_for: Duration) -> float:
+    """Returns the seconds of a redrive_for that the cluster accepts."""
+    if isinstance(redrive_for, bool) or not 1 <= seconds(redrive_for) <= 30 * 86400:
+        raise ValueError(f'redrive_for is {redrive_for!r}: use a duration from "1s" to "720h"')
+    return seconds(redrive_for)
+
+
+def json_bytes(value: Any) -> bytes:
+    """Returns JSON in its shortest form, because limits count its bytes."""
+    return json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode("utf-8", "backslashreplace")
 
 
 def one_line(text: str) -> str:

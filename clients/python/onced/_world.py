@@ -12,6 +12,7 @@ import contextvars
 import inspect
 import socket
 import ssl
+import sys
 import threading
 import time
 from typing import Any, Awaitable, Callable, Coroutine, Optional, Set, TypeVar
@@ -35,6 +36,23 @@ def left(deadline: float, longest: float = 3600.0) -> float:
     """Returns the seconds until the deadline, as a timeout: never 0, which would mean no
     timeout."""
     return min(max(deadline - time.monotonic(), 0.001), longest)
+
+
+async def _within(work: Awaitable[T], seconds: float) -> T:
+    """Like asyncio.wait_for, which before Python 3.12 drops a cancellation if the result is
+    already there."""
+    if sys.version_info >= (3, 12):
+        return await asyncio.wait_for(work, seconds)
+    task = asyncio.ensure_future(work)
+    try:
+        await asyncio.wait([task], timeout=seconds)
+        if not task.done():
+            raise asyncio.TimeoutError
+    except BaseException:
+        task.cancel()
+        task.add_done_callback(lambda done: done.cancelled() or done.exception())  # nobody is left to be told
+        raise
+    return task.result()
 
 
 class BlockingStream:
@@ -73,6 +91,11 @@ class BlockingStream:
 class Threads:
     """For blocking programs: background work runs in threads."""
 
+    blocking = True
+
+    def __init__(self) -> None:
+        self._threads: Set[threading.Thread] = set()  # those that close waits for
+
     def place(self) -> object:
         """Returns a value that identifies where connections can be used."""
         return None
@@ -102,8 +125,19 @@ class Threads:
         return bool(event.wait(max(seconds, 0)))
 
     def start(self, work: Coroutine[Any, Any, Any]) -> None:
-        context = contextvars.copy_context()
-        threading.Thread(target=context.run, args=(run, work), name="onced", daemon=True).start()
+        thread = self.accompany(work)
+        self._threads.difference_update([other for other in self._threads.copy() if not other.is_alive()])
+        self._threads.add(thread)
+
+    def accompany(self, work: Coroutine[Any, Any, Any]) -> threading.Thread:
+        """Starts work that lasts as long as the guarded code, which may itself call close."""
+        thread = threading.Thread(target=contextvars.copy_context().run, args=(run, work), name="onced", daemon=True)
+        thread.start()
+        return thread
+
+    def submitter(self) -> Callable[[Coroutine[Any, Any, Any]], Any]:
+        """Returns a function with which code that cannot await has work done."""
+        return run
 
     async def work(self, function: Callable[[], Awaitable[T]], hold: Any) -> T:
         """Runs the guarded function. It is not interrupted when the lease is lost, but it
@@ -119,7 +153,9 @@ class Threads:
         return await work
 
     async def close(self) -> None:
-        pass
+        """Waits for the work that is still running in the background."""
+        while running := [thread for thread in self._threads.copy() if thread.is_alive()]:
+            running[0].join()
 
 
 class LoopStream:
@@ -130,10 +166,10 @@ class LoopStream:
 
     async def write(self, data: bytes, deadline: float) -> None:
         self._writer.write(data)
-        await asyncio.wait_for(self._writer.drain(), left(deadline))
+        await _within(self._writer.drain(), left(deadline))
 
     async def read(self, deadline: float) -> bytes:
-        return await asyncio.wait_for(self._reader.read(1 << 16), left(deadline))
+        return await _within(self._reader.read(1 << 16), left(deadline))
 
     def usable(self) -> bool:
         return not (self._reader.at_eof() or self._writer.is_closing())
@@ -148,6 +184,8 @@ class LoopStream:
 class Loop:
     """For asyncio programs: background work runs in tasks."""
 
+    blocking = False
+
     def __init__(self) -> None:
         self._tasks: Set[asyncio.Task[Any]] = set()
 
@@ -159,7 +197,7 @@ class Loop:
 
     async def connect(self, host: str, port: int, tls: Optional[ssl.SSLContext], deadline: float) -> LoopStream:
         opened = asyncio.open_connection(host, port, ssl=tls, server_hostname=host if tls else None)
-        return LoopStream(*await asyncio.wait_for(opened, left(deadline, _CONNECT)))
+        return LoopStream(*await _within(opened, left(deadline, _CONNECT)))
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
@@ -169,9 +207,9 @@ class Loop:
 
     async def wait(self, event: Any, seconds: float) -> bool:
         try:
-            await asyncio.wait_for(event.wait(), max(seconds, 0))
+            await _within(event.wait(), max(seconds, 0))
         except asyncio.TimeoutError:
-            return False
+            return bool(event.is_set())
         return True
 
     def start(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
@@ -180,27 +218,37 @@ class Loop:
         task.add_done_callback(self._tasks.discard)
         return task
 
-    async def work(self, function: Callable[[], Awaitable[T]], hold: Any) -> T:
-        """Runs the guarded function, and cancels it when the lease is lost."""
-        async def guarded() -> T:
-            return await function()
+    accompany = start
 
-        task = asyncio.get_running_loop().create_task(guarded())
-        hold.interrupt = task.cancel
+    def submitter(self) -> Callable[[Coroutine[Any, Any, Any]], Any]:
+        loop, home = asyncio.get_running_loop(), threading.get_ident()
+        return lambda work: self.start(work) if threading.get_ident() == home else loop.call_soon_threadsafe(self.start, work)
+
+    async def work(self, function: Callable[[], Awaitable[T]], hold: Any) -> T:
+        """Runs the guarded function in the caller's task, and cancels it when the lease is
+        lost."""
+        task: Any = asyncio.current_task()
+        counts = hasattr(task, "uncancel")  # from Python 3.11
+        before = task.cancelling() if counts else 0
+
+        def interrupt() -> None:
+            hold.interrupted = task.cancel()
+
+        hold.interrupt = interrupt
         try:
-            return await task
-        except asyncio.CancelledError:
-            if task.done() and not task.cancelled():
-                return task.result()  # the function finished before it could be cancelled, so its result counts
-            raise
+            return await function()
+        finally:
+            hold.interrupt = lambda: None
+            if hold.interrupted and counts and task.uncancel() > before:
+                hold.interrupted = False  # the caller was cancelled, too
 
     async def answer(self, told: Any, deadline: float) -> Any:
-        return await asyncio.wait_for(told, left(deadline)) if inspect.isawaitable(told) else told
+        return await _within(told, left(deadline)) if inspect.isawaitable(told) else told
 
     async def finish(self, work: Coroutine[Any, Any, T]) -> T:
         return await asyncio.shield(self.start(work))
 
     async def close(self) -> None:
         """Waits for the work that is still running in the background."""
-        while self._tasks:
-            await asyncio.wait(self._tasks)
+        while running := [task for task in self._tasks.copy() if task.get_loop() is self.place()]:
+            await asyncio.wait(running)

@@ -3,7 +3,13 @@
     from onced import AsyncOnced
     from onced.asgi import Idempotent
 
-    app.add_middleware(Idempotent, client=AsyncOnced(), caller=lambda request: request.headers["X-User-Id"])
+    async def who(request):
+        user = await verify(request.headers.get("Authorization"))  # your own check of the token
+        return user and user.id
+
+    app.add_middleware(Idempotent, client=AsyncOnced(), caller=who)
+
+A replay runs no dependency of the route, so ``who`` must verify the caller itself.
 
 The first POST, PUT, PATCH or DELETE with an Idempotency-Key is run, and every repetition gets
 the same answer. It continues if its caller disconnects. Its answer is sent only when it is complete
@@ -13,13 +19,21 @@ and recorded, so do not include paths with streams in ``paths``.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import inspect
-from typing import Any, Callable, Dict, List, Union
+import sys
+from typing import Any, Callable, Dict, Iterable, MutableMapping, Optional, Tuple, Union
 
+from ._guard.environ import cut
+from ._guard.messages import KEY, named
 from .client import AsyncOnced
-from .web import Guard, Request, Response, header_name
+from .errors import Refused, _note
+from .web import Guard, Headers, Request, Response
 
-Message = Dict[str, Any]
+Message = MutableMapping[str, Any]
+
+#: with these, a part of an answer would not pass through the guard
+_BYPASSES = ("http.response.pathsend", "http.response.zerocopysend", "http.response.trailers")
 
 
 class Idempotent:
@@ -34,49 +48,83 @@ class Idempotent:
     async def __call__(self, scope: Message, receive: Callable[[], Any], send: Callable[[Message], Any]) -> None:
         if scope["type"] != "http":
             return await self._app(scope, receive, send)  # type: ignore[no-any-return]
-        headers = [(header_name(name.decode("latin-1")), value.decode("latin-1")) for name, value in scope["headers"]]
-        path = (scope.get("raw_path") or scope["path"].encode()).split(b"?")[0].decode("latin-1")
-        if not self._guard.guards(scope["method"], scope["path"], any(name == "Idempotency-Key" for name, _ in headers)):
+        headers, prefix = _decoded(scope["headers"]), scope.get("root_path") or getattr(self._app, "root_path", "") or ""
+        if not self._guard.guards(scope["method"], scope["path"], KEY in dict(headers), prefix=prefix, headers=lambda: headers):
             return await self._app(scope, receive, send)  # type: ignore[no-any-return]
-        body = b""
-        while True:
-            message = await receive()
-            if message["type"] != "http.request":
-                return None  # the caller has disconnected before its request was complete
-            body += message.get("body", b"")
-            if not message.get("more_body") or len(body) > self._guard.max_body:
-                break
+        try:
+            body = await self._read(receive, dict(headers).get("Content-Length", ""))
+        except Refused as e:
+            with contextlib.suppress(OSError):  # the caller may be gone
+                await _give(self._guard.refuse(e), send)
+            return None
+        path = (scope.get("raw_path") or scope["path"].encode()).split(b"?")[0].decode("latin-1")
         request = Request(scope["method"], path, scope.get("query_string", b"").decode("latin-1"), headers, body)
-        run = _Run(self._app, scope, body)
+        run = _Run(self._app, scope, body, receive, send)
+
+        async def whole_body() -> Message:
+            return {"type": "http.request", "body": body}
 
         async def who() -> Any:
             from starlette.requests import Request as Starlette
 
-            identity = self._guard.caller(Starlette(scope))  # type: ignore[operator]
+            identity = self._guard.caller(Starlette(scope, whole_body))  # type: ignore[operator]
             return await identity if inspect.isawaitable(identity) else identity
 
-        # If the caller disconnects, the run still continues until its outcome is recorded.
-        response = await self._guard.world.finish(self._guard.serve(request, who, run.answer))
-        lines = [(name.lower().encode("latin-1"), value.encode("latin-1")) for name, value in response.headers]
-        await send({"type": "http.response.start", "status": response.status, "headers": lines})
-        await send({"type": "http.response.body", "body": response.body})
+        try:
+            # If the caller disconnects, the run still continues until its outcome is recorded.
+            await _give(await self._guard.world.finish(self._guard.serve(request, who, run.answer, prefix=prefix, changes=run.changes)), send)
+        finally:
+            run.sent.set()
         await run.ended()
+
+    async def _read(self, receive: Callable[[], Any], length: str) -> bytes:
+        body = bytearray()
+        while len(body) <= self._guard.max_body:
+            message = await receive()
+            if message["type"] != "http.request":
+                raise cut(len(body))
+            body += message.get("body", b"")
+            if not message.get("more_body"):
+                break
+        if not body and length.strip(" 0"):
+            raise cut(0)
+        return bytes(body)
+
+
+def _decoded(lines: Iterable[Tuple[bytes, bytes]]) -> Headers:
+    return named((name.decode("latin-1"), value.decode("latin-1")) for name, value in lines)
+
+
+def _encoded(headers: Iterable[Tuple[str, Optional[str]]]) -> Any:
+    return [(name.lower().encode("latin-1"), value.encode("latin-1")) for name, value in headers if value is not None]
+
+
+async def _give(response: Response, send: Callable[[Message], Any]) -> None:
+    await send({"type": "http.response.start", "status": response.status, "headers": _encoded(response.headers)})
+    await send({"type": "http.response.body", "body": response.body})
 
 
 class _Run:
     """One run of the application."""
 
-    def __init__(self, app: Any, scope: Message, body: bytes) -> None:
-        self._app, self._scope, self._body = app, scope, body
-        self._start: Message = {}
-        self._parts: List[bytes] = []
+    def __init__(self, app: Any, scope: Message, body: bytes, receive: Callable[[], Any], send: Callable[[Message], Any]) -> None:
+        self.changes: Dict[str, Optional[str]] = {}
+        self.sent = asyncio.Event()  # the caller has the answer, or will not get it
+        self._app, self._scope, self._outer_receive, self._outer_send = app, scope, receive, send
+        self._unread = [body]
+        self._head: Optional[Response] = None
+        self._body = bytearray()
         self._whole = asyncio.Event()
         self._task: Any = None
 
     async def answer(self) -> Response:
         """Returns the answer as soon as it is complete. The caller does not wait for what
         the application does after that, such as a background task."""
-        self._task = asyncio.ensure_future(self._app(self._scope, self._receive, self._send))
+        kept = [line for line in _decoded(self._scope["headers"]) if line[0] not in self.changes]
+        own = {"headers": _encoded([*kept, *self.changes.items()]),
+               "extensions": {name: value for name, value in (self._scope.get("extensions") or {}).items() if name not in _BYPASSES}}
+        scope = {**self._scope, **own}
+        self._task = asyncio.ensure_future(self._app(scope, self._receive, self._send))
         whole = asyncio.ensure_future(self._whole.wait())
         try:
             await asyncio.wait({self._task, whole}, return_when=asyncio.FIRST_COMPLETED)
@@ -85,27 +133,40 @@ class _Run:
             raise
         finally:
             whole.cancel()
-        if not self._whole.is_set():
+            self._scope.update({name: value for name, value in scope.items() if name not in own})  # outer middleware looks for the route
+        if self._head is None or not self._whole.is_set():
             task, self._task = self._task, None
             task.result()  # raises what the application raised
             raise RuntimeError("the application ended without a whole answer")
-        lines = [(header_name(name.decode("latin-1")), value.decode("latin-1")) for name, value in self._start["headers"]]
-        return Response(self._start["status"], lines, b"".join(self._parts))
+        return self._head._replace(body=bytes(self._body[:self._head.length()]))
 
     async def ended(self) -> None:
         if self._task:
             await self._task
 
-    async def _receive(self) -> Message:
-        if self._body is None:
-            await asyncio.get_running_loop().create_future()  # the application is not told if the caller disconnects, so that the run continues
-        body, self._body = self._body, None  # type: ignore[assignment]
-        return {"type": "http.request", "body": body, "more_body": False}
+    async def _receive(self) -> Any:
+        if self._unread:
+            return {"type": "http.request", "body": self._unread.pop(), "more_body": False}
+        await self._whole.wait()  # the application is not told if the caller disconnects, so that the run continues
+        await self.sent.wait()
+        return await self._outer_receive()
 
     async def _send(self, message: Message) -> None:
+        if self._whole.is_set():
+            return
+        ended = False
         if message["type"] == "http.response.start":
-            self._start = {"headers": (), **message}
-        elif message["type"] == "http.response.body":
-            self._parts.append(message.get("body", b""))
-            if not message.get("more_body"):
-                self._whole.set()
+            _note(sys.exc_info()[1])  # an error page is sent while its exception is handled
+            self._head = Response(message["status"], _decoded(message.get("headers", ())), b"")
+        elif message["type"] != "http.response.body":
+            await self._outer_send(message)  # such as early hints
+            return
+        elif self._head is None:
+            raise RuntimeError("the application sent a body before its status")
+        else:
+            self._body += message.get("body", b"")
+            ended = not message.get("more_body")
+        length = self._head.length()
+        if ended or length is not None and len(self._body) >= length:
+            self._whole.set()
+            await self.sent.wait()

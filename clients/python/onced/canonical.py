@@ -5,6 +5,7 @@ See docs/GUARANTEES.md, "Requests: what counts as the same".
 
 from __future__ import annotations
 
+import array
 import dataclasses
 import enum
 import hashlib
@@ -12,8 +13,16 @@ import json
 import math
 import re
 import uuid
+from collections import UserList, deque
+from collections.abc import ValuesView
 from decimal import Decimal
-from typing import Any, List, Mapping
+from types import SimpleNamespace
+from typing import AbstractSet, Any, List, Mapping
+
+from . import _models
+from ._tags import MARK, entry, scalar, tag
+
+SEQUENCES = (list, tuple, deque, array.array, UserList, ValuesView)
 
 _MAX_DEPTH = 64
 
@@ -32,10 +41,8 @@ def plain(value: Any, place: str = "") -> Any:
         return str(value)
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         value = {f.name: getattr(value, f.name) for f in dataclasses.fields(value)}
-    elif hasattr(value, "model_dump_json"):  # pydantic 2
-        return json.loads(value.model_dump_json())
-    elif hasattr(value, "__fields__") and hasattr(value, "json"):  # pydantic 1
-        return json.loads(value.json())
+    elif _models.is_model(value):
+        return _models.dump(value)
     if isinstance(value, Mapping):
         for name in value:
             if not isinstance(name, str):
@@ -56,8 +63,66 @@ def canonical(value: Any) -> str:
 
 def digest(request: Any) -> str:
     """Returns the digest with which the cluster compares requests."""
-    text = canonical(plain(request, "request"))
-    return "sha256-" + hashlib.sha256(text.encode("utf-8")).hexdigest()
+    return _hashed(_content(request, "request"))
+
+
+def former_digest(request: Any) -> str:
+    """Returns the digest that records of older clients have. It does not see the secrets in
+    models, and depends on the order of their sets."""
+    return _hashed(plain(request, "request"))
+
+
+def _hashed(value: Any) -> str:
+    return "sha256-" + hashlib.sha256(_bytes(value)).hexdigest()
+
+
+def _bytes(value: Any) -> bytes:
+    return canonical(value).encode("utf-8")
+
+
+def _content(value: Any, place: str) -> Any:
+    """Returns what counts of a request, as JSON types with tags."""
+    if isinstance(value, enum.Enum):
+        return _content(value.value, place)
+    if value is None or isinstance(value, (str, int, float, uuid.UUID)):
+        return plain(value)
+    if _models.is_secret(value):
+        return _content(value.get_secret_value(), place)
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        value = {f.name: getattr(value, f.name) for f in dataclasses.fields(value)}
+    elif _models.is_model(value):
+        try:
+            return _models.content(value, _models.dump(value), lambda secret: _content(secret, place))
+        except (TypeError, ValueError):  # such as bytes that are no text
+            value = dict(value)
+    elif isinstance(value, SimpleNamespace):
+        value = vars(value)
+    if isinstance(value, Mapping):
+        getlist = getattr(type(value), "getlist", None)  # forms of web frameworks show only one value of a name
+        if getlist:
+            value = {name: getlist(value, name) if len(getlist(value, name)) > 1 else v for name, v in value.items()}
+        if all(isinstance(name, str) for name in value):
+            return {name: _content(v, f"{place}.{name}") for name, v in value.items()}
+        return tag("map", sorted((entry(_content(k, place), _content(v, f"{place}[{k!r}]")) for k, v in value.items()), key=_bytes))
+    if isinstance(value, SEQUENCES):
+        return [_content(v, f"{place}[{i}]") for i, v in enumerate(value)]
+    if isinstance(value, AbstractSet):
+        return tag("set", sorted((_content(v, place) for v in value), key=_bytes))
+    if isinstance(value, Decimal):
+        return tag("decimal", _decimal(value))
+    tagged = scalar(value)
+    if tagged is None:
+        raise TypeError(f"{place} is a {type(value).__name__}, whose content cannot be compared: say what counts with request=")
+    return tag(tagged[MARK], tagged["value"])
+
+
+def _decimal(value: Decimal) -> str:
+    """Returns one text for equal numbers. Decimal.normalize would round long ones."""
+    sign, digits, exponent = value.as_tuple()
+    if not isinstance(exponent, int):
+        raise ValueError(f"the request has the number {value}, and JSON has none such")
+    text = "".join(map(str, digits)).rstrip("0")
+    return f"{'-' * sign}{text}e{exponent + len(digits) - len(text)}" if text else "0e0"
 
 
 def _write(value: Any, out: List[str], depth: int) -> None:

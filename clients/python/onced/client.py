@@ -5,21 +5,26 @@ from __future__ import annotations
 import functools
 import inspect
 import os
-import string
 import time
-from typing import Any, Awaitable, Callable, Dict, Mapping, Optional, Sequence, TypeVar, Union
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Awaitable, Callable, Dict, Optional, Sequence, TypeVar, overload
 
-from . import canonical
+from ._arguments import Key, key_of, name_of, request_of, stored_key_of
 from ._hold import Call, Cluster, Hold
 from ._http import Http, Trust
+from ._models import converter
 from ._nodes import Nodes, nodes_of
 from ._probe import Probe
-from ._values import Duration, seconds
+from ._results import replay, result_of
+from ._tx import Database, Psycopg, transact
+from ._values import Duration, seconds, window
 from ._world import Loop, Threads, run
-from .errors import Error, Failed, NotStarted
+from .errors import Failed, NotStarted
 
-F = TypeVar("F", bound=Callable[..., Any])
-Key = Union[str, Callable[..., str]]
+if TYPE_CHECKING:
+    from ._decorators import AsyncConverted, AsyncRecorded, Awaiting, Blocking, Converted, Recorded
+
+T = TypeVar("T")
 
 _TOKEN_EVERY = 5.0  # seconds between reads of the token's file
 
@@ -79,58 +84,129 @@ class _Client:
         asked = Nodes(nodes, namespace, show, self._transport, world, try_timeout, discovery and transport is None)
         self._cluster = Cluster(asked, world, budget, settle_timeout)
 
+    @overload
+    def once(self: Blocking, *, key: Key, returns: Callable[..., T], operation: Optional[str] = None,
+             request: Optional[Callable[..., Any]] = None, ttl: Optional[Duration] = None, lease: Optional[Duration] = None,
+             wait: Optional[Duration] = None, probe: Optional[Probe] = None, redrive_for: Optional[Duration] = None) -> Converted[T]: ...
+
+    @overload
+    def once(self: Blocking, *, key: Key, returns: None = None, operation: Optional[str] = None,
+             request: Optional[Callable[..., Any]] = None, ttl: Optional[Duration] = None, lease: Optional[Duration] = None,
+             wait: Optional[Duration] = None, probe: Optional[Probe] = None, redrive_for: Optional[Duration] = None) -> Recorded: ...
+
+    @overload
+    def once(self: Awaiting, *, key: Key, returns: Callable[..., T], operation: Optional[str] = None,
+             request: Optional[Callable[..., Any]] = None, ttl: Optional[Duration] = None, lease: Optional[Duration] = None,
+             wait: Optional[Duration] = None, probe: Optional[Probe] = None, redrive_for: Optional[Duration] = None) -> AsyncConverted[T]: ...
+
+    @overload
+    def once(self: Awaiting, *, key: Key, returns: None = None, operation: Optional[str] = None,
+             request: Optional[Callable[..., Any]] = None, ttl: Optional[Duration] = None, lease: Optional[Duration] = None,
+             wait: Optional[Duration] = None, probe: Optional[Probe] = None, redrive_for: Optional[Duration] = None) -> AsyncRecorded: ...
+
     def once(self, *, key: Key, operation: Optional[str] = None, request: Optional[Callable[..., Any]] = None,
              returns: Optional[Callable[[Any], Any]] = None, ttl: Optional[Duration] = None, lease: Optional[Duration] = None,
-             wait: Optional[Duration] = None, probe: Optional[Probe] = None) -> Callable[[F], F]:
+             wait: Optional[Duration] = None, probe: Optional[Probe] = None, redrive_for: Optional[Duration] = None) -> Any:
         """Makes a function run once for each key. Every other call gets what it returned.
 
         key: identifies the call: a template such as ``"charge:{order_id}"``, or a function of the
-            arguments.
+            arguments. If the API would refuse the key, it is stored as ``stored_key(key)``.
         operation: the kind of work. Default: the name of the function.
         request: a function of the arguments that returns what the caller wants done. The same key
             with another request is a Conflict. Default: the arguments by name, without ``self``, so
             that the same call in another language is the same request.
-        returns: converts the result from JSON. The result of the function is recorded as JSON, and
-            every caller gets it from there, including the first.
+        returns: a pydantic model, or a function that converts the recorded result. Without it,
+            dataclasses and models come back as dicts.
         ttl: how long the outcome is replayed.
         lease: how long the key stays claimed if this program dies. The default of both is set in
             the namespace.
         wait: how long to wait if another call is in progress. Default: raise InFlight at once.
         probe: finds out what happened if the key is uncertain. It is asked for as long as ``wait``
             says, and at least once, before Uncertain is raised.
+        redrive_for: for this long after the first attempt, a call runs an uncertain key again. Every
+            effect must go to a receiver that runs ``attempt().effect_id`` once, and remembers it for
+            longer than this.
 
         An exception of the function says what happened to its work: ``NotStarted``,
         ``Failed``, or any other exception. After any other exception the outcome is not
         known, and the work does not run again.
         """
-        def decorate(function: F) -> F:
+        return self._decorator(None, key=key, operation=operation, request=request, returns=returns, ttl=ttl, lease=lease, wait=wait,
+                               probe=probe, redrive_for=redrive_for)
+
+    @overload
+    def tx(self: Blocking, conn: Any, *, key: Key, returns: Callable[..., T], **options: Any) -> Converted[T]: ...
+
+    @overload
+    def tx(self: Blocking, conn: Any, *, key: Key, returns: None = None, **options: Any) -> Recorded: ...
+
+    @overload
+    def tx(self: Awaiting, conn: Any, *, key: Key, returns: Callable[..., T], **options: Any) -> AsyncConverted[T]: ...
+
+    @overload
+    def tx(self: Awaiting, conn: Any, *, key: Key, returns: None = None, **options: Any) -> AsyncRecorded: ...
+
+    def tx(self, conn: Any, *, key: Key, **options: Any) -> Any:
+        """Like ``once``, for a function whose only effects are in PostgreSQL. It runs in a
+        transaction, together with a row in the table ``onced_effects``. After a crash, the
+        next call finds that row or runs the function, so no person is needed.
+
+        conn: the psycopg connection that the function uses, or a function of the arguments that
+            returns it. It must not be in a transaction, or be used by anything else during the call.
+        options: those of ``once``. ``redrive_for`` is 24 hours by default.
+
+        ``Failed`` undoes the function's changes and is recorded. Other exceptions roll back,
+        and become the cause of ``NotStarted``. After ``Uncertain``, call again.
+        """
+        chooses = callable(conn) and not hasattr(conn, "cursor")
+
+        def database(*args: Any, **kwargs: Any) -> Database:
+            return Psycopg(conn(*args, **kwargs) if chooses else conn, self._cluster.world.blocking)
+
+        if not chooses:
+            database()
+        return self._decorator(database, key=key, **options)
+
+    def _decorator(self, database: Optional[Callable[..., Database]], *, key: Key, operation: Optional[str] = None,
+                   request: Optional[Callable[..., Any]] = None, returns: Optional[Callable[[Any], Any]] = None, ttl: Optional[Duration] = None,
+                   lease: Optional[Duration] = None, wait: Optional[Duration] = None, probe: Optional[Probe] = None,
+                   redrive_for: Optional[Duration] = None) -> Any:
+        if redrive_for is not None:
+            window(redrive_for)
+        elif database:
+            redrive_for = "24h"
+
+        def decorate(function: Callable[..., Any]) -> Any:
             self._check(function)
-            name, by_name = key_of(function, key), _by_name(function)
+            name, asked = stored_key_of(function, key), request_of(function, request)
+            usual = Call("", name_of(function) if operation is None else operation, None, ttl, lease, wait,
+                         probe=probe, redrive_for=redrive_for, converted=returns is not None)
 
-            def call(args: Sequence[Any], kwargs: Mapping[str, Any]) -> Call:
-                if request:
-                    asked = request(*args, **kwargs)
-                else:
-                    asked = by_name(args, kwargs)
-                    if next(iter(asked), "") in ("self", "cls"):
-                        del asked[next(iter(asked))]
-                return Call(name(*args, **kwargs), function.__name__ if operation is None else operation, asked, ttl, lease, wait, probe=probe)
+            def call(args: Sequence[Any], kwargs: Dict[str, Any], work: Callable[[], Awaitable[Any]]) -> Any:
+                this = replace(usual, request=asked(*args, **kwargs), key=name(*args, **kwargs))
+                if database is None:
+                    return self._cluster.once(this, work)
+                db = database(*args, **kwargs)
+                if request is None:
+                    this.request = {argument: value for argument, value in this.request.items() if value is not db.connection}
+                return transact(self._cluster, this, db, work)
 
-            guarded: F = self._wrap(function, call, returns or (lambda value: value))
-            return guarded
+            return self._wrap(function, call, converter(returns))
 
         return decorate
 
     def _check(self, function: Callable[..., Any]) -> None:
         raise NotImplementedError
 
-    def _wrap(self, function: Any, call: Callable[[Sequence[Any], Mapping[str, Any]], Call], returns: Callable[[Any], Any]) -> Any:
+    def _wrap(self, function: Any, call: Callable[..., Any], returns: Callable[[Any], Any]) -> Any:
         raise NotImplementedError
 
     def _outcome(self, key: str, token: str) -> Hold:
         """Returns what settles an attempt that has ended."""
         told = {"record": {"key": key}, "token": token, "attempt": 0, "leaseRemainingMs": 0}
-        return Hold(self._cluster, told, 0.0, None)
+        hold = Hold(self._cluster, told, 0.0, Call(key))
+        hold.has_effect = True  # the caller knows, if it says all_attempts
+        return hold
 
 
 class Onced(_Client):
@@ -141,7 +217,8 @@ class Onced(_Client):
     _world = Threads
 
     def claim(self, key: str, *, request: Any = None, operation: str = "", ttl: Optional[Duration] = None,
-              lease: Optional[Duration] = None, wait: Optional[Duration] = None, probe: Optional[Probe] = None) -> "Claim":
+              lease: Optional[Duration] = None, wait: Optional[Duration] = None, probe: Optional[Probe] = None,
+              redrive_for: Optional[Duration] = None) -> "Claim":
         """Claims a key for code that is not a function::
 
             with client.claim("charge:7", request=order) as claim:
@@ -152,16 +229,16 @@ class Onced(_Client):
         The arguments are those of ``once``. ``probe`` is asked only before the block. If the
         block ends without a known outcome, the next caller asks.
         """
-        return Claim(self._cluster, Call(key, operation, request, ttl, lease, wait, probe=probe))
+        return Claim(self._cluster, Call(key, operation, request, ttl, lease, wait, probe=probe, redrive_for=redrive_for))
 
     def commit(self, key: str, token: str, response: Any = None) -> None:
         """Records that the work of an uncertain attempt was done."""
         run(self._outcome(key, token).commit(response))
 
-    def fail(self, key: str, token: str, code: str, response: Any = None) -> None:
+    def fail(self, key: str, token: str, code: str, response: Any = None, *, all_attempts: bool = False) -> None:
         """Records that the work of an uncertain attempt has failed, and must not be tried
-        again."""
-        _settled(run(self._outcome(key, token).fail(Failed(code, response))))
+        again. See ``Failed`` for ``all_attempts``."""
+        _settled(run(self._outcome(key, token).fail(Failed(code, response, all_attempts=all_attempts))))
 
     def release(self, key: str, token: str) -> None:
         """Records that the work of an uncertain attempt was not done, and will not be."""
@@ -177,15 +254,16 @@ class Onced(_Client):
         run(self._cluster.cancel(key, reason))
 
     def resolve(self, key: str, token: str, verdict: str, *, actor: str, reason: str, response: Any = None, code: Optional[str] = None,
-                sure: bool = False) -> None:
+                sure: bool = False, all_attempts: bool = False) -> None:
         """Records what happened to an uncertain key that somebody else held: its work is
         ``committed``, has ``failed``, or was ``not_applied`` and will not be. This needs the
         role operator, which also sees the token in ``get``.
 
         sure: allows ``not_applied`` before the lease has ended. It means that nothing the holder has
             sent can still take effect.
+        all_attempts: the verdict holds for every attempt with the record's ``effectId``.
         """
-        run(self._cluster.resolve(key, token, verdict, actor, reason, **_members(verdict, response, code, sure)))
+        run(self._cluster.resolve(key, token, verdict, actor, reason, **_members(verdict, response, code, sure, all_attempts)))
 
     def probe(self, key: str, probe: Probe) -> Dict[str, Any]:
         """Asks once what happened to a key, and settles it if the answer is certain. Returns
@@ -193,7 +271,8 @@ class Onced(_Client):
         return run(probe.once(self._cluster, key, self._cluster.budget))
 
     def close(self) -> None:
-        """Closes the connections."""
+        """Completes the work in the background, and closes the connections."""
+        run(self._cluster.world.close())
         self._transport.close()
 
     def __enter__(self) -> "Onced":
@@ -204,16 +283,16 @@ class Onced(_Client):
 
     def _check(self, function: Callable[..., Any]) -> None:
         if inspect.iscoroutinefunction(function):
-            raise TypeError(f"{function.__name__} is a coroutine function: use AsyncOnced")
+            raise TypeError(f"{name_of(function)} is a coroutine function: use AsyncOnced")
         _no_generator(function)
 
-    def _wrap(self, function: Any, call: Callable[[Sequence[Any], Mapping[str, Any]], Call], returns: Callable[[Any], Any]) -> Any:
+    def _wrap(self, function: Any, call: Callable[..., Any], returns: Callable[[Any], Any]) -> Any:
         @functools.wraps(function)
         def guarded(*args: Any, **kwargs: Any) -> Any:
             async def work() -> Any:
                 return function(*args, **kwargs)
 
-            return returns(run(self._cluster.once(call(args, kwargs), work)))
+            return returns(run(call(args, kwargs, work)))
 
         return guarded
 
@@ -226,7 +305,8 @@ class AsyncOnced(_Client):
     _world = Loop
 
     def claim(self, key: str, *, request: Any = None, operation: str = "", ttl: Optional[Duration] = None,
-              lease: Optional[Duration] = None, wait: Optional[Duration] = None, probe: Optional[Probe] = None) -> "AsyncClaim":
+              lease: Optional[Duration] = None, wait: Optional[Duration] = None, probe: Optional[Probe] = None,
+              redrive_for: Optional[Duration] = None) -> "AsyncClaim":
         """Claims a key for code that is not a function::
 
             async with client.claim("charge:7", request=order) as claim:
@@ -237,16 +317,16 @@ class AsyncOnced(_Client):
         The arguments are those of ``once``. ``probe`` is asked only before the block. If the
         block ends without a known outcome, the next caller asks.
         """
-        return AsyncClaim(self._cluster, Call(key, operation, request, ttl, lease, wait, probe=probe))
+        return AsyncClaim(self._cluster, Call(key, operation, request, ttl, lease, wait, probe=probe, redrive_for=redrive_for))
 
     async def commit(self, key: str, token: str, response: Any = None) -> None:
         """Records that the work of an uncertain attempt was done."""
         await self._outcome(key, token).commit(response)
 
-    async def fail(self, key: str, token: str, code: str, response: Any = None) -> None:
+    async def fail(self, key: str, token: str, code: str, response: Any = None, *, all_attempts: bool = False) -> None:
         """Records that the work of an uncertain attempt has failed, and must not be tried
-        again."""
-        _settled(await self._outcome(key, token).fail(Failed(code, response)))
+        again. See ``Failed`` for ``all_attempts``."""
+        _settled(await self._outcome(key, token).fail(Failed(code, response, all_attempts=all_attempts)))
 
     async def release(self, key: str, token: str) -> None:
         """Records that the work of an uncertain attempt was not done, and will not be."""
@@ -262,15 +342,16 @@ class AsyncOnced(_Client):
         await self._cluster.cancel(key, reason)
 
     async def resolve(self, key: str, token: str, verdict: str, *, actor: str, reason: str, response: Any = None, code: Optional[str] = None,
-                      sure: bool = False) -> None:
+                      sure: bool = False, all_attempts: bool = False) -> None:
         """Records what happened to an uncertain key that somebody else held: its work is
         ``committed``, has ``failed``, or was ``not_applied`` and will not be. This needs the
         role operator, which also sees the token in ``get``.
 
         sure: allows ``not_applied`` before the lease has ended. It means that nothing the holder has
             sent can still take effect.
+        all_attempts: the verdict holds for every attempt with the record's ``effectId``.
         """
-        await self._cluster.resolve(key, token, verdict, actor, reason, **_members(verdict, response, code, sure))
+        await self._cluster.resolve(key, token, verdict, actor, reason, **_members(verdict, response, code, sure, all_attempts))
 
     async def probe(self, key: str, probe: Probe) -> Dict[str, Any]:
         """Asks once what happened to a key, and settles it if the answer is certain. Returns
@@ -279,6 +360,8 @@ class AsyncOnced(_Client):
 
     async def close(self) -> None:
         """Completes the work in the background, and closes the connections."""
+        for hold in list(self._cluster.lazy):
+            hold.stop()  # its caller may never go on
         await self._cluster.world.close()
         self._transport.close()
 
@@ -290,16 +373,15 @@ class AsyncOnced(_Client):
 
     def _check(self, function: Callable[..., Any]) -> None:
         _no_generator(function)
-        if not inspect.iscoroutinefunction(function):
-            raise TypeError(f"{function.__name__} is no coroutine function: use Onced")
 
-    def _wrap(self, function: Any, call: Callable[[Sequence[Any], Mapping[str, Any]], Call], returns: Callable[[Any], Any]) -> Any:
+    def _wrap(self, function: Any, call: Callable[..., Any], returns: Callable[[Any], Any]) -> Any:
         @functools.wraps(function)
         async def guarded(*args: Any, **kwargs: Any) -> Any:
             async def work() -> Any:
-                return await function(*args, **kwargs)
+                value = function(*args, **kwargs)
+                return await value if inspect.isawaitable(value) else value
 
-            return returns(await self._cluster.once(call(args, kwargs), work))
+            return returns(await call(args, kwargs, work))
 
         return guarded
 
@@ -330,7 +412,8 @@ class _Claimed:
         return self._hold
 
     async def _begin(self) -> None:
-        self._hold, self.response = await self._cluster.claim(self._call)
+        self._hold, record = await self._cluster.claim(self._call)
+        self.response = None if self._hold else replay(record)
 
     async def _commit(self, response: Any) -> None:
         self.response = await self._cluster.world.finish(self._held().commit(response))
@@ -373,16 +456,20 @@ class AsyncClaim(_Claimed):
         await self._end(error)
 
 
-def _members(verdict: str, response: Any, code: Optional[str], sure: bool) -> Dict[str, Any]:
+def _members(verdict: str, response: Any, code: Optional[str], sure: bool, all_attempts: bool) -> Dict[str, Any]:
     members: Dict[str, Any] = {"sure": True} if sure else {}
+    if all_attempts:
+        members["allAttempts"] = True
     if code is not None:
         members["errorCode"] = code
     if response is not None or verdict == "committed":
-        members["response"] = canonical.plain(response)
+        members.update(result_of(response, "resolve", True).members)
+        if "response" not in members:
+            raise TypeError("the response is too large, or JSON has no form for it")
     return members
 
 
-def _settled(error: Error) -> None:
+def _settled(error: BaseException) -> None:
     """Ignores the error that a successful settlement returns, and raises any other."""
     if not isinstance(error, (Failed, NotStarted)):
         raise error
@@ -390,42 +477,7 @@ def _settled(error: Error) -> None:
 
 def _no_generator(function: Callable[..., Any]) -> None:
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-        raise TypeError(f"{function.__name__} is a generator: its work is not done when it returns")
+        raise TypeError(f"{name_of(function)} is a generator: its work is not done when it returns")
 
 
-def key_of(function: Callable[..., Any], key: Key) -> Callable[..., str]:
-    """Returns a function that forms the key of a call from its arguments."""
-    if not isinstance(key, str):
-        return key
-    form, by_name = key, _by_name(function)
-    return lambda *args, **kwargs: _Named().vformat(form, (), by_name(args, kwargs))
-
-
-def _by_name(function: Callable[..., Any]) -> Callable[[Sequence[Any], Mapping[str, Any]], Dict[str, Any]]:
-    """Returns a function that lists the arguments of a call by name, including defaults."""
-    signature = inspect.signature(function)
-
-    def arguments(args: Sequence[Any], kwargs: Mapping[str, Any]) -> Dict[str, Any]:
-        bound = signature.bind(*args, **kwargs)
-        bound.apply_defaults()
-        by_name = dict(bound.arguments)
-        for name, parameter in signature.parameters.items():
-            if parameter.kind is inspect.Parameter.VAR_KEYWORD:
-                by_name.update(by_name.pop(name))
-        return by_name
-
-    return arguments
-
-
-class _Named(string.Formatter):
-    """Formats a key from arguments. It refuses empty values, because many calls would then
-    share the key."""
-
-    def format_field(self, value: Any, spec: str) -> str:
-        text = str(super().format_field(value, spec))
-        if value is None or not text:
-            raise ValueError(f"a part of the key is {value!r}: a key names one intent, and this one would be shared")
-        return text
-
-
-__all__ = ["AsyncClaim", "AsyncOnced", "Claim", "Onced", "seconds"]
+__all__ = ["AsyncClaim", "AsyncOnced", "Claim", "Key", "Onced", "key_of", "seconds"]

@@ -9,20 +9,39 @@
 
 The first POST, PUT, PATCH or DELETE with an Idempotency-Key is run, and every repetition gets
 the same answer. ``ONCED`` has the arguments of onced.web.Guard. Its member ``client`` has those of
-onced.Onced, with the endpoints as a list in ``endpoints``.
+onced.Onced, with the endpoints as a list in ``endpoints``, or is an Onced.
+
+If ``who`` returns nothing for a view of Django REST framework, the view's authenticators are
+run, and ``who`` is asked again.
 """
 
 from __future__ import annotations
 
-from typing import Any, Callable
+import contextlib
+import copy
+import io
+from typing import TYPE_CHECKING, Any, AsyncIterator, Callable, Dict, Iterator, List, Optional, Tuple, TypeVar, overload
 
+from asgiref.sync import async_to_sync
 from django.conf import settings
-from django.http import HttpResponse
+from django.core.exceptions import ImproperlyConfigured, RequestDataTooBig
+from django.db import transaction
+from django.http import HttpResponse, RawPostDataException, UnreadablePostError
+from django.urls import Resolver404, resolve
 from django.utils.module_loading import import_string
 
+from ._guard import environ
+from ._guard.messages import GUARD, KEY, named
+from ._nodes import nodes_of
 from ._world import run
-from .client import Onced
-from .web import Guard, Request, Response, header_name
+from .client import Key, Onced
+from .errors import Refused, _note
+from .web import Guard, Request, Response, header_name, nobody
+
+if TYPE_CHECKING:
+    from ._decorators import Converted, Recorded
+
+T = TypeVar("T")
 
 
 class Idempotent:
@@ -35,31 +54,193 @@ class Idempotent:
         caller = rules.pop("caller")
         if isinstance(caller, str) and caller != "none":
             caller = import_string(caller)
-        client = Onced(*rules.pop("endpoints", ()), **rules.pop("client", {}))
+        client, endpoints = rules.pop("client", {}), rules.pop("endpoints", ())
+        if not isinstance(client, Onced):
+            options = dict(client)
+            endpoints = options.pop("endpoints", endpoints)
+            client = Onced(*(nodes_of(endpoints) if isinstance(endpoints, str) else endpoints), **options)
         self._get_response, self._guard = get_response, Guard(client, caller, **rules)
 
     def __call__(self, request: Any) -> Any:
-        if not self._guard.guards(request.method, request.path, "Idempotency-Key" in request.headers):
+        meta, prefix = request.META, request.path.removesuffix(request.path_info) if request.path.endswith(request.path_info) else ""
+        prefix = prefix or meta.get("SCRIPT_NAME", "")
+        if not self._guard.guards(request.method, request.path, KEY in request.headers, prefix=prefix, headers=lambda: environ.headers_of(meta)):
             return self._get_response(request)
-        headers = [(header_name(name), value) for name, value in request.headers.items() if value]
-        asked = Request(request.method, request.get_full_path().split("?")[0], request.META.get("QUERY_STRING", ""), headers, request.body)
+        try:
+            body = _body(request, self._guard.max_body)
+        except Refused as e:
+            return _response(self._guard.refuse(e))
+        path, query = request.get_full_path().split("?")[0], meta.get("QUERY_STRING", "")
+        asked = Request(request.method, path, query, named(line for line in request.headers.items() if line[1]), request.body)
+        sent = Request(request.method, environ.sent_path(meta, path), query, environ.headers_of(meta), body)
+        changes: Dict[str, Optional[str]] = {}
+        own: List[Tuple[Any, Response]] = []  # the view's response, and what the guard got of it
 
         async def who() -> Any:
-            return self._guard.caller(request)  # type: ignore[operator]
+            return _caller(self._guard.caller, request)
 
         async def answer() -> Response:
-            given = self._get_response(request)
-            body = b"".join(given.streaming_content) if given.streaming else given.content
-            # Cookies belong to the first caller, and are never recorded.
-            cookies = [("Set-Cookie", cookie.OutputString()) for cookie in given.cookies.values()]
-            return Response(given.status_code, [(header_name(name), value) for name, value in given.items()] + cookies, body)
+            before = _replace(request, changes)
+            try:
+                given = self._get_response(request)
+                head = Response(given.status_code, named(given.items()), b"")
+                own.append((given, head._replace(body=_content(given, head.length()))))
+                return own[0][1]
+            finally:
+                _replace(request, {name: value for name, value in before.items() if name in (GUARD, "Accept-Encoding")})
 
-        response = run(self._guard.serve(asked, who, answer))
-        given = HttpResponse(response.body, status=response.status)
-        del given["Content-Type"]
-        for name, value in response.headers:
-            if name == "Set-Cookie":
-                given.cookies.load(value)
-            else:
-                given[name] = value
+        response = run(self._guard.serve(asked, who, answer, prefix=prefix, sent=sent, changes=changes))
+        if not own or response.body is not own[0][1].body:
+            return _response(response)
+        given, headers = own[0][0], dict(response.headers)
+        for name, value in list(given.items()):
+            if headers.get(header_name(name)) != value:
+                del given[name]
+        for name, value in headers.items():
+            given.setdefault(name, value)
         return given
+
+    def process_exception(self, request: Any, exception: BaseException) -> None:
+        _note(exception)
+
+
+def _body(request: Any, limit: int) -> bytes:
+    """Returns the whole body, and leaves it for the view."""
+    length = environ.length_of(request.META)
+    try:
+        if (length or 0) > max(limit, settings.DATA_UPLOAD_MAX_MEMORY_SIZE or 0):
+            raise Refused("request_too_large", f"the body is larger than the {limit} bytes that are guarded")
+        body: bytes = request.body
+    except RequestDataTooBig as e:
+        raise Refused("request_too_large", "the body is larger than DATA_UPLOAD_MAX_MEMORY_SIZE") from e
+    except UnreadablePostError as e:
+        raise Refused("invalid_request", "the body could not be read; nothing was run") from e
+    except RawPostDataException as e:
+        raise ImproperlyConfigured("another middleware has read the body, as request.POST does: put onced.django.Idempotent before it, "
+                                   "or have it read request.body first") from e
+    if len(body) < (length or 0):
+        raise environ.cut(len(body))
+    if length is None and not body and "wsgi.input" in request.META:
+        # Django does not see a chunked body, but a view can read it from the server.
+        body = environ.read(request.META, limit)
+        request.META["wsgi.input"] = io.BytesIO(body)
+    return body
+
+
+def _replace(request: Any, headers: Dict[str, Optional[str]]) -> Dict[str, Optional[str]]:
+    with contextlib.suppress(AttributeError):
+        del request.headers  # a cached property
+    return environ.replace(request.META, headers)
+
+
+def _caller(function: Any, request: Any) -> Any:
+    """Asks who sent a request. REST framework would authenticate it only in the view."""
+    try:
+        caller = function(request)
+    except Exception:
+        signed_in = _authenticated(request)
+        if signed_in is None:
+            raise
+    else:
+        signed_in = _authenticated(request) if nobody(str(caller or "")) else None
+        if signed_in is None:
+            return caller
+    return function(signed_in)
+
+
+def _authenticated(request: Any) -> Any:
+    """Returns a copy of the request with the user that its REST framework view finds, or None.
+    On the request itself, the view would take that user for one with a session."""
+    try:
+        match = resolve(request.path_info, getattr(request, "urlconf", None))
+    except Resolver404:
+        return None
+    if not hasattr(getattr(match.func, "cls", None), "get_authenticators"):
+        return None
+    from rest_framework.exceptions import APIException
+
+    signed_in = copy.copy(request)
+    vars(signed_in).update(vars(request), resolver_match=match, read=io.BytesIO(request.body).read)  # the view needs the stream unread
+    view = match.func.cls(**match.func.initkwargs)
+    view.action_map = getattr(match.func, "actions", {})
+    view.setup(signed_in, *match.args, **match.kwargs)
+    view.request = view.initialize_request(signed_in, *match.args, **match.kwargs)
+    try:
+        return signed_in if view.request.successful_authenticator else None
+    except APIException:
+        return None
+
+
+def _content(response: Any, length: Optional[int]) -> bytes:
+    """Returns the body of a view's response, which can still be sent afterwards."""
+    if not response.streaming:
+        return bytes(response.content[:length])
+    body, stream = bytearray(), response.streaming_content
+
+    def again() -> Iterator[bytes]:
+        yield bytes(body)
+        yield from stream
+
+    async def collect() -> None:
+        async for data in stream:
+            body.extend(data)
+
+    async def collected() -> AsyncIterator[bytes]:
+        yield bytes(body)
+
+    if getattr(response, "is_async", False):
+        async_to_sync(collect)()
+        response.streaming_content = collected()
+    else:
+        for data in stream:
+            body.extend(data)
+            if length is not None and len(body) >= length:
+                break
+        response.streaming_content = again()
+    return bytes(body[:length])
+
+
+def _response(response: Response) -> Any:
+    given = HttpResponse(response.body, status=response.status)
+    del given["Content-Type"]
+    for name, _ in response.headers:
+        given[name] = response.header(name)  # Django has one line for each name
+    return given
+
+
+@overload
+def tx(client: Onced, *, key: Key, using: Optional[str] = None, returns: Callable[..., T], **options: Any) -> Converted[T]: ...
+
+
+@overload
+def tx(client: Onced, *, key: Key, using: Optional[str] = None, returns: None = None, **options: Any) -> Recorded: ...
+
+
+def tx(client: Onced, *, key: Key, using: Optional[str] = None, **options: Any) -> Any:
+    """Like ``Onced.tx``, for the PostgreSQL database with the alias ``using``. It refuses to
+    run inside ``atomic``, so test it with a TransactionTestCase."""
+    if not isinstance(client, Onced):
+        raise TypeError("client: Django's transactions need an Onced")
+    return client._decorator(lambda *_, **__: _Database(using), key=key, **options)
+
+
+class _Database:
+    """The connection of this thread."""
+
+    def __init__(self, using: Optional[str]) -> None:
+        self.connection = transaction.get_connection(using)
+        if self.connection.vendor != "postgresql":
+            raise ImproperlyConfigured(f"tx needs PostgreSQL, and the database {self.connection.alias!r} is {self.connection.vendor}")
+
+    def in_transaction(self) -> bool:
+        return not self.connection.get_autocommit()
+
+    @contextlib.asynccontextmanager
+    async def atomic(self) -> AsyncIterator[None]:
+        with transaction.atomic(self.connection.alias, durable=not self.in_transaction()):
+            yield
+
+    async def rows(self, statement: str, *values: Any) -> List[Tuple[Any, ...]]:
+        with self.connection.cursor() as cursor:
+            cursor.execute(statement, values)
+            return list(cursor.fetchall())

@@ -6,7 +6,18 @@ raises all of these errors. Every error has a ``code``.
 
 from __future__ import annotations
 
-from typing import Any, Dict, Optional
+from contextvars import ContextVar
+from typing import Any, Dict, List, Optional
+
+#: the verdicts that were made during a guarded request. A framework may catch them before the
+#: guard sees them.
+_verdicts: ContextVar[List[BaseException]] = ContextVar("onced_verdicts")
+
+
+def _note(error: Optional[BaseException]) -> None:
+    if isinstance(error, (NotStarted, Failed)):
+        noted = _verdicts.get([])
+        noted[:] = [*noted[-15:], error]
 
 
 class Error(Exception):
@@ -29,6 +40,7 @@ class NotStarted(Error):
     def __init__(self, *args: object, unbound: bool = False) -> None:
         super().__init__(*args or ("the work did not start: the next caller runs it",))
         self.unbound = unbound
+        _note(self)
 
 
 class Failed(Error):
@@ -36,13 +48,20 @@ class Failed(Error):
     again.
 
     ``code`` is recorded, and so is ``response``, which may be any JSON.
+
+    In a redrive an earlier attempt may have succeeded, so the key stays uncertain. Set
+    ``all_attempts`` if the receiver has stored this failure under the effect id.
     """
 
-    def __init__(self, code: str = "failed", response: Any = None, *, replayed: bool = False) -> None:
+    all_attempts = False
+
+    def __init__(self, code: str = "failed", response: Any = None, *, replayed: bool = False, all_attempts: bool = False) -> None:
         super().__init__(code)
         self.code = code
         self.response = response
         self.replayed = replayed  #: an earlier attempt has failed, and nothing ran now
+        self.all_attempts = all_attempts
+        _note(self)
 
 
 class Uncertain(Error):
@@ -88,12 +107,13 @@ class Refused(Error):
     """Nothing ran. ``code`` is the reason (docs/API.md lists them)."""
 
     def __init__(self, code: str, detail: str = "", *, applied: Optional[str] = None, retry_after: float = 0.0,
-                 record: Optional[Dict[str, Any]] = None) -> None:
+                 record: Optional[Dict[str, Any]] = None, verdict: Optional[str] = None) -> None:
         super().__init__(f"{code}: {detail}" if detail else code)
         self.code = code
         self.applied = applied  #: with Unavailable: "no" if nothing was applied, otherwise "unknown"
         self.retry_after = retry_after  #: in seconds
         self.record = record  #: what the cluster shows of the key
+        self.verdict = verdict  #: with Expired: "committed" or "failed". None: the key is too old to tell whether it ran
 
 
 class InFlight(Refused):
@@ -105,7 +125,8 @@ class Conflict(Refused):
 
 
 class Expired(Refused):
-    """The work was done long ago, and its outcome is no longer kept. It does not run again."""
+    """The key is too old to be replayed, and does not run again. ``verdict`` says whether its
+    work was done."""
 
 
 class Unavailable(Refused):

@@ -3,25 +3,32 @@
     from onced import Onced
     from onced.wsgi import Idempotent
 
-    app.wsgi_app = Idempotent(app.wsgi_app, client=Onced(), caller=lambda environ: environ["HTTP_X_USER_ID"])
-
-The first POST, PUT, PATCH or DELETE with an Idempotency-Key is run, and every repetition gets
-the same answer. If Flask's session identifies the caller, use it::
-
     def who(environ):
         with app.request_context(environ):
-            return session.get("user_id")
+            return session.get("user_id")  # Flask has verified its signature
+
+    app.wsgi_app = Idempotent(app.wsgi_app, client=Onced(), caller=who)
+
+The first POST, PUT, PATCH or DELETE with an Idempotency-Key is run, and every repetition gets
+the same answer. A replay does not reach the application, so ``who`` must verify the caller itself.
 """
 
 from __future__ import annotations
 
+import contextlib
 import http.client
 import io
-from typing import Any, Callable, Dict, Iterable, List, Tuple, Union
+import sys
+from typing import Any, Callable, Dict, Iterable, Iterator, Optional, Union
 from urllib.parse import quote
 
+from ._guard.environ import headers_of, read, replace, sent_path
+from ._guard.messages import named
+from ._guard.routes import PATH_SAFE
+from ._log import log
 from ._world import run
 from .client import Onced
+from .errors import Refused, _note
 from .web import Guard, Request, Response, header_name
 
 
@@ -33,46 +40,102 @@ class Idempotent:
         if not isinstance(client, Onced):
             raise TypeError("client: a WSGI application needs an Onced")
         self._app, self._guard = app, Guard(client, caller, **rules)
+        with contextlib.suppress(KeyError, RuntimeError):  # there is no Flask, or one without signals
+            sys.modules["flask"].got_request_exception.connect(_note_flask)
 
     def __call__(self, environ: Dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
-        path = environ.get("SCRIPT_NAME", "") + environ.get("PATH_INFO", "")
-        if not self._guard.guards(environ["REQUEST_METHOD"], path, "HTTP_IDEMPOTENCY_KEY" in environ):
+        prefix = environ.get("SCRIPT_NAME", "")
+        method, path = environ["REQUEST_METHOD"], prefix + environ.get("PATH_INFO", "")
+        if not self._guard.guards(method, path, "HTTP_IDEMPOTENCY_KEY" in environ, prefix=prefix, headers=lambda: headers_of(environ)):
             return self._app(environ, start_response)  # type: ignore[no-any-return]
-        length = environ.get("CONTENT_LENGTH") or 0
-        if environ.get("wsgi.input_terminated") and not length:
-            length = self._guard.max_body + 1
-        # One more byte than allowed shows that the body is too large.
-        body = environ["wsgi.input"].read(min(int(length), self._guard.max_body + 1))
-        headers = [(header_name(name[5:].replace("_", "-")), value) for name, value in environ.items() if name.startswith("HTTP_")]
-        if environ.get("CONTENT_TYPE"):
-            headers.append(("Content-Type", environ["CONTENT_TYPE"]))
-        request = Request(environ["REQUEST_METHOD"], quote(path.encode("latin-1"), "/:@!$&'()*+,;=~"), environ.get("QUERY_STRING", ""), headers, body)
+        app = _Run(self._app)
+        try:
+            body = read(environ, self._guard.max_body)
+        except Refused as e:
+            return app.give(self._guard.refuse(e), start_response)
+        request = Request(method, quote(path.encode("latin-1"), PATH_SAFE), environ.get("QUERY_STRING", ""), headers_of(environ), body)
+        changes: Dict[str, Optional[str]] = {}
+
+        def unread() -> Dict[str, Any]:
+            return {**environ, "wsgi.input": io.BytesIO(body), "CONTENT_LENGTH": str(len(body))}
 
         async def who() -> Any:
-            return self._guard.caller(dict(environ, **{"wsgi.input": io.BytesIO(body)}))  # type: ignore[operator]
+            return self._guard.caller(unread())  # type: ignore[operator]
 
         async def answer() -> Response:
-            return _run(self._app, dict(environ, **{"wsgi.input": io.BytesIO(body), "CONTENT_LENGTH": str(len(body))}))
+            own = unread()
+            replace(own, changes)
+            try:
+                return app.answer(own)
+            finally:  # outer middleware looks for what the application has added
+                environ.update({name: value for name, value in own.items() if not name.startswith(("HTTP_", "wsgi."))})
 
-        response = run(self._guard.serve(request, who, answer))
-        start_response(f"{response.status} {http.client.responses.get(response.status, 'Status')}", response.headers)
-        return [response.body]
+        try:
+            sent = request._replace(path=sent_path(environ, request.path))
+            return app.give(run(self._guard.serve(request, who, answer, prefix=prefix, sent=sent, changes=changes)), start_response)
+        except BaseException:
+            app.close()
+            raise
 
 
-def _run(app: Any, environ: Dict[str, Any]) -> Response:
-    """Runs the application, and returns its complete answer."""
-    started: List[Tuple[str, Any]] = []
-    parts: List[bytes] = []
+def _note_flask(_: Any, exception: BaseException, **__: Any) -> None:
+    _note(exception)
 
-    def start(status: str, headers: Any, exc_info: Any = None) -> Callable[[bytes], None]:
-        started[:] = [(status, headers)]
-        return parts.append
 
-    answer = app(environ, start)
-    try:
-        parts.extend(answer)
-    finally:
-        if hasattr(answer, "close"):
-            answer.close()
-    status, headers = started[0]
-    return Response(int(status.split()[0]), [(header_name(name), value) for name, value in headers], b"".join(parts))
+class _Run:
+    """One run of the application, and then the iterable for the server. What the application
+    does after its answer is complete happens after that was sent."""
+
+    def __init__(self, app: Any) -> None:
+        self._app = app
+        self._status = ""
+        self._names: Dict[str, str] = {}  # of the headers, as the application wrote them
+        self._head: Optional[Response] = None
+        self._body = bytearray()
+        self._iterable: Any = None
+        self._rest: Iterator[bytes] = iter(())
+
+    def answer(self, environ: Dict[str, Any]) -> Response:
+        try:
+            self._iterable = self._app(environ, self._start)
+            self._rest = iter(self._iterable)
+            for data in self._rest:
+                self._body += data
+                if self._whole():
+                    break
+        except Exception:
+            if not (self._body and self._whole()):
+                raise
+            log.exception("the application failed after its answer was complete")
+        if self._head is None:
+            raise RuntimeError("the application ended without an answer")
+        return self._head._replace(body=bytes(self._body[:self._head.length()]))
+
+    def _start(self, status: str, headers: Any, exc_info: Any = None) -> Callable[[bytes], None]:
+        if exc_info and self._body:  # it is too late for an error page
+            raise exc_info[1].with_traceback(exc_info[2])
+        lines = list(headers)
+        self._status, self._names = status, {header_name(name): name for name, _ in lines}
+        self._head = Response(int(status.split()[0]), named(lines), b"")
+        return self._body.extend
+
+    def _whole(self) -> bool:
+        length = self._head.length() if self._head else None
+        return length is not None and len(self._body) >= length
+
+    def give(self, response: Response, start_response: Callable[..., Any]) -> Iterable[bytes]:
+        if not self._status.startswith(str(response.status)):
+            self._status = f"{response.status} {http.client.responses.get(response.status, 'Status')}"
+        start_response(self._status, [(self._names.get(name, name), value) for name, value in response.headers])
+        self._body[:] = response.body
+        return [response.body] if self._iterable is None or type(self._iterable) is list else self
+
+    def __iter__(self) -> Iterator[bytes]:
+        yield bytes(self._body)
+        for _ in self._rest:
+            pass
+
+    def close(self) -> None:
+        iterable, self._iterable = self._iterable, None
+        if hasattr(iterable, "close"):
+            iterable.close()

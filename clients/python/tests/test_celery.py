@@ -1,21 +1,42 @@
-"""Celery tasks that are delivered more than once, with a cluster at ONCED_ENDPOINTS."""
+"""Celery tasks that are delivered more than once, with a cluster at ONCED_ENDPOINTS and a Redis of their own."""
 
 import collections
+import queue
 import secrets
+import subprocess
+import tempfile
 import threading
 import unittest
+from unittest import mock
 
-from celery import Celery
+from celery import Celery, signals
 from celery.contrib.testing.worker import start_worker
+from celery.exceptions import Reject
+from celery.result import AsyncResult
 
 from onced import Failed, NotStarted, Onced, Uncertain
 from onced.celery import once
 
-app = Celery("tests", broker="memory://", backend="cache+memory://")
-app.conf.update(broker_transport_options={"polling_interval": 0.01}, broker_connection_retry_on_startup=True, worker_hijack_root_logger=False)
+del AsyncResult.__del__  # it would wait for Redis after the tests have stopped that
+folder = tempfile.TemporaryDirectory()
+SOCKET = folder.name + "/redis"
+app = Celery("tests", broker="redis+socket://" + SOCKET, backend="redis+socket://" + SOCKET)
+app.conf.update(worker_prefetch_multiplier=100, broker_connection_retry_on_startup=True, worker_hijack_root_logger=False)
 client = Onced()
 runs = collections.Counter()
 began, go_on = threading.Event(), threading.Event()
+ended = collections.defaultdict(queue.Queue)  # the state after each delivery, by task id
+
+
+@signals.task_postrun.connect
+def note_end(task_id, state, **_):
+    ended[task_id].put(state)
+
+
+def deliver(task, id, *args):
+    states = ended[id]
+    task.apply_async(args, task_id=id)
+    return states.get(timeout=20)
 
 
 @app.task(bind=True, acks_late=True)
@@ -32,7 +53,7 @@ def pay(order, user):
     return user
 
 
-@app.task(bind=True)
+@app.task(bind=True, max_retries=1)
 @once(client, key="{order}", caller="none")
 def fragile(self, order, how):
     runs[order] += 1
@@ -42,6 +63,12 @@ def fragile(self, order, how):
         raise RuntimeError("no answer from the bank")
     if how == "declined":
         raise Failed("declined")
+    if how == "replaced":
+        return self.replace(pay.s(order, "alice"))
+    if how.startswith("rejects"):
+        raise Reject(NotStarted() if how == "rejects early" else "no")
+    if how in ("secret", "large"):
+        return {how: "x" * 70_000}
     if how == "slow":
         began.set()
         go_on.wait(20)
@@ -51,6 +78,10 @@ def fragile(self, order, how):
 class Tasks(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
+        redis = subprocess.Popen(["redis-server", "--port", "0", "--unixsocket", SOCKET, "--save", ""], cwd=folder.name, stdout=subprocess.PIPE)
+        for cleanup in folder.cleanup, redis.communicate, redis.terminate:
+            cls.addClassCleanup(cleanup)
+        next(line for line in redis.stdout if b"ready to accept" in line.lower())
         worker = start_worker(app, pool="threads", concurrency=4, perform_ping_check=False, loglevel="CRITICAL")
         worker.__enter__()
         cls.addClassCleanup(worker.__exit__, None, None, None)
@@ -77,6 +108,45 @@ class Tasks(unittest.TestCase):
                 with self.assertRaises(error):
                     fragile.delay(order, how).get(timeout=20)
             self.assertEqual(runs[order], 1)
+
+    @mock.patch("onced.celery._LONGEST_PAUSE", 0)
+    def test_waiting_has_no_limit_and_leaves_the_retries(self):
+        order, waits = secrets.token_hex(8), []
+
+        def sent(headers, **_):
+            waits.append(headers.get("onced_waits"))
+
+        signals.before_task_publish.connect(sent)
+        with self.assertRaises(NotStarted):
+            with client.claim(order, operation="fragile", request={"order": order, "how": "busy"}):
+                states = [deliver(fragile, order, order, "busy"), *(ended[order].get(timeout=20) for _ in range(5))]
+                self.assertEqual((states, waits[1:6]), (["IGNORED"] * 6, [1, 2, 3, 4, 5]))
+                raise NotStarted()
+        self.assertEqual(app.AsyncResult(order).get(timeout=20), 2)
+
+    def test_a_duplicate_leaves_the_result(self):
+        for how, state in ("secret", "SUCCESS"), ("large", "SUCCESS"), ("breaks", "FAILURE"):
+            order = secrets.token_hex(8)
+            self.assertEqual([deliver(fragile, order, order, how) for _ in range(2)], [state, "IGNORED"])
+
+    def test_a_duplicate_stores_a_result_that_is_missing(self):
+        order = secrets.token_hex(8)
+        fragile(order, "well")  # as a worker that dies after its commit
+        self.assertEqual((fragile.delay(order, "well").get(timeout=20), runs[order]), (1, 1))
+
+    def test_replace(self):
+        order = secrets.token_hex(8)
+        self.assertEqual(fragile.delay(order, "replaced").get(timeout=20), "alice")
+        self.assertEqual((deliver(fragile, order, order, "replaced"), runs[order]), ("IGNORED", 1))
+        with client.claim(order, operation="fragile", request={"order": order, "how": "replaced"}, wait="20s") as claim:
+            self.assertFalse(claim.mine)
+
+    def test_reject(self):
+        for how, want in ("rejects early", ("REJECTED", "released")), ("rejects", ("FAILURE", "uncertain")):
+            order = secrets.token_hex(8)
+            state = deliver(fragile, order, order, how)
+            client.close()
+            self.assertEqual((state, client.get(order)["status"]), want)
 
     def test_while_another_worker_is_at_it(self):
         order = secrets.token_hex(8)

@@ -9,15 +9,17 @@
 
 It follows the rules of a namespace with the default policy (docs/SEMANTICS.md), without a
 network. Only the test moves its clock. It supports the calls that clients make, including
-probes, but not ``cancel`` and no other policies, and it does not redact.
+probes and redrives, but not ``cancel`` and no other policies, and it does not redact.
 """
 
 from __future__ import annotations
 
 import json
 import re
+import secrets
 import threading
 import time
+from dataclasses import dataclass
 from datetime import datetime, timezone
 from typing import Any, Dict, List, Mapping, Optional, Tuple
 
@@ -37,6 +39,28 @@ class _Refusal(Exception):
         self.code, self.members = code, dict(members, detail=detail)
 
 
+@dataclass
+class _Effect:
+    """What the attempts of a claim with redriveFor share."""
+
+    id: str
+    since: float
+    until: float
+    redrives: int = 0
+
+
+def _stamp(moment: float) -> str:
+    return datetime.fromtimestamp(moment, timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%f")[:-3] + "Z"
+
+
+def _after(moment: float, other: float) -> bool:
+    return moment - other > 5e-7  # sums of floats are not exact
+
+
+def _lease_of(body: Dict[str, Any]) -> float:
+    return min(seconds(body.get("lease") or 30), 3600)
+
+
 class _Record:
     """The state of one key."""
 
@@ -49,8 +73,20 @@ class _Record:
         self.whole = ("", "")  # with which outcomes are compared
         self.identity: Tuple[str, str] = ("", "")
         self.credentials = self.attempt_id = self.token = ""
-        self.lease_ends = self.settled = self.ttl = 0.0
+        self.lease_ends = self.doubted = self.settled = self.ttl = 0.0
         self.ended = ""  # how the previous attempt ended
+        self.effect: Optional[_Effect] = None
+
+    def redriven(self) -> bool:
+        return bool(self.effect and self.effect.redrives)
+
+    def lease_left(self, now: float) -> float:
+        return max(0.0, self.lease_ends - now) / 1.001
+
+    def window(self) -> Dict[str, Any]:
+        if not self.effect:
+            return {}
+        return {"redriveUntil": _stamp(self.effect.until), **({"redrives": self.effect.redrives} if self.redriven() else {})}
 
     def status(self, now: float) -> str:
         if self.state in ("committed", "failed") and now >= self.settled + self.ttl:
@@ -66,10 +102,10 @@ class Cluster:
     def __init__(self) -> None:
         self.down = False  #: set it to make the cluster answer every call as if it had no quorum
         self._lock = threading.Lock()  # guards all below
-        self._now = time.time()
+        self._now = float(int(time.time()))
         self._last_token = 0
         self._records: Dict[str, _Record] = {}
-        self._caller = ""
+        self._caller, self._caller_in_use = "", False
 
     def client(self, **options: Any) -> Onced:
         """Returns a client of the cluster for blocking programs."""
@@ -83,7 +119,7 @@ class Cluster:
         """Moves the cluster's clock forward, so that leases and outcomes can expire. Clients
         use the real clock, and keep renewing the leases of work in progress."""
         with self._lock:
-            self._now += max(0.0, seconds(by))
+            self._now = round(self._now + max(0.0, seconds(by)), 6)
 
     def status(self, key: str) -> Optional[str]:
         """Returns pending, uncertain, committed, failed, expired or released, or None for a
@@ -96,15 +132,14 @@ class Cluster:
         """Answers a call, so that a Cluster can be the transport of Onced and AsyncOnced."""
         sent = time.monotonic()
         status, told = self.answer(method, path, json.loads(body) if body else {})
-        stamp = datetime.fromtimestamp(self._now, timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%f")[:-3] + "Z"
-        return Answer(status, {"Onced-Node": "oncedtest", "Onced-Time": stamp}, json.dumps(told).encode(), sent)
+        return Answer(status, {"Onced-Node": "oncedtest", "Onced-Time": _stamp(self._now)}, json.dumps(told).encode(), sent)
 
     def close(self) -> None:
         """Does nothing, because there are no connections."""
 
     def answer(self, method: str, path: str, body: Dict[str, Any]) -> Tuple[int, Dict[str, Any]]:
         """Answers one call of the API."""
-        _, _, _, _, op, key, *_ = (path + "//").split("/")
+        _, _, _, _, op, key, *_ = (path.partition("?")[0] + "//").split("/")
         if op == "records":
             body = {"key": key}
         does = {"reserve": self._reserve, "commit": self._conclude, "fail": self._conclude, "release": self._release, "extend": self._extend,
@@ -121,8 +156,10 @@ class Cluster:
                 return status, {"status": status, "code": e.code, "title": e.code, **e.members}
 
     def _namespace(self, op: str, body: Dict[str, Any]) -> Tuple[int, Dict[str, Any]]:
-        self._caller = body.get("caller", self._caller)
-        return 200, {"name": "default", "version": 1, "callerEpoch": 1, "policy": {"caller": self._caller, "maxResponseBytes": 1 << 16}}
+        if body.get("caller", self._caller) != self._caller:
+            self._caller, self._caller_in_use = body["caller"], False
+        return 200, {"name": "default", "version": 1, "callerEpoch": 1, "callerInUse": self._caller_in_use,
+                     "policy": {"caller": self._caller, "maxResponseBytes": 1 << 16}}
 
     def _reserve(self, op: str, body: Dict[str, Any]) -> Tuple[int, Dict[str, Any]]:
         key, attempt_id = body.get("key") or "", body["attemptId"]
@@ -130,13 +167,19 @@ class Cluster:
             raise _Refusal("idempotency_key_missing", "key is missing: send one that names this intent")
         if not re.fullmatch(r"[A-Za-z0-9._:-]{8,256}", key):
             raise _Refusal("idempotency_key_invalid", "a key has 8 to 256 letters, digits and . _ : -")
+        window = seconds(body.get("redriveFor", 0))
+        if "redriveFor" in body and not 1 <= window <= 30 * _DAY:
+            raise _Refusal("invalid_request", "redriveFor is not from 1s to 720h")
+        names = (key, *body.get("formerKeys", ()))
+        key = next((name for name in names if name in self._records and self._records[name].state != "released"), key)
         record = self._records.setdefault(key, _Record())
         status = record.status(self._now)
         if status == "expired":
             raise _Refusal("idempotency_key_expired", verdict=record.state)
         identity = (body.get("requestHash") or canonical.digest(body.get("request")), body.get("operation", ""))
         if record.identity != identity and not (status == "released" and record.unbound):
-            raise _Refusal("idempotency_key_conflict", "the key was used for another request or operation")
+            other = [what for what, old, new in zip(("another request", "another operation"), record.identity, identity) if old != new]
+            raise _Refusal("idempotency_key_conflict", "the key was used with " + " and ".join(other))
         if status in ("committed", "failed"):
             if record.credentials != body.get("credentialHash", ""):
                 raise _Refusal("idempotency_other_credentials")
@@ -145,28 +188,50 @@ class Cluster:
         if resumed and record.state == "doubted":
             raise _Refusal("idempotency_uncertain")
         if not resumed:
-            if status == "uncertain":
+            if status == "uncertain" and not record.effect and not window:
                 raise _Refusal("idempotency_uncertain", "nobody knows whether it was done")
             if attempt_id in record.spent:
                 raise _Refusal("idempotency_attempt_spent")
             if status == "pending":
                 # A client that waits tries again soon.
                 raise _Refusal("idempotency_in_flight", retryAfterMs=10)
+            if status == "uncertain":
+                self._redrive(record, body, window)
+            else:
+                record.effect = _Effect(secrets.token_hex(16), self._now, self._now + window) if window else None
+            self._caller_in_use |= bool(body.get("callerEpoch")) and not self._caller
             self._last_token = max(self._last_token + 1, int(self._now * 1e6))
             record.attempt, record.token, record.attempt_id = record.attempt + 1, str(self._last_token), attempt_id
             record.state, record.unbound, record.identity = "pending", False, identity
             record.credentials = body.get("credentialHash", "")
             record.ttl = seconds(body.get("ttl") or _DAY)
-        answer = self._lease(record, body.get("lease"))
+        answer = self._lease(record, body)
         answer.update(outcome="reserved", token=record.token, attemptId=attempt_id, attempt=record.attempt, resumed=resumed, record=self._shown(key, record))
+        if record.effect:
+            answer.update(record.window(), effectId=record.effect.id)
         if record.ended:
             answer["previousAttempt"] = {"attempt": record.attempt - 1, "ended": record.ended}
         return 201, answer
 
-    def _lease(self, record: _Record, asked: Optional[str]) -> Dict[str, Any]:
-        length = min(seconds(asked or 30), 3600)
-        record.lease_ends = max(record.lease_ends, self._now + length * 1.001)
-        left = round(1000 * (record.lease_ends - self._now) / 1.001)
+    def _redrive(self, record: _Record, body: Dict[str, Any], window: float) -> None:
+        """Lets a reserve take over an uncertain key, by the rules of docs/redrive.md."""
+        effect = record.effect
+        if not effect or not window or record.credentials != body.get("credentialHash", ""):
+            raise _Refusal("idempotency_uncertain", "it is not redriven: both attempts need redriveFor, and the same credentials")
+        until = min(effect.until, effect.since + window)
+        if _after(self._now + max(_lease_of(body), record.lease_left(self._now)), until):
+            raise _Refusal("idempotency_uncertain", "it is not redriven: a lease would end after the window")
+        if record.state == "doubted" and _after(record.doubted + min(2 ** effect.redrives, 60), self._now):
+            raise _Refusal("idempotency_in_flight", "a retry after a pause redrives it: advance the clock", retryAfterMs=10)
+        effect.until, effect.redrives, record.ended = until, effect.redrives + 1, "lapsed"
+        record.spent = [*record.spent, record.attempt_id][-8:]
+
+    def _lease(self, record: _Record, body: Dict[str, Any]) -> Dict[str, Any]:
+        most = record.effect.until - self._now if record.effect and record.redriven() else _DAY
+        if not _after(most, 0):
+            raise _Refusal("idempotency_uncertain", "the window for redrives is over")
+        record.lease_ends = max(record.lease_ends, self._now + min(_lease_of(body), most) * 1.001)
+        left = round(1000 * min(record.lease_left(self._now), most))
         return {"leaseRemaining": f"{left}ms", "leaseRemainingMs": left}
 
     def _held(self, body: Dict[str, Any]) -> _Record:
@@ -182,7 +247,7 @@ class Cluster:
 
     def _conclude(self, op: str, body: Dict[str, Any]) -> Tuple[int, Dict[str, Any]]:
         record = self._held(body)
-        outcome = {name: body[name] for name in ("response", "errorCode", "responseOmitted") if name in body}
+        outcome: Dict[str, Any] = {name: body[name] for name in ("response", "errorCode", "responseOmitted") if name in body}
         state = "committed" if op == "commit" else "failed"
         whole = (state, canonical.canonical(outcome))
         if len(json.dumps(outcome.get("response"), separators=(",", ":"), ensure_ascii=False).encode()) > 1 << 16:
@@ -190,6 +255,8 @@ class Cluster:
         if record.state in ("committed", "failed"):
             if record.whole != whole:
                 raise _Refusal("idempotency_already_settled", record=self._shown(body["key"], record))
+        elif op == "fail" and record.redriven() and not body.get("allAttempts"):
+            raise _Refusal("idempotency_uncertain", "an earlier attempt may have succeeded: see allAttempts")
         else:
             record.state, record.outcome, record.whole, record.settled = state, outcome, whole, self._now
             record.ttl = seconds(body.get("ttl") or record.ttl)
@@ -206,6 +273,8 @@ class Cluster:
     def _release(self, op: str, body: Dict[str, Any]) -> Tuple[int, Dict[str, Any]]:
         record = self._unsettled(body)
         if record.state != "released":
+            if record.redriven() if op == "release" else record.effect and not body.get("allAttempts"):
+                raise _Refusal("idempotency_uncertain", "another attempt with the effect id may have run: see allAttempts")
             record.state, record.ended, record.unbound, record.lease_ends = "released", "released", bool(body.get("unbound")), 0.0
             record.spent = [*record.spent, record.attempt_id][-8:]
         return 200, {"outcome": "released", "record": self._shown(body["key"], record)}
@@ -214,11 +283,12 @@ class Cluster:
         record = self._unsettled(body, "idempotency_stale_token")
         if record.state == "doubted":
             raise _Refusal("idempotency_uncertain")
-        return 200, {"outcome": "extended", **self._lease(record, body.get("lease")), "record": self._shown(body["key"], record)}
+        return 200, {"outcome": "extended", **self._lease(record, body), "record": self._shown(body["key"], record)}
 
     def _doubt(self, op: str, body: Dict[str, Any]) -> Tuple[int, Dict[str, Any]]:
         record = self._unsettled(body, "idempotency_stale_token")
-        record.state = "doubted"
+        if record.state != "doubted":
+            record.state, record.doubted = "doubted", self._now
         return 200, {"outcome": "doubted", "record": self._shown(body["key"], record)}
 
     def _resolve(self, op: str, body: Dict[str, Any]) -> Tuple[int, Dict[str, Any]]:
@@ -235,19 +305,25 @@ class Cluster:
         return 200, {"outcome": "resolved", "record": self._shown(body["key"], record)}
 
     def _record(self, op: str, body: Dict[str, Any]) -> Tuple[int, Dict[str, Any]]:
+        if not body["key"]:
+            return 200, {"records": [self._shown(key, record) for key, record in self._records.items()]}
         record = self._records.get(body["key"])
         if record is None or not record.attempt:
             raise _Refusal("idempotency_not_found")
         shown = dict(self._shown(body["key"], record), version=1)
         if shown["status"] == "uncertain":
             shown["token"] = record.token
+            if record.effect:
+                shown["effectId"] = record.effect.id
+                if _after(record.effect.until, self._now + record.lease_left(self._now)):
+                    shown["redrivable"] = True
         if record.state == "doubted":
             shown["doubtedAt"] = "some time ago"
         return 200, shown
 
     def _shown(self, key: str, record: _Record) -> Dict[str, Any]:
         status = record.status(self._now)
-        shown = {"key": key, "status": status, "operation": record.identity[1], "attempt": record.attempt}
+        shown = {"key": key, "status": status, "operation": record.identity[1], "attempt": record.attempt, **record.window()}
         if record.state in ("committed", "failed"):
             shown.update({name: v for name, v in record.outcome.items() if status != "expired" or name == "errorCode"})
         return shown
@@ -283,7 +359,3 @@ def serve() -> None:
     server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
     print(f"http://127.0.0.1:{server.server_port}", flush=True)
     server.serve_forever()
-
-
-if __name__ == "__main__":
-    serve()

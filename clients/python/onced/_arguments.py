@@ -1,0 +1,83 @@
+"""Forms the key, the operation and the request of a call from a function and its arguments."""
+
+from __future__ import annotations
+
+import functools
+import inspect
+import string
+from typing import AbstractSet, Any, Callable, Dict, Mapping, Optional, Sequence, Union
+
+from . import _keys
+from .errors import refused
+
+Key = Union[str, Callable[..., str]]
+
+
+def name_of(function: Any) -> str:
+    """Returns the name of a function, a partial or a callable object."""
+    if isinstance(function, functools.partial) and not hasattr(function, "__name__"):
+        return name_of(function.func)
+    return str(getattr(function, "__name__", type(function).__name__))
+
+
+def request_of(function: Callable[..., Any], request: Optional[Callable[..., Any]]) -> Callable[..., Any]:
+    """Returns a function that forms the request of a call from its arguments."""
+    if request:
+        return request
+    by_name = _by_name(function)
+
+    def arguments(*args: Any, **kwargs: Any) -> Any:
+        asked = by_name(args, kwargs)
+        if next(iter(asked), "") in ("self", "cls"):
+            del asked[next(iter(asked))]
+        return asked
+
+    return arguments
+
+
+def stored_key_of(function: Callable[..., Any], key: Key) -> Callable[..., str]:
+    """Like key_of, but a formed key that the API would refuse is hashed."""
+    name = key_of(function, key)
+    if isinstance(key, str) and all(field is None for _, field, _, _ in string.Formatter().parse(key)):
+        return name  # such as "pay:%s", which all calls would share
+    return lambda *args, **kwargs: _keys.formed(name(*args, **kwargs))
+
+
+def key_of(function: Callable[..., Any], key: Key) -> Callable[..., str]:
+    """Returns a function that forms the key of a call from its arguments."""
+    if not isinstance(key, str):
+        return lambda *args, **kwargs: _keys.checked(key(*args, **kwargs))
+    form, by_name = key, _by_name(function)
+    return lambda *args, **kwargs: _keys.checked(_Named().vformat(form, (), by_name(args, kwargs)))
+
+
+def _by_name(function: Callable[..., Any]) -> Callable[[Sequence[Any], Mapping[str, Any]], Dict[str, Any]]:
+    """Returns a function that lists the arguments of a call by name, including defaults."""
+    signature = inspect.signature(function)
+
+    def arguments(args: Sequence[Any], kwargs: Mapping[str, Any]) -> Dict[str, Any]:
+        bound = signature.bind(*args, **kwargs)
+        bound.apply_defaults()
+        by_name = dict(bound.arguments)
+        for name, parameter in signature.parameters.items():
+            if parameter.kind is inspect.Parameter.VAR_KEYWORD:
+                by_name.update(by_name.pop(name))
+        return by_name
+
+    return arguments
+
+
+class _Named(string.Formatter):
+    """Formats a key from arguments. It refuses empty values, because many calls would then
+    share the key."""
+
+    def convert_field(self, value: Any, conversion: Optional[str]) -> Any:
+        if isinstance(value, AbstractSet):
+            raise refused("idempotency_key_invalid", "a part of the key is a set, whose order differs between processes: sort it")
+        return super().convert_field(value, conversion)
+
+    def format_field(self, value: Any, spec: str) -> str:
+        text = str(super().format_field(value, spec))
+        if value is None or text.strip() in ("", "''", "b''", "()", "[]", "{}"):
+            raise ValueError(f"a part of the key is {value!r}: a key names one intent, and this one would be shared")
+        return text

@@ -1,0 +1,134 @@
+"""Records answers and replays them, in the forms of the gateway."""
+
+from __future__ import annotations
+
+import base64
+import gzip
+import io
+import re
+import zlib
+from typing import Any, Dict, Iterator, Optional
+
+from .._tags import grouped, ungrouped
+from .._values import json_bytes
+from .messages import GUARD, TOKEN, TTL, Headers, Request, Response, as_utf8, header_name
+
+#: headers that belong to one connection, one caller or one moment, and are not recorded
+NEVER_KEPT = frozenset((
+    "Connection", "Keep-Alive", "Proxy-Connection", "Proxy-Authenticate", "Proxy-Authorization", "Proxy-Authentication-Info", "Te",
+    "Trailer", "Transfer-Encoding", "Upgrade", "Set-Cookie", "Set-Cookie2", "Authorization", "Www-Authenticate", "Date", "Server",
+    "Content-Length", "X-Correlation-Id", "Idempotent-Replayed", "Onced-Outcome", "Onced-Response-Omitted", GUARD, TTL,
+))
+#: what redaction takes for a secret: idem/secrets.go
+_SECRET = re.compile(
+    r"-----BEGIN [A-Z0-9 ]*PRIVATE KEY(?: BLOCK)?-----|(?<![A-Za-z0-9])(?:eyJ[\w-]*\.[\w-]+\.|gh[a-z]_[A-Za-z0-9]{16}"
+    r"|sk_(?:live|test)_[A-Za-z0-9]|(?:AKIA[A-Z0-9]{16}|S[A-Z2-7]{55})(?![A-Za-z0-9]))", re.ASCII)
+_LARGEST_DECODED = 64 << 20
+
+
+def record(response: Response, limit: int) -> Dict[str, Any]:
+    """Returns an answer as it is recorded, without its body if that is too large."""
+    return next((form for form in _forms(response, limit) if len(json_bytes(form)) <= limit), {"status": response.status, "headers": []})
+
+
+def _forms(response: Response, limit: int) -> Iterator[Dict[str, Any]]:
+    """Yields the forms that redaction does not change, the preferred one first."""
+    gone = (header_name(name.strip()) for name in response.header("Connection").split(","))
+    kept = sorted(response.without(*NEVER_KEPT, *gone).headers, key=lambda line: line[0])
+    head: Dict[str, Any] = {"status": response.status, "headersBase64": [grouped(f"{name}: {value}".encode("latin-1", "replace")) for name, value in kept]}
+    texts = [[name, as_utf8(value)] for name, value in kept]
+    short = {"status": response.status, "headers": texts} if all(_harmless(text) for line in texts for text in line) else head
+    if len(response.body) <= limit:
+        safe = grouped(response.body)
+        yield {**head, "bodyBase64": safe}
+        for member, text in ("body", as_utf8(response.body.decode("latin-1"))), ("bodyBase64", base64.b64encode(response.body).decode()):
+            if _harmless(text):
+                yield {**short, member: text}
+        yield {**short, "bodyBase64": safe}
+    yield head
+    yield short
+
+
+def _harmless(text: Optional[str]) -> bool:
+    return text is not None and not _SECRET.search(text)
+
+
+def replay(settled: Dict[str, Any], request: Request) -> Optional[Response]:
+    """Returns the answer in a settled record, if it has one. It was recorded by a guard, or by
+    a person."""
+    if settled.get("response") is None:
+        return None
+    response = _acceptable(_recorded(settled["response"]) or _resolved(settled), request)
+    response.headers.append(("Idempotent-Replayed", "true"))
+    if response.status in (204, 304):
+        return response._replace(body=b"")
+    response.headers.append(("Content-Length", str(len(response.body))))
+    return response
+
+
+def _is_answer(told: Any, *members: str) -> bool:
+    return isinstance(told, dict) and told.keys() <= {"status", *members} and isinstance(told.get("status"), int) and 200 <= told["status"] <= 599
+
+
+def _recorded(told: Any) -> Optional[Response]:
+    if not _is_answer(told, "headers", "headersBase64", "body", "bodyBase64") or isinstance(told.get("headers"), dict):
+        return None
+    try:
+        lines = [(name.encode(), value.encode()) for name, value in told.get("headers") or ()]
+        headers = _sendable([*lines, *(ungrouped(line).split(b": ", 1) for line in told.get("headersBase64") or ())])
+        if told.get("body") is not None:
+            return Response(told["status"], headers, told["body"].encode())
+        if told.get("bodyBase64") is not None:
+            return Response(told["status"], headers, ungrouped(told["bodyBase64"]))
+    except (AttributeError, TypeError, ValueError):
+        return None
+    return Response(told["status"], [*headers, ("Onced-Response-Omitted", "true")], b"")
+
+
+def _resolved(settled: Dict[str, Any]) -> Response:
+    """Reads what a person has written: an answer with a status, or only a body."""
+    status, body = 200, settled["response"]
+    headers: Headers = []
+    if settled["status"] == "failed":
+        code = re.fullmatch(r"(?:http_)?([45]\d\d)", settled.get("errorCode") or "")
+        status = int(code[1]) if code else 422
+    if _is_answer(body, "headers", "body"):
+        try:
+            told = body.get("headers") or {}
+            headers = _sendable((name.encode(), value.encode()) for name, value in (told.items() if isinstance(told, dict) else told))
+            status, body = body["status"], body.get("body", "")
+        except (AttributeError, TypeError, ValueError):
+            pass  # it only looks like an answer
+    if isinstance(body, str):
+        return Response(status, headers, body.encode())
+    if "Content-Type" not in dict(headers):
+        headers.append(("Content-Type", "application/json"))
+    return Response(status, headers, json_bytes(body))
+
+
+def _sendable(lines: Any) -> Headers:
+    headers = ((header_name(name.decode("latin-1")), value.decode("latin-1")) for name, value in lines)
+    return [(name, value) for name, value in headers if name not in NEVER_KEPT and re.fullmatch(TOKEN, name) and not re.search("[\r\n\0]", value)]
+
+
+def accepts(request: Request, coding: str) -> bool:
+    """Reports whether Accept-Encoding allows a coding."""
+    allowed = {}
+    for item in ",".join(request.lines("Accept-Encoding")).lower().split(","):
+        name, _, weight = item.partition(";")
+        allowed[name.strip().removeprefix("x-")] = not re.fullmatch(r"q\s*=\s*0(\.0*)?", weight.strip())
+    return allowed.get(coding, allowed.get("*", False))
+
+
+def _acceptable(response: Response, request: Request) -> Response:
+    coding = response.header("Content-Encoding").strip().lower().removeprefix("x-")
+    if coding not in ("gzip", "deflate") or accepts(request, coding):
+        return response
+    try:
+        if coding == "gzip":
+            body = gzip.GzipFile(fileobj=io.BytesIO(response.body)).read(_LARGEST_DECODED + 1)
+        else:
+            body = zlib.decompressobj().decompress(response.body, _LARGEST_DECODED + 1)
+    except (OSError, EOFError, zlib.error):
+        return response
+    return response.without("Content-Encoding")._replace(body=body) if len(body) <= _LARGEST_DECODED else response

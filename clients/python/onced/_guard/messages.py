@@ -1,0 +1,60 @@
+"""Requests and answers, independent of the framework."""
+
+from __future__ import annotations
+
+from typing import Iterable, List, NamedTuple, Optional, Tuple
+
+KEY, GUARD, TTL = "Idempotency-Key", "Onced-Guard", "Onced-Ttl"
+OVERRIDES = ("X-Http-Method-Override", "X-Http-Method", "X-Method-Override")
+TOKEN = r"[!#$%&'*+.^_`|~0-9A-Za-z-]+"
+
+Headers = List[Tuple[str, str]]
+
+
+class Request(NamedTuple):
+    """A request, independent of the framework."""
+
+    method: str
+    path: str  #: as it was sent
+    query: str
+    headers: Headers  #: names in the form Http-Header
+    body: bytes
+
+    def lines(self, name: str) -> List[str]:
+        return [value for other, value in self.headers if other == name]
+
+
+class Response(NamedTuple):
+    """A complete answer."""
+
+    status: int
+    headers: Headers
+    body: bytes
+
+    def header(self, name: str) -> str:
+        return ", ".join(value for other, value in self.headers if other == name)
+
+    def without(self, *names: str) -> Response:
+        return self._replace(headers=[line for line in self.headers if line[0] not in names])
+
+    def length(self) -> Optional[int]:
+        """Returns after how many bytes a caller has the whole body, if the head says so."""
+        text = "0" if self.status in (204, 304) else self.header("Content-Length").strip()
+        return int(text) if text.isdecimal() else None
+
+
+def header_name(name: str) -> str:
+    """Returns the name of a header in the form Http-Header."""
+    return "-".join(part.capitalize() for part in name.split("-"))
+
+
+def named(lines: Iterable[Tuple[str, str]]) -> Headers:
+    return [(header_name(name), str(value)) for name, value in lines]
+
+
+def as_utf8(text: str) -> Optional[str]:
+    """Reads the bytes of a header, which servers pass on as Latin-1, as UTF-8."""
+    try:
+        return text.encode("latin-1").decode("utf-8")
+    except UnicodeError:
+        return None

@@ -1,0 +1,85 @@
+"""Finds the record of a request: by the key that was sent, and by who sent it."""
+
+from __future__ import annotations
+
+import hmac
+import re
+from typing import Any, Awaitable, Callable, Dict, List, NamedTuple
+
+from .._keys import misnames, nobody, stored_key
+from .._log import log, warn_once
+from ..errors import Refused
+from .messages import as_utf8
+from .policy import Policy
+
+_MOST_FORMER_KEYS = 4
+
+
+class Names(NamedTuple):
+    key: str
+    members: Dict[str, Any]  #: of the reserve
+    hashes: List[str]  #: this caller's credentialHash, then those that other guards and former rules gave it
+
+
+def names_of(readings: List[str], identity: str, policy: Policy) -> Names:
+    rules = [(sent, rule) for sent in readings for rule in (policy.rule, *policy.formers)]
+    key, *formers = dict.fromkeys(stored_key(sent, identity if rule == "function" else "") for sent, rule in rules)
+    hashes = list(dict.fromkeys(_hash(sent, identity) if identity and rule != "none" else "" for sent, rule in rules))
+    members: Dict[str, Any] = {"callerEpoch": policy.epoch}
+    if formers:
+        members["formerKeys"] = formers[:_MOST_FORMER_KEYS]
+    sent = readings[0]
+    if key != sent and re.fullmatch(r"[\da-fA-F]{8}-[\da-fA-F]{4}-7[\da-fA-F]{3}-[89abAB][\da-fA-F]{3}-[\da-fA-F]{12}", sent):
+        members["keyBornMs"] = int(sent[:13].replace("-", ""), 16)  # a UUIDv7 contains the time when it was created
+    return Names(key, members, hashes)
+
+
+def _hash(sent: str, identity: str) -> str:
+    secret = f"onced identity 1\nfunction\n{identity}".encode()
+    return "sha256-" + hmac.new(secret, f"0  {sent}".encode(), "sha256").hexdigest()
+
+
+async def identity_of(who: Callable[[], Awaitable[Any]]) -> str:
+    """Returns the text that names the sender of a request."""
+    try:
+        caller = await who()
+        identity = str(caller or "")
+        if caller and misnames(caller):
+            warn_once("refused: caller returned a %s, whose text does not name one caller: return the id of the verified user, "
+                      "such as user.pk, or None", caller.__class__.__name__)
+        elif not nobody(identity):
+            return identity
+    except Exception as e:
+        warn_once("refused: it is not known who sent a request: caller raised %s", type(e).__name__)
+        log.debug("caller raised", exc_info=True)
+    raise Refused("caller_unknown", "it is not known who sent the request; nothing was run")
+
+
+def sent_keys(lines: List[str]) -> List[str]:
+    """Returns the key that was sent, and after it the other reading of the same bytes.
+    Gateways store keys as UTF-8, and this guard as Latin-1 where that is printable."""
+    other = as_utf8(lines[0].strip(" \t")) if len(lines) == 1 and not lines[0].isascii() else None
+    if other is None:
+        return [_sent_key(lines)]
+    try:
+        return [_sent_key(lines), other]
+    except Refused:
+        return [_sent_key([other]), lines[0].strip(" \t")]
+
+
+def _sent_key(lines: List[str]) -> str:
+    """Returns the key from the Idempotency-Key header, plain or in quotes. There is no
+    fallback: a part of a key, or one of two keys, would be a different key."""
+    if not lines:
+        raise Refused("idempotency_key_missing", "the request has no Idempotency-Key header: send one that names this intent")
+    text = lines[0].strip(" \t")
+    quoted = re.fullmatch(r'"((?:[ !#-\[\]-~]|\\["\\])*)"', text)
+    if quoted:
+        text = re.sub(r"\\(.)", r"\1", quoted[1])
+    elif "," in text or text.startswith('"') or len(lines) > 1:
+        raise Refused("idempotency_key_invalid", "the Idempotency-Key header has more than one key, or a broken one: send exactly one")
+    if len(lines) > 1 or len(text) > 255 or not text.isprintable():
+        raise Refused("idempotency_key_invalid", "an Idempotency-Key has 1 to 255 printable characters, and is there once")
+    if not text.strip():
+        raise Refused("idempotency_key_missing", "the Idempotency-Key header is empty: send a key that names this intent")
+    return text

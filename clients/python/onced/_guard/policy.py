@@ -1,0 +1,92 @@
+"""What a guard knows of its namespace, and the rule by which both tell callers apart."""
+
+from __future__ import annotations
+
+import json
+import logging
+import time
+from typing import Any, Dict, NamedTuple, Optional, Tuple
+
+from .._hold import Cluster
+from .._http import Answer, Unreadable
+from .._log import warn_once
+from ..errors import Refused
+
+_AGE = 30.0  # seconds after which a policy is read again
+
+
+class Policy(NamedTuple):
+    epoch: int
+    rule: str  #: "function", "none", or "" if callers share their keys
+    formers: Tuple[str, ...]  #: earlier rules that still have records
+    limit: int  #: maxResponseBytes
+
+
+class Policies:
+    """Keeps the last policy for as long as no newer one can be read. That is safe, because the
+    cluster refuses a key that was formed by another epoch's rule."""
+
+    def __init__(self, cluster: Cluster, rule: str) -> None:
+        self._cluster, self._rule = cluster, rule
+        self._known: Optional[Policy] = None
+        self._asked = 0.0
+
+    async def get(self) -> Policy:
+        known = self._known
+        if known is None:
+            return await self._read()
+        if time.monotonic() - self._asked > _AGE:
+            self._asked = time.monotonic()
+            self._cluster.world.start(self._refresh())
+        return known
+
+    def forget(self, policy: Policy) -> None:
+        if self._known == policy:
+            self._known = None
+
+    async def _refresh(self) -> None:
+        try:
+            await self._read()
+        except Refused as e:
+            warn_once("the policy of namespace %s cannot be read again, and the last one is used: %s", self._cluster.nodes.namespace, e.code)
+
+    async def _read(self) -> Policy:
+        told = await self._cluster.namespace()
+        if not told["policy"].get("caller"):
+            told = await self._offer(told)
+        name, rule, formers = told["name"], told["policy"].get("caller") or "", tuple(told.get("formerCallers") or ())
+        if rule not in ("", self._rule) or any(former not in ("", "none", "function") for former in formers):
+            warn_once('namespace %s tells callers apart by "%s" (before: %s), and this service by "%s". Use another namespace, or: onced ns set %s --caller %s',
+                      name, rule, ", ".join(formers) or "no other rule", self._rule, name, self._rule, level=logging.ERROR)
+            raise Refused("idempotency_unavailable", "the service and its namespace tell callers apart in different ways; nothing was run")
+        if not rule:
+            warn_once("namespace %s has no caller rule, and this service may not set one, so callers share their keys. "
+                      "If all its guards can follow the rule: onced ns set %s --caller %s", name, name, self._rule)
+        if self._rule == "none" and "function" in formers:
+            warn_once('namespace %s has records by caller, which caller="none" cannot find: a retry of one of them runs again', name)
+        policy = Policy(told["callerEpoch"], rule, formers, told["policy"].get("maxResponseBytes") or 1 << 16)
+        self._known, self._asked = policy, time.monotonic()
+        return policy
+
+    async def _offer(self, told: Dict[str, Any]) -> Dict[str, Any]:
+        """Writes the rule, unless another guard may serve by the empty one. A gateway would
+        stop at "function", and would show answers to all callers at "none"."""
+        if told.get("callerInUse"):
+            return told
+        try:
+            if self._rule == "function" or "callerInUse" in told and await self._empty():
+                return await self._cluster.namespace({"caller": self._rule}, told["version"])
+        except Refused as e:
+            if e.code not in ("idempotency_stale_version", "forbidden"):
+                raise
+        return await self._cluster.namespace()  # another instance may have been first
+
+    async def _empty(self) -> bool:
+        def accept(answer: Answer) -> bool:
+            try:
+                page = json.loads(answer.body)
+                return not page["records"] and not page.get("nextCursor")
+            except (ValueError, KeyError, TypeError):
+                raise Unreadable("an answer that is no list of records") from None
+
+        return await self._cluster.nodes.call("records?limit=1", {}, time.monotonic() + self._cluster.budget, accept, method="GET")

@@ -1,0 +1,49 @@
+"""The settings with which a guard redrives uncertain keys."""
+
+from __future__ import annotations
+
+import re
+import time
+from typing import Dict, Mapping, Optional, Sequence, Union
+
+from .._hold import Attempt
+from .._log import warn_once
+from .._values import Duration, window
+from .answers import NEVER_KEPT
+from .messages import KEY, TOKEN, header_name
+from .routes import Paths, readings
+
+Windows = Union[Duration, Mapping[str, Duration], None]
+
+
+class Redrive:
+    def __init__(self, windows: Windows, paths: Sequence[str], header: str, lease: float, one_caller: bool, probes: bool) -> None:
+        if not isinstance(windows, Mapping):
+            windows = {} if windows is None else dict.fromkeys(paths, windows)
+        longest_first = sorted(windows, key=len, reverse=True)
+        self._windows = [(Paths([path], whole_segments=True), window(windows[path])) for path in longest_first]
+        self._header, self._lease = header_name(header), lease
+        if not windows:
+            return
+        if any(not path.strip("/*") for path in windows):
+            raise ValueError("redrive_for: name the paths whose handlers pass the effect id to each of their effects; any other handler would run twice")
+        if not re.fullmatch(TOKEN, header) or self._header in (*NEVER_KEPT, "Host", "Cookie", "Content-Type", "Content-Encoding", "Accept-Encoding"):
+            raise ValueError(f"effect_header: {header!r} cannot carry the effect id: use a header such as X-Effect-Id")
+        if probes and self._header == KEY:
+            raise ValueError("effect_header: the probe asks by the caller's key, which the effect id would replace: name another header, such as X-Effect-Id")
+        if any(length <= lease for _, length in self._windows):
+            warn_once("redrive_for is not longer than the lease of %g s, so nothing is redriven", lease)
+        if one_caller:
+            warn_once('with caller="none", a retry with other credentials is redriven too: all callers must use one account at the receiver')
+
+    def window(self, path: str, prefix: str) -> Optional[float]:
+        return next((length for paths, length in self._windows if paths.cover(readings(path, prefix))), None)
+
+    def headers(self, attempt: Attempt) -> Dict[str, Optional[str]]:
+        """Returns what replaces the caller's headers. Without an id only its key stays."""
+        return {self._header: attempt.effect_id} if attempt.effect_id or self._header != KEY else {}
+
+    def pause(self, attempt: Attempt) -> int:
+        """Returns after how many seconds a retry redrives an attempt in doubt, or 0."""
+        pause = min(1 << min(attempt.redrives, 6), 60)
+        return pause if attempt.redrive_until and attempt.redrive_until.timestamp() - time.time() > pause + self._lease else 0

@@ -1,0 +1,117 @@
+"""Decides which requests are guarded, and which paths are one operation."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from typing import Iterable, List, Optional, Sequence, Set
+from urllib.parse import parse_qsl, quote, unquote, unquote_to_bytes, urljoin, urlsplit
+
+from .. import canonical
+from .._log import log, warn_once
+from .messages import Request, Response
+
+CHANGING = ("POST", "PUT", "PATCH", "DELETE")
+PATH_SAFE = "/:@!$&'()*+,;=~"  # what a path may have without escapes
+
+_PARAMETER = re.compile(r"(\{[^/]+?\}+|<[^/>]+>|(?<=/):\w+|\*)")
+_MOST_WARNINGS = 200
+
+
+class Paths:
+    """Prefixes of paths, in which ``{id}``, ``:id``, ``<id>`` and ``*`` are any segment."""
+
+    def __init__(self, prefixes: Iterable[str], whole_segments: bool = False) -> None:
+        patterns = ["(?!)"]
+        for prefix in prefixes:
+            if not isinstance(prefix, str):
+                raise TypeError(f'paths: {prefix!r} is no text such as "/payments/"')
+            pieces = _PARAMETER.split("/" + unquote(prefix).lstrip("/").rstrip("*"))
+            pieces[::2] = map(re.escape, pieces[::2])
+            pieces[1::2] = (".*" if p.startswith("<path:") or p.endswith(":path}") else "[^/]+" for p in pieces[1::2])
+            end = r"(?:/|\Z)" if whole_segments and not prefix.endswith(("/", "*")) else ""
+            patterns += [re.escape(prefix) + end, "".join(pieces) + end]
+        self._pattern = re.compile("|".join(patterns), re.DOTALL)
+
+    def cover(self, spellings: Iterable[str]) -> bool:
+        return any(map(self._pattern.match, spellings))
+
+
+def readings(path: str, prefix: str) -> Set[str]:
+    """Returns what routers take a decoded path for, with and without the mount prefix."""
+    prefix = prefix.rstrip("/")
+    paths = {path, path[len(prefix):] if (path + "/").startswith(prefix + "/") else prefix + path}
+    paths |= {p.encode("latin-1", "replace").decode("utf-8", "replace") for p in paths}  # WSGI has bytes
+    return paths | {re.sub("/+", "/", "/" + p) for p in paths}
+
+
+class Routes:
+    """The paths and methods of a guard."""
+
+    def __init__(self, paths: Sequence[str], methods: Sequence[str]) -> None:
+        if isinstance(paths, str):
+            warn_once("paths is a text and not a list, so every path is guarded: write paths=[%r]", paths)
+            paths = ["/"]
+        paths = list(paths)
+        named = {m.strip().upper() for m in (re.split("[ ,]+", methods) if isinstance(methods, str) else methods)}
+        self._methods = named.union(CHANGING) if named & {"*", "ALL"} else named
+        self._paths, self._folded = Paths(paths), Paths(p.lower() for p in paths)
+        self._slashed = Paths((p.lower().rstrip("/") for p in paths if p.endswith("/")), whole_segments=True)
+        self._warned: Set[str] = set()
+
+    def cover(self, method: str, path: str, prefix: str) -> bool:
+        return method.upper() in self._methods and self._paths.cover(readings(path, prefix))
+
+    def may_cover(self, methods: Iterable[str], path: str, prefix: str) -> bool:
+        """Reports whether a lenient router would take a request for a guarded one."""
+        spellings = {s for p in readings(path, prefix) for s in (p.lower(), posixpath.normpath(p.lower()))}
+        return any(m.strip().upper() in self._methods for m in methods) and (self._folded.cover(spellings) or self._slashed.cover(spellings))
+
+    def warn(self, method: str, path: str) -> None:
+        """Tells once for each route that a key has no effect."""
+        # A segment with a digit is taken for an id, unless it is a version.
+        route = "/".join("*" if re.search(r"[\d@]", s) and not re.fullmatch(r"v\d{1,2}", s) else s for s in path[:200].split("/"))
+        method = method.upper()
+        if method in CHANGING and method + route not in self._warned and len(self._warned) < _MOST_WARNINGS:
+            self._warned.add(method + route)
+            log.warning("onced: %s %r has an Idempotency-Key and is not guarded, so a retry runs again: see paths and methods%s", method, path[:200],
+                        ". Further routes are not reported" if len(self._warned) >= _MOST_WARNINGS else "")
+
+
+def operation(method: str, path: str) -> str:
+    name = f"{method.upper()} {path}"
+    if re.fullmatch(r"[ -~]{0,128}", name):
+        return name
+    return f"{method.upper()} {canonical.digest(name)}"
+
+
+def _segments(path: str) -> List[bytes]:
+    return [unquote_to_bytes(segment.encode("latin-1", "replace")) for segment in path.split("/")]
+
+
+def other_spellings(request: Request, recorded: Optional[str]) -> List[str]:
+    """Returns the paths under which the operation of a request may have been recorded: those
+    that differ only in escapes or in a final slash. recorded is the record's operation."""
+    bare = request.path.removesuffix("/")
+    method, _, path = (recorded or "").partition(" ")
+    if path.startswith("/"):
+        return [path] if method == request.method.upper() and _segments(path.removesuffix("/")) == _segments(bare) else []
+    # A long operation is a digest. These are the escapes of WSGI, Django, Go and most clients.
+    escaped = ["/".join(quote(s, safe) for s in _segments(bare)) for safe in (PATH_SAFE[1:], ":@&+$,!*'()", "$&+,:;=@", "!*'()", "")]
+    paths = [p + end for p in dict.fromkeys([bare, *escaped]) for end in ("", "/")]
+    return [p for p in paths if recorded in (None, operation(request.method, p))]
+
+
+def moves_slash(request: Request, response: Response, prefix: str, any_host: bool = False) -> bool:
+    """Reports whether an answer only tells the caller to add or drop the final slash."""
+    if response.status not in (307, 308):
+        return False
+    try:
+        to = urlsplit(urljoin("/" + request.path.lstrip("/"), response.header("Location")))
+        hosts = {urlsplit("//" + host.strip()).hostname for name in ("Host", "X-Forwarded-Host") for line in request.lines(name) for host in line.split(",")}
+    except ValueError:
+        return False
+    if to.netloc and not any_host and to.hostname not in hosts or parse_qsl(to.query, True) != parse_qsl(request.query, True):
+        return False
+    moved = request.path[:-1] if request.path.endswith("/") else request.path + "/"
+    return _segments(to.path) in (_segments(moved), _segments(prefix.rstrip("/") + moved))

@@ -1,0 +1,54 @@
+"""What the exceptions of a handler mean, also those that its framework catches."""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+from typing import Any, Iterator, List, Optional
+
+from .._values import json_bytes
+from ..errors import Error, _verdicts
+from .messages import Response, named
+
+#: the modules in which frameworks turn the exception of a handler into an answer. A verdict
+#: that is caught anywhere else says nothing, so that a 500 is a doubt.
+_DISPATCHERS = frozenset((
+    "flask.app", "django.core.handlers.base", "django.core.handlers.exception", "rest_framework.views",
+    "starlette.middleware.errors", "starlette.middleware.exceptions", "starlette._exception_handler",
+))
+
+
+@contextlib.contextmanager
+def watching() -> Iterator[List[BaseException]]:
+    """Collects the NotStarted and Failed of the code inside."""
+    noted: List[BaseException] = []
+    mark = _verdicts.set(noted)
+    try:
+        yield noted
+    finally:
+        _verdicts.reset(mark)
+
+
+def escaped(noted: List[BaseException]) -> Optional[Error]:
+    """Returns the verdict that has left the handler. A traceback begins at the frame that
+    caught its exception. No hook of a framework sees those that an error handler takes."""
+    caught = {e for e in noted if e.__traceback__ and e.__traceback__.tb_frame.f_globals.get("__name__") in _DISPATCHERS}
+    verdict = caught.pop() if len(caught) == 1 else None
+    return verdict if isinstance(verdict, Error) and verdict.key is None else None
+
+
+def answer_in(error: Any) -> Optional[Response]:
+    """Returns the answer that an exception of a framework stands for."""
+    def of(module: str) -> bool:
+        return isinstance(error, getattr(sys.modules.get(module), "HTTPException", ()))
+
+    with contextlib.suppress(Exception):  # then it is an exception like any other
+        if of("werkzeug.exceptions"):
+            given = error.get_response()
+            return Response(given.status_code, named(given.headers), given.get_data())
+        if of("starlette.exceptions"):
+            headers = named((error.headers or {}).items())
+            if of("fastapi.exceptions"):
+                return Response(error.status_code, [*headers, ("Content-Type", "application/json")], json_bytes({"detail": error.detail}))
+            return Response(error.status_code, [*headers, ("Content-Type", "text/plain; charset=utf-8")], error.detail.encode())
+    return None

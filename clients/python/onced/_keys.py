@@ -1,0 +1,63 @@
+"""The names of keys and of callers."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+import uuid
+from typing import Any
+
+from .errors import refused
+
+#: what objects print if their text does not say which one they are: an address, a model that
+#: is not saved, or a masked secret
+_DEFAULT_TEXT = re.compile(r" at 0x[0-9a-fA-F]+[>;,]|\[object \w+\]|\w object \(None\)|\((?:transient|pending) \d+\)>|(?<!\*)\*{10}(?![*\w@])")
+
+INVALID = "a key has 8 to 256 letters, digits and . _ : -; onced.stored_key(text) makes one of any text"
+
+
+def valid(key: str) -> bool:
+    """Reports whether the API takes a key as it is."""
+    return bool(re.fullmatch(r"[A-Za-z0-9._:-]{8,256}", key))
+
+
+def part(*texts: str) -> bytes:
+    """Joins texts, each with its length, so that different lists never have the same bytes."""
+    return b"".join(len(text.encode()).to_bytes(8, "big") + text.encode() for text in texts)
+
+
+def stored_key(sent: str, caller: str = "") -> str:
+    """Returns the key of the record if the client's own key is not valid in the API, or
+    belongs to one of several callers."""
+    if not caller and valid(sent) and not re.match("sent:|caller:|trade:", sent):
+        return sent
+    texts = (sent, caller) if caller else (sent,)
+    return ("caller:" if caller else "sent:") + hashlib.sha256(b"onced stored key 1\n" + part(*texts)).hexdigest()
+
+
+def nobody(identity: str) -> bool:
+    """Reports whether an identity is a typical value for "not signed in"."""
+    return identity.strip(" -0").lower() in ("", "null", "(null)", "nil", "none", "undefined")
+
+
+def misnames(caller: Any) -> bool:
+    """Reports whether the text of a caller is shared by many, or changes between requests."""
+    anonymous = getattr(caller, "is_anonymous", None) is True or getattr(caller, "is_authenticated", None) is False
+    return anonymous or str(caller) == "AnonymousUser" or bool(_DEFAULT_TEXT.search(str(caller)))
+
+
+def checked(key: Any) -> Any:
+    """Returns the text of a key that was formed from arguments, if a retry will form the same."""
+    if isinstance(key, (int, uuid.UUID)) and not isinstance(key, bool):
+        return str(key)
+    if key is not None and (not isinstance(key, str) or _DEFAULT_TEXT.search(key)):
+        raise refused("idempotency_key_invalid", f"the key {key!r} is formed from an object, whose text does not identify it: use its id")
+    return key
+
+
+def formed(key: Any) -> Any:
+    """Returns the stored key for one that was formed from arguments. A key that lacks a part
+    is left for the cluster to refuse."""
+    if not key or valid(key) or not key.isprintable() or re.fullmatch(r"([\w.-]*:)? *(None)?", key):
+        return key
+    return stored_key(key)

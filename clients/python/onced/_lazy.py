@@ -1,0 +1,81 @@
+"""Results whose work is still to come: coroutines, futures and generators.
+
+The caller gets one of the same kind. The key is settled when that ends, without a response.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import inspect
+import weakref
+from typing import Any, AsyncGenerator, Callable, ContextManager, Coroutine, Generator, Optional, Protocol
+
+
+class Held(Protocol):
+    """What lazy work needs of its claim."""
+
+    def running(self) -> ContextManager[None]: ...
+
+    async def end(self, error: Optional[BaseException]) -> None: ...
+
+    def stop(self) -> None: ...
+
+
+def is_lazy(value: Any, any_awaitable: bool = True) -> bool:
+    """Reports whether a result stands for work that has not ended. In asyncio programs some
+    finished results can be awaited too, such as the rows of an ORM."""
+    kinds = (Coroutine, Generator, AsyncGenerator, asyncio.Future, concurrent.futures.Future, map, filter)
+    return isinstance(value, kinds) or any_awaitable and inspect.isawaitable(value)
+
+
+def follow(value: Any, hold: Held, world: Any) -> Any:
+    """Returns what the caller gets in place of a lazy result."""
+    submit = world.submitter()
+    if isinstance(value, (asyncio.Future, concurrent.futures.Future)):
+        value.add_done_callback(lambda done: submit(hold.end(asyncio.CancelledError() if done.cancelled() else done.exception())))
+        return value
+    followed: Any
+    if inspect.isawaitable(value):
+        followed = _awaited(value, hold, world)
+    elif isinstance(value, AsyncGenerator):
+        followed = _streamed(value, hold, world)
+    else:
+        followed = _iterated(value, hold, submit)
+    # If it is dropped before it starts, the lease ends. The function may have done a part.
+    weakref.finalize(followed, hold.stop).atexit = False
+    return followed
+
+
+async def _awaited(value: Any, hold: Held, world: Any) -> Any:
+    try:
+        with hold.running():
+            result = await value
+    except BaseException as e:
+        await world.finish(hold.end(e))
+        raise
+    await world.finish(hold.end(None))
+    return result
+
+
+async def _streamed(value: Any, hold: Held, world: Any) -> AsyncGenerator[Any, Any]:
+    try:
+        sent = None
+        while True:
+            sent = yield await value.asend(sent)
+    except StopAsyncIteration:
+        await world.finish(hold.end(None))
+    except BaseException as e:
+        await world.finish(hold.end(e))
+        await value.aclose()
+        raise
+
+
+def _iterated(value: Any, hold: Held, submit: Callable[[Any], Any]) -> Generator[Any, Any, Any]:
+    try:
+        result = yield from value
+    except BaseException as e:
+        submit(hold.end(e))
+        raise
+    submit(hold.end(None))
+    return result

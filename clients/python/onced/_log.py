@@ -1,0 +1,21 @@
+"""The log of onced. If a program has not configured logging, warnings go to stderr."""
+
+from __future__ import annotations
+
+import logging
+from typing import Hashable, Set
+
+log = logging.getLogger("onced")
+
+_MOST_CAUSES = 10_000
+_warned: Set[int] = set()
+
+
+def warn_once(message: str, *args: Hashable, level: int = logging.WARNING) -> None:
+    """Logs a line unless it was logged before. The arguments name a cause, never one key."""
+    cause = hash((message, args))
+    if cause not in _warned:
+        if len(_warned) >= _MOST_CAUSES:
+            _warned.clear()
+        _warned.add(cause)
+        log.log(level, "onced: " + message, *args)

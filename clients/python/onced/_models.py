@@ -1,0 +1,113 @@
+"""Reads and builds the models of pydantic 1 and 2, without importing either."""
+
+from __future__ import annotations
+
+import dataclasses
+import inspect
+import json
+import types
+from collections import deque
+from typing import Annotated, Any, Callable, Dict, Mapping, Optional, Tuple, Union, get_args, get_origin
+
+
+def is_model(value: Any) -> bool:
+    """Reports whether value is a model or its class."""
+    return hasattr(value, "model_dump_json") or hasattr(value, "__fields__") and hasattr(value, "json")
+
+
+def is_secret(value: Any) -> bool:
+    return hasattr(type(value), "get_secret_value")
+
+
+def dump(model: Any) -> Any:
+    """Returns a model as JSON types, with its secrets masked."""
+    return json.loads(model.model_dump_json() if hasattr(model, "model_dump_json") else model.json())
+
+
+def content(value: Any, dumped: Any, reveal: Callable[[Any], Any]) -> Any:
+    """Corrects the dump of a value for comparison: secrets are what reveal returns, and sets
+    are sorted."""
+    if is_secret(value):
+        return reveal(value.get_secret_value())
+    if getattr(value, "__pydantic_root_model__", False):
+        return content(value.root, dumped, reveal)
+    if getattr(value, "__custom_root_type__", False):
+        return content(value.__root__, dumped, reveal)
+    if isinstance(dumped, dict):
+        if is_model(value) or dataclasses.is_dataclass(value):
+            fields = getattr(type(value), "model_fields", {})
+            aliases = {field.serialization_alias: name for name, field in fields.items() if name not in dumped}
+            return {name: content(getattr(value, aliases.get(name) or name, None), v, reveal) for name, v in dumped.items()}
+        if isinstance(value, Mapping) and len(value) == len(dumped):
+            return {name: content(value.get(name, item), v, reveal) for item, (name, v) in zip(value.values(), dumped.items())}
+    if isinstance(dumped, list) and isinstance(value, (list, tuple, deque, set, frozenset)) and len(value) == len(dumped):
+        items = [content(item, v, reveal) for item, v in zip(value, dumped)]
+        if isinstance(value, (set, frozenset)):
+            items.sort(key=lambda v: (0, v) if isinstance(v, (int, float)) else (1, json.dumps(v, sort_keys=True)))
+        return items
+    return dumped
+
+
+def converter(returns: Optional[Callable[[Any], Any]]) -> Callable[[Any], Any]:
+    """Returns the function that the argument ``returns`` stands for."""
+    if not (isinstance(returns, type) and is_model(returns)):
+        return returns or (lambda value: value)
+    model: Any = returns
+
+    def convert(value: Any) -> Any:
+        try:
+            return model(value)  # a root model, or one with a constructor of its own
+        except (TypeError, ValueError):
+            return value if value is None or isinstance(value, model) else _build(model, value)
+
+    return convert
+
+
+def _build(model: Any, value: Any) -> Any:
+    if not hasattr(model, "model_validate"):
+        return model.parse_obj(_by_alias(model, value))
+    # Only this option knows aliases that are paths or choices.
+    options = {"by_name": True} if "by_name" in inspect.signature(model.model_validate).parameters else {}
+    value = _by_alias(model, value)
+    try:
+        text = json.dumps(value)
+    except TypeError:
+        return model.model_validate(value, **options)
+    return model.model_validate_json(text, **options)  # strict models take dates as text only from JSON
+
+
+def _fields(model: Any) -> Dict[str, Tuple[str, Any]]:
+    """Returns the alias and the type of each field."""
+    if hasattr(model, "model_fields"):
+        return {name: (f.validation_alias if isinstance(f.validation_alias, str) else name, f.annotation) for name, f in model.model_fields.items()}
+    return {name: (f.alias, f.outer_type_) for name, f in model.__fields__.items()}
+
+
+def _by_alias(kind: Any, value: Any) -> Any:
+    """Renames the fields in the dump of a type to their aliases, and drops computed fields."""
+    origin, args = get_origin(kind), get_args(kind)
+    if origin is Annotated:
+        return _by_alias(args[0], value)
+    if origin in (Union, getattr(types, "UnionType", Union)):
+        for arg in args:
+            if isinstance(value, dict) and is_model(arg) and {*_fields(arg), *_computed(arg)} == set(value):
+                return _by_alias(arg, value)
+        return next((renamed for renamed in (_by_alias(arg, value) for arg in args) if renamed != value), value)
+    if is_model(kind):
+        fields = _fields(kind)
+        if "__root__" in fields or getattr(kind, "__pydantic_root_model__", False):
+            return _by_alias(next(iter(fields.values()))[1], value)
+        if isinstance(value, dict):
+            members = ((fields.get(name, (name, Any)), v) for name, v in value.items() if name not in _computed(kind))
+            return {alias: _by_alias(inner, v) for (alias, inner), v in members}
+    elif args and isinstance(value, dict):
+        return {name: _by_alias(args[-1], v) for name, v in value.items()}
+    elif args and isinstance(value, list):
+        each = args if len(args) == len(value) and ... not in args else args[:1] * len(value)
+        return [_by_alias(arg, v) for arg, v in zip(each, value)]
+    return value
+
+
+def _computed(model: Any) -> Dict[str, Any]:
+    computed = getattr(model, "model_computed_fields", None)
+    return computed if isinstance(computed, dict) else {}

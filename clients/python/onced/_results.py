@@ -1,0 +1,118 @@
+"""Turns what a function returns into the response of a record, and back."""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+import json
+import math
+from collections import Counter, OrderedDict, deque
+from types import SimpleNamespace
+from typing import AbstractSet, Any, Dict, Mapping, NamedTuple, Set
+
+from . import _models, canonical
+from ._log import warn_once
+from ._tags import MARK, decode, entry, scalar, tag
+from ._values import json_bytes
+from .errors import Failed, NotReplayable
+
+_LARGEST = 1 << 20  # bytes that a node accepts
+_KEPT = (dict, OrderedDict, Counter, list, tuple, deque, set, frozenset)  # containers that a replay has again
+
+OMITTED = {"responseOmitted": True}
+
+
+class Result(NamedTuple):
+    """A result that is ready to be recorded."""
+
+    members: Dict[str, Any]  #: response, or responseOmitted
+    value: Any  #: what the first caller gets
+
+
+def result_of(value: Any, operation: str = "", converted: bool = False) -> Result:
+    """Prepares a value for its record. It does not fail, because the work is done. converted
+    means that the caller builds its own type from what a replay has."""
+    if isinstance(value, Result):
+        return value
+    changed: Set[str] = set()
+    try:
+        try:
+            first = canonical.plain(value)
+            json_bytes(first)
+        except (TypeError, ValueError):
+            first = value
+        response = _encode(first, changed)
+        data = json_bytes(response)
+        if len(data) > _LARGEST:
+            raise ValueError(f"it has more than {_LARGEST} bytes")
+    except Exception as e:
+        warn_once("the result of %r is not kept, and a retry gets NotReplayable: %s", operation, str(e))
+        return Result(OMITTED, value)
+    if b'"**********"' in data:
+        warn_once("the result of %r has a masked secret, and only the mask is recorded", operation)
+    if changed and not converted:
+        warn_once("a retry of %r gets plain data in place of %s: convert it with returns=", operation, ", ".join(sorted(changed)))
+    return Result({"response": response}, decode(response) if converted else first)
+
+
+def _encode(value: Any, changed: Set[str]) -> Any:
+    """Returns a value as JSON with tags, and adds to changed the classes that a replay lacks."""
+    if isinstance(value, enum.Enum):
+        changed.add(type(value).__name__)
+        return _encode(value.value, changed)
+    if isinstance(value, float) and not math.isfinite(value):
+        return tag("number", json.dumps(value))
+    if value is None or isinstance(value, (str, int, float)):
+        return value
+    tagged = scalar(value)
+    if tagged:
+        return tagged
+    if type(value) not in _KEPT:
+        changed.add(type(value).__name__)
+    if _models.is_model(value):
+        try:
+            return _encode(_models.dump(value), changed)
+        except (TypeError, ValueError):  # such as bytes that are no text
+            return _encode(value.model_dump() if hasattr(value, "model_dump") else value.dict(), changed)
+    if _models.is_secret(value):
+        return str(value)
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        value = {f.name: getattr(value, f.name) for f in dataclasses.fields(value)}
+    elif isinstance(value, SimpleNamespace):
+        value = vars(value)
+    if isinstance(value, Mapping):
+        if isinstance(value, (OrderedDict, Counter)) or not all(isinstance(name, str) for name in value):
+            return tag("map", [entry(_encode(k, changed), _encode(v, changed)) for k, v in value.items()], value)
+        members = {name: _encode(v, changed) for name, v in value.items()}
+        return tag("object", members) if MARK in members else members
+    if isinstance(value, AbstractSet):
+        # Sorted, so that a repeated commit from another process is the same commit.
+        return tag("set", sorted((_encode(item, changed) for item in value), key=json_bytes), value)
+    if isinstance(value, canonical.SEQUENCES):
+        items = [_encode(item, changed) for item in value]
+        return tag("list", items, value) if isinstance(value, (tuple, deque)) else items
+    raise TypeError(f"it has a {type(value).__name__}, and JSON has no form for it")
+
+
+def replay(record: Dict[str, Any]) -> Any:
+    """Returns the result in a settled record, or raises its failure."""
+    warn_of_redaction(record)
+    if record["status"] == "failed":
+        failed = Failed(record.get("errorCode") or "failed", decode(record.get("response")), replayed=True)
+        failed.key = record["key"]
+        raise failed
+    if record.get("responseOmitted") or "response" not in record:
+        raise not_replayable(record["key"])
+    return decode(record["response"])
+
+
+def not_replayable(key: str) -> NotReplayable:
+    error = NotReplayable(f"{key}: it was done before, and what it gave was not kept")
+    error.key = key
+    return error
+
+
+def warn_of_redaction(record: Dict[str, Any]) -> None:
+    if record.get("redacted"):
+        warn_once('a retry of %r gets "[REDACTED]" at %s. To store secrets: onced ns set %s --redact false',
+                  record.get("operation", ""), ", ".join(map(repr, record["redacted"])), record.get("namespace"))

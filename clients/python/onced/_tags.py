@@ -1,0 +1,147 @@
+"""The tags for values that JSON has no form for. clients/vectors/values.json lists them for
+all languages."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import ipaddress
+import re
+from collections import Counter, OrderedDict, deque
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from fractions import Fraction
+from pathlib import Path, PurePath, PurePosixPath, PureWindowsPath
+from typing import Any, Callable, Dict, Optional
+from uuid import UUID
+from zoneinfo import ZoneInfo
+
+MARK = "$onced"
+
+#: for each type, the classes that "as" may name; "" is the usual one
+_CLASSES: Dict[str, Dict[str, Any]] = {
+    "map": {"": dict, "OrderedDict": OrderedDict, "Counter": Counter},
+    "set": {"": set, "frozenset": frozenset},
+    "list": {"": list, "tuple": tuple, "deque": deque},
+    "bytes": {"": bytes, "bytearray": bytearray, "memoryview": memoryview},
+    "path": {"": Path, "PurePosixPath": PurePosixPath, "PureWindowsPath": PureWindowsPath},
+    "ip": {"": ipaddress.ip_address, "network": ipaddress.ip_network, "interface": ipaddress.ip_interface},
+}
+_FROM_TEXT: Dict[str, Callable[[str], Any]] = {
+    "bigint": int, "decimal": Decimal, "fraction": Fraction, "uuid": UUID, "date": date.fromisoformat, "time": time.fromisoformat,
+    "number": {text: float(text) for text in ("NaN", "Infinity", "-Infinity")}.__getitem__,
+    "duration": lambda text: timedelta(microseconds=int(Fraction(text) * 10**6)),
+}
+
+
+def grouped(data: bytes) -> str:
+    """Encodes bytes as text that does not look like a secret, so that redaction does not
+    change it."""
+    text = base64.b64encode(data).decode()
+    return " ".join(text[i:i + 12] for i in range(0, len(text), 12))
+
+
+def ungrouped(text: str) -> bytes:
+    return base64.b64decode(text.replace(" ", ""), validate=True)
+
+
+def tag(kind: str, value: Any, of: Any = None) -> Dict[str, Any]:
+    """Returns a tag. It names the class of ``of`` if that is not the usual one."""
+    for name, cls in _CLASSES[kind].items() if of is not None else ():
+        if isinstance(of, cls) and name and not isinstance(of, Path):
+            return {MARK: kind, "value": value, "as": name}
+    return {MARK: kind, "value": value}
+
+
+def entry(key: Any, value: Any) -> Any:
+    """Returns an entry of a map. Redaction looks at the names of members."""
+    return {key: value} if isinstance(key, str) else [key, value]
+
+
+def scalar(value: Any) -> Optional[Dict[str, Any]]:
+    """Returns the tag of a value that contains no others, or None."""
+    if isinstance(value, (bytes, bytearray, memoryview)):
+        return tag("bytes", grouped(bytes(value)), value)
+    if isinstance(value, Decimal):
+        return tag("decimal", str(value))
+    if isinstance(value, Fraction):
+        return tag("fraction", f"{value.numerator}/{value.denominator}")
+    if isinstance(value, complex):
+        return tag("complex", [value.real, value.imag])
+    if isinstance(value, range):
+        return tag("range", [value.start, value.stop, value.step])
+    if isinstance(value, datetime):
+        zone = {"zone": value.tzinfo.key} if isinstance(value.tzinfo, ZoneInfo) and value.tzinfo.key else {}
+        return {**tag("datetime", value.isoformat()), **zone}
+    if isinstance(value, (date, time)):
+        return tag("date" if isinstance(value, date) else "time", value.isoformat())
+    if isinstance(value, timedelta):
+        whole, part = divmod(abs(value // timedelta(microseconds=1)), 10**6)
+        return tag("duration", f"{'-' if value.days < 0 else ''}{whole}.{part:06}")
+    if isinstance(value, UUID):
+        return tag("uuid", str(value))
+    if isinstance(value, PurePath):
+        return tag("path", str(value), value)
+    if isinstance(value, (ipaddress.IPv4Network, ipaddress.IPv6Network)):
+        return {**tag("ip", str(value)), "as": "network"}
+    if isinstance(value, (ipaddress.IPv4Interface, ipaddress.IPv6Interface)):
+        return {**tag("ip", str(value)), "as": "interface"}
+    if isinstance(value, (ipaddress.IPv4Address, ipaddress.IPv6Address)):
+        return tag("ip", str(value))
+    return None
+
+
+def decode(value: Any) -> Any:
+    """Returns what recorded JSON stands for. A tag that cannot be read stays as it is."""
+    if isinstance(value, list):
+        return [decode(item) for item in value]
+    if not isinstance(value, dict):
+        return value
+    if MARK not in value:
+        return {name: decode(item) for name, item in value.items()}
+    try:
+        return _read(value) if value.keys() <= {MARK, "value", "as", "zone"} else value
+    except (ValueError, TypeError, LookupError, ArithmeticError):
+        return value
+
+
+def _read(tagged: Dict[str, Any]) -> Any:
+    kind, value = tagged[MARK], tagged["value"]
+    classes = _CLASSES.get(kind, {})
+    cls: Any = classes.get(tagged.get("as", ""), classes.get(""))
+    if kind == "object" and isinstance(value, dict):
+        return {name: decode(item) for name, item in value.items()}
+    if isinstance(value, str) and value != "[REDACTED]":
+        if kind == "datetime":
+            return _moment(value, tagged.get("zone"))
+        if kind == "bytes":
+            return cls(ungrouped(value))
+        return cls(value) if kind in ("path", "ip") else _FROM_TEXT[kind](value)
+    if isinstance(value, list):
+        if kind in ("complex", "range"):
+            return (complex if kind == "complex" else range)(*value)
+        if kind in ("map", "set", "list"):
+            read = cls(dict(map(_pair, value)) if kind == "map" else decode(value))
+            if len(read) == len(value):  # otherwise items that differed have become one
+                return read
+    return tagged
+
+
+def _pair(written: Any) -> Any:
+    if isinstance(written, dict):
+        (name, value), = written.items()
+        return name, decode(value)
+    if not isinstance(written, list):
+        raise TypeError("no entry of a map")
+    return decode(written)
+
+
+def _moment(text: str, zone: Optional[str]) -> datetime:
+    # Before Python 3.11, fromisoformat takes no Z, and only 3 or 6 decimals.
+    moment = datetime.fromisoformat(re.sub(r"\.\d+", lambda m: m[0].ljust(7, "0")[:7], text).replace("Z", "+00:00"))
+    for fold in (0, 1) if zone else ():
+        with contextlib.suppress(LookupError, ValueError, OSError):  # without the zone, the offset says when it was
+            local = moment.replace(tzinfo=ZoneInfo(str(zone)), fold=fold)
+            if local.utcoffset() == moment.utcoffset():
+                return local
+    return moment

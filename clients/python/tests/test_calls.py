@@ -1,0 +1,176 @@
+"""How a wrapped function is called, cancelled and redriven."""
+
+import asyncio
+import concurrent.futures
+import contextvars
+import functools
+import gc
+import secrets
+import ssl
+import unittest
+from unittest import mock
+
+import oncedtest
+from onced import AsyncOnced, Failed, InFlight, NotStarted, Probe, Refused, Unavailable, Uncertain, attempt
+from onced._http import Trust
+from onced._world import _within
+
+KEY = "order-0001"
+
+
+class InMemory(unittest.TestCase):
+    def setUp(self):
+        self.cluster = oncedtest.Cluster()
+        self.client = self.cluster.client(budget=0.05)
+
+
+class Lazy(InMemory):
+    def test_the_key_is_settled_when_the_work_ends(self):
+        async def coroutine(work):
+            return work()
+
+        async def stream(work):
+            yield work()
+
+        async def read(items):
+            return [item async for item in items]
+
+        for make, finish in (
+            (coroutine, asyncio.run), (stream, lambda items: asyncio.run(read(items))),
+            (lambda work: (work() for _ in "x"), list), (lambda work: map(work, "x"), list),
+        ):
+            for error, want in (None, "committed"), (NotStarted, "released"), (OSError, "uncertain"):
+                key = secrets.token_hex(8)
+                lazy = self.client.once(key=key, request=lambda *_: None)(lambda f, work: f(work))(make, mock.Mock(return_value=7, side_effect=error))
+                self.assertEqual(self.cluster.status(key), "pending")
+                self.assertRaises(error, finish, lazy) if error else self.assertIn(finish(lazy), (7, [7]))
+                self.client.close()
+                self.assertEqual(self.cluster.status(key), want)
+
+    def test_a_future(self):
+        future = self.client.once(key=KEY)(lambda: concurrent.futures.Future())()
+        self.assertEqual(self.cluster.status(KEY), "pending")
+        future.set_result(7)
+        self.assertEqual(self.cluster.status(KEY), "committed")
+
+    def test_dropped_work_is_not_renewed(self):
+        lazy = self.client.once(key=KEY)(lambda: (x for x in "x"))()
+        hold, = self.client._cluster.lazy
+        del lazy
+        gc.collect()
+        self.assertTrue(hold._stopped.is_set())
+
+
+class Redrives(InMemory):
+    def charge(self, *outcomes, **options):
+        self.attempts, bank = [], mock.Mock(side_effect=outcomes)
+        return self.client.once(key=KEY, redrive_for="1h", **options)(lambda: self.attempts.append(attempt()) or bank())
+
+    def doubt(self, charge):
+        self.assertRaises(Uncertain, charge)
+        self.client.close()
+        self.cluster.advance("1m")
+
+    def test_only_a_yes_or_a_stored_failure_settles(self):
+        charge = self.charge(OSError, NotStarted, Failed, Failed("declined", all_attempts=True))
+        for _ in range(3):
+            self.doubt(charge)
+        for _ in range(2):
+            self.assertRaisesRegex(Failed, "declined", charge)
+        self.assertEqual([(a.effect_id, a.redrives) for a in self.attempts], [(self.attempts[0].effect_id, n) for n in range(4)])
+
+    def test_pause_and_window(self):
+        charge = self.charge(OSError)
+        self.assertRaisesRegex(Uncertain, "call again", charge)
+        self.assertRaises(InFlight, charge)
+        self.cluster.advance("1h")
+        self.assertRaisesRegex(Uncertain, "window", charge)
+        self.assertEqual(len(self.attempts), 1)
+        for bad in 0, True, "721h", "1d":
+            self.assertRaises(ValueError, self.client.once, key=KEY, redrive_for=bad)
+
+    def test_an_unused_redrive_is_doubted(self):
+        charge, answer = self.charge(OSError), self.cluster.answer
+        self.doubt(charge)
+        self.client.get(KEY)  # tells it the new time
+        lost = [(503, {"status": 503, "code": "idempotency_unavailable", "applied": "unknown", "retryAfterMs": 9000})]
+        self.cluster.answer = lambda *call: (answer(*call) and lost.pop()) if lost else answer(*call)
+        self.assertRaises(Unavailable, charge)
+        self.client.close()
+        record = self.client.get(KEY)
+        self.assertEqual((record["status"], record["redrives"], len(self.attempts)), ("uncertain", 1, 1))
+
+    def test_a_probe_needs_a_final_answer(self):
+        self.doubt(self.charge(OSError))
+        for _ in range(2):
+            self.assertRaisesRegex(Uncertain, "effect id", self.client.probe, KEY, Probe(lambda _: {"verdict": "not_applied"}, final_after=1e-9))
+        self.assertEqual(self.client.probe(KEY, Probe(lambda _: {"verdict": "not_applied", "final": True}))["status"], "released")
+
+    def test_a_cluster_that_is_not_upgraded(self):
+        def old(method, path, body):
+            if body.keys() & {"redriveFor", "allAttempts"}:
+                return 400, {"status": 400, "code": code, "detail": "redriveFor is not a member"}
+            status, told = oncedtest.Cluster.answer(self.cluster, method, path, body)
+            return status, {**told, "policy": {"onLeaseExpiry": expiry}}
+
+        for row in ("invalid_request", "hold", Failed), ("upgrade_needed", "hold", Failed), ("upgrade_needed", "rerun", Refused):
+            self.setUp()
+            (code, expiry, error), self.cluster.answer = row, old
+            self.assertRaises(error, self.charge(Failed(all_attempts=True)))
+            self.assertEqual([(len(a.effect_id), a.redrive_until) for a in self.attempts], [(32, None)] if error is Failed else [])
+
+
+class Tasks(unittest.IsolatedAsyncioTestCase):
+    async def test_it_runs_in_the_task_of_its_caller(self):
+        variable = contextvars.ContextVar("variable")
+
+        async def work(amount):
+            variable.set(asyncio.current_task())
+            return amount
+
+        async with oncedtest.Cluster().async_client() as client:
+            for n, function in enumerate((functools.partial(work, 7), lambda: work(7))):
+                self.assertEqual(await client.once(key=f"{KEY}-{n}")(function)(), 7)
+                self.assertIs(variable.get(), asyncio.current_task())
+
+    async def test_a_cancellation_at_any_turn_is_not_lost(self):
+        async def ready():
+            return 1
+
+        for turns in range(6):
+            task = asyncio.ensure_future(_within(ready(), 60))
+            for _ in range(turns + 1):
+                await asyncio.sleep(0)
+            cancelled = task.cancel()
+            await asyncio.wait([task])
+            self.assertEqual(task.cancelled(), cancelled)
+
+    async def test_a_call_that_is_cancelled_at_its_grant_releases_the_key(self):
+        async with AsyncOnced(discovery=False) as client:
+            key, send = secrets.token_hex(8), client._transport.send
+
+            async def cancelling(*call):
+                answer = await send(*call)
+                task.cancel()
+                await asyncio.sleep(0)
+                return answer
+
+            client._transport.send = cancelling
+            task = asyncio.ensure_future(client.once(key=key)(self.fail)())
+            await asyncio.wait([task])
+            await client.close()
+            self.assertEqual((task.cancelled(), (await client.get(key))["status"]), (True, "released"))
+
+
+class Forks(unittest.TestCase):
+    def test_a_new_process_has_a_new_tls_context(self):
+        trust = Trust(None, None)
+        with mock.patch.object(ssl, "create_default_context", side_effect=mock.Mock):
+            first = trust.context()
+            self.assertIs(trust.context(), first)
+            with mock.patch("os.getpid", return_value=0):
+                self.assertIsNot(trust.context(), first)
+
+
+if __name__ == "__main__":
+    unittest.main()

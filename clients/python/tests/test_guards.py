@@ -1,0 +1,293 @@
+"""What is special to the guards for ASGI, WSGI and Django. conformance/ checks what all guards share."""
+
+import asyncio
+import contextlib
+import io
+import json
+import random
+import secrets
+import types
+import unittest
+from unittest import mock
+
+import django
+import fastapi
+import flask
+import httpx
+import onced.asgi
+import onced.wsgi
+import oncedtest
+from django.conf import settings
+from django.core.exceptions import ImproperlyConfigured
+from django.http import HttpResponse, StreamingHttpResponse
+from django.test import Client, RequestFactory, override_settings
+from django.urls import clear_url_caches, path
+from onced import Failed, NotStarted, Onced, Probe, attempt
+from onced._guard import answers, digest
+from onced._world import run
+from onced.django import Idempotent
+from onced.web import Guard, Request, Response
+from starlette.concurrency import run_in_threadpool
+from werkzeug.test import create_environ
+
+KEY = "order-0001"
+KEYED = {"Idempotency-Key": KEY}
+urlpatterns = []
+settings.configure(
+    SECRET_KEY="of a test", ALLOWED_HOSTS=["*"], ROOT_URLCONF=__name__, MIDDLEWARE=["onced.django.Idempotent"],
+    INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes"],
+)
+django.setup()
+
+
+class Case(unittest.TestCase):
+    def setUp(self):
+        self.cluster = oncedtest.Cluster()
+        self.client = self.cluster.client()
+
+    def status(self):
+        self.client.close()
+        return self.cluster.status(KEY)
+
+    def post_asgi(self, app, **rules):
+        async def post():
+            async with self.cluster.async_client() as client:
+                transport = httpx.ASGITransport(onced.asgi.Idempotent(app, client=client, caller="none", **rules), raise_app_exceptions=False)
+                async with httpx.AsyncClient(transport=transport) as web:
+                    return await web.post("http://127.0.0.1/pay", headers=KEYED)
+
+        return asyncio.run(post())
+
+    def post_django(self, view, rules=(), **request):
+        urlpatterns[:] = [path("pay", view)]
+        clear_url_caches()
+        with override_settings(ONCED={"caller": "none", "client": self.client, **dict(rules)}):
+            return Client(raise_request_exception=False, enforce_csrf_checks=True).post("/pay", HTTP_IDEMPOTENCY_KEY=KEY, **request)
+
+    def frameworks(self):
+        """Yields functions that send a request to a handler, which gets headers and returns a status."""
+        def by_fastapi(handler, error_page=0, **rules):
+            def pay(request: fastapi.Request):
+                return fastapi.Response(status_code=handler(request.headers))
+
+            app = fastapi.FastAPI(exception_handlers={onced.Error: lambda *_: fastapi.Response(status_code=error_page)} if error_page else {})
+            app.post("/pay")(pay)
+            app.middleware("http")(lambda request, call_next: call_next(request))
+            return self.post_asgi(app, **rules)
+
+        def by_flask(handler, error_page=0, **rules):
+            app = flask.Flask("shop")
+            app.logger.disabled = True
+            app.post("/pay")(lambda: ("", handler(flask.request.headers)))
+            if error_page:
+                app.errorhandler(Exception)(lambda _: ("", error_page))
+            app.wsgi_app = onced.wsgi.Idempotent(app.wsgi_app, client=self.client, caller="none", **rules)
+            return app.test_client().post("/pay", headers=KEYED)
+
+        def by_django(handler, error_page=0, **rules):
+            from rest_framework.views import APIView
+
+            class Pay(APIView):
+                def post(self, request):
+                    return HttpResponse(status=handler(request.headers))
+
+                def get_exception_handler(self):
+                    return lambda *_: HttpResponse(status=error_page) if error_page else None
+
+            return self.post_django(Pay.as_view(), rules)
+
+        for post in by_fastapi, by_flask, by_django:
+            self.setUp()
+            yield post
+
+
+class Verdicts(Case):
+    def test_behind_error_handlers(self):
+        def caught(_):
+            with contextlib.suppress(NotStarted):
+                raise NotStarted
+            return 500
+
+        def nested(_):
+            self.client.once(key="another-key", request=lambda: None)(mock.Mock(side_effect=NotStarted))()
+
+        for error, error_page, want in (
+            (NotStarted, 0, "released"), (NotStarted, 503, "released"), (Failed, 500, "failed"), (Failed, 409, "failed"),
+            (NotStarted, 200, "committed"), (caught, 500, "uncertain"), (nested, 500, "uncertain"),
+        ):
+            for post in self.frameworks():
+                post(mock.Mock(side_effect=error), error_page)
+                self.assertEqual(self.status(), want, (post, error, error_page))
+
+    def test_one_that_a_task_has_kept_says_nothing(self):
+        async def pay():
+            await asyncio.gather(run_in_threadpool(mock.Mock(side_effect=NotStarted)), return_exceptions=True)
+            return fastapi.Response(status_code=500)
+
+        app = fastapi.FastAPI()
+        app.post("/pay")(pay)
+        self.post_asgi(app)
+        self.assertEqual(self.status(), "uncertain")
+
+    def test_a_thrown_answer(self):
+        self.post_asgi(mock.AsyncMock(side_effect=fastapi.HTTPException(402, "no funds"), root_path=""))
+        again = self.post_asgi(self.fail)
+        self.assertEqual((again.status_code, again.json()), (402, {"detail": "no funds"}))
+
+
+class Redrives(Case):
+    def test_only_a_2xx_settles(self):
+        for post in self.frameworks():
+            ids, seen = set(), []
+            for status in 500, 404, 429, 303, 201:
+                handler = mock.Mock(side_effect=lambda headers, ids=ids: ids.update({headers["Idempotency-Key"], attempt().effect_id}) or mock.DEFAULT)
+                handler.return_value = status
+                given = post(handler, redrive_for={"/pay": "1h"})
+                seen.append((self.status(), given.headers.get("Retry-After")))
+                self.cluster.advance("1m")
+            self.assertEqual((seen, len(ids)), ([*(("uncertain", n) for n in "1248"), ("committed", None)], 1), post)
+
+    def test_only_named_paths(self):
+        for post in self.frameworks():
+            post(lambda _: 500, paths=["/pa"], redrive_for="1h")
+            self.assertNotIn("redriveUntil", self.client.get(KEY))
+        for rules in {}, {"paths": ["/*"]}, {"paths": ["/pay"], "probe": Probe(self.fail)}, {"paths": ["/pay"], "effect_header": "Host"}:
+            self.assertRaises(ValueError, Guard, self.client, "none", redrive_for="1h", **rules)
+
+
+class Routes(Case):
+    def test_the_spellings_of_routers(self):
+        for rule, sent, prefix, want in (
+            ("/a/<int:id>/pay", "/a/7/pay", "", True), ("/a/{rest:path}/pay", "/a/7/8/pay", "", True), ("/a/{id}/pay", "/a/7/8/pay", "", False),
+            ("pay/", "/pay/7", "", True), ("/pay", "//pay", "", True), ("/gebühr", "/geb\xc3\xbchr", "", True), ("/a%20b", "/a b", "", True),
+            ("/api/pay", "/pay", "/api", True), ("/pay", "/api/pay", "/api/", True), ("/s", "/apis", "/api", False), ("/a/*", "/a", "", False),
+        ):
+            self.assertEqual(Guard(self.client, "none", paths=[rule], methods="post").guards("POST", sent, False, prefix=prefix), want, (rule, sent))
+
+    def test_a_doubtful_spelling_needs_no_key(self):
+        guard = Guard(self.client, "none", paths=["/pay/"])
+        self.assertEqual([guard.guards("POST", "/pay", keyed) for keyed in (True, False)], [True, False])
+
+    def test_warnings_are_bounded(self):
+        guard = Guard(self.client, "none", paths=["/pay"])
+        for name, want in (str, 1), (lambda n: chr(0x4E00 + n), 199):
+            with self.assertLogs("onced") as logged:
+                for n in range(1000):
+                    guard.guards("POST", "/orders/" + name(n), True)
+            self.assertEqual(len(logged.output), want)
+
+
+class Servers(Case):
+    def test_wsgi_sends_the_answer_before_the_rest_runs(self):
+        def app(environ, start):
+            environ["route"] = "pay"
+            start("201 Paid", [("ETag", "1"), ("Content-Length", "4")])
+            yield environ["wsgi.input"].read()
+            raise OSError("the mail server is away")
+
+        body, start, environ = io.BytesIO(b"paid"), mock.Mock(), create_environ(method="POST", headers=KEYED, data="paid")
+        environ["wsgi.input"] = types.SimpleNamespace(read=lambda _: body.read(1))
+        parts = iter(onced.wsgi.Idempotent(app, client=self.client, caller="none")(environ, start))
+        status, headers = start.call_args.args
+        self.assertEqual((status, headers[0], next(parts), environ["route"], self.status()), ("201 Paid", ("ETag", "1"), b"paid", "pay", "committed"))
+        self.assertRaises(OSError, next, parts)
+
+    def test_wsgi_claims_nothing_without_the_body(self):
+        for more in {"CONTENT_LENGTH": "-1"}, {"CONTENT_LENGTH": "5"}, {"CONTENT_LENGTH": "", "HTTP_TRANSFER_ENCODING": "chunked"}:
+            answer, = onced.wsgi.Idempotent(self.fail, client=self.client, caller="none")({**create_environ(method="POST", headers=KEYED), **more}, mock.Mock())
+            self.assertEqual((json.loads(answer)["status"], self.status()), (400, None))
+
+    def test_asgi_records_a_file_that_the_server_could_send(self):
+        async def post():
+            async with self.cluster.async_client() as client:
+                guarded = onced.asgi.Idempotent(fastapi.responses.FileResponse(__file__), client=client, caller="none")
+                await guarded(scope, mock.AsyncMock(side_effect=[{"type": "http.request"}, {"type": "http.disconnect"}]), send)
+
+        scope = {"type": "http", "method": "POST", "path": "/", "headers": [(b"idempotency-key", KEY.encode())], "extensions": {"http.response.pathsend": {}}}
+        send = mock.AsyncMock()
+        asyncio.run(post())
+        self.assertIn(__doc__.encode(), send.call_args.args[0]["body"])
+
+
+class Django(Case):
+    def test_rest_framework_authenticates_a_copy(self):
+        from rest_framework import authentication, viewsets
+
+        class ByField(authentication.BaseAuthentication):
+            def authenticate(self, request):
+                return (types.SimpleNamespace(pk=request.data["token"], is_active=True), None) if request.data["token"] else None
+
+        class Orders(viewsets.ViewSet):
+            authentication_classes = (authentication.SessionAuthentication, ByField)
+
+            def create(self, request):
+                return HttpResponse(f"receipt of {request.user.pk}")
+
+        for form in {"content_type": "application/json"}, {}:
+            self.setUp()
+            rules = {"caller": lambda request: request.user.pk}
+            *known, nobody = (self.post_django(Orders.as_view({"post": "create"}), rules, data={"token": t}, **form) for t in ("a", "b", "a", ""))
+            self.assertEqual([(r.content[-1:], r["Idempotent-Replayed"]) for r in known], [(b"a", "false"), (b"b", "false"), (b"a", "true")])
+            self.assertEqual(nobody.status_code, 401)
+
+    def test_streams(self):
+        async def parts():
+            yield b"paid"
+
+        for stream in [iter([b"pa", b"id"])] + [parts()] * (django.VERSION >= (4, 2)):
+            self.setUp()
+            own = StreamingHttpResponse(stream)
+            self.assertIs(self.post_django(lambda _, own=own: own), own)
+            self.assertEqual((b"".join(own), self.post_django(self.fail).content), (b"paid", b"paid"))
+
+    def test_a_body_that_is_gone(self):
+        request = RequestFactory().post("/pay", {"amount": 1}, HTTP_IDEMPOTENCY_KEY=KEY)
+        self.assertTrue(request.POST)
+        with override_settings(ONCED={"caller": "none", "client": self.client}):
+            self.assertRaisesRegex(ImproperlyConfigured, "before it", Idempotent(self.fail), request)
+        self.assertIsNone(self.status())
+
+    def test_endpoints_in_either_place(self):
+        for setting in {"endpoints": ["127.0.0.1:1"]}, {"client": {"endpoints": ["127.0.0.1:1"]}}, {"client": {"endpoints": "127.0.0.1:1"}}:
+            with override_settings(ONCED={"caller": "none", **setting}):
+                self.assertEqual(Idempotent(self.fail)._guard._cluster.nodes._given, ["http://127.0.0.1:1"])
+
+
+class Forms(Case):
+    def test_the_cluster_keeps_answers_whole(self):
+        """With the cluster at ONCED_ENDPOINTS, which redacts."""
+        shapes = ["", "sk_test_1", "eyJa.b.", "ghp_" + "a" * 16, "AKIA" + "A" * 16, "S" * 56, "-----BEGIN EC PRIVATE KEY-----"]
+        with Onced() as client:
+            for body in "é".encode() * 32_700, b"\xff" * 49_000, *(b" " * 48_000 + shape.encode() for shape in shapes):
+                key = secrets.token_hex(8)
+                with client.claim(key) as claim:
+                    claim.commit(answers.record(Response(200, [("Location", "/\xc3\xa9")], body), 1 << 16))
+                again = answers.replay(client.get(key), Request("POST", "/", "", [], b""))
+                self.assertTrue((again.body, again.header("Location")) == (body, "/\xc3\xa9"), body[-30:])
+
+    def test_a_record_with_an_older_digest_and_another_spelling(self):
+        guard, handle = Guard(self.client, "none"), mock.AsyncMock(return_value=Response(201, [], b""))
+        request = Request("POST", "/a%40b" * 30, "", [*KEYED.items(), ("Content-Type", "application/json")], b"0.10000000000000001")
+        self.assertNotEqual(digest.digested(request), digest.formerly_digested(request))
+        with mock.patch("onced.web.digested", digest.formerly_digested):
+            run(guard.serve(request, None, handle))
+        again = [run(guard.serve(request._replace(path=p), None, handle)).status for p in ("/a@b" * 30 + "/", "/a@c" * 30)]
+        self.assertEqual((again, handle.call_count), ([201, 422], 1))
+
+    def test_no_request_breaks_the_guard(self):
+        dice = random.Random(1)
+        pieces = ["multipart/x", "application/json", ";", "boundary=", '"', "\\", "a=", "\xc3\xa9", "\xff", " ", ",", "//[", "%", "q=0", "1e99999999999999999999"]
+        guard = Guard(self.client, "none")
+
+        def text():
+            return "".join(dice.choices(pieces, k=dice.randrange(5)))
+
+        for n in range(300):
+            headers = [("Idempotency-Key", f"{n}-{text()}"), *((name, text()) for name in ("Content-Type", "Host", "Accept-Encoding", "Onced-Guard"))]
+            answer = Response(307, [("Location", "/elsewhere" + text()), ("Onced-Ttl", text()), ("Content-Encoding", "gzip")], b"no gzip")
+            request, handle = Request("POST", "/" + text(), text(), headers, text().encode("latin-1")), mock.AsyncMock(return_value=answer)
+            self.assertIn(([run(guard.serve(request, None, handle)).status for _ in range(2)], handle.call_count), (([307, 307], 1), ([400, 400], 0)))
+
+
+if __name__ == "__main__":
+    unittest.main()

@@ -1,0 +1,170 @@
+"""Keys, requests and results of wrapped functions, with a cluster at ONCED_ENDPOINTS."""
+
+import collections
+import dataclasses
+import datetime
+import decimal
+import fractions
+import ipaddress
+import json
+import pathlib
+import random
+import secrets
+import types
+import unittest
+import uuid
+import zoneinfo
+from decimal import Decimal
+from typing import Dict, List, Optional, Set, Union
+
+import pydantic
+from onced import Conflict, Failed, NotReplayable, Onced, Refused, _tags, attempt, canonical, stored_key
+from werkzeug.datastructures import MultiDict
+
+VECTORS = json.loads((pathlib.Path(__file__).parents[2] / "vectors/values.json").read_text())
+NAMES = {name: getattr(m, name) for m in (collections, datetime, decimal, fractions, ipaddress, pathlib, uuid, zoneinfo) for name in dir(m)}
+client = Onced()
+
+
+def tearDownModule():
+    client.close()
+
+
+def once(function, **options):
+    key = secrets.token_hex(8)
+    return key, client.once(key=key, operation=key, **options)(function)
+
+
+def giving(value, **options):
+    return once(lambda: value, **options)
+
+
+def examples(kind):
+    return [(eval(row["python"], NAMES), row["json"]) for row in VECTORS[kind] if "python" in row]
+
+
+class Line(pydantic.BaseModel):
+    unit_price: Decimal = pydantic.Field(alias="unitPrice")
+
+
+class Note(pydantic.BaseModel):
+    full_text: str = pydantic.Field(alias="fullText")
+
+
+class Receipt(pydantic.BaseModel):
+    charge_id: str = pydantic.Field("", alias="chargeId")
+    lines: List[Union[Note, Line]]
+    by_day: Optional[Dict[datetime.date, Line]] = pydantic.Field(alias="byDay")
+
+
+class Payout(pydantic.BaseModel):
+    accounts: Dict[int, List[pydantic.SecretStr]] = {}
+    numbers: Set[int] = set()
+    scan: bytes = b""
+
+
+class Results(unittest.TestCase):
+    def test_the_shared_tags(self):
+        for value, written in examples("results"):
+            with self.subTest(written):
+                key, work = giving(value)
+                self.assertEqual(repr(work()), repr(value))
+                self.assertEqual(repr(_tags.decode(written)), repr(value))
+                self.assertEqual(repr(work()), repr(value).replace("'password': 'b'", "'password': '[REDACTED]'"))
+                self.assertEqual(json.dumps(client.get(key)["response"]).replace("[REDACTED]", "b"), json.dumps(written))
+
+    def test_tags_of_javascript(self):
+        self.assertEqual(_tags.decode(_tags.tag("bigint", "-9007199254740993")), -9007199254740993)
+        self.assertEqual(_tags.decode(_tags.tag("datetime", "1970-01-01T00:00:01.5Z")).timestamp(), 1.5)
+        for data in *VECTORS["data"], _tags.tag("set", [{"id": 1}]), _tags.tag("map", [[1, "a"], [True, "b"]]):
+            self.assertEqual(_tags.decode(data), data)
+
+    def test_no_tag_breaks_a_replay(self):
+        dice, kinds = random.Random(1), [row["type"] for row in VECTORS["types"]]
+
+        def value(depth):
+            if depth and dice.random() < 0.7:
+                tag = {"$onced": dice.choice(kinds), "value": value(depth - 1), dice.choice(["as", "zone"]): value(0)}
+                return dice.choice([tag, [value(depth - 1) for _ in range(dice.randrange(4))]])
+            return dice.choice([None, 0, 1.5, "", "1/0", "sNaN", "1e99", "../x", "2026-01-02", "tuple", "\0", {}, {"a": 1}, []])
+
+        for _ in range(5000):
+            self.assertEqual(_tags.decode({"id": 7, "more": value(3)})["id"], 7)
+
+    def test_a_failure_keeps_its_values(self):
+        def decline():
+            raise Failed("declined", {"limit": Decimal("10.50")})
+
+        _, work = once(decline)
+        for _ in range(2):
+            with self.assertRaises(Failed) as told:
+                work()
+            self.assertEqual(told.exception.response, {"limit": Decimal("10.50")})
+
+    def test_the_first_call_warns_if_a_replay_differs(self):
+        price = dataclasses.make_dataclass("Price", ["amount"])(Decimal(1))
+        circle = []
+        circle.append(circle)
+        for value, word, again in (
+            (price, "Price", {"amount": 1}), ({"secret": "s"}, "/secret", {"secret": "[REDACTED]"}),
+            ("x" * 70_000, "max-response-bytes", None), (circle, "not kept", None), ("\ud800", "not kept", None),
+        ):
+            _, work = giving(value)
+            with self.assertLogs("onced") as logged:
+                first = work()
+            self.assertIn(word, logged.output[0])
+            self.assertTrue(first is value or first == value)
+            self.assertEqual(work(), again) if again else self.assertRaises(NotReplayable, work)
+        _, work = giving(price, returns=lambda fields: type(price)(**fields))
+        self.assertEqual([work(), work()], [price, price])
+
+    def test_a_model_is_built_from_field_names(self):
+        line = Line(unitPrice="10.5")
+        for receipt in Receipt(chargeId="ch_1", lines=[line, Note(fullText="thanks")], byDay=None), Receipt(lines=[], byDay={"2026-01-02": line}):
+            _, work = giving(receipt, returns=Receipt)
+            self.assertEqual([work(), work()], [receipt, receipt])
+
+
+class Requests(unittest.TestCase):
+    def test_the_shared_forms(self):
+        for value, written in examples("requests"):
+            self.assertEqual(canonical.digest(value), canonical.former_digest(written), written)
+
+    def test_content_counts(self):
+        for first, same, other in (
+            (Decimal("10.50"), Decimal("10.5"), Decimal("10.5" + "0" * 40 + "1")), ({0, 8}, frozenset([8, 0]), [0, 8]),
+            ({1: "a", 2: "b"}, {2: "b", 1: "a"}, {"1": "a", "2": "b"}), (collections.deque([1, 2]), (1, 2), collections.deque([2, 1])),
+            (types.SimpleNamespace(a=1), {"a": 1}, types.SimpleNamespace(a=2)), [MultiDict([("to", "a"), ("to", b)]) for b in "bbc"],
+            [Payout(accounts={1: [a]}) for a in "aab"], [Payout(numbers=n) for n in ([0, 8], [8, 0], [8])],
+            [Payout(scan=bytes([n])) for n in (255, 255, 254)], [pydantic.SecretBytes(b) for b in (b"a", b"a", b"b")],
+        ):
+            with self.subTest(first):
+                _, pay = once(lambda what: secrets.token_hex(4))
+                self.assertEqual(pay(first), pay(same))
+                self.assertRaises(Conflict, pay, other)
+
+    def test_what_cannot_be_read_claims_nothing(self):
+        key, pay = once(self.fail)
+        for value in object(), iter([1]), Decimal("NaN"):
+            self.assertRaisesRegex(Refused, "invalid_request", pay, value)
+        self.assertRaisesRegex(Refused, "not_found", client.get, key)
+
+
+class Keys(unittest.TestCase):
+    def test_any_printable_id(self):
+        for key in "pay:{id}", lambda id: f"pay:{id}":
+            pay = client.once(key=key)(lambda id: attempt().key)
+            for id in 0, "ann@example.com", "Zoë 1", "a/" * 300, datetime.datetime(2026, 1, 2), "************4242":
+                self.assertEqual(pay(id), stored_key(f"pay:{id}"))
+
+    def test_what_names_no_intent(self):
+        for key in "pay:{msg}", lambda msg: f"pay:{msg}":
+            pay = client.once(key=key, request=lambda msg: None)(self.fail)
+            for id in "", " ", object(), [object()], once, (x for x in ""), pydantic.SecretStr("a"), "Order object (None)", "a\n":
+                self.assertRaises((Refused, ValueError), pay, id)
+        self.assertRaisesRegex(Refused, "set", client.once(key="pay:{msg}")(self.fail), {"a", "b"})
+        self.assertRaisesRegex(Refused, "stored_key", client.once(key="payment:%s")(self.fail))
+
+
+if __name__ == "__main__":
+    unittest.main()
