@@ -45,8 +45,8 @@ func TestRace(t *testing.T) {
 	began := time.Now()
 	for name, race := range map[string]func(say func(n int, ending string)){
 		"go":         func(say func(int, string)) { raceInGo(t, c, bank.URL, say) },
-		"python":     c.racer(t, bank.URL, "/usr/bin/python3", "worker.py"),
-		"asyncio":    c.racer(t, bank.URL, "/usr/bin/python3", "worker.py", "async"),
+		"python":     c.racer(t, bank.URL, "python3", "worker.py"),
+		"asyncio":    c.racer(t, bank.URL, "python3", "worker.py", "async"),
 		"typescript": c.racer(t, bank.URL, "node", "worker.js"),
 	} {
 		endings := make([]string, *keys)

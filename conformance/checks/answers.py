@@ -103,7 +103,7 @@ def too_large_to_keep(t: Trial, plan: Plan) -> None:
     equal("the replay", (again.status, again.body, again.header("Onced-Response-Omitted")), (200, b"", "true"))
 
 
-@check("G8", {accepted or "no header": accepted for accepted in (None, "identity", "br", "gzip;q=0, deflate")})
+@check("G8", {accepted or "no header": accepted for accepted in (None, "identity", "br", "gzip;q=0, identity")})
 def retry_does_not_accept_gzip(t: Trial, accepted: str | None) -> None:
     t.plan(Plan(200, [("Content-Encoding", "gzip")], gzip.compress(b'"paid"')))
     fresh(t.send(headers={"Accept-Encoding": "gzip"}), 200)

@@ -39,11 +39,11 @@ SCENES = [
 
 def with_other(guard: Guard, other: Guard) -> list[Check]:
     checks = [
-        Check("pairs", f"replays {name}", replayed, (other, request, plan), setup)
+        Check("pairs", f"replays {name}", replayed, (other, request, plan), setup, partner=other.name)
         for name, setup, request, plan in SCENES
         if setup == "plain" or guard.proxy == other.proxy
     ]
-    return [*checks, Check("pairs", "respects a claim", respects_claim, (other,))]
+    return [*checks, Check("pairs", "respects a claim", respects_claim, (other,), partner=other.name)]
 
 
 def with_release(release: Guard) -> list[Check]:

@@ -26,6 +26,7 @@ class Check:
     setup: str = "plain"
     only: str = ""  #: "middleware" or "proxy", if it concerns one kind of guard
     waits: bool = False  #: it mostly waits for time to pass
+    partner: str = ""  #: the other guard of a pair
 
     def concerns(self, guard: Guard) -> bool:
         return self.only in ("", "proxy" if guard.proxy else "middleware")
@@ -36,6 +37,7 @@ class Result:
     guard: str
     rule: str
     check: str
+    partner: str
     outcome: str = "passed"  #: or "failed", "known to differ", "not run"
     detail: str = ""
 
@@ -56,7 +58,7 @@ def check(rule: str, rows: Mapping[str, Any] | None = None, **traits: Any) -> Ca
 
 
 def run_one(guard: Guard, one: Check) -> Result:
-    result = Result(guard.name, one.rule, one.name)
+    result = Result(guard.name, one.rule, one.name, one.partner)
     try:
         with Trial(guard, one.setup) as trial:
             one.body(trial, *one.arguments)
@@ -81,7 +83,7 @@ def excuse(results: Sequence[Result], differences: Sequence[Mapping[str, Any]]) 
     """Marks known differences. One counts only if the check fails in the way that is listed."""
     for result in results:
         for known in differences:
-            if result.guard in known["guards"] and result.check in known["checks"]:
+            if {result.guard, result.partner} & set(known["guards"]) and result.check in known["checks"]:
                 if result.outcome == "failed" and known["seen"] in result.detail:
                     result.outcome, result.detail = "known to differ", known["reason"]
                 elif result.outcome == "passed":
