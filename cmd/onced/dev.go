@@ -21,9 +21,9 @@ import (
 
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/clusterdir"
 	"github.com/onced/onced/internal/cmdline"
 	"github.com/onced/onced/internal/localcluster"
+	"github.com/onced/onced/internal/netaddr"
 	"github.com/onced/onced/internal/server"
 )
 
@@ -62,7 +62,7 @@ Ctrl-C stops all nodes gracefully, a second Ctrl-C at once.`,
 				return usagef("--nodes %d: use 1 to 5 (3 can lose one)", o.nodes)
 			}
 			if cmd.Flags().Changed("port") && (o.port < 1 || localcluster.HTTPPort(o.port, o.nodes)+1 > 65535) {
-				return usagef("--port %d: use 1 to %d", o.port, 65534-clusterdir.PortStep*(o.nodes-1))
+				return usagef("--port %d: use 1 to %d", o.port, 65534-netaddr.PortStep*(o.nodes-1))
 			}
 			var level slog.Level
 			if err := level.UnmarshalText([]byte(o.logLevel)); err != nil {

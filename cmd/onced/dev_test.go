@@ -15,7 +15,7 @@ import (
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
-	"github.com/onced/onced/internal/clusterdir"
+	"github.com/onced/onced/internal/netaddr"
 	"github.com/onced/onced/internal/nodetest"
 )
 
@@ -256,7 +256,7 @@ func TestDevNodes(t *testing.T) {
 }
 
 // freeBlock returns a base port whose block of n nodes is free just now.
-func freeBlock(t *testing.T, n int) int { return nodetest.FreePorts(t, n*clusterdir.PortStep) }
+func freeBlock(t *testing.T, n int) int { return nodetest.FreePorts(t, n*netaddr.PortStep) }
 
 func TestKeptPort(t *testing.T) {
 	t.Parallel()

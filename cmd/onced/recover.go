@@ -16,7 +16,6 @@ import (
 
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/clusterdir"
 	"github.com/onced/onced/internal/cmdline"
 	"github.com/onced/onced/internal/netaddr"
 	"github.com/onced/onced/internal/server"
@@ -172,7 +171,7 @@ func (a *app) nextSteps(cmd *cobra.Command, config string, c server.Config, made
 	for _, m := range c.Members {
 		if m.ID != c.NodeID {
 			others = m.ID + "=" + netaddr.Host(m.Address)
-			if _, port, _ := net.SplitHostPort(m.Address); port != strconv.Itoa(clusterdir.DefaultPort+1) {
+			if _, port, _ := net.SplitHostPort(m.Address); port != strconv.Itoa(netaddr.DefaultPort+1) {
 				others += ":HTTPPORT:" + port
 			}
 			break

@@ -10,13 +10,6 @@ import (
 	"github.com/onced/onced/internal/pki"
 )
 
-// The ports of a cluster on one machine. Node i, counted from 1, serves HTTP on
-// base+10(i-1), and the other nodes on the port after it.
-const (
-	DefaultPort = 4747
-	PortStep    = 10
-)
-
 // Place is a new node and its address.
 type Place struct {
 	ID, Host   string
@@ -58,7 +51,7 @@ func ParsePlaces(args []string) (places []Place, err error) {
 		}
 		for _, what := range []string{"the name " + p.ID, p.At(p.HTTP), p.At(p.Peer)} {
 			if other := taken[what]; other != "" {
-				return nil, invalidf("%s and %s both have %s: give each node a name and ports of its own, as in n2=%s", other, strconv.Quote(arg), what, Place{Host: p.Host}.At(p.HTTP+PortStep))
+				return nil, invalidf("%s and %s both have %s: give each node a name and ports of its own, as in n2=%s", other, strconv.Quote(arg), what, Place{Host: p.Host}.At(p.HTTP+netaddr.PortStep))
 			}
 			taken[what] = strconv.Quote(arg)
 		}
@@ -88,7 +81,7 @@ func ParsePlace(arg string) (p Place, err error) {
 	if !isHost(host) {
 		return p, invalidf("%s: %s is no host that others can reach: %s", strconv.Quote(arg), strconv.Quote(host), placeExample)
 	}
-	p = Place{ID: id, Host: host, HTTP: DefaultPort}
+	p = Place{ID: id, Host: host, HTTP: netaddr.DefaultPort}
 	httpText, peerText, two := strings.Cut(ports, ":")
 	if ports != "" {
 		if p.HTTP, err = parsePort(httpText); err != nil {

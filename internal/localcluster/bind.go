@@ -6,11 +6,11 @@ import (
 	"net"
 	"syscall"
 
-	"github.com/onced/onced/internal/clusterdir"
+	"github.com/onced/onced/internal/netaddr"
 )
 
 // HTTPPort returns the HTTP port of node i, counted from 1.
-func HTTPPort(base, i int) int { return base + clusterdir.PortStep*(i-1) }
+func HTTPPort(base, i int) int { return base + netaddr.PortStep*(i-1) }
 
 // Block has the open listeners of nodes 1 to n: for each node one for HTTP, and one
 // for the other nodes.
@@ -58,7 +58,7 @@ func BindBlock(base, nodes int) (*Block, error) {
 // BindFreeBlock binds the default block or, if that is busy, the next free one. first
 // then says why the default block was not possible.
 func BindFreeBlock(nodes int) (b *Block, first error, err error) {
-	for base := clusterdir.DefaultPort; HTTPPort(base, nodes)+1 <= 65535; base += clusterdir.PortStep * nodes {
+	for base := netaddr.DefaultPort; HTTPPort(base, nodes)+1 <= 65535; base += netaddr.PortStep * nodes {
 		b, err = BindBlock(base, nodes)
 		if err == nil {
 			return b, first, nil

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/onced/onced/internal/clusterdir"
+	"github.com/onced/onced/internal/netaddr"
 	"github.com/onced/onced/internal/pki"
 )
 
@@ -58,7 +58,7 @@ func NewPlan(dir string, port, nodes int) *Plan {
 
 // FreePlan is NewPlan with ports from FreePorts.
 func FreePlan(dir string, nodes int) (*Plan, error) {
-	port, err := FreePorts(nodes * clusterdir.PortStep)
+	port, err := FreePorts(nodes * netaddr.PortStep)
 	return NewPlan(dir, port, nodes), err
 }
 

@@ -1,4 +1,4 @@
-// Package netaddr says from where a host can be reached.
+// Package netaddr says from where a host can be reached, and on which ports by default.
 package netaddr
 
 import "net"
@@ -29,3 +29,10 @@ func IsUnspecified(host string) bool {
 	ip := net.ParseIP(host)
 	return ip != nil && ip.IsUnspecified()
 }
+
+// The ports of a cluster on one machine. Node i, counted from 1, serves HTTP on
+// base+10(i-1), and the other nodes on the port after it.
+const (
+	DefaultPort = 4747
+	PortStep    = 10
+)

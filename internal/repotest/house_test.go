@@ -35,7 +35,7 @@ var arrows = map[string][]string{
 	"internal/cmdline":       {},
 	"internal/server":        {"idem", "fsm", "cluster", "httpapi", "internal/backup", "internal/build", "internal/cmdline", "internal/netaddr", "internal/pki"},
 	"internal/clusterdir":    {"internal/cmdline", "internal/netaddr", "internal/pki"},
-	"internal/localcluster":  {"internal/clusterdir", "internal/pki"},
+	"internal/localcluster":  {"internal/netaddr", "internal/pki"},
 	"conformance":            {"client", "gateway"},
 	"internal/memnode":       {"idem", "fsm"},
 	"internal/bench":         {"idem", "internal/pki"},
