@@ -30,7 +30,8 @@ export async function requestDigest(request, warn) {
         switch (kindOf(value)) {
             case "Map": {
                 const map = value, read = await pairs(map);
-                if ([...map.keys()].every((key) => typeof key === "string"))
+                // An empty one needs its tag: {} is the former digest of every Map, and would match them all.
+                if (map.size && [...map.keys()].every((key) => typeof key === "string"))
                     return Object.fromEntries(read);
                 return tag("map", sorted(read.map(([key, item]) => entry(key, item))));
             }

@@ -1,7 +1,7 @@
 import type { Duration } from "./duration.js";
 import type { Warn } from "./warnings.js";
 /** A call that is to run once. */
-export interface Call {
+export interface Call<C = ProbingClient> {
     /** Identifies the call: 8 to 256 of `A-Z a-z 0-9 . _ : -`. `keyOf` makes one of any text. */
     key: string;
     /** The kind of work. */
@@ -23,7 +23,7 @@ export interface Call {
      * Finds out what happened if the key is uncertain. It is asked for as long as `wait` says,
      * and at least once, before Uncertain is thrown.
      */
-    probe?: Probe;
+    probe?: Probe<C>;
     /**
      * For how long after the first attempt a retry may run an uncertain key again: 1 s to 30
      * days. Every effect of the work must go to a receiver that runs the attempt's `effectId`
@@ -100,7 +100,7 @@ export interface Finding {
  * docs/SEMANTICS.md, section 14. A key is uncertain if its holder does not know the outcome or
  * has died. The service must know the work by the same key: pass it the attempt's `key`.
  */
-export interface Probe {
+export interface Probe<C = ProbingClient> {
     /**
      * A URL such as `http://shop/orders/by-key/{key}` that answers 200 and `{"verdict":
      * "committed", "response": {"id": "ch_1"}}`, or a function that returns the same. Every error
@@ -128,7 +128,7 @@ export interface Probe {
      * The client that settles the key, with the role operator. By default it is the client that
      * makes the call.
      */
-    client?: ProbingClient;
+    client?: C;
 }
 /** What a probe needs of a cluster. */
 export interface Settler {

@@ -17,7 +17,7 @@ import { Fetch, env, fetchWith, node, now } from "./platform.js";
 import { askOnce } from "./probe.js";
 import { Concrete, Recorded, checkWork, resultOf } from "./result.js";
 import { Connection, Pool, Transaction } from "./tx.js";
-import type { Attempt, Call, KeyRecord, Probe } from "./types.js";
+import type { Attempt, Call as CallOf, KeyRecord, Probe as ProbeOf } from "./types.js";
 
 export { Conflict, Expired, Failed, InFlight, NotReplayable, NotStarted, OncedError, Refused, Unavailable, Uncertain, Unrecorded } from "./errors.js";
 export type { Duration } from "./duration.js";
@@ -25,7 +25,12 @@ export { keyOf } from "./keys.js";
 export type { Fetch } from "./platform.js";
 export type { Recorded } from "./result.js";
 export type { Connection, Pool } from "./tx.js";
-export type { Attempt, Call, Finding, KeyRecord, Probe } from "./types.js";
+export type { Attempt, Finding, KeyRecord } from "./types.js";
+
+/** A call that is to run once. */
+export type Call = CallOf<Client>;
+/** Asks the service that does the work what happened to an uncertain key, and settles the key. */
+export type Probe = ProbeOf<Client>;
 
 /** How to reach the cluster. */
 export interface Options {
@@ -167,7 +172,8 @@ export class Client {
       if (!how.request && (args.length !== 1 || typeof only !== "object" || only === null)) {
         throw new TypeError(`${operation || "the function"} does not take one object: say what its request is, as in request: (id, amount) => ({ id, amount })`);
       }
-      const text = how.key(...args), request = how.request ? how.request(...args) : only, key = await keyOf(text);
+      const text = how.key(...args), request = how.request ? how.request(...args) : only;
+      const key = await keyOf(Number.isSafeInteger(text) || typeof text === "bigint" ? String(text) : text);
       if (EMPTY_PART.test(key)) this.cluster.warn(`the key ${key} seems to lack an id, so different calls may share it`, `key of ${operation}`);
       return this.once({ ...how, operation, key, request }, () => run.apply(self, args));
     };

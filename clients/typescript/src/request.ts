@@ -27,7 +27,8 @@ export async function requestDigest(request: unknown, warn: Warn): Promise<strin
     switch (kindOf(value)) {
       case "Map": {
         const map = value as Map<unknown, unknown>, read = await pairs(map);
-        if ([...map.keys()].every((key) => typeof key === "string")) return Object.fromEntries(read);
+        // An empty one needs its tag: {} is the former digest of every Map, and would match them all.
+        if (map.size && [...map.keys()].every((key) => typeof key === "string")) return Object.fromEntries(read);
         return tag("map", sorted(read.map(([key, item]) => entry(key, item))));
       }
       case "Set":

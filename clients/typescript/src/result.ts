@@ -54,6 +54,7 @@ export function resultOf(value: unknown, warn: Warn): Result {
 class Writer {
   /** JSON.stringify would refuse the value. */
   beyondJson = false;
+  private converted = 0; // values that the first caller gets from their toJSON
 
   constructor(private readonly warn: Warn) {}
 
@@ -64,6 +65,7 @@ class Writer {
     if (exact && kindOf(value) === "Uint8Array" && hasToJSON(value)) return { json: bytesTag(given as Uint8Array, "Buffer"), first: value };
     if (hasToJSON(value)) {
       if (exact) this.differs(className(value));
+      else this.converted++;
       value = value.toJSON(name);
     }
     if (isObject(value) && ["Number", "String", "Boolean", "BigInt"].includes(kindOf(value))) value = value.valueOf();
@@ -124,10 +126,12 @@ class Writer {
   }
 
   private object(value: object, depth: number, exact: boolean): Result {
+    const before = this.converted;
     const members = Object.entries(value).map(([name, item]) => ({ name, ...this.write(item, name, depth + 1, exact) }));
     const json = Object.fromEntries(members.filter((member) => member.json !== undefined).map((member) => [this.text(member.name), member.json]));
-    const original = hidesContent(value) || ArrayBuffer.isView(value) || (exact && !isPlain(value));
-    if (original) this.differs(className(value));
+    const lossy = hidesContent(value) || ArrayBuffer.isView(value) || (exact && !isPlain(value));
+    if (lossy) this.differs(className(value));
+    const original = lossy && this.converted === before; // a Date in it must be a string for every caller
     return {
       json: "$onced" in json ? tag("object", json) : json,
       first: original ? value : Object.fromEntries(members.filter((member) => member.first !== undefined).map((member) => [member.name, member.first])),

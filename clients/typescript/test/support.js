@@ -45,7 +45,10 @@ export const request = (key, { path = "/pay", headers, ...init } = {}) =>
 export async function listen(t, listener) {
   const server = http.createServer(listener).listen(0, "127.0.0.1");
   await once(server, "listening");
-  t.after(() => server.close().closeAllConnections());
+  t.after(() => {
+    server.close();
+    server.closeAllConnections();
+  });
   return async (key, { path = "/pay", headers, body, ...init } = {}) => {
     const sent = http.request({ host: "127.0.0.1", port: server.address().port, agent: false, method: "POST", path, headers: { "Idempotency-Key": key, ...headers }, ...init });
     const [answer] = await once(sent.end(body), "response");

@@ -3,7 +3,7 @@ import { onced } from "../dist/index.js";
 import { endpoint, gate, load } from "./support.js";
 
 const [config, moment, ...keys] = process.argv.slice(2);
-const pool = new (load("pg").Pool)(JSON.parse(config)), client = onced(endpoint), commits = [], ready = gate();
+const pool = new (load("pg").Pool)(JSON.parse(config)), client = onced(endpoint, { budget: 60_000 }), commits = [], ready = gate();
 for (const key of keys) {
   client.tx(pool, { key, lease: "5s" }, async (db) => {
     const query = db.query.bind(db);

@@ -46,6 +46,7 @@ test("a key takes any printable id", async () => {
   assert.equal(receipts.size, ids.length);
   for (const id of [{}, "", " ", "a\nb", "a@b:undefined", Promise.resolve(1)]) await assert.rejects(pay({ id }), { code: "idempotency_key_invalid" });
   await assert.rejects(client.once({ key: "pay:7" }, never), /keyOf/);
+  assert.equal(await new Cluster().client().wrap(() => "paid", { key: ({ id }) => id })({ id: 7 }), "paid");
   const text = `${newKey()}@`;
   await assert.rejects(client.wrap(throws(), { key: () => text })({}), { key: await keyOf(text) });
 });
@@ -54,7 +55,7 @@ test("containers in a request count by their content", async () => {
   for (const make of [
     (n) => new Map([[{ n }, 1]]), (n) => [new Set([new Set([n])])], (n) => new URLSearchParams({ n }), (n) => new Headers({ n }), form,
     (n) => form(new Blob([n])), (n) => new DataView(Uint8Array.of(0, n).buffer, 1), (n) => new RegExp(n), (n) => runInNewContext(`new Set([${n}])`),
-    (n) => ({ toJSON: () => new Set([n]) }), (n) => new URLSearchParams(n === "1" ? "a=1&a=2" : "a=2&a=1"),
+    (n) => new Map(n === "1" ? [] : [["a", 1]]), (n) => ({ toJSON: () => new Set([n]) }), (n) => new URLSearchParams(n === "1" ? "a=1&a=2" : "a=2&a=1"),
   ]) {
     const fake = new Cluster().client(), key = newKey();
     await fake.once({ key, request: make("1") }, () => 1);
@@ -101,6 +102,12 @@ test("the first call warns if a retry will differ, and keeps its value", async (
     else assert.deepEqual(await retry, [replayed]);
     assert.equal(said.splice(0).length, value instanceof Map ? 1 : 0);
   }
+});
+
+test("a Date in a class with a getter is a string for every caller", async (t) => {
+  warnings(t);
+  const receipt = new (class { at = new Date(0); get year() { return 1970; } })();
+  assert.deepEqual(await twice(receipt), Array(2).fill({ at: "1970-01-01T00:00:00.000Z" }));
 });
 
 test("a wrapped method keeps its this and its arguments", async () => {

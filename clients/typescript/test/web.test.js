@@ -65,6 +65,13 @@ test("the effect id never becomes the key of a Request that is used again", asyn
   assert.equal((await guarded(same)).headers.get("Idempotent-Replayed"), "true");
 });
 
+test("a request with immutable headers is copied for the handler", async () => {
+  const frozen = request(newKey(), { body: "order" });
+  frozen.headers.set = throws(new TypeError("immutable"));
+  const handler = async (given) => new Response(`${await given.text()} ${given.headers.get("X-Effect") === attemptOf(given).effectId}`);
+  assert.equal(await (await guard(handler, { caller: () => 7, redriveFor: "1h", effectHeader: "x-effect" })(frozen)).text(), "order true");
+});
+
 test("a resolved answer keeps its digits, and a tag in it is data", async (t) => {
   warnings(t);
   const client = await newClient(), key = newKey(), guarded = idempotent(client, { caller: "none" }, throws());

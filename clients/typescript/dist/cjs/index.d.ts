@@ -13,14 +13,18 @@ import { Hold } from "./hold.js";
 import { Fetch } from "./platform.js";
 import { Concrete, Recorded } from "./result.js";
 import { Connection, Pool } from "./tx.js";
-import type { Attempt, Call, KeyRecord, Probe } from "./types.js";
+import type { Attempt, Call as CallOf, KeyRecord, Probe as ProbeOf } from "./types.js";
 export { Conflict, Expired, Failed, InFlight, NotReplayable, NotStarted, OncedError, Refused, Unavailable, Uncertain, Unrecorded } from "./errors.js";
 export type { Duration } from "./duration.js";
 export { keyOf } from "./keys.js";
 export type { Fetch } from "./platform.js";
 export type { Recorded } from "./result.js";
 export type { Connection, Pool } from "./tx.js";
-export type { Attempt, Call, Finding, KeyRecord, Probe } from "./types.js";
+export type { Attempt, Finding, KeyRecord } from "./types.js";
+/** A call that is to run once. */
+export type Call = CallOf<Client>;
+/** Asks the service that does the work what happened to an uncertain key, and settles the key. */
+export type Probe = ProbeOf<Client>;
 /** How to reach the cluster. */
 export interface Options {
     /** The namespace of the keys. Default: "default". */

@@ -68,7 +68,8 @@ class Client {
             if (!how.request && (args.length !== 1 || typeof only !== "object" || only === null)) {
                 throw new TypeError(`${operation || "the function"} does not take one object: say what its request is, as in request: (id, amount) => ({ id, amount })`);
             }
-            const text = how.key(...args), request = how.request ? how.request(...args) : only, key = await (0, keys_js_1.keyOf)(text);
+            const text = how.key(...args), request = how.request ? how.request(...args) : only;
+            const key = await (0, keys_js_1.keyOf)(Number.isSafeInteger(text) || typeof text === "bigint" ? String(text) : text);
             if (keys_js_1.EMPTY_PART.test(key))
                 this.cluster.warn(`the key ${key} seems to lack an id, so different calls may share it`, `key of ${operation}`);
             return this.once({ ...how, operation, key, request }, () => run.apply(self, args));

@@ -33,7 +33,8 @@ async function requestDigest(request, warn) {
         switch ((0, tags_js_1.kindOf)(value)) {
             case "Map": {
                 const map = value, read = await pairs(map);
-                if ([...map.keys()].every((key) => typeof key === "string"))
+                // An empty one needs its tag: {} is the former digest of every Map, and would match them all.
+                if (map.size && [...map.keys()].every((key) => typeof key === "string"))
                     return Object.fromEntries(read);
                 return (0, tags_js_1.tag)("map", sorted(read.map(([key, item]) => (0, tags_js_1.entry)(key, item))));
             }

@@ -58,6 +58,7 @@ class Writer {
         this.warn = warn;
         /** JSON.stringify would refuse the value. */
         this.beyondJson = false;
+        this.converted = 0; // values that the first caller gets from their toJSON
     }
     /** With `exact` the first caller keeps the original, so dates and buffers need tags too. */
     write(given, name, depth, exact) {
@@ -69,6 +70,8 @@ class Writer {
         if ((0, tags_js_1.hasToJSON)(value)) {
             if (exact)
                 this.differs((0, tags_js_1.className)(value));
+            else
+                this.converted++;
             value = value.toJSON(name);
         }
         if ((0, tags_js_1.isObject)(value) && ["Number", "String", "Boolean", "BigInt"].includes((0, tags_js_1.kindOf)(value)))
@@ -129,11 +132,13 @@ class Writer {
         return undefined;
     }
     object(value, depth, exact) {
+        const before = this.converted;
         const members = Object.entries(value).map(([name, item]) => ({ name, ...this.write(item, name, depth + 1, exact) }));
         const json = Object.fromEntries(members.filter((member) => member.json !== undefined).map((member) => [this.text(member.name), member.json]));
-        const original = (0, tags_js_1.hidesContent)(value) || ArrayBuffer.isView(value) || (exact && !(0, tags_js_1.isPlain)(value));
-        if (original)
+        const lossy = (0, tags_js_1.hidesContent)(value) || ArrayBuffer.isView(value) || (exact && !(0, tags_js_1.isPlain)(value));
+        if (lossy)
             this.differs((0, tags_js_1.className)(value));
+        const original = lossy && this.converted === before; // a Date in it must be a string for every caller
         return {
             json: "$onced" in json ? (0, tags_js_1.tag)("object", json) : json,
             first: original ? value : Object.fromEntries(members.filter((member) => member.first !== undefined).map((member) => [member.name, member.first])),

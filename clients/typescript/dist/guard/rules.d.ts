@@ -1,5 +1,5 @@
 import { Duration } from "../duration.js";
-import type { Probe } from "../types.js";
+import type { Probe } from "../index.js";
 /** Which requests are guarded, and how. */
 export interface Rules<R> {
     /**

@@ -1,5 +1,5 @@
 import { Duration, ms } from "../duration.js";
-import type { Probe } from "../types.js";
+import type { Probe } from "../index.js";
 import { HEADER_NAME, headerName } from "./message.js";
 
 /** Which requests are guarded, and how. */
