@@ -94,3 +94,11 @@ func TestAdmin_Metrics(t *testing.T) {
 		}
 	}
 }
+
+func TestLoad_NamesInvisibleCharacters(t *testing.T) {
+	for text, want := range map[string]string{"# a\rttl = '1s'\r": "CR alone", "\r\nttl =\u00a0'1s'\r\n": "no-break space"} {
+		if _, err := loadText(t, text); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v", text, err)
+		}
+	}
+}

@@ -226,9 +226,21 @@ func readGatewayFile(name string, nearest func(string, []string) string) (*gatew
 		if m := wrongType.FindStringSubmatch(reason); m != nil {
 			reason = "a TOML " + m[1] + " is no value for this key"
 		}
-		return nil, nil, refusef("--config %s, line %d: %s", name, line, reason)
+		return nil, nil, refusef("--config %s, line %d: %s", name, line, reason+invisible(text, line))
 	}
 	return nil, nil, refusef("--config %s, line %d: %s", name, lineOf(text, err), strings.TrimPrefix(err.Error(), "toml: "))
+}
+
+// invisible names a character in a line that TOML refuses and that editors do not show.
+func invisible(text []byte, line int) string {
+	lines := strings.Split(string(text), "\n")
+	switch s := lines[min(max(line, 1), len(lines))-1]; {
+	case strings.Contains(s, "\u00a0"):
+		return " (the line has a no-break space: use a plain one)"
+	case strings.Contains(strings.TrimSuffix(s, "\r"), "\r"):
+		return " (lines end with CR alone: save the file with LF or CRLF)"
+	}
+	return ""
 }
 
 // wrongType matches the library's message about a value of the wrong type.
