@@ -98,7 +98,7 @@ When their disks are gone or wiped: %s --gone %s
 }
 
 func reseed(dataDir string) cluster.Reseed {
-	return cluster.Reseed{DataDir: dataDir, Now: time.Now(), Version: buildVersion(), Logger: slog.New(slog.DiscardHandler), Rand: rand.Reader}
+	return cluster.Reseed{DataDir: dataDir, Now: wallClock()(), Version: buildVersion(), Logger: slog.New(slog.DiscardHandler), Rand: rand.Reader}
 }
 
 // reseedFlags are the flags of restore and recover that are not settings of the node.

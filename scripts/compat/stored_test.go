@@ -95,7 +95,7 @@ func (r release) unpack(t *testing.T) (*site, *observed) {
 // withClock returns today's program, built to read the clock of a site. Without it the
 // records of a fixture would expire.
 func withClock(t *testing.T) string {
-	return filepath.Join(nodetest.Build(t, "with-clock", "-tags", "chaos", "./cmd/onced"), "onced")
+	return filepath.Join(nodetest.Build(t, "chaos", "-tags=chaos", "./cmd/onced", "./cmd/onced-chaos"), "onced")
 }
 
 func TestKilledCluster(t *testing.T) {
@@ -131,8 +131,12 @@ func TestStoredBackup(t *testing.T) {
 		s, seen := r.unpack(t)
 		must(0, os.RemoveAll(s.data(1)))(t)
 		run(t, "env", "CHAOS_CLOCK_FILE="+s.path("clock"), program, "backup", "restore", s.path("backup.onced"),
-			"--config", s.path("n1.toml"), "--data-dir", s.data(1), "--not-before", seen.At.Add(time.Second).Format(time.RFC3339))
+			"--config", s.path("n1.toml"), "--data-dir", s.data(1))
 		s.start(program, 1)
+		held := must(time.Parse(time.RFC3339, s.call("GET", "namespaces/pay", "")["heldSince"].(string)))(t)
+		if held.Sub(seen.At) > 10*time.Minute {
+			t.Fatalf("the restore ignored the site's clock, so the fixture's records will expire: held since %v", held)
+		}
 		for path, shown := range seen.Shown { // a restore holds each namespace
 			if strings.HasPrefix(path, "namespaces/") && !strings.Contains(path, "/records/") {
 				seen.Shown[path] = object{"policy": shown.(object)["policy"]}

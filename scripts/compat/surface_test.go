@@ -86,7 +86,7 @@ func TestCommandsAndFlags(t *testing.T) {
 		compare(t, "ns set --ttl", r.onced(t), nodetest.Onced(t))
 		folder := filepath.Dir(r.onced(t))
 		run(t, "go", "build", "-C", folder+"/source", "-buildvcs=false", "-o", folder, "./cmd/onced-chaos")
-		compare(t, "check", folder+"/onced-chaos", nodetest.Build(t, "onced-chaos", "./cmd/onced-chaos")+"/onced-chaos")
+		compare(t, "check", folder+"/onced-chaos", withClock(t)+"-chaos")
 	})
 }
 
