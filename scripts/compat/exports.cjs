@@ -9,11 +9,12 @@ const ts = require("typescript");
  * @returns {Set<string>}
  */
 function surface(folder) {
-  const entries = Object.entries(require(path.resolve(folder, "package.json")).exports)
-    .map(([name, entry]) => [path.join("onced", name), entry.types ?? entry.import?.types])
-    .filter(([, types]) => types)
-    .map(([name, types]) => [name, path.resolve(folder, types)]);
-  const program = ts.createProgram(entries.map(([, file]) => file), { strict: true, types: [], target: ts.ScriptTarget.ES2022, moduleResolution: ts.ModuleResolutionKind.Bundler });
+  const options = { strict: true, types: [], target: ts.ScriptTarget.ES2022, module: ts.ModuleKind.ES2022, moduleResolution: ts.ModuleResolutionKind.Bundler };
+  const entries = Object.keys(require(path.resolve(folder, "package.json")).exports)
+    .map((name) => path.join("onced", name))
+    .map((name) => [name, ts.resolveModuleName(name, path.resolve(folder, "user.ts"), options, ts.sys).resolvedModule?.resolvedFileName])
+    .filter(([, file]) => file?.endsWith("ts"));
+  const program = ts.createProgram(entries.map(([, file]) => file), options);
   const checker = program.getTypeChecker();
   const names = new Set();
 
