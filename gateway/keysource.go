@@ -95,7 +95,7 @@ func (r *Rule) identify(in *incoming) (identity, *idem.Error) {
 		}
 		if present && source.Kind == FromHeader {
 			id.recoded = !utf8.ValidString(in.r.Header[source.Name][0])
-			if other := latin1(key); other != key && !id.recoded && r.KeyMode == "" {
+			if other := idem.Latin1(key); other != key && !id.recoded && r.KeyMode == "" {
 				id.other = other
 			}
 		}
@@ -144,7 +144,7 @@ func (k KeySource) read(in *incoming) (key string, present bool, err *idem.Error
 	if k.Kind == FromHeader {
 		lines := in.r.Header[k.Name]
 		if len(lines) == 1 && !utf8.ValidString(lines[0]) {
-			lines = []string{latin1(lines[0])}
+			lines = []string{idem.Latin1(lines[0])}
 		}
 		return idem.SentHeaderKey(lines)
 	}
@@ -172,15 +172,6 @@ func (k KeySource) read(in *incoming) (key string, present bool, err *idem.Error
 		}
 	}
 	return "", true, &idem.Error{Code: idem.CodeKeyInvalid, Detail: "the key at " + k.Name + " is neither a string nor a whole number"}
-}
-
-// latin1 returns the text in which each byte of s is one character.
-func latin1(s string) string {
-	text := make([]byte, 0, len(s))
-	for i := range len(s) {
-		text = utf8.AppendRune(text, rune(s[i]))
-	}
-	return string(text)
 }
 
 // mode returns live or test. A request that has neither is live.

@@ -75,3 +75,13 @@ func storedDigest(parts ...string) string {
 	sum := sha256.Sum256(b)
 	return hex.EncodeToString(sum[:])
 }
+
+// Latin1 returns the text in which each byte of s is one character. The Python and
+// TypeScript guards read a header so, and may have stored a key under this reading.
+func Latin1(s string) string {
+	text := make([]byte, 0, len(s))
+	for i := range len(s) {
+		text = utf8.AppendRune(text, rune(s[i]))
+	}
+	return string(text)
+}

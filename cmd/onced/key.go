@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/go-json-experiment/json/jsontext"
 	"github.com/spf13/cobra"
@@ -68,6 +69,9 @@ the record of a key as the client sent it.`,
 			}
 			if cmd.Flags().Changed("sent") {
 				// In a header the key may be quoted, and "a,b" must be.
+				if !utf8.ValidString(sent.key) {
+					sent.key = idem.Latin1(sent.key)
+				}
 				if read, _, err := idem.SentHeaderKey([]string{sent.key}); err == nil {
 					sent.key = read
 				}
@@ -80,7 +84,7 @@ the record of a key as the client sent it.`,
 			}
 			show := func(a *app) error {
 				look := keyLook{app: a, client: &client, reading: reading}
-				return look.show(cmd.Context(), c)
+				return look.show(cmd.Context(), look.eitherReading(cmd.Context(), c, sent))
 			}
 			if watch {
 				return a.watch(cmd.Context(), show)
@@ -159,6 +163,30 @@ type keyLook struct {
 	*app
 	client  *apiClient
 	reading reading
+}
+
+// eitherReading returns c with the name that the record of a sent key has. As in a
+// reserve, the Latin-1 reading counts if the usual one has no record or a released one.
+func (l *keyLook) eitherReading(ctx context.Context, c called, sent sentKey) called {
+	if idem.Latin1(sent.key) == sent.key {
+		return c
+	}
+	for _, key := range []string{c.key, idem.StoredKey(idem.Latin1(sent.key), sent.callerID)} {
+		var list idem.RecordList
+		r, err := l.reading.get(ctx, l.app, l.client, "/v1/find", queryOf("key", key))
+		if err != nil || unmarshalReply(r, &list) != nil {
+			break // show reports it
+		}
+		for _, rec := range list.Records {
+			if c.namespace != "" && rec.Namespace != c.namespace {
+				continue
+			}
+			if c.key = key; rec.Status != "released" {
+				return c
+			}
+		}
+	}
+	return c
 }
 
 // show prints the record of c.key. If c has no namespace, it looks in all of them.
