@@ -1,7 +1,7 @@
 import { digest } from "./canonical.js";
 import { ms, written } from "./duration.js";
 import { Conflict, NotStarted, Refused, Uncertain, refused } from "./errors.js";
-import { Hold, replay } from "./hold.js";
+import { Hold, replay, warnRedacted } from "./hold.js";
 import { memberText, numbersOf } from "./jsontext.js";
 import { API_KEY, KEY_REMEDY } from "./keys.js";
 import { Unreadable } from "./nodes.js";
@@ -9,6 +9,7 @@ import { holder, now, randomId, sleep } from "./platform.js";
 import { settler, untilKnown } from "./probe.js";
 import { requestDigest } from "./request.js";
 import { warnings } from "./warnings.js";
+const LARGEST = 1 << 20; // bytes that a node accepts
 const MOST_DOUBTS = 20_000; // attempts that are remembered
 /** Claims and settles keys. */
 export class Cluster {
@@ -55,7 +56,11 @@ export class Cluster {
         return 0;
     }
     /** Does the work if nobody has done it, and returns the outcome. */
-    async once(call, work) {
+    once(call, run) {
+        return this.withHold(call, (hold) => hold.work(run));
+    }
+    /** Like once, for work that settles its key itself. */
+    async withHold(call, work) {
         const claimed = await this.claim(call), warn = this.warnAbout(call.operation);
         if ("record" in claimed) {
             if (/\d{16}/.test(claimed.response) && numbersOf(claimed.response).some((n) => /^-?\d{16,}$/.test(n) && String(Number(n)) !== n)) {
@@ -209,6 +214,25 @@ export class Cluster {
                 throw new Unreadable("an answer that is none to this call");
             return answer;
         });
+    }
+    /** Records an outcome, without its response if that does not fit. */
+    async conclude(op, outcome, body, response, warn = this.warn) {
+        const deadline = now() + this.settleTimeout;
+        const dropped = () => warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
+        if (response !== undefined && JSON.stringify(response).length <= LARGEST) {
+            try {
+                const { record } = (await this.settle(op, outcome, { ...body, response }, deadline)).body;
+                return record.responseOmitted ? dropped() : warnRedacted(record, warn);
+            }
+            catch (e) {
+                if (!["request_too_large", "invalid_request"].includes(e.code))
+                    throw e;
+            }
+        }
+        // The work was done, and the record must say so.
+        await this.settle(op, outcome, { ...body, responseOmitted: true }, deadline);
+        if (response !== undefined)
+            dropped();
     }
     /** Returns the namespace, after changing its policy if one is given. */
     namespace(policy, version) {

@@ -4,7 +4,6 @@ import { now, sleep } from "./platform.js";
 import { finished, resultOf } from "./result.js";
 import { untag } from "./tags.js";
 import { messageOf } from "./warnings.js";
-const LARGEST = 1 << 20; // bytes that a node accepts
 const DOUBT_PATIENCE = 1000; // ms that a caller waits until the cluster knows of a doubt
 const LONGEST_TTL = 365 * 24 * 3600 * 1000;
 /**
@@ -15,7 +14,7 @@ const LOST = [
     "idempotency_uncertain", "idempotency_stale_token", "idempotency_not_found", "idempotency_already_settled",
     "idempotency_cancelled", "idempotency_held", "namespace_not_found", "namespace_retired",
 ];
-function warnRedacted({ redacted, namespace }, warn) {
+export function warnRedacted({ redacted, namespace }, warn) {
     if (!Array.isArray(redacted) || !redacted.length)
         return;
     warn(`a retry gets "[REDACTED]" at ${JSON.stringify(redacted)} of the result. To store secrets: onced ns set ${namespace} --redact=false`);
@@ -143,31 +142,12 @@ export class Hold {
     async record({ json, first }, value = first) {
         this.ended.abort();
         try {
-            await this.conclude("commit", "committed", this.outcome({}), json);
+            await this.cluster.conclude("commit", "committed", this.outcome({}), json, this.warn);
             return first;
         }
         catch (e) {
             throw this.unrecorded(e, value);
         }
-    }
-    /** Records an outcome, without its response if that does not fit. */
-    async conclude(op, outcome, body, response) {
-        const deadline = now() + this.cluster.settleTimeout;
-        const dropped = () => this.warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
-        if (response !== undefined && JSON.stringify(response).length <= LARGEST) {
-            try {
-                const { record } = (await this.cluster.settle(op, outcome, { ...body, response }, deadline)).body;
-                return record.responseOmitted ? dropped() : warnRedacted(record, this.warn);
-            }
-            catch (e) {
-                if (!["request_too_large", "invalid_request"].includes(e.code))
-                    throw e;
-            }
-        }
-        // The work was done, and the record must say so.
-        await this.cluster.settle(op, outcome, { ...body, responseOmitted: true }, deadline);
-        if (response !== undefined)
-            dropped();
     }
     async fail(error, prepared) {
         if (this.attempt.redrives && !error.allAttempts)
@@ -179,7 +159,7 @@ export class Hold {
             if (error.response === undefined)
                 await this.cluster.settle("fail", "failed", body);
             else
-                await this.conclude("fail", "failed", body, (prepared ?? resultOf(error.response, this.warn)).json);
+                await this.cluster.conclude("fail", "failed", body, (prepared ?? resultOf(error.response, this.warn)).json, this.warn);
             return this.told(error);
         }
         catch (e) {

@@ -35,13 +35,13 @@ export class Client {
     }
     async once(call, run) {
         checkWork(run);
-        return this.cluster.once(call, (hold) => hold.work(run));
+        return this.cluster.once(call, run);
     }
     async tx(pool, call, run) {
         checkWork(run);
         if (typeof pool?.totalCount !== "number")
             throw new TypeError("tx needs a Pool of node-postgres: a single client may be inside another transaction");
-        return this.cluster.once({ ...call, redriveFor: call.redriveFor ?? "24h" }, (hold) => new Transaction(pool, hold, run).settle());
+        return this.cluster.withHold({ ...call, redriveFor: call.redriveFor ?? "24h" }, (hold) => new Transaction(pool, hold, run).settle());
     }
     wrap(run, how) {
         if (how.redriveFor !== undefined)

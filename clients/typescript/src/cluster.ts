@@ -1,16 +1,17 @@
 import { digest } from "./canonical.js";
 import { ms, written } from "./duration.js";
 import { Conflict, NotStarted, Refused, Uncertain, refused } from "./errors.js";
-import { Hold, replay } from "./hold.js";
+import { Hold, replay, warnRedacted } from "./hold.js";
 import { memberText, numbersOf } from "./jsontext.js";
 import { API_KEY, KEY_REMEDY } from "./keys.js";
 import { Answer, Nodes, Unreadable } from "./nodes.js";
 import { holder, now, randomId, sleep } from "./platform.js";
 import { settler, untilKnown } from "./probe.js";
 import { requestDigest } from "./request.js";
-import type { Call, KeyRecord } from "./types.js";
+import type { Attempt, Call, KeyRecord } from "./types.js";
 import { Warn, warnings } from "./warnings.js";
 
+const LARGEST = 1 << 20; // bytes that a node accepts
 const MOST_DOUBTS = 20_000; // attempts that are remembered
 
 /** A call with what only this package sets. */
@@ -81,7 +82,12 @@ export class Cluster {
   }
 
   /** Does the work if nobody has done it, and returns the outcome. */
-  async once(call: Call, work: (hold: Hold) => Promise<unknown>): Promise<unknown> {
+  once(call: Call, run: (attempt: Attempt) => unknown): Promise<unknown> {
+    return this.withHold(call, (hold) => hold.work(run));
+  }
+
+  /** Like once, for work that settles its key itself. */
+  async withHold(call: Call, work: (hold: Hold) => Promise<unknown>): Promise<unknown> {
     const claimed = await this.claim(call), warn = this.warnAbout(call.operation);
     if ("record" in claimed) {
       if (/\d{16}/.test(claimed.response) && numbersOf(claimed.response).some((n) => /^-?\d{16,}$/.test(n) && String(Number(n)) !== n)) {
@@ -215,6 +221,23 @@ export class Cluster {
       if (answer.body.outcome !== outcome || answer.body.record?.key !== body.key) throw new Unreadable("an answer that is none to this call");
       return answer;
     });
+  }
+
+  /** Records an outcome, without its response if that does not fit. */
+  async conclude(op: string, outcome: string, body: Record<string, unknown>, response: unknown, warn: Warn = this.warn): Promise<void> {
+    const deadline = now() + this.settleTimeout;
+    const dropped = (): void => warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
+    if (response !== undefined && JSON.stringify(response).length <= LARGEST) {
+      try {
+        const { record } = (await this.settle(op, outcome, { ...body, response }, deadline)).body;
+        return record.responseOmitted ? dropped() : warnRedacted(record, warn);
+      } catch (e) {
+        if (!["request_too_large", "invalid_request"].includes((e as Refused).code)) throw e;
+      }
+    }
+    // The work was done, and the record must say so.
+    await this.settle(op, outcome, { ...body, responseOmitted: true }, deadline);
+    if (response !== undefined) dropped();
   }
 
   /** Returns the namespace, after changing its policy if one is given. */

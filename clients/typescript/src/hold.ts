@@ -7,7 +7,6 @@ import { untag } from "./tags.js";
 import type { Attempt, Call, KeyRecord } from "./types.js";
 import { Warn, messageOf } from "./warnings.js";
 
-const LARGEST = 1 << 20; // bytes that a node accepts
 const DOUBT_PATIENCE = 1000; // ms that a caller waits until the cluster knows of a doubt
 const LONGEST_TTL = 365 * 24 * 3600 * 1000;
 /**
@@ -22,13 +21,13 @@ const LOST = [
 /** What a Hold needs of a cluster. */
 export interface Keeper {
   readonly budget: number;
-  readonly settleTimeout: number;
   warnAbout(operation?: string): Warn;
   start(work: Promise<unknown>): void;
   settle(op: string, outcome: string, body: Record<string, unknown>, deadline?: number): Promise<Answer>;
+  conclude(op: string, outcome: string, body: Record<string, unknown>, response: unknown, warn: Warn): Promise<void>;
 }
 
-function warnRedacted({ redacted, namespace }: Partial<KeyRecord>, warn: Warn): void {
+export function warnRedacted({ redacted, namespace }: Partial<KeyRecord>, warn: Warn): void {
   if (!Array.isArray(redacted) || !redacted.length) return;
   warn(`a retry gets "[REDACTED]" at ${JSON.stringify(redacted)} of the result. To store secrets: onced ns set ${namespace} --redact=false`);
 }
@@ -153,28 +152,11 @@ export class Hold {
   async record({ json, first }: Result, value: unknown = first): Promise<unknown> {
     this.ended.abort();
     try {
-      await this.conclude("commit", "committed", this.outcome({}), json);
+      await this.cluster.conclude("commit", "committed", this.outcome({}), json, this.warn);
       return first;
     } catch (e) {
       throw this.unrecorded(e, value);
     }
-  }
-
-  /** Records an outcome, without its response if that does not fit. */
-  private async conclude(op: string, outcome: string, body: Record<string, unknown>, response: unknown): Promise<void> {
-    const deadline = now() + this.cluster.settleTimeout;
-    const dropped = (): void => this.warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
-    if (response !== undefined && JSON.stringify(response).length <= LARGEST) {
-      try {
-        const { record } = (await this.cluster.settle(op, outcome, { ...body, response }, deadline)).body;
-        return record.responseOmitted ? dropped() : warnRedacted(record, this.warn);
-      } catch (e) {
-        if (!["request_too_large", "invalid_request"].includes((e as Refused).code)) throw e;
-      }
-    }
-    // The work was done, and the record must say so.
-    await this.cluster.settle(op, outcome, { ...body, responseOmitted: true }, deadline);
-    if (response !== undefined) dropped();
   }
 
   async fail(error: Failed, prepared?: Pick<Result, "json">): Promise<OncedError> {
@@ -184,7 +166,7 @@ export class Hold {
     const body = this.outcome({ errorCode: error.code, allAttempts: (error.allAttempts && Boolean(this.attempt.redriveUntil)) || undefined });
     try {
       if (error.response === undefined) await this.cluster.settle("fail", "failed", body);
-      else await this.conclude("fail", "failed", body, (prepared ?? resultOf(error.response, this.warn)).json);
+      else await this.cluster.conclude("fail", "failed", body, (prepared ?? resultOf(error.response, this.warn)).json, this.warn);
       return this.told(error);
     } catch (e) {
       return this.unrecorded(e, undefined, error);

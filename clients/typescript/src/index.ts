@@ -133,7 +133,7 @@ export class Client {
   once<T>(call: Call, run: (attempt: Attempt) => T | Promise<T>): Promise<T>;
   async once(call: Call, run: (attempt: Attempt) => unknown): Promise<unknown> {
     checkWork(run);
-    return this.cluster.once(call, (hold) => hold.work(run));
+    return this.cluster.once(call, run);
   }
 
   /**
@@ -150,7 +150,7 @@ export class Client {
   async tx<C extends Connection>(pool: Pool<C>, call: Call, run: (db: C, attempt: Attempt) => unknown): Promise<unknown> {
     checkWork(run);
     if (typeof pool?.totalCount !== "number") throw new TypeError("tx needs a Pool of node-postgres: a single client may be inside another transaction");
-    return this.cluster.once({ ...call, redriveFor: call.redriveFor ?? "24h" }, (hold) => new Transaction(pool, hold, run).settle());
+    return this.cluster.withHold({ ...call, redriveFor: call.redriveFor ?? "24h" }, (hold) => new Transaction(pool, hold, run).settle());
   }
 
   /**

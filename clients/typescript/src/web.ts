@@ -101,7 +101,11 @@ async function bodyOf(request: Request, headers: Fields, limit: number): Promise
     throw new TypeError("onced: the body was read before idempotent(): validate inside the guarded handler, or pass a request.clone() made earlier (Hono: await cloneRawRequest(c.req))");
   }
   if ((declaredLength(headers) ?? 0) > limit) throw tooLarge(limit);
-  const body = await read(request.clone().body, limit + 1).catch(() => undefined);
+  const copy = request.clone().body, body = await read(copy, limit + 1).catch(() => undefined);
+  if (body && body.length > limit) {
+    copy?.cancel().catch(() => undefined);
+    throw tooLarge(limit);
+  }
   if (!body || (request.body && body.length < (lengthOf(headers) ?? 0))) throw cutBody();
   return body;
 }

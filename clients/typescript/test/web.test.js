@@ -35,7 +35,9 @@ test("a body that is gone, cut or endless runs nothing", async () => {
   await used.text();
   await assert.rejects(guarded(used), /before idempotent/);
   for (const [pull, status] of [[throws(), 400], [(stream) => stream.enqueue(new Uint8Array(1 << 16)), 413]]) {
-    assert.equal((await guarded(request(newKey(), { body: new ReadableStream({ pull }), duplex: "half" }))).status, status);
+    const sent = request(newKey(), { body: new ReadableStream({ pull }), duplex: "half" });
+    assert.equal((await guarded(sent)).status, status);
+    sent.body.cancel().catch(() => undefined); // as a server does; otherwise Node 18 does not exit
   }
 });
 

@@ -1,6 +1,6 @@
 import { Hold } from "./hold.js";
 import { Answer, Nodes } from "./nodes.js";
-import type { Call, KeyRecord } from "./types.js";
+import type { Attempt, Call, KeyRecord } from "./types.js";
 import { Warn } from "./warnings.js";
 /** A call with what only this package sets. */
 export interface Claim extends Call {
@@ -55,7 +55,9 @@ export declare class Cluster {
      */
     doubtedFor(token: string): number;
     /** Does the work if nobody has done it, and returns the outcome. */
-    once(call: Call, work: (hold: Hold) => Promise<unknown>): Promise<unknown>;
+    once(call: Call, run: (attempt: Attempt) => unknown): Promise<unknown>;
+    /** Like once, for work that settles its key itself. */
+    withHold(call: Call, work: (hold: Hold) => Promise<unknown>): Promise<unknown>;
     /** Returns a Hold if the caller must do the work, otherwise the record. */
     claim(call: Claim): Promise<Claimed>;
     private claimOnce;
@@ -68,6 +70,8 @@ export declare class Cluster {
     resolve(body: Record<string, unknown>): Promise<KeyRecord>;
     /** Sends a call that settles a key. */
     settle(op: string, outcome: string, body: Record<string, unknown>, deadline?: number): Promise<Answer>;
+    /** Records an outcome, without its response if that does not fit. */
+    conclude(op: string, outcome: string, body: Record<string, unknown>, response: unknown, warn?: Warn): Promise<void>;
     /** Returns the namespace, after changing its policy if one is given. */
     namespace(policy?: Namespace["policy"], version?: number): Promise<Namespace>;
     /**

@@ -12,6 +12,7 @@ const platform_js_1 = require("./platform.js");
 const probe_js_1 = require("./probe.js");
 const request_js_1 = require("./request.js");
 const warnings_js_1 = require("./warnings.js");
+const LARGEST = 1 << 20; // bytes that a node accepts
 const MOST_DOUBTS = 20_000; // attempts that are remembered
 /** Claims and settles keys. */
 class Cluster {
@@ -58,7 +59,11 @@ class Cluster {
         return 0;
     }
     /** Does the work if nobody has done it, and returns the outcome. */
-    async once(call, work) {
+    once(call, run) {
+        return this.withHold(call, (hold) => hold.work(run));
+    }
+    /** Like once, for work that settles its key itself. */
+    async withHold(call, work) {
         const claimed = await this.claim(call), warn = this.warnAbout(call.operation);
         if ("record" in claimed) {
             if (/\d{16}/.test(claimed.response) && (0, jsontext_js_1.numbersOf)(claimed.response).some((n) => /^-?\d{16,}$/.test(n) && String(Number(n)) !== n)) {
@@ -212,6 +217,25 @@ class Cluster {
                 throw new nodes_js_1.Unreadable("an answer that is none to this call");
             return answer;
         });
+    }
+    /** Records an outcome, without its response if that does not fit. */
+    async conclude(op, outcome, body, response, warn = this.warn) {
+        const deadline = (0, platform_js_1.now)() + this.settleTimeout;
+        const dropped = () => warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
+        if (response !== undefined && JSON.stringify(response).length <= LARGEST) {
+            try {
+                const { record } = (await this.settle(op, outcome, { ...body, response }, deadline)).body;
+                return record.responseOmitted ? dropped() : (0, hold_js_1.warnRedacted)(record, warn);
+            }
+            catch (e) {
+                if (!["request_too_large", "invalid_request"].includes(e.code))
+                    throw e;
+            }
+        }
+        // The work was done, and the record must say so.
+        await this.settle(op, outcome, { ...body, responseOmitted: true }, deadline);
+        if (response !== undefined)
+            dropped();
     }
     /** Returns the namespace, after changing its policy if one is given. */
     namespace(policy, version) {

@@ -6,11 +6,12 @@ import { Warn } from "./warnings.js";
 /** What a Hold needs of a cluster. */
 export interface Keeper {
     readonly budget: number;
-    readonly settleTimeout: number;
     warnAbout(operation?: string): Warn;
     start(work: Promise<unknown>): void;
     settle(op: string, outcome: string, body: Record<string, unknown>, deadline?: number): Promise<Answer>;
+    conclude(op: string, outcome: string, body: Record<string, unknown>, response: unknown, warn: Warn): Promise<void>;
 }
+export declare function warnRedacted({ redacted, namespace }: Partial<KeyRecord>, warn: Warn): void;
 /** Returns the value of a settled record, or throws its failure. */
 export declare function replay(record: Partial<KeyRecord>, warn: Warn): unknown;
 /** A claimed key. It renews the lease until the outcome is known. */
@@ -44,8 +45,6 @@ export declare class Hold {
     commit(value: unknown): Promise<any>;
     /** Commits a result that is prepared already. */
     record({ json, first }: Result, value?: unknown): Promise<unknown>;
-    /** Records an outcome, without its response if that does not fit. */
-    private conclude;
     fail(error: Failed, prepared?: Pick<Result, "json">): Promise<OncedError>;
     release(error: NotStarted): Promise<OncedError>;
     /**

@@ -1,6 +1,7 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.Hold = void 0;
+exports.warnRedacted = warnRedacted;
 exports.replay = replay;
 const duration_js_1 = require("./duration.js");
 const errors_js_1 = require("./errors.js");
@@ -8,7 +9,6 @@ const platform_js_1 = require("./platform.js");
 const result_js_1 = require("./result.js");
 const tags_js_1 = require("./tags.js");
 const warnings_js_1 = require("./warnings.js");
-const LARGEST = 1 << 20; // bytes that a node accepts
 const DOUBT_PATIENCE = 1000; // ms that a caller waits until the cluster knows of a doubt
 const LONGEST_TTL = 365 * 24 * 3600 * 1000;
 /**
@@ -147,31 +147,12 @@ class Hold {
     async record({ json, first }, value = first) {
         this.ended.abort();
         try {
-            await this.conclude("commit", "committed", this.outcome({}), json);
+            await this.cluster.conclude("commit", "committed", this.outcome({}), json, this.warn);
             return first;
         }
         catch (e) {
             throw this.unrecorded(e, value);
         }
-    }
-    /** Records an outcome, without its response if that does not fit. */
-    async conclude(op, outcome, body, response) {
-        const deadline = (0, platform_js_1.now)() + this.cluster.settleTimeout;
-        const dropped = () => this.warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
-        if (response !== undefined && JSON.stringify(response).length <= LARGEST) {
-            try {
-                const { record } = (await this.cluster.settle(op, outcome, { ...body, response }, deadline)).body;
-                return record.responseOmitted ? dropped() : warnRedacted(record, this.warn);
-            }
-            catch (e) {
-                if (!["request_too_large", "invalid_request"].includes(e.code))
-                    throw e;
-            }
-        }
-        // The work was done, and the record must say so.
-        await this.cluster.settle(op, outcome, { ...body, responseOmitted: true }, deadline);
-        if (response !== undefined)
-            dropped();
     }
     async fail(error, prepared) {
         if (this.attempt.redrives && !error.allAttempts)
@@ -183,7 +164,7 @@ class Hold {
             if (error.response === undefined)
                 await this.cluster.settle("fail", "failed", body);
             else
-                await this.conclude("fail", "failed", body, (prepared ?? (0, result_js_1.resultOf)(error.response, this.warn)).json);
+                await this.cluster.conclude("fail", "failed", body, (prepared ?? (0, result_js_1.resultOf)(error.response, this.warn)).json, this.warn);
             return this.told(error);
         }
         catch (e) {

@@ -95,7 +95,11 @@ async function bodyOf(request, headers, limit) {
     }
     if (((0, message_js_1.declaredLength)(headers) ?? 0) > limit)
         throw (0, problem_js_1.tooLarge)(limit);
-    const body = await read(request.clone().body, limit + 1).catch(() => undefined);
+    const copy = request.clone().body, body = await read(copy, limit + 1).catch(() => undefined);
+    if (body && body.length > limit) {
+        copy?.cancel().catch(() => undefined);
+        throw (0, problem_js_1.tooLarge)(limit);
+    }
     if (!body || (request.body && body.length < (lengthOf(headers) ?? 0)))
         throw (0, problem_js_1.cutBody)();
     return body;
