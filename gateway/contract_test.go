@@ -120,6 +120,7 @@ func TestKey_Readings(t *testing.T) {
 		pay := func(key, who string) got { return f.post("/pay", key, "", "Authorization", who) }
 		// The first is the record of a guard that has read the bytes of the second as Latin-1.
 		f.same(pay("cafÃ©-1", "ann"), pay("café-1", "ann"))
+		f.same(pay("voilÃ", "ann"), pay("voilà", "ann"))
 		f.is(pay("café-1", "bob"), 422, "idempotency_other_credentials")
 		f.same(pay("café-2", "ann"), pay("caf\xe9-2", "ann"))
 		f.want(t, idem.StoredKey("café-2", ""), "committed")
@@ -130,7 +131,7 @@ func TestKey_Readings(t *testing.T) {
 		for _, id := range []string{"7.0", "7e0", "7E3", strings.Repeat("9", 256)} {
 			f.is(f.post("/pay", "", `{"id":`+id+`}`), 400, "idempotency_key_invalid")
 		}
-		shop.ran(t, 5)
+		shop.ran(t, 6)
 	})
 }
 

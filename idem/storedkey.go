@@ -76,8 +76,7 @@ func storedDigest(parts ...string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Latin1 returns the text in which each byte of s is one character. The Python and
-// TypeScript guards read a header so, and may have stored a key under this reading.
+// Latin1 returns the text in which each byte of s is one character.
 func Latin1(s string) string {
 	text := make([]byte, 0, len(s))
 	for i := range len(s) {
@@ -85,3 +84,8 @@ func Latin1(s string) string {
 	}
 	return string(text)
 }
+
+// OtherReading returns a sent key as the Python and TypeScript guards may have stored it.
+// They read a header as Latin-1. There the last byte of a letter such as à is a no-break
+// space, which TypeScript trims (Python then reads the key as UTF-8).
+func OtherReading(sent string) string { return strings.TrimRight(Latin1(sent), "\u00a0") }

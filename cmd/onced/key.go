@@ -168,10 +168,10 @@ type keyLook struct {
 // eitherReading returns c with the name that the record of a sent key has. As in a
 // reserve, the Latin-1 reading counts if the usual one has no record or a released one.
 func (l *keyLook) eitherReading(ctx context.Context, c called, sent sentKey) called {
-	if idem.Latin1(sent.key) == sent.key {
+	if idem.OtherReading(sent.key) == sent.key {
 		return c
 	}
-	for _, key := range []string{c.key, idem.StoredKey(idem.Latin1(sent.key), sent.callerID)} {
+	for _, key := range []string{c.key, idem.StoredKey(idem.OtherReading(sent.key), sent.callerID)} {
 		var list idem.RecordList
 		r, err := l.reading.get(ctx, l.app, l.client, "/v1/find", queryOf("key", key))
 		if err != nil || unmarshalReply(r, &list) != nil {

@@ -64,7 +64,8 @@ def sent_keys(lines: List[str]) -> List[str]:
     try:
         return [_sent_key(lines), other]
     except Refused:
-        return [_sent_key([other]), lines[0].strip(" \t")]
+        # TypeScript may still store it as Latin-1, and trims the byte that ends a letter such as à.
+        return [_sent_key([other]), lines[0].strip(" \t\xa0")]
 
 
 def _sent_key(lines: List[str]) -> str:
