@@ -102,8 +102,9 @@ old=$(scripts/released.sh "$release")
 stage release "$old/source" "$old/onced"
 ln -s "$work/node_modules/express4" "$work/release/node_modules/express"
 
+port=$(cd conformance && python -c 'from harness.process import free_port; print(free_port())')
 mkfifo "$work/ready"
-"$work/current/onced" dev --nodes 1 -o json >"$work/ready" &
+"$work/current/onced" dev --nodes 1 --port "$port" -o json >"$work/ready" &
 exec 3<"$work/ready"
 read -r ready <&3
 endpoint=$(grep -o 'http://[0-9.:]*' <<<"$ready")

@@ -26,6 +26,7 @@ ANSWERS = {
     "failure": Plan(402, body=b'{"error": "declined"}'),
     "bytes": Plan(200, BINARY, bytes(range(256))),
     "a header twice": Plan(200, [("X-Receipt", "2"), ("X-Receipt", "1")], b"{}"),
+    "a header that is not ASCII": Plan(200, [("X-Receipt", "café")], b"{}"),
     "cookies": Plan(200, COOKIES, b"{}"),
     "secrets": Plan(200, [("X-Receipt", "Bearer " + "a1B2" * 10)], b'{"password": "p", "note": "Bearer %s"}' % (b"a1B2" * 10)),
     "stream": Plan(200, TEXT, b"line\n" * 2000, "stream"),

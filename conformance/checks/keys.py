@@ -15,8 +15,8 @@ def utf8(text: str) -> str:
 
 
 ASCII = {"braces": "{@}", "base64": "@+/==", "a space": "@ 1", "a reserved prefix": "sent:@", "255 characters": "@" + "k" * 235}
-#: Read as Latin-1, the first is printable and the others are not. The last byte of à is white space there.
-UNICODE = {"umlaut": utf8("gebühr-@"), "euro": utf8("€-@"), "Japanese": utf8("注文-@"), "final à": utf8("@-voilà")}
+#: Read as Latin-1, the bytes of ü are printable, those of € are not, and the last one of à is white space.
+UNICODE = {"umlaut": utf8("gebühr-@"), "euro": utf8("€-@"), "Japanese": utf8("注文-@"), "final à": utf8("@-voilà"), "inner à": utf8("à-@"), "Latin-1": "café-@"}
 
 
 @check("G3", {**ASCII, **UNICODE})

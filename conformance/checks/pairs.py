@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import gzip
+
 from harness.check import Check
 from harness.expect import blaming, equal, fresh, refused, replays
 from harness.guard import Guard
@@ -26,6 +28,8 @@ REQUESTS: dict[str, Row] = {
     "JSON with a BOM": {"body": b"\xef\xbb\xbf[1]", "media": "application/x+json"},
     "half a surrogate pair": {"body": b'["\\ud83d"]', "media": "application/x+json"},
     "query": {"path": "/guarded/pay?b=%C3%A9&a=1+2"},
+    "query with punctuation": {"path": "/guarded/pay?to=o'neil&at=10:30,11&note=a%20b&flag"},
+    "compressed body": {"body": gzip.compress(b"[1]", mtime=0), "headers": {"Content-Encoding": "gzip"}},
     "long path": {"path": "/guarded/" + "p" * 200},
     "accounts": {"headers": {"X-Tenant": "7", "Stripe-Account": "acct_1"}},
     "account with an umlaut": {"headers": {"X-Tenant": utf8("müller")}},

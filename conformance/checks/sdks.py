@@ -64,7 +64,7 @@ def charge_once(t: Trial, command: str) -> None:
     sdk.await_end()
     results = json.loads(sdk.log().splitlines()[-1])
     for name, trial in trials.items():
-        with blaming(name):
+        with blaming(f"{name}, which ended with {results[name]} after {tries[name]} tries"):
             trial.ran(1)
             require(tries[name] > 1, "the SDK did not try again")
             equal("result", results[name], "idempotency_uncertain" if FAULTS[name] is error_after_charging else "ch_" + trial.id)

@@ -17,7 +17,8 @@ from .expect import eventually, require
 from .wire import PATIENCE, Request, exchange
 
 # Below the ports of outgoing connections, so that none is taken before its program listens.
-_ports = itertools.cycle(random.sample(range(11000, 18000), 7000))
+# Only even ones, because a node also takes the port after its own.
+_ports = itertools.cycle(random.sample(range(11000, 18000, 2), 3500))
 
 
 def free_port() -> int:

@@ -13,7 +13,8 @@ from handler import METHODS, NAMESPACE, Run, outer_headers, rules
 
 
 def handle(request: Any, rest: str) -> Any:
-    run = Run(request.headers, request.body)
+    chunked = "Transfer-Encoding" in request.headers  # Django itself does not read such a body
+    run = Run(request.headers, request.META["wsgi.input"].read() if chunked else request.body)
     if run.do == "throw":
         raise Http404() if run.status == 404 else PermissionDenied()
     if run.do == "file":
@@ -50,4 +51,5 @@ settings.configure(
 )
 app = get_wsgi_application()
 view = import_string("rest_framework.decorators.api_view")(METHODS)(handle)  # its import reads the settings
+view.cls.http_method_names.sort()  # they come from a set, and end up in the header Allow
 urlpatterns = [path(route, view) for route in ("bare/<path:rest>", "guarded/<path:rest>", "starred/<path:rest>", "orders/<rest>/pay")]
