@@ -137,7 +137,7 @@ class Guard:
                 verdict = _judge(claim, sent, response, prefix, thrown.escaped(noted))
         except BaseException as e:
             answer = thrown.answer_in(e)
-            await self.world.finish(self._settle(hold, _judge(claim, sent, answer, prefix, None) if answer else e))
+            await self.world.finish(self._settle(hold, _judge(claim, sent, answer, prefix, None) if answer else thrown.unwrapped(e, noted)))
             raise
         outcome = await self.world.finish(self._settle(hold, verdict))
         response = response.without(GUARD, TTL, "Idempotent-Replayed", "Onced-Outcome")
@@ -175,7 +175,7 @@ class Guard:
                 elif e.code == "idempotency_other_credentials" and len(names.hashes) > 1:
                     del names.hashes[0]
                 elif isinstance(e, Conflict) and only_operation_differs(e):
-                    paths = paths[1:] if conflict else [p for p in other_spellings(sent, (e.record or {}).get("operation")) if p != request.path]
+                    paths = paths[1:] if conflict else [p for p in other_spellings(sent, await self._operation_of(e)) if p != request.path]
                     conflict = e
                     if not paths:
                         raise
@@ -189,6 +189,13 @@ class Guard:
         if conflict and moves_slash(sent._replace(path=paths[0]), answer, prefix, any_host=True):
             raise conflict  # it would send the caller to where it is
         return answer
+
+    async def _operation_of(self, conflict: Conflict) -> Optional[str]:
+        """Returns the operation that a key is bound to, if its record can be read."""
+        try:
+            return (await self._cluster.get((conflict.record or {}).get("key") or str(conflict.key))).get("operation")
+        except Refused:
+            return None
 
     async def _settle(self, hold: Hold, verdict: Union[BaseException, Result]) -> str:
         """Records an answer or an error, and returns the name of the outcome."""

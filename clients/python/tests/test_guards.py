@@ -28,6 +28,7 @@ from onced._world import run
 from onced.django import Idempotent
 from onced.web import Guard, Request, Response
 from starlette.concurrency import run_in_threadpool
+from starlette.middleware.base import BaseHTTPMiddleware
 from werkzeug.test import create_environ
 
 KEY = "order-0001"
@@ -49,10 +50,10 @@ class Case(unittest.TestCase):
         self.client.close()
         return self.cluster.status(KEY)
 
-    def post_asgi(self, app, **rules):
+    def post_asgi(self, app, raises=False, **rules):
         async def post():
             async with self.cluster.async_client() as client:
-                transport = httpx.ASGITransport(onced.asgi.Idempotent(app, client=client, caller="none", **rules), raise_app_exceptions=False)
+                transport = httpx.ASGITransport(onced.asgi.Idempotent(app, client=client, caller="none", **rules), raise_app_exceptions=raises)
                 async with httpx.AsyncClient(transport=transport) as web:
                     return await web.post("http://127.0.0.1/pay", headers=KEYED)
 
@@ -129,8 +130,15 @@ class Verdicts(Case):
         self.post_asgi(app)
         self.assertEqual(self.status(), "uncertain")
 
+    def test_through_the_task_group_of_a_middleware(self):
+        app = BaseHTTPMiddleware(mock.AsyncMock(side_effect=NotStarted), lambda request, call_next: call_next(request))
+        with contextlib.suppress(Exception):
+            self.post_asgi(app)
+        self.assertEqual(self.status(), "released")
+
     def test_a_thrown_answer(self):
-        self.post_asgi(mock.AsyncMock(side_effect=fastapi.HTTPException(402, "no funds"), root_path=""))
+        with self.assertRaises(fastapi.HTTPException):
+            self.post_asgi(mock.AsyncMock(side_effect=fastapi.HTTPException(402, "no funds"), root_path=""), raises=True)
         again = self.post_asgi(self.fail)
         self.assertEqual((again.status_code, again.json()), (402, {"detail": "no funds"}))
 

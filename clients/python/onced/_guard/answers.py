@@ -21,7 +21,7 @@ NEVER_KEPT = frozenset((
 ))
 #: what redaction takes for a secret: idem/secrets.go
 _SECRET = re.compile(
-    r"-----BEGIN [A-Z0-9 ]*PRIVATE KEY(?: BLOCK)?-----|(?<![A-Za-z0-9])(?:eyJ[\w-]*\.[\w-]+\.|gh[a-z]_[A-Za-z0-9]{16}"
+    r"-----BEGIN [A-Z0-9 ]*PRIVATE KEY(?: BLOCK)?-----|(?<![A-Za-z0-9])(?:eyJ(?:(?![-_]eyJ)[\w-])*\.[\w-]+\.|gh[a-z]_[A-Za-z0-9]{16}"
     r"|sk_(?:live|test)_[A-Za-z0-9]|(?:AKIA[A-Z0-9]{16}|S[A-Z2-7]{55})(?![A-Za-z0-9]))", re.ASCII)
 _LARGEST_DECODED = 64 << 20
 

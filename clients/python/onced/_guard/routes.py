@@ -98,6 +98,7 @@ def other_spellings(request: Request, recorded: Optional[str]) -> List[str]:
         return [path] if method == request.method.upper() and _segments(path.removesuffix("/")) == _segments(bare) else []
     # A long operation is a digest. These are the escapes of WSGI, Django, Go and most clients.
     escaped = ["/".join(quote(s, safe) for s in _segments(bare)) for safe in (PATH_SAFE[1:], ":@&+$,!*'()", "$&+,:;=@", "!*'()", "")]
+    escaped += [re.sub("%..", lambda escape: escape[0].lower(), p) for p in escaped]
     paths = [p + end for p in dict.fromkeys([bare, *escaped]) for end in ("", "/")]
     return [p for p in paths if recorded in (None, operation(request.method, p))]
 

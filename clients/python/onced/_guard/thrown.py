@@ -14,7 +14,7 @@ from .messages import Response, named
 #: that is caught anywhere else says nothing, so that a 500 is a doubt.
 _DISPATCHERS = frozenset((
     "flask.app", "django.core.handlers.base", "django.core.handlers.exception", "rest_framework.views",
-    "starlette.middleware.errors", "starlette.middleware.exceptions", "starlette._exception_handler",
+    "starlette.middleware.base", "starlette.middleware.errors", "starlette.middleware.exceptions", "starlette._exception_handler",
 ))
 
 
@@ -35,6 +35,15 @@ def escaped(noted: List[BaseException]) -> Optional[Error]:
     caught = {e for e in noted if e.__traceback__ and e.__traceback__.tb_frame.f_globals.get("__name__") in _DISPATCHERS}
     verdict = caught.pop() if len(caught) == 1 else None
     return verdict if isinstance(verdict, Error) and verdict.key is None else None
+
+
+def unwrapped(error: BaseException, noted: List[BaseException]) -> BaseException:
+    """Returns the verdict that older versions of Starlette wrap in exception groups, or error."""
+    inner: Any = error
+    while isinstance(getattr(inner, "exceptions", None), tuple) and len(inner.exceptions) == 1:
+        inner, = inner.exceptions
+    verdict = escaped(noted)
+    return verdict if verdict and verdict is inner else error
 
 
 def answer_in(error: Any) -> Optional[Response]:
