@@ -119,6 +119,8 @@ func TestConsoleOfACluster(t *testing.T) {
 	t.Run("a stuck key is settled by the keyboard alone", c.settleOne)
 	t.Run("another namespace is not seen", c.seeNothing)
 	t.Run("thousands are settled together", c.settleMany)
+	t.Run("a held namespace is in the headline", c.hold)
+	t.Run("a key that waits for a retry is freed for all attempts", c.redrive)
 	t.Run("events come as they happen", c.follow)
 	t.Run("onced console speaks for the browser", c.door)
 	t.Run("a new leader shows, and a node that is killed", c.lead)
@@ -228,6 +230,42 @@ func (c *cluster) settleMany(t *testing.T) {
 	if c.call(2, "/v1/namespaces/mail/reserve", map[string]string{"key": "reminder-00599", "operation": "mail.remind"}, &next); next.Record == nil || next.Record.Status != "failed" {
 		t.Errorf("the next caller gets %+v", next)
 	}
+}
+
+func (c *cluster) hold(t *testing.T) {
+	c.t = t
+	b := open(t, c.url(0), "#/")
+	b.tokenIs(c.Token)
+	c.call(0, "/v1/namespaces/payments/hold", map[string]string{"reason": hostile}, nil)
+	b.shows("#health", "payments is held")
+	b.shows("main", hostile)
+
+	var made idem.Credential
+	c.call(0, "/v1/tokens", map[string]any{"name": "mail-reader", "role": "read", "namespaces": []string{"mail"}}, &made)
+	b.do(click("#who button"))
+	b.tokenIs(made.Secret)
+	b.shows("#health", "Healthy")
+	c.call(0, "/v1/namespaces/payments/open", map[string]string{"reason": "nothing ran"}, nil)
+}
+
+func (c *cluster) redrive(t *testing.T) {
+	c.t = t
+	var grant idem.Answer
+	c.call(0, "/v1/namespaces/mail/reserve", map[string]string{"key": "letter-0001", "lease": "100ms", "redriveFor": "1h"}, &grant)
+	b := open(t, c.url(0), "#/")
+	b.tokenIs(c.Token)
+	b.shows("main", "key will be settled by a retry")
+	b.press("g", "u")
+	b.shows("main", "a retry, until ")
+	b.do(click(`a[href$="letter-0001"]`))
+	b.shows("main", "A retry will settle this until ")
+	b.shows(".ids", "Effect id\n"+grant.EffectID)
+	b.do(click(".risk"), write("#sure", "letter-0001"), write("#reason", "not at the printer"), write("#actor", "alice"), click("form .danger"))
+	b.until(`document.activeElement.id === 'allAttempts'`) // the form insists on it
+	b.press(" ")
+	b.until(`document.querySelector('form code').textContent.includes('--all-attempts')`)
+	b.do(click("form .danger"))
+	b.shows("main .title", "released")
 }
 
 func (c *cluster) follow(t *testing.T) {

@@ -26,7 +26,8 @@ type fake struct {
 	audit    []auditEntry // oldest first
 	events   []idem.Event // oldest first
 	activity map[string]*idem.NamespaceActivity
-	news     chan struct{} // closed at the next event
+	held     []map[string]string // as in /v1/stats
+	news     chan struct{}       // closed at the next event
 }
 
 // record is a key with its history.
@@ -193,8 +194,11 @@ func (f *fake) stats(_ *http.Request, by idem.Identity) any {
 	for _, x := range f.matching(by, func(*record) bool { return true }) {
 		spaces[x.Namespace][x.Status]++
 		spaces[x.Namespace]["bytes"] += 1100
+		if x.Redrivable {
+			spaces[x.Namespace]["redrivable"]++
+		}
 	}
-	return map[string]any{"namespaces": spaces, "appliedIndex": 48213}
+	return map[string]any{"namespaces": spaces, "held": f.held, "appliedIndex": 48213}
 }
 
 func (f *fake) uncertain(r *http.Request, by idem.Identity) any {
@@ -205,6 +209,7 @@ func (f *fake) uncertain(r *http.Request, by idem.Identity) any {
 		return x.Status == "uncertain" && like("namespace", x.Namespace) && like("operation", x.Operation) && like("holder", x.Holder) && x.UncertainSince <= before
 	})
 	slices.SortStableFunc(list, func(a, b *record) int { return cmp.Compare(a.UncertainSince, b.UncertainSince) })
+	redrivable := 0
 	groups, names := []*idem.UncertainGroup{}, []*idem.UncertainNamespace{}
 	for _, x := range list {
 		i := slices.IndexFunc(groups, func(g *idem.UncertainGroup) bool {
@@ -215,6 +220,10 @@ func (f *fake) uncertain(r *http.Request, by idem.Identity) any {
 			groups = append(groups, &idem.UncertainGroup{Namespace: x.Namespace, Operation: x.Operation, Holder: x.Holder, Oldest: x.UncertainSince})
 		}
 		groups[i].Count++
+		if x.Redrivable {
+			groups[i].Redrivable++
+			redrivable++
+		}
 		j := slices.IndexFunc(names, func(n *idem.UncertainNamespace) bool { return n.Name == x.Namespace })
 		if j < 0 {
 			j = len(names)
@@ -226,6 +235,9 @@ func (f *fake) uncertain(r *http.Request, by idem.Identity) any {
 	slices.SortFunc(names, func(a, b *idem.UncertainNamespace) int { return cmp.Compare(b.Count, a.Count) })
 	some, next := pageOf(r, list)
 	answer := map[string]any{"total": len(list), "namespaces": names, "groups": groups, "grouped": len(list), "records": some, "nextCursor": next}
+	if redrivable > 0 {
+		answer["redrivable"] = redrivable
+	}
 	if len(list) > 0 {
 		answer["oldest"] = list[0].UncertainSince
 	}

@@ -43,6 +43,11 @@ var pictures = []picture{
 	}},
 	{"key-settled", "healthy", "#/key/payments/charge-20404", []step{click(`[aria-expanded]`)}},
 	{"key-no-majority", "no-majority", "#/key/payments/charge-20391", nil},
+	{"held", "held", "#/", nil},
+	{"redrive", "redrive", "#/", nil},
+	{"redrive-list", "redrive", "#/uncertain", nil},
+	{"redrive-key", "redrive", "#/key/payments/charge-20392", nil},
+	{"redrive-over", "redrive", "#/key/payments/charge-20391", []step{click(`.risk`)}},
 	{"keys", "healthy", "#/keys", nil},
 	{"keys-payments", "healthy", "#/keys/payments", nil},
 	{"found-none", "healthy", "#/find/order-nobody-knows", nil},
@@ -87,7 +92,7 @@ func takePictures(dir string, names []string) error {
 func (p *picture) take(ctx context.Context, node, theme string, width int64) (png []byte, err error) {
 	tab, end := chromedp.NewContext(ctx)
 	defer end()
-	tab, cancel := context.WithTimeout(tab, 20*time.Second)
+	tab, cancel := context.WithTimeout(tab, 2*time.Minute)
 	defer cancel()
 	media := emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: theme}}}
 	if _, err := chromedp.Call(tab, emulation.SetEmulatedMedia, media); err != nil {

@@ -20,6 +20,8 @@ var states = map[string]func() *fake{
 	"one-down":    func() *fake { f := healthy(); f.lose("n3"); return f },
 	"disk-full":   func() *fake { f := healthy(); f.silence("n3", "diskFull"); return f },
 	"no-majority": func() *fake { f := healthy(); f.lose("n2"); f.lose("n3"); f.lead(""); return f },
+	"held":        held,
+	"redrive":     redrive,
 	"thousands":   thousands,
 	"hostile":     hostileKeys,
 	"credentials": credentials,
@@ -175,6 +177,30 @@ func healthy() *fake {
 	f.happens(idem.Event{Kind: "uncertain", Namespace: "orders", Count: 4, Time: ago(5 * time.Minute)})
 	f.happens(idem.Event{Kind: "resolved", Namespace: "payments", Key: "charge-20390", Operation: "charges.create", Detail: "committed", Time: ago(4 * time.Minute)})
 	f.happens(conflicts)
+	return f
+}
+
+// held is the state after a restore.
+func held() *fake {
+	f := healthy()
+	for _, name := range []string{"orders", "payments"} {
+		f.held = append(f.held, map[string]string{"namespace": name, "since": ago(22 * time.Minute), "reason": "restored, and what was decided after " + ago(time.Hour) + " is not known"})
+	}
+	return f
+}
+
+// redrive is healthy, but charges have a window for retries. That of the first is over.
+func redrive() *fake {
+	f := healthy()
+	for i, r := range f.records {
+		if r.Status == "uncertain" && r.Namespace == "payments" {
+			r.EffectID, r.Redrives, r.Attempt = fmt.Sprintf("9f86d081884c7d659a2feaa0c55a%04x", i), 1, 2
+			r.RedriveUntil = ago(time.Minute)
+			if r.Redrivable = r.Key != "charge-20391"; r.Redrivable {
+				r.RedriveUntil = ago(-5 * time.Hour)
+			}
+		}
+	}
 	return f
 }
 

@@ -88,6 +88,13 @@ export const at = (t) => new Date(t).toLocaleString('en-GB', {
   day: 'numeric', month: 'short', hour: '2-digit', minute: '2-digit', second: '2-digit', timeZoneName: 'short',
 });
 
+// clock is a time of day, with the date unless that is today.
+export function clock(t) {
+  const today = new Date(t).toDateString() === new Date(now()).toDateString();
+  return h('time', { datetime: t, title: at(t) },
+    new Date(t).toLocaleString('en-GB', { hour: '2-digit', minute: '2-digit', ...(!today && { day: 'numeric', month: 'short' }) }));
+}
+
 const ages = {
   ago: (ms) => {
     if (Math.abs(ms) < 2000) return 'now';

@@ -1,7 +1,7 @@
 // One key: its history, what a caller gets now, and the form to resolve it.
 
 import { local, may, read, record, space } from './api.js';
-import { age, at, count, h, now, plural, put } from './dom.js';
+import { age, at, clock, count, h, now, plural, put } from './dom.js';
 import { command, dot, facts, reread } from './parts.js';
 import { settleOne } from './verdict.js';
 import { chapter, quoted, tag, to, told } from './words.js';
@@ -12,8 +12,16 @@ function coming(r) {
   if (r.status === 'pending') later.push([r.leaseExpiresAt, 'The lease ends. Without an outcome the key is uncertain then']);
   if (['committed', 'failed'].includes(r.status)) later.push([r.expiresAt, 'The outcome is replayed until then']);
   if (r.retainedUntil) later.push([r.retainedUntil, 'The record is removed']);
-  if (r.status === 'uncertain' && !r.takeover) later.push(['', 'It stays so until somebody says what happened']);
+  if (r.redrivable) later.push([r.redriveUntil, 'The window for retries ends. Without an outcome it needs a person then']);
+  else if (r.status === 'uncertain' && !r.takeover) later.push(['', 'It stays so until somebody says what happened']);
   return later.filter(([t]) => !t || Date.parse(t) > now());
+}
+
+// outlook says who will settle an uncertain key that has a window for retries.
+function outlook(r) {
+  if (r.status !== 'uncertain' || !r.redriveUntil) return '';
+  if (!r.redrivable) return h('p.box.warn', h('b', 'Needs a person.'), ' No retry can settle it now.');
+  return h('p.box', h('b', 'A retry will settle this until ', clock(r.redriveUntil), '.'), ' It needs a person only if none comes.');
 }
 
 const when = (t) => t && h('p.when', at(t), ' · ', age(t));
@@ -63,6 +71,7 @@ const probe = (address) => (/^https?:/.test(address)
 
 const about = (r) => h('section.card.ids', h('h2', 'Facts'), facts([
   ['Holder', r.holder], ['Ask here', r.probe && probe(r.probe)], ['Error code', r.errorCode], ['Attempt', count(r.attempt)],
+  ['Effect id', r.effectId], ['Redrives', r.redrives && count(r.redrives)],
   ['Attempt id', r.attemptId], ['Token', r.token], ['Replays', r.replays && plural(r.replays, 'time')],
   ['Request', r.requestHash], ['Correlation id', r.correlationId], ['Trace', r.traceparent], ['Version', count(r.version)],
 ], '.mono'));
@@ -80,7 +89,7 @@ function watched(r) {
     if (document.hidden || now() - asked < 5000) return;
     asked = now();
     const fresh = await read(record(r.namespace, r.key)).catch((e) => (e.status === 404 ? { status: 'removed' } : r));
-    const same = fresh.version === r.version && fresh.status === r.status;
+    const same = fresh.version === r.version && fresh.status === r.status && fresh.redrivable === r.redrivable;
     if (same !== says.hasChildNodes()) return;
     put(says, !same && h('button.box.run', { type: 'button', onclick: () => reread(says) }, 'The key has changed since. Read again'));
   };
@@ -101,7 +110,7 @@ export default async function key([namespace, name]) {
     mark: tag(r.status),
     note: [h('a', { href: to('keys', [namespace]) }, namespace), r.operation && ` · ${r.operation}`],
     body: [says, h('div.sides',
-      h('div.stack', story(r, events), form || about(r)),
+      h('div.stack', outlook(r), story(r, events), form || about(r)),
       h('div.stack', answer(r, policy), form && about(r), further(namespace, name)))],
     changed() {
       form?.changed?.();

@@ -3,7 +3,7 @@
 import { local, read, record, space } from './api.js';
 import { age, at, count, h, plural, refresh, table } from './dom.js';
 import { choice, entry, more } from './parts.js';
-import { namespaces } from './watch.js';
+import { forPerson, namespaces } from './watch.js';
 import { keyLink, statuses, tag, to } from './words.js';
 
 export default async function keys([namespace], query) {
@@ -21,7 +21,7 @@ function spaces() {
   const columns = ['Namespace', ...counts.map(([text, , kind = '']) => [text, `num ${kind}`]), ['Size', 'num wide']];
   const draw = () => refresh(page, table('Namespaces', columns, namespaces().map(([name, n]) => h('tr',
     h('td', h('a.row', { href: to('keys', [name]) }, name)),
-    counts.map(([, status, kind = '']) => h(`td.num ${kind}${status === 'uncertain' && n[status] ? ' hot' : ''}`,
+    counts.map(([, status, kind = '']) => h(`td.num ${kind}${status === 'uncertain' && forPerson(n) ? ' hot' : ''}`,
       n[status] ? count(n[status]) : '–')),
     h('td.num.wide', size(n.bytes))))));
   draw();

@@ -4,8 +4,8 @@ import { local, me, space } from './api.js';
 import { age, count, h, now, plural, refresh, table } from './dom.js';
 import { nodeTable } from './nodes.js';
 import { command, dot } from './parts.js';
-import { namespaces, picture, uncertain } from './watch.js';
-import { sentence, statuses, to, tone } from './words.js';
+import { forPerson, holds, namespaces, picture, redrivable, uncertain } from './watch.js';
+import { quoted, sentence, statuses, to, tone } from './words.js';
 
 const sum = (numbers = []) => numbers.reduce((a, b) => a + b, 0);
 const total = (n) => sum(statuses.map((status) => n[status]));
@@ -43,23 +43,42 @@ function rate(series = []) {
 const share = (part) => h('svg', { 'aria-hidden': 'true', height: 8 },
   h('rect.rest', { width: '100%', height: 8, rx: 4 }), h('rect.bar2', { width: `${Math.max(1, part * 100)}%`, height: 8, rx: 4 }));
 
+const mostHolds = 5;
+
+function held() {
+  const all = holds();
+  if (!all.length) return '';
+  const name = quoted(all[0].namespace);
+  return h('section.card.wants', h('h2', 'Held until a person opens them'),
+    h('ul.plain', all.slice(0, mostHolds).map((hold) => h('li', h('a', { href: to('keys', [hold.namespace]) }, hold.namespace),
+      h('span.dim', ' for ', age(hold.since, 'since'), hold.reason && `: ${hold.reason}`))),
+    all.length > mostHolds && h('li.dim', `and ${count(all.length - mostHolds)} more`)),
+    h('p.more', 'Known outcomes are replayed. Record every key that ran without this cluster’s knowledge: ',
+      h('code', `onced settle -n ${name} --from FILE`)),
+    h('p', 'Only then open it: ', h('code', `onced ns open ${name} --reason WHY`)));
+}
+
+const retries = () => redrivable() > 0 && h('p.more', h('a', { href: '#/uncertain' }, plural(redrivable(), uncertain() ? 'more key' : 'uncertain key')),
+  ' will be settled by a retry, if one comes in time.');
+
 function waiting(oldest) {
   const left = uncertain();
-  const most = namespaces().filter(([, n]) => n.uncertain).sort((a, b) => b[1].uncertain - a[1].uncertain);
+  const most = namespaces().filter(([, n]) => forPerson(n)).sort((a, b) => forPerson(b[1]) - forPerson(a[1]));
   if (!left) {
     return h('section.card', h('h2', 'Waits for a person'),
-      h('div.calm', h('b.huge', '0'), h('p', 'Nothing. Every key has an outcome, or its holder is at work.')));
+      h('div.calm', h('b.huge', '0'), h('p', redrivable() ? 'No key, so far.' : 'Nothing. Every key has an outcome, or its holder is at work.')),
+      retries());
   }
   const says = left === 1 ? 'key may have run, and nobody has said so. It stays blocked until somebody looks.'
     : 'keys may have run, and nobody has said so. They stay blocked until somebody looks.';
   return h('section.card.wants',
-    h('h2', 'Waits for a person', oldest && h('small', 'oldest for ', age(oldest, 'since'))),
+    h('h2', 'Waits for a person', oldest && !redrivable() && h('small', 'oldest for ', age(oldest, 'since'))),
     h('div.calm', h('b.huge', count(left)), h('p', says)),
     h('ul.shares',
       most.slice(0, 4).map(([name, n]) => h('li', h('a', { href: to('uncertain', [], { namespace: name }) }, name),
-        share(n.uncertain / most[0][1].uncertain), h('span.num', count(n.uncertain)))),
+        share(forPerson(n) / forPerson(most[0][1])), h('span.num', count(forPerson(n))))),
       most.length > 4 && h('li.dim', `and ${plural(most.length - 4, 'more namespace')}`)),
-    h('a.button.main', { href: '#/uncertain' }, left === 1 ? 'Look at it' : 'Look at them'));
+    h('a.button.main', { href: '#/uncertain' }, left === 1 ? 'Look at it' : 'Look at them'), retries());
 }
 
 const nodes = () => h('section.card',
@@ -87,7 +106,7 @@ function spaceRow([name, n]) {
     h('td.num.wide', rate(activity?.granted)),
     h('td.num.wide', rate(activity?.duplicates)),
     h(`td.num.wide${conflicts === '–' ? '' : '.hot'}`, conflicts),
-    number(n.pending, '.wide'), number(n.uncertain, n.uncertain ? '.hot' : ''), number(n.committed + n.failed, '.wide'));
+    number(n.pending, '.wide'), number(n.uncertain, forPerson(n) ? '.hot' : ''), number(n.committed + n.failed, '.wide'));
 }
 
 function spaces() {
@@ -123,10 +142,13 @@ export default async function overview() {
   const page = h('div.stack');
   let oldest = '';
   let asked = 0;
+  let wasHeld = false;
   const draw = () => {
+    if (wasHeld && !holds().length) page.replaceChildren(); // refresh would not give the next card its listeners
+    wasHeld = holds().length > 0;
     if (!picture.stats) refresh(page, h('section.card', h('p.dim', 'Nothing has been read yet.')), nodes());
-    else if (namespaces().some(([, n]) => total(n))) refresh(page, h('div.pair', waiting(uncertain() && oldest), nodes()), spaces(), lately());
-    else refresh(page, empty(), nodes(), lately());
+    else if (namespaces().some(([, n]) => total(n))) refresh(page, held(), h('div.pair', waiting(uncertain() && oldest), nodes()), spaces(), lately());
+    else refresh(page, held() || empty(), nodes(), lately());
   };
   // The oldest key changes rarely, so it is seldom read.
   const ask = async () => {

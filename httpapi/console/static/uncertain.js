@@ -1,13 +1,15 @@
 // Uncertain keys of all namespaces, oldest first.
 
 import { may, read } from './api.js';
-import { age, count, h, plural, put, table } from './dom.js';
+import { age, clock, count, h, plural, put, table } from './dom.js';
 import { chip, choice, more, problem, reread } from './parts.js';
 import { settleTogether } from './together.js';
-import { uncertain as counted } from './watch.js';
+import { redrivable, uncertain as forPeople } from './watch.js';
 import { to } from './words.js';
 
 let sheet; // the form; it survives when the page is redrawn
+
+const counted = () => `${forPeople()} ${redrivable()}`;
 
 const atOnce = 200;
 const mostGroups = 12;
@@ -81,15 +83,18 @@ function groupRow(group, filter, selection, faults) {
   return h('tr',
     check(`Select all ${count(n)} of ${name} in ${namespace}${holder ? ` by ${holder}` : ''}`, { onchange: change }),
     h('td', h('a.row', { href: to('uncertain', [], { ...filter, namespace, operation, holder }) }, name)),
-    h('td', namespace), h('td.wide', holder || '–'), h('td.wide', age(oldest, 'since')), h('td.num', count(n)));
+    h('td', namespace), h('td.wide', holder || '–'), h('td.wide', age(oldest, 'since')),
+    h('td.num', count(n), group.redrivable && h('div.dim', `${count(group.redrivable)} for a retry`)));
 }
+
+const waitsFor = (r) => (r.redrivable ? ['a retry, until ', clock(r.redriveUntil)] : h('span.hot', 'a person'));
 
 const row = (r, selection) => h('tr',
   check(`Select ${r.key}`, {
     'data-id': Selection.id(r), checked: selection.has(Selection.id(r)), onchange: (e) => selection.put([r], e.target.checked),
   }),
   h('td', h('a.row.mono', { href: to('key', [r.namespace, r.key]) }, r.key)),
-  h('td', age(r.uncertainSince, 'since')), h('td', r.namespace),
+  h('td', age(r.uncertainSince, 'since')), h('td', r.takeover ? 'the next caller' : waitsFor(r)), h('td.wide', r.namespace),
   h('td.wide', r.operation || '–'), h('td.wide', r.holder || '–'), h('td.num.wide', count(r.attempt)));
 
 export default async function uncertain(parts, query) {
@@ -136,7 +141,7 @@ export default async function uncertain(parts, query) {
   }
   const list = () => h('section.card', h('h2', 'Oldest first', shown),
     table('Uncertain keys, oldest first', [
-      ...column(), 'Key', 'Uncertain for', 'Namespace', ['Operation', 'wide'], ['Holder', 'wide'], ['Attempt', 'num wide'],
+      ...column(), 'Key', 'Uncertain for', 'Waits for', ['Namespace', 'wide'], ['Operation', 'wide'], ['Holder', 'wide'], ['Attempt', 'num wide'],
     ], rows),
     more(add(first), async (cursor) => add(await read('uncertain', { ...filter, limit: atOnce, cursor }))));
   const none = () => h('section.card', h('p', narrow || filter.namespace ? 'No uncertain key is like that.'
@@ -156,8 +161,10 @@ export default async function uncertain(parts, query) {
   return {
     title: total ? plural(total, 'uncertain key') : 'Uncertain',
     note: total > 0 && h('p.lead', 'The oldest for ', age(first.records[0]?.uncertainSince, 'since'),
-      '. Nobody knows whether the work was done. Look where its effect would be: the bank’s statement,',
-      ' the order list. Then say what you saw.'),
+      '. Nobody knows whether the work was done. ',
+      first.redrivable && `A retry will settle ${count(first.redrivable)} of them, if it comes in time. `,
+      first.redrivable !== total && [first.redrivable ? 'For the others, look' : 'Look',
+        ' where the effect would be: the bank’s statement, the order list. Then say what you saw.']),
     body: page,
     changed() {
       stale.hidden = !tray.hidden || counted() === seen;

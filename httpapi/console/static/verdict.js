@@ -46,20 +46,36 @@ const details = {
   },
 };
 
+// A "no" about a claim with an effect id must hold for every attempt that carried the id.
+const ofAll = (r, verdict) => Boolean(r.effectId) && (verdict === 'not_applied' || (verdict === 'failed' && r.redrives > 0));
+
+function everyAttempt(records, verdict) {
+  const some = records.filter((r) => ofAll(r, verdict));
+  return some.length > 0 && h('div.field', h('label.choice', input('allAttempts', { type: 'checkbox' }),
+    h('b', 'This holds for every attempt'),
+    h('small', records.length === 1
+      ? ['I have looked for the effect id ', h('span.mono', some[0].effectId), ' at the receiver, not for the key.']
+      : `I have looked at the receiver for the effect id, not for the key, where there is one: ${plural(some.length, 'key')}.`)));
+}
+
 // judgement reads the form and returns what to send for a record. If the holder has
 // returned since the record was read, nothing is resolved.
 function judgement({ verdict, reason, actor, response, errorCode }) {
   const said = { verdict: verdict.value, reason: reason.value.trim(), actor: actor.value.trim() };
   if (said.verdict === 'committed' && response.value.trim()) said.response = exact(response.value);
   if (said.verdict === 'failed') said.errorCode = errorCode.value.trim();
-  return (r) => ({ key: r.key, token: r.token, expectedVersion: r.version, ...said, ...(said.verdict === 'not_applied' && held(r) && { sure: true }) });
+  return (r) => ({
+    key: r.key, token: r.token, expectedVersion: r.version, ...said,
+    ...(said.verdict === 'not_applied' && held(r) && { sure: true }), ...(ofAll(r, said.verdict) && { allAttempts: true }),
+  });
 }
 
-function inShell(r, { verdict, reason, actor, response, errorCode }) {
+function inShell(r, { verdict, reason, actor, response, errorCode, allAttempts }) {
   const words = ['onced', 'resolve', r.key, '-n', r.namespace, '--token', r.token, '--expected-version', r.version, '--verdict', verdict.value];
   if (response?.value.trim()) words.push('--response', response.value.trim());
   if (errorCode) words.push('--error-code', errorCode.value || 'CODE');
   if (verdict.value === 'not_applied' && held(r)) words.push('--sure');
+  if (allAttempts?.checked) words.push('--all-attempts');
   return [...words, '--reason', reason.value || 'REASON', '--actor', actor.value || 'NAME'].map(quoted).join(' ');
 }
 
@@ -102,7 +118,7 @@ export function verdictForm(records, send) {
     if (target.name === 'verdict') {
       button.className = target.value === 'not_applied' ? 'danger' : 'main';
       button.textContent = `${does}: ${inShort[target.value]}`; // arrow keys also change the choice
-      put(more, details[target.value](records));
+      put(more, details[target.value](records), everyAttempt(records, target.value));
     }
     typed();
   };

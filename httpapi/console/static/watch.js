@@ -84,7 +84,11 @@ document.addEventListener('visibilitychange', () => {
 });
 
 export const namespaces = () => Object.entries(picture.stats?.namespaces ?? {}).sort(([a], [b]) => (a < b ? -1 : 1));
-export const uncertain = () => namespaces().reduce((sum, [, n]) => sum + n.uncertain, 0);
+// forPerson counts the uncertain keys of a namespace that no retry will settle.
+export const forPerson = (n) => n.uncertain - (n.redrivable ?? 0);
+export const uncertain = () => namespaces().reduce((sum, [, n]) => sum + forPerson(n), 0);
+export const redrivable = () => namespaces().reduce((sum, [, n]) => sum + (n.redrivable ?? 0), 0);
+export const holds = () => picture.stats?.held ?? [];
 
 // writable: the cluster can record changes now.
 export const writable = () => !picture.gone && Boolean(picture.cluster?.leader);
@@ -94,6 +98,17 @@ const list = (ids, word = 'or') => (ids.length < 2 ? ids.join('') : `${ids.slice
 // health describes the cluster's state: a tone, a sentence, and what it means or what to do
 // next.
 export function health() {
+  const nodes = nodesHealth();
+  const held = holds().map((hold) => hold.namespace);
+  if (!held.length || nodes.tone === 'bad') return nodes;
+  const names = list(held.length > 4 ? [...held.slice(0, 3), `${held.length - 3} more`] : held, 'and');
+  return {
+    tone: 'warn', says: `${names} ${held.length === 1 ? 'is' : 'are'} held: new keys are refused.`,
+    means: nodes.tone === 'ok' ? nodes.means : `${nodes.says} ${nodes.means}`,
+  };
+}
+
+function nodesHealth() {
   const { cluster, at } = picture;
   const old = at > 0 && !document.hidden && now() - at > 15000;
   const gone = picture.gone || (old && `${picture.node} answers, but no longer says everything.`);

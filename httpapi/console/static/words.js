@@ -97,10 +97,12 @@ const answers = {
   released: ['You may run it: the claim before was given back.', 201],
   cancelled: ['It was cancelled and never starts.', 409],
   takeover: ['You may run it. The attempt before may have run, too: this namespace lets the next caller take over.', 201],
+  redrive: ['If it asks with redriveFor and the same credentials: run it again, under the same effect id. Others must not run it.', '201 or 409'],
   rerun: ['You may run it: its outcome has expired, and this namespace starts such keys anew.', 201],
   reject: ['It is done already. This namespace tells no outcomes.', 409],
 };
-export function told({ status, takeover }, policy) {
+export function told({ status, takeover, redrivable }, policy) {
+  if (redrivable) return answers.redrive;
   if (takeover) return answers.takeover;
   if (status === 'expired' && policy.onExpired === 'rerun') return answers.rerun;
   if (['committed', 'failed'].includes(status) && policy.onDuplicate === 'reject') return answers.reject;
