@@ -4,7 +4,9 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/onced/onced/idem"
@@ -16,7 +18,7 @@ func newStatusNode(t *testing.T, cluster string) string {
 		_, _ = io.WriteString(w, map[string]string{
 			"/v1/cluster":   cluster,
 			"/v1/uncertain": `{"total":0,"namespaces":[],"groups":[],"grouped":0,"records":[]}`,
-			"/v1/stats":     `{"namespaces":{}}`,
+			"/v1/stats":     `{"namespaces":{"default":{}}}`,
 		}[r.URL.Path])
 	}))
 	t.Cleanup(s.Close)
@@ -61,5 +63,22 @@ func TestHealthInOneSentence(t *testing.T) {
 		if got := healthLine(&s); !strings.HasPrefix(got, want) {
 			t.Errorf("%q, want %q", got, want)
 		}
+	}
+}
+
+// readerGone makes a new error for each write, as a file does.
+type readerGone struct{}
+
+func (readerGone) Write([]byte) (int, error) {
+	return 0, &os.PathError{Op: "write", Err: syscall.EPIPE}
+}
+
+func TestStatusIntoHeadIsSilent(t *testing.T) {
+	t.Parallel()
+	var stderr strings.Builder
+	a := &app{stdout: readerGone{}, stderr: &stderr}
+	node := newStatusNode(t, `{"leader":"n1","quorum":{"voters":1,"reachable":1,"needed":1},"nodes":[]}`)
+	if code := a.run(t.Context(), "status", "--endpoints", node); code != exitOutput || stderr.Len() > 0 {
+		t.Errorf("exit %d, %s", code, &stderr)
 	}
 }

@@ -27,6 +27,7 @@ func (o *stdout) Write(b []byte) (int, error) {
 		if o.err == nil {
 			o.err = err
 		}
+		err = o.err // so that run knows it, whichever write a command checks
 	}
 	return n, err
 }

@@ -60,7 +60,7 @@ func (c Compression) pack(to io.Writer, fill func(io.Writer) error) error {
 type WrappedError struct{ How, Command string }
 
 func (e *WrappedError) Error() string {
-	return fmt.Sprintf("it is %s: pipe it through %s, and give - as the file", e.How, e.Command)
+	return fmt.Sprintf("it is %s: pipe the output of %s into this command, with - as the file", e.How, e.Command)
 }
 
 var wrappers = []struct {

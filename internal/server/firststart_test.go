@@ -86,3 +86,14 @@ func TestRunningNodesAreAsked(t *testing.T) {
 		}
 	}
 }
+
+func TestADrillOnAnotherPortTakesNobodysPlace(t *testing.T) {
+	t.Parallel()
+	m := cluster.Member{ID: "n1", Address: "127.0.0.1:8111"}
+	for listen, want := range map[string]bool{":8111": true, "127.0.0.1:4748": true, "127.0.0.1:8222": false} {
+		c := Config{PeerAdvertise: m.Address, peerAddr: listen}
+		if got := c.takesPlaceOf(t.Context(), m); got != want {
+			t.Errorf("listening on %s: %v", listen, got)
+		}
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -45,7 +46,7 @@ func (l *Look) Approve(o cluster.Outline) error {
 		return err
 	}
 	l.warnOfFiles(o)
-	return nil
+	return l.Context.Err() // nodes were not asked if it has ended
 }
 
 func (l *Look) warnOfFiles(o cluster.Outline) {
@@ -89,9 +90,6 @@ func (l *Look) askNodes(o cluster.Outline) error {
 		}
 	}
 	running = append(running, c.survey(l.Context, certificates, later)...)
-	if err := l.Context.Err(); err != nil {
-		return err
-	}
 	why := l.judge(o, running)
 	switch {
 	case why == nil:
@@ -155,5 +153,8 @@ func (l *Look) judge(o cluster.Outline, running []cluster.Standing) *ConfigError
 func (c *Config) takesPlaceOf(ctx context.Context, m cluster.Member) bool {
 	host, port, _ := net.SplitHostPort(m.Address)
 	listenHost, listenPort, _ := net.SplitHostPort(c.peerAddr)
-	return (c.isAt(m) || port == listenPort && (host == listenHost || netaddr.IsUnspecified(listenHost))) && netaddr.IsLocal(ctx, host)
+	listens := port == listenPort && (host == listenHost || netaddr.IsUnspecified(listenHost))
+	// The default port tells nothing: the start may be given another.
+	otherPort := listenPort != "" && listenPort != port && listenPort != strconv.Itoa(netaddr.DefaultPort+1)
+	return (listens || c.isAt(m) && !otherPort) && netaddr.IsLocal(ctx, host)
 }
