@@ -1176,9 +1176,17 @@ paths:
       operationId: find
       summary: One key in all namespaces
       parameters:
+        - name: sent
+          in: query
+          description: "In place of key: the key as it was sent to a gateway or middleware. Finds it in either key mode."
+          schema: {type: string, minLength: 1, maxLength: 255}
+        - name: caller
+          in: query
+          description: "With sent: who sent it, by the namespace's caller rule."
+          schema: {type: string}
         - name: key
           in: query
-          required: true
+          description: The key as it is stored. Required unless sent is given.
           schema: {$ref: "#/components/schemas/Key"}
           example: order-20261130-0001
         - $ref: "#/components/parameters/consistency"

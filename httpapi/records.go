@@ -118,50 +118,6 @@ func (c *call) serveRecords() *reply {
 	return &reply{status: http.StatusOK, outcome: "ok", body: page, index: index, at: at, waits: waits}
 }
 
-// serveFind looks for one key in all namespaces that the caller may see.
-func (c *call) serveFind() *reply {
-	o, err := c.freshness()
-	if err != nil {
-		return c.refuse(err)
-	}
-	key := c.query["key"]
-	if err := idem.CheckKey(key); err != nil {
-		return c.refuse(err)
-	}
-	page := &foundPage{}
-	index, at, err := c.read(o, func(*fsm.Machine, fsm.Moment) {})
-	for after, more := "", true; more && err == nil; {
-		index, at, err = c.read(fsm.ReadOptions{MinIndex: index}, func(m *fsm.Machine, now fsm.Moment) {
-			after, more = m.Find(after, key, func(r *fsm.Record) {
-				if !c.by.Covers(r.Namespace) {
-					return
-				}
-				if len(r.Response) > smallOutcome { // it is not shown, and there may be one in each namespace
-					bare := *r
-					bare.Response, r = nil, &bare
-				}
-				view := machineView(m, r, now, false)
-				view.secret = c.seesSecrets(view.status)
-				page.records = append(page.records, view)
-			})
-		})
-	}
-	if err != nil {
-		return c.refuse(err)
-	}
-	return &reply{status: http.StatusOK, outcome: "ok", body: page, index: index, at: at}
-}
-
-// foundPage is an idem.RecordList that leaves out large responses.
-type foundPage struct{ recordPage }
-
-func (p *foundPage) write(e *encoder) {
-	bounded, room := e.bounded, e.room
-	e.bounded, e.room = true, 0
-	p.recordPage.write(e)
-	e.bounded, e.room = bounded, room
-}
-
 // list runs f on a view of the state, as fresh as o asks. Only one listing runs at a
 // time: each keeps a processor busy for milliseconds, and other calls need the rest.
 func (c *call) list(o fsm.ReadOptions, f func(v *fsm.View, now fsm.Moment)) (uint64, fsm.Time, *idem.Error) {

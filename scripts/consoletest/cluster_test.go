@@ -121,6 +121,7 @@ func TestConsoleOfACluster(t *testing.T) {
 	t.Run("thousands are settled together", c.settleMany)
 	t.Run("a held namespace is in the headline", c.hold)
 	t.Run("a key that waits for a retry is freed for all attempts", c.redrive)
+	t.Run("a key is found by what was sent and who sent it", c.findSent)
 	t.Run("events come as they happen", c.follow)
 	t.Run("onced console speaks for the browser", c.door)
 	t.Run("a new leader shows, and a node that is killed", c.lead)
@@ -266,6 +267,20 @@ func (c *cluster) redrive(t *testing.T) {
 	b.until(`document.querySelector('form code').textContent.includes('--all-attempts')`)
 	b.do(click("form .danger"))
 	b.shows("main .title", "released")
+}
+
+func (c *cluster) findSent(t *testing.T) {
+	c.t = t
+	const sent = "q+/Z?w=="
+	c.leave("payments", "charges.create", "gw-1", idem.StoredKey("17", ""), idem.StoredKey(sent, "alice"), idem.StoredKey(sent, "bob"))
+	b := open(t, c.url(0), "#/find/17")
+	b.tokenIs(c.Token)
+	b.at("#/key/payments/" + idem.StoredKey("17", ""))
+	b.press("/")
+	b.write(sent + "\r")
+	b.shows("main h1", "No such key")
+	b.do(write("[name=caller]", "bob"), click("main form button"))
+	b.at("#/key/payments/" + idem.StoredKey(sent, "bob"))
 }
 
 func (c *cluster) follow(t *testing.T) {

@@ -1,10 +1,10 @@
-// The namespaces, the keys of one, and the search over all.
+// The namespaces, and the keys of one.
 
 import { local, read, record, space } from './api.js';
-import { age, at, count, h, plural, refresh, table } from './dom.js';
+import { age, at, count, h, refresh, table } from './dom.js';
 import { choice, entry, more } from './parts.js';
 import { forPerson, namespaces } from './watch.js';
-import { keyLink, statuses, tag, to } from './words.js';
+import { statuses, tag, to } from './words.js';
 
 export default async function keys([namespace], query) {
   return namespace ? list(namespace, query) : spaces();
@@ -25,7 +25,8 @@ function spaces() {
       n[status] ? count(n[status]) : '–')),
     h('td.num.wide', size(n.bytes))))));
   draw();
-  return { title: 'Keys', note: 'Choose a namespace, or look for a key in all of them with /', body: page, changed: draw };
+  const note = ['Choose a namespace, or ', h('a', { href: '#/find' }, 'find a key by what was sent and who sent it'), '.'];
+  return { title: 'Keys', note, body: page, changed: draw };
 }
 
 // rules describes the namespace's policy.
@@ -73,53 +74,5 @@ async function list(namespace, query) {
       h('section.card',
         any ? table(`Keys of ${namespace}`, ['Key', 'Status', ['Operation', 'wide'], 'Reserved', ['Replays', 'num wide']], rows) : h('p.dim', none),
         more(next, page))),
-  };
-}
-
-const atOnce = 20; // namespaces, and keys of each
-
-// beginning finds keys with a prefix, and whether there are more.
-async function beginning(prefix) {
-  const found = [];
-  const left = namespaces();
-  let rest = false;
-  const search = async ([name]) => {
-    let cursor;
-    do {
-      const page = await local(record(name), { prefix, limit: atOnce, cursor });
-      found.push(...page.records);
-      cursor = page.nextCursor;
-    } while (cursor && !found.length); // a short page need not be the last
-    rest ||= Boolean(cursor);
-  };
-  while (left.length && !found.length) await Promise.all(left.splice(0, atOnce).map(search));
-  return [found, rest || left.length > 0];
-}
-
-// find looks for this key in all namespaces, then for keys with this prefix.
-export async function find([text]) {
-  const { records } = await read('find', { key: text }).catch((e) => {
-    if (e.status === 400) return { records: [] }; // too short for a key, but maybe a prefix
-    throw e;
-  });
-  if (records.length === 1) {
-    location.replace(to('key', [records[0].namespace, records[0].key]));
-    return null;
-  }
-  const [found, rest] = records.length ? [records] : await beginning(text);
-  if (!found.length) {
-    return {
-      title: 'No such key',
-      body: h('section.card',
-        h('p', 'No key in the namespaces that you may see is ', h('span.mono', text), ', or begins so.'),
-        h('p.dim', 'Capital letters count. When ttl and retention are over, nothing is left of a key. A gateway may have',
-          ' stored it under another name: ', h('code', 'onced key get --sent'), ' finds it.')),
-    };
-  }
-  return {
-    title: `${rest ? 'Some of the keys: ' : ''}${plural(found.length, 'key')}`,
-    note: [records.length ? 'In more than one namespace: ' : 'These begin with ', h('span.mono', text)],
-    body: h('section.card', table('Keys found', ['Key', 'Namespace', 'Status', ['Reserved', 'wide']], found.map((r) => h('tr',
-      h('td', keyLink(r.namespace, r.key)), h('td', r.namespace), h('td', tag(r.status)), h('td.wide', age(r.createdAt)))))),
   };
 }

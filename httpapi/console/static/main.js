@@ -7,8 +7,9 @@ import { problem } from './parts.js';
 import { health, picture, rest, uncertain, watch } from './watch.js';
 import { welcome } from './welcome.js';
 import audit from './audit.js';
+import find from './find.js';
 import key from './key.js';
-import keys, { find } from './keys.js';
+import keys from './keys.js';
 import live from './live.js';
 import nodes from './nodes.js';
 import overview from './overview.js';
@@ -148,7 +149,6 @@ $('skip').addEventListener('click', (e) => {
 $('find').addEventListener('submit', (e) => {
   e.preventDefault();
   const text = $('key').value.trim();
-  if (!text) return;
   $('key').blur();
   $('key').value = '';
   location.hash = `#/find/${encodeURIComponent(text)}`;

@@ -1,0 +1,34 @@
+package httpapi
+
+import (
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/onced/onced/idem"
+)
+
+func TestFindByWhatWasSent(t *testing.T) {
+	t.Parallel()
+	e := newEdge(t)
+	for _, c := range []struct{ sent, caller, guarded string }{
+		{"order-0001", "", "order-0001"},
+		{"order-0001", "alice", "order-0001"},
+		{"order-0001", "bob", "order-0001:test"},
+		{"q+/Z==", "", "q+/Z==:live"},
+		{"né", "", "nÃ©"},
+	} {
+		key := idem.StoredKey(c.guarded, c.caller)
+		e.post("reserve", `{"key":"`+key+`"}`).ok(201)
+		query := url.Values{"sent": {c.sent}}
+		if c.caller != "" {
+			query.Set("caller", c.caller)
+		}
+		if g := e.do("GET", "/v1/find?"+query.Encode(), "").ok(200); strings.Count(g.raw, `"key":`) != 1 || !strings.Contains(g.raw, key) {
+			t.Errorf("%v: %s", c, g.raw)
+		}
+	}
+	for _, query := range []string{"caller=alice", "key=order-0001&caller=alice", "key=order-0001&sent=1"} {
+		e.do("GET", "/v1/find?"+query, "").problem(400, idem.CodeInvalidRequest)
+	}
+}
