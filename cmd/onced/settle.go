@@ -53,6 +53,7 @@ The file is CSV whose first line names the columns, or has a JSON object a line:
   order-0002,failed,
 
 verdict is committed or failed. response (JSON) and errorCode may be left out.
+If the namespace has a caller rule, add caller: who sent the key.
 
 A key that has the same verdict stays as it is. One that has another, or that
 somebody holds, is reported, and stays as it is, too; the exit code is 5 then. The
@@ -216,7 +217,7 @@ func (e *lineError) Error() string {
 // MiB, and no namespace keeps a response of more than a quarter of that.
 const largestTold = 512 << 10
 
-var outcomeColumns = []string{"key", "verdict", "response", "errorCode"}
+var outcomeColumns = []string{"key", "caller", "verdict", "response", "errorCode"}
 
 // readOutcomes returns the outcomes in r, which is JSON if it begins with a brace, and
 // CSV otherwise.
@@ -244,10 +245,11 @@ func jsonOutcomes(in *bufio.Reader) outcomeFile {
 			line++
 			switch {
 			case len(bytes.TrimSpace(text)) > 0: // also the last line, without a newline
-				if err := json.Unmarshal(text, &o, json.RejectUnknownMembers(true)); err != nil {
-					return o, &lineError{line, 0, "is not such an object: " + err.Error()}
+				var row sentOutcome
+				if err := json.Unmarshal(text, &row, json.RejectUnknownMembers(true)); err != nil {
+					return row.ToldOutcome, &lineError{line, 0, "is not such an object: " + err.Error()}
 				}
-				return o, checkTold(&o, line)
+				return row.stored(line)
 			case err != nil:
 				return o, err
 			}
@@ -264,7 +266,7 @@ func csvOutcomes(in *bufio.Reader) (outcomeFile, error) {
 	for _, name := range header {
 		if !slices.Contains(outcomeColumns, name) {
 			return nil, &exitError{
-				exitUsage, fmt.Sprintf("--from: the first line names a column %s; the columns are key, verdict, response and errorCode", quote(name)),
+				exitUsage, fmt.Sprintf("--from: the first line names a column %s; the columns are key, caller, verdict, response and errorCode", quote(name)),
 				"begin the file with a line such as: key,verdict,response",
 			}
 		}
@@ -281,10 +283,13 @@ func csvOutcomes(in *bufio.Reader) (outcomeFile, error) {
 			return o, err
 		}
 		line, _ := rows.FieldPos(0)
+		var caller *string
 		for i, value := range row {
 			switch header[i] {
 			case "key":
 				o.Key = value
+			case "caller":
+				caller = &value
 			case "verdict":
 				o.Verdict = value
 			case "errorCode":
@@ -295,8 +300,30 @@ func csvOutcomes(in *bufio.Reader) (outcomeFile, error) {
 				}
 			}
 		}
-		return o, checkTold(&o, line)
+		return sentOutcome{o, caller}.stored(line)
 	}, nil
+}
+
+// sentOutcome is a line of the file. With a Caller its key is the one that was sent.
+type sentOutcome struct {
+	idem.ToldOutcome
+	Caller *string `json:"caller"`
+}
+
+// stored returns the outcome under the key that guards ask for.
+func (s sentOutcome) stored(line int) (idem.ToldOutcome, error) {
+	o := s.ToldOutcome
+	if err := checkTold(&o, line); err != nil || s.Caller == nil {
+		return o, err
+	}
+	if err := idem.CheckSentKey(o.Key); err != nil {
+		return o, &lineError{line, 0, err.Detail}
+	}
+	if *s.Caller == "" {
+		return o, &lineError{line, 0, "caller is empty: say who sent the key"}
+	}
+	o.Key = idem.StoredKey(o.Key, *s.Caller)
+	return o, nil
 }
 
 // checkTold returns an error if the node would refuse a whole call because of o. The
