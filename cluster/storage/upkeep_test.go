@@ -56,6 +56,10 @@ func TestDeletedResponsesLeaveTheFiles(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
 			s, m := begun(t, dir)
+			for i := range 300 { // so that pebble itself does not think the file worth rewriting
+				record(m, "default", fmt.Sprint("other-", i), 1000)
+			}
+			must(t, s.States.Compact(t.Context()))
 			secret := record(m, "default", "secret", 1000)
 			view := m.View()
 			applyAt(m, after, c)

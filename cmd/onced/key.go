@@ -508,8 +508,9 @@ func (a *app) keyRedactCommand() *cobra.Command {
 a secret. The verdict stays, so the key cannot run again, and duplicates are
 answered as for a response that was too large to keep.
 
-It is gone from the state of every node. Backups that were made before still have
-it, and so has the log, which each node keeps for its last 65,536 entries or more.`,
+It leaves the state's files on every node within about a minute, or after a backup
+or a snapshot that is under way. Backups that were made before still have it, and
+so have the log's files, until newer entries have replaced it.`,
 		Example: "  onced key redact order-0001 --reason 'the customer asked for it'",
 		Args:    oneKey,
 		RunE: func(cmd *cobra.Command, args []string) error {
