@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Checks that programs written against a release keep working. It compares the exports of
-# the Go, Python and TypeScript packages. Then it runs the release's own client tests:
-# with its clients against today's server, and with today's clients against its server.
+# the Go, Python and TypeScript packages. Then it runs the released clients and today's,
+# against the released server and today's.
 # The tests in scripts/compat cover data, flags, routes, metrics and the gateway.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -17,29 +17,40 @@ go build -o "$work/" ./cmd/onced
 go_exports() {
 	(cd "$released" && "$apidiff" -m -w "$work/released.api" $module)
 	"$apidiff" -m -incompatible "$work/released.api" "$work/today.api" >changes 2> >(grep -v '^Ignoring internal' >&2)
-	# The level is meant to rise, and the root package had only tests.
-	! grep -v -e '^- ./fsm.Level: value changed' -e "^- package $module: removed" changes
+	# The level is meant to rise. Nobody can import a command, or a package of tests alone.
+	echo "- ./fsm.Level: value changed" >allowed
+	go list -C "$released" -f '{{if or (eq .Name "main") (not .GoFiles)}}- package {{.ImportPath}}: removed{{end}}' ./... | grep . >>allowed
+	! grep -v -F -f allowed changes
 }
 
-# with_clients TREE: the release's tests and recipes, around the clients of TREE.
-with_clients() {
-	cp -R "$released"/clients/{typescript,recipes} .
-	rm -r typescript/dist
-	cp -R "$1"/clients/typescript/{dist,package.json} typescript
-}
-
+# The release's recipes and type tests must also compile with today's package.
 typescript_exports() {
 	NODE_PATH=$modules node "$root/scripts/compat/exports.cjs" {"$released","$root"}/clients/typescript
-	with_clients "$root"
+	cp -R "$released"/clients/{typescript,recipes} .
+	rm -r typescript/dist
+	cp -R "$root"/clients/typescript/{dist,package.json} typescript
 	"$modules/.bin/tsc" -p typescript/test --noEmit --skipLibCheck
 	"$modules/.bin/tsc" -p recipes --noEmit --skipLibCheck
 }
 
-python_client() { PYTHONPATH=$1/clients/python "$python" "$released/clients/python/tests/test_client.py"; }
+python_calls() { PYTHONPATH=$1/clients/python "$python" "$root/scripts/compat/testdata/calls.py"; }
 
-typescript_client() {
-	with_clients "$1"
-	node --test typescript/test/client.js
+typescript_calls() {
+	mkdir -p node_modules
+	ln -sfn "$1/clients/typescript" node_modules/onced
+	cp "$root/scripts/compat/testdata/calls.mjs" .
+	node calls.mjs
+}
+
+# both_versions CALLS: the two clients give the same answers, and each replays what the
+# other recorded.
+both_versions() {
+	RUN=$1-a "$1" "$released" >first
+	[ "$(grep -c -x ran first)" -eq 5 ] || { cat first && return 1; }
+	RUN=$1-b "$1" "$root" | diff first -
+	grep -v -x ran first >replayed
+	RUN=$1-a "$1" "$root" | diff replayed -
+	RUN=$1-b "$1" "$released" | diff replayed -
 }
 
 releases=$(grep -x '[0-9a-f]\+' scripts/compat/releases.txt)
@@ -50,10 +61,10 @@ for release in $releases; do
 	check "$release: Python exports" "$python" "$root/scripts/compat/exports.py" {"$released","$root"}/clients/python
 	check "$release: TypeScript exports" typescript_exports
 	serve "$work/onced"
-	check "$release: its Python client, today's server" python_client "$released"
-	check "$release: its TypeScript client, today's server" typescript_client "$released"
+	check "$release: both Python clients, today's server" both_versions python_calls
+	check "$release: both TypeScript clients, today's server" both_versions typescript_calls
 	serve "$folder/onced"
-	check "$release: its server, today's Python client" python_client "$root"
-	check "$release: its server, today's TypeScript client" typescript_client "$root"
+	check "$release: both Python clients, its server" both_versions python_calls
+	check "$release: both TypeScript clients, its server" both_versions typescript_calls
 done
 exit "$failed"

@@ -20,7 +20,8 @@ function surface(folder) {
 
   /** @param {ts.Declaration} d */
   const isPublic = (d) =>
-    !program.isSourceFileDefaultLibrary(d.getSourceFile()) && !(ts.getCombinedModifierFlags(d) & ts.ModifierFlags.Private) && !(d.name && ts.isPrivateIdentifier(d.name));
+    !program.isSourceFileDefaultLibrary(d.getSourceFile()) && !(ts.getCombinedModifierFlags(d) & ts.ModifierFlags.Private) && !(d.name && ts.isPrivateIdentifier(d.name)) &&
+    !d.getFullText().includes("For the other parts of this package.");
 
   /**
    * @param {string} at
