@@ -118,10 +118,10 @@ func TestConsoleOfACluster(t *testing.T) {
 	}
 	t.Run("a stuck key is settled by the keyboard alone", c.settleOne)
 	t.Run("another namespace is not seen", c.seeNothing)
-	t.Run("thousands are settled together", c.settleMany)
 	t.Run("a held namespace is in the headline", c.hold)
 	t.Run("a key that waits for a retry is freed for all attempts", c.redrive)
 	t.Run("a key is found by what was sent and who sent it", c.findSent)
+	t.Run("thousands are settled together", c.settleMany)
 	t.Run("events come as they happen", c.follow)
 	t.Run("onced console speaks for the browser", c.door)
 	t.Run("a new leader shows, and a node that is killed", c.lead)
