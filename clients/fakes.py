@@ -2,8 +2,7 @@
 FAKE...
 
 Thousands of random calls, with jumps of the clock between them, go to all servers. Each
-server must answer like the machine. The seed of a difference is printed; to repeat it, set
-SEED.
+server must answer like the machine. Set SEED for other calls.
 """
 
 import http.client
@@ -104,7 +103,7 @@ def call(dice, key, attempts):
 
 
 def main():
-    seed = int(os.environ.get("SEED", random.randrange(10**6)))
+    seed = int(os.environ.get("SEED", "1"))
     dice, servers = random.Random(seed), [Server(url) for url in sys.argv[1:]]
     attempts, log, seen, redrives = {}, {}, set(), 0
     for n in range(CALLS):

@@ -337,6 +337,8 @@ def serve() -> None:
     cluster = Cluster()
 
     class Handler(BaseHTTPRequestHandler):
+        protocol_version, disable_nagle_algorithm = "HTTP/1.1", True
+
         def do_POST(self) -> None:
             body = self.rfile.read(int(self.headers["Content-Length"] or 0))
             path, _, by = self.path.partition("?by=")
