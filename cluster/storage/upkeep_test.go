@@ -63,7 +63,7 @@ func TestDeletedResponsesLeaveTheFiles(t *testing.T) {
 			secret := record(m, "default", "secret", 1000)
 			view := m.View()
 			applyAt(m, after, c)
-			kept := record(m, "default", "secret-2", 60_000)
+			kept := record(m, "default", "secret-2", 1000)
 			must(t, s.States.engine.(*diskState).rewrite(t.Context(), fsm.Span{From: []byte{0}, To: []byte{0xff}}))
 			impatient, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			defer cancel()
