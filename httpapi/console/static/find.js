@@ -16,7 +16,10 @@ async function beginning(prefix) {
   const search = async ([name]) => {
     let cursor;
     do {
-      const page = await local(record(name), { prefix, limit: atOnce, cursor });
+      const page = await local(record(name), { prefix, limit: atOnce, cursor }).catch((e) => {
+        if (e.status === 400) return { records: [] }; // no stored key has such characters
+        throw e;
+      });
       found.push(...page.records);
       cursor = page.nextCursor;
     } while (cursor && !found.length); // a short page need not be the last
