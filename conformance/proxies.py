@@ -90,7 +90,7 @@ def main() -> int:
         one = gateway.service()
         two = gateway.start(one.namespace)
         bodies = (requests.same_request, requests.different_request, requests.handler_gets_the_body, answers.replay, answers.refusal)
-        checks = [check for check in CHECKS if check.body in bodies or check.rule == "G3" or check.name in ("concurrent duplicates", "caller hangs up")]
+        checks = [check for check in CHECKS if check.body in bodies or (check.rule, check.setup) == ("G3", "plain") or check.name in ("concurrent duplicates", "caller hangs up")]
         checks += [Check("proxy", body.__name__, body) for body in (forged_headers, path_is_unchanged, server_error_is_not_repeated)]
         checks += [Check("proxy", f"gateway dies: {method}", gateway_dies, (gateway, method)) for method in ("POST", "PUT")]
         proxies = [Guard(bench, name, start(bench, name, one, two).url, proxy=True) for name in PROXIES]

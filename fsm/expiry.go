@@ -281,8 +281,20 @@ const bornAheadText = "the key's creation time is ahead of the cluster's time: c
 
 func (m *Machine) bornAhead(ns *Namespace, key string, told int64) bool {
 	born, ok := birth(key, Time(told))
+	if m.Level() >= undatedLevel && born > m.now.Add(undatedBeyond) {
+		return false
+	}
 	return ok && !ns.Policy.RerunOnExpired && born > m.now.Add(min(ns.Policy.BirthLead, ns.Policy.Retention))
 }
+
+// From undatedLevel on, a creation time beyond undatedBeyond is taken for random bits,
+// not for a fast clock. Stripe's Python SDK writes 16 random bytes in the form of a UUID,
+// and one in 64 of those reads as version 7. Such a time neither raises the horizon nor
+// passes a hold, so the key is like any other without a creation time.
+const (
+	undatedLevel  = 3
+	undatedBeyond = 365 * 24 * time.Hour
+)
 
 // maxAhead is the highest birthLead of a policy.
 const maxAhead = 24 * time.Hour

@@ -501,6 +501,21 @@ func TestBornAhead(t *testing.T) {
 	}
 }
 
+func TestRandomKeyThatReadsAsUUIDv7(t *testing.T) {
+	t.Parallel()
+	g := newRig(t)
+	random := keyBorn(t0.Add(undatedBeyond+time.Millisecond), 1)
+	g.must(&Command{Op: fsmpb.Op_OP_LEVEL, Level: undatedLevel - 1})
+	g.refused("idempotency_key_invalid", reserve(random, "a"))
+	g.must(&Command{Op: fsmpb.Op_OP_LEVEL, Level: undatedLevel})
+	g.refused("idempotency_key_invalid", reserve(keyBorn(t0.Add(undatedBeyond), 2), "a"))
+	g.must(commit(random, g.must(reserve(random, "a")).Record.Token, "o1"))
+	g.pass(9 * 24 * time.Hour).must(sweep(0))
+	if ns, _ := g.m.Namespace("default"); ns.Horizon != t0 {
+		t.Errorf("the horizon is %v after the claim", ns.Horizon.Sub(t0))
+	}
+}
+
 // The removal of a cancelled key raises the horizon, unless all three say rerun:
 // the claim that was released, the policy at the cancellation, and the present one.
 func TestHorizonOfCancelled(t *testing.T) {

@@ -276,9 +276,11 @@ func TestCaller_KeyBorn(t *testing.T) {
 	t.Parallel()
 	b, at := newBank(t)
 	f := b.front(t, at, nil, gateway.Rule{Caller: callerOf(t, "whoami:/me#/user/id")})
-	// Created in 2100: a key from so far in the future is refused.
-	f.is(f.pay("03bb2cc3-d800-7000-8000-000000000001", "Authorization: Bearer alice-1"), 400, "idempotency_key_invalid")
-	f.is(f.pay("03bb2cc3-d800-4000-8000-000000000001", "Authorization: Bearer alice-1"), 200, "")
+	// A key that was created a month from now is refused.
+	ms := time.Now().AddDate(0, 1, 0).UnixMilli()
+	born := fmt.Sprintf("%08x-%04x", ms>>16, ms&0xffff)
+	f.is(f.pay(born+"-7000-8000-000000000001", "Authorization: Bearer alice-1"), 400, "idempotency_key_invalid")
+	f.is(f.pay(born+"-4000-8000-000000000001", "Authorization: Bearer alice-1"), 200, "")
 }
 
 // Rule 6: a request for another account is a different request. So is one for another

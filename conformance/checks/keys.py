@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from typing import Any
 
 from harness.check import check
@@ -26,6 +27,20 @@ def key(t: Trial, sent: str) -> None:
     t.ran(1)
     if sent.isascii():
         equal("the record", t.service.namespace.record(stored_key(sent.replace("@", t.key))).get("status"), "committed")
+
+
+@check("G3")
+def random_bytes_that_read_as_a_uuidv7(t: Trial) -> None:
+    """One in 64 keys of Stripe's Python SDK does."""
+    key(t, f"c41f90d2-5be3-7a61-9c04-{t.id[:12]}")
+
+
+@check("G3", setup="callers")
+def creation_time_of_a_hashed_key(t: Trial) -> None:
+    next_week = f"{int(time.time() + 7 * 86400) * 1000:012x}"
+    refused(t.send(key=f"{next_week[:8]}-{next_week[8:]}-7000-8000-{t.id[:12]}"), 400, "idempotency_key_invalid")
+    t.ran(0)
+    fresh(t.send(key=f"c41f90d2-5be3-7a61-9c04-{t.id[:12]}"))
 
 
 @check("G3", {"quotes": ("@", '"@"'), "an escape": ("@\\1", '"@\\\\1"'), "white space": ("@", " @\t"), "a quoted comma": ('"@,1"', '"@,1"')})
