@@ -10,12 +10,13 @@ from typing import Any
 
 from . import wire
 from .cluster import Namespace, stored_key
-from .expect import Broken, equal, eventually
+from .expect import Broken, equal, eventually, require
 from .guard import Guard, Service
 from .handler import Plan, Run, Script
 from .wire import Answer, Request
 
 BODY = b'{"amount": 10, "to": "shop"}'
+BUSY = ("idempotency_unavailable", "idempotency_in_flight")
 
 
 class Trial(contextlib.ExitStack):
@@ -58,7 +59,7 @@ class Trial(contextlib.ExitStack):
         lines = {"X-Trial": self.id, "Idempotency-Key": key and key.replace("@", self.key), "X-User": user, "Content-Type": media, **(headers or {})}
         return Request([(name, value) for name, value in lines.items() if value is not None], body, path=path, **more)
 
-    def send(self, *, to: Service | None = None, busy: tuple[str, ...] = ("idempotency_unavailable", "idempotency_in_flight"), **request: Any) -> Answer:
+    def send(self, *, to: Service | None = None, busy: tuple[str, ...] = BUSY, **request: Any) -> Answer:
         """Sends a request. Like a real caller, it tries again while it is told to wait."""
         url, answers = (to or self.service).url, []
 
@@ -77,8 +78,18 @@ class Trial(contextlib.ExitStack):
     def hold(self, *, to: Service | None = None, **request: Any) -> socket.socket:
         """Sends the first request, and keeps it in the handler until `script.release`."""
         self.script.may_answer.clear()
-        connection = self.enter_context(wire.begin((to or self.service).url, self.request(**request)))
-        eventually(lambda: self.runs, "the handler was not called")
+        url = (to or self.service).url
+        connection = self.enter_context(wire.begin(url, self.request(**request)))
+
+        def called() -> bool:
+            nonlocal connection
+            if not self.runs and wire.answered(connection):
+                answer = wire.finish(connection)
+                require(answer.code in BUSY, f"got {answer}, want a run")
+                connection = self.enter_context(wire.begin(url, self.request(**request)))
+            return bool(self.runs)
+
+        eventually(called, "the handler was not called")
         return connection
 
     def ran(self, times: int) -> None:

@@ -6,6 +6,7 @@ import contextlib
 import http.client
 import http.server
 import json
+import selectors
 import socket
 import threading
 from collections.abc import Callable, Iterator
@@ -89,6 +90,12 @@ def begin(url: str, request: Request) -> socket.socket:
         if request.missing:
             connection.shutdown(socket.SHUT_WR)
     return connection
+
+
+def answered(connection: socket.socket) -> bool:
+    with selectors.DefaultSelector() as selector:
+        selector.register(connection, selectors.EVENT_READ)
+        return bool(selector.select(0))
 
 
 def finish(connection: socket.socket) -> Answer:
