@@ -10,6 +10,7 @@
 #   scripts/chaos.sh ci          about nine minutes: all of these; as root also network
 #                                namespaces, disks, 25 power cuts, damage, limits and
 #                                clocks; and starts on 1,000 damaged copies of the data
+#   scripts/chaos.sh brief       the same kinds of faults in a third of the time
 #   scripts/chaos.sh soak        the same repeatedly, for SOAK_MINUTES (60)
 #
 # SEED=N sets the first seed; the default is random. DAMAGES is the number of damaged
@@ -97,6 +98,13 @@ ci)
 	run links 60s basic mixed 16
 	run operate 45s operate mixed 10
 	if $root; then as_root 60s 14 25; else echo "=== network namespaces, disks, limits and clocks: skipped, they need root"; fi
+	;;
+brief)
+	damage "${DAMAGES:-100}"
+	run links 25s basic mixed 7
+	run oversleep 15s oversleep mixed 2 --plaintext
+	run operate 20s operate mixed 5
+	if $root; then as_root 20s 5 8; else echo "=== network namespaces, disks, limits and clocks: skipped, they need root"; fi
 	;;
 soak)
 	while [ $((SECONDS - began)) -lt $((${SOAK_MINUTES:-60} * 60)) ]; do
