@@ -21,7 +21,7 @@ func (a *app) reserveCommand() *cobra.Command {
 		client                          apiClient
 		namespace, operation, request   string
 		attemptID, holder               string
-		lease, ttl, wait                time.Duration
+		lease, ttl, wait, redriveFor    time.Duration
 		leaseFlag, ttlFlag, requestFlag = "lease", "ttl", "request"
 	)
 	cmd := &cobra.Command{
@@ -57,6 +57,9 @@ so a lost answer does no harm. Left out, one is made and printed.`,
 			if cmd.Flags().Changed(ttlFlag) {
 				body.TTL = ttl.String()
 			}
+			if cmd.Flags().Changed("redrive-for") {
+				body.RedriveFor = redriveFor.String()
+			}
 			if wait > 0 {
 				body.Wait = wait.String()
 			}
@@ -72,6 +75,7 @@ so a lost answer does no harm. Left out, one is made and printed.`,
 	flags.DurationVar(&lease, leaseFlag, 0, "how long the holder may work (default: the namespace's)")
 	flags.DurationVar(&ttl, ttlFlag, 0, "how long the outcome is replayed after it is settled (default: the namespace's)")
 	flags.DurationVar(&wait, "wait", 0, "if the key is in flight, wait this long for its outcome, at most 60s")
+	flags.DurationVar(&redriveFor, "redrive-for", 0, "for so long a retry is granted the key if it is uncertain; only if the receiver runs the effect id once")
 	flags.StringVar(&holder, "holder", "", "who runs it, for people who look at the key (default: user and host)")
 	client.addFlags(cmd)
 	return cmd
@@ -133,6 +137,7 @@ func (a *app) failCommand() *cobra.Command {
 	var (
 		client                                apiClient
 		namespace, token, errorCode, response string
+		allAttempts                           bool
 		ttl                                   time.Duration
 	)
 	cmd := &cobra.Command{
@@ -153,7 +158,7 @@ after the order was sent) is neither: say so with onced doubt.`,
 			if errorCode == "" {
 				return usagef("which --error-code? It names why the key failed, for programs: --error-code card_declined")
 			}
-			body := idem.SettleRequest{Key: &args[0], Token: &token, ErrorCode: errorCode}
+			body := idem.SettleRequest{Key: &args[0], Token: &token, ErrorCode: errorCode, AllAttempts: allAttempts}
 			if cmd.Flags().Changed("response") {
 				var err error
 				if body.Response, err = a.jsonArgument("--response", response); err != nil {
@@ -170,6 +175,7 @@ after the order was sent) is neither: say so with onced doubt.`,
 	addNamespaceFlag(cmd, &namespace)
 	cmd.Flags().StringVar(&token, "token", "", "the token that reserve gave (required)")
 	cmd.Flags().StringVar(&errorCode, "error-code", "", "why it failed, one word for programs (required)")
+	addAllAttemptsFlag(cmd, &allAttempts)
 	cmd.Flags().StringVar(&response, "response", "", "what the failure answered: JSON, @FILE, or - for standard input")
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "how long this outcome is replayed (default: as reserve had it)")
 	client.addFlags(cmd)
@@ -352,6 +358,10 @@ func (a *app) printAnswer(r *apicall.Answer, c called, out output) error {
 		a.claimed = fmt.Sprintf("claimed: key %s, token %s\n  run it and commit, or give it back: %s",
 			key, answer.Token, c.command(fmt.Sprintf("release %s --token %s", key, answer.Token)))
 	}
+	if answer.Token != "" && answer.Redrives > 0 {
+		a.claimed = fmt.Sprintf("claimed again: key %s, token %s\n  run it with the effect id %s and commit, or: %s",
+			key, answer.Token, answer.EffectID, c.onKey("doubt", key, "--token", answer.Token, "--reason 'not sent again'"))
+	}
 	if out.json {
 		return a.printReply(r)
 	}
@@ -363,13 +373,21 @@ func (a *app) printAnswer(r *apicall.Answer, c called, out output) error {
 			attempt += " (resumed)"
 		}
 		lines = append(lines, attempt, "lease\t"+answer.LeaseRemaining)
-		if p := answer.PreviousAttempt; p != nil {
+		lines = append(lines, effectLines(answer.EffectID, answer.RedriveUntil, answer.Redrives)...)
+		if p := answer.PreviousAttempt; p != nil && answer.Redrives == 0 {
 			lines = append(lines, fmt.Sprintf("before\tattempt %d %s, claimed %s: look whether it ran", p.Attempt, p.Ended, p.ClaimedAt))
 		}
 		table(a.stdout, lines...)
-		fmt.Fprintf(a.stdout, "\nrun it, then:\n  %s   # it ran\n  %s   # it surely did not\n  %s   # nobody knows\n",
-			c.command(fmt.Sprintf("commit %s --token %s --response '{\"ok\":true}'", key, answer.Token)),
-			c.command(fmt.Sprintf("release %s --token %s", key, answer.Token)),
+		run, no := "run it", c.command(fmt.Sprintf("release %s --token %s", key, answer.Token))+"   # it surely did not"
+		if answer.EffectID != "" {
+			run = "run it with the effect id"
+		}
+		if answer.Redrives > 0 {
+			run = "an earlier attempt may have run, so the key must not be released; " + run
+			no = c.onKey("fail", key, "--token", answer.Token, "--error-code declined --all-attempts") + "   # the receiver has stored a failure for the id"
+		}
+		fmt.Fprintf(a.stdout, "\n%s, then:\n  %s   # it ran\n  %s\n  %s   # nobody knows\n", run,
+			c.command(fmt.Sprintf("commit %s --token %s --response '{\"ok\":true}'", key, answer.Token)), no,
 			c.command(fmt.Sprintf("doubt %s --token %s --reason 'no answer in time'", key, answer.Token)))
 		return nil
 	}

@@ -114,6 +114,9 @@ func (a *app) repeatHint(c called, unknown bool) string {
 
 func (a *app) problemHint(p *apicall.Refusal, c called) string {
 	look := "look at it: " + c.onKey("key get", c.key)
+	if p.Problem.Code == idem.CodeUncertain && strings.Contains(p.Problem.Detail, "allAttempts") && (c.verb == "fail" || c.verb == "resolve") {
+		return "if the receiver says so of the effect id, add --all-attempts; " + look
+	}
 	switch p.Problem.Code {
 	case idem.CodeUnavailable, idem.CodeOverloaded:
 		return a.repeatHint(c, p.Problem.Applied != idem.AppliedNo)

@@ -125,6 +125,9 @@ func recordLines(r *idem.Record, now time.Time) []string {
 	if r.Takeover {
 		status += ", may be taken over"
 	}
+	if r.Redrivable {
+		status += "; " + whoSettles(r, now)
+	}
 	add("status", status)
 	add("operation", r.Operation)
 	add("error", r.ErrorCode)
@@ -134,6 +137,7 @@ func recordLines(r *idem.Record, now time.Time) []string {
 	}
 	add("response", response)
 	add("token", r.Token)
+	lines = append(lines, effectLines(r.EffectID, r.RedriveUntil, r.Redrives)...)
 	add("attempt", fmt.Sprint(r.Attempt))
 	add("version", fmt.Sprint(r.Version))
 	add("created", r.CreatedAt)
@@ -326,6 +330,12 @@ func (l *keyLook) printChoices(record *idem.Record) error {
 	if record.Takeover {
 		text = "\nIt waits for nobody: the namespace says onLeaseExpiry rerun, and THE NEXT CALLER RUNS. Only if that must\nnot be, say what happened, with one of these:\n"
 	}
+	if record.EffectID != "" {
+		text = "\nLook for the effect id at the receiver: every attempt has sent it. Then say so, with one of these:\n"
+	}
+	if record.Redrivable {
+		text = "\nIt needs no person yet: its caller's retry will settle it. If none will come:" + text
+	}
 	if record.Probe != "" {
 		text += "\n# ask the service, which knows as a rule\n" + resolve("--probe "+cmdline.Quote(record.Probe)+" --actor \"$USER\"")
 	}
@@ -334,6 +344,9 @@ func (l *keyLook) printChoices(record *idem.Record) error {
 		{"failed", "it did not run, and must not any more"},
 		{"not_applied", "it did not run AND WILL NOT: the next caller runs"},
 	} {
+		if record.EffectID != "" && choice.verdict != "committed" {
+			choice.verdict += " --all-attempts"
+		}
 		text += "\n# " + choice.meaning + "\n" +
 			resolve(fmt.Sprintf("--token %s --verdict %s --expected-version %d --actor \"$USER\" --reason '%s'", record.Token, choice.verdict, record.Version, howYouKnow))
 	}

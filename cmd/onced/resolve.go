@@ -34,7 +34,7 @@ func (a *app) resolveCommand() *cobra.Command {
 		namespace, token, verdict, reason   string
 		actor, response, errorCode          string
 		responseFlag, codeFlag, verdictFlag = "response", "error-code", "verdict"
-		sure                                bool
+		sure, allAttempts                   bool
 		version                             uint64
 		ask                                 probing
 		all                                 resolveAll
@@ -62,6 +62,9 @@ The --token names the attempt that was judged; onced key get KEY shows it. If
 another attempt has the key by now, the answer is idempotency_stale_token and
 nothing changes. With --expected-version nothing changes either if the same holder
 has come back meanwhile: what you saw is old then. Every resolve is written to the audit trail.
+
+If the key has an effect id, look for that id at the receiver. not_applied then
+needs --all-attempts, and so does failed after a redrive.
 
 With --probe the service itself is asked, and what it says is recorded. It answers
 {"verdict":"committed","response":{...}}, see docs/gateways.md.
@@ -93,7 +96,7 @@ changes meanwhile stays as it is, and is counted (exit code 5). Look first with
 				return err
 			}
 			if ask.url != "" {
-				if token+verdict+reason+response+errorCode != "" || sure || version != 0 || actor == "" {
+				if token+verdict+reason+response+errorCode != "" || sure || allAttempts || version != 0 || actor == "" {
 					return usagef("--probe goes with --actor alone: the service says the rest")
 				}
 				ask.actor = actor
@@ -131,7 +134,7 @@ changes meanwhile stays as it is, and is counted (exit code 5). Look first with
 				}
 				return e
 			}
-			body := idem.SettleRequest{Verdict: verdict, Reason: reason, Actor: actor, ErrorCode: errorCode, Sure: sure}
+			body := idem.SettleRequest{Verdict: verdict, Reason: reason, Actor: actor, ErrorCode: errorCode, Sure: sure, AllAttempts: allAttempts}
 			if changed(responseFlag) {
 				var err error
 				if body.Response, err = a.jsonArgument("--response", response); err != nil {
@@ -159,6 +162,7 @@ changes meanwhile stays as it is, and is counted (exit code 5). Look first with
 	flags.StringVar(&response, responseFlag, "", "committed, failed: the outcome: JSON, @FILE, or - for standard input")
 	flags.StringVar(&errorCode, codeFlag, "", "failed: why, one word for programs")
 	flags.BoolVar(&sure, "sure", false, "not_applied before the lease's end: nothing that was sent can still take effect")
+	addAllAttemptsFlag(cmd, &allAttempts)
 	flags.StringVar(&ask.url, "probe", "", "URL at which the service says what became of the key, instead of a verdict")
 	flags.StringVar(&ask.headerFile, "probe-header-file", "", "file with the headers that the service is shown, as in Authorization: Bearer TOKEN")
 	all.addFlags(cmd)
@@ -194,14 +198,23 @@ func (all *resolveAll) check(cmd *cobra.Command) error {
 			return usagef("--%s %s", name, with)
 		}
 	}
+	for _, name := range []string{"operation", "holder"} {
+		if f := cmd.Flags().Lookup(name); f.Changed && f.Value.String() == "" {
+			return usagef("--%s is empty, and nothing has changed: give it a value, or leave it out", name)
+		}
+	}
+	if all.filter.olderThan < 0 {
+		return usagef("--older-than is negative, and nothing has changed: use a duration such as 10m")
+	}
 	return nil
 }
 
 // doubtful is an uncertain key, with the attempt and the version that the verdict is
 // for.
 type doubtful struct {
-	key, token string
-	version    uint64
+	key, token  string
+	version     uint64
+	hasEffectID bool
 }
 
 // resolvedAll says what happened to the keys.
@@ -230,7 +243,7 @@ func (all *resolveAll) run(ctx context.Context, a *app, client *apiClient, verdi
 		if r.Token == "" {
 			return &exitError{exitDenied, "your token may see the keys, and not settle them", "it takes the role operator: an admin sees who has what with: onced token ls"}
 		}
-		keys[i] = doubtful{r.Key, r.Token, r.Version}
+		keys[i] = doubtful{r.Key, r.Token, r.Version, r.EffectID != ""}
 	}
 	if !client.out.json {
 		if err := all.show(a, page, at); err != nil {
@@ -353,6 +366,7 @@ func (all *resolveAll) batch(ctx context.Context, a *app, client *apiClient, ver
 	operations := make([]batchOperation, len(keys))
 	for i := range keys {
 		operations[i] = batchOperation{"resolve", verdict}
+		operations[i].AllAttempts = verdict.AllAttempts && keys[i].hasEffectID // older nodes refuse the member
 		operations[i].Key, operations[i].Token, operations[i].ExpectedVersion = &keys[i].key, &keys[i].token, &keys[i].version
 	}
 	body, err := marshalBody(map[string]any{"operations": operations})

@@ -95,6 +95,7 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reading *readin
 	fmt.Fprintf(a.stdout, "%s\n\n", headline(&cluster, stats.Held, waiting.Time()))
 	a.printHealth(&cluster)
 	fmt.Fprintf(a.stdout, "\n%s\n", uncertainLine(&page, waiting.Time()))
+	a.printRedrivable(&page, page.Total, waiting.Time())
 	if page.Total > 0 {
 		fmt.Fprintln(a.stdout, "  look at them: onced uncertain")
 	}

@@ -57,7 +57,10 @@ func (a *app) uncertainCommand() *cobra.Command {
 		Short: "List the keys that wait for a person, oldest first",
 		Long: `List the keys that wait for a person, in all namespaces, oldest first. Nobody knows
 whether their work was done: their holder said so, or died. Nobody runs them until
-somebody has looked, and says with onced resolve what became of them.`,
+somebody has looked, and says with onced resolve what became of them.
+
+A key that was claimed with redriveFor needs no person while a retry can settle it.
+The list says until when.`,
 		Example: `  onced uncertain
   onced uncertain -n payments --operation charges.create --older-than 10m
   onced uncertain --watch`,
@@ -96,9 +99,12 @@ func (a *app) showUncertain(ctx context.Context, client *apiClient, reading *rea
 		return a.printJSON(page)
 	}
 	fmt.Fprintln(a.stdout, uncertainLine(page, at))
+	counted := page.Total
 	if narrowed := query.Has("operation") || query.Has("holder") || query.Has("olderThan"); narrowed && page.Total > 0 {
 		fmt.Fprintln(a.stdout, matching(page)+" of them match")
+		counted = page.Grouped
 	}
+	a.printRedrivable(page, counted, at)
 	if err := a.printUncertain(page, at); err != nil || len(page.Records) == 0 {
 		return err
 	}
@@ -157,6 +163,9 @@ func (a *app) printUncertain(page *uncertainPage, now time.Time) error {
 	}
 	fmt.Fprintln(a.stdout)
 	lines := []string{"UNCERTAIN FOR\tNAMESPACE\tKEY\tOPERATION\tHOLDER"}
+	if page.Redrivable > 0 {
+		lines[0] += "\tNEXT"
+	}
 	free := 0
 	for _, raw := range page.Records {
 		r, err := readRecord(raw)
@@ -164,6 +173,9 @@ func (a *app) printUncertain(page *uncertainPage, now time.Time) error {
 			return err
 		}
 		lines = append(lines, strings.Join([]string{spanSince(r.UncertainSince, now), r.Namespace, r.Key, orDash(r.Operation), orDash(r.Holder)}, "\t"))
+		if page.Redrivable > 0 {
+			lines[len(lines)-1] += "\t" + whoSettles(&r, now)
+		}
 		if r.Takeover {
 			free++
 		}
