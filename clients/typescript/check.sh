@@ -23,6 +23,9 @@ if [ "$ONCED_FRAMEWORKS" = current ]; then # the oldest set has no compiler
 	cp "$here"/../recipes/{*.ts,recipes.test.js} "$here/test/types.ts" .
 	cp types.ts required.cts
 	tsc --strict --skipLibCheck --target es2022 --module node16 --types node ./*.ts required.cts
+	cp "$here/test/compatible.ts" .
+	echo '{"compilerOptions": {"types": []}, "files": ["compatible.ts"]}' >tsconfig.json
+	tsc --strict --noEmit --lib es2020 --module node16
 	tests+=("$tmp/recipes.test.js")
 fi
 node --test "${tests[@]}"

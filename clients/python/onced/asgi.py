@@ -55,7 +55,7 @@ class Idempotent:
             body = await self._read(receive, dict(headers).get("Content-Length", ""))
         except Refused as e:
             with contextlib.suppress(OSError):  # the caller may be gone
-                await _give(self._guard.refuse(e), send)
+                await _give(self._guard.refuse(e, headers), send)
             return None
         path = (scope.get("raw_path") or scope["path"].encode()).split(b"?")[0].decode("latin-1")
         request = Request(scope["method"], path, scope.get("query_string", b"").decode("latin-1"), headers, body)

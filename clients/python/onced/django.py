@@ -69,7 +69,7 @@ class Idempotent:
         try:
             body = _body(request, self._guard.max_body)
         except Refused as e:
-            return _response(self._guard.refuse(e))
+            return _response(self._guard.refuse(e, environ.headers_of(meta)))
         path, query = request.get_full_path().split("?")[0], meta.get("QUERY_STRING", "")
         asked = Request(request.method, path, query, named(line for line in request.headers.items() if line[1]), request.body)
         sent = Request(request.method, environ.sent_path(meta, path), query, environ.headers_of(meta), body)

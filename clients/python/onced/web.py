@@ -16,7 +16,7 @@ from urllib.parse import unquote
 
 from ._guard import answers, thrown
 from ._guard.digest import digested, formerly_digested
-from ._guard.messages import GUARD, KEY, OVERRIDES, TTL, Headers, Request, Response, header_name
+from ._guard.messages import GUARD, KEY, OVERRIDES, TTL, Headers, Request, Response, correlation_of, header_name
 from ._guard.naming import identity_of, names_of, sent_keys
 from ._guard.policy import Policies, Policy
 from ._guard.problems import problem
@@ -95,9 +95,9 @@ class Guard:
             self._routes.warn(method, path)
         return False
 
-    def refuse(self, error: Error) -> Response:
-        """Returns the answer for a request that is not run."""
-        return problem(error, self._namespace)
+    def refuse(self, error: Error, headers: Optional[Headers] = None) -> Response:
+        """Returns the answer for a request with these headers that is not run."""
+        return problem(error, self._namespace, correlation_of(headers or ()))
 
     async def serve(self, request: Request, who: Callable[[], Awaitable[Any]], handle: Callable[[], Awaitable[Response]], *, prefix: str = "",
                     sent: Optional[Request] = None, changes: Optional[Dict[str, Optional[str]]] = None) -> Response:
@@ -108,11 +108,11 @@ class Guard:
         changes: receives the headers that handle must set for the handler, or remove (None).
         """
         sent = sent or request
-        window = self._redrive.window(unquote(request.path), prefix)
+        window, correlation = self._redrive.window(unquote(request.path), prefix), correlation_of(sent.headers)
         try:
-            claim = await self._claim(request, sent, who, prefix, window)
+            claim = await self._claim(request, sent, who, prefix, window, correlation)
         except (Refused, Uncertain, NotStarted) as e:
-            refusal = self.refuse(e)
+            refusal = problem(e, self._namespace, correlation)
             if isinstance(e, InFlight) and self._held_outside(sent, (e.record or {}).get("key") or str(e.key)):
                 refusal.headers.append((GUARD, sent.lines(GUARD)[0]))
             return refusal
@@ -129,10 +129,10 @@ class Guard:
             with hold.running(), thrown.watching() as noted:
                 response: Response = await self.world.work(handle, hold)
             if response.status == 409 and response.header(GUARD) == mark and response.header("Content-Type").startswith("application/problem+json"):
-                response, verdict = self._in_a_row(), NotStarted(unbound=True)
+                response, verdict = self._in_a_row(correlation), NotStarted(unbound=True)
             elif len(response.body) < (response.length() or 0) and sent.method.upper() != "HEAD":
                 verdict = Refused("idempotency_uncertain", "the answer ended before its Content-Length", retry_after=self._redrive.pause(hold.attempt))
-                response = problem(verdict, self._namespace, 502)
+                response = problem(verdict, self._namespace, correlation, 502)
             else:
                 verdict = _judge(claim, sent, response, prefix, thrown.escaped(noted))
         except BaseException as e:
@@ -148,7 +148,7 @@ class Guard:
         return response
 
     async def _claim(self, request: Request, sent: Request, who: Callable[[], Awaitable[Any]], prefix: str,
-                     window: Optional[float]) -> Union[_Claim, Response]:
+                     window: Optional[float], correlation: str) -> Union[_Claim, Response]:
         """Returns the claim, or the recorded answer. Other guards and versions may have named
         the same request differently, so some refusals lead to another question."""
         keys = sent_keys(sent.lines(KEY))
@@ -162,7 +162,7 @@ class Guard:
         conflict: Optional[Conflict] = None
         while True:
             call.key, call.operation = names.key, operation(request.method, paths[0])
-            call.more = {**names.members, "credentialHash": names.hashes[0]} if names.hashes[0] else names.members
+            call.more = {**names.members, "correlationId": correlation, **({"credentialHash": names.hashes[0]} if names.hashes[0] else {})}
             call.wait = None if self._held_outside(sent, names.key) else self._wait  # the holder waits for this request
             try:
                 hold, record = await self._cluster.claim(call)
@@ -222,10 +222,10 @@ class Guard:
         mark = re.fullmatch(r"[0-9a-f]{32}\.(\w+)", ",".join(request.lines(GUARD)))
         return mark is not None and mark[1] == self._record_name(key)
 
-    def _in_a_row(self) -> Response:
+    def _in_a_row(self, correlation: str) -> Response:
         warn_once("two guards in a row claim the same keys in namespace %s, so nothing runs: use one guard, or two namespaces",
                   self._namespace, level=logging.ERROR)
-        return self.refuse(Refused("idempotency_unavailable", "two guards of this service claim the same key; nothing was run"))
+        return problem(Refused("idempotency_unavailable", "two guards of this service claim the same key; nothing was run"), self._namespace, correlation)
 
 
 def _judge(claim: _Claim, request: Request, response: Response, prefix: str, said: Optional[Error]) -> Union[BaseException, Result]:

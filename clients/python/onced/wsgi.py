@@ -52,7 +52,7 @@ class Idempotent:
         try:
             body = read(environ, self._guard.max_body)
         except Refused as e:
-            return app.give(self._guard.refuse(e), start_response)
+            return app.give(self._guard.refuse(e, headers_of(environ)), start_response)
         request = Request(method, quote(path.encode("latin-1"), PATH_SAFE), environ.get("QUERY_STRING", ""), headers_of(environ), body)
         changes: Dict[str, Optional[str]] = {}
 

@@ -261,6 +261,35 @@ class Django(Case):
                 self.assertEqual(Idempotent(self.fail)._guard._cluster.nodes._given, ["http://127.0.0.1:1"])
 
 
+class Namespaces(unittest.TestCase):
+    """With the cluster at ONCED_ENDPOINTS."""
+
+    def setUp(self):
+        self.client, self.handle = Onced(namespace="test-" + secrets.token_hex(8)), mock.AsyncMock(return_value=Response(201, [], b""))
+        self.addCleanup(self.client.close)
+        self.set_rule("none")
+
+    def set_rule(self, rule):
+        run(self.client._cluster.namespace({"caller": rule}))
+
+    def post(self, caller, *headers, body=b""):
+        return run(Guard(self.client, caller).serve(Request("POST", "/", "", [*KEYED.items(), *headers], body), caller, self.handle))
+
+    def test_records_of_a_caller_function_do_not_run_again_without_it(self):
+        user = mock.AsyncMock(return_value=7)
+        for rule, caller, status in ("function", user, 201), ("none", "none", 503), ("", "none", 503), ("function", user, 201):
+            self.set_rule(rule)
+            self.assertEqual((self.post(caller).status, self.handle.call_count), (status, 1), rule)
+
+    def test_records_and_refusals_have_a_correlation_id(self):
+        for sent, want in ("trace 1", "^trace 1$"), *((bad, "^[0-9a-f]{32}$") for bad in ("", "é", "x" * 129)):
+            self.setUp()
+            _, refusal = (self.post("none", ("X-Correlation-Id", sent), body=body) for body in (b"1", b"2"))
+            self.assertRegex(self.client.get(KEY)["correlationId"], want)
+            self.assertRegex(refusal.header("X-Correlation-Id"), want)
+            self.assertEqual(json.loads(refusal.body)["correlationId"], refusal.header("X-Correlation-Id"))
+
+
 class Forms(Case):
     def test_the_cluster_keeps_answers_whole(self):
         """With the cluster at ONCED_ENDPOINTS, which redacts."""

@@ -55,7 +55,7 @@ export declare class Cluster {
      */
     doubtedFor(token: string): number;
     /** Does the work if nobody has done it, and returns the outcome. */
-    once(call: Call, run: (attempt: Attempt) => unknown): Promise<unknown>;
+    once<T>(call: Call, run: (attempt: Attempt) => T | Promise<T>): Promise<T>;
     /** Like once, for work that settles its key itself. */
     withHold(call: Call, work: (hold: Hold) => Promise<unknown>): Promise<unknown>;
     /** Returns a Hold if the caller must do the work, otherwise the record. */

@@ -38,7 +38,7 @@ export declare class Hold {
     /** Extends the lease after a third of it, and retries if necessary. */
     private renew;
     /** Runs the guarded code, and records its outcome. */
-    work(run: (attempt: Attempt) => unknown): Promise<unknown>;
+    work<T>(run: (attempt: Attempt) => T | Promise<T>): Promise<T>;
     /** Records the outcome that the error stands for, and returns the error to throw. */
     failWith(error: unknown): Promise<OncedError>;
     /** Records that the work was successful, and returns the value for the first caller. */

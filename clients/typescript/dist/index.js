@@ -19,6 +19,7 @@ import { checkWork, resultOf } from "./result.js";
 import { Transaction } from "./tx.js";
 export { Conflict, Expired, Failed, InFlight, NotReplayable, NotStarted, OncedError, Refused, Unavailable, Uncertain, Unrecorded } from "./errors.js";
 export { keyOf } from "./keys.js";
+export { recorded } from "./result.js";
 /**
  * A client of the cluster. Create one and reuse it, because it remembers which node answers.
  */
@@ -33,6 +34,15 @@ export class Client {
         const token = file ? tokenOf(file) : async () => text;
         this.cluster = new Cluster(new Nodes(nodes, options.namespace ?? "default", token, Boolean(text || file), send, options.tryTimeout ?? 5000, options.discovery ?? true, options.traceparent), options.budget ?? 10_000, options.settleTimeout ?? 30_000);
     }
+    /**
+     * Calls `run` if the work of the key has not been done, otherwise returns the recorded
+     * result. Every caller gets it as it is recorded, so a Date is a string: `recorded` gives it
+     * that type. A warning says if a retry will get something else than the first caller.
+     *
+     * An error that `run` throws says what happened to the work: `NotStarted`, `Failed`, or any
+     * other error. After any other error the outcome is not known, and the work does not run
+     * again.
+     */
     async once(call, run) {
         checkWork(run);
         return this.cluster.once(call, run);
@@ -43,6 +53,14 @@ export class Client {
             throw new TypeError("tx needs a Pool of node-postgres: a single client may be inside another transaction");
         return this.cluster.withHold({ ...call, redriveFor: call.redriveFor ?? "24h" }, (hold) => new Transaction(pool, hold, run).settle());
     }
+    /**
+     * Returns a function that runs once for each key:
+     *
+     *     const charge = client.wrap(async function charge(order: Order) {...}, { key: (order) => `charge:${order.id}` });
+     *
+     * The default operation is the name of the function. Set it yourself if your build shortens
+     * names.
+     */
     wrap(run, how) {
         if (how.redriveFor !== undefined)
             throw new TypeError("a wrapped function cannot read its effectId: use redriveFor with once");

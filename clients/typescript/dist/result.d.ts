@@ -15,14 +15,18 @@ export declare function finished(value: unknown): Promise<unknown>;
  * caller. What JSON would empty or refuse gets a tag, and the first caller keeps the original.
  */
 export declare function resultOf(value: unknown, warn: Warn): Result;
-type Tagged = ReadonlyMap<unknown, unknown> | ReadonlySet<unknown> | URLSearchParams | Headers | FormData | Uint8Array | ArrayBuffer | DataView | RegExp;
+/** An instance of a global class, which the program's libraries need not declare. */
+type Global<Name extends string> = Name extends keyof typeof globalThis ? ((typeof globalThis)[Name] extends {
+    prototype: infer T;
+} ? (unknown extends T ? never : T) : never) : never;
+type Tagged = ReadonlyMap<unknown, unknown> | ReadonlySet<unknown> | Global<"URLSearchParams" | "Headers" | "FormData"> | Uint8Array | ArrayBuffer | DataView | RegExp;
 type Callable = (...args: never[]) => unknown;
 type HasBigint<T, Depth extends 0[] = []> = unknown extends T ? never : T extends bigint ? true : Depth["length"] extends 5 ? never : T extends Tagged | Callable | {
     toJSON(): unknown;
 } ? never : T extends readonly unknown[] ? HasBigint<T[number], [...Depth, 0]> : T extends object ? HasBigint<T[keyof T], [...Depth, 0]> : never;
 type Json<T> = unknown extends T ? T : T extends string | number | boolean ? T : T extends {
     toJSON(): infer J;
-} ? J : T extends Tagged ? T : T extends Generator<infer Item> | AsyncGenerator<infer Item> ? Json<Item>[] : T extends Response | Blob | Promise<unknown> ? Partial<T> : T extends (infer Item)[] ? (Item[] extends T ? Json<Item>[] : {
+} ? J : T extends Tagged ? T : T extends Generator<infer Item> | AsyncGenerator<infer Item> ? Json<Item>[] : T extends Global<"Response" | "Blob"> | Promise<unknown> ? Partial<T> : T extends (infer Item)[] ? (Item[] extends T ? Json<Item>[] : {
     [K in keyof T]: Json<T[K]>;
 }) : T extends readonly (infer Item)[] ? (Item[] extends T ? readonly Json<Item>[] : {
     [K in keyof T]: Json<T[K]>;
@@ -31,6 +35,8 @@ type Json<T> = unknown extends T ? T : T extends string | number | boolean ? T :
 } : T;
 /** What callers get of a result of type T. For example a Date is a string, and methods are gone. */
 export type Recorded<T> = true extends HasBigint<T> ? T : Json<T>;
+/** Gives the result of `once` or of a wrapped function its exact type. The value stays the same. */
+export declare const recorded: <T>(result: T) => Recorded<T>;
 /** Matches unless T depends on a type parameter. Generic code then gets an overload that returns T. */
 export type Concrete<T> = Recorded<T> extends infer R ? R | unknown : never;
 export {};

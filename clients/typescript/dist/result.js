@@ -143,3 +143,5 @@ class Writer {
         this.warn(`the result has a ${what}, of which a retry gets only what JSON.stringify shows: return plain data, or give it a toJSON method`);
     }
 }
+/** Gives the result of `once` or of a wrapped function its exact type. The value stays the same. */
+export const recorded = (result) => result;

@@ -82,8 +82,8 @@ export class Cluster {
   }
 
   /** Does the work if nobody has done it, and returns the outcome. */
-  once(call: Call, run: (attempt: Attempt) => unknown): Promise<unknown> {
-    return this.withHold(call, (hold) => hold.work(run));
+  once<T>(call: Call, run: (attempt: Attempt) => T | Promise<T>): Promise<T> {
+    return this.withHold(call, (hold) => hold.work(run)) as Promise<T>;
   }
 
   /** Like once, for work that settles its key itself. */

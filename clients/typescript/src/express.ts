@@ -66,7 +66,7 @@ async function serve<R>(guard: Guard<R>, head: Omit<Incoming, "body">, request: 
     });
   } catch (e) {
     if (held) return held.abort();
-    served = guard.refuse(e);
+    served = guard.refuse(e, head.headers);
   }
   if ("answer" in served) return send(response, served.answer);
   setRequestHeader(request, "Accept-Encoding", encodings); // for compression by outer middleware

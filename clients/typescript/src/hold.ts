@@ -126,7 +126,7 @@ export class Hold {
   }
 
   /** Runs the guarded code, and records its outcome. */
-  async work(run: (attempt: Attempt) => unknown): Promise<unknown> {
+  async work<T>(run: (attempt: Attempt) => T | Promise<T>): Promise<T> {
     let value: unknown;
     try {
       if (this.call.signal?.aborted) throw new NotStarted(undefined, { cause: this.call.signal.reason });

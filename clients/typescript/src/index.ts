@@ -23,6 +23,7 @@ export { Conflict, Expired, Failed, InFlight, NotReplayable, NotStarted, OncedEr
 export type { Duration } from "./duration.js";
 export { keyOf } from "./keys.js";
 export type { Fetch } from "./platform.js";
+export { recorded } from "./result.js";
 export type { Recorded } from "./result.js";
 export type { Connection, Pool } from "./tx.js";
 export type { Attempt, Finding, KeyRecord } from "./types.js";
@@ -122,16 +123,14 @@ export class Client {
 
   /**
    * Calls `run` if the work of the key has not been done, otherwise returns the recorded
-   * result. Every caller gets it as it is recorded (see `Recorded`). A warning says if a
-   * retry will get something else than the first caller.
+   * result. Every caller gets it as it is recorded, so a Date is a string: `recorded` gives it
+   * that type. A warning says if a retry will get something else than the first caller.
    *
    * An error that `run` throws says what happened to the work: `NotStarted`, `Failed`, or any
    * other error. After any other error the outcome is not known, and the work does not run
    * again.
    */
-  once<T>(call: Call & Concrete<T>, run: (attempt: Attempt) => T | Promise<T>): Promise<Recorded<Awaited<T>>>;
-  once<T>(call: Call, run: (attempt: Attempt) => T | Promise<T>): Promise<T>;
-  async once(call: Call, run: (attempt: Attempt) => unknown): Promise<unknown> {
+  async once<T>(call: Call, run: (attempt: Attempt) => T | Promise<T>): Promise<T> {
     checkWork(run);
     return this.cluster.once(call, run);
   }
@@ -161,12 +160,10 @@ export class Client {
    * The default operation is the name of the function. Set it yourself if your build shortens
    * names.
    */
-  wrap<A extends unknown[], R>(run: (...args: A) => R | Promise<R>, how: Wrapping<A> & Concrete<R>): (...args: A) => Promise<Recorded<Awaited<R>>>;
-  wrap<A extends unknown[], R>(run: (...args: A) => R | Promise<R>, how: Wrapping<A>): (...args: A) => Promise<R>;
-  wrap<A extends unknown[]>(run: (...args: A) => unknown, how: Wrapping<A>): (...args: A) => Promise<unknown> {
+  wrap<A extends unknown[], R>(run: (...args: A) => R | Promise<R>, how: Wrapping<A>): (...args: A) => Promise<R> {
     if ((how as Pick<Call, "redriveFor">).redriveFor !== undefined) throw new TypeError("a wrapped function cannot read its effectId: use redriveFor with once");
     const operation = how.operation ?? run.name;
-    const call = async (self: unknown, args: A): Promise<unknown> => {
+    const call = async (self: unknown, args: A): Promise<R> => {
       checkWork(run);
       const [only] = args;
       if (!how.request && (args.length !== 1 || typeof only !== "object" || only === null)) {

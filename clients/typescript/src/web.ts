@@ -65,7 +65,7 @@ export function idempotent<R extends Request, A extends unknown[]>(
       }
       return (answer = await outgoing(first, run, request.signal));
     }).finally(() => running.delete(request));
-    const served: Served = await bodyOf(request, headers, guard.maxBody).then((body) => guard.serve({ ...head, body }, request, handle), (e) => guard.refuse(e));
+    const served: Served = await bodyOf(request, headers, guard.maxBody).then((body) => guard.serve({ ...head, body }, request, handle), (e) => guard.refuse(e, headers));
     if ("answer" in served) return response({ ...served.answer, headers: withOuter(hono ? fieldsOf(hono.newResponse(null).headers) : [], served.answer.headers) });
     if (thrown) throw thrown;
     if (first.status < 200) return first;

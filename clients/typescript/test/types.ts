@@ -1,6 +1,6 @@
 // Tests of the types. This file is compiled, not run.
 import type { Pool, PoolClient } from "pg";
-import { Client, Failed, NotStarted, Uncertain, onced } from "onced";
+import { Client, Failed, NotStarted, Uncertain, onced, recorded } from "onced";
 import { idempotent } from "onced/web";
 
 interface Order { id: string; amount: number }
@@ -35,16 +35,17 @@ declare const tree: Tree;
 declare class Invoice { at: Date; lines: [number, Date][]; note?: string; total(): number }
 
 export async function results(client: Client, pool: Pool, key: string): Promise<void> {
-  is<{ at: string; ids: Set<Date> }>()(await client.once({ key }, async ({ number }) => ({ at: new Date(number), ids: new Set<Date>() })), true);
-  is<{ at: string; lines: [number, string][]; note?: string }>()(await client.once({ key }, () => new Invoice()), true);
-  is<{ at: Date; id: bigint }>()(await client.once({ key }, () => ({ at: new Date(), id: BigInt(1) })), true);
-  is<string>()(await client.wrap(async (order: Order) => new Date(order.amount), { key: (order) => order.id })({ id: "1", amount: 1 }), true);
-  is<Tree>()(await client.once({ key }, () => tree), true);
-  is<void>()(await client.once({ key }, async () => {}), true);
-  is<Receipt>()(await client.once<Receipt>({ key }, () => ({ chargeId: "" })), true);
+  is<{ at: string; ids: Set<Date> }>()(recorded(await client.once({ key }, async ({ number }) => ({ at: new Date(number), ids: new Set<Date>() }))), true);
+  is<{ at: string; lines: [number, string][]; note?: string }>()(recorded(await client.once({ key }, () => new Invoice())), true);
+  is<{ at: Date; id: bigint }>()(recorded(await client.once({ key }, () => ({ at: new Date(), id: BigInt(1) }))), true);
+  is<string>()(recorded(await client.wrap(async (order: Order) => new Date(order.amount), { key: (order) => order.id })({ id: "1", amount: 1 })), true);
+  is<Tree>()(recorded(await client.once({ key }, () => tree)), true);
+  is<void>()(recorded(await client.once({ key }, async () => {})), true);
+  is<Receipt>()(recorded(await client.once<Receipt>({ key }, () => ({ chargeId: "" }))), true);
   is<{ state: "paid" }>()(await literal(client), true);
   // @ts-expect-error: a retry gets no Response
-  (await client.once({ key }, () => new Response())).json();
+  recorded(await client.once({ key }, () => new Response())).json();
+  is<{ at: string; query: URLSearchParams }>()(await client.tx(pool, { key }, () => ({ at: new Date(), query: new URLSearchParams() })), true);
   await client.tx(pool, { key }, (db) => is<PoolClient>()(db, true));
 }
 

@@ -115,3 +115,30 @@ test("a body is kept as text exactly if the cluster does not redact it", async (
     assert.equal("body" in record({ status: 200, headers: [], body: Buffer.from(texts[i].padEnd(900)) }, 1000), stored === texts[i], texts[i]);
   }
 });
+
+test("records of a caller function do not run again without it", async (t) => {
+  const said = warnings(t);
+  for (const caller of ["none", ""]) {
+    const client = await newClient(), key = newKey(), byUser = idempotent(client, { caller: () => 7 }, paid), { namespace } = client.cluster.nodes;
+    await byUser(request(key));
+    assert.deepEqual((await api("PUT", namespace, JSON.stringify({ caller }))).formerCallers, ["function"]);
+    assert.equal((await idempotent(client, { caller: "none" }, never)(request(key))).status, 503);
+    assert.match(said.at(-1), /caller rule "function"/);
+    await api("PUT", namespace, '{"caller": "function"}');
+    assert.equal((await byUser(request(key))).headers.get("Idempotent-Replayed"), "true");
+  }
+});
+
+test("records and refusals have a correlation id", async () => {
+  const client = await newClient(), guarded = idempotent(client, { caller: "none", maxBody: 1 }, paid);
+  for (const [sent, want] of [["trace 1", /^trace 1$/], ...["", "é", "x".repeat(129)].map((bad) => [bad, /^[\da-f]{32}$/])]) {
+    const key = newKey(), headers = { "X-Correlation-ID": sent };
+    await guarded(request(key, { headers }));
+    assert.match((await client.get(key)).correlationId, want);
+    for (const body of ["1", "too large"]) {
+      const refusal = await guarded(request(key, { headers, body })), { correlationId } = await refusal.json();
+      assert.match(correlationId, want);
+      assert.equal(refusal.headers.get("X-Correlation-Id"), correlationId);
+    }
+  }
+});

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import re
+import secrets
 from typing import Iterable, List, NamedTuple, Optional, Tuple
 
 KEY, GUARD, TTL = "Idempotency-Key", "Onced-Guard", "Onced-Ttl"
+CORRELATION = "X-Correlation-Id"
 OVERRIDES = ("X-Http-Method-Override", "X-Http-Method", "X-Method-Override")
 TOKEN = r"[!#$%&'*+.^_`|~0-9A-Za-z-]+"
 
@@ -50,6 +53,12 @@ def header_name(name: str) -> str:
 
 def named(lines: Iterable[Tuple[str, str]]) -> Headers:
     return [(header_name(name), str(value)) for name, value in lines]
+
+
+def correlation_of(headers: Iterable[Tuple[str, str]]) -> str:
+    """Returns the caller's correlation id if the API takes it, or a new one."""
+    sent = "\n".join(value for name, value in headers if name == CORRELATION)
+    return sent if re.fullmatch("[ -~]{1,128}", sent) else secrets.token_hex(16)
 
 
 def as_utf8(text: str) -> Optional[str]:

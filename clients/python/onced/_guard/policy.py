@@ -55,15 +55,19 @@ class Policies:
         if not told["policy"].get("caller"):
             told = await self._offer(told)
         name, rule, formers = told["name"], told["policy"].get("caller") or "", tuple(told.get("formerCallers") or ())
-        if rule not in ("", self._rule) or any(former not in ("", "none", "function") for former in formers):
-            warn_once('namespace %s tells callers apart by "%s" (before: %s), and this service by "%s". Use another namespace, or: onced ns set %s --caller %s',
-                      name, rule, ", ".join(formers) or "no other rule", self._rule, name, self._rule, level=logging.ERROR)
+        foreign = [other for other in (rule, *formers) if other not in ("", "none", self._rule)]
+        differs = rule not in ("", self._rule)
+        if foreign:
+            warn_once('namespace %s names records by the caller rule "%s", so this service with "%s" would run their retries again. '
+                      "Serve it by that rule while it has such records, or use another namespace", name, foreign[0], self._rule, level=logging.ERROR)
+        if differs:
+            warn_once('namespace %s tells callers apart by "%s", and this service by "%s". Use another namespace, or: onced ns set %s --caller %s',
+                      name, rule, self._rule, name, self._rule, level=logging.ERROR)
+        if foreign or differs:
             raise Refused("idempotency_unavailable", "the service and its namespace tell callers apart in different ways; nothing was run")
         if not rule:
             warn_once("namespace %s has no caller rule, and this service may not set one, so callers share their keys. "
                       "If all its guards can follow the rule: onced ns set %s --caller %s", name, name, self._rule)
-        if self._rule == "none" and "function" in formers:
-            warn_once('namespace %s has records by caller, which caller="none" cannot find: a retry of one of them runs again', name)
         policy = Policy(told["callerEpoch"], rule, formers, told["policy"].get("maxResponseBytes") or 1 << 16)
         self._known, self._asked = policy, time.monotonic()
         return policy

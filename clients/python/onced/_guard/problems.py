@@ -9,7 +9,7 @@ from typing import Any, Dict
 from .._log import warn_once
 from .._values import json_bytes
 from ..errors import Error, Refused
-from .messages import Response
+from .messages import CORRELATION, Response
 
 _PROBLEMS = {
     "idempotency_key_missing": (400, "Idempotency key missing"),
@@ -35,7 +35,7 @@ _NEW_KEY_IS_SAFE = ("idempotency_key_missing", "idempotency_key_invalid", "idemp
 _SHOWN = ("status", "attempt", "version", "createdAt", "leaseExpiresAt", "expiresAt")
 
 
-def problem(error: Error, namespace: str, status: int = 0) -> Response:
+def problem(error: Error, namespace: str, correlation: str, status: int = 0) -> Response:
     """Returns the answer for an error. status replaces that of its code."""
     if not isinstance(error, Refused):
         cause = error.__cause__
@@ -50,7 +50,7 @@ def problem(error: Error, namespace: str, status: int = 0) -> Response:
     wait = code in _WAIT_HELPS or code == "idempotency_uncertain" and error.retry_after > 0
     told: Dict[str, Any] = {
         "type": f"https://onced.dev/problems/{code}", "title": title, "status": status, "detail": detail, "code": code, "retryable": wait,
-        "safeNewKey": code in _NEW_KEY_IS_SAFE,
+        "safeNewKey": code in _NEW_KEY_IS_SAFE, "correlationId": correlation,
         # Without this member, Stripe's SDKs take a refusal for what they asked for.
         "error": {"type": "api_error" if wait else "idempotency_error", "code": code, "message": detail or title},
     }
@@ -61,4 +61,4 @@ def problem(error: Error, namespace: str, status: int = 0) -> Response:
         told["error"]["status"], told["retryAfterMs"] = str(status), round(1000 * (error.retry_after or 1))
         headers.append(("Retry-After", str(math.ceil(error.retry_after or 1))))
     body = json_bytes(told)
-    return Response(status, [*headers, ("Content-Length", str(len(body)))], body)
+    return Response(status, [*headers, (CORRELATION, correlation), ("Content-Length", str(len(body)))], body)

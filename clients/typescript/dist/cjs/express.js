@@ -57,7 +57,7 @@ async function serve(guard, head, request, response, next) {
     catch (e) {
         if (held)
             return held.abort();
-        served = guard.refuse(e);
+        served = guard.refuse(e, head.headers);
     }
     if ("answer" in served)
         return send(response, served.answer);

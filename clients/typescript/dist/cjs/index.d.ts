@@ -18,6 +18,7 @@ export { Conflict, Expired, Failed, InFlight, NotReplayable, NotStarted, OncedEr
 export type { Duration } from "./duration.js";
 export { keyOf } from "./keys.js";
 export type { Fetch } from "./platform.js";
+export { recorded } from "./result.js";
 export type { Recorded } from "./result.js";
 export type { Connection, Pool } from "./tx.js";
 export type { Attempt, Finding, KeyRecord } from "./types.js";
@@ -98,14 +99,13 @@ export declare class Client {
     constructor(endpoints?: string | string[], options?: Options);
     /**
      * Calls `run` if the work of the key has not been done, otherwise returns the recorded
-     * result. Every caller gets it as it is recorded (see `Recorded`). A warning says if a
-     * retry will get something else than the first caller.
+     * result. Every caller gets it as it is recorded, so a Date is a string: `recorded` gives it
+     * that type. A warning says if a retry will get something else than the first caller.
      *
      * An error that `run` throws says what happened to the work: `NotStarted`, `Failed`, or any
      * other error. After any other error the outcome is not known, and the work does not run
      * again.
      */
-    once<T>(call: Call & Concrete<T>, run: (attempt: Attempt) => T | Promise<T>): Promise<Recorded<Awaited<T>>>;
     once<T>(call: Call, run: (attempt: Attempt) => T | Promise<T>): Promise<T>;
     /**
      * Like `once`, for work that is one PostgreSQL transaction. It commits a marker in the table
@@ -126,7 +126,6 @@ export declare class Client {
      * The default operation is the name of the function. Set it yourself if your build shortens
      * names.
      */
-    wrap<A extends unknown[], R>(run: (...args: A) => R | Promise<R>, how: Wrapping<A> & Concrete<R>): (...args: A) => Promise<Recorded<Awaited<R>>>;
     wrap<A extends unknown[], R>(run: (...args: A) => R | Promise<R>, how: Wrapping<A>): (...args: A) => Promise<R>;
     /** Records that the work of an uncertain attempt was done. */
     commit(key: string, token: string, response?: unknown): Promise<void>;

@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.onced = exports.Client = exports.keyOf = exports.Unrecorded = exports.Uncertain = exports.Unavailable = exports.Refused = exports.OncedError = exports.NotStarted = exports.NotReplayable = exports.InFlight = exports.Failed = exports.Expired = exports.Conflict = void 0;
+exports.onced = exports.Client = exports.recorded = exports.keyOf = exports.Unrecorded = exports.Uncertain = exports.Unavailable = exports.Refused = exports.OncedError = exports.NotStarted = exports.NotReplayable = exports.InFlight = exports.Failed = exports.Expired = exports.Conflict = void 0;
 /**
  * Do something only once: a charge, an e-mail, a job.
  *
@@ -34,6 +34,8 @@ Object.defineProperty(exports, "Uncertain", { enumerable: true, get: function ()
 Object.defineProperty(exports, "Unrecorded", { enumerable: true, get: function () { return errors_js_2.Unrecorded; } });
 var keys_js_2 = require("./keys.js");
 Object.defineProperty(exports, "keyOf", { enumerable: true, get: function () { return keys_js_2.keyOf; } });
+var result_js_2 = require("./result.js");
+Object.defineProperty(exports, "recorded", { enumerable: true, get: function () { return result_js_2.recorded; } });
 /**
  * A client of the cluster. Create one and reuse it, because it remembers which node answers.
  */
@@ -48,6 +50,15 @@ class Client {
         const token = file ? tokenOf(file) : async () => text;
         this.cluster = new cluster_js_1.Cluster(new nodes_js_1.Nodes(nodes, options.namespace ?? "default", token, Boolean(text || file), send, options.tryTimeout ?? 5000, options.discovery ?? true, options.traceparent), options.budget ?? 10_000, options.settleTimeout ?? 30_000);
     }
+    /**
+     * Calls `run` if the work of the key has not been done, otherwise returns the recorded
+     * result. Every caller gets it as it is recorded, so a Date is a string: `recorded` gives it
+     * that type. A warning says if a retry will get something else than the first caller.
+     *
+     * An error that `run` throws says what happened to the work: `NotStarted`, `Failed`, or any
+     * other error. After any other error the outcome is not known, and the work does not run
+     * again.
+     */
     async once(call, run) {
         (0, result_js_1.checkWork)(run);
         return this.cluster.once(call, run);
@@ -58,6 +69,14 @@ class Client {
             throw new TypeError("tx needs a Pool of node-postgres: a single client may be inside another transaction");
         return this.cluster.withHold({ ...call, redriveFor: call.redriveFor ?? "24h" }, (hold) => new tx_js_1.Transaction(pool, hold, run).settle());
     }
+    /**
+     * Returns a function that runs once for each key:
+     *
+     *     const charge = client.wrap(async function charge(order: Order) {...}, { key: (order) => `charge:${order.id}` });
+     *
+     * The default operation is the name of the function. Set it yourself if your build shortens
+     * names.
+     */
     wrap(run, how) {
         if (how.redriveFor !== undefined)
             throw new TypeError("a wrapped function cannot read its effectId: use redriveFor with once");

@@ -1,5 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
+exports.recorded = void 0;
 exports.checkWork = checkWork;
 exports.finished = finished;
 exports.resultOf = resultOf;
@@ -148,3 +149,6 @@ class Writer {
         this.warn(`the result has a ${what}, of which a retry gets only what JSON.stringify shows: return plain data, or give it a toJSON method`);
     }
 }
+/** Gives the result of `once` or of a wrapped function its exact type. The value stays the same. */
+const recorded = (result) => result;
+exports.recorded = recorded;

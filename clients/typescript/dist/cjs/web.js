@@ -60,7 +60,7 @@ function idempotent(client, rules, handler) {
             }
             return (answer = await outgoing(first, run, request.signal));
         }).finally(() => running.delete(request));
-        const served = await bodyOf(request, headers, guard.maxBody).then((body) => guard.serve({ ...head, body }, request, handle), (e) => guard.refuse(e));
+        const served = await bodyOf(request, headers, guard.maxBody).then((body) => guard.serve({ ...head, body }, request, handle), (e) => guard.refuse(e, headers));
         if ("answer" in served)
             return response({ ...served.answer, headers: (0, message_js_1.withOuter)(hono ? fieldsOf(hono.newResponse(null).headers) : [], served.answer.headers) });
         if (thrown)

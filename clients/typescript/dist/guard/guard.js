@@ -4,7 +4,7 @@ import { sha256 } from "../platform.js";
 import { warnings } from "../warnings.js";
 import { digested, formerlyDigested } from "./digest.js";
 import { acceptable, accepts } from "./encoding.js";
-import { OVERRIDES, header, lines } from "./message.js";
+import { CORRELATION, OVERRIDES, correlationOf, header, lines } from "./message.js";
 import { operationOf, otherOperations, redirectedTo, samePath } from "./operation.js";
 import { Policies } from "./policy.js";
 import { problem, tooLarge } from "./problem.js";
@@ -51,24 +51,24 @@ export class Guard {
         }
         return false;
     }
-    /** Returns the answer for a refusal. Any other error is thrown on. */
-    refuse(error) {
+    /** Returns the answer for the refusal of a request with these headers. Any other error is thrown on. */
+    refuse(error, headers = []) {
         if (!(error instanceof OncedError))
             throw error;
-        return { answer: problem(error, this.cluster.warn, Boolean(this.rules.probe)) };
+        return { answer: problem(error, this.cluster.warn, Boolean(this.rules.probe), correlationOf(headers)) };
     }
     /**
      * Answers a request: with handle if it is the first, otherwise with the recorded answer. If
      * handle was called, its answer goes to the caller with the headers in `first`.
      */
     async serve(request, of, handle) {
-        const outer = runOf(of);
+        const outer = runOf(of), correlationId = correlationOf(request.headers);
         let run;
         try {
-            run = await this.admit(request, of);
+            run = await this.admit(request, of, correlationId);
         }
         catch (e) {
-            const { answer } = this.refuse(e);
+            const { answer } = this.refuse(e, [[CORRELATION, correlationId]]);
             if (e instanceof InFlight && e.key) {
                 if (await this.heldBySender(request, e.key))
                     answer.headers.push(["Onced-Guard", header(request.headers, "Onced-Guard")]);
@@ -116,7 +116,7 @@ export class Guard {
         return outer?.guard !== this && outer?.hold.attempt.key === key && outer.cluster.nodes.namespace === this.cluster.nodes.namespace;
     }
     /** Returns a Run if the handler must run, otherwise the recorded answer. Throws refusals. */
-    async admit(request, of) {
+    async admit(request, of, correlationId) {
         const { rules } = this, { caller } = rules, readings = sentKeys(lines(request.headers, "Idempotency-Key"));
         if (request.body.length > this.maxBody)
             throw tooLarge(this.maxBody);
@@ -128,7 +128,7 @@ export class Guard {
         };
         for (let tries = 1;; tries++) {
             const policy = await this.policies.get(), { key, formerKeys, hashes, keyBornMs } = await addressOf(readings, identity, policy);
-            const more = { callerEpoch: policy.epoch, formerKeys: formerKeys.length ? formerKeys : undefined, keyBornMs };
+            const more = { callerEpoch: policy.epoch, formerKeys: formerKeys.length ? formerKeys : undefined, keyBornMs, correlationId };
             // With shared keys, a question about this caller could settle the attempt of another.
             const probe = rules.probe && (policy.rule || !identity) ? { ...rules.probe, asked: { key: readings[0], caller: identity } } : undefined;
             const wait = this.heldBy(runOf(of), key) || (await this.heldBySender(request, key)) ? 0 : rules.wait;

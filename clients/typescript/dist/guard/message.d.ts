@@ -18,6 +18,7 @@ export interface Outgoing {
     headers: Fields;
     body: Uint8Array;
 }
+export declare const CORRELATION = "X-Correlation-Id";
 export declare const HEADER_NAME: RegExp;
 /** Headers that make some services treat a request as one with another method. */
 export declare const OVERRIDES: string[];
@@ -26,6 +27,8 @@ export declare const headerName: (name: string) => string;
 export declare const lines: (headers: Fields, name: string) => string[];
 export declare const header: (headers: Fields, name: string) => string;
 export declare const without: (headers: Fields, names: string[]) => Fields;
+/** Returns the caller's correlation id if the API takes it, or a new one, which is no secret. */
+export declare function correlationOf(headers: Fields): string;
 /** Reads the bytes of a header as UTF-8. Returns undefined if they are not. */
 export declare const asUtf8: (value: string) => string | undefined;
 export declare const hasBody: (status: number) => boolean;
@@ -33,6 +36,7 @@ export declare const hasBody: (status: number) => boolean;
 export declare function declaredLength(headers: Fields): number | undefined;
 /**
  * Returns the headers of a replay or refusal with those of outer middleware. Its own ones win,
- * except for CORS, which depends on who asks now, and for Vary and Link, which add up.
+ * except for CORS and the correlation id, which depend on who asks now, and for Vary and Link,
+ * which add up.
  */
 export declare function withOuter(outer: Fields, own: Fields): Fields;

@@ -1,4 +1,5 @@
 import { fromUtf8, latin1 } from "../bytes.js";
+export const CORRELATION = "X-Correlation-Id";
 export const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
 /** Headers that make some services treat a request as one with another method. */
 export const OVERRIDES = ["X-Http-Method-Override", "X-Http-Method", "X-Method-Override"];
@@ -7,6 +8,11 @@ export const headerName = (name) => name.toLowerCase().replace(/(^|-)[a-z]/g, (c
 export const lines = (headers, name) => headers.filter(([other]) => other === name).map(([, value]) => value);
 export const header = (headers, name) => lines(headers, name).join(", ");
 export const without = (headers, names) => headers.filter(([name]) => !names.includes(name));
+/** Returns the caller's correlation id if the API takes it, or a new one, which is no secret. */
+export function correlationOf(headers) {
+    const sent = lines(headers, CORRELATION).join("\n");
+    return /^[ -~]{1,128}$/.test(sent) ? sent : Array.from({ length: 32 }, () => Math.floor(Math.random() * 16).toString(16)).join("");
+}
 /** Reads the bytes of a header as UTF-8. Returns undefined if they are not. */
 export const asUtf8 = (value) => (/[\u0100-\uffff]/.test(value) ? value : fromUtf8(latin1(value)));
 export const hasBody = (status) => status >= 200 && ![204, 205, 304].includes(status);
@@ -17,10 +23,11 @@ export function declaredLength(headers) {
 }
 /**
  * Returns the headers of a replay or refusal with those of outer middleware. Its own ones win,
- * except for CORS, which depends on who asks now, and for Vary and Link, which add up.
+ * except for CORS and the correlation id, which depend on who asks now, and for Vary and Link,
+ * which add up.
  */
 export function withOuter(outer, own) {
-    const kept = without(own, outer.map(([name]) => name).filter((name) => name.startsWith("Access-Control-")));
+    const kept = without(own, outer.map(([name]) => name).filter((name) => name.startsWith("Access-Control-") || name === CORRELATION));
     const added = outer.filter(([name, value]) => ["Vary", "Link"].includes(name) && header(own, name) && !`, ${header(own, name)},`.includes(`, ${value},`));
     return [...added, ...without(outer, ["Content-Length", "Content-Encoding", ...kept.map(([name]) => name)]), ...kept];
 }

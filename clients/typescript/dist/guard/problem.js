@@ -1,5 +1,6 @@
 import { utf8 } from "../bytes.js";
 import { Refused, Uncertain } from "../errors.js";
+import { CORRELATION } from "./message.js";
 const PROBLEMS = {
     idempotency_key_missing: [400, "Idempotency key missing"],
     idempotency_key_invalid: [400, "Idempotency key invalid"],
@@ -23,7 +24,7 @@ const SHOWN = ["status", "attempt", "version", "createdAt", "leaseExpiresAt", "e
 export const tooLarge = (limit) => new Refused("request_too_large", `the body is larger than the ${limit} bytes that are guarded`);
 export const cutBody = () => new Refused("invalid_request", "the body did not arrive completely; nothing was run");
 /** Returns the answer for a request that was not run. `probed`: a retry asks about an uncertain key. */
-export function problem(error, warn, probed) {
+export function problem(error, warn, probed, correlationId) {
     const told = error instanceof Refused ? error : error.cause instanceof Refused ? error.cause : undefined;
     let { code } = error, detail = told?.detail || error.message;
     if (!Object.hasOwn(PROBLEMS, code) || (code === "idempotency_unavailable" && told?.applied)) {
@@ -36,13 +37,13 @@ export function problem(error, warn, probed) {
     const [status, title] = PROBLEMS[code];
     const retryable = status >= 429 || code === "idempotency_in_flight" || (error instanceof Uncertain && (probed || Boolean(error.redriveUntil)));
     const retryAfterMs = retryable ? told?.retryAfter || 1000 : undefined;
-    const headers = [["Content-Type", "application/problem+json"], ["Cache-Control", "no-store"], ["Stripe-Should-Retry", String(retryable)]];
+    const headers = [["Content-Type", "application/problem+json"], ["Cache-Control", "no-store"], ["Stripe-Should-Retry", String(retryable)], [CORRELATION, correlationId]];
     if (retryAfterMs)
         headers.push(["Retry-After", String(Math.ceil(retryAfterMs / 1000))]);
     const body = {
         type: `https://onced.dev/problems/${code}`, title, status, detail, code, retryable,
         safeNewKey: ["idempotency_key_missing", "idempotency_key_invalid", "idempotency_cancelled"].includes(code),
-        key: error.key, verdict: told?.verdict, retryAfterMs,
+        key: error.key, verdict: told?.verdict, retryAfterMs, correlationId,
         record: told?.record && Object.fromEntries(Object.entries(told.record).filter(([name]) => SHOWN.includes(name))),
         // Stripe's SDKs take an answer without this member for the requested object.
         error: { type: retryable ? "api_error" : "idempotency_error", code, message: detail, status: retryable ? String(status) : undefined },

@@ -6,7 +6,7 @@ import { sha256 } from "../platform.js";
 import { warnings } from "../warnings.js";
 import { digested, formerlyDigested } from "./digest.js";
 import { acceptable, accepts } from "./encoding.js";
-import { Fields, Incoming, OVERRIDES, Outgoing, header, lines } from "./message.js";
+import { CORRELATION, Fields, Incoming, OVERRIDES, Outgoing, correlationOf, header, lines } from "./message.js";
 import { operationOf, otherOperations, redirectedTo, samePath } from "./operation.js";
 import { Policies, Policy } from "./policy.js";
 import { problem, tooLarge } from "./problem.js";
@@ -58,10 +58,10 @@ export class Guard<R> {
     return false;
   }
 
-  /** Returns the answer for a refusal. Any other error is thrown on. */
-  refuse(error: unknown): { answer: Outgoing } {
+  /** Returns the answer for the refusal of a request with these headers. Any other error is thrown on. */
+  refuse(error: unknown, headers: Fields = []): { answer: Outgoing } {
     if (!(error instanceof OncedError)) throw error;
-    return { answer: problem(error, this.cluster.warn, Boolean(this.rules.probe)) };
+    return { answer: problem(error, this.cluster.warn, Boolean(this.rules.probe), correlationOf(headers)) };
   }
 
   /**
@@ -69,12 +69,12 @@ export class Guard<R> {
    * handle was called, its answer goes to the caller with the headers in `first`.
    */
   async serve(request: Incoming, of: R, handle: (run: Run) => Promise<Outgoing>): Promise<Served> {
-    const outer = runOf(of);
+    const outer = runOf(of), correlationId = correlationOf(request.headers);
     let run: Run | Outgoing;
     try {
-      run = await this.admit(request, of);
+      run = await this.admit(request, of, correlationId);
     } catch (e) {
-      const { answer } = this.refuse(e);
+      const { answer } = this.refuse(e, [[CORRELATION, correlationId]]);
       if (e instanceof InFlight && e.key) {
         if (await this.heldBySender(request, e.key)) answer.headers.push(["Onced-Guard", header(request.headers, "Onced-Guard")]);
         if (outer && this.heldBy(outer, e.key)) outer.blocksInner = true;
@@ -120,7 +120,7 @@ export class Guard<R> {
   }
 
   /** Returns a Run if the handler must run, otherwise the recorded answer. Throws refusals. */
-  private async admit(request: Incoming, of: R): Promise<Run | Outgoing> {
+  private async admit(request: Incoming, of: R, correlationId: string): Promise<Run | Outgoing> {
     const { rules } = this, { caller } = rules, readings = sentKeys(lines(request.headers, "Idempotency-Key"));
     if (request.body.length > this.maxBody) throw tooLarge(this.maxBody);
     const identity = caller === "none" ? "" : await identityOf(() => caller.call(rules, of), this.cluster.warn);
@@ -131,7 +131,7 @@ export class Guard<R> {
     };
     for (let tries = 1; ; tries++) {
       const policy = await this.policies.get(), { key, formerKeys, hashes, keyBornMs } = await addressOf(readings, identity, policy);
-      const more = { callerEpoch: policy.epoch, formerKeys: formerKeys.length ? formerKeys : undefined, keyBornMs };
+      const more = { callerEpoch: policy.epoch, formerKeys: formerKeys.length ? formerKeys : undefined, keyBornMs, correlationId };
       // With shared keys, a question about this caller could settle the attempt of another.
       const probe = rules.probe && (policy.rule || !identity) ? { ...rules.probe, asked: { key: readings[0], caller: identity } } : undefined;
       const wait = this.heldBy(runOf(of), key) || (await this.heldBySender(request, key)) ? 0 : rules.wait;

@@ -23,6 +23,7 @@ export interface Outgoing {
   body: Uint8Array;
 }
 
+export const CORRELATION = "X-Correlation-Id";
 export const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
 /** Headers that make some services treat a request as one with another method. */
 export const OVERRIDES = ["X-Http-Method-Override", "X-Http-Method", "X-Method-Override"];
@@ -35,6 +36,12 @@ export const lines = (headers: Fields, name: string): string[] => headers.filter
 export const header = (headers: Fields, name: string): string => lines(headers, name).join(", ");
 
 export const without = (headers: Fields, names: string[]): Fields => headers.filter(([name]) => !names.includes(name));
+
+/** Returns the caller's correlation id if the API takes it, or a new one, which is no secret. */
+export function correlationOf(headers: Fields): string {
+  const sent = lines(headers, CORRELATION).join("\n");
+  return /^[ -~]{1,128}$/.test(sent) ? sent : Array.from({ length: 32 }, () => Math.floor(Math.random() * 16).toString(16)).join("");
+}
 
 /** Reads the bytes of a header as UTF-8. Returns undefined if they are not. */
 export const asUtf8 = (value: string): string | undefined => (/[\u0100-\uffff]/.test(value) ? value : fromUtf8(latin1(value)));
@@ -49,10 +56,11 @@ export function declaredLength(headers: Fields): number | undefined {
 
 /**
  * Returns the headers of a replay or refusal with those of outer middleware. Its own ones win,
- * except for CORS, which depends on who asks now, and for Vary and Link, which add up.
+ * except for CORS and the correlation id, which depend on who asks now, and for Vary and Link,
+ * which add up.
  */
 export function withOuter(outer: Fields, own: Fields): Fields {
-  const kept = without(own, outer.map(([name]) => name).filter((name) => name.startsWith("Access-Control-")));
+  const kept = without(own, outer.map(([name]) => name).filter((name) => name.startsWith("Access-Control-") || name === CORRELATION));
   const added = outer.filter(([name, value]) => ["Vary", "Link"].includes(name) && header(own, name) && !`, ${header(own, name)},`.includes(`, ${value},`));
   return [...added, ...without(outer, ["Content-Length", "Content-Encoding", ...kept.map(([name]) => name)]), ...kept];
 }

@@ -49,14 +49,16 @@ export class Policies {
     const { cluster, own } = this;
     const { name, policy, callerEpoch, formerCallers } = await this.propose(await cluster.namespace());
     const rule = policy.caller ?? "", formers = formerCallers ?? [], command = `onced ns set ${name} --caller ${own}`;
-    if ((rule && rule !== own) || formers.some((former) => !["", "none", "function"].includes(former))) {
-      cluster.warn(`namespace ${name} tells callers apart by ${JSON.stringify([rule, ...formers])}, and this service by "${own}": use another namespace, or ${command}`);
+    const foreign = [rule, ...formers].find((other) => !["", "none", own].includes(other)), differs = rule && rule !== own;
+    if (foreign) {
+      cluster.warn(`namespace ${name} names records by the caller rule "${foreign}", so this service with "${own}" would run their retries again. `
+        + "Serve it by that rule while it has such records, or use another namespace");
+    }
+    if (differs) cluster.warn(`namespace ${name} tells callers apart by "${rule}", and this service by "${own}": use another namespace, or ${command}`);
+    if (foreign || differs) {
       throw new Refused("idempotency_unavailable", "the service and its namespace tell callers apart in different ways; nothing was run");
     }
     if (!rule) cluster.warn(`namespace ${name} has no caller rule, so callers share their keys. If no other guard depends on that: ${command}`);
-    if (own === "none" && formers.includes("function")) {
-      cluster.warn(`namespace ${name} has records of a caller function, which a service with caller "none" cannot find: their retries run again`);
-    }
     return { rule, formers, epoch: callerEpoch || undefined, limit: policy.maxResponseBytes || 1 << 16, reruns: policy.onLeaseExpiry === "rerun" };
   }
 

@@ -1,7 +1,7 @@
 import { utf8 } from "../bytes.js";
 import { OncedError, Refused, Uncertain } from "../errors.js";
 import type { Warn } from "../warnings.js";
-import type { Fields, Outgoing } from "./message.js";
+import { CORRELATION, Fields, Outgoing } from "./message.js";
 
 const PROBLEMS: Record<string, [status: number, title: string]> = {
   idempotency_key_missing: [400, "Idempotency key missing"],
@@ -29,7 +29,7 @@ export const tooLarge = (limit: number): Refused => new Refused("request_too_lar
 export const cutBody = (): Refused => new Refused("invalid_request", "the body did not arrive completely; nothing was run");
 
 /** Returns the answer for a request that was not run. `probed`: a retry asks about an uncertain key. */
-export function problem(error: OncedError, warn: Warn, probed: boolean): Outgoing {
+export function problem(error: OncedError, warn: Warn, probed: boolean, correlationId: string): Outgoing {
   const told = error instanceof Refused ? error : error.cause instanceof Refused ? error.cause : undefined;
   let { code } = error, detail = told?.detail || error.message;
   if (!Object.hasOwn(PROBLEMS, code) || (code === "idempotency_unavailable" && told?.applied)) {
@@ -41,12 +41,12 @@ export function problem(error: OncedError, warn: Warn, probed: boolean): Outgoin
   const [status, title] = PROBLEMS[code];
   const retryable = status >= 429 || code === "idempotency_in_flight" || (error instanceof Uncertain && (probed || Boolean(error.redriveUntil)));
   const retryAfterMs = retryable ? told?.retryAfter || 1000 : undefined;
-  const headers: Fields = [["Content-Type", "application/problem+json"], ["Cache-Control", "no-store"], ["Stripe-Should-Retry", String(retryable)]];
+  const headers: Fields = [["Content-Type", "application/problem+json"], ["Cache-Control", "no-store"], ["Stripe-Should-Retry", String(retryable)], [CORRELATION, correlationId]];
   if (retryAfterMs) headers.push(["Retry-After", String(Math.ceil(retryAfterMs / 1000))]);
   const body = {
     type: `https://onced.dev/problems/${code}`, title, status, detail, code, retryable,
     safeNewKey: ["idempotency_key_missing", "idempotency_key_invalid", "idempotency_cancelled"].includes(code),
-    key: error.key, verdict: told?.verdict, retryAfterMs,
+    key: error.key, verdict: told?.verdict, retryAfterMs, correlationId,
     record: told?.record && Object.fromEntries(Object.entries(told.record).filter(([name]) => SHOWN.includes(name))),
     // Stripe's SDKs take an answer without this member for the requested object.
     error: { type: retryable ? "api_error" : "idempotency_error", code, message: detail, status: retryable ? String(status) : undefined },

@@ -22,8 +22,8 @@ export declare class Guard<R> {
     guards(method: string, keyed: boolean): boolean;
     /** Like guards, but it also reads method overrides, and warns if a key has no effect. */
     covers({ method, path, headers }: Omit<Incoming, "body">): boolean;
-    /** Returns the answer for a refusal. Any other error is thrown on. */
-    refuse(error: unknown): {
+    /** Returns the answer for the refusal of a request with these headers. Any other error is thrown on. */
+    refuse(error: unknown, headers?: Fields): {
         answer: Outgoing;
     };
     /**

@@ -54,24 +54,24 @@ class Guard {
         }
         return false;
     }
-    /** Returns the answer for a refusal. Any other error is thrown on. */
-    refuse(error) {
+    /** Returns the answer for the refusal of a request with these headers. Any other error is thrown on. */
+    refuse(error, headers = []) {
         if (!(error instanceof errors_js_1.OncedError))
             throw error;
-        return { answer: (0, problem_js_1.problem)(error, this.cluster.warn, Boolean(this.rules.probe)) };
+        return { answer: (0, problem_js_1.problem)(error, this.cluster.warn, Boolean(this.rules.probe), (0, message_js_1.correlationOf)(headers)) };
     }
     /**
      * Answers a request: with handle if it is the first, otherwise with the recorded answer. If
      * handle was called, its answer goes to the caller with the headers in `first`.
      */
     async serve(request, of, handle) {
-        const outer = (0, run_js_1.runOf)(of);
+        const outer = (0, run_js_1.runOf)(of), correlationId = (0, message_js_1.correlationOf)(request.headers);
         let run;
         try {
-            run = await this.admit(request, of);
+            run = await this.admit(request, of, correlationId);
         }
         catch (e) {
-            const { answer } = this.refuse(e);
+            const { answer } = this.refuse(e, [[message_js_1.CORRELATION, correlationId]]);
             if (e instanceof errors_js_1.InFlight && e.key) {
                 if (await this.heldBySender(request, e.key))
                     answer.headers.push(["Onced-Guard", (0, message_js_1.header)(request.headers, "Onced-Guard")]);
@@ -119,7 +119,7 @@ class Guard {
         return outer?.guard !== this && outer?.hold.attempt.key === key && outer.cluster.nodes.namespace === this.cluster.nodes.namespace;
     }
     /** Returns a Run if the handler must run, otherwise the recorded answer. Throws refusals. */
-    async admit(request, of) {
+    async admit(request, of, correlationId) {
         const { rules } = this, { caller } = rules, readings = (0, sender_js_1.sentKeys)((0, message_js_1.lines)(request.headers, "Idempotency-Key"));
         if (request.body.length > this.maxBody)
             throw (0, problem_js_1.tooLarge)(this.maxBody);
@@ -131,7 +131,7 @@ class Guard {
         };
         for (let tries = 1;; tries++) {
             const policy = await this.policies.get(), { key, formerKeys, hashes, keyBornMs } = await (0, sender_js_1.addressOf)(readings, identity, policy);
-            const more = { callerEpoch: policy.epoch, formerKeys: formerKeys.length ? formerKeys : undefined, keyBornMs };
+            const more = { callerEpoch: policy.epoch, formerKeys: formerKeys.length ? formerKeys : undefined, keyBornMs, correlationId };
             // With shared keys, a question about this caller could settle the attempt of another.
             const probe = rules.probe && (policy.rule || !identity) ? { ...rules.probe, asked: { key: readings[0], caller: identity } } : undefined;
             const wait = this.heldBy((0, run_js_1.runOf)(of), key) || (await this.heldBySender(request, key)) ? 0 : rules.wait;

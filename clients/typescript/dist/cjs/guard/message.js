@@ -1,9 +1,11 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.hasBody = exports.asUtf8 = exports.without = exports.header = exports.lines = exports.headerName = exports.OVERRIDES = exports.HEADER_NAME = void 0;
+exports.hasBody = exports.asUtf8 = exports.without = exports.header = exports.lines = exports.headerName = exports.OVERRIDES = exports.HEADER_NAME = exports.CORRELATION = void 0;
+exports.correlationOf = correlationOf;
 exports.declaredLength = declaredLength;
 exports.withOuter = withOuter;
 const bytes_js_1 = require("../bytes.js");
+exports.CORRELATION = "X-Correlation-Id";
 exports.HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
 /** Headers that make some services treat a request as one with another method. */
 exports.OVERRIDES = ["X-Http-Method-Override", "X-Http-Method", "X-Method-Override"];
@@ -16,6 +18,11 @@ const header = (headers, name) => (0, exports.lines)(headers, name).join(", ");
 exports.header = header;
 const without = (headers, names) => headers.filter(([name]) => !names.includes(name));
 exports.without = without;
+/** Returns the caller's correlation id if the API takes it, or a new one, which is no secret. */
+function correlationOf(headers) {
+    const sent = (0, exports.lines)(headers, exports.CORRELATION).join("\n");
+    return /^[ -~]{1,128}$/.test(sent) ? sent : Array.from({ length: 32 }, () => Math.floor(Math.random() * 16).toString(16)).join("");
+}
 /** Reads the bytes of a header as UTF-8. Returns undefined if they are not. */
 const asUtf8 = (value) => (/[\u0100-\uffff]/.test(value) ? value : (0, bytes_js_1.fromUtf8)((0, bytes_js_1.latin1)(value)));
 exports.asUtf8 = asUtf8;
@@ -28,10 +35,11 @@ function declaredLength(headers) {
 }
 /**
  * Returns the headers of a replay or refusal with those of outer middleware. Its own ones win,
- * except for CORS, which depends on who asks now, and for Vary and Link, which add up.
+ * except for CORS and the correlation id, which depend on who asks now, and for Vary and Link,
+ * which add up.
  */
 function withOuter(outer, own) {
-    const kept = (0, exports.without)(own, outer.map(([name]) => name).filter((name) => name.startsWith("Access-Control-")));
+    const kept = (0, exports.without)(own, outer.map(([name]) => name).filter((name) => name.startsWith("Access-Control-") || name === exports.CORRELATION));
     const added = outer.filter(([name, value]) => ["Vary", "Link"].includes(name) && (0, exports.header)(own, name) && !`, ${(0, exports.header)(own, name)},`.includes(`, ${value},`));
     return [...added, ...(0, exports.without)(outer, ["Content-Length", "Content-Encoding", ...kept.map(([name]) => name)]), ...kept];
 }

@@ -1,7 +1,7 @@
 import { OncedError, Refused } from "../errors.js";
 import type { Warn } from "../warnings.js";
-import type { Outgoing } from "./message.js";
+import { Outgoing } from "./message.js";
 export declare const tooLarge: (limit: number) => Refused;
 export declare const cutBody: () => Refused;
 /** Returns the answer for a request that was not run. `probed`: a retry asks about an uncertain key. */
-export declare function problem(error: OncedError, warn: Warn, probed: boolean): Outgoing;
+export declare function problem(error: OncedError, warn: Warn, probed: boolean, correlationId: string): Outgoing;

@@ -4,6 +4,7 @@ exports.cutBody = exports.tooLarge = void 0;
 exports.problem = problem;
 const bytes_js_1 = require("../bytes.js");
 const errors_js_1 = require("../errors.js");
+const message_js_1 = require("./message.js");
 const PROBLEMS = {
     idempotency_key_missing: [400, "Idempotency key missing"],
     idempotency_key_invalid: [400, "Idempotency key invalid"],
@@ -29,7 +30,7 @@ exports.tooLarge = tooLarge;
 const cutBody = () => new errors_js_1.Refused("invalid_request", "the body did not arrive completely; nothing was run");
 exports.cutBody = cutBody;
 /** Returns the answer for a request that was not run. `probed`: a retry asks about an uncertain key. */
-function problem(error, warn, probed) {
+function problem(error, warn, probed, correlationId) {
     const told = error instanceof errors_js_1.Refused ? error : error.cause instanceof errors_js_1.Refused ? error.cause : undefined;
     let { code } = error, detail = told?.detail || error.message;
     if (!Object.hasOwn(PROBLEMS, code) || (code === "idempotency_unavailable" && told?.applied)) {
@@ -42,13 +43,13 @@ function problem(error, warn, probed) {
     const [status, title] = PROBLEMS[code];
     const retryable = status >= 429 || code === "idempotency_in_flight" || (error instanceof errors_js_1.Uncertain && (probed || Boolean(error.redriveUntil)));
     const retryAfterMs = retryable ? told?.retryAfter || 1000 : undefined;
-    const headers = [["Content-Type", "application/problem+json"], ["Cache-Control", "no-store"], ["Stripe-Should-Retry", String(retryable)]];
+    const headers = [["Content-Type", "application/problem+json"], ["Cache-Control", "no-store"], ["Stripe-Should-Retry", String(retryable)], [message_js_1.CORRELATION, correlationId]];
     if (retryAfterMs)
         headers.push(["Retry-After", String(Math.ceil(retryAfterMs / 1000))]);
     const body = {
         type: `https://onced.dev/problems/${code}`, title, status, detail, code, retryable,
         safeNewKey: ["idempotency_key_missing", "idempotency_key_invalid", "idempotency_cancelled"].includes(code),
-        key: error.key, verdict: told?.verdict, retryAfterMs,
+        key: error.key, verdict: told?.verdict, retryAfterMs, correlationId,
         record: told?.record && Object.fromEntries(Object.entries(told.record).filter(([name]) => SHOWN.includes(name))),
         // Stripe's SDKs take an answer without this member for the requested object.
         error: { type: retryable ? "api_error" : "idempotency_error", code, message: detail, status: retryable ? String(status) : undefined },
