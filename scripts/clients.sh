@@ -59,7 +59,7 @@ check() {
 		if wait $!; then
 			echo "$name: ok, $((SECONDS - from)) s"
 		else
-			printf '%s: FAILED\n%s\n' "$name" "$(tail -n 60 "$tmp/$name.log")"
+			printf '%s: FAILED\n%s\n' "$name" "$(grep -v 'time=.* level=' "$tmp/$name.log" | tail -n 100)"
 			exit 1
 		fi
 	} &

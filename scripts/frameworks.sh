@@ -63,7 +63,7 @@ node_packages() {
 # Unpacking takes seconds and, unlike installing, starts no servers.
 debian_packages() {
 	local missing
-	apt-cache show "$package" >/dev/null 2>&1 || apt-get update -qq
+	[ "$EUID" -ne 0 ] || apt-get update -qq || true # the lists that are there may do
 	missing=$(apt-get install -s --no-install-recommends "$package" | sed -n 's/^Inst \([^ ]*\).*/\1/p')
 	xargs -r apt-get download -qq -o APT::Sandbox::User=root <<<"$missing"
 	find . -maxdepth 1 -name '*.deb' -exec dpkg-deb -x {} . \; -delete
@@ -74,7 +74,7 @@ for package in ${DEBIAN:-}; do
 	! command -v "$package" >/dev/null || continue
 	cached debian_packages "$package"
 	PATH=$PATH:$dir/usr/bin:$dir/usr/sbin
-	export LD_LIBRARY_PATH=${LD_LIBRARY_PATH:+$LD_LIBRARY_PATH:}$dir/usr/lib/$HOSTTYPE-linux-gnu
+	export LD_LIBRARY_PATH=${LD_LIBRARY_PATH:+$LD_LIBRARY_PATH:}$dir/usr/lib/$HOSTTYPE-linux-gnu:$dir/lib/$HOSTTYPE-linux-gnu
 done
 if [ "$ONCED_FRAMEWORKS" = oldest ]; then
 	cached runtimes "3.9 18"
