@@ -63,7 +63,8 @@ class Probe:
         ``committed`` or ``failed`` (with an ``errorCode``) if the work has ended, and
         ``not_applied`` if it never started. Anything else, and every error, settles nothing.
         ``response`` is what callers get. ``"final": True`` means that the service will refuse
-        the key from now on. With ``redrive_for`` it must hold for the record's ``effectId``.
+        the key from now on. With ``redrive_for`` it must hold for the record's ``effectId``,
+        which is ``{effectId}`` in a URL.
     final_after: how long the holder's doubt must have been known before a ``not_applied`` that
         is not final counts. Choose the longest time in which a request that was sent can still
         take effect, plus the replication lag of the data that the service reads for its answer.
@@ -137,7 +138,7 @@ class Probe:
             told: Finding = await world.answer(self.ask(record), deadline)
             return told
         where = self.ask
-        for name in ("key", "caller"):
+        for name in ("key", "caller", "effectId"):
             value = record.get(name, "")
             if f"{{{name}}}" in where and (re.search(r"[/\\]", value) or not value.strip(".")):
                 raise ValueError(f"the {name} {value!r} would lead to another place")

@@ -15,6 +15,7 @@ from ._hold import Call, Cluster, attempt, error_code
 from ._lazy import is_lazy
 from ._results import OMITTED, Result, not_replayable, result_of
 from ._tags import decode
+from ._values import json_bytes, member_text
 from .errors import Error, Failed, NotStarted
 
 TABLE = "CREATE TABLE onced_effects (effect_id text PRIMARY KEY, outcome text, created_at timestamptz NOT NULL DEFAULT now())"
@@ -105,6 +106,7 @@ class _Transaction:
 
     def __init__(self, call: Call, db: Database, function: Callable[[], Awaitable[Any]]) -> None:
         self._call, self._db, self._function = call, db, function
+        self._ended = False  # the function has ended the transaction, and gone on
 
     async def run(self) -> Result:
         """Returns the result. An error other than Failed and NotStarted becomes a doubt."""
@@ -124,6 +126,10 @@ class _Transaction:
                 if not marked:
                     remedy = f". Create the table: {TABLE}" if _sqlstate(e) == _UNDEFINED_TABLE else ""
                     raise NotStarted(f"the marker could not be written: {e}{remedy}") from e
+                if self._ended:
+                    # What it wrote after its ROLLBACK may be there. A marker without an outcome stops redrives.
+                    async with self._db.atomic():
+                        await self._db.rows(_INSERT, attempt().effect_id)
                 if committing or isinstance(e, Error) and e.key is not None or not await self._rolled_back():
                     if isinstance(e, (Failed, NotStarted)):
                         raise RuntimeError("the transaction may have had its effect") from e
@@ -155,18 +161,22 @@ class _Transaction:
             return failed
 
     async def _store(self, began: int, **outcome: Any) -> None:
-        if not await self._db.rows(_UPDATE, json.dumps(outcome), attempt().effect_id, began):
+        if not await self._db.rows(_UPDATE, json_bytes(outcome).decode(), attempt().effect_id, began):
+            self._ended = True
             raise RuntimeError("the function ended the transaction: leave COMMIT and ROLLBACK to tx")
 
     async def _earlier(self) -> Result | Failed:
         rows = await self._db.rows(_SELECT, attempt().effect_id)
-        outcome = json.loads(rows[0][0]) if rows and rows[0][0] else {}
-        kept = Result({"response": outcome["response"]}, decode(outcome["response"])) if "response" in outcome else None
+        column = rows[0][0] if rows and rows[0][0] else "{}"
+        text = column.decode() if isinstance(column, bytes) else column  # bytes in a SQL_ASCII database
+        outcome = json.loads(text)
+        kept = Result({"response": member_text(text, "response")}, decode(outcome["response"])) if "response" in outcome else None
         if outcome.get("verdict") == "committed":
             return kept or Result(OMITTED, _NOT_KEPT)
         if outcome.get("verdict") == "failed":
-            return Failed(outcome.get("errorCode") or "failed", kept, replayed=True, all_attempts=True)
-        raise RuntimeError("the marker has no outcome: an earlier attempt's function committed by itself")
+            response = Result(OMITTED, None) if outcome.get("responseOmitted") else kept
+            return Failed(outcome.get("errorCode") or "failed", response, replayed=True, all_attempts=True)
+        raise RuntimeError("the marker has no outcome: an earlier attempt's function ended the transaction itself")
 
     async def _rolled_back(self) -> bool:
         """Reports whether a new transaction finds no marker."""

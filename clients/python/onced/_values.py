@@ -36,8 +36,25 @@ def window(redrive_for: Duration) -> float:
     return seconds(redrive_for)
 
 
+class Verbatim(bytes):
+    """JSON that is passed on as it is, so that its numbers keep their digits."""
+
+
+def member_text(text: str, name: str) -> Verbatim:
+    """Returns a member of a well-formed JSON object."""
+    end, head = 0, re.compile(r'\s*[{,]\s*("(?:[^"\\]|\\.)*")\s*:\s*')
+    while found := head.match(text, end):
+        _, end = json.JSONDecoder().raw_decode(text, found.end())
+        if json.loads(found[1]) == name:
+            return Verbatim(text[found.end():end].encode())
+    raise KeyError(name)
+
+
 def json_bytes(value: Any) -> bytes:
-    """Returns JSON in its shortest form, because limits count its bytes."""
+    """Returns JSON in its shortest form, because limits count its bytes. Members of the
+    outermost object may be Verbatim."""
+    if isinstance(value, dict) and any(isinstance(v, Verbatim) for v in value.values()):
+        return b"{%s}" % b",".join(json_bytes(name) + b":" + (v if isinstance(v, Verbatim) else json_bytes(v)) for name, v in value.items())
     return json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode("utf-8", "backslashreplace")
 
 

@@ -68,7 +68,7 @@ class Guard:
                  probe: Optional[Probe] = None, redrive_for: Windows = None, effect_header: str = KEY) -> None:
         if caller != "none" and not callable(caller):
             raise TypeError('caller: name a function that tells who sent a request, or "none" if there is one caller alone')
-        if probe and callable(caller) and isinstance(probe.ask, str) and "{caller}" not in probe.ask:
+        if probe and callable(caller) and isinstance(probe.ask, str) and not re.search(r"\{(caller|effectId)\}", probe.ask):
             raise ValueError("probe: its URL needs {caller}, as two callers may use the same key: one would be told what the other did")
         self.caller = caller
         self.max_body = max_body
@@ -155,7 +155,7 @@ class Guard:
         if len(sent.body) > self.max_body:
             raise Refused("request_too_large", f"the body is larger than the {self.max_body} bytes that are guarded")
         identity = await identity_of(who) if callable(self.caller) else ""
-        call = Call("", "", digested(sent), self._ttl, self._lease, probe=self._probe and self._probe.of(keys[0], identity),
+        call = Call("", "", digested(sent), self._ttl, self._lease,
                     redrive_for=window, own_id=True, former_request=lambda: formerly_digested(request))
         policy, changed = await self._policies.get(), False
         names, paths = names_of(keys, identity, policy), [request.path]
@@ -163,6 +163,8 @@ class Guard:
         while True:
             call.key, call.operation = names.key, operation(request.method, paths[0])
             call.more = {**names.members, "correlationId": correlation, **({"credentialHash": names.hashes[0]} if names.hashes[0] else {})}
+            # With shared keys, a question about this caller could settle the attempt of another.
+            call.probe = self._probe.of(keys[0], identity) if self._probe and (policy.rule or not identity) else None
             call.wait = None if self._held_outside(sent, names.key) else self._wait  # the holder waits for this request
             try:
                 hold, record = await self._cluster.claim(call)

@@ -73,7 +73,7 @@ class Driver:
             with contextlib.suppress(Exception):
                 sql("SELECT 1/0")
 
-        for then in lambda sql: 1 / 0, lambda sql: sql("SELECT 1/0"), swallow, lambda sql: sql("ROLLBACK"), lambda sql: (x for x in ""), self.undo:
+        for then in lambda sql: 1 / 0, lambda sql: sql("SELECT 1/0"), swallow, lambda sql: (x for x in ""), self.undo:
             self.assertRaises(NotStarted, self.place, then)
             self.assertEqual(self.state(), ("released", 0))
         self.assertEqual((self.place(), self.place(), self.state()), ("receipt", "receipt", ("committed", 1)))
@@ -107,7 +107,12 @@ class Driver:
             sql("COMMIT")
             raise NotStarted
 
-        for then in regret, lambda sql: sql("COMMIT"):
+        def start_over(sql):
+            sql("ROLLBACK")
+            sql(INSERT, (self.key, ""))
+            sql("COMMIT")
+
+        for then in regret, lambda sql: sql("COMMIT"), start_over:
             self.key = secrets.token_hex(8)
             for _ in range(2):
                 self.assertRaises(Uncertain, self.place, then)

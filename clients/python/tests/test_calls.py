@@ -106,6 +106,12 @@ class Redrives(InMemory):
             self.assertRaisesRegex(Uncertain, "effect id", self.client.probe, KEY, Probe(lambda _: {"verdict": "not_applied"}, final_after=1e-9))
         self.assertEqual(self.client.probe(KEY, Probe(lambda _: {"verdict": "not_applied", "final": True}))["status"], "released")
 
+    def test_a_probe_asks_by_the_effect_id(self):
+        self.doubt(self.charge(OSError))
+        with mock.patch("onced._probe.Http.send", side_effect=OSError) as send:
+            self.assertRaises(Uncertain, self.client.probe, KEY, Probe("http://127.0.0.1:1/effects/{effectId}"))
+        self.assertEqual(send.call_args.args[2], "/effects/" + self.attempts[0].effect_id)
+
     def test_a_cluster_that_is_not_upgraded(self):
         def old(method, path, body):
             if body.keys() & {"redriveFor", "allAttempts"}:

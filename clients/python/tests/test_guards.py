@@ -24,6 +24,7 @@ from django.test import Client, RequestFactory, override_settings
 from django.urls import clear_url_caches, path
 from onced import Failed, NotStarted, Onced, Probe, attempt
 from onced._guard import answers, digest
+from onced._hold import Call
 from onced._world import run
 from onced.django import Idempotent
 from onced.web import Guard, Request, Response
@@ -272,14 +273,23 @@ class Namespaces(unittest.TestCase):
     def set_rule(self, rule):
         run(self.client._cluster.namespace({"caller": rule}))
 
-    def post(self, caller, *headers, body=b""):
-        return run(Guard(self.client, caller).serve(Request("POST", "/", "", [*KEYED.items(), *headers], body), caller, self.handle))
+    def post(self, caller, *headers, body=b"", **rules):
+        return run(Guard(self.client, caller, **rules).serve(Request("POST", "/", "", [*KEYED.items(), *headers], body), caller, self.handle))
 
     def test_records_of_a_caller_function_do_not_run_again_without_it(self):
         user = mock.AsyncMock(return_value=7)
         for rule, caller, status in ("function", user, 201), ("none", "none", 503), ("", "none", 503), ("function", user, 201):
             self.set_rule(rule)
             self.assertEqual((self.post(caller).status, self.handle.call_count), (status, 1), rule)
+
+    def test_no_probe_settles_the_attempt_of_another_caller(self):
+        self.set_rule("")
+        epoch = run(self.client._cluster.namespace())["callerEpoch"]
+        run(self.client._cluster.once(Call("of-a-gateway", more={"callerEpoch": epoch}), mock.AsyncMock(return_value=1)))
+        self.handle.return_value = Response(500, [], b"")
+        probe = Probe(lambda record: {"verdict": "failed"} if record["caller"] == "bob" else None)
+        got = [self.post(mock.AsyncMock(return_value=user), probe=probe).status for user in ("alice", "bob")]
+        self.assertEqual((got, self.client.get(KEY)["status"]), ([500, 409], "uncertain"))
 
     def test_records_and_refusals_have_a_correlation_id(self):
         for sent, want in ("trace 1", "^trace 1$"), *((bad, "^[0-9a-f]{32}$") for bad in ("", "é", "x" * 129)):

@@ -1,5 +1,6 @@
 import { ms, written } from "./duration.js";
 import { Failed, NotReplayable, NotStarted, Uncertain, Unrecorded, isVerdict, refused } from "./errors.js";
+import { numbersOf } from "./jsontext.js";
 import { now, sleep } from "./platform.js";
 import { finished, resultOf } from "./result.js";
 import { untag } from "./tags.js";
@@ -18,6 +19,11 @@ export function warnRedacted({ redacted, namespace }, warn) {
     if (!Array.isArray(redacted) || !redacted.length)
         return;
     warn(`a retry gets "[REDACTED]" at ${JSON.stringify(redacted)} of the result. To store secrets: onced ns set ${namespace} --redact=false`);
+}
+export function warnRounded(json, warn) {
+    if (/\d{16}/.test(json) && numbersOf(json).some((n) => /^-?\d{16,}$/.test(n) && String(Number(n)) !== n)) {
+        warn("the recorded result has an integer that JavaScript rounds: record it as a string");
+    }
 }
 /** Returns the value of a settled record, or throws its failure. */
 export function replay(record, warn) {
@@ -156,7 +162,7 @@ export class Hold {
         // Nodes that give no effectId do not know allAttempts.
         const body = this.outcome({ errorCode: error.code, allAttempts: (error.allAttempts && Boolean(this.attempt.redriveUntil)) || undefined });
         try {
-            if (error.response === undefined)
+            if (error.response === undefined && !prepared)
                 await this.cluster.settle("fail", "failed", body);
             else
                 await this.cluster.conclude("fail", "failed", body, (prepared ?? resultOf(error.response, this.warn)).json, this.warn);

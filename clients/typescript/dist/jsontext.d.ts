@@ -4,3 +4,10 @@ export declare const numbersOf: (text: string) => string[];
 export declare function memberText(text: string, name: string): string;
 /** Returns the canonical form of a document as the cluster defines it. Throws if it has none. */
 export declare function canonicalText(text: string): string;
+/** JSON that is passed on as it is, so that its numbers keep their digits. */
+export declare class Verbatim {
+    readonly text: string;
+    constructor(text: string);
+}
+/** Like JSON.stringify, for an object whose `response` may be Verbatim. */
+export declare function bodyText(body: Record<string, unknown>): string;

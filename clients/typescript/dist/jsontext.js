@@ -77,3 +77,14 @@ function number(token) {
         throw new TypeError(`no float holds ${token}`);
     return form;
 }
+/** JSON that is passed on as it is, so that its numbers keep their digits. */
+export class Verbatim {
+    constructor(text) {
+        this.text = text;
+    }
+}
+/** Like JSON.stringify, for an object whose `response` may be Verbatim. */
+export function bodyText(body) {
+    const { response, ...others } = body;
+    return response instanceof Verbatim ? `${JSON.stringify({ ...others, response: 0 }).slice(0, -"0}".length)}${response.text}}` : JSON.stringify(body);
+}

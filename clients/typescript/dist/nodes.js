@@ -1,4 +1,5 @@
 import { Refused, refused } from "./errors.js";
+import { bodyText } from "./jsontext.js";
 import { now, sleep } from "./platform.js";
 const SHORTEST_TRY = 250; // ms; a try gets at least this, unless the call has less left
 const FIRST_PAUSE = 50, LONGEST_PAUSE = 2000; // ms; pauses between rounds over all nodes are random, up to these limits
@@ -180,7 +181,7 @@ export class Nodes {
         try {
             const sent = now();
             const reply = await this.fetch(node + path, {
-                method: request.method ?? "POST", headers, body: body && JSON.stringify(body), signal: ends.signal, redirect: "manual",
+                method: request.method ?? "POST", headers, body: body && bodyText(body), signal: ends.signal, redirect: "manual",
             });
             const text = await reply.text(), told = reply.headers.get("Onced-Time") ?? "";
             this.hear(node, reply);

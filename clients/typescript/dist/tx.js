@@ -1,6 +1,7 @@
 // An effect and its marker in one PostgreSQL transaction.
 import { Failed, NotStarted, OncedError, isVerdict } from "./errors.js";
-import { replay } from "./hold.js";
+import { replay, warnRounded } from "./hold.js";
+import { Verbatim, memberText } from "./jsontext.js";
 import { finished, resultOf } from "./result.js";
 import { untag } from "./tags.js";
 import { messageOf } from "./warnings.js";
@@ -8,6 +9,7 @@ const MARK = "INSERT INTO onced_effects (effect_id) VALUES ($1) ON CONFLICT DO N
 const TABLE = "CREATE TABLE onced_effects (effect_id text PRIMARY KEY, outcome text, created_at timestamptz NOT NULL DEFAULT now())";
 const SERIALIZATION_FAILURE = "40001", UNDEFINED_TABLE = "42P01";
 const MOST_BEGINS = 10;
+const membersOf = ({ json }) => (json === undefined ? { responseOmitted: true } : { response: json });
 const sqlState = (error) => error?.code;
 /** One attempt at a transaction. */
 export class Transaction {
@@ -28,13 +30,16 @@ export class Transaction {
         catch (e) {
             throw await hold.failWith(await this.verdictOn(e));
         }
+        const json = this.earlier ?? outcome.response;
+        if (this.earlier)
+            warnRounded(this.earlier.text, hold.warn);
         if (outcome.verdict === "failed") {
             const failure = own instanceof Failed ? own : Object.assign(new Failed(outcome.errorCode, untag(outcome.response)), { replayed: true });
-            throw await hold.fail(Object.assign(failure, { allAttempts: true }), { json: outcome.response });
+            throw await hold.fail(Object.assign(failure, { allAttempts: true }), json !== undefined || outcome.responseOmitted ? { json } : undefined);
         }
         if (own && "first" in own)
             return hold.record(own);
-        await hold.record({ json: outcome.response, first: untag(outcome.response) });
+        await hold.record({ json, first: untag(outcome.response) });
         return replay({ ...outcome, key: hold.attempt.key, status: "committed" }, hold.warn);
     }
     async connected(use) {
@@ -72,9 +77,11 @@ export class Transaction {
         this.stage = "may have committed";
         const { rows } = await db.query("SELECT outcome FROM onced_effects WHERE effect_id = $1", [this.id]);
         await db.query("ROLLBACK");
-        const outcome = JSON.parse(String(rows[0]?.outcome ?? null));
+        const text = String(rows[0]?.outcome ?? null), outcome = JSON.parse(text);
         if (!["committed", "failed"].includes(outcome?.verdict))
             throw new Error(`the marker ${this.id} has no outcome: the function ended the transaction itself`);
+        if ("response" in outcome)
+            this.earlier = new Verbatim(memberText(text, "response"));
         return outcome;
     }
     async work(db) {
@@ -85,14 +92,14 @@ export class Transaction {
         this.stage = "running";
         try {
             own = resultOf(await finished(await this.run(db, attempt)), warn);
-            outcome = own.json === undefined ? { verdict: "committed", responseOmitted: true } : { verdict: "committed", response: own.json };
+            outcome = { verdict: "committed", ...membersOf(own) };
         }
         catch (e) {
             if (!isVerdict(e) || !(e instanceof Failed))
                 throw e;
             await db.query("ROLLBACK TO SAVEPOINT onced_effect");
             own = e;
-            outcome = { verdict: "failed", errorCode: e.code, response: e.response === undefined ? undefined : resultOf(e.response, warn).json };
+            outcome = { verdict: "failed", errorCode: e.code, ...(e.response !== undefined && membersOf(resultOf(e.response, warn))) };
         }
         const { rowCount } = await db.query("UPDATE onced_effects SET outcome = $2 WHERE effect_id = $1 AND outcome IS NULL", [this.id, JSON.stringify(outcome)]);
         this.stage = "may have committed";

@@ -1,8 +1,8 @@
 import { digest } from "./canonical.js";
 import { ms, written } from "./duration.js";
 import { Conflict, NotStarted, Refused, Uncertain, refused } from "./errors.js";
-import { Hold, replay, warnRedacted } from "./hold.js";
-import { memberText, numbersOf } from "./jsontext.js";
+import { Hold, replay, warnRedacted, warnRounded } from "./hold.js";
+import { bodyText, memberText } from "./jsontext.js";
 import { API_KEY, KEY_REMEDY } from "./keys.js";
 import { Answer, Nodes, Unreadable } from "./nodes.js";
 import { holder, now, randomId, sleep } from "./platform.js";
@@ -90,9 +90,7 @@ export class Cluster {
   async withHold(call: Call, work: (hold: Hold) => Promise<unknown>): Promise<unknown> {
     const claimed = await this.claim(call), warn = this.warnAbout(call.operation);
     if ("record" in claimed) {
-      if (/\d{16}/.test(claimed.response) && numbersOf(claimed.response).some((n) => /^-?\d{16,}$/.test(n) && String(Number(n)) !== n)) {
-        warn("the recorded result has an integer that JavaScript rounds: record it as a string");
-      }
+      warnRounded(claimed.response, warn);
       return replay(claimed.record, warn);
     }
     try {
@@ -227,7 +225,7 @@ export class Cluster {
   async conclude(op: string, outcome: string, body: Record<string, unknown>, response: unknown, warn: Warn = this.warn): Promise<void> {
     const deadline = now() + this.settleTimeout;
     const dropped = (): void => warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
-    if (response !== undefined && JSON.stringify(response).length <= LARGEST) {
+    if (response !== undefined && bodyText({ response }).length <= LARGEST) {
       try {
         const { record } = (await this.settle(op, outcome, { ...body, response }, deadline)).body;
         return record.responseOmitted ? dropped() : warnRedacted(record, warn);

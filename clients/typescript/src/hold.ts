@@ -1,5 +1,6 @@
 import { ms, written } from "./duration.js";
 import { Failed, NotReplayable, NotStarted, OncedError, Refused, Uncertain, Unrecorded, isVerdict, refused } from "./errors.js";
+import { numbersOf } from "./jsontext.js";
 import type { Answer } from "./nodes.js";
 import { now, sleep } from "./platform.js";
 import { Result, finished, resultOf } from "./result.js";
@@ -30,6 +31,12 @@ export interface Keeper {
 export function warnRedacted({ redacted, namespace }: Partial<KeyRecord>, warn: Warn): void {
   if (!Array.isArray(redacted) || !redacted.length) return;
   warn(`a retry gets "[REDACTED]" at ${JSON.stringify(redacted)} of the result. To store secrets: onced ns set ${namespace} --redact=false`);
+}
+
+export function warnRounded(json: string, warn: Warn): void {
+  if (/\d{16}/.test(json) && numbersOf(json).some((n) => /^-?\d{16,}$/.test(n) && String(Number(n)) !== n)) {
+    warn("the recorded result has an integer that JavaScript rounds: record it as a string");
+  }
 }
 
 /** Returns the value of a settled record, or throws its failure. */
@@ -165,7 +172,7 @@ export class Hold {
     // Nodes that give no effectId do not know allAttempts.
     const body = this.outcome({ errorCode: error.code, allAttempts: (error.allAttempts && Boolean(this.attempt.redriveUntil)) || undefined });
     try {
-      if (error.response === undefined) await this.cluster.settle("fail", "failed", body);
+      if (error.response === undefined && !prepared) await this.cluster.settle("fail", "failed", body);
       else await this.cluster.conclude("fail", "failed", body, (prepared ?? resultOf(error.response, this.warn)).json, this.warn);
       return this.told(error);
     } catch (e) {

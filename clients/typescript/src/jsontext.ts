@@ -70,3 +70,14 @@ function number(token: string): string {
   if (digits.length > 17 || significant(value.toExponential(digits.length - 1)) !== digits) throw new TypeError(`no float holds ${token}`);
   return form;
 }
+
+/** JSON that is passed on as it is, so that its numbers keep their digits. */
+export class Verbatim {
+  constructor(readonly text: string) {}
+}
+
+/** Like JSON.stringify, for an object whose `response` may be Verbatim. */
+export function bodyText(body: Record<string, unknown>): string {
+  const { response, ...others } = body;
+  return response instanceof Verbatim ? `${JSON.stringify({ ...others, response: 0 }).slice(0, -"0}".length)}${response.text}}` : JSON.stringify(body);
+}

@@ -1,6 +1,7 @@
 // An effect and its marker in one PostgreSQL transaction.
 import { Failed, NotStarted, OncedError, isVerdict } from "./errors.js";
-import { Hold, replay } from "./hold.js";
+import { Hold, replay, warnRounded } from "./hold.js";
+import { Verbatim, memberText } from "./jsontext.js";
 import { Result, finished, resultOf } from "./result.js";
 import { untag } from "./tags.js";
 import type { Attempt } from "./types.js";
@@ -35,12 +36,15 @@ const TABLE = "CREATE TABLE onced_effects (effect_id text PRIMARY KEY, outcome t
 const SERIALIZATION_FAILURE = "40001", UNDEFINED_TABLE = "42P01";
 const MOST_BEGINS = 10;
 
+const membersOf = ({ json }: Result): Partial<Outcome> => (json === undefined ? { responseOmitted: true } : { response: json });
+
 const sqlState = (error: unknown): unknown => (error as { code?: unknown } | undefined)?.code;
 
 /** One attempt at a transaction. */
 export class Transaction<C extends Connection> {
   private stage: "before" | "running" | "may have committed" = "before";
   private readonly id: string | undefined;
+  private earlier?: Verbatim; // the response in an existing marker, which another language may have written
 
   constructor(private readonly pool: Pool<C>, private readonly hold: Hold, private readonly run: (db: C, attempt: Attempt) => unknown) {
     this.id = hold.attempt.effectId;
@@ -55,12 +59,14 @@ export class Transaction<C extends Connection> {
     } catch (e) {
       throw await hold.failWith(await this.verdictOn(e));
     }
+    const json = this.earlier ?? outcome.response;
+    if (this.earlier) warnRounded(this.earlier.text, hold.warn);
     if (outcome.verdict === "failed") {
       const failure = own instanceof Failed ? own : Object.assign(new Failed(outcome.errorCode, untag(outcome.response)), { replayed: true });
-      throw await hold.fail(Object.assign(failure, { allAttempts: true }), { json: outcome.response });
+      throw await hold.fail(Object.assign(failure, { allAttempts: true }), json !== undefined || outcome.responseOmitted ? { json } : undefined);
     }
     if (own && "first" in own) return hold.record(own);
-    await hold.record({ json: outcome.response, first: untag(outcome.response) });
+    await hold.record({ json, first: untag(outcome.response) });
     return replay({ ...outcome, key: hold.attempt.key, status: "committed" }, hold.warn);
   }
 
@@ -97,8 +103,9 @@ export class Transaction<C extends Connection> {
     this.stage = "may have committed";
     const { rows } = await db.query("SELECT outcome FROM onced_effects WHERE effect_id = $1", [this.id]);
     await db.query("ROLLBACK");
-    const outcome = JSON.parse(String(rows[0]?.outcome ?? null));
+    const text = String(rows[0]?.outcome ?? null), outcome = JSON.parse(text);
     if (!["committed", "failed"].includes(outcome?.verdict)) throw new Error(`the marker ${this.id} has no outcome: the function ended the transaction itself`);
+    if ("response" in outcome) this.earlier = new Verbatim(memberText(text, "response"));
     return outcome;
   }
 
@@ -110,12 +117,12 @@ export class Transaction<C extends Connection> {
     this.stage = "running";
     try {
       own = resultOf(await finished(await this.run(db, attempt)), warn);
-      outcome = own.json === undefined ? { verdict: "committed", responseOmitted: true } : { verdict: "committed", response: own.json };
+      outcome = { verdict: "committed", ...membersOf(own) };
     } catch (e) {
       if (!isVerdict(e) || !(e instanceof Failed)) throw e;
       await db.query("ROLLBACK TO SAVEPOINT onced_effect");
       own = e;
-      outcome = { verdict: "failed", errorCode: e.code, response: e.response === undefined ? undefined : resultOf(e.response, warn).json };
+      outcome = { verdict: "failed", errorCode: e.code, ...(e.response !== undefined && membersOf(resultOf(e.response, warn))) };
     }
     const { rowCount } = await db.query("UPDATE onced_effects SET outcome = $2 WHERE effect_id = $1 AND outcome IS NULL", [this.id, JSON.stringify(outcome)]);
     this.stage = "may have committed";

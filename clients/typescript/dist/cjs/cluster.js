@@ -66,9 +66,7 @@ class Cluster {
     async withHold(call, work) {
         const claimed = await this.claim(call), warn = this.warnAbout(call.operation);
         if ("record" in claimed) {
-            if (/\d{16}/.test(claimed.response) && (0, jsontext_js_1.numbersOf)(claimed.response).some((n) => /^-?\d{16,}$/.test(n) && String(Number(n)) !== n)) {
-                warn("the recorded result has an integer that JavaScript rounds: record it as a string");
-            }
+            (0, hold_js_1.warnRounded)(claimed.response, warn);
             return (0, hold_js_1.replay)(claimed.record, warn);
         }
         try {
@@ -222,7 +220,7 @@ class Cluster {
     async conclude(op, outcome, body, response, warn = this.warn) {
         const deadline = (0, platform_js_1.now)() + this.settleTimeout;
         const dropped = () => warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
-        if (response !== undefined && JSON.stringify(response).length <= LARGEST) {
+        if (response !== undefined && (0, jsontext_js_1.bodyText)({ response }).length <= LARGEST) {
             try {
                 const { record } = (await this.settle(op, outcome, { ...body, response }, deadline)).body;
                 return record.responseOmitted ? dropped() : (0, hold_js_1.warnRedacted)(record, warn);

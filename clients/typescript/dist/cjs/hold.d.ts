@@ -12,6 +12,7 @@ export interface Keeper {
     conclude(op: string, outcome: string, body: Record<string, unknown>, response: unknown, warn: Warn): Promise<void>;
 }
 export declare function warnRedacted({ redacted, namespace }: Partial<KeyRecord>, warn: Warn): void;
+export declare function warnRounded(json: string, warn: Warn): void;
 /** Returns the value of a settled record, or throws its failure. */
 export declare function replay(record: Partial<KeyRecord>, warn: Warn): unknown;
 /** A claimed key. It renews the lease until the outcome is known. */

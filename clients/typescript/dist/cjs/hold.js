@@ -2,9 +2,11 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.Hold = void 0;
 exports.warnRedacted = warnRedacted;
+exports.warnRounded = warnRounded;
 exports.replay = replay;
 const duration_js_1 = require("./duration.js");
 const errors_js_1 = require("./errors.js");
+const jsontext_js_1 = require("./jsontext.js");
 const platform_js_1 = require("./platform.js");
 const result_js_1 = require("./result.js");
 const tags_js_1 = require("./tags.js");
@@ -23,6 +25,11 @@ function warnRedacted({ redacted, namespace }, warn) {
     if (!Array.isArray(redacted) || !redacted.length)
         return;
     warn(`a retry gets "[REDACTED]" at ${JSON.stringify(redacted)} of the result. To store secrets: onced ns set ${namespace} --redact=false`);
+}
+function warnRounded(json, warn) {
+    if (/\d{16}/.test(json) && (0, jsontext_js_1.numbersOf)(json).some((n) => /^-?\d{16,}$/.test(n) && String(Number(n)) !== n)) {
+        warn("the recorded result has an integer that JavaScript rounds: record it as a string");
+    }
 }
 /** Returns the value of a settled record, or throws its failure. */
 function replay(record, warn) {
@@ -161,7 +168,7 @@ class Hold {
         // Nodes that give no effectId do not know allAttempts.
         const body = this.outcome({ errorCode: error.code, allAttempts: (error.allAttempts && Boolean(this.attempt.redriveUntil)) || undefined });
         try {
-            if (error.response === undefined)
+            if (error.response === undefined && !prepared)
                 await this.cluster.settle("fail", "failed", body);
             else
                 await this.cluster.conclude("fail", "failed", body, (prepared ?? (0, result_js_1.resultOf)(error.response, this.warn)).json, this.warn);

@@ -1,8 +1,9 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.numbersOf = void 0;
+exports.Verbatim = exports.numbersOf = void 0;
 exports.memberText = memberText;
 exports.canonicalText = canonicalText;
+exports.bodyText = bodyText;
 // Reads JSON as text, where JSON.parse would round numbers or hide repeated members.
 const bytes_js_1 = require("./bytes.js");
 const canonical_js_1 = require("./canonical.js");
@@ -82,4 +83,16 @@ function number(token) {
     if (digits.length > 17 || significant(value.toExponential(digits.length - 1)) !== digits)
         throw new TypeError(`no float holds ${token}`);
     return form;
+}
+/** JSON that is passed on as it is, so that its numbers keep their digits. */
+class Verbatim {
+    constructor(text) {
+        this.text = text;
+    }
+}
+exports.Verbatim = Verbatim;
+/** Like JSON.stringify, for an object whose `response` may be Verbatim. */
+function bodyText(body) {
+    const { response, ...others } = body;
+    return response instanceof Verbatim ? `${JSON.stringify({ ...others, response: 0 }).slice(0, -"0}".length)}${response.text}}` : JSON.stringify(body);
 }

@@ -3,6 +3,7 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.Nodes = exports.Unreadable = void 0;
 exports.neighbour = neighbour;
 const errors_js_1 = require("./errors.js");
+const jsontext_js_1 = require("./jsontext.js");
 const platform_js_1 = require("./platform.js");
 const SHORTEST_TRY = 250; // ms; a try gets at least this, unless the call has less left
 const FIRST_PAUSE = 50, LONGEST_PAUSE = 2000; // ms; pauses between rounds over all nodes are random, up to these limits
@@ -185,7 +186,7 @@ class Nodes {
         try {
             const sent = (0, platform_js_1.now)();
             const reply = await this.fetch(node + path, {
-                method: request.method ?? "POST", headers, body: body && JSON.stringify(body), signal: ends.signal, redirect: "manual",
+                method: request.method ?? "POST", headers, body: body && (0, jsontext_js_1.bodyText)(body), signal: ends.signal, redirect: "manual",
             });
             const text = await reply.text(), told = reply.headers.get("Onced-Time") ?? "";
             this.hear(node, reply);

@@ -24,6 +24,7 @@ export declare class Transaction<C extends Connection> {
     private readonly run;
     private stage;
     private readonly id;
+    private earlier?;
     constructor(pool: Pool<C>, hold: Hold, run: (db: C, attempt: Attempt) => unknown);
     /** Runs the function unless its marker exists, and settles the key. */
     settle(): Promise<unknown>;

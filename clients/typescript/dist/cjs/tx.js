@@ -4,6 +4,7 @@ exports.Transaction = void 0;
 // An effect and its marker in one PostgreSQL transaction.
 const errors_js_1 = require("./errors.js");
 const hold_js_1 = require("./hold.js");
+const jsontext_js_1 = require("./jsontext.js");
 const result_js_1 = require("./result.js");
 const tags_js_1 = require("./tags.js");
 const warnings_js_1 = require("./warnings.js");
@@ -11,6 +12,7 @@ const MARK = "INSERT INTO onced_effects (effect_id) VALUES ($1) ON CONFLICT DO N
 const TABLE = "CREATE TABLE onced_effects (effect_id text PRIMARY KEY, outcome text, created_at timestamptz NOT NULL DEFAULT now())";
 const SERIALIZATION_FAILURE = "40001", UNDEFINED_TABLE = "42P01";
 const MOST_BEGINS = 10;
+const membersOf = ({ json }) => (json === undefined ? { responseOmitted: true } : { response: json });
 const sqlState = (error) => error?.code;
 /** One attempt at a transaction. */
 class Transaction {
@@ -31,13 +33,16 @@ class Transaction {
         catch (e) {
             throw await hold.failWith(await this.verdictOn(e));
         }
+        const json = this.earlier ?? outcome.response;
+        if (this.earlier)
+            (0, hold_js_1.warnRounded)(this.earlier.text, hold.warn);
         if (outcome.verdict === "failed") {
             const failure = own instanceof errors_js_1.Failed ? own : Object.assign(new errors_js_1.Failed(outcome.errorCode, (0, tags_js_1.untag)(outcome.response)), { replayed: true });
-            throw await hold.fail(Object.assign(failure, { allAttempts: true }), { json: outcome.response });
+            throw await hold.fail(Object.assign(failure, { allAttempts: true }), json !== undefined || outcome.responseOmitted ? { json } : undefined);
         }
         if (own && "first" in own)
             return hold.record(own);
-        await hold.record({ json: outcome.response, first: (0, tags_js_1.untag)(outcome.response) });
+        await hold.record({ json, first: (0, tags_js_1.untag)(outcome.response) });
         return (0, hold_js_1.replay)({ ...outcome, key: hold.attempt.key, status: "committed" }, hold.warn);
     }
     async connected(use) {
@@ -75,9 +80,11 @@ class Transaction {
         this.stage = "may have committed";
         const { rows } = await db.query("SELECT outcome FROM onced_effects WHERE effect_id = $1", [this.id]);
         await db.query("ROLLBACK");
-        const outcome = JSON.parse(String(rows[0]?.outcome ?? null));
+        const text = String(rows[0]?.outcome ?? null), outcome = JSON.parse(text);
         if (!["committed", "failed"].includes(outcome?.verdict))
             throw new Error(`the marker ${this.id} has no outcome: the function ended the transaction itself`);
+        if ("response" in outcome)
+            this.earlier = new jsontext_js_1.Verbatim((0, jsontext_js_1.memberText)(text, "response"));
         return outcome;
     }
     async work(db) {
@@ -88,14 +95,14 @@ class Transaction {
         this.stage = "running";
         try {
             own = (0, result_js_1.resultOf)(await (0, result_js_1.finished)(await this.run(db, attempt)), warn);
-            outcome = own.json === undefined ? { verdict: "committed", responseOmitted: true } : { verdict: "committed", response: own.json };
+            outcome = { verdict: "committed", ...membersOf(own) };
         }
         catch (e) {
             if (!(0, errors_js_1.isVerdict)(e) || !(e instanceof errors_js_1.Failed))
                 throw e;
             await db.query("ROLLBACK TO SAVEPOINT onced_effect");
             own = e;
-            outcome = { verdict: "failed", errorCode: e.code, response: e.response === undefined ? undefined : (0, result_js_1.resultOf)(e.response, warn).json };
+            outcome = { verdict: "failed", errorCode: e.code, ...(e.response !== undefined && membersOf((0, result_js_1.resultOf)(e.response, warn))) };
         }
         const { rowCount } = await db.query("UPDATE onced_effects SET outcome = $2 WHERE effect_id = $1 AND outcome IS NULL", [this.id, JSON.stringify(outcome)]);
         this.stage = "may have committed";
