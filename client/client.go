@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"log/slog"
 	"net/http"
 	"time"
@@ -20,6 +21,7 @@ type Client struct {
 // shared is what all Clients that In has derived from the same Client have in common.
 type shared struct {
 	api           *apicall.Caller
+	backlog       *apicall.Backlog
 	holder        string
 	settleTimeout time.Duration
 	ownTransport  bool
@@ -52,7 +54,7 @@ func New(opts ...Option) (*Client, error) {
 	}
 	s := &shared{
 		api: api, holder: cfg.holder, settleTimeout: cfg.settleTimeout, ownTransport: cfg.ownTransport, log: cfg.Log,
-		doubts: doubtAges{known: map[doubtedAttempt]*doubtAge{}},
+		doubts: doubtAges{known: map[doubtedAttempt]*doubtAge{}}, backlog: apicall.NewBacklog(),
 	}
 	return &Client{s, cfg.namespace}, nil
 }
@@ -69,10 +71,21 @@ func (c *Client) In(namespace string) (*Client, error) {
 // Namespace returns the namespace that c uses.
 func (c *Client) Namespace() string { return c.namespace }
 
-// Close stops the work in the background and closes idle connections, unless they
-// belong to a transport set by WithTransport. Calls in progress continue. Close always
-// returns nil.
+// Flush waits for what Do has left to the background: the release of claims whose
+// callers have gone, and reports of doubt. It returns an error if ctx ends first, or if
+// the cluster has decided none of them for 5 s. The work then continues.
+func (c *Client) Flush(ctx context.Context) error { return c.backlog.Flush(ctx) }
+
+// Close waits like Flush, at most for the settle timeout. Then it stops the work in the
+// background and closes idle connections, unless they belong to a transport set by
+// WithTransport. Calls in progress continue. Close always returns nil.
 func (c *Client) Close() error {
+	ctx, cancel := context.WithTimeout(context.Background(), c.settleTimeout)
+	defer cancel()
+	if err := c.Flush(ctx); err != nil {
+		c.log.Warn("closing before all unused claims are released", "cause", err)
+	}
+	c.backlog.Close()
 	c.api.Close()
 	if c.ownTransport {
 		c.api.Transport.(*http.Transport).CloseIdleConnections()

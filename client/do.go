@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/onced/onced/idem"
@@ -263,9 +264,10 @@ func (c *Client) claim(ctx context.Context, call *Call, failOpen bool) (*Reserva
 		req.AttemptID, req.Wait = rand.Text(), max(0, time.Until(waitUntil))
 		res, err = c.claimWithin(ctx, req, call.ClaimTimeout)
 	}
-	// A call that fails open is about to run, so its claim must not be released.
+	// A call that fails open is about to run, so its claim must not be released, unless
+	// its caller has left.
 	p := problemOf(err)
-	if p != nil && !failOpen && noDecision(err) && p.Applied == idem.AppliedUnknown {
+	if p != nil && (!failOpen || ctx.Err() != nil) && noDecision(err) && p.Applied == idem.AppliedUnknown {
 		p.AttemptID = "" // a retry with it could execute a claim that is released here
 		c.giveBack(req)
 	}
@@ -294,16 +296,31 @@ func (c *Client) claimWithin(ctx context.Context, req ReserveRequest, limit time
 // Nothing was or will be executed with it. Without the release, the key would become
 // uncertain, and a person would have to find out that nothing happened.
 func (c *Client) giveBack(req ReserveRequest) {
-	req.Wait = 0
-	c.api.Go(func(ctx context.Context) {
-		ctx, cancel := context.WithTimeout(ctx, c.settleTimeout)
+	// The caller may change its request as soon as Do has returned.
+	req.FormerKeys = slices.Clone(req.FormerKeys)
+	if req.Fingerprint != nil {
+		req.Fingerprint = new(*req.Fingerprint)
+	}
+	w, err := req.wire(c)
+	if err != nil {
+		return
+	}
+	req.Request = nil // w points into req, which would keep it in memory
+	release := func(ctx context.Context, limit time.Duration) bool {
+		ask, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
-		res, err := c.Reserve(ctx, req)
-		if err != nil || res.Claim == nil {
-			return
+		res, _, err := c.reserve(ask, w, time.Now())
+		if err == nil && res.Claim != nil {
+			// With time of its own, because asking may have made the claim.
+			ctx, cancel := context.WithTimeout(ctx, limit)
+			defer cancel()
+			err = c.giveUp(ctx, res.Claim, "the answer to the claim was lost; nothing ran")
 		}
-		_ = c.giveUp(ctx, res.Claim, "the answer to the claim was lost; nothing ran")
-	})
+		return !noDecision(err)
+	}
+	if !c.backlog.Add(c.settleTimeout, func(ctx context.Context) bool { return release(ctx, c.settleTimeout) }) {
+		release(context.Background(), doubtPatience)
+	}
 }
 
 // begin checks that the run may start, and releases the claim if not.

@@ -156,7 +156,7 @@ const doubtPatience = time.Second
 // patience it continues in the background. If the cluster never gets the message, the
 // key becomes uncertain when the lease ends.
 func (h *leaseKeeper) doubt(reason string, patience time.Duration) {
-	say := func(ctx context.Context, limit time.Duration) {
+	say := func(ctx context.Context, limit time.Duration) bool {
 		ctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
 		_, err := h.c.Doubt(ctx, DoubtRequest{Key: h.claim.Key, Token: h.claim.Token, Reason: reason})
@@ -164,11 +164,12 @@ func (h *leaseKeeper) doubt(reason string, patience time.Duration) {
 			h.c.log.Warn("the cluster could not be told that a run ended in doubt: the key is uncertain when its lease is over",
 				"attempt", h.claim.Attempt, "cause", err)
 		}
+		return !noDecision(err)
 	}
 	said := make(chan struct{})
-	if !h.c.api.Go(func(ctx context.Context) {
+	if !h.c.backlog.Add(h.c.settleTimeout, func(ctx context.Context) bool {
 		defer close(said)
-		say(ctx, h.c.settleTimeout)
+		return say(ctx, h.c.settleTimeout)
 	}) {
 		if patience > 0 {
 			say(context.Background(), patience)

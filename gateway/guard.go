@@ -257,7 +257,8 @@ func (g *Guard) check(ctx context.Context, set *ruleset) error {
 }
 
 // Wait waits until all work that continues after an answer is done, or until ctx ends.
-// Call it after the last request.
+// That includes the release of claims whose callers have left, as long as the cluster
+// answers. Call it after the last request.
 func (g *Guard) Wait(ctx context.Context) error {
 	defer g.fleet.watch(false)
 	done := make(chan struct{})
@@ -265,6 +266,10 @@ func (g *Guard) Wait(ctx context.Context) error {
 	select {
 	case <-done:
 		g.send.closeIdle()
+		if err := g.client.Flush(ctx); err != nil {
+			g.log.Warn("not all unused claims are released", "cause", err)
+			return context.Cause(ctx)
+		}
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)

@@ -167,6 +167,27 @@ class Tasks(unittest.IsolatedAsyncioTestCase):
             await client.close()
             self.assertEqual((task.cancelled(), (await client.get(key))["status"]), (True, "released"))
 
+    async def test_callers_who_leave_together_claim_nothing(self):
+        async with AsyncOnced(discovery=False, budget=60) as client:
+            keys, send = [secrets.token_hex(8) for _ in range(200)], client._transport.send
+            granted = asyncio.Semaphore(0)
+
+            async def unanswered(*call):
+                await send(*call)
+                granted.release()
+                await asyncio.Event().wait()
+
+            client._transport.send = unanswered
+            tasks = [asyncio.ensure_future(client.once(key=key)(self.fail)()) for key in keys]
+            for _ in keys:
+                await asyncio.wait_for(granted.acquire(), 60)
+            client._transport.send = send
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks)
+            await client.close()
+            self.assertEqual({(await client.get(key))["status"] for key in keys}, {"released"})
+
 
 class Forks(unittest.TestCase):
     def test_a_new_process_has_a_new_tls_context(self):

@@ -137,6 +137,23 @@ test("a cancellation at any moment before the first line leaves the key free", a
   }
 });
 
+test("callers who leave together claim nothing", async () => {
+  const cluster = new Cluster(), fake = cluster.client(), send = cluster.fetch.bind(cluster);
+  const callers = Array.from({ length: 200 }, () => ({ key: newKey(), stop: new AbortController() })), granted = [];
+  cluster.fetch = async (...args) => {
+    await send(...args);
+    return new Promise((_, lose) => {
+      if (granted.push(lose) < callers.length) return;
+      cluster.fetch = send;
+      for (const { stop } of callers) stop.abort();
+      for (const lost of granted) lost(new Error("aborted"));
+    });
+  };
+  await Promise.allSettled(callers.map(({ key, stop }) => fake.once({ key, signal: stop.signal }, assert.fail)));
+  await fake.idle();
+  assert.deepEqual(new Set(callers.map(({ key }) => cluster.status(key))), new Set(["released"]));
+});
+
 test("random JSON texts have the cluster's digest, or none for both", async () => {
   const roll = dice(29), pick = (...list) => list[roll(list.length)], digits = (n) => Array.from({ length: n }, () => roll(10)).join("");
   const text = () => pick('"a"', '"\\u0061"', '"\\\\"', '"\\"]}"', '"😀"', '"\uffee"', '""', '"10"', '"9"', '"__proto__"', pick('"b"', '"\\ud800"'));

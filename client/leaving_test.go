@@ -1,0 +1,70 @@
+package client_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/onced/onced/client"
+)
+
+func TestCallersWhoLeaveClaimNothing(t *testing.T) {
+	t.Parallel()
+	for _, how := range []string{"plain", "fail open", "closed first"} {
+		t.Run(how, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n, w := newWire()
+				w.fate = func(sent, int) fate { return fate{after: 400 * time.Millisecond} }
+				c := dial(t, w)
+				var opts []client.DoOption
+				if how == "fail open" {
+					opts = append(opts, client.FailOpen())
+				}
+				ctx, leave := context.WithCancel(t.Context())
+				var callers sync.WaitGroup
+				const count = 600 // their release takes longer than Close waits for a silent cluster
+				for i := range count {
+					callers.Go(func() {
+						request := map[string]int{"amount": 1}
+						_, _ = client.Do(ctx, c, client.Call{Key: fmt.Sprint(key, i), Request: request}, mustNotRun(t), opts...)
+						clear(request)
+					})
+					synctest.Wait()
+				}
+				n.want(t, fmt.Sprint(key, 0), "pending")
+				if how == "closed first" {
+					c.Close()
+				}
+				leave()
+				callers.Wait()
+				c.Close()
+				for i := range count {
+					n.want(t, fmt.Sprint(key, i), "released")
+				}
+			})
+		})
+	}
+}
+
+func TestReleasesDoNotPileUpInAnOutage(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		_, w := newWire()
+		w.fate = func(sent, int) fate { return fate{silent: true} }
+		c, began := dial(t, w, client.WithBudget(10*time.Millisecond)), time.Now()
+		for range 300 {
+			_, err := client.Do(t.Context(), c, client.Call{Key: key}, mustNotRun(t))
+			is(t, err, client.ErrUnavailable)
+		}
+		if err := c.Flush(t.Context()); err == nil || time.Since(began) > 6*time.Second {
+			t.Errorf("after %v: %v", time.Since(began), err)
+		}
+		time.Sleep(time.Minute)
+		if err := c.Flush(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
+}
