@@ -4,7 +4,7 @@ info:
   version: "1"
   description: >-
     Decides who may run a key. Every node serves the whole API. There are no redirects.
-    Times are RFC 3339 in UTC with milliseconds, durations are Go duration strings ("90s", "24h").
+    Times are RFC 3339 in UTC with milliseconds, durations are strings ("90s", "24h", "7d").
     Every error is an RFC 9457 problem. Programs should switch on its code.
     If the cluster has credentials, every call needs a token or a client certificate, except those for health, the console and this document. Without credentials every caller is an admin.
     A call that the token does not allow is refused in the same way whether or not the key or the namespace exists.
@@ -1912,12 +1912,12 @@ components:
       pattern: "^[1-9][0-9]{0,19}$"
     Duration:
       type: string
-      description: A Go duration string.
-      pattern: "^([0-9]+(\\.[0-9]+)?(ns|us|µs|ms|s|m|h))+$|^0$"
+      description: A Go duration string. Requests may also use d, a day of 24 hours.
+      pattern: "^([0-9]+(\\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+$|^0$"
     DurationOrMs:
       type: [string, integer, "null"]
-      description: A Go duration string, or a number of milliseconds; null counts as absent.
-      pattern: "^([0-9]+(\\.[0-9]+)?(ns|us|µs|ms|s|m|h))+$|^0$"
+      description: Like Duration, or a number of milliseconds; null counts as absent.
+      pattern: "^([0-9]+(\\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+$|^0$"
       minimum: 0
     Time:
       type: string
@@ -1937,7 +1937,7 @@ components:
     DurationOrNull:
       type: [string, "null"]
       description: Like Duration; null counts as absent.
-      pattern: "^([0-9]+(\\.[0-9]+)?(ns|us|µs|ms|s|m|h))+$|^0$"
+      pattern: "^([0-9]+(\\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+$|^0$"
     VersionOrNull:
       type: [integer, "null"]
       minimum: 1

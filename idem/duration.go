@@ -1,7 +1,10 @@
 package idem
 
 import (
+	"errors"
 	"fmt"
+	"math"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -37,15 +40,36 @@ func ReadDuration(field string, v jsontext.Value, min, max time.Duration) (d tim
 	return d, true, err
 }
 
-// ParseDuration parses a Go duration string such as "250ms", "90s", "1h30m" or "24h".
+var days = regexp.MustCompile(`[0-9.]+d`)
+
+// DurationOf is time.ParseDuration with one more unit: "d", a day of 24 hours.
+func DurationOf(s string) (time.Duration, error) {
+	plain := s
+	if strings.Contains(s, "d") {
+		plain = days.ReplaceAllStringFunc(s, func(part string) string {
+			d, err := time.ParseDuration(strings.TrimSuffix(part, "d") + "h")
+			if err != nil || d > math.MaxInt64/24 {
+				return part // refused below
+			}
+			return strconv.FormatInt(int64(24*d), 10) + "ns"
+		})
+	}
+	d, err := time.ParseDuration(plain)
+	if err != nil {
+		return 0, errors.New(`not a duration such as "250ms", "90s", "1h30m" or "7d"` + durationHint(s))
+	}
+	return d, nil
+}
+
+// ParseDuration parses a duration such as "250ms", "90s", "1h30m" or "7d".
 // It must be at least min and at most max. The error has CodeInvalidRequest and a
 // detail that starts with field. Negative durations, numbers without a unit, and values
 // that do not fit into a time.Duration (about 292 years) are refused.
 func ParseDuration(field, s string, min, max time.Duration) (time.Duration, *Error) {
-	d, err := time.ParseDuration(s)
+	d, err := DurationOf(s)
 	switch {
 	case err != nil:
-		return 0, invalid(field + " is " + shown(s) + `, not a duration such as "250ms", "90s", "1h30m" or "24h"` + durationHint(s))
+		return 0, invalid(field + " is " + shown(s) + ", " + err.Error())
 	case d < 0 || strings.HasPrefix(s, "-"):
 		return 0, invalid(field + " is " + shown(s) + ": a duration cannot be negative")
 	case d < min:
@@ -60,9 +84,6 @@ func ParseDuration(field, s string, min, max time.Duration) (time.Duration, *Err
 func durationHint(s string) string {
 	if _, err := strconv.ParseFloat(s, 64); err == nil {
 		return ": the unit is missing"
-	}
-	if n, err := strconv.Atoi(strings.TrimSuffix(s, "d")); err == nil && n > 0 && n < 100_000 {
-		return fmt.Sprintf(": days are written in hours, %dh", n*24)
 	}
 	return ""
 }

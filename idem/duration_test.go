@@ -2,6 +2,7 @@ package idem
 
 import (
 	"math"
+	"strings"
 	"testing"
 	"time"
 )
@@ -12,6 +13,7 @@ func TestParseDuration(t *testing.T) {
 	for s, want := range map[string]time.Duration{
 		"1ms": time.Millisecond, "90s": 90 * time.Second, "1.5s": 1500 * time.Millisecond, "24h": 24 * time.Hour,
 		"1h30m": 90 * time.Minute, "8760h": most, "1m0s": time.Minute, "1000us": time.Millisecond,
+		"7d": 168 * time.Hour, "1.5d": 36 * time.Hour, "1d12h": 36 * time.Hour, "1h.5d": 13 * time.Hour, "365d": most,
 	} {
 		if got, err := ParseDuration("ttl", s, least, most); err != nil || got != want {
 			t.Errorf("%s: %v, %v; want %v", s, got, err, want)
@@ -21,7 +23,12 @@ func TestParseDuration(t *testing.T) {
 		"":              "not a duration",
 		"90":            "unit is missing",
 		"1.5":           "unit is missing",
-		"7d":            "168h",
+		"366d":          "longest allowed, 8760h",
+		"-1d":           "negative",
+		"d":             "not a duration",
+		"7days":         "not a duration",
+		"1.2.3d":        "not a duration",
+		"213504d":       "not a duration", // would wrap round to 25 minutes
 		"soon":          "not a duration",
 		" 1s":           "not a duration",
 		"1s ":           "not a duration",
@@ -69,4 +76,20 @@ func TestFormatDuration(t *testing.T) {
 			}
 		}
 	}
+}
+
+func FuzzDurationOf(f *testing.F) {
+	for _, s := range []string{"7d", "-1.5d3m", "1h", "106751d24h"} {
+		f.Add(s)
+	}
+	f.Fuzz(func(t *testing.T, s string) {
+		got, err := DurationOf(s)
+		if want, refused := time.ParseDuration(s); refused == nil && (err != nil || got != want) {
+			t.Fatalf("%v, %v; want %v", got, err, want)
+		}
+		hours, refused := time.ParseDuration(strings.ReplaceAll(s, "d", "h"))
+		if err == nil && (refused != nil || got.Abs() < hours.Abs() || got.Abs()/24 > hours.Abs()) {
+			t.Fatalf("%v, but with hours for days %v, %v", got, hours, refused)
+		}
+	})
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/onced/onced/internal/build"
 	"github.com/onced/onced/internal/chaos"
+	"github.com/onced/onced/internal/cmdline"
 )
 
 // Exit codes.
@@ -62,6 +63,7 @@ program, or else the one in PATH.`,
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError{err} })
 	onced := root.PersistentFlags().String("onced", "", "the onced program to test (default: beside this program, or in PATH)")
 	root.AddCommand(runCommand(onced), damageCommand(onced), faultsCommand(), checkCommand(), ledgerCommand())
+	cmdline.AcceptDays(root)
 	cmd, err := root.ExecuteContextC(ctx)
 	_, misuse := errors.AsType[usageError](err)
 	switch {

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"net/url"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -11,6 +10,7 @@ import (
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/internal/netaddr"
 	"github.com/onced/onced/internal/pki"
+	"github.com/onced/onced/internal/textfile"
 )
 
 func addTokenFlag(cmd *cobra.Command, file *string) {
@@ -33,7 +33,7 @@ func (a *app) tokenFrom(flag string) (token, file string) {
 func (a *app) token(flag string, endpoints []string) (string, error) {
 	token, file := a.tokenFrom(flag)
 	if file != "" {
-		b, err := os.ReadFile(file)
+		b, err := textfile.Read(file)
 		if err != nil {
 			return "", usagef("--token-file %s: %v", file, rootCause(err))
 		}

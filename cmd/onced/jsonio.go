@@ -10,6 +10,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/internal/apicall"
+	"github.com/onced/onced/internal/textfile"
 )
 
 // maxArgumentBytes limits how much is read for one argument. It is more than the API
@@ -35,6 +36,7 @@ func (a *app) jsonArgument(flag, value string) (jsontext.Value, error) {
 	if err != nil {
 		return nil, usagef("%s: %v", flag, err)
 	}
+	text = textfile.Decode(text)
 	v := jsontext.Value(text)
 	if !v.IsValid() {
 		var any any

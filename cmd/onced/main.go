@@ -21,6 +21,7 @@ import (
 
 	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/build"
+	"github.com/onced/onced/internal/cmdline"
 )
 
 // app has the input, output and environment of a command, so that tests can supply
@@ -129,6 +130,7 @@ Start with a whole cluster in one process. It prints what to try next:
 		root.AddCommand(cmd)
 	}
 	root.AddCommand(a.explainCommand(), a.configCommand(), a.versionCommand(), a.benchCommand(), a.chaosCommand())
+	cmdline.AcceptDays(root)
 	return root
 }
 

@@ -392,7 +392,7 @@ func (a *app) policyOf(cmd *cobra.Command, text string) (*idem.Policy, error) {
 			return nil, err
 		}
 	}
-	return p, nil
+	return apicall.PolicyInHours(*p), nil
 }
 
 // audited has the flags that describe an admin's action in the audit trail. It is also

@@ -15,7 +15,9 @@ import (
 	"github.com/knadh/koanf/v2"
 	"github.com/spf13/cobra"
 
+	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/server"
+	"github.com/onced/onced/internal/textfile"
 )
 
 func (a *app) configCommand() *cobra.Command {
@@ -58,6 +60,9 @@ file. The output is a file for --config.`,
 				text := values[s.name]
 				if full, err := filepath.Abs(text); s.isPath && text != "" && err == nil {
 					text = full // the output may be saved in another folder
+				}
+				if s.isDuration {
+					text = apicall.InHours(text)
 				}
 				value, _ := jsontext.AppendQuote(nil, text)
 				if s.isBool {
@@ -138,12 +143,13 @@ func (a *app) settingsOf(cmd *cobra.Command, configFile string) (map[string]stri
 // flag's name in the --config file. The flag wins over the environment, the environment
 // over the file, and the file over the default.
 type setting struct {
-	name   string
-	value  string // default
-	isBool bool   // a switch: true or false
-	isPath bool   // in a file it is relative to the file's folder
-	usage  string
-	former string // the note for a setting of a former release, which is not shown
+	name       string
+	value      string // default
+	isBool     bool   // a switch: true or false
+	isPath     bool   // in a file it is relative to the file's folder
+	isDuration bool
+	usage      string
+	former     string // the note for a setting of a former release, which is not shown
 }
 
 var serverSettings = []setting{
@@ -162,10 +168,10 @@ var serverSettings = []setting{
 	{name: "peer-tls", value: server.TLSRequired, usage: "required, or optional: nodes without TLS are spoken to as well, until each has its --tls-dir"},
 	{name: "raft-multiplier", value: "2", usage: "1 to 10: times the base timeouts of 200 ms; higher for slow networks"},
 	{name: "snapshot-threshold", value: "32768", usage: "log entries between snapshots"},
-	{name: "request-timeout", value: "5s", usage: "a call is decided within this, or answers 503"},
-	{name: "drain-delay", value: "1s", usage: "at a stop, serve on for this long while /readyz answers 503; longer than load balancers take to notice"},
+	{name: "request-timeout", value: "5s", isDuration: true, usage: "a call is decided within this, or answers 503"},
+	{name: "drain-delay", value: "1s", isDuration: true, usage: "at a stop, serve on for this long while /readyz answers 503; longer than load balancers take to notice"},
 	{name: "backup-dir", isPath: true, usage: "directory that this node writes backups of the cluster to, best on another disk (default: none are written)"},
-	{name: "backup-every", value: "1h", usage: "time between two of them"},
+	{name: "backup-every", value: "1h", isDuration: true, usage: "time between two of them"},
 	{name: "backup-keep", value: "48", usage: "so many are kept; the oldest goes when a new one is whole, or sooner if the data needs the room"},
 	{name: "backup-compression", value: "none", usage: "none, or zstd: the files are smaller, and end in .onced.zst"},
 	{name: "new-cluster", value: "false", isBool: true, usage: "start without data although there are backups, or data in another directory: every key may run again"},
@@ -198,6 +204,14 @@ func addSettingFlags(cmd *cobra.Command, settings []setting) {
 	}
 }
 
+// savedFile is a file of settings that may have a byte order mark.
+type savedFile struct{ *file.File }
+
+func (f savedFile) ReadBytes() ([]byte, error) {
+	b, err := f.File.ReadBytes()
+	return textfile.Decode(b), err
+}
+
 // loadSettings combines flags, environment and file. It returns a warning for each
 // ONCED_ variable that is unknown. These are not errors, because orchestrators set such
 // variables.
@@ -210,7 +224,7 @@ func loadSettings(cmd *cobra.Command, settings []setting, configFile string, env
 	}
 	k := koanf.New(".")
 	if configFile != "" {
-		if err := k.Load(file.Provider(configFile), toml.Parser()); err != nil {
+		if err := k.Load(savedFile{file.Provider(configFile)}, toml.Parser()); err != nil {
 			return nil, nil, refusef("--config %s: %v", configFile, err)
 		}
 		for _, key := range k.Keys() {

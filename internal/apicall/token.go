@@ -1,10 +1,11 @@
 package apicall
 
 import (
-	"os"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/onced/onced/internal/textfile"
 )
 
 // tokenEvery is how often the token file is read while calls are made.
@@ -58,7 +59,7 @@ func (t *Token) refused(sent string) bool {
 }
 
 func readToken(path string) (string, error) {
-	b, err := os.ReadFile(path)
+	b, err := textfile.Read(path)
 	if err != nil {
 		return "", invalid("WithTokenFile: " + err.Error())
 	}

@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/onced/onced/idem"
 )
 
 // Objective is one condition for a Result.
@@ -50,7 +52,7 @@ func ParseSLO(s string) ([]Objective, error) {
 		_, latency := new(Latency).figure(o.what)
 		switch {
 		case latency && !o.above:
-			d, err := time.ParseDuration(bound)
+			d, err := idem.DurationOf(bound)
 			if err != nil || d <= 0 {
 				return nil, fmt.Errorf("%q: %q is no duration such as 8ms", text, bound)
 			}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/onced/onced/internal/netaddr"
 	"github.com/onced/onced/internal/pki"
+	"github.com/onced/onced/internal/textfile"
 )
 
 // SharedHosts returns the names that the certificates of all nodes in the folder have,
@@ -31,7 +32,7 @@ func (f Folder) SharedHosts(members []string) (shared []string) {
 		}
 		shared = slices.DeleteFunc(shared, func(h string) bool { return !slices.Contains(hosts, h) })
 		var settings struct{ Cluster []string }
-		if text, err := os.ReadFile(filepath.Join(dir, "onced.toml")); err == nil && toml.Unmarshal(text, &settings) == nil {
+		if text, err := textfile.Read(filepath.Join(dir, "onced.toml")); err == nil && toml.Unmarshal(text, &settings) == nil {
 			members = append(members, settings.Cluster...)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/cmdline"
 )
 
@@ -192,7 +193,7 @@ func (c *Config) parse(values map[string]string) error {
 	}
 	c.tokenFile, c.probeToken = values["token-file"], values["probe-token-file"]
 	var err error
-	if c.drainDelay, err = time.ParseDuration(values["drain-delay"]); err != nil || c.drainDelay < 0 || c.drainDelay > time.Minute {
+	if c.drainDelay, err = idem.DurationOf(values["drain-delay"]); err != nil || c.drainDelay < 0 || c.drainDelay > time.Minute {
 		return refusef("--drain-delay %s: use a duration from 0s to 1m", strconv.Quote(values["drain-delay"]))
 	}
 	switch level := values["log-level"]; level {

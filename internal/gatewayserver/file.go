@@ -10,7 +10,6 @@ import (
 	"net/netip"
 	"net/textproto"
 	"net/url"
-	"os"
 	"regexp"
 	"strconv"
 	"strings"
@@ -20,6 +19,8 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/textfile"
 )
 
 // gatewayFile is the content of the --config file of gateway. The settings above the
@@ -89,9 +90,6 @@ type routeFile struct {
 	ProbeHeaderFile *HeaderFile            `toml:"probe-header-file"`
 }
 
-// byteOrderMark is what editors on Windows put before UTF-8.
-var byteOrderMark = []byte("\ufeff")
-
 // HeaderFile is the name of a file with headers, one per line.
 type HeaderFile string
 
@@ -104,11 +102,11 @@ func (f *HeaderFile) UnmarshalText(b []byte) error {
 
 // Header reads the file.
 func (f HeaderFile) Header() (http.Header, error) {
-	text, err := os.ReadFile(string(f))
+	text, err := textfile.Read(string(f))
 	if err != nil {
 		return nil, err
 	}
-	h, err := textproto.NewReader(bufio.NewReader(bytes.NewReader(append(bytes.TrimSpace(bytes.TrimPrefix(text, byteOrderMark)), "\r\n\r\n"...)))).ReadMIMEHeader()
+	h, err := textproto.NewReader(bufio.NewReader(bytes.NewReader(append(bytes.TrimSpace(text), "\r\n\r\n"...)))).ReadMIMEHeader()
 	if err != nil || len(h) == 0 {
 		return nil, fmt.Errorf("%s has no headers such as Authorization: Bearer TOKEN, one a line", string(f))
 	}
@@ -147,9 +145,9 @@ func (n *networkText) UnmarshalText(b []byte) error {
 
 type durationText time.Duration
 
-// UnmarshalText reads a Go duration above zero.
+// UnmarshalText reads a duration above zero.
 func (d *durationText) UnmarshalText(b []byte) error {
-	v, err := time.ParseDuration(string(b))
+	v, err := idem.DurationOf(string(b))
 	if err != nil || v <= 0 {
 		return fmt.Errorf("%q is not a duration above zero, as in 30s or 500ms", b)
 	}
@@ -159,9 +157,9 @@ func (d *durationText) UnmarshalText(b []byte) error {
 
 type pauseText time.Duration
 
-// UnmarshalText reads a Go duration that may be zero.
+// UnmarshalText reads a duration that may be zero.
 func (d *pauseText) UnmarshalText(b []byte) error {
-	v, err := time.ParseDuration(string(b))
+	v, err := idem.DurationOf(string(b))
 	if err != nil || v < 0 {
 		return fmt.Errorf("%q is not a duration such as 5s, 500ms or 0s", b)
 	}
@@ -198,11 +196,10 @@ func readGatewayFile(name string, nearest func(string, []string) string) (*gatew
 	if name == "" {
 		return f, nil, nil
 	}
-	text, err := os.ReadFile(name)
+	text, err := textfile.Read(name)
 	if err != nil {
 		return nil, nil, refusef("--config %s: %v", name, cmp.Or(errors.Unwrap(err), err))
 	}
-	text = bytes.TrimPrefix(text, byteOrderMark)
 	d := toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields()
 	err = d.Decode(f)
 	var unknown *toml.StrictMissingError

@@ -14,6 +14,7 @@ import (
 
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/httpapi"
+	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/backup"
 	"github.com/onced/onced/internal/cmdline"
 	"github.com/onced/onced/internal/netaddr"
@@ -83,10 +84,10 @@ func ParseConfig(values map[string]string) (Config, error) {
 	if c.snapshotThreshold, err = strconv.ParseUint(values["snapshot-threshold"], 10, 64); err != nil || c.snapshotThreshold == 0 {
 		return c, refusef("--snapshot-threshold %s: use a number of log entries, 1 or more", strconv.Quote(values["snapshot-threshold"]))
 	}
-	if c.RequestTimeout, err = time.ParseDuration(values["request-timeout"]); err != nil || c.RequestTimeout <= 0 {
+	if c.RequestTimeout, err = idem.DurationOf(values["request-timeout"]); err != nil || c.RequestTimeout <= 0 {
 		return c, refusef("--request-timeout %s: use a duration above zero, as in 5s or 500ms", strconv.Quote(values["request-timeout"]))
 	}
-	if c.drainDelay, err = time.ParseDuration(values["drain-delay"]); err != nil || c.drainDelay < 0 || c.drainDelay > time.Minute {
+	if c.drainDelay, err = idem.DurationOf(values["drain-delay"]); err != nil || c.drainDelay < 0 || c.drainDelay > time.Minute {
 		return c, refusef("--drain-delay %s: use a duration from 0s to 1m", strconv.Quote(values["drain-delay"]))
 	}
 	if err := c.setBackups(values); err != nil {
@@ -250,7 +251,7 @@ func (c *Config) setBackups(values map[string]string) (err error) {
 	if c.backups.Compression, err = backup.ParseCompression(cmp.Or(values["backup-compression"], string(backup.None))); err != nil {
 		return refusef("--backup-compression %v", err)
 	}
-	if c.backups.Every, err = time.ParseDuration(values["backup-every"]); err != nil || c.backups.Every < time.Second {
+	if c.backups.Every, err = idem.DurationOf(values["backup-every"]); err != nil || c.backups.Every < time.Second {
 		return refusef("--backup-every %s: use a duration of 1s or more, as in 1h", strconv.Quote(values["backup-every"]))
 	}
 	if c.backups.Keep, err = strconv.Atoi(values["backup-keep"]); err != nil || c.backups.Keep < 1 {

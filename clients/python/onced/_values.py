@@ -9,7 +9,7 @@ from typing import Any, Union
 
 Duration = Union[str, float, int, timedelta]  #: a string such as "90s" or "1h30m", or seconds
 
-_UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600}
+_UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
 
 
 def seconds(duration: Duration) -> float:
@@ -17,9 +17,9 @@ def seconds(duration: Duration) -> float:
     if isinstance(duration, timedelta):
         return duration.total_seconds()
     if isinstance(duration, str):
-        parts = re.findall(r"([\d.]+)(ms|s|m|h)", duration)
+        parts = re.findall(r"([\d.]+)(ms|s|m|h|d)", duration)
         if not parts or "".join(n + unit for n, unit in parts) != duration:
-            raise ValueError(f'{duration!r} is no duration such as "250ms", "90s", "1h30m" or "24h"')
+            raise ValueError(f'{duration!r} is no duration such as "250ms", "90s", "1h30m" or "7d"')
         return sum(float(n) * _UNITS[unit] for n, unit in parts)
     return float(duration)
 

@@ -44,8 +44,12 @@ class _Token:
         if self._path and (now or time.monotonic() - self._read >= _TOKEN_EVERY):
             self._read = time.monotonic()
             try:
-                with open(self._path, encoding="ascii") as file:
-                    self._text = file.read().strip() or self._text
+                with open(self._path, "rb") as file:
+                    saved = file.read()
+                text = saved.decode("utf-16" if saved[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig").strip()
+                if not text.isascii():
+                    raise ValueError(f"the token's file {self._path} has a character that tokens do not have")
+                self._text = text or self._text
             except OSError:
                 if self._text is None:
                     raise  # otherwise the file is probably being replaced

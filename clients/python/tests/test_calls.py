@@ -86,7 +86,7 @@ class Redrives(InMemory):
         self.cluster.advance("1h")
         self.assertRaisesRegex(Uncertain, "window", charge)
         self.assertEqual(len(self.attempts), 1)
-        for bad in 0, True, "721h", "1d":
+        for bad in 0, True, "721h", "31d", "1w":
             self.assertRaises(ValueError, self.client.once, key=KEY, redrive_for=bad)
 
     def test_an_unused_redrive_is_doubted(self):

@@ -1,4 +1,4 @@
-/** A string such as "250ms", "90s" or "1h30m", or a number of milliseconds. */
+/** A string such as "250ms", "1h30m" or "7d", or a number of milliseconds. */
 export type Duration = string | number;
 /** Returns a duration in milliseconds. */
 export declare function ms(duration: Duration): number;

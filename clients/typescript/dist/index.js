@@ -159,11 +159,12 @@ function tokenOf(file) {
             const { readFile } = await node("fs/promises");
             // If the file cannot be read, for example because it is being replaced, use the previous
             // token.
-            const told = await readFile(file, "utf8").catch((e) => {
+            const told = await readFile(file).catch((e) => {
                 if (text === undefined)
                     throw e;
             });
-            text = told?.trim() || text;
+            const encoding = told?.[0] === 0xff ? "utf-16le" : told?.[0] === 0xfe ? "utf-16be" : "utf-8"; // by the byte order mark
+            text = (told && new TextDecoder(encoding).decode(told).trim()) || text;
         }
         return text;
     };

@@ -264,10 +264,11 @@ function tokenOf(file: string): (anew: boolean) => Promise<string | undefined> {
       const { readFile } = await node("fs/promises");
       // If the file cannot be read, for example because it is being replaced, use the previous
       // token.
-      const told = await readFile(file, "utf8").catch((e: unknown) => {
+      const told = await readFile(file).catch((e: unknown) => {
         if (text === undefined) throw e;
       });
-      text = told?.trim() || text;
+      const encoding = told?.[0] === 0xff ? "utf-16le" : told?.[0] === 0xfe ? "utf-16be" : "utf-8"; // by the byte order mark
+      text = (told && new TextDecoder(encoding).decode(told).trim()) || text;
     }
     return text;
   };

@@ -93,7 +93,7 @@ test("below level 3 the work runs without redrive", async (t) => {
 
 test("settings that cannot work are refused at once", () => {
   const client = new Cluster().client();
-  for (const rules of [{ redriveFor: 10 }, { redriveFor: "1d" }, { effectHeader: "X-Id" }, { redriveFor: "1h", effectHeader: "a b" }, { redriveFor: "1h", probe: { ask: never } }]) {
+  for (const rules of [{ redriveFor: 10 }, { redriveFor: "31d" }, { effectHeader: "X-Id" }, { redriveFor: "1h", effectHeader: "a b" }, { redriveFor: "1h", probe: { ask: never } }]) {
     assert.throws(() => idempotent(client, { caller: () => 7, ...rules }, never), TypeError);
   }
   assert.throws(() => client.wrap(never, { key: newKey, redriveFor: "1h" }), /effectId/);
