@@ -113,6 +113,52 @@ func TestExec(t *testing.T) {
 		}
 		nodetest.Eventually(t, "the command is gone", func() bool { return syscall.Kill(child, 0) != nil })
 	})
+	shell := func(script string) *nodetest.Process {
+		return nodetest.StartProgram(t, "env", "ONCED_ENDPOINTS="+endpoints[0], "sh", "-c", `onced() { "$0" "$@"; }; `+script, nodetest.Onced(t))
+	}
+	t.Run("arguments are bytes", func(t *testing.T) {
+		for range 2 {
+			is(t, start("job-0020", "--", "echo", "caf\xe9"), 0, "caf\xe9\n", "")
+		}
+		for _, other := range []string{"caf\xe8", "caf\ufffd", "Y2Fm6Q=="} {
+			is(t, start("job-0020", "--", "echo", other), 125, "", "idempotency_key_conflict")
+		}
+	})
+	t.Run("ignored signals stay ignored", func(t *testing.T) {
+		is(t, shell(`trap '' HUP; onced exec --key job-0021 -- sh -c 'for s in HUP INT QUIT; do kill -$s $PPID $$; done; echo alive' & wait $!`), 0, "alive\n", "")
+	})
+	t.Run("SIGUSR1 goes to the command", func(t *testing.T) {
+		is(t, start("job-0022", "--", "sh", "-c", `trap "exit 7" USR1; kill -USR1 $PPID; while :; do sleep 0.05; done`), 7, "", "")
+	})
+	t.Run("only a failure says that it is replayed", func(t *testing.T) {
+		is(t, shell(`for i in 1 2; do onced exec --key job-0023 -- true 2>&1; done`), 0, "", "")
+		is(t, shell(`onced exec --key job-0024 -- false 2>&1`), 1, "", "")
+		is(t, start("job-0024", "--", "false"), 1, "", "it ran before")
+		is(t, shell(`onced key redact job-0024 --reason test >&2 && onced exec --key job-0024 -- false`), 125, "", "it ran before")
+	})
+	t.Run("settled by a person", func(t *testing.T) {
+		settled := func(key, verb string) *nodetest.Process {
+			return shell(fmt.Sprintf(`token=$(onced reserve %s --operation exec --request '{"args":["echo"]}' -o json | sed -n 's/.*"token": *"\([0-9]*\)".*/\1/p' | head -1)
+				onced %s %[1]s --token $token >&2 && onced exec --key %[1]s -- echo`, key, verb))
+		}
+		is(t, settled("job-0025", "commit"), 0, "", "")
+		is(t, settled("job-0026", "fail --error-code declined"), 125, "", "it ran before, and was recorded as failed (declined)")
+	})
+	t.Run("redrive", func(t *testing.T) {
+		ids := filepath.Join(dir, "ids")
+		job := []string{"--redrive-for", "1d", "--lease", "1s", "--", "sh", "-c", `echo $ONCED_EFFECT_ID >>"$0"; case $(grep -c '' "$0") in 1) kill -9 $PPID;; 2) exit 3;; esac`, ids}
+		start("job-0027", job...).Exit()
+		is(t, start("job-0027", job[2:]...), 125, "", "idempotency_uncertain")
+		job[3] = "30s"
+		is(t, start("job-0027", job...), 125, "", "the redrive failed (exit code 3)")
+		for range 2 {
+			is(t, start("job-0027", job...), 0, "", "")
+		}
+		if b, _ := os.ReadFile(ids); len(b) != 3*33 || string(b) != strings.Repeat(string(b[:33]), 3) {
+			t.Errorf("effect ids: %q", b)
+		}
+		is(t, start("job-0028", "--redrive-for", "31d", "--", "true"), 2, "", "1s to 30d")
+	})
 	t.Run("cluster away", func(t *testing.T) {
 		p := nodetest.Start(t, "exec", "--endpoints", "http://127.0.0.1:1", "--timeout", "300ms", "--key", "job-0010", "--", "echo", "ran")
 		is(t, p, 125, "", "idempotency_unavailable")

@@ -185,7 +185,7 @@ var serverSettings = []setting{
 const envPrefix = "ONCED_"
 
 // clientVariables are the ONCED_ variables that are not settings of server.
-var clientVariables = []string{"ONCED_ENDPOINTS", "ONCED_CONFIG", "ONCED_TOKEN", "ONCED_TOKEN_FILE", "ONCED_CA_FILE", "ONCED_CLIENT_CERT"}
+var clientVariables = []string{"ONCED_ENDPOINTS", "ONCED_CONFIG", "ONCED_TOKEN", "ONCED_TOKEN_FILE", "ONCED_CA_FILE", "ONCED_CLIENT_CERT", "ONCED_EFFECT_ID"}
 
 // envName returns the environment variable of a setting.
 func envName(name string) string {
