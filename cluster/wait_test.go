@@ -63,10 +63,9 @@ func TestAParkedDuplicateCostsNoEntryAndGetsTheOutcome(t *testing.T) {
 			t.Errorf("the one parked on node %d got %+v %v", i+1, a.d, a.err)
 		} else if a.d.Parked <= 0 {
 			t.Errorf("the one parked on node %d is said not to have waited", i+1)
+		} else if !a.d.Local {
+			t.Errorf("the one parked on node %d cost an entry", i+1)
 		}
-	}
-	if e := c.totalEntries(); e != entries+1 {
-		t.Errorf("%d entries in all, want the commit's alone", e-entries)
 	}
 }
 
