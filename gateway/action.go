@@ -123,7 +123,9 @@ const evaluated = 1 << 20
 // judge returns the action for a complete answer.
 func (r *Rule) judge(q *http.Request, answer *captured) Action {
 	usual := defaultActions(answer.status)
-	if slashRedirect(q, answer.status, answer.sent.Get("Location")) {
+	if r.sender != nil {
+		usual = deliveryAction(answer.status)
+	} else if slashRedirect(q, answer.status, answer.sent.Get("Location")) {
 		usual = Release
 	}
 	action := actionFor(r.Statuses, answer.status, usual)

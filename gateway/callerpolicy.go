@@ -74,7 +74,9 @@ func (n *namespace) agree(ctx context.Context, p *policy, r *Rule) (*policy, err
 			}
 		}
 	}
-	n.tellCallers(&p.callers, own)
+	if r.sender == nil || now != "" && now != CallerNone { // a webhook compares no credentials
+		n.tellCallers(&p.callers, own)
+	}
 	return p, nil
 }
 

@@ -26,6 +26,7 @@ type claim struct {
 	policy *policy  // the namespace's policy when the key was formed
 	hashes []string // hashes of the caller according to the former caller rules and the other reading of the key
 
+	byID    bool          // a webhook: neither the request nor its credentials are compared
 	respelt *http.Request // the request as the record spells its path; nil: as it was sent
 }
 
@@ -38,6 +39,11 @@ func (c *claim) names() []string { return append([]string{c.call.Key}, c.call.Fo
 // claim prepares the call for a request. It returns nil if the request has no key and
 // may pass without one. address must complete the call before it is made.
 func (g *Guard) claim(in *incoming, rule *Rule, correlation string) (*claim, *idem.Error) {
+	if rule.sender != nil {
+		if e := g.verify(in, rule); e != nil {
+			return nil, e
+		}
+	}
 	id, e := rule.identify(in)
 	switch {
 	case id.absent && rule.KeyOptional:
@@ -49,10 +55,11 @@ func (g *Guard) claim(in *incoming, rule *Rule, correlation string) (*claim, *id
 	if err != nil {
 		return nil, &idem.Error{Code: idem.CodeUnavailable}
 	}
-	c := &claim{g: g, rule: rule, in: in, ns: ns, id: id, call: client.Call{
-		Operation: rule.operation(in.r), Request: in.request(rule.accountOf(in.r), rule.Ignore),
-		TTL: rule.TTL, Lease: rule.Timeout + leaseMargin, ClaimTimeout: claimTimeout, CorrelationID: correlation,
+	c := &claim{g: g, rule: rule, in: in, ns: ns, id: id, byID: rule.sender != nil, call: client.Call{
+		Operation: rule.operation(in.r),
+		TTL:       rule.TTL, Lease: rule.Timeout + leaseMargin, ClaimTimeout: claimTimeout, CorrelationID: correlation,
 	}}
+	c.call.Request = c.compared()
 	if rule.OnDuplicate == Wait {
 		c.call.Wait = rule.Wait
 	}
@@ -60,6 +67,14 @@ func (g *Guard) claim(in *incoming, rule *Rule, correlation string) (*claim, *id
 		c.call.RedriveFor = rule.RedriveFor
 	}
 	return c, nil
+}
+
+// compared returns what the stored digest of the request covers.
+func (c *claim) compared() any {
+	if c.byID {
+		return map[string]bool{"webhook": true}
+	}
+	return c.in.request(c.rule.accountOf(c.in.r), c.rule.Ignore)
 }
 
 // address identifies the caller and puts the key into the call: its current name in the
@@ -173,6 +188,9 @@ func (c *claim) name(ctx context.Context, by Caller, shared bool) (n named, refu
 func (c *claim) hash(by Caller, who, key string) string {
 	switch by.Kind {
 	case "":
+		if c.byID {
+			return ""
+		}
 		return c.g.credentialHash(c.in.r, c.rule, c.ns.Namespace(), key)
 	case CallerNone:
 		return ""
@@ -210,6 +228,15 @@ func (c *claim) do(ctx context.Context, on *client.Client, run func(context.Cont
 		case c.rule.Operation == "" && c.respelt == nil && onlyOperationDiffers(err):
 			if err = c.respell(ctx, on, err); err != nil {
 				return out, err
+			}
+		case c.byID && errors.Is(err, client.ErrConflict):
+			c.byID = false // the record may be from before the route had its preset
+			c.call.Request = c.compared()
+			if refused := c.address(); refused != nil {
+				return out, refused
+			}
+			if c.rule.Mode == Observe {
+				c.call.CallerEpoch = 0
 			}
 		case c.in.parsed && !bodiless && errors.Is(err, client.ErrConflict):
 			bodiless = true // earlier versions left a parsed form out of the digest

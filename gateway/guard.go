@@ -134,6 +134,9 @@ func (g *Guard) SetRules(rules []Rule) error {
 			return err
 		}
 	}
+	if err := g.checkWebhooks(set); err != nil {
+		return err
+	}
 	set.warnHidden(g.log)
 	for i := range set.rules {
 		g.warnRedrive(&set.rules[i], set.rules[i].Caller)

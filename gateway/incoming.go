@@ -51,7 +51,7 @@ func read(w http.ResponseWriter, r *http.Request, limit int64) (*incoming, *idem
 	_ = rc.SetReadDeadline(time.Now().Add(bodyTime))
 	buf := bytes.Buffer{}
 	if r.ContentLength > 0 {
-		buf.Grow(int(r.ContentLength) + bytes.MinRead)
+		buf.Grow(int(min(r.ContentLength, DefaultMaxRequestBody)) + bytes.MinRead) // anybody can announce more
 	}
 	_, err := buf.ReadFrom(http.MaxBytesReader(w, r.Body, limit))
 	_ = rc.SetReadDeadline(time.Time{})

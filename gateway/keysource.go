@@ -232,7 +232,7 @@ func (r *Rule) trade(in *incoming) (*idem.Fingerprint, *idem.Error) {
 // keyless reports whether the headers alone show that a request has no key and needs
 // none. Then its body is not read, however large it is.
 func (r *Rule) keyless(q *http.Request) bool {
-	if !r.KeyOptional {
+	if !r.KeyOptional || r.sender != nil {
 		return false
 	}
 	for _, k := range r.Keys {

@@ -49,6 +49,8 @@ type policy struct {
 	replays bool
 	reruns  bool // an expired key may be executed again
 	callers callerRules
+
+	ttl, retention time.Duration
 }
 
 // look is a request to the cluster that several goroutines may wait for.
@@ -133,6 +135,10 @@ func policyOf(ns *idem.Namespace) *policy {
 		p.limit = *ns.Policy.MaxResponseBytes
 	}
 	p.reruns = ns.Policy.OnExpired != nil && *ns.Policy.OnExpired == "rerun"
+	if ns.Policy.TTL != nil && ns.Policy.Retention != nil {
+		p.ttl, _ = time.ParseDuration(*ns.Policy.TTL)
+		p.retention, _ = time.ParseDuration(*ns.Policy.Retention)
+	}
 	p.callers = callerRulesOf(ns)
 	return p
 }
@@ -147,6 +153,9 @@ func (n *namespace) check(ctx context.Context, rules []*Rule) error {
 		// meant for trades.
 		if slices.ContainsFunc(rules, (*Rule).fingerprints) {
 			set += " --preset gateway"
+		}
+		if i := slices.IndexFunc(rules, func(r *Rule) bool { return r.sender != nil }); i >= 0 {
+			set += rules[i].retentionFlag()
 		}
 		return &PolicyError{n.Namespace(), "does not exist", set}
 	}
@@ -163,6 +172,9 @@ func (n *namespace) check(ctx context.Context, rules []*Rule) error {
 				mend = " --preset strict"
 			}
 			return &PolicyError{n.Namespace(), "rejects duplicates, so that nothing can be replayed from it (on-duplicate)", set + mend}
+		}
+		if err := r.remembers(n.Namespace(), p); err != nil {
+			return err
 		}
 		if again && ns.Policy.TTL != nil && !warned {
 			warned = true

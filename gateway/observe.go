@@ -62,7 +62,7 @@ func (g *Guard) pass(w http.ResponseWriter, r *http.Request, rule *Rule, next ht
 	if refused == nil && g.rules.Load().paths && !clean(r.URL.EscapedPath()) {
 		refused = ambiguousPath()
 	}
-	if refused == nil && !rule.guards(r.Method) {
+	if refused == nil && !rule.takes(r) {
 		g.untouched(w, r.WithContext(ctx), rule, next)
 		return
 	}
@@ -139,6 +139,10 @@ func (o *observation) claim() (key string, refused *idem.Error) {
 		return "", tooLarge(o.rule.MaxRequestBody)
 	}
 	in := &incoming{r: o.r, body: o.body.seen.Bytes()}
+	if o.rule.checksCertificate(in) {
+		o.ev.Would = "passed"
+		return "", nil
+	}
 	claim, refused := o.g.claim(in, o.rule, o.r.Header.Get(correlationHeader))
 	switch {
 	case refused != nil:

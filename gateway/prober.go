@@ -207,7 +207,7 @@ func (p *prober) pursue(ns *namespace, rule *Rule, key string, awaited bool) *pu
 // the rules change; the next search uses the new rules.
 func (p *prober) settle(ctx context.Context, q *pursuit, ns *namespace, rules *ruleset, rule *Rule, key string) *idem.Record {
 	probe := &client.Probe{
-		Name: "gateway, probe of " + rule.Name, FinalAfter: rule.Probe.FinalAfter, Client: p.g.resolver,
+		Name: probeActor + rule.Name, FinalAfter: rule.Probe.FinalAfter, Client: p.g.resolver,
 		Ask: func(ctx context.Context, rec *idem.Record) (client.Finding, error) {
 			policy, err := ns.policy(ctx, p.g.alive.Go)
 			if err != nil {
@@ -315,9 +315,15 @@ func (u *run) promise(e *idem.Error) {
 // told sends the service's verdict to the caller whose own request was interrupted. It
 // returns false if that is not possible, for example because part of another answer has
 // already been sent.
-func (u *run) told(w http.ResponseWriter, ev *Event, rec *idem.Record) bool {
+func (u *run) told(w http.ResponseWriter, ev *Event, rec *idem.Record, refuse func(int, *idem.Error)) bool {
 	if rec.Attempt != u.attempt || u.rec.passing || u.thrown != nil && u.problem == nil || rec.Status != "committed" && rec.Status != "failed" {
 		return false
+	}
+	if u.rule.sender != nil {
+		w.Header().Set("Onced-Outcome", rec.Status)
+		u.acknowledge(w, ev, rec, refuse)
+		ev.Outcome = rec.Status
+		return true
 	}
 	a, err := u.answerFor(rec)
 	if err != nil {

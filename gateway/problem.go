@@ -24,6 +24,14 @@ const CodeUpstreamFailed idem.Code = "upstream_failed"
 // namespace that identifies its callers. Nothing was executed.
 const CodeCallerUnknown idem.Code = "caller_unknown"
 
+// CodeSignatureInvalid is the code of a 401 for a webhook whose signature is missing, wrong
+// or too old. Nothing was claimed or executed.
+const CodeSignatureInvalid idem.Code = "webhook_signature_invalid"
+
+// CodeNotAcknowledged is the code of a 503 for a webhook that is not known to have been
+// handled. The detail and the gateway's log say why.
+const CodeNotAcknowledged idem.Code = "webhook_not_acknowledged"
+
 // problemText has the status and the title of every problem that a Guard answers with.
 // It differs from the table in httpapi/status.go, because a Guard answers the callers
 // of a service and not those of the cluster. One code has another status:
@@ -52,6 +60,8 @@ var problemText = map[idem.Code]struct {
 	idem.CodeUpgradeNeeded:    {http.StatusServiceUnavailable, "Upgrade needed"},
 	idem.CodeUnavailable:      {http.StatusServiceUnavailable, "Idempotency unavailable"},
 	idem.CodeRouteNotFound:    {http.StatusNotFound, "Route not found"},
+	CodeSignatureInvalid:      {http.StatusUnauthorized, "Webhook signature invalid"},
+	CodeNotAcknowledged:       {http.StatusServiceUnavailable, "Webhook not acknowledged"},
 	CodeUpstreamUnreachable:   {http.StatusBadGateway, "Upstream unreachable"},
 	CodeUpstreamFailed:        {http.StatusBadGateway, "Upstream failed"},
 }
@@ -107,7 +117,7 @@ func refusalOf(err error) *idem.Error {
 // refused the claim, so nothing ran.
 func retryable(e *idem.Error) bool {
 	switch e.Code {
-	case CodeUpstreamUnreachable, idem.CodeUpgradeNeeded:
+	case CodeUpstreamUnreachable, CodeNotAcknowledged, idem.CodeUpgradeNeeded:
 		return true
 	case CodeUpstreamFailed:
 		return e.Applied == idem.AppliedNo

@@ -26,6 +26,9 @@ type recorder struct {
 	// middleware means that the handler expects what net/http does: it sees the headers of
 	// outer handlers, and a missing Content-Type is detected.
 	middleware bool
+	// withheld means that not even the status is sent before the settlement. A body that is
+	// too large to be held is dropped.
+	withheld bool
 
 	outer   http.Header // the headers that outer handlers have set
 	header  http.Header
@@ -136,7 +139,7 @@ func (r *recorder) Write(b []byte) (int, error) {
 	switch {
 	case r.passing:
 		r.write(b)
-	case r.size > r.hold:
+	case r.size > r.hold && !r.withheld:
 		// The buffer has everything before this part, because hold is at most most.
 		before := r.body.Bytes()[:min(int64(r.body.Len()), r.size-int64(len(b)))]
 		r.passHead()
@@ -161,14 +164,14 @@ func (r *recorder) Flush() {
 		return
 	}
 	r.pass()
-	if !r.gone {
+	if r.passing && !r.gone {
 		_ = http.NewResponseController(r.w).Flush()
 	}
 }
 
 // pass sends what is held back, and stops holding back.
 func (r *recorder) pass() {
-	if r.passing {
+	if r.passing || r.withheld {
 		return
 	}
 	r.passHead()
@@ -219,6 +222,12 @@ func (r *recorder) finish() {
 	if r.status == 0 {
 		r.WriteHeader(http.StatusOK)
 	}
+	if r.withheld && !r.whole() {
+		r.w.Header().Set("Onced-Response-Omitted", "true")
+		r.w.WriteHeader(r.status)
+		return
+	}
+	r.withheld = false
 	r.pass()
 	r.put(r.last)
 	if r.sealed || len(r.head["Trailer"]) == 0 && !hasTrailers(r.header) {

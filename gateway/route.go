@@ -59,6 +59,20 @@ func (s shape) fits(segments []string) bool {
 	return len(rest) == 0 || len(rest) == 1 && rest[0] == ""
 }
 
+// example returns a path of this shape that no narrower route has.
+func (s shape) example() string {
+	segments := slices.Clone(s.segments)
+	if s.below {
+		segments = append(segments, anySegment, anySegment)
+	}
+	for i := range segments {
+		if segments[i] == anySegment {
+			segments[i] = "?"
+		}
+	}
+	return cmp.Or(strings.Join(segments, "/"), "/")
+}
+
 // covers reports whether the paths of o are paths of s.
 func (s shape) covers(o shape) bool {
 	return s.begins(o.segments) && (s.below || !o.below && len(o.segments) == len(s.segments))
@@ -123,7 +137,7 @@ func sentURL(q *http.Request) *url.URL {
 // concerns reports whether the rule, which may be nil, guards the method of a request or
 // one that a header puts in its place.
 func (r *Rule) concerns(q *http.Request) bool {
-	return r != nil && (r.guards(q.Method) || r.overridden(q) != "")
+	return r != nil && (r.takes(q) || r.overridden(q) != "")
 }
 
 var pathParameters = regexp.MustCompile(`;[^/]*|\x00.*`)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/webhook"
 )
 
 // Rule says which requests are guarded, where their keys are found, and what the
@@ -68,6 +69,8 @@ type Rule struct {
 	Credentials []Credential
 	Accounts    []string // headers that choose an account, so that the request is a different one for each; nil: those that look like it
 
+	Webhook *Webhook // the sender whose deliveries the rule receives; nil: requests are no webhooks
+
 	Probe *Probe // how the service is asked about uncertain keys; nil: people must resolve them
 
 	// RedriveFor lets a caller's retry execute an uncertain request again, for so long after
@@ -94,9 +97,10 @@ type Rule struct {
 	// gets no new requests. "": instances are not asked.
 	UpstreamReady string
 
-	shape shape
-	pool  *pool // nil without an upstream
-	pace  *pace // how long the executed requests took
+	sender *webhook.Verifier // nil without a Webhook
+	shape  shape
+	pool   *pool // nil without an upstream
+	pace   *pace // how long the executed requests took
 	// Upgrade allows unguarded requests to change to another protocol, such as
 	// websocket.
 	Upgrade bool
@@ -189,6 +193,9 @@ func (r Rule) complete() (Rule, error) {
 			return r, fmt.Errorf("methods: %q cannot be guarded: use methods such as POST, PUT, PATCH, DELETE", m)
 		}
 	}
+	if err := r.completeWebhook(); err != nil {
+		return r, err
+	}
 	if r.Keys == nil {
 		r.Keys = []KeySource{{FromHeader, "Idempotency-Key"}}
 	}
@@ -271,6 +278,12 @@ func (r Rule) complete() (Rule, error) {
 // "post" as POST, so case does not matter.
 func (r *Rule) guards(method string) bool {
 	return r.names(method) || (r.names("*") || r.names("ALL")) && slices.Contains(changing, strings.ToUpper(method))
+}
+
+// takes reports whether a request is guarded. A webhook's handler may not look at the
+// method, so there everything with a body is.
+func (r *Rule) takes(q *http.Request) bool {
+	return r.guards(q.Method) || r.sender != nil && q.ContentLength != 0
 }
 
 // names reports whether a method is in the rule's list.

@@ -127,6 +127,9 @@ func (u *run) give(w http.ResponseWriter, ev *Event, outcome string, refuse func
 	if u.thrown != nil && u.problem == nil {
 		panic(u.thrown)
 	}
+	if u.rule.sender != nil {
+		u.withhold(outcome)
+	}
 	if u.problem != nil {
 		if u.rec.passing {
 			panic(http.ErrAbortHandler) // the caller must notice that the answer is incomplete

@@ -72,7 +72,7 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 		refuse(0, e)
 		return
 	}
-	if !rule.guards(r.Method) {
+	if !rule.takes(r) {
 		ev.Outcome, ev.Unguarded = "passed", g.unguarded(r)
 		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), ruleKey{}, rule)))
 		return
@@ -88,6 +88,11 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 	}
 	if e != nil {
 		refuse(0, e)
+		return
+	}
+	if rule.checksCertificate(in) {
+		ev.Outcome, ev.Status = "passed", http.StatusOK
+		w.WriteHeader(http.StatusOK)
 		return
 	}
 	claim, e := g.claim(in, rule, correlation)
@@ -109,6 +114,7 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 		capture = evaluated
 	}
 	run.rec = newRecorder(w, capture, max(kept, usualLimit), rule.Timeout, middleware)
+	run.rec.withheld = rule.sender != nil
 	run.answer(w, &ev, refuse)
 	run.linger(w)
 }
@@ -171,7 +177,7 @@ func (u *run) answer(w http.ResponseWriter, ev *Event, refuse func(int, *idem.Er
 		outcome := past(u.outcome)
 		switch {
 		case u.outcome == Uncertain:
-			if rec := u.verdict(u.key, probePatience); rec != nil && u.told(w, ev, rec) {
+			if rec := u.verdict(u.key, probePatience); rec != nil && u.told(w, ev, rec, refuse) {
 				return
 			}
 			if u.asked == nil {
@@ -193,6 +199,13 @@ func (u *run) answer(w http.ResponseWriter, ev *Event, refuse func(int, *idem.Er
 			return
 		}
 		e := refusalOf(err)
+		if u.rule.sender != nil {
+			var rec *idem.Record
+			if rec, e = u.recordBehind(e); rec != nil {
+				u.acknowledge(w, ev, rec, refuse)
+				return
+			}
+		}
 		if e.Code == idem.CodeInFlight {
 			e.RetryAfter = u.rule.pace.retryAfter(e.RetryAfter)
 			if mark := u.outerMark(append(u.names(), e.Key)...); mark != "" {
@@ -209,6 +222,10 @@ func (u *run) answer(w http.ResponseWriter, ev *Event, refuse func(int, *idem.Er
 
 // replay sends a recorded outcome again, or says that there is one.
 func (u *run) replay(w http.ResponseWriter, ev *Event, rec *idem.Record, refuse func(int, *idem.Error)) {
+	if u.rule.sender != nil {
+		u.acknowledge(w, ev, rec, refuse)
+		return
+	}
 	duplicate := func(detail string) {
 		refuse(0, &idem.Error{Code: idem.CodeDuplicate, Detail: detail, Key: rec.Key, Record: rec})
 	}

@@ -19,7 +19,8 @@ var gatewaySettings = []setting{
 	{name: "upstream-ready", usage: "path that each instance is asked for every second; without a 2xx it gets no new requests (default: none)"},
 	{name: "endpoints", usage: "base URLs of nodes, comma-separated (default " + defaultEndpoint + ")"},
 	{name: "namespace", usage: "namespace of the keys (default: default)"},
-	{name: "preset", usage: "trading-webhook: the keys, soft failures and duplicates of a trading gateway"},
+	{name: "preset", usage: "stripe-webhook, github-webhook, shopify-webhook, slack-webhook or standard-webhook: the signatures and event ids of that sender; trading-webhook: the keys, soft failures and duplicates of a trading gateway"},
+	{name: "secret-file", usage: "file with the signing secrets for a sender's --preset, one a line; read again on SIGHUP"},
 	{name: "mode", usage: "enforce (default), or observe: every request passes, and the gateway counts and logs what it would have replayed or refused"},
 	{name: "caller", usage: "who is asking: header:NAME as trusted proxies set it, whoami:PATH#POINTER as the service tells it, or none for one customer (default: what the namespace says, or else credentials are compared)"},
 	{name: "trusted-proxies", usage: "addresses and networks whose --caller header and forwarded scheme and host are believed, comma-separated"},
@@ -65,6 +66,7 @@ stay. SIGTERM: /readyz answers 503 for --drain-delay, then the requests under
 way end, and it exits 0.`,
 		Example: `  onced gateway --upstream http://127.0.0.1:8080
   onced gateway --upstream http://127.0.0.1:8080 --preset trading-webhook --namespace trading
+  onced gateway --upstream http://127.0.0.1:8080 --preset stripe-webhook --secret-file stripe.secret --namespace stripe
   onced gateway --upstream http://127.0.0.1:8080 --key header:Idempotency-Key,body:/id --on-duplicate wait
   onced gateway --config gateway.toml`,
 		Args: cobra.NoArgs,

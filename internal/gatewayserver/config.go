@@ -85,6 +85,9 @@ func Load(from Source) (*Config, error) {
 		}
 		return refusef("--config %s, line %d: %v", configFile, lines[of.Index], of.Err)
 	}
+	if err := f.intoWebhooks(c.rules); err != nil {
+		return nil, c.ruleError(err)
+	}
 	for i := range c.rules {
 		if len(c.rules[i].Upstreams) == 0 {
 			if configFile == "" {
@@ -120,6 +123,7 @@ func (r *routeFile) fromValues(values map[string]string) error {
 		"upstream-ready":   func(s string) error { r.UpstreamReady = &s; return nil },
 		"redrive-for":      func(s string) error { return scalar(&r.RedriveFor, s) },
 		"effect-header":    func(s string) error { r.EffectHeader = &s; return nil },
+		"secret-file":      func(s string) error { r.SecretFile = &s; return nil },
 		"key-required":     r.setKeyRequired,
 		"ignore":           func(s string) error { return list(&r.Ignore, s) },
 		"ttl":              func(s string) error { return scalar(&r.TTL, s) },
@@ -244,6 +248,9 @@ func describeRules(rules []gateway.Rule) string {
 			path = "/*"
 		}
 		does := r.OnDuplicate.String()
+		if r.Webhook != nil {
+			does = r.Webhook.Preset
+		}
 		if r.Mode == gateway.Observe {
 			does = r.Mode.String()
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/onced/onced/gateway"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/textfile"
+	"github.com/onced/onced/internal/webhook"
 )
 
 // gatewayFile is the content of the --config file of gateway. The settings above the
@@ -52,6 +53,7 @@ type routeFile struct {
 	PreserveHost    *bool                `toml:"preserve-host"` // send the caller's Host (default false)
 	Namespace       *string              `toml:"namespace"`
 	Preset          *presetText          `toml:"preset"`
+	SecretFile      *string              `toml:"secret-file"`
 	Methods         []string             `toml:"methods"`
 	Key             []gateway.KeySource  `toml:"key"`
 	KeyRequired     *bool                `toml:"key-required"`
@@ -171,8 +173,8 @@ type presetText string
 
 // UnmarshalText reads the name of a preset.
 func (p *presetText) UnmarshalText(b []byte) error {
-	if s := string(b); s != "" && s != "trading-webhook" {
-		return fmt.Errorf("%q is no preset: use trading-webhook", b)
+	if s := string(b); s != "" && s != "trading-webhook" && webhook.Find(s) == nil {
+		return fmt.Errorf("%q is no preset: use %s or trading-webhook", b, webhook.Presets())
 	}
 	*p = presetText(b)
 	return nil
@@ -259,7 +261,7 @@ func lineOf(text []byte, want error) int {
 // gatewayKeys are the keys of the file, for suggestions after a typo.
 var gatewayKeys = []string{
 	"listen", "admin-listen", "endpoints", "token-file", "log-level", "log-format", "drain-delay", "routes", "name", "mode", "path",
-	"upstream", "preserve-host", "namespace", "preset", "methods", "key", "key-required", "key-mode", "ignore", "operation", "status", "soft-fail",
+	"upstream", "preserve-host", "namespace", "preset", "secret-file", "methods", "key", "key-required", "key-mode", "ignore", "operation", "status", "soft-fail",
 	"soft-fail-action", "ttl", "on-duplicate", "wait", "upstream-timeout", "record", "headers", "max-body", "max-request-body",
 	"caller", "trusted-proxies", "credentials", "accounts", "upgrade", "upstreams", "connect-wait", "upstream-idle", "upstream-ready", "redrive-for", "effect-header",
 	"probe", "probe-status", "probe-final-after", "probe-header-file", "probe-token-file", "ca-file", "client-cert",

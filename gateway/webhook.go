@@ -1,0 +1,124 @@
+package gateway
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/webhook"
+)
+
+// Webhook makes a rule the endpoint of a sender of webhooks (docs/webhooks.md). The
+// signature is checked before the claim, and the event's id is the key unless Rule.Keys
+// is set. Deliveries with one key are the same request. The sender gets a 2xx only for an
+// event that was handled, or that a person has settled.
+type Webhook struct {
+	// Preset is stripe-webhook, github-webhook, shopify-webhook, slack-webhook or
+	// standard-webhook.
+	Preset string
+	// Secrets are the endpoint's signing secrets, as the sender shows them. One must match.
+	Secrets []string
+}
+
+// completeWebhook checks the webhook of a rule, and fills in the defaults of its preset.
+func (r *Rule) completeWebhook() (err error) {
+	if r.Webhook == nil {
+		return nil
+	}
+	if r.sender, err = webhook.NewVerifier(r.Webhook.Preset, r.Webhook.Secrets); err != nil {
+		return err
+	}
+	if !r.guards(http.MethodPost) {
+		return errors.New("methods: webhooks arrive by POST, which this route does not guard")
+	}
+	if r.Keys == nil {
+		for _, id := range r.sender.IDs {
+			kind, name, _ := strings.Cut(id, ":")
+			r.Keys = append(r.Keys, KeySource{kind, name})
+		}
+	}
+	if r.fingerprints() {
+		return errors.New("keys: a webhook is named by the id of its event, not by a fingerprint")
+	}
+	if r.OnDuplicate == Reject { // the sender would repeat a handled event for days
+		r.OnDuplicate = Replay
+	}
+	r.KeyOptional = r.sender.Handshakes
+	r.MaxRequestBody = cmp.Or(r.MaxRequestBody, r.sender.MaxBody)
+	return nil
+}
+
+// checkWebhooks refuses endpoints whose deliveries would go by another rule, unverified,
+// or would meet the same event's record from another endpoint.
+func (g *Guard) checkWebhooks(set *ruleset) error {
+	for i := range set.rules {
+		r := &set.rules[i]
+		if r.sender == nil || r.Mode == Observe {
+			continue
+		}
+		if other := set.match(&http.Request{Method: http.MethodPost}, r.shape.example()); other != nil && other != r {
+			return &RuleError{i, fmt.Errorf(`route %s would take the deliveries for %s, and not check their signatures: give it methods = ["*"], or list it later`, other.Path, r.Path)}
+		}
+		name := cmp.Or(r.Namespace, g.client.Namespace())
+		for j := range set.rules {
+			switch other := &set.rules[j]; {
+			case i == j, other.Mode == Observe, len(other.Methods) == 0, cmp.Or(other.Namespace, g.client.Namespace()) != name:
+			case other.sender != nil && other.sender.Sender == r.sender.Sender:
+				return &RuleError{j, fmt.Errorf("namespace: route %s has %s too, so only one of them would handle an event that both get: give each its own", r.Name, name)}
+			default: // a route that has moved to a preset must be able to keep its records
+				g.warnOnce(r, "a webhook shares its namespace, so the keys of another route can block its events: give a new endpoint its own", "namespace", name, "other", other.Name)
+			}
+		}
+	}
+	return nil
+}
+
+// remembers returns a *PolicyError if a namespace could forget an event that the rule's
+// sender may still deliver.
+func (r *Rule) remembers(namespace string, p *policy) error {
+	if r.sender == nil {
+		return nil
+	}
+	var problems []string
+	mend := "onced ns set " + namespace
+	if p.reruns {
+		problems, mend = append(problems, "lets expired keys run again"), mend+" --on-expired reject"
+	}
+	if kept := cmp.Or(r.TTL, p.ttl) + p.retention; kept < r.sender.Memory {
+		problems, mend = append(problems, "forgets a key after "+idem.FormatDuration(kept)+" (ttl + retention)"), mend+r.retentionFlag()
+	}
+	if problems == nil {
+		return nil
+	}
+	return &PolicyError{namespace, strings.Join(problems, " and ") + ", so a late copy of a " + r.sender.Preset + " would run twice", mend}
+}
+
+func (r *Rule) retentionFlag() string { return " --retention " + idem.FormatDuration(r.sender.Memory) }
+
+// verify refuses a delivery that the rule's sender has not signed.
+func (g *Guard) verify(in *incoming, r *Rule) *idem.Error {
+	if err := r.sender.Verify(in.r.Header, in.body, time.Now()); err != nil {
+		g.warnOnce(r, "a webhook is not verified: "+err.Error())
+		return &idem.Error{Code: CodeSignatureInvalid, Detail: err.Error()}
+	}
+	// Text that was cut within a character must not cost the event: no retry would mend it.
+	if r.Keys[0].Kind == FromBody {
+		if _, refused := in.json(); refused != nil {
+			if doc := jsontext.Value(in.body).Clone(); doc.Format(jsontext.AllowInvalidUTF8(true)) == nil {
+				in.doc, in.refused = doc, nil
+			}
+		}
+	}
+	return nil
+}
+
+// checksCertificate reports whether a sender only tests its connection with this request.
+func (r *Rule) checksCertificate(in *incoming) bool {
+	return r.sender != nil && r.sender.ChecksCertificate(in.r.Header, in.body)
+}

@@ -1,0 +1,99 @@
+package webhook
+
+import (
+	"encoding/json"
+	"net/http"
+	"os"
+	"strings"
+	"testing"
+	"time"
+)
+
+// delivery was signed by a sender's library; see testdata/sign.sh.
+type delivery struct {
+	By, Preset, Secret, Body string
+	At                       int64
+	Headers                  map[string]string
+}
+
+func deliveries(t testing.TB) (all []delivery) {
+	text, err := os.ReadFile("testdata/deliveries.json")
+	if err == nil {
+		err = json.Unmarshal(text, &all)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return all
+}
+
+// accepted verifies d with one header replaced, and its secret between two others.
+func (d delivery) accepted(t testing.TB, header, value string) bool {
+	v, err := NewVerifier(d.Preset, []string{"b2xk", d.Secret, "bmV3"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	h := http.Header{}
+	for name, value := range d.Headers {
+		h.Set(name, value)
+	}
+	h.Set(header, value)
+	return v.Verify(h, []byte(d.Body), time.Unix(d.At, 0)) == nil
+}
+
+func TestVerify_SendersLibraries(t *testing.T) {
+	seen := map[string]bool{}
+	for _, d := range deliveries(t) {
+		seen[d.Preset] = true
+		timeless := d.Preset == "github-webhook" || d.Preset == "shopify-webhook"
+		for late, want := range map[int64]bool{0: true, 300: true, -300: true, 301: timeless, -301: timeless} {
+			moved := d
+			if moved.At += late; moved.accepted(t, "", "") != want {
+				t.Errorf("%s, after %d s: want %v", d.By, late, want)
+			}
+		}
+		body, secret := d, d
+		body.Body, secret.Secret = d.Body+" ", "b3RoZXI="
+		if body.accepted(t, "", "") || secret.accepted(t, "", "") {
+			t.Errorf("%s: another body or secret is accepted", d.By)
+		}
+		for name, v := range d.Headers {
+			for _, bad := range []string{"", v[:len(v)-4], v + "x", strings.Replace(v, "1790000000", "1790000001", 1), strings.Replace(v, "v1=", "v0=", 1)} {
+				if bad != v && d.accepted(t, name, bad) {
+					t.Errorf("%s: %s: %q is accepted", d.By, name, bad)
+				}
+			}
+			list := map[string]string{"Stripe-Signature": "v1=00,v1=?, " + v + ",v0=11", "webhook-signature": "v1a,AAAA v1,AAAA " + v + " v1,?"}[name]
+			if list != "" && !d.accepted(t, name, list) {
+				t.Errorf("%q is refused", list)
+			}
+		}
+	}
+	if len(seen) != len(senders) {
+		t.Errorf("only %v have vectors", seen)
+	}
+}
+
+func TestNewVerifier_Refuses(t *testing.T) {
+	for _, c := range [][]string{{"paypal", "hush"}, {"stripe-webhook"}, {"github-webhook", "hush", ""}, {"standard-webhook", "whsec_"}, {"standard-webhook", "hush!"}} {
+		if _, err := NewVerifier(c[0], c[1:]); err == nil || strings.Contains(err.Error(), "hush") {
+			t.Errorf("%q: %v", c, err)
+		}
+	}
+}
+
+// No header makes a body acceptable that was never signed.
+func FuzzVerify(f *testing.F) {
+	all := deliveries(f)
+	for i, d := range all {
+		for name, v := range d.Headers {
+			f.Add(uint8(i), name, v)
+		}
+	}
+	f.Fuzz(func(t *testing.T, i uint8, name, value string) {
+		d := all[int(i)%len(all)]
+		if d.Body += "x"; d.accepted(t, name, value) {
+			t.Errorf("%s: accepted", d.By)
+		}
+	})
+}
