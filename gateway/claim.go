@@ -11,6 +11,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/sentkey"
 )
 
 // claim is a guarded request on its way to the cluster: either it is executed, or its
@@ -135,7 +136,7 @@ func (c *claim) address() *idem.Error {
 		if c.id.other == "" {
 			break
 		}
-		if key := idem.StoredKey(c.id.other, n.owner); len(c.call.FormerKeys) < mostFormerKeys && !slices.Contains(c.call.FormerKeys, key) {
+		if key := (sentkey.Key{Sent: c.id.other, Caller: n.owner}).Stored(); len(c.call.FormerKeys) < mostFormerKeys && !slices.Contains(c.call.FormerKeys, key) {
 			c.call.FormerKeys = append(c.call.FormerKeys, key)
 		}
 		c.hashes = append(c.hashes, c.hash(n.by, n.who, c.id.other))
@@ -175,7 +176,7 @@ func (c *claim) name(ctx context.Context, by Caller, shared bool) (n named, refu
 		n.owner = who
 	}
 	if c.id.fingerprint == nil {
-		n.key = idem.StoredKey(c.id.key, n.owner)
+		n.key = sentkey.Key{Sent: c.id.sent, Caller: n.owner, Mode: c.id.mode}.Stored()
 		return n, nil
 	}
 	f := *c.id.fingerprint

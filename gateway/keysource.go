@@ -66,6 +66,7 @@ func (k KeySource) validate() error {
 type identity struct {
 	sent        string // the key as the client sent it, or ""
 	key         string // with the mode appended, if the rule uses it
+	mode        string // live or test, if the rule uses it
 	other       string // key as a guard reads it that takes headers for Latin-1; "": the same
 	recoded     bool   // the key was not UTF-8, so it is not known how the service reads it
 	fingerprint *idem.Fingerprint
@@ -106,7 +107,7 @@ func (r *Rule) identify(in *incoming) (identity, *idem.Error) {
 		if err != nil {
 			return id, err
 		}
-		id.sent, id.key = id.key, id.key+":"+mode
+		id.sent, id.mode, id.key = id.key, mode, id.key+":"+mode
 		return id, nil
 	case id.key != "":
 		id.sent = id.key

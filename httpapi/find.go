@@ -7,23 +7,32 @@ import (
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/sentkey"
 )
 
-// soughtKeys returns the stored keys that a call asks for. The cluster does not know the
-// routes of guards, so for a sent key these are all that a guard can make of it.
-func (c *call) soughtKeys() ([]string, *idem.Error) {
+// soughtKeys returns the stored keys that a call asks for. The shared ones count only where
+// guards look for a key without its caller.
+func (c *call) soughtKeys() (keys, shared []string, err *idem.Error) {
 	key, sent, caller := c.query["key"], c.query["sent"], c.query["caller"]
 	switch {
 	case sent == "" && caller == "":
-		return []string{key}, idem.CheckKey(key)
+		return []string{key}, nil, idem.CheckKey(key)
 	case key != "" || sent == "":
-		return nil, invalid("give either key, or sent with or without caller")
+		return nil, nil, invalid("give either key, or sent with or without caller")
 	}
-	var keys []string
-	for _, form := range []string{sent, idem.Latin1(sent), sent + ":live", sent + ":test"} {
-		keys = append(keys, idem.StoredKey(form, caller))
+	k := sentkey.Key{Sent: sent, Caller: caller}
+	if caller != "" {
+		shared = k.Shared().Sought()
 	}
-	return slices.Compact(keys), idem.CheckSentKey(sent)
+	return k.Sought(), shared, k.Check()
+}
+
+// isShared reports whether r was made under a rule by which callers share their keys.
+func isShared(m *fsm.Machine, r *fsm.Record) bool {
+	ns, ok := m.Namespace(r.Namespace)
+	return ok && (!sentkey.Separates(ns.Policy.Caller) || slices.ContainsFunc(ns.FormerCallers, func(f fsm.FormerCaller) bool {
+		return f.Epoch == r.CallerEpoch && !sentkey.Separates(f.Caller)
+	}))
 }
 
 // serveFind looks for one key in all namespaces that the caller may see.
@@ -32,17 +41,17 @@ func (c *call) serveFind() *reply {
 	if err != nil {
 		return c.refuse(err)
 	}
-	keys, err := c.soughtKeys()
+	keys, shared, err := c.soughtKeys()
 	if err != nil {
 		return c.refuse(err)
 	}
 	page := &foundPage{}
 	index, at, err := c.read(o, func(*fsm.Machine, fsm.Moment) {})
-	for _, key := range keys {
+	for i, key := range slices.Concat(keys, shared) {
 		for after, more := "", true; more && err == nil; {
 			index, at, err = c.read(fsm.ReadOptions{MinIndex: index}, func(m *fsm.Machine, now fsm.Moment) {
 				after, more = m.Find(after, key, func(r *fsm.Record) {
-					if !c.by.Covers(r.Namespace) {
+					if !c.by.Covers(r.Namespace) || i >= len(keys) && !isShared(m, r) {
 						return
 					}
 					if len(r.Response) > smallOutcome { // it is not shown, and there may be one in each namespace

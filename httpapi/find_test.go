@@ -11,6 +11,11 @@ import (
 func TestFindByWhatWasSent(t *testing.T) {
 	t.Parallel()
 	e := newEdge(t)
+	e.post("reserve", `{"key":"shared-0001"}`).ok(201)
+	e.do("PUT", "/v1/namespaces/default", `{"caller":"header:X-User"}`).ok(200)
+	if g := e.do("GET", "/v1/find?sent=shared-0001&caller=alice", "").ok(200); !strings.Contains(g.raw, "shared-0001") {
+		t.Errorf("a key from before the caller rule: %s", g.raw)
+	}
 	for _, c := range []struct{ sent, caller, guarded string }{
 		{"order-0001", "", "order-0001"},
 		{"order-0001", "alice", "order-0001"},

@@ -77,6 +77,7 @@ so a lost answer does no harm. Left out, one is made and printed.`,
 	flags.DurationVar(&wait, "wait", 0, "if the key is in flight, wait this long for its outcome, at most 60s")
 	flags.DurationVar(&redriveFor, "redrive-for", 0, "for so long a retry is granted the key if it is uncertain; only if the receiver runs the effect id once")
 	flags.StringVar(&holder, "holder", "", "who runs it, for people who look at the key (default: user and host)")
+	a.acceptSent(cmd, &client, &namespace)
 	client.addFlags(cmd)
 	return cmd
 }
@@ -129,6 +130,7 @@ this outcome. Repeating the same commit changes nothing.`,
 	cmd.Flags().StringVar(&token, "token", "", "the token that reserve gave (required)")
 	cmd.Flags().StringVar(&response, "response", "", "the outcome: JSON, @FILE, or - for standard input")
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "how long this outcome is replayed (default: as reserve had it)")
+	a.acceptSent(cmd, &client, &namespace)
 	client.addFlags(cmd)
 	return cmd
 }
@@ -178,6 +180,7 @@ after the order was sent) is neither: say so with onced doubt.`,
 	addAllAttemptsFlag(cmd, &allAttempts)
 	cmd.Flags().StringVar(&response, "response", "", "what the failure answered: JSON, @FILE, or - for standard input")
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "how long this outcome is replayed (default: as reserve had it)")
+	a.acceptSent(cmd, &client, &namespace)
 	client.addFlags(cmd)
 	return cmd
 }
@@ -213,6 +216,7 @@ request that was refused before it could count, as for want of a login.`,
 	cmd.Flags().StringVar(&token, "token", "", "the token that reserve gave (required)")
 	cmd.Flags().StringVar(&reason, "reason", "", "why, for the audit trail")
 	cmd.Flags().BoolVar(&unbound, "unbound", false, "the next reserve may be for another request")
+	a.acceptSent(cmd, &client, &namespace)
 	client.addFlags(cmd)
 	return cmd
 }
@@ -249,6 +253,7 @@ onced resolve for somebody else's key.`,
 	addNamespaceFlag(cmd, &namespace)
 	cmd.Flags().StringVar(&token, "token", "", "the token that reserve gave (required)")
 	cmd.Flags().StringVar(&reason, "reason", "", "what happened, for whoever looks into it (required)")
+	a.acceptSent(cmd, &client, &namespace)
 	client.addFlags(cmd)
 	return cmd
 }
@@ -283,6 +288,7 @@ is cut to the namespace's maxLease.`,
 	addNamespaceFlag(cmd, &namespace)
 	cmd.Flags().StringVar(&token, "token", "", "the token that reserve gave (required)")
 	cmd.Flags().DurationVar(&lease, "lease", 0, "how long from now (default: the namespace's lease)")
+	a.acceptSent(cmd, &client, &namespace)
 	client.addFlags(cmd)
 	return cmd
 }
@@ -312,6 +318,7 @@ written to the audit trail.`,
 	cmd.Flags().SortFlags = false
 	addNamespaceFlag(cmd, &namespace)
 	cmd.Flags().StringVar(&reason, "reason", "", "why, for the audit trail (required)")
+	a.acceptSent(cmd, &client, &namespace)
 	client.addFlags(cmd)
 	return cmd
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -216,17 +217,24 @@ func unreadBackup(name string, err error) error {
 }
 
 func (a *app) backupDiffCommand() *cobra.Command {
+	var sent sentFlags
 	var out output
 	cmd := &cobra.Command{
 		Use:   "diff OLD NEW",
 		Short: "List the keys that were claimed, settled or freed between two backups",
 		Long: `List the keys that were claimed, settled or freed between two backups of a
 cluster. NEW may also be the data directory of a node that is stopped: what has
-run since the backup, as far as that node has heard.`,
+run since the backup, as far as that node has heard.
+
+The keys are listed as they are stored, which is what onced settle --stored takes.`,
 		Example: `  onced backup diff monday.onced tuesday.onced
   onced backup diff payments.onced /var/lib/onced -o json`,
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := sent.read(cmd); err != nil {
+				return err
+			}
+			sought := append(sent.Sought(), sent.Shared().Sought()...)
 			before, err := a.openBackup(cmd.Context(), args[0])
 			if err != nil {
 				return err
@@ -239,6 +247,9 @@ run since the backup, as far as that node has heard.`,
 			defer after.Close()
 			lines := []string{"NAMESPACE\tKEY\tBEFORE\tSTATUS\tAT\tOPERATION\tCORRELATION"}
 			err = backup.Diff(args[0], before, args[1], after, func(c backup.Change) (err error) {
+				if sent.Sent != "" && !slices.Contains(sought, c.Key) {
+					return nil
+				}
 				if out.json {
 					return a.printJSON(c)
 				}
@@ -254,6 +265,7 @@ run since the backup, as far as that node has heard.`,
 			return table(a.stdout, lines...)
 		},
 	}
+	sent.addFlags(cmd, "only this key, as a client sent it to a gateway")
 	out.addFlag(cmd)
 	return cmd
 }

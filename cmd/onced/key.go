@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/go-json-experiment/json/jsontext"
 	"github.com/spf13/cobra"
@@ -36,7 +35,7 @@ func (a *app) keyGetCommand() *cobra.Command {
 		client    apiClient
 		reading   reading
 		namespace string
-		sent      sentKey
+		sent      sentFlags
 		watch     bool
 	)
 	cmd := &cobra.Command{
@@ -53,38 +52,22 @@ the record of a key as the client sent it.`,
   onced key get order-0001 -n payments -o json
   onced key get --sent 'a+b/c=='
   onced key get --sent 12345 --caller-id user-7`,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if !cmd.Flags().Changed("sent") {
-				return oneKey(cmd, args)
-			}
-			if len(args) > 0 {
-				return usagef("KEY and --sent: give one of them")
-			}
-			return nil
-		},
+		Args: oneKey,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c := called{verb: "get", namespace: namespace}
 			if len(args) > 0 {
 				c.key = args[0]
 			}
-			if cmd.Flags().Changed("sent") {
-				// In a header the key may be quoted, and "a,b" must be.
-				if !utf8.ValidString(sent.key) {
-					sent.key = idem.Latin1(sent.key)
-				}
-				if read, _, err := idem.SentHeaderKey([]string{sent.key}); err == nil {
-					sent.key = read
-				}
-				if err := idem.CheckSentKey(sent.key); err != nil {
-					return usagef("--sent: %s", err.Detail)
-				}
-				c.verb, c.key = "get --sent", idem.StoredKey(sent.key, sent.callerID)
-			} else if sent.callerID != "" {
-				return usagef("--caller-id goes with --sent")
-			}
 			show := func(a *app) error {
 				look := keyLook{app: a, client: &client, reading: reading}
-				return look.show(cmd.Context(), look.eitherReading(cmd.Context(), c, sent))
+				if sent.Sent == "" {
+					return look.show(cmd.Context(), c)
+				}
+				found, err := look.locate(cmd.Context(), called{verb: "get --sent", namespace: namespace}, sent.Key)
+				if err != nil {
+					return a.callError(err, found, client.out)
+				}
+				return look.show(cmd.Context(), found)
 			}
 			if watch {
 				return a.watch(cmd.Context(), show)
@@ -95,16 +78,12 @@ the record of a key as the client sent it.`,
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	flags.StringVarP(&namespace, "namespace", "n", "", "namespace of the key (default: wherever it is)")
-	flags.StringVar(&sent.key, "sent", "", "the key as a client sent it to a gateway, instead of KEY")
-	flags.StringVar(&sent.callerID, "caller-id", "", "with --sent: who sent it, as the namespace's caller rule tells callers apart")
+	sent.insteadOfKey(cmd)
 	addWatchFlag(cmd, &watch)
 	reading.addFlag(cmd)
 	client.addFlags(cmd)
 	return cmd
 }
-
-// sentKey is a key as a client sent it to a gateway.
-type sentKey struct{ key, callerID string }
 
 // recordLines describes a record for people. It leaves out what the record does not
 // have.
@@ -167,30 +146,6 @@ type keyLook struct {
 	*app
 	client  *apiClient
 	reading reading
-}
-
-// eitherReading returns c with the name that the record of a sent key has. As in a
-// reserve, the Latin-1 reading counts if the usual one has no record or a released one.
-func (l *keyLook) eitherReading(ctx context.Context, c called, sent sentKey) called {
-	if idem.OtherReading(sent.key) == sent.key {
-		return c
-	}
-	for _, key := range []string{c.key, idem.StoredKey(idem.OtherReading(sent.key), sent.callerID)} {
-		var list idem.RecordList
-		r, err := l.reading.get(ctx, l.app, l.client, "/v1/find", queryOf("key", key))
-		if err != nil || unmarshalReply(r, &list) != nil {
-			break // show reports it
-		}
-		for _, rec := range list.Records {
-			if c.namespace != "" && rec.Namespace != c.namespace {
-				continue
-			}
-			if c.key = key; rec.Status != "released" {
-				return c
-			}
-		}
-	}
-	return c
 }
 
 // show prints the record of c.key. If c has no namespace, it looks in all of them.
@@ -540,6 +495,7 @@ so have the log's files, until newer entries have replaced it.`,
 	cmd.Flags().SortFlags = false
 	addNamespaceFlag(cmd, &namespace)
 	why.addFlags(cmd)
+	a.acceptSent(cmd, &client, &namespace)
 	client.addFlags(cmd)
 	return cmd
 }

@@ -165,6 +165,7 @@ changes meanwhile stays as it is, and is counted (exit code 5). Look first with
 	addAllAttemptsFlag(cmd, &allAttempts)
 	flags.StringVar(&ask.url, "probe", "", "URL at which the service says what became of the key, instead of a verdict")
 	flags.StringVar(&ask.headerFile, "probe-header-file", "", "file with the headers that the service is shown, as in Authorization: Bearer TOKEN")
+	a.acceptSent(cmd, &client, &namespace)
 	all.addFlags(cmd)
 	client.addFlags(cmd)
 	_ = cmd.RegisterFlagCompletionFunc(verdictFlag, cobra.FixedCompletions(verdicts, cobra.ShellCompDirectiveNoFileComp))

@@ -1,15 +1,14 @@
 package main
 
 import (
-	"bufio"
-	"bytes"
+	"cmp"
 	"context"
-	"encoding/csv"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 
@@ -19,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/outcomefile"
 )
 
 // The limits of one call of settle, and the number of calls at once. While a node
@@ -34,6 +34,7 @@ func (a *app) settleCommand() *cobra.Command {
 	var (
 		client                         apiClient
 		namespace, from, reason, actor string
+		stored, dryRun                 bool
 	)
 	cmd := &cobra.Command{
 		Use:   "settle --from FILE",
@@ -43,17 +44,20 @@ system before it, or after the backup that it was restored from. Only while the
 namespace is held, so that nobody claims a key meanwhile:
 
   onced ns hold payments --reason 'the keys of last week are imported'
+  onced settle -n payments --from ran.csv --dry-run
   onced settle -n payments --from ran.csv
   onced ns open payments --reason 'all are in'
 
-The file is CSV whose first line names the columns, or has a JSON object a line:
+The file is a table with a header, as databases and spreadsheets export it, or JSON
+objects, in lines or in an array. A row has at most 2 MiB:
 
   key,verdict,response                 {"key":"order-0001","verdict":"committed","response":{"id":7}}
   order-0001,committed,"{""id"":7}"    {"key":"order-0002","verdict":"failed","errorCode":"declined"}
   order-0002,failed,
 
 verdict is committed or failed. response (JSON) and errorCode may be left out.
-If the namespace has a caller rule, add caller: who sent the key.
+key is the key as it was sent. If the namespace has a caller rule, add caller: who
+sent it. If the route has key-mode, add mode: live or test.
 
 A key that has the same verdict stays as it is. One that has another, or that
 somebody holds, is reported, and stays as it is, too; the exit code is 5 then. The
@@ -74,20 +78,24 @@ same file can be given again, also after a break.`,
 				defer f.Close()
 				in = f
 			}
-			next, err := readOutcomes(in)
+			next, err := outcomefile.Open(in)
 			if err != nil {
-				return err
+				return usagef("--from: %v", err)
 			}
 			if reason == "" {
 				reason = "onced settle --from " + from
 			}
 			t := &telling{app: a, client: &client, namespace: namespace, reason: reason, actor: actor, total: idem.ToldAnswer{Refused: []idem.ToldError{}}}
+			t.stored, t.DryRun, t.verdicts, t.warned = stored, dryRun, map[string]string{}, map[string]bool{}
 			err = t.all(cmd.Context(), next)
 			if told := t.tell(); told != nil {
 				return told
 			}
-			if err == nil && len(t.total.Refused) > 0 {
-				return &exitError{exitConflict, fmt.Sprintf("%d outcomes were not recorded, and their keys stay as they are", len(t.total.Refused)), "look at each: " + called{namespace: namespace}.command("key get KEY")}
+			if err == nil && t.refused > 0 && dryRun {
+				return &exitError{exitConflict, fmt.Sprintf("%d outcomes would not be recorded", t.refused), ""}
+			}
+			if err == nil && t.refused > 0 {
+				return &exitError{exitConflict, fmt.Sprintf("%d outcomes were not recorded, and their keys stay as they are", t.refused), "look at each: " + called{namespace: namespace}.command("key get --sent KEY")}
 			}
 			return err
 		},
@@ -96,6 +104,8 @@ same file can be given again, also after a break.`,
 	cmd.Flags().StringVar(&from, "from", "", "the file, or - for standard input (required)")
 	addNamespaceFlag(cmd, &namespace)
 	cmd.Flags().StringVar(&reason, "reason", "", "how it is known, for the audit trail (default: the name of the file)")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "check the file, show counts and the first keys, and change nothing")
+	cmd.Flags().BoolVar(&stored, "stored", false, "take the keys as they are: they are the cluster's own, or pass no gateway or middleware")
 	addActorFlag(cmd, &actor)
 	client.addFlags(cmd)
 	return cmd
@@ -106,40 +116,62 @@ type telling struct {
 	*app
 	client                   *apiClient
 	namespace, reason, actor string
+	stored                   bool
+	ns                       *idem.Namespace
+	warned                   map[string]bool
+	rehearsal
 
-	mu    sync.Mutex // guards total
-	total idem.ToldAnswer
+	mu      sync.Mutex      // guards what follows, and stderr
+	total   idem.ToldAnswer // Refused is kept only for -o json
+	refused int
 }
+
+// toldRow is a row of the file under one of its stored keys.
+type toldRow struct {
+	outcomefile.Row
+	stored string
+}
+
+// progressEvery is the number of rows between two lines of progress.
+const progressEvery = 10_000
 
 // all sends the outcomes, many in each call, and a few calls at once. It stops when the
 // cluster refuses a whole call.
-func (t *telling) all(ctx context.Context, next outcomeFile) error {
+func (t *telling) all(ctx context.Context, next outcomefile.Next) (err error) {
+	look := keyLook{app: t.app, client: t.client, reading: reading{consistency: "strong"}}
+	if t.ns, err = look.namespace(ctx, t.namespace); err != nil {
+		return t.callError(err, called{verb: "settle", namespace: t.namespace}, output{})
+	}
 	group, calls := errgroup.WithContext(ctx)
 	group.SetLimit(toldInFlight)
-	var batch []idem.ToldOutcome
+	if t.DryRun {
+		group.SetLimit(1)
+	}
+	var batch, twins []toldRow // rows under their first name, and under further ones
 	bytes := 0
 	send := func() {
-		if part := batch; len(part) > 0 {
-			group.Go(func() error { return t.send(calls, part) })
-		}
-		batch, bytes = nil, 0
+		first, further := batch, twins
+		group.Go(func() error { return t.send(calls, first, further) })
+		batch, twins, bytes = nil, nil, 0
 	}
 	for calls.Err() == nil {
-		o, err := next()
+		row, names, err := t.read(next)
 		if errors.Is(err, io.EOF) {
 			break
 		}
-		if wrong, ok := errors.AsType[*lineError](err); ok {
-			t.add(&idem.ToldAnswer{Refused: []idem.ToldError{{Key: o.Key, Code: idem.CodeInvalidRequest, Detail: wrong.Error()}}})
-			continue
-		}
 		if err != nil {
 			send()
-			return errors.Join(group.Wait(), usagef("--from: %v", err))
+			return errors.Join(group.Wait(), err)
 		}
-		batch = append(batch, o)
-		if bytes += len(o.Response); len(batch) == toldAtOnce || bytes >= toldBytes {
-			send()
+		for i, name := range names {
+			if i == 0 {
+				batch = append(batch, toldRow{row, name})
+			} else {
+				twins = append(twins, toldRow{row, name})
+			}
+			if bytes += len(row.Response); len(batch)+len(twins) == toldAtOnce || bytes >= toldBytes {
+				send()
+			}
 		}
 	}
 	send()
@@ -149,191 +181,141 @@ func (t *telling) all(ctx context.Context, next outcomeFile) error {
 	return t.callError(ctx.Err(), called{verb: "settle"}, output{})
 }
 
-func (t *telling) send(ctx context.Context, outcomes []idem.ToldOutcome) error {
-	body, err := marshalBody(idem.ToldRequest{Reason: t.reason, Actor: t.actor, Outcomes: outcomes})
+// read returns the next row with its stored keys. A row that it has refused has none.
+func (t *telling) read(next outcomefile.Next) (outcomefile.Row, []string, error) {
+	row, err := next()
+	if wrong, ok := errors.AsType[*outcomefile.LineError](err); ok {
+		t.refuse(row.Key, idem.CodeInvalidRequest, wrong.Error())
+		return row, nil, nil
+	}
+	if errors.Is(err, io.EOF) {
+		return row, nil, err
+	}
 	if err != nil {
-		return err
+		return row, nil, usagef("--from: %v", err)
 	}
-	r, err := t.client.do(ctx, t.app, "POST", namespacePath(t.namespace, "settle"), body, 0)
-	if err != nil {
-		return t.callError(err, called{verb: "settle", namespace: t.namespace}, output{})
+	names, err := t.names(row)
+	if wrong, ok := errors.AsType[*idem.Error](err); ok {
+		t.refuse(row.Key, wrong.Code, fmt.Sprintf("line %d: %s", row.Line, wrong.Detail))
+		return row, nil, nil
 	}
-	var told idem.ToldAnswer
-	if err := unmarshalReply(r, &told); err != nil {
-		return err
+	var text string
+	if row.Response.Kind() == '"' && json.Unmarshal(row.Response, &text) == nil && strings.IndexAny(text, "{[") == 0 && jsontext.Value(text).IsValid() {
+		t.warn(row, "the response is a string with JSON in it, and is replayed as a string. If that is not meant, export CSV")
 	}
-	t.add(&told)
+	return row, names, err
+}
+
+// send records rows, and counts them. Their twins count only if they are refused.
+func (t *telling) send(ctx context.Context, rows, twins []toldRow) error {
+	call := t.record
+	if t.DryRun {
+		call = t.foresee
+	}
+	reported := map[int]bool{}
+	for i, part := range [][]toldRow{rows, twins} {
+		if len(part) == 0 {
+			continue
+		}
+		told, err := call(ctx, part)
+		if err != nil {
+			return t.callError(err, called{verb: "settle", namespace: t.namespace}, output{})
+		}
+		if i == 0 {
+			t.count(told)
+		}
+		for _, r := range told.Refused {
+			if row, fresh := refusedRow(part, r, reported); fresh || i == 0 {
+				t.refuse(cmp.Or(row.Key, r.Key), r.Code, fmt.Sprintf("line %d: %s", row.Line, r.Detail))
+			}
+		}
+	}
 	return nil
 }
 
-// add adds the result of a part of the file, and prints at once which outcomes were not
-// recorded.
-func (t *telling) add(part *idem.ToldAnswer) {
+// refusedRow returns the last row with the refused key that was not reported before.
+func refusedRow(rows []toldRow, r idem.ToldError, reported map[int]bool) (row toldRow, fresh bool) {
+	for _, row := range slices.Backward(rows) {
+		if row.stored == r.Key && !reported[row.Line] {
+			reported[row.Line] = true
+			return row, true
+		}
+	}
+	return row, false
+}
+
+func (t *telling) record(ctx context.Context, rows []toldRow) (told idem.ToldAnswer, err error) {
+	outcomes := make([]idem.ToldOutcome, len(rows))
+	for i, row := range rows {
+		outcomes[i] = row.ToldOutcome
+		outcomes[i].Key = row.stored
+	}
+	body, err := marshalBody(idem.ToldRequest{Reason: t.reason, Actor: t.actor, Outcomes: outcomes})
+	if err != nil {
+		return told, err
+	}
+	r, err := t.client.do(ctx, t.app, "POST", namespacePath(t.namespace, "settle"), body, 0)
+	if err == nil {
+		err = unmarshalReply(r, &told)
+	}
+	return told, err
+}
+
+// count adds the rows that the cluster has taken, and shows the progress.
+func (t *telling) count(part idem.ToldAnswer) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	before := t.total.Recorded + t.total.Unchanged
 	t.total.Recorded += part.Recorded
 	t.total.Unchanged += part.Unchanged
-	t.total.Refused = append(t.total.Refused, part.Refused...)
+	if done := t.total.Recorded + t.total.Unchanged; done/progressEvery > before/progressEvery && !t.client.out.json {
+		fmt.Fprintf(t.stderr, "%s rows so far\n", grouped(int64(done)))
+	}
+}
+
+// refuse counts an outcome that was not recorded, and prints it at once.
+func (t *telling) refuse(key string, code idem.Code, detail string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.refused++
 	if t.client.out.json {
+		t.total.Refused = append(t.total.Refused, idem.ToldError{Key: strings.ToValidUTF8(key, "\ufffd"), Code: code, Detail: strings.ToValidUTF8(detail, "\ufffd")})
 		return
 	}
-	for _, r := range part.Refused {
-		fmt.Fprintf(t.stderr, "%s: %s (%s)\n", orDash(r.Key), r.Detail, r.Code)
+	if key != "" && idem.CheckKey(key) != nil {
+		key = fmt.Sprintf("%.256q", key)
+	}
+	if strings.ContainsFunc(detail, func(r rune) bool { return !strconv.IsPrint(r) }) {
+		detail = strconv.Quote(detail)
+	}
+	fmt.Fprintf(t.stderr, "%s: %s (%s)\n", orDash(key), detail, code)
+}
+
+// warn prints a warning at the first row that it is about.
+func (t *telling) warn(row outcomefile.Row, text string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.warned[text] {
+		t.warned[text] = true
+		fmt.Fprintf(t.stderr, "warning, first at line %d: %s\n", row.Line, text)
 	}
 }
 
 // tell prints what was recorded so far.
 func (t *telling) tell() error {
 	if t.client.out.json {
-		return t.printJSON(t.total)
+		return t.printJSON(struct {
+			idem.ToldAnswer
+			rehearsal
+		}{t.total, t.rehearsal})
+	}
+	if t.DryRun && t.ns != nil {
+		if err := t.printRehearsal(); err != nil {
+			return err
+		}
 	}
 	return table(t.stdout,
 		fmt.Sprintf("recorded\t%d", t.total.Recorded),
 		fmt.Sprintf("unchanged\t%d", t.total.Unchanged),
-		fmt.Sprintf("not recorded\t%d", len(t.total.Refused)))
-}
-
-// outcomeFile is a function that returns the next outcome of a file, and io.EOF after
-// the last one. After a *lineError the next call continues with the lines that follow.
-type outcomeFile func() (idem.ToldOutcome, error)
-
-// lineError says that a line is not a valid outcome. It can also be about several
-// lines, because a quote that is not closed includes the lines after it. The user must
-// know that these were not read.
-type lineError struct {
-	line int
-	more int // number of lines after it that were not read
-	why  string
-}
-
-func (e *lineError) Error() string {
-	if e.more > 0 {
-		return fmt.Sprintf("lines %d to %d, of which none was read: %s", e.line, e.line+e.more, e.why)
-	}
-	return fmt.Sprintf("line %d: %s", e.line, e.why)
-}
-
-// largestTold is the largest response that is sent. The body of a call is limited to 1
-// MiB, and no namespace keeps a response of more than a quarter of that.
-const largestTold = 512 << 10
-
-var outcomeColumns = []string{"key", "caller", "verdict", "response", "errorCode"}
-
-// readOutcomes returns the outcomes in r, which is JSON if it begins with a brace, and
-// CSV otherwise.
-func readOutcomes(r io.Reader) (outcomeFile, error) {
-	in := bufio.NewReaderSize(r, 64<<10)
-	if mark, _ := in.Peek(3); string(mark) == "\ufeff" { // spreadsheets write this byte order mark
-		_, _ = in.Discard(len(mark))
-	}
-	switch first, err := in.Peek(1); {
-	case errors.Is(err, io.EOF):
-		return nil, usagef("--from: the file is empty")
-	case err != nil:
-		return nil, usagef("--from: %v", err)
-	case first[0] == '{':
-		return jsonOutcomes(in), nil
-	}
-	return csvOutcomes(in)
-}
-
-func jsonOutcomes(in *bufio.Reader) outcomeFile {
-	line := 0
-	return func() (o idem.ToldOutcome, err error) {
-		for {
-			text, err := in.ReadBytes('\n')
-			line++
-			switch {
-			case len(bytes.TrimSpace(text)) > 0: // also the last line, without a newline
-				var row sentOutcome
-				if err := json.Unmarshal(text, &row, json.RejectUnknownMembers(true)); err != nil {
-					return row.ToldOutcome, &lineError{line, 0, "is not such an object: " + err.Error()}
-				}
-				return row.stored(line)
-			case err != nil:
-				return o, err
-			}
-		}
-	}
-}
-
-func csvOutcomes(in *bufio.Reader) (outcomeFile, error) {
-	rows := csv.NewReader(in)
-	header, err := rows.Read()
-	if err != nil {
-		return nil, usagef("--from: %v", err)
-	}
-	for _, name := range header {
-		if !slices.Contains(outcomeColumns, name) {
-			return nil, &exitError{
-				exitUsage, fmt.Sprintf("--from: the first line names a column %s; the columns are key, caller, verdict, response and errorCode", quote(name)),
-				"begin the file with a line such as: key,verdict,response",
-			}
-		}
-	}
-	if !slices.Contains(header, "key") || !slices.Contains(header, "verdict") {
-		return nil, usagef("--from: the first line must name the columns, key and verdict among them")
-	}
-	return func() (o idem.ToldOutcome, err error) {
-		row, err := rows.Read()
-		if wrong, ok := errors.AsType[*csv.ParseError](err); ok {
-			return o, &lineError{wrong.StartLine, wrong.Line - wrong.StartLine, wrong.Err.Error()}
-		}
-		if err != nil {
-			return o, err
-		}
-		line, _ := rows.FieldPos(0)
-		var caller *string
-		for i, value := range row {
-			switch header[i] {
-			case "key":
-				o.Key = value
-			case "caller":
-				caller = &value
-			case "verdict":
-				o.Verdict = value
-			case "errorCode":
-				o.ErrorCode = value
-			case "response":
-				if value = strings.TrimSpace(value); value != "" {
-					o.Response = jsontext.Value(value)
-				}
-			}
-		}
-		return sentOutcome{o, caller}.stored(line)
-	}, nil
-}
-
-// sentOutcome is a line of the file. With a Caller its key is the one that was sent.
-type sentOutcome struct {
-	idem.ToldOutcome
-	Caller *string `json:"caller"`
-}
-
-// stored returns the outcome under the key that guards ask for.
-func (s sentOutcome) stored(line int) (idem.ToldOutcome, error) {
-	o := s.ToldOutcome
-	if err := checkTold(&o, line); err != nil || s.Caller == nil {
-		return o, err
-	}
-	if err := idem.CheckSentKey(o.Key); err != nil {
-		return o, &lineError{line, 0, err.Detail}
-	}
-	if *s.Caller == "" {
-		return o, &lineError{line, 0, "caller is empty: say who sent the key"}
-	}
-	o.Key = idem.StoredKey(o.Key, *s.Caller)
-	return o, nil
-}
-
-// checkTold returns an error if the node would refuse a whole call because of o. The
-// node checks everything else, for each outcome by itself.
-func checkTold(o *idem.ToldOutcome, line int) error {
-	switch {
-	case o.Response != nil && !o.Response.IsValid():
-		return &lineError{line, bytes.Count(o.Response, []byte("\n")), "response is not JSON: put text in double quotes"}
-	case len(o.Response) > largestTold:
-		return &lineError{line, bytes.Count(o.Response, []byte("\n")), "response is larger than any namespace keeps: leave it out, and the verdict alone is recorded"}
-	}
-	return nil
+		fmt.Sprintf("not recorded\t%d", t.refused))
 }

@@ -69,7 +69,11 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reading *readin
 	if cluster.Leader == nil && reading.consistency == "" {
 		reading.consistency = "local" // there is no leader to wait for
 	}
-	waiting, err := reading.get(ctx, a, client, "/v1/uncertain", queryOf("limit", "1"))
+	limit := "100" // to find the oldest that a retry will settle
+	if client.out.json {
+		limit = "1"
+	}
+	waiting, err := reading.get(ctx, a, client, "/v1/uncertain", queryOf("limit", limit))
 	if err != nil {
 		return a.callError(err, c, client.out)
 	}

@@ -1,0 +1,56 @@
+package main
+
+import (
+	"fmt"
+
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/outcomefile"
+	"github.com/onced/onced/internal/sentkey"
+)
+
+// names returns the stored keys of a row. Where it is open which of two names a guard will
+// ask for, it returns both. An *idem.Error is about this row alone.
+func (t *telling) names(row outcomefile.Row) ([]string, error) {
+	k, rule := sentkey.Key{Sent: row.Key, Caller: row.Caller, Mode: row.Mode}, ruleOf(t.ns)
+	bare := k.Caller == "" && k.Mode == ""
+	if t.stored && !bare {
+		return nil, usagef("line %d has a caller or a mode, which --stored would ignore: leave out one or the other", row.Line)
+	}
+	if t.stored || k.Caller == "" && sentkey.IsDigest(k.Sent) {
+		if err := idem.CheckKey(k.Sent); err != nil {
+			return nil, err
+		}
+		return []string{k.Sent}, nil
+	}
+	if err := k.Check(); err != nil && (!bare || idem.CheckKey(k.Sent) != nil) { // the API's keys may be longer
+		return nil, err
+	}
+	keys := []sentkey.Key{k}
+	switch separate := sentkey.Separates(rule); {
+	case separate && !row.HasCaller:
+		return nil, &exitError{
+			exitUsage, fmt.Sprintf("line %d has no caller, and %s tells callers apart by %s: a retry would not find the key, and run again; nothing from there on was read", row.Line, t.namespace, rule),
+			"add a column caller with who sent each key; for keys that pass no gateway or middleware: --stored",
+		}
+	case separate && k.Caller == "":
+		return nil, &idem.Error{Code: idem.CodeInvalidRequest, Detail: "caller is empty: say who sent the key"}
+	case rule == "none":
+		keys[0] = k.Shared()
+	case !separate && k.Caller != "":
+		t.warn(row, "the namespace has no caller rule, so these keys count for all callers. To keep them apart, first: onced ns set "+t.namespace+" --caller RULE")
+		keys = append(keys, k.Shared())
+	}
+	// The cluster knows no routes. This setting is that of the preset gateway, which is for trades.
+	if on := t.ns.Policy.OnDuplicate; !row.HasMode && on != nil && *on != "replay" {
+		t.warn(row, "there is no column mode. A route with key-mode, such as trading-webhook, would not find these keys, and run them again")
+	}
+	var names []string
+	for _, k := range keys {
+		names = append(names, k.Imported()...)
+		if row.HasMode && k.Mode == "" { // with key-mode, a request without a mode is live
+			k.Mode = "live"
+			names = append(names, k.Stored())
+		}
+	}
+	return names, nil
+}

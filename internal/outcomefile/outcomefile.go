@@ -1,0 +1,184 @@
+// Package outcomefile reads the outcomes of keys from what databases and spreadsheets
+// export. It holds one row at a time, and refuses a key that it would have to guess.
+package outcomefile
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/onced/onced/idem"
+)
+
+// Row is an outcome, with its key as the file has it.
+type Row struct {
+	idem.ToldOutcome
+	Caller, Mode       string
+	HasCaller, HasMode bool // the column is there, even if it is empty
+	Line               int
+}
+
+// LineError says that a row is not an outcome. The rows after it can be read.
+type LineError struct {
+	Line int
+	More int // lines after it that belong to the row, as after a quote that is not closed
+	Why  string
+}
+
+func (e *LineError) Error() string {
+	if e.More > 0 {
+		return fmt.Sprintf("lines %d to %d, of which none was read: %s", e.Line, e.Line+e.More, e.Why)
+	}
+	return fmt.Sprintf("line %d: %s", e.Line, e.Why)
+}
+
+// Next returns the next row, and io.EOF after the last. Every error but a *LineError ends
+// the file.
+type Next func() (Row, error)
+
+// ended returns the error after which nothing is read: a response could pass for rows.
+func ended(line int, err error) error {
+	if err == io.EOF {
+		return err
+	}
+	return fmt.Errorf("line %d: %v; nothing from there on was read", line, err)
+}
+
+// titleLines is how many lines of text may stand above the header.
+const titleLines = 20
+
+var (
+	jsonStream = regexp.MustCompile(`^\s*(\[\s*([{\]]|$)|\{\s*$)`)
+	// What tools print around rows: nothing, a rule, or a count.
+	decoration = regexp.MustCompile(`(?i)^([-+|,;"\s]*|[\s"(]*(\d[\d,.]* (rows?|records?)( in set| affected| selected)?( \([\d.]+ sec\))?|(copy|total|total rows|rows|row count|count)[:,;"\s]+\d+( rows?)?)[).,;"\s]*)$`)
+	anOutcome  = regexp.MustCompile(`(?i)(^|[,;|\t:])[ "]*(committed|failed)[ "]*([,;|\t}\r\n]|$)`)
+)
+
+// Open finds out the format of r, and reads its header.
+func Open(r io.Reader) (Next, error) {
+	s, err := newSource(r)
+	if err != nil {
+		return nil, err
+	}
+	titles := 0
+	for ; titles <= titleLines; s.skip() {
+		line, err := s.peek()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		switch {
+		case jsonStream.Match(line):
+			return jsonValues(s), nil
+		case err != nil:
+			return nil, ended(s.lines+1, err)
+		case bytes.HasPrefix(bytes.TrimSpace(line), []byte("{")):
+			return jsonLines(s), nil
+		case decoration.Match(line):
+			continue
+		case anOutcome.Match(line):
+			return nil, fmt.Errorf("line %d is an outcome, and no line above it names the columns, as in key,verdict,response", s.lines+1)
+		}
+		t, err := newTable(s, string(line))
+		if err != nil {
+			return nil, fmt.Errorf("line %d %w", s.lines+1, err)
+		}
+		if t != nil {
+			s.skip()
+			return t.next, nil
+		}
+		titles++
+	}
+	if titles == 0 {
+		return nil, errors.New("the file is empty")
+	}
+	return nil, errors.New("the first line must name the columns, key and verdict among them")
+}
+
+var spelling = strings.NewReplacer("_", "", "-", "", " ", "")
+
+// column returns the one spelling of a column's name.
+func column(name string) string {
+	return spelling.Replace(strings.ToLower(strings.Trim(strings.TrimSpace(name), `"`)))
+}
+
+// set fills in a column.
+func (r *Row) set(column, value string) error {
+	switch trimmed := strings.TrimSpace(value); column {
+	case "key":
+		r.Key = value
+	case "caller":
+		r.Caller, r.HasCaller = value, true
+	case "mode":
+		r.Mode, r.HasMode = strings.ToLower(trimmed), true
+	case "verdict":
+		r.Verdict = strings.ToLower(trimmed)
+	case "errorcode":
+		r.ErrorCode = trimmed
+	case "response":
+		if trimmed != "" {
+			r.Response = []byte(trimmed)
+		}
+	default:
+		return errors.New("the columns are key, caller, mode, verdict, response and errorCode")
+	}
+	return nil
+}
+
+// largestResponse keeps a call below the API's 1 MiB. No namespace keeps half as much.
+const largestResponse = 512 << 10
+
+// deepestResponse leaves room for the three levels of the call around it.
+const deepestResponse = idem.MaxDepth - 3
+
+func depth(value []byte) (deepest int) {
+	for in := jsontext.NewDecoder(bytes.NewBuffer(value)); ; deepest = max(deepest, in.StackDepth()) {
+		if _, err := in.ReadToken(); err != nil {
+			return deepest
+		}
+	}
+}
+
+// check refuses what a node would refuse, and names that no guard would ask for.
+func (r *Row) check() error {
+	switch {
+	case strings.ContainsRune(r.Key+" "+r.Caller, utf8.RuneError) || !utf8.Valid(r.Response):
+		return errors.New("the text is not UTF-8: export it as UTF-8 (in Excel: CSV UTF-8)")
+	case strings.ContainsFunc(r.Key+r.Caller, unicode.IsControl):
+		return errors.New("the key or the caller has a control character")
+	case r.Key != strings.TrimSpace(r.Key) || r.Caller != strings.TrimSpace(r.Caller):
+		return errors.New("the key or the caller begins or ends with white space: remove it")
+	case r.Response != nil && !r.Response.IsValid():
+		return errors.New("response is not JSON: put text in double quotes")
+	case len(r.Response) > largestResponse:
+		return errors.New("response is larger than any namespace keeps: leave it out, and the verdict alone is recorded")
+	case r.Verdict != "committed" && r.Verdict != "failed":
+		return errors.New("verdict must be committed or failed")
+	case r.Verdict == "committed" && r.ErrorCode != "":
+		return errors.New("errorCode is not allowed with verdict committed")
+	}
+	if err := idem.CheckErrorCode(r.ErrorCode); r.ErrorCode != "" && err != nil {
+		return errors.New(err.Detail)
+	}
+	if depth(r.Response) > deepestResponse {
+		return fmt.Errorf("response nests deeper than %d levels", deepestResponse)
+	}
+	return nil
+}
+
+// checked returns r, with err or its own fault as a *LineError.
+func (r *Row) checked(more int, err error) (Row, error) {
+	if err == nil {
+		err = r.check()
+	}
+	if err != nil {
+		return *r, &LineError{r.Line, more, err.Error()}
+	}
+	return *r, nil
+}

@@ -1,0 +1,100 @@
+// Package sentkey leads from a key as a client sent it to the name of its record. Guards,
+// imports, commands and searches all go this way, so that they meet at one record.
+package sentkey
+
+import (
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/onced/onced/idem"
+)
+
+// Key is what is known about a request's key.
+type Key struct {
+	Sent   string
+	Caller string // "" if callers share their keys
+	Mode   string // live or test on a route with key-mode, otherwise ""
+}
+
+// Separates reports whether each caller has keys of its own under a caller rule.
+func Separates(rule string) bool { return rule != "" && rule != "none" }
+
+// Check returns nil if a guard accepts k.
+func (k Key) Check() *idem.Error {
+	if k.Mode != "" && k.Mode != "live" && k.Mode != "test" {
+		return &idem.Error{Code: idem.CodeInvalidRequest, Detail: "mode must be live or test"}
+	}
+	return idem.CheckSentKey(k.Sent)
+}
+
+// Shared returns k without its caller.
+func (k Key) Shared() Key { return Key{Sent: k.Sent, Mode: k.Mode} }
+
+// Stored returns the name under which a guard claims k.
+func (k Key) Stored() string {
+	if k.Mode != "" {
+		return idem.StoredKey(k.Sent+":"+k.Mode, k.Caller)
+	}
+	return idem.StoredKey(k.Sent, k.Caller)
+}
+
+// Readings returns Stored, and the names in guards that read a header as Latin-1.
+func (k Key) Readings() []string {
+	var names []string
+	for _, k.Sent = range []string{k.Sent, idem.OtherReading(k.Sent), idem.Latin1(k.Sent)} {
+		names = add(names, k.Stored())
+	}
+	return names
+}
+
+// Sought returns every name that the record of k may have, Readings first. The cluster
+// does not know the routes of guards, so a key without a mode is sought in both.
+func (k Key) Sought() []string {
+	names := add(k.Readings(), k.trade())
+	if k.Mode == "" {
+		for _, k.Mode = range []string{"live", "test"} {
+			names = add(names, k.Readings()...)
+		}
+	}
+	return names
+}
+
+// Imported returns the names that must have a record for k not to run again. A guard
+// renames a key that begins like a generated one, and the API does not, so that has two.
+func (k Key) Imported() []string {
+	names := add(nil, k.trade())
+	if k.Caller == "" && k.Mode == "" && idem.CheckKey(k.Sent) == nil {
+		names = add(names, k.Sent)
+	}
+	return add(names, k.Stored())
+}
+
+var digest = regexp.MustCompile(`^((sent|caller):[0-9a-f]{64}|trade:h:[0-9a-f]{64}:(live|test):\d+)$`)
+
+// IsDigest reports whether key is a name that onced has generated.
+func IsDigest(key string) bool { return digest.MatchString(key) }
+
+// trade returns the name of the trade that k spells out with its minute, or "".
+func (k Key) trade() string {
+	p := strings.Split(k.Sent, ":")
+	if len(p) != 7 || p[0] != "trade" {
+		return ""
+	}
+	f := idem.Fingerprint{Kind: p[0], Exchange: p[1], Symbol: p[2], Action: p[3], Quantity: []byte(strconv.Quote(p[4])), Mode: p[5], Caller: k.Caller}
+	form, err := f.Form()
+	if err != nil || idem.CheckKey(form+":"+p[6]) != nil {
+		return ""
+	}
+	return form + ":" + p[6]
+}
+
+func add(names []string, more ...string) []string {
+	for _, name := range more {
+		if name != "" && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
