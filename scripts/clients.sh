@@ -139,6 +139,7 @@ if [ "$ONCED_FRAMEWORKS" = current ]; then
 	vectors other-languages ruby_ examples/ruby/vectors.rb
 	finished
 	check tx-python python clients/python/tests/postgres.py
+	check tx-shared go test -C clients/txtest -tags clients -count=1 -run TestLanguagesShareTheMarkers
 fi
 check typescript clients/typescript/check.sh
 for file in clients/python/tests/test_*.py clients/recipes/test_recipes.py; do

@@ -478,6 +478,8 @@ class Hold:
         try:
             await self._settle("release", "released", body)
         except Refused as e:
+            if self.attempt.redrive_until and e.code == "idempotency_stale_token":  # a redrive has taken over
+                return await self._doubt(error)
             # The caller no longer holds the key, which is what a release is for.
             if e.code not in ("idempotency_stale_token", "idempotency_not_found"):
                 return self._because(self._unrecorded(e), error)

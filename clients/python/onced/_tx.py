@@ -106,7 +106,7 @@ class _Transaction:
 
     def __init__(self, call: Call, db: Database, function: Callable[[], Awaitable[Any]]) -> None:
         self._call, self._db, self._function = call, db, function
-        self._ended = False  # the function has ended the transaction, and gone on
+        self._ended = False  # the function has ended the transaction
 
     async def run(self) -> Result:
         """Returns the result. An error other than Failed and NotStarted becomes a doubt."""
@@ -145,7 +145,7 @@ class _Transaction:
         """Runs the function. began is the id of the transaction that wrote the marker."""
         try:
             async with self._db.atomic():
-                value = await self._function()
+                value = await self._call_function(began)
                 if is_lazy(value, any_awaitable=False):
                     raise TypeError(f"the function returned a {type(value).__name__}, whose work would be outside the transaction")
                 result = result_of(value, self._call.operation, self._call.converted)
@@ -159,6 +159,14 @@ class _Transaction:
             await self._store(began, verdict="failed", errorCode=error_code(failed.code), **members)
             failed.all_attempts = True
             return failed
+
+    async def _call_function(self, began: int) -> Any:
+        try:
+            return await self._function()
+        except Exception:
+            with contextlib.suppress(Exception):  # an aborted transaction answers nothing
+                self._ended = await self._db.rows("SELECT txid_current()") != [(began,)]
+            raise
 
     async def _store(self, began: int, **outcome: Any) -> None:
         if not await self._db.rows(_UPDATE, json_bytes(outcome).decode(), attempt().effect_id, began):

@@ -112,6 +112,8 @@ class Guard:
         try:
             claim = await self._claim(request, sent, who, prefix, window, correlation)
         except (Refused, Uncertain, NotStarted) as e:
+            if isinstance(e, Uncertain) and e.token:  # a redrive was granted too late to start
+                return problem(Refused(e.code, "the redrive could not start in time; try again", retry_after=1), self._namespace, correlation)
             refusal = problem(e, self._namespace, correlation)
             if isinstance(e, InFlight) and self._held_outside(sent, (e.record or {}).get("key") or str(e.key)):
                 refusal.headers.append((GUARD, sent.lines(GUARD)[0]))

@@ -112,7 +112,7 @@ class Driver:
             sql(INSERT, (self.key, ""))
             sql("COMMIT")
 
-        for then in regret, lambda sql: sql("COMMIT"), start_over:
+        for then in regret, lambda sql: sql("COMMIT"), start_over, lambda sql: start_over(sql) or 1 / 0:
             self.key = secrets.token_hex(8)
             for _ in range(2):
                 self.assertRaises(Uncertain, self.place, then)

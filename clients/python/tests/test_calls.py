@@ -79,6 +79,13 @@ class Redrives(InMemory):
             self.assertRaisesRegex(Failed, "declined", charge)
         self.assertEqual([(a.effect_id, a.redrives) for a in self.attempts], [(self.attempts[0].effect_id, n) for n in range(4)])
 
+    def test_not_started_after_a_redrive_is_a_doubt(self):
+        with self.assertRaises(Uncertain), self.client.claim(KEY, redrive_for="1h"):
+            self.cluster.advance("10m")
+            with self.client.claim(KEY, redrive_for="1h") as redrive:
+                redrive.commit("paid")
+            raise NotStarted
+
     def test_pause_and_window(self):
         charge = self.charge(OSError)
         self.assertRaisesRegex(Uncertain, "call again", charge)

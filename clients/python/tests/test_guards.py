@@ -145,6 +145,19 @@ class Verdicts(Case):
 
 
 class Redrives(Case):
+    def test_one_that_cannot_start_asks_for_a_retry(self):
+        def late(*call):
+            status, told = oncedtest.Cluster.answer(self.cluster, *call)
+            return status, {**told, "leaseRemainingMs": 0}
+
+        rules = {"redrive_for": {"/pay": "1h"}}
+        self.post_django(lambda _: HttpResponse(status=500), rules)
+        self.client.close()
+        self.cluster.advance("1m")
+        self.cluster.answer = late
+        again = self.post_django(self.fail, rules)
+        self.assertEqual((again.json()["code"], again["Retry-After"]), ("idempotency_uncertain", "1"))
+
     def test_only_a_2xx_settles(self):
         for post in self.frameworks():
             ids, seen = set(), []

@@ -72,7 +72,7 @@ class Writer {
         if (isObject(value) && ["Number", "String", "Boolean", "BigInt"].includes(kindOf(value)))
             value = value.valueOf();
         if (typeof value !== "object" || value === null)
-            return { json: this.scalar(value, exact), first: value };
+            return { json: this.scalar(value, exact), first: value === 0 ? 0 : value }; // JSON writes -0 as 0
         if (depth === MAX_DEPTH)
             throw new TypeError(`it is circular, or nests deeper than ${MAX_DEPTH} levels`);
         if (Array.isArray(value)) {

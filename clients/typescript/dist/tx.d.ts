@@ -33,6 +33,8 @@ export declare class Transaction<C extends Connection> {
     private mark;
     private stored;
     private work;
+    /** What a function wrote after its own ROLLBACK may be there. A marker without an outcome stops redrives. */
+    private ended;
     /** Returns NotStarted if the attempt certainly left nothing, otherwise an error that is a doubt. */
     private verdictOn;
     /** Looks for the marker with an INSERT, because a SELECT would not wait for a COMMIT under way. */

@@ -69,7 +69,7 @@ class Writer {
       value = value.toJSON(name);
     }
     if (isObject(value) && ["Number", "String", "Boolean", "BigInt"].includes(kindOf(value))) value = value.valueOf();
-    if (typeof value !== "object" || value === null) return { json: this.scalar(value, exact), first: value };
+    if (typeof value !== "object" || value === null) return { json: this.scalar(value, exact), first: value === 0 ? 0 : value }; // JSON writes -0 as 0
     if (depth === MAX_DEPTH) throw new TypeError(`it is circular, or nests deeper than ${MAX_DEPTH} levels`);
     if (Array.isArray(value)) {
       const items = Array.from(value, (item, i) => this.write(item, String(i), depth + 1, exact));

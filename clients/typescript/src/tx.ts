@@ -34,6 +34,7 @@ interface Outcome {
 const MARK = "INSERT INTO onced_effects (effect_id) VALUES ($1) ON CONFLICT DO NOTHING";
 const TABLE = "CREATE TABLE onced_effects (effect_id text PRIMARY KEY, outcome text, created_at timestamptz NOT NULL DEFAULT now())";
 const SERIALIZATION_FAILURE = "40001", UNDEFINED_TABLE = "42P01";
+const SAVEPOINT_GONE: unknown[] = ["25P01", "3B001"];
 const MOST_BEGINS = 10;
 
 const membersOf = ({ json }: Result): Partial<Outcome> => (json === undefined ? { responseOmitted: true } : { response: json });
@@ -119,21 +120,26 @@ export class Transaction<C extends Connection> {
       own = resultOf(await finished(await this.run(db, attempt)), warn);
       outcome = { verdict: "committed", ...membersOf(own) };
     } catch (e) {
+      const fault = await db.query("ROLLBACK TO SAVEPOINT onced_effect").then(() => undefined, (fault: unknown) => fault);
+      if (SAVEPOINT_GONE.includes(sqlState(fault))) throw await this.ended(db, e);
       if (!isVerdict(e) || !(e instanceof Failed)) throw e;
-      await db.query("ROLLBACK TO SAVEPOINT onced_effect");
+      if (fault) throw fault;
       own = e;
       outcome = { verdict: "failed", errorCode: e.code, ...(e.response !== undefined && membersOf(resultOf(e.response, warn))) };
     }
     const { rowCount } = await db.query("UPDATE onced_effects SET outcome = $2 WHERE effect_id = $1 AND outcome IS NULL", [this.id, JSON.stringify(outcome)]);
     this.stage = "may have committed";
-    if (rowCount !== 1) {
-      // What it wrote after its ROLLBACK may be there. A marker without an outcome stops redrives.
-      await db.query("ROLLBACK");
-      await db.query(MARK, [this.id]);
-      throw new Error("the function rolled the transaction back itself: throw an error instead");
-    }
+    if (rowCount !== 1) throw await this.ended(db);
     await db.query("COMMIT");
     return [outcome, own];
+  }
+
+  /** What a function wrote after its own ROLLBACK may be there. A marker without an outcome stops redrives. */
+  private async ended(db: C, cause?: unknown): Promise<Error> {
+    this.stage = "may have committed";
+    await db.query("ROLLBACK");
+    await db.query(MARK, [this.id]);
+    return new Error("the function ended the transaction itself: leave COMMIT and ROLLBACK to tx", { cause });
   }
 
   /** Returns NotStarted if the attempt certainly left nothing, otherwise an error that is a doubt. */

@@ -58,7 +58,7 @@ test("a redrive takes a result or a failure from the marker", async (t) => {
 
 test("a function that ends the transaction itself does not run again", async (t) => {
   const { pool, client, cluster } = await setUp(t);
-  for (const [end, error] of [["COMMIT", new NotStarted()], ["COMMIT", new Failed()], ["ROLLBACK"]]) {
+  for (const [end, error] of [["COMMIT", new NotStarted()], ["COMMIT", new Failed()], ["ROLLBACK"], ["ROLLBACK", new Error()], ["ROLLBACK", new Failed()]]) {
     const key = newKey();
     for (let i = 0; i < 2; i++) {
       await assert.rejects(client.tx(pool, { key }, async (db) => {

@@ -173,3 +173,7 @@ test("random JSON texts have the cluster's digest, or none for both", async () =
   }
   assert.equal(kinds.size, 2);
 });
+
+test("the first caller gets no -0, because a retry does not", () => {
+  assert.deepEqual(resultOf({ due: -0 }, assert.fail).first, { due: 0 });
+});

@@ -78,7 +78,7 @@ class Writer {
         if ((0, tags_js_1.isObject)(value) && ["Number", "String", "Boolean", "BigInt"].includes((0, tags_js_1.kindOf)(value)))
             value = value.valueOf();
         if (typeof value !== "object" || value === null)
-            return { json: this.scalar(value, exact), first: value };
+            return { json: this.scalar(value, exact), first: value === 0 ? 0 : value }; // JSON writes -0 as 0
         if (depth === canonical_js_1.MAX_DEPTH)
             throw new TypeError(`it is circular, or nests deeper than ${canonical_js_1.MAX_DEPTH} levels`);
         if (Array.isArray(value)) {

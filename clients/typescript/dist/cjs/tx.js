@@ -11,6 +11,7 @@ const warnings_js_1 = require("./warnings.js");
 const MARK = "INSERT INTO onced_effects (effect_id) VALUES ($1) ON CONFLICT DO NOTHING";
 const TABLE = "CREATE TABLE onced_effects (effect_id text PRIMARY KEY, outcome text, created_at timestamptz NOT NULL DEFAULT now())";
 const SERIALIZATION_FAILURE = "40001", UNDEFINED_TABLE = "42P01";
+const SAVEPOINT_GONE = ["25P01", "3B001"];
 const MOST_BEGINS = 10;
 const membersOf = ({ json }) => (json === undefined ? { responseOmitted: true } : { response: json });
 const sqlState = (error) => error?.code;
@@ -98,22 +99,29 @@ class Transaction {
             outcome = { verdict: "committed", ...membersOf(own) };
         }
         catch (e) {
+            const fault = await db.query("ROLLBACK TO SAVEPOINT onced_effect").then(() => undefined, (fault) => fault);
+            if (SAVEPOINT_GONE.includes(sqlState(fault)))
+                throw await this.ended(db, e);
             if (!(0, errors_js_1.isVerdict)(e) || !(e instanceof errors_js_1.Failed))
                 throw e;
-            await db.query("ROLLBACK TO SAVEPOINT onced_effect");
+            if (fault)
+                throw fault;
             own = e;
             outcome = { verdict: "failed", errorCode: e.code, ...(e.response !== undefined && membersOf((0, result_js_1.resultOf)(e.response, warn))) };
         }
         const { rowCount } = await db.query("UPDATE onced_effects SET outcome = $2 WHERE effect_id = $1 AND outcome IS NULL", [this.id, JSON.stringify(outcome)]);
         this.stage = "may have committed";
-        if (rowCount !== 1) {
-            // What it wrote after its ROLLBACK may be there. A marker without an outcome stops redrives.
-            await db.query("ROLLBACK");
-            await db.query(MARK, [this.id]);
-            throw new Error("the function rolled the transaction back itself: throw an error instead");
-        }
+        if (rowCount !== 1)
+            throw await this.ended(db);
         await db.query("COMMIT");
         return [outcome, own];
+    }
+    /** What a function wrote after its own ROLLBACK may be there. A marker without an outcome stops redrives. */
+    async ended(db, cause) {
+        this.stage = "may have committed";
+        await db.query("ROLLBACK");
+        await db.query(MARK, [this.id]);
+        return new Error("the function ended the transaction itself: leave COMMIT and ROLLBACK to tx", { cause });
     }
     /** Returns NotStarted if the attempt certainly left nothing, otherwise an error that is a doubt. */
     async verdictOn(cause) {
