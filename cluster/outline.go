@@ -20,6 +20,7 @@ type Outline struct {
 	ClusterID   string
 	Ancestors   []string
 	Members     []Member
+	APIs        map[string]string // the base URL of each node, by its id
 	Index       uint64
 	Time        time.Time
 	Credentials []string // their names
@@ -31,15 +32,17 @@ type Outline struct {
 // Approver can refuse a Reseed before anything is changed.
 type Approver interface{ Approve(Outline) error }
 
-// approve returns an error if a new cluster must not start with m. o has what m does not
-// know.
-func (r Reseed) approve(m *fsm.Machine, o Outline) error {
-	if err := r.fits(m); err != nil || r.Approver == nil {
+// approve returns an error if a new cluster must not start with m. It adds to o what m
+// knows.
+func (r Reseed) approve(m *fsm.Machine, o *Outline) error {
+	if err := r.fits(m); err != nil {
 		return err
 	}
 	o.ClusterID, o.Ancestors, o.Index = m.ClusterID(), strings.Fields(m.RestoredFrom()), m.Index()
 	o.Time, o.Continues = m.Now().Std(), max(m.Now(), fsm.TimeOf(r.Now)).Std()
+	o.APIs = map[string]string{}
 	for _, n := range m.Nodes() {
+		o.APIs[n.Node.Id] = n.Node.HttpAddress
 		if !o.FromDisk && n.Wish != fsmpb.NodeWish_NODE_WISH_OUT && n.Node.PeerAddress != "" {
 			o.Members = append(o.Members, Member{n.Node.Id, n.Node.PeerAddress, n.Wish == fsmpb.NodeWish_NODE_WISH_LEARNER})
 		}
@@ -47,7 +50,10 @@ func (r Reseed) approve(m *fsm.Machine, o Outline) error {
 	for _, c := range m.Credentials().List() {
 		o.Credentials = append(o.Credentials, c.Name)
 	}
-	return r.Approver.Approve(o)
+	if r.Approver == nil {
+		return nil
+	}
+	return r.Approver.Approve(*o)
 }
 
 // Rehearse makes the checks of FromBackup, and writes nothing. It calls each for every
@@ -64,7 +70,7 @@ func (r Reseed) Rehearse(self Member, backup io.Reader, each func(m *fsm.Machine
 	for {
 		record, err := s.Next()
 		if errors.Is(err, io.EOF) {
-			return r.approve(m, o)
+			return r.approve(m, &o)
 		}
 		if err != nil {
 			return unreadable(err)

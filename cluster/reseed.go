@@ -238,16 +238,18 @@ func (r Reseed) seed(draft string, o Outline, load func(*storage.Store) (*fsm.Ma
 			return err
 		}
 		o.Ended = m.RemovedBy(fsm.TimeOf(r.Now))
-		if err := r.approve(m, o); err != nil {
+		if err := r.approve(m, &o); err != nil {
 			return err
 		}
 		made.Former, made.Index, made.Time = m.ClusterID(), m.Index(), m.Now().Std()
 		m.SkipGenerations(fsm.TimeOf(time.Now())) // not r.Now, which may be far ahead
 		m.FenceRestore(fsm.TimeOf(r.Now), made.ID, r.NoHold == "")
-		id.RestoredFrom = m.RestoredFrom()
+		id.RestoredFrom, id.FormerMembers = m.RestoredFrom(), o.Members
 		id.rise(m.Level(), r.Version)
 		if r.NoHold == "" {
-			made.Held = liveNamespaces(m)
+			for _, ns := range m.HeldNamespaces() {
+				made.Held = append(made.Held, ns.Name)
+			}
 		}
 		return s.Seed(m.Index(), raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(self.ID), Address: raft.ServerAddress(self.Address)}}})
 	})
@@ -269,16 +271,6 @@ func (r Reseed) fits(m *fsm.Machine) error {
 			r.Now.UTC().Format(time.RFC3339), at.Format(time.RFC3339))
 	}
 	return nil
-}
-
-func liveNamespaces(m *fsm.Machine) (names []string) {
-	view := m.View()
-	defer view.Release()
-	all, _ := view.Namespaces("", int(^uint(0)>>1))
-	for _, ns := range all {
-		names = append(names, ns.Name)
-	}
-	return names
 }
 
 // offline runs f on a data directory that no node uses. Damage that is found in the

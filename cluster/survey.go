@@ -21,6 +21,7 @@ type Standing struct {
 	Started   bool     // it is past its first start
 	Members   []Member // as far as it knows
 	Ancestors []string // the clusters that this one was restored or recovered from, newest first
+	Former    []Member // of the newest ancestor; only the directory that was restored or recovered has them
 	Refused   string   // why a node answers but tells nothing; then only NodeID is set
 }
 
@@ -30,7 +31,7 @@ func StandingOf(dataDir string) (Standing, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
-	return Standing{NodeID: id.NodeID, ClusterID: id.ClusterID, Started: id.Initialised, Members: id.Members, Ancestors: strings.Fields(id.RestoredFrom)}, err
+	return Standing{NodeID: id.NodeID, ClusterID: id.ClusterID, Started: id.Initialised, Members: id.Members, Ancestors: strings.Fields(id.RestoredFrom), Former: id.FormerMembers}, err
 }
 
 // Survey returns the standing of the nodes that answer, sorted by id. asker is the node

@@ -68,7 +68,7 @@ func (s *site) rebuild(known int) {
 	page := blocks(s.t, backupsPage, "Restore from a backup")
 	s.shell(page[1])
 	s.join(1, 2)
-	s.says(s.shell(asAdmin+"onced status | sed -n 1p"), "HELD: default, payments.")
+	s.says(s.shell(asAdmin+"onced status | sed -n 1p"), "HELD: payments, default.")
 	s.retryAll(true)
 	s.export(known)
 	s.shell(asAdmin + page[2])

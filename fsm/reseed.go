@@ -1,5 +1,10 @@
 package fsm
 
+import (
+	"cmp"
+	"slices"
+)
+
 // SkipGenerations makes the next FenceRestore reach at least the clock's Unix seconds.
 // A backup does not know of later restores, so counting alone would repeat their numbers.
 func (m *Machine) SkipGenerations(clock Time) {
@@ -22,7 +27,8 @@ func (m *Machine) RemovedBy(at Time) (records int64) {
 	return records
 }
 
-// HeldNamespaces returns the live namespaces that are held, in name order.
+// HeldNamespaces returns the live namespaces that are held. The one with most records
+// comes first, because printed commands name it; then they go by name.
 func (m *Machine) HeldNamespaces() (held []*Namespace) {
 	m.names.Scan(func(ns *Namespace) bool {
 		if ns.Held() && !ns.Retired {
@@ -30,5 +36,6 @@ func (m *Machine) HeldNamespaces() (held []*Namespace) {
 		}
 		return true
 	})
+	slices.SortStableFunc(held, func(a, b *Namespace) int { return cmp.Compare(m.spaces[b.Name].records, m.spaces[a.Name].records) })
 	return held
 }

@@ -1,12 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +16,7 @@ import (
 
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/clusterdir"
 	"github.com/onced/onced/internal/cmdline"
 	"github.com/onced/onced/internal/netaddr"
 	"github.com/onced/onced/internal/server"
@@ -41,7 +42,7 @@ onced backup restore.`,
   onced recover --data-dir /var/lib/onced`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, r, err := flags.reseed(a, cmd)
+			_, r, err := flags.reseed(a, cmd)
 			if err != nil {
 				return err
 			}
@@ -57,9 +58,9 @@ onced backup restore.`,
 				return unchanged(err)
 			}
 			fmt.Fprintf(a.stdout, "recovered as a new cluster of one (%s): index %d, log time %s. What only %s had is forgotten.\n",
-				made.NodeID, made.Index, idem.Timestamp(made.Time), strings.ReplaceAll(gone, ",", " and "))
+				made.NodeID, made.Index, idem.Timestamp(made.Time), strings.Join(cmdline.List(gone), " and "))
 			a.printOutline(&flags.look)
-			return a.nextSteps(cmd, flags.config, c, made)
+			return a.nextSteps(cmd, &flags, made)
 		},
 	}
 	flags.add(cmd, "data-dir")
@@ -166,25 +167,15 @@ func unchanged(err error) error {
 
 // nextSteps prints the steps from the new cluster of one node to a cluster like the
 // former one.
-func (a *app) nextSteps(cmd *cobra.Command, config string, c server.Config, made cluster.NewCluster) error {
-	others := "NAME=HOST"
-	for _, m := range c.Members {
-		if m.ID != c.NodeID {
-			others = m.ID + "=" + netaddr.Host(m.Address)
-			if _, port, _ := net.SplitHostPort(m.Address); port != strconv.Itoa(netaddr.DefaultPort+1) {
-				others += ":HTTPPORT:" + port
-			}
-			break
-		}
-	}
+func (a *app) nextSteps(cmd *cobra.Command, flags *reseedFlags, made cluster.NewCluster) error {
 	since := idem.Timestamp(made.Time)
-	start := serverCommand(cmd, config)
-	if cmd.Name() == "recover" && config == "" { // it needs no more than the data directory
+	start := serverCommand(cmd, flags.config)
+	if cmd.Name() == "recover" && flags.config == "" { // it needs no more than the data directory
 		start += " ... (as before)"
 	}
 	steps := []string{
 		"start it:\t" + start,
-		"add the others, with empty data:\tonced node add " + others,
+		"add the others, with empty data:\t" + addOthers(flags.look.Outline, flags.look.Config.Members),
 	}
 	if len(made.Held) > 0 {
 		fmt.Fprintf(a.stdout, "Held: %s. Keys that it does not know, or that were given back, are answered idempotency_held: nobody runs them.\n", shortList(made.Held))
@@ -200,6 +191,35 @@ func (a *app) nextSteps(cmd *cobra.Command, config string, c server.Config, made
 		steps[i] = fmt.Sprintf("  %d  %s", i+1, step)
 	}
 	return table(a.stdout, steps...)
+}
+
+// addOthers returns the commands that add the former members again, as they were. A
+// node that is not in its former place goes by its settings.
+func addOthers(o cluster.Outline, configured []cluster.Member) string {
+	if !slices.ContainsFunc(o.Members, func(m cluster.Member) bool { return m.Address == o.Self.Address }) || len(o.Members) == 1 {
+		o.Members, o.APIs = configured, nil
+	}
+	port := func(address string) int {
+		n, _ := strconv.Atoi(address[strings.LastIndex(address, ":")+1:])
+		return n
+	}
+	var lines []string
+	for _, m := range o.Members {
+		if m.ID == o.Self.ID {
+			continue
+		}
+		p := clusterdir.Place{ID: m.ID, Host: netaddr.Host(m.Address), HTTP: cmp.Or(port(o.APIs[m.ID]), port(m.Address)-1), Peer: port(m.Address)}
+		place := p.Argument()
+		if strings.Contains(place, "[") {
+			place = cmdline.Quote(place)
+		}
+		line := "onced node add " + place
+		if m.Learner {
+			line += " --learner"
+		}
+		lines = append(lines, line)
+	}
+	return cmp.Or(strings.Join(lines, "; "), "onced node add NAME=HOST")
 }
 
 // serverCommand returns the command line that starts the node with the settings that

@@ -58,7 +58,7 @@ have said which ones ran since. It prints how to go on.`,
 			fmt.Fprintf(a.stdout, "restored as a new cluster of one (%s): index %d, log time %s. Everything decided since is forgotten.\n",
 				made.NodeID, made.Index, idem.Timestamp(made.Time))
 			a.printOutline(&flags.look)
-			return a.nextSteps(cmd, flags.config, c, made)
+			return a.nextSteps(cmd, &flags, made)
 		},
 	}
 	flags.add(cmd, "data-dir", "node-id", "peer-advertise")

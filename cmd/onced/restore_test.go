@@ -16,6 +16,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"github.com/ulikunitz/xz"
 
+	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 )
@@ -90,6 +91,43 @@ func TestRestoreLooksAtTheClock(t *testing.T) {
 		}
 		if g := int64(m.Generation()); g < began || g > time.Now().Unix() {
 			t.Errorf("%v: generation %d is not the time of the restore", c.flags, g)
+		}
+	}
+}
+
+func TestTheStepsAfterARestoreFitTheData(t *testing.T) {
+	t.Parallel()
+	m, file, dir := fsm.New(fsm.NewMemory()), filepath.Join(t.TempDir(), "before.onced"), t.TempDir()
+	saved := func(cmds ...*fsm.Command) string {
+		m.Apply(m.Index()+1, &fsm.Entry{TimeUs: time.Now().UnixMicro(), Commands: cmds})
+		var b strings.Builder
+		if _, err := m.View().WriteTo(&b); err != nil {
+			t.Fatal(err)
+		}
+		return b.String()
+	}
+	before := saved(&fsm.Command{Op: fsmpb.Op_OP_INIT, ClusterId: "c0ffee"}, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "payments"})
+	if err := os.WriteFile(file, []byte(before), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	after := saved(&fsm.Command{Op: fsmpb.Op_OP_RESERVE, Namespace: "payments", Key: "order-0001", RequestDigest: "sha256-0", AttemptId: "attempt-000000000001"})
+	runCommand(t, nil, after, "backup", "restore", "-", "--data-dir", dir, "--backup-dir", "").endsWith(t, exitOK, "--backup-dir ''", "onced settle -n payments ", "onced ns open payments ")
+	runCommand(t, nil, "", "backup", "diff", file, dir).endsWith(t, exitOK, "order-0001")
+}
+
+func TestAddOthers(t *testing.T) {
+	t.Parallel()
+	o := cluster.Outline{
+		Members: []cluster.Member{{ID: "n1", Address: "a:4748"}, {ID: "n2", Address: "b:4748"}, {ID: "n3", Address: "[::1]:9001", Learner: true}},
+		APIs:    map[string]string{"n3": "https://[::1]:8443"},
+	}
+	for address, want := range map[string]string{
+		"a:4748":         "onced node add n2=b; onced node add 'n3=[::1]:8443:9001' --learner",
+		"elsewhere:4748": "onced node add n9=c:5000",
+	} {
+		o.Self = cluster.Member{ID: "n1", Address: address}
+		if got := addOthers(o, []cluster.Member{o.Self, {ID: "n9", Address: "c:5001"}}); got != want {
+			t.Errorf("at %s: %s", address, got)
 		}
 	}
 }

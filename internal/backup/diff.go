@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/onced/onced/fsm"
@@ -43,8 +44,9 @@ func Diff(oldName string, older io.Reader, newName string, newer io.Reader, each
 		return &DamagedError{newName, err}
 	}
 	switch old, next := before.Machine(), after.Machine(); {
+	case slices.Contains(strings.Fields(next.RestoredFrom()), old.ClusterID()): // their indexes cannot be compared
 	case old.ClusterID() != next.ClusterID():
-		return fmt.Errorf("%s is of cluster %s, %s of cluster %s: compare two of the same", oldName, old.ClusterID(), newName, next.ClusterID())
+		return fmt.Errorf("%s is of cluster %s, %s of cluster %s: compare two of the same, or name last the one that was restored from the other", oldName, old.ClusterID(), newName, next.ClusterID())
 	case old.Index() > next.Index():
 		return fmt.Errorf("%s is older than %s: name the older one first", newName, oldName)
 	}
@@ -66,7 +68,7 @@ func Diff(oldName string, older io.Reader, newName string, newer io.Reader, each
 		was := old
 		if err != nil || old.Namespace != r.Namespace || old.Key != r.Key {
 			was = nil
-		} else if old.Token == r.Token && old.Version == r.Version {
+		} else if old.Token == r.Token && old.Version == r.Version && old.Status == r.Status {
 			continue
 		}
 		if err := each(changed(before.Machine(), after.Machine(), was, r)); err != nil {

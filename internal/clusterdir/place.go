@@ -19,6 +19,15 @@ type Place struct {
 // At returns the address of a port on the node's host.
 func (p Place) At(port int) string { return net.JoinHostPort(p.Host, strconv.Itoa(port)) }
 
+// Argument returns the shortest text that ParsePlace reads as p.
+func (p Place) Argument() string {
+	text := p.ID + "=" + p.At(p.HTTP)
+	if p.Peer != p.HTTP+1 {
+		return text + ":" + strconv.Itoa(p.Peer)
+	}
+	return strings.TrimSuffix(text, ":"+strconv.Itoa(netaddr.DefaultPort))
+}
+
 // hosts returns the names and addresses that callers may use for the node. Its
 // certificate is valid for them.
 func (p Place) hosts(more []string) []string {

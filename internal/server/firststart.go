@@ -57,10 +57,15 @@ func (c *Config) lookBeforeStart(ctx context.Context, certificates *pki.Source, 
 // checkTwins refuses a restored node if another member was restored too, as other
 // systems want it done. Here that makes two clusters.
 func (c *Config) checkTwins(ctx context.Context, certificates *pki.Source, own cluster.Standing) error {
-	if len(own.Ancestors) == 0 || len(own.Members) > 1 || !slices.ContainsFunc(c.Members, c.isAt) || !netaddr.IsLocal(ctx, netaddr.Host(c.PeerAdvertise)) {
+	// Settings lack the members that joined later. A drill that has no tie to them asks nobody.
+	nodes := c.Members
+	if len(nodes) > 1 || slices.ContainsFunc(own.Former, c.isAt) {
+		nodes = slices.Concat(nodes, own.Former)
+	}
+	if len(own.Ancestors) == 0 || len(own.Members) > 1 || !slices.ContainsFunc(nodes, c.isAt) || !netaddr.IsLocal(ctx, netaddr.Host(c.PeerAdvertise)) {
 		return nil
 	}
-	for _, s := range c.survey(ctx, certificates, c.Members) {
+	for _, s := range c.survey(ctx, certificates, nodes) {
 		if s.ClusterID != own.ClusterID && !slices.Contains(own.Ancestors, s.ClusterID) && shareOne(s.Ancestors, own.Ancestors) {
 			return &ConfigError{
 				fmt.Sprintf("%s runs as cluster %s, which was restored or recovered from the same cluster as this node: both would run the same keys", s.NodeID, s.ClusterID),

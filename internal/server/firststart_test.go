@@ -1,6 +1,8 @@
 package server
 
 import (
+	"bytes"
+	"crypto/rand"
 	"fmt"
 	"log/slog"
 	"net"
@@ -11,17 +13,29 @@ import (
 	"time"
 
 	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/internal/backup"
 	"github.com/onced/onced/internal/nodetest"
 )
 
 // runningNode starts a cluster of one, and returns what its data directory says.
-func runningNode(t *testing.T, dir string) (s cluster.Standing) {
+func runningNode(t *testing.T, dir string) cluster.Standing {
+	t.Helper()
+	return runningAt(t, dir, loopback(t))
+}
+
+func loopback(t *testing.T) net.Listener {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+	return l
+}
+
+func runningAt(t *testing.T, dir string, l net.Listener) (s cluster.Standing) {
+	t.Helper()
 	n, err := cluster.Open(t.Context(), cluster.Config{NodeID: "n2", DataDir: dir, Listener: l, Multiplier: 1, OnHalt: func(e *cluster.HaltError) { t.Error(e) }})
 	if err != nil {
 		t.Fatal(err)
@@ -60,6 +74,34 @@ func TestFirstStartLooksAround(t *testing.T) {
 		}
 		if left, _ := os.ReadDir(c.DataDir); len(left) > 0 {
 			t.Errorf("%s: %v is in the way of a restore", what, left)
+		}
+	}
+}
+
+func TestATwinThatTheSettingsLackIsFound(t *testing.T) {
+	t.Parallel()
+	l := loopback(t)
+	n1, n2 := cluster.Member{ID: "n1", Address: "127.0.0.1:1"}, cluster.Member{ID: "n2", Address: l.Addr().String()} // n1 is never dialled
+	m, cmds := fsm.New(fsm.NewMemory()), []*fsm.Command{{Op: fsmpb.Op_OP_INIT, ClusterId: "c0ffee"}}
+	for _, n := range []cluster.Member{n1, n2} {
+		cmds = append(cmds, &fsm.Command{Op: fsmpb.Op_OP_NODE_INFO, Node: &fsmpb.Node{Id: n.ID, Instance: n.ID, PeerAddress: n.Address}})
+	}
+	m.Apply(1, &fsm.Entry{TimeUs: time.Now().UnixMicro(), Commands: cmds})
+	log := slog.New(slog.DiscardHandler)
+	restore := func(self cluster.Member) string {
+		var b bytes.Buffer
+		_, _ = m.View().WriteTo(&b)
+		r := cluster.Reseed{DataDir: t.TempDir(), Now: time.Now(), Logger: log, Rand: rand.Reader}
+		if _, err := r.FromBackup(self, &b); err != nil {
+			t.Fatal(err)
+		}
+		return r.DataDir
+	}
+	runningAt(t, restore(n2), l)
+	for self, want := range map[cluster.Member]string{n1: "n2 runs as cluster", {ID: "drill", Address: "127.0.0.1:2"}: "<nil>"} {
+		c := Config{NodeID: self.ID, PeerAdvertise: self.Address, Members: []cluster.Member{self}, DataDir: restore(self)}
+		if err := c.lookBeforeStart(t.Context(), nil, log); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: %v, want %s", self.ID, err, want)
 		}
 	}
 }
