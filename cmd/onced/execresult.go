@@ -26,7 +26,7 @@ func (a *app) replayExec(r *execResult, rec *idem.Record) error {
 		return &exitError{exitExecFailed, fmt.Sprintf("it ran before, and its output cannot be written: %v", err), ""}
 	}
 	if r.OutputOmitted {
-		fmt.Fprintln(a.stderr, "onced: it ran before; its output was too large to keep")
+		fmt.Fprintln(a.stderr, "onced: it ran before; its output was too large to keep, or was interrupted")
 	}
 	if len(rec.Redacted) > 0 {
 		fmt.Fprintf(a.stderr, "onced: it ran before; secrets in its output were not kept (%s)\n", strings.Join(rec.Redacted, ", "))

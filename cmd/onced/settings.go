@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -225,6 +226,11 @@ func loadSettings(cmd *cobra.Command, settings []setting, configFile string, env
 	k := koanf.New(".")
 	if configFile != "" {
 		if err := k.Load(savedFile{file.Provider(configFile)}, toml.Parser()); err != nil {
+			var malformed interface{ Position() (line, column int) }
+			if errors.As(err, &malformed) {
+				line, _ := malformed.Position()
+				err = fmt.Errorf("%w (line %d)", err, line)
+			}
 			return nil, nil, refusef("--config %s: %v", configFile, err)
 		}
 		for _, key := range k.Keys() {

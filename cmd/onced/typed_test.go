@@ -26,6 +26,7 @@ func TestDaysAndByteOrderMarks(t *testing.T) {
 	for want, args := range map[string][]string{
 		`backup-every = "168h"`: {"config", "show", "--config", config},
 		`node-id = "1d"`:        {"config", "show", "--config", config},
+		`(line 2)`:              {"config", "show", "--config", save("# n1\r\nbackup-every = 7d")},
 		`ok: node`:              {"config", "validate", "--config", config},
 		`"ttl":"168h0m0s"`:      {"reserve", "order-0001", "--ttl", "7d"},
 		`"ttl":"36h`:            {"exec", "--key", "order-0001", "--ttl", "1.5d", "--", "true"},
