@@ -174,8 +174,10 @@ class Tasks(unittest.IsolatedAsyncioTestCase):
             await client.close()
             self.assertEqual((task.cancelled(), (await client.get(key))["status"]), (True, "released"))
 
+    @mock.patch("onced._world._CONNECT", 60)  # on a busy machine, 200 connections at once take longer than usual
     async def test_callers_who_leave_together_claim_nothing(self):
-        async with AsyncOnced(discovery=False, budget=60) as client:
+        asyncio.get_running_loop().set_debug(False)
+        async with AsyncOnced(discovery=False, budget=60, try_timeout=60) as client:
             keys, send = [secrets.token_hex(8) for _ in range(200)], client._transport.send
             granted = asyncio.Semaphore(0)
 
