@@ -189,7 +189,7 @@ func execRefused(err error, o execOptions, child *execChild) error {
 	resolve := func(token string) string {
 		hint := "find out, then say so: onced resolve " + o.key + on + " --token " + token + " --verdict committed|failed|not_applied --reason WHY --actor YOU"
 		if o.redriveFor != 0 {
-			hint += "\n  look for its effect id at the receiver; failed and not_applied need --all-attempts"
+			hint += "\n  if onced key get shows an effect id, look for that at the receiver; failed and not_applied then need --all-attempts"
 		}
 		return hint
 	}

@@ -142,12 +142,12 @@ func (l *keyLook) locate(ctx context.Context, c called, k sentkey.Key) (called, 
 	}
 	has := func(mode string) bool {
 		k := sentkey.Key{Sent: k.Sent, Caller: k.Caller, Mode: mode}
-		return slices.ContainsFunc(standing, func(c called) bool { return c.key == k.Stored() || c.key == k.Shared().Stored() })
+		return slices.ContainsFunc(standing, func(c called) bool { return slices.Contains(append(k.Readings(), k.Shared().Readings()...), c.key) })
 	}
 	if has("live") && has("test") {
 		return c, usagef("which --mode? The key was sent both live and as a test")
 	}
-	c.key = k.Stored()
+	c.key = k.Unquoted().Stored()
 	return slices.Concat(standing, released, []called{c})[0], nil
 }
 

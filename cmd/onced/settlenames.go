@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/outcomefile"
@@ -49,7 +50,7 @@ func (t *telling) names(row outcomefile.Row) ([]string, error) {
 		names = append(names, k.Imported()...)
 		if row.HasMode && k.Mode == "" { // with key-mode, a request without a mode is live
 			k.Mode = "live"
-			names = append(names, k.Stored())
+			names = append(names, slices.Compact([]string{k.Unquoted().Stored(), k.Stored()})...)
 		}
 	}
 	return names, nil

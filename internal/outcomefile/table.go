@@ -117,7 +117,7 @@ func (t *table) unquoted(line string) ([]string, bool) {
 func isJSON(text string) bool { return jsontext.Value(text).IsValid() }
 
 var (
-	rewritten = regexp.MustCompile(`^(-?\d([.,]\d+)?[Ee]\+\d+|=".*")$`)
+	rewritten = regexp.MustCompile(`^(-?\d([.,]\d+)?[Ee]\+\d+|=".*"|#(N/A|NV|NAME\?|DIV/0!|[A-Z]+!|##+))$`)
 	unescape  = strings.NewReplacer(`\\`, `\`, `\n`, "\n", `\r`, "\r", `\t`, "\t")
 )
 
@@ -138,7 +138,7 @@ func (t *table) fill(r *Row, cells []string, escapes bool) (fault error) {
 		case cell == "NULL" || cell == `\N`:
 			cell = ""
 		case name && rewritten.MatchString(cell):
-			err = fmt.Errorf("the %s %.40s looks like a spreadsheet's rounded number or formula: export the column as text, or use JSON if it was sent so", col, cell)
+			err = fmt.Errorf("the %s %.40s looks like a spreadsheet's rounded number, formula or error: export the column as text, or use JSON if it was sent so", col, cell)
 		case escapes && col == "response" && !isJSON(cell):
 			cell = unescape.Replace(cell)
 		case escapes && strings.Contains(cell, `\\`) && (name || isJSON(unescape.Replace(cell))):

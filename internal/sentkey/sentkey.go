@@ -26,7 +26,16 @@ func (k Key) Check() *idem.Error {
 	if k.Mode != "" && k.Mode != "live" && k.Mode != "test" {
 		return &idem.Error{Code: idem.CodeInvalidRequest, Detail: "mode must be live or test"}
 	}
-	return idem.CheckSentKey(k.Sent)
+	return idem.CheckSentKey(k.Unquoted().Sent)
+}
+
+// Unquoted returns k as a guard reads it from a header, where quotes around it are no part
+// of the key. A service may have stored it with them. In a body they count.
+func (k Key) Unquoted() Key {
+	if inner, _, err := idem.SentHeaderKey([]string{k.Sent}); err == nil && strings.HasPrefix(k.Sent, `"`) {
+		k.Sent = inner
+	}
+	return k
 }
 
 // Shared returns k without its caller.
@@ -40,11 +49,13 @@ func (k Key) Stored() string {
 	return idem.StoredKey(k.Sent, k.Caller)
 }
 
-// Readings returns Stored, and the names in guards that read a header as Latin-1.
+// Readings returns Stored, and the names of a header that is quoted, or read as Latin-1.
 func (k Key) Readings() []string {
 	var names []string
-	for _, k.Sent = range []string{k.Sent, idem.OtherReading(k.Sent), idem.Latin1(k.Sent)} {
-		names = add(names, k.Stored())
+	for _, sent := range []string{k.Sent, k.Unquoted().Sent} {
+		for _, k.Sent = range []string{sent, idem.OtherReading(sent), idem.Latin1(sent)} {
+			names = add(names, k.Stored())
+		}
 	}
 	return names
 }
@@ -68,7 +79,7 @@ func (k Key) Imported() []string {
 	if k.Caller == "" && k.Mode == "" && idem.CheckKey(k.Sent) == nil {
 		names = add(names, k.Sent)
 	}
-	return add(names, k.Stored())
+	return add(names, k.Unquoted().Stored(), k.Stored())
 }
 
 var digest = regexp.MustCompile(`^((sent|caller):[0-9a-f]{64}|trade:h:[0-9a-f]{64}:(live|test):\d+)$`)
