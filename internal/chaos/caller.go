@@ -136,6 +136,8 @@ func (o *Op) members() map[string]any {
 		put("attemptId", o.AttemptID)
 		duration("ttl", o.TTL)
 		duration("wait", o.Wait)
+		duration("redriveFor", o.RedriveFor)
+		put("credentialHash", o.Credential)
 		return m
 	}
 	if o.Kind == Cancel {
@@ -146,6 +148,9 @@ func (o *Op) members() map[string]any {
 	put("errorCode", o.ErrorCode)
 	if o.Response != "" {
 		m["response"] = jsontext.Value(o.Response)
+	}
+	if o.AllAttempts {
+		m["allAttempts"] = true
 	}
 	if o.ExpectedVersion != 0 {
 		m["expectedVersion"] = o.ExpectedVersion
@@ -281,6 +286,9 @@ func (a *Answer) read(body []byte) error {
 		return err
 	}
 	a.Record = see(r, raw.Record)
+	if a.Says == "reserved" { // holders read these beside the record
+		a.Record.EffectID, a.Record.Until, a.Record.Redrives = raw.EffectID, parseTime(raw.RedriveUntil), raw.Redrives
+	}
 	return nil
 }
 
@@ -295,6 +303,7 @@ func see(r *idem.Record, text []byte) *Seen {
 		Created: parseTime(r.CreatedAt), Lease: parseTime(r.LeaseExpiresAt), Settled: parseTime(r.SettledAt),
 		Expires: parseTime(r.ExpiresAt), Retained: parseTime(r.RetainedUntil),
 		ErrorCode: r.ErrorCode, Response: string(r.Response), Token: r.Token, AttemptID: r.AttemptID,
+		EffectID: r.EffectID, Until: parseTime(r.RedriveUntil), Redrives: r.Redrives,
 	}
 	if text != nil && s.settled() {
 		s.Text = invariant(text)
@@ -309,7 +318,7 @@ func invariant(text []byte) string {
 	if json.Unmarshal(text, &members) != nil {
 		return string(text)
 	}
-	for _, name := range []string{"replays", "lastReplayedAt", "attemptId", "token"} {
+	for _, name := range []string{"replays", "lastReplayedAt", "attemptId", "token", "effectId"} {
 		delete(members, name)
 	}
 	b, err := json.Marshal(members, json.Deterministic(true), jsontext.PreserveRawStrings(true))

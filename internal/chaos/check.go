@@ -58,6 +58,7 @@ func Check(ctx context.Context, ops []*Op, fills []Fill, l Limits) *Findings {
 	f.checkGrants(parts)
 	f.checkLeases(parts)
 	f.checkSpent(parts)
+	f.checkEffects(ops)
 	f.checkFills(parts, fills)
 	return f
 }
@@ -272,7 +273,8 @@ type held struct {
 // checkLeases finds leases that ended early by their holder's own clock. The
 // remaining time in an answer counts from the moment when the call was sent. Until
 // it is over, nobody else may be told that the key is uncertain, take it over or
-// resolve it. A holder that has said doubt has given up that right.
+// resolve it. A holder that has said doubt has given up that right, except that only
+// a redrive may follow it.
 func (f *Findings) checkLeases(parts [][]*Op) {
 	for _, part := range parts {
 		var holders []held
@@ -304,7 +306,7 @@ func (f *Findings) checkLeases(parts [][]*Op) {
 				if o.Fate != Known || o.Return >= h.until || o.Answer.Index <= h.Answer.Index || !o.ends(h, token) {
 					continue
 				}
-				if o.grants() || !before(doubted, o) && !(o.Kind == Resolve && before(settled, o)) {
+				if o.grants() && o.Answer.Record.Redrives == 0 || !before(doubted, o) && !(o.Kind == Resolve && before(settled, o)) {
 					f.wrong(nil, "%s/%s: call %d was told a lease of %d ms, and %v before its end, by its own clock, call %d: %s",
 						o.NS, o.Key, h.ID, h.Answer.Left, time.Duration(h.until-o.Return), o.ID, o)
 				}

@@ -223,6 +223,10 @@ type Op struct {
 	ExpectedVersion uint64 `json:"expectedVersion,omitempty"`
 	Batch           int    `json:"batch,omitempty"` // the same number above 0 for all calls of a batch
 
+	RedriveFor  int64  `json:"redriveFor,omitzero"`
+	Credential  string `json:"credential,omitempty"` // reserve: its credentialHash
+	AllAttempts bool   `json:"allAttempts,omitzero"`
+
 	Fate   Fate    `json:"fate"`
 	Answer *Answer `json:"answer,omitempty"` // if Fate is Known
 	Cause  string  `json:"cause,omitempty"`  // otherwise
@@ -262,6 +266,9 @@ type Seen struct {
 	Response  string `json:"response,omitempty"`
 	Token     string `json:"token,omitempty"`
 	AttemptID string `json:"attemptId,omitempty"`
+	EffectID  string `json:"effectId,omitempty"`
+	Until     int64  `json:"redriveUntil,omitzero"`
+	Redrives  uint32 `json:"redrives,omitzero"`
 	// Text is the whole record as it was sent, without replay counts and without
 	// what only the holder sees. It is the same in every replay of one outcome.
 	Text string `json:"text,omitempty"`
@@ -303,6 +310,7 @@ func (o *Op) String() string {
 		{"req", o.Request},
 		{"attempt", tail(o.AttemptID)},
 		{"token", o.Token},
+		{"credential", o.Credential},
 		{"verdict", o.Verdict},
 		{"response", o.Response},
 		{"error", o.ErrorCode},
@@ -314,13 +322,16 @@ func (o *Op) String() string {
 	for _, p := range []struct {
 		name  string
 		value int64
-	}{{"lease", o.Lease}, {"ttl", o.TTL}, {"wait", o.Wait}, {"if", int64(o.ExpectedVersion)}} {
+	}{{"lease", o.Lease}, {"ttl", o.TTL}, {"wait", o.Wait}, {"redriveFor", o.RedriveFor}, {"if", int64(o.ExpectedVersion)}} {
 		if p.value != 0 {
 			fmt.Fprintf(&b, " %s=%d", p.name, p.value)
 		}
 	}
 	if o.Sure {
 		b.WriteString(" sure")
+	}
+	if o.AllAttempts {
+		b.WriteString(" allAttempts")
 	}
 	if o.Unbound {
 		b.WriteString(" unbound")
@@ -340,6 +351,9 @@ func (o *Op) String() string {
 	}
 	if r := a.Record; r != nil {
 		fmt.Fprintf(&b, " {%s a%d v%d lease=%d expires=%d %s}", r.Status, r.Attempt, r.Version, r.Lease, r.Expires, r.Response)
+		if r.Until != 0 {
+			fmt.Fprintf(&b, " effect=%s redrives=%d until=%d", tail(r.EffectID), r.Redrives, r.Until)
+		}
 	}
 	return b.String()
 }

@@ -56,7 +56,8 @@ func (d decided) matches(o *Op) (state, bool) {
 	if !d.shows || a.Record == nil {
 		return n, d.shows == (a.Record != nil)
 	}
-	return n, n.learn(a.Record, d.status())
+	ok := n.learn(a.Record, d.status()) && (n.phase != pending || n.effect.learn(o))
+	return n, ok
 }
 
 func (d decided) status() string {
@@ -260,7 +261,9 @@ func (v view) reserve(o *Op, p *Policy) []decided {
 	case same && v.s.doubted:
 		return []decided{v.says("uncertain")}
 	case same:
-		return v.renewed(o, p, func(d *decided) { d.says, d.grant, d.resumed = "reserved", true, true })
+		return v.whileOpen(v.renewed(o, p, func(d *decided) { d.says, d.grant, d.resumed = "reserved", true, true })...)
+	case v.col != colP && (v.s.effect.declared() || o.RedriveFor != 0):
+		return v.redrive(o, p)
 	case v.col == colP, v.col == colD && p.RerunLease:
 		return []decided{v.says("in_flight"), v.says("attempt_spent")}
 	case v.col == colL:
@@ -288,6 +291,9 @@ func (v view) claim(o *Op, p *Policy, ended string) decided {
 	if o.TTL != 0 {
 		n.ttl = o.TTL
 	}
+	if o.RedriveFor != 0 {
+		n.effect = effect{credential: o.Credential, from: v.t, window: o.RedriveFor}
+	}
 	return decided{s: n, t: v.t, says: "reserved", col: v.col, shows: true, grant: true}
 }
 
@@ -301,7 +307,7 @@ func leaseOf(o *Op, p *Policy) int64 {
 // renewed restarts the lease now, and never shortens it. Only lease time can tell
 // which end is later, so it returns both.
 func (v view) renewed(o *Op, p *Policy, say func(*decided)) []decided {
-	end := v.t.add(leaseOf(o, p))
+	end := v.s.effect.cut(v.t.add(leaseOf(o, p)))
 	later, kept := v.says(""), v.says("")
 	later.s.version++
 	later.s.lease = leaseOver(v.t)
@@ -348,6 +354,9 @@ func (v view) settle(o *Op) decided {
 	if v.stale(o) {
 		return v.says("stale_version")
 	}
+	if v.s.effect.refuses(o) {
+		return v.says("uncertain")
+	}
 	return v.settled(o, done)
 }
 
@@ -375,6 +384,9 @@ func (v view) release(o *Op) decided {
 	if v.stale(o) {
 		return v.says("stale_version")
 	}
+	if v.s.effect.refuses(o) {
+		return v.says("uncertain")
+	}
 	return v.free("released", o)
 }
 
@@ -400,9 +412,9 @@ func (v view) extend(o *Op, p *Policy) []decided {
 		return []decided{v.says("uncertain")}
 	}
 	if v.stale(o) {
-		return []decided{v.says("stale_version")}
+		return v.whileOpen(v.says("stale_version"))
 	}
-	return v.renewed(o, p, func(d *decided) { d.says = "extended" })
+	return v.whileOpen(v.renewed(o, p, func(d *decided) { d.says = "extended" })...)
 }
 
 func (v view) doubt(o *Op) decided {
@@ -451,6 +463,9 @@ func (v view) resolve(o *Op) decided {
 	}
 	if v.stale(o) {
 		return v.says("stale_version")
+	}
+	if v.s.effect.refuses(o) {
+		return v.says("uncertain")
 	}
 	if notApplied {
 		return v.free("resolved", o)

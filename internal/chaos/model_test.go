@@ -26,6 +26,7 @@ type oracle struct {
 func newOracle(t testing.TB) *oracle {
 	t.Helper()
 	o := &oracle{m: fsm.New(fsm.NewMemory()), now: fsm.TimeOf(time.Now())}
+	o.apply(&fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level})
 	for _, p := range policies {
 		window := int64(30_000_000)
 		if p.Window != 0 {
@@ -62,6 +63,7 @@ func commandOf(o *Op) *fsm.Command {
 		Op: opCodes[o.Kind], Namespace: o.NS, Key: o.Key, AttemptId: o.AttemptID, LeaseUs: o.Lease * 1000, TtlUs: o.TTL * 1000,
 		ErrorCode: o.ErrorCode, ExpectedVersion: o.ExpectedVersion, Verdict: verdicts[o.Verdict], Sure: o.Sure, Unbound: o.Unbound,
 		Response: []byte(o.Response), HasResponse: o.Response != "", OutcomeDigest: o.outcome(),
+		RedriveForUs: o.RedriveFor * 1000, CredentialDigest: o.Credential, AllAttempts: o.AllAttempts,
 	}
 	if o.Fingerprint != "" {
 		c.Key, c.Fingerprint = "", "trade:chaos:"+o.Fingerprint+":BUY:1:live"
@@ -130,6 +132,12 @@ func (o *oracle) seen(r *fsm.Record, secret bool) *Seen {
 	if s.settled() {
 		s.Response = string(r.Response)
 		s.Text = fmt.Sprintf("%s v%d %s %s at %d", r.Key, r.Version, r.ErrorCode, r.Response, r.SettledAt)
+	}
+	if e := r.Effect; e != nil {
+		s.Until, s.Redrives = o.millis(e.Until), e.Redrives
+		if secret {
+			s.EffectID = e.ID
+		}
 	}
 	if secret && r.Token != 0 {
 		s.Token, s.AttemptID = idem.FormatToken(r.Token), r.AttemptID
@@ -202,6 +210,7 @@ func TestModelExplainsTheMachine(t *testing.T) {
 		"reserve expired", "reserve cancelled", "reserve attempt_spent", "commit committed", "commit stale_token", "commit already_settled",
 		"commit stale_version", "commit not_found", "fail failed", "release released", "extend extended", "cancel cancelled",
 		"cancel in_flight", "doubt doubted", "doubt already_settled", "extend uncertain", "resolve resolved", "resolve in_flight", "get ok", "get not_found",
+		"release uncertain", "fail uncertain", "resolve uncertain",
 	} {
 		if says[want] == 0 {
 			t.Errorf("nothing was answered %q", want)

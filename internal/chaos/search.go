@@ -288,10 +288,10 @@ func newFront(room int) *front {
 func (f *front) add(p place) bool {
 	core := p
 	core.now, core.lease, core.shown, core.expires, core.retained = 0, span{}, span{}, span{}, span{}
-	core.since, core.told = 0, ""
+	core.since, core.told, core.effect.from = 0, "", span{}
 	for _, q := range f.like[core] {
 		if q.now <= p.now && q.lease.contains(p.lease) && q.shown.contains(p.shown) && q.expires.contains(p.expires) && q.retained.contains(p.retained) &&
-			q.since <= p.since && q.told.contains(p.told) {
+			q.effect.from.contains(p.effect.from) && q.since <= p.since && q.told.contains(p.told) {
 			return false
 		}
 	}
@@ -444,6 +444,7 @@ func (w window) blur(before, after state, lease int64) state {
 	}
 	if after.token == "" {
 		after.version, after.attempt, after.ended = w.shows+1, 0, ""
+		after.effect.redrives = min(after.effect.redrives, 1)
 	}
 	x := after
 	x.version, x.now, x.lease, x.shown = before.version, before.now, before.lease, before.shown
@@ -459,7 +460,7 @@ func (w window) blur(before, after state, lease int64) state {
 func (s state) mayGo(p *Policy) int64 {
 	switch s.phase {
 	case pending:
-		if !p.RerunLease {
+		if !p.RerunLease || s.effect.declared() {
 			return forever
 		}
 		return s.lapse()

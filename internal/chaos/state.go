@@ -47,6 +47,7 @@ type state struct {
 	notApplied bool   // released by resolve
 	unbound    bool   // released, and the next claim may have another request
 	doubted    bool   // the holder has said doubt
+	effect     effect
 
 	ttl, retention int64
 	lease          span // end of the lease, while pending; leases have a clock of their own (leaseOver)
@@ -133,7 +134,7 @@ func (s state) views(t span, p *Policy, birth int64) (out []view) {
 			break
 		}
 		over.s.lease = over.s.lease.below(t)
-		if over.col = colU; p.RerunLease {
+		if over.col = colU; p.RerunLease && !s.effect.declared() {
 			over.col = colL
 			out = append(out, s.removed(over.t, span{s.lapse(), forever}, false, p, birth)...)
 		}
@@ -263,6 +264,8 @@ var policies = []*Policy{
 	// Lapsed claims may be taken over, but outcomes do not run again; duplicates
 	// are refused.
 	{Name: "mixed", TTL: 2000, Retention: 2000, Lease: 300, MaxLease: 2000, RerunLease: true, RejectRepeats: true},
+	// The same, but most claims ask for redrives, which rules a takeover out.
+	{Name: redriveNS, TTL: 2000, Retention: 2000, Lease: 300, MaxLease: 2000, RerunLease: true, RejectRepeats: true},
 }
 
 // policyOf returns the policy of a namespace of the workload.

@@ -128,7 +128,7 @@ const (
 	knowledge = 4 // how many tokens and attempts to remember
 )
 
-var mixedNamespaces = []string{"short", "rerun", "mixed"}
+var mixedNamespaces = []string{"short", "rerun", "mixed", redriveNS}
 
 func newSlots(seed uint64) *slots {
 	return &slots{seed: seed, hot: map[string][]*slot{}, cold: map[string][]*slot{}}
@@ -258,6 +258,9 @@ func (x *slot) op(client int, rng *rand.Rand) *Op {
 	if token == "" && roll >= 45 && roll < 90 {
 		roll = 0 // there is nothing to settle yet
 	}
+	if commit := roll >= 45 && roll < 58 || roll >= 83 && roll < 90; commit && x.ns == redriveNS && rng.IntN(8) > 0 {
+		roll = 0 // only a key that stays open is redriven
+	}
 	switch {
 	case roll < 45:
 		o.Kind = Reserve
@@ -303,6 +306,9 @@ func (x *slot) op(client int, rng *rand.Rand) *Op {
 		o.Kind = Cancel
 	default:
 		o.Kind = Get
+	}
+	if x.ns == redriveNS {
+		o.askForRedrives(rng)
 	}
 	return o
 }

@@ -1,0 +1,137 @@
+package chaos
+
+import "math/rand/v2"
+
+// Redrive in the model and in the mixed workload. The numbers are those of the rules in
+// docs/redrive.md. Rule 7 is that of every token. Rule 8 needs a restore, which no
+// fault makes.
+
+const redriveNS = "redrive"
+
+// effect is what the attempts of a claim with redriveFor share; zero for other claims.
+type effect struct {
+	id         string // "" until an answer shows it
+	credential string
+	from       span  // the first attempt's claim
+	window     int64 // the shortest redriveFor so far
+	redrives   uint32
+}
+
+func (e effect) declared() bool { return e.window != 0 }
+func (e effect) redriven() bool { return e.redrives > 0 }
+func (e effect) until() span    { return e.from.add(e.window) }
+
+// redrive decides a reserve of an uncertain key, if either attempt has redriveFor.
+func (v view) redrive(o *Op, p *Policy) []decided {
+	out := []decided{v.says("attempt_spent")} // see claims
+	e := v.s.effect
+	if !e.declared() || o.RedriveFor == 0 || o.Credential != e.credential { // rules 1 and 2
+		return append(out, v.says("uncertain"))
+	}
+	e.window = min(e.window, o.RedriveFor) // rule 3
+	e.redrives++
+	longest := leaseOf(o, p)
+	if v.col == colD { // log time cannot say how much is left of the earlier lease
+		longest = p.MaxLease + 1
+	}
+	if v.t.hi+longest >= e.until().lo { // rule 4
+		out = append(out, v.says("uncertain"))
+	}
+	if v.t.lo+leaseOf(o, p) > e.until().hi {
+		return out
+	}
+	if v.s.doubted { // the pause is in lease time
+		out = append(out, v.says("in_flight"))
+	}
+	d := v.claim(o, p, "lapsed")
+	d.s.effect = e // rule 5
+	d.s.shown = span{max(d.s.shown.lo, v.s.shown.lo), max(d.s.shown.hi, v.s.shown.hi)}
+	return append(out, d)
+}
+
+// whileOpen returns the results of a renewal, which a redrive gets only within its
+// window (rule 4).
+func (v view) whileOpen(results ...decided) []decided {
+	switch e := v.s.effect; {
+	case !e.redriven() || v.t.hi < e.until().lo:
+		return results
+	case v.t.lo > e.until().hi:
+		results = nil
+	}
+	return append(results, v.says("uncertain"))
+}
+
+// cut limits the end of a renewed lease (rule 4).
+func (e effect) cut(end span) span {
+	if !e.redriven() {
+		return end
+	}
+	return span{min(end.lo, e.until().lo), min(end.hi, e.until().hi)}
+}
+
+// refuses reports whether o is a "no" that does not cover every attempt (rule 6).
+func (e effect) refuses(o *Op) bool {
+	switch {
+	case o.Kind == Release:
+		return e.redriven()
+	case o.AllAttempts:
+		return false
+	}
+	return o.Verdict == "failed" && e.redriven() || o.Verdict == "not_applied" && e.declared()
+}
+
+// learn compares the pending record in the answer to o with e, like state.learn.
+func (e *effect) learn(o *Op) bool {
+	a, r := o.Answer, o.Answer.Record
+	switch {
+	case o.grants() && (e.declared() != (r.EffectID != "") || e.declared() != (r.Until != 0)):
+		return false
+	case r.Until == 0: // a refusal shows only a part of the record
+		return true
+	case !e.until().has(r.Until) || r.Redrives != e.redrives:
+		return false
+	case e.redriven() && a.Left > 0 && o.Wait == 0 && a.Time+a.Left > r.Until+1: // rule 4
+		return false
+	}
+	e.from = at(r.Until - e.window)
+	if e.id == "" {
+		e.id = r.EffectID
+	}
+	return r.EffectID == "" || r.EffectID == e.id
+}
+
+// checkEffects finds ids that two effects share (rule 5).
+func (f *Findings) checkEffects(ops []*Op) {
+	type origin struct {
+		ns, key string
+		created int64
+		attempt uint32
+	}
+	origins := map[string]origin{}
+	for _, o := range ops {
+		if !o.grants() || o.Answer.Record == nil || o.Answer.Record.EffectID == "" {
+			continue
+		}
+		r := o.Answer.Record
+		now := origin{o.NS, o.Key, r.Created, r.Attempt - r.Redrives}
+		if was, seen := origins[r.EffectID]; seen && was != now {
+			f.wrong(&f.DoubleGrants, "%s/%s: call %d got the effect id %s, which is that of attempt %d on %s/%s", o.NS, o.Key, o.ID, r.EffectID, was.attempt, was.ns, was.key)
+		}
+		origins[r.EffectID] = now
+	}
+}
+
+// askForRedrives adds the members of redrive to a random call. Now and then they break
+// a rule.
+func (o *Op) askForRedrives(rng *rand.Rand) {
+	switch {
+	case o.Kind == Reserve:
+		o.RedriveFor = []int64{0, 1000, 1000, 2500, 2500, 60_000, 60_000, 60_000}[rng.IntN(8)]
+		o.Credential = []string{"account-a", "account-b"}[rng.IntN(10)/9]
+		if rng.IntN(2) == 0 {
+			o.Lease = 50
+		}
+	case o.Verdict == "failed", o.Verdict == "not_applied":
+		o.AllAttempts = rng.IntN(3) == 0
+	}
+}

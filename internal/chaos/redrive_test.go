@@ -1,0 +1,56 @@
+package chaos
+
+import (
+	"math/rand/v2"
+	"testing"
+	"time"
+)
+
+// Each case changes a correct history so that the cluster seems to have broken one rule.
+func TestTheCheckerKnowsTheRulesOfRedrive(t *testing.T) {
+	t.Parallel()
+	type calls struct{ first, second, extend, fail, other, freed *Op }
+	for name, spoil := range map[string]func(c calls){
+		"": func(calls) {},
+		"1, the earlier attempt": func(c calls) {
+			c.first.RedriveFor, c.first.Answer.Record.EffectID, c.first.Answer.Record.Until = 0, "", 0
+		},
+		"1, the later attempt": func(c calls) { c.second.RedriveFor = 0 },
+		"2":                    func(c calls) { c.second.Credential = "account-b" },
+		"3, the shorter one":   func(c calls) { c.second.RedriveFor = 1500 },
+		"3, from the first":    func(c calls) { c.second.Answer.Record.Until += 500 },
+		"4, the lease":         func(c calls) { c.second.Answer.Left = 1600 },
+		"4, the renewal":       func(c calls) { c.extend.Answer.Record.Lease += 1000 },
+		"5, a new id":          func(c calls) { c.second.Answer.Record.EffectID = "another" },
+		"5, a shared id":       func(c calls) { c.other.Answer.Record.EffectID = c.first.Answer.Record.EffectID },
+		"6, failed":            func(c calls) { c.fail.AllAttempts = false },
+		"6, not applied":       func(c calls) { c.freed.AllAttempts = false },
+		"7":                    func(c calls) { c.fail.Token = c.first.Answer.Token },
+	} {
+		o, rng := newOracle(t), rand.New(rand.NewPCG(1, 2))
+		var ops []*Op
+		do := func(key string, op Op) *Op {
+			o.now = o.now.Add(500 * time.Millisecond)
+			op.ID, op.NS, op.Key, op.Fate = len(ops)+1, redriveNS, key, Known
+			op.Call, op.Return = int64(o.now)*1000, int64(o.now)*1000+1
+			op.Answer = o.decide(&op)
+			if op.Answer.Status >= 300 {
+				t.Fatal(&op)
+			}
+			ops = append(ops, &op)
+			return &op
+		}
+		reserve := func(key string) *Op {
+			return do(key, Op{Kind: Reserve, Request: "a|", AttemptID: newAttempt(rng), RedriveFor: 2000})
+		}
+		c := calls{first: reserve("order-0001"), second: reserve("order-0001")}
+		c.extend = do("order-0001", Op{Kind: Extend, Token: c.second.Answer.Token, Lease: 2000})
+		c.fail = do("order-0001", Op{Kind: Fail, Token: c.second.Answer.Token, Verdict: "failed", ErrorCode: "no", AllAttempts: true})
+		c.other = reserve("order-0002")
+		c.freed = do("order-0002", Op{Kind: Resolve, Token: c.other.Answer.Token, Verdict: "not_applied", AllAttempts: true})
+		spoil(c)
+		if f := Check(t.Context(), ops, nil, Limits{}); (len(f.Reasons) == 0) != (name == "") {
+			t.Errorf("rule %q: %q", name, f.Reasons)
+		}
+	}
+}
