@@ -29,6 +29,7 @@ import (
 func Tx[T any](ctx context.Context, c *Client, db *sql.DB, call Call, run func(ctx context.Context, tx *sql.Tx) (T, error), opts ...DoOption) (Outcome[T], error) {
 	call.RedriveFor = cmp.Or(call.RedriveFor, 24*time.Hour)
 	var first T
+	var done *marker // committed, by this attempt or an earlier one
 	ran := false
 	raw, err := Do(ctx, c, call, func(ctx context.Context, a Attempt) (any, error) {
 		m, err := transaction{db, a.EffectID}.do(ctx, func(tx *sql.Tx) (_ any, err error) {
@@ -45,11 +46,19 @@ func Tx[T any](ctx context.Context, c *Client, db *sql.DB, call Call, run func(c
 		if err != nil {
 			return nil, err
 		}
+		done = m
 		return m.result()
 	}, append(slices.Clip(opts), func(o *doOptions) { o.ownEffectID = false })...)
 	out := Outcome[T]{Value: first, Record: raw.Record, LeaseLost: raw.LeaseLost}
-	if out.Replayed = !ran && raw.Record != nil && raw.Record.Status != "released"; out.Replayed {
-		err = c.replay(raw.Record, &out.Value)
+	switch {
+	case ran && done != nil:
+	case raw.Record != nil && raw.Record.Status != "released": // also if a probe has settled it
+		out.Replayed, err = !ran, c.replay(raw.Record, &out.Value)
+	case done != nil && done.Verdict == "committed": // the cluster has not recorded what the marker says
+		out.Replayed = true
+		if lacking := c.replay(&idem.Record{Key: call.Key, Response: done.Response}, &out.Value); lacking != nil {
+			err = errors.Join(err, lacking)
+		}
 	}
 	return out, err
 }

@@ -23,6 +23,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/clients/recipes"
+	"github.com/onced/onced/idem"
 	"github.com/onced/onced/oncedtest"
 )
 
@@ -180,6 +181,35 @@ func TestWhatTheFunctionMayDo(t *testing.T) {
 				t.Errorf("%d runs, %d rows", runs, rows)
 			}
 		})
+	}
+}
+
+func TestTheMarkersValueIsReturnedWithoutAQuorum(t *testing.T) {
+	empty(t)
+	cluster := oncedtest.New(t)
+	db := connect("read committed", &atMarker{func() { cluster.SetDown(true) }})
+	defer db.Close()
+	for i := range 2 {
+		c := cluster.Client(client.WithSettleTimeout(100 * time.Millisecond))
+		out, err := client.Tx(t.Context(), c, db, client.Call{Key: "order-0001"}, func(context.Context, *sql.Tx) (int, error) { return 7 + i, nil })
+		if !errors.Is(err, client.ErrUnrecorded) || out.Value != 7 || out.Replayed != (i > 0) {
+			t.Errorf("attempt %d: %+v, %v", i+1, out, err)
+		}
+		_ = c.Close()
+		cluster.SetDown(false)
+		cluster.Advance(time.Minute)
+	}
+}
+
+func TestTheProbesValueIsReturned(t *testing.T) {
+	probe := &client.Probe{Ask: func(context.Context, *idem.Record) (client.Finding, error) {
+		return client.Finding{Verdict: "committed", Response: []byte("7")}, nil
+	}}
+	out, err := client.Tx(t.Context(), oncedtest.New(t).Client(), empty(t), client.Call{Key: "order-0001", Probe: probe}, func(_ context.Context, tx *sql.Tx) (int, error) {
+		return 0, tx.Commit()
+	})
+	if err != nil || out.Value != 7 {
+		t.Errorf("%+v, %v", out, err)
 	}
 }
 
