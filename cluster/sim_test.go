@@ -396,6 +396,8 @@ func (s *sim) run(d time.Duration) {
 	for i := range int64(3) {
 		clients.Go(func() { s.holder(ctx, i) })
 	}
+	redriver := s.newRedriver(ctx)
+	clients.Go(redriver.work)
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		time.Sleep(time.Duration(s.rng.Int63n(int64(10 * s.pace))))
 		if s.faults["outage"] == 0 && time.Until(end) < d/2 || s.rng.Intn(30) == 0 {
@@ -412,6 +414,7 @@ func (s *sim) run(d time.Duration) {
 	cancel()
 	clients.Wait()
 	s.check()
+	redriver.finish()
 	s.end()
 }
 
@@ -469,6 +472,7 @@ func cloneCommand(c *fsm.Command) *fsm.Command {
 	return &fsm.Command{
 		Op: c.Op, Namespace: c.Namespace, Key: c.Key, RequestDigest: c.RequestDigest, LeaseUs: c.LeaseUs,
 		AttemptId: c.AttemptId, Token: c.Token, OutcomeDigest: c.OutcomeDigest, Response: c.Response, HasResponse: c.HasResponse,
+		RedriveForUs: c.RedriveForUs, CredentialDigest: c.CredentialDigest, Verdict: c.Verdict,
 	}
 }
 
