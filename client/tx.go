@@ -126,11 +126,17 @@ func (t transaction) do(ctx context.Context, run func(*sql.Tx) (any, error)) (*m
 	_ = tx.Rollback()
 	look, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
-	if _, found := t.read(look); errors.Is(found, sql.ErrNoRows) && !errors.Is(err, errEnded) {
+	if errors.Is(err, errEnded) { // its later writes may stand, so a marker without an outcome must stop redrives
+		_, unmarked := t.db.ExecContext(look, insertMarker, t.id)
+		return nil, errors.Join(err, unmarked)
+	}
+	if _, found := t.read(look); errors.Is(found, sql.ErrNoRows) {
 		return nil, NotStarted(err)
 	}
 	return nil, errors.Join(err) // run may have committed by itself, so its marks do not count
 }
+
+const insertMarker = "INSERT INTO onced_effects (effect_id) VALUES ($1) ON CONFLICT DO NOTHING"
 
 // begin starts a transaction and inserts the marker, which waits for a concurrent
 // attempt. It returns nil if an earlier attempt has committed.
@@ -139,7 +145,7 @@ func (t transaction) begin(ctx context.Context) (*sql.Tx, error) {
 	if err != nil {
 		return nil, err
 	}
-	inserted, err := changesRow(tx.ExecContext(ctx, "INSERT INTO onced_effects (effect_id) VALUES ($1) ON CONFLICT DO NOTHING", t.id))
+	inserted, err := changesRow(tx.ExecContext(ctx, insertMarker, t.id))
 	if !inserted {
 		_ = tx.Rollback()
 		return nil, err
@@ -156,12 +162,18 @@ func (t transaction) work(ctx context.Context, tx *sql.Tx, run func(*sql.Tx) (an
 	}
 	m := &marker{Verdict: "committed"}
 	v, err := run(tx)
-	if _, failed := classify(err); failed != nil {
-		m, v = &marker{Verdict: "failed", ErrorCode: failed.code, cause: failed.err}, failureResponse(failed.response)
-		_, err = tx.ExecContext(ctx, "ROLLBACK TO SAVEPOINT onced_effect")
-	}
 	if err != nil {
-		return nil, err
+		_, undo := tx.ExecContext(ctx, "ROLLBACK TO SAVEPOINT onced_effect")
+		_, failed := classify(err)
+		switch state := sqlState(undo); {
+		case state == "25P01", state == "3B001": // no transaction, or another one
+			return nil, errors.Join(errEnded, err)
+		case failed == nil:
+			return nil, err
+		case undo != nil:
+			return nil, undo
+		}
+		m, v = &marker{Verdict: "failed", ErrorCode: failed.code, cause: failed.err}, failureResponse(failed.response)
 	}
 	m.setResponse(v)
 	text, err := body(m)

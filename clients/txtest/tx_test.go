@@ -155,6 +155,14 @@ func TestWhatTheFunctionMayDo(t *testing.T) {
 			c.SetDown(true)
 			return client.Failed("declined", nil)
 		}, client.ErrUnrecorded, client.ErrFailed, 1, 0},
+		"writes after its own rollback": {func(_ *oncedtest.Cluster, tx *sql.Tx) error {
+			must(tx.Exec("ROLLBACK; INSERT INTO orders (id) VALUES ('1')"))
+			return nil
+		}, client.ErrUncertain, client.ErrUncertain, 1, 1},
+		"does so and breaks": {func(_ *oncedtest.Cluster, tx *sql.Tx) error {
+			must(tx.Exec("ROLLBACK; INSERT INTO orders (id) VALUES ('1')"))
+			return errors.New("no")
+		}, client.ErrUncertain, client.ErrUncertain, 1, 1},
 		"commits by itself": {func(_ *oncedtest.Cluster, tx *sql.Tx) error {
 			return client.NotStarted(tx.Commit())
 		}, client.ErrUncertain, client.ErrUncertain, 1, 1},
