@@ -126,6 +126,7 @@ func (f *Findings) checkEffects(ops []*Op) {
 func (o *Op) askForRedrives(rng *rand.Rand) {
 	switch {
 	case o.Kind == Reserve:
+		o.TTL = 0
 		o.RedriveFor = []int64{0, 1000, 1000, 2500, 2500, 60_000, 60_000, 60_000}[rng.IntN(8)]
 		o.Credential = []string{"account-a", "account-b"}[rng.IntN(10)/9]
 		if rng.IntN(2) == 0 {

@@ -264,8 +264,9 @@ var policies = []*Policy{
 	// Lapsed claims may be taken over, but outcomes do not run again; duplicates
 	// are refused.
 	{Name: "mixed", TTL: 2000, Retention: 2000, Lease: 300, MaxLease: 2000, RerunLease: true, RejectRepeats: true},
-	// The same, but most claims ask for redrives, which rules a takeover out.
-	{Name: redriveNS, TTL: 2000, Retention: 2000, Lease: 300, MaxLease: 2000, RerunLease: true, RejectRepeats: true},
+	// Most claims ask for redrives, which rules a takeover out. Records stay: if they could
+	// start again unseen, the search would have too many chains of redrives to try.
+	{Name: redriveNS, TTL: 1800_000, Retention: 24 * 3600_000, Lease: 300, MaxLease: 2000, RerunLease: true, RejectRepeats: true},
 }
 
 // policyOf returns the policy of a namespace of the workload.
