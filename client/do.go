@@ -379,6 +379,9 @@ func (h *leaseKeeper) settle(ctx context.Context, a Attempt, p any, outcome erro
 	case *NotStartedError:
 		mark, _ := classify(o.Err)
 		s, err = h.c.Release(settle, ReleaseRequest{Key: a.Key, Token: a.Token, Reason: "not started", Unbound: mark.unbound})
+		if h.claim.EffectID != "" && errors.Is(err, ErrStaleToken) { // a redrive has taken over, and may have run
+			return nil, &UncertainError{a.Key, a.Token, a.AttemptID, o.Err, h.lostCause()}
+		}
 		if errors.Is(err, ErrStaleToken) || errors.Is(err, ErrNotFound) {
 			err = nil // the caller no longer holds the key, which is what a release is for
 		}

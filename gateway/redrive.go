@@ -93,6 +93,24 @@ func (u *run) redriven(err error) error {
 	return err
 }
 
+// besideAnother corrects the result of a call that had no effect itself, while another
+// attempt with its id may have had one: a redrive that was granted too late to start, or a
+// first attempt whose release came after a redrive.
+func (u *run) besideAnother(err error) error {
+	if _, doubt := err.(*client.UncertainError); !doubt || u.ran && u.outcome != Release {
+		return err
+	}
+	again := &idem.Error{Code: idem.CodeUncertain, Detail: "another attempt may have had its effect: send the same request again for its outcome", RetryAfter: time.Second}
+	if u.ran {
+		u.outcome = Uncertain
+		u.invite(again.RetryAfter)
+	}
+	if u.problem != nil {
+		u.status, u.problem = http.StatusBadGateway, again
+	}
+	return again
+}
+
 func (u *run) softFailed() bool {
 	failed, _ := u.rule.softFailed(&u.rec.captured)
 	return failed

@@ -3,13 +3,17 @@ package gateway_test
 import (
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/httpapi"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/memnode"
 )
 
 // receiver answers as the headers of each try say, and notes its keys and effect ids.
@@ -97,6 +101,47 @@ func TestRedrive_NotSent(t *testing.T) {
 		}
 		f.want(t, "order-0001", "uncertain")
 		f.set(func() { f.ahead += 2 * time.Second })
+	}
+}
+
+func TestRedrive_OvertakesARelease(t *testing.T) {
+	bothGuards(t, func(t *testing.T, guard guarding) {
+		arrived, redriven := make(chan struct{}), make(chan struct{})
+		f, _ := guard(newCluster(t), func(w http.ResponseWriter, r *http.Request) {
+			if r.Header.Get("Slow") != "" {
+				close(arrived)
+				<-redriven
+				w.WriteHeader(http.StatusTooManyRequests)
+			}
+		}, gateway.Rule{Path: "/pay", RedriveFor: time.Hour})
+		go func() {
+			defer close(redriven)
+			<-arrived
+			f.set(func() { f.ahead += 10 * time.Minute })
+			f.post("/pay", "order-0001", "")
+		}()
+		if g := f.post("/pay", "order-0001", "", "Slow", "yes"); g.header.Get("Onced-Outcome") != "uncertain" || g.header.Get("Retry-After") == "" {
+			t.Errorf("the first caller is told %v", g.header)
+		}
+		f.want(t, "order-0001", "committed")
+	})
+}
+
+func TestRedrive_GrantedTooLate(t *testing.T) {
+	t.Parallel()
+	c, seen := &cluster{machine: fsm.New(fsm.NewMemory())}, make(chan [2]string, 2)
+	c.Node = memnode.New(&c.mu, c.machine, c.moment, func([]*fsm.Command) error {
+		time.Sleep(2 * time.Millisecond) // longer than the lease below
+		return nil
+	})
+	c.server = httptest.NewServer(httpapi.New(httpapi.Options{Node: c}))
+	t.Cleanup(c.server.Close)
+	f, _ := asProxy(t)(c, receiver(seen), gateway.Rule{RedriveFor: time.Hour})
+	f.is(f.post("/pay", "order-0001", "", "Status", "500"), 500, "")
+	f.policy(t, "default", `{"lease":"1ms","maxLease":"1ms"}`)
+	f.set(func() { f.ahead += time.Minute })
+	if g := f.is(f.post("/pay", "order-0001", "", "Status", "201"), 409, "idempotency_uncertain"); g.header.Get("Retry-After") == "" || len(seen) != 1 {
+		t.Errorf("after %d requests at the service: %v", len(seen), g.header)
 	}
 }
 

@@ -164,6 +164,9 @@ func (u *run) answer(w http.ResponseWriter, ev *Event, refuse func(int, *idem.Er
 		late.Stop()
 	}
 	ev.Upstream = u.took
+	if settled {
+		err = u.besideAnother(err)
+	}
 	switch {
 	case u.ran:
 		if settled && u.thrown != nil { // the panic may have been a verdict
