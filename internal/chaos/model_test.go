@@ -184,7 +184,7 @@ func (o *oracle) history(rng *rand.Rand, n int, lost float64) []*Op {
 // product's state machine to the workload's calls, with and without lost answers.
 func TestModelExplainsTheMachine(t *testing.T) {
 	t.Parallel()
-	n := nodetest.Length(3000, 6000)
+	n := nodetest.Length(4000, 8000)
 	says := map[string]int{}
 	for seed := range uint64(4) {
 		o := newOracle(t)
@@ -210,7 +210,7 @@ func TestModelExplainsTheMachine(t *testing.T) {
 		"reserve expired", "reserve cancelled", "reserve attempt_spent", "commit committed", "commit stale_token", "commit already_settled",
 		"commit stale_version", "commit not_found", "fail failed", "release released", "extend extended", "cancel cancelled",
 		"cancel in_flight", "doubt doubted", "doubt already_settled", "extend uncertain", "resolve resolved", "resolve in_flight", "get ok", "get not_found",
-		"release uncertain", "fail uncertain", "resolve uncertain",
+		"release uncertain", "resolve uncertain",
 	} {
 		if says[want] == 0 {
 			t.Errorf("nothing was answered %q", want)

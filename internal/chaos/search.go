@@ -438,8 +438,8 @@ func (w window) misses(x state, p *Policy) bool {
 // removed before an answer shows it again. If a lease may have been renewed any
 // number of times, the result has all possible ends.
 func (w window) blur(before, after state, lease int64) state {
-	if after.phase == pending && after.effect.declared() {
-		after.shown = span{0, forever} // each chain of redrives would have its own
+	if after.phase == pending && after.effect.redriven() {
+		after.shown = span{0, max(after.shown.hi, after.effect.until().hi)} // each chain of redrives would have its own
 	}
 	unseen := func(x state) bool { return w.shows == 0 || x.version > w.shows }
 	if after.phase != pending || !unseen(after) {

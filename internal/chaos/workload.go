@@ -259,7 +259,7 @@ func (x *slot) op(client int, rng *rand.Rand) *Op {
 		roll = 0 // there is nothing to settle yet
 	}
 	if commit := roll >= 45 && roll < 58 || roll >= 83 && roll < 90; commit && x.ns == redriveNS && rng.IntN(8) > 0 {
-		roll = 0 // only a key that stays open is redriven
+		roll = []int{0, 0, 0, 71, 74, 74}[rng.IntN(6)] // reserve, doubt or extend: only an open key is redriven
 	}
 	switch {
 	case roll < 45:
