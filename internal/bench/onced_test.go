@@ -111,7 +111,7 @@ func TestStormFindsDoubleGrants(t *testing.T) {
 	var calls atomic.Int64
 	liar := func(h http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if strings.HasSuffix(r.URL.Path, "/reserve") && calls.Add(1)%50 == 0 {
+			if strings.HasSuffix(r.URL.Path, "/reserve") && calls.Add(1)%4 == 0 {
 				_, _ = io.Copy(io.Discard, r.Body)
 				w.WriteHeader(http.StatusCreated)
 				fmt.Fprint(w, `{"outcome":"reserved","token":"1234567","attempt":1}`)
