@@ -87,7 +87,9 @@ func (s *Caller) try(ctx context.Context, p *pacer, r *Request, t *attemptLog, a
 	a, err := s.send(ctx, e, r, p.deadline, limit)
 	if err != nil {
 		t.unknown = t.unknown || !neverSent(err)
-		t.cause = err
+		if t.cause == nil || time.Now().Before(p.deadline) { // a try that the budget cut short says less than the one before
+			t.cause = err
+		}
 		// If the caller cancelled ctx, the endpoint is not to blame. If the budget has
 		// ended it may be: otherwise calls with a short budget would always end at the
 		// same silent node.
