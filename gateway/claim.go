@@ -136,7 +136,7 @@ func (c *claim) address() *idem.Error {
 		if c.id.other == "" {
 			break
 		}
-		if key := (sentkey.Key{Sent: c.id.other, Caller: n.owner}).Stored(); len(c.call.FormerKeys) < mostFormerKeys && !slices.Contains(c.call.FormerKeys, key) {
+		if key := (sentkey.Key{Sent: c.id.other, Caller: n.owner, Mode: c.id.mode}).Stored(); len(c.call.FormerKeys) < mostFormerKeys && !slices.Contains(c.call.FormerKeys, key) {
 			c.call.FormerKeys = append(c.call.FormerKeys, key)
 		}
 		c.hashes = append(c.hashes, c.hash(n.by, n.who, c.id.other))

@@ -135,6 +135,15 @@ func TestKey_Readings(t *testing.T) {
 	})
 }
 
+func TestKey_ReadingsWithAMode(t *testing.T) {
+	t.Parallel()
+	var shop till
+	f := newWrapped(t, shop.ring, gateway.Rule{KeyMode: "/mode"})
+	f.same(f.post("/pay", "cafÃ©-1", `{"mode":"live"}`), f.post("/pay", "café-1", `{"mode":"live"}`))
+	f.post("/pay", "café-1", `{"mode":"test"}`)
+	shop.ran(t, 2)
+}
+
 func TestKey_HeaderNameInAnyCase(t *testing.T) {
 	t.Parallel()
 	f := newWrapped(t, new(till).ring, gateway.Rule{KeyOptional: true, Keys: []gateway.KeySource{{Kind: "header", Name: "X-Request-ID"}}})

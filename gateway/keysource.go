@@ -96,7 +96,7 @@ func (r *Rule) identify(in *incoming) (identity, *idem.Error) {
 		}
 		if present && source.Kind == FromHeader {
 			id.recoded = !utf8.ValidString(in.r.Header[source.Name][0])
-			if other := idem.OtherReading(key); other != key && !id.recoded && r.KeyMode == "" {
+			if other := idem.OtherReading(key); other != key && !id.recoded {
 				id.other = other
 			}
 		}
