@@ -361,7 +361,9 @@ func TestNobodyWhoIsOutKeepsAVote(t *testing.T) {
 	c.decide(removalOf(c.members[removed].ID))
 	out := removalOf(c.members[removed].ID)
 	out.Wish = fsmpb.NodeWish_NODE_WISH_OUT
-	c.decide(out)
+	if r, _ := decide(t, c.nodes[stays], out); r.Code != "" { // the node that is out may get no answer
+		t.Fatalf("%s: %s", r.Code, r.Detail)
+	}
 	if err := c.start(lost); err != nil {
 		t.Fatal(err)
 	}

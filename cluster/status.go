@@ -218,7 +218,10 @@ func (n *Node) announce(ctx context.Context) {
 			every = 20 * time.Millisecond
 			if n.caughtUp.Load() {
 				call, cancel := context.WithTimeout(ctx, defaultBudget)
-				_, err := n.proposeWithRetry(call, []*fsm.Command{{Op: fsmpb.Op_OP_NODE_INFO, Node: n.info()}})
+				d, err := n.proposeWithRetry(call, []*fsm.Command{{Op: fsmpb.Op_OP_NODE_INFO, Node: n.info()}})
+				if err == nil {
+					n.applied(call, d.Index) // or a follower would announce itself again
+				}
 				cancel()
 				if err != nil {
 					n.log.Warn("this node could not be announced", "error", err)
