@@ -84,7 +84,7 @@ while read -r patch; do
 	fi
 	caught=$((caught + 1))
 	echo "$name: caught by $by in $((SECONDS - since)) s ($what)"
-done < <(find . -path '*/testdata/mutants/*.patch' | LC_ALL=C sort)
+done < <(find . -path ./bin -prune -o -path '*/testdata/mutants/*.patch' -print | LC_ALL=C sort)
 [ -z "$list" ] || exit 0
 echo "$caught of $total mutants caught in $((SECONDS - began)) s"
 [ "$total" -gt 0 ] && [ "$caught" -eq "$total" ]
