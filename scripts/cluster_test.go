@@ -244,9 +244,7 @@ func TestB09_WipedNodeIsRefused(t *testing.T) {
 	}
 	c.fails("n3 was a member of this cluster with other data. Put the old disk back", "restart", "3")
 	c.fails("ended instead of answering /healthz: n3", "restart", "n3")
-	if got := c.httpStatus(1, "/readyz"); got != 200 {
-		t.Errorf("n1 answers %d", got)
-	}
+	nodetest.Eventually(t, "n1 is ready, also if n3 was the leader", func() bool { return c.httpStatus(1, "/readyz") == 200 })
 }
 
 // If a process id was reused, the new process never gets a signal.

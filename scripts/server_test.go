@@ -52,8 +52,8 @@ func TestServer(t *testing.T) {
 	if status, body, err := s.reserve("order-0001", ""); status != 201 {
 		t.Fatal(status, body, err)
 	}
-	if runtime.GOOS == "linux" {
-		if b, err := os.ReadFile(fmt.Sprintf("/proc/%d/timerslack_ns", s.Pid())); string(b) != "1000000\n" {
+	if runtime.GOOS == "linux" { // reading it takes CAP_SYS_NICE
+		if b, err := os.ReadFile(fmt.Sprintf("/proc/%d/timerslack_ns", s.Pid())); string(b) != "1000000\n" && !os.IsPermission(err) {
 			t.Errorf("its timers are late by up to %s ns, %v", b, err)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"strconv"
+	"sync"
 	"sync/atomic"
 )
 
@@ -15,6 +16,7 @@ const firstPort, blockSize, blocks = 12000, 30, 650
 var (
 	firstBlock  = rand.IntN(blocks) // other processes begin elsewhere
 	blocksGiven atomic.Int64
+	claims      sync.Map // a block's first port to its UDP socket
 )
 
 // FreePorts returns the first of n consecutive ports on which nobody listens. It goes
@@ -25,6 +27,9 @@ next:
 	for range blocks {
 		base := firstPort + (firstBlock+int(blocksGiven.Add(int64(need)))-need)%blocks*blockSize
 		for port := base; port < base+n; port++ {
+			if (port-firstPort)%blockSize == 0 && !claim(port) {
+				continue next
+			}
 			l, err := net.Listen("tcp", Address(port))
 			if err != nil {
 				continue next
@@ -34,6 +39,19 @@ next:
 		return base, nil
 	}
 	return 0, errors.New("no free block of ports")
+}
+
+// claim keeps other processes from taking the block at port while its nodes are down:
+// go test runs packages side by side. The claim is the UDP port of the same number.
+func claim(port int) bool {
+	if _, ours := claims.Load(port); ours {
+		return true
+	}
+	socket, err := net.ListenPacket("udp", Address(port))
+	if err == nil {
+		claims.Store(port, socket)
+	}
+	return err == nil
 }
 
 // Address returns the address of a port on the loopback interface.

@@ -122,7 +122,7 @@ func FuzzOpen(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		next, err := Open(strings.NewReader(text))
-		literal := !strings.ContainsAny(text, "\\\x00\xff") && !strings.Contains(text, `""`)
+		literal := !strings.ContainsAny(text, "\\\x00\ufffd") && !strings.Contains(text, `""`)
 		for n := 0; err == nil; n++ {
 			var row Row
 			if row, err = next(); n > len(text) || err == nil && literal && !strings.Contains(text, row.Key) {
