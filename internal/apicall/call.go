@@ -87,7 +87,9 @@ func (s *Caller) try(ctx context.Context, p *pacer, r *Request, t *attemptLog, a
 	a, err := s.send(ctx, e, r, p.deadline, limit)
 	if err != nil {
 		t.unknown = t.unknown || !neverSent(err)
-		if t.cause == nil || time.Now().Before(p.deadline) { // a try that the budget cut short says less than the one before
+		// A try that the budget cut short, or that reached nobody, says less than one that
+		// reached a node.
+		if t.cause == nil || time.Now().Before(p.deadline) && (!neverSent(err) || neverSent(t.cause)) {
 			t.cause = err
 		}
 		// If the caller cancelled ctx, the endpoint is not to blame. If the budget has
