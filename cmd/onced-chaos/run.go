@@ -72,6 +72,7 @@ the answers, a picture; and says what to type to run it again.`,
 	f.StringVar(&o.faults, "faults", "basic", "faults to inject, by name, or a set: basic, links, net, disk, power, damage, limit, clock, operate (see: onced-chaos faults)")
 	f.StringVar(&o.Workload, "workload", chaos.OrderOnce, "what clients do: "+strings.Join(chaos.Workloads, " or "))
 	f.IntVar(&o.Clients, "clients", 24, "clients at work at once")
+	f.DurationVar(&o.Rest, "rest", 0, "how long clients rest between two steps, except when a fault begins; keeps the history of a long run small")
 	f.Uint64Var(&o.Seed, "seed", 0, "of workload and faults (default: any)")
 	f.StringVar(&o.Dir, "dir", "", "where data, logs and history go (default: a directory that goes when the run passes)")
 	f.BoolVar(&o.keep, "keep", false, "keep the directory when the run passes, too")
@@ -94,6 +95,8 @@ func (o *runOptions) check() (err error) {
 		return usagef("--for %v: use a duration above zero", o.For)
 	case o.CheckWithin <= 0:
 		return usagef("--check-within %v: use a duration above zero", o.CheckWithin)
+	case o.Rest < 0:
+		return usagef("--rest %v: use zero or more", o.Rest)
 	case o.Clients < 1:
 		return usagef("--clients %d: use 1 or more", o.Clients)
 	case !slices.Contains(chaos.Workloads, o.Workload):
@@ -113,12 +116,15 @@ func (o *runOptions) again() string {
 	if o.AtLeast > 0 {
 		atLeast = fmt.Sprintf(" --at-least %d", o.AtLeast)
 	}
-	plaintext := ""
+	more := ""
+	if o.Rest > 0 {
+		more = fmt.Sprintf(" --rest %v", o.Rest)
+	}
 	if o.Plaintext {
-		plaintext = " --plaintext"
+		more += " --plaintext"
 	}
 	return fmt.Sprintf("onced-chaos run --nodes %d --for %v%s --faults %s --workload %s --clients %d%s --seed %d",
-		o.Nodes, o.For, atLeast, o.faults, o.Workload, o.Clients, plaintext, o.Seed)
+		o.Nodes, o.For, atLeast, o.faults, o.Workload, o.Clients, more, o.Seed)
 }
 
 func (o *runOptions) run(cmd *cobra.Command) (err error) {

@@ -131,11 +131,11 @@ func (h *hashes) compared() (n int, differ []string) {
 	return n, h.differ
 }
 
-// watch calls look every 100 ms until ctx ends.
-func (h *hashes) watch(ctx context.Context, c *Nodes) {
+// watch calls look again and again until ctx ends.
+func (h *hashes) watch(ctx context.Context, c *Nodes, every time.Duration) {
 	for ctx.Err() == nil {
 		h.look(ctx, c)
-		_ = pause(ctx, 100*time.Millisecond)
+		_ = pause(ctx, every)
 	}
 }
 

@@ -185,6 +185,7 @@ type nemesis struct {
 	*rig
 	faults   []*Fault
 	rng      *rand.Rand
+	pace     *pace
 	progress func(format string, args ...any)
 	// after is called after each fault, when all nodes are ready.
 	after func(ctx context.Context) error
@@ -212,6 +213,7 @@ func (m *nemesis) run(ctx context.Context, length time.Duration, atLeast int) (d
 		}
 		f := deck[0]
 		deck = deck[1:]
+		m.pace.rush(ctx)
 		i := m.one(ctx, f)
 		done = append(done, i)
 		m.progress("%s", i)

@@ -45,6 +45,7 @@ type Config struct {
 	Dir      string // for data, logs and history; must exist
 	Command  string // the command that repeats this run, for the report
 
+	Rest        time.Duration // of each client between two steps, at most; see pace
 	Plaintext   bool          // no TLS between nodes or with clients
 	CheckWithin time.Duration // Limits.Within
 
@@ -134,7 +135,7 @@ func (r *runner) open(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	r.load = &load{caller: r.caller, nodes: nodes, exchange: exchange, seed: r.Seed, slots: newSlots(r.Seed)}
+	r.load = &load{caller: r.caller, nodes: nodes, exchange: exchange, seed: r.Seed, slots: newSlots(r.Seed), pace: newPace(r.Rest)}
 	return nil
 }
 
@@ -223,10 +224,10 @@ func (r *runner) work(ctx context.Context) {
 	var all sync.WaitGroup
 	all.Add(2)
 	go func() { defer all.Done(); r.load.run(load, r.Workload, r.Clients) }()
-	go func() { defer all.Done(); r.hashes.watch(load, r.rig.nodes) }()
+	go func() { defer all.Done(); r.hashes.watch(load, r.rig.nodes, max(r.Rest, 100*time.Millisecond)) }()
 	rng := rand.New(rand.NewPCG(r.Seed, 0))
 	m := &nemesis{
-		rig: r.rig, faults: r.Faults, rng: rng, progress: r.Progress,
+		rig: r.rig, faults: r.Faults, rng: rng, progress: r.Progress, pace: r.load.pace,
 		after: func(ctx context.Context) error {
 			_, err := audit(ctx, r.caller, r.rig.nodes.All, rng, 20)
 			return err

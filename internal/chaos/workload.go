@@ -34,6 +34,7 @@ type load struct {
 	nodes    *Nodes
 	exchange *exchange
 	seed     uint64
+	pace     *pace
 
 	ordersMu sync.Mutex // guards recent
 	recent   []*order
@@ -58,6 +59,7 @@ func (w *load) run(ctx context.Context, workload string, clients int) {
 				default:
 					w.orders(ctx, i, rng)
 				}
+				w.pace.wait(ctx)
 			}
 		}()
 	}

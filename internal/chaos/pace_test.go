@@ -1,0 +1,27 @@
+package chaos
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestClientsRestExceptAroundAFault(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, began := newPace(time.Second), time.Now()
+		steps := func(want time.Duration) {
+			t.Helper()
+			p.wait(t.Context())
+			if got := time.Since(began); got != want {
+				t.Fatalf("a step at %v, want %v", got, want)
+			}
+		}
+		time.Sleep(300 * time.Millisecond)
+		steps(time.Second)
+		time.AfterFunc(100*time.Millisecond, func() { p.rush(t.Context()) })
+		steps(1100 * time.Millisecond)
+		steps(1100 * time.Millisecond)
+		time.Sleep(rushTime)
+		steps(2 * time.Second)
+	})
+}
