@@ -15,7 +15,7 @@ const Level = 3
 
 // ClosedLevel is the highest level that gains no more rules. An existing cluster
 // rises beyond it only if a person asks for that.
-const ClosedLevel = 2
+const ClosedLevel = 3
 
 // feature is an operation or field that came after level 1.
 type feature struct {
