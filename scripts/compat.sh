@@ -17,8 +17,8 @@ go build -o "$work/" ./cmd/onced
 go_exports() {
 	(cd "$released" && "$apidiff" -m -w "$work/released.api" $module)
 	"$apidiff" -m -incompatible "$work/released.api" "$work/today.api" >changes 2> >(grep -v '^Ignoring internal' >&2)
-	# The level is meant to rise. Nobody can import a command, or a package of tests alone.
-	echo "- ./fsm.Level: value changed" >allowed
+	# The levels are meant to rise. Nobody can import a command, or a package of tests alone.
+	printf -- '- ./fsm.%s: value changed\n' Level ClosedLevel >allowed
 	go list -C "$released" -f '{{if or (eq .Name "main") (not .GoFiles)}}- package {{.ImportPath}}: removed{{end}}' ./... | grep . >>allowed
 	! grep -v -F -f allowed changes
 }

@@ -15,6 +15,7 @@ const (
 	pay        = "namespaces/pay/"
 	payRequest = `"operation":"charge","request":{"b":[1.50,"é"],"a":1e2}`
 	payOutcome = `,"response":{"charge":"ch_1","amount":10.50,"password":"x"}`
+	redrive    = `,"redriveFor":"24h"`
 )
 
 func (s *site) reserve(key, attempt, more string) object {
@@ -79,6 +80,13 @@ func (s *site) makeRecords(seen *observed) {
 	s.call("POST", "namespaces/held/hold", `{`+who+`}`)
 	s.call("POST", "namespaces/held/settle", `{`+who+`,"outcomes":[{"key":"key-imported","verdict":"committed","response":1}]}`)
 	seen.Secret = s.call("POST", "tokens", `{"name":"reader","role":"read","namespaces":["pay"]}`)["secret"].(string)
+	if s.call("GET", "cluster", "")["upgrade"].(object)["active"].(float64) < 3 {
+		return
+	}
+	claim("key-redriven", redrive+`,"lease":"1s"`)
+	s.awaitStatus("key-redriven", "uncertain")
+	seen.EffectID = s.reserve("key-redriven", "2", redrive+`,"lease":"1s"`)["effectId"].(string)
+	s.awaitStatus("key-redriven", "uncertain")
 }
 
 // read returns all that the API shows of the stored data, by path.
@@ -169,6 +177,12 @@ func (s *site) useRecords(seen *observed) {
 		expect(key, code)
 		s.settle("commit", key, seen.Tokens[key], payOutcome)
 		expect(key, "replayed")
+	}
+	if seen.EffectID != "" {
+		expect("key-redriven", idem.CodeUncertain)
+		if got := s.reserve("key-redriven", "3", redrive); got["outcome"] != "reserved" || got["effectId"] != seen.EffectID {
+			s.t.Errorf("no redrive with the effect id %s: %v", seen.EffectID, got)
+		}
 	}
 	if got := s.ask("PUT", "namespaces/deleted", `{}`); got["code"] != string(idem.CodeNamespaceRetired) {
 		s.t.Errorf("a deleted namespace is made again: %v", got)

@@ -18,11 +18,12 @@ var save = flag.Bool("save", false, "keep the killed cluster as the release's fi
 
 // observed is what the users of a release were told.
 type observed struct {
-	At      time.Time
-	Shown   object            // by the API
-	Tokens  object            // of the claims, by key
-	Secret  string            // of a credential
-	Answers map[string]answer // of the gateway and of exec
+	At       time.Time
+	Shown    object            // by the API
+	Tokens   object            // of the claims, by key
+	Secret   string            // of a credential
+	EffectID string            // of a redriven key, from feature level 3
+	Answers  map[string]answer // of the gateway and of exec
 }
 
 // live runs the release, stores something of every kind, and kills it. n1 is killed
@@ -141,6 +142,9 @@ func TestStoredBackup(t *testing.T) {
 			if strings.HasPrefix(path, "namespaces/") && !strings.Contains(path, "/records/") {
 				seen.Shown[path] = object{"policy": shown.(object)["policy"]}
 			}
+		}
+		if seen.EffectID != "" { // and ends all redrives
+			seen.Shown[pay+"records/key-redriven"].(object)["redrivable"] = nil
 		}
 		s.compare(seen.Shown)
 		s.retries(program, seen.Answers)

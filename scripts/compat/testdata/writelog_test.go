@@ -5,17 +5,21 @@ import (
 	"math/rand/v2"
 	"os"
 	"testing"
+	"time"
+
+	"google.golang.org/protobuf/encoding/prototext"
 )
 
-// fixtures.sh adds this to the tests of a release. It writes a log for each level. A
-// line has the index, the entry, the state hash after it, and the answers.
+// fixtures.sh adds this to the tests of a release. It writes a log for each level, and
+// from level 3 one of redrives. A line has the index, the entry, the state hash after
+// it, and the answers.
 func TestWriteLog(t *testing.T) {
 	var out []byte
-	for level := uint32(1); level <= Level; level++ {
+	write := func(level uint32, next func(*rand.Rand, *rig) *Entry) *rig {
 		rnd := rand.New(rand.NewPCG(26, uint64(level)))
 		g := newRig(t)
 		for index := uint64(1); index <= 700; index++ {
-			e := randomEntry(rnd, g)
+			e := next(rnd, g)
 			for _, c := range e.Commands {
 				c.Level = min(c.Level, level)
 			}
@@ -30,8 +34,51 @@ func TestWriteLog(t *testing.T) {
 		if g.m.Level() != level {
 			t.Fatalf("the log never got to level %d", level)
 		}
+		return g
+	}
+	for level := uint32(1); level <= Level; level++ {
+		write(level, randomEntry)
+	}
+	if Level >= 3 {
+		redrives := 0
+		for _, e := range write(3, entryOfRedrives(t)).m.Audit(0, 1000) {
+			if e.Action == "redrive" {
+				redrives++
+			}
+		}
+		if redrives < 20 {
+			t.Fatalf("the log has only %d redrives", redrives)
+		}
 	}
 	if err := os.WriteFile(os.Getenv("LOG_FILE"), out, 0o644); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// entryOfRedrives makes calls within the rules of level 3 and against them. They are
+// written as text, because this file must also compile with releases that lack the fields.
+func entryOfRedrives(t *testing.T) func(*rand.Rand, *rig) *Entry {
+	return func(rnd *rand.Rand, g *rig) *Entry {
+		pick := func(s ...string) string { return s[rnd.IntN(len(s))] }
+		g.pass(time.Duration(rnd.Int64N(int64(3 * time.Second))))
+		key := fmt.Sprint("order-", int64(g.now/(minute/2)))
+		text := fmt.Sprintf(`op: OP_RESERVE attempt_id: "%d" caller_epoch: 1 lease_us: %s000000 redrive_for_us: %s credential_digest: %q`,
+			rnd.Uint32(), pick("1", "2", "4"), pick("0", "12000000", "25000000", "60000000", "60000000"), pick("", "", "", "", "", bHash))
+		r, known := g.m.Record("default", key)
+		switch {
+		case g.m.Level() < 3:
+			text = "op: OP_LEVEL level: 3"
+		case rnd.IntN(50) == 0:
+			key = keyBorn(g.now.Add(time.Duration(360+rnd.IntN(10))*24*time.Hour), 0)
+		case known && rnd.IntN(3) == 0:
+			text = fmt.Sprintf(`op: OP_%s token: %d all_attempts: %t verdict: %d lease_us: 3000000 outcome_digest: "o"`,
+				pick("DOUBT", "DOUBT", "DOUBT", "EXTEND", "EXTEND", "RELEASE", "FAIL", "RESOLVE", "COMMIT"), r.Token, rnd.IntN(3) == 0, 1+rnd.IntN(3))
+		}
+		c := new(Command)
+		if err := prototext.Unmarshal([]byte(text), c); err != nil {
+			t.Fatal(err)
+		}
+		c.Namespace, c.Key, c.RequestDigest = "default", key, aHash
+		return &Entry{TimeUs: int64(g.now), LeaseTimeUs: int64(g.lease()), Commands: []*Command{c}}
 	}
 }
