@@ -23,7 +23,7 @@ BASELINE := scripts/bench-baseline.txt
 build: ## bin/onced, and bin/onced-chaos, which tests it
 	$(GO) build -o bin/ ./cmd/onced ./cmd/onced-chaos
 
-release: ## make release VERSION=v1.2.3: archives for four platforms, in bin/release
+release: ## archives for four platforms and the clients' packages, in bin/release
 	scripts/release.sh $(VERSION)
 
 test:

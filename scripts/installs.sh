@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Installs the last commit outside the checkout, in each way that users can. Each
 # installation must have the licence, and must run a guarded call once when asked twice.
+# The files of scripts/release.sh must report the newest version of the changelog.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 . scripts/compat/lib.sh
@@ -11,7 +12,8 @@ commit=$(git rev-parse HEAD)
 git clone --quiet --bare . "$work/onced.git"
 git -C "$work/onced.git" update-ref refs/heads/main "$commit"
 git -C "$work/onced.git" symbolic-ref HEAD refs/heads/main
-git clone --quiet "$url" "$work/clone"
+git clone --quiet --no-tags "$url" "$work/clone"
+version=$(sed -n 's/^## \[\([0-9.]*\)\].*/\1/p' "$work/clone/CHANGELOG.md" | head -n 1)
 python3 -m venv "$work/pip"
 unset PYTHONPATH NODE_PATH
 export PIP_DISABLE_PIP_VERSION_CHECK=1 npm_config_audit=false npm_config_fund=false npm_config_update_notifier=false
@@ -38,6 +40,7 @@ charge_by_exec() {
 
 archive() {
 	licensed "$work/archive"
+	"$work/archive/onced" version | grep -F "onced v$version ("
 	once charge_by_exec "$work/archive/onced"
 }
 
@@ -70,8 +73,8 @@ pip_install() {
 }
 
 wheel() {
-	"$work/pip/bin/pip" wheel --no-deps "$work/clone/clients/python"
-	pip_install ./*.whl
+	pip_install "$work/archive/onced-$version-py3-none-any.whl"
+	env/bin/python -c 'import onced; print(onced.__version__)' | grep -x -F "$version"
 }
 
 npm_install() {
@@ -83,11 +86,11 @@ npm_install() {
 }
 
 tarball() {
-	npm pack "$work/clone/clients/typescript"
-	npm_install ./*.tgz
+	npm_install "$work/archive/onced-$version.tgz"
+	node -p 'require("onced").version' | grep -x -F "$version"
 }
 
-OUT=$work/archive scripts/release.sh v0.0.1-test "$(go env GOOS)/$(go env GOARCH)" >/dev/null
+OUT=$work/archive PATH=$work/pip/bin:$PATH "$work/clone/scripts/release.sh" "v$version" "$(go env GOOS)/$(go env GOARCH)" >/dev/null
 tar -xzf "$work"/archive/*.tar.gz -C "$work/archive"
 serve "$work/archive/onced"
 check "release archive" archive

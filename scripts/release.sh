@@ -2,12 +2,15 @@
 # Creates the files of a release: an archive for each platform, with onced, onced-chaos
 # and the list of their modules (CycloneDX), and the checksums of all archives. It
 # builds the last commit, without later changes. The result depends only on the commit,
-# not on the folder.
-# Usage: scripts/release.sh v1.2.3 [OS/ARCH]...     OUT is the folder for the files
+# not on the folder. The default version is that of the source. With it, the packages for
+# Python and npm are built too, if pip and npm are there.
+# Usage: scripts/release.sh [v1.2.3 [OS/ARCH]...]     OUT is the folder for the files
 set -eu
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-version=${1:-}
+current=$(git show HEAD:internal/build/info.go | sed -n 's/^const Release = "\(.*\)"$/\1/p')
+[ $# -gt 0 ] || set -- "$current"
+version=$1
 if ! [[ $version =~ ^v[0-9]+\.[0-9]+\.[0-9]+(-[0-9A-Za-z.-]+)?$ ]]; then
 	echo "release: \"$version\" is not a version; run: make release VERSION=v1.2.3" >&2
 	exit 2
@@ -22,7 +25,7 @@ fi
 
 out=${OUT:-bin/release}
 mkdir -p "$out"
-rm -f "$out"/onced_*
+rm -f "$out"/onced_* "$out"/onced-[0-9]*.{whl,tgz}
 out=$(cd "$out" && pwd)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -63,6 +66,19 @@ for platform; do
 	git -c tar.umask=022 archive --output "$out/$name.tar.gz" \
 		--add-file "$work/$name/onced" --add-file "$work/$name/onced-chaos" --add-file "$work/$name/THIRD-PARTY.txt" HEAD LICENSE README.md CHANGELOG.md
 done
+if [ "$version" != "$current" ]; then
+	echo "release: no packages for Python and npm, because theirs is $current" >&2
+elif python3 -m pip --version >/dev/null 2>&1 && command -v npm >/dev/null; then
+	(
+		umask 022
+		chmod -R u=rwX,go=rX clients
+		SOURCE_DATE_EPOCH=$(git log -1 --format=%ct) python3 -m pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir "$out" ./clients/python
+		npm pack --loglevel error --pack-destination "$out" ./clients/typescript >/dev/null
+	)
+else
+	echo "release: no packages for Python and npm, because pip or npm is missing" >&2
+fi
 cd "$out"
-sha256sum onced_* >checksums.txt
+shopt -s nullglob
+sha256sum onced_* onced-[0-9]*.{whl,tgz} >checksums.txt
 ls -l

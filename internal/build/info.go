@@ -6,7 +6,11 @@ import (
 	"fmt"
 	"runtime"
 	"runtime/debug"
+	"strings"
 )
+
+// Release is the newest version in CHANGELOG.md. The clients' packages have it too.
+const Release = "v0.1.0"
 
 // version is for builds outside a Git clone, where the Go tool does not know it:
 // -ldflags "-X github.com/onced/onced/internal/build.version=v1.2.3".
@@ -25,17 +29,28 @@ type Info struct {
 func Read() Info {
 	i := Info{Version: version, Go: runtime.Version(), OS: runtime.GOOS, Arch: runtime.GOARCH}
 	if built, ok := debug.ReadBuildInfo(); ok {
-		if built.Main.Version != "(devel)" {
-			i.Version = cmp.Or(i.Version, built.Main.Version)
-		}
+		i.Version = cmp.Or(i.Version, versionOf(built.Main.Version))
 		for _, s := range built.Settings {
 			if s.Key == "vcs.revision" {
 				i.Commit = s.Value
 			}
 		}
 	}
-	i.Version = cmp.Or(i.Version, "devel")
+	i.Version = cmp.Or(i.Version, Release)
 	return i
+}
+
+// versionOf returns the version to show for that of the Go tool, which makes one up from
+// time and commit where it finds no tag.
+func versionOf(module string) string {
+	if module == "(devel)" {
+		return Release
+	}
+	if stamp, untagged := strings.CutPrefix(module, "v0.0.0-"); untagged {
+		_, commit, _ := strings.Cut(stamp, "-")
+		return Release + "+" + strings.ReplaceAll(cmp.Or(commit, stamp), "+", ".")
+	}
+	return module
 }
 
 // String returns the Info as --version prints it after the program's name.
