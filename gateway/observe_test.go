@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -124,7 +125,19 @@ func TestObserve_AmbiguousPaths(t *testing.T) {
 func TestObserve_ClusterAway(t *testing.T) {
 	t.Parallel()
 	upstream, runs := statusUpstream(t)
-	f := newFront(t, upstream, gateway.Rule{Mode: gateway.Observe})
+	f := &front{cluster: newCluster(t), t: t, events: make(chan gateway.Event, 100)}
+	way := &barrier{next: f.cluster.server.Client().Transport}
+	c, err := client.New(client.WithEndpoints(f.cluster.server.URL), client.WithoutDiscovery(), client.WithTransport(way))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	rules := []gateway.Rule{{Mode: gateway.Observe, Upstream: parseURL(t, upstream)}}
+	if f.guard, err = gateway.New(gateway.Config{Client: c, Rules: rules, Observe: func(e gateway.Event) { f.events <- e }}); err != nil {
+		t.Fatal(err)
+	}
+	f.serve(f.guard.Proxy())
+	f.caller.Timeout = time.Minute
 	if err := f.guard.Check(t.Context()); err != nil {
 		t.Errorf("not ready: %v", err)
 	}
@@ -132,8 +145,9 @@ func TestObserve_ClusterAway(t *testing.T) {
 	if got := f.would(t); got != "committed" {
 		t.Error(got)
 	}
-	never := make(chan struct{})
-	f.set(func() { f.stuck = never })
+	way.closed.Lock()
+	open := sync.OnceFunc(way.closed.Unlock)
+	defer open()
 	for i := range 50 {
 		f.is(f.post("/x?status=201", fmt.Sprintf("order-1%03d", i), ""), 201, "")
 	}
@@ -143,8 +157,7 @@ func TestObserve_ClusterAway(t *testing.T) {
 	if err := f.guard.Check(t.Context()); err != nil {
 		t.Errorf("not ready: %v", err)
 	}
-	f.set(func() { f.stuck = nil })
-	close(never)
+	open()
 	for range 50 {
 		f.would(t)
 	}
@@ -153,9 +166,22 @@ func TestObserve_ClusterAway(t *testing.T) {
 	if got := f.would(t); got != "refused idempotency_unavailable" {
 		t.Error(got)
 	}
+	f.set(func() { f.fault = nil }) // claims that have timed out are given back
 	if runs.Load() != 52 {
 		t.Errorf("%d runs", runs.Load())
 	}
+}
+
+// barrier holds calls while it is closed, even beyond their deadlines.
+type barrier struct {
+	closed sync.RWMutex
+	next   http.RoundTripper
+}
+
+func (b *barrier) RoundTrip(r *http.Request) (*http.Response, error) {
+	b.closed.RLock()
+	defer b.closed.RUnlock()
+	return b.next.RoundTrip(r)
 }
 
 // A duplicate that arrives while the first request is in progress would have got

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -430,8 +431,17 @@ func TestProbe_RulesChange(t *testing.T) {
 // oldest will never be settled. A new caller still gets its answer.
 func TestProbe_Thousands(t *testing.T) {
 	t.Parallel()
-	s, url := newShop(t)
+	s, _ := newShop(t)
 	s.finish()
+	var asking atomic.Bool
+	url := newQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
+		if !strings.Contains(r.URL.Path, "/old-") {
+			s.serve(w, r)
+			return
+		}
+		asking.Store(true)
+		<-r.Context().Done() // a key that queued behind these would wait for half an hour
+	})
 	f := newFront(t, url, probing("/orders/by-key/{key}"))
 	c := f.client(t)
 	batches := nodetest.Length(3, 11)
@@ -447,8 +457,10 @@ func TestProbe_Thousands(t *testing.T) {
 	}
 	f.set(func() { f.ahead = time.Hour })
 	f.probe()
-	eventually(t, "so many are asked about", func() bool { return s.questions() > batches*client.MaxBatch/2 })
-	f.is(f.post("/orders", "order-0001", "{}"), 201, "")
+	eventually(t, "old keys are asked about", asking.Load)
+	eventually(t, "all old keys are found", func() bool { return f.guard.Search(t.Context()) == nil })
+	eventually(t, "a new caller has its answer", func() bool { return f.post("/orders", "order-0001", "{}").status == 201 })
+	s.want(t, "order-0001", 1)
 }
 
 // Probes that cannot work are refused with the reason.
