@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -75,11 +74,9 @@ func (r *Rule) compares(kind, name string) bool {
 // if there are none. In a middleware they include the client's TLS certificate.
 func (r *Rule) credentialsOf(q *http.Request) (shown []byte) {
 	add := func(name, value string) { shown = appendPart(appendPart(shown, name), value) }
-	for _, name := range slices.Sorted(maps.Keys(q.Header)) {
-		if r.compares("header", name) {
-			for _, line := range q.Header[name] {
-				add(name, line)
-			}
+	for _, name := range namesIn(q.Header, func(name string) bool { return r.compares("header", name) }) {
+		for _, line := range q.Header[name] {
+			add(name, line)
 		}
 	}
 	for _, c := range cookiesOf(q) {

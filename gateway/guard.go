@@ -76,8 +76,9 @@ type Guard struct {
 	strays   warn.Once // routes of unguarded requests
 	mistakes warn.Once // faults of the set-up
 
-	prober prober
-	fleet  fleet
+	prober  prober
+	fleet   fleet
+	workers workers
 
 	alive sync.WaitGroup // work that continues after the answer
 }
@@ -269,6 +270,7 @@ func (g *Guard) Wait(ctx context.Context) error {
 	select {
 	case <-done:
 		g.send.closeIdle()
+		g.workers.endIdle()
 		if err := g.client.Flush(ctx); err != nil {
 			g.log.Warn("not all unused claims are released", "cause", err)
 			return context.Cause(ctx)

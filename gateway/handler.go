@@ -52,22 +52,20 @@ func SetAction(ctx context.Context, a Action) {
 // serve calls the next handler, and returns when its answer is complete. A handler that
 // has flushed its whole answer may work on; its context then outlasts the claim.
 func (u *run) serve(claimed context.Context) {
+	h := u.handling
+	if !u.rec.middleware { // the proxy ends with its answer
+		u.handle(u.handed(claimed))
+		u.thrown = h.thrown
+		return
+	}
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(claimed))
 	defer context.AfterFunc(claimed, func() { cancel(context.Cause(claimed)) })()
-	h, r := u.handling, u.handed(ctx)
+	r := u.handed(ctx)
+	h.ended = make(chan struct{})
 	go func() {
 		defer close(h.ended)
 		defer cancel(nil)
-		h.thrown = http.ErrAbortHandler // remains set after runtime.Goexit
-		defer func() {
-			if v := recover(); v != nil {
-				if h.thrown = v; v != http.ErrAbortHandler {
-					u.g.log.Error("the handler panicked", "rule", u.rule.Name, "panic", v, "stack", string(debug.Stack()))
-				}
-			}
-		}()
-		u.next.ServeHTTP(u.rec, r)
-		h.thrown = nil
+		u.handle(r)
 	}()
 	select {
 	case <-h.ended:
@@ -76,6 +74,21 @@ func (u *run) serve(claimed context.Context) {
 	if !u.rec.sealed {
 		u.thrown = h.thrown
 	}
+}
+
+// handle calls the next handler, and notes its panic.
+func (u *run) handle(r *http.Request) {
+	h := u.handling
+	h.thrown = http.ErrAbortHandler // remains set after runtime.Goexit
+	defer func() {
+		if v := recover(); v != nil {
+			if h.thrown = v; v != http.ErrAbortHandler {
+				u.g.log.Error("the handler panicked", "rule", u.rule.Name, "panic", v, "stack", string(debug.Stack()))
+			}
+		}
+	}()
+	u.next.ServeHTTP(u.rec, r)
+	h.thrown = nil
 }
 
 // linger waits for a handler that works on after its answer, and passes on its panic.

@@ -39,7 +39,7 @@ func keptHeaders(h http.Header, names []string) [][2]string {
 		}
 	}
 	slices.Sort(list)
-	kept := [][2]string{}
+	kept := make([][2]string, 0, len(list))
 	for _, name := range list {
 		for _, v := range h[name] {
 			kept = append(kept, [2]string{name, v})
@@ -117,40 +117,6 @@ func (r *Rule) overridden(q *http.Request) string {
 	return ""
 }
 
-// names recognises headers and cookies by words in their names. Services use thousands
-// of such names, so a list of complete names would always miss somebody's session, and
-// another caller would see that session's answers.
-type names struct{ words, except []string }
-
-var (
-	// credentialNames recognise credentials if a rule names none. If a header is
-	// recognised by mistake and its value changes between two tries, the second try is
-	// refused.
-	credentialNames = names{
-		words: []string{
-			"auth", "token", "key", "secret", "password", "credential", "jwt", "assertion", "oidc", "cert",
-			"sess", "sid", "login", "loggedin", "remember", "aspnetcorecookies",
-			"user", "email", "identity", "principal", "consumer", "customer", "member",
-		},
-		// Values that change with each request, or do not identify the sender.
-		except: []string{"idempotency", "csrf", "xsrf", "captcha", "useragent", "userip"},
-	}
-	// accountNames recognise headers that choose one of a caller's accounts.
-	accountNames = names{
-		words: []string{"account", "tenant", "org", "project", "workspace", "merchant", "company", "behalf", "impersonat", "stripecontext"},
-	}
-)
-
-// has reports whether a name contains one of the words, however it is written.
-func (n names) has(name string) bool {
-	if strings.HasPrefix(http.CanonicalHeaderKey(name), "Sec-") { // set by the browser
-		return false
-	}
-	plain := strings.NewReplacer("-", "", "_", "", ".", "").Replace(strings.ToLower(name))
-	in := func(word string) bool { return strings.Contains(plain, word) }
-	return slices.ContainsFunc(n.words, in) && !slices.ContainsFunc(n.except, in)
-}
-
 // sameHeader reports whether a service could confuse two headers: CGI and WSGI turn
 // X-User-Id and X_User_Id into the same variable.
 func sameHeader(a, b string) bool {
@@ -180,7 +146,7 @@ var traceContext propagation.TraceContext
 // middleware has started, or else the sender's.
 func spanOf(r *http.Request) context.Context {
 	ctx := r.Context()
-	if trace.SpanContextFromContext(ctx).IsValid() {
+	if r.Header["Traceparent"] == nil || trace.SpanContextFromContext(ctx).IsValid() {
 		return ctx
 	}
 	return traceContext.Extract(ctx, propagation.HeaderCarrier(r.Header))

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"mime"
 	"net"
 	"net/http"
@@ -92,7 +91,11 @@ var serverBodies = []string{"*http.body", "*http.expectContinueReader", "*http.h
 
 // isJSON reports whether the request declares its body as JSON.
 func (in *incoming) isJSON() bool {
-	media, _, err := mime.ParseMediaType(in.r.Header.Get("Content-Type"))
+	media := in.r.Header.Get("Content-Type")
+	var err error
+	if media != "application/json" {
+		media, _, err = mime.ParseMediaType(media)
+	}
 	return err == nil && len(in.r.Header["Content-Encoding"]) == 0 &&
 		(media == "application/json" || strings.HasSuffix(media, "+json"))
 }
@@ -146,7 +149,7 @@ type request struct {
 	Method   []string `json:"method,omitempty"`  // values of override headers (see overrides)
 }
 
-func (in *incoming) request(account []string, ignore []Pattern) *request {
+func (in *incoming) request(account []string, ignore []Pattern) jsontext.Value {
 	q := &request{
 		Account: account,
 		Query:   text(in.r.URL.RawQuery), Type: texts(in.r.Header["Content-Type"]), Encoding: texts(in.r.Header["Content-Encoding"]),
@@ -157,16 +160,16 @@ func (in *incoming) request(account []string, ignore []Pattern) *request {
 	if in.isJSON() && len(in.body) > 0 {
 		if sum, ok := digestJSON(in.body, ignore); ok {
 			q.JSON = sum
-			return q
+			return q.json()
 		}
 	}
 	if media, sum, ok := in.parts(); ok {
 		q.Type, q.Parts = []string{text(media)}, sum
-		return q
+		return q.json()
 	}
 	sum := sha256.Sum256(in.body)
 	q.Raw = hex.EncodeToString(sum[:])
-	return q
+	return q.json()
 }
 
 // parts returns the type and the digest of a multipart body without its boundary, which
@@ -265,10 +268,7 @@ func (r *Rule) choosesAccount(header string) bool {
 // include the Host header if the service sees the caller's one: in a middleware, and
 // behind a gateway that preserves it.
 func (r *Rule) accountOf(q *http.Request) (chosen []string) {
-	for _, name := range slices.Sorted(maps.Keys(q.Header)) {
-		if !r.choosesAccount(name) {
-			continue
-		}
+	for _, name := range namesIn(q.Header, r.choosesAccount) {
 		for _, line := range q.Header[name] {
 			chosen = append(chosen, name, text(line))
 		}

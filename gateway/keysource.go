@@ -79,7 +79,7 @@ type identity struct {
 // a key.
 func (r *Rule) identify(in *incoming) (identity, *idem.Error) {
 	var id identity
-	from := ""
+	var from KeySource
 	for _, source := range r.Keys {
 		if source.Kind == FromFingerprint {
 			continue
@@ -90,9 +90,9 @@ func (r *Rule) identify(in *incoming) (identity, *idem.Error) {
 			return id, err
 		case !present:
 		case id.key != "" && id.key != key:
-			return id, &idem.Error{Code: idem.CodeKeyInvalid, Detail: from + " and " + source.String() + " have different keys: send one of them"}
+			return id, &idem.Error{Code: idem.CodeKeyInvalid, Detail: from.String() + " and " + source.String() + " have different keys: send one of them"}
 		case id.key == "":
-			id.key, from = key, source.String()
+			id.key, from = key, source
 		}
 		if present && source.Kind == FromHeader {
 			id.recoded = !utf8.ValidString(in.r.Header[source.Name][0])

@@ -17,6 +17,9 @@ var absolute = regexp.MustCompile(`^(?i)(?:(https?):)?//(?:[^/?#]*@)?([^/?#]*)(.
 // followed the URL would go round the gateway, and each of its retries would run. q is
 // the caller's request, and own is its rule.
 func (s *ruleset) relocate(location string, q *http.Request, own *Rule) string {
+	if !strings.Contains(location, "//") {
+		return location
+	}
 	m := absolute.FindStringSubmatch(location)
 	if m == nil || strings.EqualFold(m[2], q.Host) {
 		return location

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httputil"
+	"sync"
 
 	"github.com/onced/onced/idem"
 )
@@ -36,8 +37,9 @@ func ruleOf(r *http.Request) *Rule {
 func (g *Guard) Proxy() http.Handler {
 	g.fleet.watch(true)
 	proxy := &httputil.ReverseProxy{
-		Transport: balancer{g.send},
-		Rewrite:   rewrite,
+		Transport:  balancer{g.send},
+		Rewrite:    rewrite,
+		BufferPool: &copyBuffers{},
 		// A caller that reads a stream gets each part at once (recorder holds back what
 		// it may). ReverseProxy does that by default only for answers without a length.
 		ModifyResponse: func(res *http.Response) error {
@@ -82,6 +84,23 @@ func (g *Guard) Proxy() http.Handler {
 		g.serve(w, r, proxy, nowhere, false)
 	})
 }
+
+// copyBuffers are the buffers through which answers are copied. They pass from caller
+// to caller, so a writer must not keep the bytes that it is given.
+type copyBuffers struct{ pool sync.Pool }
+
+type copyBuffer [32 << 10]byte
+
+// Get implements httputil.BufferPool.
+func (c *copyBuffers) Get() []byte {
+	if b, ok := c.pool.Get().(*copyBuffer); ok {
+		return b[:]
+	}
+	return new(copyBuffer)[:]
+}
+
+// Put implements httputil.BufferPool.
+func (c *copyBuffers) Put(b []byte) { c.pool.Put((*copyBuffer)(b)) }
 
 // balancer sends each request to an instance of its rule's service.
 type balancer struct{ send *transport }

@@ -35,6 +35,12 @@ type recorded struct {
 // recording is opaque and byte-exact). So text that looks like a secret is written in
 // base64, in groups that are too short to look like one.
 func encode(status int, headers [][2]string, body []byte, kept bool, limit int64) jsontext.Value {
+	if kept && textual(headers) && utf8.Valid(body) { // the usual answer is written only once
+		b := encodePlain(status, headers, body)
+		if int64(len(b)) <= limit && !hasSecrets(b) {
+			return b
+		}
+	}
 	rec := recorded{Status: status, Headers: headers}
 	if !textual(headers) || redactable(recorded{Headers: headers}) {
 		rec.Headers = nil
@@ -84,8 +90,10 @@ func textual(headers [][2]string) bool {
 	return true
 }
 
-func redactable(rec recorded) bool {
-	_, found, err := idem.Redact(marshal(&rec))
+func redactable(rec recorded) bool { return hasSecrets(marshal(&rec)) }
+
+func hasSecrets(v jsontext.Value) bool {
+	_, found, err := idem.Redact(v)
 	return err != nil || len(found) > 0
 }
 
@@ -121,6 +129,9 @@ var errNotRecorded = errors.New("the record does not hold an answer that a gatew
 
 // decode decodes a response that encode has written.
 func decode(v jsontext.Value) (*answer, error) {
+	if a := decodePlain(v); a != nil {
+		return a, nil
+	}
 	var rec recorded
 	if err := json.Unmarshal(v, &rec, json.RejectUnknownMembers(true)); err != nil || rec.Status < 200 || rec.Status > 599 {
 		return nil, errNotRecorded

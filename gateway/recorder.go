@@ -92,7 +92,9 @@ func (r *recorder) WriteHeader(status int) {
 		delete(r.header, name)
 	}
 	r.head = r.header.Clone()
-	r.sent = maps.Clone(r.head)
+	if r.sent = r.head; len(r.outer) > 0 {
+		r.sent = maps.Clone(r.head)
+	}
 	for name, outer := range r.outer {
 		if all := r.sent[name]; name != "Content-Type" && len(all) >= len(outer) && slices.Equal(all[:len(outer)], outer) {
 			r.sent[name] = all[len(outer):]

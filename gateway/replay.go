@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"compress/gzip"
 	"io"
-	"maps"
 	"mime"
 	"net/http"
 	"slices"
@@ -43,25 +42,24 @@ func (a *answer) header(name string) string {
 // write sends the answer as a replay for q.
 func (a *answer) write(w http.ResponseWriter, q *http.Request) {
 	h := w.Header()
-	outer := maps.Clone(h)
+	compressed := compresses(h)
 	body, length, decoded := a.bodyFor(q)
-	replaced := map[string]bool{}
-	for _, kept := range a.headers {
+	// Which lines are sent depends on the headers of outer handlers, so h changes only afterwards.
+	lines := slices.DeleteFunc(slices.Clone(a.headers), func(kept [2]string) bool {
 		name := http.CanonicalHeaderKey(kept[0])
-		switch {
-		case neverKept[name], decoded && slices.Contains(ofEncoding, name):
-		case strings.HasPrefix(name, "Access-Control-") && outer[name] != nil: // made for this caller's origin
-		case slices.Contains(cumulative, name):
-			if !slices.Contains(outer[name], kept[1]) {
-				h[name] = append(slices.Clip(h[name]), kept[1])
-			}
-		default:
-			if !replaced[name] {
-				replaced[name] = true
-				delete(h, name)
-			}
-			h[kept[0]] = append(h[kept[0]], kept[1])
+		return neverKept[name] || decoded && slices.Contains(ofEncoding, name) ||
+			strings.HasPrefix(name, "Access-Control-") && h[name] != nil || // made for this caller's origin
+			slices.Contains(cumulative, name) && slices.Contains(h[name], kept[1])
+	})
+	for i, line := range lines {
+		if name := http.CanonicalHeaderKey(line[0]); slices.Contains(cumulative, name) {
+			lines[i][0] = name
+		} else {
+			delete(h, name)
 		}
+	}
+	for _, line := range lines {
+		h[line[0]] = append(slices.Clip(h[line[0]]), line[1])
 	}
 	if _, typed := h["Content-Type"]; !typed {
 		h["Content-Type"] = nil // do not guess it: the original answer had none
@@ -70,7 +68,7 @@ func (a *answer) write(w http.ResponseWriter, q *http.Request) {
 	if a.omitted {
 		h.Set("Onced-Response-Omitted", "true")
 	}
-	if bodyAllowed(a.status) && !compresses(outer) {
+	if bodyAllowed(a.status) && !compressed {
 		h.Set("Content-Length", strconv.FormatInt(length, 10))
 	}
 	w.WriteHeader(a.status)

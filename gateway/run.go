@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"sync"
 	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
@@ -21,8 +20,10 @@ type run struct {
 	next http.Handler
 	rec  *recorder
 
-	once     sync.Once
-	finished chan struct{} // closed when the fields below are final
+	// settled gets true when the call has returned, and false when the settlement is late.
+	// The fields below are final then.
+	settled chan bool
+	late    *time.Timer
 
 	ran      bool
 	key      string // key of the record
@@ -40,7 +41,8 @@ type run struct {
 	redrivable bool // the outcome is uncertain, and a retry can still settle it
 }
 
-func (u *run) finish() { u.once.Do(func() { close(u.finished) }) }
+// finish starts the time that the answer waits for its settlement.
+func (u *run) finish() { u.late = time.AfterFunc(settleWait, func() { u.settled <- false }) }
 
 // run calls the handler and returns the outcome for the cluster.
 func (u *run) run(ctx context.Context, a client.Attempt) (jsontext.Value, error) {
@@ -48,7 +50,7 @@ func (u *run) run(ctx context.Context, a client.Attempt) (jsontext.Value, error)
 	u.key, u.attempt = a.Key, a.Number
 	u.ran, u.outcome = true, Uncertain // until the result is known
 	u.flight = &upstreamCall{body: u.in.body, timeout: u.rule.Timeout}
-	u.handling = &handling{attempt: a, mark: newMark(u.ns.Namespace(), a.Key), ended: make(chan struct{})}
+	u.handling = &handling{attempt: a, mark: newMark(u.ns.Namespace(), a.Key)}
 	began := time.Now()
 	u.serve(ctx)
 	u.took = time.Since(began)

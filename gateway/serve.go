@@ -107,7 +107,7 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 		refuse(0, e)
 		return
 	}
-	run := &run{claim: claim, next: next, finished: make(chan struct{})}
+	run := &run{claim: claim, next: next, settled: make(chan bool, 2)}
 	kept := rule.keptOf(run.policy.limit)
 	capture := kept
 	if len(rule.SoftFail) > 0 {
@@ -136,32 +136,36 @@ func ambiguousPath() *idem.Error {
 	return &idem.Error{Code: idem.CodeInvalidRequest, Detail: "the path has more than one spelling: send it without //, /./, /../, ;, \\ and encoded separators"}
 }
 
+// start runs f in another goroutine. That of a middleware is new, so that its handler
+// inherits nothing from another request, such as profiler labels.
+func (u *run) start(f func()) {
+	if u.rec.middleware {
+		u.g.alive.Go(f)
+		return
+	}
+	u.g.alive.Add(1)
+	u.g.workers.start(func() {
+		defer u.g.alive.Done()
+		f()
+	})
+}
+
 // answer makes the call in a goroutine of its own, so that it can return as soon as the
 // caller has its answer.
 func (u *run) answer(w http.ResponseWriter, ev *Event, refuse func(int, *idem.Error)) {
 	var out client.Outcome[jsontext.Value]
 	var err error
-	done := make(chan struct{})
-	u.g.alive.Go(func() {
-		defer close(done)
-		defer u.finish()
+	u.start(func() {
+		defer func() { u.settled <- true }()
 		ctx := spanOf(u.in.r)
 		out, err = u.do(ctx, u.ns.Client, u.run)
 		if !u.ran && errors.Is(err, client.ErrUncertain) && u.verdict(keyOf(err, u.call.Key), max(probePatience, u.call.Wait)) != nil {
 			out, err = u.do(ctx, u.ns.Client, u.run)
 		}
 	})
-	settled := true
-	select {
-	case <-done:
-	case <-u.finished:
-		late := time.NewTimer(settleWait)
-		select {
-		case <-done:
-		case <-late.C:
-			settled = false
-		}
-		late.Stop()
+	settled := <-u.settled
+	if settled && u.late != nil {
+		u.late.Stop()
 	}
 	ev.Upstream = u.took
 	if settled {

@@ -20,8 +20,8 @@ import (
 // answer, if it considers the request repeatable. That is a GET, or ANY method with an
 // Idempotency-Key header, provided that it can send the body again. If the request has
 // already taken effect, that causes a second effect. So a request that is not safe is
-// sent without a GetBody, and with a body of a type that net/http does not know, even
-// if it is empty. Then net/http never repeats it.
+// sent without a GetBody, and with a body other than http.NoBody, even if it is
+// empty. Then net/http never repeats it.
 //
 // A request never gets the leftover bytes of an earlier response on its connection
 // (upstreamConn).
@@ -145,7 +145,7 @@ func (t *transport) guarded(over *http.Transport, req *http.Request) (*http.Resp
 // frame sets the body of a request in a form that cannot be sent twice.
 func frame(out *http.Request, body []byte) {
 	out.GetBody = nil
-	out.Body = &single{*bytes.NewReader(body)}
+	out.Body = io.NopCloser(bytes.NewReader(body)) // of this type, it goes out in one write with the header
 	out.ContentLength = int64(len(body))
 	out.TransferEncoding = nil
 	if len(body) == 0 {
@@ -166,13 +166,6 @@ func frameEmpty(out *http.Request) {
 		out.Header["content-length"] = []string{"0"}
 	}
 }
-
-// single is a body that can be read once. net/http knows how to rewind the readers of
-// the standard library.
-type single struct{ r bytes.Reader }
-
-func (s *single) Read(p []byte) (int, error) { return s.r.Read(p) }
-func (s *single) Close() error               { return nil }
 
 // fedBody is the body of an answer. The upstream has not timed out as long as data
 // arrives. The time that the reader needs to pass the data on does not count.

@@ -90,17 +90,17 @@ func (h *hop) RoundTrip(req *http.Request) (*http.Response, error) {
 		return h.transport.RoundTrip(req)
 	}
 	if h.chosen != nil {
-		return h.to(req.Context(), h.chosen, req)
+		return h.to(h.chosen, req)
 	}
 	var failure error = &unsentError{errors.New("no instance of the upstream is ready")}
 	for end := time.Now().Add(h.wait); ; {
 		list, unasked := h.rule.pool.order()
 		for i, in := range list {
-			ctx := req.Context()
+			ctx, try := req.Context(), req
 			if i < len(list)-1 {
-				ctx = context.WithValue(ctx, connectTimeKey{}, hastyConnect)
+				try = req.WithContext(context.WithValue(ctx, connectTimeKey{}, hastyConnect))
 			}
-			res, err := h.to(ctx, in, req)
+			res, err := h.to(in, try)
 			if !unsent(err) {
 				h.chosen = in
 				in.failed.Store(nil)
@@ -122,8 +122,11 @@ func (h *hop) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 }
 
-func (h *hop) to(ctx context.Context, in *instance, req *http.Request) (*http.Response, error) {
-	out := req.WithContext(ctx)
+func (h *hop) to(in *instance, req *http.Request) (*http.Response, error) {
+	if req.URL.Scheme == in.url.Scheme && req.URL.Host == in.url.Host {
+		return h.once(req, h.rule.UpstreamIdle)
+	}
+	out := new(*req)
 	out.URL = new(*req.URL)
 	out.URL.Scheme, out.URL.Host = in.url.Scheme, in.url.Host
 	if req.Host == req.URL.Host {

@@ -4,6 +4,7 @@ package gatewayserver
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -38,6 +39,7 @@ type gatewayProcess struct {
 // once both ports are served. SIGHUP reloads the rules.
 func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(summary string)) error {
 	g := &gatewayProcess{logger: logger, admin: newGatewayAdmin()}
+	go relaxGC(ctx)
 	for _, note := range c.notes {
 		logger.Warn(note)
 	}
@@ -117,6 +119,9 @@ func (g *gatewayProcess) handler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if g.admin.going.Load() {
 			w.Header().Set("Connection", "close")
+		}
+		if r.Header["X-Correlation-Id"] == nil { // the guard would have to copy the request for this
+			r.Header["X-Correlation-Id"] = []string{rand.Text()}
 		}
 		proxy.ServeHTTP(w, r)
 	})

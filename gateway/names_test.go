@@ -1,0 +1,26 @@
+package gateway
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// Which names are recognised decides stored digests.
+func FuzzNames(f *testing.F) {
+	for _, s := range []string{"", "k", "X-Api-Key", "x_a.u-TH", "sec-token", "sec-to ken", "User-Agent", "\u212Aey", "s\u0130d", "ke\xffy", "X-Org", "or", strings.Repeat("x", 80) + "sid"} {
+		f.Add(s)
+	}
+	f.Fuzz(func(t *testing.T, name string) {
+		plain := strings.NewReplacer("-", "", "_", "", ".", "").Replace(strings.ToLower(name))
+		in := func(l *wordList) bool {
+			return slices.ContainsFunc(slices.Concat(l[:]...), func(word string) bool { return strings.Contains(plain, word) })
+		}
+		for _, n := range []names{credentialNames, accountNames} {
+			if want := !strings.HasPrefix(http.CanonicalHeaderKey(name), "Sec-") && in(n.words) && !in(n.except); n.has(name) != want {
+				t.Errorf("%q: want %v", name, want)
+			}
+		}
+	})
+}

@@ -1,0 +1,44 @@
+package gateway_test
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/onced/onced/gateway"
+)
+
+// Buffers and goroutines pass from caller to caller. Each caller gets only its own bytes:
+// in a held answer, a streamed one, an unguarded one and a replay.
+func TestReuse_OwnBytes(t *testing.T) {
+	t.Parallel()
+	f := newFront(t, newQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		w.Header().Set("X-Of", r.Header.Get("X-Of"))
+		if len(body)%2 == 0 {
+			w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+		}
+		_, _ = w.Write(body)
+	}), gateway.Rule{KeyOptional: true})
+	var callers sync.WaitGroup
+	for _, letter := range strings.Split("bcdfhijk", "") {
+		callers.Go(func() {
+			for round := range 2 {
+				for _, size := range []int{50_000, 2, 40_001, 0, 200_000, 301} {
+					key, body := fmt.Sprintf("order-%s-%d", letter, size), strings.Repeat(letter, size)
+					if round == 1 && size > 64<<10 {
+						key = "" // it was too large to be kept
+					}
+					if g := f.post("/x", key, body, "X-Of", letter); g.err != nil || string(g.body) != body || g.header.Get("X-Of") != letter {
+						t.Errorf("%s, round %d: %d bytes of %d (%v), foreign: %.80q", letter, round, len(g.body), size, g.err, strings.ReplaceAll(string(g.body), letter, ""))
+					}
+				}
+			}
+		})
+	}
+	callers.Wait()
+}
