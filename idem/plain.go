@@ -1,8 +1,11 @@
 package idem
 
 import (
+	"bytes"
 	"slices"
 	"unicode/utf8"
+
+	"github.com/go-json-experiment/json/jsontext"
 )
 
 // Plain JSON is what most programs send: short objects, ASCII names, no unusual
@@ -61,7 +64,7 @@ func (s *scanner) value(i, depth int) int {
 	switch c := s.at(i); c {
 	case '"':
 		end := s.text(i)
-		if end >= 0 && s.secrets && secretShape(s.v[i+1:end-1]) {
+		if end >= 0 && s.secrets && quotedSecret(s.v[i:end]) {
 			return -1
 		}
 		return end
@@ -87,6 +90,17 @@ func (s *scanner) word(i int, word string) int {
 	return -1
 }
 
+// quotedSecret reports whether a plain string contains something that looks like a secret.
+func quotedSecret(quoted []byte) bool {
+	if bytes.IndexByte(quoted, '\\') < 0 {
+		return secretShape(quoted[1 : len(quoted)-1])
+	}
+	room := rooms.Get().(*[]byte)
+	defer giveBack(room)
+	*room, _ = jsontext.AppendUnquote((*room)[:0], quoted) // cannot fail: the string is plain
+	return secretShape(*room)
+}
+
 // text skips the string that starts at i.
 func (s *scanner) text(i int) int {
 	v, wide := s.v, false
@@ -102,7 +116,7 @@ func (s *scanner) text(i int) int {
 			}
 			return j + 1
 		case c == '\\':
-			if s.secrets || !plainEscapes[s.at(j+1)] {
+			if !plainEscapes[s.at(j+1)] {
 				return -1
 			}
 			j++

@@ -20,6 +20,7 @@ var plainSeeds = []string{
 	`"\u0041"`, `"\/"`, `"\"\\\b\f\n\r\t"`, `"\x"`, `"` + "\x7f" + `"`, `"é"`, `{"é":1}`, "\"\t\"", `{"a":"` + "\xff" + `"}`, `"`, `"\`, "tru", "nulls", "",
 	`{"` + "a\x7f" + `":1,"a":2}`, `{"a!":1,"a":2,"":3}`, `{"A":1,"a":2,"_":3}`, `{"aa":1,"a":2,"ab":3}`, `{"":0}`,
 	strings.Repeat("[", 16) + strings.Repeat("]", 16), strings.Repeat("[", 17) + strings.Repeat("]", 17), strings.Repeat(`{"a":`, 17) + "1" + strings.Repeat("}", 17),
+	`"a\neyJhbGc.eyJzdWI.c2ln"`, `{"body":"{\"t\":\"eyJhbGc.eyJzdWI.c2ln\"}"}`, `"a\\neyJhbGc.eyJzdWI.c2ln"`,
 	manyMembers(31, false), manyMembers(32, true), manyMembers(33, true), manyMembers(33, false), manyMembers(99, false),
 	`{"operations":[{"op":"reserve","key":"k"},{"op":"commit"}]}`, `{"operations":[{}]}`, `{"operations":[]}`, `{"operations":[1]}`, `{"operations":[{"a":1}],"x":1}`, ` { "operations" : [ {"a":{"b":[1]}} , {"a":2 } ] } `,
 }
