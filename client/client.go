@@ -43,6 +43,11 @@ type shared struct {
 // configured ones. Loopback and unspecified addresses from another host are ignored,
 // and so is everything that an endpoint with a path lists, because that is a proxy.
 // WithoutDiscovery turns this off.
+//
+// After a few writes have passed a follower, the Client looks for the leader among its
+// endpoints (GET /healthz, in the background). It then sends writes there, unless the
+// leader is more than 5 ms further away. It never leaves a load balancer for a
+// discovered address.
 func New(opts ...Option) (*Client, error) {
 	cfg, err := newConfig(opts)
 	if err != nil {
@@ -71,7 +76,7 @@ func (c *Client) In(namespace string) (*Client, error) {
 // Namespace returns the namespace that c uses.
 func (c *Client) Namespace() string { return c.namespace }
 
-// Flush waits for what Do has left to the background: the release of claims whose
+// Flush waits for what calls have left to the background: the release of claims whose
 // callers have gone, and reports of doubt. It returns an error if ctx ends first, or if
 // the cluster has decided none of them for 5 s. The work then continues.
 func (c *Client) Flush(ctx context.Context) error { return c.backlog.Flush(ctx) }

@@ -266,12 +266,18 @@ func (c *Client) claim(ctx context.Context, call *Call, failOpen bool) (*Reserva
 	}
 	// A call that fails open is about to run, so its claim must not be released, unless
 	// its caller has left.
-	p := problemOf(err)
-	if p != nil && (!failOpen || ctx.Err() != nil) && noDecision(err) && p.Applied == idem.AppliedUnknown {
+	if err != nil && (!failOpen || ctx.Err() != nil) {
+		c.abandon(req, err)
+	}
+	return res, err
+}
+
+// abandon gives back the claim that req may have got although it failed with err.
+func (c *Client) abandon(req ReserveRequest, err error) {
+	if p := problemOf(err); p != nil && noDecision(err) && p.Applied == idem.AppliedUnknown {
 		p.AttemptID = "" // a retry with it could execute a claim that is released here
 		c.giveBack(req)
 	}
-	return res, err
 }
 
 // claimWithin reserves in steps that must each be decided within limit. The first step
@@ -279,12 +285,12 @@ func (c *Client) claim(ctx context.Context, call *Call, failOpen bool) (*Reserva
 // each wait for a part of req.Wait.
 func (c *Client) claimWithin(ctx context.Context, req ReserveRequest, limit time.Duration) (*Reservation, error) {
 	if limit <= 0 {
-		return c.Reserve(ctx, req)
+		return c.reserveWaiting(ctx, req, true)
 	}
 	until := time.Now().Add(req.Wait)
 	for req.Wait = 0; ; req.Wait = min(time.Until(until), maxParked) {
 		step, cancel := context.WithTimeout(ctx, limit+req.Wait)
-		res, err := c.Reserve(step, req)
+		res, err := c.reserveWaiting(step, req, true)
 		cancel()
 		if !errors.Is(err, ErrInFlight) || ctx.Err() != nil || time.Until(until) <= 0 {
 			return res, err
@@ -309,7 +315,7 @@ func (c *Client) giveBack(req ReserveRequest) {
 	release := func(ctx context.Context, limit time.Duration) bool {
 		ask, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
-		res, _, err := c.reserve(ask, w, time.Now())
+		res, _, err := c.reserve(ask, w, time.Now(), true)
 		if err == nil && res.Claim != nil {
 			// With time of its own, because asking may have made the claim.
 			ctx, cancel := context.WithTimeout(ctx, limit)

@@ -44,7 +44,8 @@ type Option func(*config) error
 
 // WithEndpoints adds the base URLs of nodes, such as "http://10.0.0.1:4747". Without a
 // scheme, http is used. The first endpoint is preferred, so put the nearest node there.
-// The others are used when it cannot be reached. Every node accepts every call.
+// The others are used when it cannot be reached. Every node accepts every call. New
+// describes when writes go to the leader.
 func WithEndpoints(urls ...string) Option {
 	return func(c *config) error {
 		c.endpoints = append(c.endpoints, urls...)
@@ -120,13 +121,14 @@ func WithBackOff(first, longest time.Duration) Option {
 }
 
 // WithTransport uses rt instead of the Client's own transport. Close does not close the
-// connections of rt.
+// connections of rt. Calls are not joined into batches, because rt may depend on the
+// context of each.
 func WithTransport(rt http.RoundTripper) Option {
 	return func(c *config) error {
 		if rt == nil {
 			return invalid("WithTransport: the transport is nil")
 		}
-		c.Transport, c.ownTransport = rt, false
+		c.Transport, c.ownTransport, c.Batch = rt, false, false
 		return nil
 	}
 }
@@ -160,6 +162,15 @@ func WithoutDiscovery() Option {
 	}
 }
 
+// WithoutBatching sends each call in a request of its own. By default, calls that are
+// made while another is under way wait for it, at most 10 ms, and share one request.
+func WithoutBatching() Option {
+	return func(c *config) error {
+		c.Batch = false
+		return nil
+	}
+}
+
 // WithLogger sets the logger for failovers, lost leases, unguarded runs and values that
 // JSON does not keep. By default each warning goes once to the default logger of slog.
 // Keys and tokens of callers are never logged.
@@ -187,7 +198,7 @@ func newConfig(opts []Option) (*config, error) {
 		namespace: DefaultNamespace, holder: thisProgram(), settleTimeout: DefaultSettleTimeout, ownTransport: true,
 		Config: apicall.Config{
 			Budget: DefaultBudget, TryTimeout: DefaultTryTimeout, FirstPause: 50 * time.Millisecond,
-			LongestPause: 2 * time.Second, Discover: true, Log: warn.Default(), ShowSpan: showSpan,
+			LongestPause: 2 * time.Second, Discover: true, Batch: true, Log: warn.Default(), ShowSpan: showSpan,
 		},
 	}
 	for _, o := range opts {
@@ -226,6 +237,7 @@ func newTransport(certificates *pki.Source) *http.Transport {
 	t.DialContext = dialer.DialContext
 	t.TLSHandshakeTimeout = 3 * time.Second
 	certificates.Use(t, dialer)
+	t.WriteBufferSize = 16 << 10
 	t.MaxIdleConns = 0
 	t.MaxIdleConnsPerHost = 256
 	t.DisableCompression = true

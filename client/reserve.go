@@ -95,7 +95,25 @@ type Claim struct {
 // The *idem.Error of a failed call has the AttemptID that was sent. Repeating the call
 // with this AttemptID is safe: it returns the claim that the first call may have got,
 // and never a second one.
+//
+// If ctx is cancelled and req has no AttemptID, a claim that may have been granted is
+// released in the background. The error then has no AttemptID.
 func (c *Client) Reserve(ctx context.Context, req ReserveRequest) (*Reservation, error) {
+	if req.AttemptID != "" {
+		// The caller may resume this attempt, so nobody else may release it. If the caller
+		// can leave, the node must see that, which takes a request of its own.
+		return c.reserveWaiting(ctx, req, ctx.Done() == nil)
+	}
+	req.AttemptID = rand.Text()
+	res, err := c.reserveWaiting(ctx, req, true)
+	if err != nil && errors.Is(ctx.Err(), context.Canceled) {
+		c.abandon(req, err)
+	}
+	return res, err
+}
+
+// reserveWaiting reserves, in as many calls as req.Wait takes. join allows batches.
+func (c *Client) reserveWaiting(ctx context.Context, req ReserveRequest, join bool) (*Reservation, error) {
 	w, err := req.wire(c)
 	if err != nil {
 		return nil, err
@@ -105,7 +123,7 @@ func (c *Client) Reserve(ctx context.Context, req ReserveRequest) (*Reservation,
 	waitUntil := time.Now().Add(req.Wait)
 	for {
 		asked := time.Now()
-		res, parked, err := c.reserve(ctx, w, waitUntil)
+		res, parked, err := c.reserve(ctx, w, waitUntil, join)
 		if err == nil || !errors.Is(err, ErrInFlight) || parked == 0 {
 			return res, withAttempt(err, w.AttemptID)
 		}
@@ -129,9 +147,12 @@ func (c *Client) parkable(ctx context.Context, waitUntil time.Time) time.Duratio
 
 // reserve makes one call. parked is how long its last try was allowed to wait at the
 // node.
-func (c *Client) reserve(ctx context.Context, w *idem.ReserveRequest, waitUntil time.Time) (_ *Reservation, parked time.Duration, err error) {
+func (c *Client) reserve(ctx context.Context, w *idem.ReserveRequest, waitUntil time.Time, join bool) (_ *Reservation, parked time.Duration, err error) {
 	var res *Reservation
 	r := &apicall.Request{Method: http.MethodPost, Path: c.path("reserve"), Claims: true}
+	if join {
+		r.Op, r.Trace = "reserve", traceparent(ctx)
+	}
 	r.Renew = func(ctx context.Context) (err error) {
 		r.Wait = c.parkable(ctx, waitUntil)
 		w.Wait = duration(r.Wait)

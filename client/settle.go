@@ -330,6 +330,9 @@ func (c *Client) settle(ctx context.Context, op, outcome string, w *idem.SettleR
 	if err != nil {
 		return nil, err
 	}
+	if op == "commit" || op == "fail" || op == "release" {
+		r.Op = op
+	}
 	var s *Settlement
 	err = c.api.Call(ctx, r, func(a *apicall.Answer) error {
 		ans, err := decodeAnswer(a.Body, *w.Key, outcome)
@@ -338,7 +341,7 @@ func (c *Client) settle(ctx context.Context, op, outcome string, w *idem.SettleR
 		}
 		s = &Settlement{
 			Outcome: ans.Outcome, Record: ans.Record,
-			Repeated: a.Header.Get("Idempotent-Replayed") == "true", Index: indexOf(a.Header),
+			Repeated: a.Replayed, Index: indexOf(a.Header),
 		}
 		return nil
 	})

@@ -64,6 +64,16 @@ func tellSpan(span trace.Span, rec *idem.Record, replayed bool, err error) {
 	}
 }
 
+// traceparent returns the current span as a node gets it, or "".
+func traceparent(ctx context.Context) string {
+	if !trace.SpanContextFromContext(ctx).IsValid() {
+		return ""
+	}
+	carrier := propagation.MapCarrier{}
+	traceContext.Inject(ctx, carrier)
+	return carrier["traceparent"]
+}
+
 // showSpan adds the current span to the headers of a call.
 func showSpan(ctx context.Context, h http.Header) {
 	traceContext.Inject(ctx, propagation.HeaderCarrier(h))

@@ -39,6 +39,9 @@ func (a *batchAnswer) fit(e *encoder, waiting *unwritten) (taken int) {
 	for i := range a.results {
 		size += outcomeSize(a.results[i].body)
 	}
+	if e.joined {
+		size = min(size, joinedResponses)
+	}
 	taken = waiting.take(min(size, batchResponses))
 	e.bounded, e.room = true, taken
 	e.b = slices.Grow(e.b, taken+len(a.results)<<10)
@@ -67,6 +70,9 @@ func (a *batchAnswer) write(e *encoder) {
 		}
 		e.raw("{")
 		e.number(`"status":`, uint64(a.results[i].status))
+		if body, ok := a.results[i].body.(*answer); ok && e.joined {
+			e.flag(`"replayed":`, replayed(body.res) == "true")
+		}
 		e.name(`"body":`)
 		e.body(a.results[i].body)
 		e.raw("}")
@@ -91,6 +97,9 @@ func (c *call) serveBatch() *reply {
 			return c.refuse(invalid(name + " header is not allowed with a batch: each item names its own"))
 		}
 	}
+	if err := c.takeJoined(); err != nil {
+		return c.refuse(err)
+	}
 	if err := b.list(); err != nil {
 		return c.refuse(err)
 	}
@@ -104,13 +113,18 @@ func (c *call) serveBatch() *reply {
 	decided := make([]int, 0, len(b.items))
 	for i := range b.items {
 		items[i].correlation = c.correlation
+		if c.joined != "" {
+			items[i].correlation = c.srv.newID()
+		}
 		if err := items[i].decode(c, &b.items[i]); err != nil {
 			place := *err
 			if place.Detail == "" {
 				_, st := problemTypeOf(err.Code)
 				place.Detail = st.detail
 			}
-			place.Detail = "operations[" + strconv.Itoa(i) + "]: " + place.Detail
+			if c.joined == "" {
+				place.Detail = "operations[" + strconv.Itoa(i) + "]: " + place.Detail
+			}
 			results[i] = c.batchResult(&items[i], c.refuseItem(&items[i], &place))
 			continue
 		}
@@ -119,6 +133,17 @@ func (c *call) serveBatch() *reply {
 	}
 	rep := &reply{status: http.StatusOK, outcome: "batch", body: &batchAnswer{results}}
 	if len(cmds) == 0 {
+		return rep
+	}
+	if d, answered := c.replaysAmong(cmds); len(answered) > 0 {
+		for _, i := range decided {
+			results[i] = againJoined
+		}
+		for n, at := range answered {
+			i := decided[at]
+			results[i] = c.batchResult(&items[i], c.answer(&items[i], d, &d.Results[n]))
+		}
+		rep.index, rep.at = d.Index, d.Time
 		return rep
 	}
 	if callerOf(c.r.Context()).left() {
@@ -138,9 +163,13 @@ func (c *call) serveBatch() *reply {
 		refused = c.fault("node gave %d results to %d commands", len(d.Results), len(cmds))
 	}
 	for n, i := range decided {
-		if refused != nil {
+		switch {
+		case refused != nil && refused.Code == idem.CodeUpgradeNeeded && c.joined != "", // one of the calls needs it
+			refused == nil && d.Results[n].Code == idem.CodeInFlight && items[i].wait > 0:
+			results[i] = againAlone
+		case refused != nil:
 			results[i] = c.batchResult(&items[i], c.refuseItem(&items[i], refused))
-		} else {
+		default:
 			results[i] = c.batchResult(&items[i], c.answer(&items[i], d, &d.Results[n]))
 		}
 	}
@@ -234,7 +263,11 @@ func itemOp(data jsontext.Value) (string, *idem.Error) {
 
 // batchResult keeps the status and the body of an item's answer, and counts it.
 func (c *call) batchResult(it *item, rep *reply) batchResult {
-	if it.op != "" {
+	switch {
+	case it.op == "":
+	case c.joined != "":
+		c.account(it.op, rep.status, rep.outcome, it.key, it.correlation)
+	default:
 		c.srv.metrics.count(it.op, rep.outcome, c.namespace)
 	}
 	return batchResult{rep.status, rep.body}

@@ -174,7 +174,7 @@ type decodeBuffer struct {
 	release releaseItem
 	extend  extendItem
 
-	texts [8]string // the strings that pointers in the body point to; no body has more
+	texts [9]string // the strings that pointers in the body point to; no body has more
 	n     int
 }
 
@@ -189,8 +189,12 @@ func (s *decodeBuffer) free() {
 
 // decode decodes in. The struct without is for a single call. The struct withOp embeds
 // it and adds the op of a batch item.
-func (s *decodeBuffer) decode(in *input, withOp any, without fieldDecoder) *idem.Error {
-	if in.plain && s.takeAll(in, without) {
+func (s *decodeBuffer) decode(in *input, withOp, without fieldDecoder) *idem.Error {
+	into := without
+	if in.batch {
+		into = withOp
+	}
+	if in.plain && s.takeAll(in, into) {
 		return nil
 	}
 	*s = decodeBuffer{} // it may be half filled

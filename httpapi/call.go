@@ -32,6 +32,7 @@ type call struct {
 	timeout        time.Duration   // for the decision, without the wait
 	notAfter       fsm.Time        // log time after which the caller no longer waits; 0: not given
 	redact         *bool           // whether the namespace redacts responses, once looked up
+	joined         string          // the parameter of a batch; "": its items come from one caller
 
 	lines   lines
 	slab    []fsm.Command // preallocated commands of a batch that are still unused
@@ -150,14 +151,19 @@ func (c *call) finish() {
 		}
 		c.send(c.refuse(&idem.Error{Code: idem.CodeInternal}))
 	}
+	c.account(c.operation, c.status, c.outcome, c.key, c.correlation)
+}
+
+// account counts, times and logs an answer.
+func (c *call) account(operation string, status int, outcome, key, correlation string) {
 	took := c.srv.now().Sub(c.started)
-	c.srv.metrics.count(c.operation, c.outcome, c.namespace)
-	c.srv.metrics.observe(c.operation, max(0, took-c.parked))
+	c.srv.metrics.count(operation, outcome, c.namespace)
+	c.srv.metrics.observe(operation, max(0, took-c.parked))
 	if !c.srv.log.Enabled(context.Background(), slog.LevelDebug) {
 		return
 	}
-	c.srv.log.Debug("request", "operation", c.operation, "status", c.status, "outcome", c.outcome,
-		"namespace", c.namespace, "key_hash", keyHash(c.key), "took", took, "correlation_id", c.correlation)
+	c.srv.log.Debug("request", "operation", operation, "status", status, "outcome", outcome,
+		"namespace", c.namespace, "key_hash", keyHash(key), "took", took, "correlation_id", correlation)
 }
 
 // keyHash stands for a key in logs, because keys may identify customers' orders.

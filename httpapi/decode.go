@@ -83,12 +83,17 @@ func (c *call) readDeadline() *idem.Error {
 	if len(lines) == 0 {
 		return nil
 	}
-	at, err := time.Parse(time.RFC3339, lines[0])
-	if err != nil || len(lines) > 1 || at.Year() < 1970 || at.Year() > 9999 {
+	at, ok := parseDeadline(lines[0])
+	if !ok || len(lines) > 1 {
 		return invalid("Onced-Deadline header must be one time, as Onced-Time gives them")
 	}
-	c.notAfter = max(1, fsm.TimeOf(at))
+	c.notAfter = at
 	return nil
+}
+
+func parseDeadline(s string) (_ fsm.Time, ok bool) {
+	at, err := time.Parse(time.RFC3339, s)
+	return max(1, fsm.TimeOf(at)), err == nil && at.Year() >= 1970 && at.Year() <= 9999
 }
 
 // versionHeader reads If-Match, which must be one strong entity tag: the version as in

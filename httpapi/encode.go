@@ -26,6 +26,7 @@ type encoder struct {
 	err     error
 	bounded bool // leave out outcomes that are larger than room
 	room    int
+	joined  bool // it writes the answer to a joined batch
 }
 
 // name begins a member. n is the quoted name followed by a colon.

@@ -764,8 +764,15 @@ paths:
       description: >-
         A list of independent operations. They are executed in order, each sees the effects of those before it, and each is answered as if it had been sent alone. The batch is not atomic.
         A malformed item gets its own 400, and the others are still executed. If there is no decision, each item gets its own 503.
-        The member wait and the headers Idempotency-Key and If-Match are not allowed with a batch.
+        The headers Idempotency-Key and If-Match are not allowed with a batch, and the member wait only with joined.
       parameters:
+        - name: joined
+          in: query
+          description: >-
+            For clients that join the calls of unrelated callers. The items have no order, and each gets its own correlation id.
+            A reserve may have wait, deadline and traceparent. An item that would hold up or fail the others is handed back with status 307, unapplied.
+            With replays-first, a batch that contains replays is answered at once, and all other items are handed back.
+          schema: {enum: [replays-first, all]}
         - $ref: "#/components/parameters/timeout"
         - $ref: "#/components/parameters/correlation"
       requestBody:
@@ -2152,6 +2159,8 @@ components:
             required: [op]
             properties:
               op: {enum: [reserve, commit, fail, release, extend, doubt, cancel, resolve, redact]}
+              deadline: {$ref: "#/components/schemas/Time", description: "With joined: the Onced-Deadline of a reserve."}
+              traceparent: {type: string, description: "With joined: the traceparent of a reserve."}
             anyOf:
               - $ref: "#/components/schemas/Reserve"
               - $ref: "#/components/schemas/Commit"
@@ -2175,10 +2184,16 @@ components:
             required: [status, body]
             properties:
               status: {type: integer}
+              replayed: {const: true, description: "With joined: stands for the header Idempotent-Replayed."}
               body:
                 anyOf:
                   - $ref: "#/components/schemas/Answer"
                   - $ref: "#/components/schemas/Problem"
+                  - type: object
+                    additionalProperties: false
+                    required: [again]
+                    properties:
+                      again: {enum: [joined, alone], description: "With status 307: send the item again with joined=all, or in a request of its own."}
     Answer:
       type: object
       additionalProperties: false

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -69,7 +70,7 @@ type common struct {
 func (it *item) begin(c *call, in *input, op fsmpb.Op, m *common, required bool) *idem.Error {
 	it.cmd = c.newCommand()
 	it.cmd.Op, it.cmd.Namespace = op, c.namespace
-	it.correlation = c.correlation
+	it.correlation = cmp.Or(it.correlation, c.correlation)
 	if m.CorrelationID != nil {
 		if err := idem.CheckCorrelationID(*m.CorrelationID); err != nil {
 			return err

@@ -158,6 +158,7 @@ func (c *call) send(rep *reply) {
 		}
 	}()
 	if b, ok := rep.body.(*batchAnswer); ok {
+		e.joined = c.joined != ""
 		waits = b.fit(e, &c.srv.unwritten)
 		c.readResponses(rep, b, waits)
 	}

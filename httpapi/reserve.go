@@ -34,6 +34,8 @@ type reserveBody struct {
 type reserveItem struct {
 	opMember
 	reserveBody
+	Deadline    *string `json:"deadline"`
+	Traceparent *string `json:"traceparent"`
 }
 
 func decodeReserve(c *call, in *input, it *item) *idem.Error {
@@ -93,7 +95,7 @@ func decodeReserve(c *call, in *input, it *item) *idem.Error {
 	switch {
 	case err != nil:
 		return err
-	case waits && in.batch:
+	case waits && in.batch && c.joined == "":
 		return invalid("wait is not allowed inside a batch")
 	}
 	it.wait = wait
@@ -104,6 +106,9 @@ func decodeReserve(c *call, in *input, it *item) *idem.Error {
 		cmd.Traceparent = lines[0]
 	}
 	c.takeDeadline(cmd)
+	if err := s.reserve.takeHeaders(c, cmd); err != nil {
+		return err
+	}
 	if b.AttemptID == nil {
 		it.made = c.srv.newID()
 		cmd.AttemptId = it.made

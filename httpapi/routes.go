@@ -58,7 +58,7 @@ func (s *Server) table() []*route {
 		{ns + "/reserve", single("reserve")},
 		{ns + "/commit", single("commit")},
 		{ns + "/records/{key}", []method{get("record_get", (*call).serveRecord, "consistency", "minIndex")}},
-		{ns + "/batch", post("batch", fsm.RoleWrite, (*call).serveBatch)},
+		{ns + "/batch", []method{{verb: http.MethodPost, name: "batch", role: fsm.RoleWrite, query: []string{"joined"}, serve: (*call).serveBatch}}},
 		{ns + "/fail", single("fail")},
 		{ns + "/release", single("release")},
 		{ns + "/extend", single("extend")},

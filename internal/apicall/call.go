@@ -18,7 +18,7 @@ const shortestTry = 250 * time.Millisecond
 // may let the call wait.
 func (s *Caller) Limited(ctx context.Context, wait time.Duration) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
-		return context.WithCancel(ctx)
+		return ctx, func() {}
 	}
 	return context.WithTimeout(ctx, s.Budget+wait)
 }
@@ -35,9 +35,8 @@ func (s *Caller) Call(ctx context.Context, r *Request, accept func(*Answer) erro
 	ctx, cancel := s.Limited(ctx, r.Wait)
 	defer cancel()
 	deadline, _ := ctx.Deadline()
-	p := &pacer{
-		list: s.endpoints.order(), deadline: deadline, jitter: s.Jitter(),
-	}
+	p := &pacer{deadline: deadline, jitter: s.Jitter()}
+	p.list, p.led = s.endpoints.order(r.Method != http.MethodGet)
 	p.notBefore = make([]time.Time, len(p.list))
 	t := &attemptLog{reads: r.Method == http.MethodGet}
 	var final error
@@ -84,7 +83,8 @@ func (s *Caller) try(ctx context.Context, p *pacer, r *Request, t *attemptLog, a
 	}
 	e := p.list[p.pos]
 	limit := s.tryLimit(time.Until(p.deadline), r.Wait, len(p.list) > 1)
-	a, err := s.send(ctx, e, r, p.deadline, limit)
+	a, err := s.dispatch(ctx, e, r, p.deadline, limit)
+	t.unknown = t.unknown || r.Unsure
 	if err != nil {
 		t.unknown = t.unknown || !neverSent(err)
 		// A try that the budget cut short, or that reached nobody, says less than one that
@@ -96,6 +96,9 @@ func (s *Caller) try(ctx context.Context, p *pacer, r *Request, t *attemptLog, a
 		// ended it may be: otherwise calls with a short budget would always end at the
 		// same silent node.
 		if !errors.Is(ctx.Err(), context.Canceled) {
+			if limit >= shortestTry {
+				s.endpoints.shun(e)
+			}
 			s.leave(e, err)
 		}
 		return false, err
@@ -105,13 +108,16 @@ func (s *Caller) try(ctx context.Context, p *pacer, r *Request, t *attemptLog, a
 			t.unknown, t.cause = true, err
 			return s.leaveUnexpected(e, t, p, err)
 		}
-		s.endpoints.keep(e)
+		s.keep(p)
 		s.learn(e, a.Header)
+		if !t.reads {
+			s.follow(e, a.Header)
+		}
 		return true, nil
 	}
 	problem, final, cause := refusal(e, a)
 	if final {
-		s.endpoints.keep(e)
+		s.keep(p)
 		if problem.Code == idem.CodeUnauthorized && s.Token.refused(a.token) {
 			t.last, t.cause = problem, cause // the token file has a newer one
 			return false, problem
@@ -130,6 +136,9 @@ func (s *Caller) try(ctx context.Context, p *pacer, r *Request, t *attemptLog, a
 	if cause != nil && a.Status/100 != 5 && a.Status != http.StatusTooManyRequests {
 		return s.leaveUnexpected(e, t, p, cause)
 	}
+	if !a.Named() {
+		s.endpoints.shun(e)
+	}
 	s.leave(e, problem)
 	return false, problem
 }
@@ -144,6 +153,13 @@ func (s *Caller) tryLimit(left, wait time.Duration, several bool) time.Duration 
 	return max(limit, time.Millisecond) + wait
 }
 
+// keep prefers the endpoint that has answered, unless it was asked only because it leads.
+func (s *Caller) keep(p *pacer) {
+	if !p.led || p.pos > 0 {
+		s.endpoints.keep(p.list[p.pos])
+	}
+}
+
 // leave makes the next endpoint the preferred one.
 func (s *Caller) leave(e *endpoint, why error) {
 	s.endpoints.leave(e)
@@ -153,6 +169,7 @@ func (s *Caller) leave(e *endpoint, why error) {
 // leaveUnexpected leaves an endpoint that does not answer like a node. If that is true
 // of all endpoints, the configuration is wrong, and retries cannot help.
 func (s *Caller) leaveUnexpected(e *endpoint, t *attemptLog, p *pacer, why error) (done bool, err error) {
+	s.endpoints.shun(e)
 	s.leave(e, why)
 	if t.strange++; t.strange >= len(p.list) {
 		problem := &idem.Error{Code: idem.CodeUnavailable, Detail: NoNode, Applied: idem.AppliedUnknown}
@@ -167,6 +184,7 @@ func (s *Caller) leaveUnexpected(e *endpoint, t *attemptLog, p *pacer, why error
 type pacer struct {
 	list      []*endpoint
 	notBefore []time.Time // for each endpoint in list
+	led       bool        // list starts with the leader, before the preferred endpoint
 	pos       int
 	deadline  time.Time
 	jitter    *backoff.ExponentialBackOff

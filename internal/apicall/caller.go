@@ -17,6 +17,7 @@ type Config struct {
 	Budget, TryTimeout       time.Duration
 	FirstPause, LongestPause time.Duration
 	Discover                 bool
+	Batch                    bool // join concurrent tries
 	Log                      *slog.Logger
 	ShowSpan                 func(context.Context, http.Header) // adds the trace to a call that claims
 }
@@ -45,9 +46,10 @@ func New(urls []string, c Config) (*Caller, error) {
 	return s, set.keepSecret(c.Token)
 }
 
-// Endpoints returns the known base URLs, in the order in which a call would try them.
+// Endpoints returns the known base URLs, in the order in which a read would try them.
 func (s *Caller) Endpoints() (urls []string) {
-	for _, e := range s.endpoints.order() {
+	list, _ := s.endpoints.order(false)
+	for _, e := range list {
 		urls = append(urls, e.base)
 	}
 	return urls

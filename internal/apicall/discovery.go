@@ -39,6 +39,16 @@ func (l *discovery) due(tag string, now time.Time) bool {
 	return true
 }
 
+// busy reports whether the members are being asked for. l may be nil.
+func (l *discovery) busy() bool {
+	if l == nil {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.asking
+}
+
 func (l *discovery) asked(ok bool, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -86,6 +96,7 @@ func (s *Caller) members(ctx context.Context, e *endpoint) ([]*endpoint, error) 
 	var told []*endpoint
 	for _, n := range status.Nodes {
 		if o := e.neighbour(n.HTTPAddress); o != nil && (a.token == "" || !o.exposes()) {
+			o.member = n.ID
 			told = append(told, o)
 		}
 	}

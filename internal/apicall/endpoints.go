@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 )
 
 // endpoint is a node's base URL, without a slash at the end.
@@ -15,6 +16,13 @@ type endpoint struct {
 	scheme string
 	host   string // of the URL, with its port
 	path   bool
+	lanes  lanes
+
+	// Guarded by endpoints.mu.
+	member  string    // the node that the cluster lists with this address; "": none
+	node    string    // the node that answered last
+	varies  bool      // different nodes have answered
+	shunned time.Time // until then it is not taken as the leader
 }
 
 // endpoints are the configured endpoints, followed by the discovered ones.
@@ -23,6 +31,8 @@ type endpoints struct {
 	given   []*endpoint
 	learned []*endpoint
 	current *endpoint // the preferred one: it answered last
+	leader  *endpoint // writes try it first; nil: none
+	search  search
 }
 
 func newEndpoints(urls []string) (*endpoints, error) {
@@ -56,13 +66,22 @@ func parseEndpoint(s string) (*endpoint, error) {
 func (e *endpoint) same(o *endpoint) bool { return e.base == o.base }
 
 // order returns the endpoints in the order in which a call tries them, the preferred
-// one first.
-func (s *endpoints) order() []*endpoint {
+// one first. For a write the leader comes before it, if led is set.
+func (s *endpoints) order(write bool) (list []*endpoint, led bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := slices.Concat(s.given, s.learned)
+	all := append(append(make([]*endpoint, 0, 8), s.given...), s.learned...)
 	i := max(0, slices.Index(all, s.current))
-	return slices.Concat(all[i:], all[:i])
+	list = append(append(make([]*endpoint, 0, len(all)), all[i:]...), all[:i]...)
+	if i = slices.Index(list, s.leader); write && i > 0 {
+		copy(list[1:], list[:i])
+		list[0], led = s.leader, true
+	}
+	return list, led
+}
+
+func (s *endpoints) has(e *endpoint) bool {
+	return slices.Contains(s.given, e) || slices.Contains(s.learned, e)
 }
 
 // keep makes e the preferred endpoint.
@@ -77,6 +96,12 @@ func (s *endpoints) keep(e *endpoint) {
 func (s *endpoints) learn(told []*endpoint) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	for _, e := range slices.Concat(s.given, s.learned) {
+		e.member = ""
+		if i := slices.IndexFunc(told, e.same); i >= 0 {
+			e.member = told[i].member
+		}
+	}
 	var learned []*endpoint
 	for _, e := range told {
 		if slices.ContainsFunc(s.given, e.same) || slices.ContainsFunc(learned, e.same) {
@@ -88,7 +113,10 @@ func (s *endpoints) learn(told []*endpoint) {
 		learned = append(learned, e)
 	}
 	s.learned = learned
-	if !slices.Contains(s.given, s.current) && !slices.Contains(s.learned, s.current) {
+	if !s.has(s.leader) {
+		s.leader = nil
+	}
+	if !s.has(s.current) {
 		s.current = s.given[0]
 	}
 }
@@ -145,6 +173,9 @@ func onlyThere(host string) bool {
 func (s *endpoints) leave(e *endpoint) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.leader == e {
+		s.leader = nil
+	}
 	if s.current != e {
 		return
 	}

@@ -34,13 +34,21 @@ func (l *logTime) hear(h http.Header, sent time.Time, parked bool) {
 	l.told, l.sent = told, sent
 }
 
-// header returns at as the value of Onced-Deadline, or "" before the first answer. It
-// adds one millisecond, because the API's times are truncated.
-func (l *logTime) header(at time.Time) string {
+// at returns the log time at t, or the zero time before the first answer. It adds one
+// millisecond, because the API's times are truncated.
+func (l *logTime) at(t time.Time) time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.told.IsZero() {
-		return ""
+		return time.Time{}
 	}
-	return idem.Timestamp(l.told.Add(at.Sub(l.sent) + time.Millisecond))
+	return l.told.Add(t.Sub(l.sent) + time.Millisecond)
+}
+
+// header returns t as the value of Onced-Deadline, or "" before the first answer.
+func (l *logTime) header(t time.Time) string {
+	if at := l.at(t); !at.IsZero() {
+		return idem.Timestamp(at)
+	}
+	return ""
 }

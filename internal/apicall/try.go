@@ -24,6 +24,8 @@ const maxAnswerBytes = 64 << 20
 type Request struct {
 	Method string
 	Path   string // with its query
+	Op     string // the end of Path, if the call may be joined with others into a batch
+	Trace  string // traceparent, for a batch
 	Body   []byte
 	Match  uint64                          // version that the resource must have; 0: any
 	Wait   time.Duration                   // how long the node may let the call wait, in addition to deciding it
@@ -39,6 +41,8 @@ type Answer struct {
 	Header http.Header
 	Body   []byte
 	Stream io.ReadCloser // in place of Body, see Request.Stream
+	// Replayed means that an earlier call had done what this one asks for.
+	Replayed bool
 	// Sent is when this try started, with a monotonic reading. A lease counts from here
 	// (docs/SEMANTICS.md, section 1).
 	Sent time.Time
@@ -55,14 +59,6 @@ func (a *Answer) Time() time.Time {
 	}
 	return time.Now()
 }
-
-// once is a body that can be read only once. net/http can rewind the readers of the
-// standard library, and would then repeat calls itself. But only this package may
-// repeat calls, because it keeps track of the budget and the order of nodes.
-type once struct{ r *bytes.Reader }
-
-func (o once) Read(p []byte) (int, error) { return o.r.Read(p) }
-func (o once) Close() error               { return nil }
 
 // send makes one try at e with the timeout limit. deadline is how long the caller waits
 // for the whole call.
@@ -103,7 +99,8 @@ func (h *Heard) exchange(ctx context.Context, client *http.Client, base, token s
 	}
 	req.Header = header
 	if r.Body != nil {
-		req.Body, req.ContentLength = once{bytes.NewReader(r.Body)}, int64(len(r.Body))
+		// net/http writes a body of a type that it knows together with the header.
+		req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(r.Body)), int64(len(r.Body))
 		req.Header.Set("Content-Type", "application/json")
 	}
 	until := ""
@@ -130,6 +127,7 @@ func (h *Heard) exchange(ctx context.Context, client *http.Client, base, token s
 		return nil, err
 	}
 	a.Status, a.Header = res.StatusCode, res.Header
+	a.Replayed = a.Header.Get("Idempotent-Replayed") == "true"
 	h.logTime.hear(a.Header, a.Sent, r.Wait > 0)
 	a.late = until != "" && a.Header.Get("Onced-Time") > until
 	if r.Stream && a.Status == http.StatusOK {
@@ -137,7 +135,9 @@ func (h *Heard) exchange(ctx context.Context, client *http.Client, base, token s
 		return a, nil
 	}
 	defer res.Body.Close()
-	a.Body, err = io.ReadAll(io.LimitReader(res.Body, maxAnswerBytes+1))
+	body := bytes.NewBuffer(make([]byte, 0, min(max(res.ContentLength, 0), 1<<20)+bytes.MinRead))
+	_, err = body.ReadFrom(io.LimitReader(res.Body, maxAnswerBytes+1))
+	a.Body = body.Bytes()
 	if err != nil {
 		return nil, err
 	}
@@ -157,7 +157,7 @@ func nodeTimeout(limit time.Duration) time.Duration {
 // neverSent reports whether err means that nothing of the call was sent.
 func neverSent(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
-	return ok && op.Op == "dial"
+	return ok && op.Op == "dial" || errors.Is(err, errStayed)
 }
 
 // refusal reads an answer that is not a 2xx. final means that a retry would get the
