@@ -18,6 +18,7 @@ var gatewaySettings = []setting{
 	{name: "upstream-idle", usage: "how long an unused connection is kept, shorter than the service keeps it; 0s reuses none (default 1s)"},
 	{name: "upstream-ready", usage: "path that each instance is asked for every second; without a 2xx it gets no new requests (default: none)"},
 	{name: "endpoints", usage: "base URLs of nodes, comma-separated (default " + defaultEndpoint + ")"},
+	{name: "batching", usage: "true (default: concurrent requests share their calls to the cluster), or false: each call goes alone"},
 	{name: "namespace", usage: "namespace of the keys (default: default)"},
 	{name: "preset", usage: "stripe-webhook, github-webhook, shopify-webhook, slack-webhook or standard-webhook: the signatures and event ids of that sender; trading-webhook: the keys, soft failures and duplicates of a trading gateway"},
 	{name: "secret-file", usage: "file with the signing secrets for a sender's --preset, one a line; read again on SIGHUP"},

@@ -35,6 +35,7 @@ type Config struct {
 	notes         []string // on settings that have another name now
 	listen, admin string
 	endpoints     []string
+	batching      bool
 	token         client.Option
 	tokenFile     string
 	probeToken    string // name of the file
@@ -67,6 +68,9 @@ func Load(from Source) (*Config, error) {
 		if fromFile != "" && !from.Said(name) {
 			values[name] = fromFile
 		}
+	}
+	if f.Batching != nil && !from.Said("batching") {
+		values["batching"] = strconv.FormatBool(*f.Batching)
 	}
 	if err := f.routeFile.fromValues(values); err != nil {
 		return nil, err
@@ -195,6 +199,13 @@ func (c *Config) parse(values map[string]string) error {
 	if len(c.endpoints) == 0 {
 		c.endpoints = []string{client.DefaultEndpoint}
 	}
+	switch batching := values["batching"]; batching {
+	case "", "true":
+		c.batching = true
+	case "false":
+	default:
+		return refusef("--batching %s: use true or false", strconv.Quote(batching))
+	}
 	c.tokenFile, c.probeToken = values["token-file"], values["probe-token-file"]
 	var err error
 	if c.drainDelay, err = idem.DurationOf(values["drain-delay"]); err != nil || c.drainDelay < 0 || c.drainDelay > time.Minute {
@@ -231,8 +242,14 @@ func (c *Config) prober(logger *slog.Logger) (*client.Client, error) {
 }
 
 func (c *Config) clientBy(flag string, token client.Option, logger *slog.Logger) (*client.Client, error) {
-	cl, err := client.New(client.WithEndpoints(c.endpoints...), token, client.WithLogger(logger),
-		client.WithCAFile(c.trust.caFile), client.WithClientCertificate(c.trust.clientCert))
+	options := []client.Option{
+		client.WithEndpoints(c.endpoints...), token, client.WithLogger(logger),
+		client.WithCAFile(c.trust.caFile), client.WithClientCertificate(c.trust.clientCert),
+	}
+	if !c.batching {
+		options = append(options, client.WithoutBatching())
+	}
+	cl, err := client.New(options...)
 	if err != nil {
 		return nil, refusef("--endpoints, %s, --ca-file or --client-cert: %v", flag, err)
 	}

@@ -31,6 +31,7 @@ type gatewayFile struct {
 	Listen         string   `toml:"listen"`
 	AdminListen    string   `toml:"admin-listen"`
 	Endpoints      []string `toml:"endpoints"`
+	Batching       *bool    `toml:"batching"`
 	TokenFile      string   `toml:"token-file"`
 	CAFile         string   `toml:"ca-file"`
 	ClientCert     string   `toml:"client-cert"`
@@ -260,7 +261,7 @@ func lineOf(text []byte, want error) int {
 
 // gatewayKeys are the keys of the file, for suggestions after a typo.
 var gatewayKeys = []string{
-	"listen", "admin-listen", "endpoints", "token-file", "log-level", "log-format", "drain-delay", "routes", "name", "mode", "path",
+	"listen", "admin-listen", "endpoints", "batching", "token-file", "log-level", "log-format", "drain-delay", "routes", "name", "mode", "path",
 	"upstream", "preserve-host", "namespace", "preset", "secret-file", "methods", "key", "key-required", "key-mode", "ignore", "operation", "status", "soft-fail",
 	"soft-fail-action", "ttl", "on-duplicate", "wait", "upstream-timeout", "record", "headers", "max-body", "max-request-body",
 	"caller", "trusted-proxies", "credentials", "accounts", "upgrade", "upstreams", "connect-wait", "upstream-idle", "upstream-ready", "redrive-for", "effect-header",

@@ -167,9 +167,9 @@ func (g *gatewayProcess) reload(ctx context.Context, old *Config) {
 		return
 	}
 	g.admin.reloads.WithLabelValues("ok").Inc()
-	if c.listen != old.listen || c.admin != old.admin || c.tokenFile != old.tokenFile || c.probeToken != old.probeToken || c.trust != old.trust ||
+	if c.listen != old.listen || c.admin != old.admin || c.tokenFile != old.tokenFile || c.probeToken != old.probeToken || c.trust != old.trust || c.batching != old.batching ||
 		c.drainDelay != old.drainDelay || c.LogLevel != old.LogLevel || c.LogJSON != old.LogJSON || fmt.Sprint(c.endpoints) != fmt.Sprint(old.endpoints) {
-		g.logger.Warn("listen, admin-listen, endpoints, token-file, probe-token-file, ca-file, client-cert, drain-delay, log-level and log-format are taken at a start only")
+		g.logger.Warn("listen, admin-listen, endpoints, batching, token-file, probe-token-file, ca-file, client-cert, drain-delay, log-level and log-format are taken at a start only")
 	}
 	g.logger.Info("reloaded", "rules", describeRules(c.rules))
 }
