@@ -7,21 +7,29 @@ usage() {
 	cat <<'USAGE'
 usage: bench.sh COMMAND [ARGUMENTS]
 
-  peers     onced beside etcd, Redis and PostgreSQL, each asked in turn, and
-            the ratios between them. A full run takes about
-            15 minutes on a quiet machine and writes the tables of
-            docs/BENCHMARKS.md; only if it measures all systems. Needs etcd, redis-server and postgresql (Debian: apt-get
-            install etcd-server redis-server postgresql). Arguments:
+  targets   everything that peers measures, and the part size: a join and a sweep
+            of a million records, against a release. Ends with the table of all
+            targets. About 16 minutes. The arguments of peers, and
+            --keep DIR       keep the filled clusters there, for later runs
+  peers     onced's clients and gateway beside etcd, Redis, PostgreSQL and nginx,
+            each asked in turn. About 8 minutes on a quiet machine. Writes each
+            part into docs/BENCHMARKS.md if it measures all its rows. On Debian:
+            apt-get install redis-server postgresql nginx python3 nodejs; etcd is
+            taken from PATH, or fetched. Arguments:
             --quick          one round of short measurements, nothing written
-            --rounds N (5)   --for LENGTH (3s)   --warmup LENGTH (1s)
-            --systems LIST   onced,etcd,redis,postgres
+            --rounds N (5)   --for LENGTH (2s)   --warmup LENGTH (500ms)
+            --only PARTS     guard,apart,tls,replay,gateway,languages,batches
+            --systems LIST   onced,etcd,redis,postgres,onced-tls,etcd-tls,
+                             gateway,nginx,python,typescript
+            --callers N      only the rows with so many callers
+            --profiles DIR   a CPU profile of each row's Go callers, nothing written
             --onced-args S   more arguments for each node of onced
             --document FILE  where the tables go; "" for nowhere
             -o FILE          the raw figures as JSON (default: a new file in
                              TMPDIR, named at the end)
   floor     the machine's own limits: a synced write, a commit of bbolt, an echo
             over net/http. Arguments: --rounds N (3), --for LENGTH (1s)
-  gateway   what the reverse proxy adds to an upstream: three nodes with disks,
+  gateway   the latency that it adds to an upstream: three nodes with disks,
             one gateway and the bare upstream, asked in turn. Arguments:
             -rounds N (default 5), -per N requests a round (300), -clients N (1)
   scale     onced by the records it holds, by its nodes, and by what fails. A full
@@ -48,14 +56,15 @@ case $command in
 gateway) shift ;;
 # The others replace this shell with exec, so that signals reach the program that stops
 # the servers.
-floor | peers) # the clients of the peers are in a module of their own
+floor | peers | targets) # the clients of the peers are in a module of their own
 	shift
 	(cd scripts/benchpeers && go build -o ../../bin/benchpeers .)
-	[ "$command" = peers ] || exec bin/benchpeers floor "$@"
+	[ "$command" != floor ] || exec bin/benchpeers floor "$@"
 	commit=$(git rev-parse --short=12 HEAD 2>/dev/null || echo unknown)
-	if [ -n "$(git status --porcelain -- '*.go' go.mod 2>/dev/null)" ]; then commit="$commit and changes"; fi
+	if [ -n "$(git status --porcelain -- '*.go' go.mod clients 2>/dev/null)" ]; then commit="$commit and changes"; fi
 	go build -o bin/ ./cmd/onced
-	exec bin/benchpeers peers --onced bin/onced --commit "$commit" --document docs/BENCHMARKS.md "$@"
+	if etcd=$(scripts/etcd.sh); then PATH=$PATH:${etcd%/*}; fi # not every part needs it
+	exec bin/benchpeers "$command" --onced bin/onced --commit "$commit" --document docs/BENCHMARKS.md "$@"
 	;;
 age)
 	shift

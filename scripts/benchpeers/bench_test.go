@@ -1,14 +1,14 @@
 package main
 
 import (
-	"bufio"
+	"cmp"
 	"context"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -25,42 +25,44 @@ func TestSystems(t *testing.T) {
 		t.Skip("starts servers")
 	}
 	bin := filepath.Join(t.TempDir(), "onced")
-	needs := map[string]func() error{
-		nameOnced:    func() error { return nil },
-		nameEtcd:     func() error { _, err := exec.LookPath("etcd"); return err },
-		nameRedis:    func() error { _, err := exec.LookPath("redis-server"); return err },
-		namePostgres: func() error { _, err := postgresBin(); return err },
+	if out, err := exec.Command("go", "-C", "../..", "build", "-o", bin, "./cmd/onced").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
 	}
-	systems := map[string]system{
-		nameOnced: &onced{bin: bin},
-		nameEtcd:  &etcd{}, nameRedis: &redis{}, namePostgres: &postgres{},
+	postgresDir, _ := postgresBin()
+	needs := map[string]string{
+		nameEtcd: "etcd", nameEtcdTLS: "etcd", nameRedis: "redis-server", namePostgres: filepath.Join(postgresDir, "postgres"),
+		nameNginx: nginxBin(), namePython: "python3", nameTypeScript: "node",
 	}
+	systems := newSystems("../..", bin, nil)
+	begin := func(t *testing.T, s system) {
+		dir := serverDir(t)
+		t.Cleanup(s.end)
+		if err := s.begin(t.Context(), dir); err != nil {
+			t.Fatal(err)
+		}
+	}
+	begin(t, systems[nameOnced]) // others use it
 	for _, name := range systemNames {
 		t.Run(name, func(t *testing.T) {
-			if err := needs[name](); err != nil {
+			if _, err := exec.LookPath(cmp.Or(needs[name], bin)); err != nil {
 				t.Skipf("%s is not installed: %v", name, err)
 			}
-			if _, isOnced := systems[name].(*onced); isOnced {
-				if out, err := exec.Command("go", "-C", "../..", "build", "-o", bin, "./cmd/onced").CombinedOutput(); err != nil {
-					t.Fatalf("%v\n%s", err, out)
-				}
-			}
 			s := systems[name]
-			t.Cleanup(s.end)
-			if err := s.begin(t.Context(), serverDir(t)); err != nil {
-				t.Fatal(err)
+			if name != nameOnced {
+				begin(t, s)
 			}
 			if f := s.facts(); f.Version == "" || strings.Contains(f.Version, " ") {
 				t.Errorf("version %q", f.Version)
 			}
-			done := map[work]bool{}
+			done := map[row]bool{}
 			for _, step := range plan {
 				for _, turn := range step.turnsOf([]string{name}, 0) {
-					if done[turn.work] {
+					r := row{name, turn.work, min(4, step.clients)}
+					if done[r] {
 						continue
 					}
-					done[turn.work] = true
-					f, err := measure(t.Context(), s, turn.work, 4, timing{measured: 100 * time.Millisecond}, nil, 1)
+					done[r] = true
+					f, err := measure(t.Context(), s, r.work, r.clients, timing{measured: 200 * time.Millisecond}, nil, 1)
 					if err != nil || len(f.Errors) > 0 {
 						t.Errorf("%s: %v, %v", turn.work, err, f.Errors)
 					}
@@ -216,90 +218,13 @@ func TestFreshKeys(t *testing.T) {
 		}
 		seen[k], seen[claim(k)] = true, true
 	}
-	if len(response) != valueBytes {
+	if response := strconv.Quote(responseTo(freshKey())); len(response) != valueBytes {
 		t.Errorf("a response has %d bytes", len(response))
 	}
 }
 
-func TestRESP(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	got := make(chan string, 1)
-	go func() {
-		c, err := l.Accept()
-		if err != nil {
-			return
-		}
-		defer c.Close()
-		in := bufio.NewReader(c)
-		var lines []string
-		for range 5 {
-			line, _ := in.ReadString('\n')
-			lines = append(lines, line)
-		}
-		got <- strings.Join(lines, "")
-		fmt.Fprint(c, "+OK\r\n:7\r\n$3\r\na\r\n\r\n$-1\r\n-ERR no\r\n*0\r\n")
-	}()
-	c, err := dialRESP(l.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.conn.Close()
-	first, err := c.call(t.Context(), "GET", "key")
-	if sent := <-got; sent != "*2\r\n$3\r\nGET\r\n$3\r\nkey\r\n" {
-		t.Errorf("sent %q", sent)
-	}
-	answers := []string{fmt.Sprint(first, err)}
-	for range 5 {
-		answers = append(answers, fmt.Sprint(c.reply()))
-	}
-	want := []string{"OK<nil>", "7<nil>", "a\r\n<nil>", "nil", "ERR no", "an answer of kind '*'"}
-	if !slices.Equal(answers, want) {
-		t.Errorf("%q", answers)
-	}
-}
-
-// TestEveryRatioIsMeasured fails if a ratio needs a figure that no round measures.
-func TestEveryRatioIsMeasured(t *testing.T) {
-	r := results{limits: []limit{{Name: limitF, P50: 1}}}
-	for _, s := range plan {
-		for _, turn := range s.turns {
-			r.figures = append(r.figures, figure{System: turn.system, Work: turn.work, Clients: s.clients, OpsPerSecond: 2, P50: 2, ServerCPU: 2, Flushes: 2})
-		}
-	}
-	for _, x := range ratios {
-		if len(x.values([]results{r, {}})) != 1 {
-			t.Errorf("%s: want a value for a whole round, and none for an empty one", x.What)
-		}
-	}
-}
-
-func TestRatioTable(t *testing.T) {
-	figures := []figure{
-		{System: nameOnced, Work: guard, Clients: 64, OpsPerSecond: 20},
-		{System: nameEtcd, Work: guard, Clients: 64, OpsPerSecond: 10},
-		{Round: 1, System: nameOnced, Work: guard, Clients: 64, OpsPerSecond: 5},
-		{Round: 1, System: nameEtcd, Work: guard, Clients: 64, OpsPerSecond: 5},
-		{System: nameOnced, Work: dupBatch, Clients: 16, OpsPerSecond: 9},
-		{System: nameRedis, Work: dupBatch, Clients: 16, OpsPerSecond: 10},
-	}
-	table := (&report{Floors: [][]limit{{}, {}}, Figures: figures}).ratioTable()
-	for _, line := range []string{
-		"| – | – |\n",
-		"| 1.5 x | 1 to 2 |\n",
-		"| 0.9 x | 0.9 to 0.9 |\n",
-	} {
-		if !strings.Contains(table, line) {
-			t.Errorf("no %sin\n%s", line, table)
-		}
-	}
-}
-
 func TestTurns(t *testing.T) {
-	s := step{1, []turn{{"a", guard}, {"b", guard}, {"c", guard}}}
+	s := step{"", 1, []turn{{"a", guard}, {"b", guard}, {"c", guard}}}
 	for round, want := range []string{"a c", "c a", "a c"} {
 		var got []string
 		for _, x := range s.turnsOf([]string{"c", "a"}, round) {
@@ -331,7 +256,7 @@ func TestTheTablesAreTheCommands(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	for _, b := range (&report{Floors: [][]limit{{}}}).blocks() {
+	for _, b := range append(wholeReport().blocks(), tables{name: "targets"}) {
 		if !slices.Contains(names, b.name) {
 			t.Errorf("no place for %s", b.name)
 		}

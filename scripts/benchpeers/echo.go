@@ -56,7 +56,7 @@ func echo(ctx context.Context, dir string, each time.Duration) (limit, error) {
 	if err != nil {
 		return limit{}, err
 	}
-	body := `{"key":"` + freshKey() + `","response":` + response + `}`
+	body := `{"key":"` + freshKey() + `","response":"` + responseTo(freshKey()) + `"}`
 	start := func(int) (bench.Op, error) {
 		c := &http.Client{Transport: &http.Transport{}}
 		return func(ctx context.Context) (int, error) {
@@ -70,7 +70,7 @@ func echo(ctx context.Context, dir string, each time.Duration) (limit, error) {
 			}
 			defer res.Body.Close()
 			got, err := io.ReadAll(res.Body)
-			return count(1, err, string(got) == body)
+			return count(1, checked(err, string(got) == body))
 		}, nil
 	}
 	got, err := bench.Load{

@@ -2,8 +2,12 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
@@ -13,13 +17,15 @@ import (
 
 	"github.com/onced/onced/internal/bench"
 	"github.com/onced/onced/internal/localcluster"
+	"github.com/onced/onced/internal/pki"
 )
 
 // etcd is a cluster of three nodes.
 type etcd struct {
 	nodes     []*localcluster.Process
 	endpoints []string
-	keys      kept
+	secure    bool // with TLS for clients and between the nodes
+	tls       *tls.Config
 }
 
 func (e *etcd) begin(ctx context.Context, dir string) error {
@@ -27,18 +33,28 @@ func (e *etcd) begin(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
+	scheme, tlsArgs := "http://", []string(nil)
+	if e.secure {
+		scheme = "https://"
+		if tlsArgs, err = e.certify(dir); err != nil {
+			return err
+		}
+	}
 	var members []string
 	for i := range 3 {
-		members = append(members, fmt.Sprintf("n%d=http://127.0.0.1:%d", i+1, port+3+i))
-		e.endpoints = append(e.endpoints, fmt.Sprintf("http://127.0.0.1:%d", port+i))
+		members = append(members, fmt.Sprintf("n%d=%s", i+1, scheme+localcluster.Address(port+3+i)))
+		e.endpoints = append(e.endpoints, scheme+localcluster.Address(port+i))
 	}
-	for i := range 3 {
-		name, peer := fmt.Sprintf("n%d", i+1), fmt.Sprintf("http://127.0.0.1:%d", port+3+i)
-		p, err := launch(dir, name, nil, "etcd", "--name", name, "--data-dir", name+".data",
+	for i, member := range members {
+		name, peer, _ := strings.Cut(member, "=")
+		args := []string{
+			"--name", name, "--data-dir", name + ".data",
 			"--listen-client-urls", e.endpoints[i], "--advertise-client-urls", e.endpoints[i],
 			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
 			"--initial-cluster", strings.Join(members, ","), "--initial-cluster-state", "new",
-			"--logger", "zap", "--log-level", "warn", "--quota-backend-bytes", databaseMax)
+			"--logger", "zap", "--log-level", "warn", "--quota-backend-bytes", databaseMax,
+		}
+		p, err := launch(dir, name, nil, "etcd", append(args, tlsArgs...)...)
 		if err != nil {
 			return err
 		}
@@ -50,17 +66,44 @@ func (e *etcd) begin(ctx context.Context, dir string) error {
 	})
 }
 
+// certify writes a certificate of the kind that onced's nodes have, and returns the
+// arguments that use it.
+func (e *etcd) certify(dir string) ([]string, error) {
+	authority, ca, err := pki.NewAuthority("etcd", time.Now())
+	if err != nil {
+		return nil, err
+	}
+	node, err := authority.Issue(pki.Node, "etcd", []string{"127.0.0.1"}, time.Now())
+	if err != nil {
+		return nil, err
+	}
+	for name, pem := range map[string][]byte{"ca.crt": ca.Cert, "node.crt": node.Cert, "node.key": node.Key} {
+		if err := os.WriteFile(filepath.Join(dir, name), pem, 0o600); err != nil {
+			return nil, err
+		}
+	}
+	e.tls = &tls.Config{RootCAs: x509.NewCertPool()}
+	e.tls.RootCAs.AppendCertsFromPEM(ca.Cert)
+	return []string{
+		"--cert-file", "node.crt", "--key-file", "node.key",
+		"--peer-cert-file", "node.crt", "--peer-key-file", "node.key", "--peer-trusted-ca-file", "ca.crt", "--peer-client-cert-auth",
+	}, nil
+}
+
 func (e *etcd) end() { localcluster.Stop(syscall.SIGTERM, e.nodes...) }
 
 func (e *etcd) pids() []int { return pidsOf(e.nodes) }
 
 func (e *etcd) facts() facts {
 	said, _ := output("etcd", "--version")
+	if e.secure {
+		return facts{nameEtcdTLS, version(said, "etcd Version:"), "three nodes with TLS for clients and peers; no authentication of clients"}
+	}
 	return facts{"etcd", version(said, "etcd Version:"), "three nodes, its defaults"}
 }
 
 func (e *etcd) dial(endpoint string) (*clientv3.Client, error) {
-	return clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, DialTimeout: 5 * time.Second, Logger: zap.NewNop()})
+	return clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, TLS: e.tls, DialTimeout: 5 * time.Second, Logger: zap.NewNop()})
 }
 
 // leader returns the endpoint of the leader, once all three nodes answer.
@@ -101,7 +144,7 @@ func etcdClaim(t clientv3.Txn, key string, opts ...clientv3.OpOption) clientv3.T
 func etcdGuard(ctx context.Context, c *clientv3.Client, key string, lease bool) error {
 	var opts []clientv3.OpOption
 	if lease {
-		granted, err := c.Grant(ctx, ttlSeconds)
+		granted, err := c.Grant(ctx, int64(ttl.Seconds()))
 		if err != nil {
 			return err
 		}
@@ -112,49 +155,38 @@ func etcdGuard(ctx context.Context, c *clientv3.Client, key string, lease bool) 
 		return err
 	}
 	settled, err := c.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", claimed.Header.Revision)).
-		Then(clientv3.OpPut(key, response, opts...)).Commit()
+		Then(clientv3.OpPut(key, responseTo(key), opts...)).Commit()
 	if err == nil && (!claimed.Succeeded || !settled.Succeeded) {
 		err = errWrong
 	}
 	return err
 }
 
-func (e *etcd) load(ctx context.Context, w work) (load, error) {
+// etcdReplay gets an outcome with a linearizable read, or with the transaction of a claim.
+func etcdReplay(ctx context.Context, c *clientv3.Client, key string, asClaim bool) error {
+	holds := func(got *clientv3.GetResponse) bool {
+		return got != nil && len(got.Kvs) == 1 && string(got.Kvs[0].Value) == responseTo(key)
+	}
+	if asClaim {
+		got, err := etcdClaim(c.Txn(ctx), key).Commit()
+		return checked(err, err == nil && holds((*clientv3.GetResponse)(got.Responses[0].GetResponseRange())))
+	}
+	got, err := c.Get(ctx, key)
+	return checked(err, holds(got))
+}
+
+// run calls the leader. One shared connection serves etcd best.
+func (e *etcd) run(ctx context.Context, j job) (*bench.Result, error) {
 	leader, err := e.leader(ctx)
 	if err != nil {
-		return load{}, err
+		return nil, err
 	}
-	// All clients share one connection, which can carry many calls at a time. With 4,
-	// 16 or 64 connections etcd was slower and used more processor time.
-	c, err := e.dial(leader)
-	if err != nil {
-		return load{}, err
-	}
-	if w == duplicate || w == duplicateTxn {
-		err := e.keys.commit(ctx, func(ctx context.Context, key string) error { return etcdGuard(ctx, c, key, false) })
-		if err != nil {
-			c.Close()
-			return load{}, err
-		}
-	}
-	return load{close: func() { c.Close() }, start: func(client int) (bench.Op, error) {
-		next := e.keys.inTurn(client)
-		switch w {
-		case guard, guardHonest:
-			return func(ctx context.Context) (int, error) {
-				return count(1, etcdGuard(ctx, c, freshKey(), w == guardHonest), true)
-			}, nil
-		case duplicate: // a linearizable read
-			return func(ctx context.Context) (int, error) {
-				got, err := c.Get(ctx, next())
-				return count(1, err, err == nil && len(got.Kvs) == 1 && string(got.Kvs[0].Value) == response)
-			}, nil
-		case duplicateTxn:
-			return func(ctx context.Context) (int, error) {
-				got, err := etcdClaim(c.Txn(ctx), next()).Commit()
-				return count(1, err, err == nil && !got.Succeeded && string(got.Responses[0].GetResponseRange().Kvs[0].Value) == response)
-			}, nil
-		}
-		return nil, fmt.Errorf("no %s of etcd", w)
-	}}, nil
+	return runCallers(ctx, j, j.work == guardApart, func() (calls, error) {
+		c, err := e.dial(leader)
+		return calls{
+			guard:  func(ctx context.Context, key string) error { return etcdGuard(ctx, c, key, j.work == guardHonest) },
+			replay: func(ctx context.Context, key string) error { return etcdReplay(ctx, c, key, j.work == replayTxn) },
+			close:  func() { c.Close() },
+		}, err
+	})
 }

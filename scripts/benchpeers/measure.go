@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"time"
-
-	"github.com/onced/onced/internal/bench"
 )
 
 // figure is the result of one measurement. Processor times are in microseconds per
@@ -70,20 +68,10 @@ func (m *meter) sample() (s sample, err error) {
 
 // measure runs one workload on a system.
 func measure(ctx context.Context, s system, w work, clients int, t timing, disk *device, cores int) (figure, error) {
-	l, err := s.load(ctx, w)
-	if err != nil {
-		return figure{}, err
-	}
-	defer l.close()
 	m := &meter{pids: s.pids(), disk: disk}
-	got, err := bench.Load{Clients: clients, For: t.measured, Warmup: t.warmup, Start: l.start, CPU: m.cpu}.Run(ctx, nil)
+	got, err := s.run(ctx, job{timing: t, work: w, callers: clients, cpu: m.cpu})
 	if err != nil {
 		return figure{}, err
-	}
-	if l.check != nil {
-		if err := l.check(); err != nil {
-			return figure{}, err
-		}
 	}
 	if m.failed != nil {
 		return figure{}, m.failed
@@ -111,6 +99,22 @@ func (m *meter) fill(f *figure, operations float64, cores int) error {
 		f.Flushes = float64(to.flushes-from.flushes) / operations
 	}
 	return nil
+}
+
+// settle waits, for at most limit, until processes have finished the work that a load left
+// them. Otherwise a compaction would slow down the system that is measured next.
+func settle(pids []int, limit time.Duration) error {
+	const window, idleTicks = 100 * time.Millisecond, 2
+	before, err := readStats(pids)
+	for end := time.Now().Add(limit); err == nil && time.Now().Before(end); {
+		time.Sleep(window)
+		var now stat
+		if now, err = readStats(pids); now.own-before.own <= idleTicks {
+			break
+		}
+		before = now
+	}
+	return err
 }
 
 // timing is the duration of one measurement.

@@ -2,43 +2,71 @@ package main
 
 import (
 	"context"
-	"errors"
+	"encoding/json"
 	"fmt"
+	"os"
+	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
 
+	"github.com/onced/onced/client"
 	"github.com/onced/onced/internal/bench"
 	"github.com/onced/onced/internal/localcluster"
+	"github.com/onced/onced/internal/pki"
 )
 
-// onced is a cluster of three nodes with the real binary.
+// onced is a cluster of three nodes with the real binary, called by the Go client.
 type onced struct {
-	bin       string
-	args      []string // additional arguments for each node
-	nodes     []*localcluster.Process
-	endpoints []string
+	bin    string   // an absolute path
+	args   []string // additional arguments for each node
+	secure bool     // with TLS and tokens
+	nodes  []*localcluster.Process
+	plan   *localcluster.Plan
+	trust  *pki.Source
+	token  string // of the callers
 }
 
-func (o *onced) begin(ctx context.Context, dir string) error {
-	bin, err := filepath.Abs(o.bin)
-	if err != nil {
+func (o *onced) begin(ctx context.Context, dir string) (err error) {
+	if o.plan, err = localcluster.FreePlan(filepath.Join(dir, "cluster"), 3); err != nil {
 		return err
 	}
-	plan, err := localcluster.FreePlan(".", 3) // the nodes run in dir
-	if err != nil {
-		return err
+	if o.secure {
+		if err := o.plan.Secure(o.bin); err != nil {
+			return err
+		}
 	}
-	o.endpoints = plan.URLs()
-	for i, n := range plan.Nodes {
-		p, err := launch(dir, n.ID, nil, bin, plan.Args(i, o.args...)...)
+	for i, n := range o.plan.Nodes {
+		p, err := launch(dir, n.ID, nil, o.bin, o.plan.Args(i, o.args...)...)
 		if err != nil {
 			return err
 		}
 		o.nodes = append(o.nodes, p)
 	}
-	return localcluster.Await(ctx, 30*time.Second, plan.Ready, o.nodes...)
+	if err := localcluster.Await(ctx, 30*time.Second, o.plan.Ready, o.nodes...); err != nil || !o.secure {
+		return err
+	}
+	if o.trust, err = pki.Open(pki.Files{CA: o.plan.CAFile}, nil, nil); err != nil {
+		return err
+	}
+	return await(ctx, "the token", o.nodes, o.addToken)
+}
+
+// addToken creates the kind of credential that a service has.
+func (o *onced) addToken(ctx context.Context) error {
+	cmd := exec.CommandContext(ctx, o.bin, "token", "add", "bench", "--role", "write", "-n", "default", "-o", "json",
+		"--endpoints", strings.Join(o.plan.URLs(), ","), "--ca-file", o.plan.CAFile)
+	cmd.Env, cmd.Stderr = []string{"ONCED_TOKEN=" + o.plan.Token}, os.Stderr
+	said, err := cmd.Output()
+	if err != nil {
+		return fmt.Errorf("onced token add: %w", err)
+	}
+	var added struct{ Secret string }
+	err = json.Unmarshal(said, &added)
+	o.token = added.Secret
+	return err
 }
 
 func (o *onced) end() { localcluster.Stop(syscall.SIGTERM, o.nodes...) }
@@ -47,53 +75,76 @@ func (o *onced) pids() []int { return pidsOf(o.nodes) }
 
 func (o *onced) facts() facts {
 	said, _ := output(o.bin, "version")
-	what := "three nodes, its defaults"
-	if len(o.args) > 0 {
-		what = "three nodes, `" + strings.Join(o.args, " ") + "`, else its defaults"
+	f := facts{nameOnced, version(said, "onced "), "three nodes, its defaults"}
+	if o.secure {
+		f.Name, f.Settings = nameOncedTLS, "three nodes as `onced init` sets them up; a token with the role `write`"
 	}
-	return facts{nameOnced, version(said, "onced "), what}
+	if len(o.args) > 0 {
+		f.Settings += ", and `" + strings.Join(o.args, " ") + "`"
+	}
+	return f
 }
 
-func (o *onced) load(ctx context.Context, w work) (load, error) {
-	endpoints, err := bench.Leader(ctx, nil, "", o.endpoints)
+// endpoints returns all nodes with the leader last, so that a client has to find it.
+func (o *onced) endpoints(ctx context.Context) ([]string, error) {
+	urls, err := bench.Leader(ctx, o.trust, o.plan.Token, o.plan.URLs())
+	slices.Reverse(urls)
+	return urls, err
+}
+
+func (o *onced) run(ctx context.Context, j job) (*bench.Result, error) {
+	urls, err := o.endpoints(ctx)
 	if err != nil {
-		return load{}, err
+		return nil, err
 	}
-	b := &bench.Onced{Endpoints: endpoints, ValueSize: valueBytes, BatchSize: batch, Spread: bench.SpreadLeader}
-	workload := ""
-	switch w {
-	case guard:
-		workload = "lifecycle"
-	case guardAny:
-		workload, b.Spread = "lifecycle", bench.SpreadAny
-	case reserve:
-		workload = "reserve"
-	case duplicate:
-		workload = "replay"
-	case duplicateAny:
-		workload, b.Spread = "replay", bench.SpreadAny
-	case guardBatch:
-		workload = "batch"
-	case dupBatch:
-		workload, b.Replay = "batch", true
-	default:
-		return load{}, fmt.Errorf("no %s of %s", w, nameOnced)
+	opts := []client.Option{client.WithEndpoints(urls...)}
+	if o.secure {
+		opts = append(opts, client.WithCAFile(o.plan.CAFile), client.WithToken(o.token))
 	}
-	if b.NeedsPrepared(workload) {
-		if err := b.Prepare(ctx, duplicates); err != nil {
-			return load{}, err
+	return runCallers(ctx, j, j.work == guardApart, func() (calls, error) {
+		c, err := client.New(opts...)
+		return calls{
+			guard:  func(ctx context.Context, key string) error { return oncedDo(ctx, c, key, 1) },
+			replay: func(ctx context.Context, key string) error { return oncedDo(ctx, c, key, 0) },
+			batch:  func(ctx context.Context, keys []string) error { return oncedBatch(ctx, c, keys) },
+			close:  func() { c.Close() },
+		}, err
+	})
+}
+
+// oncedDo calls client.Do, which must run the work wantRuns times.
+func oncedDo(ctx context.Context, c *client.Client, key string, wantRuns int) error {
+	runs, want := 0, responseTo(key)
+	got, err := client.Do(ctx, c, client.Call{Key: key}, func(context.Context, client.Attempt) (string, error) {
+		runs++
+		return want, nil
+	})
+	return checked(err, runs == wantRuns && got.Replayed == (runs == 0) && got.Value == want)
+}
+
+// oncedBatch reserves the keys in one call, and commits them in a second.
+func oncedBatch(ctx context.Context, c *client.Client, keys []string) error {
+	ops := make([]client.BatchOperation, len(keys))
+	for i, key := range keys {
+		ops[i] = client.ReserveRequest{Key: key}
+	}
+	results, err := c.Batch(ctx, ops...)
+	if err != nil {
+		return err
+	}
+	for i, r := range results {
+		if err := checked(r.Err, r.Reservation != nil && r.Reservation.Claim != nil); err != nil {
+			return err
+		}
+		ops[i] = client.CommitRequest{Key: keys[i], Token: r.Reservation.Claim.Token, Response: responseTo(keys[i])}
+	}
+	results, err = c.Batch(ctx, ops...)
+	for _, r := range results {
+		if r.Err != nil {
+			return r.Err
 		}
 	}
-	start, err := b.Start(workload)
-	if err != nil {
-		return load{}, err
-	}
-	return load{start: start, close: func() {}, check: func() error {
-		if b.DoubleGrants() > 0 {
-			return errors.New("onced granted a key twice: this is the bug that must not be")
-		}
-		return nil
-	}}, nil
+	return err
 }
 
 func pidsOf(all []*localcluster.Process) []int {

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 
 	"github.com/jackc/pgx/v5"
@@ -23,7 +22,6 @@ import (
 type postgres struct {
 	server *localcluster.Process
 	url    string
-	keys   kept
 }
 
 // No checkpoint and no vacuum during a run: they would slow down the other systems, and
@@ -142,54 +140,25 @@ func guardRow(ctx context.Context, c *pgx.Conn, key string) error {
 	if err := c.QueryRow(ctx, claimRow, key, claim(key)).Scan(&token); err != nil {
 		return err
 	}
-	done, err := c.Exec(ctx, settleRow, key, token, []byte(response))
+	done, err := c.Exec(ctx, settleRow, key, token, []byte(responseTo(key)))
 	if err == nil && done.RowsAffected() != 1 {
 		err = errWrong
 	}
 	return err
 }
 
-func (p *postgres) load(ctx context.Context, w work) (load, error) {
-	if w == duplicate {
+func (p *postgres) run(ctx context.Context, j job) (*bench.Result, error) {
+	return runCallers(ctx, j, true, func() (calls, error) {
 		c, err := pgx.Connect(ctx, p.url)
-		if err != nil {
-			return load{}, err
-		}
-		defer c.Close(ctx)
-		err = p.keys.commit(ctx, func(ctx context.Context, key string) error { return guardRow(ctx, c, key) })
-		if err != nil {
-			return load{}, err
-		}
-	}
-	var mu sync.Mutex // guards conns
-	var conns []*pgx.Conn
-	return load{
-		start: func(client int) (bench.Op, error) {
-			c, err := pgx.Connect(ctx, p.url)
-			if err != nil {
-				return nil, err
-			}
-			mu.Lock()
-			conns = append(conns, c)
-			mu.Unlock()
-			next := p.keys.inTurn(client)
-			switch w {
-			case guard:
-				return func(ctx context.Context) (int, error) { return count(1, guardRow(ctx, c, freshKey()), true) }, nil
-			case duplicate:
-				return func(ctx context.Context) (int, error) {
-					var settled bool
-					var got []byte
-					err := c.QueryRow(ctx, readRow, next()).Scan(&settled, &got)
-					return count(1, err, settled && string(got) == response)
-				}, nil
-			}
-			return nil, fmt.Errorf("no %s of PostgreSQL", w)
-		},
-		close: func() {
-			for _, c := range conns {
-				c.Close(context.Background())
-			}
-		},
-	}, nil
+		return calls{
+			guard: func(ctx context.Context, key string) error { return guardRow(ctx, c, key) },
+			replay: func(ctx context.Context, key string) error {
+				var settled bool
+				var got []byte
+				err := c.QueryRow(ctx, readRow, key).Scan(&settled, &got)
+				return checked(err, settled && string(got) == responseTo(key))
+			},
+			close: func() { c.Close(context.Background()) },
+		}, err
+	})
 }

@@ -6,6 +6,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -16,9 +18,17 @@ import (
 func launch(dir, name string, owner *syscall.Credential, path string, args ...string) (*localcluster.Process, error) {
 	cmd := exec.Command(path, args...)
 	cmd.Dir, cmd.SysProcAttr = dir, &syscall.SysProcAttr{Credential: owner}
+	cmd.Env = cleanEnvironment()
 	log := filepath.Join(dir, name+".log")
 	_ = os.Remove(log) // of an earlier round
 	return localcluster.StartLogged(log, cmd)
+}
+
+// cleanEnvironment leaves out the variables that would change a program's defaults.
+func cleanEnvironment() []string {
+	return slices.DeleteFunc(os.Environ(), func(v string) bool {
+		return strings.HasPrefix(v, "ONCED_") || strings.HasPrefix(v, "ETCD_")
+	})
 }
 
 // await calls ready until it returns nil. It gives up if a process has

@@ -1,90 +1,55 @@
 package main
 
-import (
-	"math"
-	"slices"
-)
+import "slices"
 
-// ratio compares two figures of the same round.
-type ratio struct {
-	What, Unit string
-	// value returns the figure of onced in a round; NaN: not measured.
-	value func(r results) float64
+// row names a measurement of the plan.
+type row struct {
+	system  string
+	work    work
+	clients int
 }
 
 // results has the figures of one round.
-type results struct {
-	figures []figure
-	limits  []limit
+type results map[row]figure
+
+// ratio compares two figures of the same round.
+type ratio struct {
+	part, what string
+	of         func(figure) float64
+	ours, peer row
+	goal       goal // zero unless the ratio is a target
 }
 
-// get returns a figure, or one that has only NaN.
-func (r results) get(system string, w work, clients int) figure {
-	for _, f := range r.figures {
-		if f.System == system && f.Work == w && f.Clients == clients {
-			return f
-		}
-	}
-	nan := math.NaN()
-	return figure{OpsPerSecond: nan, P50: nan, ServerCPU: nan, Flushes: -1}
-}
-
-// f returns the time of the smallest durable write on the machine, in milliseconds.
-func (r results) f() float64 {
-	for _, l := range r.limits {
-		if l.Name == limitF {
-			return l.P50
-		}
-	}
-	return math.NaN()
-}
-
-// faster returns a function for the ratio of onced's operations per second to those of
-// a peer.
-func faster(w work, clients int, peer string, peers work) func(results) float64 {
-	return func(r results) float64 {
-		return r.get(nameOnced, w, clients).OpsPerSecond / r.get(peer, peers, clients).OpsPerSecond
-	}
-}
-
-// slower returns a function for the ratio of onced's median latency to that of a peer.
-func slower(w work, clients int, peer string, peers work) func(results) float64 {
-	return func(r results) float64 {
-		return r.get(nameOnced, w, clients).P50 / r.get(peer, peers, clients).P50
-	}
-}
-
-func spread(clients int) func(results) float64 {
-	return func(r results) float64 {
-		return r.get(nameOnced, guardAny, clients).OpsPerSecond / r.get(nameOnced, guard, clients).OpsPerSecond
-	}
-}
+func rate(f figure) float64      { return f.OpsPerSecond }
+func latency(f figure) float64   { return f.P50 }
+func serverCPU(f figure) float64 { return f.ServerCPU }
+func clientCPU(f figure) float64 { return f.ClientCPU }
 
 var ratios = []ratio{
-	{"guarded operations a second at 64 clients, against etcd", "x", faster(guard, 64, nameEtcd, guard)},
-	{"guarded operations a second at 256 clients, against etcd", "x", faster(guard, 256, nameEtcd, guard)},
-	{"guarded operations a second at 64 clients, against Redis", "x", faster(guard, 64, nameRedis, guard)},
-	{"guarded operations a second at 256 clients, against Redis", "x", faster(guard, 256, nameRedis, guard)},
-	{"one reserve at one client, p50, in F", "F", func(r results) float64 { return r.get(nameOnced, reserve, 1).P50 / r.f() }},
-	{"guarded operation p50 at one client, against etcd", "x", slower(guard, 1, nameEtcd, guard)},
-	{"duplicates a second at 64 clients, any node, against Redis GET", "x", faster(duplicateAny, 64, nameRedis, duplicate)},
-	{"duplicates a second at 64 clients, any node, against an etcd transaction", "x", faster(duplicateAny, 64, nameEtcd, duplicateTxn)},
-	{"the same against etcd's linearizable get", "x", faster(duplicateAny, 64, nameEtcd, duplicate)},
-	{"duplicate p50 at one client, against Redis GET", "x", slower(duplicateAny, 1, nameRedis, duplicate)},
-	{"guarded operations a second in batches of 50, against a Redis pipeline of 50", "x", faster(guardBatch, 16, nameRedis, guardBatch)},
-	{"duplicates a second in batches of 50, against a Redis pipeline of 50", "x", faster(dupBatch, 16, nameRedis, dupBatch)},
-	{"server CPU for a guarded operation at 256 clients, against etcd", "x", func(r results) float64 {
-		return r.get(nameOnced, guard, 256).ServerCPU / r.get(nameEtcd, guard, 256).ServerCPU
-	}},
-	{"guarded operations a second through any node against the leader only, 64 clients", "x", spread(64)},
-	{"the same at 256 clients", "x", spread(256)},
+	{"guard", "`client.Do` a second, 64 callers, against etcd", rate, row{nameOnced, guard, 64}, row{nameEtcd, guard, 64}, goal{3, 4.5}},
+	{"guard", "`client.Do` a second, 256 callers, against etcd", rate, row{nameOnced, guard, 256}, row{nameEtcd, guard, 256}, goal{4, 6}},
+	{"guard", "p50 of one caller, against etcd", latency, row{nameOnced, guard, 1}, row{nameEtcd, guard, 1}, goal{0.85, 0.6}},
+	{"guard", "client's CPU, 64 callers, against clientv3", clientCPU, row{nameOnced, guard, 64}, row{nameEtcd, guard, 64}, goal{0.9, 0.5}},
+	{"guard", "nodes' CPU, 64 callers, against etcd", serverCPU, row{nameOnced, guard, 64}, row{nameEtcd, guard, 64}, goal{}},
+	{"guard", "operations a second, 64 callers, against PostgreSQL", rate, row{nameOnced, guard, 64}, row{namePostgres, guard, 64}, goal{}},
+	{"guard", "operations a second, 64 callers, against Redis", rate, row{nameOnced, guard, 64}, row{nameRedis, guard, 64}, goal{}},
+	{"guard", "operations a second, 256 callers, against Redis", rate, row{nameOnced, guard, 256}, row{nameRedis, guard, 256}, goal{}},
+	{"guard", "p50 of one caller, against Redis", latency, row{nameOnced, guard, 1}, row{nameRedis, guard, 1}, goal{}},
+	{"apart", "operations a second, against etcd", rate, row{nameOnced, guardApart, 64}, row{nameEtcd, guardApart, 64}, goal{}},
+	{"tls", "operations a second, against etcd with TLS", rate, row{nameOncedTLS, guard, 64}, row{nameEtcdTLS, guard, 64}, goal{}},
+	{"replay", "replays a second, against etcd's linearizable get", rate, row{nameOnced, replay, 64}, row{nameEtcd, replay, 64}, goal{}},
+	{"replay", "replays a second, against etcd's claim", rate, row{nameOnced, replay, 64}, row{nameEtcd, replayTxn, 64}, goal{}},
+	{"replay", "replays a second, against Redis", rate, row{nameOnced, replay, 64}, row{nameRedis, replay, 64}, goal{}},
+	{"gateway", "gateway's CPU for a first request, against nginx", serverCPU, row{nameGateway, firstRequest, 64}, row{nameNginx, firstRequest, 64}, goal{8, 5}},
+	{"gateway", "gateway's CPU for a replay, against nginx", serverCPU, row{nameGateway, replay, 64}, row{nameNginx, firstRequest, 64}, goal{3.5, 2}},
+	{"batches", "operations a second, against Redis pipelines", rate, row{nameOnced, guardBatch, 16}, row{nameRedis, guardBatch, 16}, goal{}},
 }
 
 // values returns the ratio of each round that has measured it, in rising order.
 func (t ratio) values(rounds []results) (values []float64) {
 	for _, r := range rounds {
-		if v := t.value(r); !math.IsNaN(v) && !math.IsInf(v, 0) {
-			values = append(values, v)
+		if ours, peer := t.of(r[t.ours]), t.of(r[t.peer]); ours > 0 && peer > 0 {
+			values = append(values, ours/peer)
 		}
 	}
 	slices.Sort(values)

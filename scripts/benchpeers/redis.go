@@ -2,11 +2,12 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"net"
 	"strings"
-	"sync"
 	"syscall"
+
+	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/onced/onced/internal/bench"
 	"github.com/onced/onced/internal/localcluster"
@@ -16,7 +17,6 @@ import (
 type redis struct {
 	server  *localcluster.Process
 	address string
-	keys    kept
 }
 
 var redisSettings = []string{"--appendonly", "yes", "--appendfsync", "always", "--save", "", "--auto-aof-rewrite-percentage", "0"}
@@ -32,13 +32,11 @@ func (r *redis) begin(ctx context.Context, dir string) error {
 		return err
 	}
 	return await(ctx, "redis", []*localcluster.Process{r.server}, func(ctx context.Context) error {
-		c, err := dialRESP(r.address)
+		c, err := new(net.Dialer).DialContext(ctx, "tcp", r.address)
 		if err != nil {
 			return err
 		}
-		defer c.conn.Close()
-		_, err = c.call(ctx, "PING")
-		return err
+		return c.Close()
 	})
 }
 
@@ -56,134 +54,54 @@ func (r *redis) facts() facts {
 }
 
 // commitScript writes the outcome if this caller still holds the key.
-const commitScript = `if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('SET', KEYS[1], ARGV[2], 'PX', ARGV[3]) end return redis.error_reply('not mine')`
+var commitScript = goredis.NewScript(`if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('SET', KEYS[1], ARGV[2], 'PX', ARGV[3]) end return redis.error_reply('not mine')`)
 
-func (r *redis) load(ctx context.Context, w work) (load, error) {
-	setup, err := dialRESP(r.address)
-	if err != nil {
-		return load{}, err
-	}
-	defer setup.conn.Close()
-	script, err := setup.call(ctx, "SCRIPT", "LOAD", commitScript)
-	if err != nil {
-		return load{}, err
-	}
-	if w == duplicate || w == dupBatch {
-		err := r.keys.commit(ctx, func(ctx context.Context, key string) error {
-			_, err := setup.call(ctx, "SET", key, response, "PX", ttlMillis)
-			return err
-		})
-		if err != nil {
-			return load{}, err
-		}
-	}
-	var mu sync.Mutex // guards conns
-	var conns []*resp
-	operation := func(c *resp, client int) bench.Op {
-		next := r.keys.inTurn(client)
-		switch w {
-		case guard:
-			return c.guard(func(key string) { c.command("SET", key, response, "PX", ttlMillis) })
-		case guardHonest:
-			return c.guard(func(key string) { c.command("EVALSHA", script, "1", key, claim(key), response, ttlMillis) })
-		case duplicate:
-			return func(ctx context.Context) (int, error) {
-				got, err := c.call(ctx, "GET", next())
-				return count(1, err, got == response)
-			}
-		case guardBatch:
-			return c.guardPipeline
-		case dupBatch:
-			return func(ctx context.Context) (int, error) {
-				for range batch {
-					c.command("GET", next())
-				}
-				return batch, c.answers(ctx, batch, response)
-			}
-		}
-		return nil
-	}
-	return load{
-		start: func(client int) (bench.Op, error) {
-			c, err := dialRESP(r.address)
-			if err != nil {
-				return nil, err
-			}
-			mu.Lock()
-			conns = append(conns, c)
-			mu.Unlock()
-			op := operation(c, client)
-			if op == nil {
-				return nil, fmt.Errorf("no %s of Redis", w)
-			}
-			return op, nil
-		},
-		close: func() {
-			for _, c := range conns {
-				c.conn.Close()
-			}
-		},
-	}, nil
+func (r *redis) run(ctx context.Context, j job) (*bench.Result, error) {
+	return runCallers(ctx, j, false, func() (calls, error) {
+		// With the default pool, fewer writes would share a sync.
+		c := goredis.NewClient(&goredis.Options{Addr: r.address, PoolSize: j.callers})
+		return calls{
+			guard: func(ctx context.Context, key string) error { return redisGuard(ctx, c, key, j.work == guardHonest) },
+			replay: func(ctx context.Context, key string) error {
+				got, err := c.Get(ctx, key).Result()
+				return checked(err, got == responseTo(key))
+			},
+			batch: func(ctx context.Context, keys []string) error { return redisPipelines(ctx, c, keys) },
+			close: func() { c.Close() },
+		}, nil
+	})
 }
 
-// guard is a guarded operation: SET NX, and then the commit.
-func (c *resp) guard(commit func(key string)) bench.Op {
-	return func(ctx context.Context) (int, error) {
-		key := freshKey()
-		if _, err := c.call(ctx, "SET", key, claim(key), "NX", "PX", ttlMillis); err != nil {
-			return 0, err
-		}
-		commit(key)
-		return count(1, c.answers(ctx, 1, "OK"), true)
-	}
-}
-
-// guardPipeline runs a guarded operation 50 times, with a pipeline of claims and one of commits.
-func (c *resp) guardPipeline(ctx context.Context) (int, error) {
-	var keys [batch]string
-	for i := range keys {
-		keys[i] = freshKey()
-		c.command("SET", keys[i], claim(keys[i]), "NX", "PX", ttlMillis)
-	}
-	if err := c.answers(ctx, batch, "OK"); err != nil {
-		return 0, err
-	}
-	for _, key := range keys {
-		c.command("SET", key, response, "PX", ttlMillis)
-	}
-	return count(batch, c.answers(ctx, batch, "OK"), true)
-}
-
-// answers flushes, and reads n answers that must all be want.
-func (c *resp) answers(ctx context.Context, n int, want string) error {
-	if err := c.flush(ctx); err != nil {
+// redisGuard is a guarded operation: SET NX, and then the commit.
+func redisGuard(ctx context.Context, c *goredis.Client, key string, compare bool) error {
+	claimed, err := c.SetNX(ctx, key, claim(key), ttl).Result()
+	if err := checked(err, claimed); err != nil {
 		return err
 	}
-	for range n {
-		got, err := c.reply()
-		if err != nil {
-			return err
-		}
-		if got != want {
-			return errWrong
-		}
+	if compare {
+		return commitScript.Run(ctx, c, []string{key}, claim(key), responseTo(key), ttl.Milliseconds()).Err()
 	}
-	return nil
+	return c.Set(ctx, key, responseTo(key), ttl).Err()
 }
 
-// errWrong means that an operation got a wrong answer. It counts as an error, because a
-// system with wrong answers is not fast.
-var errWrong = errors.New("a wrong answer")
-
-// count returns the result of an operation: n, but only if everything was correct.
-func count(n int, err error, right bool) (int, error) {
-	switch {
-	case err != nil:
-		return 0, err
-	case !right:
-		return 0, errWrong
+// redisPipelines claims the keys in one pipeline, and commits them in a second.
+func redisPipelines(ctx context.Context, c *goredis.Client, keys []string) error {
+	p := c.Pipeline()
+	claims := make([]*goredis.BoolCmd, len(keys))
+	for i, key := range keys {
+		claims[i] = p.SetNX(ctx, key, claim(key), ttl)
 	}
-	return n, nil
+	if _, err := p.Exec(ctx); err != nil {
+		return err
+	}
+	for i, key := range keys {
+		if !claims[i].Val() {
+			return errWrong
+		}
+		p.Set(ctx, key, responseTo(key), ttl)
+	}
+	_, err := p.Exec(ctx)
+	return err
 }
 
 // version returns the word after mark, or the whole text.

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 )
 
@@ -33,41 +34,71 @@ type idleUsage struct {
 
 // rounds groups the figures for the ratios.
 func (r *report) rounds() []results {
-	all := make([]results, len(r.Floors))
+	all := make([]results, r.Rounds)
 	for i := range all {
-		all[i].limits = r.Floors[i]
+		all[i] = results{}
 	}
 	for _, f := range r.Figures {
-		if f.Round < len(all) {
-			all[f.Round].figures = append(all[f.Round].figures, f)
-		}
+		all[f.Round][row{f.System, f.Work, f.Clients}] = f
 	}
 	return all
 }
 
-// ratioTable lists the ratios, each with its lowest and highest round.
-func (r *report) ratioTable() string {
-	var b strings.Builder
-	b.WriteString("| onced | median | rounds |\n|---|---|---|\n")
-	rounds := r.rounds()
-	for _, t := range ratios {
-		if v := t.values(rounds); len(v) == 0 {
-			fmt.Fprintf(&b, "| %s | – | – |\n", t.What)
-		} else {
-			fmt.Fprintf(&b, "| %s | %s | %s to %s |\n", t.What, with(median(v), t.Unit), short(v[0]), short(v[len(v)-1]))
+// figuresOf returns the figures of a part, and whether each of its turns has some.
+func (r *report) figuresOf(part string) (figures []figure, whole bool) {
+	whole = true
+	for _, s := range plan {
+		if s.part != part {
+			continue
+		}
+		for _, t := range s.turns {
+			before := len(figures)
+			for _, f := range r.Figures {
+				if f.System == t.system && f.Work == t.work && f.Clients == s.clients {
+					figures = append(figures, f)
+				}
+			}
+			whole = whole && len(figures) > before
 		}
 	}
-	return b.String()
+	return figures, whole
 }
 
-// figureTable lists the medians of each system.
-func (r *report) figureTable() string {
+// partTables returns everything about one part. It names its own run, because parts can
+// be measured singly.
+func (r *report) partTables(part string) string {
+	figures, _ := r.figuresOf(part)
+	return fmt.Sprintf("%s\n%s%s, commit `%s`; rounds: %d, each %s s after %s s of warm-up. %s",
+		r.figureTable(part), r.ratioTable(part), r.Date, r.Commit, r.Rounds, short(r.Seconds), short(r.Warmup), errorLines(figures))
+}
+
+// ratioTable lists the ratios of a part that are not targets.
+func (r *report) ratioTable(part string) string {
 	var b strings.Builder
-	b.WriteString("| work | clients | system | operations a second | p50 ms | p99 ms | server CPU µs | client CPU µs | flushes | other CPU |\n|---|---|---|---|---|---|---|---|---|---|\n")
+	for _, t := range ratios {
+		if v := t.values(r.rounds()); t.part == part && t.goal == (goal{}) && len(v) > 0 {
+			fmt.Fprintf(&b, "| %s | %s |\n", t.what, spreadCells(v))
+		}
+	}
+	if b.Len() == 0 {
+		return ""
+	}
+	return "| onced | median | rounds |\n|---|--:|--:|\n" + b.String() + "\n"
+}
+
+// spreadCells returns two cells: the median of ratios, and the lowest and the highest.
+func spreadCells(v []float64) string {
+	return fmt.Sprintf("%.2f x | %.2f to %.2f", median(v), slices.Min(v), slices.Max(v))
+}
+
+// figureTable lists the medians of each system in a part.
+func (r *report) figureTable(part string) string {
+	var b strings.Builder
+	b.WriteString("| work | callers | system | a second | p50 ms | p99 ms | server CPU µs | client CPU µs | flushes | other CPU |\n|---|--:|---|--:|--:|--:|--:|--:|--:|--:|\n")
 	for _, s := range plan {
 		for _, t := range s.turns {
 			m, n := r.medianOf(t.system, t.work, s.clients)
-			if n == 0 {
+			if n == 0 || s.part != part {
 				continue
 			}
 			flushed := "–"
@@ -102,15 +133,15 @@ func (r *report) medianOf(system string, w work, clients int) (m figure, n int) 
 }
 
 // errorLines lists the measurements with failed calls. There should be none.
-func (r *report) errorLines() string {
+func errorLines(figures []figure) string {
 	var b strings.Builder
-	for _, f := range r.Figures {
+	for _, f := range figures {
 		if len(f.Errors) > 0 {
 			fmt.Fprintf(&b, "- round %d, %s, %s at %d clients: %v\n", f.Round+1, f.System, f.Work, f.Clients, f.Errors)
 		}
 	}
 	if b.Len() == 0 {
-		return "No call of any system failed.\n"
+		return "No call failed.\n"
 	}
 	return "Calls that failed:\n\n" + b.String()
 }
@@ -142,7 +173,6 @@ func floorTable(rounds [][]limit) string {
 func (r *report) machineLines() string {
 	m := r.Machine
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s, commit `%s`; rounds: %d; each measurement %s s after %s s of warm-up.\n\n", r.Date, r.Commit, r.Rounds, short(r.Seconds), short(r.Warmup))
 	fmt.Fprintf(&b, "%s, %d cores, %.0f GiB, Linux %s, %s on %s, %s; load average before the run %s. %s", m.CPU, m.Cores, m.MemoryGiB, m.Kernel, m.FileSystem, m.Device, m.Go, m.Load, r.Flushes)
 	if r.IdleFlushes >= 0 {
 		fmt.Fprintf(&b, " While no system is asked there are %s a second.", short(r.IdleFlushes))
@@ -159,11 +189,6 @@ func (r *report) machineLines() string {
 		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", s.Name, s.Version, s.Settings, idle)
 	}
 	return b.String()
-}
-
-// with returns a number with its unit.
-func with(v float64, unit string) string {
-	return strings.TrimSpace(short(v) + " " + unit)
 }
 
 // short returns a number with three significant digits.

@@ -5,44 +5,43 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"encoding/hex"
-	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/onced/onced/internal/bench"
 )
 
 const (
-	keyBytes    = 40  // of each key
-	valueBytes  = 64  // of each recorded response
-	duplicates  = 512 // number of committed keys for duplicates
-	batch       = 50  // operations in a batch or pipeline
-	ttlMillis   = "86400000"
-	ttlSeconds  = 24 * 60 * 60
-	databaseMax = "8589934592" // quota of etcd, which a long run must not reach
+	keyBytes     = 40 // of each key
+	valueBytes   = 64 // of each recorded response, as JSON
+	replayedKeys = 8  // that each caller replays in turn
+	batch        = 50 // operations in a batch or pipeline
+	ttl          = 24 * time.Hour
+	databaseMax  = "8589934592" // quota of etcd, which a long run must not reach
 )
 
 // work is a workload.
 type work string
 
 const (
-	guard        work = "guarded operation"             // reserve a new key, then commit it
-	guardHonest  work = "guarded operation, complete"   // with everything that the cheapest way leaves out
-	reserve      work = "reserve"                       // its first half
-	duplicate    work = "duplicate"                     // read the outcome of a committed key
-	duplicateTxn work = "duplicate as a claim"          // the same, with the call that would claim the key
+	guard        work = "guarded operation"           // reserve a new key, then commit it
+	guardHonest  work = "guarded operation, complete" // with everything that the cheapest way leaves out
+	guardApart   work = "guarded operation, a client each"
 	guardBatch   work = "guarded operations in batches" // or pipelines
-	dupBatch     work = "duplicates in batches"         // or pipelines
-	guardAny     work = "guarded operation, any node"   // clients are spread over all nodes
-	duplicateAny work = "duplicate, any node"           //
+	firstRequest work = "first request"                 // to a proxy
+	replay       work = "replay"                        // get the outcome of a committed key
+	replayTxn    work = "replay as a claim"             // the same, with the call that would claim the key
 )
 
-// load is what the clients do to a system. start returns the operation of one client,
-// and close closes the connections at the end. If check is not nil, it returns an error
-// if something went wrong during the run.
-type load struct {
-	start func(client int) (bench.Op, error)
-	close func()
-	check func() error
+func (w work) replays() bool { return w == replay || w == replayTxn }
+
+// job is one measurement.
+type job struct {
+	timing
+	work    work
+	callers int
+	// cpu must be called at the start and at the end of the measured time.
+	cpu func() (time.Duration, error)
 }
 
 // system is one of the systems that are compared.
@@ -56,8 +55,8 @@ type system interface {
 	pids() []int
 	// facts returns the version and the relevant settings.
 	facts() facts
-	// load prepares the workload w, and returns its clients.
-	load(ctx context.Context, w work) (load, error)
+	// run puts the system under load. A wrong answer is an error.
+	run(ctx context.Context, j job) (*bench.Result, error)
 }
 
 type facts struct{ Name, Version, Settings string }
@@ -86,30 +85,16 @@ func freshKey() string {
 // claim returns the value of a reserved key, which says who holds it.
 func claim(key string) string { return "pending:" + key[6:22] }
 
-// response is the recorded outcome: 64 bytes of JSON.
-const response = `"0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcd"`
-
-// kept are the keys that duplicates read.
-type kept []string
-
-// commit creates the keys once, with a function that reserves and commits one key.
-func (k *kept) commit(ctx context.Context, one func(ctx context.Context, key string) error) error {
-	for len(*k) < duplicates {
-		key := freshKey()
-		if err := one(ctx, key); err != nil {
-			return fmt.Errorf("a key for duplicates: %w", err)
-		}
-		*k = append(*k, key)
+func freshKeys(n int) []string {
+	keys := make([]string, n)
+	for i := range keys {
+		keys[i] = freshKey()
 	}
-	return nil
+	return keys
 }
 
-// inTurn returns a function that returns the keys one after the other. Each client
-// starts at a different one.
-func (k kept) inTurn(client int) func() string {
-	at := client * 7
-	return func() string {
-		at++
-		return k[at%len(k)]
-	}
-}
+const padding = "0123456789abcdef012345"
+
+// responseTo returns the recorded outcome. Each key has its own, so that an answer to the
+// wrong caller is noticed.
+func responseTo(key string) string { return key + padding }

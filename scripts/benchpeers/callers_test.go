@@ -1,0 +1,44 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+)
+
+var shortJob = job{timing: timing{measured: 200 * time.Millisecond}, work: guard, callers: 2}
+
+func TestAWrongAnswerEndsTheRun(t *testing.T) {
+	right := func(context.Context, string) error { return nil }
+	wrong := func(context.Context, string) error { return errWrong }
+	for name, c := range map[string]calls{
+		"under load":     {guard: wrong, replay: right},
+		"when read back": {guard: right, replay: wrong},
+	} {
+		c.close = func() {}
+		if _, err := runCallers(t.Context(), shortJob, false, func() (calls, error) { return c, nil }); !errors.Is(err, errWrong) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestAProxyThatRunsTheServiceTwiceEndsTheRun(t *testing.T) {
+	var p proxy
+	if err := p.startService(); err != nil {
+		t.Fatal(err)
+	}
+	defer p.end()
+	twice := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		p.service.Config.Handler.ServeHTTP(w, r)
+		p.service.Config.Handler.ServeHTTP(httptest.NewRecorder(), r)
+	}))
+	defer twice.Close()
+	p.address = twice.Listener.Addr().String()
+	if _, err := p.run(t.Context(), shortJob); err == nil || !strings.Contains(err.Error(), "the service ran") {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,88 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"math"
+	"os"
+	"os/exec"
+	"strconv"
+	"syscall"
+)
+
+// The part that scripts/benchscale measures, and the release that it compares with.
+const (
+	partSize = "size"
+	baseline = "946f7a5"
+)
+
+// sizeReport is the file that benchscale writes.
+type sizeReport struct {
+	Records     float64
+	Join, Sweep pairs
+}
+
+// pairs has a figure of both versions for each round.
+type pairs struct{ This, Released []float64 }
+
+// sizes measures what many records cost, against the release.
+func sizes(ctx context.Context, o options) ([]target, error) {
+	released, err := output("scripts/released.sh", baseline)
+	if err != nil {
+		return nil, fmt.Errorf("scripts/released.sh %s: %w", baseline, err)
+	}
+	records := "1000000"
+	if o.quick {
+		records = "20000"
+	}
+	file, err := os.CreateTemp("", "onced-bench-sizes-*.json")
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	cmd := exec.CommandContext(ctx, "scripts/bench.sh", "scale", "-document", "", "-onced", o.onced, "-released", released+"/onced",
+		"-records", records, "-rounds", strconv.Itoa(o.rounds), "-keep", o.keep, "-o", file.Name())
+	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // it has nodes to stop
+	if err := cmd.Run(); err != nil {
+		return nil, fmt.Errorf("bench.sh scale: %w", err)
+	}
+	fmt.Fprintf(os.Stderr, "raw figures: %s\n", file.Name())
+	var r sizeReport
+	if err := json.NewDecoder(file).Decode(&r); err != nil {
+		return nil, fmt.Errorf("%s: %w", file.Name(), err)
+	}
+	return r.targets()
+}
+
+func (r sizeReport) targets() ([]target, error) {
+	join, err := r.Join.ratios()
+	if err != nil {
+		return nil, fmt.Errorf("join: %w", err)
+	}
+	sweep, err := r.Sweep.ratios()
+	if err != nil {
+		return nil, fmt.Errorf("sweep: %w", err)
+	}
+	records := thousands(r.Records)
+	return []target{
+		{"time to join " + records + " records, against " + baseline, goal{0.7, 0.3}, join, true},
+		{"p99 that a sweep of " + records + " records adds, against " + baseline, goal{0.5, 0.2}, sweep, true},
+	}, nil
+}
+
+// ratios counts a round in which the release added nothing against us.
+func (p pairs) ratios() (values []float64, err error) {
+	if len(p.This) == 0 || len(p.This) != len(p.Released) {
+		return nil, fmt.Errorf("%d rounds of this version, %d of the release", len(p.This), len(p.Released))
+	}
+	for i, released := range p.Released {
+		v := math.Inf(1)
+		if released > 0 {
+			v = max(0, p.This[i]) / released
+		}
+		values = append(values, v)
+	}
+	return values, nil
+}
