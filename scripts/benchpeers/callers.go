@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/onced/onced/internal/bench"
 )
@@ -64,11 +65,24 @@ func runCallers(ctx context.Context, j job, apart bool, dial func() (calls, erro
 		}
 	}
 	start := func(i int) (bench.Op, error) { return clients[i].operation(j.work, &written[i]), nil }
-	got, err := bench.Load{Clients: j.callers, For: j.measured, Warmup: j.warmup, Start: start, CPU: j.cpu}.Run(ctx, nil)
-	if err != nil {
-		return nil, err
+	// The warm-up ends before the measurement begins. Calls that reached from one into the
+	// other would take time without being counted, most of all for the slowest system.
+	var got *bench.Result
+	failed := map[string]int64{}
+	for _, length := range []time.Duration{max(j.warmup, time.Nanosecond), j.measured} {
+		var err error
+		if got, err = (bench.Load{Clients: j.callers, For: length, Start: start}).Run(ctx, nil); err != nil {
+			return nil, err
+		}
+		if err := j.mark(); err != nil {
+			return nil, err
+		}
+		for code, n := range got.Errors {
+			failed[code] += n
+		}
 	}
-	if n := got.Errors[errWrong.Error()]; n > 0 {
+	got.Errors = failed
+	if n := failed[errWrong.Error()]; n > 0 {
 		return nil, fmt.Errorf("%w to %d calls", errWrong, n)
 	}
 	if err := inParallel(j.callers, func(i int) error { return forKeys(ctx, written[i], clients[i].replay) }); err != nil {

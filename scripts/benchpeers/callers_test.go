@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-var shortJob = job{timing: timing{measured: 200 * time.Millisecond}, work: guard, callers: 2}
+var shortJob = job{timing: timing{measured: 200 * time.Millisecond}, work: guard, callers: 2, mark: func() error { return nil }}
 
 func TestAWrongAnswerEndsTheRun(t *testing.T) {
 	right := func(context.Context, string) error { return nil }

@@ -67,7 +67,7 @@ func (l *language) run(ctx context.Context, j job) (*bench.Result, error) {
 	phases := json.NewDecoder(out)
 	for i := 0; i < 2 && err == nil; i++ {
 		if err = phases.Decode(&last); err == nil {
-			_, err = j.cpu()
+			err = j.mark()
 		}
 	}
 	out.Close()

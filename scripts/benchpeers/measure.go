@@ -33,23 +33,17 @@ type sample struct {
 	flushes      uint64
 }
 
-// meter takes a sample each time the load asks for processor times: at the start and at
-// the end of the measurement.
+// meter takes a sample at the start and at the end of the measurement.
 type meter struct {
 	pids    []int
 	disk    *device // nil: it does not count flushes
 	samples []sample
-	failed  error // why there is no sample
 }
 
-func (m *meter) cpu() (time.Duration, error) {
+func (m *meter) mark() error {
 	s, err := m.sample()
-	if err != nil {
-		m.failed = err
-		return 0, err
-	}
 	m.samples = append(m.samples, s)
-	return s.server, nil
+	return err
 }
 
 func (m *meter) sample() (s sample, err error) {
@@ -69,12 +63,9 @@ func (m *meter) sample() (s sample, err error) {
 // measure runs one workload on a system.
 func measure(ctx context.Context, s system, w work, clients int, t timing, disk *device, cores int) (figure, error) {
 	m := &meter{pids: s.pids(), disk: disk}
-	got, err := s.run(ctx, job{timing: t, work: w, callers: clients, cpu: m.cpu})
+	got, err := s.run(ctx, job{timing: t, work: w, callers: clients, mark: m.mark})
 	if err != nil {
 		return figure{}, err
-	}
-	if m.failed != nil {
-		return figure{}, m.failed
 	}
 	if got.Operations == 0 {
 		return figure{}, fmt.Errorf("not one operation, errors: %v", got.Errors)

@@ -90,7 +90,7 @@ func (r *report) idle(ctx context.Context, members []member, length time.Duratio
 	}
 	sampleAll := func() error {
 		for _, m := range meters {
-			if _, err := m.cpu(); err != nil {
+			if err := m.mark(); err != nil {
 				return err
 			}
 		}

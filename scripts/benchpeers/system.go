@@ -40,8 +40,8 @@ type job struct {
 	timing
 	work    work
 	callers int
-	// cpu must be called at the start and at the end of the measured time.
-	cpu func() (time.Duration, error)
+	// mark must be called at the start and at the end of the measured time.
+	mark func() error
 }
 
 // system is one of the systems that are compared.
