@@ -89,7 +89,10 @@ func (h *leaseKeeper) keep(ctx context.Context) context.Context {
 	run, cancelRun := context.WithCancelCause(ctx)
 	renew, cancelRenew := context.WithCancel(context.WithoutCancel(ctx))
 	var done sync.WaitGroup
-	done.Go(func() {
+	done.Add(1)
+	l := h.current()
+	first := time.AfterFunc(time.Until(l.sent.Add(l.length/3)), func() { // most runs end before
+		defer done.Done()
 		if lost := h.renew(renew); lost != nil {
 			h.mu.Lock()
 			h.lost = fmt.Errorf("%w: %w", ErrLeaseLost, lost)
@@ -100,7 +103,9 @@ func (h *leaseKeeper) keep(ctx context.Context) context.Context {
 	})
 	h.stop = sync.OnceFunc(func() {
 		cancelRenew()
-		done.Wait()
+		if !first.Stop() {
+			done.Wait()
+		}
 		cancelRun(context.Canceled)
 	})
 	return run

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
 )
 
 // losses is what JSON does not keep of a value.
@@ -196,6 +197,9 @@ func sameJSON(a, b reflect.Value) bool {
 // warnHidden warns of a request that could be taken for another one. Its digest stays,
 // because what is hidden may well change between two tries.
 func (c *Client) warnHidden(request any) {
+	if _, raw := request.(jsontext.Value); raw {
+		return
+	}
 	var l losses
 	if l.hidden("request", reflect.ValueOf(request)); l.count > 0 {
 		c.warnOnce("a part of a request is not compared, so a request that differs only there gets the first one's outcome: export it, write it in MarshalJSON, or tag it `json:\"-\"`",

@@ -37,6 +37,9 @@ func (c *Client) encodeResult(p any) jsontext.Value {
 	case omitted:
 		return nil
 	case jsontext.Value:
+		if idem.PlainCompact(raw) {
+			return raw
+		}
 		b, _ := writers[0](raw)
 		if !jsontext.Value(b).IsValid() {
 			return nil

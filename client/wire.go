@@ -38,6 +38,9 @@ func value(field string, v any) (jsontext.Value, error) {
 
 // body encodes the body of a call.
 func body(v any) ([]byte, error) {
+	if b := plainBody(v); b != nil {
+		return b, nil
+	}
 	b, err := json.Marshal(v, encoding)
 	if err != nil {
 		return nil, apicall.Because(&idem.Error{Code: idem.CodeInvalidRequest, Detail: "the call cannot be written as JSON"}, err)
@@ -69,9 +72,12 @@ var errOtherKey = &unexpectedResponse{"the answer is about another key"}
 // key, or with an outcome that the call cannot have. If key is "", the caller must
 // check the key.
 func decodeAnswer(b []byte, key string, outcomes ...string) (*idem.Answer, error) {
-	var ans idem.Answer
-	if err := json.Unmarshal(b, &ans); err != nil {
-		return nil, &unexpectedResponse{fmt.Sprintf("the answer is not JSON as a node of onced sends it: %v", err)}
+	ans := plainAnswer(b)
+	if ans == nil {
+		ans = new(idem.Answer)
+		if err := json.Unmarshal(b, ans); err != nil {
+			return nil, &unexpectedResponse{fmt.Sprintf("the answer is not JSON as a node of onced sends it: %v", err)}
+		}
 	}
 	known := false
 	for _, o := range outcomes {
@@ -85,7 +91,7 @@ func decodeAnswer(b []byte, key string, outcomes ...string) (*idem.Answer, error
 	case key != "" && ans.Record.Key != key:
 		return nil, errOtherKey
 	}
-	return &ans, nil
+	return ans, nil
 }
 
 // leaseOf returns the lease in the answer to a call that was sent at sent.

@@ -112,3 +112,9 @@ func PlainList(items []Item, slab []Member, data []byte, name string) (_ []Item,
 	}
 	return items, slab, true
 }
+
+// PlainLength returns the length of the plain JSON value that v starts with, or -1.
+func PlainLength(v []byte) int {
+	s := scanner{v: v}
+	return s.value(0, 0)
+}

@@ -56,7 +56,11 @@ func (r *request) parse(b []byte) (verdict, int) {
 	line, rest, _ := strings.Cut(head, "\r\n")
 	method, line, _ := strings.Cut(line, " ")
 	target, proto, _ := strings.Cut(line, " ")
-	if method != http.MethodPost && method != http.MethodGet || proto != "HTTP/1.1" || !isPlainPath(target) {
+	path, query, asks := strings.Cut(target, "?")
+	if asks && (method != http.MethodPost || !isPlainQuery(query)) {
+		return foreign, 0
+	}
+	if method != http.MethodPost && method != http.MethodGet || proto != "HTTP/1.1" || !isPlainPath(path) {
 		return foreign, 0
 	}
 	clear(r.Header)
@@ -99,7 +103,7 @@ func (r *request) parse(b []byte) (verdict, int) {
 		return partial, 0
 	}
 	r.Method, r.Host, r.RequestURI = method, host, target
-	r.url = url.URL{Path: target}
+	r.url = url.URL{Path: path, RawQuery: query}
 	r.URL, r.ContentLength, r.Body = &r.url, 0, http.NoBody
 	r.Form, r.PostForm, r.MultipartForm, r.Trailer, r.Pattern = nil, nil, nil, nil, "" // a handler may have set them for the previous request
 	if length > 0 {
@@ -193,6 +197,12 @@ func all(s string, in class) bool {
 // isPlainPath reports whether a path is the same before and after decoding.
 func isPlainPath(s string) bool {
 	return all(s, inPath) && s[0] == '/' && !strings.HasPrefix(s, "//")
+}
+
+// isPlainQuery reports whether a query is one parameter that needs no decoding.
+func isPlainQuery(s string) bool {
+	name, value, _ := strings.Cut(s, "=")
+	return isToken(name) && isToken(value)
 }
 
 func isPlainHost(s string) bool { return all(s, inHost) }

@@ -43,6 +43,8 @@ var foreignRequests = map[string]string{
 	"absolute target":     "GET http://a/ HTTP/1.1\r\nHost: a\r\n\r\n",
 	"two slashes":         "GET //a HTTP/1.1\r\nHost: a\r\n\r\n",
 	"query":               "GET /v1/keys?limit=2 HTTP/1.1\r\nHost: a\r\n\r\n",
+	"escaped query":       "POST /a?b=%63 HTTP/1.1\r\nHost: a\r\n\r\n",
+	"empty query":         "POST /a? HTTP/1.1\r\nHost: a\r\n\r\n",
 	"escape":              "GET /%61 HTTP/1.1\r\nHost: a\r\n\r\n",
 	"fragment":            "GET /a#b HTTP/1.1\r\nHost: a\r\n\r\n",
 	"two blanks":          "GET  / HTTP/1.1\r\nHost: a\r\n\r\n",
@@ -56,6 +58,7 @@ var foreignRequests = map[string]string{
 }
 
 var plainRequests = []string{
+	"POST /batch?joined=replays-first HTTP/1.1\r\nHost: a\r\n\r\n",
 	"GET /readyz HTTP/1.1\r\nHost: localhost\r\n\r\n",
 	post + "Content-Length: 0\r\n\r\n",
 	post + "\r\n",

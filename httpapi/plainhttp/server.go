@@ -5,7 +5,7 @@
 //
 // It is not a second HTTP server. When a connection sends anything that is not plain,
 // it is handed to net/http for good, with everything that was read of it. That includes
-// other methods, a query, escapes, chunks, upgrades and everything malformed (see
+// other methods, most queries, escapes, chunks, upgrades and everything malformed (see
 // request.parse). So each request is read in only one way, and only net/http refuses
 // requests.
 package plainhttp

@@ -1,0 +1,98 @@
+package client_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/internal/nodetest"
+)
+
+// Real nodes with TLS and a token: 256 callers are cancelled five times, in Do and in
+// Reserve, and no key stays claimed. Then the quorum goes, and replays are still answered.
+func TestJoinedOnRealNodes(t *testing.T) {
+	nodetest.OnlyLong(t, "TestJoinedCallerLeaves, TestJoinedWithoutQuorum")
+	t.Parallel()
+	nodes := nodetest.StartCluster(t)
+	c, err := client.New(client.WithEndpoints(nodes.URLs()...), client.WithCAFile(nodes.CAFile), client.WithToken(nodes.Token))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	do := func(ctx context.Context, key string) error {
+		_, err := client.Do(ctx, c, client.Call{Key: key}, func(context.Context, client.Attempt) (int, error) { return 1, nil })
+		return err
+	}
+	bare := func(ctx context.Context, key string) error {
+		res, err := c.Reserve(ctx, client.ReserveRequest{Key: key})
+		if err == nil {
+			_, err = c.Commit(t.Context(), client.CommitRequest{Key: key, Token: res.Claim.Token})
+		}
+		return err
+	}
+	is(t, do(t.Context(), key), nil)
+	var callers sync.WaitGroup
+	for name, call := range map[string]func(context.Context, string) error{"with-do": do, "reserve": bare} {
+		for round := range 5 {
+			ctx, leave := context.WithCancel(t.Context())
+			var calls atomic.Int32
+			for range 256 {
+				callers.Go(func() {
+					for ctx.Err() == nil {
+						n := calls.Add(1)
+						if n == 700 {
+							leave()
+						}
+						if err := call(ctx, fmt.Sprint(name, round, "-", n)); ctx.Err() == nil {
+							is(t, err, nil)
+						}
+					}
+				})
+			}
+			callers.Wait()
+			leave()
+		}
+		is(t, c.Flush(t.Context()), nil)
+		for _, status := range []string{"pending", "uncertain", "released"} {
+			list, err := c.List(t.Context(), client.ListRequest{Prefix: name, Status: status, Limit: 1000})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if t.Logf("%s: %d keys %s", name, len(list.Records), status); status != "released" && len(list.Records) > 0 {
+				t.Fail()
+			}
+		}
+	}
+	var metrics strings.Builder
+	for _, url := range nodes.URLs() {
+		req, _ := http.NewRequest("GET", url+"/metrics", nil)
+		req.Header.Set("Authorization", "Bearer "+nodes.Token)
+		res, err := nodes.Client.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, _ = io.Copy(&metrics, res.Body)
+		res.Body.Close()
+	}
+	if !strings.Contains(metrics.String(), `operation="batch",outcome="batch"`) {
+		t.Error("no call was joined")
+	}
+
+	nodes.Procs[1].Kill()
+	nodes.Procs[2].Kill()
+	ctx, leave := context.WithCancel(t.Context())
+	var replays sync.WaitGroup
+	for i := range 32 {
+		callers.Go(func() { is(t, do(ctx, nth(i)), client.ErrUnavailable) })
+		replays.Go(func() { is(t, do(ctx, key), nil) })
+	}
+	replays.Wait()
+	leave()
+	callers.Wait()
+}
