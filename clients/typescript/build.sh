@@ -10,3 +10,8 @@ out=${1:-$here/dist}
 tsc -p "$here" --outDir "$out"
 tsc -p "$here" --outDir "$out/cjs" --module commonjs --noCheck
 echo '{"type": "commonjs"}' >"$out/cjs/package.json"
+version=$(cd "$here" && node -p 'require("./package.json").version')
+for file in "$out"/{,cjs/}version.js; do
+	text=$(<"$file")
+	echo "${text/@VERSION@/$version}" >"$file"
+done

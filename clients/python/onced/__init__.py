@@ -17,6 +17,7 @@ other calls get what it returned. See https://github.com/onced/onced.
 from ._hold import Attempt, attempt
 from ._keys import stored_key
 from ._probe import Probe
+from ._version import __version__ as __version__
 from .client import AsyncClaim, AsyncOnced, Claim, Onced
 from .errors import Conflict, Error, Expired, Failed, InFlight, NotReplayable, NotStarted, Refused, Unavailable, Uncertain, Unrecorded
 

@@ -21,7 +21,7 @@ from typing import Any, Awaitable, Callable, Dict, Iterator, Optional, Tuple
 from . import _keys, _lazy, canonical
 from ._http import Answer, Unreadable
 from ._log import log, warn_once
-from ._nodes import Nodes, read, record_of
+from ._nodes import Nodes, Tracked, read, record_of
 from ._probe import Probe
 from ._results import OMITTED, Result, replay, result_of, warn_of_redaction
 from ._values import Duration, one_line, seconds, window, written
@@ -142,7 +142,7 @@ class Cluster:
             raise
 
     async def _claim(self, call: Call) -> Tuple[Optional["Hold"], Any]:
-        reserve: Dict[str, Any] = {"key": call.key, "operation": call.operation, "holder": holder(), **call.more}
+        reserve = Tracked({"key": call.key, "operation": call.operation, "holder": holder(), **call.more})
         try:
             reserve["requestHash"] = canonical.digest(call.request)
         except (TypeError, ValueError, OverflowError, RecursionError) as e:
@@ -182,8 +182,11 @@ class Cluster:
             raise
         except Error:
             raise
-        except BaseException:  # interrupted or cancelled, maybe with a claim that nobody will use
-            self.world.start(self._give_back(reserve))
+        except BaseException as e:  # interrupted or cancelled, maybe with a claim that nobody will use
+            if reserve.sent:
+                giving = self.world.start(self._give_back(reserve))
+                if self.world.blocking and isinstance(e, (KeyboardInterrupt, SystemExit)):
+                    giving.join(_DOUBT_PATIENCE)  # the program is about to end, and the thread with it
             raise
 
     async def _negotiate(self, call: Call, reserve: Dict[str, Any], deadline: float, wait_until: float) -> Tuple[Dict[str, Any], float]:

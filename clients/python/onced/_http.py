@@ -6,12 +6,10 @@ read but not that of the whole answer. So both kinds of programs use this client
 
 from __future__ import annotations
 
-import http.client
-import io
 import os
 import ssl
 import time
-from typing import Any, Dict, List, Mapping, NamedTuple, Optional, Tuple
+from typing import Any, Callable, Dict, List, Mapping, NamedTuple, Optional, Tuple
 from urllib.parse import urlsplit
 
 _MOST = 64 << 20  # limit for the bytes of an answer
@@ -24,6 +22,20 @@ class NeverSent(Exception):
 
 class Unreadable(Exception):
     """The answer did not come from a node."""
+
+
+class Headers:
+    """The headers of an answer. Of two with one name, the first counts. http.client's parser
+    is that for e-mail, and would take a third of a call's processor time."""
+
+    def __init__(self, lines: bytes) -> None:
+        unfolded = lines.decode("latin-1").replace("\r\n ", " ").replace("\r\n\t", " ")
+        fields = [line.partition(":") for line in reversed(unfolded.split("\n"))]
+        self._values = {name.lower(): value for name, _, value in fields}
+
+    def get(self, name: str, default: Any = None) -> Any:
+        value = self._values.get(name.lower())
+        return default if value is None else value.strip(" \t\r")
 
 
 class Answer(NamedTuple):
@@ -66,7 +78,9 @@ class Http:
         # used.
         self._kept: Dict[Tuple[int, Any, str], List[Any]] = {}
 
-    async def send(self, method: str, base: str, path: str, headers: Mapping[str, str], body: bytes, deadline: float) -> Answer:
+    async def send(self, method: str, base: str, path: str, headers: Mapping[str, str], body: bytes, deadline: float,
+                   sending: Callable[[], None] = lambda: None) -> Answer:
+        """Makes one call. It calls sending before the first byte is written."""
         url = urlsplit(base)
         lines = [f"{method} {url.path}{path} HTTP/1.1", f"Host: {url.netloc}", f"Content-Length: {len(body)}"]
         lines += [f"{name}: {value}" for name, value in headers.items()]
@@ -79,11 +93,12 @@ class Http:
                 stream = await self._world.connect(url.hostname, port, tls, deadline)
             except Exception as e:
                 raise NeverSent(f"{base} cannot be reached: {str(e) or type(e).__name__}") from e
+        sending()
         sent = time.monotonic()
         try:
             await stream.write(head + body, deadline)
             status, told, data, reusable = await _Reader(stream, deadline).answer()
-        except (ValueError, http.client.HTTPException) as e:
+        except ValueError as e:
             stream.close()
             raise Unreadable(f"{base} answers with what is no HTTP: {e}") from e
         except BaseException:
@@ -139,11 +154,11 @@ class _Reader:
     async def answer(self) -> Tuple[int, Any, bytes, bool]:
         status = 100
         while status < 200:
-            head = io.BytesIO(await self._until(b"\r\n\r\n"))
-            line = head.readline().split(None, 2)
+            first, _, head = (await self._until(b"\r\n\r\n")).partition(b"\n")
+            line = first.split(None, 2)
             if len(line) < 2 or not line[0].startswith(b"HTTP/1.") or not line[1].isdigit():
                 raise Unreadable("what answers does not speak HTTP/1.1")
-            status, headers = int(line[1]), http.client.parse_headers(head)
+            status, headers = int(line[1]), Headers(head)
         length = headers.get("Content-Length")
         reusable = line[0] == b"HTTP/1.1" and str(headers.get("Connection", "")).lower() != "close"
         if headers.get("Transfer-Encoding", "").lower() == "chunked":

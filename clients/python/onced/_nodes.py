@@ -10,12 +10,14 @@ import logging
 import math
 import random
 import time
-from datetime import datetime, timedelta, timezone
-from typing import Any, Callable, Dict, List, Mapping, Optional, Sequence, Tuple, TypeVar
+from datetime import datetime, timedelta
+from typing import Any, Callable, Coroutine, Dict, List, Mapping, Optional, Sequence, Tuple, TypeVar
 from urllib.parse import urlsplit
 
-from ._http import Answer, NeverSent, Unreadable
+from ._http import Answer, Http, NeverSent, Unreadable
+from ._leader import ASK_TIMEOUT, Leader
 from ._values import json_bytes
+from ._version import __version__
 from .errors import Refused, refused
 
 try:  # for programs that use OpenTelemetry
@@ -84,7 +86,7 @@ class _LogTime:
 
     def hear(self, told: Optional[str], sent: float, parked: bool) -> None:
         try:
-            now = datetime.strptime(told or "", "%Y-%m-%dT%H:%M:%S.%fZ").replace(tzinfo=timezone.utc)
+            now = datetime.fromisoformat(told[:-1] + "+00:00" if told and told.endswith("Z") else "")
         except ValueError:
             return
         # If the call waited at the node, its log time is from long after the sending.
@@ -99,7 +101,16 @@ class _LogTime:
         if self._told is None:
             return None
         at = self.at(moment) + timedelta(milliseconds=1)  # the API's times are truncated
-        return at.strftime("%Y-%m-%dT%H:%M:%S.") + f"{at.microsecond // 1000:03}Z"
+        return at.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+
+
+class Tracked(Dict[str, Any]):
+    """The body of a call that knows whether any of its tries has left this process."""
+
+    sent = False
+
+    def sending(self) -> None:
+        self.sent = True
 
 
 class Nodes:
@@ -110,8 +121,11 @@ class Nodes:
         self._given = list(dict.fromkeys(parse_endpoint(e) for e in endpoints))
         self._endpoints = self._given  # and the discovered ones; the list is replaced and never changed
         self._first = self._given[0]  # the preferred node: it answered last
+        self._leader = Leader(self._given)
+        self._follows = not discovery  # only the list of members tells a node from a balancer, so wait for it
         self._learn_at = time.monotonic() if discovery else math.inf
         self._learn_pause = _LEARN_AGAIN
+        self._check_at = 0.0
         self._members_tag = None  # type: Optional[str]  # the Onced-Members of the answer after which the members were asked for
         self.namespace = namespace
         self.path = f"/v1/namespaces/{namespace}"
@@ -131,6 +145,10 @@ class Nodes:
         nodes, first = self._endpoints, self._first
         place = nodes.index(first) if first in nodes else 0
         nodes = nodes[place:] + nodes[:place]
+        writes = method != "GET"
+        leader = self._leader.endpoint if writes else None
+        if leader:
+            nodes = [leader] + [node for node in nodes if node != leader]
         later = [0.0] * len(nodes)
         place, pause, strange, unknown = 0, _FIRST_PAUSE, 0, False
         last, cause = None, None  # type: Optional[Refused], Optional[Exception]
@@ -141,20 +159,21 @@ class Nodes:
             if len(nodes) > 1:
                 limit = min(limit, max((deadline - now - parked) / 2, _SHORTEST_TRY))
             limit = max(limit, 0.001) + parked
+            answered = False
             try:
                 answer, late, token = await self._send(node, method, op, body, version, deadline, limit, parked)
                 if answer.status // 100 == 2:
                     result = accept(answer)
-                    self._first = node
+                    self._decided(node, answer, writes, leader)
                     self._learn(node, answer.headers.get("Onced-Members") or "")
                     return result
                 problem, retry_after = _problem(node, answer)
                 if problem.code not in _UNDECIDED:
-                    self._first = node
+                    self._decided(node, answer, writes, leader)
                     # The token's file may contain a new one.
                     if problem.code != "unauthorized" or self._token(True) == token:
                         raise problem
-                last, cause = problem, None
+                last, cause, answered = problem, None, bool(answer.headers.get("Onced-Node"))
                 unknown = unknown or problem.applied != "no"
                 if not late:
                     later[place] = time.monotonic() + retry_after
@@ -166,6 +185,14 @@ class Nodes:
                 unknown, cause, strange = True, e, strange + 1
                 if strange >= len(nodes):
                     raise refused("idempotency_unavailable", f"no endpoint is a node of onced, check the endpoints: {e}", applied="unknown") from e
+            except BaseException as e:
+                left = not isinstance(e, (Exception, GeneratorExit))  # cancelled or interrupted
+                if left and len(nodes) > 1 and isinstance(body, Tracked) and not body.sent and time.monotonic() >= self._check_at:
+                    self._check_at = time.monotonic() + ASK_TIMEOUT
+                    self._start(self._check(node))
+                raise
+            if not answered:
+                self._leader.shun(node)
             self._leave(node, cause or last)
             now = time.monotonic()
             place = next((i for i in range(place + 1, len(nodes)) if later[i] <= now), -1)
@@ -190,8 +217,9 @@ class Nodes:
     async def _send(self, node: str, method: str, op: str, body: Dict[str, Any], version: Optional[int], deadline: float, limit: float,
                     parked: float) -> Tuple[Answer, bool, Optional[str]]:
         decide = limit - parked
+        sending = body.sending if isinstance(body, Tracked) else lambda: None
         headers = {
-            "Accept": "application/json", "User-Agent": "onced-python",
+            "Accept": "application/json", "User-Agent": "onced-python/" + __version__,
             # A little less than the timeout of the try, so that the node's own "no decision"
             # arrives.
             "Onced-Timeout": f"{max(1, int(1000 * (decide - min(decide / 10, 0.5))))}ms",
@@ -215,23 +243,57 @@ class Nodes:
         token = self._token(False)
         if token:
             headers["Authorization"] = "Bearer " + token
-        answer = await self._transport.send(method, node, path, headers, data, time.monotonic() + limit)
+        request = (method, node, path, headers, data, time.monotonic() + limit)
+        if isinstance(self._transport, Http):
+            answer = await self._transport.send(*request, sending)
+        else:
+            sending()
+            answer = await self._transport.send(*request)
         self._hear(node, answer.headers)
         self._log_time.hear(answer.headers.get("Onced-Time"), answer.sent, parked > 0)
         return answer, until is not None and (answer.headers.get("Onced-Time") or "") > until, token
 
     def _hear(self, node: str, headers: Mapping[str, str]) -> None:
         """Refuses the answer of a node that was left behind when its cluster was restored."""
-        if not headers.get("Onced-Node"):
+        name = headers.get("Onced-Node")
+        if not name:
             return  # from a proxy
         told = int(headers.get("Onced-Generation") or 0)
         if told < self.generation:
             raise ConnectionError(f"{node} was left behind when the cluster was restored (generation {told}, the cluster is at "
                                   f"{self.generation}): its answer does not count; stop it, and take it out of the endpoints")
         self.generation = told
+        self._leader.heard(node, name)
+
+    def _decided(self, node: str, answer: Answer, writes: bool, followed: Optional[str]) -> None:
+        """Keeps to a node that has decided a call, and looks for the leader if it is another."""
+        if node != followed:
+            self._first = node
+        name, leader = answer.headers.get("Onced-Node"), answer.headers.get("Onced-Leader")
+        if writes and name and leader != name:
+            self._leader.drop(node)
+            if leader and self._follows and node == self._first and (candidates := self._leader.candidates(node, leader)):
+                self._start(self._leader.search(node, candidates, self._leads))
+
+    async def _check(self, node: str) -> None:
+        """Leaves a node that does not answer. Callers who give up before their tries end
+        would otherwise never get past it."""
+        if (await self._leads(node))[0] is None:
+            self._leader.shun(node)
+            self._leave(node, "it does not answer")
+
+    async def _leads(self, node: str) -> Tuple[Optional[bool], float]:
+        try:
+            answer, _, _ = await self._send(node, "GET", "/healthz", {}, None, 0.0, ASK_TIMEOUT, 0.0)
+        except (OSError, asyncio.TimeoutError, NeverSent, Unreadable, ValueError) as e:
+            log.debug("%s does not say whether it leads: %s", node, str(e) or type(e).__name__)
+            return None, ASK_TIMEOUT
+        name = answer.headers.get("Onced-Node")
+        return bool(answer.status == 200 and name and name == answer.headers.get("Onced-Leader")), time.monotonic() - answer.sent
 
     def _leave(self, node: str, why: object) -> None:
         log.debug("%s did not decide: %s", node, why)
+        self._leader.drop(node)
         nodes = self._endpoints
         if self._first == node and node in nodes:
             self._first = nodes[(nodes.index(node) + 1) % len(nodes)]
@@ -242,7 +304,9 @@ class Nodes:
         if tag == self._members_tag or time.monotonic() < self._learn_at or urlsplit(node).path:
             return
         self._members_tag, self._learn_at = tag, time.monotonic() + self._learn_pause
-        asks = self._members(node)
+        self._start(self._members(node))
+
+    def _start(self, asks: Coroutine[Any, Any, None]) -> None:
         try:
             self._world.start(asks)
         except RuntimeError:  # too many threads: ignore it, because the node's answer to the call still counts
@@ -251,14 +315,16 @@ class Nodes:
     async def _members(self, node: str) -> None:
         try:
             answer, _, token = await self._send(node, "GET", "/v1/cluster", {}, None, 0.0, _LEARN_TIMEOUT, 0.0)
-            told = [neighbour(node, member.get("httpAddress")) for member in json.loads(answer.body)["nodes"]]
+            told = {neighbour(node, member.get("httpAddress")): member.get("id") for member in json.loads(answer.body)["nodes"]}
         except (OSError, asyncio.TimeoutError, NeverSent, Unreadable, ValueError, LookupError, TypeError, AttributeError) as e:
             log.debug("%s does not tell of the other nodes: %s", node, str(e) or type(e).__name__)
             self._members_tag, self._learn_pause = None, min(2 * self._learn_pause, _LEARN_SELDOM)
-            return
-        learned = [base for base in told if base and not (token and exposes(base))]
-        self._endpoints = list(dict.fromkeys(self._given + learned))
-        self._learn_at, self._learn_pause = 0.0, _LEARN_AGAIN
+        else:
+            learned = {base: name for base, name in told.items() if base and not (token and exposes(base))}
+            self._endpoints = list(dict.fromkeys([*self._given, *learned]))
+            self._leader.listed(learned)
+            self._learn_at, self._learn_pause = 0.0, _LEARN_AGAIN
+        self._follows = True
 
 
 def _problem(node: str, answer: Answer) -> Tuple[Refused, float]:

@@ -60,4 +60,6 @@ def json_bytes(value: Any) -> bytes:
 
 def one_line(text: str) -> str:
     """Returns text in the form that the API accepts for names of people and programs."""
-    return "".join(c if c.isprintable() else " " for c in text).encode("utf-8", "replace")[:200].decode("utf-8", "ignore").strip()
+    if not text.isprintable():
+        text = "".join(c if c.isprintable() else " " for c in text)
+    return text.encode("utf-8", "replace")[:200].decode("utf-8", "ignore").strip()

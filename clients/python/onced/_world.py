@@ -124,10 +124,11 @@ class Threads:
         """Waits for an event, and returns whether it happened in time."""
         return bool(event.wait(max(seconds, 0)))
 
-    def start(self, work: Coroutine[Any, Any, Any]) -> None:
+    def start(self, work: Coroutine[Any, Any, Any]) -> threading.Thread:
         thread = self.accompany(work)
         self._threads.difference_update([other for other in self._threads.copy() if not other.is_alive()])
         self._threads.add(thread)
+        return thread
 
     def accompany(self, work: Coroutine[Any, Any, Any]) -> threading.Thread:
         """Starts work that lasts as long as the guarded code, which may itself call close."""
@@ -166,13 +167,19 @@ class LoopStream:
 
     async def write(self, data: bytes, deadline: float) -> None:
         self._writer.write(data)
-        await _within(self._writer.drain(), left(deadline))
+        if self._writer.transport.get_write_buffer_size():
+            await _within(self._writer.drain(), left(deadline))
 
     async def read(self, deadline: float) -> bytes:
-        return await _within(self._reader.read(1 << 16), left(deadline))
+        # A timer is much cheaper than the task that _within needs.
+        timer = asyncio.get_running_loop().call_later(left(deadline), self._reader.set_exception, asyncio.TimeoutError())
+        try:
+            return await self._reader.read(1 << 16)
+        finally:
+            timer.cancel()
 
     def usable(self) -> bool:
-        return not (self._reader.at_eof() or self._writer.is_closing())
+        return not (self._reader.at_eof() or self._reader.exception() or self._writer.is_closing())
 
     def close(self) -> None:
         self._writer.close()
@@ -250,5 +257,6 @@ class Loop:
 
     async def close(self) -> None:
         """Waits for the work that is still running in the background."""
+        await asyncio.sleep(0)  # callers that were just cancelled have yet to start giving their keys back
         while running := [task for task in self._tasks.copy() if task.get_loop() is self.place()]:
             await asyncio.wait(running)

@@ -13,17 +13,18 @@ const LARGEST = 1 << 20; // bytes that a node accepts
 const MOST_DOUBTS = 20_000; // attempts that are remembered
 /** Claims and settles keys. */
 export class Cluster {
-    constructor(nodes, budget, settleTimeout, warn = warnings(), background = new Set()) {
+    constructor(nodes, budget, settleTimeout, warn = warnings(), background = new Set(), claiming = new Map()) {
         this.nodes = nodes;
         this.budget = budget;
         this.settleTimeout = settleTimeout;
         this.warn = warn;
         this.background = background;
+        this.claiming = claiming;
         this.doubts = new Map(); // when attempts were first known to be in doubt
     }
     /** Returns the cluster with another time limit. Both share warnings and background work. */
     within(limit) {
-        return new Cluster(this.nodes, limit, limit, this.warn, this.background);
+        return new Cluster(this.nodes, limit, limit, this.warn, this.background, this.claiming);
     }
     /** Returns a Warn that names an operation. */
     warnAbout(operation) {
@@ -36,9 +37,11 @@ export class Cluster {
     }
     /** Waits for the work that is still running in the background. */
     async idle() {
+        // Callers that were just aborted have yet to start giving their keys back.
+        await Promise.allSettled([...this.claiming].filter(([, signal]) => signal.aborted).map(([claim]) => claim));
         while (this.background.size)
             await Promise.all(this.background);
-        await this.nodes.learning;
+        await this.nodes.idle();
     }
     /**
      * Returns how many milliseconds ago this was first called for the attempt. Log time cannot
@@ -94,7 +97,14 @@ export class Cluster {
             return this.claimOnce(call);
         });
     }
-    async claimOnce(call) {
+    claimOnce(call) {
+        const claim = this.take(call);
+        if (!call.signal)
+            return claim;
+        this.claiming.set(claim, call.signal);
+        return claim.finally(() => this.claiming.delete(claim));
+    }
+    async take(call) {
         const reserve = { key: call.key, operation: call.operation ?? "", holder: await holder(), ...call.more };
         try {
             reserve.requestHash = await requestDigest(call.request, this.warnAbout(call.operation));

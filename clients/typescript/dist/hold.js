@@ -6,6 +6,7 @@ import { finished, resultOf } from "./result.js";
 import { untag } from "./tags.js";
 import { messageOf } from "./warnings.js";
 const DOUBT_PATIENCE = 1000; // ms that a caller waits until the cluster knows of a doubt
+const ENDED = "ended"; // without a reason, abort makes an exception with a stack trace
 const LONGEST_TTL = 365 * 24 * 3600 * 1000;
 /**
  * Codes that mean that the claim is lost: somebody else or nobody holds the key, or it is
@@ -80,7 +81,7 @@ export class Hold {
         catch (e) {
             why = e;
         }
-        this.ended.abort();
+        this.ended.abort(ENDED);
         if (this.attempt.redrives)
             throw await this.doubt(why);
         await this.cluster.settle("release", "released", this.body({ reason: "nothing ran" })).catch(() => undefined);
@@ -146,7 +147,7 @@ export class Hold {
     }
     /** Commits a result that is prepared already. */
     async record({ json, first }, value = first) {
-        this.ended.abort();
+        this.ended.abort(ENDED);
         try {
             await this.cluster.conclude("commit", "committed", this.outcome({}), json, this.warn);
             return first;
@@ -158,7 +159,7 @@ export class Hold {
     async fail(error, prepared) {
         if (this.attempt.redrives && !error.allAttempts)
             return this.doubt(error); // an earlier attempt may have succeeded
-        this.ended.abort();
+        this.ended.abort(ENDED);
         // Nodes that give no effectId do not know allAttempts.
         const body = this.outcome({ errorCode: error.code, allAttempts: (error.allAttempts && Boolean(this.attempt.redriveUntil)) || undefined });
         try {
@@ -175,7 +176,7 @@ export class Hold {
     async release(error) {
         if (this.attempt.redrives)
             return this.doubt(error); // an earlier attempt may have run
-        this.ended.abort();
+        this.ended.abort(ENDED);
         try {
             await this.cluster.settle("release", "released", this.body({ reason: "not started", unbound: error.unbound || undefined }));
         }
@@ -193,7 +194,7 @@ export class Hold {
      * this continues in the background.
      */
     async doubt(cause) {
-        this.ended.abort();
+        this.ended.abort(ENDED);
         const timeout = ["TimeoutError", "AbortError"].includes(cause?.name);
         const said = new AbortController();
         this.cluster.start(this.cluster.settle("doubt", "doubted", this.body({

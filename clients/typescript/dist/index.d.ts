@@ -22,6 +22,7 @@ export { recorded } from "./result.js";
 export type { Recorded } from "./result.js";
 export type { Connection, Pool } from "./tx.js";
 export type { Attempt, Finding, KeyRecord } from "./types.js";
+export { version } from "./version.js";
 /** A call that is to run once. */
 export type Call = CallOf<Client>;
 /** Asks the service that does the work what happened to an uncertain key, and settles the key. */

@@ -20,6 +20,7 @@ import { Transaction } from "./tx.js";
 export { Conflict, Expired, Failed, InFlight, NotReplayable, NotStarted, OncedError, Refused, Unavailable, Uncertain, Unrecorded } from "./errors.js";
 export { keyOf } from "./keys.js";
 export { recorded } from "./result.js";
+export { version } from "./version.js";
 /**
  * A client of the cluster. Create one and reuse it, because it remembers which node answers.
  */

@@ -1,4 +1,5 @@
 // Functions that differ between runtimes, or are missing in some.
+import { concat } from "./bytes.js";
 /**
  * Loads a module of Node. The name is hidden from bundlers, which would look for it in
  * packages.
@@ -6,6 +7,7 @@
 export const node = async (name) => (typeof process !== "undefined" && process.getBuiltinModule?.(name)) || import(/* @vite-ignore */ /* webpackIgnore: true */ `node:${name}`);
 /** Returns Node's class Buffer, if the runtime has it. */
 export const nodeBuffer = () => globalThis.Buffer;
+export const inBrowser = "document" in globalThis || "importScripts" in globalThis;
 export const env = (name) => (typeof process === "undefined" ? undefined : process.env?.[name] || undefined);
 /** Returns who claims a key, for people. */
 export async function holder() {
@@ -19,6 +21,10 @@ export async function holder() {
 const webcrypto = async () => globalThis.crypto ?? (await node("crypto")).webcrypto;
 export const hex = (bytes) => Array.from(new Uint8Array(bytes), (b) => b.toString(16).padStart(2, "0")).join("");
 export async function sha256(data) {
+    // Web Crypto hands each digest to another thread, which costs more than a small one itself.
+    const native = data.length <= 1 << 16 && typeof process !== "undefined" && process.pid && process.getBuiltinModule?.("crypto");
+    if (native)
+        return native.createHash("sha256").update(data).digest("hex");
     const bytes = typeof data === "string" ? new TextEncoder().encode(data) : data;
     return hex(await (await webcrypto()).subtle.digest("SHA-256", bytes));
 }
@@ -77,7 +83,7 @@ export function fetchWith(caFile, certificate) {
                 answer.on("end", () => resolve({
                     status: answer.statusCode,
                     headers: { get: (name) => answer.headers[name.toLowerCase()] ?? null },
-                    text: () => new Blob(parts).text(),
+                    text: async () => new TextDecoder().decode(concat(parts)),
                 }));
             });
             sent.on("error", reject);

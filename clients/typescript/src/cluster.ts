@@ -43,11 +43,12 @@ export class Cluster {
   constructor(
     readonly nodes: Nodes, readonly budget: number, readonly settleTimeout: number,
     readonly warn: Warn = warnings(), private readonly background = new Set<Promise<unknown>>(),
+    private readonly claiming = new Map<Promise<unknown>, AbortSignal>(),
   ) {}
 
   /** Returns the cluster with another time limit. Both share warnings and background work. */
   within(limit: number): Cluster {
-    return new Cluster(this.nodes, limit, limit, this.warn, this.background);
+    return new Cluster(this.nodes, limit, limit, this.warn, this.background, this.claiming);
   }
 
   /** Returns a Warn that names an operation. */
@@ -63,8 +64,10 @@ export class Cluster {
 
   /** Waits for the work that is still running in the background. */
   async idle(): Promise<void> {
+    // Callers that were just aborted have yet to start giving their keys back.
+    await Promise.allSettled([...this.claiming].filter(([, signal]) => signal.aborted).map(([claim]) => claim));
     while (this.background.size) await Promise.all(this.background);
-    await this.nodes.learning;
+    await this.nodes.idle();
   }
 
   /**
@@ -116,7 +119,14 @@ export class Cluster {
     });
   }
 
-  private async claimOnce(call: Claim): Promise<Claimed> {
+  private claimOnce(call: Claim): Promise<Claimed> {
+    const claim = this.take(call);
+    if (!call.signal) return claim;
+    this.claiming.set(claim, call.signal);
+    return claim.finally(() => this.claiming.delete(claim));
+  }
+
+  private async take(call: Claim): Promise<Claimed> {
     const reserve: Record<string, unknown> = { key: call.key, operation: call.operation ?? "", holder: await holder(), ...call.more };
     try {
       reserve.requestHash = await requestDigest(call.request, this.warnAbout(call.operation));

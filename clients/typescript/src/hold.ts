@@ -9,6 +9,7 @@ import type { Attempt, Call, KeyRecord } from "./types.js";
 import { Warn, messageOf } from "./warnings.js";
 
 const DOUBT_PATIENCE = 1000; // ms that a caller waits until the cluster knows of a doubt
+const ENDED = "ended"; // without a reason, abort makes an exception with a stack trace
 const LONGEST_TTL = 365 * 24 * 3600 * 1000;
 /**
  * Codes that mean that the claim is lost: somebody else or nobody holds the key, or it is
@@ -95,7 +96,7 @@ export class Hold {
     } catch (e) {
       why = e;
     }
-    this.ended.abort();
+    this.ended.abort(ENDED);
     if (this.attempt.redrives) throw await this.doubt(why);
     await this.cluster.settle("release", "released", this.body({ reason: "nothing ran" })).catch(() => undefined);
     throw this.told(new NotStarted("nothing was started, and the key was given back", { cause: why }));
@@ -157,7 +158,7 @@ export class Hold {
 
   /** Commits a result that is prepared already. */
   async record({ json, first }: Result, value: unknown = first): Promise<unknown> {
-    this.ended.abort();
+    this.ended.abort(ENDED);
     try {
       await this.cluster.conclude("commit", "committed", this.outcome({}), json, this.warn);
       return first;
@@ -168,7 +169,7 @@ export class Hold {
 
   async fail(error: Failed, prepared?: Pick<Result, "json">): Promise<OncedError> {
     if (this.attempt.redrives && !error.allAttempts) return this.doubt(error); // an earlier attempt may have succeeded
-    this.ended.abort();
+    this.ended.abort(ENDED);
     // Nodes that give no effectId do not know allAttempts.
     const body = this.outcome({ errorCode: error.code, allAttempts: (error.allAttempts && Boolean(this.attempt.redriveUntil)) || undefined });
     try {
@@ -182,7 +183,7 @@ export class Hold {
 
   async release(error: NotStarted): Promise<OncedError> {
     if (this.attempt.redrives) return this.doubt(error); // an earlier attempt may have run
-    this.ended.abort();
+    this.ended.abort(ENDED);
     try {
       await this.cluster.settle("release", "released", this.body({ reason: "not started", unbound: error.unbound || undefined }));
     } catch (e) {
@@ -198,7 +199,7 @@ export class Hold {
    * this continues in the background.
    */
   private async doubt(cause: unknown): Promise<OncedError> {
-    this.ended.abort();
+    this.ended.abort(ENDED);
     const timeout = ["TimeoutError", "AbortError"].includes((cause as Error)?.name);
     const said = new AbortController();
     this.cluster.start(this.cluster.settle("doubt", "doubted", this.body({

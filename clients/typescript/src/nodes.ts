@@ -1,12 +1,15 @@
 import { Refused, Told, refused } from "./errors.js";
 import { bodyText } from "./jsontext.js";
-import { Fetch, Reply, now, sleep } from "./platform.js";
+import { Health, Leader } from "./leader.js";
+import { Fetch, Reply, inBrowser, now, sleep } from "./platform.js";
+import { version } from "./version.js";
 
 const SHORTEST_TRY = 250; // ms; a try gets at least this, unless the call has less left
 const FIRST_PAUSE = 50, LONGEST_PAUSE = 2000; // ms; pauses between rounds over all nodes are random, up to these limits
 const LONGEST_PARKED = 20_000; // ms that one call may wait at a node, so that a node that disappears is noticed
 const LEARN_AGAIN = 1000, LEARN_SELDOM = 30_000; // ms; the pause after a failed request for the members, and the longest: it doubles each time
 const LEARN_TIMEOUT = 2000; // ms; of a request for the members
+const ASK_TIMEOUT = 1000; // ms that an endpoint has to say whether it leads
 const UNDECIDED = ["idempotency_unavailable", "overloaded", "internal"];
 const NEVER_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "EHOSTUNREACH", "ENETUNREACH", "UND_ERR_CONNECT_TIMEOUT"];
 
@@ -79,6 +82,8 @@ export class Nodes {
   private readonly given: string[];
   private endpoints: string[]; // and the discovered ones; the list is replaced and never changed
   private first: string; // the preferred node: it answered last
+  private readonly leader: Leader;
+  private follows: boolean; // only the list of members tells a node from a balancer, so wait for it
   private learnAt: number;
   private learnPause = LEARN_AGAIN;
   private membersTag?: string; // the Onced-Members of the answer after which the members were asked for
@@ -94,6 +99,8 @@ export class Nodes {
   ) {
     this.given = this.endpoints = [...new Set(endpoints.map(parseEndpoint))];
     this.first = this.given[0];
+    this.leader = new Leader(this.given, (node) => this.health(node).catch(() => ({ leads: false, took: ASK_TIMEOUT })));
+    this.follows = !discovery;
     this.learnAt = discovery ? now() : Infinity;
     const open = secret && this.endpoints.find(exposes);
     if (open) throw new TypeError(`the token is not sent to ${open}, where everybody on the way could read it: use https, or no token`);
@@ -106,10 +113,12 @@ export class Nodes {
    */
   async call<T>(request: Request, accept: (answer: Answer) => T): Promise<T> {
     const at = Math.max(0, this.endpoints.indexOf(this.first));
-    const nodes = [...this.endpoints.slice(at), ...this.endpoints.slice(0, at)];
+    const usual = [...this.endpoints.slice(at), ...this.endpoints.slice(0, at)];
+    const writes = request.method !== "GET", leader = writes ? this.leader.endpoint : undefined;
+    const nodes = leader ? [leader, ...usual.filter((node) => node !== leader)] : usual;
     const later = nodes.map(() => 0);
     const { deadline, signal } = request;
-    let place = 0, pause = FIRST_PAUSE, strange = 0, unknown = false, last = refused("idempotency_unavailable", "no node decided in time");
+    let place = 0, pause = FIRST_PAUSE, strange = 0, unknown = false, last: Refused | undefined;
     while (!signal?.aborted) {
       const node = nodes[place], left = deadline - now();
       const parked = Math.max(0, Math.min((request.waitUntil ?? 0) - now(), LONGEST_PARKED, left - Math.min(1000, left / 4)));
@@ -119,22 +128,24 @@ export class Nodes {
         const { reply, text, sent, late, token } = await this.send(node, request, Math.max(limit, 1) + parked, parked);
         if (Math.trunc(reply.status / 100) === 2) {
           const result = accept({ status: reply.status, body: parse(text), text, sent });
-          this.first = node;
+          this.decided(node, reply, writes, leader);
           const tag = reply.headers.get("Onced-Members") ?? "";
           if (tag !== this.membersTag && now() >= this.learnAt && new URL(node).pathname === "/") this.learning = this.learn(node, tag);
           return result;
         }
         const problem = problemOf(node, reply, text);
         if (!UNDECIDED.includes(problem.code)) {
-          this.first = node;
+          this.decided(node, reply, writes, leader);
           // The token's file may contain a new one.
           if (problem.code !== "unauthorized" || (await this.token(true)) === token) throw problem;
         }
         last = problem;
+        if (!reply.headers.get("Onced-Node")) this.leader.shun(node);
         unknown ||= problem.applied !== "no";
         if (!late) later[place] = now() + problem.retryAfter;
       } catch (e) {
         if (e instanceof Refused) throw e;
+        if (!signal?.aborted) this.leader.shun(node);
         const cause = (e as { cause?: { code?: string } }).cause ?? (e as { code?: string });
         unknown ||= !NEVER_SENT.includes(cause?.code ?? "");
         if (e instanceof Unreadable && ++strange >= nodes.length) {
@@ -142,7 +153,10 @@ export class Nodes {
         }
         last = refused("idempotency_unavailable", `no node decided in time; ${node}: ${cause?.code ?? (e as Error).message}`, { cause: e });
       }
-      if (this.first === node) this.first = nodes[(nodes.indexOf(node) + 1) % nodes.length];
+      // A caller who leaves says nothing about the node, unless its time ran out while the node was silent.
+      if (signal?.aborted && (parked || signal.reason?.name !== "TimeoutError")) break;
+      this.leader.drop(node);
+      if (this.first === node) this.first = usual[(usual.indexOf(node) + 1) % usual.length];
       const at = now(), next = later.findIndex((time, i) => i > place && time <= at);
       if (next >= 0) {
         place = next;
@@ -154,8 +168,30 @@ export class Nodes {
       if (at + rest >= deadline) break;
       await sleep(rest, signal);
     }
+    last ??= refused("idempotency_unavailable", "no node decided in time");
     last.applied = unknown ? "unknown" : "no";
     throw last;
+  }
+
+  /** Waits for the requests about the nodes that are under way. */
+  async idle(): Promise<void> {
+    await this.learning;
+    await this.leader.searching;
+  }
+
+  /** Keeps to a node that has decided a call, and looks for the leader if it is another. */
+  private decided(node: string, reply: Reply, writes: boolean, followed?: string): void {
+    if (node !== followed) this.first = node;
+    const name = reply.headers.get("Onced-Node"), leader = reply.headers.get("Onced-Leader");
+    if (!writes || !name || name === leader) return;
+    this.leader.drop(node);
+    if (leader && this.follows && node === this.first) this.leader.follow(node, leader);
+  }
+
+  private async health(node: string): Promise<Health> {
+    const { reply, sent } = await this.send(node, { op: "/healthz", method: "GET", deadline: 0 }, ASK_TIMEOUT, 0);
+    const name = reply.headers.get("Onced-Node");
+    return { leads: reply.status === 200 && Boolean(name) && name === reply.headers.get("Onced-Leader"), took: now() - sent };
   }
 
   /** Asks a node that has just answered for the other nodes. */
@@ -164,14 +200,20 @@ export class Nodes {
     this.learnAt = now() + this.learnPause;
     try {
       const { text, token } = await this.send(node, { op: "/v1/cluster", method: "GET", deadline: 0 }, LEARN_TIMEOUT, 0);
-      const told: (string | undefined)[] = parse(text).nodes.map((member: { httpAddress?: string }) => neighbour(node, member.httpAddress));
-      this.endpoints = [...new Set([...this.given, ...told.filter((base): base is string => base !== undefined && !(token && exposes(base)))])];
+      const members = new Map<string, string>();
+      for (const { id, httpAddress } of parse(text).nodes) {
+        const base = neighbour(node, httpAddress);
+        if (base && !(token && exposes(base))) members.set(base, id);
+      }
+      this.endpoints = [...new Set([...this.given, ...members.keys()])];
+      this.leader.listed(members);
       this.learnAt = 0;
       this.learnPause = LEARN_AGAIN;
     } catch {
       this.membersTag = undefined; // keep the known members, and ask again
       this.learnPause = Math.min(2 * this.learnPause, LEARN_SELDOM);
     }
+    this.follows = true;
   }
 
   private async send(node: string, request: Request, limit: number, parked: number): Promise<{ reply: Reply; text: string; sent: number; late: boolean; token?: string }> {
@@ -182,6 +224,7 @@ export class Nodes {
       // arrives.
       "Onced-Timeout": `${Math.max(1, Math.trunc(decide - Math.min(decide / 10, 500)))}ms`,
     };
+    if (!inBrowser) headers["User-Agent"] = `onced-typescript/${version}`; // a page would need CORS to allow it
     const path = request.op.startsWith("/") ? request.op : `/v1/namespaces/${this.namespace}${request.op && "/"}${request.op}`;
     let body = request.body, until = "";
     if (request.op === "reserve" || request.op === "cancel") {
@@ -219,13 +262,15 @@ export class Nodes {
 
   /** Refuses the answer of a node that was left behind when its cluster was restored. */
   private hear(node: string, reply: Reply): void {
-    if (!reply.headers.get("Onced-Node")) return; // from a proxy
+    const name = reply.headers.get("Onced-Node");
+    if (!name) return; // from a proxy
     const told = Number(reply.headers.get("Onced-Generation") ?? 0);
     if (told < this.generation) {
       throw new Error(`${node} was left behind when the cluster was restored (generation ${told}, the cluster is at ${this.generation}): ` +
         "its answer does not count; stop it, and take it out of the endpoints");
     }
     this.generation = told;
+    this.leader.heard(node, name);
   }
 }
 

@@ -1,5 +1,7 @@
 // Functions that differ between runtimes, or are missing in some.
 
+import { concat } from "./bytes.js";
+
 declare const process: { env: Record<string, string | undefined>; pid: number; argv: string[]; getBuiltinModule?(name: string): unknown } | undefined;
 
 /**
@@ -15,6 +17,8 @@ interface Buffers {
 
 /** Returns Node's class Buffer, if the runtime has it. */
 export const nodeBuffer = (): Buffers | undefined => (globalThis as { Buffer?: Buffers }).Buffer;
+
+export const inBrowser = "document" in globalThis || "importScripts" in globalThis;
 
 export const env = (name: string): string | undefined => (typeof process === "undefined" ? undefined : process.env?.[name] || undefined);
 
@@ -33,7 +37,14 @@ const webcrypto = async (): Promise<Crypto> => globalThis.crypto ?? (await node(
 export const hex = (bytes: ArrayBuffer | Uint8Array): string =>
   Array.from(new Uint8Array(bytes), (b) => b.toString(16).padStart(2, "0")).join("");
 
+interface Hashes {
+  createHash(name: string): { update(data: string | Uint8Array): { digest(encoding: "hex"): string } };
+}
+
 export async function sha256(data: string | Uint8Array): Promise<string> {
+  // Web Crypto hands each digest to another thread, which costs more than a small one itself.
+  const native = data.length <= 1 << 16 && typeof process !== "undefined" && process.pid && (process.getBuiltinModule?.("crypto") as Hashes | undefined);
+  if (native) return native.createHash("sha256").update(data).digest("hex");
   const bytes = typeof data === "string" ? new TextEncoder().encode(data) : data;
   return hex(await (await webcrypto()).subtle.digest("SHA-256", bytes as BufferSource));
 }
@@ -105,7 +116,7 @@ export function fetchWith(caFile?: string, certificate?: string): Fetch {
         answer.on("end", () => resolve({
           status: answer.statusCode,
           headers: { get: (name) => answer.headers[name.toLowerCase()] ?? null },
-          text: () => new Blob(parts as BlobPart[]).text(),
+          text: async () => new TextDecoder().decode(concat(parts)),
         }));
       });
       sent.on("error", reject);

@@ -37,8 +37,9 @@ export declare class Cluster {
     readonly settleTimeout: number;
     readonly warn: Warn;
     private readonly background;
+    private readonly claiming;
     private readonly doubts;
-    constructor(nodes: Nodes, budget: number, settleTimeout: number, warn?: Warn, background?: Set<Promise<unknown>>);
+    constructor(nodes: Nodes, budget: number, settleTimeout: number, warn?: Warn, background?: Set<Promise<unknown>>, claiming?: Map<Promise<unknown>, AbortSignal>);
     /** Returns the cluster with another time limit. Both share warnings and background work. */
     within(limit: number): Cluster;
     /** Returns a Warn that names an operation. */
@@ -61,6 +62,7 @@ export declare class Cluster {
     /** Returns a Hold if the caller must do the work, otherwise the record. */
     claim(call: Claim): Promise<Claimed>;
     private claimOnce;
+    private take;
     /** Reserves, and amends the reserve once for each refusal that another form of it can avoid. */
     private negotiate;
     private reserve;

@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.onced = exports.Client = exports.recorded = exports.keyOf = exports.Unrecorded = exports.Uncertain = exports.Unavailable = exports.Refused = exports.OncedError = exports.NotStarted = exports.NotReplayable = exports.InFlight = exports.Failed = exports.Expired = exports.Conflict = void 0;
+exports.onced = exports.Client = exports.version = exports.recorded = exports.keyOf = exports.Unrecorded = exports.Uncertain = exports.Unavailable = exports.Refused = exports.OncedError = exports.NotStarted = exports.NotReplayable = exports.InFlight = exports.Failed = exports.Expired = exports.Conflict = void 0;
 /**
  * Do something only once: a charge, an e-mail, a job.
  *
@@ -36,6 +36,8 @@ var keys_js_2 = require("./keys.js");
 Object.defineProperty(exports, "keyOf", { enumerable: true, get: function () { return keys_js_2.keyOf; } });
 var result_js_2 = require("./result.js");
 Object.defineProperty(exports, "recorded", { enumerable: true, get: function () { return result_js_2.recorded; } });
+var version_js_1 = require("./version.js");
+Object.defineProperty(exports, "version", { enumerable: true, get: function () { return version_js_1.version; } });
 /**
  * A client of the cluster. Create one and reuse it, because it remembers which node answers.
  */

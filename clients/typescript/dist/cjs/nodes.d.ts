@@ -41,6 +41,8 @@ export declare class Nodes {
     private readonly given;
     private endpoints;
     private first;
+    private readonly leader;
+    private follows;
     private learnAt;
     private learnPause;
     private membersTag?;
@@ -55,6 +57,11 @@ export declare class Nodes {
      * `Refused` if nothing was done, or if that is not known (`applied`).
      */
     call<T>(request: Request, accept: (answer: Answer) => T): Promise<T>;
+    /** Waits for the requests about the nodes that are under way. */
+    idle(): Promise<void>;
+    /** Keeps to a node that has decided a call, and looks for the leader if it is another. */
+    private decided;
+    private health;
     /** Asks a node that has just answered for the other nodes. */
     private learn;
     private send;

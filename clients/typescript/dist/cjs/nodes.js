@@ -4,12 +4,15 @@ exports.Nodes = exports.Unreadable = void 0;
 exports.neighbour = neighbour;
 const errors_js_1 = require("./errors.js");
 const jsontext_js_1 = require("./jsontext.js");
+const leader_js_1 = require("./leader.js");
 const platform_js_1 = require("./platform.js");
+const version_js_1 = require("./version.js");
 const SHORTEST_TRY = 250; // ms; a try gets at least this, unless the call has less left
 const FIRST_PAUSE = 50, LONGEST_PAUSE = 2000; // ms; pauses between rounds over all nodes are random, up to these limits
 const LONGEST_PARKED = 20_000; // ms that one call may wait at a node, so that a node that disappears is noticed
 const LEARN_AGAIN = 1000, LEARN_SELDOM = 30_000; // ms; the pause after a failed request for the members, and the longest: it doubles each time
 const LEARN_TIMEOUT = 2000; // ms; of a request for the members
+const ASK_TIMEOUT = 1000; // ms that an endpoint has to say whether it leads
 const UNDECIDED = ["idempotency_unavailable", "overloaded", "internal"];
 const NEVER_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "EHOSTUNREACH", "ENETUNREACH", "UND_ERR_CONNECT_TIMEOUT"];
 /** The answer did not come from a node. */
@@ -63,6 +66,8 @@ class Nodes {
         this.generation = 0; // of the cluster; it rises with each restore
         this.given = this.endpoints = [...new Set(endpoints.map(parseEndpoint))];
         this.first = this.given[0];
+        this.leader = new leader_js_1.Leader(this.given, (node) => this.health(node).catch(() => ({ leads: false, took: ASK_TIMEOUT })));
+        this.follows = !discovery;
         this.learnAt = discovery ? (0, platform_js_1.now)() : Infinity;
         const open = secret && this.endpoints.find(exposes);
         if (open)
@@ -75,10 +80,12 @@ class Nodes {
      */
     async call(request, accept) {
         const at = Math.max(0, this.endpoints.indexOf(this.first));
-        const nodes = [...this.endpoints.slice(at), ...this.endpoints.slice(0, at)];
+        const usual = [...this.endpoints.slice(at), ...this.endpoints.slice(0, at)];
+        const writes = request.method !== "GET", leader = writes ? this.leader.endpoint : undefined;
+        const nodes = leader ? [leader, ...usual.filter((node) => node !== leader)] : usual;
         const later = nodes.map(() => 0);
         const { deadline, signal } = request;
-        let place = 0, pause = FIRST_PAUSE, strange = 0, unknown = false, last = (0, errors_js_1.refused)("idempotency_unavailable", "no node decided in time");
+        let place = 0, pause = FIRST_PAUSE, strange = 0, unknown = false, last;
         while (!signal?.aborted) {
             const node = nodes[place], left = deadline - (0, platform_js_1.now)();
             const parked = Math.max(0, Math.min((request.waitUntil ?? 0) - (0, platform_js_1.now)(), LONGEST_PARKED, left - Math.min(1000, left / 4)));
@@ -89,7 +96,7 @@ class Nodes {
                 const { reply, text, sent, late, token } = await this.send(node, request, Math.max(limit, 1) + parked, parked);
                 if (Math.trunc(reply.status / 100) === 2) {
                     const result = accept({ status: reply.status, body: parse(text), text, sent });
-                    this.first = node;
+                    this.decided(node, reply, writes, leader);
                     const tag = reply.headers.get("Onced-Members") ?? "";
                     if (tag !== this.membersTag && (0, platform_js_1.now)() >= this.learnAt && new URL(node).pathname === "/")
                         this.learning = this.learn(node, tag);
@@ -97,12 +104,14 @@ class Nodes {
                 }
                 const problem = problemOf(node, reply, text);
                 if (!UNDECIDED.includes(problem.code)) {
-                    this.first = node;
+                    this.decided(node, reply, writes, leader);
                     // The token's file may contain a new one.
                     if (problem.code !== "unauthorized" || (await this.token(true)) === token)
                         throw problem;
                 }
                 last = problem;
+                if (!reply.headers.get("Onced-Node"))
+                    this.leader.shun(node);
                 unknown ||= problem.applied !== "no";
                 if (!late)
                     later[place] = (0, platform_js_1.now)() + problem.retryAfter;
@@ -110,6 +119,8 @@ class Nodes {
             catch (e) {
                 if (e instanceof errors_js_1.Refused)
                     throw e;
+                if (!signal?.aborted)
+                    this.leader.shun(node);
                 const cause = e.cause ?? e;
                 unknown ||= !NEVER_SENT.includes(cause?.code ?? "");
                 if (e instanceof Unreadable && ++strange >= nodes.length) {
@@ -117,8 +128,12 @@ class Nodes {
                 }
                 last = (0, errors_js_1.refused)("idempotency_unavailable", `no node decided in time; ${node}: ${cause?.code ?? e.message}`, { cause: e });
             }
+            // A caller who leaves says nothing about the node, unless its time ran out while the node was silent.
+            if (signal?.aborted && (parked || signal.reason?.name !== "TimeoutError"))
+                break;
+            this.leader.drop(node);
             if (this.first === node)
-                this.first = nodes[(nodes.indexOf(node) + 1) % nodes.length];
+                this.first = usual[(usual.indexOf(node) + 1) % usual.length];
             const at = (0, platform_js_1.now)(), next = later.findIndex((time, i) => i > place && time <= at);
             if (next >= 0) {
                 place = next;
@@ -131,8 +146,30 @@ class Nodes {
                 break;
             await (0, platform_js_1.sleep)(rest, signal);
         }
+        last ??= (0, errors_js_1.refused)("idempotency_unavailable", "no node decided in time");
         last.applied = unknown ? "unknown" : "no";
         throw last;
+    }
+    /** Waits for the requests about the nodes that are under way. */
+    async idle() {
+        await this.learning;
+        await this.leader.searching;
+    }
+    /** Keeps to a node that has decided a call, and looks for the leader if it is another. */
+    decided(node, reply, writes, followed) {
+        if (node !== followed)
+            this.first = node;
+        const name = reply.headers.get("Onced-Node"), leader = reply.headers.get("Onced-Leader");
+        if (!writes || !name || name === leader)
+            return;
+        this.leader.drop(node);
+        if (leader && this.follows && node === this.first)
+            this.leader.follow(node, leader);
+    }
+    async health(node) {
+        const { reply, sent } = await this.send(node, { op: "/healthz", method: "GET", deadline: 0 }, ASK_TIMEOUT, 0);
+        const name = reply.headers.get("Onced-Node");
+        return { leads: reply.status === 200 && Boolean(name) && name === reply.headers.get("Onced-Leader"), took: (0, platform_js_1.now)() - sent };
     }
     /** Asks a node that has just answered for the other nodes. */
     async learn(node, tag) {
@@ -140,8 +177,14 @@ class Nodes {
         this.learnAt = (0, platform_js_1.now)() + this.learnPause;
         try {
             const { text, token } = await this.send(node, { op: "/v1/cluster", method: "GET", deadline: 0 }, LEARN_TIMEOUT, 0);
-            const told = parse(text).nodes.map((member) => neighbour(node, member.httpAddress));
-            this.endpoints = [...new Set([...this.given, ...told.filter((base) => base !== undefined && !(token && exposes(base)))])];
+            const members = new Map();
+            for (const { id, httpAddress } of parse(text).nodes) {
+                const base = neighbour(node, httpAddress);
+                if (base && !(token && exposes(base)))
+                    members.set(base, id);
+            }
+            this.endpoints = [...new Set([...this.given, ...members.keys()])];
+            this.leader.listed(members);
             this.learnAt = 0;
             this.learnPause = LEARN_AGAIN;
         }
@@ -149,6 +192,7 @@ class Nodes {
             this.membersTag = undefined; // keep the known members, and ask again
             this.learnPause = Math.min(2 * this.learnPause, LEARN_SELDOM);
         }
+        this.follows = true;
     }
     async send(node, request, limit, parked) {
         const decide = limit - parked;
@@ -158,6 +202,8 @@ class Nodes {
             // arrives.
             "Onced-Timeout": `${Math.max(1, Math.trunc(decide - Math.min(decide / 10, 500)))}ms`,
         };
+        if (!platform_js_1.inBrowser)
+            headers["User-Agent"] = `onced-typescript/${version_js_1.version}`; // a page would need CORS to allow it
         const path = request.op.startsWith("/") ? request.op : `/v1/namespaces/${this.namespace}${request.op && "/"}${request.op}`;
         let body = request.body, until = "";
         if (request.op === "reserve" || request.op === "cancel") {
@@ -203,7 +249,8 @@ class Nodes {
     }
     /** Refuses the answer of a node that was left behind when its cluster was restored. */
     hear(node, reply) {
-        if (!reply.headers.get("Onced-Node"))
+        const name = reply.headers.get("Onced-Node");
+        if (!name)
             return; // from a proxy
         const told = Number(reply.headers.get("Onced-Generation") ?? 0);
         if (told < this.generation) {
@@ -211,6 +258,7 @@ class Nodes {
                 "its answer does not count; stop it, and take it out of the endpoints");
         }
         this.generation = told;
+        this.leader.heard(node, name);
     }
 }
 exports.Nodes = Nodes;

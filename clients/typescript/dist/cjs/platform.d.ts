@@ -8,6 +8,7 @@ interface Buffers {
 }
 /** Returns Node's class Buffer, if the runtime has it. */
 export declare const nodeBuffer: () => Buffers | undefined;
+export declare const inBrowser: boolean;
 export declare const env: (name: string) => string | undefined;
 /** Returns who claims a key, for people. */
 export declare function holder(): Promise<string>;

@@ -1,13 +1,14 @@
 "use strict";
 // Functions that differ between runtimes, or are missing in some.
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.now = exports.hex = exports.env = exports.nodeBuffer = exports.node = void 0;
+exports.now = exports.hex = exports.env = exports.inBrowser = exports.nodeBuffer = exports.node = void 0;
 exports.holder = holder;
 exports.sha256 = sha256;
 exports.hmac = hmac;
 exports.randomId = randomId;
 exports.sleep = sleep;
 exports.fetchWith = fetchWith;
+const bytes_js_1 = require("./bytes.js");
 /**
  * Loads a module of Node. The name is hidden from bundlers, which would look for it in
  * packages.
@@ -17,6 +18,7 @@ exports.node = node;
 /** Returns Node's class Buffer, if the runtime has it. */
 const nodeBuffer = () => globalThis.Buffer;
 exports.nodeBuffer = nodeBuffer;
+exports.inBrowser = "document" in globalThis || "importScripts" in globalThis;
 const env = (name) => (typeof process === "undefined" ? undefined : process.env?.[name] || undefined);
 exports.env = env;
 /** Returns who claims a key, for people. */
@@ -32,6 +34,10 @@ const webcrypto = async () => globalThis.crypto ?? (await (0, exports.node)("cry
 const hex = (bytes) => Array.from(new Uint8Array(bytes), (b) => b.toString(16).padStart(2, "0")).join("");
 exports.hex = hex;
 async function sha256(data) {
+    // Web Crypto hands each digest to another thread, which costs more than a small one itself.
+    const native = data.length <= 1 << 16 && typeof process !== "undefined" && process.pid && process.getBuiltinModule?.("crypto");
+    if (native)
+        return native.createHash("sha256").update(data).digest("hex");
     const bytes = typeof data === "string" ? new TextEncoder().encode(data) : data;
     return (0, exports.hex)(await (await webcrypto()).subtle.digest("SHA-256", bytes));
 }
@@ -91,7 +97,7 @@ function fetchWith(caFile, certificate) {
                 answer.on("end", () => resolve({
                     status: answer.statusCode,
                     headers: { get: (name) => answer.headers[name.toLowerCase()] ?? null },
-                    text: () => new Blob(parts).text(),
+                    text: async () => new TextDecoder().decode((0, bytes_js_1.concat)(parts)),
                 }));
             });
             sent.on("error", reject);
