@@ -132,6 +132,10 @@ finished
 serve dev "$tmp/onced" dev -o json
 ONCED_ENDPOINTS=$(echo "$said" | grep -oE 'http://[0-9.:]+' | paste -sd ,)
 export ONCED_ENDPOINTS
+# Alone, because their bursts would delay the tests that have short leases.
+check leaving-python python clients/python/tests/leaving.py
+check leaving-typescript node --test clients/typescript/test/leaving.js
+finished
 if [ "$ONCED_FRAMEWORKS" = current ]; then
 	check go go_tests
 	check mypy mypy --cache-dir "$tmp/mypy" --config-file clients/python/pyproject.toml clients/python/{onced,oncedtest,tests/returned.py}

@@ -13,7 +13,8 @@ from onced import AsyncOnced, Onced, Refused, Unavailable
 NODE = os.environ["ONCED_ENDPOINTS"].split(",")[0]
 
 INTERRUPTED = """
-import sys, onced
+import atexit, os, sys, onced
+atexit.register(os._exit, 1)
 onced._hold._DOUBT_PATIENCE = 60
 client = onced.Onced(discovery=False)
 send = client._transport.send
