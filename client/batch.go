@@ -132,7 +132,7 @@ func (c *Client) Batch(ctx context.Context, ops ...BatchOperation) ([]BatchResul
 			last = err
 			break
 		}
-		if countOpen(items) == 0 || pause(ctx, retry+jitter.NextBackOff()) != nil {
+		if countOpen(items) == 0 || apicall.Pause(ctx, retry+jitter.NextBackOff()) != nil {
 			break
 		}
 	}

@@ -228,6 +228,22 @@ func TestJoinedCallerLeaves(t *testing.T) {
 	}
 }
 
+// The client's process ends while the node waits for a quorum.
+func TestJoinedClaimsEndWithTheConnection(t *testing.T) {
+	joinTest(t, func(t *testing.T, b *busy) {
+		claim := mustReserve(t, b.c, key)
+		b.takes.Store(int64(time.Second))
+		ctx, hangUp := context.WithCancel(t.Context())
+		time.AfterFunc(50*ms, hangUp)
+		body := fmt.Sprintf(`{"operations":[{"op":"reserve","key":%q},{"op":"commit","key":%q,"token":%q}]}`, nth(0), key, claim.Token)
+		req := httptest.NewRequestWithContext(ctx, "POST", "/v1/namespaces/default/batch?joined=all", strings.NewReader(body))
+		req.Header.Set("Content-Type", "application/json")
+		b.w.nodes["n1"].ServeHTTP(httptest.NewRecorder(), req)
+		b.wantNoRecord(0)
+		b.want(t, key, "committed")
+	})
+}
+
 func TestOwnAttemptIsNeverReleased(t *testing.T) {
 	joinTest(t, func(t *testing.T, b *busy) {
 		b.w.fate = func(sent, int) fate { return fate{after: time.Second} }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 )
 
 // leaseKeeper keeps a claim while its run works.
@@ -116,7 +117,7 @@ func (h *leaseKeeper) keep(ctx context.Context) context.Context {
 func (h *leaseKeeper) renew(ctx context.Context) error {
 	for {
 		l := h.current()
-		if pause(ctx, time.Until(l.sent.Add(l.length/3))) != nil {
+		if apicall.Pause(ctx, time.Until(l.sent.Add(l.length/3))) != nil {
 			return nil
 		}
 		// If the lease ends by our own clock before it is extended, it is lost, whether
@@ -130,7 +131,7 @@ func (h *leaseKeeper) renew(ctx context.Context) error {
 		case err == nil:
 		case lostBy(err) || l.Remaining() == 0:
 			return err
-		case pause(ctx, min(max(l.length/10, time.Millisecond), l.Remaining())) != nil:
+		case apicall.Pause(ctx, min(max(l.length/10, time.Millisecond), l.Remaining())) != nil:
 			return nil
 		case l.Remaining() == 0:
 			return err

@@ -164,7 +164,7 @@ func (c *Client) findOut(ctx context.Context, key string, p *Probe, patience tim
 			return nil, err
 		}
 		d := pauses.NextBackOff()
-		if time.Until(until) < d || pause(ctx, d) != nil {
+		if time.Until(until) < d || apicall.Pause(ctx, d) != nil {
 			return nil, err
 		}
 	}

@@ -129,7 +129,7 @@ func (c *Client) reserveWaiting(ctx context.Context, req ReserveRequest, join bo
 		}
 		// If a node does not wait as long as it was asked to, do not call it in a tight
 		// loop.
-		if time.Since(asked) < parked/2 && pause(ctx, min(time.Second, time.Until(waitUntil))) != nil ||
+		if time.Since(asked) < parked/2 && apicall.Pause(ctx, min(time.Second, time.Until(waitUntil))) != nil ||
 			c.parkable(ctx, waitUntil) == 0 {
 			return nil, withAttempt(err, w.AttemptID)
 		}
@@ -290,19 +290,4 @@ func withAttempt(err error, id string) error {
 		p.AttemptID = id
 	}
 	return err
-}
-
-// pause sleeps for d, or until ctx ends.
-func pause(ctx context.Context, d time.Duration) error {
-	if d <= 0 {
-		return context.Cause(ctx)
-	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }

@@ -36,6 +36,10 @@ func (c *Client) encodeResult(p any) jsontext.Value {
 	switch raw := v.Interface().(type) {
 	case omitted:
 		return nil
+	case string, bool: // JSON keeps these, so they need not be read back
+		if b, err := writers[0](p); err == nil {
+			return b
+		}
 	case jsontext.Value:
 		if idem.PlainCompact(raw) {
 			return raw

@@ -59,11 +59,11 @@ func duration(d time.Duration) string {
 
 // path returns an API path below the client's namespace.
 func (c *Client) path(parts ...string) string {
-	p := "/v1/namespaces/" + url.PathEscape(c.namespace)
+	p := append(append(make([]byte, 0, 128), "/v1/namespaces/"...), url.PathEscape(c.namespace)...)
 	for _, part := range parts {
-		p += "/" + url.PathEscape(part)
+		p = append(append(p, '/'), url.PathEscape(part)...)
 	}
-	return p
+	return string(p)
 }
 
 var errOtherKey = &unexpectedResponse{"the answer is about another key"}

@@ -153,9 +153,7 @@ func (c *call) serveBatch() *reply {
 			}
 		}
 	}
-	ctx := c.context(0, true)
-	defer ctx.end()
-	d, fault := c.proposeBatch(ctx, cmds)
+	d, fault := c.decideBatch(cmds)
 	var refused *idem.Error
 	if fault != nil {
 		refused = c.asError(fault)

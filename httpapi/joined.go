@@ -1,7 +1,10 @@
 package httpapi
 
 import (
+	"context"
+	"errors"
 	"net/http"
+	"slices"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
@@ -54,6 +57,34 @@ func (c *call) replaysAmong(cmds []*fsm.Command) (d *fsm.Decision, answered []in
 		return n.ReplayEach(cmds)
 	}
 	return nil, nil
+}
+
+// decideBatch proposes the commands of a batch. Joined claims end with the connection, as
+// single ones do. Outcomes are recorded whether or not their sender is still there.
+func (c *call) decideBatch(cmds []*fsm.Command) (*fsm.Decision, error) {
+	keep := c.joined == "" || !slices.ContainsFunc(cmds, fsm.Tokenless)
+	ctx := c.context(0, keep)
+	defer ctx.end()
+	d, fault := c.proposeBatch(ctx, cmds)
+	if fault == nil || keep || !errors.Is(ctx.Err(), context.Canceled) {
+		return d, fault
+	}
+	settling := slices.DeleteFunc(slices.Clone(cmds), fsm.Tokenless)
+	if len(settling) == 0 {
+		return nil, fault
+	}
+	d, err := c.decideBatch(settling)
+	if err != nil {
+		return nil, &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedUnknown}
+	}
+	all := *d
+	all.Results = slices.Clone(d.Results)
+	for i, cmd := range cmds {
+		if fsm.Tokenless(cmd) {
+			all.Results = slices.Insert(all.Results, i, fsm.Result{Code: idem.CodeUnavailable, Unknown: true})
+		}
+	}
+	return &all, nil
 }
 
 // takeHeaders reads the members that stand for the headers of a joined reserve.

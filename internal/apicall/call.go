@@ -39,26 +39,30 @@ func (s *Caller) Call(ctx context.Context, r *Request, accept func(*Answer) erro
 	p.list, p.led = s.endpoints.order(r.Method != http.MethodGet)
 	p.notBefore = make([]time.Time, len(p.list))
 	t := &attemptLog{reads: r.Method == http.MethodGet}
-	var final error
-	_, err := backoff.Retry(ctx, func() (struct{}, error) {
+	for {
 		done, err := s.try(ctx, p, r, t, accept)
-		if done {
-			final = err
-			if err != nil {
-				return struct{}{}, backoff.Permanent(err)
-			}
-			return struct{}{}, nil
+		if r.Unsure = t.unknown; done {
+			return err
 		}
-		return struct{}{}, err
-	}, backoff.WithBackOff(p), backoff.WithMaxElapsedTime(0))
-	r.Unsure = t.unknown
-	switch {
-	case final != nil:
-		return final
-	case err != nil:
-		return t.verdict(ctx)
+		if pause := p.next(); pause == backoff.Stop || Pause(ctx, pause) != nil {
+			return t.verdict(ctx)
+		}
 	}
-	return nil
+}
+
+// Pause sleeps for d, or until ctx ends.
+func Pause(ctx context.Context, d time.Duration) error {
+	if d <= 0 {
+		return context.Cause(ctx)
+	}
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
 }
 
 // Jitter returns pauses that are random between 0 and a limit that doubles (full
@@ -197,9 +201,9 @@ func (p *pacer) after(d time.Duration) {
 	}
 }
 
-// NextBackOff moves to the next endpoint and returns the pause before its try. It
+// next moves to the next endpoint and returns the pause before its try. It
 // returns backoff.Stop if the pause would last beyond the deadline.
-func (p *pacer) NextBackOff() time.Duration {
+func (p *pacer) next() time.Duration {
 	now := time.Now()
 	for p.pos++; p.pos < len(p.list); p.pos++ {
 		if !p.notBefore[p.pos].After(now) {
@@ -220,6 +224,3 @@ func (p *pacer) NextBackOff() time.Duration {
 	}
 	return pause
 }
-
-// Reset implements backoff.BackOff.
-func (p *pacer) Reset() { p.jitter.Reset() }

@@ -245,7 +245,9 @@ func (l *lane) fly(riders []*rider, now time.Time) {
 	go func() {
 		defer cancel()
 		l.carry(ctx, l.carry(ctx, riders, replaysFirst), decideAll)
-		runtime.Gosched() // callers that were just answered may have their next call ready
+		if len(riders) > 1 {
+			runtime.Gosched() // callers that were just answered may have their next call ready
+		}
 		l.land(f)
 	}()
 }
