@@ -48,6 +48,10 @@ func (r *runner) layOut(nodes int, more ...string) (*cluster, error) {
 	if err != nil {
 		return nil, err
 	}
+	return r.layOutIn(dir, nodes, more...)
+}
+
+func (r *runner) layOutIn(dir string, nodes int, more ...string) (*cluster, error) {
 	c := &cluster{onced: r.onced, dir: dir, more: more}
 	r.clusters = append(r.clusters, c)
 	plan, err := localcluster.FreePlan(dir, nodes)

@@ -6,6 +6,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -30,6 +31,9 @@ func main() {
 	out := flag.String("o", "", "write the table to this file, not to standard output")
 	document := flag.String("document", "", "put the table of a whole run into this document, in the place of its block; not with -quick, -only or -o")
 	only := flag.String("only", "", "only these parts, comma-separated: "+strings.Join(partNames(), ", "))
+	released := flag.String("released", "", "compare join and sweep at the first size with this binary, and write the rounds as JSON")
+	keep := flag.String("keep", "", "with -released: keep the filled clusters in this directory for later runs")
+	rounds := flag.Uint("rounds", 0, "of each measurement (default: 3; with -released 5; with -quick 1)")
 	flag.Parse()
 	if *quick {
 		p = quickPlan
@@ -37,7 +41,13 @@ func main() {
 			*records = "10000,100000"
 		}
 	}
-	if *quick || *only != "" || *out != "" {
+	p.released, p.keep = *released, *keep
+	if *rounds > 0 {
+		p.rounds = int(*rounds)
+	} else if p.released != "" && !*quick {
+		p.rounds = 5
+	}
+	if *quick || *released != "" || *only != "" || *out != "" {
 		*document = ""
 	}
 	if err := p.set(*records, *nodes, *only, flag.Args()); err != nil {
@@ -93,10 +103,10 @@ func run(ctx context.Context, p plan, onced, out, document string) (err error) {
 	if r.onced, err = binary(ctx, dir, onced); err != nil {
 		return err
 	}
-	if err := r.all(ctx); err != nil {
+	table, err := r.report(ctx)
+	if err != nil {
 		return err
 	}
-	table := r.table.markdown(r.setting())
 	if out != "" {
 		return os.WriteFile(out, []byte(table+"\n"), 0o644)
 	}
@@ -105,6 +115,20 @@ func run(ctx context.Context, p plan, onced, out, document string) (err error) {
 		return docblock.Bench.Write(document, "scale", table)
 	}
 	return nil
+}
+
+// report measures, and returns the table, or the comparison with a release.
+func (r *runner) report(ctx context.Context) (string, error) {
+	if r.released == "" {
+		err := r.all(ctx)
+		return r.table.markdown(r.setting()), err
+	}
+	got, err := r.compare(ctx)
+	if err != nil {
+		return "", err
+	}
+	b, err := json.Marshal(got)
+	return string(b), err
 }
 
 // binary returns the path of the server, and builds it if named is empty.

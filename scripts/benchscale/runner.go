@@ -18,6 +18,9 @@ type plan struct {
 	nodes   []int
 	parts   []string // the parts to run
 
+	released string // the binary to compare with; "": none
+	keep     string // where the filled clusters of a comparison stay; "": nowhere
+
 	rounds       int           // for each throughput
 	warmup       time.Duration // before each
 	w1, w2       time.Duration // duration of each measurement
@@ -81,12 +84,16 @@ func (p *plan) set(records, nodes, only string, rest []string) (err error) {
 	if p.nodes, err = numbers(nodes, 1, 9); err != nil {
 		return err
 	}
-	p.parts = partNames()
+	known := partNames()
+	if p.released != "" {
+		known = releaseParts
+	}
+	p.parts = known
 	if only != "" {
 		p.parts = strings.Split(only, ",")
 		for _, name := range p.parts {
-			if !slices.Contains(partNames(), name) {
-				return fmt.Errorf("no part is named %q; they are %s", name, strings.Join(partNames(), ", "))
+			if !slices.Contains(known, name) {
+				return fmt.Errorf("no part is named %q; they are %s", name, strings.Join(known, ", "))
 			}
 		}
 	}

@@ -32,7 +32,7 @@ const seedCluster = "5eed" // id of the cluster that the backup is of
 func (r *runner) newSeeded(ctx context.Context, n int) (*cluster, error) {
 	backup := filepath.Join(r.dir, "seed.onced")
 	began := time.Now()
-	size, err := writeSeed(ctx, filepath.Join(r.dir, "seed"), backup, n)
+	size, err := writeSeed(ctx, filepath.Join(r.dir, "seed"), backup, n, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -44,20 +44,16 @@ func (r *runner) newSeeded(ctx context.Context, n int) (*cluster, error) {
 	}
 	first := c.nodes[0]
 	began = time.Now()
-	if err := r.run(ctx, "backup", "restore", backup, "--no-hold", seedCluster, "--data-dir", first.Data, "--node-id", first.ID, "--peer-advertise", first.Peer); err != nil {
-		return nil, err
-	}
-	if err := os.Remove(backup); err != nil { // the disk is needed
+	if err := c.restore(ctx, backup); err != nil {
 		return nil, err
 	}
 	r.table.add("restore of a backup of "+sized(n), time.Since(began).Seconds(), seconds, "onced backup restore; the file has "+number(float64(size)/1e6, megabytes))
-	first.args = first.Args("--cluster", first.ID+"="+first.Peer)
 	if err := c.start(ctx, first); err != nil {
 		return nil, err
 	}
 	for _, other := range c.nodes[1:] {
 		began = time.Now()
-		if err := r.join(ctx, c, other); err != nil {
+		if err := c.join(ctx, other); err != nil {
 			return nil, err
 		}
 		r.say("growth: %s joined in %.0f s", other.ID, time.Since(began).Seconds())
@@ -66,11 +62,20 @@ func (r *runner) newSeeded(ctx context.Context, n int) (*cluster, error) {
 	return c, nil
 }
 
+// restore makes the first node a cluster of its own, and removes the backup, because the
+// disk is needed.
+func (c *cluster) restore(ctx context.Context, backup string) error {
+	first := c.nodes[0]
+	first.args = first.Args("--cluster", first.ID+"="+first.Peer)
+	err := c.run(ctx, "backup", "restore", backup, "--no-hold", seedCluster, "--data-dir", first.Data, "--node-id", first.ID, "--peer-advertise", first.Peer)
+	return errors.Join(err, os.Remove(backup))
+}
+
 // join adds a node with empty data, and returns when it has its vote.
-func (r *runner) join(ctx context.Context, c *cluster, n *node) error {
+func (c *cluster) join(ctx context.Context, n *node) error {
 	at := strings.TrimPrefix(n.url, "http://") + n.Peer[strings.LastIndexByte(n.Peer, ':'):]
 	folders := filepath.Join(c.dir, "folders")
-	if err := r.run(ctx, "node", "add", "--endpoints", c.nodes[0].url, "--dir", folders, n.ID+"="+at); err != nil {
+	if err := c.run(ctx, "node", "add", "--endpoints", c.nodes[0].url, "--dir", folders, n.ID+"="+at); err != nil {
 		return err
 	}
 	n.args = []string{"server", "--config", filepath.Join(folders, n.ID, "onced.toml"), "--data-dir", n.Data}
@@ -87,16 +92,17 @@ func (r *runner) join(ctx context.Context, c *cluster, n *node) error {
 }
 
 // run calls onced as a person does.
-func (r *runner) run(ctx context.Context, args ...string) error {
-	if out, err := exec.CommandContext(ctx, r.onced, args...).CombinedOutput(); err != nil {
+func (c *cluster) run(ctx context.Context, args ...string) error {
+	if out, err := exec.CommandContext(ctx, c.onced, args...).CombinedOutput(); err != nil {
 		return fmt.Errorf("onced %s: %w\n%s", strings.Join(args, " "), err, out)
 	}
 	return nil
 }
 
 // writeSeed writes a backup of a cluster in which n keys of 40 bytes were committed
-// with responses of 64, and gives its size. dir is for its state meanwhile.
-func writeSeed(ctx context.Context, dir, file string, n int) (size int64, err error) {
+// with responses of 64, and gives its size. dir is for its state meanwhile. With a ttl
+// they are in shortNamespace, and are removed when it ends.
+func writeSeed(ctx context.Context, dir, file string, n int, ttl time.Duration) (size int64, err error) {
 	defer os.RemoveAll(dir)
 	damage := make(chan error, 1)
 	s, err := storage.Open(storage.Options{
@@ -115,6 +121,14 @@ func writeSeed(ctx context.Context, dir, file string, n int) (size int64, err er
 		return m.Apply(m.Index()+1, &fsm.Entry{TimeUs: int64(fsm.TimeOf(time.Now())), Commands: commands})
 	}
 	apply(&fsm.Command{Op: fsmpb.Op_OP_INIT, ClusterId: seedCluster})
+	namespace := fsm.DefaultNamespace
+	if ttl > 0 {
+		namespace = shortNamespace
+		policy := &fsmpb.PolicyPatch{TtlUs: new(fsm.Micros(ttl)), RetentionUs: new(int64(0))}
+		if r := apply(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: namespace, Policy: policy})[0]; r.Code != "" {
+			return 0, fmt.Errorf("%s: %s", r.Code, r.Detail)
+		}
+	}
 	const batch = 256
 	for done := 0; done < n; done += batch {
 		select {
@@ -126,7 +140,7 @@ func writeSeed(ctx context.Context, dir, file string, n int) (size int64, err er
 		}
 		reserves, commits := make([]*fsm.Command, min(batch, n-done)), make([]*fsm.Command, min(batch, n-done))
 		for i := range reserves {
-			reserves[i] = seedReserve(done + i)
+			reserves[i] = seedReserve(namespace, done+i)
 		}
 		for i, r := range apply(reserves...) {
 			commits[i] = seedCommit(reserves[i], r.Record.Token)
@@ -144,10 +158,10 @@ func writeSeed(ctx context.Context, dir, file string, n int) (size int64, err er
 	return size, errors.Join(err, w.Flush(), f.Close())
 }
 
-func seedReserve(n int) *fsm.Command {
+func seedReserve(namespace string, n int) *fsm.Command {
 	digest := fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, n)))
 	return &fsm.Command{
-		Op: fsmpb.Op_OP_RESERVE, Namespace: fsm.DefaultNamespace, Key: digest[:40], AttemptId: digest[32:], RequestDigest: "sha256-" + digest,
+		Op: fsmpb.Op_OP_RESERVE, Namespace: namespace, Key: digest[:40], AttemptId: digest[32:], RequestDigest: "sha256-" + digest,
 	}
 }
 
