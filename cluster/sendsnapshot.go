@@ -23,9 +23,9 @@ const snapshotPatience = 30 * time.Second
 func (t safeTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	transfer, live := data.(*storage.Transfer)
 	if live {
-		err := t.checkReceiver(target)
+		format, err := t.checkReceiver(target)
 		if err == nil {
-			args.Size, err = transfer.Begin(t.n.ctx)
+			args.Size, err = transfer.BeginFor(t.n.ctx, format)
 		}
 		if err != nil {
 			return err
@@ -43,15 +43,21 @@ func (t safeTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddre
 	return err
 }
 
-// checkReceiver returns an error unless the node can take a snapshot.
-func (t safeTransport) checkReceiver(target raft.ServerAddress) error {
+// checkReceiver returns an error unless the node can take a snapshot, and the format in
+// which it takes the files of a state. Nothing in those would stop a node that lacks a
+// feature level, so such a node gets records.
+func (t safeTransport) checkReceiver(target raft.ServerAddress) (format uint32, err error) {
 	ctx, cancel := context.WithTimeout(t.n.ctx, t.n.dialTime()+pingTimeout)
 	defer cancel()
 	resp, err := t.n.call(ctx, string(target), &peerpb.Request{Body: &peerpb.Request_Ping{Ping: &peerpb.Ping{}}})
-	if pong := resp.GetPong(); pong != nil && !votes(pong) {
-		return errors.New("the node can store nothing: " + pong.Role)
+	switch pong := resp.GetPong(); {
+	case pong == nil:
+	case !votes(pong):
+		err = errors.New("the node can store nothing: " + pong.Role)
+	case pong.Level >= t.n.cfg.level:
+		format = pong.CheckpointFormat
 	}
-	return err
+	return format, err
 }
 
 // patientLayer opens connections for snapshots, and accepts none.

@@ -38,7 +38,11 @@ func (n *Node) purgeState(ctx context.Context) {
 	compact := n.space().Short()
 	for !beat(ctx, purgeEvery) {
 		var records int64
-		n.fsm.read(func(m *fsm.Machine) { records = m.RecordCount() })
+		var backlog bool // a compaction now would rewrite records that are about to go
+		n.fsm.read(func(m *fsm.Machine) {
+			due, ok := m.NextDue()
+			records, backlog = m.RecordCount(), ok && due.Add(purgeEvery) < m.Now()
+		})
 		most = max(most, records)
 		began, tight := time.Now(), n.space().Tight()
 		if began.Before(rested) && !tight {
@@ -46,7 +50,7 @@ func (n *Node) purgeState(ctx context.Context) {
 		}
 		err := n.store.States.Purge(ctx)
 		rested = time.Now().Add(min(purgeRests*time.Since(began), time.Minute))
-		if compact = compact || worthCompacting(most, records, tight); compact && err == nil {
+		if compact = compact || worthCompacting(most, records, tight); compact && err == nil && (tight || !backlog) {
 			if err = n.store.States.Compact(ctx); err == nil {
 				most, compact = records, false
 			}

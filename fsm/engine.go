@@ -37,6 +37,12 @@ type Frozen interface {
 // Change sets the value of a key; nil deletes the key.
 type Change struct{ Key, Value []byte }
 
+// Creates reports whether c certainly sets a key that does not exist: a machine deletes
+// the places of a claim in its indexes before it sets them again.
+func (c Change) Creates() bool {
+	return c.Value != nil && len(c.Key) > 0 && (c.Key[0] == kindPending || c.Key[0] == kindLapse)
+}
+
 // Span is the range of keys from From up to but not including To.
 type Span struct{ From, To []byte }
 

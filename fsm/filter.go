@@ -4,7 +4,7 @@ import "fmt"
 
 // filter recognises most absent keys without asking the engine. Nearly every
 // reserve is for a new key, and engines are slowest at finding nothing. It is a
-// Bloom filter of 64-byte blocks with 12 bits a key, in layers that double in size.
+// Bloom filter of 64-byte blocks with 12 bits a key or more, in layers that double in size.
 //
 // A key that it calls absent is granted. So it must know every existing record
 // before it is asked (Machine.Fill), and each new record before its entry is
@@ -30,7 +30,11 @@ const (
 func (f *filter) add(hash uint64) {
 	if len(f.layers) == 0 || f.layers[len(f.layers)-1].room == 0 {
 		room := firstLayer << len(f.layers)
-		f.layers = append(f.layers, layer{make([]block, room*keyBits/512), room})
+		bits := keyBits
+		if room < 1<<20 {
+			bits = 32 // the errors of all layers add up, and small layers cost little
+		}
+		f.layers = append(f.layers, layer{make([]block, room*bits/512), room})
 	}
 	l := &f.layers[len(f.layers)-1]
 	l.room--
@@ -94,11 +98,13 @@ func (f *Filling) Run(stop func() bool) (whole bool, err error) {
 	defer f.view.Release()
 	var sum uint64
 	var m Machine // only for its scratch buffer
+	var r Record
 	n := 0
 	f.view.state.Scan(all([]byte{kindRecord}), func(id, value []byte) bool {
 		f.made.add(hashOf(id[1:]))
 		ns, key := splitID(id[1:])
-		sum += m.hashRecord(unpack(value, ns, string(key)))
+		unpackInto(&r, value, ns, string(key))
+		sum += m.hashRecord(&r)
 		n++
 		return n%1000 != 0 || !stop()
 	})

@@ -134,8 +134,14 @@ func packClaim(b []byte, r *Record) []byte {
 
 // unpack returns the record in b. Bytes after the record are its response.
 func unpack(b packed, namespace, key string) *Record {
+	r := new(Record)
+	unpackInto(r, b, namespace, key)
+	return r
+}
+
+func unpackInto(r *Record, b packed, namespace, key string) {
 	flags := binary.LittleEndian.Uint16(b)
-	r := &Record{
+	*r = Record{
 		Namespace:          namespace,
 		Key:                key,
 		Status:             Status(flags & flagStatus),
@@ -213,7 +219,6 @@ func unpack(b packed, namespace, key string) *Record {
 	if len(d.b) > 0 {
 		r.Response = d.b[:len(d.b):len(d.b)]
 	}
-	return r
 }
 
 func (d *unpacker) claim(r *Record) {

@@ -18,6 +18,7 @@ type store struct {
 	filling *Filling
 
 	slots   map[string]*slot  // by id: the records that the entry has used
+	used    []*slot           // the same in order, without those that were removed unread
 	changes []Change          // of everything except records
 	cleared []Span            // ranges that the entry deletes, before its changes
 	tidied  Time              // responses whose ttl ended by then are removed
@@ -87,6 +88,7 @@ func (s *store) slot(namespace, key string) *slot {
 	x := &slot{id: string(s.room), was: s.read(namespace, key, false)}
 	x.now = x.was
 	s.slots[x.id] = x
+	s.used = append(s.used, x)
 	return x
 }
 
@@ -123,6 +125,7 @@ func (s *store) removeAll(namespace string) {
 		delete(s.claims, o)
 		delete(s.firsts, o)
 	}
+	s.used = slices.DeleteFunc(s.used, func(x *slot) bool { return strings.HasPrefix(x.id, namespace+"\x00") })
 	maps.DeleteFunc(s.slots, func(id string, _ *slot) bool { return strings.HasPrefix(id, namespace+"\x00") })
 }
 
@@ -133,14 +136,10 @@ func (s *store) set(key, value []byte) { s.changes = append(s.changes, Change{ke
 // end commits the changes of an entry together with the meta value, all or none.
 func (s *store) end(now Time, meta []byte) {
 	s.tidy(now)
-	dirty := make([]*slot, 0, len(s.slots))
-	for _, x := range s.slots {
-		if x.dirty {
-			dirty = append(dirty, x)
+	for _, x := range s.used {
+		if !x.dirty {
+			continue
 		}
-	}
-	slices.SortFunc(dirty, func(a, b *slot) int { return bytes.Compare([]byte(a.id), []byte(b.id)) }) // neighbouring keys cost less
-	for _, x := range dirty {
 		if b := s.write(x, now); b != nil {
 			s.recent.put(x.id, b)
 		} else {
@@ -148,12 +147,11 @@ func (s *store) end(now Time, meta []byte) {
 		}
 	}
 	s.set([]byte{kindMeta}, meta)
-	// Engines insert neighbouring keys faster. The sort keeps the order of changes
-	// to the same key.
-	slices.SortStableFunc(s.changes, func(a, b Change) int { return int(a.Key[0]) - int(b.Key[0]) })
 	s.engine.Commit(s.changes, s.cleared...)
 	clear(s.changes)
 	clear(s.slots)
+	clear(s.used)
+	s.used = s.used[:0]
 	s.changes, s.cleared, s.arena = s.changes[:0], s.cleared[:0], s.arena[:0]
 }
 

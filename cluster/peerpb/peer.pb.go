@@ -1312,13 +1312,14 @@ type Pong struct {
 	// The leader's log time when it answered; 0 from others.
 	LogTimeUs int64 `protobuf:"varint,9,opt,name=log_time_us,json=logTimeUs,proto3" json:"log_time_us,omitempty"`
 	// The number of the run since this node was last paused; never 0.
-	Run           uint64 `protobuf:"varint,10,opt,name=run,proto3" json:"run,omitempty"`
-	Level         uint32 `protobuf:"varint,11,opt,name=level,proto3" json:"level,omitempty"`                       // the highest feature level that this node knows
-	Joining       bool   `protobuf:"varint,12,opt,name=joining,proto3" json:"joining,omitempty"`                   // it may have no data yet, and must not get a vote
-	LogIndex      uint64 `protobuf:"varint,13,opt,name=log_index,json=logIndex,proto3" json:"log_index,omitempty"` // where its log ends, at least 1; 0 from earlier versions
-	Room          Room   `protobuf:"varint,14,opt,name=room,proto3,enum=onced.peer.v1.Room" json:"room,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Run              uint64 `protobuf:"varint,10,opt,name=run,proto3" json:"run,omitempty"`
+	Level            uint32 `protobuf:"varint,11,opt,name=level,proto3" json:"level,omitempty"`                       // the highest feature level that this node knows
+	Joining          bool   `protobuf:"varint,12,opt,name=joining,proto3" json:"joining,omitempty"`                   // it may have no data yet, and must not get a vote
+	LogIndex         uint64 `protobuf:"varint,13,opt,name=log_index,json=logIndex,proto3" json:"log_index,omitempty"` // where its log ends, at least 1; 0 from earlier versions
+	Room             Room   `protobuf:"varint,14,opt,name=room,proto3,enum=onced.peer.v1.Room" json:"room,omitempty"`
+	CheckpointFormat uint32 `protobuf:"varint,15,opt,name=checkpoint_format,json=checkpointFormat,proto3" json:"checkpoint_format,omitempty"` // in which it takes the files of a state; 0: it needs records
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Pong) Reset() {
@@ -1449,6 +1450,13 @@ func (x *Pong) GetRoom() Room {
 	return Room_ROOM_AMPLE
 }
 
+func (x *Pong) GetCheckpointFormat() uint32 {
+	if x != nil {
+		return x.CheckpointFormat
+	}
+	return 0
+}
+
 var File_cluster_peerpb_peer_proto protoreflect.FileDescriptor
 
 const file_cluster_peerpb_peer_proto_rawDesc = "" +
@@ -1552,7 +1560,7 @@ const file_cluster_peerpb_peer_proto_rawDesc = "" +
 	"\aCLOSING\x10\x04\x12\x0f\n" +
 	"\vSTOOD_STILL\x10\x05\"!\n" +
 	"\aUnknown\x12\x16\n" +
-	"\x06detail\x18\x01 \x01(\tR\x06detail\"\x83\x03\n" +
+	"\x06detail\x18\x01 \x01(\tR\x06detail\"\xb0\x03\n" +
 	"\x04Pong\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x17\n" +
 	"\awall_us\x18\x02 \x01(\x03R\x06wallUs\x12\x12\n" +
@@ -1569,7 +1577,8 @@ const file_cluster_peerpb_peer_proto_rawDesc = "" +
 	"\x05level\x18\v \x01(\rR\x05level\x12\x18\n" +
 	"\ajoining\x18\f \x01(\bR\ajoining\x12\x1b\n" +
 	"\tlog_index\x18\r \x01(\x04R\blogIndex\x12'\n" +
-	"\x04room\x18\x0e \x01(\x0e2\x13.onced.peer.v1.RoomR\x04room*6\n" +
+	"\x04room\x18\x0e \x01(\x0e2\x13.onced.peer.v1.RoomR\x04room\x12+\n" +
+	"\x11checkpoint_format\x18\x0f \x01(\rR\x10checkpointFormat*6\n" +
 	"\x04Room\x12\x0e\n" +
 	"\n" +
 	"ROOM_AMPLE\x10\x00\x12\x0e\n" +

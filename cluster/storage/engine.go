@@ -20,6 +20,10 @@ type stateOptions struct {
 	Cache  int64        // bytes of blocks to cache; 0: 64 MiB
 	Logger *slog.Logger // required
 
+	// ReadOnly opens an existing state without any work in the background. Failed is
+	// then called only by the goroutine that reads.
+	ReadOnly bool
+
 	// Failed is called when the state cannot be used any more, because of damage or
 	// a failing disk. It ends the node and does not return. Required.
 	Failed func(error)
@@ -37,14 +41,18 @@ const pebbleFormat = pebble.FormatValueSeparation
 // cleared.
 const memtable = 16 << 20
 
+const tableFilter = bloom.FilterPolicy(10)
+
 // diskState is an fsm.Engine in a directory. Changes are durable after a Flush.
 // After a crash before that, the state is complete as of some earlier entry.
 type diskState struct {
 	db     *pebble.DB
 	files  *files
 	failed func(error)
+	pacer  pacer
 
-	writeMu sync.Mutex // orders the writes of a purge and of the state machine
+	writeMu sync.RWMutex // guards buffer, and orders the writes of a purge and of the state machine
+	buffer  writeBuffer
 
 	mu     sync.Mutex                // guards all below
 	views  map[*frozen]chan struct{} // each is closed at the release
@@ -57,6 +65,7 @@ type diskState struct {
 // at once is an error.
 func openDiskState(dir string, o stateOptions) (*diskState, error) {
 	s := &diskState{files: &files{FS: o.FS, dir: dir, log: o.Logger, failed: o.Failed}, failed: o.Failed, users: 1, views: map[*frozen]chan struct{}{}}
+	s.files.pacer, s.buffer.places = &s.pacer, map[uint64]int{}
 	if o.FS == nil {
 		s.files.FS = vfs.Default
 	}
@@ -66,18 +75,23 @@ func openDiskState(dir string, o stateOptions) (*diskState, error) {
 	}
 	options := &pebble.Options{
 		FS:                          s.files,
+		ReadOnly:                    o.ReadOnly,
 		CacheSize:                   cache,
 		DisableWAL:                  true,
 		MemTableSize:                uint64(min(memtable, cache/2)),
 		MemTableStopWritesThreshold: 4,
+		L0CompactionThreshold:       12, // keys are random, so each compaction rewrites the whole next level
 		L0StopWritesThreshold:       1000,
 		LBaseMaxBytes:               64 << 20,
 		FormatMajorVersion:          pebbleFormat,
 		Logger:                      logger{"state", o.Logger, o.Failed},
 		EventListener:               events("state", o.Logger, o.Failed, o.Stalled),
 	}
+	if o.ReadOnly {
+		options.EventListener.DataCorruption = func(pebble.DataCorruptionInfo) {} // the read returns it
+	}
 	for i := range options.Levels {
-		options.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
+		options.Levels[i].FilterPolicy = tableFilter
 		options.Levels[i].BlockSize = 16 << 10
 	}
 	err := caught(func() (err error) {
@@ -87,6 +101,7 @@ func openDiskState(dir string, o stateOptions) (*diskState, error) {
 	if err != nil {
 		return nil, fmt.Errorf("state %s: %w", dir, oneLine(err))
 	}
+	s.pacer.db.Store(s.db)
 	return s, nil
 }
 
@@ -170,10 +185,21 @@ func (s *diskState) must(err error) {
 }
 
 // Get implements fsm.Source.
-func (s *diskState) Get(key, room []byte) ([]byte, bool) { return get(s, s.db, key, room) }
+func (s *diskState) Get(key, room []byte) ([]byte, bool) {
+	s.writeMu.RLock()
+	if c, _ := s.buffer.find(key); c != nil {
+		defer s.writeMu.RUnlock()
+		return append(room, c.Value...), c.Value != nil
+	}
+	s.writeMu.RUnlock()
+	return get(s, s.db, key, room)
+}
 
 // Scan implements fsm.Source.
 func (s *diskState) Scan(span fsm.Span, visit func(key, value []byte) bool) {
+	if string(span.From) < string(span.To) {
+		s.drain()
+	}
 	scan(s, s.db, span, visit)
 }
 
@@ -208,18 +234,35 @@ func scan(s *diskState, r pebble.Reader, span fsm.Span, visit func(key, value []
 func (s *diskState) Commit(changes []fsm.Change, cleared ...fsm.Span) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
-	b := s.db.NewBatch()
+	if len(cleared) > 0 {
+		s.write() // the spans include what earlier entries have set
+	}
+	for _, c := range changes {
+		s.buffer.put(c)
+	}
+	if len(cleared) > 0 || len(s.buffer.arena) >= bufferBytes {
+		s.write(cleared...)
+	}
+}
+
+// drain gives pebble everything that was committed.
+func (s *diskState) drain() {
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	s.write()
+}
+
+// write clears spans and then empties the buffer, in one batch. It needs writeMu.
+func (s *diskState) write(cleared ...fsm.Span) {
+	if len(s.buffer.changes)+len(cleared) == 0 {
+		return
+	}
+	b := s.db.NewBatch(pebble.WithMaxRetainedSizeBytes(2 * bufferBytes))
 	for _, span := range cleared {
 		s.must(b.DeleteRange(span.From, span.To, nil))
 		s.must(b.Set(purgeKey(span), span.To, nil))
 	}
-	for _, c := range changes {
-		if c.Value == nil {
-			s.must(b.Delete(c.Key, nil))
-		} else {
-			s.must(b.Set(c.Key, c.Value, nil))
-		}
-	}
+	s.must(s.buffer.moveTo(b))
 	s.must(b.Commit(pebble.NoSync))
 	s.must(b.Close())
 }
@@ -229,11 +272,15 @@ func (s *diskState) Flush() error {
 	if err := s.files.room(upkeepRoom); err != nil {
 		return fmt.Errorf("write the state: %w", err)
 	}
-	return caught(s.db.Flush)
+	return caught(func() error {
+		s.drain()
+		return s.db.Flush()
+	})
 }
 
 // Freeze implements fsm.Engine.
 func (s *diskState) Freeze() fsm.Frozen {
+	s.drain()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.users++
@@ -280,6 +327,7 @@ func (s *diskState) leave() error {
 	}
 	s.closed = true
 	s.files.ending.Store(true)
+	defer s.pacer.hurry()()
 	err := caught(s.db.Close)
 	if s.onGone != nil {
 		s.onGone()

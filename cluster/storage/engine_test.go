@@ -233,6 +233,7 @@ func TestAStopDoesNotWaitForRoom(t *testing.T) {
 		return syscall.ENOSPC
 	})))
 	s.Commit([]fsm.Change{{Key: []byte("a"), Value: []byte("1")}})
+	s.drain()
 	if _, err := s.db.AsyncFlush(); err != nil {
 		t.Fatal(err)
 	}

@@ -24,6 +24,7 @@ type files struct {
 	dir    string
 	log    *slog.Logger
 	failed func(error)
+	pacer  *pacer      // nil: tables are written at full speed
 	ending atomic.Bool // the database is closing: writes no longer wait, and errors are only returned
 }
 
@@ -69,6 +70,9 @@ func (fs *files) Create(name string, c vfs.DiskWriteCategory) (f vfs.File, err e
 	}
 	if strings.HasSuffix(name, ".log") {
 		return &walFile{File: f, fs: fs}, nil
+	}
+	if fs.pacer != nil && strings.HasSuffix(name, ".sst") {
+		f = &pacedFile{f, fs.pacer, time.Now()}
 	}
 	return &file{f, fs}, nil
 }

@@ -40,11 +40,23 @@ func (k kept) Release() {}
 // includes.
 type liveSnapshots struct {
 	raft.SnapshotStore
-	view  func() *fsm.View
-	sizes *logSizes
+	view   func() *fsm.View
+	sizes  *logSizes
+	states *States // nil in memory
 
 	mu        sync.Mutex
 	transfers map[*Transfer]struct{} // those that hold the log
+}
+
+// Create implements raft.SnapshotStore.
+func (s *liveSnapshots) Create(version raft.SnapshotVersion, index, term uint64,
+	configuration raft.Configuration, configurationIndex uint64, trans raft.Transport,
+) (raft.SnapshotSink, error) {
+	sink, err := s.SnapshotStore.Create(version, index, term, configuration, configurationIndex, trans)
+	if err != nil || s.states == nil {
+		return sink, err
+	}
+	return &checkpointSink{SnapshotSink: sink, states: s.states, index: index}, nil
 }
 
 // Open implements raft.SnapshotStore. For a mark it returns a *Transfer, which alone

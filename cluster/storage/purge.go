@@ -54,7 +54,7 @@ func (s *States) onDisk(f func(*diskState) error) error {
 
 func (s *diskState) purge(ctx context.Context) error {
 	var spans []fsm.Span
-	s.Scan(fsm.Span{From: []byte{kindPurge}, To: []byte{kindPurge + 1}}, func(key, to []byte) bool {
+	scan(s, s.db, fsm.Span{From: []byte{kindPurge}, To: []byte{kindPurge + 1}}, func(key, to []byte) bool {
 		spans = append(spans, fsm.Span{From: bytes.Clone(key[1:]), To: bytes.Clone(to)})
 		return len(spans) < purgeAtOnce
 	})
@@ -64,6 +64,7 @@ func (s *diskState) purge(ctx context.Context) error {
 	if err := s.awaitViews(ctx); err != nil {
 		return err
 	}
+	defer s.pacer.hurry()()
 	for _, span := range spans {
 		s.clearAgain(span)
 	}
@@ -97,8 +98,9 @@ func (s *diskState) awaitViews(ctx context.Context) error {
 func (s *diskState) clearAgain(span fsm.Span) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
+	s.write()
 	empty := true
-	s.Scan(span, func(_, _ []byte) bool { empty = false; return false })
+	scan(s, s.db, span, func(_, _ []byte) bool { empty = false; return false })
 	if empty {
 		s.must(s.db.DeleteRange(span.From, span.To, pebble.NoSync))
 	}
@@ -108,7 +110,7 @@ func (s *diskState) clearAgain(span fsm.Span) {
 func (s *diskState) purged(span fsm.Span) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
-	if to, _ := s.Get(purgeKey(span), nil); bytes.Equal(to, span.To) {
+	if to, _ := get(s, s.db, purgeKey(span), nil); bytes.Equal(to, span.To) {
 		s.must(s.db.Delete(purgeKey(span), pebble.NoSync))
 	}
 }
@@ -117,6 +119,7 @@ func (s *diskState) rewrite(ctx context.Context, span fsm.Span) error {
 	if err := s.files.room(upkeepRoom); err != nil {
 		return err
 	}
+	s.drain()
 	return s.db.Compact(ctx, span.From, span.To, false)
 }
 
@@ -126,6 +129,7 @@ func (s *diskState) compact(ctx context.Context) error {
 	if err := s.awaitViews(ctx); err != nil {
 		return err
 	}
+	defer s.pacer.hurry()() // purges wait for it, and so may a full disk
 	levels, err := s.db.SSTables()
 	if err != nil {
 		return err

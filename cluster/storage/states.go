@@ -10,7 +10,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
@@ -26,6 +28,10 @@ type States struct {
 	number  int          // of the present state
 	engine  engine
 	mu      sync.Mutex // held to replace engine, and to read it beside raft's goroutine
+
+	scratches atomic.Int64
+	received  atomic.Pointer[receivedState] // until it is installed
+	refused   atomic.Bool                   // a checkpoint was refused, and nothing was installed since
 }
 
 // engine is an fsm.Engine that can be flushed and removed.
@@ -55,6 +61,7 @@ func (s *States) Open(snapshot uint64) (*fsm.Machine, error) {
 		}
 		return openMachine(s.engine)
 	}
+	s.removeScratch()
 	numbers, err := s.numbers()
 	if err != nil {
 		return nil, Refusef("state directory %s cannot be read: %w", s.dir, err)
@@ -121,6 +128,26 @@ func damagedState(path string, err error) *HaltError {
 
 func (s *States) path(n int) string { return filepath.Join(s.dir, strconv.Itoa(n)) }
 
+// scratch returns a new name for a directory that the next start removes.
+func (s *States) scratch() string {
+	return filepath.Join(s.dir, fmt.Sprint("checkpoint-", s.scratches.Add(1), oldSnapshotParts))
+}
+
+func (s *States) removeScratch() {
+	entries, _ := os.ReadDir(s.dir) // numbers reports it
+	for _, e := range entries {
+		if strings.HasSuffix(e.Name(), oldSnapshotParts) {
+			_ = os.RemoveAll(filepath.Join(s.dir, e.Name()))
+		}
+	}
+}
+
+// nextNumber returns a number above that of every directory.
+func (s *States) nextNumber() (int, error) {
+	numbers, err := s.numbers()
+	return slices.Max(append(numbers, 0)) + 1, err
+}
+
 // numbers returns the numbers of the existing directories, newest first.
 func (s *States) numbers() ([]int, error) {
 	if err := os.MkdirAll(s.dir, 0o700); err != nil {
@@ -155,6 +182,9 @@ func (s *States) close() error {
 	if s.engine == nil {
 		return nil
 	}
+	if d, ok := s.engine.(*diskState); ok {
+		defer d.pacer.hurry()()
+	}
 	err := errors.Join(s.engine.Flush(), s.engine.Close())
 	if noSpace(err) {
 		return nil
@@ -166,16 +196,23 @@ func (s *States) close() error {
 // is complete and on the disk. take is called with the new state machine before the
 // old state is removed.
 func (s *States) Install(r io.Reader, take func(*fsm.Machine)) error {
-	number := s.number + 1
+	if wrapper, ok := r.(raft.ReadCloserWrapper); ok {
+		if _, mark := wrapper.WrappedReadCloser().(*Transfer); mark {
+			return s.installReceived(take)
+		}
+	}
+	number := 0
 	next := engine(memoryState{fsm.NewMemory()})
 	if s.dir != "" {
-		if err := os.RemoveAll(s.path(number)); err != nil { // left by an earlier try
+		var err error
+		if number, err = s.nextNumber(); err != nil {
 			return err
 		}
 		e, err := openDiskState(s.path(number), s.options)
 		if err != nil {
 			return err
 		}
+		defer e.pacer.hurry()()
 		next = e
 	}
 	m, err := fsm.ReadSnapshot(bufio.NewReaderSize(r, 1<<20), next)
@@ -183,19 +220,48 @@ func (s *States) Install(r io.Reader, take func(*fsm.Machine)) error {
 		err = next.Flush()
 	}
 	if err != nil {
-		return errors.Join(err, next.Close())
+		s.remove(next, number)
+		return err
 	}
-	old, gone := s.engine, s.path(s.number)
+	s.replace(next, number, m, take)
+	return nil
+}
+
+// installReceived switches to the state that came as a checkpoint.
+func (s *States) installReceived(take func(*fsm.Machine)) error {
+	got := s.received.Swap(nil)
+	if got == nil {
+		return errors.New("a mark came without its state")
+	}
+	next, err := openDiskState(s.path(got.number), s.options)
+	if err != nil {
+		return err
+	}
+	m, whole, err := fsm.Open(next)
+	if err != nil || !whole {
+		return errors.Join(errors.New("the received state does not open"), err, next.Close())
+	}
+	m.Filled(got.filling)
+	s.replace(next, got.number, m, take)
+	return nil
+}
+
+func (s *States) replace(next engine, number int, m *fsm.Machine, take func(*fsm.Machine)) {
+	old, gone := s.engine, s.number
 	s.mu.Lock()
 	s.engine, s.number = next, number
 	s.mu.Unlock()
+	s.refused.Store(false)
 	take(m)
 	if old != nil {
-		old.Remove(func() {
-			if s.dir != "" {
-				_ = os.RemoveAll(gone) // otherwise the next start removes it
-			}
-		})
+		s.remove(old, gone)
 	}
-	return nil
+}
+
+func (s *States) remove(e engine, number int) {
+	e.Remove(func() {
+		if s.dir != "" {
+			_ = os.RemoveAll(s.path(number)) // otherwise the next start removes it
+		}
+	})
 }

@@ -132,6 +132,7 @@ func (s *Store) open(o Options) error {
 		Cache: o.StateCache, Logger: o.Logger, Failed: failed,
 		Stalled: func() func() { return guard.watch("write the state") },
 	}}
+	s.snaps.states = s.States
 	settings := filepath.Join(s.dir, VoteFile)
 	if s.settings, err = openStableStore(settings, guard); err != nil {
 		s.settings = nil

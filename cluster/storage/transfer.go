@@ -2,8 +2,11 @@ package storage
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"io"
 	"math"
+	"syscall"
 	"time"
 )
 
@@ -32,14 +35,40 @@ func (t *Transfer) Begin(ctx context.Context) (size int64, err error) {
 		view.Release()
 		return 0, err
 	}
+	t.start(func(w io.Writer) error {
+		defer view.Release()
+		_, err := view.WriteTo(w)
+		return err
+	})
+	return size, nil
+}
+
+// BeginFor is Begin for a node with that States.CheckpointFormat. If it can, it sends the
+// files of the state instead of its records.
+func (t *Transfer) BeginFor(ctx context.Context, format uint32) (size int64, err error) {
+	s := t.snaps.states
+	if format != checkpointFormat || s == nil || !s.roomForCheckpoint() {
+		return t.Begin(ctx)
+	}
+	c, err := s.checkpoint()
+	if err != nil {
+		s.options.Logger.Warn("the files of the state cannot be sent: sending its records", "error", err)
+		return t.Begin(ctx)
+	}
+	t.start(func(w io.Writer) error {
+		err := c.send(w)
+		if errors.Is(err, syscall.EIO) {
+			go s.options.Failed(fmt.Errorf("state: %w", err))
+		}
+		return err
+	})
+	return c.size(), nil
+}
+
+func (t *Transfer) start(write func(io.Writer) error) {
 	out, in := io.Pipe()
 	t.out = out
-	go func() {
-		defer view.Release()
-		_, err := view.WriteTo(in)
-		in.CloseWithError(err)
-	}()
-	return size, nil
+	go func() { in.CloseWithError(write(in)) }()
 }
 
 type discardUntil struct{ ctx context.Context }

@@ -1,0 +1,190 @@
+package storage
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/iotest"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
+)
+
+func sender(t *testing.T) (*Store, *fsm.Machine) {
+	s, m := begun(t, t.TempDir())
+	s.ServeSnapshots(m.View)
+	for i := range 60 {
+		record(m, "default", fmt.Sprint("order-", i), 1000)
+	}
+	return s, m
+}
+
+// sent returns what a node with that format gets.
+func sent(t *testing.T, s *Store, format uint32) []byte {
+	t.Helper()
+	if !s.States.roomForCheckpoint() {
+		t.Skip("the disk is too full for a checkpoint")
+	}
+	transfer := s.snaps.newTransfer(1)
+	size, err := transfer.BeginFor(t.Context(), format)
+	must(t, err)
+	b, err := io.ReadAll(transfer)
+	must(t, errors.Join(err, transfer.Close()))
+	if int64(len(b)) != size {
+		t.Fatalf("%d bytes were announced, and %d sent", size, len(b))
+	}
+	oneState(t, s)
+	return b
+}
+
+func oneState(t *testing.T, s *Store) {
+	t.Helper()
+	if entries, err := os.ReadDir(s.States.dir); len(entries) != 1 {
+		t.Errorf("want one directory of state: %v, %v", entries, err)
+	}
+}
+
+// deliver stores a snapshot as raft does. Its beginning comes byte by byte.
+func deliver(t *testing.T, s *Store, index uint64, b []byte) (id string, err error) {
+	_, trans := raft.NewInmemTransport("n1")
+	sink, err := s.Snapshots.Create(1, index, 2, raft.Configuration{}, 1, trans)
+	must(t, err)
+	if _, err := io.Copy(sink, io.MultiReader(iotest.OneByteReader(bytes.NewReader(b[:20])), bytes.NewReader(b[20:]))); err != nil {
+		return "", errors.Join(err, sink.Cancel())
+	}
+	return sink.ID(), sink.Close()
+}
+
+type wrapped struct{ io.ReadCloser }
+
+func (w wrapped) WrappedReadCloser() io.ReadCloser { return w.ReadCloser }
+
+func install(t *testing.T, s *Store, id string) (m *fsm.Machine) {
+	_, r, err := s.Snapshots.Open(id)
+	must(t, err)
+	must(t, errors.Join(s.States.Install(wrapped{r}, func(got *fsm.Machine) { m = got }), r.Close()))
+	return m
+}
+
+func TestACheckpointBecomesTheState(t *testing.T) {
+	t.Parallel()
+	from, want := sender(t)
+	secret := record(want, "default", "secret", 1000)
+	must(t, from.States.Compact(t.Context()))
+	applyAt(want, 0, &fsm.Command{Op: fsmpb.Op_OP_REDACT, Namespace: "default", Key: "secret", Actor: "ops", Reason: "asked"})
+	record(want, "default", "buffered", 10)
+	for _, ending := range []string{"installed", "crash after the mark", "crash before the mark"} {
+		dir := t.TempDir()
+		s, _ := begun(t, dir)
+		id, err := deliver(t, s, want.Index(), sent(t, from, s.States.CheckpointFormat()))
+		must(t, err)
+		if list, _ := s.Snapshots.List(); len(list) != 1 || !isMark(list[0]) {
+			t.Fatalf("want only a mark, got %v", list)
+		}
+		var m *fsm.Machine
+		switch ending {
+		case "installed":
+			m = install(t, s, id)
+		case "crash before the mark":
+			must(t, errors.Join(os.RemoveAll(filepath.Join(dir, SnapshotsDir, id)), os.Mkdir(s.States.scratch(), 0o700)))
+			fallthrough
+		default:
+			closed(t, s)
+			s, m = begun(t, dir)
+		}
+		if _, ok := m.Record("default", "order-7"); !ok || m.StateHash() != want.StateHash() || !maps.Equal(stateOf(s.States.engine), stateOf(from.States.engine)) {
+			t.Errorf("%s: another state than the sender's", ending)
+		}
+		oneState(t, s)
+		must(t, s.States.Purge(t.Context()))
+		closed(t, s)
+		if inFiles(t, dir, secret) {
+			t.Errorf("%s: a redacted response stays in the receiver's files", ending)
+		}
+	}
+}
+
+func TestOtherVersionsGetRecords(t *testing.T) {
+	t.Parallel()
+	s, m := sender(t)
+	for _, format := range []uint32{0, checkpointFormat + 1} {
+		if !bytes.Equal(sent(t, s, format), stream(t, m)) {
+			t.Errorf("format %d does not get the stream", format)
+		}
+	}
+}
+
+func TestADamagedCheckpointIsRefused(t *testing.T) {
+	t.Parallel()
+	from, m := sender(t)
+	good, records := sent(t, from, checkpointFormat), stream(t, m)
+	s, _ := begun(t, t.TempDir())
+	refused := func(why string, index uint64, b []byte) {
+		t.Helper()
+		if _, err := deliver(t, s, index, b); err == nil || !strings.Contains(err.Error(), why) {
+			t.Fatalf("want %q, got %v", why, err)
+		}
+		if list, _ := s.Snapshots.List(); len(list) > 0 {
+			t.Errorf("%s: there is a snapshot", why)
+		}
+		oneState(t, s)
+	}
+	refused("EOF", 1, good[:len(good)/2])
+	refused("after its end", 1, append(slices.Clone(good), 0))
+	refused("checksum differs", 1, bytes.Replace(good, []byte("[Options]"), []byte("[Optionz]"), 1))
+	refused("not the name of a file", 1, bytes.Replace(good, []byte("MANIFEST"), []byte("../IFEST"), 1))
+	refused("end before index", m.Index()+1, good)
+
+	from.States.engine.Commit([]fsm.Change{{Key: []byte("rdefault\x00order-7")}})
+	refused("do not add up", 1, sent(t, from, checkpointFormat))
+
+	from, _ = sender(t)
+	c, err := from.States.checkpoint()
+	must(t, err)
+	tables, _ := filepath.Glob(filepath.Join(c.dir, "*.sst"))
+	table, err := os.ReadFile(tables[0])
+	must(t, err)
+	table[len(table)/3] ^= 1 // in a response, which the state hash does not read
+	var rotten bytes.Buffer
+	must(t, errors.Join(os.Remove(tables[0]), os.WriteFile(tables[0], table, 0o600), c.send(&rotten)))
+	refused("checksum mismatch", 1, rotten.Bytes())
+
+	if s.States.CheckpointFormat() != 0 {
+		t.Error("it asks for the same files again")
+	}
+	id, err := deliver(t, s, m.Index(), records)
+	must(t, err)
+	if install(t, s, id).StateHash() != m.StateHash() || s.States.CheckpointFormat() == 0 {
+		t.Error("the stream does not mend it")
+	}
+}
+
+func FuzzReadCheckpoint(f *testing.F) {
+	c := &checkpoint{dir: f.TempDir()}
+	var seed bytes.Buffer
+	if err := errors.Join(os.WriteFile(filepath.Join(c.dir, "a.sst"), []byte("table"), 0o600), c.list(), c.send(&seed)); err != nil {
+		f.Fatal(err)
+	}
+	f.Add(seed.Bytes())
+	f.Fuzz(func(t *testing.T, b []byte) {
+		err := readCheckpoint(bytes.NewReader(b), func(name string, size uint64, r io.Reader) error {
+			if name == ".." || strings.Contains(name, "/") {
+				t.Errorf("a file named %q", name)
+			}
+			_, err := io.CopyN(io.Discard, r, int64(min(size, 1<<40)))
+			return err
+		})
+		if (err == nil) != bytes.Equal(b, seed.Bytes()) {
+			t.Errorf("%q: %v", b, err)
+		}
+	})
+}
