@@ -69,8 +69,9 @@ func (c *Caller) Do(ctx context.Context, node *Node, o *Op) error {
 	return nil
 }
 
-// Batch makes all calls in ops, of one namespace, in one request.
-func (c *Caller) Batch(ctx context.Context, node *Node, ops []*Op) error {
+// Batch makes all calls in ops, of one namespace, in one request. query is "", or that of
+// a joined batch.
+func (c *Caller) Batch(ctx context.Context, node *Node, query string, ops []*Op) error {
 	items := make([]map[string]any, len(ops))
 	number := c.history.nextBatch()
 	began := c.history.now()
@@ -79,7 +80,7 @@ func (c *Caller) Batch(ctx context.Context, node *Node, ops []*Op) error {
 		items[i] = o.members()
 		items[i]["op"] = o.Kind
 	}
-	status, header, body, err := c.send(ctx, node, http.MethodPost, "/v1/namespaces/"+ops[0].NS+"/batch", toJSON(map[string]any{"operations": items}), 0)
+	status, header, body, err := c.send(ctx, node, http.MethodPost, "/v1/namespaces/"+ops[0].NS+"/batch"+query, toJSON(map[string]any{"operations": items}), 0)
 	ended := c.history.now()
 	if errors.Is(err, errNotSent) {
 		return err
@@ -92,10 +93,15 @@ func (c *Caller) Batch(ctx context.Context, node *Node, ops []*Op) error {
 	}
 	for i, o := range ops {
 		o.Return = ended
-		if err == nil && status == http.StatusOK {
-			o.take(answer.Results[i].Status, header, answer.Results[i].Body, nil)
-		} else {
+		switch {
+		case status == http.StatusBadRequest && bytes.Contains(body, []byte("joined")):
+			o.Fate, o.Cause = Nothing, "this version has no joined batches"
+		case err != nil || status != http.StatusOK:
 			o.take(status, header, body, err)
+		case answer.Results[i].Status == http.StatusTemporaryRedirect:
+			o.Fate, o.Cause = Nothing, "handed back"
+		default:
+			o.take(answer.Results[i].Status, header, answer.Results[i].Body, nil)
 		}
 		c.record(o)
 	}

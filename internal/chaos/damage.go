@@ -235,7 +235,7 @@ func (d *damager) ask(ctx context.Context) (map[string]string, error) {
 	for i, o := range d.asks {
 		ops[i] = o.again()
 	}
-	if err := d.caller.Batch(ctx, d.node, ops); err != nil {
+	if err := d.caller.Batch(ctx, d.node, "", ops); err != nil {
 		return nil, err
 	}
 	told := map[string]string{}

@@ -217,6 +217,9 @@ func (m *nemesis) run(ctx context.Context, length time.Duration, atLeast int) (d
 		i := m.one(ctx, f)
 		done = append(done, i)
 		m.progress("%s", i)
+		if i.Trouble != "" {
+			break // the run has failed, and more faults would only bury the cause
+		}
 	}
 	return done
 }

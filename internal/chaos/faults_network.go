@@ -38,8 +38,12 @@ func (r *rig) linkFault(target string, leader bool, hold time.Duration, disturb 
 	}
 	return &injured{
 		target: target, leader: leader, hold: hold,
-		heal: func(context.Context) (string, error) {
+		heal: func(ctx context.Context) (string, error) {
 			proof, err := r.stoppedSince(before)
+			// Two followers seldom speak to each other.
+			for tries := 0; proof == "" && err == nil && tries < 10 && pause(ctx, 300*time.Millisecond) == nil; tries++ {
+				proof, err = r.stoppedSince(before)
+			}
 			if healed := r.fabric.Heal(); healed != nil {
 				return proof, healed
 			}

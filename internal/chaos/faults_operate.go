@@ -27,10 +27,8 @@ var operateFaults = []*Fault{
 // change changes the members, and records when.
 func (r *rig) change(ctx context.Context, f func(context.Context, *Node) error, n *Node) error {
 	// If there is an election, the fault before caused it.
-	wait, cancel := context.WithTimeout(ctx, recoverTime)
-	defer cancel()
-	if err := poll(wait, func() (bool, error) { return r.nodes.leader(wait) != nil, nil }); err != nil {
-		return fmt.Errorf("nobody leads: %w", err)
+	if _, err := r.nodes.awaitLeader(ctx); err != nil {
+		return err
 	}
 	from := r.history.now()
 	err := f(ctx, n)
@@ -111,9 +109,9 @@ func (r *rig) anew(ctx context.Context, n *Node) error {
 
 func removeLeader(ctx context.Context, r *rig, _ *rand.Rand) (*injured, error) {
 	struck := r.history.now()
-	n := r.nodes.leader(ctx)
-	if n == nil {
-		return nil, errors.New("nobody leads")
+	n, err := r.nodes.awaitLeader(ctx)
+	if err != nil {
+		return nil, err
 	}
 	if err := r.anew(ctx, n); err != nil {
 		return nil, err

@@ -80,9 +80,9 @@ func pauseNode(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 // oversleep pauses a node and then makes it lead. It applies the last entries late,
 // and must not take their times for the present.
 func oversleep(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
-	leader := r.nodes.leader(ctx)
-	if leader == nil {
-		return nil, errors.New("nobody leads")
+	leader, err := r.nodes.awaitLeader(ctx)
+	if err != nil {
+		return nil, err
 	}
 	followers := slices.DeleteFunc(slices.Clone(r.nodes.All), func(n *Node) bool { return n == leader })
 	all := func(s syscall.Signal) (errs error) {
@@ -92,7 +92,7 @@ func oversleep(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 		return errs
 	}
 	struck := r.history.now()
-	err := all(syscall.SIGSTOP)
+	err = all(syscall.SIGSTOP)
 	_ = pause(ctx, between(rng, time.Second, 5*time.Second))
 	if err := errors.Join(err, leader.process().Signal(syscall.SIGSTOP), all(syscall.SIGCONT)); err != nil {
 		return nil, err

@@ -94,8 +94,16 @@ func (c *Nodes) awaitVote(ctx context.Context, n *Node) error {
 func (c *Nodes) moveLeader(ctx context.Context, n *Node) error {
 	ctx, cancel := context.WithTimeout(ctx, recoverTime)
 	defer cancel()
-	if err := c.send(ctx, http.MethodPost, n, "/v1/cluster/leader", `{"to":"`+n.ID+`"}`); err != nil {
-		return err
+	// Raft gives a transfer one election timeout, and the answer then asks for a retry.
+	for {
+		err := c.send(ctx, http.MethodPost, n, "/v1/cluster/leader", `{"to":"`+n.ID+`"}`)
+		if err == nil {
+			break
+		}
+		retryable := os.IsTimeout(err) || strings.Contains(err.Error(), `"retryable":true`)
+		if !retryable || pause(ctx, 200*time.Millisecond) != nil {
+			return err
+		}
 	}
 	if err := poll(ctx, func() (bool, error) { return c.leads(ctx, n), nil }); err != nil {
 		return fmt.Errorf("%s does not lead, and was told that it does: %w", n.ID, err)

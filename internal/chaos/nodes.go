@@ -328,6 +328,16 @@ func (c *Nodes) leader(ctx context.Context) *Node {
 	return nil
 }
 
+// awaitLeader returns the leader, after an election if one is under way.
+func (c *Nodes) awaitLeader(ctx context.Context) (n *Node, err error) {
+	ctx, cancel := context.WithTimeout(ctx, recoverTime)
+	defer cancel()
+	if err := poll(ctx, func() (bool, error) { n = c.leader(ctx); return n != nil, nil }); err != nil {
+		return nil, fmt.Errorf("nobody leads: %w", err)
+	}
+	return n, nil
+}
+
 // leads reports whether a node says that it leads.
 func (c *Nodes) leads(ctx context.Context, n *Node) bool {
 	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)

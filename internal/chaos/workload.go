@@ -236,8 +236,9 @@ func (w *load) batch(ctx context.Context, client int, rng *rand.Rand, ns string)
 	if len(ops) == 0 {
 		return
 	}
+	query := []string{"", "?joined=replays-first", "?joined=all"}[rng.IntN(3)]
 	for {
-		err := w.caller.Batch(context.WithoutCancel(ctx), w.nodes.any(rng), ops)
+		err := w.caller.Batch(context.WithoutCancel(ctx), w.nodes.any(rng), query, ops)
 		if !errors.Is(err, errNotSent) {
 			break
 		}
