@@ -145,7 +145,7 @@ func (g *Guard) identityOf(q *http.Request, rule *Rule, c Caller) (string, *idem
 		return "", refused
 	case q.Context().Err() != nil:
 		return "", &idem.Error{Code: idem.CodeUnavailable, Detail: "it took too long to find out who sent the request; nothing was run"}
-	case objectText.MatchString(id), c.Kind == CallerFunction && pointerText.MatchString(id):
+	case isObjectText(id), c.Kind == CallerFunction && pointerText.MatchString(id):
 		g.warnOnce(rule, "refused: the identity of a caller is the default text of an object, or an anonymous user. Use an id that names one caller and never changes", "caller", c.String())
 		return "", unknownCaller("it is not known who sent the request")
 	case nobody(id):
@@ -157,9 +157,13 @@ func (g *Guard) identityOf(q *http.Request, rule *Rule, c Caller) (string, *idem
 // What languages print for an object is the same for all callers, or differs between two
 // tries of one.
 var (
-	objectText  = regexp.MustCompile(`\[object \w+\]|<.* at 0x[0-9a-fA-F]+>|^(?i:anonymoususer)$|^<nil>$|^%!\w\((.*=)?<nil>\)$`)
+	objectText  = regexp.MustCompile(`\[object \w+\]|<.* at 0x[0-9a-fA-F]+>|^<nil>$|^%!\w\((.*=)?<nil>\)$`)
 	pointerText = regexp.MustCompile(`^(&?\{(.*[ :])?)?0x[1-9a-f][0-9a-f]{8,10}[08](( .*)?\})?$`)
 )
+
+func isObjectText(id string) bool {
+	return strings.EqualFold(id, "anonymoususer") || strings.ContainsAny(id, "[<") && objectText.MatchString(id)
+}
 
 // nobody reports whether an identity is a typical value for "not signed in": a zero
 // number or UUID, or the text that a proxy writes for a variable without a value.

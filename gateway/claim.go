@@ -82,10 +82,14 @@ func (c *claim) compared() any {
 // namespace, and its names according to the former caller rules that records still
 // depend on.
 func (c *claim) address() *idem.Error {
-	ctx, cancel := context.WithTimeout(c.in.r.Context(), claimTimeout+whoamiTime+c.rule.ConnectWait)
-	defer cancel()
-	p, err := c.ns.policy(ctx, c.g.alive.Go)
+	ctx, began := c.in.r.Context(), time.Now()
+	p, err := c.ns.policy(ctx, c.g.alive.Go) // within claimTimeout
 	if err == nil {
+		if c.rule.Caller.Kind != "" || p.callers.now.Kind != "" || len(p.callers.formers) > 0 { // otherwise nobody is asked
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithDeadline(ctx, began.Add(claimTimeout+whoamiTime+c.rule.ConnectWait))
+			defer cancel()
+		}
 		p, err = c.ns.agree(ctx, p, c.rule)
 	}
 	if err != nil {

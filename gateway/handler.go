@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"maps"
 	"net/http"
 	"runtime/debug"
 	"sync/atomic"
@@ -109,7 +110,11 @@ func (u *run) handed(ctx context.Context) *http.Request {
 		ctx = context.WithValue(ctx, upstreamCallKey{}, u.flight)
 	}
 	r := u.request().WithContext(ctx)
-	r.Header = u.in.r.Header.Clone()
+	if u.rec.middleware {
+		r.Header = u.in.r.Header.Clone()
+	} else {
+		r.Header = maps.Clone(u.in.r.Header) // the proxy copies the values itself
+	}
 	// The body has been read completely, so these headers no longer apply.
 	for _, name := range []string{"Expect", "Upgrade", "Http2-Settings", "Trailer"} {
 		delete(r.Header, name)

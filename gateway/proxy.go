@@ -131,7 +131,7 @@ func rewrite(p *httputil.ProxyRequest) {
 		p.Out.Header.Set(guardHeader, h.mark)
 		ruleOf(p.In).sendEffectID(p.Out.Header, h.attempt.EffectID) // again: the caller's Connection header may have removed it
 	}
-	p.Out = p.Out.WithContext(context.WithValue(p.Out.Context(), receivedKey{}, p.In))
+	*p.Out = *p.Out.WithContext(context.WithValue(p.Out.Context(), receivedKey{}, p.In))
 }
 
 // forwarded are the headers in which a proxy says what its client has asked for.
