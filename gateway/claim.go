@@ -27,6 +27,8 @@ type claim struct {
 	policy *policy  // the namespace's policy when the key was formed
 	hashes []string // hashes of the caller according to the former caller rules and the other reading of the key
 
+	passwordKeys []string // the keys whose hashes cover a password
+
 	byID    bool          // a webhook: neither the request nor its credentials are compared
 	respelt *http.Request // the request as the record spells its path; nil: as it was sent
 }
@@ -98,6 +100,7 @@ func (c *claim) address() *idem.Error {
 		}
 		return refusalOf(err)
 	}
+	c.passwordKeys = nil
 	by := c.rule.callerUnder(p)
 	c.g.warnRedrive(c.rule, by)
 	now, refused := c.name(ctx, by, p.callers.now.Kind == "")
@@ -196,7 +199,10 @@ func (c *claim) hash(by Caller, who, key string) string {
 		if c.byID {
 			return ""
 		}
-		return c.g.credentialHash(c.in.r, c.rule, c.ns.Namespace(), key)
+		if hasPassword(c.in.r) {
+			c.passwordKeys = append(c.passwordKeys, key)
+		}
+		return c.g.credentialHash(c.in.r, c.rule, c.ns.Namespace(), c.ns.Namespace(), key)
 	case CallerNone:
 		return ""
 	}
@@ -218,6 +224,9 @@ func (c *claim) do(ctx context.Context, on *client.Client, run func(context.Cont
 	bodiless := false
 	for range 20 {
 		out, err = client.Do(ctx, on, c.call, once, client.Detached(), client.OwnEffectID())
+		if !ran && len(c.hashes) == 0 && errors.Is(err, client.ErrOtherCredentials) {
+			c.hashes, c.passwordKeys = c.missalted(), nil
+		}
 		switch {
 		case ran:
 			return out, err

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -116,26 +117,51 @@ const (
 // if there are none. All gateways compute the same digest. It differs for each key, so
 // that the log does not show which keys belong to the same caller. If the credentials
 // include a password, the digest is slow to compute, so that nobody can find the
-// password by guessing.
-func (g *Guard) credentialHash(q *http.Request, rule *Rule, namespace, key string) string {
+// password by guessing. salt is the namespace, except in missalted.
+func (g *Guard) credentialHash(q *http.Request, rule *Rule, namespace, salt, key string) string {
 	shown := rule.credentialsOf(q)
 	if shown == nil {
 		return ""
 	}
 	secret := sha256.Sum256(append([]byte("onced credentials 1\n"), shown...))
-	if scheme, _, _ := strings.Cut(q.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Basic") {
-		slow, known := g.passwords.get(secret)
+	if hasPassword(q) {
+		salted := sha256.Sum256(append(secret[:], salt...))
+		slow, known := g.passwords.get(salted)
 		if !known {
-			b, err := pbkdf2.Key(sha256.New, string(shown), []byte("onced password 1 "+namespace), passwordRounds, sha256.Size)
+			b, err := pbkdf2.Key(sha256.New, string(shown), []byte("onced password 1 "+salt), passwordRounds, sha256.Size)
 			if err != nil {
 				panic(err) // only for lengths that FIPS 140 does not allow, and these are allowed
 			}
 			slow = [sha256.Size]byte(b)
-			g.passwords.put(secret, slow)
+			g.passwords.put(salted, slow)
 		}
 		secret = slow
 	}
 	return hashFor(secret[:], namespace, key)
+}
+
+func hasPassword(q *http.Request) bool {
+	scheme, _, _ := strings.Cut(q.Header.Get("Authorization"), " ")
+	return strings.EqualFold(scheme, "Basic")
+}
+
+// mostMissalted limits the slow digests that a wrong password costs.
+const mostMissalted = 8
+
+// missalted returns the hashes that earlier versions may have stored for the caller. They
+// salted a password with the namespace in which they had met it first.
+func (c *claim) missalted() (hashes []string) {
+	c.g.mu.Lock()
+	salts := slices.Sorted(maps.Keys(c.g.namespaces))
+	c.g.mu.Unlock()
+	for _, key := range c.passwordKeys {
+		for _, salt := range salts {
+			if salt != c.ns.Namespace() && len(hashes) < mostMissalted {
+				hashes = append(hashes, c.g.credentialHash(c.in.r, c.rule, c.ns.Namespace(), salt, key))
+			}
+		}
+	}
+	return hashes
 }
 
 // identityHash replaces credentialHash when the caller's identity is known. It includes
