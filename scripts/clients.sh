@@ -90,7 +90,7 @@ examples() {
 	wheel=$(echo "$tmp"/wheel/*.whl)
 	mkdir -p "$dir/node_modules"
 	ln -s "$PWD/clients/typescript" "$dir/node_modules/onced"
-	of_readme Go | sed "s|client.New()|client.New(client.WithEndpoints(\"${ONCED_ENDPOINTS%%,*}\"))|" >"$dir/charge.go"
+	of_readme Go >"$dir/charge.go"
 	of_readme Python >"$dir/charge.py"
 	of_readme JavaScript >"$dir/charge.mjs"
 	sed -n '/^```python$/,/^```$/{/^```$/q;/^```/!p}' clients/python/README.md >"$dir/page.py"
