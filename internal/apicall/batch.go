@@ -23,7 +23,7 @@ const (
 )
 
 const (
-	itemOverhead = 128 // bytes of op, deadline and traceparent
+	itemOverhead = 130 // bytes of op, deadline and traceparent
 	// How long tries go alone after a batch was refused.
 	afterRefusal = time.Second
 	afterOldNode = 30 * time.Second
@@ -74,7 +74,6 @@ func (l *lane) carry(ctx context.Context, riders []*rider, path string) (again [
 				x.answer.late = a.Header.Get("Onced-Time") >= idem.Timestamp(deadline(x))
 			}
 		}
-		x.getOff()
 		close(x.done)
 	}
 	return again
@@ -124,7 +123,7 @@ func (l *lane) failed(riders []*rider, a *Answer, err error) {
 func batchBody(riders []*rider, deadline func(*rider) time.Time) []byte {
 	size := 32
 	for _, x := range riders {
-		size += len(x.body) + len(x.trace) + itemOverhead/2
+		size += len(x.body) + itemOverhead
 	}
 	b := append(make([]byte, 0, size), `{"operations":[`...)
 	for _, x := range riders {

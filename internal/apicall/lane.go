@@ -3,7 +3,6 @@ package apicall
 import (
 	"context"
 	"errors"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -164,14 +163,13 @@ func (l *lane) add(x *rider, now time.Time) {
 	}
 }
 
-// await waits until x is done, or takes it off the lane when its try ends. A batch ends
+// await waits until x is done, or its try ends, and takes it off the lane. A batch ends
 // only when all of its callers have left.
 func (l *lane) await(x *rider) (err error) {
 	over := time.NewTimer(time.Until(x.ends))
 	defer over.Stop()
 	select {
 	case <-x.done:
-		return nil
 	case <-x.ctx.Done():
 		err = context.Cause(x.ctx)
 	case <-over.C:
@@ -179,20 +177,16 @@ func (l *lane) await(x *rider) (err error) {
 	}
 	l.e.lanes.mu.Lock()
 	defer l.e.lanes.mu.Unlock()
-	x.getOff()
-	if !x.sent {
-		return errors.Join(err, errStayed)
-	}
-	return err
-}
-
-func (x *rider) getOff() {
-	if f := x.flight; f != nil && !x.gone {
+	x.gone = true
+	if f := x.flight; f != nil {
 		if f.aboard--; f.aboard == 0 {
 			f.cancel()
 		}
 	}
-	x.gone = true
+	if err != nil && !x.sent {
+		return errors.Join(err, errStayed)
+	}
+	return err
 }
 
 // land ends f, and sends the tries that have waited for it.
@@ -243,11 +237,10 @@ func (l *lane) fly(riders []*rider, now time.Time) {
 		x.flight = f
 	}
 	go func() {
-		defer cancel()
 		l.carry(ctx, l.carry(ctx, riders, replaysFirst), decideAll)
-		if len(riders) > 1 {
-			runtime.Gosched() // callers that were just answered may have their next call ready
-		}
+		// Once every caller has its answer, many have made their next call. Larger batches
+		// cost the nodes less.
+		<-ctx.Done()
 		l.land(f)
 	}()
 }
