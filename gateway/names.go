@@ -56,8 +56,14 @@ var (
 	}
 )
 
+// ordinary are names that nearly every request has, and that need no search.
+var ordinary = []string{"Accept", "Accept-Encoding", "Content-Length", "Content-Type", "Idempotency-Key", "User-Agent", correlationHeader}
+
 // has reports whether a name contains one of the words, however it is written.
 func (n names) has(name string) bool {
+	if slices.Contains(ordinary, name) {
+		return false
+	}
 	plain := make([]byte, 0, 64)
 	for _, r := range name {
 		if r != '-' && r != '_' && r != '.' {

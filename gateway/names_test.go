@@ -12,6 +12,9 @@ func FuzzNames(f *testing.F) {
 	for _, s := range []string{"", "k", "X-Api-Key", "x_a.u-TH", "sec-token", "sec-to ken", "User-Agent", "\u212Aey", "s\u0130d", "ke\xffy", "X-Org", "or", strings.Repeat("x", 80) + "sid"} {
 		f.Add(s)
 	}
+	for _, s := range ordinary {
+		f.Add(s)
+	}
 	f.Fuzz(func(t *testing.T, name string) {
 		plain := strings.NewReplacer("-", "", "_", "", ".", "").Replace(strings.ToLower(name))
 		in := func(l *wordList) bool {

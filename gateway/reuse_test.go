@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"strconv"
 	"strings"
 	"sync"
@@ -41,4 +42,34 @@ func TestReuse_OwnBytes(t *testing.T) {
 		})
 	}
 	callers.Wait()
+}
+
+// slowCaller takes the bytes of each write only after meanwhile has returned.
+type slowCaller struct {
+	*httptest.ResponseRecorder
+	meanwhile func()
+}
+
+func (s slowCaller) Write(b []byte) (int, error) {
+	s.meanwhile()
+	return s.ResponseRecorder.Write(b)
+}
+
+// Another caller is served in the middle of each write, of a held and of a passing answer.
+func TestReuse_SlowCaller(t *testing.T) {
+	t.Parallel()
+	f := newFront(t, newQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+		_, _ = w.Write(body)
+	}), gateway.Rule{KeyOptional: true})
+	for _, size := range []int{100, 100, 100_000} {
+		body := strings.Repeat("m", size)
+		w := slowCaller{httptest.NewRecorder(), func() { f.post("/x", "", "of another caller") }}
+		r := httptest.NewRequest("POST", "/x", strings.NewReader(body))
+		r.Header.Set("Idempotency-Key", fmt.Sprint("order-", size))
+		if f.server.Config.Handler.ServeHTTP(w, r); w.Body.String() != body {
+			t.Errorf("%d bytes of %d, foreign: %.80q", w.Body.Len(), size, strings.ReplaceAll(w.Body.String(), "m", ""))
+		}
+	}
 }
