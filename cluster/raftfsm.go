@@ -34,7 +34,8 @@ type raftFSM struct {
 
 	removal atomic.Int64 // time that the last sweep took for each record
 
-	halted atomic.Bool
+	halted  atomic.Bool
+	decoder fsm.EntryDecoder // used only on raft's goroutine
 
 	known   uint32             // the highest feature level of this version
 	level   atomic.Uint32      // the active level; never 0
@@ -143,7 +144,7 @@ func (a *raftFSM) Apply(l *raft.Log) any {
 
 // decode reads an entry, or returns why this version must halt.
 func (a *raftFSM) decode(l *raft.Log) (*fsm.Entry, *HaltError) {
-	e, err := fsm.DecodeEntry(l.Data)
+	e, err := a.decoder.Decode(l.Data)
 	switch {
 	case errors.Is(err, fsm.ErrUnknownFormat):
 		return nil, laterEntry(l.Index, err)

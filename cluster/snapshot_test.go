@@ -158,6 +158,14 @@ func TestAFarBehindNodeGetsASnapshot(t *testing.T) {
 		}
 		return nil
 	})
+	for _, n := range c.up() {
+		n.store.ServeSnapshots(func() *fsm.View {
+			if !n.store.Space().Tight() {
+				t.Error("records are sent to a node that takes files")
+			}
+			return n.View()
+		})
+	}
 	if err := c.start(behind); err != nil {
 		t.Fatal(err)
 	}

@@ -49,6 +49,12 @@ func (p *sweepPace) more(now time.Time, each time.Duration) {
 	p.limit = max(sweepLeast, uint32(fits))
 }
 
+// size returns the limit of the next sweep, if callers had so many commands decided since
+// the last. Each made at most one record, so no write rate outruns the sweeps.
+func (p *sweepPace) size(commands uint64) uint32 {
+	return max(p.limit, uint32(min(commands, fsm.MaxSweep)))
+}
+
 // sweep runs on the leader. It proposes sweeps of what is due, and the checks of
 // the state. An idle cluster writes nothing.
 func (n *Node) sweep(ctx context.Context) {
@@ -57,9 +63,11 @@ func (n *Node) sweep(ctx context.Context) {
 		if n.leads() != nil {
 			continue
 		}
+		commands := n.commands.Load()
 		for p := newSweepPace(time.Now()); n.due() && n.leads() == nil && ctx.Err() == nil; {
-			began := time.Now()
-			o := n.proposeOnce(ctx, []*fsm.Command{{Op: fsmpb.Op_OP_SWEEP, Limit: p.limit}})
+			began, since := time.Now(), n.commands.Load()-commands
+			commands += since
+			o := n.proposeOnce(ctx, []*fsm.Command{{Op: fsmpb.Op_OP_SWEEP, Limit: p.size(since)}})
 			if o.fate != committed || !o.decision.Results[0].More {
 				break // the rest is tried again next time
 			}

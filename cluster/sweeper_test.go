@@ -55,3 +55,13 @@ func TestSweepsFitTheirTime(t *testing.T) {
 		}
 	}
 }
+
+func TestSweepsGrowWithTheWriteRate(t *testing.T) {
+	t.Parallel()
+	p := newSweepPace(time.Time{})
+	for commands, want := range map[uint64]uint32{0: p.limit, 3000: 3000, 1 << 32: fsm.MaxSweep} {
+		if got := p.size(commands); got != want {
+			t.Errorf("after %d commands: a sweep of %d, want %d", commands, got, want)
+		}
+	}
+}

@@ -74,11 +74,18 @@ func EncodeEntry(e *Entry) ([]byte, error) {
 // error is ErrDamaged or ErrUnknownFormat, and the node that reads it from its log
 // must halt. A field that this version does not know is ErrUnknownFormat: if the
 // node ignored it, it would decide differently from the node that wrote it.
-func DecodeEntry(b []byte) (*Entry, error) {
+func DecodeEntry(b []byte) (*Entry, error) { return new(EntryDecoder).Decode(b) }
+
+// EntryDecoder decodes one entry after the other into the same memory.
+type EntryDecoder struct{ room []Command }
+
+// Decode is DecodeEntry, but the next call overwrites the commands. What they refer to
+// stays valid, and Apply keeps no more than that.
+func (d *EntryDecoder) Decode(b []byte) (*Entry, error) {
 	if err := CheckEntry(b); err != nil {
 		return nil, err
 	}
-	e, err := readEntry(b[entryHead:])
+	e, err := d.readEntry(b[entryHead:])
 	switch {
 	case errors.Is(err, errUnknownField):
 		return nil, fmt.Errorf("%w: entry: %v", ErrUnknownFormat, err)
@@ -278,14 +285,15 @@ func isUTF8(c *Command) bool {
 
 // readEntry parses an entry. Its commands share one allocation, so a reference to
 // one keeps all of them in memory.
-func readEntry(b []byte) (*Entry, error) {
+func (d *EntryDecoder) readEntry(b []byte) (*Entry, error) {
 	n := 0
 	for f := (fields{b: b}); f.next(); {
 		if f.n == 2 {
 			n++
 		}
 	}
-	room := make([]Command, n)
+	clear(d.room)
+	d.room = slices.Grow(d.room[:0], n)[:n]
 	e := &Entry{Commands: make([]*Command, 0, n)}
 	f := fields{b: b}
 	for f.next() {
@@ -293,7 +301,7 @@ func readEntry(b []byte) (*Entry, error) {
 		case 1:
 			e.TimeUs = int64(f.varint())
 		case 2:
-			c := &room[len(e.Commands)]
+			c := &d.room[len(e.Commands)]
 			e.Commands = append(e.Commands, c)
 			if b := f.bytes(); f.err == nil {
 				f.err = readCommand(b, c)

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/binary"
 	"slices"
@@ -93,7 +92,7 @@ func (m *Machine) sweepSpace(sp *namespaceState, most int, res *Result) int {
 			res.More = res.More || over
 			return over && len(batch) < most
 		}
-		batch = append(batch, due{bytes.Clone(place), readRemoval(value)})
+		batch = append(batch, due{append(m.store.alloc(len(place)), place...), readRemoval(value)})
 		return true
 	})
 	horizon := sp.ns.Horizon
@@ -106,7 +105,7 @@ func (m *Machine) sweepSpace(sp *namespaceState, most int, res *Result) int {
 			continue
 		}
 		m.count(sp, &x.removal, -1)
-		m.store.removeBlind(x.place)
+		m.store.removeBlind(sp.ns.Name, x.place, key)
 	}
 	m.forgetFormers(sp)
 	m.raiseHorizon(sp, horizon)

@@ -4,7 +4,8 @@ import "fmt"
 
 // filter recognises most absent keys without asking the engine. Nearly every
 // reserve is for a new key, and engines are slowest at finding nothing. It is a
-// Bloom filter of 64-byte blocks with 12 bits a key or more, in layers that double in size.
+// Bloom filter of 64-byte blocks with 12 bits a key or more, in layers. Each costs a
+// cache miss, so a small one is followed by half a million keys, and then they double.
 //
 // A key that it calls absent is granted. So it must know every existing record
 // before it is asked (Machine.Fill), and each new record before its entry is
@@ -29,10 +30,12 @@ const (
 
 func (f *filter) add(hash uint64) {
 	if len(f.layers) == 0 || f.layers[len(f.layers)-1].room == 0 {
-		room := firstLayer << len(f.layers)
-		bits := keyBits
+		room, bits := 1<<18<<len(f.layers), keyBits
+		if len(f.layers) == 0 {
+			room = firstLayer
+		}
 		if room < 1<<20 {
-			bits = 32 // the errors of all layers add up, and small layers cost little
+			bits *= 2 // the errors of all layers add up, and small layers cost little
 		}
 		f.layers = append(f.layers, layer{make([]block, room*bits/512), room})
 	}

@@ -57,10 +57,12 @@ func (v *View) WriteTo(w io.Writer) (int64, error) {
 	f.frame(frameHeader, v.header)
 	f.raws(v, kindNamespace, frameNamespace)
 	f.raws(v, kindNode, frameNode)
+	var r Record
 	v.state.Scan(all([]byte{kindRecord}), func(id, value []byte) bool {
 		ns, key := splitID(id[1:])
 		f.begin(frameRecord)
-		f.buf = appendRecordFrame(f.buf, unpack(value, ns, string(key)))
+		unpackInto(&r, value, ns, string(key))
+		f.buf = appendRecordFrame(f.buf, &r)
 		return f.end()
 	})
 	v.state.Scan(all([]byte{kindResponse}), func(place, value []byte) bool {

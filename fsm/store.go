@@ -17,8 +17,9 @@ type store struct {
 	absent  *filter // nil until it knows all records
 	filling *Filling
 
-	slots   map[string]*slot  // by id: the records that the entry has used
-	used    []*slot           // the same in order, without those that were removed unread
+	slots   map[string]*slot  // by id: the records that the entry has used; nil: removed unread
+	used    []*slot           // those that are not nil, in order
+	spare   []*slot           // empty ones, from earlier entries
 	changes []Change          // of everything except records
 	cleared []Span            // ranges that the entry deletes, before its changes
 	tidied  Time              // responses whose ttl ended by then are removed
@@ -34,7 +35,11 @@ type slot struct {
 	was, now *Record // before the entry, and now; nil: absent
 	removal  removal // that of now
 	dirty    bool
+	stored   Record // what was points to; it is reused, so only copies may leave the entry
 }
+
+// spareSlots is how many slots are kept for the next entry.
+const spareSlots = 1024
 
 func newStore(e Engine) *store {
 	return &store{engine: e, recent: newRecent(), slots: map[string]*slot{}, claims: map[order]moments{}, firsts: map[order]Time{}}
@@ -43,33 +48,42 @@ func newStore(e Engine) *store {
 // find reads a record with its response.
 func (s *store) find(namespace, key string) *Record { return s.read(namespace, key, true) }
 
-// read reads a record: from memory if it was used lately, and otherwise from the
-// engine, unless the filter says that there is none. Unless whole is set, the record has
-// its response only if that was in memory. It is safe for concurrent use.
+// read reads a record. Unless whole is set, it has its response only if that was in
+// memory. It is safe for concurrent use.
 func (s *store) read(namespace, key string, whole bool) *Record {
 	var room [256 + 64]byte
-	id := appendID(append(room[:0], kindRecord), namespace, key)
-	b, cached := s.recent.get(id[1:])
-	if !cached {
-		if s.absent != nil && !s.absent.has(hashOf(id[1:])) {
-			return nil
-		}
-		var ok bool
-		if b, ok = s.engine.Get(id, nil); !ok {
-			return nil
-		}
+	id := appendID(room[:0], namespace, key)
+	b := s.load(id)
+	if b == nil {
+		return nil
 	}
 	r := unpack(b, namespace, key)
 	if whole && r.HasResponse && r.Response == nil {
 		// Clipped, because other readers share b.
 		if both, ok := s.engine.Get(responseKey(nil, r), slices.Clip(b)); ok {
-			r.Response, b, cached = slices.Clip(both[len(b):]), both, false
+			r.Response = slices.Clip(both[len(b):])
+			s.recent.put(string(id), both)
 		}
 	}
-	if !cached {
-		s.recent.put(string(id[1:]), b)
-	}
 	return r
+}
+
+// load returns a packed record, or nil: from memory if it was used lately, and otherwise from
+// the engine, unless the filter says that there is none. Its response follows only if
+// that was in memory.
+func (s *store) load(id []byte) packed {
+	if s.absent != nil && !s.absent.has(hashOf(id)) {
+		return nil
+	}
+	if b, ok := s.recent.get(id); ok {
+		return b
+	}
+	b, ok := s.engine.Get(append([]byte{kindRecord}, id...), nil)
+	if !ok {
+		return nil
+	}
+	s.recent.put(string(id), b)
+	return b
 }
 
 // readResponse returns the response of r, or false if it was removed after its ttl.
@@ -82,11 +96,24 @@ func readResponse(src Source, r *Record) ([]byte, bool) {
 // slot returns the record of key as the entry sees it.
 func (s *store) slot(namespace, key string) *slot {
 	s.room = appendID(s.room[:0], namespace, key)
-	if x, ok := s.slots[string(s.room)]; ok {
+	x, removed := s.slots[string(s.room)]
+	if x != nil {
 		return x
 	}
-	x := &slot{id: string(s.room), was: s.read(namespace, key, false)}
-	x.now = x.was
+	if n := len(s.spare); n > 0 {
+		x, s.spare = s.spare[n-1], s.spare[:n-1]
+	} else {
+		x = new(slot)
+	}
+	x.id = string(s.room)
+	var b packed
+	if !removed {
+		b = s.load(s.room)
+	}
+	if b != nil {
+		unpackInto(&x.stored, b, namespace, key)
+		x.was, x.now = &x.stored, &x.stored
+	}
 	s.slots[x.id] = x
 	s.used = append(s.used, x)
 	return x
@@ -101,11 +128,10 @@ func (s *store) touched(namespace string, key []byte) bool {
 
 // removeBlind removes the record at this place of the removal index without reading
 // it.
-func (s *store) removeBlind(place []byte) {
-	namespace, _, key := splitTimed(place)
-	record := appendID([]byte{kindRecord}, namespace, string(key))
+func (s *store) removeBlind(namespace string, place, key []byte) {
+	record := append(appendID(append(s.alloc(len(place)), kindRecord), namespace, ""), key...)
 	id := string(record[1:])
-	s.slots[id] = &slot{id: id}
+	s.slots[id] = nil
 	s.set(place, nil)
 	s.set(record, nil)
 	s.recent.drop(id)
@@ -150,6 +176,10 @@ func (s *store) end(now Time, meta []byte) {
 	s.engine.Commit(s.changes, s.cleared...)
 	clear(s.changes)
 	clear(s.slots)
+	for _, x := range s.used[:min(len(s.used), spareSlots-len(s.spare))] {
+		*x = slot{}
+		s.spare = append(s.spare, x)
+	}
 	clear(s.used)
 	s.used = s.used[:0]
 	s.changes, s.cleared, s.arena = s.changes[:0], s.cleared[:0], s.arena[:0]
@@ -413,8 +443,7 @@ func (c *recent) get(id []byte) (packed, bool) {
 func (c *recent) put(id string, b packed) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.old, id)
-	c.keep(id, b)
+	c.keep(id, b) // it hides the one in old, which goes first
 }
 
 func (c *recent) keep(id string, b packed) {

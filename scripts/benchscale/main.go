@@ -33,6 +33,7 @@ func main() {
 	only := flag.String("only", "", "only these parts, comma-separated: "+strings.Join(partNames(), ", "))
 	released := flag.String("released", "", "compare join and sweep at the first size with this binary, and write the rounds as JSON")
 	keep := flag.String("keep", "", "with -released: keep the filled clusters in this directory for later runs")
+	sweepFor := flag.Duration("sweep-for", 20*time.Second, "with -released: watch each sweep for no longer; a million take about a minute")
 	rounds := flag.Uint("rounds", 0, "of each measurement (default: 3; with -released 5; with -quick 1)")
 	flag.Parse()
 	if *quick {
@@ -41,7 +42,7 @@ func main() {
 			*records = "10000,100000"
 		}
 	}
-	p.released, p.keep = *released, *keep
+	p.released, p.keep, p.sweepFor = *released, *keep, *sweepFor
 	if *rounds > 0 {
 		p.rounds = int(*rounds)
 	} else if p.released != "" && !*quick {

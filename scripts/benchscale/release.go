@@ -91,44 +91,59 @@ func (r *runner) timeJoin(ctx context.Context, c *cluster) (float64, error) {
 	return took.Seconds(), c.nodes[1].holds(ctx, r.records[0])
 }
 
-// addedBySweep returns the p99 of calls until the last expired record is removed, less
-// that of an empty cluster. The time after the sweep would flatter a build that leaves
-// work for later.
+// addedBySweep returns the p99 of calls during the sweep, but for no longer than
+// sweepFor, less that of an empty cluster. The time after the sweep would flatter a build
+// that leaves work for later.
 func (r *runner) addedBySweep(ctx context.Context, c *cluster) (float64, error) {
 	empty, err := r.layOut(len(c.nodes))
 	if err != nil {
 		return 0, err
 	}
 	empty.onced = c.onced
-	without, err := r.p99(ctx, empty, 0, func(ctx context.Context) error { return pause(ctx, 3*time.Second) })
+	usual, err := r.latencies(ctx, empty, 500*time.Millisecond, func(ctx context.Context) error { return pause(ctx, 3*time.Second) })
 	if err = errors.Join(err, r.drop(empty)); err != nil {
 		return 0, err
 	}
+	var thirds []float64 // their median, because one hiccup decides the p99 of so few calls
+	for third := range slices.Chunk(usual, len(usual)/3+1) {
+		thirds = append(thirds, ms(quantile(third, 0.99)))
+	}
 	began := time.Now()
+	var left float64
 	checked := r.scaled(5 * time.Second) // after a start, each node reads all its records
-	with, err := r.p99(ctx, c, checked, func(ctx context.Context) error {
-		err := localcluster.Await(ctx, startTime, func() error { return nothingLeft(ctx, c) }, c.nodes...)
-		return errors.Join(err, pause(ctx, 3*time.Second)) // the nodes give the room back
+	during, err := r.latencies(ctx, c, checked, func(ctx context.Context) error {
+		watched, cancel := context.WithTimeout(ctx, r.sweepFor)
+		defer cancel()
+		err := localcluster.Await(watched, startTime, func() error { return nothingLeft(watched, c) }, c.nodes...)
+		if err == nil {
+			_ = pause(watched, 3*time.Second) // the nodes give the room back
+		} else if watched.Err() == nil {
+			return err
+		}
+		m, err := scrape(ctx, c.nodes[0].url)
+		left = m.shortRecords()
+		return err
 	})
-	r.say("sweep: %s took %.0f s; p99 %.1f ms instead of %.1f", c.onced, time.Since(began).Seconds(), with, without)
+	with, without := ms(quantile(during, 0.99)), median(thirds)
+	r.say("sweep: %s has %.0f records left after %.0f s; p99 %.1f ms instead of %.1f", c.onced, left, time.Since(began).Seconds(), with, without)
 	return max(0, with-without), err
 }
 
-// p99 starts c, and after a pause measures a low load for as long as do runs.
-func (r *runner) p99(ctx context.Context, c *cluster, after time.Duration, do func(context.Context) error) (float64, error) {
+// latencies starts c, and after a pause measures a low load for as long as do runs.
+func (r *runner) latencies(ctx context.Context, c *cluster, after time.Duration, do func(context.Context) error) ([]time.Duration, error) {
 	if err := errors.Join(c.start(ctx, c.nodes...), pause(ctx, after)); err != nil {
-		return 0, err
+		return nil, err
 	}
 	k, err := r.beside(ctx, c, do)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	_, took, failed := k.split(nil)
 	r.failed(failed)
 	if len(took) == 0 {
-		return 0, errNothing
+		return nil, errNothing
 	}
-	return ms(quantile(took, 0.99)), nil
+	return took, nil
 }
 
 // scaled adapts a time that suits a million records.

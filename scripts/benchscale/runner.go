@@ -18,8 +18,9 @@ type plan struct {
 	nodes   []int
 	parts   []string // the parts to run
 
-	released string // the binary to compare with; "": none
-	keep     string // where the filled clusters of a comparison stay; "": nowhere
+	released string        // the binary to compare with; "": none
+	keep     string        // where the filled clusters of a comparison stay; "": nowhere
+	sweepFor time.Duration // how long a comparison watches a sweep at most
 
 	rounds       int           // for each throughput
 	warmup       time.Duration // before each

@@ -95,19 +95,20 @@ func (r *runner) failed(calls int) {
 // nothingLeft returns an error while there are records.
 func nothingLeft(ctx context.Context, c *cluster) error {
 	m, err := scrape(ctx, c.nodes[0].url)
-	if err == nil {
-		var left float64
-		for series, n := range m {
-			if strings.HasPrefix(series, `onced_records{namespace="`+shortNamespace+`"`) {
-				left += n
-			}
-		}
-		if left > 0 {
-			err = fmt.Errorf("%.0f records are left", left)
-		}
+	if left := m.shortRecords(); left > 0 {
+		err = fmt.Errorf("%.0f records are left", left)
 	}
 	if err != nil {
 		_ = pause(ctx, 500*time.Millisecond)
 	}
 	return err
+}
+
+func (m metrics) shortRecords() (records float64) {
+	for series, n := range m {
+		if strings.HasPrefix(series, `onced_records{namespace="`+shortNamespace+`"`) {
+			records += n
+		}
+	}
+	return records
 }
