@@ -256,7 +256,7 @@ func TestTheTablesAreTheCommands(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	for _, b := range append(wholeReport().blocks(), tables{name: "targets"}) {
+	for _, b := range append(wholeReport().blocks(), tables{name: "targets"}, tables{name: partSize}) {
 		if !slices.Contains(names, b.name) {
 			t.Errorf("no place for %s", b.name)
 		}

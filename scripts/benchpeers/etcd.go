@@ -90,7 +90,8 @@ func (e *etcd) certify(dir string) ([]string, error) {
 	}, nil
 }
 
-func (e *etcd) end() { localcluster.Stop(syscall.SIGTERM, e.nodes...) }
+// end kills the nodes: a leader would spend seconds on handing over to those that stop too.
+func (e *etcd) end() { localcluster.Stop(syscall.SIGKILL, e.nodes...) }
 
 func (e *etcd) pids() []int { return pidsOf(e.nodes) }
 

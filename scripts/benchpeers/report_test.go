@@ -74,6 +74,9 @@ func TestSizeTargets(t *testing.T) {
 	if err != nil || spreadCells(got[0].values) != "0.25 x | 0.25 to 0.25" || spreadCells(got[1].values) != "0.30 x | 0.00 to +Inf" {
 		t.Errorf("%+v, %v", got, err)
 	}
+	if table := r.table("abc"); !strings.Contains(table, "| seconds to join | 2.0 | 8.0 |") {
+		t.Error(table)
+	}
 	r.Sweep.This = nil
 	if _, err := r.targets(); err == nil {
 		t.Error("missing rounds are accepted")

@@ -9,6 +9,8 @@ import (
 	"os/exec"
 	"strconv"
 	"syscall"
+
+	"github.com/onced/onced/internal/docblock"
 )
 
 // The part that scripts/benchscale measures, and the release that it compares with.
@@ -41,7 +43,7 @@ func sizes(ctx context.Context, o options) ([]target, error) {
 		return nil, err
 	}
 	defer file.Close()
-	cmd := exec.CommandContext(ctx, "scripts/bench.sh", "scale", "-document", "", "-onced", o.onced, "-released", released+"/onced",
+	cmd := exec.CommandContext(ctx, "scripts/bench.sh", "scale", "-onced", o.onced, "-released", released+"/onced",
 		"-records", records, "-rounds", strconv.Itoa(o.rounds), "-keep", o.keep, "-o", file.Name())
 	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // it has nodes to stop
@@ -53,7 +55,25 @@ func sizes(ctx context.Context, o options) ([]target, error) {
 	if err := json.NewDecoder(file).Decode(&r); err != nil {
 		return nil, fmt.Errorf("%s: %w", file.Name(), err)
 	}
-	return r.targets()
+	targets, err := r.targets()
+	if err != nil {
+		return nil, err
+	}
+	table := r.table(o.commit)
+	fmt.Println(table)
+	if o.document != "" {
+		err = docblock.Bench.Write(o.document, partSize, table)
+	}
+	return targets, err
+}
+
+// table lists the medians of both versions.
+func (r sizeReport) table(commit string) string {
+	row := func(what string, p pairs) string {
+		return fmt.Sprintf("| %s | %.1f | %.1f |\n", what, median(p.This), median(p.Released))
+	}
+	return fmt.Sprintf("| %s records; rounds: %d | `%s` | `%s` |\n|---|--:|--:|\n", thousands(r.Records), len(r.Join.This), commit, baseline) +
+		row("seconds to join", r.Join) + row("ms that a sweep adds to p99", r.Sweep)
 }
 
 func (r sizeReport) targets() ([]target, error) {
