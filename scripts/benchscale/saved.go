@@ -25,6 +25,9 @@ type savedCluster struct {
 	dir string
 }
 
+// noBackups keeps a node that has joined from writing its first backup during a measurement.
+const noBackups = "--backup-dir="
+
 // saved returns the cluster that fill makes with the release, or has made in an earlier
 // run with the same -keep.
 func (r *runner) saved(ctx context.Context, name string, fill func(context.Context, *cluster) (expires time.Time, err error)) (*savedCluster, error) {
@@ -37,7 +40,7 @@ func (r *runner) saved(ctx context.Context, name string, fill func(context.Conte
 		return s, json.Unmarshal(b, s)
 	}
 	r.say("%s: filling in %s records", name, sized(r.records[0]))
-	c, err := r.layOutIn(s.Place, 3)
+	c, err := r.layOutIn(s.Place, 3, noBackups)
 	if err != nil {
 		return nil, err
 	}
@@ -103,7 +106,7 @@ func (r *runner) fillNodes(ctx context.Context, c *cluster, nodes int, ttl time.
 
 // copyOf returns a copy of s that onced is to run. Files that never change are linked.
 func (r *runner) copyOf(s *savedCluster, onced string) (*cluster, error) {
-	c := &cluster{onced: onced, dir: s.Place}
+	c := &cluster{onced: onced, dir: s.Place, more: []string{noBackups}}
 	r.clusters = append(r.clusters, c)
 	for i, n := range s.Nodes {
 		c.nodes = append(c.nodes, &node{Node: n, url: "http://" + n.HTTP, args: s.Args[i]})
