@@ -227,3 +227,28 @@ func TestDamagedNewestSnapshot(t *testing.T) {
 		})
 	}
 }
+
+// A crash between the files of a snapshot and their mark leaves a state that is ahead of
+// all that raft knows.
+func TestAStateWithoutItsMarkCatchesUp(t *testing.T) {
+	t.Parallel()
+	c := newTrio(t, 3, t.TempDir(), oftenSnapshots)
+	behind := c.follower()
+	other := (behind + 1) % 3
+	c.crash(behind)
+	c.fillUntil("away", "the log is cut", func() error { return c.beganAfter(other, 60) })
+	c.crash(other)
+	states, _ := filepath.Glob(filepath.Join(c.dir, c.members[other].ID, "state", "[0-9]*"))
+	if err := os.CopyFS(filepath.Join(c.dir, c.members[behind].ID, "state", "9"), os.DirFS(states[0])); err != nil {
+		t.Fatal(err)
+	}
+	for _, i := range []int{other, behind} {
+		if err := c.start(i); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.waitReady()
+	c.fill("back", 8)
+	c.agree()
+	c.holds(c.nodes[behind], "away0", 40)
+}

@@ -113,6 +113,42 @@ func TestACheckpointBecomesTheState(t *testing.T) {
 	}
 }
 
+func TestACrashWhileFilesArriveKeepsTheOldState(t *testing.T) {
+	t.Parallel()
+	from, _ := sender(t)
+	b, dir := sent(t, from, checkpointFormat), t.TempDir()
+	s, old := begun(t, dir)
+	record(old, "default", "own", 10)
+	closed(t, s)
+	for _, arrived := range []int{20, len(b) / 2, len(b)} {
+		if err := unpackCheckpoint(bytes.NewReader(b[:arrived]), s.States.scratch()); (err == nil) != (arrived == len(b)) {
+			t.Fatal(arrived, err)
+		}
+		again, m := begun(t, dir)
+		if m.StateHash() != old.StateHash() {
+			t.Errorf("another state after %d bytes", arrived)
+		}
+		oneState(t, again)
+		closed(t, again)
+	}
+}
+
+type fullSink struct{ raft.DiscardSnapshotSink }
+
+func (*fullSink) Close() error { return io.ErrShortWrite }
+
+func TestACheckpointWithoutItsMarkIsRemoved(t *testing.T) {
+	t.Parallel()
+	from, _ := sender(t)
+	s, _ := begun(t, t.TempDir())
+	sink := &checkpointSink{SnapshotSink: new(fullSink), states: s.States}
+	_, err := sink.Write(sent(t, from, checkpointFormat))
+	if must(t, err); !errors.Is(sink.Close(), io.ErrShortWrite) {
+		t.Error("the failure is not reported")
+	}
+	oneState(t, s)
+}
+
 func TestOtherVersionsGetRecords(t *testing.T) {
 	t.Parallel()
 	s, m := sender(t)

@@ -77,24 +77,32 @@ func (k *checkpointSink) Cancel() error {
 }
 
 // Close implements raft.SnapshotSink.
-func (k *checkpointSink) Close() (err error) {
-	rest := k.head
-	k.head = nil
-	if k.pipe != nil {
-		if err = k.endUnpacking(); err == nil {
-			err = k.states.receive(k.dir, k.index)
-		}
-		if err != nil {
-			k.states.refused.Store(true)
-			err = errors.Join(fmt.Errorf("the files of the sender's state are refused: %w", oneLine(err)), os.RemoveAll(k.dir))
-		}
-		rest = []byte(keptMark)
+func (k *checkpointSink) Close() error {
+	if k.pipe == nil {
+		return k.closeWith(k.head)
 	}
-	if err == nil && len(rest) > 0 {
-		_, err = k.SnapshotSink.Write(rest)
+	var got *receivedState
+	err := k.endUnpacking()
+	if err == nil {
+		got, err = k.states.receive(k.dir, k.index)
 	}
 	if err != nil {
-		return errors.Join(err, k.SnapshotSink.Cancel())
+		k.states.refused.Store(true)
+		return errors.Join(fmt.Errorf("the files of the sender's state are refused: %w", oneLine(err)), os.RemoveAll(k.dir), k.Cancel())
+	}
+	if err := k.closeWith([]byte(keptMark)); err != nil {
+		k.states.discard(got.number)
+		return err
+	}
+	k.states.received.Store(got)
+	return nil
+}
+
+func (k *checkpointSink) closeWith(last []byte) error {
+	if k.head = nil; len(last) > 0 {
+		if _, err := k.SnapshotSink.Write(last); err != nil {
+			return errors.Join(err, k.Cancel())
+		}
 	}
 	return k.SnapshotSink.Close()
 }
@@ -132,21 +140,18 @@ func unpackCheckpoint(r io.Reader, dir string) error {
 
 // receive checks the state in dir, which must include index, and makes it the newest.
 // From then on a start opens it; Install switches to it.
-func (s *States) receive(dir string, index uint64) error {
+func (s *States) receive(dir string, index uint64) (*receivedState, error) {
 	tables := make(chan error, 1)
 	go func() { tables <- caught(func() error { return checkTables(dir) }) }()
 	filling, err := s.checkRecords(dir, index)
 	if err = errors.Join(<-tables, err); err != nil {
-		return err
+		return nil, err
 	}
 	number, err := s.nextNumber()
 	if err == nil {
 		err = errors.Join(os.Rename(dir, s.path(number)), SyncDir(s.dir))
 	}
-	if err == nil {
-		s.received.Store(&receivedState{number, filling})
-	}
-	return err
+	return &receivedState{number, filling}, err
 }
 
 // receivedState is a checkpoint that is checked and in its place.

@@ -130,7 +130,7 @@ func (s *States) path(n int) string { return filepath.Join(s.dir, strconv.Itoa(n
 
 // scratch returns a new name for a directory that the next start removes.
 func (s *States) scratch() string {
-	return filepath.Join(s.dir, fmt.Sprint("checkpoint-", s.scratches.Add(1), oldSnapshotParts))
+	return filepath.Join(s.dir, fmt.Sprint("scratch-", s.scratches.Add(1), oldSnapshotParts))
 }
 
 func (s *States) removeScratch() {
@@ -261,7 +261,17 @@ func (s *States) replace(next engine, number int, m *fsm.Machine, take func(*fsm
 func (s *States) remove(e engine, number int) {
 	e.Remove(func() {
 		if s.dir != "" {
-			_ = os.RemoveAll(s.path(number)) // otherwise the next start removes it
+			s.discard(number)
 		}
 	})
+}
+
+// discard removes the files of a closed state, or leaves that to the next start. What a
+// crash leaves of them must not look like a damaged state.
+func (s *States) discard(number int) {
+	gone := s.scratch()
+	if os.Rename(s.path(number), gone) != nil {
+		gone = s.path(number)
+	}
+	_ = os.RemoveAll(gone)
 }
