@@ -11,7 +11,13 @@
 #                                namespaces, disks, 25 power cuts, damage, limits and
 #                                clocks; and starts on 1,000 damaged copies of the data
 #   scripts/chaos.sh brief       the same kinds of faults in a third of the time
-#   scripts/chaos.sh soak        the same repeatedly, for SOAK_MINUTES (60)
+#   scripts/chaos.sh path        two minutes of faults in every tier, from the callers to
+#                                a ledger in PostgreSQL; Linux; --help lists its flags
+#   scripts/chaos.sh path-compare  the same with onced, Redis and etcd, in one table
+#   scripts/chaos.sh path-ci     the tests of path, a broken guard, and a shorter run
+#   scripts/chaos.sh long        two hours: four parts of 30 minutes, two of them path;
+#                                PART=links, machine (as root) or path runs only one
+#   scripts/chaos.sh soak        ci and path repeatedly, for SOAK_MINUTES (60)
 #
 # SEED=N sets the first seed; the default is random. DAMAGES is the number of damaged
 # copies in ci. WRITE=1 makes successful runs write their rows into
@@ -22,6 +28,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 mode=${1:-quick}
 seed=${SEED:-$RANDOM}
+case $mode in path | path-compare | path-ci) SEED=$seed exec scripts/chaospath/run.sh "$@" ;; esac
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 root=false
@@ -42,9 +49,9 @@ need() { # PROGRAM PACKAGE: installs the package if the program is missing and t
 go build -tags chaos -o "$work/" ./cmd/onced ./cmd/onced-chaos
 
 runs=0 failed=0 operations=0 faults=0 powercuts=0 damages=0
-proof() { # runs a command of onced-chaos, whose last line is a verdict
+proof() { # runs a command whose last line is a verdict
 	local code=0
-	"$work/onced-chaos" "$@" | tee "$work/out" || code=$?
+	"$@" | tee "$work/out" || code=$?
 	line=$(tail -n 1 "$work/out")
 	runs=$((runs + 1))
 	seed=$((seed + 1))
@@ -60,7 +67,7 @@ run() { # BLOCK LENGTH FAULTS WORKLOAD AT_LEAST [FLAG]: runs until there were AT
 	local into=() block=$1
 	if [ "${WRITE:-}" = 1 ]; then into=(--update-doc "docs/RELIABILITY.md#runs/$block"); fi
 	echo "=== $block: $2 of $3 under $4, seed $seed"
-	proof run --for "$2" --at-least "$5" --faults "$3" --workload "$4" --seed "$seed" "${@:6}" ${into[@]+"${into[@]}"}
+	proof "$work/onced-chaos" run --for "$2" --at-least "$5" --faults "$3" --workload "$4" --seed "$seed" "${@:6}" ${into[@]+"${into[@]}"}
 	operations=$((operations + $(figure operations)))
 	faults=$((faults + $(figure faults)))
 	if [ "$1" = power ]; then powercuts=$((powercuts + $(figure faults))); fi
@@ -68,17 +75,27 @@ run() { # BLOCK LENGTH FAULTS WORKLOAD AT_LEAST [FLAG]: runs until there were AT
 
 damage() { # TIMES
 	echo "=== damage: a node on $1 damaged copies of its data, seed $seed"
-	proof damage --times "$1" --seed "$seed"
+	proof "$work/onced-chaos" damage --times "$1" --seed "$seed"
 	damages=$((damages + $(figure damages)))
 }
 
-as_root() { # LENGTH of each run, and the smallest numbers of FAULTS and POWER CUTS
+whole_path() { # LENGTH
+	proof env SEED="$seed" scripts/chaospath/run.sh path --for "$1"
+	operations=$((operations + $(figure operations)))
+	faults=$((faults + $(figure faults)))
+}
+
+need_root_tools() {
 	need ip iproute2
 	need nft nftables
 	need nsenter util-linux
 	need mkfs.ext4 e2fsprogs
 	need xfs_io xfsprogs
 	need strace strace
+}
+
+as_root() { # LENGTH of each run, and the smallest numbers of FAULTS and POWER CUTS
+	need_root_tools
 	run net "$1" net mixed "$2"
 	run disk "$1" disk mixed "$2"
 	run machine "$1" damage,limit,clock mixed "$2"
@@ -106,6 +123,20 @@ brief)
 	run operate 20s operate mixed 5
 	if $root; then as_root 20s 5 8; else echo "=== network namespaces, disks, limits and clocks: skipped, they need root"; fi
 	;;
+long)
+	for part in ${PART:-machine links path path}; do
+		case $part in
+		links) run long-links 30m basic,operate mixed 250 --rest 400ms --check-within 20m ;;
+		machine)
+			$root || { echo "chaos: the part machine needs root: PART='links path' runs the others" >&2 && exit 2; }
+			need_root_tools
+			run long-machine 30m net,disk,damage,limit,clock mixed 200 --rest 400ms --check-within 20m
+			;;
+		path) whole_path 30m ;;
+		*) echo "chaos: no part is named $part: use links, machine or path" >&2 && exit 2 ;;
+		esac
+	done
+	;;
 soak)
 	while [ $((SECONDS - began)) -lt $((${SOAK_MINUTES:-60} * 60)) ]; do
 		run quick 5m basic order-once 0
@@ -114,6 +145,7 @@ soak)
 		run links 5m basic mixed 0
 		run operate 5m operate mixed 0
 		if $root; then as_root 5m 0 0; fi
+		if [ "$(uname)" = Linux ]; then whole_path 10m; fi
 		damage 5000
 	done
 	;;

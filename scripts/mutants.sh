@@ -3,6 +3,7 @@
 # that no test notices is a failure, because nothing would protect that safeguard. So is
 # a mutant that does not apply or does not build.
 # Usage: scripts/mutants.sh [--list] [NAME...]
+#        scripts/mutants.sh --build FILE NAME     builds onced with one mutant
 # PART=1/4 runs every fourth mutant, starting with the first.
 #
 # A mutant is a patch, PACKAGE/testdata/mutants/NAME.patch. The lines above the diff say
@@ -41,6 +42,15 @@ patched() {
 		return 1
 	fi
 }
+
+if [ "${1:-}" = --build ]; then
+	name=${3:?name the file and the mutant}
+	patch=$(find . -path ./bin -prune -o -path "*/testdata/mutants/$name.patch" -print)
+	[ -f "$patch" ] || { echo "no mutant is named $name: see scripts/mutants.sh --list" >&2 && exit 2; }
+	patched
+	go build -overlay "$tmp/overlay" -ldflags=-s -o "$2" ./cmd/onced
+	exit
+fi
 
 list=
 if [ "${1:-}" = --list ]; then list=yes && shift; fi

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Runs a command beside a throw-away PostgreSQL on loopback, whose URL is in
 # ONCED_TEST_POSTGRES. As root on Debian it installs the server if it is missing.
-# Usage: scripts/postgres.sh COMMAND...
+# Usage: scripts/postgres.sh COMMAND...     --programs only prints the folder of initdb
 set -eu
 [ $# -gt 0 ] || { echo "usage: scripts/postgres.sh COMMAND..." >&2 && exit 2; }
-[ -z "${ONCED_TEST_POSTGRES:-}" ] || exec "$@"
+[ -z "${ONCED_TEST_POSTGRES:-}" ] || [ "$1" = --programs ] || exec "$@"
 
 find_initdb() { command -v initdb || find /usr/lib/postgresql -name initdb 2>/dev/null | sort -V | tail -n 1; }
 if [ -z "$(find_initdb)" ] && [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null; then
@@ -12,6 +12,7 @@ if [ -z "$(find_initdb)" ] && [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/n
 fi
 [ -n "$(find_initdb)" ] || { echo "postgres.sh: initdb is missing: install PostgreSQL's server" >&2 && exit 1; }
 programs=$(dirname "$(find_initdb)")
+if [ "$1" = --programs ]; then echo "$programs" && exit; fi
 
 dir=$(mktemp -d)
 owner=(env)

@@ -1,0 +1,184 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"syscall"
+)
+
+// strike is a fault with its victims. Each kind waits for a proof of its effect, and
+// returns it once the fault is over.
+type strike struct {
+	*rig
+	fault
+	victims []*program
+}
+
+var kinds = map[string]func(strike, context.Context) (proof string, err error){
+	"kill": strike.kill, "pause": strike.pause, "cut": strike.cut, "isolate": strike.cut, "reset": strike.cut, "hangup": strike.hangUp,
+	"deploy": strike.deploy, "replace": strike.replace, "upgrade": strike.upgrade, "finish": strike.finish,
+}
+
+// inject runs a fault while its victim is being called, and waits until all is well again.
+func (r *rig) inject(ctx context.Context, f fault) (proof string, err error) {
+	victims, err := r.victims(ctx, f)
+	if err != nil {
+		return "", err
+	}
+	flying := 0
+	for flying == 0 {
+		front, p := r.tier("nginx")[0], victims[0]
+		placed, calls := front.calls.Load(), p.calls.Load()
+		if err := until(ctx, "a call to "+p.name, func() bool { return front.calls.Load() > placed && p.calls.Load() > calls }); err != nil {
+			return "", err
+		}
+		sleep(ctx, f.delay)
+		flying = r.callers.flying()
+	}
+	if proof, err = kinds[f.kind](strike{r, f, victims}, ctx); err != nil {
+		return "", err
+	}
+	if err := r.callers.awaitProgress(ctx, r.programs...); err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("%d calls in flight; %s", flying, proof), awaitReady(ctx, r.programs...)
+}
+
+func (r *rig) victims(ctx context.Context, f fault) ([]*program, error) {
+	switch f.target {
+	case "callers":
+		return r.tier("nginx"), nil
+	case "cluster":
+		return r.tier("node"), nil
+	case "leader", "follower":
+		p, err := r.leaderAmong(ctx, r.tier("node"))
+		if f.target == "follower" {
+			p = without(r.tier("node"), p)[f.instance]
+		}
+		return []*program{p}, err
+	}
+	named := slices.DeleteFunc(slices.Clone(r.programs), func(p *program) bool { return p.tier != f.target && p.name != f.target })
+	return []*program{named[f.instance%len(named)]}, nil
+}
+
+func without(all []*program, p *program) []*program {
+	return slices.DeleteFunc(all, func(other *program) bool { return other == p })
+}
+
+func (r *rig) leaderAmong(ctx context.Context, nodes []*program) (leader *program, err error) {
+	err = await(ctx, "a leader", func(ctx context.Context) error {
+		for _, leader = range nodes {
+			if r.system.leads(ctx, leader) {
+				return nil
+			}
+		}
+		return errors.New("no node leads")
+	}, nodes...)
+	return leader, err
+}
+
+// last lets the fault last. A leader stays away until another has taken over.
+func (s strike) last(ctx context.Context) (proof string, err error) {
+	sleep(ctx, s.hold)
+	if s.target != "leader" || s.kind == "reset" {
+		return "", ctx.Err()
+	}
+	next, err := s.leaderAmong(ctx, without(s.tier("node"), s.victims[0]))
+	return ", " + next.name + " took over", err
+}
+
+func (s strike) kill(ctx context.Context) (proof string, err error) {
+	for _, p := range s.victims {
+		if err := p.kill(); err != nil {
+			return "", err
+		}
+		proof += p.name + " "
+	}
+	more, err := s.last(ctx)
+	if err != nil {
+		return "", err
+	}
+	return proof + "died" + more, start(ctx, s.victims...)
+}
+
+func (s strike) pause(ctx context.Context) (string, error) {
+	p := s.victims[0]
+	if err := p.signalAll(syscall.SIGSTOP); err != nil {
+		return "", err
+	}
+	more, err := s.last(ctx)
+	if !p.Paused() {
+		err = fmt.Errorf("%s did not stand still", p.name)
+	}
+	return p.name + " stood still" + more, errors.Join(err, p.signalAll(syscall.SIGCONT))
+}
+
+// cut parts the victim from everybody, or for "isolate" only from the nodes.
+func (s strike) cut(ctx context.Context) (string, error) {
+	p := s.victims[0]
+	var others *side
+	if s.kind == "isolate" {
+		others = sideOf(without(s.tier("node", "sentinel"), p)...)
+	}
+	c := s.network.sever(sideOf(p), others, s.kind == "reset")
+	defer s.network.heal()
+	if err := until(ctx, "traffic to cut", func() bool { return c.held.Load() > 0 }); err != nil {
+		return "", err
+	}
+	more, err := s.last(ctx)
+	return fmt.Sprintf("%d bytes of %s held%s", c.held.Load(), p.name, more), err
+}
+
+func (s strike) hangUp(ctx context.Context) (string, error) {
+	return "their callers hung up", until(ctx, "a call to break off", func() bool { return s.callers.hangUp() > 0 })
+}
+
+func (s strike) deploy(ctx context.Context) (string, error) {
+	p := s.victims[0]
+	switch p.tier {
+	case "nginx":
+		old := p.children()
+		if err := p.Signal(syscall.SIGHUP); err != nil {
+			return "", err
+		}
+		return "nginx has a new worker", until(ctx, "a new worker", func() bool {
+			return slices.ContainsFunc(p.children(), func(pid int) bool { return !slices.Contains(old, pid) })
+		})
+	case "node":
+		if err := s.system.handOver(ctx, p); err != nil {
+			return "", err
+		}
+	}
+	if err := p.stop(); err != nil {
+		return "", err
+	}
+	return p.name + " stopped and started", start(ctx, p)
+}
+
+func (s strike) replace(ctx context.Context) (string, error) {
+	p := s.victims[0]
+	if err := p.kill(); err != nil {
+		return "", err
+	}
+	more, err := s.last(ctx)
+	if err != nil {
+		return "", err
+	}
+	return p.name + " lost its disk and joined again" + more, s.system.replace(ctx, p)
+}
+
+func (s strike) upgrade(ctx context.Context) (string, error) {
+	if err := s.install(s.victims[0], s.binary); err != nil {
+		return "", err
+	}
+	proof, err := s.deploy(ctx)
+	return proof + " with this version", err
+}
+
+// finish is proved by the redrives at the end of the run, which need the new level.
+func (s strike) finish(ctx context.Context) (string, error) {
+	_, err := s.system.(*onced).operate(ctx, nil, "upgrade", "finish")
+	return "the upgrade is finished", err
+}

@@ -1,0 +1,116 @@
+package main
+
+import (
+	"context"
+	"io"
+	"math/rand/v2"
+	"net"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/onced/onced/internal/localcluster"
+)
+
+func TestRound(t *testing.T) {
+	all := catalogue(options{}.guards())
+	of := func(seed uint64) []fault { return round(rand.New(rand.NewPCG(seed, 0)), all, true) }
+	for seed := range uint64(20) {
+		faults := of(seed)
+		if !slices.Equal(faults, of(seed)) || slices.Equal(faults, of(seed+1)) {
+			t.Fatal("the seed does not decide the faults")
+		}
+		names := "callers,nginx,gateway,service,python,typescript,ledger,leader,follower"
+		for kind := range kinds {
+			names += "," + kind
+		}
+		if _, err := choose(faults, names); err != nil {
+			t.Fatal(err)
+		}
+		finish := slices.IndexFunc(faults, func(f fault) bool { return f.kind == "finish" })
+		if before, _ := choose(faults[:finish], "upgrade"); len(before) != 5 {
+			t.Fatalf("the upgrade is finished after %v", before)
+		}
+	}
+	if _, err := choose(all, "kill,pasue"); err == nil {
+		t.Error("a misspelt fault is accepted")
+	}
+}
+
+func thisProcess() *program {
+	return &program{Process: &localcluster.Process{Cmd: &exec.Cmd{Process: &os.Process{Pid: os.Getpid()}}}}
+}
+
+func TestFaultWithoutEffectFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &rig{callers: newCallers(1, nil, nil, io.Discard)}
+		for _, kind := range []string{"cut", "isolate", "reset", "hangup"} {
+			if proof, err := kinds[kind](strike{r, fault{kind: kind}, []*program{thisProcess()}}, t.Context()); err == nil {
+				t.Errorf("%s without traffic: %s", kind, proof)
+			}
+		}
+	})
+}
+
+func TestRouteWithoutProgressFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCallers(1, burstOf(options{}.guards()), nil, io.Discard)
+		for _, via := range c.burst {
+			c.note(c.next(via), answer{Recorded: true, Replayed: via == route{"python", redriven}}, time.Now())
+		}
+		if err := c.awaitProgress(t.Context()); err == nil || !strings.Contains(err.Error(), "python/redriven") {
+			t.Errorf("a route that only replays: %v", err)
+		}
+	})
+}
+
+func TestCut(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	port, err := localcluster.FreePorts(2)
+	must(err)
+	r := &rig{nextPort: port}
+	server := r.add("echo", 1)
+	listener, err := net.Listen("tcp", server.links[0].back)
+	must(err)
+	defer listener.Close()
+	go func() {
+		for c, err := listener.Accept(); err == nil; c, err = listener.Accept() {
+			go io.Copy(c, c)
+		}
+	}()
+	go server.links[0].serve(t.Context().Done())
+	var c net.Conn
+	must(await(t.Context(), "the link", func(context.Context) error {
+		c, err = net.Dial("tcp", server.links[0].front)
+		return err
+	}))
+	defer c.Close()
+	must(c.SetDeadline(time.Now().Add(patience)))
+	servers, b := &side{programs: []*program{server}}, []byte{1}
+
+	r.network.sever(sideOf(), servers, false) // from somebody else
+	c.Write(b)
+	_, err = c.Read(b)
+	must(err)
+	r.network.heal()
+
+	for _, reset := range []bool{false, true} {
+		calls, cut := server.calls.Load(), r.network.sever(sideOf(thisProcess()), servers, reset)
+		c.Write(b)
+		must(until(t.Context(), "the cut", func() bool { return cut.held.Load() == 1 }))
+		arrived := server.calls.Load() > calls
+		r.network.heal()
+		if _, err := c.Read(b); arrived != reset || (err != nil) != reset {
+			t.Errorf("reset %v: the call arrived: %v; its answer: %v", reset, arrived, err)
+		}
+	}
+}

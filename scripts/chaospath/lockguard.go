@@ -1,0 +1,188 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+// lock is one attempt's claim on a key in Redis or etcd. Each method may be repeated.
+type lock interface {
+	// take sets the key to the owner for a lease if it is absent, and returns its value.
+	take(ctx context.Context) (string, error)
+	renew(ctx context.Context) error
+	// keep stores a value for good, unless somebody else has the key.
+	keep(ctx context.Context, value string) (kept bool, err error)
+	// release deletes the key if the owner still has it.
+	release(ctx context.Context) error
+}
+
+// A key's value is an owner, a doubt, or a keptAnswer in JSON.
+const ownerPrefix, inDoubt = "owner:", "doubt"
+
+type keptAnswer struct{ Receipt, Body string }
+
+func lockName(customer, key string) string { return customer + "/" + key }
+
+func stateOf(value string) state {
+	switch {
+	case value == "":
+		return free
+	case value == inDoubt:
+		return listed
+	case strings.HasPrefix(value, ownerPrefix):
+		return "locked"
+	}
+	return committed
+}
+
+// The times of onced's gateway.
+const decideTime, settleTime, connectWait = 3 * time.Second, 30 * time.Second, 5 * time.Second
+
+// lockGuard stands where onced's gateway does, and is as careful as a lock allows: it
+// sends a request once, and frees a key only if a second run is harmless.
+type lockGuard struct {
+	newLock  func(key, owner string) lock
+	services []string
+	down     [2]atomic.Bool
+	turn     atomic.Uint32
+}
+
+func (r *rig) startLockGuards(ctx context.Context, mode string, store []string) error {
+	r.addPair("gateway", []string{"SERVICES=" + strings.Join(r.urls("http://", "service"), ",")}, append([]string{r.self, mode}, store...)...)
+	return start(ctx, r.tier("gateway")...)
+}
+
+func runLockGuard(stopping context.Context, newLock func(key, owner string) lock) error {
+	g := &lockGuard{newLock: newLock, services: strings.Split(os.Getenv("SERVICES"), ",")}
+	for i, url := range g.services {
+		go func() {
+			for sleep(stopping, time.Second) {
+				ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+				g.down[i].Store(answers(plainHTTP, url+"/ready")(ctx) != nil)
+				cancel()
+			}
+		}()
+	}
+	return serve(stopping, time.Second, g.handle)
+}
+
+// insist repeats a call to the store until it succeeds.
+func insist(within time.Duration, call func(context.Context) error) error {
+	for end := time.Now().Add(within); ; time.Sleep(50 * time.Millisecond) {
+		ctx, cancel := context.WithTimeout(context.Background(), lease/2)
+		err := call(ctx)
+		cancel()
+		if err == nil || time.Now().After(end) {
+			return err
+		}
+	}
+}
+
+func refuse(w http.ResponseWriter, status int, code string) {
+	http.Error(w, fmt.Sprintf(`{"code":%q}`, code), status)
+}
+
+func (a keptAnswer) write(w http.ResponseWriter) {
+	w.Header().Set("X-Receipt", a.Receipt)
+	w.WriteHeader(http.StatusCreated)
+	_, _ = io.WriteString(w, a.Body)
+}
+
+func (g *lockGuard) handle(w http.ResponseWriter, r *http.Request) {
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		panic(http.ErrAbortHandler)
+	}
+	key, owner := lockName(r.Header.Get("X-Customer"), r.Header.Get("Idempotency-Key")), ownerPrefix+rand.Text()
+	if r.URL.Path == "/"+redriven {
+		r.Header.Set("X-Effect-Id", key)
+	}
+	l, asked, value := g.newLock(key, owner), time.Now(), ""
+	err = insist(decideTime, func(ctx context.Context) (err error) {
+		value, err = l.take(ctx)
+		return err
+	})
+	var kept keptAnswer
+	switch {
+	case err != nil, value == owner && time.Since(asked) > lease/2: // too little of the lease may be left
+		go func() { _ = insist(lease, l.release) }()
+		refuse(w, http.StatusServiceUnavailable, "idempotency_unavailable")
+	case value == owner:
+		g.run(w, r, body, l)
+	case value == inDoubt:
+		refuse(w, http.StatusConflict, "idempotency_uncertain")
+	case json.Unmarshal([]byte(value), &kept) == nil:
+		w.Header().Set("Idempotent-Replayed", "true")
+		kept.write(w)
+	default:
+		refuse(w, http.StatusConflict, "idempotency_in_flight")
+	}
+}
+
+// run renews the lock until the outcome is stored.
+func (g *lockGuard) run(w http.ResponseWriter, r *http.Request, body []byte, l lock) {
+	held, stop := context.WithCancel(context.Background())
+	defer stop()
+	go func() {
+		for sleep(held, lease/4) {
+			go func() { _ = insist(lease/4, l.renew) }()
+		}
+	}()
+	keep := func(value string) (kept bool) {
+		err := insist(settleTime, func(ctx context.Context) (err error) {
+			kept, err = l.keep(ctx, value)
+			return err
+		})
+		return kept && err == nil
+	}
+	switch status, a := g.send(r, body); {
+	case status == http.StatusCreated:
+		if value, _ := json.Marshal(a); keep(string(value)) {
+			w.Header().Set("Onced-Outcome", "committed")
+		}
+		a.write(w)
+	case status == http.StatusTooManyRequests, r.Header.Get("X-Effect-Id") != "":
+		_ = insist(lease, l.release)
+		w.WriteHeader(status)
+	default:
+		keep(inDoubt)
+		w.WriteHeader(status)
+	}
+}
+
+// send returns the service's answer, 429 if nothing was sent, or 502 if it broke off.
+func (g *lockGuard) send(r *http.Request, body []byte) (int, keptAnswer) {
+	for end, turn := time.Now().Add(connectWait), int(g.turn.Add(1)); time.Now().Before(end); turn++ {
+		i := turn % len(g.services)
+		if g.down[i].Load() && !g.down[1-i].Load() {
+			continue
+		}
+		req, _ := http.NewRequest(r.Method, g.services[i]+r.URL.Path, bytes.NewReader(body))
+		req.Header = r.Header
+		res, err := plainHTTP.Do(req) // on a new connection, so net/http never repeats it
+		if failed, ok := errors.AsType[*net.OpError](err); ok && failed.Op == "dial" {
+			time.Sleep(10 * time.Millisecond)
+			continue
+		}
+		if err == nil {
+			body, err = io.ReadAll(res.Body)
+			res.Body.Close()
+		}
+		if err != nil {
+			return http.StatusBadGateway, keptAnswer{}
+		}
+		return res.StatusCode, keptAnswer{res.Header.Get("X-Receipt"), string(body)}
+	}
+	return http.StatusTooManyRequests, keptAnswer{}
+}

@@ -1,0 +1,116 @@
+// Command chaospath runs the whole path from a caller to a ledger under faults, and lets
+// the ledger judge. It needs Linux. Start it with scripts/chaos.sh path, which provides
+// its programs; docs/RELIABILITY.md describes the run.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+)
+
+type options struct {
+	seed      uint64
+	length    time.Duration
+	rounds    int
+	rate      int
+	faultList string
+	faults    []fault
+	comparing bool
+
+	self, source     string // this program, and the root of the repository
+	binary, release  string
+	commit, document string
+	command          string // repeats the run
+}
+
+// guards returns the tiers that claim keys.
+func (o options) guards() []string {
+	if o.comparing {
+		return []string{"gateway"}
+	}
+	return []string{"gateway", "python", "typescript"}
+}
+
+func parse(mode string, args []string) (o options, err error) {
+	o.comparing = mode == "path-compare"
+	flags := flag.NewFlagSet("scripts/chaos.sh "+mode, flag.ExitOnError)
+	if !o.comparing { // there the number of faults must not depend on a system's speed
+		flags.DurationVar(&o.length, "for", 2*time.Minute, "inject faults for at least this long")
+	}
+	flags.IntVar(&o.rounds, "rounds", 1, "inject each fault at least so often, however long that takes")
+	flags.IntVar(&o.rate, "rate", 40, "new orders a second")
+	flags.StringVar(&o.faultList, "faults", "all", "kinds, targets or both, as in kill,ledger,pause:gateway")
+	flags.Uint64Var(&o.seed, "seed", 1, "decides the orders and the faults (the script passes $SEED)")
+	flags.StringVar(&o.binary, "onced", "", "the binary to test (set by the script)")
+	flags.StringVar(&o.release, "release", "", "the binary to upgrade from (set by the script)")
+	flags.StringVar(&o.commit, "commit", "", "the commit that is tested (set by the script)")
+	flags.StringVar(&o.document, "document", "", "the page that gets the figures (set by the script)")
+	_ = flags.Parse(args)
+	switch {
+	case flags.NArg() > 0:
+		return o, fmt.Errorf("%q is no flag: see --help", flags.Arg(0))
+	case o.rate < 1 || o.rounds < 1 || o.length < 0:
+		return o, errors.New("--rate and --rounds must be at least 1, and --for cannot be negative")
+	}
+	o.command = fmt.Sprintf("SEED=%d scripts/chaos.sh %s", o.seed, mode)
+	if mutant := os.Getenv("MUTANT"); mutant != "" {
+		o.command = "MUTANT=" + mutant + " " + o.command
+	}
+	for _, name := range []string{"for", "rounds", "rate", "faults"} {
+		if f := flags.Lookup(name); f != nil && f.Value.String() != f.DefValue {
+			o.command += fmt.Sprintf(" --%s %s", name, f.Value)
+		}
+	}
+	if o.faults, err = choose(catalogue(o.guards()), o.faultList); err != nil {
+		return o, err
+	}
+	if o.self, err = os.Executable(); err != nil {
+		return o, err
+	}
+	o.source, err = os.Getwd()
+	return o, err
+}
+
+func dispatch(ctx context.Context, args []string) error {
+	if len(args) == 0 {
+		return errors.New("start this program with scripts/chaos.sh path")
+	}
+	switch args[0] {
+	case "service":
+		return runService(ctx)
+	case "redis-guard":
+		return runRedisGuard(ctx, args[1:])
+	case "etcd-guard":
+		return runEtcdGuard(ctx, args[1:])
+	}
+	o, err := parse(args[0], args[1:])
+	if err != nil {
+		return err
+	}
+	if o.comparing {
+		return compare(ctx, o)
+	}
+	return prove(ctx, o)
+}
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer stop()
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a closed output must not prevent the clean-up
+	switch err := dispatch(ctx, os.Args[1:]); {
+	case err == nil:
+	case ctx.Err() != nil:
+		os.Exit(130)
+	case errors.Is(err, errFailed):
+		os.Exit(1)
+	default:
+		fmt.Fprintln(os.Stderr, "chaos:", err)
+		os.Exit(2)
+	}
+}

@@ -1,0 +1,124 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"time"
+)
+
+// route is a way to the ledger. Only on the path "redriven" is the receiver sent an id.
+type route struct{ Guard, Path string }
+
+const plain, redriven = "plain", "redriven"
+
+// burstOf returns the routes of the orders that are placed together. Each comes twice
+// in a row, for two customers who use the same key.
+func burstOf(guards []string) (routes []route) {
+	for i := range 5 {
+		guard := "gateway"
+		if i < len(guards) {
+			guard = guards[i]
+		}
+		routes = append(routes, route{guard, plain}, route{guard, plain}, route{guard, redriven}, route{guard, redriven})
+	}
+	return routes
+}
+
+// payment is the body of a request.
+type payment struct {
+	Order    int `json:"order"`
+	BeforeMs int `json:"beforeMs"` // work before the effect
+	AfterMs  int `json:"afterMs"`
+	Copies   int `json:"copies"` // of the receipt in the answer
+}
+
+// order is one intent of a caller, and what became of it.
+type order struct {
+	payment
+	Route         route
+	Method        string
+	Key, Customer string
+	Trouble       string        `json:",omitempty"` // the first try gets a 500 "before" or "after" the effect
+	Twin          bool          `json:",omitempty"` // it is sent twice at once
+	HangUp        time.Duration `json:",omitempty"` // the caller leaves after this time
+	Again         time.Duration `json:",omitempty"` // a duplicate comes so long after the answer
+
+	Answers []answer // those that ended the retries
+	State   state    // of its key, at the end
+}
+
+// newOrder depends only on its arguments.
+func newOrder(seed uint64, n int, via route) *order {
+	rng := rand.New(rand.NewPCG(seed, uint64(n)))
+	percent := func(p int) bool { return rng.IntN(100) < p }
+	o := &order{
+		payment: payment{Order: n, BeforeMs: rng.IntN(3) * rng.IntN(100), AfterMs: rng.IntN(3) * rng.IntN(200), Copies: 1 + rng.IntN(50)},
+		Route:   via, Method: http.MethodPost, Key: fmt.Sprintf("key-%07d", n/2), Customer: fmt.Sprintf("customer-%d", n%2+1), Twin: percent(10),
+	}
+	if percent(25) { // nginx repeats these by itself
+		o.Method = http.MethodPut
+	}
+	if percent(5) { // 2 to 400 kB, on both sides of what onced keeps
+		o.Copies = (100 + rng.IntN(50)) << rng.IntN(8)
+	}
+	if percent(1) { // the lease must be renewed
+		o.BeforeMs += int(lease.Milliseconds())
+	}
+	if percent(1) {
+		o.Trouble = []string{"before", "after"}[rng.IntN(2)]
+	}
+	if percent(3) {
+		o.HangUp = between(rng, time.Millisecond, 300*time.Millisecond)
+	}
+	if percent(40) {
+		o.Again = between(rng, time.Millisecond, 15*time.Second)
+	}
+	return o
+}
+
+func between(rng *rand.Rand, least, most time.Duration) time.Duration {
+	return least + time.Duration(rng.Int64N(int64(most-least)))
+}
+
+// answer is what one try got.
+type answer struct {
+	Status   int    // 0: no whole answer
+	Problem  string `json:",omitempty"` // its code, or the error of the connection
+	Receipt  string `json:",omitempty"`
+	Replayed bool   `json:",omitempty"`
+	Recorded bool   `json:",omitempty"` // the guard says that it has kept the answer
+	Omitted  bool   `json:",omitempty"` // a replay that says that it has no body
+	BadBody  string `json:",omitempty"` // describes a body that does not belong to the receipt
+	Final    bool   `json:"-"`          // a retry would not help
+}
+
+func (a answer) paid() bool { return a.Status == http.StatusCreated }
+
+func (a answer) uncertain() bool {
+	return a.Status == http.StatusConflict && a.Problem == "idempotency_uncertain"
+}
+
+// alwaysKept is a size of body that fits into onced's default limit, with its headers.
+const alwaysKept = 60 << 10
+
+func (o *order) read(status int, h http.Header, body []byte) answer {
+	a := answer{Status: status, Receipt: h.Get("X-Receipt"), Replayed: h.Get("Idempotent-Replayed") == "true"}
+	if a.paid() {
+		want := strings.Repeat(a.Receipt, o.Copies)
+		a.Final, a.Recorded = true, a.Replayed || h.Get("Onced-Outcome") == "committed"
+		a.Omitted = a.Replayed && h.Get("Onced-Response-Omitted") == "true" && len(body) == 0 && len(want) > alwaysKept
+		if !a.Omitted && string(body) != want {
+			a.BadBody = fmt.Sprintf("%d bytes: %.60q", len(body), body)
+		}
+		return a
+	}
+	var problem struct{ Code string }
+	_ = json.Unmarshal(body, &problem) // nginx answers in HTML
+	a.Problem = problem.Code
+	retry := status >= 500 || status == http.StatusTooManyRequests || a.Problem == "idempotency_in_flight" || a.uncertain() && h.Get("Retry-After") != ""
+	a.Final = !retry
+	return a
+}

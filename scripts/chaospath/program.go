@@ -1,0 +1,199 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/onced/onced/internal/localcluster"
+)
+
+// patience limits every wait. It is long, so that a slow machine fails no run.
+const patience = 3 * time.Minute
+
+// program is one instance of a tier, through all its restarts.
+type program struct {
+	name, tier string
+	dir        string
+	args, env  []string
+	user       *syscall.Credential // nil: ours
+	quit       syscall.Signal      // stops it gracefully
+	ready      func(context.Context) error
+	links      []*link
+	calls      atomic.Int64 // writes that its links have passed to it, without readiness checks
+
+	*localcluster.Process
+}
+
+func (p *program) command(ctx context.Context, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
+	// The user's settings may name a real cluster or database.
+	inherited := slices.DeleteFunc(os.Environ(), func(v string) bool {
+		return strings.HasPrefix(v, "ONCED_") || strings.HasPrefix(v, "ETCD_") || strings.HasPrefix(v, "PG")
+	})
+	cmd.Dir, cmd.Env, cmd.SysProcAttr = p.dir, append(inherited, p.env...), &syscall.SysProcAttr{Credential: p.user}
+	return cmd
+}
+
+// output runs a command to its end, with the folder, environment and user of p.
+func (p *program) output(ctx context.Context, args ...string) ([]byte, error) {
+	out, err := p.command(ctx, args...).Output()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		err = fmt.Errorf("%s: %w: %s", strings.Join(args, " "), err, exit.Stderr)
+	}
+	return out, err
+}
+
+// start starts programs together, and waits until they are ready.
+func start(ctx context.Context, all ...*program) error {
+	for _, p := range all {
+		process, err := localcluster.StartLogged(filepath.Join(p.dir, p.name+".log"), p.command(context.Background(), p.args...))
+		if err != nil {
+			return err
+		}
+		p.Process = process
+		for _, l := range p.links {
+			go l.serve(process.Done)
+		}
+	}
+	return awaitReady(ctx, all...)
+}
+
+func awaitReady(ctx context.Context, all ...*program) error {
+	for _, p := range all {
+		if err := await(ctx, p.name+" to be ready", p.ready, all...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// stop ends the program gracefully.
+func (p *program) stop() error {
+	if err := p.Signal(p.quit); err != nil {
+		return p.Ended()
+	}
+	code, ended := p.Wait(patience)
+	if !ended {
+		return fmt.Errorf("%s did not stop within %v", p.name, patience)
+	}
+	if code > 0 {
+		return p.Ended()
+	}
+	return nil
+}
+
+// signalAll signals the process and its children. PostgreSQL's leave its process group.
+func (p *program) signalAll(s syscall.Signal) error {
+	if err := p.Signal(syscall.SIGSTOP); err != nil { // so that it gets no more children
+		return fmt.Errorf("%s: %w", p.name, err)
+	}
+	for !p.Paused() && p.Running() {
+		time.Sleep(time.Millisecond)
+	}
+	children := p.children()
+	for _, pid := range children {
+		_ = syscall.Kill(pid, s)
+	}
+	for s == syscall.SIGKILL && len(children) > 0 { // they hold its ports and shared memory
+		time.Sleep(time.Millisecond)
+		children = p.children()
+	}
+	return p.Signal(s)
+}
+
+func (p *program) kill() error {
+	err := p.signalAll(syscall.SIGKILL)
+	<-p.Done
+	return err
+}
+
+// children returns the ids of the living children.
+func (p *program) children() (pids []int) {
+	files, _ := filepath.Glob("/proc/[0-9]*/stat")
+	for _, file := range files {
+		stat, _ := os.ReadFile(file)
+		_, rest, _ := strings.Cut(string(stat), ") ")
+		if f := strings.SplitN(rest, " ", 3); len(f) == 3 && f[0] != "Z" && f[1] == strconv.Itoa(p.Pid()) {
+			pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(file)))
+			pids = append(pids, pid)
+		}
+	}
+	return pids
+}
+
+// await asks until the answer is nil, or one of the needed programs ends.
+func await(ctx context.Context, what string, ask func(context.Context) error, needed ...*program) error {
+	err := localcluster.Await(ctx, patience, func() error {
+		try, cancel := context.WithTimeout(ctx, patience/6)
+		defer cancel()
+		err := ask(try)
+		if err != nil {
+			sleep(ctx, 50*time.Millisecond)
+		}
+		return err
+	}, needed...)
+	if err != nil {
+		return fmt.Errorf("waiting for %s: %w", what, err)
+	}
+	return nil
+}
+
+// until is await for a condition that is cheap to test.
+func until(ctx context.Context, what string, holds func() bool) error {
+	missing := errors.New("waiting for " + what)
+	return localcluster.Await[*program](ctx, patience, func() error {
+		if holds() {
+			return nil
+		}
+		return missing
+	})
+}
+
+// sleep reports whether d has passed before ctx ended.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return ctx.Err() == nil
+	case <-ctx.Done():
+		return false
+	}
+}
+
+var plainHTTP = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+
+// get returns the headers of a page whose status is 200.
+func get(ctx context.Context, c *http.Client, url string) (http.Header, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return nil, err
+	}
+	res, err := c.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer res.Body.Close()
+	body, err := io.ReadAll(res.Body)
+	if res.StatusCode != http.StatusOK {
+		err = fmt.Errorf("%s: %s: %s", url, res.Status, body)
+	}
+	return res.Header, err
+}
+
+func answers(c *http.Client, url string) func(context.Context) error {
+	return func(ctx context.Context) error {
+		_, err := get(ctx, c, url)
+		return err
+	}
+}

@@ -1,0 +1,191 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/logging"
+)
+
+const redisGroup = "keys"
+
+// redisLock follows "Distributed Locks with Redis" for a single primary.
+type redisLock struct {
+	*redis.Client
+	key, owner string
+}
+
+func dialRedis(sentinels []string) *redis.Client {
+	return redis.NewFailoverClient(&redis.FailoverOptions{
+		MasterName: redisGroup, SentinelAddrs: sentinels, ContextTimeoutEnabled: true, PoolSize: 100,
+	})
+}
+
+func runRedisGuard(ctx context.Context, sentinels []string) error {
+	c := dialRedis(sentinels)
+	defer c.Close()
+	return runLockGuard(ctx, func(key, owner string) lock { return redisLock{c, key, owner} })
+}
+
+func (l redisLock) take(ctx context.Context) (string, error) {
+	value, err := l.Do(ctx, "SET", l.key, l.owner, "NX", "PX", lease.Milliseconds(), "GET").Text()
+	if errors.Is(err, redis.Nil) {
+		return l.owner, nil
+	}
+	return value, err
+}
+
+// when runs a command if the key's value v meets a condition.
+func (l redisLock) when(ctx context.Context, condition, command string, argument any) (bool, error) {
+	script := "local v = redis.call('GET', KEYS[1]) if " + condition + " then redis.call(" + command + ") return 1 end return 0"
+	return l.Eval(ctx, script, []string{l.key}, l.owner, argument).Bool()
+}
+
+func (l redisLock) renew(ctx context.Context) error {
+	_, err := l.when(ctx, "v == ARGV[1]", "'PEXPIRE', KEYS[1], ARGV[2]", lease.Milliseconds())
+	return err
+}
+
+func (l redisLock) keep(ctx context.Context, value string) (bool, error) {
+	return l.when(ctx, "not v or v == ARGV[1] or v == ARGV[2]", "'SET', KEYS[1], ARGV[2]", value)
+}
+
+func (l redisLock) release(ctx context.Context) error {
+	_, err := l.when(ctx, "v == ARGV[1]", "'DEL', KEYS[1]", "")
+	return err
+}
+
+// redisSystem is a primary, two replicas and three sentinels. No fault hits a sentinel.
+type redisSystem struct {
+	*rig
+	sentinels []string
+}
+
+func newRedis(r *rig) system {
+	logging.Disable()
+	return &redisSystem{rig: r}
+}
+
+func askRedis(ctx context.Context, address string, command ...any) (string, error) {
+	c := redis.NewClient(&redis.Options{Addr: address, Protocol: 2, MaxRetries: -1})
+	defer c.Close()
+	reply, err := c.Do(ctx, command...).Result()
+	return fmt.Sprint(reply), err
+}
+
+// configure gives a node an empty disk. It syncs each write, and refuses writes when no
+// replica has answered for a second, as Sentinel's manual advises against partitions.
+func (s *redisSystem) configure(p, primary *program) error {
+	conf := fmt.Sprintf(`bind 127.0.0.1
+port %s
+replica-announce-port %s
+dir %s
+save ""
+appendonly yes
+appendfsync always
+min-replicas-to-write 1
+min-replicas-max-lag 1
+repl-diskless-sync-delay 0
+`, portOf(p.links[0].back), portOf(p.links[0].front), p.name)
+	if p != primary {
+		conf += "replicaof 127.0.0.1 " + portOf(primary.links[0].front) + "\n"
+	}
+	data := filepath.Join(s.dir, p.name)
+	return errors.Join(os.RemoveAll(data), os.Mkdir(data, 0o700), s.write(p.name+".conf", conf))
+}
+
+func (s *redisSystem) start(ctx context.Context) error {
+	for range 3 {
+		p := s.add("node", 1)
+		p.args = []string{"redis-server", filepath.Join(s.dir, p.name+".conf")}
+		p.ready = func(ctx context.Context) error {
+			info, err := askRedis(ctx, p.links[0].back, "INFO", "replication")
+			if err == nil && !strings.Contains(info, "master_link_status:up") && strings.Count(info, "state=online") != 2 {
+				return errors.New(info)
+			}
+			return err
+		}
+		if err := s.configure(p, s.tier("node")[0]); err != nil {
+			return err
+		}
+	}
+	if err := start(ctx, s.tier("node")...); err != nil {
+		return err
+	}
+	for range 3 {
+		if err := s.addSentinel(); err != nil {
+			return err
+		}
+	}
+	if err := start(ctx, s.tier("sentinel")...); err != nil {
+		return err
+	}
+	return s.startLockGuards(ctx, "redis-guard", s.sentinels)
+}
+
+// addSentinel adds one that suspects the primary after a second, as etcd does its leader.
+func (s *redisSystem) addSentinel() error {
+	p, address := s.add("sentinel", 0), s.address()
+	s.sentinels = append(s.sentinels, address)
+	p.args = []string{"redis-server", filepath.Join(s.dir, p.name+".conf"), "--sentinel"}
+	p.ready = func(ctx context.Context) error {
+		for list, healthy := range map[string]string{"REPLICAS": "flags slave ", "SENTINELS": "flags sentinel "} {
+			if known, err := askRedis(ctx, address, "SENTINEL", list, redisGroup); strings.Count(known, healthy) != 2 {
+				return errors.Join(err, errors.New(known))
+			}
+		}
+		return nil
+	}
+	return s.write(p.name+".conf", fmt.Sprintf(`bind 127.0.0.1
+port %s
+sentinel monitor %s 127.0.0.1 %s 2
+sentinel down-after-milliseconds %[2]s 1000
+sentinel failover-timeout %[2]s 3000
+sentinel parallel-syncs %[2]s 2
+`, portOf(address), redisGroup, portOf(s.tier("node")[0].links[0].front)))
+}
+
+func (s *redisSystem) leads(ctx context.Context, node *program) bool {
+	primary, _ := askRedis(ctx, s.sentinels[0], "SENTINEL", "GET-MASTER-ADDR-BY-NAME", redisGroup)
+	return primary == "[127.0.0.1 "+portOf(node.links[0].front)+"]"
+}
+
+// handOver stops the writes first, so that the replica has them all.
+func (s *redisSystem) handOver(ctx context.Context, node *program) error {
+	if _, err := askRedis(ctx, node.links[0].back, "CLIENT", "PAUSE", patience.Milliseconds(), "WRITE"); err != nil {
+		return err
+	}
+	// If this is refused, the sentinels soon find the silent primary by themselves.
+	_, _ = askRedis(ctx, s.sentinels[0], "SENTINEL", "FAILOVER", redisGroup)
+	_, err := s.leaderAmong(ctx, without(s.tier("node"), node))
+	return err
+}
+
+func (s *redisSystem) replace(ctx context.Context, node *program) error {
+	primary, err := s.leaderAmong(ctx, without(s.tier("node"), node))
+	if err != nil {
+		return err
+	}
+	if err := s.configure(node, primary); err != nil {
+		return err
+	}
+	return start(ctx, node)
+}
+
+func (s *redisSystem) states(ctx context.Context, orders []*order) error {
+	c := dialRedis(s.sentinels)
+	defer c.Close()
+	for _, o := range orders {
+		value, err := c.GetRange(ctx, lockName(o.Customer, o.Key), 0, 15).Result()
+		if err != nil {
+			return err
+		}
+		o.State = stateOf(value)
+	}
+	return nil
+}

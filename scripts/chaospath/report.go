@@ -1,0 +1,64 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/onced/onced/internal/docblock"
+)
+
+var errFailed = errors.New("the run has failed")
+
+func newOnced(r *rig) system { return &onced{rig: r} }
+
+// trial makes a run and prints its verdict. It keeps the folder unless the verdict is
+// accepted.
+func trial(ctx context.Context, o options, name string, newSystem func(*rig) system, accept func(verdict) bool) (result, error) {
+	dir, err := os.MkdirTemp("", "onced-path-")
+	if err != nil {
+		return result{}, err
+	}
+	fmt.Printf("=== %s: seed %d, in %s\n", name, o.seed, dir)
+	res, err := run(ctx, o, dir, newSystem)
+	if ctx.Err() != nil {
+		return res, errors.Join(ctx.Err(), os.RemoveAll(dir))
+	}
+	v := judge(res.orders, res.ledger, plain, redriven)
+	figures := fmt.Sprintf("%s: operations=%d faults=%d", name, v.orders, res.faults)
+	for _, kind := range violations {
+		figures += fmt.Sprintf(" %s=%d", kind, len(v.found[kind]))
+		for _, why := range v.found[kind][:min(5, len(v.found[kind]))] {
+			fmt.Printf("%s: %s\n", kind, why)
+		}
+	}
+	figures += fmt.Sprintf(" listed=%d seconds=%.0f", v.listed, res.took.Seconds())
+	if err != nil {
+		fmt.Println(err)
+	}
+	switch {
+	case err != nil || !accept(v):
+		fmt.Printf("the logs, tries, orders and ledger are in %s\nrepeat it with: %s\nFAIL %s\n", dir, o.command, figures)
+		return res, errFailed
+	case v.passed():
+		fmt.Println("PASS", figures)
+	default:
+		fmt.Println("MEASURED", figures)
+	}
+	return res, os.RemoveAll(dir)
+}
+
+// prove makes the run with onced, and writes its row.
+func prove(ctx context.Context, o options) error {
+	res, err := trial(ctx, o, "path", newOnced, verdict.passed)
+	if err != nil || o.document == "" {
+		return err
+	}
+	v := judge(res.orders, res.ledger, plain, redriven)
+	return docblock.Chaos.WriteRow(o.document, "path",
+		"| command | commit | operations | faults | double runs | lost effects | foreign answers | keys for a person: plain | redriven |\n|---|---|--:|--:|--:|--:|--:|--:|--:|\n",
+		fmt.Sprintf("| `%s` | %s | %d | %d | %d | %d | %d | %d | %d |\n", o.command, o.commit, v.orders, res.faults,
+			len(v.found[doubleRun]), len(v.found[lostEffect]), len(v.found[foreign]),
+			judge(res.orders, res.ledger, plain).listed, judge(res.orders, res.ledger, redriven).listed))
+}

@@ -1,0 +1,122 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+)
+
+// result is what a run has seen.
+type result struct {
+	orders []*order
+	ledger []entry
+	faults int
+	took   time.Duration
+	outage time.Duration // the longest while a single node had a fault
+}
+
+// run makes one run in dir. After an error the result has what could still be read.
+func run(ctx context.Context, o options, dir string, newSystem func(*rig) system) (res result, err error) {
+	r := &rig{options: o, dir: dir}
+	r.system = newSystem(r)
+	defer r.close()
+	if err := r.start(ctx); err != nil {
+		return res, err
+	}
+	tries, err := os.Create(filepath.Join(dir, "tries.jsonl"))
+	if err != nil {
+		return res, err
+	}
+	defer tries.Close()
+	r.callers = newCallers(o.seed, burstOf(o.guards()), r.entrances, tries)
+
+	calling, stopCalling := context.WithCancel(ctx)
+	defer stopCalling()
+	placing, stopPlacing := context.WithCancel(calling)
+	var load sync.WaitGroup
+	load.Go(func() { r.callers.run(calling, placing, o.rate) })
+	err = r.injectAll(ctx, &res)
+	if ours, ok := r.system.(*onced); ok && err == nil {
+		err = ours.awaitBatches(ctx)
+	}
+	if err != nil {
+		stopCalling()
+	}
+	stopPlacing()
+	load.Wait()
+	if err == nil {
+		err = r.callers.awaitRedrives(ctx)
+	}
+	if err == nil {
+		err = r.callers.askAgain(ctx)
+	}
+	return res, errors.Join(err, r.collect(ctx, &res))
+}
+
+// injectAll injects faults until both the rounds and the time are over.
+func (r *rig) injectAll(ctx context.Context, res *result) error {
+	log, err := os.Create(filepath.Join(r.dir, "faults.log"))
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	if err := r.callers.awaitProgress(ctx, r.programs...); err != nil {
+		return err
+	}
+	r.callers.takeOutage()
+	rng, began := rand.New(rand.NewPCG(r.seed, 1<<63)), time.Now()
+	for n := 0; ; n++ {
+		for _, f := range round(rng, r.faults, n == 0 && r.release != "") {
+			if res.took = time.Since(began); n >= r.rounds && res.took >= r.length {
+				return nil
+			}
+			at := time.Now().Format(clock)
+			proof, err := r.inject(ctx, f)
+			if err != nil {
+				return fmt.Errorf("%s at %s: %w", f, at, err)
+			}
+			res.faults++
+			outage := r.callers.takeOutage()
+			if f.target == "leader" || f.target == "follower" {
+				res.outage = max(res.outage, outage)
+			}
+			fmt.Fprintf(io.MultiWriter(os.Stdout, log), "%s %-18s %s; outage %.1f s\n", at, f, proof, outage.Seconds())
+		}
+	}
+}
+
+// collect reads the keys and then the ledger, and saves both as evidence.
+func (r *rig) collect(ctx context.Context, res *result) (err error) {
+	orders := r.callers.orders
+	// A guard may still be settling a key. One that stays unsettled is left to the judge.
+	for began := time.Now(); ; sleep(ctx, lease) {
+		if err := r.system.states(ctx, orders); err != nil {
+			return err
+		}
+		if time.Since(began) > patience/3 || !slices.ContainsFunc(orders, func(o *order) bool { return !o.State.atRest() }) {
+			break
+		}
+	}
+	if res.ledger, err = r.readLedger(ctx); err != nil {
+		return err
+	}
+	res.orders = orders
+	return errors.Join(r.write("orders.jsonl", jsonLines(orders)), r.write("ledger.jsonl", jsonLines(res.ledger)))
+}
+
+func jsonLines[T any](all []T) string {
+	var text bytes.Buffer
+	for _, each := range all {
+		_ = json.NewEncoder(&text).Encode(each)
+	}
+	return text.String()
+}

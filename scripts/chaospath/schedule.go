@@ -1,0 +1,82 @@
+package main
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+)
+
+// fault is one step of a run. The seed decides all of it.
+type fault struct {
+	kind, target string
+	instance     int           // which of two
+	delay        time.Duration // after a call has reached the target
+	hold         time.Duration
+}
+
+func (f fault) String() string { return f.kind + ":" + f.target }
+
+// catalogue returns every fault that can come again and again.
+func catalogue(guards []string) (all []fault) {
+	add := func(kind string, targets ...string) {
+		for _, target := range targets {
+			all = append(all, fault{kind: kind, target: target})
+		}
+	}
+	for _, kind := range []string{"kill", "pause", "reset", "deploy"} {
+		add(kind, "nginx", "service", "ledger", "leader")
+		add(kind, guards...)
+	}
+	add("hangup", "callers")
+	add("kill", "follower", "cluster")
+	add("cut", "service", "leader")
+	add("isolate", "leader")
+	add("isolate", guards...)
+	add("replace", "leader")
+	return all
+}
+
+// choose returns the faults that a list names by kind, by target or by both.
+func choose(all []fault, list string) (chosen []fault, err error) {
+	for name := range strings.SplitSeq(list, ",") {
+		before := len(chosen)
+		for _, f := range all {
+			if slices.Contains([]string{"all", f.kind, f.target, f.String()}, name) {
+				chosen = append(chosen, f)
+			}
+		}
+		if len(chosen) == before {
+			return nil, fmt.Errorf("no fault is named %q: there are %v", name, all)
+		}
+	}
+	return chosen, nil
+}
+
+// round returns each of the faults once. With upgrade, the steps of a rolling upgrade
+// take turns with the first ones, so that these hit mixed versions.
+func round(rng *rand.Rand, faults []fault, upgrade bool) []fault {
+	shuffled := func(all []fault) []fault {
+		rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+		return all
+	}
+	faults = shuffled(slices.Clone(faults))
+	if upgrade {
+		var steps []fault
+		for _, name := range []string{"node1", "node2", "node3", "gateway1", "gateway2"} {
+			steps = append(steps, fault{kind: "upgrade", target: name})
+		}
+		for i, step := range append(shuffled(steps), fault{kind: "finish", target: "cluster"}) {
+			faults = slices.Insert(faults, min(2*i, len(faults)), step)
+		}
+	}
+	for i := range faults {
+		f := &faults[i]
+		f.instance, f.delay, f.hold = rng.IntN(2), between(rng, 0, 4*time.Millisecond<<rng.IntN(6)), between(rng, lease/10, lease/2)
+		if slices.Contains([]string{"pause", "cut", "isolate"}, f.kind) && rng.IntN(4) > 0 {
+			f.hold += lease
+		}
+	}
+	return faults
+}
