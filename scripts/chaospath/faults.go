@@ -43,7 +43,7 @@ func (r *rig) inject(ctx context.Context, f fault) (proof string, err error) {
 	if err := r.callers.awaitProgress(ctx, r.programs...); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("%d calls in flight; %s", flying, proof), awaitReady(ctx, r.programs...)
+	return fmt.Sprintf("%3d in flight; %s", flying, proof), awaitReady(ctx, r.programs...)
 }
 
 func (r *rig) victims(ctx context.Context, f fault) ([]*program, error) {
