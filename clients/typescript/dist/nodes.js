@@ -121,7 +121,9 @@ export class Nodes {
                 if (e instanceof Unreadable && ++strange >= nodes.length) {
                     throw refused("idempotency_unavailable", `no endpoint is a node of onced, check the endpoints: ${e.message}`, { applied: "unknown", cause: e });
                 }
-                last = refused("idempotency_unavailable", `no node decided in time; ${node}: ${cause?.code ?? e.message}`, { cause: e });
+                const aborted = signal?.aborted ? "the call was aborted" : "no answer in time";
+                const why = e.name === "AbortError" ? aborted : cause?.code ?? e.message;
+                last = refused("idempotency_unavailable", `no node decided in time; ${node}: ${why}`, { cause: e });
             }
             // A caller who leaves says nothing about the node, unless its time ran out while the node was silent.
             if (signal?.aborted && (parked || signal.reason?.name !== "TimeoutError"))

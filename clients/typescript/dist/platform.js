@@ -58,6 +58,7 @@ export const now = () => performance.now();
  */
 export function fetchWith(caFile, certificate) {
     let made;
+    let checking; // shared, or calls that start together would each get a pool of their own
     async function agent() {
         const fs = await node("fs/promises");
         const files = [caFile, certificate].filter((name) => Boolean(name));
@@ -66,15 +67,17 @@ export function fetchWith(caFile, certificate) {
             const cert = certificate && (await fs.readFile(certificate));
             const key = certificate && (await fs.readFile(certificate.replace(/\.[^./\\]*$/, ".key")).catch(() => cert));
             const ca = caFile && (await fs.readFile(caFile));
-            const { Agent } = await node("https");
-            made = { stamp, agent: new Agent({ keepAlive: true, ca: ca || undefined, cert, key }) };
+            const { Agent } = await node("https"), { createSecureContext } = await node("tls");
+            made = { stamp, agent: new Agent({ keepAlive: true, secureContext: createSecureContext({ ca: ca || undefined, cert, key }) }) };
         }
         return made.agent;
     }
     return async (url, init) => {
         if (!url.startsWith("https:"))
             return fetch(url, init);
-        const [{ request }, options] = [await node("https"), { method: init.method, headers: init.headers, signal: init.signal, agent: await agent() }];
+        checking ??= agent().finally(() => (checking = undefined));
+        const options = { method: init.method, headers: init.headers, signal: init.signal, agent: await checking }, { request } = await node("https");
+        init.signal.throwIfAborted(); // Node would still connect
         return new Promise((resolve, reject) => {
             const sent = request(url, options, (answer) => {
                 const parts = [];

@@ -92,6 +92,7 @@ export type Fetch = (url: string, init: { method: string; headers: Record<string
  */
 export function fetchWith(caFile?: string, certificate?: string): Fetch {
   let made: { stamp: string; agent: unknown } | undefined;
+  let checking: Promise<unknown> | undefined; // shared, or calls that start together would each get a pool of their own
   async function agent(): Promise<unknown> {
     const fs = await node("fs/promises");
     const files = [caFile, certificate].filter((name): name is string => Boolean(name));
@@ -100,14 +101,16 @@ export function fetchWith(caFile?: string, certificate?: string): Fetch {
       const cert = certificate && (await fs.readFile(certificate));
       const key = certificate && (await fs.readFile(certificate.replace(/\.[^./\\]*$/, ".key")).catch(() => cert));
       const ca = caFile && (await fs.readFile(caFile));
-      const { Agent } = await node("https");
-      made = { stamp, agent: new Agent({ keepAlive: true, ca: ca || undefined, cert, key }) };
+      const { Agent } = await node("https"), { createSecureContext } = await node("tls");
+      made = { stamp, agent: new Agent({ keepAlive: true, secureContext: createSecureContext({ ca: ca || undefined, cert, key }) }) };
     }
     return made.agent;
   }
   return async (url, init) => {
     if (!url.startsWith("https:")) return fetch(url, init);
-    const [{ request }, options] = [await node("https"), { method: init.method, headers: init.headers, signal: init.signal, agent: await agent() }];
+    checking ??= agent().finally(() => (checking = undefined));
+    const options = { method: init.method, headers: init.headers, signal: init.signal, agent: await checking }, { request } = await node("https");
+    init.signal.throwIfAborted(); // Node would still connect
     return new Promise((resolve, reject) => {
       const sent = request(url, options, (answer: any) => {
         const parts: Uint8Array[] = [];

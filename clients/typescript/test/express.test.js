@@ -21,6 +21,24 @@ for (const name of ["express", "express4"]) {
     await body({ app, cluster, client, key: newKey(), said: warnings(t), post: await listen(t, app), guard: (rules) => idempotent(client, { caller: "none", ...rules }) });
   });
 
+  for (const [how, hangUp] of [["ends", (socket) => Promise.all([once(socket, "end"), socket.push(null)])], ["breaks", (socket) => socket.destroy()]]) {
+    check(`no handler runs without its body if the connection ${how} during the claim`, async ({ app, post, guard, key, cluster }) => {
+      const bodies = [], settled = gate(), send = cluster.fetch;
+      let socket, claims = 0;
+      app.use((req, _, next) => next(void (socket = req.socket)), guard(), express.json(), (req, res) => res.json(bodies.push(req.body)));
+      cluster.fetch = async (url, init) => {
+        const answer = await send(url, init);
+        if (url.endsWith("/reserve") && !claims++) await hangUp(socket);
+        if (/\/(release|commit|fail|doubt)$/.test(url)) settled.open();
+        return answer;
+      };
+      await assert.rejects(post(key, json('{"amount":1}')));
+      await settled;
+      assert.equal((await post(key, json('{"amount":1}'))).status, 200);
+      assert.deepEqual(bodies, [{ amount: 1 }]);
+    });
+  }
+
   check("before the parsers, it reads the body and puts it back", async ({ app, post, guard, key }) => {
     app.use(guard({ maxBody: 400_000 }), express.json({ limit: "1mb" }), load("multer")().single("f"), (req, res) => res.json(req.file?.size ?? req.body?.length ?? 0));
     for (const headers of [{}, { "Transfer-Encoding": "chunked" }]) {

@@ -7,8 +7,11 @@ import { isObject } from "../tags.js";
 import { messageOf } from "../warnings.js";
 import { cutBody, tooLarge } from "./problem.js";
 const BYTES = Symbol.for("onced.body");
-/** Reports whether a body that was put back can no longer reach its parser. */
-export const bodyLost = (request) => Boolean(request[BYTES]?.length) && request.destroyed && !request.readableEnded;
+/**
+ * Reports whether a body that was put back can no longer reach its parser. Those of Express 5 skip
+ * it as soon as the socket has ended, which is before the request is destroyed.
+ */
+export const bodyLost = (request) => Boolean(request[BYTES]?.length && !request.readableEnded && (request.destroyed || request.socket?.destroyed || request.socket?.readableEnded));
 export async function bodyOf(request, limit) {
     const { headers, body } = request, length = Number(headers["content-length"]);
     if (!(length > 0 || headers["transfer-encoding"]))

@@ -16,6 +16,7 @@ export interface NodeRequest {
   body?: unknown;
   /** What an earlier guard has read. */
   [BYTES]?: Uint8Array;
+  readonly socket?: { readonly destroyed?: boolean; readonly readableEnded?: boolean };
   readonly complete: boolean;
   readonly destroyed: boolean;
   readonly readableEnded: boolean;
@@ -30,8 +31,12 @@ export interface NodeRequest {
   off(event: string, listener: () => void): unknown;
 }
 
-/** Reports whether a body that was put back can no longer reach its parser. */
-export const bodyLost = (request: NodeRequest): boolean => Boolean(request[BYTES]?.length) && request.destroyed && !request.readableEnded;
+/**
+ * Reports whether a body that was put back can no longer reach its parser. Those of Express 5 skip
+ * it as soon as the socket has ended, which is before the request is destroyed.
+ */
+export const bodyLost = (request: NodeRequest): boolean =>
+  Boolean(request[BYTES]?.length && !request.readableEnded && (request.destroyed || request.socket?.destroyed || request.socket?.readableEnded));
 
 export async function bodyOf(request: NodeRequest, limit: number): Promise<Pick<Incoming, "body" | "json">> {
   const { headers, body } = request, length = Number(headers["content-length"]);

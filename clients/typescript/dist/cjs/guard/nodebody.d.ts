@@ -6,6 +6,10 @@ export interface NodeRequest {
     body?: unknown;
     /** What an earlier guard has read. */
     [BYTES]?: Uint8Array;
+    readonly socket?: {
+        readonly destroyed?: boolean;
+        readonly readableEnded?: boolean;
+    };
     readonly complete: boolean;
     readonly destroyed: boolean;
     readonly readableEnded: boolean;
@@ -19,7 +23,10 @@ export interface NodeRequest {
     on(event: string, listener: () => void): unknown;
     off(event: string, listener: () => void): unknown;
 }
-/** Reports whether a body that was put back can no longer reach its parser. */
+/**
+ * Reports whether a body that was put back can no longer reach its parser. Those of Express 5 skip
+ * it as soon as the socket has ended, which is before the request is destroyed.
+ */
 export declare const bodyLost: (request: NodeRequest) => boolean;
 export declare function bodyOf(request: NodeRequest, limit: number): Promise<Pick<Incoming, "body" | "json">>;
 export {};

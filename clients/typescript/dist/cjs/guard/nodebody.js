@@ -11,8 +11,11 @@ const tags_js_1 = require("../tags.js");
 const warnings_js_1 = require("../warnings.js");
 const problem_js_1 = require("./problem.js");
 const BYTES = Symbol.for("onced.body");
-/** Reports whether a body that was put back can no longer reach its parser. */
-const bodyLost = (request) => Boolean(request[BYTES]?.length) && request.destroyed && !request.readableEnded;
+/**
+ * Reports whether a body that was put back can no longer reach its parser. Those of Express 5 skip
+ * it as soon as the socket has ended, which is before the request is destroyed.
+ */
+const bodyLost = (request) => Boolean(request[BYTES]?.length && !request.readableEnded && (request.destroyed || request.socket?.destroyed || request.socket?.readableEnded));
 exports.bodyLost = bodyLost;
 async function bodyOf(request, limit) {
     const { headers, body } = request, length = Number(headers["content-length"]);
