@@ -25,6 +25,7 @@ type callers struct {
 	burst     []route
 	entrances map[string]string
 	http      *http.Client
+	no500s    bool
 
 	mu       sync.Mutex // guards all below, and the answers of orders
 	log      *json.Encoder
@@ -81,6 +82,9 @@ func (c *callers) next(via route) *order {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	o := newOrder(c.seed, c.numbered, via)
+	if c.no500s {
+		o.Trouble = ""
+	}
 	c.numbered++
 	c.orders = append(c.orders, o)
 	return o

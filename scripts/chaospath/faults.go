@@ -28,14 +28,20 @@ func (r *rig) inject(ctx context.Context, f fault) (proof string, err error) {
 		return "", err
 	}
 	flying := 0
-	for flying == 0 {
+	err = await(ctx, "calls in flight", func(ctx context.Context) error {
 		front, p := r.tier("nginx")[0], victims[0]
 		placed, calls := front.calls.Load(), p.calls.Load()
 		if err := until(ctx, "a call to "+p.name, func() bool { return front.calls.Load() > placed && p.calls.Load() > calls }); err != nil {
-			return "", err
+			return err
 		}
 		sleep(ctx, f.delay)
-		flying = r.callers.flying()
+		if flying = r.callers.flying(); flying < len(r.callers.burst)/2 {
+			return fmt.Errorf("there are only %d", flying)
+		}
+		return nil
+	}, r.programs...)
+	if err != nil {
+		return "", err
 	}
 	if proof, err = kinds[f.kind](strike{r, f, victims}, ctx); err != nil {
 		return "", err

@@ -38,6 +38,7 @@ func run(ctx context.Context, o options, dir string, newSystem func(*rig) system
 	}
 	defer tries.Close()
 	r.callers = newCallers(o.seed, burstOf(o.guards()), r.entrances, tries)
+	r.callers.no500s = o.comparing // they would count against the system whose run takes longest
 
 	calling, stopCalling := context.WithCancel(ctx)
 	defer stopCalling()
