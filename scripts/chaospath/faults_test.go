@@ -104,7 +104,7 @@ func TestCut(t *testing.T) {
 	r.network.heal()
 
 	for _, reset := range []bool{false, true} {
-		calls, cut := server.calls.Load(), r.network.sever(sideOf(thisProcess()), servers, reset)
+		calls, cut := server.calls.Load(), r.network.sever(servers, sideOf(thisProcess()), reset)
 		c.Write(b)
 		must(until(t.Context(), "the cut", func() bool { return cut.held.Load() == 1 }))
 		arrived := server.calls.Load() > calls

@@ -44,7 +44,7 @@ func parse(mode string, args []string) (o options, err error) {
 		flags.DurationVar(&o.length, "for", 2*time.Minute, "inject faults for at least this long")
 	}
 	flags.IntVar(&o.rounds, "rounds", 1, "inject each fault at least so often, however long that takes")
-	flags.IntVar(&o.rate, "rate", 40, "new orders a second")
+	flags.IntVar(&o.rate, "rate", 25, "new orders a second")
 	flags.StringVar(&o.faultList, "faults", "all", "kinds, targets or both, as in kill,ledger,pause:gateway")
 	flags.Uint64Var(&o.seed, "seed", 1, "decides the orders and the faults (the script passes $SEED)")
 	flags.StringVar(&o.binary, "onced", "", "the binary to test (set by the script)")

@@ -100,7 +100,7 @@ func (c connection) copy(dst, src *net.TCPConn, answer bool) {
 }
 
 // cut holds what two sides send each other, and delivers it late, as TCP does. With
-// reset it holds only the answers, and then breaks their connections.
+// reset it holds only the answers of side one, and then breaks their connections.
 type cut struct {
 	one, other *side // other is nil for everybody
 	reset      bool
@@ -118,7 +118,7 @@ func (n *network) heal() { close(n.cut.Swap(nil).over) }
 
 // pass waits while the cut holds n bytes, and reports whether they may go on.
 func (k *cut) pass(c connection, n int, answer bool) bool {
-	if k.reset && !answer {
+	if k.reset && (!answer || !k.one.serves(c)) {
 		return true
 	}
 	if k.one.serves(c) && k.other.opened(c) || k.other.serves(c) && k.one.opened(c) {

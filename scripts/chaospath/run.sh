@@ -35,13 +35,13 @@ path-ci)
 	staticcheck=$(go tool -n staticcheck)
 	(cd scripts/chaospath && go vet . && "$staticcheck" . && go test .)
 	chmod 711 "$work" # the failed run leaves its folder here
-	TMPDIR=$work MUTANT=cutisunsent run path --for 0s --rounds 4 --faults reset:service >"$work/mutant" || true
+	TMPDIR=$work MUTANT=cutisunsent run path --for 0s --rate 40 --rounds 8 --faults reset:service >"$work/mutant" || true
 	if ! grep -q '^FAIL .* double=[1-9]' "$work/mutant"; then
 		cat "$work/mutant"
 		echo "FAIL path-ci: the ledger shows no double run of a broken guard"
 		exit 1
 	fi
 	echo "the broken guard was caught: $(sed -n 's/^FAIL path: //p' "$work/mutant")"
-	run path --for 0s --faults kill,hangup,replace,pause:gateway,cut:service,isolate:leader,reset:leader,deploy:service
+	run path --for 0s --rate 40 --faults kill,hangup,replace,pause:gateway,cut:service,isolate:leader,reset:leader,deploy:service
 	;;
 esac
