@@ -17,19 +17,21 @@ import (
 	"github.com/onced/onced/internal/nodetest"
 )
 
-// cutter returns an exchange that executes each order. From the nth request on a
-// connection on, it closes the connection instead of answering.
+// cutter returns an exchange that executes each order. If the number of an order is a
+// multiple of from, it closes the connection instead of answering.
 func cutter(x *exchange, from int) func(net.Conn) {
 	return func(conn net.Conn) {
 		r := bufio.NewReader(conn)
-		for use := 1; ; use++ {
+		for {
 			req, err := http.ReadRequest(r)
 			if err != nil {
 				return
 			}
 			_, _ = io.Copy(io.Discard, req.Body)
 			x.did(req.Header.Get("Idempotency-Key"))
-			if use >= from {
+			var number int
+			_, _ = fmt.Sscanf(req.Header.Get("Idempotency-Key"), "order-%d", &number)
+			if number%from == 0 {
 				return
 			}
 			fmt.Fprint(conn, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
@@ -48,7 +50,7 @@ func TestTransport_CutAfterTheEffect(t *testing.T) {
 				t.Run(fmt.Sprintf("%s %d bytes, use %d", method, len(body), from), func(t *testing.T) {
 					t.Parallel()
 					x := &exchange{}
-					f := newFront(t, x.start(t, cutter(x, from)), gateway.Rule{})
+					f := newFront(t, x.start(t, cutter(x, from)), gateway.Rule{UpstreamIdle: time.Hour})
 					for use := 1; use <= from+1; use++ {
 						key := fmt.Sprintf("order-%04d", use)
 						g := f.send(method, "/orders", key, body, "Content-Type", "text/plain")
@@ -97,7 +99,7 @@ func TestTransport_UnguardedIsNotRepeated(t *testing.T) {
 	t.Parallel()
 	for _, body := range []string{"", "abc"} {
 		x := &exchange{}
-		f := newFront(t, x.start(t, cutter(x, 2)), gateway.Rule{Methods: []string{"PATCH"}})
+		f := newFront(t, x.start(t, cutter(x, 2)), gateway.Rule{UpstreamIdle: time.Hour, Methods: []string{"PATCH"}})
 		f.is(f.post("/orders", "order-0001", body), 200, "")
 		f.is(f.post("/orders", "order-0002", body), 502, "upstream_failed")
 		if n := x.count("order-0002"); n != 1 {
@@ -133,7 +135,7 @@ func TestTransport_EmptyBodyOnTheWire(t *testing.T) {
 				fmt.Fprint(conn, "HTTP/1.1 204 No Content\r\n\r\n")
 			}
 		})
-		f := newFront(t, upstream, gateway.Rule{})
+		f := newFront(t, upstream, gateway.Rule{UpstreamIdle: time.Hour})
 		for i := range 2 {
 			f.is(f.send(method, "/x", fmt.Sprintf("order-%04d", i), ""), 204, "")
 			head := <-heads
