@@ -31,12 +31,14 @@ func (r *rig) inject(ctx context.Context, f fault) (proof string, err error) {
 	err = await(ctx, "calls in flight", func(ctx context.Context) error {
 		front, p := r.tier("nginx")[0], victims[0]
 		placed, calls := front.calls.Load(), p.calls.Load()
-		if err := until(ctx, "a call to "+p.name, func() bool { return front.calls.Load() > placed && p.calls.Load() > calls }); err != nil {
+		if err := until(ctx, "a call to "+p.name, func() bool {
+			return front.calls.Load() > placed && p.calls.Load() > calls && r.callers.flying() >= len(r.callers.burst)/2
+		}); err != nil {
 			return err
 		}
 		sleep(ctx, f.delay)
-		if flying = r.callers.flying(); flying < len(r.callers.burst)/2 {
-			return fmt.Errorf("there are only %d", flying)
+		if flying = r.callers.flying(); flying == 0 {
+			return errors.New("all were answered")
 		}
 		return nil
 	}, r.programs...)

@@ -54,6 +54,10 @@ func choose(all []fault, list string) (chosen []fault, err error) {
 	return chosen, nil
 }
 
+// phases are the longest delays of a fault, so that it meets the claims of a burst, its
+// effects or its commits.
+var phases = []time.Duration{20 * time.Millisecond, 150 * time.Millisecond, 300 * time.Millisecond}
+
 // round returns each of the faults once. With upgrade, the steps of a rolling upgrade
 // take turns with the first ones, so that these hit mixed versions.
 func round(rng *rand.Rand, faults []fault, upgrade bool) []fault {
@@ -73,7 +77,7 @@ func round(rng *rand.Rand, faults []fault, upgrade bool) []fault {
 	}
 	for i := range faults {
 		f := &faults[i]
-		f.instance, f.delay, f.hold = rng.IntN(2), between(rng, 0, 4*time.Millisecond<<rng.IntN(6)), between(rng, lease/10, lease/2)
+		f.instance, f.delay, f.hold = rng.IntN(2), between(rng, 0, phases[rng.IntN(len(phases))]), between(rng, lease/10, lease/2)
 		if slices.Contains([]string{"pause", "cut", "isolate"}, f.kind) && rng.IntN(4) > 0 {
 			f.hold += lease
 		}
