@@ -13,7 +13,7 @@ git clone --quiet --bare . "$work/onced.git"
 git -C "$work/onced.git" update-ref refs/heads/main "$commit"
 git -C "$work/onced.git" symbolic-ref HEAD refs/heads/main
 git clone --quiet --no-tags "$url" "$work/clone"
-version=$(sed -n 's/^## \[\([0-9.]*\)\].*/\1/p' "$work/clone/CHANGELOG.md" | head -n 1)
+version=$(cd "$work/clone" && sed -n 's/^## \[\([0-9.]*\)\].*/\1/p' CHANGELOG.md | head -n 1)
 python3 -m venv "$work/pip"
 unset PYTHONPATH NODE_PATH
 export PIP_DISABLE_PIP_VERSION_CHECK=1 npm_config_audit=false npm_config_fund=false npm_config_update_notifier=false
