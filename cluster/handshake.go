@@ -133,11 +133,12 @@ func otherCluster(id, cluster, other, otherCluster string) *handshakeRefusal {
 
 // checkDisk compares the disk of another node with the one that is known for its
 // id. A disk that joined later than the known one is accepted: this node may not
-// have applied the log entry about it yet.
+// have applied the log entry about it yet. So is one that joined at the known index: an
+// entry admits one disk, and versions before 0.1.0 could store its predecessor with it.
 func checkDisk(self identity, id, instance string, joined uint64) *handshakeRefusal {
 	known := self.Instances[id]
 	switch {
-	case !self.Initialised || known == "" || known != instance && joined > self.Came[id]:
+	case !self.Initialised || known == "" || known != instance && joined >= max(1, self.Came[id]):
 		return nil
 	case self.Removed[id]:
 		r := refuseForGood("%s was removed from the cluster. To bring it back: empty its data directory, and onced node add %[1]s=HOST", id)

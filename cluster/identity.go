@@ -90,6 +90,11 @@ func (id *identity) follow(nodes []*fsmpb.NodeState) {
 		if node.Id == id.NodeID || node.Instance == "" {
 			continue
 		}
+		// After a crash the state is older than this file until a leader is elected. With
+		// the disks of that time, the nodes would refuse each other and never elect one.
+		if x.Joined < id.Came[node.Id] && node.Instance != id.Instances[node.Id] {
+			continue
+		}
 		id.Instances[node.Id] = node.Instance
 		if x.Joined > 0 {
 			id.Came = with(id.Came, node.Id, x.Joined)
