@@ -29,7 +29,7 @@ function surface(folder) {
    * @param {number} depth
    */
   function add(at, type, depth) {
-    names.add(at);
+    names.add(at.replace(/(__@\w+)@\d+/g, "$1")); // the compiler numbers symbols anew for each program
     if (type.isUnion()) return type.types.forEach((part) => add(at, part, depth));
     if (depth === 0) return;
     for (const member of type.getProperties()) {
