@@ -26,6 +26,15 @@ go_exports() {
 # The release's recipes and type tests must also compile with today's package.
 typescript_exports() {
 	NODE_PATH=$modules node "$root/scripts/compat/exports.cjs" {"$released","$root"}/clients/typescript
+	if [ ! -f "$released/clients/recipes/tsconfig.json" ]; then # they import the installed package, and frameworks
+		mkdir -p user/node_modules/onced
+		cp -R "$root"/clients/typescript/{dist,package.json} user/node_modules/onced
+		cp "$released"/clients/{recipes,typescript/test}/*.ts user
+		echo '{"type": "module"}' >user/package.json
+		ln -s "$("$root/scripts/frameworks.sh" current printenv NODE_PATH)" node_modules
+		node_modules/.bin/tsc --strict --noEmit --skipLibCheck --target es2022 --module node16 --types node user/*.ts
+		return
+	fi
 	cp -R "$released"/clients/{typescript,recipes} .
 	rm -r typescript/dist
 	cp -R "$root"/clients/typescript/{dist,package.json} typescript
