@@ -29,10 +29,13 @@ typescript_exports() {
 	if [ ! -f "$released/clients/recipes/tsconfig.json" ]; then # they import the installed package, and frameworks
 		mkdir -p user/node_modules/onced
 		cp -R "$root"/clients/typescript/{dist,package.json} user/node_modules/onced
-		cp "$released"/clients/{recipes,typescript/test}/*.ts user
+		cp "$released"/clients/{recipes/*,typescript/test/types}.ts user
 		echo '{"type": "module"}' >user/package.json
 		ln -s "$("$root/scripts/frameworks.sh" current printenv NODE_PATH)" node_modules
 		node_modules/.bin/tsc --strict --noEmit --skipLibCheck --target es2022 --module node16 --types node user/*.ts
+		cp "$released/clients/typescript/test/compatible.ts" user
+		echo '{"compilerOptions": {"types": []}, "files": ["compatible.ts"]}' >user/tsconfig.json
+		node_modules/.bin/tsc -p user --strict --noEmit --lib es2020 --module node16
 		return
 	fi
 	cp -R "$released"/clients/{typescript,recipes} .
