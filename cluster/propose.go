@@ -68,12 +68,24 @@ func (n *Node) propose(ctx context.Context, cmds []*fsm.Command, wait time.Durat
 	return d, nil
 }
 
+// readForReplays calls read unless this node must not replay: when it has halted, or has
+// not heard log time since its start and so cannot tell what has expired.
+func (n *Node) readForReplays(read func(m *fsm.Machine, now fsm.Time)) {
+	if n.isHalted() {
+		return
+	}
+	n.fsm.read(func(m *fsm.Machine) {
+		if now, sure := n.clock.sure(m.Now()); sure {
+			read(m, now)
+		}
+	})
+}
+
 // localAnswer answers a list from this node's memory, if all of its commands are
 // duplicates whose answer can never change (docs/SEMANTICS.md, section 7). It
-// returns nil if the log must decide. That includes every call before this node has
-// heard log time after its start: it cannot tell yet what has expired.
+// returns nil if the log must decide.
 func (n *Node) localAnswer(cmds []*fsm.Command, responses int) (d *fsm.Decision) {
-	if len(cmds) == 0 || n.isHalted() {
+	if len(cmds) == 0 {
 		return nil
 	}
 	for _, c := range cmds {
@@ -81,11 +93,7 @@ func (n *Node) localAnswer(cmds []*fsm.Command, responses int) (d *fsm.Decision)
 			return nil
 		}
 	}
-	n.fsm.read(func(m *fsm.Machine) {
-		now, sure := n.clock.sure(m.Now())
-		if !sure {
-			return
-		}
+	n.readForReplays(func(m *fsm.Machine, now fsm.Time) {
 		var results []fsm.Result
 		for _, c := range cmds {
 			r, ok := m.ReplayWithin(c, now, &responses)

@@ -7,14 +7,7 @@ import "github.com/onced/onced/fsm"
 // Records may lack their responses, as with ProposeSparingly.
 func (n *Node) ReplayEach(cmds []*fsm.Command) (d *fsm.Decision, answered []int) {
 	d = &fsm.Decision{Local: true}
-	if n.isHalted() {
-		return d, nil
-	}
-	n.fsm.read(func(m *fsm.Machine) {
-		now, sure := n.clock.sure(m.Now())
-		if !sure {
-			return
-		}
+	n.readForReplays(func(m *fsm.Machine, now fsm.Time) {
 		d.Index, d.Time, d.Lease = m.Index(), now, m.Moment().Lease
 		responses := fewResponses
 		for i, c := range cmds {
