@@ -11,6 +11,7 @@ import time
 from typing import Any, Awaitable, Callable, Dict, Mapping, Optional, Protocol, Union
 from urllib.parse import quote, urlsplit
 
+from ._given import check_client
 from ._http import Http, Trust
 from ._nodes import Nodes
 from ._results import result_of
@@ -95,6 +96,8 @@ class Probe:
 
     def by(self, cluster: Cluster) -> Cluster:
         """Returns what settles the keys of cluster."""
+        if self._client:
+            check_client(self._client)
         by = self._client._cluster if self._client else cluster
         if by.nodes.path != cluster.nodes.path or type(by.world) is not type(cluster.world):
             raise ValueError("a probe's client must be of the same namespace and the same class as the client that makes the call")

@@ -29,6 +29,7 @@ from celery import current_task, states
 from celery.exceptions import Ignore, Reject, Retry
 
 from ._arguments import Key, key_of
+from ._given import check_client
 from ._keys import misnames, nobody, stored_key
 from ._log import warn_once
 from ._models import converter
@@ -53,6 +54,7 @@ def once(client: Onced, *, key: Key, caller: Union[str, Callable[..., Any]], **o
         value that never changes. Different callers can then use the same key. Use ``"none"`` if
         there is only one caller, or if keys are unique among all callers.
     """
+    check_client(client)
     if caller != "none" and not callable(caller):
         raise TypeError('caller: name a function that tells on whose behalf a task runs, or "none"')
     if options.get("returns"):

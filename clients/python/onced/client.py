@@ -7,9 +7,10 @@ import inspect
 import os
 import time
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Awaitable, Callable, Dict, Optional, Sequence, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Awaitable, Callable, Dict, Iterable, Optional, Sequence, TypeVar, Union, overload
 
 from ._arguments import Key, key_of, name_of, request_of, stored_key_of
+from ._given import endpoints_of
 from ._hold import Call, Cluster, Hold
 from ._http import Http, Trust
 from ._models import converter
@@ -59,7 +60,8 @@ class _Token:
 class _Client:
     """The common part of both clients. The arguments say how to reach the cluster:
 
-    endpoints: base URLs of nodes, the nearest first. Default: ``ONCED_ENDPOINTS``.
+    endpoints: base URLs of nodes, the nearest first: as arguments, in a list, or in one text with
+        commas. Default: ``ONCED_ENDPOINTS``.
     namespace: the namespace of the keys.
     token, token_file: the credentials. Default: ``ONCED_TOKEN`` or ``ONCED_TOKEN_FILE``. The
         file is read again when it changes. Without TLS a token is sent only to this machine.
@@ -75,11 +77,11 @@ class _Client:
 
     _world: Callable[[], Any]
 
-    def __init__(self, *endpoints: str, namespace: str = "default", token: Optional[str] = None, token_file: Optional[str] = None,
-                 ca_file: Optional[str] = None, certificate: Optional[str] = None, budget: float = 10.0, try_timeout: float = 5.0,
-                 settle_timeout: float = 30.0, discovery: bool = True, transport: Any = None) -> None:
+    def __init__(self, *endpoints: Union[str, Iterable[str]], namespace: str = "default", token: Optional[str] = None,
+                 token_file: Optional[str] = None, ca_file: Optional[str] = None, certificate: Optional[str] = None, budget: float = 10.0,
+                 try_timeout: float = 5.0, settle_timeout: float = 30.0, discovery: bool = True, transport: Any = None) -> None:
         env = os.environ.get
-        nodes: Sequence[str] = endpoints or nodes_of(env("ONCED_ENDPOINTS", "")) or ("http://127.0.0.1:4747",)
+        nodes: Sequence[str] = endpoints_of(endpoints) or nodes_of(env("ONCED_ENDPOINTS", "")) or ("http://127.0.0.1:4747",)
         if token is None and token_file is None:
             token, token_file = env("ONCED_TOKEN") or None, env("ONCED_TOKEN_FILE") or None
         world = self._world()

@@ -56,9 +56,13 @@ class Idempotent:
             caller = import_string(caller)
         client, endpoints = rules.pop("client", {}), rules.pop("endpoints", ())
         if not isinstance(client, Onced):
-            options = dict(client)
+            try:
+                options = dict(client)
+            except (TypeError, ValueError):
+                raise TypeError('ONCED["client"]: use an Onced, or its arguments as in {"endpoints": ["http://127.0.0.1:4747"]}, '
+                                f"not {type(client).__name__}") from None
             endpoints = options.pop("endpoints", endpoints)
-            client = Onced(*(nodes_of(endpoints) if isinstance(endpoints, str) else endpoints), **options)
+            client = Onced(nodes_of(endpoints) if isinstance(endpoints, str) else endpoints, **options)
         self._get_response, self._guard = get_response, Guard(client, caller, **rules)
 
     def __call__(self, request: Any) -> Any:

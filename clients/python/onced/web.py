@@ -14,6 +14,7 @@ import secrets
 from typing import Any, Awaitable, Callable, Dict, NamedTuple, Optional, Sequence, Union
 from urllib.parse import unquote
 
+from ._given import check_client
 from ._guard import answers, thrown
 from ._guard.digest import digested, formerly_digested
 from ._guard.messages import GUARD, KEY, OVERRIDES, TTL, Headers, Request, Response, correlation_of, header_name
@@ -66,6 +67,7 @@ class Guard:
                  methods: Sequence[str] = CHANGING, key_required: bool = True, ttl: Optional[Duration] = None,
                  wait: Optional[Duration] = None, lease: Duration = 40.0, max_body: int = 1 << 20,
                  probe: Optional[Probe] = None, redrive_for: Windows = None, effect_header: str = KEY) -> None:
+        check_client(client)
         if caller != "none" and not callable(caller):
             raise TypeError('caller: name a function that tells who sent a request, or "none" if there is one caller alone')
         if probe and callable(caller) and isinstance(probe.ask, str) and not re.search(r"\{(caller|effectId)\}", probe.ask):

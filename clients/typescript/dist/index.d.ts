@@ -27,6 +27,8 @@ export { version } from "./version.js";
 export type Call = CallOf<Client>;
 /** Asks the service that does the work what happened to an uncertain key, and settles the key. */
 export type Probe = ProbeOf<Client>;
+/** The base URLs of nodes, the nearest first: in a list, or in one text with commas. */
+export type Endpoints = string | readonly string[];
 /** How to reach the cluster. */
 export interface Options {
     /** The namespace of the keys. Default: "default". */
@@ -97,7 +99,7 @@ export interface Resolution {
 export declare class Client {
     /** For the other parts of this package. */
     readonly cluster: Cluster;
-    constructor(endpoints?: string | string[], options?: Options);
+    constructor(endpoints?: Endpoints, options?: Options);
     /**
      * Calls `run` if the work of the key has not been done, otherwise returns the recorded
      * result. Every caller gets it as it is recorded, so a Date is a string: `recorded` gives it
@@ -166,4 +168,4 @@ export declare class Client {
  * Creates a client. The endpoints are the base URLs of nodes, the nearest first. Default:
  * `ONCED_ENDPOINTS`.
  */
-export declare const onced: (endpoints?: string | string[], options?: Options) => Client;
+export declare const onced: (endpoints?: Endpoints, options?: Options) => Client;

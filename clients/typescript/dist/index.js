@@ -12,7 +12,7 @@ import { Cluster } from "./cluster.js";
 import { Failed, NotStarted } from "./errors.js";
 import { Hold } from "./hold.js";
 import { EMPTY_PART, keyOf } from "./keys.js";
-import { Nodes } from "./nodes.js";
+import { Nodes, endpointsOf, nodesOf } from "./nodes.js";
 import { env, fetchWith, node, now } from "./platform.js";
 import { askOnce } from "./probe.js";
 import { checkWork, resultOf } from "./result.js";
@@ -26,7 +26,11 @@ export { version } from "./version.js";
  */
 export class Client {
     constructor(endpoints = [], options = {}) {
-        const nodes = [endpoints].flat().concat(endpoints.length ? [] : (env("ONCED_ENDPOINTS") ?? "http://127.0.0.1:4747").split(",").filter((e) => e.trim()));
+        const nodes = endpointsOf(endpoints);
+        if (!nodes.length)
+            nodes.push(...nodesOf(env("ONCED_ENDPOINTS") ?? ""));
+        if (!nodes.length)
+            nodes.push("http://127.0.0.1:4747");
         const given = options.token !== undefined || options.tokenFile !== undefined;
         const text = options.token ?? (given ? undefined : env("ONCED_TOKEN"));
         const file = text ? undefined : options.tokenFile ?? (given ? undefined : env("ONCED_TOKEN_FILE"));
@@ -34,6 +38,9 @@ export class Client {
         const send = options.fetch ?? (caFile || certificate ? fetchWith(caFile, certificate) : (url, init) => fetch(url, init));
         const token = file ? tokenOf(file) : async () => text;
         this.cluster = new Cluster(new Nodes(nodes, options.namespace ?? "default", token, Boolean(text || file), send, options.tryTimeout ?? 5000, options.discovery ?? true, options.traceparent), options.budget ?? 10_000, options.settleTimeout ?? 30_000);
+        if (typeof options === "string" || Array.isArray(options)) {
+            this.cluster.warn('the second argument is ignored, because it is no object of options: write onced([first, second], { namespace: "shop" })');
+        }
     }
     /**
      * Calls `run` if the work of the key has not been done, otherwise returns the recorded

@@ -25,6 +25,10 @@ export interface Request {
     /** Aborts the call. */
     signal?: AbortSignal;
 }
+/** Parses a list of endpoints in the format of ONCED_ENDPOINTS. */
+export declare const nodesOf: (text: string) => string[];
+/** Returns the endpoints in a URL, in a text that may have several with commas, or in a list of such. */
+export declare function endpointsOf(given: unknown): string[];
 /**
  * Returns the endpoint of a node that another node has listed. Returns undefined if this client
  * cannot use the address, or must not trust it: another scheme could send the token over an

@@ -2,6 +2,7 @@ import { Refused, refused } from "./errors.js";
 import { bodyText } from "./jsontext.js";
 import { Leader } from "./leader.js";
 import { inBrowser, now, sleep } from "./platform.js";
+import { isObject, kindOf } from "./tags.js";
 import { version } from "./version.js";
 const SHORTEST_TRY = 250; // ms; a try gets at least this, unless the call has less left
 const FIRST_PAUSE = 50, LONGEST_PAUSE = 2000; // ms; pauses between rounds over all nodes are random, up to these limits
@@ -13,6 +14,20 @@ const UNDECIDED = ["idempotency_unavailable", "overloaded", "internal"];
 const NEVER_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "EHOSTUNREACH", "ENETUNREACH", "UND_ERR_CONNECT_TIMEOUT"];
 /** The answer did not come from a node. */
 export class Unreadable extends Error {
+}
+const WITH_PATH = /^\s*(\w+:\/\/)?[^/,]*[^/,:]\/[^:]*$/; // one URL, even if its path has a comma
+/** Parses a list of endpoints in the format of ONCED_ENDPOINTS. */
+export const nodesOf = (text) => text.split(",").map((part) => part.trim()).filter(Boolean);
+/** Returns the endpoints in a URL, in a text that may have several with commas, or in a list of such. */
+export function endpointsOf(given) {
+    if (typeof given === "string")
+        return WITH_PATH.test(given) ? [given] : nodesOf(given).length ? nodesOf(given) : [""];
+    if (given instanceof URL)
+        return [given.href];
+    if (Array.isArray(given) || given instanceof Set)
+        return [...given].flatMap(endpointsOf);
+    const hint = isObject(given) ? ": options come second, as in onced(undefined, options)" : "";
+    throw new TypeError(`endpoints: pass a text such as "http://127.0.0.1:4747", or an array of them, not ${kindOf(given)}${hint}`);
 }
 function parseEndpoint(text) {
     const base = (text.includes("://") ? text : `http://${text}`).trim().replace(/\/+$/, "");

@@ -12,7 +12,7 @@ import { Cluster } from "./cluster.js";
 import { Failed, NotStarted, OncedError } from "./errors.js";
 import { Hold } from "./hold.js";
 import { EMPTY_PART, keyOf } from "./keys.js";
-import { Nodes } from "./nodes.js";
+import { Nodes, endpointsOf, nodesOf } from "./nodes.js";
 import { Fetch, env, fetchWith, node, now } from "./platform.js";
 import { askOnce } from "./probe.js";
 import { Concrete, Recorded, checkWork, resultOf } from "./result.js";
@@ -33,6 +33,9 @@ export { version } from "./version.js";
 export type Call = CallOf<Client>;
 /** Asks the service that does the work what happened to an uncertain key, and settles the key. */
 export type Probe = ProbeOf<Client>;
+
+/** The base URLs of nodes, the nearest first: in a list, or in one text with commas. */
+export type Endpoints = string | readonly string[];
 
 /** How to reach the cluster. */
 export interface Options {
@@ -108,8 +111,10 @@ export class Client {
   /** For the other parts of this package. */
   readonly cluster: Cluster;
 
-  constructor(endpoints: string | string[] = [], options: Options = {}) {
-    const nodes = [endpoints].flat().concat(endpoints.length ? [] : (env("ONCED_ENDPOINTS") ?? "http://127.0.0.1:4747").split(",").filter((e) => e.trim()));
+  constructor(endpoints: Endpoints = [], options: Options = {}) {
+    const nodes = endpointsOf(endpoints);
+    if (!nodes.length) nodes.push(...nodesOf(env("ONCED_ENDPOINTS") ?? ""));
+    if (!nodes.length) nodes.push("http://127.0.0.1:4747");
     const given = options.token !== undefined || options.tokenFile !== undefined;
     const text = options.token ?? (given ? undefined : env("ONCED_TOKEN"));
     const file = text ? undefined : options.tokenFile ?? (given ? undefined : env("ONCED_TOKEN_FILE"));
@@ -120,6 +125,9 @@ export class Client {
       new Nodes(nodes, options.namespace ?? "default", token, Boolean(text || file), send, options.tryTimeout ?? 5000, options.discovery ?? true, options.traceparent),
       options.budget ?? 10_000, options.settleTimeout ?? 30_000,
     );
+    if (typeof options === "string" || Array.isArray(options)) {
+      this.cluster.warn('the second argument is ignored, because it is no object of options: write onced([first, second], { namespace: "shop" })');
+    }
   }
 
   /**
@@ -247,7 +255,7 @@ export class Client {
  * Creates a client. The endpoints are the base URLs of nodes, the nearest first. Default:
  * `ONCED_ENDPOINTS`.
  */
-export const onced = (endpoints?: string | string[], options?: Options): Client => new Client(endpoints, options);
+export const onced = (endpoints?: Endpoints, options?: Options): Client => new Client(endpoints, options);
 
 function settled(error: OncedError): void {
   if (!(error instanceof Failed || error instanceof NotStarted)) throw error;

@@ -2,6 +2,7 @@ import { Refused, Told, refused } from "./errors.js";
 import { bodyText } from "./jsontext.js";
 import { Health, Leader } from "./leader.js";
 import { Fetch, Reply, inBrowser, now, sleep } from "./platform.js";
+import { isObject, kindOf } from "./tags.js";
 import { version } from "./version.js";
 
 const SHORTEST_TRY = 250; // ms; a try gets at least this, unless the call has less left
@@ -39,6 +40,20 @@ export interface Request {
   waitUntil?: number;
   /** Aborts the call. */
   signal?: AbortSignal;
+}
+
+const WITH_PATH = /^\s*(\w+:\/\/)?[^/,]*[^/,:]\/[^:]*$/; // one URL, even if its path has a comma
+
+/** Parses a list of endpoints in the format of ONCED_ENDPOINTS. */
+export const nodesOf = (text: string): string[] => text.split(",").map((part) => part.trim()).filter(Boolean);
+
+/** Returns the endpoints in a URL, in a text that may have several with commas, or in a list of such. */
+export function endpointsOf(given: unknown): string[] {
+  if (typeof given === "string") return WITH_PATH.test(given) ? [given] : nodesOf(given).length ? nodesOf(given) : [""];
+  if (given instanceof URL) return [given.href];
+  if (Array.isArray(given) || given instanceof Set) return [...given].flatMap(endpointsOf);
+  const hint = isObject(given) ? ": options come second, as in onced(undefined, options)" : "";
+  throw new TypeError(`endpoints: pass a text such as "http://127.0.0.1:4747", or an array of them, not ${kindOf(given)}${hint}`);
 }
 
 function parseEndpoint(text: string): string {

@@ -1,11 +1,33 @@
-// Durations and token files as people write them.
+// Endpoints, clients, durations and token files as people write them.
 import assert from "node:assert/strict";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import test from "node:test";
 import { written } from "../dist/duration.js";
+import { idempotent as express } from "../dist/express.js";
 import { onced } from "../dist/index.js";
 import { Cluster } from "../dist/oncedtest.js";
+import { idempotent as web } from "../dist/web.js";
+import { never, warnings } from "./support.js";
+
+const A = "http://127.0.0.1:22001", B = "http://127.0.0.1:22002";
+
+test("endpoints are a list or a text", (t) => {
+  const said = warnings(t), nodes = (...args) => onced(...args).cluster.nodes.given;
+  for (const given of [[A, B], new Set([A, B]), [new URL(A), B], `${A}/, ${B}`, "127.0.0.1:22001, 127.0.0.1:22002"]) assert.deepEqual(nodes(given), [A, B]);
+  assert.deepEqual([nodes(new URL(A)), nodes(`${A}/a,b`), nodes([])], [[A], [`${A}/a,b`], nodes()]);
+  for (const wrong of [null, 4747, [A, undefined]]) assert.throws(() => onced(wrong), /^TypeError: endpoints: /);
+  for (const blank of ["", ",", [""]]) assert.throws(() => onced(blank), /no base URL/);
+  assert.throws(() => onced({ namespace: "shop" }), /options come second/);
+  assert.deepEqual([said.length, nodes(A, B)], [0, [A]]);
+  assert.match(said.join(), /second argument is ignored/);
+});
+
+test("endpoints are no client", () => {
+  for (const guard of [express, web]) {
+    for (const wrong of [A, [A], onced, undefined]) assert.throws(() => guard(wrong, { caller: "none" }, never), /^TypeError: client: /);
+  }
+});
 
 test("days are sent as milliseconds", () => {
   assert.deepEqual(["7d", "1.5d", "1d12h"].map(written), ["604800000ms", "129600000ms", "129600000ms"]);

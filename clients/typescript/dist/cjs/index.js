@@ -43,7 +43,11 @@ Object.defineProperty(exports, "version", { enumerable: true, get: function () {
  */
 class Client {
     constructor(endpoints = [], options = {}) {
-        const nodes = [endpoints].flat().concat(endpoints.length ? [] : ((0, platform_js_1.env)("ONCED_ENDPOINTS") ?? "http://127.0.0.1:4747").split(",").filter((e) => e.trim()));
+        const nodes = (0, nodes_js_1.endpointsOf)(endpoints);
+        if (!nodes.length)
+            nodes.push(...(0, nodes_js_1.nodesOf)((0, platform_js_1.env)("ONCED_ENDPOINTS") ?? ""));
+        if (!nodes.length)
+            nodes.push("http://127.0.0.1:4747");
         const given = options.token !== undefined || options.tokenFile !== undefined;
         const text = options.token ?? (given ? undefined : (0, platform_js_1.env)("ONCED_TOKEN"));
         const file = text ? undefined : options.tokenFile ?? (given ? undefined : (0, platform_js_1.env)("ONCED_TOKEN_FILE"));
@@ -51,6 +55,9 @@ class Client {
         const send = options.fetch ?? (caFile || certificate ? (0, platform_js_1.fetchWith)(caFile, certificate) : (url, init) => fetch(url, init));
         const token = file ? tokenOf(file) : async () => text;
         this.cluster = new cluster_js_1.Cluster(new nodes_js_1.Nodes(nodes, options.namespace ?? "default", token, Boolean(text || file), send, options.tryTimeout ?? 5000, options.discovery ?? true, options.traceparent), options.budget ?? 10_000, options.settleTimeout ?? 30_000);
+        if (typeof options === "string" || Array.isArray(options)) {
+            this.cluster.warn('the second argument is ignored, because it is no object of options: write onced([first, second], { namespace: "shop" })');
+        }
     }
     /**
      * Calls `run` if the work of the key has not been done, otherwise returns the recorded

@@ -1,11 +1,13 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Nodes = exports.Unreadable = void 0;
+exports.Nodes = exports.nodesOf = exports.Unreadable = void 0;
+exports.endpointsOf = endpointsOf;
 exports.neighbour = neighbour;
 const errors_js_1 = require("./errors.js");
 const jsontext_js_1 = require("./jsontext.js");
 const leader_js_1 = require("./leader.js");
 const platform_js_1 = require("./platform.js");
+const tags_js_1 = require("./tags.js");
 const version_js_1 = require("./version.js");
 const SHORTEST_TRY = 250; // ms; a try gets at least this, unless the call has less left
 const FIRST_PAUSE = 50, LONGEST_PAUSE = 2000; // ms; pauses between rounds over all nodes are random, up to these limits
@@ -19,6 +21,21 @@ const NEVER_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "EHOSTUNREACH", "E
 class Unreadable extends Error {
 }
 exports.Unreadable = Unreadable;
+const WITH_PATH = /^\s*(\w+:\/\/)?[^/,]*[^/,:]\/[^:]*$/; // one URL, even if its path has a comma
+/** Parses a list of endpoints in the format of ONCED_ENDPOINTS. */
+const nodesOf = (text) => text.split(",").map((part) => part.trim()).filter(Boolean);
+exports.nodesOf = nodesOf;
+/** Returns the endpoints in a URL, in a text that may have several with commas, or in a list of such. */
+function endpointsOf(given) {
+    if (typeof given === "string")
+        return WITH_PATH.test(given) ? [given] : (0, exports.nodesOf)(given).length ? (0, exports.nodesOf)(given) : [""];
+    if (given instanceof URL)
+        return [given.href];
+    if (Array.isArray(given) || given instanceof Set)
+        return [...given].flatMap(endpointsOf);
+    const hint = (0, tags_js_1.isObject)(given) ? ": options come second, as in onced(undefined, options)" : "";
+    throw new TypeError(`endpoints: pass a text such as "http://127.0.0.1:4747", or an array of them, not ${(0, tags_js_1.kindOf)(given)}${hint}`);
+}
 function parseEndpoint(text) {
     const base = (text.includes("://") ? text : `http://${text}`).trim().replace(/\/+$/, "");
     let url;

@@ -20,6 +20,8 @@ export class Guard {
         this.client = client;
         this.rules = rules;
         this.warnUnguarded = warnings(); // apart from the others, because callers choose the paths
+        if (!client?.cluster)
+            throw new TypeError('client: the first argument is a client, such as onced("http://127.0.0.1:4747")');
         checkRules(rules);
         this.maxBody = rules.maxBody ?? 1 << 20;
         this.methods = methodsOf(rules);

@@ -30,6 +30,7 @@ export class Guard<R> {
   private readonly warnUnguarded = warnings(); // apart from the others, because callers choose the paths
 
   constructor(private readonly client: Client, private readonly rules: Rules<R>) {
+    if (!client?.cluster) throw new TypeError('client: the first argument is a client, such as onced("http://127.0.0.1:4747")');
     checkRules(rules);
     this.maxBody = rules.maxBody ?? 1 << 20;
     this.methods = methodsOf(rules);

@@ -23,6 +23,8 @@ class Guard {
         this.client = client;
         this.rules = rules;
         this.warnUnguarded = (0, warnings_js_1.warnings)(); // apart from the others, because callers choose the paths
+        if (!client?.cluster)
+            throw new TypeError('client: the first argument is a client, such as onced("http://127.0.0.1:4747")');
         (0, rules_js_1.checkRules)(rules);
         this.maxBody = rules.maxBody ?? 1 << 20;
         this.methods = (0, rules_js_1.methodsOf)(rules);
