@@ -14,7 +14,7 @@ import { NotStarted } from "./errors.js";
 import { Guard } from "./guard/guard.js";
 import { Held, fieldsOf, setFields } from "./guard/held.js";
 import { headerName, withOuter } from "./guard/message.js";
-import { bodyLost, bodyOf } from "./guard/nodebody.js";
+import { bodyLost, bodyOf, keepBody } from "./guard/nodebody.js";
 import { nodeBuffer } from "./platform.js";
 export { attemptOf } from "./guard/run.js";
 /** Returns the middleware. The rules are those of "onced/web". */
@@ -42,6 +42,7 @@ async function serve(guard, head, request, response, next) {
             held = new Held(response);
             if (bodyLost(request))
                 throw new NotStarted("the caller has gone");
+            keepBody(request, held.answer);
             for (const [name, value] of run.changes)
                 setRequestHeader(request, name, value);
             watch(run, held, request, response);

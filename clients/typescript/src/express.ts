@@ -14,7 +14,7 @@ import { NotStarted } from "./errors.js";
 import { Guard, Served } from "./guard/guard.js";
 import { Held, NodeResponse, fieldsOf, setFields } from "./guard/held.js";
 import { Fields, Incoming, Outgoing, headerName, withOuter } from "./guard/message.js";
-import { NodeRequest, bodyLost, bodyOf } from "./guard/nodebody.js";
+import { NodeRequest, bodyLost, bodyOf, keepBody } from "./guard/nodebody.js";
 import type { Rules } from "./guard/rules.js";
 import type { Run } from "./guard/run.js";
 import type { Client } from "./index.js";
@@ -59,6 +59,7 @@ async function serve<R>(guard: Guard<R>, head: Omit<Incoming, "body">, request: 
     served = await guard.serve({ ...head, ...(await bodyOf(request, guard.maxBody)) }, request as R, (run) => {
       held = new Held(response);
       if (bodyLost(request)) throw new NotStarted("the caller has gone");
+      keepBody(request, held.answer);
       for (const [name, value] of run.changes) setRequestHeader(request, name, value);
       watch(run, held, request, response);
       next();

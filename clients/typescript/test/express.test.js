@@ -1,7 +1,9 @@
 // What is special to Express. conformance/ checks what all guards share.
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { connect } from "node:net";
 import test from "node:test";
+import { gzipSync } from "node:zlib";
 import { attemptOf, idempotent } from "../dist/express.js";
 import { Failed, NotStarted } from "../dist/index.js";
 import { Cluster } from "../dist/oncedtest.js";
@@ -12,6 +14,8 @@ const upload = (boundary, content) => ({
   headers: { "Content-Type": `multipart/form-data; boundary=${boundary}` },
   body: `--${boundary}\r\nContent-Disposition: form-data; name="f"; filename="a"\r\n\r\n${content}\r\n--${boundary}--\r\n`,
 });
+
+const closed = (stream) => new Promise((done) => stream.once("close", done));
 
 for (const name of ["express", "express4"]) {
   const express = load(name);
@@ -38,6 +42,59 @@ for (const name of ["express", "express4"]) {
       assert.deepEqual(bodies, [{ amount: 1 }]);
     });
   }
+
+  const leavings = {
+    "has ended": (req) => Promise.all([once(req.socket, "end"), req.socket.push(null)]),
+    "is closing": (req) => req.socket.destroy(),
+    "has closed": (req, gone) => Promise.all([closed(req.socket), gone.abort()]),
+  };
+  for (const [how, hangUp] of Object.entries(leavings)) {
+    check(`a parser behind asynchronous middleware gets the body if the connection ${how}`, async ({ app, post, guard, client }) => {
+      const text = '{"amount":1}';
+      let gone, answered;
+      const slow = async (req, res, next) => {
+        await hangUp(req, gone);
+        next();
+      };
+      const answer = (res, value) => {
+        res.json(value);
+        setImmediate(answered.open);
+      };
+      app.use(guard(), slow, express.json(), load("multer")().single("f"));
+      app.use((req, res) => answer(res, req.file ? JSON.parse(req.file.buffer) : req.body ?? "no body"));
+      app.use((error, req, res, next) => (error ? answer(res, error.message) : next()));
+      for (const init of [json(text), json(text, { "Transfer-Encoding": "chunked" }), json(gzipSync(text), { "Content-Encoding": "gzip" }), upload("a", text)]) {
+        const key = newKey();
+        [gone, answered] = [new AbortController(), gate()];
+        await assert.rejects(post(key, { ...init, signal: gone.signal }));
+        await answered;
+        await client.idle();
+        const again = await post(key, init);
+        assert.deepEqual([again.text, again.headers["idempotent-replayed"]], [text, "true"]);
+      }
+    });
+  }
+
+  check("pipelined requests keep their bodies, and close when they are read or answered", async ({ app, post, guard, client }) => {
+    const arrived = gate(), requests = [], closings = [], bodies = [], inner = new Cluster().client();
+    app.post("/port", (req, res) => res.json(req.socket.localPort));
+    app.use(guard(), async (req, res, next) => {
+      const place = requests.push(req) - 1;
+      closings.push(closed(req));
+      if (place === 2) arrived.open();
+      await (place ? closings[place - 1] : closed(req.socket));
+      next();
+    }, idempotent(inner, { caller: "none" }), express.json(), (req, res) => res.json(bodies.push(req.body?.amount)));
+    const socket = connect(Number((await post(newKey(), { path: "/port" })).text), "127.0.0.1");
+    for (const type of ["application/json", "application/unparsed", "application/json"]) {
+      socket.write(`POST /pay HTTP/1.1\r\nHost: shop\r\nIdempotency-Key: ${newKey()}\r\nContent-Type: ${type}\r\nContent-Length: 12\r\n\r\n{"amount":1}`);
+    }
+    await arrived;
+    socket.destroy();
+    await Promise.all(closings);
+    await Promise.all([inner.idle(), client.idle()]);
+    assert.deepEqual([bodies.sort(), requests[0].socket.readable], [[1, 1, undefined], false]);
+  });
 
   check("before the parsers, it reads the body and puts it back", async ({ app, post, guard, key }) => {
     app.use(guard({ maxBody: 400_000 }), express.json({ limit: "1mb" }), load("multer")().single("f"), (req, res) => res.json(req.file?.size ?? req.body?.length ?? 0));

@@ -47,6 +47,7 @@ async function serve(guard, head, request, response, next) {
             held = new held_js_1.Held(response);
             if ((0, nodebody_js_1.bodyLost)(request))
                 throw new errors_js_1.NotStarted("the caller has gone");
+            (0, nodebody_js_1.keepBody)(request, held.answer);
             for (const [name, value] of run.changes)
                 setRequestHeader(request, name, value);
             watch(run, held, request, response);

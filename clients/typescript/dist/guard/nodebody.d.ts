@@ -1,15 +1,22 @@
 import type { Incoming } from "./message.js";
-declare const BYTES: unique symbol;
+declare const BYTES: unique symbol, KEPT: unique symbol;
+/** What is used of Node's Socket. */
+interface NodeSocket {
+    /** How many bodies are kept on it: requests can be pipelined. */
+    [KEPT]?: number;
+    readable?: boolean;
+    readonly destroyed?: boolean;
+    readonly readableEnded?: boolean;
+}
 /** What is used of Node's IncomingMessage. */
 export interface NodeRequest {
     headers: Record<string, string | undefined>;
     body?: unknown;
     /** What an earlier guard has read. */
     [BYTES]?: Uint8Array;
-    readonly socket?: {
-        readonly destroyed?: boolean;
-        readonly readableEnded?: boolean;
-    };
+    /** Whether a guard keeps the body. */
+    [KEPT]?: boolean;
+    readonly socket?: NodeSocket;
     readonly complete: boolean;
     readonly destroyed: boolean;
     readonly readableEnded: boolean;
@@ -20,6 +27,7 @@ export interface NodeRequest {
     read(): Uint8Array;
     unshift(bytes: Uint8Array): void;
     resume(): unknown;
+    destroy(error?: unknown): unknown;
     on(event: string, listener: () => void): unknown;
     off(event: string, listener: () => void): unknown;
 }
@@ -28,5 +36,11 @@ export interface NodeRequest {
  * it as soon as the socket has ended, which is before the request is destroyed.
  */
 export declare const bodyLost: (request: NodeRequest) => boolean;
+/**
+ * Keeps a body that was put back readable after a hang-up, until it is read or `answer` settles.
+ * Node destroys the request when its socket closes, and the parsers of Express 5 take a body for
+ * parsed if the socket is not `readable`. The response still tells of the hang-up at once.
+ */
+export declare function keepBody(request: NodeRequest, answer: Promise<unknown>): void;
 export declare function bodyOf(request: NodeRequest, limit: number): Promise<Pick<Incoming, "body" | "json">>;
 export {};

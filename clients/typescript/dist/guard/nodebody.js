@@ -6,12 +6,46 @@ import { sleep } from "../platform.js";
 import { isObject } from "../tags.js";
 import { messageOf } from "../warnings.js";
 import { cutBody, tooLarge } from "./problem.js";
-const BYTES = Symbol.for("onced.body");
+const BYTES = Symbol.for("onced.body"), KEPT = Symbol.for("onced.kept");
 /**
  * Reports whether a body that was put back can no longer reach its parser. Those of Express 5 skip
  * it as soon as the socket has ended, which is before the request is destroyed.
  */
-export const bodyLost = (request) => Boolean(request[BYTES]?.length && !request.readableEnded && (request.destroyed || request.socket?.destroyed || request.socket?.readableEnded));
+export const bodyLost = (request) => unread(request) && Boolean(request.destroyed || (!request[KEPT] && (request.socket?.destroyed || request.socket?.readableEnded)));
+const unread = (request) => Boolean(request[BYTES]?.length) && !request.readableEnded;
+/**
+ * Keeps a body that was put back readable after a hang-up, until it is read or `answer` settles.
+ * Node destroys the request when its socket closes, and the parsers of Express 5 take a body for
+ * parsed if the socket is not `readable`. The response still tells of the hang-up at once.
+ */
+export function keepBody(request, answer) {
+    const { socket, destroy } = request;
+    if (!socket || request[KEPT] || !unread(request))
+        return;
+    if (!socket[KEPT] && Object.hasOwn(socket, "readable"))
+        return; // an adapter's imitation of a socket
+    let putOff;
+    request[KEPT] = true;
+    request.destroy = (error) => {
+        if (!request[KEPT] || !socket.destroyed)
+            return destroy.call(request, error);
+        putOff ??= () => destroy.call(request, error);
+        return request;
+    };
+    socket[KEPT] = (socket[KEPT] ?? 0) + 1;
+    Object.defineProperty(socket, "readable", { configurable: true, writable: true, value: true });
+    const end = () => {
+        if (!request[KEPT])
+            return;
+        request[KEPT] = false;
+        if (!--socket[KEPT])
+            delete socket.readable;
+        if (!request.readableEnded)
+            putOff?.(); // a stream that has ended destroys itself, without an error
+    };
+    request.on("end", end);
+    answer.then(end, end);
+}
 export async function bodyOf(request, limit) {
     const { headers, body } = request, length = Number(headers["content-length"]);
     if (!(length > 0 || headers["transfer-encoding"]))

@@ -8,7 +8,16 @@ import { messageOf } from "../warnings.js";
 import type { Incoming } from "./message.js";
 import { cutBody, tooLarge } from "./problem.js";
 
-const BYTES = Symbol.for("onced.body");
+const BYTES = Symbol.for("onced.body"), KEPT = Symbol.for("onced.kept");
+
+/** What is used of Node's Socket. */
+interface NodeSocket {
+  /** How many bodies are kept on it: requests can be pipelined. */
+  [KEPT]?: number;
+  readable?: boolean;
+  readonly destroyed?: boolean;
+  readonly readableEnded?: boolean;
+}
 
 /** What is used of Node's IncomingMessage. */
 export interface NodeRequest {
@@ -16,7 +25,9 @@ export interface NodeRequest {
   body?: unknown;
   /** What an earlier guard has read. */
   [BYTES]?: Uint8Array;
-  readonly socket?: { readonly destroyed?: boolean; readonly readableEnded?: boolean };
+  /** Whether a guard keeps the body. */
+  [KEPT]?: boolean;
+  readonly socket?: NodeSocket;
   readonly complete: boolean;
   readonly destroyed: boolean;
   readonly readableEnded: boolean;
@@ -27,6 +38,7 @@ export interface NodeRequest {
   read(): Uint8Array;
   unshift(bytes: Uint8Array): void;
   resume(): unknown;
+  destroy(error?: unknown): unknown;
   on(event: string, listener: () => void): unknown;
   off(event: string, listener: () => void): unknown;
 }
@@ -36,7 +48,37 @@ export interface NodeRequest {
  * it as soon as the socket has ended, which is before the request is destroyed.
  */
 export const bodyLost = (request: NodeRequest): boolean =>
-  Boolean(request[BYTES]?.length && !request.readableEnded && (request.destroyed || request.socket?.destroyed || request.socket?.readableEnded));
+  unread(request) && Boolean(request.destroyed || (!request[KEPT] && (request.socket?.destroyed || request.socket?.readableEnded)));
+
+const unread = (request: NodeRequest): boolean => Boolean(request[BYTES]?.length) && !request.readableEnded;
+
+/**
+ * Keeps a body that was put back readable after a hang-up, until it is read or `answer` settles.
+ * Node destroys the request when its socket closes, and the parsers of Express 5 take a body for
+ * parsed if the socket is not `readable`. The response still tells of the hang-up at once.
+ */
+export function keepBody(request: NodeRequest, answer: Promise<unknown>): void {
+  const { socket, destroy } = request;
+  if (!socket || request[KEPT] || !unread(request)) return;
+  if (!socket[KEPT] && Object.hasOwn(socket, "readable")) return; // an adapter's imitation of a socket
+  let putOff: (() => void) | undefined;
+  request[KEPT] = true;
+  request.destroy = (error) => {
+    if (!request[KEPT] || !socket.destroyed) return destroy.call(request, error);
+    putOff ??= () => destroy.call(request, error);
+    return request;
+  };
+  socket[KEPT] = (socket[KEPT] ?? 0) + 1;
+  Object.defineProperty(socket, "readable", { configurable: true, writable: true, value: true });
+  const end = (): void => {
+    if (!request[KEPT]) return;
+    request[KEPT] = false;
+    if (!--socket[KEPT]!) delete socket.readable;
+    if (!request.readableEnded) putOff?.(); // a stream that has ended destroys itself, without an error
+  };
+  request.on("end", end);
+  answer.then(end, end);
+}
 
 export async function bodyOf(request: NodeRequest, limit: number): Promise<Pick<Incoming, "body" | "json">> {
   const { headers, body } = request, length = Number(headers["content-length"]);

@@ -1,6 +1,7 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.bodyLost = void 0;
+exports.keepBody = keepBody;
 exports.bodyOf = bodyOf;
 // The body of a request in Express: as a parser left it, or read here and put back.
 const bytes_js_1 = require("../bytes.js");
@@ -10,13 +11,47 @@ const platform_js_1 = require("../platform.js");
 const tags_js_1 = require("../tags.js");
 const warnings_js_1 = require("../warnings.js");
 const problem_js_1 = require("./problem.js");
-const BYTES = Symbol.for("onced.body");
+const BYTES = Symbol.for("onced.body"), KEPT = Symbol.for("onced.kept");
 /**
  * Reports whether a body that was put back can no longer reach its parser. Those of Express 5 skip
  * it as soon as the socket has ended, which is before the request is destroyed.
  */
-const bodyLost = (request) => Boolean(request[BYTES]?.length && !request.readableEnded && (request.destroyed || request.socket?.destroyed || request.socket?.readableEnded));
+const bodyLost = (request) => unread(request) && Boolean(request.destroyed || (!request[KEPT] && (request.socket?.destroyed || request.socket?.readableEnded)));
 exports.bodyLost = bodyLost;
+const unread = (request) => Boolean(request[BYTES]?.length) && !request.readableEnded;
+/**
+ * Keeps a body that was put back readable after a hang-up, until it is read or `answer` settles.
+ * Node destroys the request when its socket closes, and the parsers of Express 5 take a body for
+ * parsed if the socket is not `readable`. The response still tells of the hang-up at once.
+ */
+function keepBody(request, answer) {
+    const { socket, destroy } = request;
+    if (!socket || request[KEPT] || !unread(request))
+        return;
+    if (!socket[KEPT] && Object.hasOwn(socket, "readable"))
+        return; // an adapter's imitation of a socket
+    let putOff;
+    request[KEPT] = true;
+    request.destroy = (error) => {
+        if (!request[KEPT] || !socket.destroyed)
+            return destroy.call(request, error);
+        putOff ??= () => destroy.call(request, error);
+        return request;
+    };
+    socket[KEPT] = (socket[KEPT] ?? 0) + 1;
+    Object.defineProperty(socket, "readable", { configurable: true, writable: true, value: true });
+    const end = () => {
+        if (!request[KEPT])
+            return;
+        request[KEPT] = false;
+        if (!--socket[KEPT])
+            delete socket.readable;
+        if (!request.readableEnded)
+            putOff?.(); // a stream that has ended destroys itself, without an error
+    };
+    request.on("end", end);
+    answer.then(end, end);
+}
 async function bodyOf(request, limit) {
     const { headers, body } = request, length = Number(headers["content-length"]);
     if (!(length > 0 || headers["transfer-encoding"]))
