@@ -340,10 +340,11 @@ func (h *leaseKeeper) begin(ctx context.Context) error {
 	}
 	settle, cancel := h.settleContext(ctx)
 	defer cancel()
-	if released := h.c.giveUp(settle, h.claim, "nothing ran"); released != nil {
+	released := h.c.giveUp(settle, h.claim, "nothing ran")
+	if released != nil && !lostBy(released) {
 		h.c.log.Warn("an unused claim could not be released", "cause", released)
 	}
-	if h.claim.Redrives > 0 {
+	if h.claim.Redrives > 0 || h.claim.takenOver(released) {
 		return &UncertainError{Key: h.claim.Key, Token: h.claim.Token, AttemptID: h.claim.AttemptID, Err: err}
 	}
 	return &NotStartedError{h.claim.Key, err}
@@ -384,8 +385,8 @@ func (h *leaseKeeper) settle(ctx context.Context, a Attempt, p any, outcome erro
 		s, err = h.commit(settle, p)
 	case *NotStartedError:
 		mark, _ := classify(o.Err)
-		s, err = h.c.Release(settle, ReleaseRequest{Key: a.Key, Token: a.Token, Reason: "not started", Unbound: mark.unbound})
-		if h.claim.EffectID != "" && errors.Is(err, ErrStaleToken) { // a redrive has taken over, and may have run
+		s, err = h.c.releaseClaim(settle, h.claim, "not started", mark.unbound)
+		if h.claim.takenOver(err) {
 			return nil, &UncertainError{a.Key, a.Token, a.AttemptID, o.Err, h.lostCause()}
 		}
 		if errors.Is(err, ErrStaleToken) || errors.Is(err, ErrNotFound) {

@@ -89,7 +89,18 @@ func (c *Client) giveUp(ctx context.Context, claim *Claim, reason string) (err e
 	if claim.Redrives > 0 {
 		_, err = c.Doubt(ctx, DoubtRequest{Key: claim.Key, Token: claim.Token, Reason: "a redrive did not start; an earlier attempt may have taken effect"})
 	} else {
-		_, err = c.Release(ctx, ReleaseRequest{Key: claim.Key, Token: claim.Token, Reason: reason})
+		_, err = c.releaseClaim(ctx, claim, reason, false)
 	}
 	return err
+}
+
+// releaseClaim is Release for Do. A stale token stays an error even after a lost answer:
+// the release may have been lost too, and a redrive may have taken over.
+func (c *Client) releaseClaim(ctx context.Context, claim *Claim, reason string, unbound bool) (*Settlement, error) {
+	return c.settle(ctx, "release", "released", &idem.SettleRequest{Key: &claim.Key, Token: &claim.Token, Reason: reason, Unbound: unbound})
+}
+
+// takenOver reports whether err, the answer to a release, means that a redrive may have run.
+func (claim *Claim) takenOver(err error) bool {
+	return claim.EffectID != "" && errors.Is(err, ErrStaleToken)
 }

@@ -175,7 +175,11 @@ func (c *Client) Release(ctx context.Context, req ReleaseRequest) (*Settlement, 
 	if err != nil {
 		return nil, err
 	}
-	return c.settle(ctx, "release", "released", w)
+	s, repeated, err := c.settleRepeated(ctx, "release", "released", w)
+	if repeated && errors.Is(err, ErrStaleToken) {
+		return &Settlement{Outcome: "released", Record: problemOf(err).Record, Repeated: true}, nil
+	}
+	return s, err
 }
 
 // Doubt reports that the holder of the token has stopped and does not know whether its
@@ -326,14 +330,19 @@ func (c *Client) post(op string, w any) (*apicall.Request, error) {
 
 // settle sends a call that has only one possible outcome besides an error.
 func (c *Client) settle(ctx context.Context, op, outcome string, w *idem.SettleRequest) (*Settlement, error) {
+	s, _, err := c.settleRepeated(ctx, op, outcome, w)
+	return s, err
+}
+
+// settleRepeated also reports whether a try without an answer may have been applied.
+func (c *Client) settleRepeated(ctx context.Context, op, outcome string, w *idem.SettleRequest) (s *Settlement, repeated bool, err error) {
 	r, err := c.post(op, w)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	if op == "commit" || op == "fail" || op == "release" {
 		r.Op = op
 	}
-	var s *Settlement
 	err = c.api.Call(ctx, r, func(a *apicall.Answer) error {
 		ans, err := decodeAnswer(a.Body, *w.Key, outcome)
 		if err != nil {
@@ -345,11 +354,5 @@ func (c *Client) settle(ctx context.Context, op, outcome string, w *idem.SettleR
 		}
 		return nil
 	})
-	if op == "release" && r.Unsure && errors.Is(err, ErrStaleToken) {
-		return &Settlement{Outcome: outcome, Record: problemOf(err).Record, Repeated: true}, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	return s, nil
+	return s, r.Unsure, err
 }

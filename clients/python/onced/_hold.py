@@ -365,6 +365,8 @@ class Hold:
         try:
             await self._settle("release", "released", self._body(reason="nothing ran"))
         except Refused as e:
+            if self._taken_over(e):
+                raise await self._doubt(why) from why
             if e.code not in _LOST:
                 log.warning("an unused claim could not be released: %s", e)
         raise self.told(NotStarted("the lease was over before the work could start")) from why
@@ -481,12 +483,16 @@ class Hold:
         try:
             await self._settle("release", "released", body)
         except Refused as e:
-            if self.attempt.redrive_until and e.code == "idempotency_stale_token":  # a redrive has taken over
+            if self._taken_over(e):
                 return await self._doubt(error)
             # The caller no longer holds the key, which is what a release is for.
             if e.code not in ("idempotency_stale_token", "idempotency_not_found"):
                 return self._because(self._unrecorded(e), error)
         return self.told(error)
+
+    def _taken_over(self, refusal: Refused) -> bool:
+        """Whether the refusal of a release means that a redrive may have run."""
+        return bool(self.attempt.redrive_until) and refusal.code == "idempotency_stale_token"
 
     async def _doubt(self, error: BaseException) -> BaseException:
         """Tells the cluster that the work has stopped and its outcome is not known. After a

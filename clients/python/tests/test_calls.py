@@ -86,6 +86,20 @@ class Redrives(InMemory):
                 redrive.commit("paid")
             raise NotStarted
 
+    def test_a_late_claim_after_a_redrive_is_a_doubt(self):
+        charge, answer = self.charge("paid"), self.cluster.answer
+
+        def late(method, path, body):
+            self.cluster.answer = answer
+            status, claim = answer(method, path, body)
+            self.cluster.advance("10m")
+            self.assertEqual(answer(method, path, {**body, "attemptId": secrets.token_hex(16)})[1]["redrives"], 1)
+            return status, {**claim, "leaseRemainingMs": 0}
+
+        self.cluster.answer = late
+        self.assertRaises(Uncertain, charge)
+        self.assertEqual(self.attempts, [])
+
     def test_pause_and_window(self):
         charge = self.charge(OSError)
         self.assertRaisesRegex(Uncertain, "call again", charge)

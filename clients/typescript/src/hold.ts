@@ -98,7 +98,11 @@ export class Hold {
     }
     this.ended.abort(ENDED);
     if (this.attempt.redrives) throw await this.doubt(why);
-    await this.cluster.settle("release", "released", this.body({ reason: "nothing ran" })).catch(() => undefined);
+    try {
+      await this.cluster.settle("release", "released", this.body({ reason: "nothing ran" }));
+    } catch (e) {
+      if (this.takenOver(e)) throw await this.doubt(why);
+    }
     throw this.told(new NotStarted("nothing was started, and the key was given back", { cause: why }));
   }
 
@@ -187,11 +191,16 @@ export class Hold {
     try {
       await this.cluster.settle("release", "released", this.body({ reason: "not started", unbound: error.unbound || undefined }));
     } catch (e) {
-      if (this.attempt.redriveUntil && (e as Refused).code === "idempotency_stale_token") return this.doubt(error); // a redrive has taken over
+      if (this.takenOver(e)) return this.doubt(error);
       // The caller no longer holds the key, which is what a release is for.
       if (!["idempotency_stale_token", "idempotency_not_found"].includes((e as Refused).code)) return this.unrecorded(e, undefined, error);
     }
     return this.told(error);
+  }
+
+  /** Whether the refusal of a release means that a redrive may have run. */
+  private takenOver(refusal: unknown): boolean {
+    return Boolean(this.attempt.redriveUntil) && (refusal as Refused).code === "idempotency_stale_token";
   }
 
   /**

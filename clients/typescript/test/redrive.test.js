@@ -43,6 +43,20 @@ test("a first attempt that was redriven meanwhile does not say that nothing ran"
   }), Uncertain);
 });
 
+test("nor does one whose claim came after the redrive", async () => {
+  const cluster = new Cluster(), client = cluster.client(), call = { key: newKey(), redriveFor: "1h" };
+  const send = cluster.fetch.bind(cluster), ran = [];
+  cluster.fetch = async (...args) => {
+    cluster.fetch = send;
+    const reply = await send(...args);
+    cluster.advance("1m");
+    await cluster.client().once(call, () => ran.push("redrive"));
+    return { ...reply, text: async () => JSON.stringify({ ...JSON.parse(await reply.text()), leaseRemainingMs: 0 }) };
+  };
+  await assert.rejects(client.once(call, () => ran.push("late")), Uncertain);
+  assert.deepEqual(ran, ["redrive"]);
+});
+
 test("a redrive's unused claim gets a doubt", async () => {
   for (const lost of [true, false]) {
     const { cluster, client, call } = await inDoubt(), stop = new AbortController(), send = cluster.fetch.bind(cluster), ran = [];

@@ -48,6 +48,8 @@ export declare class Hold {
     record({ json, first }: Result, value?: unknown): Promise<unknown>;
     fail(error: Failed, prepared?: Pick<Result, "json">): Promise<OncedError>;
     release(error: NotStarted): Promise<OncedError>;
+    /** Whether the refusal of a release means that a redrive may have run. */
+    private takenOver;
     /**
      * Tells the cluster that the work has stopped and its outcome is not known. After a second
      * this continues in the background.

@@ -90,7 +90,13 @@ class Hold {
         this.ended.abort(ENDED);
         if (this.attempt.redrives)
             throw await this.doubt(why);
-        await this.cluster.settle("release", "released", this.body({ reason: "nothing ran" })).catch(() => undefined);
+        try {
+            await this.cluster.settle("release", "released", this.body({ reason: "nothing ran" }));
+        }
+        catch (e) {
+            if (this.takenOver(e))
+                throw await this.doubt(why);
+        }
         throw this.told(new errors_js_1.NotStarted("nothing was started, and the key was given back", { cause: why }));
     }
     async extend(deadline) {
@@ -187,13 +193,17 @@ class Hold {
             await this.cluster.settle("release", "released", this.body({ reason: "not started", unbound: error.unbound || undefined }));
         }
         catch (e) {
-            if (this.attempt.redriveUntil && e.code === "idempotency_stale_token")
-                return this.doubt(error); // a redrive has taken over
+            if (this.takenOver(e))
+                return this.doubt(error);
             // The caller no longer holds the key, which is what a release is for.
             if (!["idempotency_stale_token", "idempotency_not_found"].includes(e.code))
                 return this.unrecorded(e, undefined, error);
         }
         return this.told(error);
+    }
+    /** Whether the refusal of a release means that a redrive may have run. */
+    takenOver(refusal) {
+        return Boolean(this.attempt.redriveUntil) && refusal.code === "idempotency_stale_token";
     }
     /**
      * Tells the cluster that the work has stopped and its outcome is not known. After a second

@@ -1,0 +1,49 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
+)
+
+// A caller who is told that nothing was started may try again with a new key.
+func TestNotStartedIsUncertainOnceARedriveHasRun(t *testing.T) {
+	t.Parallel()
+	const lease = 2 * time.Second
+	for name, fates := range map[string]map[int]fate{
+		"the release is late":  {2: {before: 2 * lease}},
+		"the release is lost":  {2: {silent: true}},
+		"the claim comes late": {1: {after: 2 * lease}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n, w := newWire()
+				n.machine.Apply(1, &fsm.Entry{Commands: []*fsm.Command{{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level}}})
+				w.fate = func(_ sent, nth int) fate { return fates[nth] }
+				call := client.Call{Key: key, Lease: lease, RedriveFor: time.Hour}
+				slow, other := dial(t, w, client.WithTryTimeout(3*lease), client.WithBudget(time.Minute)), dial(t, &wire{nodes: w.nodes})
+				redriven := make(chan error, 1)
+				time.AfterFunc(lease+time.Second, func() {
+					_, err := client.Do(t.Context(), other, call, func(context.Context, client.Attempt) (string, error) { return "charged", nil })
+					redriven <- err
+				})
+				_, err := client.Do(t.Context(), slow, call, func(context.Context, client.Attempt) (string, error) {
+					return "", client.NotStarted(nil)
+				})
+				if err := <-redriven; err != nil {
+					t.Fatal(err)
+				}
+				if _, ok := errors.AsType[*client.UncertainError](err); !ok {
+					t.Errorf("the error is %T: %v", err, err)
+				}
+				n.want(t, key, "committed")
+			})
+		})
+	}
+}
