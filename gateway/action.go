@@ -26,8 +26,7 @@ const (
 	// Release gives the key back: the next request with it is executed.
 	Release
 	// Uncertain records nothing, because the request may or may not have had its
-	// effect. Duplicates get 409: first in_flight, and uncertain once the lease has
-	// ended, until the outcome is resolved.
+	// effect. Duplicates get 409 until the outcome is resolved.
 	Uncertain
 )
 

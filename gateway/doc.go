@@ -8,7 +8,7 @@
 //
 // For each guarded request the Guard reserves the key, calls the handler or the
 // upstream once, and settles the key according to the answer: committed, failed or
-// released. If the result is not known, the key becomes uncertain when its lease ends.
-// An uncertain request is never rerun automatically. If the cluster cannot decide, the
-// caller gets 503 and the service is not called.
+// released. If the result is not known, the key becomes uncertain. It runs again only
+// under a rule with RedriveFor. If the cluster cannot decide, the caller gets 503 and
+// the service is not called.
 package gateway

@@ -49,7 +49,7 @@ type gatewayFile struct {
 type routeFile struct {
 	Name            *string              `toml:"name"` // name of the route in logs and metrics (default: its path)
 	Mode            *modeText            `toml:"mode"`
-	Path            *string              `toml:"path"` // /orders, or /orders/* for all below it; the first match counts (default /*)
+	Path            *string              `toml:"path"` // /orders, or /orders/* for all below it; the first match keeps the methods that it names, and the narrowest gets the rest (default /*)
 	Upstream        *urlText             `toml:"upstream"`
 	PreserveHost    *bool                `toml:"preserve-host"` // send the caller's Host (default false)
 	Namespace       *string              `toml:"namespace"`
@@ -66,7 +66,7 @@ type routeFile struct {
 	SoftFailAction  *gateway.Action      `toml:"soft-fail-action"` // what a soft failure does to the key (default release)
 	TTL             *durationText        `toml:"ttl"`
 	OnDuplicate     *gateway.Duplicates  `toml:"on-duplicate"`
-	Wait            *durationText        `toml:"wait"` // how long a duplicate waits under on-duplicate wait (default: upstream-timeout + 10 s)
+	Wait            *durationText        `toml:"wait"` // how long a duplicate waits under on-duplicate wait (default: connect-wait + upstream-timeout + 10 s)
 	UpstreamTimeout *durationText        `toml:"upstream-timeout"`
 	Record          *recordText          `toml:"record"`           // whole (default), or status: keep no body
 	Headers         []string             `toml:"headers"`          // keep only these headers of an answer (default: all but a few)
