@@ -266,7 +266,8 @@ func appendCommand(b []byte, c *Command) ([]byte, error) {
 // need, and too little for a few.
 func commandRoom(c *Command) int {
 	return 40 + len(c.Namespace) + len(c.Key) + len(c.Operation) + len(c.RequestDigest) +
-		len(c.AttemptId) + len(c.Response) + len(c.OutcomeDigest)
+		len(c.AttemptId) + len(c.Response) + len(c.OutcomeDigest) + len(c.CorrelationId) +
+		len(c.Holder) + len(c.CredentialDigest) + len(c.Traceparent)
 }
 
 func isUTF8(c *Command) bool {

@@ -65,7 +65,7 @@ type diskState struct {
 // at once is an error.
 func openDiskState(dir string, o stateOptions) (*diskState, error) {
 	s := &diskState{files: &files{FS: o.FS, dir: dir, log: o.Logger, failed: o.Failed}, failed: o.Failed, users: 1, views: map[*frozen]chan struct{}{}}
-	s.files.pacer, s.buffer.places = &s.pacer, map[uint64]int{}
+	s.files.pacer = &s.pacer
 	if o.FS == nil {
 		s.files.FS = vfs.Default
 	}
@@ -87,6 +87,9 @@ func openDiskState(dir string, o stateOptions) (*diskState, error) {
 		Logger:                      logger{"state", o.Logger, o.Failed},
 		EventListener:               events("state", o.Logger, o.Failed, o.Stalled),
 	}
+	// Swept keys are random, so pebble would rewrite up to 40 MB for each MB of their
+	// tombstones. Scans start behind those, and Compact gives the room back.
+	options.Experimental.TombstoneDenseCompactionThreshold = -1
 	if o.ReadOnly {
 		options.EventListener.DataCorruption = func(pebble.DataCorruptionInfo) {} // the read returns it
 	}
@@ -187,7 +190,7 @@ func (s *diskState) must(err error) {
 // Get implements fsm.Source.
 func (s *diskState) Get(key, room []byte) ([]byte, bool) {
 	s.writeMu.RLock()
-	if c, _ := s.buffer.find(key); c != nil {
+	if c := s.buffer.find(key); c != nil {
 		defer s.writeMu.RUnlock()
 		return append(room, c.Value...), c.Value != nil
 	}

@@ -20,7 +20,7 @@ const bufferBytes = 1 << 20
 //
 // Get looks into the buffer. Whatever else uses pebble must drain it first.
 type writeBuffer struct {
-	places  map[uint64]int // in changes, by the hash of the key, or by the next free number
+	places  []place // a hash table of changes, at most half full; unlike a map, it stays in the processor's cache
 	changes []buffered
 	arena   []byte // all keys and values
 	order   []*buffered
@@ -33,27 +33,60 @@ type buffered struct {
 
 var bufferSeed = maphash.MakeSeed()
 
-// find returns the change of key, or nil and where in places it belongs.
-func (w *writeBuffer) find(key []byte) (*buffered, uint64) {
-	for hash := maphash.Bytes(bufferSeed, key); ; hash++ {
-		i, ok := w.places[hash]
-		if !ok {
-			return nil, hash
-		}
-		if bytes.Equal(w.changes[i].Key, key) {
-			return &w.changes[i], hash
+// place says where the change of a key is.
+type place struct {
+	hash   uint32
+	number uint32 // its index in changes, plus 1; 0: the place is free
+}
+
+// fewestPlaces is the size of an empty table, a power of two.
+const fewestPlaces = 1 << 10
+
+// find returns the change of key, or nil.
+func (w *writeBuffer) find(key []byte) *buffered {
+	if len(w.changes) == 0 {
+		return nil
+	}
+	if p := w.placeOf(key, hashOf(key)); p.number != 0 {
+		return &w.changes[p.number-1]
+	}
+	return nil
+}
+
+func hashOf(key []byte) uint32 { return uint32(maphash.Bytes(bufferSeed, key)) }
+
+// placeOf returns the place of key, or the free one where it belongs.
+func (w *writeBuffer) placeOf(key []byte, hash uint32) *place {
+	for i := hash; ; i++ {
+		p := &w.places[i&uint32(len(w.places)-1)]
+		if p.number == 0 || p.hash == hash && bytes.Equal(w.changes[p.number-1].Key, key) {
+			return p
 		}
 	}
 }
 
 func (w *writeBuffer) put(c fsm.Change) {
-	earlier, hash := w.find(c.Key)
-	if earlier != nil {
-		earlier.Value = w.copyOf(c.Value)
+	if 2*len(w.changes) >= len(w.places) {
+		w.grow()
+	}
+	hash := hashOf(c.Key)
+	p := w.placeOf(c.Key, hash)
+	if p.number != 0 {
+		w.changes[p.number-1].Value = w.copyOf(c.Value)
 		return
 	}
-	w.places[hash] = len(w.changes)
 	w.changes = append(w.changes, buffered{fsm.Change{Key: w.copyOf(c.Key), Value: w.copyOf(c.Value)}, c.Creates()})
+	*p = place{hash, uint32(len(w.changes))}
+}
+
+func (w *writeBuffer) grow() {
+	old := w.places
+	w.places = make([]place, max(2*len(old), fewestPlaces))
+	for _, p := range old {
+		if p.number != 0 {
+			*w.placeOf(w.changes[p.number-1].Key, p.hash) = p
+		}
+	}
 }
 
 func (w *writeBuffer) copyOf(b []byte) []byte {

@@ -105,3 +105,22 @@ func TestTheBufferIsBounded(t *testing.T) {
 		}
 	}
 }
+
+func TestTheBufferFindsEveryKeyWhileItGrows(t *testing.T) {
+	t.Parallel()
+	rnd := rand.New(rand.NewPCG(1, 2))
+	var w writeBuffer
+	want := map[string]string{}
+	for i := range 300_000 { // so many that some keys have the same hash
+		key := fmt.Sprint(rnd.IntN(400_000))
+		earlier, known := want[key]
+		if c := w.find([]byte(key)); (c != nil) != known || known && string(c.Value) != earlier {
+			t.Fatalf("key %s: %+v, want %q", key, c, earlier)
+		}
+		want[key] = fmt.Sprint(i)
+		w.put(fsm.Change{Key: []byte(key), Value: []byte(want[key])})
+	}
+	if len(w.changes) != len(want) {
+		t.Errorf("%d changes of %d keys", len(w.changes), len(want))
+	}
+}
