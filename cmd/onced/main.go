@@ -38,7 +38,7 @@ type app struct {
 }
 
 func main() {
-	if len(os.Args) > 1 && os.Args[1] == "server" {
+	if len(os.Args) > 1 && (os.Args[1] == "server" || os.Args[1] == "gateway") {
 		coarseTimers()
 	}
 	a := &app{stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, environ: os.Environ(), portPatience: portPatience}

@@ -9,7 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// timerSlack is how much later than asked the kernel may wake a thread of a node.
+// timerSlack is how much later than asked the kernel may wake a thread of a node or a
+// gateway.
 const timerSlack = time.Millisecond
 
 // coarseTimers starts this process again with timerSlack, unless it has that much
@@ -21,7 +22,7 @@ const timerSlack = time.Millisecond
 //
 // The runtime starts that thread before main, and only a thread itself may change its
 // slack. But a process inherits it from the thread that starts it. If anything fails,
-// the node goes on as it is.
+// the process goes on as it is.
 func coarseTimers() {
 	runtime.LockOSThread() // the slack belongs to the thread
 	defer runtime.UnlockOSThread()
