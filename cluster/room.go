@@ -38,6 +38,15 @@ func (n *Node) room() peerpb.Room {
 	return peerpb.Room_ROOM_AMPLE
 }
 
+// roomWanted reports whether the disk of any node is tight.
+func (n *Node) roomWanted() bool {
+	return n.space().Tight() || slices.ContainsFunc(n.servers(), func(s raft.Server) bool {
+		h, answers := n.peers.last(string(s.ID))
+		room := h.pong.GetRoom()
+		return answers && !h.missed && (room == peerpb.Room_ROOM_TIGHT || room == peerpb.Room_ROOM_SHORT)
+	})
+}
+
 // watchRoom notes whether a majority has room. If it has, a leader that runs short hands
 // over: one small disk must not stop the cluster.
 func (n *Node) watchRoom(ctx context.Context) {

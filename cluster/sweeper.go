@@ -15,6 +15,7 @@ const (
 	sweepTime   = time.Millisecond // target for one sweep in the state machine
 	sweepLeast  = 50               // records in a sweep, however long they take
 	sweepRests  = 4                // pause after a sweep, as a multiple of its duration
+	sweepYields = 3                // beside calls, the pause is so many times as long
 	sweepLonger = 20 * time.Second // a backlog that lasts longer is swept twice as fast
 )
 
@@ -49,6 +50,13 @@ func (p *sweepPace) more(now time.Time, each time.Duration) {
 	p.limit = max(sweepLeast, uint32(fits))
 }
 
+// yield goes back to the first pace, and returns how much longer to pause after a sweep
+// of this duration.
+func (p *sweepPace) yield(now time.Time, took time.Duration) time.Duration {
+	p.time, p.rests, p.since = sweepTime, sweepRests, now
+	return (sweepYields - 1) * p.rests * took
+}
+
 // size returns the limit of the next sweep, if callers had so many commands decided since
 // the last. Each made at most one record, so no write rate outruns the sweeps.
 func (p *sweepPace) size(commands uint64) uint32 {
@@ -74,10 +82,20 @@ func (n *Node) sweep(ctx context.Context) {
 			took := time.Since(began)
 			p.more(time.Now(), time.Duration(n.fsm.removal.Load()))
 			checked = n.checkDue(ctx, checked)
-			sleep(ctx, p.rests*took)
+			n.restAfterSweep(ctx, &p, took)
 		}
 		checked = n.checkDue(ctx, checked)
 		n.tellTime(ctx)
+	}
+}
+
+// restAfterSweep pauses, and for longer if calls come meanwhile. Records that stay a
+// little longer only take room, so calls go first unless room is needed.
+func (n *Node) restAfterSweep(ctx context.Context, p *sweepPace, took time.Duration) {
+	before := n.commands.Load()
+	sleep(ctx, p.rests*took)
+	if n.commands.Load() != before && !n.roomWanted() {
+		sleep(ctx, p.yield(time.Now(), took))
 	}
 }
 

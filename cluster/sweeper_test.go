@@ -2,8 +2,10 @@ package cluster
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 )
 
@@ -64,4 +66,36 @@ func TestSweepsGrowWithTheWriteRate(t *testing.T) {
 			t.Errorf("after %d commands: a sweep of %d, want %d", commands, got, want)
 		}
 	}
+}
+
+func TestSweepsYieldToCallsUnlessRoomIsWanted(t *testing.T) {
+	t.Parallel()
+	calmSim(t, func(t *testing.T, s *sim) {
+		leader, others := s.leader()
+		const took = 250 * time.Millisecond
+		rest := func(key string) time.Duration {
+			p := sweepPace{time: 4 * sweepTime, rests: 1} // after a long backlog
+			began, rested := time.Now(), make(chan time.Duration)
+			go func() {
+				leader.node.restAfterSweep(t.Context(), &p, took)
+				rested <- time.Since(began)
+			}()
+			synctest.Wait()
+			if key != "" {
+				decide(t, leader.node, reserveCmd(key))
+			}
+			return <-rested
+		}
+		if got := rest(""); got != took {
+			t.Errorf("without calls: a pause of %v", got)
+		}
+		if got := rest("beside-1"); got != 9*took {
+			t.Errorf("beside a call: a pause of %v", got)
+		}
+		others[0].space.Store(&storage.Space{Free: 150 << 20, Total: 1 << 30})
+		s.until("the leader hears of the tight disk", leader.node.roomWanted)
+		if got := rest("beside-2"); got != took {
+			t.Errorf("with a follower's disk tight: a pause of %v", got)
+		}
+	})
 }

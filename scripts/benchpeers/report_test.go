@@ -66,7 +66,7 @@ func TestAPartWithoutARowIsNotWhole(t *testing.T) {
 
 func TestSizeTargets(t *testing.T) {
 	var r sizeReport
-	const file = `{"records":1000000,"join":{"this":[2],"released":[8]},"sweep":{"this":[-1,3,0],"released":[10,10,0]}}`
+	const file = `{"records":1000000,"join":{"this":[2],"released":[8]},"sweep":{"this":[-1,3,0],"released":[10,10,0]},"pace":{"this":[4000],"released":[9000]}}`
 	if err := json.Unmarshal([]byte(file), &r); err != nil {
 		t.Fatal(err)
 	}
@@ -74,7 +74,7 @@ func TestSizeTargets(t *testing.T) {
 	if err != nil || spreadCells(got[0].values) != "0.25 x | 0.25 to 0.25" || spreadCells(got[1].values) != "0.30 x | 0.00 to +Inf" {
 		t.Errorf("%+v, %v", got, err)
 	}
-	if table := r.table("abc"); !strings.Contains(table, "| seconds to join | 2.0 | 8.0 |") {
+	if table := r.table("abc"); !strings.Contains(table, "| seconds to join | 2.0 | 8.0 |") || !strings.Contains(table, "| 4,000 | 9,000 |") {
 		t.Error(table)
 	}
 	r.Sweep.This = nil

@@ -21,8 +21,8 @@ const (
 
 // sizeReport is the file that benchscale writes.
 type sizeReport struct {
-	Records     float64
-	Join, Sweep pairs
+	Records           float64
+	Join, Sweep, Pace pairs
 }
 
 // pairs has a figure of both versions for each round.
@@ -73,7 +73,8 @@ func (r sizeReport) table(commit string) string {
 		return fmt.Sprintf("| %s | %.1f | %.1f |\n", what, median(p.This), median(p.Released))
 	}
 	return fmt.Sprintf("| %s records; rounds: %d | `%s` | `%s` |\n|---|--:|--:|\n", thousands(r.Records), len(r.Join.This), commit, baseline) +
-		row("seconds to join", r.Join) + row("ms that a sweep adds to p99", r.Sweep)
+		row("seconds to join", r.Join) + row("ms that a sweep adds to p99", r.Sweep) +
+		fmt.Sprintf("| records that it removes in a second | %s | %s |\n", thousands(median(r.Pace.This)), thousands(median(r.Pace.Released)))
 }
 
 func (r sizeReport) targets() ([]target, error) {

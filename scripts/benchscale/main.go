@@ -33,7 +33,7 @@ func main() {
 	only := flag.String("only", "", "only these parts, comma-separated: "+strings.Join(partNames(), ", "))
 	released := flag.String("released", "", "compare join and sweep at the first size with this binary, and write the rounds as JSON")
 	keep := flag.String("keep", "", "with -released: keep the filled clusters in this directory for later runs")
-	sweepFor := flag.Duration("sweep-for", 20*time.Second, "with -released: watch each sweep for no longer; a million take about a minute")
+	sweepFor := flag.Duration("sweep-for", 20*time.Second, "with -released: watch each sweep for no longer; a million take minutes")
 	rounds := flag.Uint("rounds", 0, "of each measurement (default: 3; with -released 5; with -quick 1)")
 	flag.Parse()
 	if *quick {

@@ -18,6 +18,7 @@ type comparison struct {
 	Records int    `json:"records"`
 	Join    *turns `json:"join,omitempty"`  // seconds from a new node's start to its vote
 	Sweep   *turns `json:"sweep,omitempty"` // milliseconds that a sweep adds to p99
+	Pace    *turns `json:"pace,omitempty"`  // records that it removes in a second meanwhile
 }
 
 // turns has one figure of each build for each round.
@@ -48,7 +49,16 @@ func (r *runner) compare(ctx context.Context) (*comparison, error) {
 	}
 	if expiring != nil {
 		if err = pause(ctx, time.Until(expiring.Expires)); err == nil {
-			got.Sweep, err = r.inTurn(ctx, "sweep", expiring, r.addedBySweep)
+			got.Pace = &turns{}
+			got.Sweep, err = r.inTurn(ctx, "sweep", expiring, func(ctx context.Context, c *cluster) (float64, error) {
+				added, pace, err := r.addedBySweep(ctx, c)
+				if c.onced == r.released {
+					got.Pace.Released = append(got.Pace.Released, pace)
+				} else {
+					got.Pace.This = append(got.Pace.This, pace)
+				}
+				return added, err
+			})
 		}
 	}
 	return got, err
@@ -93,16 +103,16 @@ func (r *runner) timeJoin(ctx context.Context, c *cluster) (float64, error) {
 
 // addedBySweep returns the p99 of calls during the sweep, but for no longer than
 // sweepFor, less that of an empty cluster. The time after the sweep would flatter a build
-// that leaves work for later.
-func (r *runner) addedBySweep(ctx context.Context, c *cluster) (float64, error) {
+// that leaves work for later. pace is the records that went in a second.
+func (r *runner) addedBySweep(ctx context.Context, c *cluster) (added, pace float64, err error) {
 	empty, err := r.layOut(len(c.nodes))
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	empty.onced = c.onced
 	usual, err := r.latencies(ctx, empty, 500*time.Millisecond, func(ctx context.Context) error { return pause(ctx, 3*time.Second) })
 	if err = errors.Join(err, r.drop(empty)); err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	var thirds []float64 // their median, because one hiccup decides the p99 of so few calls
 	for third := range slices.Chunk(usual, len(usual)/3+1) {
@@ -112,9 +122,15 @@ func (r *runner) addedBySweep(ctx context.Context, c *cluster) (float64, error) 
 	var left float64
 	checked := r.scaled(5 * time.Second) // after a start, each node reads all its records
 	during, err := r.latencies(ctx, c, checked, func(ctx context.Context) error {
+		before, err := scrape(ctx, c.nodes[0].url)
+		if err != nil {
+			return err
+		}
+		from := time.Now()
 		watched, cancel := context.WithTimeout(ctx, r.sweepFor)
 		defer cancel()
-		err := localcluster.Await(watched, startTime, func() error { return nothingLeft(watched, c) }, c.nodes...)
+		err = localcluster.Await(watched, startTime, func() error { return nothingLeft(watched, c) }, c.nodes...)
+		took := time.Since(from)
 		if err == nil {
 			_ = pause(watched, 3*time.Second) // the nodes give the room back
 		} else if watched.Err() == nil {
@@ -122,11 +138,12 @@ func (r *runner) addedBySweep(ctx context.Context, c *cluster) (float64, error) 
 		}
 		m, err := scrape(ctx, c.nodes[0].url)
 		left = m.shortRecords()
+		pace = (before.shortRecords() - left) / took.Seconds()
 		return err
 	})
 	with, without := ms(quantile(during, 0.99)), median(thirds)
 	r.say("sweep: %s has %.0f records left after %.0f s; p99 %.1f ms instead of %.1f", c.onced, left, time.Since(began).Seconds(), with, without)
-	return max(0, with-without), err
+	return max(0, with-without), pace, err
 }
 
 // latencies starts c, and after a pause measures a low load for as long as do runs.
