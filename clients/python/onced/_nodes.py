@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 
 from ._http import Answer, Http, NeverSent, Unreadable
 from ._leader import ASK_TIMEOUT, Leader
+from ._log import warn_once
 from ._values import json_bytes
 from ._version import __version__
 from .errors import Refused, refused
@@ -45,6 +46,10 @@ def parse_endpoint(text: str) -> str:
     url = urlsplit(base)
     if url.scheme not in ("http", "https") or not url.hostname or url.query or url.fragment or url.username:
         raise ValueError(f"{text!r} is no base URL of a node, such as http://127.0.0.1:4747")
+    try:
+        _ = url.port
+    except ValueError:  # the other endpoints may work
+        warn_once("%r cannot be reached, because its port is no number: separate endpoints with commas", text)
     return base
 
 

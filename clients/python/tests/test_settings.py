@@ -27,6 +27,12 @@ class Settings(unittest.TestCase):
             for blank in "", ",", [""]:
                 self.assertRaisesRegex(ValueError, "no base URL", kind, blank)
 
+    def test_a_wrong_separator_is_named(self):
+        for separator in " ;":
+            with self.assertLogs("onced") as said:
+                Onced(A + separator + B)
+            self.assertIn("separate endpoints with commas", said.output[0])
+
     def test_endpoints_are_no_client(self):
         for wrong in A, [A], Onced:
             with self.assertRaisesRegex(TypeError, "^client: "):

@@ -26,7 +26,7 @@ export function endpointsOf(given) {
         return [given.href];
     if (Array.isArray(given) || given instanceof Set)
         return [...given].flatMap(endpointsOf);
-    const hint = isObject(given) ? ": options come second, as in onced(undefined, options)" : "";
+    const hint = isObject(given) ? ": options come second, as in onced(endpoints, options)" : "";
     throw new TypeError(`endpoints: pass a text such as "http://127.0.0.1:4747", or an array of them, not ${kindOf(given)}${hint}`);
 }
 function parseEndpoint(text) {

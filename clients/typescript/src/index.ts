@@ -125,6 +125,7 @@ export class Client {
       new Nodes(nodes, options.namespace ?? "default", token, Boolean(text || file), send, options.tryTimeout ?? 5000, options.discovery ?? true, options.traceparent),
       options.budget ?? 10_000, options.settleTimeout ?? 30_000,
     );
+    if (Object.hasOwn(options, "endpoints")) this.cluster.warn("the option endpoints is ignored: they come first, as in onced(endpoints, options)");
     if (typeof options === "string" || Array.isArray(options)) {
       this.cluster.warn('the second argument is ignored, because it is no object of options: write onced([first, second], { namespace: "shop" })');
     }

@@ -52,7 +52,7 @@ export function endpointsOf(given: unknown): string[] {
   if (typeof given === "string") return WITH_PATH.test(given) ? [given] : nodesOf(given).length ? nodesOf(given) : [""];
   if (given instanceof URL) return [given.href];
   if (Array.isArray(given) || given instanceof Set) return [...given].flatMap(endpointsOf);
-  const hint = isObject(given) ? ": options come second, as in onced(undefined, options)" : "";
+  const hint = isObject(given) ? ": options come second, as in onced(endpoints, options)" : "";
   throw new TypeError(`endpoints: pass a text such as "http://127.0.0.1:4747", or an array of them, not ${kindOf(given)}${hint}`);
 }
 

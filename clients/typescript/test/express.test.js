@@ -63,14 +63,15 @@ for (const name of ["express", "express4"]) {
       app.use(guard(), slow, express.json(), load("multer")().single("f"));
       app.use((req, res) => answer(res, req.file ? JSON.parse(req.file.buffer) : req.body ?? "no body"));
       app.use((error, req, res, next) => (error ? answer(res, error.message) : next()));
-      for (const init of [json(text), json(text, { "Transfer-Encoding": "chunked" }), json(gzipSync(text), { "Content-Encoding": "gzip" }), upload("a", text)]) {
+      const chunked = { "Transfer-Encoding": "chunked" };
+      for (const init of [json(text), json(text, chunked), json(gzipSync(text), { "Content-Encoding": "gzip" }), upload("a", text), json(""), json("", chunked)]) {
         const key = newKey();
         [gone, answered] = [new AbortController(), gate()];
         await assert.rejects(post(key, { ...init, signal: gone.signal }));
         await answered;
         await client.idle();
         const again = await post(key, init);
-        assert.deepEqual([again.text, again.headers["idempotent-replayed"]], [text, "true"]);
+        assert.deepEqual([again.text, again.headers["idempotent-replayed"]], [init.body ? text : "{}", "true"]);
       }
     });
   }

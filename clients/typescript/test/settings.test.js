@@ -21,6 +21,8 @@ test("endpoints are a list or a text", (t) => {
   assert.throws(() => onced({ namespace: "shop" }), /options come second/);
   assert.deepEqual([said.length, nodes(A, B)], [0, [A]]);
   assert.match(said.join(), /second argument is ignored/);
+  onced(A, { endpoints: [B] });
+  assert.match(said.join(), /option endpoints is ignored/);
 });
 
 test("endpoints are no client", () => {

@@ -55,6 +55,8 @@ class Client {
         const send = options.fetch ?? (caFile || certificate ? (0, platform_js_1.fetchWith)(caFile, certificate) : (url, init) => fetch(url, init));
         const token = file ? tokenOf(file) : async () => text;
         this.cluster = new cluster_js_1.Cluster(new nodes_js_1.Nodes(nodes, options.namespace ?? "default", token, Boolean(text || file), send, options.tryTimeout ?? 5000, options.discovery ?? true, options.traceparent), options.budget ?? 10_000, options.settleTimeout ?? 30_000);
+        if (Object.hasOwn(options, "endpoints"))
+            this.cluster.warn("the option endpoints is ignored: they come first, as in onced(endpoints, options)");
         if (typeof options === "string" || Array.isArray(options)) {
             this.cluster.warn('the second argument is ignored, because it is no object of options: write onced([first, second], { namespace: "shop" })');
         }

@@ -33,7 +33,7 @@ function endpointsOf(given) {
         return [given.href];
     if (Array.isArray(given) || given instanceof Set)
         return [...given].flatMap(endpointsOf);
-    const hint = (0, tags_js_1.isObject)(given) ? ": options come second, as in onced(undefined, options)" : "";
+    const hint = (0, tags_js_1.isObject)(given) ? ": options come second, as in onced(endpoints, options)" : "";
     throw new TypeError(`endpoints: pass a text such as "http://127.0.0.1:4747", or an array of them, not ${(0, tags_js_1.kindOf)(given)}${hint}`);
 }
 function parseEndpoint(text) {

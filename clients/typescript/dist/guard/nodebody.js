@@ -12,7 +12,7 @@ const BYTES = Symbol.for("onced.body"), KEPT = Symbol.for("onced.kept");
  * it as soon as the socket has ended, which is before the request is destroyed.
  */
 export const bodyLost = (request) => unread(request) && Boolean(request.destroyed || (!request[KEPT] && (request.socket?.destroyed || request.socket?.readableEnded)));
-const unread = (request) => Boolean(request[BYTES]?.length) && !request.readableEnded;
+const unread = (request) => Boolean(request[BYTES]) && !request.readableEnded;
 /**
  * Keeps a body that was put back readable after a hang-up, until it is read or `answer` settles.
  * Node destroys the request when its socket closes, and the parsers of Express 5 take a body for
@@ -48,8 +48,11 @@ export function keepBody(request, answer) {
 }
 export async function bodyOf(request, limit) {
     const { headers, body } = request, length = Number(headers["content-length"]);
-    if (!(length > 0 || headers["transfer-encoding"]))
+    if (!(length > 0 || headers["transfer-encoding"])) {
+        if (length === 0 && request.readableEnded === false)
+            request[BYTES] = new Uint8Array(); // parsers make {} of it
         return { body: new Uint8Array() };
+    }
     if (request[BYTES])
         return { body: request[BYTES] };
     if (ArrayBuffer.isView(body))

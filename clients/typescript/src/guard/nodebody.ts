@@ -50,7 +50,7 @@ export interface NodeRequest {
 export const bodyLost = (request: NodeRequest): boolean =>
   unread(request) && Boolean(request.destroyed || (!request[KEPT] && (request.socket?.destroyed || request.socket?.readableEnded)));
 
-const unread = (request: NodeRequest): boolean => Boolean(request[BYTES]?.length) && !request.readableEnded;
+const unread = (request: NodeRequest): boolean => Boolean(request[BYTES]) && !request.readableEnded;
 
 /**
  * Keeps a body that was put back readable after a hang-up, until it is read or `answer` settles.
@@ -82,7 +82,10 @@ export function keepBody(request: NodeRequest, answer: Promise<unknown>): void {
 
 export async function bodyOf(request: NodeRequest, limit: number): Promise<Pick<Incoming, "body" | "json">> {
   const { headers, body } = request, length = Number(headers["content-length"]);
-  if (!(length > 0 || headers["transfer-encoding"])) return { body: new Uint8Array() };
+  if (!(length > 0 || headers["transfer-encoding"])) {
+    if (length === 0 && request.readableEnded === false) request[BYTES] = new Uint8Array(); // parsers make {} of it
+    return { body: new Uint8Array() };
+  }
   if (request[BYTES]) return { body: request[BYTES] };
   if (ArrayBuffer.isView(body)) return { body: body as Uint8Array };
   if (request.readableEnded === false && !request.readableDidRead && !request.readableFlowing && !request.readableEncoding) {
