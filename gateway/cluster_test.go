@@ -49,7 +49,9 @@ type cluster struct {
 func newCluster(t testing.TB) *cluster {
 	n := &cluster{machine: fsm.New(fsm.NewMemory())}
 	n.Node = memnode.New(&n.mu, n.machine, n.moment, n.faultOf)
-	n.server = httptest.NewServer(httpapi.New(httpapi.Options{Node: n}))
+	n.server = httptest.NewUnstartedServer(nil)
+	n.server.Config = httpapi.NewHTTPServer(httpapi.New(httpapi.Options{Node: n})) // it sees callers leave
+	n.server.Start()
 	t.Cleanup(n.server.Close)
 	return n
 }

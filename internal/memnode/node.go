@@ -44,6 +44,9 @@ func (n *Node) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Durat
 	over := time.NewTimer(wait)
 	defer over.Stop()
 	for {
+		if wait > 0 && ctx.Err() != nil { // as in a real node, this checks the caller's connection
+			return nil, Unavailable()
+		}
 		decision, changed, err := n.decide(cmds)
 		if err != nil || wait <= 0 || decision.Results[0].Code != idem.CodeInFlight {
 			return decision, err
