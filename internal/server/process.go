@@ -19,8 +19,8 @@ func TuneProcess(ctx context.Context) {
 
 // gcPercent lets the heap grow to five times the live data before it is collected,
 // because a node produces much garbage that is short-lived. Near memoryLimit the node
-// collects as often as it must. The limit includes the caches of the state, which are
-// on the heap.
+// collects as often as it must. Without cgo the limit includes the caches of the state,
+// which are then on the heap.
 const (
 	gcPercent   = 400
 	memoryLimit = 448 << 20

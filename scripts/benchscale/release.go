@@ -103,7 +103,7 @@ func (r *runner) timeJoin(ctx context.Context, c *cluster) (float64, error) {
 
 // addedBySweep returns the p99 of calls during the sweep, but for no longer than
 // sweepFor, less that of an empty cluster. The time after the sweep would flatter a build
-// that leaves work for later. pace is the records that went in a second.
+// that leaves work for later. pace is how many records were removed each second.
 func (r *runner) addedBySweep(ctx context.Context, c *cluster) (added, pace float64, err error) {
 	empty, err := r.layOut(len(c.nodes))
 	if err != nil {
