@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -121,11 +122,12 @@ func TestCallersThatDoNotRead(t *testing.T) {
 func TestCallersThatDoNotReadAreCutOff(t *testing.T) {
 	t.Parallel()
 	e := newEdge(t)
+	body := e.duplicates() // has a large answer too, which must not be cut off
 	e.srv.partTime = 10 * time.Millisecond
-	body := e.duplicates()
 	for name, header := range servers {
 		c := e.ask(header, fmt.Sprintf(body, 2))
-		if _, err := c.Read(make([]byte, 1)); err != nil {
+		// On a busy machine the time can be over before the first byte is written.
+		if _, err := c.Read(make([]byte, 1)); err != nil && !errors.Is(err, io.EOF) {
 			t.Fatal(err)
 		}
 		waitFor(t, func() bool { return e.srv.unwritten.bytes.Load() == 0 })
