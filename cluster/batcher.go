@@ -240,6 +240,7 @@ func (n *Node) appendEntry(ctx context.Context, e *fsm.Entry) outcome {
 	}
 	n.entries.Add(1)
 	n.commands.Add(uint64(len(e.Commands)))
+	n.writes.Add(mostRecords(e.Commands))
 	f := r.Apply(data, enqueueTimeout)
 	if err := await(ctx, f); err != nil {
 		if ctx.Err() != nil {

@@ -53,6 +53,7 @@ type Node struct {
 
 	entries   atomic.Uint64 // log entries proposed here
 	commands  atomic.Uint64 // commands in them
+	writes    atomic.Uint64 // records that those can have made
 	abandoned atomic.Uint64 // entries whose result was not awaited
 	local     atomic.Uint64 // answers from this node's memory
 	forwarded atomic.Uint64 // messages sent to a leader

@@ -57,10 +57,19 @@ func (p *sweepPace) yield(now time.Time, took time.Duration) time.Duration {
 	return (sweepYields - 1) * p.rests * took
 }
 
-// size returns the limit of the next sweep, if callers had so many commands decided since
-// the last. Each made at most one record, so no write rate outruns the sweeps.
-func (p *sweepPace) size(commands uint64) uint32 {
-	return max(p.limit, uint32(min(commands, fsm.MaxSweep)))
+// size returns the limit of the next sweep, if callers can have made so many records since
+// the last. So no write rate outruns the sweeps.
+func (p *sweepPace) size(writes uint64) uint32 {
+	return max(p.limit, uint32(min(writes, fsm.MaxSweep)))
+}
+
+// mostRecords returns how many records the commands can make: one each, except for
+// imports.
+func mostRecords(cmds []*fsm.Command) (records uint64) {
+	for _, c := range cmds {
+		records += uint64(max(1, len(c.Settlements)))
+	}
+	return records
 }
 
 // sweep runs on the leader. It proposes sweeps of what is due, and the checks of
@@ -71,10 +80,10 @@ func (n *Node) sweep(ctx context.Context) {
 		if n.leads() != nil {
 			continue
 		}
-		commands := n.commands.Load()
+		writes := n.writes.Load()
 		for p := newSweepPace(time.Now()); n.due() && n.leads() == nil && ctx.Err() == nil; {
-			began, since := time.Now(), n.commands.Load()-commands
-			commands += since
+			began, since := time.Now(), n.writes.Load()-writes
+			writes += since
 			o := n.proposeOnce(ctx, []*fsm.Command{{Op: fsmpb.Op_OP_SWEEP, Limit: p.size(since)}})
 			if o.fate != committed || !o.decision.Results[0].More {
 				break // the rest is tried again next time

@@ -1,12 +1,14 @@
 package cluster
 
 import (
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
 )
 
 // However fast records become due, the backlog stays limited. A backlog that
@@ -66,6 +68,23 @@ func TestSweepsGrowWithTheWriteRate(t *testing.T) {
 			t.Errorf("after %d commands: a sweep of %d, want %d", commands, got, want)
 		}
 	}
+}
+
+func TestSweepsGrowWithImports(t *testing.T) {
+	t.Parallel()
+	calmSim(t, func(t *testing.T, s *sim) {
+		leader, _ := s.leader()
+		settle := &fsm.Command{Op: fsmpb.Op_OP_SETTLE, Namespace: "default", Reason: "import", Actor: "test"}
+		for i := range 900 {
+			settle.Settlements = append(settle.Settlements, &fsmpb.Settlement{Key: fmt.Sprint("imported-", i), Verdict: fsmpb.Verdict_VERDICT_COMMITTED})
+		}
+		before := leader.node.writes.Load()
+		decide(t, leader.node, settle)
+		p := newSweepPace(time.Now())
+		if got := p.size(leader.node.writes.Load() - before); got < 900 {
+			t.Errorf("after an import of 900: a sweep of %d", got)
+		}
+	})
 }
 
 func TestSweepsYieldToCallsUnlessRoomIsWanted(t *testing.T) {
