@@ -177,6 +177,7 @@ func (a *app) nextSteps(cmd *cobra.Command, flags *reseedFlags, made cluster.New
 		"start it:\t" + start,
 		"add the others, with empty data:\t" + addOthers(flags.look.Outline, flags.look.Config.Members),
 	}
+	fmt.Fprintln(a.stdout, "UUIDv7 keys from before now that it does not know are answered idempotency_key_expired, for good. Work that never ran needs a new key.")
 	if len(made.Held) > 0 {
 		fmt.Fprintf(a.stdout, "Held: %s. Keys that it does not know, or that were given back, are answered idempotency_held: nobody runs them.\n", shortList(made.Held))
 		steps = append(steps,
