@@ -1,0 +1,56 @@
+package storage
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
+)
+
+// checkpointDigests has, for each format, the digest of the state below. Add a row for a new
+// format. Change a row only if nodes of both versions can use each other's files.
+var checkpointDigests = map[uint32]string{
+	1: "f120e0e9634ff89902f99014",
+}
+
+// A node takes another's files as they are if both name the same format. So the format
+// must rise when the same commands leave other bytes in the engine.
+func TestCheckpointFormatFollowsTheState(t *testing.T) {
+	t.Parallel()
+	engine := fsm.NewMemory()
+	m := fsm.New(engine)
+	apply := func(c *fsm.Command) fsm.Result {
+		t.Helper()
+		r := applyAt(m, time.Second, c)
+		if r.Code != "" {
+			t.Fatalf("%v: %s %s", c.Op, r.Code, r.Detail)
+		}
+		return r
+	}
+	apply(&fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level})
+	apply(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "orders"})
+	for i, op := range []fsmpb.Op{fsmpb.Op_OP_COMMIT, fsmpb.Op_OP_FAIL, fsmpb.Op_OP_RELEASE, fsmpb.Op_OP_EXTEND} {
+		key := fmt.Sprint("order-000", i)
+		claim := apply(&fsm.Command{Op: fsmpb.Op_OP_RESERVE, Namespace: "orders", Key: key, AttemptId: "attempt", RequestDigest: "digest", CorrelationId: "trace"})
+		c := &fsm.Command{Op: op, Namespace: "orders", Key: key, Token: claim.Record.Token}
+		if op == fsmpb.Op_OP_COMMIT || op == fsmpb.Op_OP_FAIL {
+			c.OutcomeDigest, c.Response, c.HasResponse = "digest", []byte(`{"id":1}`), true
+		}
+		if op == fsmpb.Op_OP_FAIL {
+			c.ErrorCode = "declined"
+		}
+		apply(c)
+	}
+	sum := sha256.New()
+	_, _ = fmt.Fprintln(sum, checkpointMagic, uint64(pebbleFormat))
+	engine.Scan(fsm.Span{From: []byte{0}, To: []byte{0xff}}, func(key, value []byte) bool {
+		_, _ = fmt.Fprintf(sum, "%x %x\n", key, value)
+		return true
+	})
+	if got := fmt.Sprintf("%x", sum.Sum(nil)[:12]); got != checkpointDigests[checkpointFormat] {
+		t.Errorf("the state has the digest %s, which is not that of format %d: raise checkpointFormat", got, checkpointFormat)
+	}
+}
