@@ -99,6 +99,7 @@ func TestGatewayReload(t *testing.T) {
 	write("[[routes]]\npath = \"/a\"\n")
 	p := nodetest.Start(t, "gateway", "--config", file)
 	p.Says("gateway on")
+	p.HasCoarseTimers()
 	status := func(path string) int {
 		req, _ := http.NewRequest("POST", "http://"+nodetest.Address(base)+path, strings.NewReader("{}"))
 		res, err := n.http.Do(req)

@@ -4,9 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -52,11 +50,7 @@ func TestServer(t *testing.T) {
 	if status, body, err := s.reserve("order-0001", ""); status != 201 {
 		t.Fatal(status, body, err)
 	}
-	if runtime.GOOS == "linux" { // reading it takes CAP_SYS_NICE
-		if b, err := os.ReadFile(fmt.Sprintf("/proc/%d/timerslack_ns", s.Pid())); string(b) != "1000000\n" && !os.IsPermission(err) {
-			t.Errorf("its timers are late by up to %s ns, %v", b, err)
-		}
-	}
+	s.HasCoarseTimers()
 
 	second := startServer(t, nodetest.FreeBlock(t), "--data-dir", data)
 	if code := second.Exit(); code != 78 || !strings.Contains(second.Stderr.String(), "in use by another process") {

@@ -1,0 +1,20 @@
+package nodetest
+
+import (
+	"fmt"
+	"os"
+	"runtime"
+)
+
+// HasCoarseTimers fails the test unless the process lets its timers be a millisecond late.
+// That shows only on Linux, and with CAP_SYS_NICE.
+func (p *Process) HasCoarseTimers() {
+	p.t.Helper()
+	if runtime.GOOS != "linux" {
+		return
+	}
+	slack, err := os.ReadFile(fmt.Sprintf("/proc/%d/timerslack_ns", p.Pid()))
+	if string(slack) != "1000000\n" && !os.IsPermission(err) {
+		p.t.Errorf("its timers are late by up to %s ns, %v", slack, err)
+	}
+}
