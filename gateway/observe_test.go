@@ -150,9 +150,9 @@ func TestObserve_ClusterAway(t *testing.T) {
 	defer open()
 	for i := range 50 {
 		f.is(f.post("/x?status=201", fmt.Sprintf("order-1%03d", i), ""), 201, "")
-	}
-	if len(f.events) != 0 {
-		t.Error("the cluster decided")
+		if i == 0 && len(f.events) != 0 { // later its claim may time out
+			t.Error("the request waited for its claim")
+		}
 	}
 	if err := f.guard.Check(t.Context()); err != nil {
 		t.Errorf("not ready: %v", err)

@@ -430,7 +430,9 @@ func TestProbe_RulesChange(t *testing.T) {
 // After a long outage there are more uncertain keys than can be asked about, and the
 // oldest will never be settled. A new caller still gets its answer.
 func TestProbe_Thousands(t *testing.T) {
-	t.Parallel()
+	if nodetest.Length(true, false) { // eleven thousand want the cores alone
+		t.Parallel()
+	}
 	s, _ := newShop(t)
 	s.finish()
 	var asking atomic.Bool

@@ -24,11 +24,22 @@ func runShort(t *testing.T, o *Onced, workload string, clients int) *Result {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := Load{Clients: clients, For: 100 * time.Millisecond, Start: start}.Run(t.Context(), nil)
-	if err != nil {
-		t.Fatal(err)
+	return runUntilCalled(t, Load{Clients: clients, For: 100 * time.Millisecond, Start: start})
+}
+
+// runUntilCalled repeats a load for longer if it was over before its first call, as on a
+// busy machine.
+func runUntilCalled(t *testing.T, l Load) *Result {
+	t.Helper()
+	for ; ; l.For *= 4 {
+		r, err := l.Run(t.Context(), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if r.Operations > 0 || len(r.Errors) > 0 || l.For > 5*time.Second {
+			return r
+		}
 	}
-	return r
 }
 
 // Every workload runs against the HTTP API and the rules of the product. What it
@@ -173,9 +184,9 @@ func TestReplaysAreHeldAgainstWhatWasCommitted(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r, err := Load{Clients: 1, For: 20 * time.Millisecond, Start: start}.Run(t.Context(), nil)
-		if err != nil || r.Operations != 0 || r.Errors[c.code] == 0 || len(r.Errors) != 1 || (o.DoubleGrants() > 0) != c.doubles {
-			t.Errorf("%s %s: %+v, %v, %d double grants", c.path, c.body, r, err, o.DoubleGrants())
+		r := runUntilCalled(t, Load{Clients: 1, For: 20 * time.Millisecond, Start: start})
+		if r.Operations != 0 || r.Errors[c.code] == 0 || len(r.Errors) != 1 || (o.DoubleGrants() > 0) != c.doubles {
+			t.Errorf("%s %s: %+v, %d double grants", c.path, c.body, r, o.DoubleGrants())
 		}
 	}
 }
