@@ -57,8 +57,8 @@ func (p *sweepPace) yield(now time.Time, took time.Duration) time.Duration {
 	return (sweepYields - 1) * p.rests * took
 }
 
-// size returns the limit of the next sweep, if callers can have made so many records since
-// the last. So no write rate outruns the sweeps.
+// size returns the limit of the next sweep, which is large enough for the records written
+// since the last, up to fsm.MaxSweep.
 func (p *sweepPace) size(writes uint64) uint32 {
 	return max(p.limit, uint32(min(writes, fsm.MaxSweep)))
 }

@@ -177,7 +177,7 @@ func (a *app) nextSteps(cmd *cobra.Command, flags *reseedFlags, made cluster.New
 		"start it:\t" + start,
 		"add the others, with empty data:\t" + addOthers(flags.look.Outline, flags.look.Config.Members),
 	}
-	fmt.Fprintln(a.stdout, "UUIDv7 keys from before now that it does not know are answered idempotency_key_expired, for good. Work that never ran needs a new key.")
+	fmt.Fprintln(a.stdout, "UUIDv7 keys from before now get idempotency_key_expired if they have no record, whether they ran or not. Use a new key only if you know that the work was not done.")
 	if len(made.Held) > 0 {
 		fmt.Fprintf(a.stdout, "Held: %s. Keys that it does not know, or that were given back, are answered idempotency_held: nobody runs them.\n", shortList(made.Held))
 		steps = append(steps,
