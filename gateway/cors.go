@@ -77,7 +77,7 @@ func (g *Guard) preflight(q *http.Request, rule *Rule) permission {
 		Header: http.Header{"Origin": {q.Header.Get("Origin")}, "Access-Control-Request-Method": {q.Method}},
 	}).WithContext(ctx)
 	rule.direct(&httputil.ProxyRequest{In: q, Out: ask})
-	res, err := (&hop{transport: g.send, rule: rule}).RoundTrip(ask)
+	res, err := g.hop(rule, 0).RoundTrip(ask)
 	if err != nil {
 		return permission{}
 	}

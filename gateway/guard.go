@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/internal/upstream"
 	"github.com/onced/onced/internal/warn"
 )
 
@@ -62,7 +63,6 @@ type Guard struct {
 	log      *slog.Logger
 	observe  func(Event)
 	rules    atomic.Pointer[ruleset]
-	send     *transport
 
 	mu         sync.Mutex // guards namespaces
 	namespaces map[string]*namespace
@@ -77,7 +77,7 @@ type Guard struct {
 	mistakes warn.Once // faults of the set-up
 
 	prober  prober
-	fleet   fleet
+	fleet   *upstream.Fleet
 	workers workers
 
 	alive sync.WaitGroup // work that continues after the answer
@@ -99,7 +99,7 @@ func New(cfg Config) (*Guard, error) {
 		return nil, errors.New("gateway: Config.Client is nil")
 	}
 	g := &Guard{
-		client: cfg.Client, log: cfg.Logger, observe: cfg.Observe, send: newTransport(), namespaces: map[string]*namespace{},
+		client: cfg.Client, log: cfg.Logger, observe: cfg.Observe, namespaces: map[string]*namespace{},
 		observed:   make(chan struct{}, mostObserved),
 		identities: memory[string]{age: whoamiAge, most: whoamiKept},
 		preflights: memory[permission]{age: preflightAge, most: preflightsKept},
@@ -112,7 +112,7 @@ func New(cfg Config) (*Guard, error) {
 	if g.log == nil {
 		g.log = warn.Default()
 	}
-	g.fleet.send, g.fleet.log = g.send, g.log
+	g.fleet = upstream.NewFleet(g.log)
 	if g.observe == nil {
 		g.observe = func(Event) {}
 	}
@@ -144,7 +144,7 @@ func (g *Guard) SetRules(rules []Rule) error {
 	}
 	g.mu.Lock() // the fleet must be that of the rules that are stored last
 	defer g.mu.Unlock()
-	g.fleet.adopt(set.rules)
+	g.adoptUpstreams(set.rules)
 	g.rules.Store(set)
 	return nil
 }
@@ -264,12 +264,12 @@ func (g *Guard) check(ctx context.Context, set *ruleset) error {
 // That includes the release of claims whose callers have left, as long as the cluster
 // answers. Call it after the last request.
 func (g *Guard) Wait(ctx context.Context) error {
-	defer g.fleet.watch(false)
+	defer g.fleet.Watch(false)
 	done := make(chan struct{})
 	go func() { defer close(done); g.alive.Wait() }()
 	select {
 	case <-done:
-		g.send.closeIdle()
+		g.fleet.CloseIdle()
 		g.workers.endIdle()
 		if err := g.client.Flush(ctx); err != nil {
 			g.log.Warn("not all unused claims are released", "cause", err)

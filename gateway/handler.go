@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/internal/upstream"
 )
 
 // handling is one call of a guarded handler.
@@ -107,7 +108,7 @@ func (u *run) linger(w http.ResponseWriter) {
 func (u *run) handed(ctx context.Context) *http.Request {
 	ctx = context.WithValue(context.WithValue(ctx, ruleKey{}, u.rule), handlingKey{}, u.handling)
 	if !u.rec.middleware {
-		ctx = context.WithValue(ctx, upstreamCallKey{}, u.flight)
+		ctx = upstream.WithCall(ctx, u.flight)
 	}
 	r := u.request().WithContext(ctx)
 	if u.rec.middleware {

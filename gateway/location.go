@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/onced/onced/internal/upstream"
 )
 
 // absolute splits a URL into scheme, host and the rest. Unlike url.Parse it takes the
@@ -43,7 +45,7 @@ func (g *Guard) relocate(res *http.Response) {
 	for i, location := range lines {
 		lines[i] = g.rules.Load().relocate(location, received(res.Request), rule)
 		// A router's redirect has the base path in it, which the gateway would add again.
-		if path, ok := belowBase(location, rule.Upstream); ok && basePath(rule.Upstream) != "" && upstreamCallOf(res.Request.Context()) != nil &&
+		if path, ok := belowBase(location, rule.Upstream); ok && basePath(rule.Upstream) != "" && upstream.CallOf(res.Request.Context()) != nil &&
 			slashRedirect(received(res.Request), res.StatusCode, path) {
 			lines[i] = path
 		}

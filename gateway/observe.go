@@ -18,6 +18,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/upstream"
 )
 
 // mostObserved is how many requests are observed at once. Further requests pass
@@ -182,7 +183,7 @@ func (o *observation) run(context.Context, client.Attempt) (jsontext.Value, erro
 	<-o.ended
 	action := Uncertain
 	switch {
-	case unsent(o.failed):
+	case upstream.Unsent(o.failed):
 		action = Release
 	case o.failed != nil, o.panicked, o.answer.cut():
 	default:

@@ -213,7 +213,7 @@ func (p *prober) settle(ctx context.Context, q *pursuit, ns *namespace, rules *r
 			if err != nil {
 				return client.Finding{}, err
 			}
-			found, err := rule.ask(ctx, &hop{transport: p.g.send, rule: rule}, rec, policy.limit)
+			found, err := rule.ask(ctx, p.g.hop(rule, 0), rec, policy.limit)
 			if p.g.rules.Load() != rules {
 				return client.Finding{}, errors.New("the routes have changed meanwhile")
 			}

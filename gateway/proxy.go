@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/upstream"
 )
 
 // ruleKey is the context key of a request's rule.
@@ -35,16 +36,16 @@ func ruleOf(r *http.Request) *Rule {
 //
 // From this call until Wait, the instances of rules with UpstreamReady are asked.
 func (g *Guard) Proxy() http.Handler {
-	g.fleet.watch(true)
+	g.fleet.Watch(true)
 	proxy := &httputil.ReverseProxy{
-		Transport:  balancer{g.send},
+		Transport:  balancer{g},
 		Rewrite:    rewrite,
 		BufferPool: &copyBuffers{},
 		// A caller that reads a stream gets each part at once (recorder holds back what
 		// it may). ReverseProxy does that by default only for answers without a length.
 		ModifyResponse: func(res *http.Response) error {
 			res.Header.Del(correlationHeader) // the caller gets the id of its request
-			if upstreamCallOf(res.Request.Context()) == nil {
+			if upstream.CallOf(res.Request.Context()) == nil {
 				res.Header.Del(ttlHeader) // for a guarded request these are read first
 				res.Header.Del(guardHeader)
 			}
@@ -54,8 +55,8 @@ func (g *Guard) Proxy() http.Handler {
 		},
 		ErrorLog: log.New(io.Discard, "", 0),
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
-			if f := upstreamCallOf(r.Context()); f != nil {
-				f.failed = err
+			if f := upstream.CallOf(r.Context()); f != nil {
+				f.Failed = err
 				return
 			}
 			if o := observationOf(r.Context()); o != nil {
@@ -70,7 +71,7 @@ func (g *Guard) Proxy() http.Handler {
 				g.log.Warn("the upstream did not answer", "rule", ruleOf(r).Name, "cause", err)
 			}
 			e := &idem.Error{Code: CodeUpstreamFailed, Detail: "the upstream did not answer"}
-			if safe(r.Method) {
+			if upstream.Safe(r.Method) {
 				e.Applied = idem.AppliedNo
 			}
 			g.allowPage(w.Header(), received(r), ruleOf(r))
@@ -103,12 +104,12 @@ func (c *copyBuffers) Get() []byte {
 func (c *copyBuffers) Put(b []byte) { c.pool.Put((*copyBuffer)(b)) }
 
 // balancer sends each request to an instance of its rule's service.
-type balancer struct{ send *transport }
+type balancer struct{ g *Guard }
 
 // RoundTrip implements http.RoundTripper.
 func (b balancer) RoundTrip(req *http.Request) (*http.Response, error) {
 	rule := ruleOf(req)
-	return (&hop{transport: b.send, rule: rule, wait: rule.ConnectWait}).RoundTrip(req)
+	return b.g.hop(rule, rule.ConnectWait).RoundTrip(req)
 }
 
 type receivedKey struct{}

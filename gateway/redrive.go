@@ -81,7 +81,7 @@ func (u *run) redriven(err error) error {
 	case u.outcome == Fail && class == 4 && strings.EqualFold(u.rec.sent.Get("Idempotent-Replayed"), "true"):
 		err = client.AllAttempts(err)
 	case u.problem != nil:
-		u.outcome, err = Uncertain, fmt.Errorf("a redrive was not sent: %w", u.flight.failed)
+		u.outcome, err = Uncertain, fmt.Errorf("a redrive was not sent: %w", u.flight.Failed)
 		u.status, u.problem = http.StatusBadGateway, &idem.Error{Code: idem.CodeUncertain, Detail: "the upstream cannot be reached, and an earlier attempt may have had its effect"}
 	default:
 		u.outcome, err = Uncertain, fmt.Errorf("the answer to a redrive was %d, which says nothing about earlier attempts", u.rec.status)

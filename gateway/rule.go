@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/upstream"
 	"github.com/onced/onced/internal/webhook"
 )
 
@@ -99,8 +100,8 @@ type Rule struct {
 
 	sender *webhook.Verifier // nil without a Webhook
 	shape  shape
-	pool   *pool // nil without an upstream
-	pace   *pace // how long the executed requests took
+	pool   *upstream.Pool // nil without an upstream
+	pace   *pace          // how long the executed requests took
 	// Upgrade allows unguarded requests to change to another protocol, such as
 	// websocket.
 	Upgrade bool

@@ -12,6 +12,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/upstream"
 )
 
 // run is one guarded request that is executed if it gets the claim.
@@ -29,7 +30,7 @@ type run struct {
 	key      string // key of the record
 	attempt  uint32 // number of the attempt
 	handling *handling
-	flight   *upstreamCall
+	flight   *upstream.Call
 	outcome  Action
 	cause    error       // reason for an outcome other than Commit
 	problem  *idem.Error // what the caller gets instead of the recorded answer
@@ -49,7 +50,7 @@ func (u *run) run(ctx context.Context, a client.Attempt) (jsontext.Value, error)
 	defer u.finish()
 	u.key, u.attempt = a.Key, a.Number
 	u.ran, u.outcome = true, Uncertain // until the result is known
-	u.flight = &upstreamCall{body: u.in.body, timeout: u.rule.Timeout}
+	u.flight = &upstream.Call{Body: u.in.body, Timeout: u.rule.Timeout}
 	u.handling = &handling{attempt: a, mark: newMark(u.ns.Namespace(), a.Key)}
 	began := time.Now()
 	u.serve(ctx)
@@ -71,22 +72,22 @@ func (u *run) run(ctx context.Context, a client.Attempt) (jsontext.Value, error)
 func (u *run) settle() (jsontext.Value, error) {
 	f := u.flight
 	switch {
-	case u.thrown != nil && f.failed == nil:
+	case u.thrown != nil && f.Failed == nil:
 		if err, ok := u.thrown.(error); ok && u.rec.status == 0 {
 			return nil, fmt.Errorf("the handler panicked: %w", err) // Do looks for NotStarted and Failed
 		}
 		return nil, fmt.Errorf("the handler panicked: %v", u.thrown)
-	case unsent(f.failed):
+	case upstream.Unsent(f.Failed):
 		u.outcome = Release
 		u.problem = &idem.Error{Code: CodeUpstreamUnreachable, Detail: "nothing was sent: the upstream cannot be reached; the key was given back", RetryAfter: time.Second}
-		return nil, client.NotStarted(f.failed)
-	case f.failed != nil:
+		return nil, client.NotStarted(f.Failed)
+	case f.Failed != nil:
 		u.status = http.StatusBadGateway
-		if errors.Is(f.failed, errTimeout) {
+		if errors.Is(f.Failed, upstream.ErrTimeout) {
 			u.status = http.StatusGatewayTimeout
 		}
 		u.problem = &idem.Error{Code: idem.CodeUncertain, Detail: "the request was sent and no whole answer came back: it may have had its effect; it will not be sent again"}
-		return nil, f.failed
+		return nil, f.Failed
 	case u.rec.status == 0:
 		u.rec.WriteHeader(http.StatusOK)
 	}

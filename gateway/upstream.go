@@ -2,27 +2,18 @@ package gateway
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
-	"sync/atomic"
 	"time"
+
+	"github.com/onced/onced/internal/upstream"
 )
 
-const (
-	// DefaultUpstreamIdle is shorter than the time after which common servers close an idle
-	// connection. A request that crosses such a close would be uncertain.
-	DefaultUpstreamIdle = time.Second
-	// shunned is how long an instance comes last after it could not be reached.
-	shunned = time.Second
-	// connectAgain is the pause between two rounds over the instances.
-	connectAgain = 50 * time.Millisecond
-	// hastyConnect limits a connect while there are other instances to try.
-	hastyConnect = 2 * time.Second
-)
+// DefaultUpstreamIdle is shorter than the time after which common servers close an idle
+// connection. A request that crosses such a close would be uncertain.
+const DefaultUpstreamIdle = upstream.DefaultIdle
 
 // completeUpstreams checks where a rule sends its requests. Afterwards Upstream is the
 // first of Upstreams.
@@ -48,89 +39,27 @@ func (r *Rule) completeUpstreams() error {
 	return nil
 }
 
-// pool is the instances of a rule's service.
-type pool struct {
-	instances []*instance
-	turn      atomic.Uint64
-}
-
-// order returns the instances that may get the next request, the best first. unasked
-// means that the readiness of another one is about to be known.
-func (p *pool) order() (list []*instance, unasked bool) {
-	var last []*instance
-	for _, in := range p.instances {
-		switch state, failed := in.state.Load(), in.failed.Load(); {
-		case state != isReady:
-			unasked = unasked || state == notAsked
-		case failed != nil && time.Since(*failed) < shunned:
-			last = append(last, in)
-		default:
-			list = append(list, in)
+// adoptUpstreams gives each rule that has an upstream its pool of instances.
+func (g *Guard) adoptUpstreams(rules []Rule) {
+	var pools []*upstream.Pool
+	for i := range rules {
+		if r := &rules[i]; r.Upstream != nil {
+			r.pool = &upstream.Pool{URLs: r.Upstreams, ReadyPath: r.UpstreamReady, Idle: r.UpstreamIdle}
+			pools = append(pools, r.pool)
 		}
 	}
-	first := (p.turn.Add(1) - 1) % uint64(max(1, len(list)))
-	return slices.Concat(list[first:], list[:first], last), unasked
+	g.fleet.Adopt(pools)
 }
 
-// hop sends requests to the service of a rule. It tries one instance after the other
-// for as long as nothing was written.
-//
-// Once an instance has answered, the hop stays with it: a probe checks one answer by
-// another, which proves nothing if they come from two instances.
-type hop struct {
-	*transport
-	rule   *Rule
-	wait   time.Duration // how long to try again if no instance can be reached
-	chosen *instance
+// hop returns the way to the service of a rule. It keeps trying for wait if no instance
+// can be reached.
+func (g *Guard) hop(r *Rule, wait time.Duration) http.RoundTripper {
+	if r.pool == nil {
+		return g.fleet
+	}
+	return r.pool.Hop(wait)
 }
 
-// RoundTrip implements http.RoundTripper.
-func (h *hop) RoundTrip(req *http.Request) (*http.Response, error) {
-	if h.rule.pool == nil {
-		return h.transport.RoundTrip(req)
-	}
-	if h.chosen != nil {
-		return h.to(h.chosen, req)
-	}
-	var failure error = &unsentError{errors.New("no instance of the upstream is ready")}
-	for end := time.Now().Add(h.wait); ; {
-		list, unasked := h.rule.pool.order()
-		for i, in := range list {
-			ctx, try := req.Context(), req
-			if i < len(list)-1 {
-				try = req.WithContext(context.WithValue(ctx, connectTimeKey{}, hastyConnect))
-			}
-			res, err := h.to(in, try)
-			if !unsent(err) {
-				h.chosen = in
-				in.failed.Store(nil)
-				return res, err
-			}
-			if failure = err; ctx.Err() != nil {
-				return nil, failure
-			}
-			in.failed.Store(new(time.Now()))
-		}
-		if !unasked && !time.Now().Before(end) {
-			return nil, failure
-		}
-		select {
-		case <-time.After(connectAgain):
-		case <-req.Context().Done():
-			return nil, failure
-		}
-	}
-}
-
-func (h *hop) to(in *instance, req *http.Request) (*http.Response, error) {
-	if req.URL.Scheme == in.url.Scheme && req.URL.Host == in.url.Host {
-		return h.once(req, h.rule.UpstreamIdle)
-	}
-	out := new(*req)
-	out.URL = new(*req.URL)
-	out.URL.Scheme, out.URL.Host = in.url.Scheme, in.url.Host
-	if req.Host == req.URL.Host {
-		out.Host = ""
-	}
-	return h.once(out, h.rule.UpstreamIdle)
-}
+// Upstreams reports for the base URL of each instance whether it is up: it passes
+// Rule.UpstreamReady, and the last try to connect to it has not failed.
+func (g *Guard) Upstreams() map[string]bool { return g.fleet.Up() }

@@ -33,9 +33,9 @@ func (g *Guard) whoami(q *http.Request, rule *Rule, c Caller) (string, *idem.Err
 	if err != nil {
 		return "", &idem.Error{Code: idem.CodeUnavailable, Detail: err.Error()}
 	}
-	var via http.RoundTripper = g.send
+	var via http.RoundTripper = g.fleet
 	if where.Host == "" {
-		via = &hop{transport: g.send, rule: rule, wait: rule.ConnectWait}
+		via = g.hop(rule, rule.ConnectWait)
 		where = rule.Upstream.JoinPath(where.Path).ResolveReference(&url.URL{RawQuery: where.RawQuery})
 	}
 	ctx, cancel := context.WithTimeout(q.Context(), whoamiTime+rule.ConnectWait)

@@ -1,4 +1,4 @@
-package gateway
+package upstream
 
 import (
 	"crypto/tls"
@@ -16,7 +16,8 @@ type unsentError struct{ error }
 
 func (e *unsentError) Unwrap() error { return e.error }
 
-func unsent(err error) bool {
+// Unsent reports whether err proves that no byte of a request was written.
+func Unsent(err error) bool {
 	_, ok := errors.AsType[*unsentError](err)
 	return ok
 }

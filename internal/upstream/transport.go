@@ -1,4 +1,4 @@
-package gateway
+package upstream
 
 import (
 	"bytes"
@@ -104,20 +104,15 @@ func (t *transport) closeIdle() {
 	}
 }
 
-// RoundTrip sends a request to the host that it names.
-func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
-	return t.once(req, DefaultUpstreamIdle)
-}
-
 // once sends a request. If a reused connection was stale and certainly nothing was
 // written, it tries a new one.
 func (t *transport) once(req *http.Request, idle time.Duration) (*http.Response, error) {
 	send := t.unguarded
-	if upstreamCallOf(req.Context()) != nil {
+	if CallOf(req.Context()) != nil {
 		send = t.guarded
 	}
 	res, err := send(t.keeping(idle), req)
-	if unsent(err) && errors.Is(err, errStale) && req.Context().Err() == nil {
+	if Unsent(err) && errors.Is(err, errStale) && req.Context().Err() == nil {
 		return send(t.alone, req)
 	}
 	return res, err
@@ -125,14 +120,14 @@ func (t *transport) once(req *http.Request, idle time.Duration) (*http.Response,
 
 // guarded tries once to send a guarded request.
 func (t *transport) guarded(over *http.Transport, req *http.Request) (*http.Response, error) {
-	f := upstreamCallOf(req.Context())
-	ctx, idle := watch(req.Context(), f.timeout)
+	f := CallOf(req.Context())
+	ctx, idle := watch(req.Context(), f.Timeout)
 	out := req.WithContext(ctx)
-	frame(out, f.body)
+	frame(out, f.Body)
 	res, err := exchange(over, out)
 	if err != nil {
-		if !unsent(err) && errors.Is(context.Cause(ctx), errTimeout) {
-			err = errTimeout
+		if !Unsent(err) && errors.Is(context.Cause(ctx), ErrTimeout) {
+			err = ErrTimeout
 		}
 		idle.stop()
 		return nil, err
@@ -180,11 +175,11 @@ func (b *fedBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	b.idle.pause()
 	if err != nil && err != io.EOF {
-		if errors.Is(context.Cause(b.ctx), errTimeout) {
-			err = errTimeout
+		if errors.Is(context.Cause(b.ctx), ErrTimeout) {
+			err = ErrTimeout
 		}
-		if f := upstreamCallOf(b.ctx); f != nil {
-			f.failed = err
+		if f := CallOf(b.ctx); f != nil {
+			f.Failed = err
 		}
 	}
 	return n, err
@@ -199,25 +194,25 @@ func (b *fedBody) Close() error {
 // caller's. net/http must not repeat it either if it is not safe.
 func (t *transport) unguarded(over *http.Transport, req *http.Request) (*http.Response, error) {
 	bodiless := req.Body == nil || req.Body == http.NoBody
-	if len(req.Header["Upgrade"]) > 0 || safe(req.Method) && !bodiless {
+	if len(req.Header["Upgrade"]) > 0 || Safe(req.Method) && !bodiless {
 		over = t.alone
 	}
 	out, body := req.WithContext(req.Context()), &streamed{body: req.Body}
 	switch {
 	case !bodiless:
 		out.GetBody, out.Body = nil, body
-	case !safe(req.Method):
+	case !Safe(req.Method):
 		frame(out, nil)
 	}
 	res, err := exchange(over, out)
-	if unsent(err) && !body.takeBack() {
+	if Unsent(err) && !body.takeBack() {
 		err = errors.Unwrap(err) // another try would lack the start of the body
 	}
 	return res, err
 }
 
-// safe reports whether a method is defined to have no effect (RFC 9110 section 9.2.1).
-func safe(method string) bool {
+// Safe reports whether a method is defined to have no effect (RFC 9110 section 9.2.1).
+func Safe(method string) bool {
 	switch method {
 	case http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodTrace:
 		return true
@@ -247,25 +242,31 @@ func (s *streamed) takeBack() bool {
 	return !s.read
 }
 
-// upstreamCall is a guarded request on its way to the upstream: what the transport
+// Call is a guarded request on its way to the upstream: what the transport
 // sends, and what it finds out.
-type upstreamCall struct {
-	body    []byte
-	timeout time.Duration
-	failed  error // why there is no complete answer; set only by the handler's goroutine
+type Call struct {
+	Body    []byte
+	Timeout time.Duration
+	Failed  error // why there is no complete answer; set only by the handler's goroutine
 }
 
-// errTimeout is the cause of a context that ended because the upstream was too slow.
-var errTimeout = errors.New("the upstream did not answer in time")
+// ErrTimeout is the cause of a context that ended because the upstream was too slow.
+var ErrTimeout = errors.New("the upstream did not answer in time")
 
-type upstreamCallKey struct{}
+type callKey struct{}
 
-func upstreamCallOf(ctx context.Context) *upstreamCall {
-	f, _ := ctx.Value(upstreamCallKey{}).(*upstreamCall)
+// WithCall marks the requests that have the returned context as guarded.
+func WithCall(ctx context.Context, c *Call) context.Context {
+	return context.WithValue(ctx, callKey{}, c)
+}
+
+// CallOf returns the Call of a guarded request's context, or nil.
+func CallOf(ctx context.Context) *Call {
+	f, _ := ctx.Value(callKey{}).(*Call)
 	return f
 }
 
-// idleTimer cancels a context with errTimeout unless it is reset in time.
+// idleTimer cancels a context with ErrTimeout unless it is reset in time.
 type idleTimer struct {
 	timer *time.Timer
 	limit time.Duration
@@ -275,7 +276,7 @@ type idleTimer struct {
 func watch(ctx context.Context, limit time.Duration) (context.Context, *idleTimer) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	w := &idleTimer{limit: limit, end: cancel}
-	w.timer = time.AfterFunc(limit, func() { cancel(errTimeout) })
+	w.timer = time.AfterFunc(limit, func() { cancel(ErrTimeout) })
 	return ctx, w
 }
 

@@ -1,4 +1,4 @@
-package gateway
+package upstream
 
 import (
 	"cmp"
@@ -32,11 +32,11 @@ type instance struct {
 	readyURL string // "": it is not asked
 	state    atomic.Int32
 	failed   atomic.Pointer[time.Time] // when the last connect failed; nil: it did not
-	stop     func()                    // ends the asking; nil: it has not begun. Guarded by fleet.mu
+	stop     func()                    // ends the asking; nil: it has not begun. Guarded by Fleet.mu
 }
 
-// fleet is the instances of all rules. What is known of them outlasts a change of rules.
-type fleet struct {
+// Fleet is the instances of all pools. What is known of them outlasts a change of pools.
+type Fleet struct {
 	send   *transport
 	log    *slog.Logger
 	asking sync.WaitGroup
@@ -46,27 +46,34 @@ type fleet struct {
 	watched bool
 }
 
-// adopt gives each rule its pool, and forgets the instances that no rule has.
-func (f *fleet) adopt(rules []Rule) {
+// NewFleet returns a Fleet without instances.
+func NewFleet(log *slog.Logger) *Fleet { return &Fleet{send: newTransport(), log: log} }
+
+// RoundTrip sends a request to the host that it names, which need not be an instance.
+func (f *Fleet) RoundTrip(req *http.Request) (*http.Response, error) {
+	return f.send.once(req, DefaultIdle)
+}
+
+// CloseIdle closes unused connections.
+func (f *Fleet) CloseIdle() { f.send.closeIdle() }
+
+// Adopt gives each pool its instances, and forgets the instances that none of them has.
+func (f *Fleet) Adopt(pools []*Pool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	known := map[[2]string]*instance{}
-	for i := range rules {
-		r := &rules[i]
-		if r.Upstream == nil {
-			continue
-		}
-		r.pool = &pool{}
-		for _, u := range r.Upstreams {
-			id := [2]string{strings.TrimSuffix(u.String(), "/"), r.UpstreamReady}
+	for _, p := range pools {
+		p.send = f.send
+		for _, u := range p.URLs {
+			id := [2]string{strings.TrimSuffix(u.String(), "/"), p.ReadyPath}
 			in := cmp.Or(known[id], f.known[id])
 			if in == nil {
-				if in = (&instance{url: u}); r.UpstreamReady != "" {
+				if in = (&instance{url: u}); p.ReadyPath != "" {
 					in.readyURL = id[0] + id[1]
 				}
 			}
 			known[id] = in
-			r.pool.instances = append(r.pool.instances, in)
+			p.instances = append(p.instances, in)
 			f.keepAsking(in, f.watched)
 		}
 	}
@@ -78,8 +85,8 @@ func (f *fleet) adopt(rules []Rule) {
 	f.known = known
 }
 
-// watch starts or ends the questions about readiness.
-func (f *fleet) watch(on bool) {
+// Watch starts or ends the questions about readiness.
+func (f *Fleet) Watch(on bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.watched = on
@@ -91,7 +98,7 @@ func (f *fleet) watch(on bool) {
 	}
 }
 
-func (f *fleet) keepAsking(in *instance, on bool) {
+func (f *Fleet) keepAsking(in *instance, on bool) {
 	switch {
 	case !on && in.stop != nil:
 		in.stop()
@@ -105,7 +112,7 @@ func (f *fleet) keepAsking(in *instance, on bool) {
 }
 
 // follow keeps the state of an instance up to date until ctx ends.
-func (f *fleet) follow(ctx context.Context, in *instance) {
+func (f *Fleet) follow(ctx context.Context, in *instance) {
 	defer in.state.CompareAndSwap(notAsked, notReady) // requests wait while it is notAsked
 	for tick := time.Tick(readyEvery); ctx.Err() == nil; {
 		switch err := f.ask(ctx, in); {
@@ -125,7 +132,7 @@ func (f *fleet) follow(ctx context.Context, in *instance) {
 	}
 }
 
-func (f *fleet) ask(ctx context.Context, in *instance) error {
+func (f *Fleet) ask(ctx context.Context, in *instance) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTime)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, in.readyURL, nil)
@@ -144,13 +151,13 @@ func (f *fleet) ask(ctx context.Context, in *instance) error {
 	return nil
 }
 
-// Upstreams reports for the base URL of each instance whether it is up: it passes
-// Rule.UpstreamReady, and the last try to connect to it has not failed.
-func (g *Guard) Upstreams() map[string]bool {
-	g.fleet.mu.Lock()
-	defer g.fleet.mu.Unlock()
+// Up reports for the base URL of each instance whether it is up: it passes
+// the readiness check, and the last try to connect to it has not failed.
+func (f *Fleet) Up() map[string]bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	up := map[string]bool{}
-	for id, in := range g.fleet.known {
+	for id, in := range f.known {
 		others, seen := up[id[0]]
 		up[id[0]] = (others || !seen) && in.state.Load() == isReady && in.failed.Load() == nil
 	}

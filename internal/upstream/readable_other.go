@@ -1,6 +1,6 @@
 //go:build !unix
 
-package gateway
+package upstream
 
 // readable always returns false: on these systems, unread data is noticed only when it
 // is read.
