@@ -6,6 +6,7 @@
 #
 # "current" uses this machine's Python (3.11 or later) and Node (20 or later). "oldest"
 # gets Python 3.9 and Node 18 from conda-forge, and needs micromamba for that.
+# "orms" is like "current", with the database libraries of scripts/transactions.sh.
 # DEBIAN="haproxy caddy" also provides those Debian packages, without installing them.
 # Everything is downloaded once, into $ONCED_CACHE (default: ~/.cache/onced).
 #
@@ -15,8 +16,8 @@
 # there (with 3.9 for the oldest set).
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-if [ $# -lt 2 ] || [[ $1 != current && $1 != oldest ]]; then
-	echo "usage: scripts/frameworks.sh current|oldest COMMAND..." >&2
+if [ $# -lt 2 ] || [[ ! $1 =~ ^(current|oldest|orms)$ ]]; then
+	echo "usage: scripts/frameworks.sh current|oldest|orms COMMAND..." >&2
 	exit 2
 fi
 export ONCED_FRAMEWORKS=$1
