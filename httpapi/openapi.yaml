@@ -2632,6 +2632,8 @@ components:
         leader: {type: [string, "null"]}
         term: {type: integer}
         quorum: {$ref: "#/components/schemas/Quorum"}
+        writesStalled: {type: string, description: "Present while this node has waited 5 s or more and no write was decided. It says for how long."}
+        newKeysRefused: {type: string, description: "Present while the leader refuses new keys for lack of disk space. It names the nodes."}
         nodes:
           type: array
           items:

@@ -272,6 +272,11 @@ type ClusterStatus struct {
 	Quorum    Quorum       `json:"quorum"`
 	Nodes     []NodeStatus `json:"nodes"`
 	Upgrade   Upgrade      `json:"upgrade"`
+
+	// WritesStalled is set while the node has waited for seconds and no write was decided.
+	WritesStalled string `json:"writesStalled,omitempty"`
+	// NewKeysRefused is set while the leader refuses new keys for lack of disk space.
+	NewKeysRefused string `json:"newKeysRefused,omitempty"`
 }
 
 // Upgrade says which feature level is active, and what the next one waits for. Features
