@@ -10,8 +10,6 @@ import (
 	"strings"
 
 	"github.com/go-json-experiment/json/jsontext"
-
-	"github.com/onced/onced/client"
 )
 
 // Action says what happens to a key once its request has been answered.
@@ -119,34 +117,18 @@ func actionFor(rules []StatusRule, status int, usual Action) Action {
 // evaluated is the largest body that is searched for a soft failure.
 const evaluated = 1 << 20
 
-// judge returns the action for a complete answer.
-func (r *Rule) judge(q *http.Request, answer *captured) Action {
-	usual := defaultActions(answer.status)
-	if r.sender != nil {
-		usual = deliveryAction(answer.status)
-	} else if slashRedirect(q, answer.status, answer.sent.Get("Location")) {
-		usual = Release
+// factsOf returns the facts of a whole response to q.
+func (r *Rule) factsOf(q *http.Request, response *captured) facts {
+	f := facts{
+		status:        response.status,
+		slashRedirect: slashRedirect(q, response.status, response.sent.Get("Location")),
+		replayed:      strings.EqualFold(response.sent.Get("Idempotent-Replayed"), "true"),
 	}
-	action := actionFor(r.Statuses, answer.status, usual)
-	if answer.status/100 != 2 || len(r.SoftFail) == 0 || action == Release {
-		return action
+	if f.status/100 == 2 && len(r.SoftFail) > 0 {
+		failed, known := r.softFailed(response)
+		f.softFailed, f.unreadable = failed, !known
 	}
-	switch failed, known := r.softFailed(answer); {
-	case failed:
-		return r.SoftFailAction
-	case !known:
-		return Uncertain
-	}
-	return action
-}
-
-// givenBack returns the error that releases the key after this answer to q.
-func givenBack(q *http.Request, answer *captured) error {
-	err := fmt.Errorf("the answer was %d", answer.status)
-	if refusesCaller(answer.status) || slashRedirect(q, answer.status, answer.sent.Get("Location")) {
-		return client.Unbound(err)
-	}
-	return client.NotStarted(err)
+	return f
 }
 
 // softFailed reports whether an answer is a soft failure. known is false if the answer

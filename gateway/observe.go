@@ -181,24 +181,26 @@ func (o *observation) claim() (key string, refused *idem.Error) {
 // run waits for the answer and settles the key accordingly.
 func (o *observation) run(context.Context, client.Attempt) (jsontext.Value, error) {
 	<-o.ended
-	action := Uncertain
+	var f facts
 	switch {
 	case upstream.Unsent(o.failed):
-		action = Release
+		f.end = notSent
 	case o.failed != nil, o.panicked, o.answer.cut():
+		f.end = noResponse
 	default:
 		if o.answer.status == 0 {
 			o.answer.status = http.StatusOK
 		}
-		action = o.rule.judge(o.r, &o.answer.captured)
+		f = o.rule.factsOf(o.r, &o.answer.captured)
 	}
-	o.ev.Would = past(action)
+	d := o.rule.decide(f)
+	o.ev.Would = past(d.action)
 	err := fmt.Errorf("the answer was %d", o.answer.status)
-	switch action {
+	switch d.action {
 	case Commit:
 		return nil, nil
 	case Release:
-		return nil, givenBack(o.r, &o.answer.captured)
+		return nil, d.release(err)
 	case Fail:
 		return nil, client.Failed(fmt.Sprintf("http_%d", o.answer.status), err)
 	}

@@ -8,10 +8,8 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
-	"github.com/onced/onced/client"
 	"github.com/onced/onced/idem"
 )
 
@@ -66,54 +64,33 @@ func (r *Rule) sendEffectID(h http.Header, id string) {
 	}
 }
 
-// redriven corrects the outcome of a run that has asked for redrives; err is what settle
-// has returned. The "no" of a redrive says nothing about the attempts before it, unless
-// the receiver has replayed it from its own record.
-func (u *run) redriven(err error) error {
+// offerRedrive invites a retry if the key is uncertain and the cluster will redrive it.
+func (u *run) offerRedrive(d decision) {
 	a := u.handling.attempt
 	if a.EffectID == "" {
 		u.g.warnOnce(u.rule, "uncertain keys are not redriven until the cluster is at feature level 3: upgrade all nodes, then run onced upgrade finish")
-		return err
-	}
-	switch class := u.rec.status / 100; {
-	case a.Redrives == 0, u.outcome == Uncertain:
-	case u.outcome == Commit && class == 2 && !u.softFailed():
-	case u.outcome == Fail && class == 4 && strings.EqualFold(u.rec.sent.Get("Idempotent-Replayed"), "true"):
-		err = client.AllAttempts(err)
-	case u.problem != nil:
-		u.outcome, err = Uncertain, fmt.Errorf("a redrive was not sent: %w", u.flight.Failed)
-		u.status, u.problem = http.StatusBadGateway, &idem.Error{Code: idem.CodeUncertain, Detail: "the upstream cannot be reached, and an earlier attempt may have had its effect"}
-	default:
-		u.outcome, err = Uncertain, fmt.Errorf("the answer to a redrive was %d, which says nothing about earlier attempts", u.rec.status)
+		return
 	}
 	// The cluster grants the next redrive after this pause, if its lease ends in the window.
-	if pause := min(time.Second<<min(a.Redrives, 6), time.Minute); u.outcome == Uncertain && time.Until(a.RedriveUntil) > pause+u.call.Lease {
+	if pause := min(time.Second<<min(a.Redrives, 6), time.Minute); d.action == Uncertain && time.Until(a.RedriveUntil) > pause+u.call.Lease {
 		u.invite(pause)
 	}
-	return err
 }
 
-// besideAnother corrects the result of a call that had no effect itself, while another
-// attempt with its id may have had one: a redrive that was granted too late to start, or a
-// first attempt whose release came after a redrive.
-func (u *run) besideAnother(err error) error {
-	if _, doubt := err.(*client.UncertainError); !doubt || u.ran && u.outcome != Release {
-		return err
-	}
-	again := &idem.Error{Code: idem.CodeUncertain, Detail: "another attempt may have had its effect: send the same request again for its outcome", RetryAfter: time.Second}
-	if u.ran {
-		u.outcome = Uncertain
-		u.invite(again.RetryAfter)
-	}
+// besideAnother is the error for a call that had no effect itself, while another attempt
+// with its id may have had one: a redrive that was granted too late to start, or a first
+// attempt whose release came after a redrive.
+func besideAnother() *idem.Error {
+	return &idem.Error{Code: idem.CodeUncertain, Detail: "another attempt may have had its effect: send the same request again for its outcome", RetryAfter: time.Second}
+}
+
+// overtaken tells the caller that its release came after a redrive.
+func (u *run) overtaken() {
+	again := besideAnother()
+	u.invite(again.RetryAfter)
 	if u.problem != nil {
 		u.status, u.problem = http.StatusBadGateway, again
 	}
-	return again
-}
-
-func (u *run) softFailed() bool {
-	failed, _ := u.rule.softFailed(&u.rec.captured)
-	return failed
 }
 
 // invite tells the caller that a retry after the pause can settle its key.

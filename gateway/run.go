@@ -31,7 +31,7 @@ type run struct {
 	attempt  uint32 // number of the attempt
 	handling *handling
 	flight   *upstream.Call
-	outcome  Action
+	facts    facts
 	cause    error       // reason for an outcome other than Commit
 	problem  *idem.Error // what the caller gets instead of the recorded answer
 	status   int         // of the problem; 0: the status of its code
@@ -49,71 +49,137 @@ func (u *run) finish() { u.late = time.AfterFunc(settleWait, func() { u.settled 
 func (u *run) run(ctx context.Context, a client.Attempt) (jsontext.Value, error) {
 	defer u.finish()
 	u.key, u.attempt = a.Key, a.Number
-	u.ran, u.outcome = true, Uncertain // until the result is known
+	u.ran, u.facts.end = true, noResponse // until the result is known
 	u.flight = &upstream.Call{Body: u.in.body, Timeout: u.rule.Timeout}
 	u.handling = &handling{attempt: a, mark: newMark(u.ns.Namespace(), a.Key)}
 	began := time.Now()
 	u.serve(ctx)
 	u.took = time.Since(began)
 	u.rule.pace.took(u.took)
-	v, err := u.settle()
-	if u.rule.RedriveFor > 0 {
-		err = u.redriven(err)
+	u.facts = u.gather()
+	d := u.rule.decide(u.facts)
+	u.status, u.problem = u.failure(d)
+	if u.facts.end == blocked {
+		u.g.warnOnce(u.rule, "two guards in a row claim the same key, so nothing runs: use one guard, or two namespaces", "namespace", u.ns.Namespace())
 	}
-	if u.outcome == Commit && u.rule.Probe != nil {
+	if u.rule.RedriveFor > 0 {
+		u.offerRedrive(d)
+	}
+	if d.action == Commit && u.rule.Probe != nil {
 		u.rule.Probe.done.saw(u.call.Operation, u.call.ProbeURL, u.rule.Probe.FinalAfter)
 	}
+	v, err := u.settlement(d)
 	u.cause = err
 	u.setTTL(a)
 	return v, err
 }
 
-// settle decides what happens to the key.
-func (u *run) settle() (jsontext.Value, error) {
-	f := u.flight
-	switch {
-	case u.thrown != nil && f.Failed == nil:
-		if err, ok := u.thrown.(error); ok && u.rec.status == 0 {
-			return nil, fmt.Errorf("the handler panicked: %w", err) // Do looks for NotStarted and Failed
-		}
-		return nil, fmt.Errorf("the handler panicked: %v", u.thrown)
-	case upstream.Unsent(f.Failed):
-		u.outcome = Release
-		u.problem = &idem.Error{Code: CodeUpstreamUnreachable, Detail: "nothing was sent: the upstream cannot be reached; the key was given back", RetryAfter: time.Second}
-		return nil, client.NotStarted(f.Failed)
-	case f.Failed != nil:
-		u.status = http.StatusBadGateway
-		if errors.Is(f.Failed, upstream.ErrTimeout) {
-			u.status = http.StatusGatewayTimeout
-		}
-		u.problem = &idem.Error{Code: idem.CodeUncertain, Detail: "the request was sent and no whole answer came back: it may have had its effect; it will not be sent again"}
-		return nil, f.Failed
-	case u.rec.status == 0:
+// gather returns the facts of the call that has just ended.
+func (u *run) gather() facts {
+	failed := u.flight.Failed
+	if u.thrown == nil && failed == nil && u.rec.status == 0 {
 		u.rec.WriteHeader(http.StatusOK)
 	}
-	if u.rec.cut() {
-		u.status, u.problem = http.StatusBadGateway, &idem.Error{Code: idem.CodeUncertain, Detail: "the answer ended before its Content-Length"}
-		return nil, io.ErrUnexpectedEOF
+	var f facts
+	switch {
+	case upstream.Unsent(failed):
+		f.end = notSent
+	case failed != nil:
+		f.end = noResponse
+	case u.thrown != nil:
+		f.end = panicked
+	case u.rec.cut():
+		f.end = cutShort
+	case u.blockedItself():
+		f.end = blocked
+	default:
+		u.rec.sniff()
+		f = u.rule.factsOf(u.request(), &u.rec.captured)
+		f.chosen = Action(u.handling.action.Load())
 	}
-	status := u.rec.status
-	if u.blockedItself() {
-		u.outcome = Release
-		u.g.warnOnce(u.rule, "two guards in a row claim the same key, so nothing runs: use one guard, or two namespaces", "namespace", u.ns.Namespace())
-		return nil, client.Unbound(errors.New("a second guard has refused the request"))
+	f.redrive = u.handling.attempt.Redrives > 0
+	return f
+}
+
+// failure returns the error that the caller gets if there is no response to pass on, and
+// its status. 0 stands for the status of the error's code.
+func (u *run) failure(d decision) (int, *idem.Error) {
+	uncertain := func(detail string) *idem.Error { return &idem.Error{Code: idem.CodeUncertain, Detail: detail} }
+	switch end := u.facts.end; {
+	case end == notSent && d.otherAttempt:
+		return http.StatusBadGateway, uncertain("the upstream cannot be reached, and an earlier attempt may have had its effect")
+	case end == notSent:
+		return 0, &idem.Error{Code: CodeUpstreamUnreachable, Detail: "nothing was sent: the upstream cannot be reached; the key was given back", RetryAfter: time.Second}
+	case end == cutShort:
+		return http.StatusBadGateway, uncertain("the answer ended before its Content-Length")
+	case end == noResponse:
+		status := http.StatusBadGateway
+		if errors.Is(u.flight.Failed, upstream.ErrTimeout) {
+			status = http.StatusGatewayTimeout
+		}
+		return status, uncertain("the request was sent and no whole answer came back: it may have had its effect; it will not be sent again")
 	}
-	u.rec.sniff()
-	if u.outcome = Action(u.handling.action.Load()); u.outcome == 0 {
-		u.outcome = u.rule.judge(u.request(), &u.rec.captured)
-	}
-	switch u.outcome {
-	case Release:
-		return nil, givenBack(u.request(), &u.rec.captured)
+	return 0, nil
+}
+
+// settlement returns what makes client.Do carry out a decision.
+func (u *run) settlement(d decision) (jsontext.Value, error) {
+	switch d.action {
 	case Commit:
 		return u.record(), nil
+	case Release:
+		return nil, d.release(u.reason(d))
 	case Fail:
-		return nil, client.FailedWith(fmt.Sprintf("http_%d", status), fmt.Errorf("the answer was %d", status), u.record())
+		err := client.FailedWith(fmt.Sprintf("http_%d", u.facts.status), u.reason(d), u.record())
+		if d.allAttempts {
+			err = client.AllAttempts(err)
+		}
+		return nil, err
 	}
-	return nil, fmt.Errorf("the answer was %d", status)
+	return nil, u.reason(d)
+}
+
+// release marks err so that client.Do releases the key.
+func (d decision) release(err error) error {
+	if d.unbound {
+		return client.Unbound(err)
+	}
+	return client.NotStarted(err)
+}
+
+// reason returns why the key is not committed.
+func (u *run) reason(d decision) error {
+	switch end := u.facts.end; {
+	case end == panicked:
+		if err, ok := u.thrown.(error); ok && u.rec.status == 0 {
+			return fmt.Errorf("the handler panicked: %w", err) // Do looks for NotStarted and Failed
+		}
+		return fmt.Errorf("the handler panicked: %v", u.thrown)
+	case end == notSent && d.otherAttempt:
+		return fmt.Errorf("a redrive was not sent: %w", u.flight.Failed)
+	case end == notSent, end == noResponse:
+		return u.flight.Failed
+	case end == cutShort:
+		return io.ErrUnexpectedEOF
+	case d.otherAttempt:
+		return fmt.Errorf("the answer to a redrive was %d, which says nothing about earlier attempts", u.rec.status)
+	case end == blocked:
+		return errors.New("a second guard has refused the request")
+	}
+	return fmt.Errorf("the answer was %d", u.facts.status)
+}
+
+// reportedBy returns what an error of client.Do says has become of the key, or 0.
+func reportedBy(err error) Action {
+	switch err.(type) {
+	case *client.NotStartedError:
+		return Release
+	case *client.FailedError:
+		return Fail
+	case *client.UncertainError:
+		return Uncertain
+	}
+	return 0
 }
 
 // record returns the answer as it is stored.

@@ -168,63 +168,73 @@ func (u *run) answer(w http.ResponseWriter, ev *Event, refuse func(int, *idem.Er
 		u.late.Stop()
 	}
 	ev.Upstream = u.took
-	if settled {
-		err = u.besideAnother(err)
+	if !settled { // err is still being written
+		u.conclude(w, ev, false, nil, refuse)
+		return
 	}
-	switch {
-	case u.ran:
-		if settled && u.thrown != nil { // the panic may have been a verdict
-			switch err.(type) {
-			case *client.NotStartedError:
-				u.outcome = Release
-			case *client.FailedError:
-				u.outcome = Fail
-			}
-		}
-		outcome := past(u.outcome)
-		switch {
-		case u.outcome == Uncertain:
-			if rec := u.verdict(u.key, probePatience); rec != nil && u.told(w, ev, rec, refuse) {
-				return
-			}
-			if u.asked == nil {
-				u.warnDoubt(u.ns.Namespace())
-			}
-		case !settled:
-			outcome = "unrecorded"
-			u.g.log.Error("an outcome is known and not recorded yet: the cluster does not answer", "rule", u.rule.Name, "key", digest(u.key))
-		case errors.Is(err, client.ErrUnrecorded):
-			outcome = "unrecorded"
-			u.g.log.Error("an outcome is known and was not recorded", "rule", u.rule.Name, "key", digest(u.key), "cause", err)
-		}
-		u.give(w, ev, outcome, refuse)
-	case out.Replayed:
+	if u.ran {
+		u.conclude(w, ev, true, err, refuse)
+		return
+	}
+	if _, failed := errors.AsType[*client.FailedError](err); failed || out.Replayed {
 		u.replay(w, ev, out.Record, refuse)
-	default:
-		if _, failed := errors.AsType[*client.FailedError](err); failed {
-			u.replay(w, ev, out.Record, refuse)
+		return
+	}
+	if reportedBy(err) == Uncertain {
+		err = besideAnother()
+	}
+	u.decline(w, ev, err, refuse)
+}
+
+// conclude answers the caller of a request that was executed. err is the error of
+// client.Do if that has returned, which settled says.
+func (u *run) conclude(w http.ResponseWriter, ev *Event, settled bool, err error, refuse func(int, *idem.Error)) {
+	asked := u.rule.decide(u.facts).action
+	u.facts.reported = reportedBy(err)
+	action := u.rule.decide(u.facts).action
+	if asked == Release && action == Uncertain {
+		u.overtaken()
+	}
+	outcome := past(action)
+	switch {
+	case action == Uncertain:
+		if rec := u.verdict(u.key, probePatience); rec != nil && u.told(w, ev, rec, refuse) {
 			return
 		}
-		e := refusalOf(err)
-		if u.rule.sender != nil {
-			var rec *idem.Record
-			if rec, e = u.recordBehind(e); rec != nil {
-				u.acknowledge(w, ev, rec, refuse)
-				return
-			}
+		if u.asked == nil {
+			u.warnDoubt(u.ns.Namespace())
 		}
-		if e.Code == idem.CodeInFlight {
-			e.RetryAfter = u.rule.pace.retryAfter(e.RetryAfter)
-			if mark := u.outerMark(append(u.names(), e.Key)...); mark != "" {
-				w.Header().Set(guardHeader, mark)
-			}
-		}
-		u.promise(e)
-		if u.in.r.Context().Err() == nil && (e.Code == idem.CodeUnavailable || e.Code == idem.CodeOverloaded) {
-			u.g.log.Warn("refused: the cluster does not decide", "rule", u.rule.Name, "cause", err)
-		}
-		refuse(0, e)
+	case !settled:
+		outcome = "unrecorded"
+		u.g.log.Error("an outcome is known and not recorded yet: the cluster does not answer", "rule", u.rule.Name, "key", digest(u.key))
+	case errors.Is(err, client.ErrUnrecorded):
+		outcome = "unrecorded"
+		u.g.log.Error("an outcome is known and was not recorded", "rule", u.rule.Name, "key", digest(u.key), "cause", err)
 	}
+	u.give(w, ev, outcome, refuse)
+}
+
+// decline answers the caller of a request that got neither the claim nor an outcome.
+func (u *run) decline(w http.ResponseWriter, ev *Event, err error, refuse func(int, *idem.Error)) {
+	e := refusalOf(err)
+	if u.rule.sender != nil {
+		var rec *idem.Record
+		if rec, e = u.recordBehind(e); rec != nil {
+			u.acknowledge(w, ev, rec, refuse)
+			return
+		}
+	}
+	if e.Code == idem.CodeInFlight {
+		e.RetryAfter = u.rule.pace.retryAfter(e.RetryAfter)
+		if mark := u.outerMark(append(u.names(), e.Key)...); mark != "" {
+			w.Header().Set(guardHeader, mark)
+		}
+	}
+	u.promise(e)
+	if u.in.r.Context().Err() == nil && (e.Code == idem.CodeUnavailable || e.Code == idem.CodeOverloaded) {
+		u.g.log.Warn("refused: the cluster does not decide", "rule", u.rule.Name, "cause", err)
+	}
+	refuse(0, e)
 }
 
 // replay sends a recorded outcome again, or says that there is one.
