@@ -46,6 +46,7 @@ type Node struct {
 	starting atomic.Value  // string: what the first start is waiting for
 	learned  chan struct{} // holds a value after the log has changed the nodes
 	roster   atomic.Value  // string; MembersTag
+	lineage  atomic.Value  // string; Lineage, once it is known
 	wished   chan struct{} // the same, for the leader's changeMembers
 	draining chan struct{} // closed by Drain
 

@@ -24,6 +24,7 @@ func (c *call) clusterStatus() idem.ClusterStatus {
 	ctx := c.context(0, false)
 	defer ctx.end()
 	status := c.srv.node.Status(ctx)
+	status.Lineage = c.srv.lineage()
 	if status.Nodes == nil {
 		status.Nodes = []idem.NodeStatus{}
 	}

@@ -21,7 +21,7 @@ var (
 // lines holds the values of an answer's headers. Each header needs a slice of one
 // string; to allocate each of them would cost as much as the body.
 type lines struct {
-	values [14]string
+	values [15]string
 	n      int
 }
 
@@ -46,6 +46,9 @@ func (c *call) headers(h http.Header) {
 	}
 	if tag := c.srv.node.MembersTag(); tag != "" {
 		c.lines.set(h, "Onced-Members", tag)
+	}
+	if lineage := c.srv.lineage(); lineage != "" {
+		c.lines.set(h, idem.LineageHeader, lineage)
 	}
 	if generation := c.srv.node.Generation(); generation > 0 {
 		c.lines.set(h, "Onced-Generation", strconv.FormatUint(generation, 10))

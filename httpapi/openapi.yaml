@@ -33,6 +33,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/idempotencyKey"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       requestBody:
         required: true
@@ -59,6 +60,7 @@ paths:
             Onced-Leader: {$ref: "#/components/headers/Onced-Leader"}
             Onced-Members: {$ref: "#/components/headers/Onced-Members"}
             Onced-Generation: {$ref: "#/components/headers/Onced-Generation"}
+            Onced-Lineage: {$ref: "#/components/headers/Onced-Lineage"}
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Answer"}
@@ -90,6 +92,7 @@ paths:
             Onced-Leader: {$ref: "#/components/headers/Onced-Leader"}
             Onced-Members: {$ref: "#/components/headers/Onced-Members"}
             Onced-Generation: {$ref: "#/components/headers/Onced-Generation"}
+            Onced-Lineage: {$ref: "#/components/headers/Onced-Lineage"}
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Answer"}
@@ -121,6 +124,7 @@ paths:
         "410": {$ref: "#/components/responses/Problem"}
         "413": {$ref: "#/components/responses/Problem"}
         "415": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "422": {$ref: "#/components/responses/Problem"}
         "429": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
@@ -138,6 +142,7 @@ paths:
         - $ref: "#/components/parameters/idempotencyKey"
         - $ref: "#/components/parameters/ifMatch"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       requestBody:
         required: true
@@ -162,6 +167,7 @@ paths:
             Onced-Leader: {$ref: "#/components/headers/Onced-Leader"}
             Onced-Members: {$ref: "#/components/headers/Onced-Members"}
             Onced-Generation: {$ref: "#/components/headers/Onced-Generation"}
+            Onced-Lineage: {$ref: "#/components/headers/Onced-Lineage"}
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Answer"}
@@ -189,6 +195,7 @@ paths:
         "412": {$ref: "#/components/responses/Problem"}
         "413": {$ref: "#/components/responses/Problem"}
         "415": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/namespaces/{ns}/fail:
@@ -204,6 +211,7 @@ paths:
         - $ref: "#/components/parameters/idempotencyKey"
         - $ref: "#/components/parameters/ifMatch"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       requestBody:
         required: true
@@ -228,6 +236,7 @@ paths:
             Onced-Leader: {$ref: "#/components/headers/Onced-Leader"}
             Onced-Members: {$ref: "#/components/headers/Onced-Members"}
             Onced-Generation: {$ref: "#/components/headers/Onced-Generation"}
+            Onced-Lineage: {$ref: "#/components/headers/Onced-Lineage"}
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Answer"}
@@ -255,6 +264,7 @@ paths:
         "412": {$ref: "#/components/responses/Problem"}
         "413": {$ref: "#/components/responses/Problem"}
         "415": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/namespaces/{ns}/release:
@@ -270,6 +280,7 @@ paths:
         - $ref: "#/components/parameters/idempotencyKey"
         - $ref: "#/components/parameters/ifMatch"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       requestBody:
         required: true
@@ -294,6 +305,7 @@ paths:
             Onced-Leader: {$ref: "#/components/headers/Onced-Leader"}
             Onced-Members: {$ref: "#/components/headers/Onced-Members"}
             Onced-Generation: {$ref: "#/components/headers/Onced-Generation"}
+            Onced-Lineage: {$ref: "#/components/headers/Onced-Lineage"}
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Answer"}
@@ -320,6 +332,7 @@ paths:
         "412": {$ref: "#/components/responses/Problem"}
         "413": {$ref: "#/components/responses/Problem"}
         "415": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/namespaces/{ns}/extend:
@@ -335,6 +348,7 @@ paths:
         - $ref: "#/components/parameters/idempotencyKey"
         - $ref: "#/components/parameters/ifMatch"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       requestBody:
         required: true
@@ -359,6 +373,7 @@ paths:
             Onced-Leader: {$ref: "#/components/headers/Onced-Leader"}
             Onced-Members: {$ref: "#/components/headers/Onced-Members"}
             Onced-Generation: {$ref: "#/components/headers/Onced-Generation"}
+            Onced-Lineage: {$ref: "#/components/headers/Onced-Lineage"}
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Answer"}
@@ -384,6 +399,7 @@ paths:
         "412": {$ref: "#/components/responses/Problem"}
         "413": {$ref: "#/components/responses/Problem"}
         "415": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/namespaces/{ns}/doubt:
@@ -400,6 +416,7 @@ paths:
         - $ref: "#/components/parameters/idempotencyKey"
         - $ref: "#/components/parameters/ifMatch"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       requestBody:
         required: true
@@ -423,6 +440,7 @@ paths:
             Onced-Leader: {$ref: "#/components/headers/Onced-Leader"}
             Onced-Members: {$ref: "#/components/headers/Onced-Members"}
             Onced-Generation: {$ref: "#/components/headers/Onced-Generation"}
+            Onced-Lineage: {$ref: "#/components/headers/Onced-Lineage"}
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Answer"}
@@ -450,6 +468,7 @@ paths:
         "412": {$ref: "#/components/responses/Problem"}
         "413": {$ref: "#/components/responses/Problem"}
         "415": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/namespaces/{ns}/cancel:
@@ -464,6 +483,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/idempotencyKey"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       requestBody:
         required: true
@@ -487,6 +507,7 @@ paths:
             Onced-Leader: {$ref: "#/components/headers/Onced-Leader"}
             Onced-Members: {$ref: "#/components/headers/Onced-Members"}
             Onced-Generation: {$ref: "#/components/headers/Onced-Generation"}
+            Onced-Lineage: {$ref: "#/components/headers/Onced-Lineage"}
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Answer"}
@@ -512,6 +533,7 @@ paths:
         "410": {$ref: "#/components/responses/Problem"}
         "413": {$ref: "#/components/responses/Problem"}
         "415": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "429": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
@@ -528,6 +550,7 @@ paths:
         - $ref: "#/components/parameters/idempotencyKey"
         - $ref: "#/components/parameters/ifMatch"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       requestBody:
         required: true
@@ -554,6 +577,7 @@ paths:
             Onced-Leader: {$ref: "#/components/headers/Onced-Leader"}
             Onced-Members: {$ref: "#/components/headers/Onced-Members"}
             Onced-Generation: {$ref: "#/components/headers/Onced-Generation"}
+            Onced-Lineage: {$ref: "#/components/headers/Onced-Lineage"}
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Answer"}
@@ -580,6 +604,7 @@ paths:
         "412": {$ref: "#/components/responses/Problem"}
         "413": {$ref: "#/components/responses/Problem"}
         "415": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/namespaces/{ns}/redact:
@@ -594,6 +619,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/idempotencyKey"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       requestBody:
         required: true
@@ -615,6 +641,7 @@ paths:
             Onced-Leader: {$ref: "#/components/headers/Onced-Leader"}
             Onced-Members: {$ref: "#/components/headers/Onced-Members"}
             Onced-Generation: {$ref: "#/components/headers/Onced-Generation"}
+            Onced-Lineage: {$ref: "#/components/headers/Onced-Lineage"}
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Answer"}
@@ -641,6 +668,7 @@ paths:
         "410": {$ref: "#/components/responses/Problem"}
         "413": {$ref: "#/components/responses/Problem"}
         "415": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/namespaces/{ns}/hold:
@@ -655,6 +683,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/ifMatch"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       requestBody:
         required: true
@@ -673,6 +702,7 @@ paths:
         "412": {$ref: "#/components/responses/Problem"}
         "413": {$ref: "#/components/responses/Problem"}
         "415": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/namespaces/{ns}/open:
@@ -686,6 +716,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/ifMatch"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       requestBody:
         required: true
@@ -704,6 +735,7 @@ paths:
         "412": {$ref: "#/components/responses/Problem"}
         "413": {$ref: "#/components/responses/Problem"}
         "415": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/namespaces/{ns}/settle:
@@ -718,6 +750,7 @@ paths:
         A key that already has the same verdict stays as it is. A key that has another verdict, or that is held by a caller, is refused, and the others are still recorded. The same list can be sent again.
       parameters:
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       requestBody:
         required: true
@@ -752,6 +785,7 @@ paths:
         "410": {$ref: "#/components/responses/Problem"}
         "413": {$ref: "#/components/responses/Problem"}
         "415": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/namespaces/{ns}/batch:
@@ -774,6 +808,7 @@ paths:
             With replays-first, a batch that contains replays is answered at once, and all other items are handed back.
           schema: {enum: [replays-first, all]}
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       requestBody:
         required: true
@@ -827,6 +862,7 @@ paths:
         "403": {$ref: "#/components/responses/Problem"}
         "413": {$ref: "#/components/responses/Problem"}
         "415": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/namespaces/{ns}/records/{key}:
     parameters:
@@ -845,6 +881,7 @@ paths:
         - $ref: "#/components/parameters/consistency"
         - $ref: "#/components/parameters/minIndex"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       responses:
         "200":
@@ -876,6 +913,7 @@ paths:
         "403": {$ref: "#/components/responses/Problem"}
         "404": {$ref: "#/components/responses/Problem"}
         "410": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/namespaces/{ns}/records/{key}/events:
@@ -895,6 +933,7 @@ paths:
         - $ref: "#/components/parameters/consistency"
         - $ref: "#/components/parameters/minIndex"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       responses:
         "200":
@@ -912,6 +951,7 @@ paths:
         "403": {$ref: "#/components/responses/Problem"}
         "404": {$ref: "#/components/responses/Problem"}
         "410": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/namespaces/{ns}/records:
@@ -938,6 +978,7 @@ paths:
         - $ref: "#/components/parameters/consistency"
         - $ref: "#/components/parameters/minIndex"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       responses:
         "200":
@@ -954,6 +995,7 @@ paths:
         "403": {$ref: "#/components/responses/Problem"}
         "404": {$ref: "#/components/responses/Problem"}
         "410": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/namespaces:
@@ -971,6 +1013,7 @@ paths:
         - $ref: "#/components/parameters/consistency"
         - $ref: "#/components/parameters/minIndex"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       responses:
         "200":
@@ -981,6 +1024,7 @@ paths:
               example: {namespaces: [], nextCursor: payments}
         "400": {$ref: "#/components/responses/Problem"}
         "401": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/namespaces/{ns}:
@@ -994,6 +1038,7 @@ paths:
         - $ref: "#/components/parameters/consistency"
         - $ref: "#/components/parameters/minIndex"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       responses:
         "200": {$ref: "#/components/responses/Namespace"}
@@ -1002,6 +1047,7 @@ paths:
         "403": {$ref: "#/components/responses/Problem"}
         "404": {$ref: "#/components/responses/Problem"}
         "410": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
     put:
@@ -1012,6 +1058,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/ifMatch"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       requestBody:
         required: true
@@ -1029,6 +1076,7 @@ paths:
         "412": {$ref: "#/components/responses/Problem"}
         "413": {$ref: "#/components/responses/Problem"}
         "415": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
     delete:
@@ -1043,6 +1091,7 @@ paths:
           schema: {type: boolean}
         - $ref: "#/components/parameters/ifMatch"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       responses:
         "204": {description: Retired.}
@@ -1053,6 +1102,7 @@ paths:
         "409": {$ref: "#/components/responses/Problem"}
         "410": {$ref: "#/components/responses/Problem"}
         "412": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/sweep:
@@ -1062,6 +1112,7 @@ paths:
       summary: Run one sweep now
       parameters:
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       requestBody:
         required: false
@@ -1081,6 +1132,7 @@ paths:
         "403": {$ref: "#/components/responses/Problem"}
         "413": {$ref: "#/components/responses/Problem"}
         "415": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/audit:
@@ -1104,6 +1156,7 @@ paths:
         - $ref: "#/components/parameters/consistency"
         - $ref: "#/components/parameters/minIndex"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       responses:
         "200":
@@ -1124,6 +1177,7 @@ paths:
         "400": {$ref: "#/components/responses/Problem"}
         "401": {$ref: "#/components/responses/Problem"}
         "403": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/uncertain:
@@ -1147,6 +1201,7 @@ paths:
         - $ref: "#/components/parameters/consistency"
         - $ref: "#/components/parameters/minIndex"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       responses:
         "200":
@@ -1175,6 +1230,7 @@ paths:
         "403": {$ref: "#/components/responses/Problem"}
         "404": {$ref: "#/components/responses/Problem"}
         "410": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/find:
@@ -1199,6 +1255,7 @@ paths:
         - $ref: "#/components/parameters/consistency"
         - $ref: "#/components/parameters/minIndex"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       responses:
         "200":
@@ -1219,6 +1276,7 @@ paths:
                     replays: 0
         "400": {$ref: "#/components/responses/Problem"}
         "401": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/activity:
@@ -1230,6 +1288,7 @@ paths:
         Counts per namespace for every ten seconds, oldest first, and the latest important events, newest first. Every node counts the decisions of the whole cluster since the node started.
       parameters:
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       responses:
         "200":
@@ -1246,6 +1305,7 @@ paths:
                 events: [{id: 4711-0, time: "2026-11-30T10:04:00.000Z", kind: leader, count: 1, detail: n2 leads}]
         "400": {$ref: "#/components/responses/Problem"}
         "401": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/events:
@@ -1280,6 +1340,7 @@ paths:
       summary: What the caller may do
       parameters:
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       responses:
         "200":
@@ -1298,6 +1359,7 @@ paths:
       description: The credentials that the caller may manage, by name. A secret is only in the answer to the call that created it.
       parameters:
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       responses:
         "200":
@@ -1311,6 +1373,7 @@ paths:
         "400": {$ref: "#/components/responses/Problem"}
         "401": {$ref: "#/components/responses/Problem"}
         "403": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
     post:
@@ -1321,6 +1384,7 @@ paths:
         Only this answer contains the token. A caller that generates the token itself sends its SHA-256 as secretHash instead, and can then repeat the call.
       parameters:
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       requestBody:
         required: true
@@ -1338,6 +1402,7 @@ paths:
         "410": {$ref: "#/components/responses/Problem"}
         "413": {$ref: "#/components/responses/Problem"}
         "415": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/tokens/{name}/rotate:
@@ -1351,6 +1416,7 @@ paths:
         The previous token stays valid during the overlap, so that callers can change one by one. While two tokens are valid, a third is refused, unless overlap is 0s, which ends both.
       parameters:
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       requestBody:
         required: false
@@ -1368,6 +1434,7 @@ paths:
         "412": {$ref: "#/components/responses/Problem"}
         "413": {$ref: "#/components/responses/Problem"}
         "415": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/tokens/{name}:
@@ -1379,6 +1446,7 @@ paths:
       summary: Remove a credential
       parameters:
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       responses:
         "204": {description: Its tokens are refused from now on.}
@@ -1388,6 +1456,7 @@ paths:
         "404": {$ref: "#/components/responses/Problem"}
         "409": {$ref: "#/components/responses/Problem"}
         "412": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/stats:
@@ -1397,6 +1466,7 @@ paths:
       summary: Statistics of this node
       parameters:
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       responses:
         "200":
@@ -1414,6 +1484,7 @@ paths:
                 stateBytes: 0
         "400": {$ref: "#/components/responses/Problem"}
         "401": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/cluster:
@@ -1423,6 +1494,7 @@ paths:
       summary: Nodes, leader and quorum, as this node sees them
       parameters:
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       responses:
         "200":
@@ -1452,6 +1524,7 @@ paths:
         `onced backup verify` detects that.
       parameters:
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       responses:
         "200":
@@ -1462,6 +1535,7 @@ paths:
         "400": {$ref: "#/components/responses/Problem"}
         "401": {$ref: "#/components/responses/Problem"}
         "403": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "429": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
@@ -1477,6 +1551,7 @@ paths:
         `upgrade_needed`, and the detail names the node.
       parameters:
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       requestBody:
         required: true
@@ -1497,6 +1572,7 @@ paths:
         "409": {$ref: "#/components/responses/Problem"}
         "413": {$ref: "#/components/responses/Problem"}
         "415": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/cluster/nodes:
@@ -1511,6 +1587,7 @@ paths:
         repeated.
       parameters:
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       requestBody:
         required: true
@@ -1531,6 +1608,7 @@ paths:
         "409": {$ref: "#/components/responses/Problem"}
         "413": {$ref: "#/components/responses/Problem"}
         "415": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/cluster/nodes/{node}:
@@ -1549,6 +1627,7 @@ paths:
           description: Id of the node.
           schema: {type: string, pattern: "^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$", example: n4}
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       responses:
         "202":
@@ -1559,6 +1638,7 @@ paths:
         "404": {$ref: "#/components/responses/Problem"}
         "409": {$ref: "#/components/responses/Problem"}
         "412": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/cluster/nodes/{node}/drain:
@@ -1576,6 +1656,7 @@ paths:
           description: Id of the node.
           schema: {type: string, pattern: "^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$", example: n4}
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       requestBody:
         content:
@@ -1593,6 +1674,7 @@ paths:
         "412": {$ref: "#/components/responses/Problem"}
         "413": {$ref: "#/components/responses/Problem"}
         "415": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/cluster/leader:
@@ -1603,6 +1685,7 @@ paths:
       description: To the node `to`, or to the most suitable one.
       parameters:
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       requestBody:
         content:
@@ -1619,6 +1702,7 @@ paths:
         "409": {$ref: "#/components/responses/Problem"}
         "413": {$ref: "#/components/responses/Problem"}
         "415": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/cluster/maintenance:
@@ -1634,6 +1718,7 @@ paths:
           description: Id of the node that is to be stopped.
           schema: {type: string, example: n2}
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
         - $ref: "#/components/parameters/correlation"
       responses:
         "200":
@@ -1800,6 +1885,11 @@ components:
       description: How long to wait for the decision, if that is less than the server's own limit (5s unless configured).
       schema: {$ref: "#/components/schemas/Duration"}
       example: 2s
+    lineage:
+      name: Onced-Lineage
+      in: header
+      description: The lineage that the cluster must have. A node of another cluster responds 421 wrong_cluster, and a node without data 503. Every route checks it.
+      schema: {type: string}
     correlation:
       name: X-Correlation-ID
       in: header
@@ -1850,6 +1940,9 @@ components:
     Onced-Generation:
       description: Rises with each restore or recovery; absent if there was none. Ignore an answer with a lower number than you have seen, or with none, because it comes from a node that was left behind.
       schema: {type: string, pattern: "^[1-9][0-9]*$"}
+    Onced-Lineage:
+      description: The id of the cluster that was first founded; restores keep it. Absent while the node has no data. Keep the first that you see, send it with each request, and discard every response that has another.
+      schema: {type: string}
     Retry-After:
       description: Whole seconds, at least 1; retryAfterMs is exact.
       schema: {type: string, pattern: "^[1-9][0-9]*$"}
@@ -2328,6 +2421,7 @@ components:
             - overloaded
             - too_many_requests
             - upgrade_needed
+            - wrong_cluster
             - route_not_found
             - method_not_allowed
             - internal
@@ -2629,6 +2723,7 @@ components:
       required: [clusterId, leader, term, quorum, nodes, upgrade]
       properties:
         clusterId: {type: string}
+        lineage: {type: string, description: "As in the header Onced-Lineage."}
         leader: {type: [string, "null"]}
         term: {type: integer}
         quorum: {$ref: "#/components/schemas/Quorum"}

@@ -192,6 +192,7 @@ func TestOpenAPIAnswersInTrouble(t *testing.T) {
 				}
 			}
 			call(400, "default", body, "Onced-Timeout", "soon")
+			call(421, "default", body, "Onced-Lineage", "0ther")
 			call(404, "nowhere", body)
 			call(410, "gone", body)
 			call(413, "default", tooLarge)

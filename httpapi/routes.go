@@ -152,6 +152,9 @@ func (s *Server) dispatch(c *call) *reply {
 		return rep
 	}
 	c.operation = rt.methods[i].name
+	if err := c.checkLineage(); err != nil {
+		return c.refuse(err)
+	}
 	if known.route != nil {
 		c.namespace = known.namespace
 	} else if err := c.takeVariables(vars); err != nil {

@@ -49,7 +49,10 @@ type Options struct {
 	Credentials func() *fsm.Credentials
 	// Peer returns the name in the verified certificate of a caller ("node/n1",
 	// "client/gateway-eu"), or "" if there is none. nil: no caller has one.
-	Peer    func(*http.Request) string
+	Peer func(*http.Request) string
+	// Lineage returns the lineage of the cluster, or "" while the node does not know it.
+	// nil: the node is in memory, and has idem.DevLineage.
+	Lineage func() string
 	Events  *events.Log // the events that this node records; nil: none
 	Version string
 	Now     func() time.Time // measures the duration of calls; nil: time.Now
@@ -95,6 +98,7 @@ type Node interface {
 // NewHTTPServer wraps it with the limits that a public port needs.
 type Server struct {
 	node     Node
+	lineage  func() string
 	log      *slog.Logger
 	timeout  time.Duration
 	newID    func() string
@@ -124,7 +128,7 @@ type Server struct {
 // metrics.
 func New(o Options) *Server {
 	s := &Server{
-		node: o.Node, log: o.Logger, timeout: o.RequestTimeout,
+		node: o.Node, lineage: o.Lineage, log: o.Logger, timeout: o.RequestTimeout,
 		newID: o.NewID, version: o.Version, now: o.Now,
 		openAPI: sync.OnceValues(openAPIDocument), bodyTime: bodyTimeout,
 		listing: make(chan struct{}, 1), partTime: partTimeout, bodies: semaphore.NewWeighted(maxBodies),
@@ -133,6 +137,9 @@ func New(o Options) *Server {
 	}
 	if s.log == nil {
 		s.log = slog.New(slog.DiscardHandler)
+	}
+	if s.lineage == nil {
+		s.lineage = func() string { return idem.DevLineage }
 	}
 	if s.timeout <= 0 {
 		s.timeout = DefaultRequestTimeout

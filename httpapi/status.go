@@ -56,6 +56,7 @@ var codes = map[idem.Code]*problemType{
 	idem.CodeOverloaded:           {503, "Overloaded", "too many calls are waiting: nothing was proposed, repeat after Retry-After", time.Second},
 	idem.CodeTooManyRequests:      {429, "Too many requests", "the node does one of these at a time: ask another, or again after Retry-After", 10 * time.Second},
 	idem.CodeUpgradeNeeded:        {409, "Upgrade needed", "a node runs a version that does not know this yet: see onced upgrade status", 0},
+	idem.CodeWrongCluster:         {421, "Wrong cluster", "Onced-Lineage: the request is for another cluster", 0},
 	idem.CodeRouteNotFound:        {404, "No such route", "this API has no such path (GET /openapi.json lists all); a trailing slash makes another path", 0},
 	idem.CodeMethodNotAllowed:     {405, "Method not allowed", "the path does not take this method: see Allow", 0},
 	idem.CodeInternal:             {500, "Internal error", "a fault of the server; report it with the correlation id", 0},

@@ -45,6 +45,7 @@ const (
 	CodeOverloaded           Code = "overloaded"
 	CodeTooManyRequests      Code = "too_many_requests"
 	CodeUpgradeNeeded        Code = "upgrade_needed"
+	CodeWrongCluster         Code = "wrong_cluster"
 	CodeRouteNotFound        Code = "route_not_found"
 	CodeMethodNotAllowed     Code = "method_not_allowed"
 	CodeInternal             Code = "internal"

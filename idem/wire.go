@@ -267,6 +267,7 @@ type BatchResult struct {
 // ClusterStatus is the answer to GET /v1/cluster.
 type ClusterStatus struct {
 	ClusterID string       `json:"clusterId"`
+	Lineage   string       `json:"lineage,omitempty"` // the id of the cluster that was first founded
 	Leader    *string      `json:"leader"`
 	Term      uint64       `json:"term"`
 	Quorum    Quorum       `json:"quorum"`

@@ -130,6 +130,7 @@ var exitByCode = map[idem.Code]int{
 	idem.CodeOverloaded:  exitUnavailable,
 
 	idem.CodeTooManyRequests: exitUnavailable,
+	idem.CodeWrongCluster:    exitUnavailable,
 
 	idem.CodeNotFound:          exitNotFound,
 	idem.CodeNamespaceNotFound: exitNotFound,

@@ -297,6 +297,10 @@ var explanations = []explanation{
 		"The detail names the nodes to upgrade. When all run the new version: onced upgrade finish.",
 	},
 	{
+		idem.CodeWrongCluster, 421, "The node belongs to another cluster than the one in the request's Onced-Lineage header. Nothing was started.",
+		"Check the endpoints. If the cluster lost its data, restore it from a backup. If you moved to a newly founded cluster on purpose, import the keys, then restart the callers and update ONCED_LINEAGE.",
+	},
+	{
 		idem.CodeRouteNotFound, 404, "This API has no such path; a trailing slash makes another path.",
 		"GET /openapi.json lists the paths. A client newer than the server asks for paths it has not yet.",
 	},

@@ -98,6 +98,9 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reading *readin
 	}
 	fmt.Fprintf(a.stdout, "%s\n\n", headline(&cluster, stats.Held, waiting.Time()))
 	a.printHealth(&cluster)
+	if cluster.Lineage != "" {
+		fmt.Fprintf(a.stdout, "\nLineage: %s\n", cluster.Lineage)
+	}
 	fmt.Fprintf(a.stdout, "\n%s\n", uncertainLine(&page, waiting.Time()))
 	a.printRedrivable(&page, page.Total, waiting.Time())
 	if page.Total > 0 {

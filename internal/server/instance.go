@@ -67,6 +67,7 @@ func Open(ctx context.Context, c Options) (*Instance, error) {
 	c.warnOfAccess(node.Credentials().HasAdmin())
 	api := httpapi.New(httpapi.Options{
 		Node:           going,
+		Lineage:        node.Lineage,
 		Credentials:    credentials,
 		Peer:           func(r *http.Request) string { return holderOf(c.Cluster.TLS, r) },
 		Logger:         c.Logger,
