@@ -16,12 +16,14 @@ import time
 import weakref
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, Awaitable, Callable, Dict, Iterator, Optional, Tuple
+from typing import Any, Awaitable, Callable, Coroutine, Dict, Iterator, Optional, Tuple
 
 from . import _keys, _lazy, canonical
 from ._http import Answer, Unreadable
+from ._lease import GONE, Lease
 from ._log import log, warn_once
 from ._nodes import Nodes, Tracked, read, record_of
+from ._outbox import Outbox, is_temporary
 from ._probe import Probe
 from ._results import OMITTED, Result, replay, result_of, warn_of_redaction
 from ._values import Duration, one_line, seconds, window, written
@@ -30,12 +32,6 @@ from .errors import Conflict, Error, Failed, NotStarted, Refused, Uncertain, Unr
 _DOUBT_PATIENCE = 1.0  # seconds that a caller waits until the cluster knows of a doubt
 _MOST_DOUBTS = 20_000  # attempts that are remembered
 _GIVE_BACK = "the answer to the claim was lost; nothing ran"
-#: codes that mean that the claim is lost: somebody else or nobody holds the key, or it is
-#: settled
-_LOST = frozenset((
-    "idempotency_uncertain", "idempotency_stale_token", "idempotency_not_found", "idempotency_already_settled",
-    "idempotency_cancelled", "idempotency_held", "namespace_not_found", "namespace_retired",
-))
 
 
 def holder() -> str:
@@ -97,8 +93,9 @@ def attempt() -> Attempt:
 class Cluster:
     """Claims and settles keys, for Onced and AsyncOnced."""
 
-    def __init__(self, nodes: Nodes, world: Any, budget: float, settle_timeout: float) -> None:
+    def __init__(self, nodes: Nodes, world: Any, budget: float, settle_timeout: float, outbox: Optional[Outbox] = None) -> None:
         self.nodes, self.world, self.budget, self.settle_timeout = nodes, world, budget, settle_timeout
+        self.outbox = outbox or Outbox(self)
         self._doubts: Dict[Tuple[int, str], float] = {}  # when attempts were first known to be in doubt
         self.lazy: weakref.WeakSet[Hold] = weakref.WeakSet()  # claims whose callers have the rest of the work
 
@@ -115,6 +112,7 @@ class Cluster:
     async def claim(self, call: Call) -> Tuple[Optional["Hold"], Any]:
         """Returns a Hold if the caller must do the work, otherwise None and the settled
         record."""
+        self.outbox.resume()
         if call.probe is None:
             return await self._claim(call)
         call.probe.by(self)
@@ -178,16 +176,26 @@ class Cluster:
                     message += f" ({e})"
                 raise Uncertain(message, key=call.key) from e
             if e.applied == "unknown":
-                self.world.start(self._give_back(reserve))
+                await self.in_background(lambda patience: self._give_back(reserve, patience))
             raise
         except Error:
             raise
         except BaseException as e:  # interrupted or cancelled, maybe with a claim that nobody will use
             if reserve.sent:
-                giving = self.world.start(self._give_back(reserve))
-                if self.world.blocking and isinstance(e, (KeyboardInterrupt, SystemExit)):
+                giving = await self.in_background(lambda patience: self._give_back(reserve, patience))
+                if giving and self.world.blocking and isinstance(e, (KeyboardInterrupt, SystemExit)):
                     giving.join(_DOUBT_PATIENCE)  # the program is about to end, and the thread with it
             raise
+
+    async def in_background(self, work: Callable[[float], Coroutine[Any, Any, Any]]) -> Any:
+        """Starts work, which gets the seconds that it may take, and returns its thread or task.
+        If no thread can be started, the caller does the work, in less time."""
+        try:
+            return self.world.start(work(self.settle_timeout))
+        except RuntimeError:
+            if self.world.blocking:
+                await work(min(self.budget, self.settle_timeout))
+            return None
 
     async def _negotiate(self, call: Call, reserve: Dict[str, Any], deadline: float, wait_until: float) -> Tuple[Dict[str, Any], float]:
         """Reserves. After a refusal that another form of the call avoids, it changes reserve
@@ -268,10 +276,10 @@ class Cluster:
         told: Dict[str, Any] = await self.nodes.call(op, body, deadline, lambda answer: read(answer, body["key"], outcome))
         return told
 
-    async def conclude(self, op: str, outcome: str, body: Dict[str, Any], result: Result) -> bool:
+    async def conclude(self, op: str, outcome: str, body: Dict[str, Any], result: Result, deadline: float) -> bool:
         """Records an outcome, without its response if the cluster refuses that. Returns
         whether it was sent whole."""
-        deadline, refusal = time.monotonic() + self.settle_timeout, ""
+        refusal = ""
         try:
             told = await self.settle(op, outcome, {**body, **result.members}, deadline)
         except Refused as e:
@@ -286,18 +294,20 @@ class Cluster:
                       refusal or "it is larger than the namespace's max-response-bytes")
         return not refusal
 
-    async def _give_back(self, reserve: Dict[str, Any]) -> None:
+    async def _give_back(self, reserve: Dict[str, Any], patience: float) -> None:
         """Releases a claim that may have been granted although its answer was lost.
         Otherwise the key would become uncertain, and a person would have to find out that
         nothing happened."""
-        deadline = time.monotonic() + self.settle_timeout
+        deadline = time.monotonic() + patience
         try:
             told, _ = await self._reserve(reserve, deadline, 0.0)
             if told["outcome"] == "reserved":
                 body = {"key": told["record"]["key"], "token": told["token"], "reason": _GIVE_BACK}
                 await self.settle(*(("doubt", "doubted") if told.get("redrives") else ("release", "released")), body, deadline)
-        except Refused:
-            pass
+        except Refused as e:
+            if is_temporary(e):
+                warn_once("a claim in namespace %s may have been granted and could not be released, so its key can become uncertain "
+                          "although nothing ran: %s", self.nodes.namespace, e.code)
 
 
 def _granted(reserve: Dict[str, Any], answer: Answer) -> Dict[str, Any]:
@@ -333,13 +343,12 @@ class Hold:
                                effect_id=told.get("effectId"), redrives=told.get("redrives", 0))
         if told.get("redriveUntil"):
             self.attempt.redrive_until = datetime.fromisoformat(told["redriveUntil"].replace("Z", "+00:00"))
-        self.interrupt: Callable[[], Any] = lambda: None  # stops the work when the lease is lost
-        self.interrupted = False  # the work was cancelled for that reason alone
+        self.lease = Lease(cluster, self.attempt, told, sent, call.lease)
+        self.interrupted = False  # the work was cancelled only because the lease was lost
         self.settled = False
+        self.kept = False  # its outcome waits in the outbox
         self.has_effect = bool(told.get("effectId"))  # otherwise the node may not know allAttempts
-        self._cluster, self._call, self._lease = cluster, call, call.lease
-        self._length, self._sent = told["leaseRemainingMs"] / 1000, sent
-        self._stopped = cluster.world.event()
+        self._cluster, self._call, self._generation = cluster, call, cluster.nodes.generation
 
     def through(self, cluster: Cluster) -> "Hold":
         """Makes further calls with the time limits of another Cluster."""
@@ -351,15 +360,18 @@ class Hold:
 
     async def begin(self) -> None:
         """Makes sure that the work starts in the first 80 % of the lease."""
+        what = "the lease was over before the work could start"
         try:
             for _ in range(3):
-                if time.monotonic() - self._sent < 0.8 * self._length:
-                    self._cluster.world.accompany(self._renew())
-                    return
-                await self._extend(time.monotonic() + self._cluster.budget)
-            why: Exception = TimeoutError(f"a lease of {self._length} s ends before the answers arrive: ask for a longer lease")
+                if self.lease.lets_start():
+                    return self._keep_lease()
+                await self.lease.extend(time.monotonic() + self._cluster.budget)
+            why: Exception = TimeoutError(f"a lease of {self.lease.length} s ends before the answers arrive: ask for a longer lease")
         except Refused as e:
             why = e
+        except RuntimeError as e:
+            why, what = e, "no thread can be started to renew the lease, and another caller could run the key when it ends"
+        self.stop()
         if self.attempt.redrives:
             raise await self._doubt(why)
         try:
@@ -367,41 +379,18 @@ class Hold:
         except Refused as e:
             if self._taken_over(e):
                 raise await self._doubt(why) from why
-            if e.code not in _LOST:
+            if e.code not in GONE:
                 log.warning("an unused claim could not be released: %s", e)
-        raise self.told(NotStarted("the lease was over before the work could start")) from why
+        raise self.told(NotStarted(what)) from why
 
-    async def _extend(self, deadline: float) -> None:
-        body = self._body()
-        if self._lease is not None:
-            body["lease"] = written(self._lease)
-
-        def accept(answer: Answer) -> Tuple[float, float]:
-            return read(answer, self.attempt.key, "extended")["leaseRemainingMs"] / 1000, answer.sent
-
-        self._length, self._sent = await self._cluster.nodes.call("extend", body, deadline, accept)
-
-    async def _renew(self) -> None:
-        """Extends the lease after a third of it, and retries if necessary."""
-        wait = self._cluster.world.wait
-        while not await wait(self._stopped, self._sent + self._length / 3 - time.monotonic()):
-            ends = self._sent + self._length
-            try:
-                await self._extend(ends)
-                continue
-            except Refused as e:
-                if self._stopped.is_set():
-                    return
-                # If the lease ends by our own clock before it is extended, it is lost.
-                if e.code not in _LOST and time.monotonic() < ends:
-                    if await wait(self._stopped, min(self._length / 10, ends - time.monotonic())):
-                        return
-                    if time.monotonic() < ends:
-                        continue
-                log.warning("%s: the lease was lost while its work went on: %s", self.attempt.key, e)
-            self.attempt.lost = True
-            self.interrupt()
-            return
+    def _keep_lease(self) -> None:
+        try:
+            self.lease.keep()
+        except RuntimeError as e:
+            if not (self.lease.exclusive or self.has_effect):
+                raise
+            # Nobody can repeat the effect, and an outcome is recorded even after the lease.
+            warn_once("leases are not renewed, because no thread can be started: %s", str(e))
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
@@ -453,7 +442,7 @@ class Hold:
         result = result_of(value, self._call.operation, self._call.converted)
         given = result.value if value is result else value
         try:
-            whole = await self._cluster.conclude("commit", "committed", self._outcome(), result)
+            whole = await self._conclude("commit", "committed", self._outcome(), result)
         except Refused as e:
             raise self._unrecorded(e, given) from e
         return result.value if whole else given
@@ -468,10 +457,23 @@ class Hold:
         if error.all_attempts and self.has_effect:
             body["allAttempts"] = True
         try:
-            await self._cluster.conclude("fail", "failed", body, result)
+            await self._conclude("fail", "failed", body, result)
         except Refused as e:
             return self._because(self._unrecorded(e), error)
         return self.told(error)
+
+    async def _conclude(self, op: str, outcome: str, body: Dict[str, Any], result: Result) -> bool:
+        cluster = self._cluster
+        try:
+            whole = await cluster.conclude(op, outcome, body, result, time.monotonic() + cluster.settle_timeout)
+        except Refused as e:
+            self.kept = is_temporary(e) and cluster.outbox.keep(op, body, result, self._generation, e.retry_after)
+            raise
+        except (KeyboardInterrupt, SystemExit, asyncio.CancelledError):  # the last at the end of an event loop
+            self.kept = cluster.outbox.keep(op, body, result, self._generation, 0.0)
+            raise
+        cluster.outbox.forget(self.attempt.key, self.attempt.token)
+        return whole
 
     async def release(self, error: NotStarted) -> BaseException:
         if self.attempt.redrives:  # it says nothing about the earlier attempts
@@ -482,6 +484,7 @@ class Hold:
             body["unbound"] = True
         try:
             await self._settle("release", "released", body)
+            self._cluster.outbox.forget(self.attempt.key, self.attempt.token)
         except Refused as e:
             if self._taken_over(e):
                 return await self._doubt(error)
@@ -499,20 +502,20 @@ class Hold:
         second this continues in the background."""
         self.stop()
         said = self._cluster.world.event()
-        self._cluster.world.start(self._say_doubt(_why(error), said))
+        await self._cluster.in_background(lambda patience: self._say_doubt(_why(error), said, patience))
         await self._cluster.world.wait(said, _DOUBT_PATIENCE)
         if not isinstance(error, Exception) and not (self.interrupted and isinstance(error, asyncio.CancelledError)):
             return error  # an interrupt or a cancellation is raised unchanged
         message = f"{self.attempt.key}: nobody knows whether it was done, and nobody runs it again: find out, then onced resolve"
         if self.attempt.redrive_until:
             message = f"{self.attempt.key}: nobody knows whether it was done: call again before {self.attempt.redrive_until:%Y-%m-%d %H:%M:%S} UTC to redrive it"
-        return self._because(Uncertain(message, key=self.attempt.key, token=self.attempt.token), error)
+        return self._because(Uncertain(message, key=self.attempt.key, token=self.attempt.token, redrive_until=self.attempt.redrive_until), error)
 
-    async def _say_doubt(self, reason: str, said: Any) -> None:
+    async def _say_doubt(self, reason: str, said: Any, patience: float) -> None:
         try:
-            await self._settle("doubt", "doubted", self._body(reason=reason))
+            await self._cluster.settle("doubt", "doubted", self._body(reason=reason), time.monotonic() + patience)
         except Refused as e:
-            if e.code not in _LOST:
+            if e.code not in GONE:
                 log.warning("%s: the cluster could not be told of a doubt: the key is uncertain when its lease is over: %s", self.attempt.key, e)
         finally:
             said.set()
@@ -520,7 +523,7 @@ class Hold:
     def stop(self) -> None:
         """Stops the renewals, because there is an outcome."""
         self.settled = True
-        self._stopped.set()
+        self.lease.stop()
 
     def _outcome(self, **members: Any) -> Dict[str, Any]:
         if self.attempt.ttl is not None:
@@ -534,9 +537,12 @@ class Hold:
         await self._cluster.settle(op, outcome, body, time.monotonic() + self._cluster.settle_timeout)
 
     def _unrecorded(self, why: Refused, value: Any = None) -> Unrecorded:
-        if why.code not in _LOST:
-            self._cluster.world.start(self._say_doubt("its holder knows the outcome and could not record it", self._cluster.world.event()))
-        message = f"{self.attempt.key}: the work ended, and the cluster does not know how ({why}): say so again with the token of this error"
+        if why.code not in GONE:
+            reason, said = "its holder knows the outcome and could not record it", self._cluster.world.event()
+            with contextlib.suppress(RuntimeError):  # no thread: the key is uncertain when its lease ends
+                self._cluster.world.start(self._say_doubt(reason, said, self._cluster.settle_timeout))
+        remedy = "this client keeps trying to record it until it is closed" if self.kept else "say so again with the token of this error"
+        message = f"{self.attempt.key}: the work ended, and the cluster does not know how ({why}): {remedy}"
         return Unrecorded(message, key=self.attempt.key, token=self.attempt.token, value=value)
 
     def told(self, error: Error) -> Error:

@@ -15,7 +15,9 @@ import ssl
 import sys
 import threading
 import time
-from typing import Any, Awaitable, Callable, Coroutine, Optional, Set, TypeVar
+from typing import Any, Awaitable, Callable, Coroutine, Dict, List, Optional, Set, TypeVar
+
+from ._timer import Timer
 
 T = TypeVar("T")
 
@@ -95,6 +97,7 @@ class Threads:
 
     def __init__(self) -> None:
         self._threads: Set[threading.Thread] = set()  # those that close waits for
+        self._timer = Timer()
 
     def place(self) -> object:
         """Returns a value that identifies where connections can be used."""
@@ -131,10 +134,40 @@ class Threads:
         return thread
 
     def accompany(self, work: Coroutine[Any, Any, Any]) -> threading.Thread:
-        """Starts work that lasts as long as the guarded code, which may itself call close."""
+        """Starts work that close does not wait for. Like start, it raises RuntimeError if no
+        thread can be started."""
         thread = threading.Thread(target=contextvars.copy_context().run, args=(run, work), name="onced", daemon=True)
-        thread.start()
+        try:
+            thread.start()
+        except RuntimeError:
+            work.close()
+            raise
         return thread
+
+    def runs(self, thread: threading.Thread) -> bool:
+        return thread.is_alive()
+
+    async def dismiss(self, thread: threading.Thread) -> None:
+        """Ends what accompany has started. A thread must notice that by itself."""
+
+    def later(self, moment: float, work: Callable[[], Coroutine[Any, Any, Any]]) -> Callable[[], Any]:
+        """Starts work at that moment, unless the returned function is called before. Call that
+        in any case, once the guarded code has ended."""
+        if not self._timer.usable():
+            self._timer = Timer()
+        timer, context = self._timer, contextvars.copy_context()
+
+        def start() -> None:
+            try:
+                context.run(self.accompany, work())
+            except RuntimeError:  # so the timer's own thread does it
+                context.run(run, work())
+
+        timer.add(moment, start)
+        return lambda: timer.cancel(start)
+
+    async def together(self, works: List[Coroutine[Any, Any, T]]) -> List[T]:
+        return [await work for work in works]
 
     def submitter(self) -> Callable[[Coroutine[Any, Any, Any]], Any]:
         """Returns a function with which code that cannot await has work done."""
@@ -157,6 +190,8 @@ class Threads:
         """Waits for the work that is still running in the background."""
         while running := [thread for thread in self._threads.copy() if thread.is_alive()]:
             running[0].join()
+        if self._timer.usable():
+            self._timer.end_if_idle()
 
 
 class LoopStream:
@@ -195,6 +230,7 @@ class Loop:
 
     def __init__(self) -> None:
         self._tasks: Set[asyncio.Task[Any]] = set()
+        self._guarded: Dict[object, Any] = {}  # the loops of guarded code that still runs
 
     def place(self) -> object:
         return asyncio.get_running_loop()
@@ -225,7 +261,27 @@ class Loop:
         task.add_done_callback(self._tasks.discard)
         return task
 
-    accompany = start
+    def accompany(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+        return asyncio.get_running_loop().create_task(work)
+
+    def runs(self, task: asyncio.Task[Any]) -> bool:
+        return not task.done() and task.get_loop().is_running()
+
+    async def dismiss(self, task: asyncio.Task[Any]) -> None:
+        if task.get_loop() is self.place() and task.cancel():
+            await asyncio.wait([task])
+
+    def later(self, moment: float, work: Callable[[], Coroutine[Any, Any, Any]]) -> Callable[[], Any]:
+        def cancel() -> None:
+            self._guarded.pop(cancel, None)
+            timer.cancel()
+
+        loop = self._guarded[cancel] = asyncio.get_running_loop()
+        timer = loop.call_later(moment - time.monotonic(), lambda: self.start(work()))
+        return cancel
+
+    async def together(self, works: List[Coroutine[Any, Any, T]]) -> List[T]:
+        return await asyncio.gather(*works)
 
     def submitter(self) -> Callable[[Coroutine[Any, Any, Any]], Any]:
         loop, home = asyncio.get_running_loop(), threading.get_ident()
@@ -241,11 +297,11 @@ class Loop:
         def interrupt() -> None:
             hold.interrupted = task.cancel()
 
-        hold.interrupt = interrupt
+        hold.lease.on_loss = interrupt
         try:
             return await function()
         finally:
-            hold.interrupt = lambda: None
+            hold.lease.on_loss = None
             if hold.interrupted and counts and task.uncancel() > before:
                 hold.interrupted = False  # the caller was cancelled, too
 
@@ -256,7 +312,13 @@ class Loop:
         return await asyncio.shield(self.start(work))
 
     async def close(self) -> None:
-        """Waits for the work that is still running in the background."""
+        """Waits for guarded code, and for the work that is still running in the background."""
         await asyncio.sleep(0)  # callers that were just cancelled have yet to start giving their keys back
-        while running := [task for task in self._tasks.copy() if task.get_loop() is self.place()]:
-            await asyncio.wait(running)
+        loop = self.place()
+        while True:
+            if running := [task for task in self._tasks.copy() if task.get_loop() is loop]:
+                await asyncio.wait(running)
+            elif loop in self._guarded.copy().values():
+                await asyncio.sleep(0.01)
+            else:
+                return

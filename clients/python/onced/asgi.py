@@ -129,8 +129,8 @@ class _Run:
         try:
             await asyncio.wait({self._task, whole}, return_when=asyncio.FIRST_COMPLETED)
         except asyncio.CancelledError:
-            self._task.cancel()  # the lease is lost
-            raise
+            self._task.cancel()  # the claim is lost. An application that finishes anyway has its outcome recorded
+            await asyncio.wait({self._task, whole}, return_when=asyncio.FIRST_COMPLETED)
         finally:
             whole.cancel()
             self._scope.update({name: value for name, value in scope.items() if name not in own})  # outer middleware looks for the route

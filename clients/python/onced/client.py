@@ -69,7 +69,8 @@ class _Client:
     certificate: a client certificate, with its key next to it. Default: ``ONCED_CLIENT_CERT``.
     budget: how many seconds a call may take to be decided.
     try_timeout: after how many seconds the next node is tried.
-    settle_timeout: for how many seconds the client tries to record an outcome.
+    settle_timeout: for how many seconds a call waits until its outcome is recorded. After that it
+        raises Unrecorded, and the client keeps trying in the background.
     discovery: whether the client asks the nodes for the other nodes of the cluster, and uses
         them after the endpoints.
     transport: sends the calls instead of HTTP, for example an ``oncedtest.Cluster``.
@@ -81,7 +82,9 @@ class _Client:
                  token_file: Optional[str] = None, ca_file: Optional[str] = None, certificate: Optional[str] = None, budget: float = 10.0,
                  try_timeout: float = 5.0, settle_timeout: float = 30.0, discovery: bool = True, transport: Any = None) -> None:
         env = os.environ.get
-        nodes: Sequence[str] = endpoints_of(endpoints) or nodes_of(env("ONCED_ENDPOINTS", "")) or ("http://127.0.0.1:4747",)
+        nodes = endpoints_of(endpoints) if endpoints else nodes_of(env("ONCED_ENDPOINTS", "")) or ["http://127.0.0.1:4747"]
+        if not nodes:
+            raise ValueError("endpoints: the list is empty. Name a node, or pass no list to use ONCED_ENDPOINTS")
         if token is None and token_file is None:
             token, token_file = env("ONCED_TOKEN") or None, env("ONCED_TOKEN_FILE") or None
         world = self._world()
@@ -279,6 +282,7 @@ class Onced(_Client):
     def close(self) -> None:
         """Completes the work in the background, and closes the connections."""
         run(self._cluster.world.close())
+        run(self._cluster.outbox.close())
         self._transport.close()
 
     def __enter__(self) -> "Onced":
@@ -369,6 +373,7 @@ class AsyncOnced(_Client):
         for hold in list(self._cluster.lazy):
             hold.stop()  # its caller may never go on
         await self._cluster.world.close()
+        await self._cluster.outbox.close()
         self._transport.close()
 
     async def __aenter__(self) -> "AsyncOnced":

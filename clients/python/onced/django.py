@@ -54,7 +54,7 @@ class Idempotent:
         caller = rules.pop("caller")
         if isinstance(caller, str) and caller != "none":
             caller = import_string(caller)
-        client, endpoints = rules.pop("client", {}), rules.pop("endpoints", ())
+        client, endpoints = rules.pop("client", {}), rules.pop("endpoints", None)
         if not isinstance(client, Onced):
             try:
                 options = dict(client)
@@ -62,7 +62,8 @@ class Idempotent:
                 raise TypeError('ONCED["client"]: use an Onced, or its arguments as in {"endpoints": ["http://127.0.0.1:4747"]}, '
                                 f"not {type(client).__name__}") from None
             endpoints = options.pop("endpoints", endpoints)
-            client = Onced(nodes_of(endpoints) if isinstance(endpoints, str) else endpoints, **options)
+            given = [] if endpoints is None else [nodes_of(endpoints) if isinstance(endpoints, str) else endpoints]
+            client = Onced(*given, **options)
         self._get_response, self._guard = get_response, Guard(client, caller, **rules)
 
     def __call__(self, request: Any) -> Any:

@@ -7,6 +7,7 @@ raises all of these errors. Every error has a ``code``.
 from __future__ import annotations
 
 from contextvars import ContextVar
+from datetime import datetime
 from typing import Any, Dict, List, Optional
 
 #: the verdicts that were made during a guarded request. A framework may catch them before the
@@ -75,17 +76,19 @@ class Uncertain(Error):
 
     code = "idempotency_uncertain"
 
-    def __init__(self, message: str, *, key: Optional[str] = None, token: Optional[str] = None) -> None:
+    def __init__(self, message: str, *, key: Optional[str] = None, token: Optional[str] = None, redrive_until: Optional[datetime] = None) -> None:
         super().__init__(message)
         self.key = key
         self.token = token
+        self.redrive_until = redrive_until  #: until when another call redrives the key, if this one ran the work
 
 
 class Unrecorded(Error):
     """The work has ended, but its outcome could not be recorded.
 
-    ``value`` is what it returned, or ``__cause__`` what it raised. Try again with
-    ``client.commit``, ``fail`` or ``release`` and the ``key`` and ``token`` of this error.
+    ``value`` is what it returned, or ``__cause__`` what it raised. If the cluster was
+    unavailable, the client keeps trying to record a result or a failure until it is closed. You
+    can also call ``client.commit``, ``fail`` or ``release`` with the ``key`` and ``token`` of this error.
     """
 
     code = "unrecorded"

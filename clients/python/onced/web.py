@@ -7,6 +7,8 @@ recorded answers are the same as those of the gateway and of the Go middleware
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import hashlib
 import logging
 import re
@@ -76,7 +78,7 @@ class Guard:
         self.max_body = max_body
         self.world = client._cluster.world
         self._client = client
-        self._cluster = Cluster(client._cluster.nodes, self.world, _DECIDED, _DECIDED)
+        self._cluster = Cluster(client._cluster.nodes, self.world, _DECIDED, _DECIDED, client._cluster.outbox)
         self._namespace: str = self._cluster.nodes.namespace
         self._policies = Policies(self._cluster, "function" if callable(caller) else "none")
         self._routes, self._key_required = Routes(paths, methods), key_required
@@ -140,6 +142,11 @@ class Guard:
             else:
                 verdict = _judge(claim, sent, response, prefix, thrown.escaped(noted))
         except BaseException as e:
+            if hold.interrupted and isinstance(e, asyncio.CancelledError):
+                # A doubt says that the work has stopped, but a handler in a thread goes on.
+                hold.stop()
+                log.warning("%s: the handler was cancelled, because its claim is lost", hold.attempt.key)
+                raise
             answer = thrown.answer_in(e)
             await self.world.finish(self._settle(hold, _judge(claim, sent, answer, prefix, None) if answer else thrown.unwrapped(e, noted)))
             raise
@@ -215,7 +222,9 @@ class Guard:
         if isinstance(told, Unrecorded):
             # The caller gets the answer anyway, and it is recorded in the background.
             log.error("an answer is known and not recorded yet: %s", told)
-            self.world.start(say(hold.through(self._client._cluster)))
+            if not hold.kept:
+                with contextlib.suppress(RuntimeError):  # no thread can be started
+                    self.world.start(say(hold.through(self._client._cluster)))
         elif isinstance(told, Uncertain):
             log.warning("%s", told)
         return next((name for kind, name in _OUTCOMES if isinstance(told, kind)), "committed")

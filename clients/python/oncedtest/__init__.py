@@ -209,6 +209,8 @@ class Cluster:
         answer.update(outcome="reserved", token=record.token, attemptId=attempt_id, attempt=record.attempt, resumed=resumed, record=self._shown(key, record))
         if record.effect:
             answer.update(record.window(), effectId=record.effect.id)
+        else:
+            answer["exclusive"] = True
         if record.ended:
             answer["previousAttempt"] = {"attempt": record.attempt - 1, "ended": record.ended}
         return 201, answer

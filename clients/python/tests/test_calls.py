@@ -58,7 +58,7 @@ class Lazy(InMemory):
         hold, = self.client._cluster.lazy
         del lazy
         gc.collect()
-        self.assertTrue(hold._stopped.is_set())
+        self.assertTrue(hold.lease.stopped)
 
 
 class Redrives(InMemory):

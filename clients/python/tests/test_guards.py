@@ -274,6 +274,11 @@ class Django(Case):
             with override_settings(ONCED={"caller": "none", **setting}):
                 self.assertEqual(Idempotent(self.fail)._guard._cluster.nodes._given, ["http://127.0.0.1:1"])
 
+    def test_an_empty_list_of_endpoints_is_refused(self):
+        for setting in {"endpoints": []}, {"client": {"endpoints": []}}, {"client": {"endpoints": ""}}:
+            with override_settings(ONCED={"caller": "none", **setting}):
+                self.assertRaisesRegex(ValueError, "the list is empty", Idempotent, self.fail)
+
     def test_endpoints_are_no_client(self):
         for wrong in "127.0.0.1:1", ["127.0.0.1:1"], self.cluster.async_client():
             with override_settings(ONCED={"caller": "none", "client": wrong}):

@@ -21,7 +21,9 @@ class Settings(unittest.TestCase):
             for given in (A, B), ([A, B],), ((A, B),), (iter([A, B]),), ([A], B), (f"{A}/, {B}",), ("127.0.0.1:22001,127.0.0.1:22002",):
                 self.assertEqual(kind(*given)._cluster.nodes._given, [A, B])
             self.assertEqual(kind(f"{A}/a,b")._cluster.nodes._given, [f"{A}/a,b"])
-            self.assertEqual(kind([])._cluster.nodes._given, [B])
+            self.assertEqual(kind()._cluster.nodes._given, [B])
+            for empty in [], (), iter([]), [[]]:
+                self.assertRaisesRegex(ValueError, "the list is empty", kind, empty)
             for wrong in None, 4747, A.encode(), {"namespace": "shop"}, [A, None]:
                 self.assertRaisesRegex(TypeError, "^endpoints: ", kind, wrong)
             for blank in "", ",", [""]:

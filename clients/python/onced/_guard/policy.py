@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import logging
 import time
@@ -37,7 +38,8 @@ class Policies:
             return await self._read()
         if time.monotonic() - self._asked > _AGE:
             self._asked = time.monotonic()
-            self._cluster.world.start(self._refresh())
+            with contextlib.suppress(RuntimeError):  # no thread can be started
+                self._cluster.world.start(self._refresh())
         return known
 
     def forget(self, policy: Policy) -> None:

@@ -1,0 +1,289 @@
+"""What a client keeps while the cluster is away, the program is paused, or threads run out."""
+
+import asyncio
+import contextlib
+import json
+import logging
+import subprocess
+import sys
+import threading
+import time
+import unittest
+from unittest import mock
+
+import onced.asgi
+import onced.wsgi
+import oncedtest
+from onced import Failed, NotReplayable, NotStarted, Uncertain, Unrecorded, attempt
+from support import PATIENCE, eventually, soon
+
+KEY = "order-0001"
+logging.getLogger("onced").addHandler(logging.NullHandler())
+
+
+class Network(oncedtest.Cluster):
+    """A fake that notes its calls, and can be far away, restored, or of an older release."""
+
+    def __init__(self):
+        super().__init__()
+        self.calls, self.generation, self.delay, self.says_exclusive = [], 0, 0.0, True
+
+    async def send(self, method, base, path, headers, body, deadline):
+        op = path.rpartition("/")[2]
+        self.calls.append(op)
+        if op == "extend" and deadline - time.monotonic() < self.delay:
+            raise TimeoutError
+        answer = await super().send(method, base, path, headers, body, deadline)
+        answer.headers["Onced-Generation"] = str(self.generation)
+        told = {name: value for name, value in json.loads(answer.body).items() if name != "exclusive" or self.says_exclusive}
+        return answer._replace(body=json.dumps(told).encode())
+
+
+class Case(unittest.TestCase):
+    def setUp(self):
+        self.cluster = Network()
+        self.client = self.cluster.client(settle_timeout=0.02)
+        self.addCleanup(self.client.close)
+
+    def end_in_an_outage(self, key, outcome):
+        """Runs work during which the cluster goes away, and returns the guarded function."""
+        def work():
+            self.cluster.down = True
+            if isinstance(outcome, Exception):
+                raise outcome
+            return outcome
+
+        self.cluster.down = False
+        guarded = self.client.once(key=key)(work)
+        self.assertRaises(Unrecorded, guarded)
+        return guarded
+
+    def recorded(self):
+        self.cluster.down = False
+        eventually(lambda: not self.client._cluster.outbox._kept)
+
+
+class KeptOutcomes(Case):
+    def test_a_result_is_recorded_as_it_was_when_the_cluster_is_back(self):
+        receipt = {"paid": [10]}
+        pay = self.end_in_an_outage(KEY, receipt)
+        receipt["paid"].clear()
+        self.cluster.advance("3m")
+        self.recorded()
+        self.assertEqual(pay(), {"paid": [10]})
+
+    def test_a_failure_is_kept_and_a_release_is_not(self):
+        pay = self.end_in_an_outage(KEY, Failed("declined", 7))
+        self.recorded()
+        with self.assertRaises(Failed) as raised:
+            pay()
+        self.assertEqual((raised.exception.code, raised.exception.response), ("declined", 7))
+        self.end_in_an_outage("order-0002", NotStarted())
+        self.assertFalse(self.client._cluster.outbox._kept)
+
+    def test_after_a_restore_only_commits_are_sent(self):
+        for outcome, recorded in (1, True), (Failed(), False):
+            self.setUp()
+            with self.assertLogs("onced", "INFO") as logged:
+                self.end_in_an_outage(KEY, outcome)
+                self.cluster.generation = 1
+                self.recorded()
+            self.assertEqual(self.cluster.status(KEY) in ("committed", "failed"), recorded)
+            self.assertEqual(any(line.startswith("ERROR") and "restored" in line for line in logged.output), not recorded)
+
+    @mock.patch("onced._outbox.Outbox.resume")
+    def test_a_refused_outcome_is_logged_as_an_error(self, _):
+        self.end_in_an_outage(KEY, 1)
+        self.cluster.down = False
+        self.cluster.client().commit(KEY, self.cluster._records[KEY].token, 2)
+        with self.assertLogs("onced", "ERROR") as logged:
+            self.client.close()
+        self.assertRegex(logged.output[0], f"{KEY}: the kept outcome .* is refused.*already_settled")
+
+    @mock.patch("onced._outbox.Outbox.resume")
+    def test_a_verdict_by_hand_replaces_the_kept_one(self, _):
+        self.end_in_an_outage(KEY, 1)
+        self.cluster.down = False
+        self.client.release(KEY, self.cluster._records[KEY].token)
+        self.client.close()
+        self.assertEqual(self.cluster.status(KEY), "released")
+
+    @mock.patch("onced._outbox.Outbox.resume")
+    @mock.patch.multiple("onced._outbox", _MOST_BYTES=150, _MOST_OUTCOMES=2)
+    def test_beyond_the_bound_responses_go_before_verdicts(self, _):
+        with self.assertLogs("onced", "ERROR") as logged:
+            first, second, _ = (self.end_in_an_outage(f"order-000{n}", "x" * 100) for n in range(3))
+        self.assertRegex(logged.output[0], "order-0002: the outcome .* is dropped")
+        self.cluster.down = False
+        self.client.close()
+        self.assertEqual(first(), "x" * 100)
+        self.assertRaises(NotReplayable, second)
+
+    def test_close_names_what_is_left(self):
+        self.end_in_an_outage(KEY, 1)
+        with self.assertLogs("onced", "ERROR") as logged:
+            self.client.close()
+        self.assertRegex(logged.output[0], rf"closed before 1 outcomes .* {KEY} \(committed\)")
+
+    def test_the_end_of_the_program_names_what_is_left(self):
+        program = f"import oncedtest; c = oncedtest.Cluster(); c.client(settle_timeout=0).once(key='{KEY}')(lambda: setattr(c, 'down', True))()"
+        ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=PATIENCE)
+        self.assertRegex(ended.stderr, f"the program ended before 1 outcomes .* {KEY}")
+
+    def test_an_outcome_outlives_its_event_loop(self):
+        client = self.cluster.async_client(settle_timeout=0.02)
+        self.assertRaises(Unrecorded, asyncio.run, client.once(key=KEY)(lambda: setattr(self.cluster, "down", True))())
+        self.cluster.down = False
+
+        async def next_call():
+            await client.once(key="order-0002")(lambda: 2)()
+            await soon(lambda: self.cluster.status(KEY) == "committed")
+
+        asyncio.run(next_call())
+
+    @mock.patch("onced.web._DECIDED", 0.02)
+    def test_a_guard_keeps_its_response(self):
+        def app(environ, start_response):
+            self.cluster.down = True
+            start_response("201 Created", [])
+            return [b"paid"]
+
+        guard, started = onced.wsgi.Idempotent(app, client=self.client, caller="none"), mock.Mock()
+        request = {"REQUEST_METHOD": "POST", "PATH_INFO": "/pay", "HTTP_IDEMPOTENCY_KEY": KEY}
+        guard(dict(request), started)
+        self.assertIn(("Onced-Outcome", "unrecorded"), started.call_args.args[1])
+        self.assertTrue(self.client._cluster.outbox._kept)
+        self.recorded()
+        self.assertEqual(list(guard(dict(request), started)), [b"paid"])
+
+
+class Renewals(unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self):
+        asyncio.get_running_loop().set_debug(False)
+        self.cluster = Network()
+        self.client = self.cluster.async_client()
+        self.addAsyncCleanup(self.client.close)
+
+    async def test_a_late_renewal_gets_a_real_try(self):
+        self.cluster.delay, self.cluster.says_exclusive = 0.02, False
+
+        @self.client.once(key=KEY, lease="1s")
+        async def transfer():
+            time.sleep(1.1)  # blocks the loop for longer than the lease
+            await soon(lambda: self.cluster.calls.count("extend") > 1)
+            return attempt().lost
+
+        self.assertIs(await transfer(), False)
+
+    async def test_exclusive_work_goes_on_in_an_outage(self):
+        @self.client.once(key=KEY, lease="300ms")
+        async def transfer():
+            self.cluster.down = True
+            await soon(lambda: attempt().lost)
+            self.cluster.down = False
+            await soon(lambda: not attempt().lost)
+            return "credited"
+
+        self.assertEqual(await transfer(), "credited")
+        self.assertNotIn("doubt", self.cluster.calls)
+
+    async def test_work_that_another_may_take_over_is_cancelled_with_its_lease(self):
+        async def transfer():
+            self.cluster.down = True
+            try:
+                await asyncio.Event().wait()
+            finally:
+                self.cluster.down = False
+
+        for n, (self.cluster.says_exclusive, window) in enumerate([(True, "1h"), (False, None)]):
+            with self.assertRaises(Uncertain) as raised:
+                await asyncio.wait_for(self.client.once(key=f"{KEY}-{n}", lease="300ms", redrive_for=window)(transfer)(), PATIENCE)
+            self.assertIsInstance(raised.exception.__cause__, asyncio.CancelledError)
+
+    async def serve(self, after_cancellation):
+        """Sends a request whose handler loses its claim."""
+        async def app(scope, receive, send):
+            self.cluster.says_exclusive, self.cluster.down = False, True
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+            self.cluster.down = False
+            await after_cancellation(send)
+
+        self.cluster.says_exclusive = False
+        scope = {"type": "http", "method": "POST", "path": "/pay", "headers": [(b"idempotency-key", KEY.encode())]}
+        guard = onced.asgi.Idempotent(app, client=self.client, caller="none", lease="300ms")
+        await guard(scope, mock.AsyncMock(return_value={"type": "http.request"}), mock.AsyncMock())
+
+    async def test_a_cancelled_handler_may_still_run_so_no_doubt_is_sent(self):
+        with self.assertRaises(asyncio.CancelledError):
+            await self.serve(mock.AsyncMock(side_effect=asyncio.CancelledError))
+        await self.client.close()
+        self.assertNotIn("doubt", self.cluster.calls)
+
+    async def test_a_handler_that_finishes_anyway_is_recorded(self):
+        async def respond(send):
+            await asyncio.sleep(0)
+            await send({"type": "http.response.start", "status": 204})
+
+        await self.serve(respond)
+        self.assertEqual(self.cluster.status(KEY), "committed")
+
+    async def test_close_waits_for_running_work(self):
+        began = asyncio.Event()
+
+        async def work():
+            began.set()
+            await asyncio.sleep(0.05)
+
+        call = asyncio.ensure_future(self.client.once(key=KEY)(work)())
+        await began.wait()
+        await self.client.close()
+        self.assertEqual(self.cluster.status(KEY), "committed")
+        await call
+
+
+def no_threads():
+    return mock.patch.object(threading.Thread, "start", side_effect=RuntimeError("can't start new thread"))
+
+
+class Threads(Case):
+    def test_every_outcome_is_recorded_without_a_new_thread(self):
+        for n, (error, status) in enumerate([(None, "committed"), (NotStarted, "released"), (Failed, "failed"), (OSError, "uncertain")]):
+            work = mock.Mock(side_effect=error, return_value=1)
+            with no_threads(), contextlib.suppress(onced.Error):
+                self.client.once(key=f"{KEY}-{n}")(work)()
+            self.assertEqual((work.call_count, self.cluster.status(f"{KEY}-{n}")), (1, status))
+
+    def test_work_that_could_be_rerun_does_not_start_without_renewals(self):
+        self.cluster.says_exclusive = False
+        with no_threads():
+            self.assertRaisesRegex(NotStarted, "no thread", self.client.once(key=KEY)(self.fail))
+        self.assertEqual(self.cluster.status(KEY), "released")
+
+    def test_an_interrupted_claim_is_released_without_a_new_thread(self):
+        answer = self.cluster.answer
+
+        def interrupted(*call):
+            self.cluster.answer = answer
+            answer(*call)
+            raise KeyboardInterrupt
+
+        self.cluster.answer = interrupted
+        with no_threads():
+            self.assertRaises(KeyboardInterrupt, self.client.once(key=KEY)(self.fail))
+        self.assertEqual(self.cluster.status(KEY), "released")
+
+    def test_the_timer_renews_by_itself_when_threads_run_out(self):
+        with self.client.claim("a-long-lease", lease="1h") as outer, no_threads():
+            self.client.once(key=KEY, lease="300ms")(lambda: eventually(lambda: self.cluster.calls.count("extend") >= 3))()
+            outer.commit()
+
+    def test_calls_share_one_thread(self):
+        with mock.patch.object(threading.Thread, "start", autospec=True, side_effect=threading.Thread.start) as start:
+            for n in range(20):
+                self.client.once(key=f"{KEY}-{n}", lease="1h")(lambda: 1)()
+        self.assertEqual(start.call_count, 1)
+
+
+if __name__ == "__main__":
+    unittest.main()
