@@ -41,6 +41,7 @@ func plainAnswer(b []byte) *idem.Answer {
 	a.Record = r
 	a.EffectID = p.text(`,"effectId":`)
 	a.RedriveUntil = p.text(`,"redriveUntil":`)
+	a.Exclusive = p.skip(`,"exclusive":true`)
 	if p.bad || p.rest != "}" && p.rest != "}\n" {
 		return nil
 	}

@@ -116,6 +116,13 @@ func (r *Record) UncertainAt(now LeaseTime) bool {
 	return r.Status == Pending && (now >= r.LeaseEnd || r.Doubted())
 }
 
+// Exclusive reports whether no reserve can be granted the key when the lease of r runs
+// out. That holds for the whole claim: a takeover needs onLeaseExpiry rerun in the policy
+// of the claim too, so no later change of the namespace allows one.
+func (r *Record) Exclusive() bool {
+	return r.Status == Pending && !r.RerunOnLeaseExpiry && r.Effect == nil
+}
+
 // UncertainSince returns when a pending claim became uncertain, for people.
 func (r *Record) UncertainSince() Time {
 	if r.Doubted() {

@@ -127,6 +127,7 @@ func (a *answer) write(e *encoder) {
 	a.view.write(e)
 	if a.res.Outcome == fsm.OutcomeReserved {
 		writeEffect(e, r.Effect, true)
+		e.flag(`"exclusive":`, r.Exclusive())
 	}
 	e.raw("}")
 }

@@ -77,6 +77,10 @@ type Answer struct {
 	EffectID     string `json:"effectId,omitempty"`     // the id to send to the receiver; shown like Token
 	RedriveUntil string `json:"redriveUntil,omitempty"` // the end of the window
 	Redrives     uint32 `json:"redrives,omitzero"`      // earlier attempts with this id
+
+	// Exclusive says that nobody can be granted the key when this lease runs out. False
+	// means unknown: older nodes never set it.
+	Exclusive bool `json:"exclusive,omitzero"`
 }
 
 // PreviousAttempt is the claim before a new one. If that was released, and the lease of
