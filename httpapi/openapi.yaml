@@ -2304,6 +2304,7 @@ components:
         effectId: {type: string, pattern: "^[0-9a-f]{32}$", description: "With redriveFor: the id to send to the receiver. Only for those who may see the token."}
         redriveUntil: {$ref: "#/components/schemas/Time", description: The end of the window for redrives.}
         redrives: {type: integer, minimum: 1, description: Earlier attempts with this effectId.}
+        exclusive: {const: true, description: "In a grant: no reserve is granted the key when this lease runs out, whatever the policy becomes. If it is absent, assume that a takeover is possible."}
     PreviousAttempt:
       type: object
       additionalProperties: false
