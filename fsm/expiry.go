@@ -74,19 +74,23 @@ func (m *Machine) sweepDue(left int, res *Result) {
 	}
 }
 
-// sweepSpace removes due records of one namespace, but no more than most.
+// sweepSpace removes due records of one namespace, but no more than most. store.firsts
+// may lead here although nothing is due, and does so on some replicas only. Such a visit
+// must change nothing.
 func (m *Machine) sweepSpace(sp *namespaceState, most int, res *Result) int {
 	type due struct {
 		place []byte
 		removal
 	}
 	var batch []due
+	anyDue := false
 	o := order{kindRemoval, sp.ns.Name}
 	span := Span{o.at(int64(m.store.firsts[o])), o.span().To}
 	delete(m.store.firsts, o)
 	m.store.engine.Scan(span, func(place, value []byte) bool {
 		_, at, key := splitTimed(place)
 		over := Time(at) <= m.now
+		anyDue = anyDue || over
 		if !over || len(batch) == most || m.store.touched(sp.ns.Name, key) {
 			m.store.expect(o, Time(at))
 			res.More = res.More || over
@@ -95,6 +99,9 @@ func (m *Machine) sweepSpace(sp *namespaceState, most int, res *Result) int {
 		batch = append(batch, due{append(m.store.alloc(len(place)), place...), readRemoval(value)})
 		return true
 	})
+	if !anyDue {
+		return 0
+	}
 	horizon := sp.ns.Horizon
 	for i := range batch {
 		x := &batch[i]

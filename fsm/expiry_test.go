@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
@@ -261,4 +263,21 @@ func TestAuditTrail(t *testing.T) {
 		t.Errorf("after its time: %d kept, from %v", len(all), all[0])
 	}
 	audit(t, g.m)
+}
+
+// A node that kept running still expects the removal of a record that was claimed again
+// since. A node that was restarted does not. Their sweeps must do the same.
+func TestSweepIsTheSameAfterARestart(t *testing.T) {
+	t.Parallel()
+	g := newRig(t)
+	g.must(release(key1, g.must(reserve(key1, "a")).Record.Token))
+	g.namespace("default", &fsmpb.PolicyPatch{Caller: proto.String("none")})
+	g.must(commit(key1, g.must(reserve(key1, "b")).Record.Token, "o1"))
+	restarted := &rig{tb: t, m: restored(t, snapshotOf(t, g.m)), now: g.now}
+	for _, replica := range []*rig{g, restarted} {
+		replica.pass(25 * time.Hour).must(sweep(MaxSweep))
+	}
+	if ns, _ := g.m.Namespace("default"); g.m.StateHash() != restarted.m.StateHash() || len(ns.FormerCallers) != 1 {
+		t.Errorf("the replica that kept running has %+v", ns)
+	}
 }

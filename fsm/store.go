@@ -11,6 +11,9 @@ import (
 
 // store reads the machine's records from its engine. It buffers the changes of one
 // entry, and then writes them together in one batch.
+//
+// recent, absent, tidied and firsts differ between replicas, because a restart changes
+// them. They may save work, but no hashed state and no result may depend on them.
 type store struct {
 	engine  Engine
 	recent  *recent
