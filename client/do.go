@@ -345,7 +345,7 @@ func (h *leaseKeeper) begin(ctx context.Context) error {
 		h.c.log.Warn("an unused claim could not be released", "cause", released)
 	}
 	if h.claim.Redrives > 0 || h.claim.takenOver(released) {
-		return &UncertainError{Key: h.claim.Key, Token: h.claim.Token, AttemptID: h.claim.AttemptID, Err: err}
+		return &UncertainError{Key: h.claim.Key, Token: h.claim.Token, AttemptID: h.claim.AttemptID, Err: err, RedriveUntil: h.claim.RedriveUntil}
 	}
 	return &NotStartedError{h.claim.Key, err}
 }
@@ -369,7 +369,7 @@ func meaning(err error, a Attempt, lost error) error {
 	case failed != nil:
 		return &FailedError{Key: a.Key, Code: failed.code, Err: err}
 	}
-	return &UncertainError{a.Key, a.Token, a.AttemptID, err, lost}
+	return &UncertainError{a.Key, a.Token, a.AttemptID, err, lost, a.RedriveUntil}
 }
 
 // settle records the result of the run with the token of its claim, even after the
@@ -387,7 +387,7 @@ func (h *leaseKeeper) settle(ctx context.Context, a Attempt, p any, outcome erro
 		mark, _ := classify(o.Err)
 		s, err = h.c.releaseClaim(settle, h.claim, "not started", mark.unbound)
 		if h.claim.takenOver(err) {
-			return nil, &UncertainError{a.Key, a.Token, a.AttemptID, o.Err, h.lostCause()}
+			return nil, &UncertainError{a.Key, a.Token, a.AttemptID, o.Err, h.lostCause(), a.RedriveUntil}
 		}
 		if errors.Is(err, ErrStaleToken) || errors.Is(err, ErrNotFound) {
 			err = nil // the caller no longer holds the key, which is what a release is for

@@ -3,6 +3,7 @@ package client
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
 
@@ -155,6 +156,9 @@ type UncertainError struct {
 	AttemptID string
 	Err       error // the error of the run
 	LeaseLost error // why the lease was lost during the run; nil: it was not
+	// RedriveUntil is until when a retry of the call can settle the key. Zero: it needs
+	// an operator.
+	RedriveUntil time.Time
 }
 
 func (e *UncertainError) Error() string {

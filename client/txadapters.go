@@ -1,0 +1,203 @@
+package client
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"reflect"
+	"regexp"
+)
+
+// Database adapts a PostgreSQL library for TxIn. H is the library's transaction. SQL,
+// Pgx and Gorm return one. They match the libraries by their methods, so that this
+// module depends on none of them.
+type Database[H any] interface {
+	// Check returns why the database cannot be used. It is called before the key is
+	// claimed.
+	Check() error
+	// Transact calls run in a new transaction, never in a savepoint of another. It
+	// rolls back and returns the error if run fails. Otherwise it commits, and returns
+	// nil only if PostgreSQL has confirmed that. tx must refuse queries afterwards.
+	Transact(ctx context.Context, run func(tx H, query Query) error) error
+}
+
+// Query runs a statement in a transaction. Its parameters are $1, $2 and so on, each
+// once and in order. It returns the text in the only column of the first row, or nil if
+// there is no row. Errors of PostgreSQL must have a method SQLState() string.
+type Query func(ctx context.Context, statement string, args ...any) (*string, error)
+
+// scanner is a row of database/sql or of pgx.
+type scanner interface{ Scan(dest ...any) error }
+
+func firstText(row scanner) (*string, error) {
+	var text string
+	switch err := row.Scan(&text); {
+	case errors.Is(err, sql.ErrNoRows):
+		return nil, nil
+	case err != nil:
+		return nil, err
+	}
+	return &text, nil
+}
+
+// adapter is a Database made of a function.
+type adapter[H any] struct {
+	unusable error
+	transact func(context.Context, func(H, Query) error) error
+}
+
+func (a adapter[H]) Check() error { return a.unusable }
+
+func (a adapter[H]) Transact(ctx context.Context, run func(H, Query) error) error {
+	return a.transact(ctx, run)
+}
+
+func unusable[H any](name, why string) Database[H] {
+	return adapter[H]{unusable: fmt.Errorf("the %s adapter of Tx cannot use this database: %s", name, why)}
+}
+
+const inTransaction = "it is inside a transaction, which could still roll back"
+
+// SQL adapts database/sql. opts may be nil.
+func SQL(db *sql.DB, opts *sql.TxOptions) Database[*sql.Tx] {
+	if db == nil {
+		return unusable[*sql.Tx]("database/sql", "it is nil")
+	}
+	return adapter[*sql.Tx]{transact: func(ctx context.Context, run func(*sql.Tx, Query) error) error {
+		tx, err := db.BeginTx(ctx, opts)
+		if err != nil {
+			return err
+		}
+		defer tx.Rollback()
+		if err := run(tx, func(ctx context.Context, statement string, args ...any) (*string, error) {
+			return firstText(tx.QueryRowContext(ctx, statement, args...))
+		}); err != nil {
+			return err
+		}
+		return tx.Commit()
+	}}
+}
+
+// pgxTx is a pgx.Tx.
+type pgxTx[Row scanner] interface {
+	QueryRow(ctx context.Context, sql string, args ...any) Row
+	Commit(context.Context) error
+	Rollback(context.Context) error
+}
+
+// pgxBeginner is a pool or a connection of pgx.
+type pgxBeginner[H, Options any] interface {
+	BeginTx(context.Context, Options) (H, error)
+}
+
+// Pgx adapts a *pgxpool.Pool of pgx 5.7 or later, with a pgx.TxOptions. The function gets
+// a pgx.Tx. A single connection works too, but after it breaks only a retry can settle
+// the key.
+func Pgx[H pgxTx[Row], Row scanner, Options any](db pgxBeginner[H, Options], opts Options) Database[H] {
+	if isNil(db) {
+		return unusable[H]("pgx", "it is nil")
+	}
+	return pgxAdapter[H]{db, adapter[H]{transact: func(ctx context.Context, run func(H, Query) error) error {
+		tx, err := db.BeginTx(ctx, opts)
+		if err != nil {
+			return err
+		}
+		defer func() {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), afterwards)
+			defer cancel()
+			_ = tx.Rollback(ctx) // if it fails, pgx closes the connection
+		}()
+		if err := run(tx, func(ctx context.Context, statement string, args ...any) (*string, error) {
+			return firstText(tx.QueryRow(ctx, statement, args...))
+		}); err != nil {
+			return err
+		}
+		return tx.Commit(ctx)
+	}}}
+}
+
+// pgxAdapter checks the state of a single connection at each call.
+type pgxAdapter[H any] struct {
+	db any
+	adapter[H]
+}
+
+func (a pgxAdapter[H]) Check() error {
+	conn := reflect.ValueOf(a.db)
+	if get, ok := getter(conn.MethodByName("Conn")); ok { // of a pgxpool.Conn
+		conn = get
+	}
+	if wire, ok := getter(conn.MethodByName("PgConn")); ok {
+		if state, ok := wire.Interface().(interface{ TxStatus() byte }); ok && state.TxStatus() != 'I' {
+			return unusable[H]("pgx", inTransaction).Check()
+		}
+	}
+	return nil
+}
+
+// getter calls a method without arguments, if it exists.
+func getter(method reflect.Value) (reflect.Value, bool) {
+	if !method.IsValid() || method.Type().NumIn() != 0 || method.Type().NumOut() != 1 {
+		return method, false
+	}
+	return method.Call(nil)[0], true
+}
+
+// gormDB is a *gorm.DB.
+type gormDB[H any] interface {
+	Name() string
+	WithContext(context.Context) H
+	Transaction(func(H) error, ...*sql.TxOptions) error
+	Raw(sql string, values ...any) H
+	Rows() (*sql.Rows, error)
+}
+
+var numberedParameter = regexp.MustCompile(`\$\d`)
+
+// Gorm adapts a *gorm.DB with the driver gorm.io/driver/postgres. The function gets a
+// *gorm.DB. opts may be nil.
+func Gorm[H gormDB[H]](db H, opts *sql.TxOptions) Database[H] {
+	switch {
+	case isNil(db):
+		return unusable[H]("GORM", "it is nil")
+	case db.Name() != "postgres":
+		return unusable[H]("GORM", "it needs PostgreSQL, and this is "+db.Name())
+	case gormInTransaction(db):
+		return unusable[H]("GORM", inTransaction)
+	}
+	return adapter[H]{transact: func(ctx context.Context, run func(H, Query) error) error {
+		return db.WithContext(ctx).Transaction(func(tx H) error {
+			own := tx.WithContext(ctx) // without the errors that the function adds to tx
+			return run(tx, func(ctx context.Context, statement string, args ...any) (*string, error) {
+				rows, err := own.WithContext(ctx).Raw(numberedParameter.ReplaceAllString(statement, "?"), args...).Rows()
+				if err != nil {
+					return nil, err
+				}
+				defer rows.Close()
+				if !rows.Next() {
+					return nil, rows.Err()
+				}
+				text, err := firstText(rows)
+				return text, errors.Join(err, rows.Close())
+			})
+		}, opts)
+	}}
+}
+
+// gormInTransaction makes the test by which GORM's Transaction becomes a savepoint.
+func gormInTransaction(db any) bool {
+	v := reflect.ValueOf(db)
+	for _, name := range []string{"Statement", "ConnPool"} {
+		if v = reflect.Indirect(v); v.Kind() != reflect.Struct {
+			return false
+		}
+		v = v.FieldByName(name)
+	}
+	return v.IsValid() && !v.IsZero() && v.Elem().MethodByName("Commit").IsValid()
+}
+
+func isNil(db any) bool {
+	v := reflect.ValueOf(db)
+	return !v.IsValid() || v.Kind() == reflect.Pointer && v.IsNil()
+}

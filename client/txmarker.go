@@ -1,0 +1,243 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+)
+
+// The statements of a transaction. The Python and TypeScript clients send the same.
+const (
+	// The savepoint comes first, so that a connection in autocommit writes no marker.
+	sqlSavepoint = "SAVEPOINT onced_effect"
+	sqlUndo      = "ROLLBACK TO SAVEPOINT onced_effect"
+	// The INSERT waits for a concurrent attempt. It returns the role and the search
+	// path under which this table is found, and the id of the transaction.
+	sqlMark = "INSERT INTO onced_effects (effect_id, outcome) VALUES ($1, NULLIF($2, '')) ON CONFLICT DO NOTHING RETURNING json_build_array(current_setting('role'), " +
+		"(SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = to_regclass('onced_effects')) || ', ' || current_setting('search_path'), txid_current()::text)::text"
+	// These two store the outcome under those settings, and then restore the
+	// function's own, which its deferred triggers need.
+	sqlSwitch  = "SELECT json_build_array(current_setting('role'), current_setting('search_path'), set_config('role', $1, true), set_config('search_path', $2, true))::text WHERE txid_current()::text = $3"
+	sqlStore   = "UPDATE onced_effects SET outcome = $1 WHERE effect_id = $2 AND outcome IS NULL RETURNING set_config('role', $3, true) || set_config('search_path', $4, true)"
+	sqlRevisit = "SELECT set_config('role', $1, true) || set_config('search_path', $2, true) || set_config('lock_timeout', '5s', true)"
+	sqlRead    = "SELECT coalesce(outcome, '') FROM onced_effects WHERE effect_id = $1"
+)
+
+const (
+	mostBegins = 10
+	// afterwards limits each step after the function has failed. These steps go on when
+	// the caller has left, because they decide what becomes of the key.
+	afterwards = 10 * time.Second
+)
+
+var (
+	errEnded    = errors.New("the function of Tx ended the transaction itself, so a part of its work may be committed: leave COMMIT and ROLLBACK to Tx")
+	errMarked   = errors.New("another attempt has committed the marker")
+	errRollBack = errors.New("nothing to commit")
+)
+
+// marker is the column outcome of onced_effects. All clients write the same form. The
+// restore runbook selects by the namespace, and needs it first.
+type marker struct {
+	Namespace       string         `json:"namespace"`
+	Key             string         `json:"key"`
+	Verdict         string         `json:"verdict"`
+	Response        jsontext.Value `json:"response,omitzero"`
+	ResponseOmitted bool           `json:"responseOmitted,omitzero"`
+	ErrorCode       string         `json:"errorCode,omitempty"`
+
+	text  string
+	own   bool  // this attempt wrote it
+	cause error // of a failure in this attempt
+}
+
+// omitted is a result that is recorded as left out.
+type omitted struct{}
+
+func (omitted) MarshalJSON() ([]byte, error) { return nil, errors.New("the marker has no response") }
+
+// result returns the outcome as a run of Do returns it.
+func (m *marker) result() (v any, err error) {
+	if m.ResponseOmitted {
+		v = omitted{}
+	} else if m.Response != nil {
+		v = m.Response
+	}
+	if m.Verdict == "failed" {
+		return nil, AllAttempts(FailedWith(m.ErrorCode, m.cause, v))
+	}
+	return v, nil
+}
+
+// transaction is one attempt at the effect with the id.
+type transaction[H any] struct {
+	db                 Database[H]
+	id, namespace, key string
+
+	began   []string // the result of sqlMark; nil until the marker is inserted
+	written *marker  // the outcome that this attempt has tried to commit
+	undone  bool     // the function's writes are certainly gone
+	ended   bool     // the function has ended the transaction
+}
+
+// do returns the committed marker, of this attempt or of another.
+func (t *transaction[H]) do(ctx context.Context, run func(H) (any, error)) (*marker, error) {
+	var failed *failure
+	found, err := t.mark(ctx, "", func(tx H, query Query) error {
+		v, err := run(tx)
+		if _, failed = classify(err); err == nil {
+			err = t.store(ctx, query, v)
+		}
+		if err != nil {
+			t.undo(ctx, query)
+		}
+		return err
+	})
+	switch {
+	case found != nil:
+		return t.parse(*found)
+	case err == nil:
+		return t.written, nil
+	case t.began == nil && errors.Is(err, errMarked): // and it could not be read
+		return nil, err
+	case t.began == nil && sqlState(err) == "42P01":
+		return nil, NotStarted(fmt.Errorf("create the table onced_effects, as in docs/transactions.md: %w", err))
+	case t.began == nil, t.undone && failed == nil:
+		return nil, NotStarted(err)
+	}
+	return t.decide(ctx, err, failed)
+}
+
+// decide settles after an error, in a new transaction, by what the marker says.
+func (t *transaction[H]) decide(ctx context.Context, cause error, failed *failure) (*marker, error) {
+	revisit := func(outcome string, end error) (*string, error) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), afterwards)
+		defer cancel()
+		return t.mark(ctx, outcome, func(H, Query) error { return end })
+	}
+	if t.ended { // its later writes may stand, so a marker without an outcome must stop redrives
+		_, err := revisit("", nil)
+		return nil, errors.Join(errEnded, cause, err)
+	}
+	if failed != nil && t.prepare(&marker{Verdict: "failed", ErrorCode: failed.code, cause: failed.err}, failureResponse(failed.response)) == nil {
+		found, err := revisit(t.written.text, nil)
+		if found == nil && err == nil {
+			return t.written, nil
+		}
+		if err != nil {
+			cause = err
+		}
+	}
+	found, err := revisit("", errRollBack)
+	switch {
+	case found != nil:
+		return t.parse(*found)
+	case errors.Is(err, errRollBack):
+		return nil, NotStarted(cause)
+	}
+	return nil, errors.Join(cause, err) // joined, so that the function's marks do not count
+}
+
+// mark begins a transaction and inserts the marker. If one is committed already, it
+// returns its outcome. Otherwise it calls then, and commits unless that fails.
+func (t *transaction[H]) mark(ctx context.Context, outcome string, then func(H, Query) error) (found *string, err error) {
+	for begins := 1; ; begins++ {
+		inserted := false
+		err = t.db.Transact(ctx, func(tx H, query Query) (err error) {
+			if t.began == nil {
+				_, err = query(ctx, sqlSavepoint)
+			} else {
+				_, err = query(ctx, sqlRevisit, t.began[0], t.began[1])
+			}
+			if err != nil {
+				return err
+			}
+			began, err := list(query(ctx, sqlMark, t.id, outcome))
+			if err != nil {
+				return err
+			}
+			if inserted = began != nil; !inserted {
+				found, err = query(ctx, sqlRead, t.id)
+				return errors.Join(errMarked, err)
+			}
+			if t.began == nil {
+				t.began = began
+			}
+			return then(tx, query)
+		})
+		// With 40001 here, the other attempt has committed after our snapshot.
+		if inserted || sqlState(err) != "40001" || begins == mostBegins {
+			return found, err
+		}
+	}
+}
+
+// store writes the function's result into the marker.
+func (t *transaction[H]) store(ctx context.Context, query Query, v any) error {
+	if err := t.prepare(&marker{Verdict: "committed"}, v); err != nil {
+		return err
+	}
+	was, err := list(query(ctx, sqlSwitch, t.began[0], t.began[1], t.began[2]))
+	var stored *string
+	if was != nil {
+		stored, err = query(ctx, sqlStore, t.written.text, t.id, was[0], was[1])
+	}
+	if t.ended = err == nil && stored == nil; t.ended {
+		return errors.New("the marker is not in the transaction any more")
+	}
+	return err
+}
+
+// undo finds out after an error whether this is still the transaction of the marker.
+func (t *transaction[H]) undo(ctx context.Context, query Query) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), afterwards)
+	defer cancel()
+	_, err := query(ctx, sqlUndo)
+	state := sqlState(err)
+	t.ended = t.ended || state == "25P01" || state == "3B001" // no transaction, or another one
+	t.undone = err == nil && !t.ended
+}
+
+// prepare completes m, and makes it the outcome that this attempt writes.
+func (t *transaction[H]) prepare(m *marker, response any) (err error) {
+	m.Namespace, m.Key, m.own = t.namespace, t.key, true
+	if m.Response, err = value("the result", response); err != nil || m.Response != nil && !m.Response.IsValid() {
+		m.Response, m.ResponseOmitted = nil, true
+	}
+	text, err := body(m)
+	m.text, t.written = string(text), m
+	return err
+}
+
+// parse reads the outcome of a committed marker.
+func (t *transaction[H]) parse(text string) (*marker, error) {
+	if t.written != nil && t.written.text == text {
+		return t.written, nil
+	}
+	m := &marker{}
+	if json.Unmarshal([]byte(text), m) != nil || m.Verdict != "committed" && m.Verdict != "failed" {
+		return nil, fmt.Errorf("the row %s of onced_effects has no outcome: %w", t.id, errEnded)
+	}
+	return m, nil
+}
+
+// list decodes the result of a query that is a JSON array, or no row.
+func list(text *string, err error) (items []string, _ error) {
+	if text != nil && err == nil {
+		err = json.Unmarshal([]byte(*text), &items)
+	}
+	return items, err
+}
+
+// sqlState returns PostgreSQL's code of an error, as pgx and lib/pq report it, or "".
+func sqlState(err error) string {
+	var coded interface{ SQLState() string }
+	if errors.As(err, &coded) {
+		return coded.SQLState()
+	}
+	return ""
+}
