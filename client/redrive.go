@@ -56,7 +56,8 @@ func (c *Client) claimRedriven(ctx context.Context, call *Call, o doOptions) (*R
 			return nil, unknown
 		}
 		if p := ns.Policy.OnLeaseExpiry; p != nil && *p == "rerun" {
-			return nil, fmt.Errorf("RedriveFor needs feature level 3 under onLeaseExpiry: rerun, where each rerun would get another effect id: %w", err)
+			needed := &idem.Error{Code: idem.CodeUpgradeNeeded, Applied: idem.AppliedNo, Detail: "RedriveFor needs feature level 3 under onLeaseExpiry: rerun, where each rerun would get another effect id"}
+			return nil, fmt.Errorf("%w: %w", needed, err) // older nodes say invalid_request
 		}
 	}
 	warnOfNoRedrive.Do(func() {

@@ -32,9 +32,10 @@ func (u *run) withhold(outcome string) {
 	}
 }
 
-func (u *run) unacknowledged(why string) *idem.Error {
-	u.g.log.Warn("a webhook is not acknowledged", "rule", u.rule.Name, "namespace", u.ns.Namespace(),
-		"key", digest(u.call.Key), "correlation", u.call.CorrelationID, "cause", why)
+func (u *run) unacknowledged(why string, args ...any) *idem.Error {
+	u.g.log.Warn("a webhook is not acknowledged", append([]any{
+		"rule", u.rule.Name, "namespace", u.ns.Namespace(), "key", digest(u.call.Key), "correlation", u.call.CorrelationID, "cause", why,
+	}, args...)...)
 	return &idem.Error{Code: CodeNotAcknowledged, Detail: why, Key: u.call.Key}
 }
 
@@ -59,17 +60,20 @@ func (u *run) recordBehind(refusal *idem.Error) (*idem.Record, *idem.Error) {
 		case err != nil:
 			return nil, u.unacknowledged("the event's record cannot be read: " + string(refusalOf(err).Code))
 		case rec.Status == "released":
-		case u.sameEndpoint(rec.Operation), rec.Operation == "" && refusal.Code != idem.CodeKeyConflict: // imported
+		case rec.Operation == "" && refusal.Code != idem.CodeKeyConflict: // imported
 			return rec, nil
 		default:
-			return nil, u.unacknowledged("the event's id was used with another operation")
+			samePath, sameQuery := u.compareEndpoint(rec.Operation)
+			if !samePath {
+				return nil, u.unacknowledged("the event's id was used with another operation")
+			}
+			if !sameQuery {
+				return nil, u.otherQuery()
+			}
+			return rec, nil
 		}
 	}
 	return nil, u.unacknowledged(refusal.Error())
-}
-
-func (c *claim) sameEndpoint(operation string) bool {
-	return operation == c.call.Operation || c.rule.Operation == "" && (spells(operation, c.in.r) || spells(operation, withOtherSlash(c.in.r)))
 }
 
 // acknowledge answers a delivery by the record of its event.

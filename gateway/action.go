@@ -1,10 +1,7 @@
 package gateway
 
 import (
-	"bytes"
-	"compress/gzip"
 	"fmt"
-	"io"
 	"net/http"
 	"strconv"
 	"strings"
@@ -118,7 +115,10 @@ func actionFor(rules []StatusRule, status int, usual Action) Action {
 const evaluated = 1 << 20
 
 // factsOf returns the facts of a whole response to q.
-func (r *Rule) factsOf(q *http.Request, response *captured) facts {
+func (r *Rule) factsOf(q *http.Request, response *captured, trailers http.Header) facts {
+	if p := rpcProtocolOf(response.sent); p != noRPC && response.status == http.StatusOK {
+		return p.facts(response, trailers)
+	}
 	f := facts{
 		status:        response.status,
 		slashRedirect: slashRedirect(q, response.status, response.sent.Get("Location")),
@@ -131,25 +131,20 @@ func (r *Rule) factsOf(q *http.Request, response *captured) facts {
 	return f
 }
 
+// searches reports whether the action for a response to q depends on its body.
+func (r *Rule) searches(q *http.Request) bool {
+	p := rpcProtocolOf(q.Header)
+	return len(r.SoftFail) > 0 || p != noRPC && p != nativeGRPC
+}
+
 // softFailed reports whether an answer is a soft failure. known is false if the answer
 // cannot be read because it is too large or its encoding is not supported.
 func (r *Rule) softFailed(answer *captured) (failed, known bool) {
 	if !answer.whole() {
 		return false, false
 	}
-	body := answer.body.Bytes()
-	switch strings.ToLower(answer.sent.Get("Content-Encoding")) {
-	case "", "identity":
-	case "gzip", "x-gzip":
-		z, err := gzip.NewReader(bytes.NewReader(body))
-		if err != nil {
-			return false, false
-		}
-		body, err = io.ReadAll(io.LimitReader(z, evaluated+1))
-		if err != nil || len(body) > evaluated {
-			return false, false
-		}
-	default:
+	body, err := decompress(answer.body.Bytes(), answer.sent["Content-Encoding"], evaluated)
+	if err != nil {
 		return false, false
 	}
 	doc := jsontext.Value(body)

@@ -3,8 +3,10 @@ package gateway
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
@@ -28,6 +30,9 @@ type claim struct {
 	hashes []string // hashes of the caller according to the former caller rules and the other reading of the key
 
 	passwordKeys []string // the keys whose hashes cover a password
+	formerHashes []string // the hashes without the request's signer, as 0.1.0 stored them
+
+	query string // ends the operation of a webhook; see querySuffix
 
 	byID    bool          // a webhook: neither the request nor its credentials are compared
 	respelt *http.Request // the request as the record spells its path; nil: as it was sent
@@ -50,6 +55,9 @@ func (g *Guard) claim(in *incoming, rule *Rule, correlation string) (*claim, *id
 	id, e := rule.identify(in)
 	switch {
 	case id.absent && rule.KeyOptional:
+		if id.unread {
+			g.warnOnce(rule, "unguarded request: keys are optional and in the body, and this body is neither JSON nor a form", "type", fmt.Sprintf("%.100s", in.r.Header.Get("Content-Type")))
+		}
 		return nil, nil
 	case e != nil:
 		return nil, e
@@ -59,10 +67,10 @@ func (g *Guard) claim(in *incoming, rule *Rule, correlation string) (*claim, *id
 		return nil, &idem.Error{Code: idem.CodeUnavailable}
 	}
 	c := &claim{g: g, rule: rule, in: in, ns: ns, id: id, byID: rule.sender != nil, call: client.Call{
-		Operation: rule.operation(in.r),
-		TTL:       rule.TTL, Lease: rule.Timeout + leaseMargin, ClaimTimeout: claimTimeout, CorrelationID: correlation,
+		TTL: rule.TTL, Lease: rule.Timeout + leaseMargin, ClaimTimeout: claimTimeout, CorrelationID: correlation,
 	}}
-	c.call.Request = c.compared()
+	c.query = rule.querySuffix(in.r.URL.RawQuery)
+	c.call.Operation, c.call.Request = withSuffix(rule.operation(in.r), c.query), c.compared()
 	if rule.OnDuplicate == Wait {
 		c.call.Wait = rule.Wait
 	}
@@ -100,7 +108,7 @@ func (c *claim) address() *idem.Error {
 		}
 		return refusalOf(err)
 	}
-	c.passwordKeys = nil
+	c.passwordKeys, c.formerHashes = nil, nil
 	by := c.rule.callerUnder(p)
 	c.g.warnRedrive(c.rule, by)
 	now, refused := c.name(ctx, by, p.callers.now.Kind == "")
@@ -148,6 +156,7 @@ func (c *claim) address() *idem.Error {
 		}
 		c.hashes = append(c.hashes, c.hash(n.by, n.who, c.id.other))
 	}
+	c.hashes = append(c.hashes, c.formerHashes...)
 	if c.call.Wait > 0 && c.outerMark(c.names()...) != "" {
 		c.call.Wait = 0 // it would wait for itself
 	}
@@ -202,7 +211,12 @@ func (c *claim) hash(by Caller, who, key string) string {
 		if hasPassword(c.in.r) {
 			c.passwordKeys = append(c.passwordKeys, key)
 		}
-		return c.g.credentialHash(c.in.r, c.rule, c.ns.Namespace(), c.ns.Namespace(), key)
+		namespace, unsigned := c.ns.Namespace(), c.rule.credentialsOf(c.in.r)
+		shown := c.rule.withSigner(slices.Clip(unsigned), c.in.r.Header)
+		if len(shown) > len(unsigned) {
+			c.formerHashes = append(c.formerHashes, c.g.credentialHash(c.in.r, unsigned, namespace, namespace, key))
+		}
+		return c.g.credentialHash(c.in.r, shown, namespace, namespace, key)
 	case CallerNone:
 		return ""
 	}
@@ -221,9 +235,13 @@ func (c *claim) do(ctx context.Context, on *client.Client, run func(context.Cont
 		ran = true
 		return run(ctx, a)
 	}
-	bodiless := false
+	options := []client.DoOption{client.Detached()}
+	if c.keyIsEffectID() {
+		options = append(options, client.OwnEffectID())
+	}
+	bodiless, own := false, c.call.CredentialHash
 	for range 20 {
-		out, err = client.Do(ctx, on, c.call, once, client.Detached(), client.OwnEffectID())
+		out, err = client.Do(ctx, on, c.call, once, options...)
 		if !ran && len(c.hashes) == 0 && errors.Is(err, client.ErrOtherCredentials) {
 			c.hashes, c.passwordKeys = c.missalted(), nil
 		}
@@ -235,10 +253,14 @@ func (c *claim) do(ctx context.Context, on *client.Client, run func(context.Cont
 			if refused := c.address(); refused != nil {
 				return out, refused
 			}
+			own = c.call.CredentialHash
 		case c.call.ProbeURL != "" && (errors.Is(err, errUpgradeNeeded) || errors.Is(err, client.ErrInvalid)):
 			c.call.ProbeURL = "" // nodes of the previous version do not know it, and newer nodes refuse it until all are upgraded
 		case errors.Is(err, client.ErrOtherCredentials) && len(c.hashes) > 0:
 			c.call.CredentialHash, c.hashes = c.hashes[0], c.hashes[1:]
+		case len(c.formerHashes) > 0 && blamesCredentials(err):
+			c.call.CredentialHash, c.formerHashes = c.formerHashes[0], nil
+		case c.byID && errors.Is(err, client.ErrConflict) && c.unbind(ctx, on, err):
 		case c.rule.Operation == "" && c.respelt == nil && onlyOperationDiffers(err):
 			if err = c.respell(ctx, on, err); err != nil {
 				return out, err
@@ -256,8 +278,18 @@ func (c *claim) do(ctx context.Context, on *client.Client, run func(context.Cont
 			bodiless = true // earlier versions left a parsed form out of the digest
 			c.call.Request = (&incoming{r: c.in.r}).request(c.rule.accountOf(c.in.r), nil)
 		default:
+			if blamesCredentials(err) { // a probe may release the key, and the next claim must have the caller's own hash
+				c.call.CredentialHash = own
+			}
 			return out, err
 		}
 	}
 	return out, err
+}
+
+// blamesCredentials reports whether err refuses a redrive, or the replay of an imported
+// outcome, because the record has other credentials.
+func blamesCredentials(err error) bool {
+	p, ok := errors.AsType[*idem.Error](err)
+	return ok && (p.Code == idem.CodeUncertain || p.Code == idem.CodeDuplicate) && strings.Contains(p.Detail, "credentials")
 }

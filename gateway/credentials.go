@@ -113,13 +113,12 @@ const (
 	passwordsKept  = 10_000
 )
 
-// credentialHash returns the digest with which the cluster compares credentials, or ""
+// credentialHash returns the digest with which the cluster compares q's credentials, or ""
 // if there are none. All gateways compute the same digest. It differs for each key, so
 // that the log does not show which keys belong to the same caller. If the credentials
 // include a password, the digest is slow to compute, so that nobody can find the
 // password by guessing. salt is the namespace, except in missalted.
-func (g *Guard) credentialHash(q *http.Request, rule *Rule, namespace, salt, key string) string {
-	shown := rule.credentialsOf(q)
+func (g *Guard) credentialHash(q *http.Request, shown []byte, namespace, salt, key string) string {
 	if shown == nil {
 		return ""
 	}
@@ -157,7 +156,7 @@ func (c *claim) missalted() (hashes []string) {
 	for _, key := range c.passwordKeys {
 		for _, salt := range salts {
 			if salt != c.ns.Namespace() && len(hashes) < mostMissalted {
-				hashes = append(hashes, c.g.credentialHash(c.in.r, c.rule, c.ns.Namespace(), salt, key))
+				hashes = append(hashes, c.g.credentialHash(c.in.r, c.rule.credentialsOf(c.in.r), c.ns.Namespace(), salt, key))
 			}
 		}
 	}

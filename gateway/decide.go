@@ -15,12 +15,13 @@ const (
 // facts is everything that decides what becomes of a claimed key.
 type facts struct {
 	end    ending
-	status int
+	status int // for gRPC, the HTTP status that stands for its own
 
 	chosen        Action // by the handler, with SetAction; 0: none
 	slashRedirect bool   // the response only adds or drops the path's final slash
 	softFailed    bool   // a 2xx matches a soft-fail rule
 	unreadable    bool   // a 2xx could not be searched for a soft failure
+	inconclusive  bool   // the gRPC status is missing, or may have come after the effect
 
 	redrive  bool // an earlier attempt had the same effect id
 	replayed bool // the receiver sent the response from its own record
@@ -68,6 +69,8 @@ func (r *Rule) decideAttempt(f facts) Action {
 		return Uncertain
 	case f.chosen != 0:
 		return f.chosen
+	case f.inconclusive:
+		return Uncertain
 	case byStatus == Release:
 		return Release
 	case f.softFailed:

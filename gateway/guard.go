@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"strings"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -51,9 +51,11 @@ type Event struct {
 	Status   int           // as answered; 0 if the request passed to the handler unguarded
 	Duration time.Duration // total
 	Upstream time.Duration // part of Duration that the handler or the upstream took
-	// Unguarded means that the request has an Idempotency-Key and a changing method, and
-	// that no rule guards it.
+	// Unguarded means that a request with a changing method has passed unguarded, although it
+	// has Idempotency-Key or a similar header, such as X-Idempotency-Key.
 	Unguarded bool
+	// Omitted means that the response was too large, and is recorded without its body.
+	Omitted bool
 }
 
 // Guard guards requests according to its rules. It is safe for concurrent use.
@@ -90,6 +92,8 @@ type ruleset struct {
 	// observes means that no rule guards anything. Then even a path that could be read
 	// in two ways may pass.
 	observes bool
+	extended bool // a path needs the extended syntax
+	queries  bool // a rule has a query
 }
 
 // New returns a Guard with the rules in cfg. It does not use the network. If a rule is
@@ -173,7 +177,7 @@ func completeRules(rules []Rule) (*ruleset, error) {
 			return nil, &RuleError{i, err}
 		}
 		for _, before := range set.rules {
-			if strings.EqualFold(strings.TrimSuffix(before.Path, "/"), strings.TrimSuffix(c.Path, "/")) {
+			if before.samePath(&c) && slices.Equal(parameters(before.Query), parameters(c.Query)) {
 				return nil, &RuleError{i, fmt.Errorf("path %s: another rule has it already", c.Path)}
 			}
 		}
@@ -184,6 +188,7 @@ func completeRules(rules []Rule) (*ruleset, error) {
 		}
 		set.rules = append(set.rules, c)
 		set.observes = set.observes && c.Mode == Observe
+		set.extended, set.queries = set.extended || c.extended(), set.queries || c.Query != ""
 	}
 	set.paths = len(set.rules) != 1 || !set.rules[0].all()
 	return set, nil

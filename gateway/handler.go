@@ -121,7 +121,7 @@ func (u *run) handed(ctx context.Context) *http.Request {
 		delete(r.Header, name)
 	}
 	delete(r.Header, guardHeader)
-	u.rule.sendEffectID(r.Header, u.handling.attempt.EffectID)
+	u.rule.sendEffect(r.Header, &u.handling.attempt)
 	passSpan(ctx, r.Header)
 	r.Trailer, r.TransferEncoding = nil, nil
 	r.Body = io.NopCloser(bytes.NewReader(u.in.body))

@@ -5,9 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
-	"errors"
 	"fmt"
-	"io"
 	"mime"
 	"net"
 	"net/http"
@@ -15,16 +13,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 	"unicode/utf8"
 
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/idem"
 )
-
-// bodyTime is how long a caller may take to send the body of a guarded request.
-const bodyTime = 30 * time.Second
 
 // incoming is a guarded request whose body has been read.
 type incoming struct {
@@ -35,36 +29,9 @@ type incoming struct {
 	looked  bool // doc and refused are set
 	doc     jsontext.Value
 	refused *idem.Error
-}
 
-// read reads the whole body. It refuses one with more than limit bytes.
-func read(w http.ResponseWriter, r *http.Request, limit int64) (*incoming, *idem.Error) {
-	in := &incoming{r: r}
-	if r.Body == nil || r.Body == http.NoBody {
-		return in, nil
-	}
-	if r.ContentLength > limit {
-		return nil, tooLarge(limit)
-	}
-	rc := http.NewResponseController(w)
-	_ = rc.SetReadDeadline(time.Now().Add(bodyTime))
-	buf := bytes.Buffer{}
-	if r.ContentLength > 0 {
-		buf.Grow(int(min(r.ContentLength, DefaultMaxRequestBody)) + bytes.MinRead) // anybody can announce more
-	}
-	_, err := buf.ReadFrom(http.MaxBytesReader(w, r.Body, limit))
-	_ = rc.SetReadDeadline(time.Time{})
-	var large *http.MaxBytesError
-	switch {
-	case errors.As(err, &large):
-		return nil, tooLarge(limit)
-	case errors.Is(err, io.ErrUnexpectedEOF):
-		return nil, &idem.Error{Code: idem.CodeInvalidRequest, Detail: "the body ends before its Content-Length"}
-	case err != nil:
-		return nil, &idem.Error{Code: idem.CodeInvalidRequest, Detail: "the body could not be read"}
-	}
-	in.body = buf.Bytes()
-	return in, nil
+	form   form      // set by open; nil: the body is no form
+	opened *incoming // the result of open, if the key was found only there
 }
 
 const bodyGone = "an earlier handler has read the body, so requests cannot be compared and are not run: put the guard before that handler, or let it restore Request.Body"
@@ -127,6 +94,9 @@ func (in *incoming) json() (jsontext.Value, *idem.Error) {
 
 // member returns the value that pointer points to in the body.
 func (in *incoming) member(pointer string) (jsontext.Value, bool, *idem.Error) {
+	if in.form != nil {
+		return in.form.member(pointer)
+	}
 	doc, err := in.json()
 	if err != nil || doc == nil {
 		return nil, false, err
@@ -150,6 +120,9 @@ type request struct {
 }
 
 func (in *incoming) request(account []string, ignore []Pattern) jsontext.Value {
+	if in.opened != nil { // a retry may compress the same body to other bytes
+		return in.opened.request(account, ignore)
+	}
 	q := &request{
 		Account: account,
 		Query:   text(in.r.URL.RawQuery), Type: texts(in.r.Header["Content-Type"]), Encoding: texts(in.r.Header["Content-Encoding"]),

@@ -2,9 +2,7 @@ package gateway
 
 import (
 	"bytes"
-	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 	"unicode/utf8"
@@ -71,13 +69,14 @@ type identity struct {
 	recoded     bool   // the key was not UTF-8, so it is not known how the service reads it
 	fingerprint *idem.Fingerprint
 	absent      bool // no source has a key, not even a malformed one
+	unread      bool // with absent: the body is neither JSON nor a form, so it was not searched
 }
 
-// identify finds the key of a request in the rule's sources. A malformed key is
+// identifyIn finds the key of a request in the rule's sources. A malformed key is
 // refused, and so are different keys in two sources: nothing falls back silently
 // (docs/SEMANTICS.md, section 10). The fingerprint is used only if no other source has
 // a key.
-func (r *Rule) identify(in *incoming) (identity, *idem.Error) {
+func (r *Rule) identifyIn(in *incoming) (identity, *idem.Error) {
 	var id identity
 	var from KeySource
 	for _, source := range r.Keys {
@@ -149,13 +148,9 @@ func (k KeySource) read(in *incoming) (key string, present bool, err *idem.Error
 		}
 		return idem.SentHeaderKey(lines)
 	}
-	doc, err := in.json()
-	if err != nil || doc == nil {
-		return "", false, err
-	}
-	v, ok := lookup(doc, jsontext.Pointer(k.Name))
+	v, ok, err := in.member(k.Name)
 	if !ok {
-		return "", false, nil
+		return "", false, err
 	}
 	// null means that the key is missing. It must not count as an absent member, for
 	// which another source would be used (B55).
@@ -196,31 +191,29 @@ func (r *Rule) mode(in *incoming) (string, *idem.Error) {
 
 // trade reads the fingerprint of a trade from the body.
 func (r *Rule) trade(in *incoming) (*idem.Fingerprint, *idem.Error) {
-	doc, err := in.json()
-	if err != nil {
-		return nil, err
-	}
-	missing := &idem.Error{Code: idem.CodeKeyMissing, Detail: "the request has no key, and no trade in its body to name it by: send one by " + sourceNames(r.Keys)}
-	if doc == nil {
-		return nil, missing
-	}
 	f := &idem.Fingerprint{Kind: "trade"}
 	found := false
-	for pointer, dst := range map[jsontext.Pointer]*string{"/exchange": &f.Exchange, "/symbol": &f.Symbol, "/action": &f.Action} {
-		v, ok := lookup(doc, pointer)
+	for pointer, dst := range map[string]*string{"/exchange": &f.Exchange, "/symbol": &f.Symbol, "/action": &f.Action} {
+		v, ok, err := in.member(pointer)
+		if err != nil {
+			return nil, err
+		}
 		if !ok {
 			continue
 		}
 		found = true
 		text, fault := jsontext.AppendUnquote(nil, v)
 		if v.Kind() != '"' || fault != nil {
-			return nil, &idem.Error{Code: idem.CodeInvalidRequest, Detail: "the value at " + string(pointer) + " must be a string"}
+			return nil, &idem.Error{Code: idem.CodeInvalidRequest, Detail: "the value at " + pointer + " must be a string"}
 		}
 		*dst = string(text)
 	}
-	quantity, ok := lookup(doc, "/quantity")
+	quantity, ok, err := in.member("/quantity")
+	if err != nil {
+		return nil, err
+	}
 	if !found && !ok {
-		return nil, missing
+		return nil, &idem.Error{Code: idem.CodeKeyMissing, Detail: "the request has no key, and no trade in its body to name it by: send one by " + sourceNames(r.Keys)}
 	}
 	f.Quantity = quantity
 	if f.Mode, err = r.mode(in); err != nil {
@@ -228,33 +221,4 @@ func (r *Rule) trade(in *incoming) (*idem.Fingerprint, *idem.Error) {
 	}
 	_, err = f.Form()
 	return f, err
-}
-
-// keyless reports whether the headers alone show that a request has no key and needs
-// none. Then its body is not read, however large it is.
-func (r *Rule) keyless(q *http.Request) bool {
-	if !r.KeyOptional || r.sender != nil {
-		return false
-	}
-	for _, k := range r.Keys {
-		if k.Kind != FromHeader || len(q.Header[k.Name]) > 0 {
-			return false
-		}
-	}
-	return true
-}
-
-// passKeyless passes a request without a key to next, unguarded. in is nil if the body
-// has not been read.
-func (r *Rule) passKeyless(w http.ResponseWriter, q *http.Request, next http.Handler, in *incoming, ev *Event) {
-	ev.Outcome, ev.Code = "passed", string(idem.CodeKeyMissing)
-	q = q.WithContext(context.WithValue(q.Context(), ruleKey{}, r))
-	if in != nil {
-		q.Body, q.ContentLength = http.NoBody, int64(len(in.body))
-		if len(in.body) > 0 {
-			q.Body = io.NopCloser(bytes.NewReader(in.body))
-		}
-		q.Trailer, q.TransferEncoding = nil, nil
-	}
-	next.ServeHTTP(w, q)
 }

@@ -64,14 +64,19 @@ func (n names) has(name string) bool {
 	if slices.Contains(ordinary, name) {
 		return false
 	}
-	plain := make([]byte, 0, 64)
-	for _, r := range name {
-		if r != '-' && r != '_' && r != '.' {
-			plain = utf8.AppendRune(plain, unicode.ToLower(r))
-		}
-	}
+	plain := appendPlain(make([]byte, 0, 64), name)
 	return n.words.in(plain) && !n.except.in(plain) &&
 		!strings.HasPrefix(http.CanonicalHeaderKey(name), "Sec-") // set by the browser
+}
+
+// appendPlain appends a name in lower case, without its separators.
+func appendPlain(b []byte, name string) []byte {
+	for _, r := range name {
+		if r != '-' && r != '_' && r != '.' {
+			b = utf8.AppendRune(b, unicode.ToLower(r))
+		}
+	}
+	return b
 }
 
 // namesIn returns the names in h that match, sorted.

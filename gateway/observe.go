@@ -41,6 +41,7 @@ type observation struct {
 	ended chan struct{} // closed when the fields below are final
 
 	answer   *answerTap
+	trailers http.Header
 	failed   error // why there is no answer
 	panicked bool
 
@@ -81,7 +82,7 @@ func (g *Guard) pass(w http.ResponseWriter, r *http.Request, rule *Rule, next ht
 	o.r = r.Clone(context.WithoutCancel(r.Context()))
 	o.r.Body = http.NoBody // the service reads the real body
 	o.answer = &answerTap{ResponseWriter: w}
-	if len(rule.SoftFail) > 0 {
+	if rule.searches(r) {
 		o.answer.most = evaluated
 	}
 	r = r.WithContext(context.WithValue(ctx, observationKey{}, o))
@@ -97,6 +98,7 @@ func (g *Guard) pass(w http.ResponseWriter, r *http.Request, rule *Rule, next ht
 	defer func() {
 		o.ev.Duration = time.Since(began)
 		o.ev.Upstream, o.ev.Status = o.ev.Duration, o.answer.status
+		o.trailers = trailersIn(o.answer.sent, w.Header())
 		close(o.ended)
 		claim()
 	}()
@@ -150,6 +152,7 @@ func (o *observation) claim() (key string, refused *idem.Error) {
 		return "", refused
 	case claim == nil:
 		o.ev.Would, o.ev.Code = "passed", string(idem.CodeKeyMissing)
+		o.g.overlooked(o.r, o.rule)
 		return "", nil
 	}
 	c, err := claim.ns.observations(o.r.Context(), o.g)
@@ -191,7 +194,7 @@ func (o *observation) run(context.Context, client.Attempt) (jsontext.Value, erro
 		if o.answer.status == 0 {
 			o.answer.status = http.StatusOK
 		}
-		f = o.rule.factsOf(o.r, &o.answer.captured)
+		f = o.rule.factsOf(o.r, &o.answer.captured, o.trailers)
 	}
 	d := o.rule.decide(f)
 	o.ev.Would = past(d.action)

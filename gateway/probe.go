@@ -211,7 +211,7 @@ func (r *Rule) ask(ctx context.Context, via http.RoundTripper, rec *idem.Record,
 	if found.Verdict == "failed" {
 		found.ErrorCode = fmt.Sprintf("http_%d", a.status)
 	}
-	found.Response = encode(a.status, a.headers, a.body, int64(len(a.body)) <= r.keptOf(limit), limit)
+	found.Response, _ = encode(a.status, a.headers, a.body, int64(len(a.body)) <= r.keptOf(limit), limit)
 	return found, nil
 }
 

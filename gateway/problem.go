@@ -32,6 +32,10 @@ const CodeSignatureInvalid idem.Code = "webhook_signature_invalid"
 // handled. The detail and the gateway's log say why.
 const CodeNotAcknowledged idem.Code = "webhook_not_acknowledged"
 
+// CodeRequestTimeout is the code of a 408 for a guarded request whose body paused for 30 s, or
+// arrived at less than 1000 bytes a second. Nothing was claimed, and it may be sent again.
+const CodeRequestTimeout idem.Code = "request_timeout"
+
 // problemText has the status and the title of every problem that a Guard answers with.
 // It differs from the table in httpapi/status.go, because a Guard answers the callers
 // of a service and not those of the cluster. One code has another status:
@@ -46,6 +50,7 @@ var problemText = map[idem.Code]struct {
 	idem.CodeKeyInvalid:       {http.StatusBadRequest, "Idempotency key invalid"},
 	idem.CodeInvalidRequest:   {http.StatusBadRequest, "Invalid request"},
 	idem.CodeRequestTooLarge:  {http.StatusRequestEntityTooLarge, "Request too large"},
+	CodeRequestTimeout:        {http.StatusRequestTimeout, "Request timeout"},
 	idem.CodeKeyExpired:       {http.StatusGone, "Idempotency key expired"},
 	idem.CodeKeyConflict:      {http.StatusUnprocessableEntity, "Idempotency key used for another request"},
 	idem.CodeOtherCredentials: {http.StatusUnprocessableEntity, "Idempotency key used with other credentials"},
@@ -117,7 +122,7 @@ func refusalOf(err error) *idem.Error {
 // refused the claim, so nothing ran.
 func retryable(e *idem.Error) bool {
 	switch e.Code {
-	case CodeUpstreamUnreachable, CodeNotAcknowledged, idem.CodeUpgradeNeeded:
+	case CodeUpstreamUnreachable, CodeNotAcknowledged, CodeRequestTimeout, idem.CodeUpgradeNeeded:
 		return true
 	case CodeUpstreamFailed:
 		return e.Applied == idem.AppliedNo

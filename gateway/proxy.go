@@ -130,7 +130,7 @@ func rewrite(p *httputil.ProxyRequest) {
 	}
 	if h := handlingOf(p.In.Context()); h != nil {
 		p.Out.Header.Set(guardHeader, h.mark)
-		ruleOf(p.In).sendEffectID(p.Out.Header, h.attempt.EffectID) // again: the caller's Connection header may have removed it
+		ruleOf(p.In).sendEffect(p.Out.Header, &h.attempt) // again: the caller's Connection header may have removed it
 	}
 	*p.Out = *p.Out.WithContext(context.WithValue(p.Out.Context(), receivedKey{}, p.In))
 }

@@ -34,11 +34,11 @@ type recorded struct {
 // Redaction must not change the result (docs/SEMANTICS.md, section 8: a gateway's
 // recording is opaque and byte-exact). So text that looks like a secret is written in
 // base64, in groups that are too short to look like one.
-func encode(status int, headers [][2]string, body []byte, kept bool, limit int64) jsontext.Value {
+func encode(status int, headers [][2]string, body []byte, kept bool, limit int64) (v jsontext.Value, hasBody bool) {
 	if kept && textual(headers) && utf8.Valid(body) { // the usual answer is written only once
 		b := encodePlain(status, headers, body)
 		if int64(len(b)) <= limit && !hasSecrets(b) {
-			return b
+			return b, true
 		}
 	}
 	rec := recorded{Status: status, Headers: headers}
@@ -63,13 +63,13 @@ func encode(status int, headers [][2]string, body []byte, kept bool, limit int64
 			}
 		}
 		if b := marshal(&withBody); int64(len(b)) <= limit {
-			return b
+			return b, true
 		}
 	}
 	if b := marshal(&rec); int64(len(b)) <= limit {
-		return b
+		return b, false
 	}
-	return marshal(&recorded{Status: status, Headers: [][2]string{}})
+	return marshal(&recorded{Status: status, Headers: [][2]string{}}), false
 }
 
 func marshal(rec *recorded) jsontext.Value {

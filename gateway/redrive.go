@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/onced/onced/client"
 	"github.com/onced/onced/idem"
 )
 
@@ -25,7 +26,7 @@ func (r *Rule) completeRedrive() error {
 	switch {
 	case r.RedriveFor < time.Second || r.RedriveFor > longestRedrive:
 		return fmt.Errorf("redrive-for: %s is not from 1s to 720h", r.RedriveFor)
-	case !idem.IsHeaderName(h) || needed[h] || neverKept[h]:
+	case !idem.IsHeaderName(h) || needed[h] || neverKept[h] || h == recordHeader:
 		return fmt.Errorf("effect-header: %q cannot carry the effect id: use a header such as Idempotency-Key or X-Effect-Id", h)
 	case r.Upstream == nil && r.all():
 		return errors.New("redrive-for: name the path whose handler passes the effect id to each of its effects; any other handler would run twice")
@@ -51,17 +52,36 @@ func (g *Guard) warnRedrive(r *Rule, by Caller) {
 	}
 }
 
-// sendEffectID puts the id into the headers for the service, in place of whatever the
-// caller has sent under that name. Without an id only the caller's key stays.
-func (r *Rule) sendEffectID(h http.Header, id string) {
-	isKey := r.EffectHeader == "Idempotency-Key" || slices.Contains(r.Keys, KeySource{FromHeader, r.EffectHeader})
-	if r.RedriveFor == 0 || id == "" && isKey {
+// recordHeader has the stored key of a request that carries an effect id. A receiver that
+// keeps both can list its effects by their keys after the cluster was restored.
+const recordHeader = "Onced-Record"
+
+// sendEffect puts the attempt's effect id and key into the headers for the service, in place
+// of whatever the caller has sent under those names. Without an id only the caller's key stays.
+func (r *Rule) sendEffect(h http.Header, a *client.Attempt) {
+	dropHeader(h, recordHeader)
+	if r.RedriveFor == 0 {
 		return
 	}
-	maps.DeleteFunc(h, func(name string, _ []string) bool { return sameHeader(name, r.EffectHeader) })
-	if id != "" {
-		h.Set(r.EffectHeader, id)
+	h.Set(recordHeader, a.Key)
+	if a.EffectID == "" && (r.EffectHeader == "Idempotency-Key" || r.readsKeyFrom(r.EffectHeader)) {
+		return
 	}
+	dropHeader(h, r.EffectHeader)
+	if a.EffectID != "" {
+		h.Set(r.EffectHeader, a.EffectID)
+	}
+}
+
+// dropHeader removes a header, and those that a service could take for it.
+func dropHeader(h http.Header, header string) {
+	maps.DeleteFunc(h, func(name string, _ []string) bool { return len(name) == len(header) && sameHeader(name, header) })
+}
+
+// keyIsEffectID reports whether the service finds the caller's key where it expects the effect
+// id. Only then can it recognise a rerun on a cluster that gives no ids.
+func (c *claim) keyIsEffectID() bool {
+	return c.rule.readsKeyFrom(c.rule.EffectHeader) && len(c.in.r.Header[c.rule.EffectHeader]) > 0
 }
 
 // offerRedrive invites a retry if the key is uncertain and the cluster will redrive it.

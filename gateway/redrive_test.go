@@ -160,3 +160,42 @@ func TestRedrive_Refused(t *testing.T) {
 		}
 	}
 }
+
+func TestRedrive_NoRerunWithoutAnID(t *testing.T) {
+	bothGuards(t, func(t *testing.T, guard guarding) {
+		n := newCluster(t)
+		n.policy(t, "reruns", `{"onLeaseExpiry":"rerun"}`)
+		for i, c := range []struct {
+			header, key string
+			status      int
+		}{{"X-Effect-Id", "order-0001", 503}, {"Idempotency-Key", "", 503}, {"Idempotency-Key", "order-0001", 200}} {
+			var shop till
+			keys := []gateway.KeySource{{Kind: "header", Name: "Idempotency-Key"}, {Kind: "body", Name: "/key"}}
+			f, _ := guard(n, shop.ring, gateway.Rule{Path: "/pay", Namespace: "reruns", RedriveFor: time.Hour, EffectHeader: c.header, Keys: keys})
+			f.set(func() { f.old = idem.CodeUpgradeNeeded })
+			if g := f.post("/pay", c.key, `{"key":"order-0001"}`); g.status != c.status || (shop.runs.Load() == 1) != (c.status == 200) {
+				t.Errorf("row %d: %d %s", i, g.status, g.body)
+			}
+			f.set(func() { f.old = "" })
+		}
+	})
+}
+
+func TestRedrive_ServiceGetsTheRecordsKey(t *testing.T) {
+	bothGuards(t, func(t *testing.T, guard guarding) {
+		show := func(w http.ResponseWriter, r *http.Request) {
+			w.Write([]byte(r.Header.Get("Onced-Record") + r.Header.Get("Onced_record")))
+		}
+		forged := []string{"Onced-Record", "forged", "Onced_Record", "forged"}
+		f, _ := guard(newCluster(t), show, gateway.Rule{Path: "/pay", RedriveFor: time.Hour, KeyOptional: true})
+		if key := string(f.post("/pay", "order 1", "", forged...).body); key != idem.StoredKey("order 1", "") {
+			t.Errorf("the service sees %q", key)
+		}
+		plain, _ := guard(f.cluster, show, gateway.Rule{})
+		for _, g := range []got{f.post("/pay", "", "", forged...), plain.post("/pay", "order 2", "", forged...)} {
+			if g.status != 200 || len(g.body) > 0 {
+				t.Errorf("the service sees %q", g.body)
+			}
+		}
+	})
+}

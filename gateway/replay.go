@@ -44,10 +44,11 @@ func (a *answer) write(w http.ResponseWriter, q *http.Request) {
 	h := w.Header()
 	compressed := compresses(h)
 	body, length, decoded := a.bodyFor(q)
+	trailers := connectionList([]string{a.header("Trailer")})
 	// Which lines are sent depends on the headers of outer handlers, so h changes only afterwards.
 	lines := slices.DeleteFunc(slices.Clone(a.headers), func(kept [2]string) bool {
 		name := http.CanonicalHeaderKey(kept[0])
-		return neverKept[name] || decoded && slices.Contains(ofEncoding, name) ||
+		return neverKept[name] || slices.Contains(trailers, name) || decoded && slices.Contains(ofEncoding, name) ||
 			strings.HasPrefix(name, "Access-Control-") && h[name] != nil || // made for this caller's origin
 			slices.Contains(cumulative, name) && slices.Contains(h[name], kept[1])
 	})
@@ -68,11 +69,18 @@ func (a *answer) write(w http.ResponseWriter, q *http.Request) {
 	if a.omitted {
 		h.Set("Onced-Response-Omitted", "true")
 	}
-	if bodyAllowed(a.status) && !compressed {
+	if len(trailers) > 0 {
+		h.Set("Trailer", strings.Join(trailers, ", "))
+	} else if bodyAllowed(a.status) && !compressed {
 		h.Set("Content-Length", strconv.FormatInt(length, 10))
 	}
 	w.WriteHeader(a.status)
 	_, _ = io.Copy(w, body) // a caller that has disconnected will repeat its request
+	for _, line := range a.headers {
+		if name := http.CanonicalHeaderKey(line[0]); slices.Contains(trailers, name) && !neverKept[name] {
+			h.Add(name, line[1])
+		}
+	}
 }
 
 var (

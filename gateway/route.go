@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"cmp"
 	"log/slog"
 	"net/http"
 	"net/url"
@@ -14,81 +13,45 @@ import (
 // changing are the methods that a rule guards by default.
 var changing = []string{http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete}
 
-// shape is the path of a rule, split into segments.
-type shape struct {
-	segments []string // anySegment stands for a placeholder
-	below    bool     // the path ends in /*
-}
-
-const anySegment = "/" // which no real segment can be
-
-var (
-	placeholder = regexp.MustCompile(`^(\{[^{}]+(\{[0-9,]+\}[^{}]*)*\}|:\w+|<[^<>]+>)$`)
-	// restOfPath matches a last segment that routers take for all that follows.
-	restOfPath = regexp.MustCompile(`/(\*|\{\w+(\.\.\.|:path)\}|<path:\w+>)$`)
-)
-
-func shapeOf(route string) shape {
-	fixed := restOfPath.ReplaceAllString(route, "")
-	s := shape{below: fixed != route}
-	s.segments = strings.Split(strings.TrimSuffix(strings.TrimSuffix(fixed, "{$}"), "/"), "/")
-	for i, segment := range s.segments {
-		if placeholder.MatchString(segment) {
-			s.segments[i] = anySegment
-		}
-	}
-	return s
-}
-
-// begins reports whether segments start with those of s.
-func (s shape) begins(segments []string) bool {
-	return len(segments) >= len(s.segments) && slices.EqualFunc(s.segments, segments[:len(s.segments)], func(want, got string) bool {
-		return want == anySegment && got != "" || strings.EqualFold(want, got)
-	})
-}
-
-// fits reports whether the segments of a request's path have this shape.
-func (s shape) fits(segments []string) bool {
-	if !s.begins(segments) {
-		return false
-	}
-	rest := segments[len(s.segments):]
-	if s.below {
-		return len(rest) > 0
-	}
-	return len(rest) == 0 || len(rest) == 1 && rest[0] == ""
-}
-
-// example returns a path of this shape that no narrower route has.
-func (s shape) example() string {
-	segments := slices.Clone(s.segments)
-	if s.below {
-		segments = append(segments, anySegment, anySegment)
-	}
-	for i := range segments {
-		if segments[i] == anySegment {
-			segments[i] = "?"
-		}
-	}
-	return cmp.Or(strings.Join(segments, "/"), "/")
-}
-
-// covers reports whether the paths of o are paths of s.
-func (s shape) covers(o shape) bool {
-	return s.begins(o.segments) && (s.below || !o.below && len(o.segments) == len(s.segments))
-}
-
-func (s shape) wider(o shape) bool { return s.covers(o) && !o.covers(s) }
-
 // match returns the rule for a request with this path, or nil.
+func (s *ruleset) match(q *http.Request, path string) *Rule {
+	return s.basicFirst(q, func(by syntax) *Rule { return s.matchBy(by, q, path) })
+}
+
+// basicFirst returns the rule that find chooses by the basic syntax if that guards q, and
+// otherwise the one by the extended syntax. So a path that only the extended syntax reads
+// takes no request away from the rule that has its records.
+func (s *ruleset) basicFirst(q *http.Request, find func(syntax) *Rule) *Rule {
+	if r := find(basic); !s.extended || r.concerns(q) && r.Mode == Enforce {
+		return r
+	}
+	return find(extended)
+}
+
+// matchBy is match for one syntax. Of the rules with one path, the first whose query fits
+// comes before the one without a query.
+func (s *ruleset) matchBy(by syntax, q *http.Request, path string) *Rule {
+	found := s.matchPath(by, q, path)
+	if !s.queries || found == nil {
+		return found
+	}
+	for i := range s.rules {
+		if r := &s.rules[i]; r.Query != "" && r.samePath(found) && r.matchesQuery(q) {
+			return r
+		}
+	}
+	return found
+}
+
+// matchPath chooses by the path among the rules whose query fits.
 //
 // The first rule whose text matches keeps the methods that it names. That must never
 // change: a request that moves to another rule may get another key or namespace, and
 // then its retry runs again. All other requests go by the narrowest rule that fits.
-func (s *ruleset) match(q *http.Request, path string) *Rule {
+func (s *ruleset) matchPath(by syntax, q *http.Request, path string) *Rule {
 	var literal, narrowest *Rule
 	for i := range s.rules {
-		if s.rules[i].matches(path) {
+		if s.rules[i].matches(path) && s.rules[i].matchesQuery(q) {
 			literal = &s.rules[i]
 			break
 		}
@@ -98,7 +61,7 @@ func (s *ruleset) match(q *http.Request, path string) *Rule {
 	}
 	segments := strings.Split(path, "/")
 	for i := range s.rules {
-		if r := &s.rules[i]; r.shape.fits(segments) && (narrowest == nil || narrowest.shape.wider(r.shape)) {
+		if r := &s.rules[i]; r.shapes[by].fits(segments) && r.matchesQuery(q) && (narrowest == nil || narrowest.shapes[by].wider(r.shapes[by])) {
 			narrowest = r
 		}
 	}
@@ -108,22 +71,38 @@ func (s *ruleset) match(q *http.Request, path string) *Rule {
 	return narrowest
 }
 
+func (r *Rule) samePath(o *Rule) bool {
+	return strings.EqualFold(strings.TrimSuffix(r.Path, "/"), strings.TrimSuffix(o.Path, "/"))
+}
+
+// matchesQuery reports whether a request has the parameter that the rule asks for, if any.
+func (r *Rule) matchesQuery(q *http.Request) bool {
+	return r.Query == "" || slices.Contains(parameters(q.URL.RawQuery), parameters(r.Query)[0])
+}
+
+// example returns a request that the rule should get, and its path.
+func (r *Rule) example(method string) (*http.Request, string) {
+	return &http.Request{Method: method, URL: &url.URL{RawQuery: r.Query}}, r.shapes[extended].example()
+}
+
 // mounted is match for a middleware, whose rules may include a prefix that
 // http.StripPrefix has removed from the request.
 func (s *ruleset) mounted(q *http.Request) *Rule {
-	inner := s.match(q, q.URL.Path)
-	if inner.concerns(q) {
+	return s.basicFirst(q, func(by syntax) *Rule {
+		inner := s.matchBy(by, q, q.URL.Path)
+		if inner.concerns(q) {
+			return inner
+		}
+		sent := sentURL(q).Path
+		prefix, stripped := strings.CutSuffix(sent, q.URL.Path)
+		if !stripped || prefix == "" {
+			return inner
+		}
+		if outer := s.matchBy(by, q, sent); outer.concerns(q) && (inner == nil || inner.all() || shapeOf(prefix+inner.Path, by).wider(outer.shapes[by])) {
+			return outer
+		}
 		return inner
-	}
-	sent := sentURL(q).Path
-	prefix, stripped := strings.CutSuffix(sent, q.URL.Path)
-	if !stripped || prefix == "" {
-		return inner
-	}
-	if outer := s.match(q, sent); outer.concerns(q) && (inner == nil || inner.all() || shapeOf(prefix+inner.Path).wider(outer.shape)) {
-		return outer
-	}
-	return inner
+	})
 }
 
 // sentURL returns the URL of a request as the server received it.
@@ -169,14 +148,18 @@ func (s *ruleset) mayGuard(q *http.Request) bool {
 // warnHidden logs the rules that do not get all the requests that their path suggests.
 func (s *ruleset) warnHidden(log *slog.Logger) {
 	for i := range s.rules {
+		if s.warnExtended(&s.rules[i], log) {
+			continue
+		}
 		for j := range s.rules {
 			narrow, wide := &s.rules[i], &s.rules[j]
-			if !wide.shape.wider(narrow.shape) || wide.shape.below && !narrow.shape.below && len(wide.shape.segments) == len(narrow.shape.segments) && !wide.all() {
+			n, w := narrow.shapes[extended], wide.shapes[extended]
+			if !w.wider(n) || w.below && !n.below && len(w.segments) == len(n.segments) && !wide.all() {
 				continue
 			}
-			keeps := wide.Mode == Enforce && !slices.Contains(wide.shape.segments, anySegment) && slices.ContainsFunc(changing, wide.names)
+			keeps := wide.Mode == Enforce && !w.has(wildcard) && slices.ContainsFunc(changing, wide.names)
 			switch {
-			case keeps && (j < i || slices.Contains(narrow.shape.segments, anySegment)):
+			case keeps && (j < i || n.has(wildcard)):
 				log.Warn("a route is hidden by a wider one, which keeps the methods that it guards", "route", narrow.Path, "wider", wide.Path,
 					"next", `give the wider route methods = ["*"]; if the two differ in namespace or key, retries of earlier requests then run again`)
 			case j < i:
@@ -186,29 +169,24 @@ func (s *ruleset) warnHidden(log *slog.Logger) {
 	}
 }
 
-var apiVersion = regexp.MustCompile(`^/v[0-9]{1,2}$`)
-
-// unguarded reports whether the sender of a request that no rule guards expects a guard.
-// It warns once for each route; segments with a digit are taken for ids.
-func (g *Guard) unguarded(q *http.Request) bool {
-	method := strings.ToUpper(q.Method)
-	if len(q.Header["Idempotency-Key"]) == 0 || !slices.Contains(changing, method) {
-		return false
+// warnExtended logs a path with brackets that the basic syntax does not read, if it will not
+// work as it is meant. It reports whether it has.
+func (s *ruleset) warnExtended(r *Rule, log *slog.Logger) bool {
+	if r.shapes[extended].has("{}[]<>") {
+		log.Warn("a route's path has brackets that are no placeholder, and match only themselves", "route", r.Path,
+			"next", "write a placeholder as {id}, and all that is below a path as /*")
+		return true
 	}
-	at := q.URL.EscapedPath()
-	at = at[:min(len(at), 200)]
-	route := oneOfMany.ReplaceAllStringFunc(at, func(segment string) string { return cmp.Or(apiVersion.FindString(segment), "/*") })
-	if g.strays.First(method, cmp.Or(exactPattern(q), route)) {
-		g.log.Warn("unguarded request: it has an Idempotency-Key, but no rule guards its method and path", "method", method, "path", at)
+	for _, method := range changing {
+		q, path := r.example(method)
+		if other := s.match(q, path); r.extended() && r.guards(method) && other != r && other.concerns(q) {
+			log.Warn("a route is hidden by a wider one, which keeps the requests that it guards", "route", r.Path, "wider", other.Path,
+				"next", "narrow the wider route's path or methods; if the two differ in namespace or key, retries of earlier requests then run again")
+			return true
+		}
 	}
-	return true
+	return false
 }
 
-// exactPattern returns the pattern of http.ServeMux that has led to the guard, unless it
-// stands for a whole tree of routes.
-func exactPattern(q *http.Request) string {
-	if strings.HasSuffix(q.Pattern, "/") || strings.HasSuffix(q.Pattern, "...}") {
-		return ""
-	}
-	return q.Pattern
-}
+// extended reports whether the rule's path needs the extended syntax.
+func (r *Rule) extended() bool { return !r.shapes[basic].equal(r.shapes[extended]) }

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"net/netip"
@@ -22,9 +23,13 @@ type Rule struct {
 	Name string // name in logs and metrics; "": the path
 	Mode Mode   // Enforce, or Observe to only count what guarding would do
 	// Path is the path that the rule applies to: "/orders" is only that path,
-	// "/orders/*" is everything below it, and "" or "/*" is every path. A segment
-	// {id}, :id or <id> stands for any one segment.
-	Path    string
+	// "/orders/*" is everything below it, and "" or "/*" is every path. The placeholders
+	// {id}, :id, <id> and [id] stand for a segment or a part of one, as in
+	// "/orders/{id}:capture".
+	Path string
+	// Query is a parameter, such as "version=new", that requests must have. Such a rule
+	// comes before the rule with the same Path and no Query. "": any query.
+	Query   string
 	Methods []string    // methods that are guarded; others pass. nil, "*" or "ALL": POST, PUT, PATCH, DELETE
 	Keys    []KeySource // where the key is found; nil: the Idempotency-Key header
 	// KeyOptional lets requests without a key pass, unguarded. Otherwise they are
@@ -48,6 +53,8 @@ type Rule struct {
 	TTL time.Duration
 	// OnDuplicate says what a duplicate gets.
 	OnDuplicate Duplicates
+	// OnOmitted says what a duplicate gets if the response was recorded without its body.
+	OnOmitted Omitted
 	// Wait is how long a duplicate waits if OnDuplicate is Wait. 0: ConnectWait + Timeout
 	// + 10 s.
 	Wait time.Duration
@@ -71,6 +78,9 @@ type Rule struct {
 	Accounts    []string // headers that choose an account, so that the request is a different one for each; nil: those that look like it
 
 	Webhook *Webhook // the sender whose deliveries the rule receives; nil: requests are no webhooks
+	// IgnoreQuery names the parameters that may differ between the deliveries of a webhook,
+	// such as a token that is rotated. Any other difference means another endpoint.
+	IgnoreQuery []string
 
 	Probe *Probe // how the service is asked about uncertain keys; nil: people must resolve them
 
@@ -98,10 +108,10 @@ type Rule struct {
 	// gets no new requests. "": instances are not asked.
 	UpstreamReady string
 
-	sender *webhook.Verifier // nil without a Webhook
-	shape  shape
-	pool   *upstream.Pool // nil without an upstream
-	pace   *pace          // how long the executed requests took
+	sender *webhook.Verifier   // nil without a Webhook
+	shapes [extended + 1]shape // of the path, by syntax
+	pool   *upstream.Pool      // nil without an upstream
+	pace   *pace               // how long the executed requests took
 	// Upgrade allows unguarded requests to change to another protocol, such as
 	// websocket.
 	Upgrade bool
@@ -177,14 +187,8 @@ const (
 
 // complete validates a rule and fills in its defaults. The error names the field.
 func (r Rule) complete() (Rule, error) {
-	if r.Path == "" {
-		r.Path = "/*"
-	}
-	if !strings.HasPrefix(r.Path, "/") || strings.ContainsAny(strings.TrimSuffix(r.Path, "/*"), "*%?#\\") || !clean(strings.TrimSuffix(r.Path, "*")) {
-		return r, fmt.Errorf("path %q: use a path such as /orders, or /orders/* for what is below it", r.Path)
-	}
-	if r.Name == "" {
-		r.Name = r.Path
+	if err := r.completeRoute(); err != nil {
+		return r, err
 	}
 	if r.Methods == nil {
 		r.Methods = changing
@@ -230,7 +234,7 @@ func (r Rule) complete() (Rule, error) {
 			return r, err
 		}
 	}
-	r.pace, r.shape = &pace{}, shapeOf(r.Path)
+	r.pace = &pace{}
 	if r.SoftFailAction == 0 {
 		r.SoftFailAction = Release
 	}
@@ -273,6 +277,24 @@ func (r Rule) complete() (Rule, error) {
 		return r, err
 	}
 	return r, r.completeProbe()
+}
+
+// completeRoute checks the path and query of a rule, and names it after them.
+func (r *Rule) completeRoute() error {
+	r.Path = cmp.Or(r.Path, "/*")
+	if !strings.HasPrefix(r.Path, "/") || strings.ContainsAny(strings.TrimSuffix(r.Path, "/*"), "*%?#\\") || !clean(strings.TrimSuffix(r.Path, "*")) {
+		return fmt.Errorf("path %q: use a path such as /orders, or /orders/* for what is below it", r.Path)
+	}
+	r.shapes = [...]shape{basic: shapeOf(r.Path, basic), extended: shapeOf(r.Path, extended)}
+	if r.Query == "" {
+		r.Name = cmp.Or(r.Name, r.Path)
+		return nil
+	}
+	if name, _, ok := strings.Cut(r.Query, "="); !ok || name == "" || strings.ContainsAny(r.Query, "?&# ") {
+		return fmt.Errorf("query %q: use one parameter with its value, such as version=new", r.Query)
+	}
+	r.Name = cmp.Or(r.Name, r.Path+"?"+r.Query)
+	return nil
 }
 
 // guards reports whether requests with this method are guarded. Some upstreams treat

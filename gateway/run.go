@@ -39,6 +39,7 @@ type run struct {
 	took     time.Duration
 	asked    *pursuit // the service is being asked about the key; nil: it is not
 
+	omitted    bool // the response is too large to be recorded with its body
 	redrivable bool // the outcome is uncertain, and a retry can still settle it
 }
 
@@ -94,7 +95,7 @@ func (u *run) gather() facts {
 		f.end = blocked
 	default:
 		u.rec.sniff()
-		f = u.rule.factsOf(u.request(), &u.rec.captured)
+		f = u.rule.factsOf(u.request(), &u.rec.captured, u.trailers())
 		f.chosen = Action(u.handling.action.Load())
 	}
 	f.redrive = u.handling.attempt.Redrives > 0
@@ -182,17 +183,34 @@ func reportedBy(err error) Action {
 	return 0
 }
 
+// trailers returns the trailers of a gRPC response. A handler that has sealed its response
+// has none, and may still be writing to its headers.
+func (u *run) trailers() http.Header {
+	if u.rec.sealed {
+		return nil
+	}
+	return trailersIn(u.rec.head, u.rec.header)
+}
+
 // record returns the answer as it is stored.
 func (u *run) record() jsontext.Value {
-	kept := u.rule.keptOf(u.policy.limit)
-	body := u.rec.body.Bytes()
-	whole := u.rec.whole() && u.rec.size <= kept
-	return encode(u.rec.status, keptHeaders(u.rec.sent, u.rule.Headers), body, whole, u.policy.limit)
+	var headers [][2]string
+	if rpcProtocolOf(u.rec.sent) == noRPC {
+		headers = keptHeaders(u.rec.sent, u.rule.Headers)
+	} else {
+		headers = keptRPCHeaders(u.rec.sent, u.trailers(), u.rule.Headers)
+	}
+	whole := u.rec.whole() && u.rec.size <= u.rule.keptOf(u.policy.limit)
+	v, hasBody := encode(u.rec.status, headers, u.rec.body.Bytes(), whole, u.policy.limit)
+	if !hasBody && !u.rule.StatusOnly && u.rule.sender == nil { // the sender of a webhook reads only the status
+		u.warnOmitted()
+	}
+	return v
 }
 
 // give sends the result of the run to the caller.
 func (u *run) give(w http.ResponseWriter, ev *Event, outcome string, refuse func(int, *idem.Error)) {
-	ev.Outcome = outcome
+	ev.Outcome, ev.Omitted = outcome, u.omitted
 	if u.thrown != nil && u.problem == nil {
 		panic(u.thrown)
 	}

@@ -58,12 +58,16 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 		refuse(0, &idem.Error{Code: idem.CodeInvalidRequest, Detail: "HTTP/2 without TLS is not supported"})
 		return
 	}
+	if !middleware && r.ProtoMajor == 2 && rpcProtocolOf(r.Header) == nativeGRPC {
+		refuse(0, &idem.Error{Code: idem.CodeInvalidRequest, Detail: "the gateway does not proxy gRPC: use gRPC-Web or Connect, or the Go middleware"})
+		return
+	}
 	if ambiguous {
 		refuse(0, ambiguousPath())
 		return
 	}
 	if rule == nil {
-		ev.Outcome, ev.Unguarded = "passed", g.unguarded(r)
+		ev.Outcome, ev.Unguarded = "passed", g.unguarded(r, rule)
 		unmatched.ServeHTTP(w, r)
 		return
 	}
@@ -73,12 +77,12 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 		return
 	}
 	if !rule.takes(r) {
-		ev.Outcome, ev.Unguarded = "passed", g.unguarded(r)
+		ev.Outcome, ev.Unguarded = "passed", g.unguarded(r, rule)
 		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), ruleKey{}, rule)))
 		return
 	}
 	if rule.keyless(r) {
-		rule.passKeyless(w, r, next, nil, &ev)
+		g.passKeyless(w, r, rule, next, nil, &ev)
 		return
 	}
 	in, e := read(w, r, rule.MaxRequestBody)
@@ -97,7 +101,7 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 	}
 	claim, e := g.claim(in, rule, correlation)
 	if claim == nil && e == nil {
-		rule.passKeyless(w, r, next, in, &ev)
+		g.passKeyless(w, r, rule, next, in, &ev)
 		return
 	}
 	if e == nil {
@@ -110,7 +114,7 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 	run := &run{claim: claim, next: next, settled: make(chan bool, 2)}
 	kept := rule.keptOf(run.policy.limit)
 	capture := kept
-	if len(rule.SoftFail) > 0 {
+	if rule.searches(r) {
 		capture = evaluated
 	}
 	run.rec = newRecorder(w, capture, max(kept, usualLimit), rule.Timeout, middleware)
@@ -121,7 +125,7 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 
 // untouched passes on a request that does not concern the guard. rule may be nil.
 func (g *Guard) untouched(w http.ResponseWriter, r *http.Request, rule *Rule, next http.Handler) {
-	began, ev := time.Now(), Event{Outcome: "passed", Unguarded: g.unguarded(r)}
+	began, ev := time.Now(), Event{Outcome: "passed", Unguarded: g.unguarded(r, rule)}
 	if rule != nil {
 		ev.Rule = rule.Name
 	}
@@ -231,7 +235,7 @@ func (u *run) decline(w http.ResponseWriter, ev *Event, err error, refuse func(i
 		}
 	}
 	u.promise(e)
-	if u.in.r.Context().Err() == nil && (e.Code == idem.CodeUnavailable || e.Code == idem.CodeOverloaded) {
+	if u.in.r.Context().Err() == nil && (e.Code == idem.CodeUnavailable || e.Code == idem.CodeOverloaded || e.Code == idem.CodeUpgradeNeeded) {
 		u.g.log.Warn("refused: the cluster does not decide", "rule", u.rule.Name, "cause", err)
 	}
 	refuse(0, e)
@@ -258,6 +262,11 @@ func (u *run) replay(w http.ResponseWriter, ev *Event, rec *idem.Record, refuse 
 	if u.respelt != nil && slashRedirect(u.respelt, a.status, a.header("Location")) {
 		// It would lead back here, and the request may have run by following it.
 		refuse(0, &idem.Error{Code: idem.CodeKeyConflict, Detail: "the key was used with another spelling of the path, and its answer was a redirect", Key: rec.Key})
+		return
+	}
+	if e := u.refuseOmitted(rec, a); e != nil {
+		w.Header().Set("Onced-Response-Omitted", "true")
+		refuse(0, e)
 		return
 	}
 	ev.Outcome, ev.Status = "replayed", a.status

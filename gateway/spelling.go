@@ -78,7 +78,7 @@ func (c *claim) respell(ctx context.Context, on *client.Client, conflict error) 
 			continue
 		}
 		for _, q := range []*http.Request{c.in.r, withOtherSlash(c.in.r)} {
-			if spells(rec.Operation, q) {
+			if plain, ok := strings.CutSuffix(rec.Operation, c.query); ok && spells(plain, q) {
 				c.call.Operation, c.respelt = rec.Operation, q
 				return nil
 			}

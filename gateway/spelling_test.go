@@ -29,7 +29,7 @@ func FuzzPaths(f *testing.F) {
 		if set.mounted(q) != nil && !set.mayGuard(q) {
 			t.Errorf("%q is guarded, but not by any of its readings", s)
 		}
-		if shape := shapeOf(s); !shape.covers(shape) {
+		if shape := shapeOf(s, extended); !shape.covers(shape) {
 			t.Errorf("%q does not cover itself", s)
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -30,6 +31,9 @@ type Webhook struct {
 func (r *Rule) completeWebhook() (err error) {
 	if r.Webhook == nil {
 		return nil
+	}
+	if i := slices.IndexFunc(r.IgnoreQuery, func(name string) bool { return name == "" || strings.ContainsAny(name, "?&=") }); i >= 0 {
+		return fmt.Errorf("ignore-query: %q is not the name of a parameter, such as token", r.IgnoreQuery[i])
 	}
 	if r.sender, err = webhook.NewVerifier(r.Webhook.Preset, r.Webhook.Secrets); err != nil {
 		return err
@@ -62,8 +66,12 @@ func (g *Guard) checkWebhooks(set *ruleset) error {
 		if r.sender == nil || r.Mode == Observe {
 			continue
 		}
-		if other := set.match(&http.Request{Method: http.MethodPost}, r.shape.example()); other != nil && other != r {
-			return &RuleError{i, fmt.Errorf(`route %s would take the deliveries for %s, and not check their signatures: give it methods = ["*"], or list it later`, other.Path, r.Path)}
+		if other := set.match(r.example(http.MethodPost)); other != nil && other != r {
+			remedy := `give it methods = ["*"], or list it later`
+			if r.extended() {
+				remedy = "narrow its path or methods"
+			}
+			return &RuleError{i, fmt.Errorf("route %s would take the deliveries for %s, and not check their signatures: %s", other.Path, r.Path, remedy)}
 		}
 		name := cmp.Or(r.Namespace, g.client.Namespace())
 		for j := range set.rules {

@@ -1,0 +1,116 @@
+package gateway_test
+
+import (
+	"bytes"
+	"compress/flate"
+	"compress/gzip"
+	"compress/zlib"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/onced/onced/gateway"
+)
+
+func compressed(coding, text string, level int) string {
+	var b bytes.Buffer
+	var w io.WriteCloser
+	switch coding {
+	case "gzip":
+		w, _ = gzip.NewWriterLevel(&b, level)
+	case "zlib":
+		w, _ = zlib.NewWriterLevel(&b, level)
+	default:
+		w, _ = flate.NewWriter(&b, level)
+	}
+	io.WriteString(w, text)
+	w.Close()
+	return b.String()
+}
+
+func formPart(disposition, value string) string {
+	return "--b\r\nContent-Disposition: form-data; " + disposition + "\r\n\r\n" + value + "\r\n--b--\r\n"
+}
+
+func TestBodyKey_IsFoundOrRefused(t *testing.T) {
+	const (
+		asJSON, asForm, asParts = "application/json", "application/x-www-form-urlencoded", "multipart/form-data; boundary=b"
+		call                    = `{"variables":{"key":"KEY"}}`
+		guarded, passes         = "guarded", "passes"
+		invalid, unreadable     = "idempotency_key_invalid", "invalid_request"
+	)
+	rows := []struct{ body, media, coding, codec, want string }{
+		{call, asJSON, "gzip", "gzip", guarded},
+		{call, asJSON, "identity, X-GZIP", "gzip", guarded},
+		{call, asJSON, "deflate", "zlib", guarded},
+		{call, "text/plain", "deflate", "flate", guarded},
+		{"\ufeff" + call, "text/plain", "", "", guarded},
+		{"a=%zz;&variables%5Bkey%5D=KEY", asForm, "", "", guarded},
+		{"variables.key=KEY&variables[key]=KEY", asForm, "gzip", "gzip", guarded},
+		{`variables={"key":"KEY"}`, asForm, "", "", guarded},
+		{formPart(`name="variables[key]"`, "KEY"), asParts, "", "", guarded},
+		{formPart(`name="operations"`, call), asParts, "", "", guarded},
+
+		{`[{"query":"q"},` + call + `]`, asJSON, "", "", invalid},
+		{`[[` + call + `]]`, "text/plain", "gzip", "gzip", invalid},
+		{`{"variables":[{"a":{"key":1}},{"key":"KEY"}]}`, asJSON, "", "", invalid},
+		{"0[variables][key]=KEY", asForm, "", "", invalid},
+		{"variables[key][]=KEY", asForm, "", "", invalid},
+		{formPart(`name="operations"`, "["+call+"]"), asParts, "", "", invalid},
+		{"variables[key]=KEY&variables[key]=other-key", asForm, "", "", invalid},
+		{"\x1b\x03", asJSON, "br", "", unreadable},
+		{"\x1f\x8b", asJSON, "gzip", "", unreadable},
+		{`{"variables":`, asJSON, "gzip", "gzip", unreadable},
+		{"--b\r\nContent-Disposition: form-data; name=a\r\n\r\ncut", asParts, "", "", unreadable},
+		{call + strings.Repeat(" ", 2000), asJSON, "gzip", "gzip", "request_too_large"},
+
+		{`{"query":"q"}`, asJSON, "gzip", "gzip", passes},
+		{`{"query":"q"}`, asJSON, "gzip", "", passes}, // decoded by an outer handler
+		{`[{"query":"q","key":"KEY"},{"variables":{"key":null}}]`, asJSON, "", "", passes},
+		{"key=KEY&variables[key]=", asForm, "", "", passes},
+		{formPart(`name="operations"; filename="a.json"`, call), asParts, "", "", passes},
+		{"<key>KEY</key>", "text/xml", "", "", passes},
+	}
+	bothGuards(t, func(t *testing.T, guard guarding) {
+		var shop till
+		f, log := guard(newCluster(t), shop.echo, gateway.Rule{Keys: []gateway.KeySource{{Kind: "body", Name: "/variables/key"}}, KeyOptional: true, MaxRequestBody: 1000})
+		for i, c := range rows {
+			key := fmt.Sprint("order-000", i)
+			send := func(level int) (got, string) {
+				body, headers := strings.ReplaceAll(c.body, "KEY", key), []string{"Content-Type", c.media}
+				if c.codec != "" {
+					body = compressed(c.codec, body, level)
+				}
+				if c.coding != "" {
+					headers = append(headers, "Content-Encoding", c.coding)
+				}
+				return f.post("/graphql", "", body, headers...), body
+			}
+			shop.runs.Store(0)
+			first, sent := send(gzip.BestCompression)
+			again, _ := send(gzip.HuffmanOnly)
+			runs := map[string]int64{guarded: 1, passes: 2}[c.want]
+			if shop.runs.Load() != runs || runs == 0 && first.code != c.want || runs > 0 && (string(first.body) != sent || again.status != 202) {
+				t.Errorf("%+q: %d runs, %d %.200q, then %d", c, shop.runs.Load(), first.status, first.body, again.status)
+			}
+			if c.want == guarded {
+				f.want(t, key, "committed")
+			}
+		}
+		log.has(t, 1, "neither JSON nor a form")
+	})
+}
+
+// 0.1.0 took a compressed request with a key in its header for a live one.
+func TestBodyKey_RenamesNoGuardedRequest(t *testing.T) {
+	t.Parallel()
+	var shop till
+	f, _ := asMiddleware(t)(newCluster(t), shop.ring, gateway.TradingWebhook())
+	f.is(f.post("/", "order-0001", compressed("gzip", `{"mode":"test","idempotencyKey":"order-0002"}`, 1), "Content-Encoding", "gzip"), 200, "")
+	f.want(t, "order-0001:live", "committed")
+	f.is(f.post("/", "", "mode=test&idempotencyKey=order-0003", "Content-Type", "application/x-www-form-urlencoded"), 200, "")
+	f.want(t, "order-0003:test", "committed")
+	f.is(f.post("/", "", `[{"symbol":"BTC"}]`), http.StatusBadRequest, "idempotency_key_invalid")
+}

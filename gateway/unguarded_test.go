@@ -1,0 +1,35 @@
+package gateway_test
+
+import (
+	"testing"
+
+	"github.com/onced/onced/gateway"
+)
+
+func TestUnguarded_KeyInAnotherHeader(t *testing.T) {
+	bothGuards(t, func(t *testing.T, guard guarding) {
+		for _, c := range []struct {
+			rule   gateway.Rule
+			header string
+			warns  int
+		}{
+			{gateway.Rule{KeyOptional: true}, "X-Idempotency-Key", 1},
+			{gateway.Rule{KeyOptional: true}, "Paypal-Request-Id", 1},
+			{gateway.Rule{KeyOptional: true}, "X-Request-Id", 0},
+			{gateway.Rule{KeyOptional: true, Keys: []gateway.KeySource{{Kind: "body", Name: "/key"}}}, "Idempotency-Key", 1},
+			{gateway.Rule{Methods: []string{"PUT"}}, "X-Idempotency-Token", 1},
+			{gateway.Rule{Methods: []string{"PUT"}, Keys: []gateway.KeySource{{Kind: "header", Name: "X-Order"}}}, "X-Order", 1},
+		} {
+			var shop till
+			f, log := guard(newCluster(t), shop.ring, c.rule)
+			for range 2 {
+				f.is(f.post("/pay", "", "{}", c.header, "order-0001"), 200, "")
+				if ev := <-f.events; ev.Unguarded != (c.warns > 0) {
+					t.Errorf("%s: %+v", c.header, ev)
+				}
+			}
+			log.has(t, c.warns, "has the header "+c.header)
+			log.has(t, 0, "order-0001")
+		}
+	})
+}
