@@ -89,7 +89,8 @@ func newHandshake(self identity, addr, version string) *peerpb.Hello {
 	disk := self.Instances[to]
 	return &peerpb.Hello{
 		ClusterId: self.ClusterID, NodeId: self.NodeID, Instance: self.Instance, Version: version,
-		Initialised: self.Initialised, Members: memberPBs(self.Members), To: to, Level: self.Knows,
+		Initialised: self.Initialised, Members: memberPBs(self.Members), To: to,
+		Level: self.announcedLevel(), HighestLevel: self.Knows,
 		Joined: self.Joined, RestoredFrom: self.RestoredFrom,
 		KnownInstance: disk, KnownIndex: self.Witness.index(to, disk),
 	}
@@ -164,7 +165,7 @@ func checkHandshake(self identity, h *peerpb.Hello) *handshakeRefusal {
 	case h.NodeId == self.NodeID:
 		return refuseForGood("another node has the id %s: give each its own --node-id", self.NodeID)
 	}
-	if r := checkLevels(self, h.NodeId, h.Level); r != nil {
+	if r := checkLevels(self, h.NodeId, max(h.Level, h.HighestLevel)); r != nil {
 		return r
 	}
 	if self.Initialised && h.Joining {
@@ -220,6 +221,9 @@ func answerHandshake(self identity, kind byte, h *peerpb.Hello, now time.Time, v
 		ClusterId: self.ClusterID, NodeId: self.NodeID, Instance: self.Instance, Initialised: self.Initialised,
 		Members: memberPBs(self.Members), WallUs: now.UnixMicro(), Version: version, Level: self.Knows,
 		Joined: self.Joined, RestoredFrom: self.RestoredFrom,
+	}
+	if h.HighestLevel == 0 {
+		reply.Level = self.announcedLevel()
 	}
 	if self.Initialised {
 		reply.KnownInstance = self.Instances[h.NodeId]

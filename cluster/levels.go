@@ -42,29 +42,27 @@ func (c Config) checkLevel() error {
 	if err != nil {
 		return nil // openIdentity says what is wrong
 	}
-	switch at := max(id.Level, 1); {
-	case at > c.level:
+	if id.Level > c.level {
 		return storage.Refusef("the data in %s is at feature level %d, and onced %s knows only %d: start onced %s or later on it",
-			c.DataDir, at, c.Version, c.level, id.LevelVersion)
-	case max(at, 2)+1 < c.level && id.Initialised: // the release that knows level 2 may still run at 1
-		return storage.Refusef("the data in %s is at feature level %d, and onced %s knows %d and %d: start a version in between on all nodes first, and then: onced upgrade finish",
-			c.DataDir, at, c.Version, c.level-1, c.level)
+			c.DataDir, id.Level, c.Version, c.level, id.LevelVersion)
 	}
 	return nil
 }
 
-// checkLevels refuses a node whose version cannot work with this one. theirs is the
-// highest feature level that the node id knows.
+// checkLevels refuses a node that does not know the active level. theirs is the highest
+// feature level that the node id knows. A newer node is never refused, because every
+// version works at every level from 1.
 func checkLevels(self identity, id string, theirs uint32) *handshakeRefusal {
-	theirs = max(theirs, 1)
-	switch {
-	case theirs < self.Level:
+	if theirs = max(theirs, 1); theirs < self.Level {
 		return refuseForGood("the cluster is at feature level %d, and %s knows only %d: start onced %s or later there", self.Level, id, theirs, self.LevelVersion)
-	case theirs+1 < self.Knows, self.Knows+1 < theirs:
-		return refuseForGood("%s knows feature level %d, and %s level %d: upgrade one level at a time, and all nodes to it", self.NodeID, self.Knows, id, theirs)
 	}
 	return nil
 }
+
+// announcedLevel is the level that older versions see in a handshake. Releases up to 0.1.0
+// refuse a node that is two levels above their own. Each of them knows level 2, and one
+// that is still in the cluster knows the active level.
+func (id identity) announcedLevel() uint32 { return min(id.Knows, max(id.Level, 2)+1) }
 
 // rise records the feature level of the data, and a version that knows it.
 func (id *identity) rise(level uint32, version string) {

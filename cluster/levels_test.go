@@ -76,7 +76,9 @@ func TestLevels(t *testing.T) {
 	restart := func(i int, level uint32) {
 		t.Helper()
 		levels[i] = level
-		c.stop(i)
+		if c.nodes[i] != nil {
+			c.stop(i)
+		}
 		if err := c.start(i); err != nil {
 			t.Fatal(err)
 		}
@@ -119,12 +121,7 @@ func TestLevels(t *testing.T) {
 	if after := filesOf(t, dir); after != before {
 		t.Errorf("the refused start has changed the data:\n%s\nwas\n%s", after, before)
 	}
-	levels[0] = 4
-	c.refusedStart(0, "start a version in between on all nodes first")
-	levels[0] = 3
-	if err := c.start(0); err != nil {
-		t.Error(err)
-	}
+	restart(0, 5) // no version in between is needed
 }
 
 // filesOf lists the files below dir, with their sizes and times.
@@ -244,9 +241,11 @@ func TestLevelsInTheHello(t *testing.T) {
 		{knows: 1, theirs: 2},
 		{knows: 2, theirs: 1},
 		{knows: 2, active: 2, theirs: 3},
-		{1, 0, 3, "upgrade one level at a time"},
+		{knows: 1, theirs: 3},
+		{knows: 4, theirs: 1},
+		{knows: 4, active: 2, theirs: 2},
+		{4, 4, 3, "the cluster is at feature level 4"},
 		{3, 2, 1, "the cluster is at feature level 2, and n2 knows only 1: start onced v0.2 or later there"},
-		{3, 0, 1, "upgrade one level at a time"},
 		{2, 2, 1, "the cluster is at feature level 2"},
 	} {
 		self := identity{
@@ -259,6 +258,26 @@ func TestLevelsInTheHello(t *testing.T) {
 			if (got == nil) != (c.want == "") || got != nil && (!got.fatal || !strings.Contains(got.sentence, c.want)) {
 				t.Errorf("%+v: %+v", c, got)
 			}
+		}
+	}
+}
+
+// Released versions refuse a node that announces two levels more than they know. Later
+// versions must still learn the true level: an empty node knows no active level.
+func TestAnnouncedLevel(t *testing.T) {
+	t.Parallel()
+	const knows = 6
+	current := identity{NodeID: "n2", Instance: "i2", Initialised: true, Members: threeMembers, Level: knows, Knows: knows}
+	for active, want := range []uint32{3, 3, 3, 4, 5, 6, 6} {
+		self := identity{NodeID: "n1", Instance: "i1", Initialised: true, Members: threeMembers, Level: uint32(active), Knows: knows}
+		hello := newHandshake(self, threeMembers[1].Address, "v6")
+		toOld := answerHandshake(self, connPeer, &peerpb.Hello{NodeId: "n2", Level: 2}, time.Now(), "v6")
+		if hello.Level != want || toOld.Level != want {
+			t.Errorf("at level %d, a release sees %d in a hello and %d in a reply, want %d", active, hello.Level, toOld.Level, want)
+		}
+		toNew := answerHandshake(self, connPeer, newHandshake(current, threeMembers[0].Address, "v6"), time.Now(), "v6")
+		if r := checkHandshake(current, hello); r != nil || toNew.Level != knows {
+			t.Errorf("at level %d, the same version refuses with %+v, and sees %d in a reply", active, r, toNew.Level)
 		}
 	}
 }

@@ -5,12 +5,13 @@ import "strconv"
 // fingerprintKey returns the key that a fingerprint stands for now
 // (docs/SEMANTICS.md, section 9). That is the key of its latest claim, if that is
 // pending, uncertain or was settled less than the window ago. So a retry in the
-// next minute is still a duplicate. Otherwise it is the key with the present
-// minute.
+// next minute is still a duplicate. A release that keeps its effect counts like a
+// settlement, so that the retry gets the same effect id. Otherwise it is the key with
+// the present minute.
 func (m *Machine) fingerprintKey(sp *namespaceState, text string) string {
 	if key, ok := m.latestClaim(sp.ns.Name, text); ok {
 		if r := m.get(sp, key); r != nil {
-			if r.Status == Pending || r.Settled() && m.now < r.SettledAt.Add(sp.ns.Policy.FingerprintWindow) {
+			if r.Status == Pending || (r.Settled() || m.keepsEffect(r)) && m.now < r.SettledAt.Add(sp.ns.Policy.FingerprintWindow) {
 				return key
 			}
 		}

@@ -54,6 +54,8 @@ func (m *Machine) settleUnclaimed(sp *namespaceState, c *Command, s *fsmpb.Settl
 		return false, "", ""
 	case r.Settled():
 		return false, idem.CodeAlreadySettled, "the key is " + statusText(r.Status) + ", and this says " + statusText(verdict) + "; nothing was overwritten"
+	case verdict == Failed && r.redriven() && m.Level() >= strictImportLevel:
+		return false, idem.CodeUncertain, "the key was redriven, and an earlier attempt may have succeeded: look for its effectId at the receiver, then use resolve with allAttempts"
 	}
 	if r != nil {
 		m.take(sp, r)

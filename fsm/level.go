@@ -10,12 +10,19 @@ import (
 // Level is the highest feature level that this version knows. A cluster works at
 // its active level. The log raises that level only when every node knows the next
 // one. Until then nothing new is used, so the previous version can read all data
-// and continue with it. Each version also knows the level below its own.
-const Level = 3
+// and continue with it. Every version works at every level from 1.
+const Level = 4
 
 // ClosedLevel is the highest level that gains no more rules. An existing cluster
 // rises beyond it only if a person asks for that.
 const ClosedLevel = 3
+
+// The levels of rules that came without a new operation or field.
+const (
+	keptEffectLevel   = 4 // a release keeps the effect id
+	barePointersLevel = 4 // a record without a response has no pointers to redacted values
+	strictImportLevel = 4 // an import cannot fail a redriven key
+)
 
 // feature is an operation or field that came after level 1.
 type feature struct {

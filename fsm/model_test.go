@@ -2,6 +2,9 @@ package fsm
 
 import (
 	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
 	"fmt"
 	"strings"
 	"testing"
@@ -47,12 +50,15 @@ type modelRecord struct {
 	laxLease, laxExpired            bool
 	from, until                     Time // the window of redriveFor; 0: none
 	redrives                        uint32
+	effect                          uint64 // the first token with its effect id; 0: none
+	byVerdict                       bool   // released by not_applied
 }
 
 type model struct {
 	now     Time
 	leases  LeaseTime
 	last    uint64
+	level   uint32
 	policy  map[string]Policy
 	horizon map[string]Time
 	held    map[string]Time         // since when; 0: not held
@@ -113,6 +119,11 @@ var modelBorn = func() map[string]Time {
 	return out
 }()
 
+// handsOn reports whether the next claim may get the effect id of r.
+func (d *model) handsOn(r *modelRecord) bool {
+	return d.level >= 4 && r.state == 'R' && !r.byVerdict && r.effect != 0
+}
+
 // key returns the key that a reserve means.
 func (d *model) key(c *Command) string {
 	if c.Fingerprint == "" {
@@ -120,7 +131,7 @@ func (d *model) key(c *Command) string {
 	}
 	if key, ok := d.latest[c.Namespace+"/"+c.Fingerprint]; ok {
 		r := d.recs[c.Namespace+"/"+key]
-		if r != nil && (r.state == 'P' || r.state == 'S' && d.now-r.settled < Time(Micros(d.policy[c.Namespace].FingerprintWindow))) {
+		if r != nil && (r.state == 'P' || (r.state == 'S' || d.handsOn(r)) && d.now-r.settled < Time(Micros(d.policy[c.Namespace].FingerprintWindow))) {
 			return key
 		}
 	}
@@ -200,6 +211,9 @@ func (d *model) call(c *Command) string {
 	if answer == "replayed" && r.credentials != c.CredentialDigest {
 		return "other_credentials"
 	}
+	if row == "notapplied" && c.AllAttempts && r != nil && d.handsOn(r) {
+		r.byVerdict, r.effect, r.from, r.until = true, 0, 0, 0
+	}
 	if !changes {
 		return answer
 	}
@@ -233,10 +247,14 @@ func (d *model) call(c *Command) string {
 				spent: spent, credentials: c.CredentialDigest,
 			}
 			if c.RedriveForUs != 0 {
-				r.laxLease, r.from, r.until = false, d.now, d.now+Time(c.RedriveForUs)
+				r.laxLease, r.effect, r.from, r.until = false, d.last, d.now, d.now+Time(c.RedriveForUs)
+			}
+			until := min(was.until, was.from+Time(c.RedriveForUs))
+			if redrive || d.handsOn(&was) && was.digest == r.digest && was.operation == r.operation && d.now.Add(p.Lease) <= until {
+				r.effect, r.from, r.until = was.effect, was.from, until
 			}
 			if redrive {
-				r.from, r.until, r.redrives, r.lease = was.from, min(was.until, was.from+Time(c.RedriveForUs)), was.redrives+1, was.lease
+				r.redrives, r.lease = was.redrives+1, was.lease
 			}
 			if c.Fingerprint != "" {
 				d.latest[c.Namespace+"/"+c.Fingerprint] = key
@@ -254,7 +272,10 @@ func (d *model) call(c *Command) string {
 		r.gone = r.exp.Add(r.keep)
 	case "R":
 		r.lease, r.doubted, r.unbound = 0, false, c.Unbound
-		r.state, r.settled, r.gone = 'R', d.now, d.now.Add(r.ttl)
+		r.state, r.settled, r.gone, r.byVerdict = 'R', d.now, d.now.Add(r.ttl), row == "notapplied"
+		if d.handsOn(r) {
+			r.gone = max(r.gone, r.until)
+		}
 	case "C":
 		*r = modelRecord{
 			state: 'C', created: d.now, gone: d.now.Add(p.TTL + p.Retention),
@@ -298,6 +319,8 @@ func (d *model) settle(ns, key string, commits bool, digest string) string {
 		return "stands"
 	case (column == 'S' || column == 'E') && d.now < r.gone:
 		return "already_settled"
+	case d.level >= 4 && r != nil && r.state != 'S' && r.redrives > 0 && !commits:
+		return "uncertain"
 	case r == nil || r.state == 'S':
 		r = &modelRecord{created: d.now, ttl: p.TTL, keep: p.Retention, laxLease: p.RerunOnLeaseExpiry, laxExpired: p.RerunOnExpired}
 		d.recs[id] = r
@@ -376,6 +399,8 @@ func TestMachineAgainstModel(t *testing.T) {
 			policy: map[string]Policy{}, horizon: map[string]Time{}, held: map[string]Time{},
 			recs: map[string]*modelRecord{}, latest: map[string]string{},
 		}
+		d.level = rapid.SampledFrom([]uint32{Level, Level, Level, 3}).Draw(rt, "level")
+		g.must(&Command{Op: fsmpb.Op_OP_LEVEL, Level: d.level})
 		setPolicy := func(ns string, patch *fsmpb.PolicyPatch) {
 			g.namespace(ns, patch)
 			d.policy[ns], _ = ApplyPatch(d.policy[ns], patch)
@@ -534,8 +559,14 @@ func compareModel(rt *rapid.T, d *model, m *Machine) {
 		}
 		if e := r.Effect; e != nil {
 			got.from, got.until, got.redrives = e.From, e.Until, e.Redrives
+			if sum := sha256.Sum256(binary.BigEndian.AppendUint64(nil, want.effect)); e.ID == hex.EncodeToString(sum[:16]) {
+				got.effect = want.effect
+			}
 		}
 		w := *want
+		if got.byVerdict = w.byVerdict; letter == 'R' {
+			got.byVerdict = r.NotApplied
+		}
 		got.credentials, got.spent, got.doubted, got.unbound = w.credentials, w.spent, r.Doubted(), r.Unbound
 		if r.CredentialDigest != w.credentials || len(r.Spent) != len(w.spent) {
 			rt.Fatalf("%s: credentials %q, %d spent, the model %q, %q", id, r.CredentialDigest, len(r.Spent), w.credentials, w.spent)

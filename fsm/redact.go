@@ -1,6 +1,10 @@
 package fsm
 
-import "github.com/onced/onced/idem"
+import (
+	"fmt"
+
+	"github.com/onced/onced/idem"
+)
 
 // redact removes the response of an outcome and keeps the verdict. The record then
 // looks as if the response had been too large to keep.
@@ -13,7 +17,11 @@ func (m *Machine) redact(sp *namespaceState, c *Command) Result {
 		return refuseUncertain(r)
 	case r.Status == Pending:
 		return m.refuseInFlight(r)
-	case !r.HasResponse:
+	case r.HasResponse:
+	case len(r.Redacted) > 0 && m.Level() >= barePointersLevel: // of a response that was omitted at a lower level
+	case Size(r) > frameMax:
+		return refuse(idem.CodeUpgradeNeeded, fmt.Sprintf("the record's list of redacted values can only be removed at feature level %d: upgrade all nodes, run onced upgrade finish, and redact the key again", barePointersLevel))
+	default:
 		return Result{Outcome: OutcomeRedacted, Record: r}
 	}
 	m.take(sp, r)

@@ -99,19 +99,42 @@ func (m *Machine) RedrivePause(r *Record, c *Command, now LeaseTime) time.Durati
 	return pauseLeft(r, now)
 }
 
-// bindEffect gives r, the new claim of a reserve with redriveFor, its effect: that
-// of old in a redrive, and otherwise a new one (rule 5). r must have its token.
-func (m *Machine) bindEffect(r, old *Record, c *Command) {
+// keepsEffect reports whether the holder of r has released it, and its effect may go to
+// the next claim (rule 5). The release may have been wrong: an SDK's own repeat can be
+// rejected after the first request has run.
+func (m *Machine) keepsEffect(r *Record) bool {
+	return m.Level() >= keptEffectLevel && r.Status == Released && !r.NotApplied && r.Effect != nil
+}
+
+// inheritsEffect reports whether the reserve c gets the effect of old, which may be nil,
+// without being a redrive (rule 5). Credentials and Unbound do not count: the retry after
+// a 403 has a new API token. A released record under a former name never gets here,
+// because standing skips it: two callers could share its id.
+func (m *Machine) inheritsEffect(ns *Namespace, old *Record, c *Command) bool {
+	return old != nil && m.keepsEffect(old) &&
+		old.Operation == c.Operation &&
+		old.RequestDigest == c.RequestDigest &&
+		old.Effect.Generation == m.generation &&
+		m.now.Add(leaseFor(c, &ns.Policy)) <= old.Effect.until(c)
+}
+
+// bindEffect gives r, the new claim of a reserve with redriveFor, its effect: that of old
+// in a redrive or after a release, and otherwise a new one (rule 5). r must have its token.
+func (m *Machine) bindEffect(ns *Namespace, r, old *Record, c *Command) {
 	r.RerunOnLeaseExpiry = false
-	if old == nil || old.Status != Pending {
+	redrive := old != nil && old.Status == Pending
+	if !redrive && !m.inheritsEffect(ns, old, c) {
 		sum := sha256.Sum256(binary.BigEndian.AppendUint64([]byte(m.clusterID), r.Token))
 		r.Effect = &Effect{ID: hex.EncodeToString(sum[:16]), From: m.now, Until: m.now.Add(windowOf(c)), Generation: m.generation}
 		return
 	}
 	e := *old.Effect
 	e.Until = e.until(c)
-	e.Redrives++
 	r.Effect = &e
+	if !redrive {
+		return
+	}
+	e.Redrives++
 	// The earlier request may be under way for as long as its lease (rule 4).
 	r.LeaseEnd, r.LeaseExpiresAt = max(r.LeaseEnd, old.LeaseEnd), max(r.LeaseExpiresAt, old.LeaseExpiresAt)
 	m.trail(&Command{Namespace: r.Namespace, Key: r.Key, CorrelationId: c.CorrelationId}, "redrive", attemptText(r))

@@ -145,7 +145,6 @@ func TestRedriveIDsAreNeverShared(t *testing.T) {
 
 func TestRedriveCannotSayNoForEarlierAttempts(t *testing.T) {
 	t.Parallel()
-	notApplied := func(token uint64) *Command { return resolve(key1, token, fsmpb.Verdict_VERDICT_NOT_APPLIED) }
 	for _, no := range []func(uint64) *Command{
 		notApplied,
 		func(token uint64) *Command { return fail(key1, token, "o1") },
@@ -160,6 +159,33 @@ func TestRedriveCannotSayNoForEarlierAttempts(t *testing.T) {
 	g, first := lapsedWith(t, retry("a"))
 	g.notRedriven(notApplied(first.Token), "allAttempts")
 	g.must(fail(key1, first.Token, "o1"))
+}
+
+func TestRedriveCannotBeFailedByAnImport(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		level    uint32
+		attempts string
+		verdict  fsmpb.Verdict
+		refused  bool
+	}{
+		{4, "ab", failed, true},
+		{4, "ab", committed, false},
+		{4, "a", failed, false},
+		{3, "ab", failed, false}, // older nodes must get the same state
+	} {
+		g := rigAt(t, c.level)
+		for _, attempt := range c.attempts {
+			g.must(retry(string(attempt)))
+			g.pass(time.Minute)
+		}
+		g.must(hold("default"))
+		res := g.must(settle(settlement(key1, c.verdict, "o1"), settlement("order-00000002", failed, "o1")))
+		refused := len(res.Unsettled) == 1 && res.Unsettled[0].Code == string(idem.CodeUncertain) && strings.Contains(res.Unsettled[0].Detail, "allAttempts")
+		if refused != c.refused || g.rec(key1).Settled() == c.refused || !g.rec("order-00000002").Settled() {
+			t.Errorf("%+v: %+v", c, res)
+		}
+	}
 }
 
 func TestRedriveStopsAtARestore(t *testing.T) {

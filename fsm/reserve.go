@@ -175,7 +175,7 @@ func (m *Machine) claim(sp *namespaceState, old *Record, c *Command, key, ended 
 	}
 	r.Token = m.nextToken()
 	if c.RedriveForUs > 0 {
-		m.bindEffect(r, old, c)
+		m.bindEffect(sp.ns, r, old, c)
 	}
 	m.noteCallerInUse(sp, c)
 	m.put(sp, r)

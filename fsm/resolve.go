@@ -29,6 +29,8 @@ func (m *Machine) resolve(sp *namespaceState, r *Record, c *Command) Result {
 		res.Detail = "the holder has stopped, but its request may still take effect: say not_applied after the lease has ended, or add sure if it certainly cannot"
 		res.RetryAfter = m.leaseLeft(r)
 		return res
+	case verdict == Released && c.AllAttempts && m.keepsEffect(r):
+		return m.dropEffect(sp, r, c)
 	case r.Status == Released && verdict == Released:
 		return Result{Outcome: OutcomeResolved, Record: r}
 	case r.Status == Cancelled && verdict == Released:
@@ -46,6 +48,21 @@ func (m *Machine) resolve(sp *namespaceState, r *Record, c *Command) Result {
 		m.recordOutcome(sp, r, c, verdict)
 	}
 	m.trail(c, "resolve", verdictText(verdict))
+	return Result{Outcome: OutcomeResolved, Record: r, Changed: true}
+}
+
+// dropEffect makes the next claim of a released key get a new effect id. That is the way
+// out if the receiver replays an error that it has stored under the old one.
+func (m *Machine) dropEffect(sp *namespaceState, r *Record, c *Command) Result {
+	if res, stale := staleVersion(c, r); stale {
+		return res
+	}
+	m.take(sp, r)
+	r.Version++
+	r.Resolution = m.resolutionOf(r, c)
+	r.NotApplied, r.Effect = true, nil
+	m.put(sp, r)
+	m.trail(c, "resolve", verdictText(Released))
 	return Result{Outcome: OutcomeResolved, Record: r, Changed: true}
 }
 

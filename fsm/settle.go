@@ -58,6 +58,9 @@ func (m *Machine) setOutcome(sp *namespaceState, r *Record, c *Command, verdict 
 	switch {
 	case c.ResponseOmitted || c.HasResponse && int64(len(c.Response)) > sp.ns.Policy.MaxResponseBytes:
 		r.ResponseOmitted = true
+		if m.Level() >= barePointersLevel {
+			r.Redacted = nil
+		}
 	case c.HasResponse:
 		r.HasResponse, r.Response = true, c.Response
 		r.ResponseSize, r.ResponseHash = int64(len(c.Response)), hashOf(c.Response)
@@ -86,7 +89,7 @@ func (m *Machine) release(sp *namespaceState, r *Record, c *Command) Result {
 }
 
 // free makes r released. The record is kept for a ttl, so that a late copy of the
-// attempt is recognised.
+// attempt is recognised, and for as long as it can hand on its effect.
 func (m *Machine) free(sp *namespaceState, r *Record, c *Command) {
 	m.take(sp, r)
 	r.Version++
@@ -98,6 +101,9 @@ func (m *Machine) free(sp *namespaceState, r *Record, c *Command) {
 	r.SettledAt = m.now
 	r.ExpiresAt = m.now.Add(r.TTL)
 	r.RetainedUntil = r.ExpiresAt
+	if m.keepsEffect(r) {
+		r.RetainedUntil = max(r.RetainedUntil, r.Effect.Until)
+	}
 	m.put(sp, r)
 }
 

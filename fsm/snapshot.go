@@ -63,6 +63,9 @@ func (v *View) WriteTo(w io.Writer) (int64, error) {
 		f.begin(frameRecord)
 		unpackInto(&r, value, ns, string(key))
 		f.buf = appendRecordFrame(f.buf, &r)
+		if size := len(f.buf) - frameHead; size > frameMax && f.err == nil { // only 0.1.0 and older wrote such records
+			f.err = fmt.Errorf("the record %s has %d bytes, and at most %d fit into a backup: shrink it with: onced key redact %s -n %s", r.Key, size, frameMax, r.Key, ns)
+		}
 		return f.end()
 	})
 	v.state.Scan(all([]byte{kindResponse}), func(place, value []byte) bool {

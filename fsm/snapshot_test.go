@@ -535,7 +535,7 @@ func randomEntry(rnd *rand.Rand, g *rig) *Entry {
 		case fsmpb.Op_OP_INIT:
 			c.ClusterId = pick("one", "two")
 		case fsmpb.Op_OP_LEVEL:
-			c.Hold, c.Force, c.Level = rnd.IntN(3) == 0, rnd.IntN(3) == 0, uint32(rnd.IntN(4))
+			c.Hold, c.Force, c.Level = rnd.IntN(3) == 0, rnd.IntN(3) == 0, uint32(rnd.IntN(Level+1))
 		case fsmpb.Op_OP_TOKEN_PUT, fsmpb.Op_OP_TOKEN_DELETE:
 			name := pick("admin", "gateway", "on-call")
 			c.Grant = grantOf(name, Role(1+rnd.IntN(4)), pick("secret 1", "secret 2", "secret 3"), pick(AllNamespaces, "team"))

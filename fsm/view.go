@@ -107,6 +107,9 @@ func (v *View) Records(ns string, o ListOptions, now Moment) (recs []*Record, ne
 			r.Response, _ = readResponse(v.state, r)
 			bytes += len(r.Response)
 		}
+		for _, pointer := range r.Redacted {
+			bytes += len(pointer)
+		}
 		recs = append(recs, r)
 		return true
 	})

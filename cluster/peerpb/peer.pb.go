@@ -204,7 +204,7 @@ type Hello struct {
 	Members     []*Member              `protobuf:"bytes,6,rep,name=members,proto3" json:"members,omitempty"` // as configured, sorted by id
 	// The node id that the caller wants to reach; empty: any.
 	To      string `protobuf:"bytes,7,opt,name=to,proto3" json:"to,omitempty"`
-	Level   uint32 `protobuf:"varint,8,opt,name=level,proto3" json:"level,omitempty"`    // the highest feature level that the caller knows
+	Level   uint32 `protobuf:"varint,8,opt,name=level,proto3" json:"level,omitempty"`    // a feature level that the caller knows, and that older versions accept
 	Address string `protobuf:"bytes,9,opt,name=address,proto3" json:"address,omitempty"` // the address at which others reach the caller
 	// The log index at which the caller's disk joined; 0: at the first start.
 	Joined  uint64 `protobuf:"varint,10,opt,name=joined,proto3" json:"joined,omitempty"`
@@ -216,7 +216,10 @@ type Hello struct {
 	KnownIndex    uint64 `protobuf:"varint,13,opt,name=known_index,json=knownIndex,proto3" json:"known_index,omitempty"`
 	// The clusters that the caller's was made from, by restores or recoveries. Nodes of
 	// those must stop.
-	RestoredFrom  string `protobuf:"bytes,20,opt,name=restored_from,json=restoredFrom,proto3" json:"restored_from,omitempty"`
+	RestoredFrom string `protobuf:"bytes,20,opt,name=restored_from,json=restoredFrom,proto3" json:"restored_from,omitempty"`
+	// The highest feature level that the caller knows. 0: its version is 0.1.0 or older,
+	// and level is the highest.
+	HighestLevel  uint32 `protobuf:"varint,30,opt,name=highest_level,json=highestLevel,proto3" json:"highest_level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -349,6 +352,13 @@ func (x *Hello) GetRestoredFrom() string {
 	return ""
 }
 
+func (x *Hello) GetHighestLevel() uint32 {
+	if x != nil {
+		return x.HighestLevel
+	}
+	return 0
+}
+
 // HelloReply answers a Hello.
 type HelloReply struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -363,8 +373,10 @@ type HelloReply struct {
 	WallUs        int64     `protobuf:"varint,8,opt,name=wall_us,json=wallUs,proto3" json:"wall_us,omitempty"`
 	Version       string    `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"`
 	// Waiting will not help: the caller must not start.
-	Fatal  bool   `protobuf:"varint,10,opt,name=fatal,proto3" json:"fatal,omitempty"`
-	Level  uint32 `protobuf:"varint,11,opt,name=level,proto3" json:"level,omitempty"`   // the highest feature level that this node knows
+	Fatal bool `protobuf:"varint,10,opt,name=fatal,proto3" json:"fatal,omitempty"`
+	// The highest feature level that this node knows. For a caller without highest_level it
+	// is limited like Hello.level.
+	Level  uint32 `protobuf:"varint,11,opt,name=level,proto3" json:"level,omitempty"`
 	Joined uint64 `protobuf:"varint,12,opt,name=joined,proto3" json:"joined,omitempty"` // as in Hello
 	// How much of the log the caller's disk has certainly had, as far as this node
 	// knows. Only the caller can check that, because more entries may arrive in the
@@ -1465,7 +1477,7 @@ const file_cluster_peerpb_peer_proto_rawDesc = "" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x18\n" +
-	"\alearner\x18\x03 \x01(\bR\alearner\"\xa7\x03\n" +
+	"\alearner\x18\x03 \x01(\bR\alearner\"\xcc\x03\n" +
 	"\x05Hello\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -1483,7 +1495,8 @@ const file_cluster_peerpb_peer_proto_rawDesc = "" +
 	"\x0eknown_instance\x18\f \x01(\tR\rknownInstance\x12\x1f\n" +
 	"\vknown_index\x18\r \x01(\x04R\n" +
 	"knownIndex\x12#\n" +
-	"\rrestored_from\x18\x14 \x01(\tR\frestoredFrom\"\xc5\x03\n" +
+	"\rrestored_from\x18\x14 \x01(\tR\frestoredFrom\x12#\n" +
+	"\rhighest_level\x18\x1e \x01(\rR\fhighestLevel\"\xc5\x03\n" +
 	"\n" +
 	"HelloReply\x12\x18\n" +
 	"\arefused\x18\x01 \x01(\tR\arefused\x12\x1d\n" +

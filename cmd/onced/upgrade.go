@@ -14,7 +14,8 @@ func (a *app) upgradeCommand() *cobra.Command {
 		Short: "See, finish or hold the upgrade to a new version",
 		Long: `A new version comes in one node at a time, and until the upgrade is finished you
 can go back the same way. What came with the new version can be used after that.
-An upgrade finishes by itself once every node has run the new version for 24 hours.`,
+An upgrade finishes by itself once every node has run the new version for 24 hours.
+A feature level that is still open, as level 4 is, waits for onced upgrade finish.`,
 		Example: "  onced upgrade status\n  onced upgrade finish",
 		Args:    cobra.ArbitraryArgs,
 		RunE:    groupRun,

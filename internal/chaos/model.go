@@ -254,10 +254,8 @@ func (v view) reserve(o *Op, p *Policy) []decided {
 		return []decided{v.says("attempt_spent")}
 	case v.col == colR && v.s.notApplied:
 		return v.claims(o, p, "not_applied")
-	case v.col == colR && v.s.ended == "lapsed": // the lapsed attempt may have run
-		return v.claims(o, p, "lapsed")
 	case v.col == colR:
-		return v.claims(o, p, "released")
+		return v.claimsAfterRelease(o, p)
 	case same && v.s.doubted:
 		return []decided{v.says("uncertain")}
 	case same:
@@ -291,8 +289,8 @@ func (v view) claim(o *Op, p *Policy, ended string) decided {
 	if o.TTL != 0 {
 		n.ttl = o.TTL
 	}
-	if o.RedriveFor != 0 {
-		n.effect = effect{credential: o.Credential, from: v.t, window: o.RedriveFor}
+	if n.effect = v.s.effect.ended(); o.RedriveFor != 0 {
+		n.effect.credential, n.effect.from, n.effect.window = o.Credential, v.t, o.RedriveFor
 	}
 	return decided{s: n, t: v.t, says: "reserved", col: v.col, shows: true, grant: true}
 }
@@ -397,6 +395,9 @@ func (v view) free(says string, o *Op) decided {
 	d.s.version++
 	d.s.expires = v.t.add(v.s.ttl)
 	d.s.retained = d.s.expires
+	if until := d.s.effect.until(); d.s.keepsEffect() {
+		d.s.retained = span{max(d.s.expires.lo, until.lo), max(d.s.expires.hi, until.hi)}
+	}
 	d.s.lease, d.s.shown = span{}, span{}
 	return d
 }
@@ -453,6 +454,9 @@ func (v view) resolve(o *Op) decided {
 			return v.says("in_flight")
 		}
 	case colR:
+		if notApplied && o.AllAttempts && v.s.keepsEffect() {
+			return v.dropEffect(o)
+		}
 		if notApplied {
 			return v.says("resolved")
 		}

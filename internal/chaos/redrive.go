@@ -1,6 +1,9 @@
 package chaos
 
-import "math/rand/v2"
+import (
+	"cmp"
+	"math/rand/v2"
+)
 
 // Redrive in the model and in the mixed workload. The numbers are those of the rules in
 // docs/redrive.md. Rule 7 is that of every token. Rule 8 needs a restore, which no
@@ -11,6 +14,7 @@ const redriveNS = "redrive"
 // effect is what the attempts of a claim with redriveFor share; zero for other claims.
 type effect struct {
 	id         string // "" until an answer shows it
+	before     string // the last id of the key's earlier effects that an answer has shown
 	credential string
 	from       span  // the first attempt's claim
 	window     int64 // the shortest redriveFor so far
@@ -48,6 +52,43 @@ func (v view) redrive(o *Op, p *Policy) []decided {
 	d.s.shown = span{max(d.s.shown.lo, v.s.shown.lo), max(d.s.shown.hi, v.s.shown.hi)}
 	return append(out, d)
 }
+
+// keepsEffect reports whether the holder has released a claim with redriveFor (rule 5).
+func (s state) keepsEffect() bool { return s.phase == released && !s.notApplied && s.effect.declared() }
+
+// claimsAfterRelease is claims for a key that its holder has released. The claim gets the
+// same effect if its lease ends inside the window (rule 5).
+func (v view) claimsAfterRelease(o *Op, p *Policy) []decided {
+	out := v.claims(o, p, "released")
+	if !v.s.keepsEffect() || o.RedriveFor == 0 || o.Request != v.s.request {
+		return out
+	}
+	e := v.s.effect
+	e.credential, e.window = o.Credential, min(e.window, o.RedriveFor)
+	same, end := out[0], v.t.add(leaseOf(o, p))
+	same.s.effect = e
+	switch {
+	case end.hi < e.until().lo:
+		out[0] = same
+	case end.lo <= e.until().hi:
+		out = append(out, same)
+	}
+	return out
+}
+
+// dropEffect decides a not_applied of all attempts on a key that keeps its effect.
+func (v view) dropEffect(o *Op) decided {
+	if v.stale(o) {
+		return v.says("stale_version")
+	}
+	d := v.says("resolved")
+	d.s.notApplied, d.s.effect = true, v.s.effect.ended()
+	d.s.version++
+	return d
+}
+
+// ended returns what is left of e when the key has no effect any more.
+func (e effect) ended() effect { return effect{before: cmp.Or(e.id, e.before)} }
 
 // whileOpen returns the results of a renewal, which a redrive gets only within its
 // window (rule 4).
@@ -88,7 +129,7 @@ func (e *effect) learn(o *Op) bool {
 		return false
 	case r.Until == 0: // a refusal shows only a part of the record
 		return true
-	case !e.until().has(r.Until) || r.Redrives != e.redrives:
+	case !e.until().has(r.Until) || r.Redrives != e.redrives || r.EffectID != "" && r.EffectID == e.before:
 		return false
 	case e.redriven() && a.Left > 0 && o.Wait == 0 && a.Time+a.Left > r.Until+1: // rule 4
 		return false
@@ -100,12 +141,11 @@ func (e *effect) learn(o *Op) bool {
 	return r.EffectID == "" || r.EffectID == e.id
 }
 
-// checkEffects finds ids that two effects share (rule 5).
+// checkEffects finds ids that two records share (rule 5). The model compares those of one.
 func (f *Findings) checkEffects(ops []*Op) {
 	type origin struct {
 		ns, key string
 		created int64
-		attempt uint32
 	}
 	origins := map[string]origin{}
 	for _, o := range ops {
@@ -113,9 +153,9 @@ func (f *Findings) checkEffects(ops []*Op) {
 			continue
 		}
 		r := o.Answer.Record
-		now := origin{o.NS, o.Key, r.Created, r.Attempt - r.Redrives}
+		now := origin{o.NS, o.Key, r.Created}
 		if was, seen := origins[r.EffectID]; seen && was != now {
-			f.wrong(&f.DoubleGrants, "%s/%s: call %d got the effect id %s, which is that of attempt %d on %s/%s", o.NS, o.Key, o.ID, r.EffectID, was.attempt, was.ns, was.key)
+			f.wrong(&f.DoubleGrants, "%s/%s: call %d got the effect id %s, which is that of %s/%s", o.NS, o.Key, o.ID, r.EffectID, was.ns, was.key)
 		}
 		origins[r.EffectID] = now
 	}

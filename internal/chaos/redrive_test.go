@@ -9,7 +9,7 @@ import (
 // Each case changes a correct history so that the cluster seems to have broken one rule.
 func TestTheCheckerKnowsTheRulesOfRedrive(t *testing.T) {
 	t.Parallel()
-	type calls struct{ first, second, extend, fail, other, freed *Op }
+	type calls struct{ first, second, extend, fail, other, freed, anew, kept, dropped, last *Op }
 	for name, spoil := range map[string]func(c calls){
 		"": func(calls) {},
 		"1, the earlier attempt": func(c calls) {
@@ -23,9 +23,20 @@ func TestTheCheckerKnowsTheRulesOfRedrive(t *testing.T) {
 		"4, the renewal":       func(c calls) { c.extend.Answer.Record.Lease += 1000 },
 		"5, a new id":          func(c calls) { c.second.Answer.Record.EffectID = "another" },
 		"5, a shared id":       func(c calls) { c.other.Answer.Record.EffectID = c.first.Answer.Record.EffectID },
-		"6, failed":            func(c calls) { c.fail.AllAttempts = false },
-		"6, not applied":       func(c calls) { c.freed.AllAttempts = false },
-		"7":                    func(c calls) { c.fail.Token = c.first.Answer.Token },
+		"5, a new id after a release": func(c calls) {
+			c.kept.Answer.Record.EffectID, c.kept.Answer.Record.Until = "another", c.kept.Answer.Time+2000
+		},
+		"5, a new window after a release": func(c calls) { c.kept.Answer.Record.Until += 1000 },
+		"5, the id of another request":    func(c calls) { c.kept.Request = "b|" },
+		"5, the id after not_applied": func(c calls) {
+			c.anew.Answer.Record.EffectID = c.other.Answer.Record.EffectID
+			c.kept.Answer.Record.EffectID = c.other.Answer.Record.EffectID
+		},
+		"5, the id that was dropped": func(c calls) { c.last.Answer.Record.EffectID = c.kept.Answer.Record.EffectID },
+		"5, dropped for one attempt": func(c calls) { c.dropped.AllAttempts = false },
+		"6, failed":                  func(c calls) { c.fail.AllAttempts = false },
+		"6, not applied":             func(c calls) { c.freed.AllAttempts = false },
+		"7":                          func(c calls) { c.fail.Token = c.first.Answer.Token },
 	} {
 		o, rng := newOracle(t), rand.New(rand.NewPCG(1, 2))
 		var ops []*Op
@@ -48,6 +59,12 @@ func TestTheCheckerKnowsTheRulesOfRedrive(t *testing.T) {
 		c.fail = do("order-0001", Op{Kind: Fail, Token: c.second.Answer.Token, Verdict: "failed", ErrorCode: "no", AllAttempts: true})
 		c.other = reserve("order-0002")
 		c.freed = do("order-0002", Op{Kind: Resolve, Token: c.other.Answer.Token, Verdict: "not_applied", AllAttempts: true})
+		c.anew = reserve("order-0002")
+		do("order-0002", Op{Kind: Release, Token: c.anew.Answer.Token, Unbound: true}) // wrong: the work has run
+		c.kept = reserve("order-0002")
+		do("order-0002", Op{Kind: Release, Token: c.kept.Answer.Token})
+		c.dropped = do("order-0002", Op{Kind: Resolve, Token: c.kept.Answer.Token, Verdict: "not_applied", AllAttempts: true})
+		c.last = reserve("order-0002")
 		spoil(c)
 		if f := Check(t.Context(), ops, nil, Limits{}); (len(f.Reasons) == 0) != (name == "") {
 			t.Errorf("rule %q: %q", name, f.Reasons)

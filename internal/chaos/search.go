@@ -467,8 +467,6 @@ func (s state) mayGo(p *Policy) int64 {
 			return forever
 		}
 		return s.lapse()
-	case released:
-		return s.expires.lo
 	case absent:
 		return 0
 	}

@@ -52,8 +52,8 @@ type state struct {
 	ttl, retention int64
 	lease          span // end of the lease, while pending; leases have a clock of their own (leaseOver)
 	shown          span // end of the lease, as shown to people
-	expires        span // end of the ttl; for released, the removal
-	retained       span // removal, for settled and cancelled
+	expires        span // end of the ttl
+	retained       span // removal, unless it is pending
 	outcome        string
 
 	// The last outcome that was removed. A node that is behind may still return it.
@@ -163,7 +163,7 @@ func (s state) views(t span, p *Policy, birth int64) (out []view) {
 		out = append(out, s.removed(over.t, s.retained, !p.RerunExpired, p, birth)...)
 	case released:
 		out = append(out, view{colR, t, s})
-		out = append(out, s.removed(t, s.expires, false, p, birth)...)
+		out = append(out, s.removed(t, s.retained, false, p, birth)...)
 	case cancelled:
 		col := colC
 		if s.claimed {
