@@ -56,6 +56,9 @@ type Event struct {
 	Unguarded bool
 	// Omitted means that the response was too large, and is recorded without its body.
 	Omitted bool
+	// Proxied means that the response to a guarded request came through a proxy behind the
+	// gateway, which may repeat requests.
+	Proxied bool
 }
 
 // Guard guards requests according to its rules. It is safe for concurrent use.
@@ -78,9 +81,10 @@ type Guard struct {
 	strays   warn.Once // routes of unguarded requests
 	mistakes warn.Once // faults of the set-up
 
-	prober  prober
-	fleet   *upstream.Fleet
-	workers workers
+	prober   prober
+	fleet    *upstream.Fleet
+	workers  workers
+	stopping *stopping
 
 	alive sync.WaitGroup // work that continues after the answer
 }
@@ -116,7 +120,7 @@ func New(cfg Config) (*Guard, error) {
 	if g.log == nil {
 		g.log = warn.Default()
 	}
-	g.fleet = upstream.NewFleet(g.log)
+	g.fleet, g.stopping = upstream.NewFleet(g.log), newStopping()
 	if g.observe == nil {
 		g.observe = func(Event) {}
 	}
@@ -142,13 +146,17 @@ func (g *Guard) SetRules(rules []Rule) error {
 	if err := g.checkWebhooks(set); err != nil {
 		return err
 	}
+	pools, err := g.makePools(set.rules)
+	if err != nil {
+		return err
+	}
 	set.warnHidden(g.log)
 	for i := range set.rules {
 		g.warnRedrive(&set.rules[i], set.rules[i].Caller)
 	}
 	g.mu.Lock() // the fleet must be that of the rules that are stored last
 	defer g.mu.Unlock()
-	g.adoptUpstreams(set.rules)
+	g.fleet.Adopt(pools)
 	g.rules.Store(set)
 	return nil
 }

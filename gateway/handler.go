@@ -89,6 +89,7 @@ func (u *run) handle(r *http.Request) {
 			}
 		}
 	}()
+	defer u.rec.cancelFlush()
 	u.next.ServeHTTP(u.rec, r)
 	h.thrown = nil
 }

@@ -34,49 +34,17 @@ func ruleOf(r *http.Request) *Rule {
 // have taken effect: the key becomes uncertain, the code is idempotency_uncertain, and
 // the request is not sent again.
 //
-// From this call until Wait, the instances of rules with UpstreamReady are asked.
+// From this call until Wait, the names of upstreams are looked up, each of their addresses
+// is an instance, and the instances of rules with UpstreamReady are asked.
 func (g *Guard) Proxy() http.Handler {
 	g.fleet.Watch(true)
 	proxy := &httputil.ReverseProxy{
-		Transport:  balancer{g},
-		Rewrite:    rewrite,
-		BufferPool: &copyBuffers{},
-		// A caller that reads a stream gets each part at once (recorder holds back what
-		// it may). ReverseProxy does that by default only for answers without a length.
-		ModifyResponse: func(res *http.Response) error {
-			res.Header.Del(correlationHeader) // the caller gets the id of its request
-			if upstream.CallOf(res.Request.Context()) == nil {
-				res.Header.Del(ttlHeader) // for a guarded request these are read first
-				res.Header.Del(guardHeader)
-			}
-			g.sawPreflight(received(res.Request), res)
-			g.relocate(res)
-			return nil
-		},
-		ErrorLog: log.New(io.Discard, "", 0),
-		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
-			if f := upstream.CallOf(r.Context()); f != nil {
-				f.Failed = err
-				return
-			}
-			if o := observationOf(r.Context()); o != nil {
-				o.failed = err
-			}
-			status := http.StatusBadGateway
-			var timeout net.Error
-			if errors.As(err, &timeout) && timeout.Timeout() {
-				status = http.StatusGatewayTimeout
-			}
-			if r.Context().Err() == nil {
-				g.log.Warn("the upstream did not answer", "rule", ruleOf(r).Name, "cause", err)
-			}
-			e := &idem.Error{Code: CodeUpstreamFailed, Detail: "the upstream did not answer"}
-			if upstream.Safe(r.Method) {
-				e.Applied = idem.AppliedNo
-			}
-			g.allowPage(w.Header(), received(r), ruleOf(r))
-			writeProblem(w, status, e, r.Header.Get(correlationHeader))
-		},
+		Transport:      balancer{g},
+		Rewrite:        rewrite,
+		BufferPool:     &copyBuffers{},
+		ModifyResponse: g.modifyResponse,
+		ErrorLog:       log.New(io.Discard, "", 0),
+		ErrorHandler:   g.upstreamFailed,
 	}
 	nowhere := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, 0, &idem.Error{Code: idem.CodeRouteNotFound, Detail: "the gateway has no route for this path"}, r.Header.Get(correlationHeader))
@@ -84,6 +52,68 @@ func (g *Guard) Proxy() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		g.serve(w, r, proxy, nowhere, false)
 	})
+}
+
+// modifyResponse prepares the head of an upstream's response for the caller.
+func (g *Guard) modifyResponse(res *http.Response) error {
+	ctx := res.Request.Context()
+	res.Header.Del(correlationHeader) // the caller gets the id of its request
+	if call := upstream.CallOf(ctx); call != nil {
+		call.Proxied = g.warnOfProxy(res)
+	} else {
+		res.Header.Del(ttlHeader) // for a guarded request these are read first
+		res.Header.Del(guardHeader)
+		g.stopping.watchStream(res)
+		if observationOf(ctx) != nil {
+			g.warnOfProxy(res)
+		}
+	}
+	g.sawPreflight(received(res.Request), res)
+	g.relocate(res)
+	return nil
+}
+
+// proxyMarks are the headers that proxies add to the responses that they pass on.
+var proxyMarks = []string{"X-Envoy-Upstream-Service-Time", "Via"}
+
+// warnOfProxy reports whether a response came through a proxy, and logs that once for each rule.
+func (g *Guard) warnOfProxy(res *http.Response) bool {
+	for _, name := range proxyMarks {
+		if res.Header[name] != nil {
+			g.warnOnce(ruleOf(res.Request), "a proxy is between the gateway and the service; if it retries, a request can run twice: "+
+				"make the gateway the last hop, or turn off retries for requests with the header Onced-Guard (docs/upstreams.md)", "header", name)
+			return true
+		}
+	}
+	return false
+}
+
+// upstreamFailed handles a request without a response. A guarded one is answered when its
+// key is settled.
+func (g *Guard) upstreamFailed(w http.ResponseWriter, r *http.Request, err error) {
+	if f := upstream.CallOf(r.Context()); f != nil {
+		if f.Failed = err; upstream.Unsent(err) {
+			g.log.Warn("the upstream is unreachable; the request was not sent", "rule", ruleOf(r).Name, "cause", err)
+		}
+		return
+	}
+	if o := observationOf(r.Context()); o != nil {
+		o.failed = err
+	}
+	status := http.StatusBadGateway
+	var timeout net.Error
+	if errors.As(err, &timeout) && timeout.Timeout() {
+		status = http.StatusGatewayTimeout
+	}
+	if r.Context().Err() == nil {
+		g.log.Warn("the upstream did not answer", "rule", ruleOf(r).Name, "cause", err)
+	}
+	e := &idem.Error{Code: CodeUpstreamFailed, Detail: "the upstream did not answer"}
+	if upstream.Safe(r.Method) {
+		e.Applied = idem.AppliedNo
+	}
+	g.allowPage(w.Header(), received(r), ruleOf(r))
+	writeProblem(w, status, e, r.Header.Get(correlationHeader))
 }
 
 // copyBuffers are the buffers through which answers are copied. They pass from caller
@@ -109,6 +139,9 @@ type balancer struct{ g *Guard }
 // RoundTrip implements http.RoundTripper.
 func (b balancer) RoundTrip(req *http.Request) (*http.Response, error) {
 	rule := ruleOf(req)
+	if upstream.CallOf(req.Context()) != nil {
+		b.g.stopping.sending(rule)
+	}
 	return b.g.hop(rule, rule.ConnectWait).RoundTrip(req)
 }
 

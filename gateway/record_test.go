@@ -281,6 +281,7 @@ func TestReplay_ServerSentEvents(t *testing.T) {
 func TestReplay_CutStream(t *testing.T) {
 	t.Parallel()
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/x-ndjson")
 		fmt.Fprint(w, "part")
 		w.(http.Flusher).Flush()
 		panic(http.ErrAbortHandler)

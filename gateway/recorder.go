@@ -7,13 +7,18 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 )
 
+// flushDelay is how long a response is still held back after its first flush. Frameworks
+// and proxies flush responses that are no streams, and those end at once.
+const flushDelay = 250 * time.Millisecond
+
 // recorder is the http.ResponseWriter of a guarded handler. It holds an answer back
 // until the outcome is settled, so that a caller who has the whole answer can rely on
-// it. A larger answer, a flushed one and a stream are passed on while they are written.
-// But their end waits for the settlement: the last byte of a body with a
+// it. A larger answer, a stream, and one that goes on for flushDelay after a flush are
+// passed on while they are written. But their end waits for the settlement: the last byte of a body with a
 // Content-Length, otherwise the end of the chunks.
 //
 // If the caller disconnects or reads too slowly, it loses the answer, but the outcome
@@ -38,6 +43,11 @@ type recorder struct {
 	passing bool        // the status and the body so far have been sent to the caller
 	last    []byte      // last byte of a body that is otherwise sent
 	gone    bool
+
+	mu       sync.Mutex  // keeps Write, Flush and the delayed flush apart
+	delayed  *time.Timer // the flush that is put off; nil: there was none
+	ended    bool        // the handler has returned
+	panicked any         // the panic of the delayed flush
 
 	sealed   bool          // the handler has flushed its whole answer, and changes nothing any more
 	complete chan struct{} // closed when sealed is set
@@ -125,6 +135,8 @@ func streams(h http.Header) bool {
 
 // Write implements http.ResponseWriter.
 func (r *recorder) Write(b []byte) (int, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	if r.status == 0 {
 		r.WriteHeader(http.StatusOK)
 	}
@@ -151,9 +163,11 @@ func (r *recorder) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Flush sends everything so far: the handler wants it to be read now. A whole answer
+// Flush sends everything so far, after flushDelay if nothing is sent yet. A whole answer
 // is settled first, without waiting for the handler to return.
 func (r *recorder) Flush() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	if r.status == 0 {
 		r.WriteHeader(http.StatusOK)
 	}
@@ -165,9 +179,39 @@ func (r *recorder) Flush() {
 		close(r.complete)
 		return
 	}
+	if r.passing {
+		r.flush()
+	} else if r.delayed == nil {
+		r.delayed = time.AfterFunc(flushDelay, r.flushLate)
+	}
+}
+
+func (r *recorder) flush() {
 	r.pass()
 	if r.passing && !r.gone {
 		_ = http.NewResponseController(r.w).Flush()
+	}
+}
+
+// flushLate makes a stream of a response that has not ended in time.
+func (r *recorder) flushLate() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.ended && !r.sealed {
+		defer func() { r.panicked = recover() }() // here it would end the process
+		r.flush()
+	}
+}
+
+// cancelFlush is called when the handler has returned. After that no timer touches the recorder.
+func (r *recorder) cancelFlush() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.ended = true; r.delayed != nil {
+		r.delayed.Stop()
+	}
+	if r.panicked != nil {
+		panic(r.panicked)
 	}
 }
 
@@ -234,6 +278,9 @@ func (r *recorder) finish() {
 	r.put(r.last)
 	if r.sealed || len(r.head["Trailer"]) == 0 && !hasTrailers(r.header) {
 		return
+	}
+	if r.delayed != nil {
+		r.flush() // net/http would give a short body a length, and drop trailers that were not announced
 	}
 	announced := connectionList(r.head["Trailer"])
 	for name, v := range r.header {

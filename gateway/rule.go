@@ -107,6 +107,10 @@ type Rule struct {
 	// UpstreamReady is a path that each instance is asked for every second. Without a 2xx it
 	// gets no new requests. "": instances are not asked.
 	UpstreamReady string
+	// UpstreamCAFile has the authorities that vouch for https upstreams. "": those of the
+	// system. UpstreamClientCert is the certificate that is shown to them; its key is in the
+	// same file, or beside it in FILE.key. Both are read again when they change.
+	UpstreamCAFile, UpstreamClientCert string
 
 	sender *webhook.Verifier   // nil without a Webhook
 	shapes [extended + 1]shape // of the path, by syntax

@@ -171,7 +171,7 @@ func (u *run) answer(w http.ResponseWriter, ev *Event, refuse func(int, *idem.Er
 	if settled && u.late != nil {
 		u.late.Stop()
 	}
-	ev.Upstream = u.took
+	ev.Upstream, ev.Proxied = u.took, u.ran && u.flight.Proxied
 	if !settled { // err is still being written
 		u.conclude(w, ev, false, nil, refuse)
 		return

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/onced/onced/internal/pki"
 	"github.com/onced/onced/internal/upstream"
 )
 
@@ -39,16 +40,23 @@ func (r *Rule) completeUpstreams() error {
 	return nil
 }
 
-// adoptUpstreams gives each rule that has an upstream its pool of instances.
-func (g *Guard) adoptUpstreams(rules []Rule) {
-	var pools []*upstream.Pool
+// makePools gives each rule that has an upstream its pool of instances, and returns those.
+func (g *Guard) makePools(rules []Rule) (pools []*upstream.Pool, err error) {
 	for i := range rules {
-		if r := &rules[i]; r.Upstream != nil {
-			r.pool = &upstream.Pool{URLs: r.Upstreams, ReadyPath: r.UpstreamReady, Idle: r.UpstreamIdle}
-			pools = append(pools, r.pool)
+		r := &rules[i]
+		if r.Upstream == nil {
+			continue
 		}
+		r.pool, err = g.fleet.NewPool(upstream.Service{
+			URLs: r.Upstreams, ReadyPath: r.UpstreamReady, Idle: r.UpstreamIdle,
+			TLS: pki.Files{CA: r.UpstreamCAFile, Cert: r.UpstreamClientCert},
+		})
+		if err != nil {
+			return nil, &RuleError{i, fmt.Errorf("upstream-ca-file or upstream-client-cert: %w", err)}
+		}
+		pools = append(pools, r.pool)
 	}
-	g.fleet.Adopt(pools)
+	return pools, nil
 }
 
 // hop returns the way to the service of a rule. It keeps trying for wait if no instance
@@ -61,5 +69,6 @@ func (g *Guard) hop(r *Rule, wait time.Duration) http.RoundTripper {
 }
 
 // Upstreams reports for the base URL of each instance whether it is up: it passes
-// Rule.UpstreamReady, and the last try to connect to it has not failed.
+// Rule.UpstreamReady, and the last try to connect to it has not failed. A name with
+// several addresses is up if one of them is.
 func (g *Guard) Upstreams() map[string]bool { return g.fleet.Up() }

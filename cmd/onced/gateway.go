@@ -12,11 +12,14 @@ import (
 var gatewaySettings = []setting{
 	{name: "listen", value: "127.0.0.1:4780", usage: "host:port to serve callers on"},
 	{name: "admin-listen", value: "127.0.0.1:4781", usage: "host:port of /healthz, /readyz and /metrics"},
+	{name: "tls-dir", usage: "directory with tls.crt and tls.key (or node.crt and node.key): callers are served with TLS only; changed files are used without a restart (default: plain text)"},
 	{name: "upstream", usage: "base URL of the service that is guarded, as in http://127.0.0.1:8080 (required, here or for each route)"},
 	{name: "upstreams", usage: "base URLs of several instances of the service, comma-separated; it wins over --upstream"},
 	{name: "connect-wait", usage: "how long a request that was not sent keeps trying to reach an instance; 5s suits deploys (default 0s: each instance once)"},
 	{name: "upstream-idle", usage: "how long an unused connection is kept, shorter than the service keeps it; 0s reuses none (default 1s)"},
 	{name: "upstream-ready", usage: "path that each instance is asked for every second; without a 2xx it gets no new requests (default: none)"},
+	{name: "upstream-ca-file", usage: "CA certificates for https:// upstreams, read again when they change (default: those of the system)"},
+	{name: "upstream-client-cert", usage: "client certificate for https:// upstreams; its key is in the same file, or beside it in FILE.key"},
 	{name: "endpoints", usage: "base URLs of nodes, comma-separated (default " + defaultEndpoint + ")"},
 	{name: "batching", usage: "true (default: concurrent requests share their calls to the cluster), or false: each call goes alone"},
 	{name: "namespace", usage: "namespace of the keys (default: default)"},
@@ -63,8 +66,8 @@ with onced resolve, or the service itself, where --probe says how to ask it.
 
 The flags are for one route; --config names a TOML file with [[routes]]. SIGHUP
 reads that file again: a bad one is refused with its line, and the old rules
-stay. SIGTERM: /readyz answers 503 for --drain-delay, then the requests under
-way end, and it exits 0.`,
+stay. SIGTERM: /readyz answers 503 for --drain-delay, then unguarded streams
+are ended, other requests get the time that their routes allow, and it exits 0.`,
 		Example: `  onced gateway --upstream http://127.0.0.1:8080
   onced gateway --upstream http://127.0.0.1:8080 --preset trading-webhook --namespace trading
   onced gateway --upstream http://127.0.0.1:8080 --preset stripe-webhook --secret-file stripe.secret --namespace stripe

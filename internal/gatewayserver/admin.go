@@ -28,6 +28,7 @@ type gatewayAdmin struct {
 	inside    *prometheus.HistogramVec
 	upstream  *prometheus.HistogramVec
 	unguarded *prometheus.CounterVec
+	proxied   *prometheus.CounterVec
 	reloads   *prometheus.CounterVec
 }
 
@@ -50,11 +51,14 @@ func newGatewayAdmin() *gatewayAdmin {
 		unguarded: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "onced_gateway_unguarded_total", Help: "Requests with an Idempotency-Key and a changing method that no route guards.",
 		}, []string{"route"}),
+		proxied: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "onced_gateway_proxied_total", Help: "Guarded requests whose response came through a proxy behind the gateway. If that proxy retries, a request can run twice.",
+		}, []string{"route"}),
 		reloads: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "onced_gateway_reloads_total", Help: "Reloads of the rules by result: ok or refused.",
 		}, []string{"result"}),
 	}
-	a.registry.MustRegister(a.requests, a.observed, a.inside, a.upstream, a.reloads, a.unguarded, instanceGauge{a},
+	a.registry.MustRegister(a.requests, a.observed, a.inside, a.upstream, a.reloads, a.unguarded, a.proxied, instanceGauge{a},
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return a
 }
@@ -62,7 +66,7 @@ func newGatewayAdmin() *gatewayAdmin {
 // instanceGauge reports the instances of the present rules.
 type instanceGauge struct{ admin *gatewayAdmin }
 
-var instanceUp = prometheus.NewDesc("onced_gateway_upstream_up", "1 if an instance passes upstream-ready and the last connect to it has not failed, else 0.", []string{"upstream"}, nil)
+var instanceUp = prometheus.NewDesc("onced_gateway_upstream_up", "1 if an instance passes upstream-ready and the last connect to it has not failed, else 0. For a name: if one of its addresses does.", []string{"upstream"}, nil)
 
 // Describe implements prometheus.Collector.
 func (instanceGauge) Describe(to chan<- *prometheus.Desc) { to <- instanceUp }
@@ -81,6 +85,9 @@ func (g instanceGauge) Collect(to chan<- prometheus.Metric) {
 func (a *gatewayAdmin) observe(e gateway.Event) {
 	if e.Unguarded {
 		a.unguarded.WithLabelValues(e.Rule).Inc()
+	}
+	if e.Proxied {
+		a.proxied.WithLabelValues(e.Rule).Inc()
 	}
 	if e.Would != "" {
 		a.observed.WithLabelValues(e.Rule, e.Would, e.Code).Inc()

@@ -34,6 +34,7 @@ type Config struct {
 	source        Source
 	notes         []string // on settings that have another name now
 	listen, admin string
+	tlsDir        string
 	endpoints     []string
 	batching      bool
 	token         client.Option
@@ -63,7 +64,7 @@ func Load(from Source) (*Config, error) {
 	for name, fromFile := range map[string]string{
 		"listen": f.Listen, "admin-listen": f.AdminListen, "endpoints": strings.Join(f.Endpoints, ","), "token-file": f.TokenFile,
 		"ca-file": f.CAFile, "client-cert": f.ClientCert, "probe-token-file": f.ProbeTokenFile,
-		"drain-delay": f.DrainDelay, "log-level": f.LogLevel, "log-format": f.LogFormat,
+		"tls-dir": f.TLSDir, "drain-delay": f.DrainDelay, "log-level": f.LogLevel, "log-format": f.LogFormat,
 	} {
 		if fromFile != "" && !from.Said(name) {
 			values[name] = fromFile
@@ -99,6 +100,9 @@ func Load(from Source) (*Config, error) {
 			}
 			return nil, c.ruleError(&gateway.RuleError{Index: i, Err: errors.New("upstream is missing: name the service that is guarded")})
 		}
+	}
+	if err := checkUpstreamTLS(c.rules); err != nil {
+		return nil, err
 	}
 	return c, nil
 }
@@ -138,6 +142,9 @@ func (r *routeFile) fromValues(values map[string]string) error {
 		"trusted-proxies":  func(s string) error { return list(&r.TrustedProxies, s) },
 		"key":              func(s string) error { return list(&r.Key, s) },
 		"soft-fail":        func(s string) error { return list(&r.SoftFail, s) },
+
+		"upstream-ca-file":     func(s string) error { r.UpstreamCAFile = &s; return nil },
+		"upstream-client-cert": func(s string) error { r.UpstreamClientCert = &s; return nil },
 
 		"probe-status":      func(s string) error { return list(&r.ProbeStatus, s) },
 		"probe-final-after": func(s string) error { return scalar(&r.ProbeFinalAfter, s) },
@@ -206,6 +213,7 @@ func (c *Config) parse(values map[string]string) error {
 	default:
 		return refusef("--batching %s: use true or false", strconv.Quote(batching))
 	}
+	c.tlsDir = values["tls-dir"]
 	c.tokenFile, c.probeToken = values["token-file"], values["probe-token-file"]
 	var err error
 	if c.drainDelay, err = idem.DurationOf(values["drain-delay"]); err != nil || c.drainDelay < 0 || c.drainDelay > time.Minute {

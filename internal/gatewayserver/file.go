@@ -30,6 +30,7 @@ import (
 type gatewayFile struct {
 	Listen         string   `toml:"listen"`
 	AdminListen    string   `toml:"admin-listen"`
+	TLSDir         string   `toml:"tls-dir"`
 	Endpoints      []string `toml:"endpoints"`
 	Batching       *bool    `toml:"batching"`
 	TokenFile      string   `toml:"token-file"`
@@ -77,6 +78,9 @@ type routeFile struct {
 	ConnectWait   *pauseText `toml:"connect-wait"`
 	UpstreamIdle  *pauseText `toml:"upstream-idle"`
 	UpstreamReady *string    `toml:"upstream-ready"`
+
+	UpstreamCAFile     *string `toml:"upstream-ca-file"`
+	UpstreamClientCert *string `toml:"upstream-client-cert"`
 
 	RedriveFor   *pauseText `toml:"redrive-for"`
 	EffectHeader *string    `toml:"effect-header"`
@@ -266,6 +270,7 @@ var gatewayKeys = []string{
 	"soft-fail-action", "ttl", "on-duplicate", "wait", "upstream-timeout", "record", "headers", "max-body", "max-request-body",
 	"caller", "trusted-proxies", "credentials", "accounts", "upgrade", "upstreams", "connect-wait", "upstream-idle", "upstream-ready", "redrive-for", "effect-header",
 	"probe", "probe-status", "probe-final-after", "probe-header-file", "probe-token-file", "ca-file", "client-cert",
+	"tls-dir", "upstream-ca-file", "upstream-client-cert",
 }
 
 // rules returns the rules of the file, and for each the line of its route.
@@ -358,6 +363,8 @@ func (r *routeFile) intoUpstreams(rule *gateway.Rule) {
 	}
 	lay(&rule.ConnectWait, (*time.Duration)(r.ConnectWait))
 	lay(&rule.UpstreamReady, r.UpstreamReady)
+	lay(&rule.UpstreamCAFile, r.UpstreamCAFile)
+	lay(&rule.UpstreamClientCert, r.UpstreamClientCert)
 	if r.UpstreamIdle != nil {
 		rule.UpstreamIdle = cmp.Or(time.Duration(*r.UpstreamIdle), -1) // in a Rule, zero is the default
 	}

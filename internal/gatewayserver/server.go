@@ -5,6 +5,7 @@ package gatewayserver
 import (
 	"context"
 	"crypto/rand"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -19,14 +20,8 @@ import (
 	"github.com/onced/onced/gateway"
 )
 
-const (
-	// gatewayDrain is how long requests in progress may take to end when the gateway
-	// stops.
-	gatewayDrain = 40 * time.Second
-	// firstCheck is how long a start or a reload waits for the cluster to check the
-	// rules.
-	firstCheck = 3 * time.Second
-)
+// firstCheck is how long a start or a reload waits for the cluster to check the rules.
+const firstCheck = 3 * time.Second
 
 // gatewayProcess is a running gateway.
 type gatewayProcess struct {
@@ -67,14 +62,9 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 	signal.Notify(hangups, syscall.SIGHUP)
 	defer signal.Stop(hangups)
 
-	public, err := net.Listen("tcp", c.listen)
+	public, private, err := g.listen(c)
 	if err != nil {
-		return &ListenError{"--listen", c.listen, err}
-	}
-	private, err := net.Listen("tcp", c.admin)
-	if err != nil {
-		public.Close()
-		return &ListenError{"--admin-listen", c.admin, err}
+		return err
 	}
 	// Probing continues while requests in progress end, because some wait for its
 	// result.
@@ -110,6 +100,27 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 			return g.stop(server, admin, c.drainDelay)
 		}
 	}
+}
+
+// listen opens the ports for callers and for operators.
+func (g *gatewayProcess) listen(c *Config) (public, private net.Listener, err error) {
+	certificate, err := c.certificate(g.logger)
+	if err != nil {
+		return nil, nil, err
+	}
+	if public, err = net.Listen("tcp", c.listen); err != nil {
+		return nil, nil, &ListenError{"--listen", c.listen, err}
+	}
+	if private, err = net.Listen("tcp", c.admin); err != nil {
+		public.Close()
+		return nil, nil, &ListenError{"--admin-listen", c.admin, err}
+	}
+	if certificate != nil {
+		g.admin.registry.MustRegister(certificateEnd(certificate))
+		g.logger.Info("callers are served with TLS only", "tls-dir", c.tlsDir)
+		public = tls.NewListener(public, listenerTLS(certificate))
+	}
+	return public, private, nil
 }
 
 // handler serves the callers. Once the gateway is about to stop, each answer ends its
@@ -167,9 +178,9 @@ func (g *gatewayProcess) reload(ctx context.Context, old *Config) {
 		return
 	}
 	g.admin.reloads.WithLabelValues("ok").Inc()
-	if c.listen != old.listen || c.admin != old.admin || c.tokenFile != old.tokenFile || c.probeToken != old.probeToken || c.trust != old.trust || c.batching != old.batching ||
+	if c.listen != old.listen || c.admin != old.admin || c.tlsDir != old.tlsDir || c.tokenFile != old.tokenFile || c.probeToken != old.probeToken || c.trust != old.trust || c.batching != old.batching ||
 		c.drainDelay != old.drainDelay || c.LogLevel != old.LogLevel || c.LogJSON != old.LogJSON || fmt.Sprint(c.endpoints) != fmt.Sprint(old.endpoints) {
-		g.logger.Warn("listen, admin-listen, endpoints, batching, token-file, probe-token-file, ca-file, client-cert, drain-delay, log-level and log-format are taken at a start only")
+		g.logger.Warn("listen, admin-listen, tls-dir, endpoints, batching, token-file, probe-token-file, ca-file, client-cert, drain-delay, log-level and log-format are taken at a start only")
 	}
 	g.logger.Info("reloaded", "rules", describeRules(c.rules))
 }
@@ -186,25 +197,4 @@ func (g *gatewayProcess) checked(c *Config) (*gateway.Guard, error) {
 		return nil, c.ruleError(err)
 	}
 	return guard, nil
-}
-
-// stop waits until the requests in progress have ended and their outcomes are recorded.
-func (g *gatewayProcess) stop(server, admin *http.Server, delay time.Duration) error {
-	g.admin.going.Store(true)
-	g.logger.Info("stopping: not ready from now on, serving for the drain delay", "delay", delay)
-	timer := time.NewTimer(delay)
-	<-timer.C
-	ctx, cancel := context.WithTimeout(context.Background(), gatewayDrain)
-	defer cancel()
-	err := server.Shutdown(ctx)
-	if err == nil {
-		err = g.guard.Wait(ctx)
-	}
-	admin.Close()
-	if err != nil {
-		server.Close()
-		return fmt.Errorf("stopped, but not cleanly: requests were under way after %s; their keys become uncertain", gatewayDrain)
-	}
-	g.logger.Info("stopped")
-	return nil
 }

@@ -4,50 +4,71 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"net/url"
 	"slices"
 	"sync/atomic"
 	"time"
 )
 
 const (
-	// DefaultIdle is how long an unused connection is kept, unless a Pool says otherwise.
+	// DefaultIdle is how long an unused connection is kept, unless a Service says otherwise.
 	DefaultIdle = time.Second
-	// shunned is how long an instance comes last after it could not be reached.
-	shunned = time.Second
 	// connectAgain is the pause between two rounds over the instances.
 	connectAgain = 50 * time.Millisecond
 	// hastyConnect limits a connect while there are other instances to try.
 	hastyConnect = 2 * time.Second
+	// lookupWait is how long a request that has reached no instance waits for new addresses.
+	lookupWait = time.Second
 )
 
-// Pool is the instances of one service. It can be used once a Fleet has adopted it.
-type Pool struct {
-	URLs      []*url.URL    // base URLs, all with the same path
-	ReadyPath string        // path of the readiness check; "": there is none
-	Idle      time.Duration // how long an unused connection is kept; below zero: not at all
+var errNoneReady error = &unsentError{errors.New("no instance of the upstream is ready")}
 
-	send      *transport
-	instances []*instance
-	turn      atomic.Uint64
+// Pool is the instances of one service.
+type Pool struct {
+	targets []*target
+	idle    time.Duration
+	turn    atomic.Uint64
 }
 
-// order returns the instances that may get the next request, the best first. unasked
-// means that the readiness of another one is about to be known.
-func (p *Pool) order() (list []*instance, unasked bool) {
+// order returns the instances that may get the next request, the best first, without
+// those that it has tried. unasked means that the readiness of another one is about to be known.
+func (p *Pool) order(tried []*instance) (list []*instance, unasked bool) {
 	var last []*instance
-	for _, in := range p.instances {
-		switch state, failed := in.state.Load(), in.failed.Load(); {
-		case state != isReady:
-			unasked = unasked || state == notAsked
-		case failed != nil && time.Since(*failed) < shunned:
-			last = append(last, in)
-		default:
-			list = append(list, in)
+	for _, t := range p.targets {
+		for _, in := range t.list() {
+			switch state := in.state.Load(); {
+			case state != isReady:
+				unasked = unasked || state == notAsked
+			case slices.Contains(tried, in):
+			case in.avoided():
+				last = append(last, in)
+			default:
+				list = append(list, in)
+			}
 		}
 	}
-	first := (p.turn.Add(1) - 1) % uint64(max(1, len(list)))
+	if len(list) < 2 {
+		return append(list, last...), unasked
+	}
+	first := (p.turn.Add(1) - 1) % uint64(len(list))
 	return slices.Concat(list[first:], list[:first], last), unasked
+}
+
+// lookUp waits a moment for a new look-up of the pool's names.
+func (p *Pool) lookUp(ctx context.Context) {
+	var lookups []<-chan struct{}
+	for _, t := range p.targets {
+		if ended := t.askForLookup(); ended != nil {
+			lookups = append(lookups, ended)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookupWait)
+	defer cancel()
+	for _, ended := range lookups {
+		select {
+		case <-ended:
+		case <-ctx.Done():
+		}
+	}
 }
 
 // hop sends requests to the service of a Pool. It tries one instance after the other
@@ -70,11 +91,12 @@ func (h *hop) RoundTrip(req *http.Request) (*http.Response, error) {
 	if h.chosen != nil {
 		return h.to(h.chosen, req)
 	}
-	var failure error = &unsentError{errors.New("no instance of the upstream is ready")}
-	for end := time.Now().Add(h.wait); ; {
-		list, unasked := h.pool.order()
+	ctx, failure := req.Context(), errNoneReady
+	var tried []*instance
+	for end, lookedUp := time.Now().Add(h.wait), false; ; {
+		list, unasked := h.pool.order(tried)
 		for i, in := range list {
-			ctx, try := req.Context(), req
+			try := req
 			if i < len(list)-1 {
 				try = req.WithContext(context.WithValue(ctx, connectTimeKey{}, hastyConnect))
 			}
@@ -87,28 +109,35 @@ func (h *hop) RoundTrip(req *http.Request) (*http.Response, error) {
 			if failure = err; ctx.Err() != nil {
 				return nil, failure
 			}
-			in.failed.Store(new(time.Now()))
+			in.unreachable(err)
+			tried = append(tried, in)
 		}
-		if !unasked && !time.Now().Before(end) {
+		switch {
+		case !unasked && !lookedUp: // a name may have moved since its last look-up
+			h.pool.lookUp(ctx)
+			lookedUp = true
+			continue
+		case time.Now().Before(end):
+			tried = nil
+		case !unasked:
 			return nil, failure
 		}
-		select {
-		case <-time.After(connectAgain):
-		case <-req.Context().Done():
+		if !sleep(ctx, connectAgain) {
 			return nil, failure
 		}
 	}
 }
 
 func (h *hop) to(in *instance, req *http.Request) (*http.Response, error) {
-	if req.URL.Scheme == in.url.Scheme && req.URL.Host == in.url.Host {
-		return h.pool.send.once(req, h.pool.Idle)
+	base := in.target.url
+	if req.URL.Scheme == base.Scheme && req.URL.Host == base.Host {
+		return in.send.once(req, h.pool.idle)
 	}
 	out := new(*req)
 	out.URL = new(*req.URL)
-	out.URL.Scheme, out.URL.Host = in.url.Scheme, in.url.Host
+	out.URL.Scheme, out.URL.Host = base.Scheme, base.Host
 	if req.Host == req.URL.Host {
 		out.Host = ""
 	}
-	return h.pool.send.once(out, h.pool.Idle)
+	return in.send.once(out, h.pool.idle)
 }

@@ -2,12 +2,10 @@ package upstream
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"io"
-	"net"
 	"net/http"
 	"sync"
 	"time"
@@ -24,7 +22,7 @@ import (
 // empty. Then net/http never repeats it.
 //
 // A request never gets the leftover bytes of an earlier response on its connection
-// (upstreamConn).
+// (upstreamConn), nor a connection on which an earlier request may be unread.
 //
 // HTTP/1.1 only, and no proxy from the environment: both could decide to send a request
 // again.
@@ -33,14 +31,15 @@ import (
 // with a body: a service that does not read the body takes it for the next request on
 // the connection, and that request would have bypassed the guard.
 type transport struct {
-	alone *http.Transport // uses a new connection each time
+	dialer dialer
+	alone  *http.Transport // uses a new connection each time
 
 	mu     sync.Mutex                        // guards pooled
 	pooled map[time.Duration]*http.Transport // by how long they keep an idle connection
 }
 
-func newTransport() *transport {
-	t := &transport{alone: newBase(0), pooled: map[time.Duration]*http.Transport{}}
+func newTransport(d dialer) *transport {
+	t := &transport{dialer: d, alone: newBase(d, 0), pooled: map[time.Duration]*http.Transport{}}
 	t.alone.DisableKeepAlives = true
 	return t
 }
@@ -53,45 +52,23 @@ func (t *transport) keeping(idle time.Duration) *http.Transport {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.pooled[idle] == nil {
-		t.pooled[idle] = newBase(idle)
+		t.pooled[idle] = newBase(t.dialer, idle)
 	}
 	return t.pooled[idle]
 }
 
-// connectTimeKey is the context key of a shorter limit for the connect.
-type connectTimeKey struct{}
-
-func newBase(idle time.Duration) *http.Transport {
+func newBase(d dialer, idle time.Duration) *http.Transport {
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
 	return &http.Transport{
-		DialContext:         dialUpstream(nil),
-		DialTLSContext:      dialUpstream(&tls.Config{MinVersion: tls.VersionTLS12}),
+		DialContext:         d.plain,
+		DialTLSContext:      d.secure,
 		ReadBufferSize:      readBuffer,
 		TLSNextProto:        map[string]func(string, *tls.Conn) http.RoundTripper{},
 		Protocols:           protocols,
 		MaxIdleConnsPerHost: 256,
 		IdleConnTimeout:     idle,
 		DisableCompression:  true, // answers are recorded byte for byte
-	}
-}
-
-// dialUpstream returns a dial function, with TLS if secure is not nil.
-func dialUpstream(secure *tls.Config) func(ctx context.Context, network, address string) (net.Conn, error) {
-	plain := &net.Dialer{Timeout: 10 * time.Second, KeepAlive: 15 * time.Second}
-	dial := plain.DialContext
-	if secure != nil {
-		dial = (&tls.Dialer{NetDialer: plain, Config: secure}).DialContext
-	}
-	return func(ctx context.Context, network, address string) (net.Conn, error) {
-		limit, _ := ctx.Value(connectTimeKey{}).(time.Duration)
-		ctx, cancel := context.WithTimeout(ctx, cmp.Or(limit, 20*time.Second)) // 10 s for the connection and 10 s for TLS
-		defer cancel()
-		c, err := dial(ctx, network, address)
-		if err != nil {
-			return nil, err
-		}
-		return newUpstreamConn(c), nil
 	}
 }
 
@@ -247,6 +224,7 @@ func (s *streamed) takeBack() bool {
 type Call struct {
 	Body    []byte
 	Timeout time.Duration
+	Proxied bool  // the response shows that a proxy is in front of the service; set like Failed
 	Failed  error // why there is no complete answer; set only by the handler's goroutine
 }
 

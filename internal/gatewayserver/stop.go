@@ -1,0 +1,62 @@
+package gatewayserver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+)
+
+// leastDrain is how long requests in progress may take when the gateway stops, unless a
+// route allows more. It also limits the wait for the cluster once they have ended.
+const leastDrain = 40 * time.Second
+
+// stop waits until the requests in progress have ended and their outcomes are recorded.
+func (g *gatewayProcess) stop(server, admin *http.Server, delay time.Duration) error {
+	defer admin.Close()
+	g.admin.going.Store(true)
+	g.logger.Info("stopping: not ready from now on, serving for the drain delay", "delay", delay)
+	<-time.After(delay)
+	began := time.Now()
+	g.guard.EndStreams()
+	end := g.drain(server, began)
+	ctx, cancel := context.WithDeadline(context.Background(), end)
+	defer cancel()
+	if err := g.guard.Wait(ctx); err != nil {
+		return fmt.Errorf("stopped, but not cleanly: guarded requests were running or not recorded after %s; their keys become uncertain", time.Since(began).Round(time.Second))
+	}
+	g.logger.Info("stopped")
+	return nil
+}
+
+// drain closes the server once its requests have ended, or have had the time that the
+// routes allow. It returns until when their outcomes may be recorded.
+func (g *gatewayProcess) drain(server *http.Server, began time.Time) time.Time {
+	least := began.Add(leastDrain)
+	for end := later(least, g.guard.Deadline(began)); time.Now().Before(end); end = g.guard.Deadline(began) {
+		ctx, cancel := context.WithDeadline(context.Background(), end)
+		err := server.Shutdown(ctx)
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) {
+			return later(least, earlier(end, time.Now().Add(leastDrain)))
+		}
+	}
+	g.logger.Warn("closing the connections of requests that have not ended", "waited", time.Since(began).Round(time.Second))
+	server.Close()
+	return time.Now().Add(time.Second)
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}
+
+func earlier(a, b time.Time) time.Time {
+	if a.Before(b) {
+		return a
+	}
+	return b
+}
