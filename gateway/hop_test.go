@@ -1,0 +1,173 @@
+package gateway_test
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/onced/onced/gateway"
+)
+
+// The service responds to an upload without announcing that it will read nothing more from
+// that connection.
+func TestHop_UploadIsLastOnItsConnection(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		method, response string
+		status           int
+	}{
+		"refused":   {"POST", "401 Unauthorized\r\nContent-Length: 0\r\n\r\n", 401},
+		"accepted":  {"POST", "202 Accepted\r\nContent-Length: 2\r\n\r\nok", 202},
+		"unguarded": {"PUT", "413 Too Large\r\nContent-Length: 2\r\n\r\nno", 413},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			x := &exchange{}
+			var closed atomic.Int64
+			f := newFront(t, x.start(t, func(conn net.Conn) {
+				for r := bufio.NewReader(conn); ; {
+					req, err := http.ReadRequest(r)
+					if err != nil {
+						return
+					}
+					if n, _ := io.Copy(io.Discard, req.Body); n > 40_000 {
+						fmt.Fprint(conn, "HTTP/1.1 ", c.response)
+						_, _ = r.ReadByte()
+						closed.Add(1)
+						return
+					}
+					x.did(req.Header.Get("Idempotency-Key"))
+					fmt.Fprintf(conn, "HTTP/1.1 201 Created\r\nContent-Length: 0\r\nX-Conn: %s\r\n\r\n", conn.RemoteAddr())
+				}
+			}), gateway.Rule{Methods: []string{"POST"}, UpstreamIdle: 1 << 60})
+			for i := range int64(3) {
+				f.is(f.send(c.method, "/documents", fmt.Sprint("upload-000", i), strings.Repeat("x", 50_000), "Content-Type", "text/plain"), c.status, "")
+				if i == 0 {
+					eventually(t, "the gateway closes the connection", func() bool { return closed.Load() == 1 })
+				}
+				key := fmt.Sprint("payment-000", i)
+				first := f.is(f.post("/payments", key, "{}"), 201, "")
+				if next := f.is(f.post("/payments", key+"-next", "{}"), 201, ""); i == 0 && next.header.Get("X-Conn") != first.header.Get("X-Conn") {
+					t.Error("the connection of a small request is not reused")
+				}
+				if n := x.count(key); n != 1 {
+					t.Errorf("%s ran %d times", key, n)
+				}
+			}
+		})
+	}
+}
+
+// The service closes its connection in the middle of an upload. Only its response can say
+// that nothing has happened.
+func TestHop_ResponseAfterFailedWrite(t *testing.T) {
+	t.Parallel()
+	x := &exchange{}
+	f := newFront(t, x.start(t, func(conn net.Conn) {
+		if req, err := http.ReadRequest(bufio.NewReader(conn)); err == nil && req.URL.Path == "/refuse" {
+			fmt.Fprint(conn, "HTTP/1.1 401 Unauthorized\r\nConnection: close\r\nContent-Length: 7\r\n\r\nexpired")
+		}
+	}), gateway.Rule{MaxRequestBody: 8 << 20})
+	body := strings.Repeat("x", 4<<20)
+	for range 20 {
+		if g := f.is(f.post("/refuse", "upload-0001", body, "Content-Type", "text/plain"), 401, ""); string(g.body) != "expired" {
+			t.Fatalf("%q", g.body)
+		}
+		f.want(t, "upload-0001", "released")
+	}
+	f.is(f.post("/silent", "upload-0002", body, "Content-Type", "text/plain"), 502, "idempotency_uncertain")
+}
+
+func TestHop_FlushedResponseIsHeldBack(t *testing.T) {
+	bothGuards(t, func(t *testing.T, guard guarding) {
+		f, _ := guard(newCluster(t), func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/broken" {
+				w.WriteHeader(500)
+			}
+			for _, part := range []string{`{"id":`, "7}"} {
+				fmt.Fprint(w, part)
+				w.(http.Flusher).Flush()
+			}
+			w.Header().Set(http.TrailerPrefix+"X-Sum", "8")
+		}, gateway.Rule{})
+		for path, outcome := range map[string]string{"/orders": "committed", "/broken": "uncertain"} {
+			// On a stalled machine a response may take longer than it is held.
+			tries := 0
+			eventually(t, "the caller is told the outcome", func() bool {
+				tries++
+				req, _ := http.NewRequest("POST", f.server.URL+path, nil)
+				req.Header.Set("Idempotency-Key", fmt.Sprint(outcome, tries))
+				res, err := f.caller.Do(req)
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer res.Body.Close()
+				if body, _ := io.ReadAll(res.Body); string(body) != `{"id":7}` || res.Trailer.Get("X-Sum") != "8" || tries > 3 {
+					t.Fatalf("try %d: %q, header %v, trailer %v", tries, body, res.Header, res.Trailer)
+				}
+				return res.Header.Get("Onced-Outcome") == outcome
+			})
+		}
+	})
+}
+
+// A stream of any type passes while its handler waits for the caller.
+func TestHop_SlowResponseIsAStream(t *testing.T) {
+	bothGuards(t, func(t *testing.T, guard guarding) {
+		next := make(chan struct{})
+		f, _ := guard(newCluster(t), func(w http.ResponseWriter, _ *http.Request) {
+			for i := range 3 {
+				fmt.Fprintln(w, i)
+				w.(http.Flusher).Flush()
+				<-next
+			}
+		}, gateway.Rule{})
+		req, _ := http.NewRequest("POST", f.server.URL+"/export", nil)
+		req.Header.Set("Idempotency-Key", "export-0001")
+		res, err := f.caller.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer res.Body.Close()
+		r := bufio.NewReader(res.Body)
+		for i := range 3 {
+			if line, err := r.ReadString('\n'); line != fmt.Sprintln(i) {
+				t.Errorf("%q %v", line, err)
+			}
+			next <- struct{}{}
+		}
+		if rest, err := io.ReadAll(r); err != nil || len(rest) > 0 {
+			t.Errorf("%q %v", rest, err)
+		}
+		if again := f.is(f.post("/export", "export-0001", ""), 200, ""); string(again.body) != "0\n1\n2\n" {
+			t.Errorf("replayed %q", again.body)
+		}
+	})
+}
+
+func TestHop_ProxyBehindIsReported(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"Via", "x-envoy-upstream-service-time"} {
+		f, log := asProxy(t)(newCluster(t), func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/meshed" {
+				w.Header().Set(name, "1")
+			}
+		}, gateway.Rule{})
+		for i, c := range []struct {
+			method, path string
+			counted      bool
+			warnings     int
+		}{{"POST", "/direct", false, 0}, {"GET", "/meshed", false, 0}, {"POST", "/meshed", true, 1}, {"POST", "/meshed", true, 1}} {
+			f.is(f.send(c.method, c.path, fmt.Sprint("order-000", i), ""), 200, "")
+			if e := <-f.events; e.Proxied != c.counted {
+				t.Errorf("%s: %v: %+v", name, c, e)
+			}
+			log.has(t, c.warnings, "a proxy is between the gateway and the service")
+		}
+	}
+}
