@@ -1,9 +1,10 @@
 // Conversions between bytes and text.
-export const utf8 = (text) => new TextEncoder().encode(text);
+let encoder, decoder;
+export const utf8 = (text) => (encoder ??= new TextEncoder()).encode(text);
 /** Returns the text of valid UTF-8, including a byte order mark, otherwise undefined. */
 export function fromUtf8(bytes) {
     try {
-        return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
+        return (decoder ??= new TextDecoder("utf-8", { fatal: true, ignoreBOM: true })).decode(bytes);
     }
     catch {
         return undefined;

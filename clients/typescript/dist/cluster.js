@@ -1,30 +1,38 @@
+import { Background } from "./background.js";
+import { Backlog, isTemporary } from "./backlog.js";
 import { digest } from "./canonical.js";
 import { ms, written } from "./duration.js";
 import { Conflict, NotStarted, Refused, Uncertain, refused } from "./errors.js";
-import { Hold, replay, warnRedacted, warnRounded } from "./hold.js";
-import { bodyText, memberText } from "./jsontext.js";
+import { Hold, mayBeRounded, replay, warnRedacted, warnRounded } from "./hold.js";
+import { Verbatim, memberText } from "./jsontext.js";
 import { API_KEY, KEY_REMEDY } from "./keys.js";
 import { Unreadable } from "./nodes.js";
 import { holder, now, randomId, sleep } from "./platform.js";
 import { settler, untilKnown } from "./probe.js";
 import { requestDigest } from "./request.js";
-import { warnings } from "./warnings.js";
 const LARGEST = 1 << 20; // bytes that a node accepts
+const LAST_TRY = 1000; // ms that idle gives the outcomes that are not recorded yet
 const MOST_DOUBTS = 20_000; // attempts that are remembered
 /** Claims and settles keys. */
 export class Cluster {
-    constructor(nodes, budget, settleTimeout, warn = warnings(), background = new Set(), claiming = new Map()) {
+    constructor(nodes, budget, settleTimeout, warn, shared) {
         this.nodes = nodes;
         this.budget = budget;
         this.settleTimeout = settleTimeout;
         this.warn = warn;
-        this.background = background;
-        this.claiming = claiming;
         this.doubts = new Map(); // when attempts were first known to be in doubt
+        this.background = shared?.background ?? new Background();
+        this.claiming = shared?.claiming ?? new Map();
+        this.backlog = shared?.backlog ?? new Backlog({
+            namespace: nodes.namespace,
+            record: (outcome, deadline) => this.record(outcome, deadline, true),
+            generation: (deadline) => this.currentGeneration(deadline),
+            idle: () => nodes.idle(),
+        });
     }
     /** Returns the cluster with another time limit. Both share warnings and background work. */
     within(limit) {
-        return new Cluster(this.nodes, limit, limit, this.warn, this.background, this.claiming);
+        return new Cluster(this.nodes, limit, limit, this.warn, this);
     }
     /** Returns a Warn that names an operation. */
     warnAbout(operation) {
@@ -32,15 +40,15 @@ export class Cluster {
     }
     /** Runs work in the background. */
     start(work) {
-        const done = work.catch(() => undefined).finally(() => this.background.delete(done));
-        this.background.add(done);
+        this.background.start(work);
     }
     /** Waits for the work that is still running in the background. */
     async idle() {
         // Callers that were just aborted have yet to start giving their keys back.
         await Promise.allSettled([...this.claiming].filter(([, signal]) => signal.aborted).map(([claim]) => claim));
-        while (this.background.size)
-            await Promise.all(this.background);
+        await this.background.idle();
+        await this.backlog.flush(LAST_TRY);
+        this.backlog.report();
         await this.nodes.idle();
     }
     /**
@@ -66,7 +74,8 @@ export class Cluster {
     async withHold(call, work) {
         const claimed = await this.claim(call), warn = this.warnAbout(call.operation);
         if ("record" in claimed) {
-            warnRounded(claimed.response, warn);
+            if (mayBeRounded(claimed.record.response))
+                warnRounded(claimed.response(), warn);
             return replay(claimed.record, warn);
         }
         try {
@@ -98,6 +107,7 @@ export class Cluster {
         });
     }
     claimOnce(call) {
+        this.backlog.hurry();
         const claim = this.take(call);
         if (!call.signal)
             return claim;
@@ -125,7 +135,7 @@ export class Cluster {
         try {
             const granted = await this.negotiate(call, reserve, deadline, waitUntil);
             if (granted.body.outcome === "replayed")
-                return { record: granted.body.record, response: memberText(memberText(granted.text, "record"), "response") };
+                return { record: granted.body.record, response: () => memberText(memberText(granted.text(), "record"), "response") };
             const hold = new Hold(this, granted, call);
             if (call.redriveFor !== undefined && !hold.attempt.effectId && !call.idOptional) {
                 hold.attempt.effectId = await randomId();
@@ -216,20 +226,32 @@ export class Cluster {
         return (await this.settle("resolve", "resolved", body, now() + this.budget)).body.record;
     }
     /** Sends a call that settles a key. */
-    settle(op, outcome, body, deadline = now() + this.settleTimeout) {
-        return this.nodes.call({ op, body, deadline }, (answer) => {
+    settle(op, outcome, body, deadline = now() + this.settleTimeout, oneRound = false) {
+        return this.nodes.call({ op, body, deadline, oneRound }, (answer) => {
             if (answer.body.outcome !== outcome || answer.body.record?.key !== body.key)
                 throw new Unreadable("an answer that is none to this call");
             return answer;
         });
     }
-    /** Records an outcome, without its response if that does not fit. */
-    async conclude(op, outcome, body, response, warn = this.warn) {
-        const deadline = now() + this.settleTimeout;
+    /** Records an outcome. If the cluster is unavailable it throws, and the backlog keeps the outcome. */
+    async conclude(outcome) {
+        try {
+            await this.record(outcome, now() + this.settleTimeout, false);
+            this.backlog.forget(outcome);
+        }
+        catch (e) {
+            if (isTemporary(e))
+                this.backlog.keep(outcome, e.retryAfter);
+            throw e;
+        }
+    }
+    /** Sends an outcome, without its response if that does not fit. */
+    async record({ op, body, response, warn }, deadline, oneRound) {
+        const send = (more) => this.settle(op, op === "commit" ? "committed" : "failed", { ...body, ...more }, deadline, oneRound);
         const dropped = () => warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
-        if (response !== undefined && bodyText({ response }).length <= LARGEST) {
+        if (response instanceof Verbatim && response.text.length <= LARGEST) {
             try {
-                const { record } = (await this.settle(op, outcome, { ...body, response }, deadline)).body;
+                const { record } = (await send({ response })).body;
                 return record.responseOmitted ? dropped() : warnRedacted(record, warn);
             }
             catch (e) {
@@ -238,9 +260,16 @@ export class Cluster {
             }
         }
         // The work was done, and the record must say so.
-        await this.settle(op, outcome, { ...body, responseOmitted: true }, deadline);
-        if (response !== undefined)
+        await send(response ? { responseOmitted: true } : {});
+        if (response instanceof Verbatim)
             dropped();
+    }
+    async currentGeneration(deadline) {
+        await this.nodes.call({ op: "", method: "GET", deadline, oneRound: true }, () => undefined).catch((e) => {
+            if (isTemporary(e))
+                throw e; // any other response has the generation too
+        });
+        return this.nodes.generation;
     }
     /** Returns the namespace, after changing its policy if one is given. */
     namespace(policy, version) {

@@ -56,8 +56,9 @@ export class Uncertain extends OncedError {
     }
 }
 /**
- * The work has ended, but its outcome could not be recorded. `value` is what it returned, or
- * `cause` what it threw. Try again with `client.commit`, `fail` or `release`.
+ * The work has ended, but its outcome could not be recorded in time. `value` is what it returned,
+ * or `cause` what it threw. If the cluster was unavailable, the client keeps trying to record a
+ * result or a failure while the process lives. `client.commit`, `fail` and `release` do it by hand.
  */
 export class Unrecorded extends OncedError {
     constructor(message, key, token, value, options) {
@@ -94,7 +95,7 @@ export class Conflict extends Refused {
 /** The key is too old to run or to be replayed. Without a `verdict` its work may never have run. */
 export class Expired extends Refused {
 }
-/** No node decided in time, so nothing ran. Call again later. */
+/** No node decided in time, so nothing ran. Call again later. With the code `wrong_cluster`, check the endpoints first. */
 export class Unavailable extends Refused {
 }
 const kindsOf = (value) => value?.[KINDS] ?? [];
@@ -110,7 +111,7 @@ export const isVerdict = (error) => (error instanceof NotStarted || error instan
 export function refused(code, detail, told) {
     const classes = {
         idempotency_in_flight: InFlight, idempotency_key_conflict: Conflict, idempotency_key_expired: Expired,
-        idempotency_unavailable: Unavailable, overloaded: Unavailable, internal: Unavailable,
+        idempotency_unavailable: Unavailable, overloaded: Unavailable, internal: Unavailable, wrong_cluster: Unavailable,
     };
     return new (Object.hasOwn(classes, code) ? classes[code] : Refused)(code, detail, told);
 }

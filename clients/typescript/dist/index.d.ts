@@ -51,8 +51,24 @@ export interface Options {
     budget?: number;
     /** After how many milliseconds the next node is tried. Default: 5,000. */
     tryTimeout?: number;
-    /** For how many milliseconds the client tries to record an outcome. Default: 30,000. */
+    /**
+     * For how many milliseconds a call waits until its outcome is recorded. After that it throws
+     * `Unrecorded`, and the client goes on in the background. Default: 30,000.
+     */
     settleTimeout?: number;
+    /**
+     * The lineage of the cluster, as `onced status` shows it. Nodes of any other are not used. "any"
+     * turns the check off. Default: `ONCED_LINEAGE`, or else that of the first node that responds.
+     */
+    lineage?: string;
+    /**
+     * Whether concurrent calls are joined into batches. A call on an idle client is sent at once.
+     * Default: true with Node's own fetch or with `caFile`. If fetch is passed or replaced, as in
+     * Next, the default is false, so that it sees each call.
+     */
+    batch?: boolean;
+    /** The most requests in flight to one node; at least 8. Further calls queue. Default: 64. */
+    maxConnections?: number;
     /**
      * Whether the client asks the nodes for the other nodes of the cluster, and uses them after
      * the endpoints. Default: true.
@@ -158,9 +174,11 @@ export declare class Client {
     probe(key: string, probe: Probe): Promise<KeyRecord>;
     /**
      * Waits for the work in the background, including that of middleware. Call it before the
-     * program ends.
+     * program ends. Outcomes that are still unrecorded get one more try, and are then logged.
      */
     idle(): Promise<void>;
+    /** How many outcomes wait in memory for the cluster to come back. */
+    get unrecorded(): number;
     /** Returns what settles an attempt that has ended. */
     past(key: string, token: string): Hold;
 }

@@ -9,14 +9,18 @@
  * callers get the same receipt. See https://github.com/onced/onced.
  */
 import { Cluster } from "./cluster.js";
+import { configuredEndpoints } from "./endpoints.js";
 import { Failed, NotStarted } from "./errors.js";
 import { Hold } from "./hold.js";
 import { EMPTY_PART, keyOf } from "./keys.js";
-import { Nodes, endpointsOf, nodesOf } from "./nodes.js";
-import { env, fetchWith, node, now } from "./platform.js";
+import { networkOf } from "./network.js";
+import { Nodes } from "./nodes.js";
+import { env, now } from "./platform.js";
 import { askOnce } from "./probe.js";
 import { checkWork, resultOf } from "./result.js";
+import { tokenIn } from "./token.js";
 import { Transaction } from "./tx.js";
+import { warnings } from "./warnings.js";
 export { Conflict, Expired, Failed, InFlight, NotReplayable, NotStarted, OncedError, Refused, Unavailable, Uncertain, Unrecorded } from "./errors.js";
 export { keyOf } from "./keys.js";
 export { recorded } from "./result.js";
@@ -25,19 +29,16 @@ export { version } from "./version.js";
  * A client of the cluster. Create one and reuse it, because it remembers which node answers.
  */
 export class Client {
-    constructor(endpoints = [], options = {}) {
-        const nodes = endpointsOf(endpoints);
-        if (!nodes.length)
-            nodes.push(...nodesOf(env("ONCED_ENDPOINTS") ?? ""));
-        if (!nodes.length)
-            nodes.push("http://127.0.0.1:4747");
+    constructor(endpoints, options = {}) {
+        const warn = warnings(), nodes = configuredEndpoints(endpoints, warn);
         const given = options.token !== undefined || options.tokenFile !== undefined;
         const text = options.token ?? (given ? undefined : env("ONCED_TOKEN"));
         const file = text ? undefined : options.tokenFile ?? (given ? undefined : env("ONCED_TOKEN_FILE"));
-        const caFile = options.caFile ?? env("ONCED_CA_FILE"), certificate = options.certificate ?? env("ONCED_CLIENT_CERT");
-        const send = options.fetch ?? (caFile || certificate ? fetchWith(caFile, certificate) : (url, init) => fetch(url, init));
-        const token = file ? tokenOf(file) : async () => text;
-        this.cluster = new Cluster(new Nodes(nodes, options.namespace ?? "default", token, Boolean(text || file), send, options.tryTimeout ?? 5000, options.discovery ?? true, options.traceparent), options.budget ?? 10_000, options.settleTimeout ?? 30_000);
+        const { namespace, tryTimeout, discovery, lineage, traceparent } = options;
+        this.cluster = new Cluster(new Nodes({
+            endpoints: nodes, namespace: namespace ?? "default", token: file ? tokenIn(file) : text ? () => text : undefined, ...networkOf(options),
+            tryTimeout: tryTimeout ?? 5000, discovery: discovery ?? true, lineage: lineage || env("ONCED_LINEAGE"), traceparent,
+        }), options.budget ?? 10_000, options.settleTimeout ?? 30_000, warn);
         if (Object.hasOwn(options, "endpoints"))
             this.cluster.warn("the option endpoints is ignored: they come first, as in onced(endpoints, options)");
         if (typeof options === "string" || Array.isArray(options)) {
@@ -138,14 +139,18 @@ export class Client {
     }
     /**
      * Waits for the work in the background, including that of middleware. Call it before the
-     * program ends.
+     * program ends. Outcomes that are still unrecorded get one more try, and are then logged.
      */
     idle() {
         return this.cluster.idle();
     }
+    /** How many outcomes wait in memory for the cluster to come back. */
+    get unrecorded() {
+        return this.cluster.backlog.size;
+    }
     /** Returns what settles an attempt that has ended. */
     past(key, token) {
-        return new Hold(this.cluster, { status: 201, sent: 0, text: "", body: { record: { key }, token, attempt: 0, leaseRemainingMs: 0 } });
+        return new Hold(this.cluster, { status: 201, sent: 0, text: () => "", body: { record: { key }, token, attempt: 0, leaseRemainingMs: 0 } });
     }
 }
 /**
@@ -156,26 +161,4 @@ export const onced = (endpoints, options) => new Client(endpoints, options);
 function settled(error) {
     if (!(error instanceof Failed || error instanceof NotStarted))
         throw error;
-}
-/**
- * Returns a function that reads the token from a file, every few seconds and after a node has
- * refused it.
- */
-function tokenOf(file) {
-    let text, read = -Infinity;
-    return async (anew) => {
-        if (anew || now() - read > 5000) {
-            read = now();
-            const { readFile } = await node("fs/promises");
-            // If the file cannot be read, for example because it is being replaced, use the previous
-            // token.
-            const told = await readFile(file).catch((e) => {
-                if (text === undefined)
-                    throw e;
-            });
-            const encoding = told?.[0] === 0xff ? "utf-16le" : told?.[0] === 0xfe ? "utf-16be" : "utf-8"; // by the byte order mark
-            text = (told && new TextDecoder(encoding).decode(told).trim()) || text;
-        }
-        return text;
-    };
 }

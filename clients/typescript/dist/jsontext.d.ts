@@ -2,6 +2,8 @@
 export declare const numbersOf: (text: string) => string[];
 /** Returns the text of a member of a well-formed JSON object, or "" if there is none. */
 export declare function memberText(text: string, name: string): string;
+/** Returns the texts of the objects in a well-formed JSON array of objects. */
+export declare function itemTexts(text: string): string[];
 /** Returns the canonical form of a document as the cluster defines it. Throws if it has none. */
 export declare function canonicalText(text: string): string;
 /** JSON that is passed on as it is, so that its numbers keep their digits. */

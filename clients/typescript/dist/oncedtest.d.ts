@@ -26,6 +26,7 @@ export declare class Cluster {
     fetch(url: string, init: {
         method: string;
         body?: string;
+        headers?: Record<string, string>;
     }): Promise<Reply>;
     /** Answers one call of the API. */
     answer(_method: string, path: string, body: any): Promise<[number, Record<string, unknown>]>;

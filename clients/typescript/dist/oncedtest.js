@@ -16,6 +16,7 @@ import { canonical, digest } from "./canonical.js";
 import { ms } from "./duration.js";
 import { onced } from "./index.js";
 const DAY = 86_400_000;
+const LINEAGE = "dev"; // of every cluster in memory
 const STATUS = {
     idempotency_key_missing: 400, idempotency_key_invalid: 400, idempotency_token_missing: 400, invalid_request: 400,
     idempotency_not_found: 404, route_not_found: 404, idempotency_key_expired: 410, idempotency_key_conflict: 422,
@@ -78,7 +79,7 @@ export class Cluster {
     }
     /** Returns a client of the cluster. */
     client(options = {}) {
-        return onced("http://127.0.0.1", { discovery: false, ...options, fetch: (url, init) => this.fetch(url, init) });
+        return onced("http://127.0.0.1", { discovery: false, lineage: LINEAGE, ...options, batch: false, fetch: (url, init) => this.fetch(url, init) });
     }
     /**
      * Moves the cluster's clock forward, so that leases and outcomes can expire. Clients use the
@@ -96,8 +97,10 @@ export class Cluster {
     }
     /** Answers a call. It replaces fetch. */
     async fetch(url, init) {
-        const [status, told] = await this.answer(init.method, new URL(url).pathname, JSON.parse(init.body ?? "{}"));
-        const headers = { "Onced-Node": "oncedtest", "Onced-Time": new Date(this.now).toISOString() };
+        const [status, told] = (init.headers?.["Onced-Lineage"] ?? LINEAGE) === LINEAGE
+            ? await this.answer(init.method, new URL(url).pathname, JSON.parse(init.body ?? "{}"))
+            : [421, { status: 421, code: "wrong_cluster", title: "Wrong cluster", applied: "no" }];
+        const headers = { "Onced-Node": "oncedtest", "Onced-Lineage": LINEAGE, "Onced-Time": new Date(this.now).toISOString() };
         return { status, headers: { get: (name) => headers[name] ?? null }, text: async () => JSON.stringify(told) };
     }
     /** Answers one call of the API. */
@@ -186,7 +189,7 @@ export class Cluster {
         const { token, attempt, ended } = record;
         const previousAttempt = ended && { attempt: attempt - 1, ended };
         const effect = { effectId: record.effect?.id, ...record.window };
-        return [201, { outcome: "reserved", ...effect, token, attemptId, attempt, resumed, previousAttempt, ...this.lease(record, body.lease), record: this.shown(key) }];
+        return [201, { outcome: "reserved", ...effect, exclusive: !record.effect || undefined, token, attemptId, attempt, resumed, previousAttempt, ...this.lease(record, body.lease), record: this.shown(key) }];
     }
     /** Prepares an uncertain record for its next attempt, or refuses that. */
     redrive(record, window, credentials, lease) {

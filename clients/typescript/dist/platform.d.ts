@@ -9,15 +9,28 @@ interface Buffers {
 /** Returns Node's class Buffer, if the runtime has it. */
 export declare const nodeBuffer: () => Buffers | undefined;
 export declare const inBrowser: boolean;
+/** Reports whether requests may share connections and queues. In edge runtimes each has its own, which end with it. */
+export declare const isServer: () => boolean;
 export declare const env: (name: string) => string | undefined;
 /** Returns who claims a key, for people. */
-export declare function holder(): Promise<string>;
-export declare const hex: (bytes: ArrayBuffer | Uint8Array) => string;
+export declare const holder: () => string | Promise<string>;
+export declare function hex(bytes: ArrayBuffer | Uint8Array): string;
 export declare function sha256(data: string | Uint8Array): Promise<string>;
 export declare function hmac(secret: string, text: string): Promise<string>;
+/** Draws each id anew. A pool of random bytes would be shared by the clones of a snapshot. */
 export declare function randomId(): Promise<string>;
-/** Waits for some time, or until signal ends. */
-export declare function sleep(ms: number, signal?: AbortSignal): Promise<void>;
+/**
+ * Calls `aborted` when the signal ends, until the returned function is called. All calls that
+ * share a signal share one listener on it, which goes with the last of them.
+ */
+export declare function onAbort(signal: AbortSignal, aborted: () => void): () => void;
+/** Waits for some time, or until signal ends or `until` is settled. */
+export declare function sleep(ms: number, signal?: AbortSignal, until?: Promise<unknown>): Promise<void>;
+export type Timer = ReturnType<typeof setTimeout>;
+/** Sets a timer that does not keep the process alive. */
+export declare function idleTimer(run: () => void, ms: number): Timer;
+/** Runs a function in a turn of the event loop of its own, after all promises that are ready. */
+export declare const nextTurn: (run: () => void) => unknown;
 export declare const now: () => number;
 /** The answer of a node, in the form that fetch returns. */
 export interface Reply {
@@ -35,9 +48,4 @@ export type Fetch = (url: string, init: {
     signal: AbortSignal;
     redirect: "manual";
 }) => Promise<Reply>;
-/**
- * Returns a fetch for Node that uses the CA certificates and the client certificate in these
- * files. The files are read again when they change.
- */
-export declare function fetchWith(caFile?: string, certificate?: string): Fetch;
 export {};

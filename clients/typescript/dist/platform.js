@@ -1,5 +1,4 @@
 // Functions that differ between runtimes, or are missing in some.
-import { concat } from "./bytes.js";
 /**
  * Loads a module of Node. The name is hidden from bundlers, which would look for it in
  * packages.
@@ -8,9 +7,13 @@ export const node = async (name) => (typeof process !== "undefined" && process.g
 /** Returns Node's class Buffer, if the runtime has it. */
 export const nodeBuffer = () => globalThis.Buffer;
 export const inBrowser = "document" in globalThis || "importScripts" in globalThis;
+/** Reports whether requests may share connections and queues. In edge runtimes each has its own, which end with it. */
+export const isServer = () => typeof process !== "undefined" && Boolean(process.pid) && !("EdgeRuntime" in globalThis) && globalThis.navigator?.userAgent !== "Cloudflare-Workers";
 export const env = (name) => (typeof process === "undefined" ? undefined : process.env?.[name] || undefined);
+let ownName;
 /** Returns who claims a key, for people. */
-export async function holder() {
+export const holder = () => ownName ?? findHolder().then((name) => (ownName = name));
+async function findHolder() {
     if (typeof process === "undefined" || !process.pid) {
         return "a program in JavaScript";
     }
@@ -19,78 +22,81 @@ export async function holder() {
 }
 // Node 18 has no global crypto.
 const webcrypto = async () => globalThis.crypto ?? (await node("crypto")).webcrypto;
-export const hex = (bytes) => Array.from(new Uint8Array(bytes), (b) => b.toString(16).padStart(2, "0")).join("");
+const HEX = Array.from({ length: 256 }, (_, b) => b.toString(16).padStart(2, "0"));
+export function hex(bytes) {
+    let text = "";
+    for (const b of bytes instanceof Uint8Array ? bytes : new Uint8Array(bytes))
+        text += HEX[b];
+    return text;
+}
+let hashes;
+/** Web Crypto hands each digest to another thread, which costs more than a small one itself. */
+const nativeHashes = () => (hashes ??= (typeof process !== "undefined" && Boolean(process.pid) && process.getBuiltinModule?.("crypto")) || false);
 export async function sha256(data) {
-    // Web Crypto hands each digest to another thread, which costs more than a small one itself.
-    const native = data.length <= 1 << 16 && typeof process !== "undefined" && process.pid && process.getBuiltinModule?.("crypto");
+    const native = data.length <= 1 << 16 && nativeHashes();
     if (native)
-        return native.createHash("sha256").update(data).digest("hex");
+        return native.hash?.("sha256", data) ?? native.createHash("sha256").update(data).digest("hex");
     const bytes = typeof data === "string" ? new TextEncoder().encode(data) : data;
     return hex(await (await webcrypto()).subtle.digest("SHA-256", bytes));
 }
 export async function hmac(secret, text) {
+    const native = nativeHashes();
+    if (native)
+        return native.createHmac("sha256", secret).update(text).digest("hex");
     const { subtle } = await webcrypto();
     const encoder = new TextEncoder();
     const key = await subtle.importKey("raw", encoder.encode(secret), { name: "HMAC", hash: "SHA-256" }, false, ["sign"]);
     return hex(await subtle.sign("HMAC", key, encoder.encode(text)));
 }
+const idBytes = new Uint8Array(16);
+/** Draws each id anew. A pool of random bytes would be shared by the clones of a snapshot. */
 export async function randomId() {
-    return hex((await webcrypto()).getRandomValues(new Uint8Array(16)));
+    return hex((globalThis.crypto ?? (await webcrypto())).getRandomValues(idBytes));
 }
-/** Waits for some time, or until signal ends. */
-export function sleep(ms, signal) {
+const watchers = new WeakMap();
+/**
+ * Calls `aborted` when the signal ends, until the returned function is called. All calls that
+ * share a signal share one listener on it, which goes with the last of them.
+ */
+export function onAbort(signal, aborted) {
+    if (!watchers.has(signal)) {
+        const waiting = new Set(), listener = () => waiting.forEach((each) => each());
+        watchers.set(signal, { waiting, listener });
+    }
+    const { waiting, listener } = watchers.get(signal);
+    if (!waiting.size)
+        signal.addEventListener("abort", listener);
+    waiting.add(aborted);
+    return () => {
+        if (waiting.delete(aborted) && !waiting.size)
+            signal.removeEventListener("abort", listener);
+    };
+}
+/** Waits for some time, or until signal ends or `until` is settled. */
+export function sleep(ms, signal, until) {
     return new Promise((resolve) => {
         if (signal?.aborted)
             return resolve();
         const done = () => {
             clearTimeout(timer);
-            signal?.removeEventListener("abort", done);
+            unwatch?.();
             resolve();
         };
-        const timer = setTimeout(done, Math.max(0, ms));
-        signal?.addEventListener("abort", done);
+        const timer = setTimeout(done, Math.max(0, ms)), unwatch = signal && onAbort(signal, done);
+        until?.then(done, done);
     });
 }
-export const now = () => performance.now();
-/**
- * Returns a fetch for Node that uses the CA certificates and the client certificate in these
- * files. The files are read again when they change.
- */
-export function fetchWith(caFile, certificate) {
-    let made;
-    let checking; // shared, or calls that start together would each get a pool of their own
-    async function agent() {
-        const fs = await node("fs/promises");
-        const files = [caFile, certificate].filter((name) => Boolean(name));
-        const stamp = (await Promise.all(files.map((name) => fs.stat(name)))).map((s) => s.mtimeMs).join();
-        if (made?.stamp !== stamp) {
-            const cert = certificate && (await fs.readFile(certificate));
-            const key = certificate && (await fs.readFile(certificate.replace(/\.[^./\\]*$/, ".key")).catch(() => cert));
-            const ca = caFile && (await fs.readFile(caFile));
-            const { Agent } = await node("https"), { createSecureContext } = await node("tls");
-            made = { stamp, agent: new Agent({ keepAlive: true, secureContext: createSecureContext({ ca: ca || undefined, cert, key }) }) };
-        }
-        return made.agent;
-    }
-    return async (url, init) => {
-        if (!url.startsWith("https:"))
-            return fetch(url, init);
-        checking ??= agent().finally(() => (checking = undefined));
-        const options = { method: init.method, headers: init.headers, signal: init.signal, agent: await checking }, { request } = await node("https");
-        init.signal.throwIfAborted(); // Node would still connect
-        return new Promise((resolve, reject) => {
-            const sent = request(url, options, (answer) => {
-                const parts = [];
-                answer.on("data", (part) => parts.push(part));
-                answer.on("error", reject);
-                answer.on("end", () => resolve({
-                    status: answer.statusCode,
-                    headers: { get: (name) => answer.headers[name.toLowerCase()] ?? null },
-                    text: async () => new TextDecoder().decode(concat(parts)),
-                }));
-            });
-            sent.on("error", reject);
-            sent.end(init.body);
-        });
-    };
+/** Sets a timer that does not keep the process alive. */
+export function idleTimer(run, ms) {
+    const timer = setTimeout(run, ms);
+    if (typeof timer === "number")
+        globalThis.Deno?.unrefTimer(timer);
+    else
+        timer.unref?.();
+    return timer;
 }
+// Taken now, so that a test's fake timers do not hold responses back.
+const immediately = typeof setImmediate === "function" ? setImmediate : undefined;
+/** Runs a function in a turn of the event loop of its own, after all promises that are ready. */
+export const nextTurn = (run) => (immediately ? immediately(run) : setTimeout(run));
+export const now = () => performance.now();

@@ -2,5 +2,7 @@
 export type Warn = (message: string, cause?: string) => void;
 /** Returns a Warn that writes to stderr. It forgets the oldest causes if there are many. */
 export declare function warnings(): Warn;
+/** Prints what needs an operator, each time. */
+export declare const logError: (message: string) => void;
 /** Returns the text of anything that was thrown. */
 export declare const messageOf: (error: unknown) => string;

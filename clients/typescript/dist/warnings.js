@@ -13,5 +13,7 @@ export function warnings() {
         console.warn(`onced: ${message.replace(/\p{Cc}/gu, " ")}`);
     };
 }
+/** Prints what needs an operator, each time. */
+export const logError = (message) => console.error(`onced: ${message.replace(/\p{Cc}/gu, " ")}`);
 /** Returns the text of anything that was thrown. */
 export const messageOf = (error) => error?.message || String(error);

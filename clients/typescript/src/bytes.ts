@@ -1,11 +1,13 @@
 // Conversions between bytes and text.
 
-export const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
+let encoder: TextEncoder | undefined, decoder: TextDecoder | undefined;
+
+export const utf8 = (text: string): Uint8Array => (encoder ??= new TextEncoder()).encode(text);
 
 /** Returns the text of valid UTF-8, including a byte order mark, otherwise undefined. */
 export function fromUtf8(bytes: Uint8Array): string | undefined {
   try {
-    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
+    return (decoder ??= new TextDecoder("utf-8", { fatal: true, ignoreBOM: true })).decode(bytes);
   } catch {
     return undefined;
   }

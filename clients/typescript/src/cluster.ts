@@ -1,17 +1,20 @@
+import { Background } from "./background.js";
+import { Backlog, Outcome, isTemporary } from "./backlog.js";
 import { digest } from "./canonical.js";
 import { ms, written } from "./duration.js";
 import { Conflict, NotStarted, Refused, Uncertain, refused } from "./errors.js";
-import { Hold, replay, warnRedacted, warnRounded } from "./hold.js";
-import { bodyText, memberText } from "./jsontext.js";
+import { Hold, mayBeRounded, replay, warnRedacted, warnRounded } from "./hold.js";
+import { Verbatim, memberText } from "./jsontext.js";
 import { API_KEY, KEY_REMEDY } from "./keys.js";
 import { Answer, Nodes, Unreadable } from "./nodes.js";
 import { holder, now, randomId, sleep } from "./platform.js";
 import { settler, untilKnown } from "./probe.js";
 import { requestDigest } from "./request.js";
 import type { Attempt, Call, KeyRecord } from "./types.js";
-import { Warn, warnings } from "./warnings.js";
+import type { Warn } from "./warnings.js";
 
 const LARGEST = 1 << 20; // bytes that a node accepts
+const LAST_TRY = 1000; // ms that idle gives the outcomes that are not recorded yet
 const MOST_DOUBTS = 20_000; // attempts that are remembered
 
 /** A call with what only this package sets. */
@@ -22,8 +25,8 @@ export interface Claim extends Call {
   idOptional?: boolean;
 }
 
-/** The right to do the work, or the record of who did, with its response as JSON text. */
-export type Claimed = { hold: Hold } | { record: KeyRecord; response: string };
+/** The right to do the work, or the record of who did, with a function that returns its response as JSON text. */
+export type Claimed = { hold: Hold } | { record: KeyRecord; response: () => string };
 
 /** Some members of a namespace as in the API. */
 export interface Namespace {
@@ -39,16 +42,24 @@ export interface Namespace {
 /** Claims and settles keys. */
 export class Cluster {
   private readonly doubts = new Map<string, number>(); // when attempts were first known to be in doubt
+  readonly background: Background;
+  readonly backlog: Backlog;
+  private readonly claiming: Map<Promise<unknown>, AbortSignal>;
 
-  constructor(
-    readonly nodes: Nodes, readonly budget: number, readonly settleTimeout: number,
-    readonly warn: Warn = warnings(), private readonly background = new Set<Promise<unknown>>(),
-    private readonly claiming = new Map<Promise<unknown>, AbortSignal>(),
-  ) {}
+  constructor(readonly nodes: Nodes, readonly budget: number, readonly settleTimeout: number, readonly warn: Warn, shared?: Cluster) {
+    this.background = shared?.background ?? new Background();
+    this.claiming = shared?.claiming ?? new Map();
+    this.backlog = shared?.backlog ?? new Backlog({
+      namespace: nodes.namespace,
+      record: (outcome, deadline) => this.record(outcome, deadline, true),
+      generation: (deadline) => this.currentGeneration(deadline),
+      idle: () => nodes.idle(),
+    });
+  }
 
   /** Returns the cluster with another time limit. Both share warnings and background work. */
   within(limit: number): Cluster {
-    return new Cluster(this.nodes, limit, limit, this.warn, this.background, this.claiming);
+    return new Cluster(this.nodes, limit, limit, this.warn, this);
   }
 
   /** Returns a Warn that names an operation. */
@@ -58,15 +69,16 @@ export class Cluster {
 
   /** Runs work in the background. */
   start(work: Promise<unknown>): void {
-    const done = work.catch(() => undefined).finally(() => this.background.delete(done));
-    this.background.add(done);
+    this.background.start(work);
   }
 
   /** Waits for the work that is still running in the background. */
   async idle(): Promise<void> {
     // Callers that were just aborted have yet to start giving their keys back.
     await Promise.allSettled([...this.claiming].filter(([, signal]) => signal.aborted).map(([claim]) => claim));
-    while (this.background.size) await Promise.all(this.background);
+    await this.background.idle();
+    await this.backlog.flush(LAST_TRY);
+    this.backlog.report();
     await this.nodes.idle();
   }
 
@@ -93,7 +105,7 @@ export class Cluster {
   async withHold(call: Call, work: (hold: Hold) => Promise<unknown>): Promise<unknown> {
     const claimed = await this.claim(call), warn = this.warnAbout(call.operation);
     if ("record" in claimed) {
-      warnRounded(claimed.response, warn);
+      if (mayBeRounded(claimed.record.response)) warnRounded(claimed.response(), warn);
       return replay(claimed.record, warn);
     }
     try {
@@ -120,6 +132,7 @@ export class Cluster {
   }
 
   private claimOnce(call: Claim): Promise<Claimed> {
+    this.backlog.hurry();
     const claim = this.take(call);
     if (!call.signal) return claim;
     this.claiming.set(claim, call.signal);
@@ -142,7 +155,7 @@ export class Cluster {
     reserve.attemptId = await randomId();
     try {
       const granted = await this.negotiate(call, reserve, deadline, waitUntil);
-      if (granted.body.outcome === "replayed") return { record: granted.body.record, response: memberText(memberText(granted.text, "record"), "response") };
+      if (granted.body.outcome === "replayed") return { record: granted.body.record, response: () => memberText(memberText(granted.text(), "record"), "response") };
       const hold = new Hold(this, granted, call);
       if (call.redriveFor !== undefined && !hold.attempt.effectId && !call.idOptional) {
         hold.attempt.effectId = await randomId();
@@ -224,28 +237,46 @@ export class Cluster {
   }
 
   /** Sends a call that settles a key. */
-  settle(op: string, outcome: string, body: Record<string, unknown>, deadline = now() + this.settleTimeout): Promise<Answer> {
-    return this.nodes.call({ op, body, deadline }, (answer) => {
+  settle(op: string, outcome: string, body: Record<string, unknown>, deadline = now() + this.settleTimeout, oneRound = false): Promise<Answer> {
+    return this.nodes.call({ op, body, deadline, oneRound }, (answer) => {
       if (answer.body.outcome !== outcome || answer.body.record?.key !== body.key) throw new Unreadable("an answer that is none to this call");
       return answer;
     });
   }
 
-  /** Records an outcome, without its response if that does not fit. */
-  async conclude(op: string, outcome: string, body: Record<string, unknown>, response: unknown, warn: Warn = this.warn): Promise<void> {
-    const deadline = now() + this.settleTimeout;
+  /** Records an outcome. If the cluster is unavailable it throws, and the backlog keeps the outcome. */
+  async conclude(outcome: Outcome): Promise<void> {
+    try {
+      await this.record(outcome, now() + this.settleTimeout, false);
+      this.backlog.forget(outcome);
+    } catch (e) {
+      if (isTemporary(e)) this.backlog.keep(outcome, (e as Refused).retryAfter);
+      throw e;
+    }
+  }
+
+  /** Sends an outcome, without its response if that does not fit. */
+  private async record({ op, body, response, warn }: Outcome, deadline: number, oneRound: boolean): Promise<void> {
+    const send = (more: Record<string, unknown>): Promise<Answer> => this.settle(op, op === "commit" ? "committed" : "failed", { ...body, ...more }, deadline, oneRound);
     const dropped = (): void => warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
-    if (response !== undefined && bodyText({ response }).length <= LARGEST) {
+    if (response instanceof Verbatim && response.text.length <= LARGEST) {
       try {
-        const { record } = (await this.settle(op, outcome, { ...body, response }, deadline)).body;
+        const { record } = (await send({ response })).body;
         return record.responseOmitted ? dropped() : warnRedacted(record, warn);
       } catch (e) {
         if (!["request_too_large", "invalid_request"].includes((e as Refused).code)) throw e;
       }
     }
     // The work was done, and the record must say so.
-    await this.settle(op, outcome, { ...body, responseOmitted: true }, deadline);
-    if (response !== undefined) dropped();
+    await send(response ? { responseOmitted: true } : {});
+    if (response instanceof Verbatim) dropped();
+  }
+
+  private async currentGeneration(deadline: number): Promise<number> {
+    await this.nodes.call({ op: "", method: "GET", deadline, oneRound: true }, () => undefined).catch((e) => {
+      if (isTemporary(e)) throw e; // any other response has the generation too
+    });
+    return this.nodes.generation;
   }
 
   /** Returns the namespace, after changing its policy if one is given. */

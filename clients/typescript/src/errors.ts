@@ -72,8 +72,9 @@ export class Uncertain extends OncedError {
 }
 
 /**
- * The work has ended, but its outcome could not be recorded. `value` is what it returned, or
- * `cause` what it threw. Try again with `client.commit`, `fail` or `release`.
+ * The work has ended, but its outcome could not be recorded in time. `value` is what it returned,
+ * or `cause` what it threw. If the cluster was unavailable, the client keeps trying to record a
+ * result or a failure while the process lives. `client.commit`, `fail` and `release` do it by hand.
  */
 export class Unrecorded extends OncedError {
   constructor(message: string, key: string, readonly token: string, readonly value?: unknown, options?: { cause?: unknown }) {
@@ -128,7 +129,7 @@ export class InFlight extends Refused {}
 export class Conflict extends Refused {}
 /** The key is too old to run or to be replayed. Without a `verdict` its work may never have run. */
 export class Expired extends Refused {}
-/** No node decided in time, so nothing ran. Call again later. */
+/** No node decided in time, so nothing ran. Call again later. With the code `wrong_cluster`, check the endpoints first. */
 export class Unavailable extends Refused {}
 
 const kindsOf = (value: unknown): string[] => (value as { [KINDS]?: string[] } | undefined)?.[KINDS] ?? [];
@@ -147,7 +148,7 @@ export const isVerdict = (error: unknown): error is NotStarted | Failed => (erro
 export function refused(code: string, detail?: string, told?: Told): Refused {
   const classes: Record<string, typeof Refused> = {
     idempotency_in_flight: InFlight, idempotency_key_conflict: Conflict, idempotency_key_expired: Expired,
-    idempotency_unavailable: Unavailable, overloaded: Unavailable, internal: Unavailable,
+    idempotency_unavailable: Unavailable, overloaded: Unavailable, internal: Unavailable, wrong_cluster: Unavailable,
   };
   return new (Object.hasOwn(classes, code) ? classes[code] : Refused)(code, detail, told);
 }

@@ -1,15 +1,17 @@
+import type { Background } from "./background.js";
+import { Outcome, isTemporary } from "./backlog.js";
 import { ms, written } from "./duration.js";
 import { Failed, NotReplayable, NotStarted, OncedError, Refused, Uncertain, Unrecorded, isVerdict, refused } from "./errors.js";
-import { numbersOf } from "./jsontext.js";
+import { Verbatim, numbersOf } from "./jsontext.js";
 import type { Answer } from "./nodes.js";
-import { now, sleep } from "./platform.js";
+import { Timer, now, onAbort, sleep } from "./platform.js";
 import { Result, finished, resultOf } from "./result.js";
 import { untag } from "./tags.js";
 import type { Attempt, Call, KeyRecord } from "./types.js";
 import { Warn, messageOf } from "./warnings.js";
 
 const DOUBT_PATIENCE = 1000; // ms that a caller waits until the cluster knows of a doubt
-const ENDED = "ended"; // without a reason, abort makes an exception with a stack trace
+const LATE_RENEWAL = 2000; // ms that a renewal gets after the end of its lease
 const LONGEST_TTL = 365 * 24 * 3600 * 1000;
 /**
  * Codes that mean that the claim is lost: somebody else or nobody holds the key, or it is
@@ -23,16 +25,21 @@ const LOST = [
 /** What a Hold needs of a cluster. */
 export interface Keeper {
   readonly budget: number;
+  readonly nodes: { readonly generation: number };
+  readonly background: Background;
   warnAbout(operation?: string): Warn;
-  start(work: Promise<unknown>): void;
   settle(op: string, outcome: string, body: Record<string, unknown>, deadline?: number): Promise<Answer>;
-  conclude(op: string, outcome: string, body: Record<string, unknown>, response: unknown, warn: Warn): Promise<void>;
+  conclude(outcome: Outcome): Promise<void>;
 }
 
 export function warnRedacted({ redacted, namespace }: Partial<KeyRecord>, warn: Warn): void {
   if (!Array.isArray(redacted) || !redacted.length) return;
   warn(`a retry gets "[REDACTED]" at ${JSON.stringify(redacted)} of the result. To store secrets: onced ns set ${namespace} --redact=false`);
 }
+
+/** Reports whether parsed JSON has a number that is too large to be exact. */
+export const mayBeRounded = (json: unknown): boolean =>
+  typeof json === "number" ? Math.abs(json) > Number.MAX_SAFE_INTEGER : typeof json === "object" && json !== null && Object.values(json).some(mayBeRounded);
 
 export function warnRounded(json: string, warn: Warn): void {
   if (/\d{16}/.test(json) && numbersOf(json).some((n) => /^-?\d{16,}$/.test(n) && String(Number(n)) !== n)) {
@@ -49,29 +56,64 @@ export function replay(record: Partial<KeyRecord>, warn: Warn): unknown {
   return untag(record.response);
 }
 
+const responseOf = (json: unknown): Outcome["response"] => (json === undefined ? "omitted" : json instanceof Verbatim ? json : new Verbatim(JSON.stringify(json)));
+
 /** A claimed key. It renews the lease until the outcome is known. */
 export class Hold {
   readonly attempt: Attempt;
   readonly warn: Warn;
-  private readonly lost = new AbortController();
-  private readonly ended = new AbortController();
+  private lost?: AbortController; // made on demand: it costs more than the rest of a call
+  private unwatch?: () => void;
+  private renewal?: Timer; // set from the start of the work to its end
+  private ended = false;
+  private generation: number;
   private length: number;
   private sent: number;
   private renewUntil = Infinity;
 
   constructor(private readonly cluster: Keeper, private readonly granted: Answer, private readonly call: Pick<Call, "lease" | "signal" | "operation"> = {}) {
     const { record, token, attempt, previousAttempt, leaseRemainingMs, effectId, redriveUntil, redrives = 0 } = granted.body;
-    [this.length, this.sent] = [leaseRemainingMs, granted.sent];
-    call.signal?.addEventListener("abort", () => this.lost.abort(call.signal?.reason), { signal: this.ended.signal });
-    this.attempt = { key: record.key, token, number: attempt, previous: previousAttempt, signal: this.lost.signal };
+    this.length = leaseRemainingMs;
+    this.sent = granted.sent;
+    this.generation = cluster.nodes.generation;
+    const own = (): AbortSignal => this.controller().signal;
+    let replaced: AbortSignal | undefined;
+    this.attempt = {
+      key: record.key, token, number: attempt, previous: previousAttempt,
+      get signal() { return replaced ?? own(); },
+      set signal(other) { replaced = other; },
+    };
     if (effectId) Object.assign(this.attempt, { effectId, redriveUntil, redrives });
     this.warn = cluster.warnAbout(call.operation);
+  }
+
+  private controller(): AbortController {
+    if (this.lost) return this.lost;
+    const lost = (this.lost = new AbortController()), { signal } = this.call;
+    if (signal?.aborted) lost.abort(signal.reason);
+    else if (signal && !this.ended) this.unwatch = onAbort(signal, () => lost.abort(signal.reason));
+    return lost;
+  }
+
+  /** Says that the work has ended. */
+  private end(): void {
+    this.ended = true;
+    this.unwatch?.();
+    this.stopRenewing();
+  }
+
+  private stopRenewing(): void {
+    if (this.renewal === undefined) return;
+    clearTimeout(this.renewal);
+    this.renewal = undefined;
+    this.cluster.background.end();
   }
 
   /** Returns a Hold that settles the same attempt with the time limits of another cluster. */
   through(cluster: Keeper): Hold {
     const hold = new Hold(cluster, this.granted);
     hold.attempt.ttl = this.attempt.ttl;
+    hold.generation = this.generation;
     return hold;
   }
 
@@ -89,14 +131,17 @@ export class Hold {
     let why: unknown = new Error(`a lease of ${this.length} ms ends before the answers arrive: ask for a longer lease`);
     try {
       for (let tries = 0; tries < 3 && !this.call.signal?.aborted; tries++) {
-        if (now() - this.sent < 0.8 * this.length) return this.cluster.start(this.renew());
+        if (now() - this.sent < 0.8 * this.length) {
+          this.cluster.background.begin();
+          return this.renewAt(this.sent + this.length / 3);
+        }
         await this.extend(now() + this.cluster.budget);
       }
       if (this.call.signal?.aborted) why = this.call.signal.reason;
     } catch (e) {
       why = e;
     }
-    this.ended.abort(ENDED);
+    this.end();
     if (this.attempt.redrives) throw await this.doubt(why);
     try {
       await this.cluster.settle("release", "released", this.body({ reason: "nothing ran" }));
@@ -113,28 +158,32 @@ export class Hold {
     [this.length, this.sent] = [answer.body.leaseRemainingMs, answer.sent];
   }
 
-  /** Extends the lease after a third of it, and retries if necessary. */
+  private renewAt(moment: number): void {
+    this.renewal = setTimeout(() => this.cluster.background.start(this.renew()), Math.max(0, Math.ceil(moment - now())));
+  }
+
+  /**
+   * Extends the lease, and retries until it ends. A renewal after that, as in a process that was
+   * paused, gets one real try: the cluster grants it unless the key has gone to somebody else.
+   */
   private async renew(): Promise<void> {
-    const ended = this.ended.signal;
-    for (let next = this.length / 3; ; ) {
-      await sleep(this.sent + next - now(), ended);
-      if (ended.aborted) return;
-      const ends = this.sent + this.length;
-      if (now() >= this.renewUntil) {
-        await sleep(ends - now(), ended);
-        if (!ended.aborted) this.lost.abort(new Error("the caller has gone, and the lease has ended"));
-        return;
-      }
-      try {
-        await this.extend(ends);
-        next = this.length / 3;
-      } catch (e) {
-        if (ended.aborted) return;
-        // If the lease ends by our own clock before it is extended, it is lost.
-        if (LOST.includes((e as Refused).code) || now() >= ends) return this.lost.abort(e);
-        next = Math.min(now() - this.sent + this.length / 10, this.length);
-      }
+    const ends = this.sent + this.length, late = now() >= ends;
+    if (now() >= this.renewUntil) return late ? this.lose(new Error("the caller has gone, and the lease has ended")) : this.renewAt(ends);
+    // Unless the grant rules it out, another attempt may be running by now.
+    if (late && !this.granted.body.exclusive) this.controller().abort(refused("idempotency_unavailable", "the lease ended before it could be renewed"));
+    try {
+      await this.extend(late ? now() + LATE_RENEWAL : ends);
+      if (!this.ended) this.renewAt(this.sent + this.length / 3);
+    } catch (e) {
+      if (this.ended) return;
+      if (late || LOST.includes((e as Refused).code)) this.lose(e);
+      else this.renewAt(Math.min(now() + this.length / 10, ends));
     }
+  }
+
+  private lose(why: unknown): void {
+    this.stopRenewing();
+    this.controller().abort(why);
   }
 
   /** Runs the guarded code, and records its outcome. */
@@ -162,9 +211,9 @@ export class Hold {
 
   /** Commits a result that is prepared already. */
   async record({ json, first }: Result, value: unknown = first): Promise<unknown> {
-    this.ended.abort(ENDED);
+    this.end();
     try {
-      await this.cluster.conclude("commit", "committed", this.outcome({}), json, this.warn);
+      await this.conclude("commit", this.outcome({}), responseOf(json));
       return first;
     } catch (e) {
       throw this.unrecorded(e, value);
@@ -173,21 +222,24 @@ export class Hold {
 
   async fail(error: Failed, prepared?: Pick<Result, "json">): Promise<OncedError> {
     if (this.attempt.redrives && !error.allAttempts) return this.doubt(error); // an earlier attempt may have succeeded
-    this.ended.abort(ENDED);
+    this.end();
     // Nodes that give no effectId do not know allAttempts.
     const body = this.outcome({ errorCode: error.code, allAttempts: (error.allAttempts && Boolean(this.attempt.redriveUntil)) || undefined });
     try {
-      if (error.response === undefined && !prepared) await this.cluster.settle("fail", "failed", body);
-      else await this.cluster.conclude("fail", "failed", body, (prepared ?? resultOf(error.response, this.warn)).json, this.warn);
+      await this.conclude("fail", body, error.response === undefined && !prepared ? undefined : responseOf((prepared ?? resultOf(error.response, this.warn)).json));
       return this.told(error);
     } catch (e) {
       return this.unrecorded(e, undefined, error);
     }
   }
 
+  private conclude(op: Outcome["op"], body: Outcome["body"], response: Outcome["response"]): Promise<void> {
+    return this.cluster.conclude({ op, body, response, generation: this.generation, warn: this.warn });
+  }
+
   async release(error: NotStarted): Promise<OncedError> {
     if (this.attempt.redrives) return this.doubt(error); // an earlier attempt may have run
-    this.ended.abort(ENDED);
+    this.end();
     try {
       await this.cluster.settle("release", "released", this.body({ reason: "not started", unbound: error.unbound || undefined }));
     } catch (e) {
@@ -208,13 +260,11 @@ export class Hold {
    * this continues in the background.
    */
   private async doubt(cause: unknown): Promise<OncedError> {
-    this.ended.abort(ENDED);
+    this.end();
     const timeout = ["TimeoutError", "AbortError"].includes((cause as Error)?.name);
-    const said = new AbortController();
-    this.cluster.start(this.cluster.settle("doubt", "doubted", this.body({
-      reason: `the run ${timeout ? "timed out" : "failed"} and does not know whether it took effect`,
-    })).finally(() => said.abort()));
-    await sleep(DOUBT_PATIENCE, said.signal);
+    const said = this.cluster.settle("doubt", "doubted", this.body({ reason: `the run ${timeout ? "timed out" : "failed"} and does not know whether it took effect` }));
+    this.cluster.background.start(said);
+    await sleep(DOUBT_PATIENCE, undefined, said);
     const { key, token, redriveUntil } = this.attempt;
     const next = redriveUntil ? `a retry can settle it until ${redriveUntil}` : "nobody runs it again: find out, then onced resolve";
     return new Uncertain(`${key}: nobody knows whether it was done, and ${next}`, key, token, { cause, redriveUntil });
@@ -233,10 +283,11 @@ export class Hold {
 
   private unrecorded(why: unknown, value: unknown, cause: unknown = why): Unrecorded {
     if (!LOST.includes((why as Refused).code)) {
-      this.cluster.start(this.cluster.settle("doubt", "doubted", this.body({ reason: "its holder knows the outcome and could not record it" })));
+      this.cluster.background.start(this.cluster.settle("doubt", "doubted", this.body({ reason: "its holder knows the outcome and could not record it" })));
     }
     const { key, token } = this.attempt;
-    const message = `${key}: the work ended, and the cluster does not know how (${(why as Error).message}): say so again with the token of this error`;
+    const next = isTemporary(why) && !(cause instanceof NotStarted) ? "the client keeps trying while this process lives" : "say so again with the token of this error";
+    const message = `${key}: the work ended, and the cluster does not know how (${(why as Error).message}): ${next}`;
     return new Unrecorded(message, key, token, value, { cause });
   }
 

@@ -9,15 +9,19 @@
  * callers get the same receipt. See https://github.com/onced/onced.
  */
 import { Cluster } from "./cluster.js";
+import { configuredEndpoints } from "./endpoints.js";
 import { Failed, NotStarted, OncedError } from "./errors.js";
 import { Hold } from "./hold.js";
 import { EMPTY_PART, keyOf } from "./keys.js";
-import { Nodes, endpointsOf, nodesOf } from "./nodes.js";
-import { Fetch, env, fetchWith, node, now } from "./platform.js";
+import { networkOf } from "./network.js";
+import { Nodes } from "./nodes.js";
+import { Fetch, env, now } from "./platform.js";
 import { askOnce } from "./probe.js";
 import { Concrete, Recorded, checkWork, resultOf } from "./result.js";
+import { tokenIn } from "./token.js";
 import { Connection, Pool, Transaction } from "./tx.js";
 import type { Attempt, Call as CallOf, KeyRecord, Probe as ProbeOf } from "./types.js";
+import { warnings } from "./warnings.js";
 
 export { Conflict, Expired, Failed, InFlight, NotReplayable, NotStarted, OncedError, Refused, Unavailable, Uncertain, Unrecorded } from "./errors.js";
 export type { Duration } from "./duration.js";
@@ -59,8 +63,24 @@ export interface Options {
   budget?: number;
   /** After how many milliseconds the next node is tried. Default: 5,000. */
   tryTimeout?: number;
-  /** For how many milliseconds the client tries to record an outcome. Default: 30,000. */
+  /**
+   * For how many milliseconds a call waits until its outcome is recorded. After that it throws
+   * `Unrecorded`, and the client goes on in the background. Default: 30,000.
+   */
   settleTimeout?: number;
+  /**
+   * The lineage of the cluster, as `onced status` shows it. Nodes of any other are not used. "any"
+   * turns the check off. Default: `ONCED_LINEAGE`, or else that of the first node that responds.
+   */
+  lineage?: string;
+  /**
+   * Whether concurrent calls are joined into batches. A call on an idle client is sent at once.
+   * Default: true with Node's own fetch or with `caFile`. If fetch is passed or replaced, as in
+   * Next, the default is false, so that it sees each call.
+   */
+  batch?: boolean;
+  /** The most requests in flight to one node; at least 8. Further calls queue. Default: 64. */
+  maxConnections?: number;
   /**
    * Whether the client asks the nodes for the other nodes of the cluster, and uses them after
    * the endpoints. Default: true.
@@ -111,20 +131,16 @@ export class Client {
   /** For the other parts of this package. */
   readonly cluster: Cluster;
 
-  constructor(endpoints: Endpoints = [], options: Options = {}) {
-    const nodes = endpointsOf(endpoints);
-    if (!nodes.length) nodes.push(...nodesOf(env("ONCED_ENDPOINTS") ?? ""));
-    if (!nodes.length) nodes.push("http://127.0.0.1:4747");
+  constructor(endpoints?: Endpoints, options: Options = {}) {
+    const warn = warnings(), nodes = configuredEndpoints(endpoints, warn);
     const given = options.token !== undefined || options.tokenFile !== undefined;
     const text = options.token ?? (given ? undefined : env("ONCED_TOKEN"));
     const file = text ? undefined : options.tokenFile ?? (given ? undefined : env("ONCED_TOKEN_FILE"));
-    const caFile = options.caFile ?? env("ONCED_CA_FILE"), certificate = options.certificate ?? env("ONCED_CLIENT_CERT");
-    const send = options.fetch ?? (caFile || certificate ? fetchWith(caFile, certificate) : (url, init) => fetch(url, init));
-    const token = file ? tokenOf(file) : async () => text;
-    this.cluster = new Cluster(
-      new Nodes(nodes, options.namespace ?? "default", token, Boolean(text || file), send, options.tryTimeout ?? 5000, options.discovery ?? true, options.traceparent),
-      options.budget ?? 10_000, options.settleTimeout ?? 30_000,
-    );
+    const { namespace, tryTimeout, discovery, lineage, traceparent } = options;
+    this.cluster = new Cluster(new Nodes({
+      endpoints: nodes, namespace: namespace ?? "default", token: file ? tokenIn(file) : text ? () => text : undefined, ...networkOf(options),
+      tryTimeout: tryTimeout ?? 5000, discovery: discovery ?? true, lineage: lineage || env("ONCED_LINEAGE"), traceparent,
+    }), options.budget ?? 10_000, options.settleTimeout ?? 30_000, warn);
     if (Object.hasOwn(options, "endpoints")) this.cluster.warn("the option endpoints is ignored: they come first, as in onced(endpoints, options)");
     if (typeof options === "string" || Array.isArray(options)) {
       this.cluster.warn('the second argument is ignored, because it is no object of options: write onced([first, second], { namespace: "shop" })');
@@ -240,15 +256,20 @@ export class Client {
 
   /**
    * Waits for the work in the background, including that of middleware. Call it before the
-   * program ends.
+   * program ends. Outcomes that are still unrecorded get one more try, and are then logged.
    */
   idle(): Promise<void> {
     return this.cluster.idle();
   }
 
+  /** How many outcomes wait in memory for the cluster to come back. */
+  get unrecorded(): number {
+    return this.cluster.backlog.size;
+  }
+
   /** Returns what settles an attempt that has ended. */
   past(key: string, token: string): Hold {
-    return new Hold(this.cluster, { status: 201, sent: 0, text: "", body: { record: { key }, token, attempt: 0, leaseRemainingMs: 0 } });
+    return new Hold(this.cluster, { status: 201, sent: 0, text: () => "", body: { record: { key }, token, attempt: 0, leaseRemainingMs: 0 } });
   }
 }
 
@@ -260,26 +281,4 @@ export const onced = (endpoints?: Endpoints, options?: Options): Client => new C
 
 function settled(error: OncedError): void {
   if (!(error instanceof Failed || error instanceof NotStarted)) throw error;
-}
-
-/**
- * Returns a function that reads the token from a file, every few seconds and after a node has
- * refused it.
- */
-function tokenOf(file: string): (anew: boolean) => Promise<string | undefined> {
-  let text: string | undefined, read = -Infinity;
-  return async (anew) => {
-    if (anew || now() - read > 5000) {
-      read = now();
-      const { readFile } = await node("fs/promises");
-      // If the file cannot be read, for example because it is being replaced, use the previous
-      // token.
-      const told = await readFile(file).catch((e: unknown) => {
-        if (text === undefined) throw e;
-      });
-      const encoding = told?.[0] === 0xff ? "utf-16le" : told?.[0] === 0xfe ? "utf-16be" : "utf-8"; // by the byte order mark
-      text = (told && new TextDecoder(encoding).decode(told).trim()) || text;
-    }
-    return text;
-  };
 }

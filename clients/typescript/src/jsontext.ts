@@ -36,6 +36,17 @@ export function memberText(text: string, name: string): string {
   return "";
 }
 
+/** Returns the texts of the objects in a well-formed JSON array of objects. */
+export function itemTexts(text: string): string[] {
+  const items: string[] = [];
+  let depth = 0, from = 0;
+  for (const [token, at] of tokens(text)) {
+    if ((token === "{" || token === "[") && depth++ === 1) from = at;
+    if ((token === "}" || token === "]") && --depth === 1) items.push(text.slice(from, at + 1));
+  }
+  return items;
+}
+
 /** Returns the canonical form of a document as the cluster defines it. Throws if it has none. */
 export function canonicalText(text: string): string {
   JSON.parse(text);
@@ -78,6 +89,8 @@ export class Verbatim {
 
 /** Like JSON.stringify, for an object whose `response` may be Verbatim. */
 export function bodyText(body: Record<string, unknown>): string {
-  const { response, ...others } = body;
-  return response instanceof Verbatim ? `${JSON.stringify({ ...others, response: 0 }).slice(0, -"0}".length)}${response.text}}` : JSON.stringify(body);
+  const { response } = body;
+  if (!(response instanceof Verbatim)) return JSON.stringify(body);
+  const others = JSON.stringify({ ...body, response: undefined });
+  return `${others === "{}" ? "{" : `${others.slice(0, -1)},`}"response":${response.text}}`;
 }

@@ -18,6 +18,7 @@ import { Client, Options, onced } from "./index.js";
 import { Reply } from "./platform.js";
 
 const DAY = 86_400_000;
+const LINEAGE = "dev"; // of every cluster in memory
 const STATUS: Record<string, number> = {
   idempotency_key_missing: 400, idempotency_key_invalid: 400, idempotency_token_missing: 400, invalid_request: 400,
   idempotency_not_found: 404, route_not_found: 404, idempotency_key_expired: 410, idempotency_key_conflict: 422,
@@ -83,7 +84,7 @@ export class Cluster {
 
   /** Returns a client of the cluster. */
   client(options: Options = {}): Client {
-    return onced("http://127.0.0.1", { discovery: false, ...options, fetch: (url, init) => this.fetch(url, init) });
+    return onced("http://127.0.0.1", { discovery: false, lineage: LINEAGE, ...options, batch: false, fetch: (url, init) => this.fetch(url, init) });
   }
 
   /**
@@ -103,9 +104,11 @@ export class Cluster {
   }
 
   /** Answers a call. It replaces fetch. */
-  async fetch(url: string, init: { method: string; body?: string }): Promise<Reply> {
-    const [status, told] = await this.answer(init.method, new URL(url).pathname, JSON.parse(init.body ?? "{}"));
-    const headers: Record<string, string> = { "Onced-Node": "oncedtest", "Onced-Time": new Date(this.now).toISOString() };
+  async fetch(url: string, init: { method: string; body?: string; headers?: Record<string, string> }): Promise<Reply> {
+    const [status, told] = (init.headers?.["Onced-Lineage"] ?? LINEAGE) === LINEAGE
+      ? await this.answer(init.method, new URL(url).pathname, JSON.parse(init.body ?? "{}"))
+      : [421, { status: 421, code: "wrong_cluster", title: "Wrong cluster", applied: "no" }];
+    const headers: Record<string, string> = { "Onced-Node": "oncedtest", "Onced-Lineage": LINEAGE, "Onced-Time": new Date(this.now).toISOString() };
     return { status, headers: { get: (name) => headers[name] ?? null }, text: async () => JSON.stringify(told) };
   }
 
@@ -182,7 +185,7 @@ export class Cluster {
     const { token, attempt, ended } = record;
     const previousAttempt = ended && { attempt: attempt - 1, ended };
     const effect = { effectId: record.effect?.id, ...record.window };
-    return [201, { outcome: "reserved", ...effect, token, attemptId, attempt, resumed, previousAttempt, ...this.lease(record, body.lease), record: this.shown(key) }];
+    return [201, { outcome: "reserved", ...effect, exclusive: !record.effect || undefined, token, attemptId, attempt, resumed, previousAttempt, ...this.lease(record, body.lease), record: this.shown(key) }];
   }
 
   /** Prepares an uncertain record for its next attempt, or refuses that. */

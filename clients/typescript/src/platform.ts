@@ -1,8 +1,7 @@
 // Functions that differ between runtimes, or are missing in some.
 
-import { concat } from "./bytes.js";
-
 declare const process: { env: Record<string, string | undefined>; pid: number; argv: string[]; getBuiltinModule?(name: string): unknown } | undefined;
+declare const setImmediate: ((run: () => void) => unknown) | undefined;
 
 /**
  * Loads a module of Node. The name is hidden from bundlers, which would look for it in
@@ -20,10 +19,18 @@ export const nodeBuffer = (): Buffers | undefined => (globalThis as { Buffer?: B
 
 export const inBrowser = "document" in globalThis || "importScripts" in globalThis;
 
+/** Reports whether requests may share connections and queues. In edge runtimes each has its own, which end with it. */
+export const isServer = (): boolean =>
+  typeof process !== "undefined" && Boolean(process.pid) && !("EdgeRuntime" in globalThis) && globalThis.navigator?.userAgent !== "Cloudflare-Workers";
+
 export const env = (name: string): string | undefined => (typeof process === "undefined" ? undefined : process.env?.[name] || undefined);
 
+let ownName: string | undefined;
+
 /** Returns who claims a key, for people. */
-export async function holder(): Promise<string> {
+export const holder = (): string | Promise<string> => ownName ?? findHolder().then((name) => (ownName = name));
+
+async function findHolder(): Promise<string> {
   if (typeof process === "undefined" || !process.pid) {
     return "a program in JavaScript";
   }
@@ -34,45 +41,100 @@ export async function holder(): Promise<string> {
 // Node 18 has no global crypto.
 const webcrypto = async (): Promise<Crypto> => globalThis.crypto ?? (await node("crypto")).webcrypto;
 
-export const hex = (bytes: ArrayBuffer | Uint8Array): string =>
-  Array.from(new Uint8Array(bytes), (b) => b.toString(16).padStart(2, "0")).join("");
+const HEX = Array.from({ length: 256 }, (_, b) => b.toString(16).padStart(2, "0"));
 
-interface Hashes {
-  createHash(name: string): { update(data: string | Uint8Array): { digest(encoding: "hex"): string } };
+export function hex(bytes: ArrayBuffer | Uint8Array): string {
+  let text = "";
+  for (const b of bytes instanceof Uint8Array ? bytes : new Uint8Array(bytes)) text += HEX[b];
+  return text;
 }
 
+interface Hash {
+  update(data: string | Uint8Array): { digest(encoding: "hex"): string };
+}
+
+interface Hashes {
+  createHash(name: string): Hash;
+  createHmac(name: string, secret: string): Hash;
+  hash?(name: string, data: string | Uint8Array): string;
+}
+
+let hashes: Hashes | false | undefined;
+
+/** Web Crypto hands each digest to another thread, which costs more than a small one itself. */
+const nativeHashes = (): Hashes | false => (hashes ??= (typeof process !== "undefined" && Boolean(process.pid) && (process.getBuiltinModule?.("crypto") as Hashes)) || false);
+
 export async function sha256(data: string | Uint8Array): Promise<string> {
-  // Web Crypto hands each digest to another thread, which costs more than a small one itself.
-  const native = data.length <= 1 << 16 && typeof process !== "undefined" && process.pid && (process.getBuiltinModule?.("crypto") as Hashes | undefined);
-  if (native) return native.createHash("sha256").update(data).digest("hex");
+  const native = data.length <= 1 << 16 && nativeHashes();
+  if (native) return native.hash?.("sha256", data) ?? native.createHash("sha256").update(data).digest("hex");
   const bytes = typeof data === "string" ? new TextEncoder().encode(data) : data;
   return hex(await (await webcrypto()).subtle.digest("SHA-256", bytes as BufferSource));
 }
 
 export async function hmac(secret: string, text: string): Promise<string> {
+  const native = nativeHashes();
+  if (native) return native.createHmac("sha256", secret).update(text).digest("hex");
   const { subtle } = await webcrypto();
   const encoder = new TextEncoder();
   const key = await subtle.importKey("raw", encoder.encode(secret), { name: "HMAC", hash: "SHA-256" }, false, ["sign"]);
   return hex(await subtle.sign("HMAC", key, encoder.encode(text)));
 }
 
+const idBytes = new Uint8Array(16);
+
+/** Draws each id anew. A pool of random bytes would be shared by the clones of a snapshot. */
 export async function randomId(): Promise<string> {
-  return hex((await webcrypto()).getRandomValues(new Uint8Array(16)));
+  return hex((globalThis.crypto ?? (await webcrypto())).getRandomValues(idBytes));
 }
 
-/** Waits for some time, or until signal ends. */
-export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
+const watchers = new WeakMap<AbortSignal, { waiting: Set<() => void>; listener: () => void }>();
+
+/**
+ * Calls `aborted` when the signal ends, until the returned function is called. All calls that
+ * share a signal share one listener on it, which goes with the last of them.
+ */
+export function onAbort(signal: AbortSignal, aborted: () => void): () => void {
+  if (!watchers.has(signal)) {
+    const waiting = new Set<() => void>(), listener = (): void => waiting.forEach((each) => each());
+    watchers.set(signal, { waiting, listener });
+  }
+  const { waiting, listener } = watchers.get(signal)!;
+  if (!waiting.size) signal.addEventListener("abort", listener);
+  waiting.add(aborted);
+  return () => {
+    if (waiting.delete(aborted) && !waiting.size) signal.removeEventListener("abort", listener);
+  };
+}
+
+/** Waits for some time, or until signal ends or `until` is settled. */
+export function sleep(ms: number, signal?: AbortSignal, until?: Promise<unknown>): Promise<void> {
   return new Promise((resolve) => {
     if (signal?.aborted) return resolve();
     const done = () => {
       clearTimeout(timer);
-      signal?.removeEventListener("abort", done);
+      unwatch?.();
       resolve();
     };
-    const timer = setTimeout(done, Math.max(0, ms));
-    signal?.addEventListener("abort", done);
+    const timer = setTimeout(done, Math.max(0, ms)), unwatch = signal && onAbort(signal, done);
+    until?.then(done, done);
   });
 }
+
+export type Timer = ReturnType<typeof setTimeout>;
+
+/** Sets a timer that does not keep the process alive. */
+export function idleTimer(run: () => void, ms: number): Timer {
+  const timer = setTimeout(run, ms);
+  if (typeof timer === "number") (globalThis as { Deno?: { unrefTimer(id: number): void } }).Deno?.unrefTimer(timer);
+  else (timer as { unref?(): void }).unref?.();
+  return timer;
+}
+
+// Taken now, so that a test's fake timers do not hold responses back.
+const immediately = typeof setImmediate === "function" ? setImmediate : undefined;
+
+/** Runs a function in a turn of the event loop of its own, after all promises that are ready. */
+export const nextTurn = (run: () => void): unknown => (immediately ? immediately(run) : setTimeout(run));
 
 export const now = (): number => performance.now();
 
@@ -85,45 +147,3 @@ export interface Reply {
 
 /** Sends one HTTP request, like the global fetch. */
 export type Fetch = (url: string, init: { method: string; headers: Record<string, string>; body?: string; signal: AbortSignal; redirect: "manual" }) => Promise<Reply>;
-
-/**
- * Returns a fetch for Node that uses the CA certificates and the client certificate in these
- * files. The files are read again when they change.
- */
-export function fetchWith(caFile?: string, certificate?: string): Fetch {
-  let made: { stamp: string; agent: unknown } | undefined;
-  let checking: Promise<unknown> | undefined; // shared, or calls that start together would each get a pool of their own
-  async function agent(): Promise<unknown> {
-    const fs = await node("fs/promises");
-    const files = [caFile, certificate].filter((name): name is string => Boolean(name));
-    const stamp = (await Promise.all(files.map((name) => fs.stat(name)))).map((s) => s.mtimeMs).join();
-    if (made?.stamp !== stamp) {
-      const cert = certificate && (await fs.readFile(certificate));
-      const key = certificate && (await fs.readFile(certificate.replace(/\.[^./\\]*$/, ".key")).catch(() => cert));
-      const ca = caFile && (await fs.readFile(caFile));
-      const { Agent } = await node("https"), { createSecureContext } = await node("tls");
-      made = { stamp, agent: new Agent({ keepAlive: true, secureContext: createSecureContext({ ca: ca || undefined, cert, key }) }) };
-    }
-    return made.agent;
-  }
-  return async (url, init) => {
-    if (!url.startsWith("https:")) return fetch(url, init);
-    checking ??= agent().finally(() => (checking = undefined));
-    const options = { method: init.method, headers: init.headers, signal: init.signal, agent: await checking }, { request } = await node("https");
-    init.signal.throwIfAborted(); // Node would still connect
-    return new Promise((resolve, reject) => {
-      const sent = request(url, options, (answer: any) => {
-        const parts: Uint8Array[] = [];
-        answer.on("data", (part: Uint8Array) => parts.push(part));
-        answer.on("error", reject);
-        answer.on("end", () => resolve({
-          status: answer.statusCode,
-          headers: { get: (name) => answer.headers[name.toLowerCase()] ?? null },
-          text: async () => new TextDecoder().decode(concat(parts)),
-        }));
-      });
-      sent.on("error", reject);
-      sent.end(init.body);
-    });
-  };
-}

@@ -6,8 +6,16 @@ import type { Warn } from "./warnings.js";
 
 const sorted = (items: unknown[]): unknown[] => byName(items.map((item) => [fromLatin1(utf8(canonical(item))), item])).map(([, item]) => item);
 
+/** Reports whether a value has only what JSON.parse makes, so that it is its own content. */
+function isData(value: unknown, depth: number): boolean {
+  if (typeof value !== "object" || value === null) return typeof value !== "function" && typeof value !== "bigint";
+  const plain = Array.isArray(value) || (Object.getPrototypeOf(value) === Object.prototype && kindOf(value) === "Object");
+  return plain && depth < MAX_DEPTH && !hasToJSON(value) && Object.values(value).every((item) => isData(item, depth + 1));
+}
+
 /** Returns the digest of a request in which containers count by their content. */
 export async function requestDigest(request: unknown, warn: Warn): Promise<string> {
+  if (isData(request, 0)) return digest(request);
   async function content(value: unknown, depth: number): Promise<unknown> {
     const explicit = hasToJSON(value);
     if (hasToJSON(value)) value = value.toJSON();

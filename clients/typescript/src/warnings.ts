@@ -16,5 +16,8 @@ export function warnings(): Warn {
   };
 }
 
+/** Prints what needs an operator, each time. */
+export const logError = (message: string): void => console.error(`onced: ${message.replace(/\p{Cc}/gu, " ")}`);
+
 /** Returns the text of anything that was thrown. */
 export const messageOf = (error: unknown): string => (error as Error | undefined)?.message || String(error);

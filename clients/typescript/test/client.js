@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import test from "node:test";
 import { Conflict, Expired, Failed, InFlight, NotStarted, Refused, Unavailable, Uncertain, onced } from "../dist/index.js";
-import { neighbour } from "../dist/nodes.js";
+import { neighbour } from "../dist/endpoints.js";
 
 const client = onced();
 const newKey = () => randomBytes(8).toString("hex");
@@ -96,7 +96,7 @@ test("a killed process leaves the key uncertain", async () => {
 
 test("the record keeps the span", async () => {
   const span = `00-${randomBytes(16).toString("hex")}-${randomBytes(8).toString("hex")}-01`, key = newKey();
-  await onced([], { traceparent: () => span }).once({ key }, () => 7);
+  await onced(undefined, { traceparent: () => span }).once({ key }, () => 7);
   assert.equal((await client.get(key)).traceparent, span);
 });
 

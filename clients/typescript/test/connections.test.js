@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import test from "node:test";
 import { rootCertificates } from "node:tls";
 import { onced } from "../dist/index.js";
-import { fetchWith } from "../dist/platform.js";
+import { httpsWith } from "../dist/nodehttp.js";
 
 test("calls share one pool and one TLS context, until the certificates change", async (t) => {
   const dir = await mkdtemp(`${tmpdir()}/onced-`), file = `${dir}/ca.crt`, agents = new Set();
@@ -17,10 +17,13 @@ test("calls share one pool and one TLS context, until the certificates change", 
     throw new Error("not sent");
   });
   syncBuiltinESMExports();
-  const send = fetchWith(file), call = () => send("https://onced.test", { signal: new AbortController().signal });
+  let now = 0;
+  t.mock.method(performance, "now", () => now);
+  const send = httpsWith(file), call = () => send({ base: "https://onced.test", path: "/" }).response;
   await assert.rejects(call(), { code: "ENOENT" });
   await writeFile(file, rootCertificates[0]);
   for (const [changed, pools] of [[1, 1], [1, 1], [2, 2]]) {
+    now += 1000;
     await utimes(file, changed, changed);
     await Promise.all(Array.from({ length: 20 }, () => assert.rejects(call(), /not sent/)));
     assert.equal(agents.size, pools);

@@ -18,7 +18,7 @@ const broke = () => { throw new Error("no answer"); };
 /** Leaves a key uncertain, like a run that has failed or a process that has died. */
 async function abandon(key, doubt = true) {
   if (doubt) await assert.rejects(client.once({ key }, broke), Uncertain);
-  else (await client.cluster.claim({ key })).hold.ended.abort(); // does not renew the lease any more
+  else (await client.cluster.claim({ key })).hold.stopRenewing(); // does not renew the lease any more
   await fetch(`${process.env.ONCED_ENDPOINTS}/advance?by=31s`, { method: "POST" });
 }
 
@@ -94,7 +94,7 @@ test("a restored cluster may have forgotten a later attempt", () => {
   const { cluster } = onced();
   assert.equal(cluster.doubtedFor("7"), 0);
   while (!cluster.doubtedFor("7")); // until the clock has advanced
-  cluster.nodes.generation++;
+  cluster.nodes.protocol.generation++;
   assert.equal(cluster.doubtedFor("7"), 0);
 });
 
@@ -143,6 +143,6 @@ test("what leads to another place is not asked", async () => {
 
 test("misuse is told at once", async () => {
   await assert.rejects(client.once({ key: newKey(), probe: { ask: "shop/orders" } }, never), TypeError);
-  const another = onced([], { namespace: "another" });
+  const another = onced(undefined, { namespace: "another" });
   await assert.rejects(client.once({ key: newKey(), probe: { ask: never, client: another } }, never), TypeError);
 });

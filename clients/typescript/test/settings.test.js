@@ -15,7 +15,7 @@ const A = "http://127.0.0.1:22001", B = "http://127.0.0.1:22002";
 test("endpoints are a list or a text", (t) => {
   const said = warnings(t), nodes = (...args) => onced(...args).cluster.nodes.given;
   for (const given of [[A, B], new Set([A, B]), [new URL(A), B], `${A}/, ${B}`, "127.0.0.1:22001, 127.0.0.1:22002"]) assert.deepEqual(nodes(given), [A, B]);
-  assert.deepEqual([nodes(new URL(A)), nodes(`${A}/a,b`), nodes([])], [[A], [`${A}/a,b`], nodes()]);
+  assert.deepEqual([nodes(new URL(A)), nodes(`${A}/a,b`)], [[A], [`${A}/a,b`]]);
   for (const wrong of [null, 4747, [A, undefined]]) assert.throws(() => onced(wrong), /^TypeError: endpoints: /);
   for (const blank of ["", ",", [""]]) assert.throws(() => onced(blank), /no base URL/);
   assert.throws(() => onced({ namespace: "shop" }), /options come second/);
@@ -23,6 +23,17 @@ test("endpoints are a list or a text", (t) => {
   assert.match(said.join(), /second argument is ignored/);
   onced(A, { endpoints: [B] });
   assert.match(said.join(), /option endpoints is ignored/);
+});
+
+test("an empty list never means the default address", (t) => {
+  const said = warnings(t), { ONCED_ENDPOINTS } = process.env;
+  t.after(() => Object.assign(process.env, { ONCED_ENDPOINTS }));
+  process.env.ONCED_ENDPOINTS = B;
+  assert.deepEqual([onced().cluster.nodes.given, said.length], [[B], 0]);
+  assert.deepEqual([onced([]).cluster.nodes.given, said.length], [[B], 1]);
+  delete process.env.ONCED_ENDPOINTS;
+  for (const empty of [[], new Set(), [[]]]) assert.throws(() => onced(empty), /^TypeError: endpoints: the list is empty/);
+  assert.deepEqual(onced().cluster.nodes.given, ["http://127.0.0.1:4747"]);
 });
 
 test("endpoints are no client", () => {

@@ -4,6 +4,7 @@ import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import http from "node:http";
 import { createRequire } from "node:module";
+import { setTimeout as sleep } from "node:timers/promises";
 import { onced } from "../dist/index.js";
 
 export const load = createRequire(import.meta.url);
@@ -55,3 +56,39 @@ export async function listen(t, listener) {
     return { status: answer.statusCode, message: answer.statusMessage, headers: answer.headers, text: Buffer.concat(await answer.toArray()).toString() };
   };
 }
+
+/** Waits until a condition holds. */
+export async function eventually(holds) {
+  for (const deadline = Date.now() + 60_000; !(await holds()); await sleep(10)) assert.ok(Date.now() < deadline, `it never held: ${holds}`);
+}
+
+/**
+ * Starts a proxy in front of the node. `handle` gets each call, { op, headers, body }, and a function
+ * that passes it on. It returns { status, headers, text }, or nothing to cut the connection.
+ */
+export async function front(t, handle = (_, pass) => pass(), create = http.createServer) {
+  const calls = [], agent = new http.Agent({ keepAlive: true, maxSockets: 100 });
+  const server = create(async (request, response) => {
+    const { method, url, headers } = request, sent = await request.toArray().then((parts) => Buffer.concat(parts).toString(), () => "");
+    const call = { op: url.split("/").at(-1), headers, body: sent && JSON.parse(sent) };
+    async function pass() {
+      const [answer] = await once(http.request(endpoint + url, { method, headers, agent }).end(sent), "response");
+      const { "content-length": _length, "transfer-encoding": _coding, ...kept } = answer.headers;
+      return { status: answer.statusCode, headers: kept, text: Buffer.concat(await answer.toArray()).toString() };
+    }
+    calls.push(call);
+    const answer = await Promise.resolve(handle(call, pass)).catch(() => undefined);
+    if (answer) response.writeHead(answer.status, answer.headers).end(answer.text);
+    else response.destroy();
+  }).listen(0, "127.0.0.1");
+  await once(server, "listening");
+  t.after(() => {
+    server.close();
+    server.closeAllConnections();
+    agent.destroy();
+  });
+  return { url: `http://127.0.0.1:${server.address().port}`, calls, server };
+}
+
+/** Returns the arguments with which Node runs a program that has `onced`. */
+export const program = (text) => ["--input-type=module", "-e", `import { onced } from ${JSON.stringify(new URL("../dist/index.js", import.meta.url))};\n${text}`];

@@ -7,12 +7,13 @@ exports.latin1 = latin1;
 exports.fromLatin1 = fromLatin1;
 exports.concat = concat;
 exports.framed = framed;
-const utf8 = (text) => new TextEncoder().encode(text);
+let encoder, decoder;
+const utf8 = (text) => (encoder ??= new TextEncoder()).encode(text);
 exports.utf8 = utf8;
 /** Returns the text of valid UTF-8, including a byte order mark, otherwise undefined. */
 function fromUtf8(bytes) {
     try {
-        return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
+        return (decoder ??= new TextDecoder("utf-8", { fatal: true, ignoreBOM: true })).decode(bytes);
     }
     catch {
         return undefined;

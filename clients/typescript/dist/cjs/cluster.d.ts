@@ -1,7 +1,9 @@
+import { Background } from "./background.js";
+import { Backlog, Outcome } from "./backlog.js";
 import { Hold } from "./hold.js";
 import { Answer, Nodes } from "./nodes.js";
 import type { Attempt, Call, KeyRecord } from "./types.js";
-import { Warn } from "./warnings.js";
+import type { Warn } from "./warnings.js";
 /** A call with what only this package sets. */
 export interface Claim extends Call {
     /** Returns the request as earlier versions digested it. It is tried after a conflict. */
@@ -9,12 +11,12 @@ export interface Claim extends Call {
     /** The work can do without an `effectId` if the cluster gives none. */
     idOptional?: boolean;
 }
-/** The right to do the work, or the record of who did, with its response as JSON text. */
+/** The right to do the work, or the record of who did, with a function that returns its response as JSON text. */
 export type Claimed = {
     hold: Hold;
 } | {
     record: KeyRecord;
-    response: string;
+    response: () => string;
 };
 /** Some members of a namespace as in the API. */
 export interface Namespace {
@@ -36,10 +38,11 @@ export declare class Cluster {
     readonly budget: number;
     readonly settleTimeout: number;
     readonly warn: Warn;
-    private readonly background;
-    private readonly claiming;
     private readonly doubts;
-    constructor(nodes: Nodes, budget: number, settleTimeout: number, warn?: Warn, background?: Set<Promise<unknown>>, claiming?: Map<Promise<unknown>, AbortSignal>);
+    readonly background: Background;
+    readonly backlog: Backlog;
+    private readonly claiming;
+    constructor(nodes: Nodes, budget: number, settleTimeout: number, warn: Warn, shared?: Cluster);
     /** Returns the cluster with another time limit. Both share warnings and background work. */
     within(limit: number): Cluster;
     /** Returns a Warn that names an operation. */
@@ -71,9 +74,12 @@ export declare class Cluster {
     /** Records what happened to an uncertain attempt, and returns the record of the key. */
     resolve(body: Record<string, unknown>): Promise<KeyRecord>;
     /** Sends a call that settles a key. */
-    settle(op: string, outcome: string, body: Record<string, unknown>, deadline?: number): Promise<Answer>;
-    /** Records an outcome, without its response if that does not fit. */
-    conclude(op: string, outcome: string, body: Record<string, unknown>, response: unknown, warn?: Warn): Promise<void>;
+    settle(op: string, outcome: string, body: Record<string, unknown>, deadline?: number, oneRound?: boolean): Promise<Answer>;
+    /** Records an outcome. If the cluster is unavailable it throws, and the backlog keeps the outcome. */
+    conclude(outcome: Outcome): Promise<void>;
+    /** Sends an outcome, without its response if that does not fit. */
+    private record;
+    private currentGeneration;
     /** Returns the namespace, after changing its policy if one is given. */
     namespace(policy?: Namespace["policy"], version?: number): Promise<Namespace>;
     /**

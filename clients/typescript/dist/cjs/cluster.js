@@ -1,6 +1,8 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.Cluster = void 0;
+const background_js_1 = require("./background.js");
+const backlog_js_1 = require("./backlog.js");
 const canonical_js_1 = require("./canonical.js");
 const duration_js_1 = require("./duration.js");
 const errors_js_1 = require("./errors.js");
@@ -11,23 +13,29 @@ const nodes_js_1 = require("./nodes.js");
 const platform_js_1 = require("./platform.js");
 const probe_js_1 = require("./probe.js");
 const request_js_1 = require("./request.js");
-const warnings_js_1 = require("./warnings.js");
 const LARGEST = 1 << 20; // bytes that a node accepts
+const LAST_TRY = 1000; // ms that idle gives the outcomes that are not recorded yet
 const MOST_DOUBTS = 20_000; // attempts that are remembered
 /** Claims and settles keys. */
 class Cluster {
-    constructor(nodes, budget, settleTimeout, warn = (0, warnings_js_1.warnings)(), background = new Set(), claiming = new Map()) {
+    constructor(nodes, budget, settleTimeout, warn, shared) {
         this.nodes = nodes;
         this.budget = budget;
         this.settleTimeout = settleTimeout;
         this.warn = warn;
-        this.background = background;
-        this.claiming = claiming;
         this.doubts = new Map(); // when attempts were first known to be in doubt
+        this.background = shared?.background ?? new background_js_1.Background();
+        this.claiming = shared?.claiming ?? new Map();
+        this.backlog = shared?.backlog ?? new backlog_js_1.Backlog({
+            namespace: nodes.namespace,
+            record: (outcome, deadline) => this.record(outcome, deadline, true),
+            generation: (deadline) => this.currentGeneration(deadline),
+            idle: () => nodes.idle(),
+        });
     }
     /** Returns the cluster with another time limit. Both share warnings and background work. */
     within(limit) {
-        return new Cluster(this.nodes, limit, limit, this.warn, this.background, this.claiming);
+        return new Cluster(this.nodes, limit, limit, this.warn, this);
     }
     /** Returns a Warn that names an operation. */
     warnAbout(operation) {
@@ -35,15 +43,15 @@ class Cluster {
     }
     /** Runs work in the background. */
     start(work) {
-        const done = work.catch(() => undefined).finally(() => this.background.delete(done));
-        this.background.add(done);
+        this.background.start(work);
     }
     /** Waits for the work that is still running in the background. */
     async idle() {
         // Callers that were just aborted have yet to start giving their keys back.
         await Promise.allSettled([...this.claiming].filter(([, signal]) => signal.aborted).map(([claim]) => claim));
-        while (this.background.size)
-            await Promise.all(this.background);
+        await this.background.idle();
+        await this.backlog.flush(LAST_TRY);
+        this.backlog.report();
         await this.nodes.idle();
     }
     /**
@@ -69,7 +77,8 @@ class Cluster {
     async withHold(call, work) {
         const claimed = await this.claim(call), warn = this.warnAbout(call.operation);
         if ("record" in claimed) {
-            (0, hold_js_1.warnRounded)(claimed.response, warn);
+            if ((0, hold_js_1.mayBeRounded)(claimed.record.response))
+                (0, hold_js_1.warnRounded)(claimed.response(), warn);
             return (0, hold_js_1.replay)(claimed.record, warn);
         }
         try {
@@ -101,6 +110,7 @@ class Cluster {
         });
     }
     claimOnce(call) {
+        this.backlog.hurry();
         const claim = this.take(call);
         if (!call.signal)
             return claim;
@@ -128,7 +138,7 @@ class Cluster {
         try {
             const granted = await this.negotiate(call, reserve, deadline, waitUntil);
             if (granted.body.outcome === "replayed")
-                return { record: granted.body.record, response: (0, jsontext_js_1.memberText)((0, jsontext_js_1.memberText)(granted.text, "record"), "response") };
+                return { record: granted.body.record, response: () => (0, jsontext_js_1.memberText)((0, jsontext_js_1.memberText)(granted.text(), "record"), "response") };
             const hold = new hold_js_1.Hold(this, granted, call);
             if (call.redriveFor !== undefined && !hold.attempt.effectId && !call.idOptional) {
                 hold.attempt.effectId = await (0, platform_js_1.randomId)();
@@ -219,20 +229,32 @@ class Cluster {
         return (await this.settle("resolve", "resolved", body, (0, platform_js_1.now)() + this.budget)).body.record;
     }
     /** Sends a call that settles a key. */
-    settle(op, outcome, body, deadline = (0, platform_js_1.now)() + this.settleTimeout) {
-        return this.nodes.call({ op, body, deadline }, (answer) => {
+    settle(op, outcome, body, deadline = (0, platform_js_1.now)() + this.settleTimeout, oneRound = false) {
+        return this.nodes.call({ op, body, deadline, oneRound }, (answer) => {
             if (answer.body.outcome !== outcome || answer.body.record?.key !== body.key)
                 throw new nodes_js_1.Unreadable("an answer that is none to this call");
             return answer;
         });
     }
-    /** Records an outcome, without its response if that does not fit. */
-    async conclude(op, outcome, body, response, warn = this.warn) {
-        const deadline = (0, platform_js_1.now)() + this.settleTimeout;
+    /** Records an outcome. If the cluster is unavailable it throws, and the backlog keeps the outcome. */
+    async conclude(outcome) {
+        try {
+            await this.record(outcome, (0, platform_js_1.now)() + this.settleTimeout, false);
+            this.backlog.forget(outcome);
+        }
+        catch (e) {
+            if ((0, backlog_js_1.isTemporary)(e))
+                this.backlog.keep(outcome, e.retryAfter);
+            throw e;
+        }
+    }
+    /** Sends an outcome, without its response if that does not fit. */
+    async record({ op, body, response, warn }, deadline, oneRound) {
+        const send = (more) => this.settle(op, op === "commit" ? "committed" : "failed", { ...body, ...more }, deadline, oneRound);
         const dropped = () => warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
-        if (response !== undefined && (0, jsontext_js_1.bodyText)({ response }).length <= LARGEST) {
+        if (response instanceof jsontext_js_1.Verbatim && response.text.length <= LARGEST) {
             try {
-                const { record } = (await this.settle(op, outcome, { ...body, response }, deadline)).body;
+                const { record } = (await send({ response })).body;
                 return record.responseOmitted ? dropped() : (0, hold_js_1.warnRedacted)(record, warn);
             }
             catch (e) {
@@ -241,9 +263,16 @@ class Cluster {
             }
         }
         // The work was done, and the record must say so.
-        await this.settle(op, outcome, { ...body, responseOmitted: true }, deadline);
-        if (response !== undefined)
+        await send(response ? { responseOmitted: true } : {});
+        if (response instanceof jsontext_js_1.Verbatim)
             dropped();
+    }
+    async currentGeneration(deadline) {
+        await this.nodes.call({ op: "", method: "GET", deadline, oneRound: true }, () => undefined).catch((e) => {
+            if ((0, backlog_js_1.isTemporary)(e))
+                throw e; // any other response has the generation too
+        });
+        return this.nodes.generation;
     }
     /** Returns the namespace, after changing its policy if one is given. */
     namespace(policy, version) {

@@ -60,8 +60,9 @@ export declare class Uncertain extends OncedError {
     });
 }
 /**
- * The work has ended, but its outcome could not be recorded. `value` is what it returned, or
- * `cause` what it threw. Try again with `client.commit`, `fail` or `release`.
+ * The work has ended, but its outcome could not be recorded in time. `value` is what it returned,
+ * or `cause` what it threw. If the cluster was unavailable, the client keeps trying to record a
+ * result or a failure while the process lives. `client.commit`, `fail` and `release` do it by hand.
  */
 export declare class Unrecorded extends OncedError {
     readonly token: string;
@@ -107,7 +108,7 @@ export declare class Conflict extends Refused {
 /** The key is too old to run or to be replayed. Without a `verdict` its work may never have run. */
 export declare class Expired extends Refused {
 }
-/** No node decided in time, so nothing ran. Call again later. */
+/** No node decided in time, so nothing ran. Call again later. With the code `wrong_cluster`, check the endpoints first. */
 export declare class Unavailable extends Refused {
 }
 /**

@@ -64,8 +64,9 @@ class Uncertain extends OncedError {
 }
 exports.Uncertain = Uncertain;
 /**
- * The work has ended, but its outcome could not be recorded. `value` is what it returned, or
- * `cause` what it threw. Try again with `client.commit`, `fail` or `release`.
+ * The work has ended, but its outcome could not be recorded in time. `value` is what it returned,
+ * or `cause` what it threw. If the cluster was unavailable, the client keeps trying to record a
+ * result or a failure while the process lives. `client.commit`, `fail` and `release` do it by hand.
  */
 class Unrecorded extends OncedError {
     constructor(message, key, token, value, options) {
@@ -108,7 +109,7 @@ exports.Conflict = Conflict;
 class Expired extends Refused {
 }
 exports.Expired = Expired;
-/** No node decided in time, so nothing ran. Call again later. */
+/** No node decided in time, so nothing ran. Call again later. With the code `wrong_cluster`, check the endpoints first. */
 class Unavailable extends Refused {
 }
 exports.Unavailable = Unavailable;
@@ -126,7 +127,7 @@ exports.isVerdict = isVerdict;
 function refused(code, detail, told) {
     const classes = {
         idempotency_in_flight: InFlight, idempotency_key_conflict: Conflict, idempotency_key_expired: Expired,
-        idempotency_unavailable: Unavailable, overloaded: Unavailable, internal: Unavailable,
+        idempotency_unavailable: Unavailable, overloaded: Unavailable, internal: Unavailable, wrong_cluster: Unavailable,
     };
     return new (Object.hasOwn(classes, code) ? classes[code] : Refused)(code, detail, told);
 }

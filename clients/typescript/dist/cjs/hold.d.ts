@@ -1,3 +1,5 @@
+import type { Background } from "./background.js";
+import { Outcome } from "./backlog.js";
 import { Failed, NotStarted, OncedError } from "./errors.js";
 import type { Answer } from "./nodes.js";
 import { Result } from "./result.js";
@@ -6,12 +8,17 @@ import { Warn } from "./warnings.js";
 /** What a Hold needs of a cluster. */
 export interface Keeper {
     readonly budget: number;
+    readonly nodes: {
+        readonly generation: number;
+    };
+    readonly background: Background;
     warnAbout(operation?: string): Warn;
-    start(work: Promise<unknown>): void;
     settle(op: string, outcome: string, body: Record<string, unknown>, deadline?: number): Promise<Answer>;
-    conclude(op: string, outcome: string, body: Record<string, unknown>, response: unknown, warn: Warn): Promise<void>;
+    conclude(outcome: Outcome): Promise<void>;
 }
 export declare function warnRedacted({ redacted, namespace }: Partial<KeyRecord>, warn: Warn): void;
+/** Reports whether parsed JSON has a number that is too large to be exact. */
+export declare const mayBeRounded: (json: unknown) => boolean;
 export declare function warnRounded(json: string, warn: Warn): void;
 /** Returns the value of a settled record, or throws its failure. */
 export declare function replay(record: Partial<KeyRecord>, warn: Warn): unknown;
@@ -22,12 +29,19 @@ export declare class Hold {
     private readonly call;
     readonly attempt: Attempt;
     readonly warn: Warn;
-    private readonly lost;
-    private readonly ended;
+    private lost?;
+    private unwatch?;
+    private renewal?;
+    private ended;
+    private generation;
     private length;
     private sent;
     private renewUntil;
     constructor(cluster: Keeper, granted: Answer, call?: Pick<Call, "lease" | "signal" | "operation">);
+    private controller;
+    /** Says that the work has ended. */
+    private end;
+    private stopRenewing;
     /** Returns a Hold that settles the same attempt with the time limits of another cluster. */
     through(cluster: Keeper): Hold;
     /** Stops renewing after one more lease. An outcome can still be recorded later. */
@@ -36,8 +50,13 @@ export declare class Hold {
     /** Makes sure that the work starts in the first 80 % of the lease. */
     begin(): Promise<void>;
     private extend;
-    /** Extends the lease after a third of it, and retries if necessary. */
+    private renewAt;
+    /**
+     * Extends the lease, and retries until it ends. A renewal after that, as in a process that was
+     * paused, gets one real try: the cluster grants it unless the key has gone to somebody else.
+     */
     private renew;
+    private lose;
     /** Runs the guarded code, and records its outcome. */
     work<T>(run: (attempt: Attempt) => T | Promise<T>): Promise<T>;
     /** Records the outcome that the error stands for, and returns the error to throw. */
@@ -47,6 +66,7 @@ export declare class Hold {
     /** Commits a result that is prepared already. */
     record({ json, first }: Result, value?: unknown): Promise<unknown>;
     fail(error: Failed, prepared?: Pick<Result, "json">): Promise<OncedError>;
+    private conclude;
     release(error: NotStarted): Promise<OncedError>;
     /** Whether the refusal of a release means that a redrive may have run. */
     private takenOver;

@@ -1,9 +1,10 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Hold = void 0;
+exports.Hold = exports.mayBeRounded = void 0;
 exports.warnRedacted = warnRedacted;
 exports.warnRounded = warnRounded;
 exports.replay = replay;
+const backlog_js_1 = require("./backlog.js");
 const duration_js_1 = require("./duration.js");
 const errors_js_1 = require("./errors.js");
 const jsontext_js_1 = require("./jsontext.js");
@@ -12,7 +13,7 @@ const result_js_1 = require("./result.js");
 const tags_js_1 = require("./tags.js");
 const warnings_js_1 = require("./warnings.js");
 const DOUBT_PATIENCE = 1000; // ms that a caller waits until the cluster knows of a doubt
-const ENDED = "ended"; // without a reason, abort makes an exception with a stack trace
+const LATE_RENEWAL = 2000; // ms that a renewal gets after the end of its lease
 const LONGEST_TTL = 365 * 24 * 3600 * 1000;
 /**
  * Codes that mean that the claim is lost: somebody else or nobody holds the key, or it is
@@ -27,6 +28,9 @@ function warnRedacted({ redacted, namespace }, warn) {
         return;
     warn(`a retry gets "[REDACTED]" at ${JSON.stringify(redacted)} of the result. To store secrets: onced ns set ${namespace} --redact=false`);
 }
+/** Reports whether parsed JSON has a number that is too large to be exact. */
+const mayBeRounded = (json) => typeof json === "number" ? Math.abs(json) > Number.MAX_SAFE_INTEGER : typeof json === "object" && json !== null && Object.values(json).some(exports.mayBeRounded);
+exports.mayBeRounded = mayBeRounded;
 function warnRounded(json, warn) {
     if (/\d{16}/.test(json) && (0, jsontext_js_1.numbersOf)(json).some((n) => /^-?\d{16,}$/.test(n) && String(Number(n)) !== n)) {
         warn("the recorded result has an integer that JavaScript rounds: record it as a string");
@@ -42,27 +46,58 @@ function replay(record, warn) {
         throw told(new errors_js_1.NotReplayable(`${record.key}: it was done before, and what it gave was not kept`));
     return (0, tags_js_1.untag)(record.response);
 }
+const responseOf = (json) => (json === undefined ? "omitted" : json instanceof jsontext_js_1.Verbatim ? json : new jsontext_js_1.Verbatim(JSON.stringify(json)));
 /** A claimed key. It renews the lease until the outcome is known. */
 class Hold {
     constructor(cluster, granted, call = {}) {
         this.cluster = cluster;
         this.granted = granted;
         this.call = call;
-        this.lost = new AbortController();
-        this.ended = new AbortController();
+        this.ended = false;
         this.renewUntil = Infinity;
         const { record, token, attempt, previousAttempt, leaseRemainingMs, effectId, redriveUntil, redrives = 0 } = granted.body;
-        [this.length, this.sent] = [leaseRemainingMs, granted.sent];
-        call.signal?.addEventListener("abort", () => this.lost.abort(call.signal?.reason), { signal: this.ended.signal });
-        this.attempt = { key: record.key, token, number: attempt, previous: previousAttempt, signal: this.lost.signal };
+        this.length = leaseRemainingMs;
+        this.sent = granted.sent;
+        this.generation = cluster.nodes.generation;
+        const own = () => this.controller().signal;
+        let replaced;
+        this.attempt = {
+            key: record.key, token, number: attempt, previous: previousAttempt,
+            get signal() { return replaced ?? own(); },
+            set signal(other) { replaced = other; },
+        };
         if (effectId)
             Object.assign(this.attempt, { effectId, redriveUntil, redrives });
         this.warn = cluster.warnAbout(call.operation);
+    }
+    controller() {
+        if (this.lost)
+            return this.lost;
+        const lost = (this.lost = new AbortController()), { signal } = this.call;
+        if (signal?.aborted)
+            lost.abort(signal.reason);
+        else if (signal && !this.ended)
+            this.unwatch = (0, platform_js_1.onAbort)(signal, () => lost.abort(signal.reason));
+        return lost;
+    }
+    /** Says that the work has ended. */
+    end() {
+        this.ended = true;
+        this.unwatch?.();
+        this.stopRenewing();
+    }
+    stopRenewing() {
+        if (this.renewal === undefined)
+            return;
+        clearTimeout(this.renewal);
+        this.renewal = undefined;
+        this.cluster.background.end();
     }
     /** Returns a Hold that settles the same attempt with the time limits of another cluster. */
     through(cluster) {
         const hold = new Hold(cluster, this.granted);
         hold.attempt.ttl = this.attempt.ttl;
+        hold.generation = this.generation;
         return hold;
     }
     /** Stops renewing after one more lease. An outcome can still be recorded later. */
@@ -77,8 +112,10 @@ class Hold {
         let why = new Error(`a lease of ${this.length} ms ends before the answers arrive: ask for a longer lease`);
         try {
             for (let tries = 0; tries < 3 && !this.call.signal?.aborted; tries++) {
-                if ((0, platform_js_1.now)() - this.sent < 0.8 * this.length)
-                    return this.cluster.start(this.renew());
+                if ((0, platform_js_1.now)() - this.sent < 0.8 * this.length) {
+                    this.cluster.background.begin();
+                    return this.renewAt(this.sent + this.length / 3);
+                }
                 await this.extend((0, platform_js_1.now)() + this.cluster.budget);
             }
             if (this.call.signal?.aborted)
@@ -87,7 +124,7 @@ class Hold {
         catch (e) {
             why = e;
         }
-        this.ended.abort(ENDED);
+        this.end();
         if (this.attempt.redrives)
             throw await this.doubt(why);
         try {
@@ -106,33 +143,37 @@ class Hold {
             throw (0, errors_js_1.refused)("idempotency_unavailable", "an answer without a lease");
         [this.length, this.sent] = [answer.body.leaseRemainingMs, answer.sent];
     }
-    /** Extends the lease after a third of it, and retries if necessary. */
+    renewAt(moment) {
+        this.renewal = setTimeout(() => this.cluster.background.start(this.renew()), Math.max(0, Math.ceil(moment - (0, platform_js_1.now)())));
+    }
+    /**
+     * Extends the lease, and retries until it ends. A renewal after that, as in a process that was
+     * paused, gets one real try: the cluster grants it unless the key has gone to somebody else.
+     */
     async renew() {
-        const ended = this.ended.signal;
-        for (let next = this.length / 3;;) {
-            await (0, platform_js_1.sleep)(this.sent + next - (0, platform_js_1.now)(), ended);
-            if (ended.aborted)
-                return;
-            const ends = this.sent + this.length;
-            if ((0, platform_js_1.now)() >= this.renewUntil) {
-                await (0, platform_js_1.sleep)(ends - (0, platform_js_1.now)(), ended);
-                if (!ended.aborted)
-                    this.lost.abort(new Error("the caller has gone, and the lease has ended"));
-                return;
-            }
-            try {
-                await this.extend(ends);
-                next = this.length / 3;
-            }
-            catch (e) {
-                if (ended.aborted)
-                    return;
-                // If the lease ends by our own clock before it is extended, it is lost.
-                if (LOST.includes(e.code) || (0, platform_js_1.now)() >= ends)
-                    return this.lost.abort(e);
-                next = Math.min((0, platform_js_1.now)() - this.sent + this.length / 10, this.length);
-            }
+        const ends = this.sent + this.length, late = (0, platform_js_1.now)() >= ends;
+        if ((0, platform_js_1.now)() >= this.renewUntil)
+            return late ? this.lose(new Error("the caller has gone, and the lease has ended")) : this.renewAt(ends);
+        // Unless the grant rules it out, another attempt may be running by now.
+        if (late && !this.granted.body.exclusive)
+            this.controller().abort((0, errors_js_1.refused)("idempotency_unavailable", "the lease ended before it could be renewed"));
+        try {
+            await this.extend(late ? (0, platform_js_1.now)() + LATE_RENEWAL : ends);
+            if (!this.ended)
+                this.renewAt(this.sent + this.length / 3);
         }
+        catch (e) {
+            if (this.ended)
+                return;
+            if (late || LOST.includes(e.code))
+                this.lose(e);
+            else
+                this.renewAt(Math.min((0, platform_js_1.now)() + this.length / 10, ends));
+        }
+    }
+    lose(why) {
+        this.stopRenewing();
+        this.controller().abort(why);
     }
     /** Runs the guarded code, and records its outcome. */
     async work(run) {
@@ -159,9 +200,9 @@ class Hold {
     }
     /** Commits a result that is prepared already. */
     async record({ json, first }, value = first) {
-        this.ended.abort(ENDED);
+        this.end();
         try {
-            await this.cluster.conclude("commit", "committed", this.outcome({}), json, this.warn);
+            await this.conclude("commit", this.outcome({}), responseOf(json));
             return first;
         }
         catch (e) {
@@ -171,24 +212,24 @@ class Hold {
     async fail(error, prepared) {
         if (this.attempt.redrives && !error.allAttempts)
             return this.doubt(error); // an earlier attempt may have succeeded
-        this.ended.abort(ENDED);
+        this.end();
         // Nodes that give no effectId do not know allAttempts.
         const body = this.outcome({ errorCode: error.code, allAttempts: (error.allAttempts && Boolean(this.attempt.redriveUntil)) || undefined });
         try {
-            if (error.response === undefined && !prepared)
-                await this.cluster.settle("fail", "failed", body);
-            else
-                await this.cluster.conclude("fail", "failed", body, (prepared ?? (0, result_js_1.resultOf)(error.response, this.warn)).json, this.warn);
+            await this.conclude("fail", body, error.response === undefined && !prepared ? undefined : responseOf((prepared ?? (0, result_js_1.resultOf)(error.response, this.warn)).json));
             return this.told(error);
         }
         catch (e) {
             return this.unrecorded(e, undefined, error);
         }
     }
+    conclude(op, body, response) {
+        return this.cluster.conclude({ op, body, response, generation: this.generation, warn: this.warn });
+    }
     async release(error) {
         if (this.attempt.redrives)
             return this.doubt(error); // an earlier attempt may have run
-        this.ended.abort(ENDED);
+        this.end();
         try {
             await this.cluster.settle("release", "released", this.body({ reason: "not started", unbound: error.unbound || undefined }));
         }
@@ -210,13 +251,11 @@ class Hold {
      * this continues in the background.
      */
     async doubt(cause) {
-        this.ended.abort(ENDED);
+        this.end();
         const timeout = ["TimeoutError", "AbortError"].includes(cause?.name);
-        const said = new AbortController();
-        this.cluster.start(this.cluster.settle("doubt", "doubted", this.body({
-            reason: `the run ${timeout ? "timed out" : "failed"} and does not know whether it took effect`,
-        })).finally(() => said.abort()));
-        await (0, platform_js_1.sleep)(DOUBT_PATIENCE, said.signal);
+        const said = this.cluster.settle("doubt", "doubted", this.body({ reason: `the run ${timeout ? "timed out" : "failed"} and does not know whether it took effect` }));
+        this.cluster.background.start(said);
+        await (0, platform_js_1.sleep)(DOUBT_PATIENCE, undefined, said);
         const { key, token, redriveUntil } = this.attempt;
         const next = redriveUntil ? `a retry can settle it until ${redriveUntil}` : "nobody runs it again: find out, then onced resolve";
         return new errors_js_1.Uncertain(`${key}: nobody knows whether it was done, and ${next}`, key, token, { cause, redriveUntil });
@@ -236,10 +275,11 @@ class Hold {
     }
     unrecorded(why, value, cause = why) {
         if (!LOST.includes(why.code)) {
-            this.cluster.start(this.cluster.settle("doubt", "doubted", this.body({ reason: "its holder knows the outcome and could not record it" })));
+            this.cluster.background.start(this.cluster.settle("doubt", "doubted", this.body({ reason: "its holder knows the outcome and could not record it" })));
         }
         const { key, token } = this.attempt;
-        const message = `${key}: the work ended, and the cluster does not know how (${why.message}): say so again with the token of this error`;
+        const next = (0, backlog_js_1.isTemporary)(why) && !(cause instanceof errors_js_1.NotStarted) ? "the client keeps trying while this process lives" : "say so again with the token of this error";
+        const message = `${key}: the work ended, and the cluster does not know how (${why.message}): ${next}`;
         return new errors_js_1.Unrecorded(message, key, token, value, { cause });
     }
     told(error) {

@@ -12,14 +12,18 @@ exports.onced = exports.Client = exports.version = exports.recorded = exports.ke
  * callers get the same receipt. See https://github.com/onced/onced.
  */
 const cluster_js_1 = require("./cluster.js");
+const endpoints_js_1 = require("./endpoints.js");
 const errors_js_1 = require("./errors.js");
 const hold_js_1 = require("./hold.js");
 const keys_js_1 = require("./keys.js");
+const network_js_1 = require("./network.js");
 const nodes_js_1 = require("./nodes.js");
 const platform_js_1 = require("./platform.js");
 const probe_js_1 = require("./probe.js");
 const result_js_1 = require("./result.js");
+const token_js_1 = require("./token.js");
 const tx_js_1 = require("./tx.js");
+const warnings_js_1 = require("./warnings.js");
 var errors_js_2 = require("./errors.js");
 Object.defineProperty(exports, "Conflict", { enumerable: true, get: function () { return errors_js_2.Conflict; } });
 Object.defineProperty(exports, "Expired", { enumerable: true, get: function () { return errors_js_2.Expired; } });
@@ -42,19 +46,16 @@ Object.defineProperty(exports, "version", { enumerable: true, get: function () {
  * A client of the cluster. Create one and reuse it, because it remembers which node answers.
  */
 class Client {
-    constructor(endpoints = [], options = {}) {
-        const nodes = (0, nodes_js_1.endpointsOf)(endpoints);
-        if (!nodes.length)
-            nodes.push(...(0, nodes_js_1.nodesOf)((0, platform_js_1.env)("ONCED_ENDPOINTS") ?? ""));
-        if (!nodes.length)
-            nodes.push("http://127.0.0.1:4747");
+    constructor(endpoints, options = {}) {
+        const warn = (0, warnings_js_1.warnings)(), nodes = (0, endpoints_js_1.configuredEndpoints)(endpoints, warn);
         const given = options.token !== undefined || options.tokenFile !== undefined;
         const text = options.token ?? (given ? undefined : (0, platform_js_1.env)("ONCED_TOKEN"));
         const file = text ? undefined : options.tokenFile ?? (given ? undefined : (0, platform_js_1.env)("ONCED_TOKEN_FILE"));
-        const caFile = options.caFile ?? (0, platform_js_1.env)("ONCED_CA_FILE"), certificate = options.certificate ?? (0, platform_js_1.env)("ONCED_CLIENT_CERT");
-        const send = options.fetch ?? (caFile || certificate ? (0, platform_js_1.fetchWith)(caFile, certificate) : (url, init) => fetch(url, init));
-        const token = file ? tokenOf(file) : async () => text;
-        this.cluster = new cluster_js_1.Cluster(new nodes_js_1.Nodes(nodes, options.namespace ?? "default", token, Boolean(text || file), send, options.tryTimeout ?? 5000, options.discovery ?? true, options.traceparent), options.budget ?? 10_000, options.settleTimeout ?? 30_000);
+        const { namespace, tryTimeout, discovery, lineage, traceparent } = options;
+        this.cluster = new cluster_js_1.Cluster(new nodes_js_1.Nodes({
+            endpoints: nodes, namespace: namespace ?? "default", token: file ? (0, token_js_1.tokenIn)(file) : text ? () => text : undefined, ...(0, network_js_1.networkOf)(options),
+            tryTimeout: tryTimeout ?? 5000, discovery: discovery ?? true, lineage: lineage || (0, platform_js_1.env)("ONCED_LINEAGE"), traceparent,
+        }), options.budget ?? 10_000, options.settleTimeout ?? 30_000, warn);
         if (Object.hasOwn(options, "endpoints"))
             this.cluster.warn("the option endpoints is ignored: they come first, as in onced(endpoints, options)");
         if (typeof options === "string" || Array.isArray(options)) {
@@ -155,14 +156,18 @@ class Client {
     }
     /**
      * Waits for the work in the background, including that of middleware. Call it before the
-     * program ends.
+     * program ends. Outcomes that are still unrecorded get one more try, and are then logged.
      */
     idle() {
         return this.cluster.idle();
     }
+    /** How many outcomes wait in memory for the cluster to come back. */
+    get unrecorded() {
+        return this.cluster.backlog.size;
+    }
     /** Returns what settles an attempt that has ended. */
     past(key, token) {
-        return new hold_js_1.Hold(this.cluster, { status: 201, sent: 0, text: "", body: { record: { key }, token, attempt: 0, leaseRemainingMs: 0 } });
+        return new hold_js_1.Hold(this.cluster, { status: 201, sent: 0, text: () => "", body: { record: { key }, token, attempt: 0, leaseRemainingMs: 0 } });
     }
 }
 exports.Client = Client;
@@ -175,26 +180,4 @@ exports.onced = onced;
 function settled(error) {
     if (!(error instanceof errors_js_1.Failed || error instanceof errors_js_1.NotStarted))
         throw error;
-}
-/**
- * Returns a function that reads the token from a file, every few seconds and after a node has
- * refused it.
- */
-function tokenOf(file) {
-    let text, read = -Infinity;
-    return async (anew) => {
-        if (anew || (0, platform_js_1.now)() - read > 5000) {
-            read = (0, platform_js_1.now)();
-            const { readFile } = await (0, platform_js_1.node)("fs/promises");
-            // If the file cannot be read, for example because it is being replaced, use the previous
-            // token.
-            const told = await readFile(file).catch((e) => {
-                if (text === undefined)
-                    throw e;
-            });
-            const encoding = told?.[0] === 0xff ? "utf-16le" : told?.[0] === 0xfe ? "utf-16be" : "utf-8"; // by the byte order mark
-            text = (told && new TextDecoder(encoding).decode(told).trim()) || text;
-        }
-        return text;
-    };
 }

@@ -2,6 +2,7 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.Verbatim = exports.numbersOf = void 0;
 exports.memberText = memberText;
+exports.itemTexts = itemTexts;
 exports.canonicalText = canonicalText;
 exports.bodyText = bodyText;
 // Reads JSON as text, where JSON.parse would round numbers or hide repeated members.
@@ -44,6 +45,18 @@ function memberText(text, name) {
         member = undefined;
     }
     return "";
+}
+/** Returns the texts of the objects in a well-formed JSON array of objects. */
+function itemTexts(text) {
+    const items = [];
+    let depth = 0, from = 0;
+    for (const [token, at] of tokens(text)) {
+        if ((token === "{" || token === "[") && depth++ === 1)
+            from = at;
+        if ((token === "}" || token === "]") && --depth === 1)
+            items.push(text.slice(from, at + 1));
+    }
+    return items;
 }
 /** Returns the canonical form of a document as the cluster defines it. Throws if it has none. */
 function canonicalText(text) {
@@ -93,6 +106,9 @@ class Verbatim {
 exports.Verbatim = Verbatim;
 /** Like JSON.stringify, for an object whose `response` may be Verbatim. */
 function bodyText(body) {
-    const { response, ...others } = body;
-    return response instanceof Verbatim ? `${JSON.stringify({ ...others, response: 0 }).slice(0, -"0}".length)}${response.text}}` : JSON.stringify(body);
+    const { response } = body;
+    if (!(response instanceof Verbatim))
+        return JSON.stringify(body);
+    const others = JSON.stringify({ ...body, response: undefined });
+    return `${others === "{}" ? "{" : `${others.slice(0, -1)},`}"response":${response.text}}`;
 }

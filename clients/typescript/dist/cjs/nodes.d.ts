@@ -1,12 +1,8 @@
-import { Fetch } from "./platform.js";
+import { NodeResponse } from "./protocol.js";
+import { Transport } from "./transport.js";
 /** A decoded 2xx answer of a node. */
-export interface Answer {
-    status: number;
+export interface Answer extends Pick<NodeResponse, "status" | "text" | "sent"> {
     body: any;
-    /** The body before it was parsed. */
-    text: string;
-    /** When the call was sent, by the monotonic clock: a lease counts from here. */
-    sent: number;
 }
 /** The answer did not come from a node. */
 export declare class Unreadable extends Error {
@@ -24,37 +20,36 @@ export interface Request {
     waitUntil?: number;
     /** Aborts the call. */
     signal?: AbortSignal;
+    /** Each node is tried only once. */
+    oneRound?: boolean;
 }
-/** Parses a list of endpoints in the format of ONCED_ENDPOINTS. */
-export declare const nodesOf: (text: string) => string[];
-/** Returns the endpoints in a URL, in a text that may have several with commas, or in a list of such. */
-export declare function endpointsOf(given: unknown): string[];
-/**
- * Returns the endpoint of a node that another node has listed. Returns undefined if this client
- * cannot use the address, or must not trust it: another scheme could send the token over an
- * unencrypted connection.
- */
-export declare function neighbour(node: string, address?: string): string | undefined;
+export interface Settings {
+    endpoints: string[];
+    namespace: string;
+    /** Returns the API token, if there is one. With `anew` its file is read again. */
+    token?: (anew: boolean) => string | undefined | Promise<string | undefined>;
+    transport: Transport;
+    /** Reports whether concurrent tries are joined. */
+    batches: () => boolean;
+    maxConnections: number;
+    tryTimeout: number;
+    discovery: boolean;
+    lineage?: string;
+    traceparent?: () => string | undefined;
+}
 /** Calls a cluster through any of its nodes. */
 export declare class Nodes {
+    private readonly settings;
     readonly namespace: string;
-    private readonly token;
-    private readonly fetch;
-    private readonly tryTimeout;
-    private readonly traceparent?;
     private readonly given;
-    private endpoints;
     private first;
+    private readonly protocol;
+    private readonly discovery;
     private readonly leader;
-    private follows;
-    private learnAt;
-    private learnPause;
-    private membersTag?;
-    /** The current request for the members, if there is one. */
-    learning?: Promise<void>;
-    private time?;
-    generation: number;
-    constructor(endpoints: string[], namespace: string, token: (anew: boolean) => Promise<string | undefined>, secret: boolean, fetch: Fetch, tryTimeout: number, discovery?: boolean, traceparent?: (() => string | undefined) | undefined);
+    private readonly connections;
+    constructor(settings: Settings);
+    /** Of the cluster. It rises with each restore. */
+    get generation(): number;
     /**
      * Tries one node after another until one decides, and returns what accept returns for its
      * answer. Each try has the same attemptId or token, so a lost answer does no harm. Throws
@@ -63,12 +58,14 @@ export declare class Nodes {
     call<T>(request: Request, accept: (answer: Answer) => T): Promise<T>;
     /** Waits for the requests about the nodes that are under way. */
     idle(): Promise<void>;
+    private tryOf;
+    /** Notes a try that got no response from a node of this cluster. Throws if no endpoint is a node. */
+    private noResponse;
+    /** Returns the node for the next try, after a pause if the round is over, or undefined if the call ends. */
+    private next;
+    private connectionsTo;
     /** Keeps to a node that has decided a call, and looks for the leader if it is another. */
     private decided;
     private health;
-    /** Asks a node that has just answered for the other nodes. */
-    private learn;
-    private send;
-    /** Refuses the answer of a node that was left behind when its cluster was restored. */
-    private hear;
+    private ask;
 }

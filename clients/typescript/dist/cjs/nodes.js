@@ -1,94 +1,67 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Nodes = exports.nodesOf = exports.Unreadable = void 0;
-exports.endpointsOf = endpointsOf;
-exports.neighbour = neighbour;
+exports.Nodes = exports.Unreadable = void 0;
+const connections_js_1 = require("./connections.js");
+const discovery_js_1 = require("./discovery.js");
+const endpoints_js_1 = require("./endpoints.js");
 const errors_js_1 = require("./errors.js");
 const jsontext_js_1 = require("./jsontext.js");
 const leader_js_1 = require("./leader.js");
 const platform_js_1 = require("./platform.js");
-const tags_js_1 = require("./tags.js");
-const version_js_1 = require("./version.js");
+const protocol_js_1 = require("./protocol.js");
+const transport_js_1 = require("./transport.js");
 const SHORTEST_TRY = 250; // ms; a try gets at least this, unless the call has less left
+const CONNECT_TIMEOUT = 1000; // ms, if there is another node to try; it doubles with each round
 const FIRST_PAUSE = 50, LONGEST_PAUSE = 2000; // ms; pauses between rounds over all nodes are random, up to these limits
+const CHECK_PATIENCE = 250; // ms that a call waits for a discovered address to respond, before its next round
 const LONGEST_PARKED = 20_000; // ms that one call may wait at a node, so that a node that disappears is noticed
-const LEARN_AGAIN = 1000, LEARN_SELDOM = 30_000; // ms; the pause after a failed request for the members, and the longest: it doubles each time
-const LEARN_TIMEOUT = 2000; // ms; of a request for the members
 const ASK_TIMEOUT = 1000; // ms that an endpoint has to say whether it leads
-const UNDECIDED = ["idempotency_unavailable", "overloaded", "internal"];
-const NEVER_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "EHOSTUNREACH", "ENETUNREACH", "UND_ERR_CONNECT_TIMEOUT"];
+const UNDECIDED = ["idempotency_unavailable", "overloaded", "internal", "wrong_cluster"];
+const NEVER_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "EHOSTUNREACH", "ENETUNREACH", "UND_ERR_CONNECT_TIMEOUT", "EMFILE", "ConnectionRefused"];
 /** The answer did not come from a node. */
 class Unreadable extends Error {
 }
 exports.Unreadable = Unreadable;
-const WITH_PATH = /^\s*(\w+:\/\/)?[^/,]*[^/,:]\/[^:]*$/; // one URL, even if its path has a comma
-/** Parses a list of endpoints in the format of ONCED_ENDPOINTS. */
-const nodesOf = (text) => text.split(",").map((part) => part.trim()).filter(Boolean);
-exports.nodesOf = nodesOf;
-/** Returns the endpoints in a URL, in a text that may have several with commas, or in a list of such. */
-function endpointsOf(given) {
-    if (typeof given === "string")
-        return WITH_PATH.test(given) ? [given] : (0, exports.nodesOf)(given).length ? (0, exports.nodesOf)(given) : [""];
-    if (given instanceof URL)
-        return [given.href];
-    if (Array.isArray(given) || given instanceof Set)
-        return [...given].flatMap(endpointsOf);
-    const hint = (0, tags_js_1.isObject)(given) ? ": options come second, as in onced(endpoints, options)" : "";
-    throw new TypeError(`endpoints: pass a text such as "http://127.0.0.1:4747", or an array of them, not ${(0, tags_js_1.kindOf)(given)}${hint}`);
-}
-function parseEndpoint(text) {
-    const base = (text.includes("://") ? text : `http://${text}`).trim().replace(/\/+$/, "");
-    let url;
-    try {
-        url = new URL(base);
+/** What the failed tries of a call have shown. */
+class Failures {
+    constructor() {
+        /** When each node that was tried may be asked again. */
+        this.later = new Map();
+        /** The nodes of this round. */
+        this.tried = new Set();
+        this.rounds = 0;
+        this.strange = 0;
+        /** A node may have applied the call. */
+        this.unknown = false;
     }
-    catch {
-        // told below
-    }
-    if (!url || !/^https?:$/.test(url.protocol) || url.username || url.search || url.hash) {
-        throw new TypeError(`${JSON.stringify(text)} is no base URL of a node, such as http://127.0.0.1:4747`);
-    }
-    return base;
-}
-/** Reports whether base is valid only on the machine itself, such as localhost. */
-const onlyThere = (base) => /^(localhost|127\.\d+\.\d+\.\d+|0\.0\.0\.0|\[::1?\])$/.test(new URL(base).hostname);
-/** Reports whether others on the network could read what is sent to base. */
-const exposes = (base) => !base.startsWith("https:") && !onlyThere(base);
-/**
- * Returns the endpoint of a node that another node has listed. Returns undefined if this client
- * cannot use the address, or must not trust it: another scheme could send the token over an
- * unencrypted connection.
- */
-function neighbour(node, address) {
-    if (!address)
-        return undefined;
-    const { protocol } = new URL(node);
-    try {
-        const base = parseEndpoint(address.includes("://") ? address : `${protocol}//${address}`), url = new URL(base);
-        return url.protocol !== protocol || url.pathname !== "/" || (onlyThere(base) && !onlyThere(node)) ? undefined : base;
-    }
-    catch {
-        return undefined;
+    error() {
+        // Another cluster at an endpoint says more than the silence of the rest.
+        const error = this.wrongCluster ?? this.last ?? (0, errors_js_1.refused)("idempotency_unavailable", "no node decided in time");
+        error.applied = this.unknown ? "unknown" : "no";
+        return error;
     }
 }
 /** Calls a cluster through any of its nodes. */
 class Nodes {
-    constructor(endpoints, namespace, token, secret, fetch, tryTimeout, discovery = false, traceparent) {
-        this.namespace = namespace;
-        this.token = token;
-        this.fetch = fetch;
-        this.tryTimeout = tryTimeout;
-        this.traceparent = traceparent;
-        this.learnPause = LEARN_AGAIN;
-        this.generation = 0; // of the cluster; it rises with each restore
-        this.given = this.endpoints = [...new Set(endpoints.map(parseEndpoint))];
-        this.first = this.given[0];
-        this.leader = new leader_js_1.Leader(this.given, (node) => this.health(node).catch(() => ({ leads: false, took: ASK_TIMEOUT })));
-        this.follows = !discovery;
-        this.learnAt = discovery ? (0, platform_js_1.now)() : Infinity;
-        const open = secret && this.endpoints.find(exposes);
+    constructor(settings) {
+        this.settings = settings;
+        this.connections = new Map();
+        const { endpoints, namespace, token, transport, lineage, discovery } = settings;
+        const open = token && endpoints.find(endpoints_js_1.exposes);
         if (open)
             throw new TypeError(`the token is not sent to ${open}, where everybody on the way could read it: use https, or no token`);
+        [this.namespace, this.given, this.first] = [namespace, endpoints, endpoints[0]];
+        this.protocol = new protocol_js_1.Protocol(transport, namespace, lineage);
+        this.leader = new leader_js_1.Leader(this.given, (node) => this.health(node).catch(() => ({ leads: false, took: ASK_TIMEOUT })));
+        this.discovery = new discovery_js_1.Discovery(endpoints, discovery, Boolean(token), (node, path, limit) => this.ask(node, path, limit), (members) => {
+            this.leader.listed(members);
+            if (!this.discovery.all.includes(this.first))
+                this.first = endpoints[0];
+        });
+    }
+    /** Of the cluster. It rises with each restore. */
+    get generation() {
+        return this.protocol.generation;
     }
     /**
      * Tries one node after another until one decides, and returns what accept returns for its
@@ -96,219 +69,158 @@ class Nodes {
      * `Refused` if nothing was done, or if that is not known (`applied`).
      */
     async call(request, accept) {
-        const at = Math.max(0, this.endpoints.indexOf(this.first));
-        const usual = [...this.endpoints.slice(at), ...this.endpoints.slice(0, at)];
+        const { signal } = request, { first } = this, began = (0, platform_js_1.now)();
         const writes = request.method !== "GET", leader = writes ? this.leader.endpoint : undefined;
-        const nodes = leader ? [leader, ...usual.filter((node) => node !== leader)] : usual;
-        const later = nodes.map(() => 0);
-        const { deadline, signal } = request;
-        let place = 0, pause = FIRST_PAUSE, strange = 0, unknown = false, last;
-        while (!signal?.aborted) {
-            const node = nodes[place], left = deadline - (0, platform_js_1.now)();
-            const parked = Math.max(0, Math.min((request.waitUntil ?? 0) - (0, platform_js_1.now)(), LONGEST_PARKED, left - Math.min(1000, left / 4)));
-            let limit = Math.min(this.tryTimeout, left - parked);
-            if (nodes.length > 1)
-                limit = Math.min(limit, Math.max((left - parked) / 2, SHORTEST_TRY));
+        let node = leader ?? first, failures;
+        while (node && !signal?.aborted) {
+            let message;
             try {
-                const { reply, text, sent, late, token } = await this.send(node, request, Math.max(limit, 1) + parked, parked);
-                if (Math.trunc(reply.status / 100) === 2) {
-                    const result = accept({ status: reply.status, body: parse(text), text, sent });
-                    this.decided(node, reply, writes, leader);
-                    const tag = reply.headers.get("Onced-Members") ?? "";
-                    if (tag !== this.membersTag && (0, platform_js_1.now)() >= this.learnAt && new URL(node).pathname === "/")
-                        this.learning = this.learn(node, tag);
+                const token = this.settings.token && (await this.settings.token(false));
+                message = this.tryOf(request, token, failures?.rounds ?? 0);
+                const response = await this.connectionsTo(node).exchange(message), { status, head } = response;
+                if (status >= 200 && status < 300) {
+                    if (response.body === undefined)
+                        throw new Unreadable("an answer that is no JSON");
+                    const result = accept(response);
+                    this.decided(node, head, writes, leader);
+                    this.discovery.refresh(node, head.members);
                     return result;
                 }
-                const problem = problemOf(node, reply, text);
+                const problem = problemOf(node, response);
                 if (!UNDECIDED.includes(problem.code)) {
-                    this.decided(node, reply, writes, leader);
+                    this.decided(node, head, writes, leader);
+                    if (status === 409)
+                        this.discovery.refresh(node, head.members);
                     // The token's file may contain a new one.
-                    if (problem.code !== "unauthorized" || (await this.token(true)) === token)
+                    if (problem.code !== "unauthorized" || (await this.settings.token?.(true)) === token)
                         throw problem;
                 }
-                last = problem;
-                if (!reply.headers.get("Onced-Node"))
+                if (!head.node)
                     this.leader.shun(node);
-                unknown ||= problem.applied !== "no";
-                if (!late)
-                    later[place] = (0, platform_js_1.now)() + problem.retryAfter;
+                failures ??= new Failures();
+                failures.last = problem;
+                failures.unknown ||= problem.applied !== "no" && problem.code !== "wrong_cluster";
+                failures.later.set(node, message.notAfter && head.time > message.notAfter ? 0 : (0, platform_js_1.now)() + problem.retryAfter);
             }
             catch (e) {
                 if (e instanceof errors_js_1.Refused)
                     throw e;
-                if (!signal?.aborted)
-                    this.leader.shun(node);
-                const cause = e.cause ?? e;
-                unknown ||= !NEVER_SENT.includes(cause?.code ?? "");
-                if (e instanceof Unreadable && ++strange >= nodes.length) {
-                    throw (0, errors_js_1.refused)("idempotency_unavailable", `no endpoint is a node of onced, check the endpoints: ${e.message}`, { applied: "unknown", cause: e });
-                }
-                const aborted = signal?.aborted ? "the call was aborted" : "no answer in time";
-                const why = e.name === "AbortError" ? aborted : cause?.code ?? e.message;
-                last = (0, errors_js_1.refused)("idempotency_unavailable", `no node decided in time; ${node}: ${why}`, { cause: e });
+                this.noResponse(node, e, (failures ??= new Failures()), signal);
             }
             // A caller who leaves says nothing about the node, unless its time ran out while the node was silent.
-            if (signal?.aborted && (parked || signal.reason?.name !== "TimeoutError"))
+            if (signal?.aborted && (message?.parked || signal.reason?.name !== "TimeoutError"))
                 break;
             this.leader.drop(node);
             if (this.first === node)
-                this.first = usual[(usual.indexOf(node) + 1) % usual.length];
-            const at = (0, platform_js_1.now)(), next = later.findIndex((time, i) => i > place && time <= at);
-            if (next >= 0) {
-                place = next;
-                continue;
-            }
-            place = later.indexOf(Math.min(...later));
-            const rest = Math.random() * pause + Math.max(0, later[place] - at);
-            pause = Math.min(2 * pause, LONGEST_PAUSE);
-            if (at + rest >= deadline)
-                break;
-            await (0, platform_js_1.sleep)(rest, signal);
+                this.first = this.discovery.usable(node, began).find((other) => other !== node) ?? this.given[0];
+            failures.tried.add(node);
+            node = await this.next(request, failures, first, began);
         }
-        last ??= (0, errors_js_1.refused)("idempotency_unavailable", "no node decided in time");
-        last.applied = unknown ? "unknown" : "no";
-        throw last;
+        throw (failures ?? new Failures()).error();
     }
     /** Waits for the requests about the nodes that are under way. */
     async idle() {
-        await this.learning;
+        await this.discovery.idle();
         await this.leader.searching;
     }
+    tryOf({ op, method = "POST", body, version, deadline, waitUntil = 0, signal }, token, rounds) {
+        const at = (0, platform_js_1.now)(), left = deadline - at, several = this.discovery.all.length > 1;
+        const parked = Math.trunc(Math.max(0, Math.min(waitUntil - at, LONGEST_PARKED, left - Math.min(1000, left / 4))));
+        let limit = Math.min(this.settings.tryTimeout, left - parked);
+        if (several)
+            limit = Math.min(limit, Math.max((left - parked) / 2, SHORTEST_TRY));
+        return {
+            op, method, body: body && (0, jsontext_js_1.bodyText)(body), token, version, parked, limit: Math.max(limit, 1), deadline, signal,
+            notAfter: op === "reserve" || op === "cancel" ? this.protocol.clusterTime(deadline) : undefined,
+            traceparent: op === "reserve" ? this.settings.traceparent?.() : undefined,
+            connectTimeout: several ? CONNECT_TIMEOUT * 2 ** Math.min(rounds, 5) : undefined,
+        };
+    }
+    /** Notes a try that got no response from a node of this cluster. Throws if no endpoint is a node. */
+    noResponse(node, error, failures, signal) {
+        if (!signal?.aborted) {
+            this.leader.shun(node);
+            this.discovery.failed(node);
+        }
+        failures.later.set(node, 0);
+        if (error instanceof protocol_js_1.WrongCluster) {
+            failures.wrongCluster = (0, errors_js_1.refused)("wrong_cluster", error.message);
+            return;
+        }
+        const { code } = (error.cause ?? error);
+        failures.unknown ||= !(error instanceof transport_js_1.NotSent || NEVER_SENT.includes(code ?? ""));
+        if (error instanceof Unreadable && ++failures.strange >= this.discovery.all.length) {
+            throw (0, errors_js_1.refused)("idempotency_unavailable", `no endpoint is a node of onced, check the endpoints: ${error.message}`, { applied: "unknown", cause: error });
+        }
+        const aborted = signal?.aborted ? "the call was aborted" : "no answer in time";
+        const why = error.name === "AbortError" ? aborted : code ?? error.message;
+        failures.last = (0, errors_js_1.refused)("idempotency_unavailable", `no node decided in time; ${node}: ${why}`, { cause: error });
+    }
+    /** Returns the node for the next try, after a pause if the round is over, or undefined if the call ends. */
+    async next({ deadline, signal, oneRound }, failures, first, began) {
+        const { later, tried } = failures, failed = (0, platform_js_1.now)();
+        const usable = () => this.discovery.usable(first, began);
+        const untried = () => usable().find((node) => !tried.has(node) && (later.get(node) ?? 0) <= (0, platform_js_1.now)());
+        const checks = untried() || signal?.aborted ? undefined : this.discovery.checkOthers(began);
+        if (checks)
+            await (0, platform_js_1.sleep)(Math.min(CHECK_PATIENCE, deadline - failed), signal, checks);
+        if (untried())
+            return untried();
+        const soonest = usable().reduce((best, node) => ((later.get(node) ?? 0) < (later.get(best) ?? 0) ? node : best));
+        const resume = Math.max(failed, later.get(soonest) ?? 0) + Math.random() * Math.min(FIRST_PAUSE * 2 ** failures.rounds++, LONGEST_PAUSE);
+        if (oneRound || Math.max(resume, (0, platform_js_1.now)()) >= deadline)
+            return undefined;
+        await (0, platform_js_1.sleep)(resume - (0, platform_js_1.now)(), signal);
+        tried.clear();
+        return usable().find((node) => !later.has(node)) ?? soonest;
+    }
+    connectionsTo(node) {
+        let connections = this.connections.get(node);
+        if (!connections) {
+            connections = new connections_js_1.Connections((message, timeout) => this.protocol.send(node, message, timeout), this.settings.maxConnections, this.settings.batches);
+            this.connections.set(node, connections);
+        }
+        return connections;
+    }
     /** Keeps to a node that has decided a call, and looks for the leader if it is another. */
-    decided(node, reply, writes, followed) {
+    decided(node, { node: name, leader }, writes, followed) {
         if (node !== followed)
             this.first = node;
-        const name = reply.headers.get("Onced-Node"), leader = reply.headers.get("Onced-Leader");
+        this.discovery.responded(node);
+        if (name)
+            this.leader.heard(node, name);
         if (!writes || !name || name === leader)
             return;
         this.leader.drop(node);
-        if (leader && this.follows && node === this.first)
+        // Only the list of members tells a node from a balancer, so wait for it.
+        if (leader && this.discovery.asked && node === this.first)
             this.leader.follow(node, leader);
     }
     async health(node) {
-        const { reply, sent } = await this.send(node, { op: "/healthz", method: "GET", deadline: 0 }, ASK_TIMEOUT, 0);
-        const name = reply.headers.get("Onced-Node");
-        return { leads: reply.status === 200 && Boolean(name) && name === reply.headers.get("Onced-Leader"), took: (0, platform_js_1.now)() - sent };
+        const { status, head, sent } = await this.ask(node, "/healthz", ASK_TIMEOUT);
+        if (head.node)
+            this.leader.heard(node, head.node);
+        return { leads: status === 200 && head.node !== "" && head.node === head.leader, took: (0, platform_js_1.now)() - sent };
     }
-    /** Asks a node that has just answered for the other nodes. */
-    async learn(node, tag) {
-        this.membersTag = tag;
-        this.learnAt = (0, platform_js_1.now)() + this.learnPause;
-        try {
-            const { text, token } = await this.send(node, { op: "/v1/cluster", method: "GET", deadline: 0 }, LEARN_TIMEOUT, 0);
-            const members = new Map();
-            for (const { id, httpAddress } of parse(text).nodes) {
-                const base = neighbour(node, httpAddress);
-                if (base && !(token && exposes(base)))
-                    members.set(base, id);
-            }
-            this.endpoints = [...new Set([...this.given, ...members.keys()])];
-            this.leader.listed(members);
-            this.learnAt = 0;
-            this.learnPause = LEARN_AGAIN;
-        }
-        catch {
-            this.membersTag = undefined; // keep the known members, and ask again
-            this.learnPause = Math.min(2 * this.learnPause, LEARN_SELDOM);
-        }
-        this.follows = true;
-    }
-    async send(node, request, limit, parked) {
-        const decide = limit - parked;
-        const headers = {
-            Accept: "application/json",
-            // A little less than the timeout of the try, so that the node's own "no decision"
-            // arrives.
-            "Onced-Timeout": `${Math.max(1, Math.trunc(decide - Math.min(decide / 10, 500)))}ms`,
-        };
-        if (!platform_js_1.inBrowser)
-            headers["User-Agent"] = `onced-typescript/${version_js_1.version}`; // a page would need CORS to allow it
-        const path = request.op.startsWith("/") ? request.op : `/v1/namespaces/${this.namespace}${request.op && "/"}${request.op}`;
-        let body = request.body, until = "";
-        if (request.op === "reserve" || request.op === "cancel") {
-            if (this.time)
-                until = headers["Onced-Deadline"] = new Date(this.time.told + request.deadline - this.time.sent + 1).toISOString();
-            if (parked >= 1)
-                body = { ...body, wait: `${Math.trunc(parked)}ms` };
-        }
-        const span = request.op === "reserve" && this.traceparent?.();
-        if (span)
-            headers.traceparent = span;
-        if (body)
-            headers["Content-Type"] = "application/json";
-        if (request.version !== undefined)
-            headers["If-Match"] = `"${request.version}"`;
-        const token = await this.token(false);
-        if (token)
-            headers.Authorization = `Bearer ${token}`;
-        const ends = new AbortController(), stop = () => ends.abort();
-        // If the program was busy for longer than the timeout, an answer that has arrived is read
-        // first.
-        let timer = setTimeout(() => (timer = setTimeout(stop, 10)), limit);
-        request.signal?.addEventListener("abort", stop);
-        if (request.signal?.aborted)
-            stop();
-        try {
-            const sent = (0, platform_js_1.now)();
-            const reply = await this.fetch(node + path, {
-                method: request.method ?? "POST", headers, body: body && (0, jsontext_js_1.bodyText)(body), signal: ends.signal, redirect: "manual",
-            });
-            const text = await reply.text(), told = reply.headers.get("Onced-Time") ?? "";
-            this.hear(node, reply);
-            const time = Date.parse(told);
-            // If the call waited at the node, its log time is from long after the sending.
-            if (time && (!parked || !this.time || this.time.told + (0, platform_js_1.now)() - this.time.sent < time))
-                this.time = { told: time, sent };
-            return { reply, text, sent, late: until !== "" && told > until, token };
-        }
-        finally {
-            clearTimeout(timer);
-            request.signal?.removeEventListener("abort", stop);
-        }
-    }
-    /** Refuses the answer of a node that was left behind when its cluster was restored. */
-    hear(node, reply) {
-        const name = reply.headers.get("Onced-Node");
-        if (!name)
-            return; // from a proxy
-        const told = Number(reply.headers.get("Onced-Generation") ?? 0);
-        if (told < this.generation) {
-            throw new Error(`${node} was left behind when the cluster was restored (generation ${told}, the cluster is at ${this.generation}): ` +
-                "its answer does not count; stop it, and take it out of the endpoints");
-        }
-        this.generation = told;
-        this.leader.heard(node, name);
+    async ask(node, path, limit) {
+        const token = await this.settings.token?.(false);
+        return this.connectionsTo(node).exchange({ op: path, method: "GET", token, parked: 0, limit, deadline: (0, platform_js_1.now)() + limit });
     }
 }
 exports.Nodes = Nodes;
-function parse(text) {
-    try {
-        return JSON.parse(text) ?? {};
-    }
-    catch {
-        throw new Unreadable("an answer that is no JSON");
-    }
-}
 /** Reads an answer that is not a 2xx. */
-function problemOf(node, reply, text) {
-    let told;
-    try {
-        told = JSON.parse(text);
-    }
-    catch {
-        // from a proxy
-    }
-    const after = reply.headers.get("Retry-After") ?? "";
+function problemOf(node, { status, head, body }) {
+    const told = body, after = head.header("Retry-After") ?? "";
     let retryAfter = /^\d+$/.test(after) ? 1000 * Number(after) : Math.max(0, Date.parse(after) - Date.now()) || 0;
-    if (told?.code && told.status === reply.status) {
+    if (told?.code && told.status === status) {
         retryAfter = told.retryAfterMs || retryAfter;
         return (0, errors_js_1.refused)(told.code, told.detail ?? told.title, { applied: told.applied, retryAfter, record: told.record, key: told.key, verdict: told.verdict });
     }
-    const strange = `${node} answered ${reply.status} (${reply.headers.get("Content-Type")}), and not as a node of onced does`;
-    const code = { 413: "request_too_large", 401: "unauthorized", 403: "forbidden" }[reply.status];
+    const strange = `${node} answered ${status} (${head.header("Content-Type")}), and not as a node of onced does`;
+    const code = { 413: "request_too_large", 401: "unauthorized", 403: "forbidden" }[status];
     if (code)
         return (0, errors_js_1.refused)(code, strange);
-    if (reply.status < 500 && reply.status !== 429)
+    if (status < 500 && status !== 429)
         throw new Unreadable(strange);
     return (0, errors_js_1.refused)("idempotency_unavailable", strange, { applied: "unknown", retryAfter });
 }

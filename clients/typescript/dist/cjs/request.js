@@ -6,8 +6,17 @@ const canonical_js_1 = require("./canonical.js");
 const platform_js_1 = require("./platform.js");
 const tags_js_1 = require("./tags.js");
 const sorted = (items) => (0, bytes_js_1.byName)(items.map((item) => [(0, bytes_js_1.fromLatin1)((0, bytes_js_1.utf8)((0, canonical_js_1.canonical)(item))), item])).map(([, item]) => item);
+/** Reports whether a value has only what JSON.parse makes, so that it is its own content. */
+function isData(value, depth) {
+    if (typeof value !== "object" || value === null)
+        return typeof value !== "function" && typeof value !== "bigint";
+    const plain = Array.isArray(value) || (Object.getPrototypeOf(value) === Object.prototype && (0, tags_js_1.kindOf)(value) === "Object");
+    return plain && depth < canonical_js_1.MAX_DEPTH && !(0, tags_js_1.hasToJSON)(value) && Object.values(value).every((item) => isData(item, depth + 1));
+}
 /** Returns the digest of a request in which containers count by their content. */
 async function requestDigest(request, warn) {
+    if (isData(request, 0))
+        return (0, canonical_js_1.digest)(request);
     async function content(value, depth) {
         const explicit = (0, tags_js_1.hasToJSON)(value);
         if ((0, tags_js_1.hasToJSON)(value))

@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.messageOf = void 0;
+exports.messageOf = exports.logError = void 0;
 exports.warnings = warnings;
 const MOST = 256; // causes that are remembered
 const LONGEST = 300; // characters of a cause
@@ -17,6 +17,9 @@ function warnings() {
         console.warn(`onced: ${message.replace(/\p{Cc}/gu, " ")}`);
     };
 }
+/** Prints what needs an operator, each time. */
+const logError = (message) => console.error(`onced: ${message.replace(/\p{Cc}/gu, " ")}`);
+exports.logError = logError;
 /** Returns the text of anything that was thrown. */
 const messageOf = (error) => error?.message || String(error);
 exports.messageOf = messageOf;

@@ -5,5 +5,5 @@ import { Outgoing } from "./message.js";
 export declare const FOR_THE_GUARD: string[];
 /** Returns an answer in at most limit bytes of JSON, if need be without its body and headers. */
 export declare function record(answer: Outgoing, limit: number): Members;
-/** Returns the replay of a settled record, whose response is text as JSON, if it has an answer. */
-export declare function replay(settled: KeyRecord, text: string): Outgoing | undefined;
+/** Returns the replay of a settled record, if it has an answer. `text` returns its response as JSON. */
+export declare function replay(settled: KeyRecord, text: () => string): Outgoing | undefined;

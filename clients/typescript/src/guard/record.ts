@@ -45,11 +45,11 @@ function* forms({ status, headers, body }: Outgoing, limit: number): Generator<M
   yield shortHead;
 }
 
-/** Returns the replay of a settled record, whose response is text as JSON, if it has an answer. */
-export function replay(settled: KeyRecord, text: string): Outgoing | undefined {
+/** Returns the replay of a settled record, if it has an answer. `text` returns its response as JSON. */
+export function replay(settled: KeyRecord, text: () => string): Outgoing | undefined {
   // A Failed that a handler threw is an answer even without a response.
   if ((settled.response ?? null) === null && (settled.status !== "failed" || settled.resolution)) return undefined;
-  const { status, headers, body } = recorded(settled.response) ?? resolved(settled, text);
+  const { status, headers, body } = recorded(settled.response) ?? resolved(settled, text());
   const valid = headers.filter(([name, value]) => HEADER_NAME.test(name) && /^[\t -~\x80-\xff]*$/.test(value));
   const kept = without(valid.map(([name, value]) => [headerName(name), value]), NEVER_KEPT);
   kept.push(["Idempotent-Replayed", "true"]);

@@ -1,0 +1,161 @@
+// Outcomes that could not be recorded in time. They are sent again for as long as the process lives.
+import { Unavailable } from "./errors.js";
+import { idleTimer, now } from "./platform.js";
+import { stillConnecting } from "./transport.js";
+import { logError, messageOf } from "./warnings.js";
+const MOST_OUTCOMES = 100_000, MOST_CHARACTERS = 32 << 20; // the second is for their responses
+const PAUSE = 1000; // ms between rounds, and up to as much again
+const TIMEOUT = 10_000; // ms; of one outcome in one round
+const AT_ONCE = 256;
+const MOST_LISTED = 100; // keys in a message
+/** Reports whether an error says nothing about the key, so that the same call may succeed later. */
+export const isTemporary = (error) => error instanceof Unavailable || error?.code === "unauthorized";
+const idOf = ({ body }) => `${body.key} ${body.token}`;
+const sizeOf = ({ response }) => (typeof response === "object" ? response.text.length : 0);
+const nameOf = ({ op, body }) => `${body.key} (${op === "commit" ? "committed" : "failed"}, fencing token ${body.token})`;
+export class Backlog {
+    constructor(cluster, mostOutcomes = MOST_OUTCOMES, mostCharacters = MOST_CHARACTERS) {
+        this.cluster = cluster;
+        this.mostOutcomes = mostOutcomes;
+        this.mostCharacters = mostCharacters;
+        this.outcomes = new Map();
+        this.characters = 0;
+        this.notBefore = 0; // by Retry-After
+    }
+    get size() {
+        return this.outcomes.size;
+    }
+    /** Keeps an outcome: without its response if there is no room for that. Reports whether it is kept. */
+    keep(outcome, retryAfter = 0) {
+        this.forget(outcome);
+        if (this.size >= this.mostOutcomes) {
+            logError(`${nameOf(outcome)} is not recorded and is dropped, because ${this.size} outcomes already wait for the cluster: ${this.remedy}`);
+            return false;
+        }
+        if (this.characters + sizeOf(outcome) > this.mostCharacters) {
+            outcome.warn("too many results wait for the cluster, so further outcomes are kept without their result: a retry does not get it");
+            outcome = { ...outcome, response: "omitted" };
+        }
+        this.outcomes.set(idOf(outcome), outcome);
+        this.characters += sizeOf(outcome);
+        this.notBefore = now() + retryAfter;
+        retries.add(this);
+        return true;
+    }
+    /** Drops the outcome of this attempt, if one is kept. */
+    forget(outcome) {
+        const kept = this.size ? this.outcomes.get(idOf(outcome)) : undefined;
+        if (!kept)
+            return;
+        this.outcomes.delete(idOf(kept));
+        this.characters -= sizeOf(kept);
+        if (!this.size)
+            retries.delete(this);
+    }
+    /** Tells that the program is making calls, so that a retry cannot be what keeps it alive. */
+    hurry() {
+        if (this.size)
+            retries.hurry();
+    }
+    /** Sends the outcomes until one gets no decision within `timeout` milliseconds. */
+    async flush(timeout = TIMEOUT) {
+        if (now() < this.notBefore)
+            return;
+        // One first: an outage costs one request in each round, however many outcomes wait.
+        for (let count = 1; this.size; count = AT_ONCE) {
+            const some = [];
+            for (const outcome of this.outcomes.values())
+                if (some.push(outcome) === count)
+                    break;
+            let asked;
+            const deadline = now() + timeout, generation = () => (asked ??= this.cluster.generation(deadline));
+            if ((await Promise.all(some.map((outcome) => this.send(outcome, deadline, generation)))).includes(false))
+                return;
+        }
+    }
+    /** Makes one round, and leaves no request behind. */
+    async retry() {
+        await this.flush();
+        await this.cluster.idle();
+    }
+    /** Reports whether the outcome has left the backlog. */
+    async send(outcome, deadline, generation) {
+        try {
+            // A restored cluster may have forgotten a later attempt that succeeded.
+            if (outcome.op === "fail" && (await generation()) > outcome.generation)
+                throw new Error("the cluster was restored from a backup since");
+            await this.cluster.record(outcome, deadline);
+        }
+        catch (e) {
+            if (!this.outcomes.has(idOf(outcome)))
+                return true; // it was settled meanwhile
+            if (isTemporary(e)) {
+                this.notBefore = now() + e.retryAfter;
+                const kept = this.outcomes.get(idOf(outcome));
+                this.outcomes.delete(idOf(kept));
+                this.outcomes.set(idOf(kept), kept); // to the end, so that it cannot block the others
+                return false;
+            }
+            if (!recordedBefore(outcome, e))
+                logError(`${nameOf(outcome)} could not be recorded (${messageOf(e)}): ${this.remedy}`);
+        }
+        this.forget(outcome);
+        return true;
+    }
+    /** Logs the outcomes that are left. */
+    report() {
+        if (!this.size)
+            return;
+        const names = [...this.outcomes.values()].map(nameOf);
+        for (let at = 0; at < names.length; at += MOST_LISTED) {
+            logError(`these outcomes are not recorded, and are lost when this process ends: ${names.slice(at, at + MOST_LISTED).join(", ")}; ${this.remedy}`);
+        }
+    }
+    get remedy() {
+        return `check the record, and settle it with onced resolve -n ${this.cluster.namespace}`;
+    }
+}
+/** Reports whether an error means that an earlier try, with the response that was dropped since, got through. */
+function recordedBefore({ op, response }, error) {
+    const { code, record } = error;
+    return response === "omitted" && code === "idempotency_already_settled" && record?.status === (op === "commit" ? "committed" : "failed") && !record.resolution;
+}
+/**
+ * Retries all backlogs of the process together. A request keeps the process alive and the pause
+ * does not, so there must be moments without any request, in which an idle process ends.
+ */
+class Retries {
+    constructor() {
+        this.backlogs = new Set();
+        this.running = false;
+        this.ended = -Infinity;
+        this.report = () => this.backlogs.forEach((backlog) => backlog.report());
+    }
+    add(backlog) {
+        if (!this.backlogs.size && typeof process !== "undefined")
+            process.on?.("exit", this.report);
+        this.backlogs.add(backlog);
+        this.schedule();
+    }
+    delete(backlog) {
+        this.backlogs.delete(backlog);
+        if (!this.backlogs.size && typeof process !== "undefined")
+            process.off?.("exit", this.report);
+    }
+    hurry() {
+        if (!this.running && now() - this.ended >= PAUSE)
+            void this.round();
+    }
+    schedule() {
+        if (!this.running && this.backlogs.size)
+            this.timer ??= idleTimer(() => void this.round(), stillConnecting() + PAUSE * (1 + Math.random()));
+    }
+    async round() {
+        clearTimeout(this.timer);
+        [this.timer, this.running] = [undefined, true];
+        await Promise.allSettled([...this.backlogs].map((backlog) => backlog.retry()));
+        [this.running, this.ended] = [false, now()];
+        this.schedule();
+    }
+}
+const retries = new Retries();

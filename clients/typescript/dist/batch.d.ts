@@ -1,0 +1,12 @@
+import type { Message, NodeResponse } from "./protocol.js";
+/** With "replays-first" a node answers the replays at once, even without a quorum, and hands the other tries back. */
+export type BatchMode = "replays-first" | "all";
+/** The response to a try, or how it must be sent again. */
+export type BatchResult = NodeResponse | "joined" | "alone";
+export declare function batchOf(tries: Message[], mode: BatchMode): Message;
+/** Splits the response to a batch of `count` tries. Returns undefined if it does not have their results. */
+export declare function resultsOf(response: NodeResponse, count: number): BatchResult[] | undefined;
+/** Reports whether one of the tries, the size or the route may be why a batch has no results. */
+export declare function retryAlone({ status, body }: NodeResponse): boolean;
+/** Returns for how many milliseconds no batch is sent to a node after this response. */
+export declare function pauseAfter({ body }: NodeResponse): number;

@@ -1,0 +1,9 @@
+export declare class Background {
+    private running;
+    private waiting;
+    /** Counts one piece of work, until `end` is called. */
+    begin(): void;
+    readonly end: () => void;
+    start(work: Promise<unknown>): void;
+    idle(): Promise<void>;
+}

@@ -1,0 +1,49 @@
+import type { Verbatim } from "./jsontext.js";
+import { Warn } from "./warnings.js";
+/** How work has ended. */
+export interface Outcome {
+    op: "commit" | "fail";
+    /** The call without its response. It has the key and the fencing token. */
+    body: Record<string, unknown>;
+    /** "omitted": there was one, and it is not stored. */
+    response?: Verbatim | "omitted";
+    /** The cluster's, when the key was granted. */
+    generation: number;
+    warn: Warn;
+}
+/** What a Backlog needs of a cluster. Calls try each node once. */
+export interface Recorder {
+    readonly namespace: string;
+    record(outcome: Outcome, deadline: number): Promise<void>;
+    /** Asks the cluster for its generation. */
+    generation(deadline: number): Promise<number>;
+    /** Waits for the requests that the calls have left behind. */
+    idle(): Promise<void>;
+}
+/** Reports whether an error says nothing about the key, so that the same call may succeed later. */
+export declare const isTemporary: (error: unknown) => boolean;
+export declare class Backlog {
+    private readonly cluster;
+    private readonly mostOutcomes;
+    private readonly mostCharacters;
+    private readonly outcomes;
+    private characters;
+    private notBefore;
+    constructor(cluster: Recorder, mostOutcomes?: number, mostCharacters?: number);
+    get size(): number;
+    /** Keeps an outcome: without its response if there is no room for that. Reports whether it is kept. */
+    keep(outcome: Outcome, retryAfter?: number): boolean;
+    /** Drops the outcome of this attempt, if one is kept. */
+    forget(outcome: Outcome): void;
+    /** Tells that the program is making calls, so that a retry cannot be what keeps it alive. */
+    hurry(): void;
+    /** Sends the outcomes until one gets no decision within `timeout` milliseconds. */
+    flush(timeout?: number): Promise<void>;
+    /** Makes one round, and leaves no request behind. */
+    retry(): Promise<void>;
+    /** Reports whether the outcome has left the backlog. */
+    private send;
+    /** Logs the outcomes that are left. */
+    report(): void;
+    private get remedy();
+}

@@ -1,0 +1,2 @@
+/** Returns a function that reads the token every few seconds, and with `anew` at once. Concurrent calls share one read. */
+export declare function tokenIn(file: string): (anew: boolean) => string | undefined | Promise<string | undefined>;

@@ -1,0 +1,67 @@
+// Sends requests with node:http and node:https, for what fetch cannot do: use given certificates, and ignore a proxy.
+import { node, now } from "./platform.js";
+import { aborted, bodyOf, noConnection } from "./transport.js";
+const RECHECK = 1000; // ms after which the files are looked at again
+/** If a name has several addresses, the next one is tried after 250 ms. Idle connections are closed before a balancer does it. */
+const POOL = { keepAlive: true, timeout: 30_000, autoSelectFamily: true, autoSelectFamilyAttemptTimeout: 250 };
+/** Returns a transport for http:// that no proxy variable applies to. */
+export function directHttp() {
+    let pool;
+    return throughPool("connect", () => (pool ??= node("http").then((module) => ({ module, agent: new module.Agent(POOL) }))));
+}
+/** Returns a transport for https:// with the CA certificates and the client certificate in these files, which may change. */
+export function httpsWith(caFile, certificate) {
+    let made, latest, checked = 0;
+    async function check() {
+        const fs = await node("fs/promises");
+        const files = [caFile, certificate].filter((name) => Boolean(name));
+        const stamp = (await Promise.all(files.map((name) => fs.stat(name)))).map((s) => s.mtimeMs).join();
+        if (made?.stamp !== stamp) {
+            const cert = certificate && (await fs.readFile(certificate));
+            const key = certificate && (await fs.readFile(certificate.replace(/\.[^./\\]*$/, ".key")).catch(() => cert));
+            const ca = caFile && (await fs.readFile(caFile));
+            const module = await node("https"), { createSecureContext } = await node("tls");
+            made = { stamp, module, agent: new module.Agent({ ...POOL, secureContext: createSecureContext({ ca: ca || undefined, cert, key }) }) };
+        }
+        return made;
+    }
+    return throughPool("secureConnect", () => {
+        if (!latest || now() - checked >= RECHECK) {
+            checked = Infinity; // calls that start together share one check, and so one pool
+            latest = check();
+            latest.then(() => (checked = now()), () => (latest = undefined));
+        }
+        return latest;
+    });
+}
+function throughPool(connected, pool) {
+    return ({ base, path, method, headers, body, connectTimeout }) => {
+        let request, stopped;
+        const response = pool().then(({ module, agent }) => new Promise((resolve, reject) => {
+            if (stopped)
+                throw stopped;
+            const sent = (request = module.request(base + path, { method, headers, agent }, (message) => {
+                const parts = [];
+                message.on("data", (part) => parts.push(part));
+                message.on("error", reject);
+                message.on("end", () => resolve({ status: message.statusCode, header: (name) => message.headers[name.toLowerCase()], text: bodyOf(parts) }));
+            }));
+            sent.on("error", reject);
+            sent.on("socket", (socket) => {
+                if (connectTimeout === undefined || sent.reusedSocket || !socket.connecting)
+                    return;
+                const timer = setTimeout(() => sent.destroy(noConnection(connectTimeout)), connectTimeout);
+                for (const event of [connected, "close"])
+                    socket.on(event, () => clearTimeout(timer));
+            });
+            sent.end(body);
+        }));
+        return {
+            response,
+            stop() {
+                stopped = aborted();
+                request?.destroy(stopped);
+            },
+        };
+    };
+}

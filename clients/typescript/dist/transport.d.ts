@@ -1,0 +1,41 @@
+import { Fetch } from "./platform.js";
+export interface HttpRequest {
+    /** The endpoint, which may have a path of its own. */
+    base: string;
+    path: string;
+    method: string;
+    headers: Record<string, string>;
+    body?: string;
+    /** Milliseconds for the lookup, the connect and the TLS handshake. Fetch cannot limit them. */
+    connectTimeout?: number;
+}
+export interface HttpResponse {
+    status: number;
+    header(name: string): string | null | undefined;
+    text: string;
+}
+/** A request in flight. It is stopped without an AbortSignal, which costs more than the rest of a call. */
+export interface InFlight<T> {
+    response: Promise<T>;
+    stop(): void;
+}
+export type Transport = (request: HttpRequest) => InFlight<HttpResponse>;
+/** No byte of the request was sent. */
+export declare class NotSent extends Error {
+}
+export declare const aborted: () => Error;
+export declare const noConnection: (timeout: number) => Error;
+export declare const bodyOf: (parts: Uint8Array[]) => string;
+/** Returns for how many more milliseconds a stopped request may be connecting, which keeps the process alive. */
+export declare const stillConnecting: () => number;
+export declare const throughFetch: (fetch: Fetch) => Transport;
+interface Dispatcher {
+    dispatch(request: object, handler: object): unknown;
+}
+/** Returns what the global fetch sends through, if that is Node's own and nobody has replaced it. */
+export declare function globalDispatcher(): Dispatcher | undefined;
+/** Reports whether the global fetch sends even requests for this machine to the proxy in HTTP_PROXY. */
+export declare function obeysProxyVariables(): boolean;
+/** Sends as Node's fetch would, without the cost of its Request, Response and streams. */
+export declare function throughDispatcher(dispatcher: Dispatcher, { base, path, method, headers, body, connectTimeout }: HttpRequest): InFlight<HttpResponse>;
+export {};

@@ -1,0 +1,89 @@
+// Sends one HTTP request: through fetch, or through the dispatcher below Node's own fetch.
+import { concat } from "./bytes.js";
+import { now } from "./platform.js";
+const UNDICI_CONNECT_TIMEOUT = 12_000; // ms; its default of 10 s, by a coarse timer
+/** No byte of the request was sent. */
+export class NotSent extends Error {
+}
+export const aborted = () => Object.assign(new Error("the request was aborted"), { name: "AbortError" });
+export const noConnection = (timeout) => new NotSent(`no connection within ${timeout} ms`);
+let decoder;
+export const bodyOf = (parts) => (decoder ??= new TextDecoder()).decode(parts.length === 1 ? parts[0] : concat(parts));
+let abandoned = -Infinity;
+/** Returns for how many more milliseconds a stopped request may be connecting, which keeps the process alive. */
+export const stillConnecting = () => Math.max(0, abandoned + UNDICI_CONNECT_TIMEOUT - now());
+export const throughFetch = (fetch) => ({ base, path, method, headers, body }) => {
+    const ends = new AbortController();
+    async function send() {
+        const reply = await fetch(base + path, { method, headers, body, signal: ends.signal, redirect: "manual" });
+        return { status: reply.status, header: (name) => reply.headers.get(name), text: await reply.text() };
+    }
+    return {
+        response: send(),
+        stop() {
+            abandoned = now();
+            ends.abort();
+        },
+    };
+};
+// Every version of undici keeps what setGlobalDispatcher was given under the first name, with the
+// first handler interface. From version 8 that is a wrapper, and the second name has the original.
+const DISPATCHERS = [Symbol.for("undici.globalDispatcher.1"), Symbol.for("undici.globalDispatcher.2")];
+const dispatchers = globalThis;
+let seenFetch, isNodes = false;
+/** Returns what the global fetch sends through, if that is Node's own and nobody has replaced it. */
+export function globalDispatcher() {
+    if (seenFetch !== globalThis.fetch) {
+        seenFetch = globalThis.fetch;
+        isNodes = typeof seenFetch === "function" && /internal\/deps\/undici|lazyUndici\(\)/.test(Function.prototype.toString.call(seenFetch));
+        if (typeof Headers === "function")
+            new Headers(); // makes Node load undici
+    }
+    return isNodes ? dispatchers[DISPATCHERS[0]] : undefined;
+}
+/** Reports whether the global fetch sends even requests for this machine to the proxy in HTTP_PROXY. */
+export function obeysProxyVariables() {
+    globalDispatcher();
+    return "Bun" in globalThis || "Deno" in globalThis || DISPATCHERS.some((name) => dispatchers[name]?.constructor?.name === "EnvHttpProxyAgent");
+}
+/** Sends as Node's fetch would, without the cost of its Request, Response and streams. */
+export function throughDispatcher(dispatcher, { base, path, method, headers, body, connectTimeout }) {
+    let abort, stopped, fail;
+    function stop(why) {
+        if (!abort)
+            abandoned = now();
+        fail((stopped = why));
+        abort?.(why);
+    }
+    const connecting = connectTimeout === undefined ? undefined : setTimeout(() => stop(noConnection(connectTimeout)), connectTimeout);
+    const response = new Promise((resolve, reject) => {
+        const slash = base.indexOf("/", base.indexOf("//") + 2), parts = [], fields = new Map();
+        let status = 0;
+        fail = (why) => {
+            clearTimeout(connecting);
+            reject(why);
+        };
+        dispatcher.dispatch({ origin: slash < 0 ? base : base.slice(0, slash), path: slash < 0 ? path : base.slice(slash) + path, method, headers, body }, {
+            onConnect(given) {
+                clearTimeout(connecting);
+                if (stopped)
+                    given(stopped);
+                else
+                    abort = given;
+            },
+            onHeaders(code, lines) {
+                status = code;
+                for (let i = 0; i < lines.length; i += 2)
+                    fields.set(String(lines[i]).toLowerCase(), lines[i + 1]);
+                return true;
+            },
+            onData: (part) => parts.push(part) > 0,
+            onComplete() {
+                clearTimeout(connecting);
+                resolve({ status, header: (name) => fields.get(name.toLowerCase())?.toString(), text: bodyOf(parts) });
+            },
+            onError: fail,
+        });
+    });
+    return { response, stop: () => stop(aborted()) };
+}

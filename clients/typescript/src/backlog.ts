@@ -1,0 +1,187 @@
+// Outcomes that could not be recorded in time. They are sent again for as long as the process lives.
+import { Refused, Unavailable } from "./errors.js";
+import type { Verbatim } from "./jsontext.js";
+import { Timer, idleTimer, now } from "./platform.js";
+import { stillConnecting } from "./transport.js";
+import { Warn, logError, messageOf } from "./warnings.js";
+
+const MOST_OUTCOMES = 100_000, MOST_CHARACTERS = 32 << 20; // the second is for their responses
+const PAUSE = 1000; // ms between rounds, and up to as much again
+const TIMEOUT = 10_000; // ms; of one outcome in one round
+const AT_ONCE = 256;
+const MOST_LISTED = 100; // keys in a message
+
+declare const process: Partial<Record<"on" | "off", (event: "exit", listener: () => void) => unknown>> | undefined;
+
+/** How work has ended. */
+export interface Outcome {
+  op: "commit" | "fail";
+  /** The call without its response. It has the key and the fencing token. */
+  body: Record<string, unknown>;
+  /** "omitted": there was one, and it is not stored. */
+  response?: Verbatim | "omitted";
+  /** The cluster's, when the key was granted. */
+  generation: number;
+  warn: Warn;
+}
+
+/** What a Backlog needs of a cluster. Calls try each node once. */
+export interface Recorder {
+  readonly namespace: string;
+  record(outcome: Outcome, deadline: number): Promise<void>;
+  /** Asks the cluster for its generation. */
+  generation(deadline: number): Promise<number>;
+  /** Waits for the requests that the calls have left behind. */
+  idle(): Promise<void>;
+}
+
+/** Reports whether an error says nothing about the key, so that the same call may succeed later. */
+export const isTemporary = (error: unknown): boolean => error instanceof Unavailable || (error as Refused | undefined)?.code === "unauthorized";
+
+const idOf = ({ body }: Outcome): string => `${body.key} ${body.token}`;
+const sizeOf = ({ response }: Outcome): number => (typeof response === "object" ? response.text.length : 0);
+const nameOf = ({ op, body }: Outcome): string => `${body.key} (${op === "commit" ? "committed" : "failed"}, fencing token ${body.token})`;
+
+export class Backlog {
+  private readonly outcomes = new Map<string, Outcome>();
+  private characters = 0;
+  private notBefore = 0; // by Retry-After
+
+  constructor(private readonly cluster: Recorder, private readonly mostOutcomes = MOST_OUTCOMES, private readonly mostCharacters = MOST_CHARACTERS) {}
+
+  get size(): number {
+    return this.outcomes.size;
+  }
+
+  /** Keeps an outcome: without its response if there is no room for that. Reports whether it is kept. */
+  keep(outcome: Outcome, retryAfter = 0): boolean {
+    this.forget(outcome);
+    if (this.size >= this.mostOutcomes) {
+      logError(`${nameOf(outcome)} is not recorded and is dropped, because ${this.size} outcomes already wait for the cluster: ${this.remedy}`);
+      return false;
+    }
+    if (this.characters + sizeOf(outcome) > this.mostCharacters) {
+      outcome.warn("too many results wait for the cluster, so further outcomes are kept without their result: a retry does not get it");
+      outcome = { ...outcome, response: "omitted" };
+    }
+    this.outcomes.set(idOf(outcome), outcome);
+    this.characters += sizeOf(outcome);
+    this.notBefore = now() + retryAfter;
+    retries.add(this);
+    return true;
+  }
+
+  /** Drops the outcome of this attempt, if one is kept. */
+  forget(outcome: Outcome): void {
+    const kept = this.size ? this.outcomes.get(idOf(outcome)) : undefined;
+    if (!kept) return;
+    this.outcomes.delete(idOf(kept));
+    this.characters -= sizeOf(kept);
+    if (!this.size) retries.delete(this);
+  }
+
+  /** Tells that the program is making calls, so that a retry cannot be what keeps it alive. */
+  hurry(): void {
+    if (this.size) retries.hurry();
+  }
+
+  /** Sends the outcomes until one gets no decision within `timeout` milliseconds. */
+  async flush(timeout = TIMEOUT): Promise<void> {
+    if (now() < this.notBefore) return;
+    // One first: an outage costs one request in each round, however many outcomes wait.
+    for (let count = 1; this.size; count = AT_ONCE) {
+      const some: Outcome[] = [];
+      for (const outcome of this.outcomes.values()) if (some.push(outcome) === count) break;
+      let asked: Promise<number> | undefined;
+      const deadline = now() + timeout, generation = (): Promise<number> => (asked ??= this.cluster.generation(deadline));
+      if ((await Promise.all(some.map((outcome) => this.send(outcome, deadline, generation)))).includes(false)) return;
+    }
+  }
+
+  /** Makes one round, and leaves no request behind. */
+  async retry(): Promise<void> {
+    await this.flush();
+    await this.cluster.idle();
+  }
+
+  /** Reports whether the outcome has left the backlog. */
+  private async send(outcome: Outcome, deadline: number, generation: () => Promise<number>): Promise<boolean> {
+    try {
+      // A restored cluster may have forgotten a later attempt that succeeded.
+      if (outcome.op === "fail" && (await generation()) > outcome.generation) throw new Error("the cluster was restored from a backup since");
+      await this.cluster.record(outcome, deadline);
+    } catch (e) {
+      if (!this.outcomes.has(idOf(outcome))) return true; // it was settled meanwhile
+      if (isTemporary(e)) {
+        this.notBefore = now() + (e as Refused).retryAfter;
+        const kept = this.outcomes.get(idOf(outcome))!;
+        this.outcomes.delete(idOf(kept));
+        this.outcomes.set(idOf(kept), kept); // to the end, so that it cannot block the others
+        return false;
+      }
+      if (!recordedBefore(outcome, e)) logError(`${nameOf(outcome)} could not be recorded (${messageOf(e)}): ${this.remedy}`);
+    }
+    this.forget(outcome);
+    return true;
+  }
+
+  /** Logs the outcomes that are left. */
+  report(): void {
+    if (!this.size) return;
+    const names = [...this.outcomes.values()].map(nameOf);
+    for (let at = 0; at < names.length; at += MOST_LISTED) {
+      logError(`these outcomes are not recorded, and are lost when this process ends: ${names.slice(at, at + MOST_LISTED).join(", ")}; ${this.remedy}`);
+    }
+  }
+
+  private get remedy(): string {
+    return `check the record, and settle it with onced resolve -n ${this.cluster.namespace}`;
+  }
+}
+
+/** Reports whether an error means that an earlier try, with the response that was dropped since, got through. */
+function recordedBefore({ op, response }: Outcome, error: unknown): boolean {
+  const { code, record } = error as Refused;
+  return response === "omitted" && code === "idempotency_already_settled" && record?.status === (op === "commit" ? "committed" : "failed") && !record.resolution;
+}
+
+/**
+ * Retries all backlogs of the process together. A request keeps the process alive and the pause
+ * does not, so there must be moments without any request, in which an idle process ends.
+ */
+class Retries {
+  private readonly backlogs = new Set<Backlog>();
+  private timer?: Timer;
+  private running = false;
+  private ended = -Infinity;
+  private readonly report = (): void => this.backlogs.forEach((backlog) => backlog.report());
+
+  add(backlog: Backlog): void {
+    if (!this.backlogs.size && typeof process !== "undefined") process.on?.("exit", this.report);
+    this.backlogs.add(backlog);
+    this.schedule();
+  }
+
+  delete(backlog: Backlog): void {
+    this.backlogs.delete(backlog);
+    if (!this.backlogs.size && typeof process !== "undefined") process.off?.("exit", this.report);
+  }
+
+  hurry(): void {
+    if (!this.running && now() - this.ended >= PAUSE) void this.round();
+  }
+
+  private schedule(): void {
+    if (!this.running && this.backlogs.size) this.timer ??= idleTimer(() => void this.round(), stillConnecting() + PAUSE * (1 + Math.random()));
+  }
+
+  private async round(): Promise<void> {
+    clearTimeout(this.timer);
+    [this.timer, this.running] = [undefined, true];
+    await Promise.allSettled([...this.backlogs].map((backlog) => backlog.retry()));
+    [this.running, this.ended] = [false, now()];
+    this.schedule();
+  }
+}
+
+const retries = new Retries();

@@ -1,0 +1,125 @@
+// Sends one HTTP request: through fetch, or through the dispatcher below Node's own fetch.
+import { concat } from "./bytes.js";
+import { Fetch, now } from "./platform.js";
+
+const UNDICI_CONNECT_TIMEOUT = 12_000; // ms; its default of 10 s, by a coarse timer
+
+export interface HttpRequest {
+  /** The endpoint, which may have a path of its own. */
+  base: string;
+  path: string;
+  method: string;
+  headers: Record<string, string>;
+  body?: string;
+  /** Milliseconds for the lookup, the connect and the TLS handshake. Fetch cannot limit them. */
+  connectTimeout?: number;
+}
+
+export interface HttpResponse {
+  status: number;
+  header(name: string): string | null | undefined;
+  text: string;
+}
+
+/** A request in flight. It is stopped without an AbortSignal, which costs more than the rest of a call. */
+export interface InFlight<T> {
+  response: Promise<T>;
+  stop(): void;
+}
+
+export type Transport = (request: HttpRequest) => InFlight<HttpResponse>;
+
+/** No byte of the request was sent. */
+export class NotSent extends Error {}
+
+export const aborted = (): Error => Object.assign(new Error("the request was aborted"), { name: "AbortError" });
+
+export const noConnection = (timeout: number): Error => new NotSent(`no connection within ${timeout} ms`);
+
+let decoder: TextDecoder | undefined;
+
+export const bodyOf = (parts: Uint8Array[]): string => (decoder ??= new TextDecoder()).decode(parts.length === 1 ? parts[0] : concat(parts));
+
+let abandoned = -Infinity;
+
+/** Returns for how many more milliseconds a stopped request may be connecting, which keeps the process alive. */
+export const stillConnecting = (): number => Math.max(0, abandoned + UNDICI_CONNECT_TIMEOUT - now());
+
+export const throughFetch = (fetch: Fetch): Transport => ({ base, path, method, headers, body }) => {
+  const ends = new AbortController();
+  async function send(): Promise<HttpResponse> {
+    const reply = await fetch(base + path, { method, headers, body, signal: ends.signal, redirect: "manual" });
+    return { status: reply.status, header: (name) => reply.headers.get(name), text: await reply.text() };
+  }
+  return {
+    response: send(),
+    stop() {
+      abandoned = now();
+      ends.abort();
+    },
+  };
+};
+
+interface Dispatcher {
+  dispatch(request: object, handler: object): unknown;
+}
+
+// Every version of undici keeps what setGlobalDispatcher was given under the first name, with the
+// first handler interface. From version 8 that is a wrapper, and the second name has the original.
+const DISPATCHERS = [Symbol.for("undici.globalDispatcher.1"), Symbol.for("undici.globalDispatcher.2")];
+const dispatchers = globalThis as unknown as Record<symbol, Dispatcher | undefined>;
+let seenFetch: unknown, isNodes = false;
+
+/** Returns what the global fetch sends through, if that is Node's own and nobody has replaced it. */
+export function globalDispatcher(): Dispatcher | undefined {
+  if (seenFetch !== globalThis.fetch) {
+    seenFetch = globalThis.fetch;
+    isNodes = typeof seenFetch === "function" && /internal\/deps\/undici|lazyUndici\(\)/.test(Function.prototype.toString.call(seenFetch));
+    if (typeof Headers === "function") new Headers(); // makes Node load undici
+  }
+  return isNodes ? dispatchers[DISPATCHERS[0]] : undefined;
+}
+
+/** Reports whether the global fetch sends even requests for this machine to the proxy in HTTP_PROXY. */
+export function obeysProxyVariables(): boolean {
+  globalDispatcher();
+  return "Bun" in globalThis || "Deno" in globalThis || DISPATCHERS.some((name) => dispatchers[name]?.constructor?.name === "EnvHttpProxyAgent");
+}
+
+/** Sends as Node's fetch would, without the cost of its Request, Response and streams. */
+export function throughDispatcher(dispatcher: Dispatcher, { base, path, method, headers, body, connectTimeout }: HttpRequest): InFlight<HttpResponse> {
+  let abort: ((why: Error) => void) | undefined, stopped: Error | undefined, fail: (why: Error) => void;
+  function stop(why: Error): void {
+    if (!abort) abandoned = now();
+    fail((stopped = why));
+    abort?.(why);
+  }
+  const connecting = connectTimeout === undefined ? undefined : setTimeout(() => stop(noConnection(connectTimeout)), connectTimeout);
+  const response = new Promise<HttpResponse>((resolve, reject) => {
+    const slash = base.indexOf("/", base.indexOf("//") + 2), parts: Uint8Array[] = [], fields = new Map<string, unknown>();
+    let status = 0;
+    fail = (why) => {
+      clearTimeout(connecting);
+      reject(why);
+    };
+    dispatcher.dispatch({ origin: slash < 0 ? base : base.slice(0, slash), path: slash < 0 ? path : base.slice(slash) + path, method, headers, body }, {
+      onConnect(given: (why: Error) => void) { // called before anything is written
+        clearTimeout(connecting);
+        if (stopped) given(stopped);
+        else abort = given;
+      },
+      onHeaders(code: number, lines: unknown[]) {
+        status = code;
+        for (let i = 0; i < lines.length; i += 2) fields.set(String(lines[i]).toLowerCase(), lines[i + 1]);
+        return true;
+      },
+      onData: (part: Uint8Array) => parts.push(part) > 0,
+      onComplete() {
+        clearTimeout(connecting);
+        resolve({ status, header: (name) => fields.get(name.toLowerCase())?.toString(), text: bodyOf(parts) });
+      },
+      onError: fail,
+    });
+  });
+  return { response, stop: () => stop(aborted()) };
+}
