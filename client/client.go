@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net/http"
 	"time"
@@ -22,6 +23,7 @@ type Client struct {
 type shared struct {
 	api           *apicall.Caller
 	backlog       *apicall.Backlog
+	unrecorded    *unrecorded
 	holder        string
 	settleTimeout time.Duration
 	ownTransport  bool
@@ -38,7 +40,8 @@ type shared struct {
 //
 // After the first answer the Client also asks the cluster for its members (GET
 // /v1/cluster). It does so in the background, and again when an answer says that they
-// have changed. It uses their HTTP addresses after the configured endpoints. Discovered
+// have changed. It uses their HTTP addresses after the configured endpoints, each once it
+// has responded to a GET /healthz in the background. Discovered
 // endpoints have the same scheme as the endpoint that listed them, and never replace
 // configured ones. Loopback and unspecified addresses from another host are ignored,
 // and so is everything that an endpoint with a path lists, because that is a proxy.
@@ -59,7 +62,7 @@ func New(opts ...Option) (*Client, error) {
 	}
 	s := &shared{
 		api: api, holder: cfg.holder, settleTimeout: cfg.settleTimeout, ownTransport: cfg.ownTransport, log: cfg.Log,
-		doubts: doubtAges{known: map[doubtedAttempt]*doubtAge{}}, backlog: apicall.NewBacklog(),
+		doubts: doubtAges{known: map[doubtedAttempt]*doubtAge{}}, backlog: apicall.NewBacklog(), unrecorded: newUnrecorded(cfg.Log),
 	}
 	return &Client{s, cfg.namespace}, nil
 }
@@ -77,20 +80,25 @@ func (c *Client) In(namespace string) (*Client, error) {
 func (c *Client) Namespace() string { return c.namespace }
 
 // Flush waits for what calls have left to the background: the release of claims whose
-// callers have gone, and reports of doubt. It returns an error if ctx ends first, or if
-// the cluster has decided none of them for 5 s. The work then continues.
-func (c *Client) Flush(ctx context.Context) error { return c.backlog.Flush(ctx) }
+// callers have gone, reports of doubt, and outcomes that are not recorded yet. It returns
+// an error if ctx ends first, or if the cluster has decided none of them for 5 s. The work
+// then continues.
+func (c *Client) Flush(ctx context.Context) error {
+	began := time.Now()
+	return errors.Join(c.backlog.Flush(ctx), c.unrecorded.flush(ctx, began))
+}
 
 // Close waits like Flush, at most for the settle timeout. Then it stops the work in the
-// background and closes idle connections, unless they belong to a transport set by
-// WithTransport. Calls in progress continue. Close always returns nil.
+// background, logs each outcome that is not recorded, and closes idle connections, unless
+// they belong to a transport set by WithTransport. Calls in progress continue. Close always returns nil.
 func (c *Client) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), c.settleTimeout)
 	defer cancel()
 	if err := c.Flush(ctx); err != nil {
-		c.log.Warn("closing before all unused claims are released", "cause", err)
+		c.log.Warn("closing before all unused claims are released and all outcomes are recorded", "cause", err)
 	}
 	c.backlog.Close()
+	c.unrecorded.close()
 	c.api.Close()
 	if c.ownTransport {
 		c.api.Transport.(*http.Transport).CloseIdleConnections()

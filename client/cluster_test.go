@@ -273,6 +273,13 @@ func (w *wire) policy(t testing.TB, namespace, body string) {
 	}
 }
 
+func succeeds(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Error(err)
+	}
+}
+
 // is fails the test unless err matches all targets.
 func is(t testing.TB, err error, targets ...error) {
 	t.Helper()

@@ -158,7 +158,8 @@ func FailOpen() DoOption { return func(o *doOptions) { o.failOpen = true } }
 //     once. Do returns an *UncertainError. The same happens if run panics (the panic
 //     continues), or if its context ends and it returns none of the errors above.
 //
-// If the result cannot be recorded, Do returns an *UnrecordedError. If an earlier result
+// If the result cannot be recorded in time, Do returns an *UnrecordedError, and the Client
+// keeps trying until it is closed. If an earlier result
 // was recorded but cannot be returned, the error is ErrReplay. After any other error run
 // was not called: the error is that of Reserve, or says why a claim was released before
 // the run. If it is ErrUnavailable, the claim may have been granted although the answer
@@ -414,32 +415,31 @@ func (h *leaseKeeper) settle(ctx context.Context, a Attempt, p any, outcome erro
 	return s.Record, outcome
 }
 
-// commit records the value that p points to. If it cannot be encoded as JSON, or a node
-// refuses it, it is recorded as omitted, because the effect has happened.
+// commit records the value that p points to. If it cannot be encoded as JSON, it is
+// recorded as omitted, because the effect has happened.
 func (h *leaseKeeper) commit(ctx context.Context, p any) (*Settlement, error) {
-	req := CommitRequest{Key: h.claim.Key, Token: h.claim.Token, TTL: h.outcomeTTL()}
-	if b := h.c.encodeResult(p); b != nil {
-		req.Response = b
-		s, err := h.c.Commit(ctx, req)
-		if errors.Is(err, ErrInvalid) || err == nil && s.Record.ResponseOmitted {
-			h.c.warnOnce("the cluster does not keep a result, so retries get ErrReplay: it is larger than the namespace's maxResponseBytes, or refused", "type", fmt.Sprintf("%T", p)[1:], "bytes", len(b), "refusal", err)
-		}
-		if !errors.Is(err, ErrInvalid) {
-			return s, err
-		}
+	b := h.c.encodeResult(p)
+	v := verdict{response: b, omitted: b == nil}
+	s, err := h.record(ctx, &v)
+	if b != nil && (v.refusal != nil || err == nil && s.Record.ResponseOmitted) {
+		h.c.warnOnce("the cluster does not keep a result, so retries get ErrReplay: it is larger than the namespace's maxResponseBytes, or refused", "type", fmt.Sprintf("%T", p)[1:], "bytes", len(b), "refusal", v.refusal)
 	}
-	req.Response, req.OmitResponse = nil, true
-	return h.c.Commit(ctx, req)
+	return s, err
 }
 
 func (h *leaseKeeper) fail(ctx context.Context, o *FailedError) (*Settlement, error) {
 	_, marked := classify(o.Err)
-	req := FailRequest{Key: h.claim.Key, Token: h.claim.Token, ErrorCode: o.Code, Response: failureResponse(marked.response), TTL: h.outcomeTTL()}
-	req.AllAttempts = marked.allAttempts && h.claim.EffectID != ""
-	s, err := h.c.Fail(ctx, req)
-	if marked.response != nil && errors.Is(err, ErrInvalid) {
-		req.Response, req.OmitResponse = nil, true
-		return h.c.Fail(ctx, req)
+	b, err := value("Response", failureResponse(marked.response))
+	return h.record(ctx, &verdict{response: b, omitted: err != nil, errorCode: o.Code, allAttempts: marked.allAttempts && h.claim.EffectID != ""})
+}
+
+// record sends v for the claim. If the cluster does not decide within ctx, v is kept and
+// sent in the background.
+func (h *leaseKeeper) record(ctx context.Context, v *verdict) (*Settlement, error) {
+	v.c, v.key, v.token, v.generation, v.ttl = h.c, h.claim.Key, h.claim.Token, h.generation, h.outcomeTTL()
+	s, err := v.send(ctx)
+	if noDecision(err) {
+		h.c.unrecorded.keep(*v, err)
 	}
 	return s, err
 }

@@ -8,7 +8,7 @@ import (
 
 // WithEnvironment takes what no other option sets from the variables that the onced
 // command reads: ONCED_ENDPOINTS (comma-separated), ONCED_TOKEN or ONCED_TOKEN_FILE,
-// ONCED_CA_FILE and ONCED_CLIENT_CERT. An empty variable counts as unset.
+// ONCED_CA_FILE, ONCED_CLIENT_CERT and ONCED_LINEAGE. An empty variable counts as unset.
 func WithEnvironment() Option {
 	return func(c *config) error {
 		c.environment = true
@@ -18,14 +18,15 @@ func WithEnvironment() Option {
 
 // readEnvironment fills in what the options have left open.
 func (c *config) readEnvironment() error {
-	if len(c.endpoints) == 0 {
-		c.endpoints = strings.Fields(strings.ReplaceAll(os.Getenv("ONCED_ENDPOINTS"), ",", " "))
+	if list := strings.TrimSpace(os.Getenv("ONCED_ENDPOINTS")); len(c.endpoints) == 0 && list != "" {
+		c.endpoints, c.listed = strings.Fields(strings.ReplaceAll(list, ",", " ")), true
 	}
 	for _, v := range []struct {
 		name   string
 		open   bool
 		option func(string) Option
 	}{
+		{"ONCED_LINEAGE", c.Lineage == "", WithLineage},
 		{"ONCED_TOKEN", c.Token == nil, WithToken},
 		{"ONCED_TOKEN_FILE", c.Token == nil && os.Getenv("ONCED_TOKEN") == "", WithTokenFile},
 		{"ONCED_CA_FILE", c.ownTransport && c.certificates.CA == "", WithCAFile},

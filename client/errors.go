@@ -36,6 +36,7 @@ var (
 	ErrForbidden         = sentinel(idem.CodeForbidden)         // the credentials do not allow this call
 	ErrNamespaceNotFound = sentinel(idem.CodeNamespaceNotFound) // the namespace does not exist
 	ErrNamespaceRetired  = sentinel(idem.CodeNamespaceRetired)  // the namespace was deleted
+	ErrWrongCluster      = sentinel(idem.CodeWrongCluster)      // with ErrUnavailable: an endpoint belongs to another cluster
 	ErrInternal          = sentinel(idem.CodeInternal)          // a node has an internal error
 )
 

@@ -1,5 +1,10 @@
 package client
 
+import (
+	"context"
+	"testing"
+)
+
 // Endpoints returns the base URLs that the client knows.
 func (c *Client) Endpoints() []string { return c.api.Endpoints() }
 
@@ -12,3 +17,15 @@ func WithBatching() Option {
 }
 
 var PlainAnswer, PlainBody, Encoding = plainAnswer, plainBody, encoding
+
+// LimitUnrecorded lowers the bound on kept responses, for a test that is not parallel.
+func LimitUnrecorded(t *testing.T, bytes int) {
+	usual := unrecordedBytes
+	unrecordedBytes = bytes
+	t.Cleanup(func() { unrecordedBytes = usual })
+}
+
+// Renew keeps the lease of claim until ctx ends, or returns why it was lost.
+func Renew(ctx context.Context, c *Client, claim *Claim) error {
+	return newLeaseKeeper(c, claim, 0).renew(ctx)
+}

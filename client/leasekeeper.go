@@ -18,6 +18,8 @@ type leaseKeeper struct {
 	claim *Claim
 	want  time.Duration // the lease to ask for; 0: the default of the namespace
 
+	generation uint64 // of the cluster that granted the claim
+
 	mu    sync.Mutex // guards lease, lost and ttl
 	lease Lease
 	lost  error
@@ -27,7 +29,7 @@ type leaseKeeper struct {
 }
 
 func newLeaseKeeper(c *Client, claim *Claim, want time.Duration) *leaseKeeper {
-	return &leaseKeeper{c: c, claim: claim, want: want, lease: claim.Lease, stop: func() {}}
+	return &leaseKeeper{c: c, claim: claim, want: want, generation: c.api.Generation(), lease: claim.Lease, stop: func() {}}
 }
 
 // current returns the lease as it was last renewed.
@@ -112,28 +114,43 @@ func (h *leaseKeeper) keep(ctx context.Context) context.Context {
 	return run
 }
 
-// renew extends the lease after a third of it, and retries if necessary. It returns nil
-// when ctx ends, or the reason why the lease was lost.
+// lateTry is the least time that a renewal gets when this process was too late for it, as
+// after a pause of its machine. The cluster extends a lease that nobody has taken over.
+const lateTry = time.Second
+
+// renew extends the lease after each third of it. It returns nil when ctx ends, or the
+// reason why the lease was lost.
 func (h *leaseKeeper) renew(ctx context.Context) error {
 	for {
 		l := h.current()
 		if apicall.Pause(ctx, time.Until(l.sent.Add(l.length/3))) != nil {
 			return nil
 		}
-		// If the lease ends by our own clock before it is extended, it is lost, whether
-		// or not an answer arrives later.
-		limit, cancel := context.WithDeadline(ctx, l.Deadline())
-		err := h.extend(limit)
-		cancel()
-		switch {
-		case ctx.Err() != nil:
+		until := l.Deadline()
+		if l.Remaining() < min(l.length/3, lateTry) {
+			until = time.Now().Add(lateTry)
+		}
+		err := h.extendUntil(ctx, until, l.length/10)
+		if err != nil && !lostBy(err) && time.Since(until) > lateTry/4 { // the process stood still meanwhile
+			err = h.extendUntil(ctx, time.Now().Add(lateTry), l.length/10)
+		}
+		if ctx.Err() != nil {
 			return nil
-		case err == nil:
-		case lostBy(err) || l.Remaining() == 0:
+		}
+		if err != nil {
 			return err
-		case apicall.Pause(ctx, min(max(l.length/10, time.Millisecond), l.Remaining())) != nil:
-			return nil
-		case l.Remaining() == 0:
+		}
+	}
+}
+
+// extendUntil tries to extend the lease until that time. Then it is lost, whether or not
+// a response arrives later.
+func (h *leaseKeeper) extendUntil(ctx context.Context, until time.Time, pause time.Duration) error {
+	ctx, cancel := context.WithDeadline(ctx, until)
+	defer cancel()
+	for {
+		err := h.extend(ctx)
+		if err == nil || lostBy(err) || apicall.Pause(ctx, max(pause, time.Millisecond)) != nil {
 			return err
 		}
 	}

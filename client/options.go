@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"time"
 
@@ -24,7 +23,7 @@ const (
 	DefaultBudget = 10 * time.Second
 	// DefaultTryTimeout limits one try at one node.
 	DefaultTryTimeout = 5 * time.Second
-	// DefaultSettleTimeout limits how long Do tries to record the result of a run.
+	// DefaultSettleTimeout limits how long Do waits for the result of a run to be recorded.
 	DefaultSettleTimeout = 30 * time.Second
 )
 
@@ -37,6 +36,7 @@ type config struct {
 	ownTransport  bool
 	certificates  pki.Files
 	environment   bool
+	listed        bool // endpoints were given, perhaps as an empty list
 }
 
 // Option configures a Client. New returns an error if an option is invalid.
@@ -45,11 +45,24 @@ type Option func(*config) error
 // WithEndpoints adds the base URLs of nodes, such as "http://10.0.0.1:4747". Without a
 // scheme, http is used. The first endpoint is preferred, so put the nearest node there.
 // The others are used when it cannot be reached. Every node accepts every call. New
-// describes when writes go to the leader.
+// describes when writes go to the leader. An empty list is an error, unless another
+// option or the environment names an endpoint.
 func WithEndpoints(urls ...string) Option {
 	return func(c *config) error {
-		c.endpoints = append(c.endpoints, urls...)
+		c.endpoints, c.listed = append(c.endpoints, urls...), true
 		return nil
+	}
+}
+
+// WithLineage sets the lineage of the cluster, as onced status shows it. The Client runs
+// nothing on a cluster of another lineage, where a settled key would be new. By default,
+// or with "", it keeps the first lineage that it sees. "any" turns the check off.
+func WithLineage(lineage string) Option {
+	return func(c *config) error {
+		if c.Lineage = lineage; lineage == "" {
+			return nil
+		}
+		return asError(idem.CheckLineage(lineage))
 	}
 }
 
@@ -103,7 +116,8 @@ func WithTryTimeout(d time.Duration) Option {
 	return positive("WithTryTimeout", d, func(c *config) { c.TryTimeout = d })
 }
 
-// WithSettleTimeout limits how long Do tries to record the result of a run.
+// WithSettleTimeout limits how long Do waits for the result of a run to be recorded. After
+// that a commit or a failure is sent in the background: see Client.Unrecorded.
 func WithSettleTimeout(d time.Duration) Option {
 	return positive("WithSettleTimeout", d, func(c *config) { c.settleTimeout = d })
 }
@@ -173,7 +187,7 @@ func WithoutBatching() Option {
 
 // WithLogger sets the logger for failovers, lost leases, unguarded runs and values that
 // JSON does not keep. By default each warning goes once to the default logger of slog.
-// Keys and tokens of callers are never logged.
+// Tokens are never logged, and a key only if an operator needs it to find an outcome.
 func WithLogger(l *slog.Logger) Option {
 	return func(c *config) error {
 		if l != nil {
@@ -213,6 +227,9 @@ func newConfig(opts []Option) (*config, error) {
 	}
 	c.Token = cmp.Or(c.Token, &apicall.Token{})
 	if len(c.endpoints) == 0 {
+		if c.listed {
+			return nil, invalid("the list of endpoints is empty: name at least one node, such as " + DefaultEndpoint)
+		}
 		c.endpoints = []string{DefaultEndpoint}
 	}
 	if !c.ownTransport {
@@ -225,20 +242,20 @@ func newConfig(opts []Option) (*config, error) {
 	if err != nil {
 		return nil, invalid("WithCAFile, WithClientCertificate: " + err.Error())
 	}
-	c.Transport = newTransport(certificates)
+	c.Connections = apicall.ConnectionShare()
+	c.Transport = newTransport(certificates, c.Connections)
 	return c, nil
 }
 
-// newTransport returns a standard transport with a short dial timeout, so that an
-// unreachable host is left soon. It keeps enough idle connections for a busy gateway.
-func newTransport(certificates *pki.Source) *http.Transport {
-	t := http.DefaultTransport.(*http.Transport).Clone()
-	dialer := &net.Dialer{Timeout: 2 * time.Second, KeepAlive: 15 * time.Second}
-	t.DialContext = dialer.DialContext
+// newTransport returns a transport with a short dial timeout, so that an unreachable host
+// is left soon. It keeps enough idle connections for a busy gateway. share is the limit on
+// each of the three kinds of request.
+func newTransport(certificates *pki.Source, share int) *http.Transport {
+	t := apicall.NewTransport(certificates, 2*time.Second)
 	t.TLSHandshakeTimeout = 3 * time.Second
-	certificates.Use(t, dialer)
 	t.WriteBufferSize = 16 << 10
-	t.MaxIdleConns = 0
+	t.MaxConnsPerHost = 3 * share
+	t.MaxIdleConns = 2 * share
 	t.MaxIdleConnsPerHost = 256
 	t.DisableCompression = true
 	return t

@@ -174,8 +174,8 @@ func (e *UncertainError) Unwrap() []error {
 }
 
 // UnrecordedError means that this caller knows the result of the run, but the cluster
-// does not. There the key becomes uncertain, or it belongs to another attempt. It
-// matches ErrUnrecorded.
+// does not. There the key is uncertain until the result arrives, or it belongs to another
+// attempt. It matches ErrUnrecorded.
 type UnrecordedError struct {
 	Key       string
 	Token     string
@@ -184,8 +184,9 @@ type UnrecordedError struct {
 	// value, which is then in Outcome.Value.
 	Run error
 	// Err is why the result was not recorded, such as ErrStaleToken or
-	// ErrAlreadySettled. If it is ErrUnavailable, repeat Commit, Fail or Release with
-	// Key and Token.
+	// ErrAlreadySettled. If it is ErrUnavailable, the Client keeps sending a commit or a
+	// failure until it is closed. You may also call Commit, Fail or Release with Key
+	// and Token.
 	Err       error
 	LeaseLost error // why the lease was lost during the run; nil: it was not
 }

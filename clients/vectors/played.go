@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"net/http"
@@ -31,6 +32,7 @@ type played struct {
 	attempts []string  // attemptIds, the latest last
 	token    string    // the latest token
 	time     bool      // the client knows log time
+	lineage  string    // the first that the client was told
 	later    time.Time // the latest Retry-After
 }
 
@@ -151,6 +153,9 @@ func (c *played) take(node, op string, body []byte, r *http.Request, now time.Ti
 	if _, err := idem.ParseDuration("Onced-Timeout", r.Header.Get("Onced-Timeout"), time.Millisecond, time.Minute); err != nil {
 		c.fault("call %d: %s", nth+1, err.Detail)
 	}
+	if got := r.Header.Get(idem.LineageHeader); got != c.lineage {
+		c.fault("call %d has the Onced-Lineage %q, want %q", nth+1, got, c.lineage)
+	}
 	if op == "reserve" {
 		c.checkReserve(nth, body, r.Header, special == "anew")
 	} else {
@@ -161,6 +166,7 @@ func (c *played) take(node, op string, body []byte, r *http.Request, now time.Ti
 		c.token = does.Grant
 	}
 	c.time = c.time || does.Headers["Onced-Time"] != ""
+	c.lineage = cmp.Or(c.lineage, does.Headers[idem.LineageHeader])
 	if does.RetryAfterMs > 0 {
 		c.later = now.Add(time.Duration(does.RetryAfterMs) * time.Millisecond)
 	}

@@ -71,12 +71,23 @@ func (c *apiClient) endpoints(a *app) ([]string, error) {
 	return endpoints, err
 }
 
+// refuseEmptyEndpoints refuses --endpoints "$UNSET". The command would go to the default
+// address, where another cluster may run.
+func (a *app) refuseEmptyEndpoints(cmd *cobra.Command, _ []string) error {
+	f := cmd.Flags().Lookup("endpoints")
+	if f != nil && f.Changed && f.Value.String() == "" && a.getenv("ONCED_ENDPOINTS") == "" {
+		return usagef("--endpoints is empty: name at least one node, such as %s", defaultEndpoint)
+	}
+	return nil
+}
+
 // round returns what sends calls as the flags say.
 func (c *apiClient) round(a *app) (r apicall.Round, err error) {
 	if r.Endpoints, err = c.endpoints(a); err != nil {
 		return r, err
 	}
 	r.Token, r.Timeout, r.Heard = c.token, c.timeout, cmp.Or(a.heard, &apicall.Heard{})
+	r.Heard.ExpectLineage(c.trust.wantedLineage(a))
 	r.Header = http.Header{"User-Agent": {"onced/" + buildVersion()}}
 	r.Certificates, err = c.trust.open(a)
 	return r, err

@@ -227,6 +227,11 @@ func (o *benchOptions) check(a *app, cmd *cobra.Command) (err error) {
 
 // bench runs the load and prints the results.
 func (a *app) bench(ctx context.Context, o *benchOptions) error {
+	if o.client.trust.wantedLineage(a) != "" {
+		if _, err := o.client.do(ctx, a, "GET", "/healthz", nil, 0); err != nil {
+			return a.callError(err, called{}, output{})
+		}
+	}
 	err := bench.Answering(ctx, o.load.Certificates, o.load.Endpoints)
 	if err == nil && o.load.Spread == bench.SpreadLeader {
 		o.load.Endpoints, err = bench.Leader(ctx, o.load.Certificates, o.load.Token, o.load.Endpoints)

@@ -7,9 +7,11 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"strings"
 
+	"github.com/onced/onced/client"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
 )
@@ -56,10 +58,7 @@ func (a *app) callError(err error, c called, out output) error {
 		return &exitError{exitInterrupted, "interrupted", a.repeatHint(c, true)}
 	}
 	if u, ok := errors.AsType[*apicall.Unanswered](err); ok {
-		hint := noClusterHint
-		if errors.As(u.Err, &x509.UnknownAuthorityError{}) {
-			hint = "name the certificates that vouch for it: --ca-file FILE, or ONCED_CA_FILE (onced init writes it into admin/env.sh)"
-		}
+		hint := cmp.Or(unreachedHint(u.Err), noClusterHint)
 		if u.Sent {
 			hint = a.repeatHint(c, true)
 		}
@@ -77,6 +76,24 @@ func (a *app) callError(err error, c called, out output) error {
 		fmt.Sprintf("%s (%s)", p.Problem.Detail, p.Problem.Code),
 		a.problemHint(p, c),
 	}
+}
+
+// unreachedHint returns the remedy if err shows that the fault lies between the command and
+// the cluster, and "" if the cluster itself may be down.
+func unreachedHint(err error) string {
+	switch {
+	case errors.Is(err, client.ErrWrongCluster):
+		return "check --endpoints and ONCED_ENDPOINTS, then --lineage and ONCED_LINEAGE"
+	case errors.As(err, &x509.UnknownAuthorityError{}):
+		return "name the certificates that vouch for it: --ca-file FILE, or ONCED_CA_FILE (onced init writes it into admin/env.sh)"
+	case errors.As(err, &x509.CertificateInvalidError{}):
+		return "check this machine's clock, and renew the node's certificate if it has expired"
+	case errors.As(err, &x509.HostnameError{}):
+		return "use a name that the node's certificate has, or renew the certificate with this name"
+	case errors.As(err, new(*net.DNSError)):
+		return "check the names in --endpoints or ONCED_ENDPOINTS, and the name server"
+	}
+	return ""
 }
 
 func strangerHint(e *apicall.Stranger) string {

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/netaddr"
 	"github.com/onced/onced/internal/pki"
 	"github.com/onced/onced/internal/textfile"
@@ -68,12 +69,18 @@ func (a *app) clientToken(flag string) client.Option {
 }
 
 // trust says how a client command and the nodes of https:// endpoints authenticate each
-// other.
-type trust struct{ caFile, clientCert string }
+// other, and which cluster the command is for.
+type trust struct{ caFile, clientCert, lineage string }
 
 func (t *trust) addFlags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&t.caFile, "ca-file", "", "certificates that vouch for the nodes of https:// endpoints (default $ONCED_CA_FILE, or those of the system)")
 	cmd.Flags().StringVar(&t.clientCert, "client-cert", "", "certificate to show them; its key is in the same file, or beside it in FILE.key (default $ONCED_CLIENT_CERT, or none)")
+	cmd.Flags().StringVar(&t.lineage, "lineage", "", "refuse any cluster but the one with this lineage, as onced status shows it (default $ONCED_LINEAGE, or the first that responds)")
+}
+
+// wantedLineage returns the lineage that the flag or the environment names, or "".
+func (t *trust) wantedLineage(a *app) string {
+	return strings.TrimSpace(cmp.Or(t.lineage, a.getenv("ONCED_LINEAGE")))
 }
 
 // files returns the files that the flags or the environment name.
@@ -87,10 +94,13 @@ func (t *trust) files(a *app) pki.Files {
 // options returns the options for package client to use these files.
 func (t *trust) options(a *app) []client.Option {
 	f := t.files(a)
-	return []client.Option{client.WithCAFile(f.CA), client.WithClientCertificate(f.Cert)}
+	return []client.Option{client.WithCAFile(f.CA), client.WithClientCertificate(f.Cert), client.WithLineage(t.wantedLineage(a))}
 }
 
 func (t *trust) open(a *app) (*pki.Source, error) {
+	if lineage := t.wantedLineage(a); lineage != "" && idem.CheckLineage(lineage) != nil {
+		return nil, usagef("--lineage or ONCED_LINEAGE is %s: use the id that onced status shows, or any", quote(lineage))
+	}
 	s, err := pki.Open(t.files(a), nil, nil)
 	if err != nil {
 		return nil, &exitError{exitUsage, err.Error(), "name other files with --ca-file and --client-cert, or ONCED_CA_FILE and ONCED_CLIENT_CERT"}

@@ -5,7 +5,6 @@ import (
 	"crypto/subtle"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httputil"
 	"net/url"
@@ -16,6 +15,7 @@ import (
 	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/netaddr"
 )
 
@@ -50,9 +50,8 @@ func (a *app) newConsoleDoor(client *apiClient) (*consoleDoor, error) {
 	if err != nil {
 		return nil, err
 	}
-	transport := http.DefaultTransport.(*http.Transport).Clone()
+	transport, lineage := apicall.NewTransport(certificates, client.timeout), client.trust.wantedLineage(a)
 	transport.ResponseHeaderTimeout = client.timeout + time.Second
-	certificates.Use(transport, &net.Dialer{Timeout: client.timeout})
 	nodes := &anyNode{through: transport}
 	for _, e := range endpoints {
 		u, err := url.Parse(e)
@@ -65,6 +64,9 @@ func (a *app) newConsoleDoor(client *apiClient) (*consoleDoor, error) {
 		Transport: nodes,
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.Header.Del("Cookie")
+			if lineage != "" {
+				r.Out.Header.Set(idem.LineageHeader, lineage)
+			}
 			if client.token != "" {
 				r.Out.Header.Set("Authorization", "Bearer "+client.token)
 			}

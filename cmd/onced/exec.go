@@ -36,6 +36,7 @@ type execOptions struct {
 	trust                     trust
 	lease, ttl, wait, timeout time.Duration
 	redriveFor                time.Duration
+	noDiscovery               bool
 }
 
 func (a *app) execCommand() *cobra.Command {
@@ -89,6 +90,7 @@ of it is bounded by the namespace (maxResponseBytes) and subject to its redact.`
 	flags.DurationVar(&o.wait, "wait", 24*time.Hour, "how long to wait for another machine's run; 0s: not at all")
 	flags.DurationVar(&o.redriveFor, "redrive-for", 0, "run an uncertain key again, with the same $ONCED_EFFECT_ID, for so long after its first run: 1s to 30d")
 	flags.StringVar(&o.endpoints, "endpoints", "", "base URLs of nodes, comma-separated (default $ONCED_ENDPOINTS, or "+defaultEndpoint+")")
+	flags.BoolVar(&o.noDiscovery, "no-discovery", false, "use only these endpoints, and not the addresses that the nodes advertise")
 	o.trust.addFlags(cmd)
 	addTokenFlag(cmd, &o.tokenFile)
 	flags.DurationVar(&o.timeout, "timeout", 10*time.Second, "how long to try to reach a decision")
@@ -110,7 +112,11 @@ func (a *app) exec(ctx context.Context, o execOptions, args []string) error {
 	if list == "" {
 		list = defaultEndpoint
 	}
-	c, err := client.New(append(o.trust.options(a), client.WithEndpoints(cmdline.List(list)...), client.WithNamespace(o.namespace),
+	options := o.trust.options(a)
+	if o.noDiscovery {
+		options = append(options, client.WithoutDiscovery())
+	}
+	c, err := client.New(append(options, client.WithEndpoints(cmdline.List(list)...), client.WithNamespace(o.namespace),
 		client.WithLogger(slog.New(slog.DiscardHandler)),
 		a.clientToken(o.tokenFile), client.WithBudget(o.timeout), client.WithSettleTimeout(execSettle))...)
 	if err != nil {
@@ -223,6 +229,11 @@ func execRefused(err error, o execOptions, child *execChild) error {
 		hint = "see why: onced node ls; then run the same command again"
 		if p.Detail == apicall.NoNode {
 			sentence = fmt.Sprintf("nothing ran: %v", err)
+		} else if cause := apicall.Cause(err); cause != nil {
+			sentence += ": " + cause.Error()
+			if remedy := unreachedHint(cause); remedy != "" {
+				sentence, hint = fmt.Sprintf("no node of the cluster was reached, so nothing ran (%s): %v", p.Code, cause), remedy
+			}
 		}
 	case idem.CodeInFlight:
 		sentence = "another machine is running it, for longer than --wait (" + string(p.Code) + ")"

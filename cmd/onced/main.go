@@ -97,6 +97,8 @@ Start with a whole cluster in one process. It prints what to try next:
 		SilenceUsage:  true,
 		Args:          cobra.ArbitraryArgs,
 		RunE:          groupRun,
+
+		PersistentPreRunE: a.refuseEmptyEndpoints,
 	}
 	root.SetVersionTemplate("{{.Name}} {{.Version}}\n")
 	root.SetIn(a.stdin)

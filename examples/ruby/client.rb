@@ -18,9 +18,9 @@ class Onced
 
   SAFE = %r{\A(https://|http://(localhost|127\.0\.0\.1|\[::1\])(:\d+)?\z)} # nobody reads a token on the way
 
-  def initialize(*nodes, token: nil)
+  def initialize(*nodes, token: nil, lineage: nil)
     raise ArgumentError, "a token needs https" if token && !nodes.all?(SAFE)
-    @nodes, @token, @generation = nodes, token, 0
+    @nodes, @token, @lineage, @generation = nodes, token, lineage, 0
   end
 
   # once runs the block if nobody has run the key before, or else gives what came of it.
@@ -133,6 +133,7 @@ class Onced
     uri = URI("#{node}/v1/namespaces/default/#{op}")
     headers = { "Content-Type" => "application/json", "Onced-Timeout" => "#{(limit * 900).ceil}ms" }
     headers["Authorization"] = "Bearer #{@token}" if @token
+    headers["Onced-Lineage"] = @lineage if @lineage
     # Until when it is wanted, in the cluster's time: a node that stood still claims nothing for nobody.
     headers["Onced-Deadline"] = (@time + (ends - @heard)).utc.iso8601(3) if @time && op == "reserve"
     sent = now
@@ -142,6 +143,8 @@ class Onced
     http.open_timeout = http.read_timeout = limit + body[:wait].to_i
     reply = http.post(uri.path, JSON.generate(body), headers)
     raise IOError, "retry after #{reply["Retry-After"]}" if !reply["Onced-Node"]
+    @lineage ||= reply["Onced-Lineage"]
+    raise IOError, "this node belongs to another cluster" unless [nil, @lineage].include?(reply["Onced-Lineage"])
     raise IOError, "the cluster was restored, and this node was left behind" if reply["Onced-Generation"].to_i < @generation
     @generation = reply["Onced-Generation"].to_i
     @time, @heard = Time.parse(reply["Onced-Time"]), sent if reply["Onced-Time"]

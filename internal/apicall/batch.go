@@ -45,6 +45,7 @@ func (l *lane) carry(ctx context.Context, riders []*rider, path string) (again [
 	}
 	patient := slices.MaxFunc(riders, func(a, b *rider) int { return a.ends.Compare(b.ends) })
 	r := &Request{Method: http.MethodPost, Path: l.path + path, Body: batchBody(riders, deadline)}
+	r.onlyClaims = !slices.ContainsFunc(riders, func(x *rider) bool { return !x.claims })
 	a, err := l.s.send(ctx, l.e, r, time.Time{}, patient.ends.Sub(now))
 	var results []result
 	if err == nil && a.Status == http.StatusOK {

@@ -91,6 +91,10 @@ func (s *Caller) try(ctx context.Context, p *pacer, r *Request, t *attemptLog, a
 	t.unknown = t.unknown || r.Unsure
 	if err != nil {
 		t.unknown = t.unknown || !neverSent(err)
+		if other := wrongCluster(err); other != nil {
+			t.other = other
+			s.warnOf(other)
+		}
 		// A try that the budget cut short, or that reached nobody, says less than one that
 		// reached a node.
 		if t.cause == nil || time.Now().Before(p.deadline) && (!neverSent(err) || neverSent(t.cause)) {
@@ -99,9 +103,10 @@ func (s *Caller) try(ctx context.Context, p *pacer, r *Request, t *attemptLog, a
 		// If the caller cancelled ctx, the endpoint is not to blame. If the budget has
 		// ended it may be: otherwise calls with a short budget would always end at the
 		// same silent node.
-		if !errors.Is(ctx.Err(), context.Canceled) {
+		if !errors.Is(ctx.Err(), context.Canceled) && !errors.Is(err, errNoSlot) {
 			if limit >= shortestTry {
 				s.endpoints.shun(e)
+				s.endpoints.unreachable(e)
 			}
 			s.leave(e, err)
 		}
@@ -167,6 +172,7 @@ func (s *Caller) keep(p *pacer) {
 // leave makes the next endpoint the preferred one.
 func (s *Caller) leave(e *endpoint, why error) {
 	s.endpoints.leave(e)
+	s.prove()
 	s.Log.Debug("a node did not decide", "endpoint", e.base, "cause", why)
 }
 
@@ -175,7 +181,7 @@ func (s *Caller) leave(e *endpoint, why error) {
 func (s *Caller) leaveUnexpected(e *endpoint, t *attemptLog, p *pacer, why error) (done bool, err error) {
 	s.endpoints.shun(e)
 	s.leave(e, why)
-	if t.strange++; t.strange >= len(p.list) {
+	if t.strange++; t.strange >= p.usable() {
 		problem := &idem.Error{Code: idem.CodeUnavailable, Detail: NoNode, Applied: idem.AppliedUnknown}
 		return true, &callError{problem, why}
 	}
@@ -194,6 +200,16 @@ type pacer struct {
 	jitter    *backoff.ExponentialBackOff
 }
 
+// usable returns how many endpoints the call may try now.
+func (p *pacer) usable() (n int) {
+	for _, e := range p.list {
+		if !e.unproven.Load() {
+			n++
+		}
+	}
+	return n
+}
+
 // after postpones the next try at the current endpoint by d.
 func (p *pacer) after(d time.Duration) {
 	if d > 0 {
@@ -206,13 +222,13 @@ func (p *pacer) after(d time.Duration) {
 func (p *pacer) next() time.Duration {
 	now := time.Now()
 	for p.pos++; p.pos < len(p.list); p.pos++ {
-		if !p.notBefore[p.pos].After(now) {
+		if !p.notBefore[p.pos].After(now) && !p.list[p.pos].unproven.Load() {
 			return 0
 		}
 	}
-	p.pos = 0
-	for i, at := range p.notBefore {
-		if at.Before(p.notBefore[p.pos]) {
+	p.pos = -1
+	for i, at := range p.notBefore { // a configured endpoint is never unproven
+		if !p.list[i].unproven.Load() && (p.pos < 0 || at.Before(p.notBefore[p.pos])) {
 			p.pos = i
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"log/slog"
 	"net/http"
 	"time"
+
+	"github.com/onced/onced/internal/warn"
 )
 
 // Config configures a Caller. The options of package client describe its fields.
@@ -16,6 +18,8 @@ type Config struct {
 	Token                    *Token
 	Budget, TryTimeout       time.Duration
 	FirstPause, LongestPause time.Duration
+	Lineage                  string // "": the first that a response names
+	Connections              int    // for each kind of request; 0: no limit
 	Discover                 bool
 	Batch                    bool // join concurrent tries
 	Log                      *slog.Logger
@@ -31,6 +35,8 @@ type Caller struct {
 	endpoints *endpoints
 	Heard
 	learner *discovery // nil: discovery is off
+	slots   *slots     // nil: no limit
+	warned  warn.Once
 }
 
 // New returns a Caller for the nodes with these base URLs, at least one.
@@ -40,6 +46,10 @@ func New(urls []string, c Config) (*Caller, error) {
 		return nil, err
 	}
 	s := &Caller{Config: c, background: newBackground(), endpoints: set, http: httpClient(c.Transport)}
+	s.ExpectLineage(c.Lineage)
+	if c.Connections > 0 {
+		s.slots = newSlots(c.Connections)
+	}
 	if c.Discover {
 		s.learner = &discovery{}
 	}

@@ -72,6 +72,7 @@ func (s *Caller) learn(e *endpoint, header http.Header) {
 		told, err := s.members(ctx, e)
 		if err == nil {
 			s.endpoints.learn(told)
+			s.prove()
 		}
 		s.learner.asked(err == nil, time.Now())
 	})

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -18,11 +19,17 @@ type endpoint struct {
 	path   bool
 	lanes  lanes
 
+	discovered bool
+	unproven   atomic.Bool // calls do not use it; see proof.go
+
 	// Guarded by endpoints.mu.
 	member  string    // the node that the cluster lists with this address; "": none
 	node    string    // the node that answered last
 	varies  bool      // different nodes have answered
 	shunned time.Time // until then it is not taken as the leader
+
+	proving   bool
+	lastProof time.Time
 }
 
 // endpoints are the configured endpoints, followed by the discovered ones.
@@ -88,6 +95,7 @@ func (s *endpoints) has(e *endpoint) bool {
 func (s *endpoints) keep(e *endpoint) {
 	s.mu.Lock()
 	s.current = e
+	e.unproven.Store(false)
 	s.mu.Unlock()
 }
 
@@ -109,6 +117,9 @@ func (s *endpoints) learn(told []*endpoint) {
 		}
 		if i := slices.IndexFunc(s.learned, e.same); i >= 0 {
 			e = s.learned[i]
+		} else {
+			e.discovered = true
+			e.unproven.Store(true)
 		}
 		learned = append(learned, e)
 	}
@@ -180,5 +191,9 @@ func (s *endpoints) leave(e *endpoint) {
 		return
 	}
 	all := slices.Concat(s.given, s.learned)
-	s.current = all[(slices.Index(all, e)+1)%len(all)]
+	for i := slices.Index(all, e) + 1; ; i++ {
+		if s.current = all[i%len(all)]; !s.current.unproven.Load() {
+			return
+		}
+	}
 }

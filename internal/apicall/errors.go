@@ -3,6 +3,7 @@ package apicall
 import (
 	"context"
 	"errors"
+	"net/url"
 
 	"github.com/onced/onced/idem"
 )
@@ -34,7 +35,8 @@ type attemptLog struct {
 	unknown bool // a try may have been applied
 	last    *idem.Error
 	cause   error
-	strange int // tries that were answered by something that is not a node
+	other   *WrongCluster // explains more than any later cause
+	strange int           // tries that were answered by something that is not a node
 }
 
 // verdict returns the error of a call that ended without a decision. If one try may
@@ -55,10 +57,24 @@ func (t *attemptLog) verdict(ctx context.Context) error {
 		p.Applied = idem.AppliedNo
 	}
 	cause := t.cause
+	if t.other != nil && wrongCluster(cause) == nil {
+		cause = errors.Join(t.other, cause)
+	}
 	if ended := context.Cause(ctx); ended != nil && !errors.Is(cause, ended) {
 		cause = errors.Join(ended, cause)
 	}
 	return &callError{p, cause}
+}
+
+// Cause returns why the last tries of a call got no response from a node, or nil.
+func Cause(err error) error {
+	if other := wrongCluster(err); other != nil {
+		return other
+	}
+	if e, ok := errors.AsType[*url.Error](err); ok {
+		return e
+	}
+	return nil
 }
 
 // Because returns an error that is both problem and its cause.

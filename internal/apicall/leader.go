@@ -65,6 +65,7 @@ func (s *Caller) probe(ctx context.Context, e *endpoint) (leads bool, took time.
 	}
 	s.endpoints.mu.Lock()
 	defer s.endpoints.mu.Unlock()
+	e.unproven.Store(false)
 	e.answeredAs(a.Header.Get("Onced-Node"))
 	return !e.balancer() && e.node == a.Header.Get("Onced-Leader"), time.Since(a.Sent)
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"maps"
-	"net"
 	"net/http"
 	"time"
 
@@ -27,7 +26,7 @@ type Round struct {
 
 // Unanswered means that no node answered a call.
 type Unanswered struct {
-	Err  error // from the last node
+	Err  error // from a node of another cluster, or else from the last node
 	Sent bool  // a request may have reached a node
 }
 
@@ -59,7 +58,10 @@ func (o Round) Do(ctx context.Context, r *Request) (*Answer, error) {
 			if ctx.Err() != nil {
 				return nil, ctx.Err()
 			}
-			silence.Err, silence.Sent = err, silence.Sent || !neverSent(err)
+			if wrongCluster(silence.Err) == nil {
+				silence.Err = err
+			}
+			silence.Sent = silence.Sent || !neverSent(err)
 			continue
 		}
 		if a.Status/100 == 2 && a.fromNode(r) {
@@ -87,9 +89,8 @@ func (o Round) Do(ctx context.Context, r *Request) (*Answer, error) {
 
 // Ask sends r to one endpoint, and returns whatever it answers.
 func (o Round) Ask(ctx context.Context, base string, r *Request) (*Answer, error) {
-	transport := http.DefaultTransport.(*http.Transport).Clone()
+	transport := NewTransport(o.Certificates, 0)
 	transport.DisableKeepAlives = true
-	o.Certificates.Use(transport, &net.Dialer{})
 	client := httpClient(transport)
 	patience := o.Timeout + time.Second // the second is for the network
 	if r.Stream {

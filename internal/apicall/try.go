@@ -33,6 +33,8 @@ type Request struct {
 	Claims bool                            // the call has no token, so it must do nothing if it is applied after its caller has gone
 	Stream bool                            // only in a Round: leave the body of a 200 open, for Wait or, if that is 0, without end
 	Unsure bool                            // set by call: a try without an answer may have been applied
+
+	onlyClaims bool // a batch without a settlement
 }
 
 // Answer is what an endpoint has answered.
@@ -65,6 +67,15 @@ func (a *Answer) Time() time.Time {
 func (s *Caller) send(ctx context.Context, e *endpoint, r *Request, deadline time.Time, limit time.Duration) (*Answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+	if s.slots != nil {
+		queued := time.Now()
+		slot, err := s.slots.take(ctx, r)
+		if err != nil {
+			return nil, err
+		}
+		defer func() { <-slot }()
+		limit -= time.Since(queued).Truncate(10 * time.Millisecond)
+	}
 	header := http.Header{"Accept": {"application/json"}, "User-Agent": {"onced-go"}, "Onced-Timeout": {nodeTimeout(limit - r.Wait).String()}}
 	if r.Claims {
 		s.ShowSpan(ctx, header)
@@ -83,6 +94,7 @@ func httpClient(t http.RoundTripper) *http.Client {
 type Heard struct {
 	logTime    logTime
 	generation generation
+	lineage    lineage
 }
 
 // exchange sends r to the node at base, with header and the headers that r needs.
@@ -98,6 +110,7 @@ func (h *Heard) exchange(ctx context.Context, client *http.Client, base, token s
 		return nil, err
 	}
 	req.Header = header
+	h.lineage.tell(header)
 	if r.Body != nil {
 		// net/http writes a body of a type that it knows together with the header.
 		req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(r.Body)), int64(len(r.Body))
@@ -122,7 +135,10 @@ func (h *Heard) exchange(ctx context.Context, client *http.Client, base, token s
 	if err != nil {
 		return nil, err
 	}
-	if err := h.generation.hear(base, res.Header); err != nil {
+	if err = h.lineage.hear(base, res); err == nil {
+		err = h.generation.hear(base, res.Header)
+	}
+	if err != nil {
 		res.Body.Close()
 		return nil, err
 	}
@@ -154,8 +170,11 @@ func nodeTimeout(limit time.Duration) time.Duration {
 	return max(time.Millisecond, (limit - min(limit/10, 500*time.Millisecond)).Truncate(time.Millisecond))
 }
 
-// neverSent reports whether err means that nothing of the call was sent.
+// neverSent reports whether err means that nothing of the call reached the cluster.
 func neverSent(err error) bool {
+	if other := wrongCluster(err); other != nil {
+		return other.refused
+	}
 	op, ok := errors.AsType[*net.OpError](err)
 	return ok && op.Op == "dial" || errors.Is(err, errStayed)
 }

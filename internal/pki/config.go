@@ -51,7 +51,7 @@ func (s *Source) ClientConfig() *tls.Config {
 
 // Use makes t open each TLS connection with the certificates that s has then. A
 // failed handshake is an error of the dial: nothing of a request was sent.
-func (s *Source) Use(t *http.Transport, dialer *net.Dialer) {
+func (s *Source) Use(t *http.Transport, dialer Dialer) {
 	t.TLSClientConfig = s.ClientConfig() // for connections through a proxy
 	t.ForceAttemptHTTP2 = false
 	t.DialTLSContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -70,4 +70,9 @@ func (s *Source) Use(t *http.Transport, dialer *net.Dialer) {
 		}
 		return c, nil
 	}
+}
+
+// Dialer opens connections, as net.Dialer does.
+type Dialer interface {
+	DialContext(ctx context.Context, network, address string) (net.Conn, error)
 }

@@ -23,7 +23,7 @@ var arrows = map[string][]string{
 	"fsm":                    {"idem"},
 	"cluster":                {"idem", "fsm", "internal/events", "internal/pki", "internal/oldrelease"},
 	"httpapi":                {"idem", "fsm", "internal/events", "internal/sentkey"},
-	"internal/apicall":       {"idem", "internal/pki", "internal/textfile"},
+	"internal/apicall":       {"idem", "internal/warn", "internal/pki", "internal/textfile"},
 	"client":                 {"idem", "internal/apicall", "internal/pki", "internal/warn"},
 	"gateway":                {"client", "idem", "internal/warn", "internal/webhook", "internal/sentkey", "internal/upstream", "internal/pki"},
 	"internal/upstream":      {"internal/pki"},

@@ -1,0 +1,68 @@
+//go:build unix
+
+package client_test
+
+import (
+	"context"
+	"fmt"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/client"
+)
+
+const burstCalls = 5000
+
+// The calls are made by a process of their own, because the limit holds for a process.
+func TestABurstFitsIntoFewOpenFiles(t *testing.T) {
+	if url := os.Getenv("BURST_AT"); url != "" {
+		burst(t, url)
+		return
+	}
+	t.Parallel()
+	n := newCluster()
+	node := httptest.NewServer(n.handler("n1"))
+	defer node.Close()
+	callers := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
+	callers.Env = append(os.Environ(), "BURST_AT="+node.URL)
+	if out, err := callers.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %.2000s", err, out)
+	}
+	for i := range 2 * burstCalls {
+		n.want(t, fmt.Sprintf("order-%05d", i), "committed")
+	}
+}
+
+func burst(t *testing.T, url string) {
+	succeeds(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: 256, Max: 256}))
+	for round, options := range [][]client.Option{nil, {client.WithoutBatching()}} {
+		c, err := client.New(append(options, client.WithEndpoints(url), client.WithBudget(time.Minute))...)
+		succeeds(t, err)
+		var calls sync.WaitGroup
+		var runs atomic.Int64
+		for i := range burstCalls {
+			calls.Go(func() {
+				_, err := client.Do(t.Context(), c, client.Call{Key: fmt.Sprintf("order-%05d", round*burstCalls+i)}, func(context.Context, client.Attempt) (int, error) {
+					runs.Add(1)
+					own, err := os.Open(os.DevNull) // files must be left for the work
+					if err == nil {
+						err = own.Close()
+					}
+					return i, err
+				})
+				succeeds(t, err)
+			})
+		}
+		calls.Wait()
+		c.Close()
+		if runs.Load() != burstCalls {
+			t.Errorf("%d runs", runs.Load())
+		}
+	}
+}

@@ -1,0 +1,52 @@
+package client_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/idem"
+)
+
+func TestNoCallWaitsForAnAddressThatWasNeverReached(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, w := newWire()
+		n.members = []idem.NodeStatus{{ID: "n1", HTTPAddress: "http://n1"}, {ID: "n2", HTTPAddress: "http://n2"}, {ID: "n3", HTTPAddress: "http://n3"}}
+		w.nodes["balancer"] = w.nodes["n1"]
+		start := time.Now()
+		between := func(s sent, from, to time.Duration) bool { return s.at.Sub(start) >= from && s.at.Sub(start) < to }
+		w.fate = func(s sent, _ int) fate {
+			if s.host == "balancer" {
+				return fate{refused: between(s, time.Minute, time.Minute+300*time.Millisecond) || between(s, time.Hour, 2*time.Hour)}
+			}
+			return fate{silent: between(s, 0, time.Hour)}
+		}
+		c, err := client.New(client.WithTransport(w), client.WithEndpoints("http://balancer"))
+		succeeds(t, err)
+		defer c.Close()
+		mustReserve(t, c, "order-0001")
+		time.Sleep(time.Minute)
+		mustReserve(t, c, "order-0002")
+		if took := time.Since(start) - time.Minute; took > 1500*time.Millisecond || len(c.Endpoints()) != 4 {
+			t.Errorf("the call took %s with %v", took, c.Endpoints())
+		}
+		time.Sleep(time.Hour) // the firewall is gone, and so is the balancer
+		mustReserve(t, c, "order-0003")
+	})
+}
+
+func TestALateRenewalGetsARealTry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, w := newWire()
+		w.fate = func(sent, int) fate { return fate{before: 20 * time.Millisecond} }
+		c := dial(t, w)
+		claim := mustReserve(t, c, "order-0001")
+		time.Sleep(claim.Lease.Length() + time.Second) // the process stands still
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		succeeds(t, client.Renew(ctx, c, claim))
+		n.want(t, "order-0001", "pending")
+	})
+}

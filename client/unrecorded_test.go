@@ -1,0 +1,138 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/onced/onced/client"
+)
+
+// outage is a cluster that goes away while runs work.
+type outage struct {
+	*cluster
+	c      *client.Client
+	away   atomic.Bool
+	logged strings.Builder
+}
+
+func newOutage(t *testing.T) *outage {
+	n, w := newWire()
+	o := &outage{cluster: n}
+	w.policy(t, "default", `{"maxResponseBytes":262144}`)
+	w.fate = func(sent, int) fate { return fate{refused: o.away.Load()} }
+	o.c = dial(t, w, client.WithLogger(slog.New(slog.NewTextHandler(&o.logged, &slog.HandlerOptions{Level: slog.LevelError}))))
+	return o
+}
+
+// begin makes the calls order-0000 and so on, which end as results say once the cluster is away.
+func (o *outage) begin(t *testing.T, response string, results ...error) {
+	var claimed, calls sync.WaitGroup
+	claimed.Add(len(results))
+	for i, result := range results {
+		calls.Go(func() {
+			_, err := client.Do(t.Context(), o.c, client.Call{Key: fmt.Sprintf("order-%04d", i)}, func(context.Context, client.Attempt) (string, error) {
+				claimed.Done()
+				claimed.Wait()
+				o.away.Store(true)
+				return response, result
+			})
+			is(t, err, client.ErrUnrecorded, client.ErrUnavailable)
+		})
+	}
+	calls.Wait()
+}
+
+func (o *outage) end(t *testing.T) {
+	o.away.Store(false)
+	succeeds(t, o.c.Flush(t.Context()))
+}
+
+var declined = client.Failed("declined", errors.New("no funds"))
+
+func TestOutcomesOutlastAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newOutage(t)
+		o.begin(t, "paid", nil, declined, client.NotStarted(nil))
+		time.Sleep(time.Hour)
+		if n := o.c.Unrecorded(); n != 2 {
+			t.Errorf("%d outcomes are kept, want all but the release", n)
+		}
+		o.end(t)
+		o.want(t, "order-0000", "committed")
+		o.want(t, "order-0001", "failed")
+		o.want(t, "order-0002", "uncertain")
+		out, err := client.Do(t.Context(), o.c, client.Call{Key: "order-0000"}, func(context.Context, client.Attempt) (string, error) { return "again", nil })
+		if out.Value != "paid" || err != nil || o.c.Unrecorded() != 0 || o.logged.Len() > 0 {
+			t.Errorf("%+v, %v, %s", out, err, &o.logged)
+		}
+	})
+}
+
+func TestAfterARestoreOnlyCommitsAreSent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newOutage(t)
+		o.begin(t, "paid", declined, nil)
+		o.mu.Lock()
+		o.machine.FenceRestore(o.now().Time, "restored", false)
+		o.mu.Unlock()
+		o.end(t)
+		o.want(t, "order-0001", "committed")
+		if got := o.status(t, "order-0000"); got == "failed" || !strings.Contains(o.logged.String(), "key=order-0000 verdict=failed") {
+			t.Errorf("the failure is %s; %s", got, &o.logged)
+		}
+	})
+}
+
+func TestAKeptOutcomeThatIsRefusedIsLogged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newOutage(t)
+		o.begin(t, "paid", nil)
+		o.setFault(client.ErrStaleToken)
+		o.end(t)
+		if text := o.logged.String(); !strings.Contains(text, "key=order-0000 verdict=committed") || !strings.Contains(text, "stale_token") {
+			t.Error(text)
+		}
+	})
+}
+
+func TestClosingLogsWhatIsNotRecorded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newOutage(t)
+		o.begin(t, "paid", nil, declined)
+		began := time.Now()
+		if o.c.Flush(t.Context()) == nil {
+			t.Error("Flush says that nothing is left")
+		}
+		o.c.Close()
+		if took := time.Since(began); took > 5*time.Second || strings.Count(o.logged.String(), "is not recorded") != 2 {
+			t.Errorf("after %s: %s", took, &o.logged)
+		}
+	})
+}
+
+func TestBeyondTheBoundResponsesAreDroppedAndVerdictsKept(t *testing.T) {
+	client.LimitUnrecorded(t, 2500)
+	synctest.Test(t, func(t *testing.T) {
+		o := newOutage(t)
+		o.begin(t, strings.Repeat("x", 1000), nil, nil, nil, nil, nil)
+		o.end(t)
+		omitted := 0
+		for i := range 5 {
+			key := fmt.Sprintf("order-%04d", i)
+			if o.want(t, key, "committed"); o.record(t, key).ResponseOmitted {
+				omitted++
+			}
+		}
+		if omitted != 3 {
+			t.Errorf("%d responses are omitted, want 3", omitted)
+		}
+	})
+}
