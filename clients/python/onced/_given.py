@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterable, Mapping
 
+from ._log import warn_once
 from ._nodes import nodes_of
 
 _WITH_PATH = re.compile(r"\s*(\w+://)?[^/,]*[^/,:]/[^:]*")  # one URL, even if its path has a comma
@@ -17,6 +19,17 @@ def endpoints_of(given: object) -> list[str]:
     if not isinstance(given, Iterable) or isinstance(given, (bytes, Mapping)):
         raise TypeError(f'endpoints: pass texts such as "http://127.0.0.1:4747", or a list of them, not {type(given).__name__}')
     return [endpoint for item in given for endpoint in endpoints_of(item)]
+
+
+def default_endpoints(given_empty: bool) -> list[str]:
+    """An empty list is usually a missing setting. It must not lead to the default address, where
+    a development cluster may grant keys that have run in production."""
+    nodes = nodes_of(os.environ.get("ONCED_ENDPOINTS", ""))
+    if given_empty and not nodes:
+        raise ValueError("endpoints: the list is empty. Name a node, or pass no list to use the default")
+    if given_empty:
+        warn_once("the list of endpoints is empty, so ONCED_ENDPOINTS is used")
+    return nodes or ["http://127.0.0.1:4747"]
 
 
 def check_client(client: object) -> None:

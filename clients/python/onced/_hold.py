@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
+import functools
 import json
 import os
 import re
@@ -36,7 +37,12 @@ _GIVE_BACK = "the answer to the claim was lost; nothing ran"
 
 def holder() -> str:
     """Returns who claims a key, for people: host, process and program."""
-    return one_line(f"{socket.gethostname()} pid {os.getpid()} {os.path.basename(sys.argv[0]) if sys.argv else 'python'}")
+    return _holder(os.getpid(), int(time.monotonic()))  # each second anew: a restored snapshot may be on another host
+
+
+@functools.lru_cache(maxsize=1)
+def _holder(pid: int, second: int) -> str:
+    return one_line(f"{socket.gethostname()} pid {pid} {os.path.basename(sys.argv[0]) if sys.argv else 'python'}")
 
 
 def error_code(code: Any) -> str:
@@ -64,6 +70,12 @@ class Call:
     own_id: bool = False  # if the cluster gives no effect id, the caller has something else to send
     converted: bool = False  # the result goes through a function that expects what a replay has
     former_request: Optional[Callable[[], Any]] = None  # the request as older clients saw it
+
+    def of(self, request: Any, key: str) -> Call:
+        """Returns a copy for one call of a function. dataclasses.replace takes much longer."""
+        call = object.__new__(Call)
+        call.__dict__.update(self.__dict__, request=request, key=key)
+        return call
 
 
 @dataclass
@@ -294,11 +306,11 @@ class Cluster:
                       refusal or "it is larger than the namespace's max-response-bytes")
         return not refusal
 
-    async def _give_back(self, reserve: Dict[str, Any], patience: float) -> None:
+    async def _give_back(self, reserve: Tracked, patience: float) -> None:
         """Releases a claim that may have been granted although its answer was lost.
         Otherwise the key would become uncertain, and a person would have to find out that
         nothing happened."""
-        deadline = time.monotonic() + patience
+        deadline, reserve.giving_back = time.monotonic() + patience, True
         try:
             told, _ = await self._reserve(reserve, deadline, 0.0)
             if told["outcome"] == "reserved":
@@ -313,7 +325,7 @@ class Cluster:
 def _granted(reserve: Dict[str, Any], answer: Answer) -> Dict[str, Any]:
     """Checks a 2xx answer: the work may start only if this attempt was granted this key."""
     try:
-        told: Dict[str, Any] = json.loads(answer.body)
+        told: Dict[str, Any] = answer.json()
         record = told["record"]
         ours = record["key"] == reserve["key"] or record["key"] in reserve.get("formerKeys", ())
         if told["outcome"] == "replayed":
@@ -382,6 +394,11 @@ class Hold:
             if e.code not in GONE:
                 log.warning("an unused claim could not be released: %s", e)
         raise self.told(NotStarted(what)) from why
+
+    async def confirm(self) -> None:
+        """Repeats the check of begin, for work that starts in a later turn of the loop."""
+        if not self.lease.lets_start():
+            await self.begin()
 
     def _keep_lease(self) -> None:
         try:

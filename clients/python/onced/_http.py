@@ -6,6 +6,8 @@ read but not that of the whole answer. So both kinds of programs use this client
 
 from __future__ import annotations
 
+import functools
+import json
 import os
 import ssl
 import time
@@ -13,7 +15,7 @@ from typing import Any, Callable, Dict, List, Mapping, NamedTuple, Optional, Tup
 from urllib.parse import urlsplit
 
 _MOST = 64 << 20  # limit for the bytes of an answer
-_KEPT = 256  # connections to one node, the same as in the Go client
+_KEPT, _KEPT_ELSEWHERE = 64, 4  # idle connections to a node, and once calls have moved to another
 
 
 class NeverSent(Exception):
@@ -29,13 +31,17 @@ class Headers:
     is that for e-mail, and would take a third of a call's processor time."""
 
     def __init__(self, lines: bytes) -> None:
-        unfolded = lines.decode("latin-1").replace("\r\n ", " ").replace("\r\n\t", " ")
-        fields = [line.partition(":") for line in reversed(unfolded.split("\n"))]
-        self._values = {name.lower(): value for name, _, value in fields}
+        self._text = "\n" + lines.decode("latin-1").replace("\r\n ", " ").replace("\r\n\t", " ") + "\n"
+        self._lower = self._text.lower()  # of the same length, in Latin-1
+        self._found: Dict[str, Optional[str]] = {}  # all calls of a batch ask for the same names
 
     def get(self, name: str, default: Any = None) -> Any:
-        value = self._values.get(name.lower())
-        return default if value is None else value.strip(" \t\r")
+        if name in self._found:
+            value = self._found[name]
+        else:
+            at = self._lower.find(f"\n{name.lower()}:") + 1
+            value = self._found[name] = self._text[at + len(name) + 1:self._text.index("\n", at)].strip(" \t\r") if at else None
+        return default if value is None else value
 
 
 class Answer(NamedTuple):
@@ -43,6 +49,13 @@ class Answer(NamedTuple):
     headers: Any  #: names are not case-sensitive
     body: bytes
     sent: float  #: when the call was sent, by the monotonic clock: a lease counts from here
+    parsed: Any = None  #: in place of body, for an item of a batch
+
+    def json(self) -> Any:
+        return json.loads(self.body) if self.parsed is None else self.parsed
+
+
+_split = functools.lru_cache(maxsize=256)(urlsplit)
 
 
 class Trust:
@@ -81,12 +94,12 @@ class Http:
     async def send(self, method: str, base: str, path: str, headers: Mapping[str, str], body: bytes, deadline: float,
                    sending: Callable[[], None] = lambda: None) -> Answer:
         """Makes one call. It calls sending before the first byte is written."""
-        url = urlsplit(base)
-        lines = [f"{method} {url.path}{path} HTTP/1.1", f"Host: {url.netloc}", f"Content-Length: {len(body)}"]
-        lines += [f"{name}: {value}" for name, value in headers.items()]
-        head = "\r\n".join(lines).encode("latin-1") + b"\r\n\r\n"
-        stream = self._take(base)
+        url = _split(base)
+        fields = "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
+        head = f"{method} {url.path}{path} HTTP/1.1\r\nHost: {url.netloc}\r\nContent-Length: {len(body)}\r\n{fields}\r\n".encode("latin-1")
+        stream = _take(self._streams(base))
         if stream is None:
+            self._trim(base)
             try:
                 tls = self._trust.context() if url.scheme == "https" else None
                 port = url.port or (443 if tls else 80)
@@ -104,8 +117,8 @@ class Http:
         except BaseException:
             stream.close()
             raise
-        if reusable:
-            self._keep(base, stream)
+        if reusable and len(streams := self._streams(base)) < _KEPT:
+            streams.append(stream)
         else:
             stream.close()
         return Answer(status, told, data, sent)
@@ -126,23 +139,23 @@ class Http:
                         stream.forget()
         return self._kept.setdefault(here, [])
 
-    def _take(self, base: str) -> Any:
-        streams = self._streams(base)
-        while True:
-            try:
-                stream = streams.pop()
-            except IndexError:
-                return None
-            if stream.usable():
-                return stream
-            stream.close()
+    def _trim(self, base: str) -> None:
+        """Closes most idle connections to other nodes, so that a fail-over does not add up files."""
+        here = (os.getpid(), self._world.place())
+        for key, streams in self._kept.copy().items():
+            while key[:2] == here and key[2] != base and len(streams) > _KEPT_ELSEWHERE and (stream := _take(streams)):
+                stream.close()
 
-    def _keep(self, base: str, stream: Any) -> None:
-        streams = self._streams(base)
-        if len(streams) < _KEPT:
-            streams.append(stream)
-        else:
-            stream.close()
+
+def _take(streams: List[Any]) -> Any:
+    while True:
+        try:
+            stream = streams.pop()
+        except IndexError:
+            return None
+        if stream.usable():
+            return stream
+        stream.close()
 
 
 class _Reader:
@@ -188,6 +201,9 @@ class _Reader:
     async def _exactly(self, length: int) -> bytes:
         if length > _MOST:
             raise Unreadable("the answer is too large")
+        if length == len(self._data):
+            whole, self._data = self._data, b""
+            return whole
         parts, missing = [self._data], length - len(self._data)
         while missing > 0:
             self._data = b""

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import email.utils
+import functools
 import ipaddress
 import json
 import logging
 import math
+import os
 import random
 import time
 from datetime import datetime, timedelta
@@ -15,8 +17,12 @@ from typing import Any, Callable, Coroutine, Dict, List, Mapping, Optional, Sequ
 from urllib.parse import urlsplit
 
 from ._http import Answer, Http, NeverSent, Unreadable
+from ._lanes import Link, Try
 from ._leader import ASK_TIMEOUT, Leader
+from ._lineage import HEADER, Lineage, WrongCluster
 from ._log import warn_once
+from ._proofs import PROOF_TIMEOUT, Proofs
+from ._slots import NoSlot
 from ._values import json_bytes
 from ._version import __version__
 from .errors import Refused, refused
@@ -35,6 +41,10 @@ _FIRST_PAUSE, _LONGEST_PAUSE = 0.05, 2.0  # pauses between rounds over all nodes
 _LONGEST_PARKED = 20.0  # how long one call may wait at a node, so that a node that disappears is noticed
 _LEARN_AGAIN, _LEARN_SELDOM = 1.0, 30.0  # the pause after a failed request for the members, and the longest: it doubles each time
 _LEARN_TIMEOUT = 2.0  # of a request for the members
+_AWAIT_PROOFS, _POLL = 0.25, 0.01  # seconds that a call waits for discovered addresses before it asks the same endpoints again
+_LANES = {"reserve": "claims", "extend": "renewals"}
+_NO_RESPONSE = (OSError, asyncio.TimeoutError, NeverSent, Unreadable, WrongCluster, ValueError)
+_AGENT = "onced-python/" + __version__
 _UNDECIDED = ("idempotency_unavailable", "overloaded", "internal")
 
 
@@ -113,29 +123,64 @@ class Tracked(Dict[str, Any]):
     """The body of a call that knows whether any of its tries has left this process."""
 
     sent = False
+    giving_back = False  #: it is a reserve that is repeated in order to release it
 
     def sending(self) -> None:
         self.sent = True
+
+
+class _Failures:
+    """What the tries of one call have come to."""
+
+    def __init__(self, nodes: List[str]) -> None:
+        self.nodes = nodes  #: all that were tried
+        self.problem: Optional[Refused] = None  #: the last one that a node or a proxy has named
+        self.cause: Optional[Exception] = None
+        self.foreign: Optional[WrongCluster] = None  #: it explains more than any later cause
+        self.unknown = False  #: a try may have been applied
+        self.strangers = 0
+        self.later: Dict[str, float] = {}  #: when each node may be tried again
+        self.pause = _FIRST_PAUSE
+
+    def note(self, cause: Exception, endpoints: int) -> None:
+        self.cause = cause
+        if isinstance(cause, WrongCluster):
+            self.foreign = cause
+            warn_once("%s", str(cause))  # also if another endpoint decides the call
+        elif not isinstance(cause, NeverSent):
+            self.unknown = True
+        self.strangers += isinstance(cause, Unreadable)
+        if self.strangers >= endpoints and isinstance(cause, Unreadable):
+            raise refused("idempotency_unavailable", f"no endpoint is a node of onced, check the endpoints: {cause}", applied="unknown") from cause
+
+    def error(self) -> Refused:
+        error = refused("wrong_cluster", str(self.foreign)) if self.foreign else self.problem
+        error = error or refused("idempotency_unavailable", f"no node decided in time: {str(self.cause) or type(self.cause).__name__}")
+        error.applied, error.__cause__ = "unknown" if self.unknown else "no", self.cause
+        return error
 
 
 class Nodes:
     """Calls a cluster through any of its nodes."""
 
     def __init__(self, endpoints: Sequence[str], namespace: str, token: Callable[[bool], Optional[str]], transport: Any, world: Any,
-                 try_timeout: float, discovery: bool = False) -> None:
+                 try_timeout: float, discovery: bool = False, lineage: Optional[str] = None, join: bool = True) -> None:
         self._given = list(dict.fromkeys(parse_endpoint(e) for e in endpoints))
         self._endpoints = self._given  # and the discovered ones; the list is replaced and never changed
+        self._proofs = Proofs()
         self._first = self._given[0]  # the preferred node: it answered last
         self._leader = Leader(self._given)
         self._follows = not discovery  # only the list of members tells a node from a balancer, so wait for it
         self._learn_at = time.monotonic() if discovery else math.inf
         self._learn_pause = _LEARN_AGAIN
         self._check_at = 0.0
-        self._members_tag = None  # type: Optional[str]  # the Onced-Members of the answer after which the members were asked for
+        self._members_tag = None  # type: Optional[str]  # the Onced-Members for which the members are known
         self.namespace = namespace
         self.path = f"/v1/namespaces/{namespace}"
         self._token, self._transport, self._world, self._try_timeout = token, transport, world, try_timeout
         self._log_time = _LogTime()
+        self._lineage, self._join = Lineage(lineage), join
+        self._links: Dict[Tuple[int, Any, str], Optional[Link]] = {}  # by process, loop and node
         self.generation = 0
         if token(False):
             for base in self._endpoints:
@@ -147,26 +192,15 @@ class Nodes:
         """Tries one node after another until one decides, and returns what accept returns
         for its answer. Each try has the same attemptId or token, so a lost answer does no
         harm. Raises Refused if nothing was done, or if that is not known (applied)."""
-        nodes, first = self._endpoints, self._first
-        place = nodes.index(first) if first in nodes else 0
-        nodes = nodes[place:] + nodes[:place]
         writes = method != "GET"
         leader = self._leader.endpoint if writes else None
-        if leader:
-            nodes = [leader] + [node for node in nodes if node != leader]
-        later = [0.0] * len(nodes)
-        place, pause, strange, unknown = 0, _FIRST_PAUSE, 0, False
-        last, cause = None, None  # type: Optional[Refused], Optional[Exception]
+        nodes, place = self._route(leader), 0
+        failed = _Failures(nodes)
         while True:
-            node, now = nodes[place], time.monotonic()
-            parked = self._parkable(wait_until, deadline)
-            limit = min(self._try_timeout, deadline - now - parked)
-            if len(nodes) > 1:
-                limit = min(limit, max((deadline - now - parked) / 2, _SHORTEST_TRY))
-            limit = max(limit, 0.001) + parked
-            answered = False
+            node, answered, token = nodes[place], False, self._token(False)
+            one = self._try(method, op, body, version, deadline, wait_until)
             try:
-                answer, late, token = await self._send(node, method, op, body, version, deadline, limit, parked)
+                answer = await self._send(node, one)
                 if answer.status // 100 == 2:
                     result = accept(answer)
                     self._decided(node, answer, writes, leader)
@@ -178,85 +212,131 @@ class Nodes:
                     # The token's file may contain a new one.
                     if problem.code != "unauthorized" or self._token(True) == token:
                         raise problem
-                last, cause, answered = problem, None, bool(answer.headers.get("Onced-Node"))
-                unknown = unknown or problem.applied != "no"
-                if not late:
-                    later[place] = time.monotonic() + retry_after
-            except NeverSent as e:
-                cause = e
-            except (OSError, asyncio.TimeoutError) as e:
-                unknown, cause = True, e
-            except Unreadable as e:
-                unknown, cause, strange = True, e, strange + 1
-                if strange >= len(nodes):
-                    raise refused("idempotency_unavailable", f"no endpoint is a node of onced, check the endpoints: {e}", applied="unknown") from e
+                failed.problem, failed.cause, answered = problem, None, bool(answer.headers.get("Onced-Node"))
+                failed.unknown = failed.unknown or problem.applied != "no"
+                until = one.headers.get("Onced-Deadline")
+                if until is None or (answer.headers.get("Onced-Time") or "") <= until:  # otherwise our idea of log time was wrong
+                    failed.later[node] = time.monotonic() + retry_after
+            except (NeverSent, OSError, asyncio.TimeoutError, Unreadable, WrongCluster) as e:
+                failed.note(e, len(self._endpoints))
             except BaseException as e:
                 left = not isinstance(e, (Exception, GeneratorExit))  # cancelled or interrupted
-                if left and len(nodes) > 1 and isinstance(body, Tracked) and not body.sent and time.monotonic() >= self._check_at:
+                if left and len(self._endpoints) > 1 and isinstance(body, Tracked) and not body.sent and time.monotonic() >= self._check_at:
                     self._check_at = time.monotonic() + ASK_TIMEOUT
                     self._start(self._check(node))
                 raise
-            if not answered:
-                self._leader.shun(node)
-            self._leave(node, cause or last)
+            failed.unknown = failed.unknown or one.unsure
+            if not isinstance(failed.cause, NoSlot):
+                self._leave(node, failed.cause or failed.problem, answered)
             now = time.monotonic()
-            place = next((i for i in range(place + 1, len(nodes)) if later[i] <= now), -1)
-            if place >= 0:
-                continue
-            place = later.index(min(later))
-            rest = random.uniform(0, pause) + max(0.0, later[place] - now)
-            pause = min(2 * pause, _LONGEST_PAUSE)
-            if now + rest >= deadline:
-                last = last or refused("idempotency_unavailable", f"no node decided in time: {str(cause) or type(cause).__name__}")
-                last.applied = "unknown" if unknown else "no"
-                raise last from cause
-            await self._world.sleep(rest)
+            place = next((i for i in range(place + 1, len(nodes)) if failed.later.get(nodes[i], 0.0) <= now), -1)
+            if place < 0:
+                nodes, place = await self._next_round(failed, deadline)
 
-    def _parkable(self, wait_until: float, deadline: float) -> float:
-        """Returns how long the next try may wait at the node, so that there is time left for
-        the decision."""
+    def _usable(self) -> List[str]:
+        """Returns the configured endpoints, and the discovered ones that are known to respond."""
+        return [base for base in self._endpoints if base in self._proofs.proven or base in self._given]
+
+    def _route(self, leader: Optional[str]) -> List[str]:
+        nodes, first = self._usable(), self._first
+        place = nodes.index(first) if first in nodes else 0
+        nodes = nodes[place:] + nodes[:place]
+        return [leader] + [node for node in nodes if node != leader] if leader else nodes
+
+    async def _next_round(self, failed: _Failures, deadline: float) -> Tuple[List[str], int]:
+        """Returns the nodes to try next and the place of the first, after a pause if none is new.
+        Raises the call's error if its time is over."""
+        usable = self._usable()
+        nodes = [node for node in failed.nodes if node in usable]
+        later = [failed.later.get(node, 0.0) for node in nodes]
+        resumes = max(time.monotonic(), min(later)) + random.uniform(0, failed.pause)
+        awaited = resumes if failed.pause > _FIRST_PAUSE else max(resumes, time.monotonic() + _AWAIT_PROOFS)
+        failed.pause = min(2 * failed.pause, _LONGEST_PAUSE)
+        new = await self._newly_proven(failed.nodes, min(awaited, deadline))
+        if new and time.monotonic() < deadline:
+            failed.nodes = failed.nodes + new
+            return nodes + new, len(nodes)
+        if max(resumes, time.monotonic()) >= deadline:
+            raise failed.error()
+        await self._world.sleep(max(0.0, resumes - time.monotonic()))
+        return nodes, later.index(min(later))
+
+    async def _newly_proven(self, known: List[str], until: float) -> List[str]:
+        """Waits while proofs are in progress, and returns the nodes that can be tried besides the known ones."""
+        while True:
+            now = time.monotonic()
+            pending = self._proofs.pending(now)
+            new = [node for node in self._usable() if node not in known]
+            if new or not pending or now >= until:
+                return new
+            await self._world.sleep(_POLL)
+
+    def _try(self, method: str, op: str, body: Dict[str, Any], version: Optional[int], deadline: float, wait_until: float) -> Try:
+        """Returns the next try of a call, which leaves time for another node."""
         now = time.monotonic()
         left = deadline - now
-        return max(0.0, min(wait_until - now, _LONGEST_PARKED, left - min(1.0, left / 4)))
+        # It may wait at the node only so long that there is time left for the decision.
+        wait = min(wait_until - now, _LONGEST_PARKED, left - min(1.0, left / 4)) if wait_until - now >= 0.001 else 0.0
+        wait = wait if wait >= 0.001 else 0.0
+        limit = min(self._try_timeout, left - wait)
+        if len(self._endpoints) > 1:
+            limit = min(limit, max((left - wait) / 2, _SHORTEST_TRY))
+        limit = max(limit, 0.001)
+        headers: Dict[str, str] = {}
+        if op == "reserve" and _Trace is not None:
+            _Trace().inject(headers)  # the record keeps the span that did the work
+        if op in ("reserve", "cancel") and (until := self._log_time.header(deadline)):
+            headers["Onced-Deadline"] = until
+        if version is not None:
+            headers["If-Match"] = f'"{version}"'
+        lane, sending = "reads" if method == "GET" else _LANES.get(op, "settlements"), _nothing
+        if isinstance(body, Tracked):
+            lane, sending = "settlements" if body.giving_back else lane, body.sending
+        path = f"{self.path}/{op}" if op else self.path
+        return Try(method, op, path, lane, headers, json_bytes(body) if body else b"", now + limit, limit, wait, sending)
 
-    async def _send(self, node: str, method: str, op: str, body: Dict[str, Any], version: Optional[int], deadline: float, limit: float,
-                    parked: float) -> Tuple[Answer, bool, Optional[str]]:
-        decide = limit - parked
-        sending = body.sending if isinstance(body, Tracked) else lambda: None
+    def _send(self, node: str, one: Try) -> Coroutine[Any, Any, Answer]:
+        here = (os.getpid(), self._world.place(), node)
+        link = self._links[here] if here in self._links else self._new_link(here)
+        return link.lanes[one.lane].send(one) if link else self._exchange(node, one)
+
+    def _new_link(self, here: Tuple[int, Any, str]) -> Optional[Link]:
+        for key in list(self._links):
+            if key[0] != here[0] or self._world.gone(key[1]):
+                self._links.pop(key, None)
+        queues = isinstance(self._transport, Http) and self._world.can_queue()
+        return self._links.setdefault(here, Link(self._world, functools.partial(self._exchange, here[2]), self.path, self._join) if queues else None)
+
+    async def _ask(self, node: str, path: str, limit: float) -> Answer:
+        """Makes a request for the client itself, which waits in no queue."""
+        return await self._exchange(node, Try("GET", "", path, "", {}, b"", time.monotonic() + limit, limit, 0.0, _nothing))
+
+    async def _exchange(self, node: str, one: Try) -> Answer:
+        """Makes one request, and learns from the headers of its response."""
+        decide = max(one.ends - time.monotonic(), 0.001)
         headers = {
-            "Accept": "application/json", "User-Agent": "onced-python/" + __version__,
+            "Accept": "application/json", "User-Agent": _AGENT,
             # A little less than the timeout of the try, so that the node's own "no decision"
             # arrives.
             "Onced-Timeout": f"{max(1, int(1000 * (decide - min(decide / 10, 0.5))))}ms",
+            **self._lineage.header, **one.headers,
         }
-        if op == "reserve" and _Trace is not None:
-            _Trace().inject(headers)  # the record keeps the span that did the work
-        path = op if op.startswith("/") else f"{self.path}/{op}" if op else self.path
-        until = None
-        if op in ("reserve", "cancel"):
-            until = self._log_time.header(deadline)
-            if until:
-                headers["Onced-Deadline"] = until
-            if parked >= 0.001:
-                body = dict(body, wait=f"{int(1000 * parked)}ms")
-        data = b""
-        if body:
+        if one.data:
             headers["Content-Type"] = "application/json"
-            data = json_bytes(body)
-        if version is not None:
-            headers["If-Match"] = f'"{version}"'
         token = self._token(False)
         if token:
             headers["Authorization"] = "Bearer " + token
-        request = (method, node, path, headers, data, time.monotonic() + limit)
+        request = (one.method, node, one.path, headers, one.body(), one.ends + one.wait)
+        answer: Answer
         if isinstance(self._transport, Http):
-            answer = await self._transport.send(*request, sending)
+            answer = await self._transport.send(*request, one.sending)
         else:
-            sending()
+            one.sending()
             answer = await self._transport.send(*request)
+        self._lineage.check(node, answer.headers.get(HEADER))
         self._hear(node, answer.headers)
-        self._log_time.hear(answer.headers.get("Onced-Time"), answer.sent, parked > 0)
-        return answer, until is not None and (answer.headers.get("Onced-Time") or "") > until, token
+        self._log_time.hear(answer.headers.get("Onced-Time"), answer.sent, one.wait > 0)
+        return answer
 
     def _hear(self, node: str, headers: Mapping[str, str]) -> None:
         """Refuses the answer of a node that was left behind when its cluster was restored."""
@@ -269,6 +349,7 @@ class Nodes:
                                   f"{self.generation}): its answer does not count; stop it, and take it out of the endpoints")
         self.generation = told
         self._leader.heard(node, name)
+        self._proofs.proven.add(node)
 
     def _decided(self, node: str, answer: Answer, writes: bool, followed: Optional[str]) -> None:
         """Keeps to a node that has decided a call, and looks for the leader if it is another."""
@@ -284,52 +365,79 @@ class Nodes:
         """Leaves a node that does not answer. Callers who give up before their tries end
         would otherwise never get past it."""
         if (await self._leads(node))[0] is None:
-            self._leader.shun(node)
-            self._leave(node, "it does not answer")
+            known = self._usable()
+            self._prove()
+            await self._newly_proven(known, time.monotonic() + PROOF_TIMEOUT if len(known) == 1 else 0.0)
+            self._leave(node, "it does not answer", False)
 
     async def _leads(self, node: str) -> Tuple[Optional[bool], float]:
         try:
-            answer, _, _ = await self._send(node, "GET", "/healthz", {}, None, 0.0, ASK_TIMEOUT, 0.0)
-        except (OSError, asyncio.TimeoutError, NeverSent, Unreadable, ValueError) as e:
+            answer = await self._ask(node, "/healthz", ASK_TIMEOUT)
+        except _NO_RESPONSE as e:
             log.debug("%s does not say whether it leads: %s", node, str(e) or type(e).__name__)
             return None, ASK_TIMEOUT
         name = answer.headers.get("Onced-Node")
         return bool(answer.status == 200 and name and name == answer.headers.get("Onced-Leader")), time.monotonic() - answer.sent
 
-    def _leave(self, node: str, why: object) -> None:
+    def _leave(self, node: str, why: object, answered: bool) -> None:
         log.debug("%s did not decide: %s", node, why)
         self._leader.drop(node)
-        nodes = self._endpoints
+        nodes = self._usable()
         if self._first == node and node in nodes:
             self._first = nodes[(nodes.index(node) + 1) % len(nodes)]
+        if not answered:
+            self._leader.shun(node)
+            self._proofs.proven.discard(node)
+        self._prove()
+
+    def _prove(self) -> None:
+        for base in self._proofs.begin(self._endpoints[len(self._given):], time.monotonic()):
+            if not self._start(self._proof(base)):
+                self._proofs.proven.add(base)  # without threads, the calls must find out
+                self._proofs.ended(base, time.monotonic())
+
+    async def _proof(self, node: str) -> None:
+        try:
+            await self._ask(node, "/healthz", PROOF_TIMEOUT)
+        except _NO_RESPONSE as e:
+            log.debug("the discovered address %s does not respond: %s", node, str(e) or type(e).__name__)
+        finally:
+            self._proofs.ended(node, time.monotonic())
 
     def _learn(self, node: str, tag: str) -> None:
         """Asks a node that has just answered for the other nodes, the first time and when
         they have changed."""
         if tag == self._members_tag or time.monotonic() < self._learn_at or urlsplit(node).path:
             return
-        self._members_tag, self._learn_at = tag, time.monotonic() + self._learn_pause
-        self._start(self._members(node))
+        # The tag is kept only with the response, because a fork or the end of a loop can lose the question.
+        self._learn_at = time.monotonic() + self._learn_pause
+        self._start(self._members(node, tag))
 
-    def _start(self, asks: Coroutine[Any, Any, None]) -> None:
+    def _start(self, asks: Coroutine[Any, Any, None]) -> bool:
         try:
             self._world.start(asks)
         except RuntimeError:  # too many threads: ignore it, because the node's answer to the call still counts
             asks.close()
+            return False
+        return True
 
-    async def _members(self, node: str) -> None:
+    async def _members(self, node: str, tag: str) -> None:
         try:
-            answer, _, token = await self._send(node, "GET", "/v1/cluster", {}, None, 0.0, _LEARN_TIMEOUT, 0.0)
+            token, answer = self._token(False), await self._ask(node, "/v1/cluster", _LEARN_TIMEOUT)
             told = {neighbour(node, member.get("httpAddress")): member.get("id") for member in json.loads(answer.body)["nodes"]}
-        except (OSError, asyncio.TimeoutError, NeverSent, Unreadable, ValueError, LookupError, TypeError, AttributeError) as e:
+        except (*_NO_RESPONSE, LookupError, TypeError, AttributeError) as e:
             log.debug("%s does not tell of the other nodes: %s", node, str(e) or type(e).__name__)
-            self._members_tag, self._learn_pause = None, min(2 * self._learn_pause, _LEARN_SELDOM)
+            self._learn_pause = min(2 * self._learn_pause, _LEARN_SELDOM)
         else:
             learned = {base: name for base, name in told.items() if base and not (token and exposes(base))}
             self._endpoints = list(dict.fromkeys([*self._given, *learned]))
             self._leader.listed(learned)
-            self._learn_at, self._learn_pause = 0.0, _LEARN_AGAIN
+            self._members_tag, self._learn_at, self._learn_pause = tag, 0.0, _LEARN_AGAIN
         self._follows = True
+
+
+def _nothing() -> None:
+    pass
 
 
 def _problem(node: str, answer: Answer) -> Tuple[Refused, float]:
@@ -337,7 +445,7 @@ def _problem(node: str, answer: Answer) -> Tuple[Refused, float]:
     node may be tried again."""
     retry_after = _retry_after(answer.headers.get("Retry-After"))
     try:
-        told = json.loads(answer.body)
+        told = answer.json()
         if told["status"] == answer.status and told["code"]:
             retry_after = told.get("retryAfterMs", 0) / 1000 or retry_after
             return refused(told["code"], told.get("detail") or told.get("title") or "", applied=told.get("applied"),
@@ -368,7 +476,7 @@ def read(answer: Answer, key: Optional[str], *outcomes: str) -> Dict[str, Any]:
     """Returns the body of a 2xx answer. Refuses one about another key, or with another
     outcome."""
     try:
-        told = json.loads(answer.body)
+        told = answer.json()
         if told["outcome"] in outcomes and told["record"]["key"] == key:
             return told  # type: ignore[no-any-return]
     except (ValueError, KeyError, TypeError):

@@ -8,8 +8,10 @@ Loop they are ordinary coroutines.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
 import inspect
+import select
 import socket
 import ssl
 import sys
@@ -17,6 +19,7 @@ import threading
 import time
 from typing import Any, Awaitable, Callable, Coroutine, Dict, List, Optional, Set, TypeVar
 
+from . import _connect
 from ._timer import Timer
 
 T = TypeVar("T")
@@ -61,18 +64,32 @@ class BlockingStream:
     """A connection of a blocking program."""
 
     def __init__(self, sock: socket.socket) -> None:
-        self._sock = sock
+        self._sock, self._timeout = sock, 0.0
+        self._poll: Any = None
+        if getattr(getattr(select, "poll", None), "__module__", "") == "select":  # not on Windows, and not gevent's
+            self._poll = select.poll()
+            self._poll.register(sock, select.POLLIN)
+
+    def _limit(self, deadline: float) -> None:
+        """Saves the system call if the timeout is nearly the same."""
+        seconds = left(deadline)
+        if abs(self._timeout - seconds) > seconds / 100:
+            self._sock.settimeout(seconds)
+            self._timeout = seconds
 
     async def write(self, data: bytes, deadline: float) -> None:
-        self._sock.settimeout(left(deadline))
+        self._limit(deadline)
         self._sock.sendall(data)
 
     async def read(self, deadline: float) -> bytes:
-        self._sock.settimeout(left(deadline))
+        self._limit(deadline)
         return self._sock.recv(1 << 16)
 
     def usable(self) -> bool:
         """Reports whether the other side has kept the connection open, without unread data."""
+        if self._poll:
+            return not self._poll.poll(0)
+        self._timeout = 0.0
         self._sock.settimeout(0)
         try:
             # Checks the socket below TLS: data that can be read now does not belong to any
@@ -90,10 +107,30 @@ class BlockingStream:
     forget = close  # the other side does not notice, because another process still has it open
 
 
+class _Gate:
+    """An event that one thread waits for, once. It is much cheaper than threading.Event."""
+
+    __slots__ = ("opened", "_lock")
+
+    def __init__(self) -> None:
+        self.opened, self._lock = False, threading.Lock()
+        self._lock.acquire()
+
+    def open(self) -> None:
+        if not self.opened:
+            self.opened = True
+            with contextlib.suppress(RuntimeError):  # another thread was faster
+                self._lock.release()
+
+    async def wait(self, deadline: float) -> None:
+        self._lock.acquire(timeout=left(deadline))
+
+
 class Threads:
     """For blocking programs: background work runs in threads."""
 
     blocking = True
+    gate = _Gate
 
     def __init__(self) -> None:
         self._threads: Set[threading.Thread] = set()  # those that close waits for
@@ -107,8 +144,9 @@ class Threads:
         return False
 
     async def connect(self, host: str, port: int, tls: Optional[ssl.SSLContext], deadline: float) -> BlockingStream:
-        sock = socket.create_connection((host, port), left(deadline, _CONNECT))
+        sock = _connect.connect(host, port, _CONNECT, deadline)
         try:
+            sock.settimeout(left(deadline, _CONNECT))
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if tls:
                 sock = tls.wrap_socket(sock, server_hostname=host)
@@ -143,6 +181,18 @@ class Threads:
             work.close()
             raise
         return thread
+
+    def can_queue(self) -> bool:
+        """Reports whether one caller may wait for another. Greenlets whose sockets are patched
+        and whose locks are not would block the thread that they share."""
+        return not (socket.socket.__module__.startswith(("gevent", "eventlet")) and threading.Lock.__module__ == "_thread")
+
+    async def delegate(self, work: Coroutine[Any, Any, None], afterwards: Callable[[], None]) -> None:
+        """Does work on which other callers depend. afterwards is called however it ends."""
+        try:
+            await work
+        finally:
+            afterwards()
 
     def runs(self, thread: threading.Thread) -> bool:
         return thread.is_alive()
@@ -217,16 +267,40 @@ class LoopStream:
         return not (self._reader.at_eof() or self._reader.exception() or self._writer.is_closing())
 
     def close(self) -> None:
-        self._writer.close()
+        self._writer.transport.abort()  # close would keep the file open until a TLS peer responds
 
     def forget(self) -> None:
         """Gives up a connection that belongs to another loop."""
+
+
+class _LoopGate:
+    __slots__ = ("opened", "_future")
+
+    def __init__(self) -> None:
+        self.opened, self._future = False, asyncio.get_running_loop().create_future()
+
+    def open(self) -> None:
+        self.opened = True
+        self._wake()
+
+    def _wake(self) -> None:
+        if not self._future.done():
+            self._future.set_result(None)
+
+    async def wait(self, deadline: Optional[float]) -> None:
+        timer = None if deadline is None else self._future.get_loop().call_later(left(deadline), self._wake)
+        try:
+            await self._future
+        finally:
+            if timer:
+                timer.cancel()
 
 
 class Loop:
     """For asyncio programs: background work runs in tasks."""
 
     blocking = False
+    gate = _LoopGate
 
     def __init__(self) -> None:
         self._tasks: Set[asyncio.Task[Any]] = set()
@@ -239,6 +313,12 @@ class Loop:
         return bool(place.is_closed())
 
     async def connect(self, host: str, port: int, tls: Optional[ssl.SSLContext], deadline: float) -> LoopStream:
+        async def by_name() -> Any:
+            sock = await _connect.connect_async(host, port, _CONNECT, deadline)
+            return await _within(asyncio.open_connection(sock=sock, ssl=tls, server_hostname=host if tls else None), _CONNECT)
+
+        if not _connect.is_address(host):
+            return LoopStream(*await _within(by_name(), left(deadline)))
         opened = asyncio.open_connection(host, port, ssl=tls, server_hostname=host if tls else None)
         return LoopStream(*await _within(opened, left(deadline, _CONNECT)))
 
@@ -263,6 +343,13 @@ class Loop:
 
     def accompany(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         return asyncio.get_running_loop().create_task(work)
+
+    def can_queue(self) -> bool:
+        return True
+
+    async def delegate(self, work: Coroutine[Any, Any, None], afterwards: Callable[[], None]) -> None:
+        """Uses a task, so that the caller's cancellation does not end the work."""
+        self.start(work).add_done_callback(lambda _: afterwards())
 
     def runs(self, task: asyncio.Task[Any]) -> bool:
         return not task.done() and task.get_loop().is_running()

@@ -22,7 +22,7 @@ import asyncio
 import contextlib
 import inspect
 import sys
-from typing import Any, Callable, Dict, Iterable, MutableMapping, Optional, Tuple, Union
+from typing import Any, Awaitable, Callable, Dict, Iterable, List, MutableMapping, Optional, Tuple, Union
 
 from ._guard.environ import cut
 from ._guard.messages import KEY, named
@@ -72,7 +72,8 @@ class Idempotent:
 
         try:
             # If the caller disconnects, the run still continues until its outcome is recorded.
-            await _give(await self._guard.world.finish(self._guard.serve(request, who, run.answer, prefix=prefix, changes=run.changes)), send)
+            served = self._guard.serve(request, who, run.answer, prefix=prefix, changes=run.changes, checks=run.checks)
+            await _give(await self._guard.world.finish(served), send)
         finally:
             run.sent.set()
         await run.ended()
@@ -109,6 +110,7 @@ class _Run:
 
     def __init__(self, app: Any, scope: Message, body: bytes, receive: Callable[[], Any], send: Callable[[Message], Any]) -> None:
         self.changes: Dict[str, Optional[str]] = {}
+        self.checks: List[Callable[[], Awaitable[None]]] = []
         self.sent = asyncio.Event()  # the caller has the answer, or will not get it
         self._app, self._scope, self._outer_receive, self._outer_send = app, scope, receive, send
         self._unread = [body]
@@ -124,7 +126,7 @@ class _Run:
         own = {"headers": _encoded([*kept, *self.changes.items()]),
                "extensions": {name: value for name, value in (self._scope.get("extensions") or {}).items() if name not in _BYPASSES}}
         scope = {**self._scope, **own}
-        self._task = asyncio.ensure_future(self._app(scope, self._receive, self._send))
+        self._task = asyncio.ensure_future(self._start(scope))
         whole = asyncio.ensure_future(self._whole.wait())
         try:
             await asyncio.wait({self._task, whole}, return_when=asyncio.FIRST_COMPLETED)
@@ -139,6 +141,11 @@ class _Run:
             task.result()  # raises what the application raised
             raise RuntimeError("the application ended without a whole answer")
         return self._head._replace(body=bytes(self._body[:self._head.length()]))
+
+    async def _start(self, scope: Message) -> None:
+        for check in self.checks:  # other handlers may have blocked the loop since the claim
+            await check()
+        await self._app(scope, self._receive, self._send)
 
     async def ended(self) -> None:
         if self._task:

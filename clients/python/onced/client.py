@@ -6,15 +6,14 @@ import functools
 import inspect
 import os
 import time
-from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Awaitable, Callable, Dict, Iterable, Optional, Sequence, TypeVar, Union, overload
 
 from ._arguments import Key, key_of, name_of, request_of, stored_key_of
-from ._given import endpoints_of
+from ._given import default_endpoints, endpoints_of
 from ._hold import Call, Cluster, Hold
 from ._http import Http, Trust
 from ._models import converter
-from ._nodes import Nodes, nodes_of
+from ._nodes import Nodes
 from ._probe import Probe
 from ._results import replay, result_of
 from ._tx import Database, Psycopg, transact
@@ -73,6 +72,9 @@ class _Client:
         raises Unrecorded, and the client keeps trying in the background.
     discovery: whether the client asks the nodes for the other nodes of the cluster, and uses
         them after the endpoints.
+    lineage: the id of the cluster, as ``onced status`` shows it. Responses of other clusters are
+        discarded. Default: ``ONCED_LINEAGE``, or else the first cluster that responds. ``"any"`` turns this off.
+    batch: whether concurrent calls share requests.
     transport: sends the calls instead of HTTP, for example an ``oncedtest.Cluster``.
     """
 
@@ -80,17 +82,17 @@ class _Client:
 
     def __init__(self, *endpoints: Union[str, Iterable[str]], namespace: str = "default", token: Optional[str] = None,
                  token_file: Optional[str] = None, ca_file: Optional[str] = None, certificate: Optional[str] = None, budget: float = 10.0,
-                 try_timeout: float = 5.0, settle_timeout: float = 30.0, discovery: bool = True, transport: Any = None) -> None:
+                 try_timeout: float = 5.0, settle_timeout: float = 30.0, discovery: bool = True, transport: Any = None,
+                 lineage: Optional[str] = None, batch: bool = True) -> None:
         env = os.environ.get
-        nodes = endpoints_of(endpoints) if endpoints else nodes_of(env("ONCED_ENDPOINTS", "")) or ["http://127.0.0.1:4747"]
-        if not nodes:
-            raise ValueError("endpoints: the list is empty. Name a node, or pass no list to use ONCED_ENDPOINTS")
+        nodes = endpoints_of(endpoints) or default_endpoints(given_empty=bool(endpoints))
         if token is None and token_file is None:
             token, token_file = env("ONCED_TOKEN") or None, env("ONCED_TOKEN_FILE") or None
         world = self._world()
         self._transport = transport or Http(world, Trust(ca_file or env("ONCED_CA_FILE"), certificate or env("ONCED_CLIENT_CERT")))
         show = _Token(token, None if token else token_file)
-        asked = Nodes(nodes, namespace, show, self._transport, world, try_timeout, discovery and transport is None)
+        asked = Nodes(nodes, namespace, show, self._transport, world, try_timeout, discovery and transport is None,
+                      lineage or env("ONCED_LINEAGE"), batch)
         self._cluster = Cluster(asked, world, budget, settle_timeout)
 
     @overload
@@ -192,7 +194,7 @@ class _Client:
                          probe=probe, redrive_for=redrive_for, converted=returns is not None)
 
             def call(args: Sequence[Any], kwargs: Dict[str, Any], work: Callable[[], Awaitable[Any]]) -> Any:
-                this = replace(usual, request=asked(*args, **kwargs), key=name(*args, **kwargs))
+                this = usual.of(asked(*args, **kwargs), name(*args, **kwargs))
                 if database is None:
                     return self._cluster.once(this, work)
                 db = database(*args, **kwargs)

@@ -133,12 +133,13 @@ class Expired(Refused):
 
 
 class Unavailable(Refused):
-    """No node decided in time, so nothing ran. Call again later."""
+    """No node decided in time, so nothing ran. Call again later. With the code ``wrong_cluster``,
+    the endpoints lead to another cluster than the client's."""
 
 
 _CLASSES = {
     "idempotency_in_flight": InFlight, "idempotency_key_conflict": Conflict, "idempotency_key_expired": Expired,
-    "idempotency_unavailable": Unavailable, "overloaded": Unavailable, "internal": Unavailable,
+    "idempotency_unavailable": Unavailable, "overloaded": Unavailable, "internal": Unavailable, "wrong_cluster": Unavailable,
 }
 
 

@@ -13,7 +13,7 @@ import hashlib
 import logging
 import re
 import secrets
-from typing import Any, Awaitable, Callable, Dict, NamedTuple, Optional, Sequence, Union
+from typing import Any, Awaitable, Callable, Dict, List, NamedTuple, Optional, Sequence, Union
 from urllib.parse import unquote
 
 from ._given import check_client
@@ -104,29 +104,28 @@ class Guard:
         return problem(error, self._namespace, correlation_of(headers or ()))
 
     async def serve(self, request: Request, who: Callable[[], Awaitable[Any]], handle: Callable[[], Awaitable[Response]], *, prefix: str = "",
-                    sent: Optional[Request] = None, changes: Optional[Dict[str, Optional[str]]] = None) -> Response:
+                    sent: Optional[Request] = None, changes: Optional[Dict[str, Optional[str]]] = None,
+                    checks: Optional[List[Callable[[], Awaitable[None]]]] = None) -> Response:
         """Answers a request: with handle if it is the first, otherwise with the recorded
         answer.
 
         sent: the request as its caller sent it, if the framework shows another.
         changes: receives the headers that handle must set for the handler, or remove (None).
+        checks: receives what handle must await first if it starts the handler in another task.
         """
         sent = sent or request
         window, correlation = self._redrive.window(unquote(request.path), prefix), correlation_of(sent.headers)
         try:
             claim = await self._claim(request, sent, who, prefix, window, correlation)
         except (Refused, Uncertain, NotStarted) as e:
-            if isinstance(e, Uncertain) and e.token:  # a redrive was granted too late to start
-                return problem(Refused(e.code, "the redrive could not start in time; try again", retry_after=1), self._namespace, correlation)
-            refusal = problem(e, self._namespace, correlation)
-            if isinstance(e, InFlight) and self._held_outside(sent, (e.record or {}).get("key") or str(e.key)):
-                refusal.headers.append((GUARD, sent.lines(GUARD)[0]))
-            return refusal
+            return self._not_run(e, sent, correlation)
         if isinstance(claim, Response):
             return claim
         hold = claim.hold
         verdict: Union[BaseException, Result]
         mark = f"{secrets.token_hex(16)}.{self._record_name(hold.attempt.key)}"
+        if checks is not None:
+            checks.append(hold.confirm)
         if changes is not None:
             changes.update({GUARD: mark, **(self._redrive.headers(hold.attempt) if window else {})})
             if sent.lines("Accept-Encoding"):  # a later caller may need it decoded
@@ -142,6 +141,8 @@ class Guard:
             else:
                 verdict = _judge(claim, sent, response, prefix, thrown.escaped(noted))
         except BaseException as e:
+            if hold.settled and isinstance(e, (NotStarted, Uncertain)):  # from confirm
+                return self._not_run(e, sent, correlation)
             if hold.interrupted and isinstance(e, asyncio.CancelledError):
                 # A doubt says that the work has stopped, but a handler in a thread goes on.
                 hold.stop()
@@ -157,6 +158,14 @@ class Guard:
         if outcome == "uncertain" and pause and not response.header("Retry-After"):
             response.headers.append(("Retry-After", str(pause)))
         return response
+
+    def _not_run(self, error: Error, sent: Request, correlation: str) -> Response:
+        if isinstance(error, Uncertain) and error.token:  # a redrive was granted too late to start
+            error = Refused(error.code, "the redrive could not start in time; try again", retry_after=1)
+        refusal = problem(error, self._namespace, correlation)
+        if isinstance(error, InFlight) and self._held_outside(sent, (error.record or {}).get("key") or str(error.key)):
+            refusal.headers.append((GUARD, sent.lines(GUARD)[0]))
+        return refusal
 
     async def _claim(self, request: Request, sent: Request, who: Callable[[], Awaitable[Any]], prefix: str,
                      window: Optional[float], correlation: str) -> Union[_Claim, Response]:

@@ -28,6 +28,7 @@ from onced._http import Answer
 from onced._values import Duration, seconds
 
 _DAY = 86400.0
+_LINEAGE = "dev"  # of every cluster in memory
 _STATUS = {"idempotency_key_missing": 400, "idempotency_key_invalid": 400, "idempotency_token_missing": 400, "invalid_request": 400,
            "idempotency_not_found": 404, "route_not_found": 404, "idempotency_key_expired": 410, "idempotency_key_conflict": 422,
            "idempotency_other_credentials": 422, "idempotency_stale_version": 412, "idempotency_unavailable": 503}
@@ -109,11 +110,11 @@ class Cluster:
 
     def client(self, **options: Any) -> Onced:
         """Returns a client of the cluster for blocking programs."""
-        return Onced("http://127.0.0.1", transport=self, **options)
+        return Onced("http://127.0.0.1", transport=self, **{"lineage": _LINEAGE, **options})
 
     def async_client(self, **options: Any) -> AsyncOnced:
         """Returns a client of the cluster for asyncio programs."""
-        return AsyncOnced("http://127.0.0.1", transport=self, **options)
+        return AsyncOnced("http://127.0.0.1", transport=self, **{"lineage": _LINEAGE, **options})
 
     def advance(self, by: Duration) -> None:
         """Moves the cluster's clock forward, so that leases and outcomes can expire. Clients
@@ -131,8 +132,12 @@ class Cluster:
     async def send(self, method: str, base: str, path: str, headers: Mapping[str, str], body: bytes, deadline: float) -> Answer:
         """Answers a call, so that a Cluster can be the transport of Onced and AsyncOnced."""
         sent = time.monotonic()
-        status, told = self.answer(method, path, json.loads(body) if body else {})
-        return Answer(status, {"Onced-Node": "oncedtest", "Onced-Time": _stamp(self._now)}, json.dumps(told).encode(), sent)
+        if headers.get("Onced-Lineage", _LINEAGE) == _LINEAGE:
+            status, told = self.answer(method, path, json.loads(body) if body else {})
+        else:
+            status, told = 421, {"status": 421, "code": "wrong_cluster", "title": "wrong_cluster", "applied": "no"}
+        named = {"Onced-Node": "oncedtest", "Onced-Lineage": _LINEAGE, "Onced-Time": _stamp(self._now)}
+        return Answer(status, named, json.dumps(told).encode(), sent)
 
     def close(self) -> None:
         """Does nothing, because there are no connections."""

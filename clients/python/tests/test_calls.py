@@ -188,17 +188,18 @@ class Tasks(unittest.IsolatedAsyncioTestCase):
             await client.close()
             self.assertEqual((task.cancelled(), (await client.get(key))["status"]), (True, "released"))
 
-    @mock.patch("onced._world._CONNECT", 60)  # on a busy machine, 200 connections at once take longer than usual
     async def test_callers_who_leave_together_claim_nothing(self):
         asyncio.get_running_loop().set_debug(False)
         async with AsyncOnced(discovery=False, budget=60, try_timeout=60) as client:
             keys, send = [secrets.token_hex(8) for _ in range(200)], client._transport.send
-            granted = asyncio.Semaphore(0)
+            granted, left = asyncio.Semaphore(0), asyncio.Event()
 
             async def unanswered(*call):
-                await send(*call)
-                granted.release()
-                await asyncio.Event().wait()
+                answer = await send(*call)
+                for _ in range(call[4].count(b"attemptId")):
+                    granted.release()
+                await left.wait()
+                return answer
 
             client._transport.send = unanswered
             tasks = [asyncio.ensure_future(client.once(key=key)(self.fail)()) for key in keys]
@@ -208,6 +209,7 @@ class Tasks(unittest.IsolatedAsyncioTestCase):
             for task in tasks:
                 task.cancel()
             await asyncio.wait(tasks)
+            left.set()
             await client.close()
             self.assertEqual({(await client.get(key))["status"] for key in keys}, {"released"})
 

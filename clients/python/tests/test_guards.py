@@ -274,6 +274,7 @@ class Django(Case):
             with override_settings(ONCED={"caller": "none", **setting}):
                 self.assertEqual(Idempotent(self.fail)._guard._cluster.nodes._given, ["http://127.0.0.1:1"])
 
+    @mock.patch.dict("os.environ", ONCED_ENDPOINTS="")
     def test_an_empty_list_of_endpoints_is_refused(self):
         for setting in {"endpoints": []}, {"client": {"endpoints": []}}, {"client": {"endpoints": ""}}:
             with override_settings(ONCED={"caller": "none", **setting}):

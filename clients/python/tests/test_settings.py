@@ -22,12 +22,17 @@ class Settings(unittest.TestCase):
                 self.assertEqual(kind(*given)._cluster.nodes._given, [A, B])
             self.assertEqual(kind(f"{A}/a,b")._cluster.nodes._given, [f"{A}/a,b"])
             self.assertEqual(kind()._cluster.nodes._given, [B])
-            for empty in [], (), iter([]), [[]]:
-                self.assertRaisesRegex(ValueError, "the list is empty", kind, empty)
             for wrong in None, 4747, A.encode(), {"namespace": "shop"}, [A, None]:
                 self.assertRaisesRegex(TypeError, "^endpoints: ", kind, wrong)
             for blank in "", ",", [""]:
                 self.assertRaisesRegex(ValueError, "no base URL", kind, blank)
+
+    def test_an_empty_list_never_means_the_default_address(self):
+        with mock.patch.dict("os.environ", ONCED_ENDPOINTS=""):
+            for empty in [], (), iter([]), [[]]:
+                self.assertRaisesRegex(ValueError, "the list is empty", Onced, empty)
+        with mock.patch.dict("os.environ", ONCED_ENDPOINTS=B), self.assertLogs("onced"):
+            self.assertEqual(Onced([])._cluster.nodes._given, [B])
 
     def test_a_wrong_separator_is_named(self):
         for separator in " ;":

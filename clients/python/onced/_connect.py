@@ -1,0 +1,115 @@
+"""Opens a TCP connection to a name with several addresses, some of which may not respond.
+
+The next address is started after 250 ms, or when one has failed, and the first to connect is
+used (RFC 8305). asyncio has an option for that, but uvloop and blocking sockets have none.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import ipaddress
+import os
+import selectors
+import socket
+import time
+from typing import Any
+
+_NEXT_AFTER = 0.25  # seconds
+_IN_PROGRESS = (0, errno.EINPROGRESS, errno.EWOULDBLOCK)
+
+
+def is_address(host: str) -> bool:
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return True
+
+
+def connect(host: str, port: int, patience: float, deadline: float) -> socket.socket:
+    """Gives up at the deadline, or patience seconds after the last address was started."""
+    addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    error: OSError = TimeoutError("timed out")
+    with selectors.DefaultSelector() as selector:
+        try:
+            ends = deadline
+            while addresses or selector.get_map():
+                if addresses:
+                    try:
+                        selector.register(_begin(addresses.pop(0)), selectors.EVENT_WRITE)
+                    except OSError as e:
+                        error = e
+                        continue
+                    ends = min(deadline, time.monotonic() + patience)
+                left = max(0.001, ends - time.monotonic())
+                ready = selector.select(min(left, _NEXT_AFTER) if addresses else left)
+                if not ready and time.monotonic() >= ends:
+                    raise TimeoutError("timed out")
+                for key, _ in ready:
+                    sock: Any = selector.unregister(key.fileobj).fileobj
+                    code = sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+                    if not code:
+                        return sock  # type: ignore[no-any-return]
+                    sock.close()
+                    error = OSError(code, os.strerror(code))
+            raise error
+        finally:
+            for key in list(selector.get_map().values()):
+                selector.unregister(key.fileobj).fileobj.close()  # type: ignore[union-attr]
+
+
+def _begin(address: Any) -> socket.socket:
+    sock = socket.socket(*address[:3])
+    sock.setblocking(False)
+    code = sock.connect_ex(address[4])
+    if code not in _IN_PROGRESS:
+        sock.close()
+        raise OSError(code, os.strerror(code))
+    return sock
+
+
+async def connect_async(host: str, port: int, patience: float, deadline: float) -> socket.socket:
+    """Like connect. The caller limits the time for looking up the name."""
+    loop = asyncio.get_running_loop()
+    addresses = list(await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM))
+    error: BaseException = TimeoutError("timed out")
+    tries: dict[asyncio.Task[None], socket.socket] = {}
+    ends = deadline
+    try:
+        while addresses or tries:
+            if addresses:
+                address = addresses.pop(0)
+                try:
+                    sock = socket.socket(*address[:3])
+                except OSError as e:
+                    error = e
+                    continue
+                sock.setblocking(False)
+                tries[loop.create_task(loop.sock_connect(sock, address[4]))] = sock
+                ends = min(deadline, time.monotonic() + patience)
+            left = max(0.001, ends - time.monotonic())
+            done, _ = await asyncio.wait(tries, timeout=min(left, _NEXT_AFTER) if addresses else left, return_when=asyncio.FIRST_COMPLETED)
+            if not done and time.monotonic() >= ends:
+                raise TimeoutError("timed out")
+            for task in done:
+                failure = task.exception()
+                if failure is None:
+                    return tries.pop(task)
+                tries.pop(task).close()
+                error = failure
+        raise error
+    finally:
+        for task, sock in tries.items():
+            _abandon(task, sock)
+
+
+def _abandon(task: asyncio.Task[None], sock: socket.socket) -> None:
+    """Closes the socket only when the loop has stopped watching it."""
+    def close(_: object) -> None:
+        sock.close()
+        if not task.cancelled():
+            task.exception()
+
+    task.cancel()
+    task.add_done_callback(close)

@@ -1,0 +1,36 @@
+"""Keeps calls away from discovered addresses that this client cannot reach.
+
+Behind a balancer, a firewall may drop everything that is sent to the nodes' own addresses. So a
+call uses such an address only if it responded the last time. The others are asked in the
+background when a try has failed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+PROOF_TIMEOUT = 2.0  # seconds that an address has to respond
+_AGAIN_AFTER = 0.5  # seconds between a failed proof and the next
+
+
+class Proofs:
+    """It has times in place of flags, because a fork or the end of a loop can lose a proof."""
+
+    def __init__(self) -> None:
+        self.proven: set[str] = set()
+        self._asked: dict[str, tuple[float, bool]] = {}  # when the proof ends, and whether it still runs
+
+    def begin(self, addresses: Iterable[str], now: float) -> list[str]:
+        """Returns the addresses that are to be asked now."""
+        due = [base for base in addresses if base not in self.proven and (base not in self._asked or now >= self._asked[base][0] + _AGAIN_AFTER)]
+        self._asked.update(dict.fromkeys(due, (now + PROOF_TIMEOUT, True)))
+        return due
+
+    def ended(self, base: str, now: float) -> None:
+        if base in self.proven:
+            self._asked.pop(base, None)
+        else:
+            self._asked[base] = (now, False)
+
+    def pending(self, now: float) -> bool:
+        return any(runs and now < ends for ends, runs in self._asked.copy().values())
