@@ -30,6 +30,9 @@ CONTROLS = [
     ("no quorum", PYTHON + NODE, "got 503"),
     ("outer guard releases on the echo", ("gateway",), "got 'uncertain'"),
     ("warns of an unguarded: method", GO, "no warning"),
+    ("key in the body: gzip", GO, "runs of the handler: got 2"),
+    ("only the signer gets the replay", GO, "got 201"),
+    ("grpc status: unauthenticated", GO, "got 'committed'"),
     ("each effect has its own id", NONE, "no effect ids"),
 ]
 

@@ -9,10 +9,11 @@ import argparse
 import json
 import re
 import sys
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from checks import RULES, pairs, sdks
+from checks import RULES, extras, pairs, sdks
 from harness.check import CHECKS, Check, excuse, report, run_all
 from harness.cluster import Namespace
 from harness.expect import Broken
@@ -22,7 +23,7 @@ from harness.process import end_on_signals
 
 def named(text: str) -> tuple[str, str]:
     name, _, command = text.partition("=")
-    if not re.fullmatch(r"[\w.-]+", name) or not command:
+    if not re.fullmatch(r"[\w.@-]+", name) or not command:
         raise argparse.ArgumentTypeError(f"{text!r} is not NAME=COMMAND")
     return name, command
 
@@ -52,7 +53,8 @@ def parse() -> argparse.Namespace:
     add("--endpoints", required=True, metavar="URL", help="a node of a development cluster (of several, the first is used)")
     add("--only", type=pattern, default="", metavar="REGEX", help="run the checks whose 'RULE name' matches, as in '^G4 '")
     add("--proxy", action="append", default=[], metavar="NAME", help="this guard runs outside the handler's process")
-    add("--release", action="append", default=[], type=named, metavar="NAME=COMMAND", help="an earlier version to pair a guard with")
+    add("--extras", action="append", default=[], metavar="NAME", help="this guard also has the features of checks/extras.py")
+    add("--release", action="append", default=[], type=named, metavar="NAME[@VERSION]=COMMAND", help="an earlier version to pair a guard with")
     add("--sdk", action="append", default=[], type=named, metavar="NAME=COMMAND", help="a program that charges with one of Stripe's SDKs")
     add("--all-pairs", action="store_true", help="pair each guard with every other, not only with the next one")
     add("--differences", type=differences, default=[], metavar="FILE", help="known differences, as in differences.json")
@@ -63,7 +65,7 @@ def parse() -> argparse.Namespace:
     names = dict(options.guards)
     if len(names) < len(options.guards):
         parser.error("two guards have the same name")
-    for name in [*options.proxy, *dict(options.release)]:
+    for name in [*options.proxy, *options.extras, *(name.partition("@")[0] for name, _ in options.release)]:
         if name not in names:
             parser.error(f"no guard is named {name}")
     if any(command.startswith("http://") for command in names.values()) and not (options.port and options.namespace):
@@ -78,8 +80,14 @@ def parse() -> argparse.Namespace:
     return options
 
 
+def with_release(release: Guard, version: str) -> list[Check]:
+    """A release without a version is older than some of the extras."""
+    checks = pairs.with_release(release) + (extras.with_release(release) if release.extras and version else [])
+    return [replace(one, name=f"{version} {one.name}".lstrip()) for one in checks]
+
+
 def choose(bench: Bench, options: argparse.Namespace) -> list[tuple[Guard, Check]]:
-    guards = [Guard(bench, name, command, name in options.proxy) for name, command in options.guards]
+    guards = [Guard(bench, name, command, name in options.proxy, name in options.extras) for name, command in options.guards]
     work = []
     for place, guard in enumerate(guards):
         chosen = [one for one in CHECKS if one.concerns(guard)]
@@ -87,8 +95,9 @@ def choose(bench: Bench, options: argparse.Namespace) -> list[tuple[Guard, Check
         for other in others if options.all_pairs else others[:1]:
             chosen += pairs.with_other(guard, other)
         for name, command in options.release:
+            name, _, version = name.partition("@")
             if name == guard.name:
-                chosen += pairs.with_release(Guard(bench, name, command, guard.proxy))
+                chosen += with_release(Guard(bench, name, command, guard.proxy, guard.extras), version)
         chosen += [Check("sdks", name, sdks.charge_once, (command,)) for name, command in options.sdk]
         work += [(guard, one) for one in chosen if options.only.search(f"{one.rule} {one.name}")]
     return sorted(work, key=lambda item: RULES.index(item[1].rule))

@@ -3,7 +3,7 @@
 #
 #   scripts/conformance.sh                  guards, controls and proxies
 #   scripts/conformance.sh guards [FLAG...] the suite, with flags of conformance/run.py
-#   scripts/conformance.sh released [FLAG...] the same for the last release, which fails
+#   scripts/conformance.sh released [FLAG...] the same for the release 946f7a5, which fails
 #   scripts/conformance.sh controls         the release and a service without a guard must fail
 #   scripts/conformance.sh proxies          the settings in examples/proxies
 #
@@ -30,7 +30,8 @@ trap 'kill $(jobs -p) 2>/dev/null || true; wait; rm -rf "$work"' EXIT
 # stage VERSION SOURCE BINARY: fills $work/VERSION with the services, built against SOURCE.
 stage() {
 	local dir=$work/$1 source=$2 go_files=("$services"/go/*.go)
-	[ "$1" = current ] || go_files=("$services"/go/{main,handler}.go)
+	[ "$1" != release ] || go_files=("$services"/go/{main,handler}.go)
+	[ "$1" != 0.1.0 ] || go_files=("$services"/go/{main,handler,released}.go)
 	cp -r "$services/node" "$dir"
 	mkdir -p "$dir/node_modules/onced"
 	cp -r "$source"/clients/typescript/{package.json,dist} "$dir/node_modules/onced"
@@ -67,7 +68,9 @@ guards() {
 	for name in "${names[@]}"; do
 		flags+=("$(service current "$name")")
 		[ "$name" != gateway ] || flags+=(--proxy gateway)
+		[[ $name != gateway && $name != go ]] || flags+=(--extras "$name")
 		! has_release "$name" || flags+=(--release "$(service release "$name")")
+		[ "$name" = next ] || flags+=(--release "$(service 0.1.0 "$name" | sed 's/=/@0.1.0=/')")
 		[ "$name" != next ] || (cd "$work/current/next" && node ../../node_modules/.bin/next build >"$work/next.log" 2>&1) || { cat "$work/next.log" && return 1; }
 	done
 	suite "${flags[@]}" --sdk "stripe-python=python '$work/current/python/stripe_charges.py'" --sdk "stripe-node=node '$work/current/stripe-charges.mjs'" "$@"
@@ -100,6 +103,8 @@ cp -al "$NODE_PATH" "$work" 2>/dev/null || cp -a "$NODE_PATH" "$work"
 stage current "$PWD" "$(realpath "${ONCED_BIN:-$work/onced}")"
 old=$(scripts/released.sh "$release")
 stage release "$old/source" "$old/onced"
+old=$(scripts/released.sh d58780a)
+stage 0.1.0 "$old/source" "$old/onced"
 ln -s "$work/node_modules/express4" "$work/release/node_modules/express"
 
 port=$(cd conformance && python -c 'from harness.process import free_port; print(free_port())')

@@ -66,3 +66,15 @@ def both_attempts_must_declare_it(t: Trial) -> None:
         fresh(trial.send(to=first), 500)
         refused(trial.send(to=second), 409, "idempotency_uncertain")
         trial.ran(1)
+
+
+@check("redrive", setup="redrive")
+def handler_gets_the_key_of_the_record(t: Trial) -> None:
+    fresh(t.send(headers={"Onced-Record": "forged"}))
+    equal("Onced-Record", t.runs[0].header("Onced-Record"), t.record("alice")["key"])
+
+
+@check("redrive")
+def no_key_of_a_record_without_redrive(t: Trial) -> None:
+    fresh(t.send(headers={"Onced-Record": "forged"}))
+    equal("Onced-Record", t.runs[0].header("Onced-Record"), None)

@@ -27,9 +27,10 @@ class Check:
     only: str = ""  #: "middleware" or "proxy", if it concerns one kind of guard
     waits: bool = False  #: it mostly waits for time to pass
     partner: str = ""  #: the other guard of a pair
+    extra: bool = False  #: it concerns only guards with the features of checks/extras.py
 
     def concerns(self, guard: Guard) -> bool:
-        return self.only in ("", "proxy" if guard.proxy else "middleware")
+        return self.only in ("", "proxy" if guard.proxy else "middleware") and (guard.extras or not self.extra)
 
 
 @dataclass

@@ -16,6 +16,7 @@ from .process import Process, free_port
 from .wire import serving
 
 SHORT_LEASE = 4  #: seconds
+WEBHOOK_SECRET = "conformance"
 
 #: Set-ups that checks share: the namespace's policy, and the service's environment.
 SETUPS: dict[str, tuple[dict[str, Any], dict[str, str]]] = {
@@ -24,6 +25,13 @@ SETUPS: dict[str, tuple[dict[str, Any], dict[str, str]]] = {
     "prefix": ({"caller": "none"}, {"PREFIX": "/api"}),
     "short lease": ({"caller": "none", "lease": f"{SHORT_LEASE}s", "maxLease": f"{SHORT_LEASE}s"}, {}),
     "redrive": ({}, {"CALLER": "user", "REDRIVE_FOR": "1h"}),
+    "options": ({"caller": "none"}, {
+        "KEY_REQUIRED": "false", "KEY_HEADER": "X-Order-Key", "ON_OMITTED": "refuse",
+        "MORE_PATHS": "/bare/orders/{id}:capture /bare/v{version}/{id}.json /bare/items/[id]/pay",
+    }),
+    "body key": ({"caller": "none"}, {"KEY_REQUIRED": "false", "KEY_POINTER": "/variables/key"}),
+    "guessed": ({}, {"CALLER": ""}),
+    "webhook": ({"caller": "none"}, {"WEBHOOK_SECRET": WEBHOOK_SECRET}),
 }
 
 
@@ -55,7 +63,7 @@ class Bench(contextlib.ExitStack):
     def namespace(self, setup: str, proxy: bool) -> Namespace:
         """Guards share the namespace of a set-up, unless they identify callers by different rules."""
         policy, env = SETUPS[setup]
-        name = (setup, proxy and "CALLER" in env)
+        name = (setup, proxy and bool(env.get("CALLER")))
         with self._lock:
             if name not in self._namespaces:
                 self._namespaces[name] = Namespace(self.endpoint).set(**policy)
@@ -81,6 +89,7 @@ class Guard:
     name: str
     command: str  #: or the URL of a service that is already running
     proxy: bool = False
+    extras: bool = False
     _shared: dict[str, Service | Broken] = field(default_factory=dict)
     _locks: dict[str, threading.Lock] = field(default_factory=lambda: {setup: threading.Lock() for setup in SETUPS})
 
@@ -106,7 +115,7 @@ class Guard:
         port = free_port()
         env = {
             "PORT": str(port), "RUNNER": self.bench.runner, "ONCED_ENDPOINTS": namespace.endpoint, "NAMESPACE": namespace.name,
-            "CALLER": "none", "PREFIX": "", "REDRIVE_FOR": "", **settings,
+            **{name: "" for _, env in SETUPS.values() for name in env}, "CALLER": "none", **settings,
         }
         with self.bench.starting:
             service = Service(f"http://127.0.0.1:{port}", namespace, self.bench.start(self.command, env))

@@ -81,13 +81,13 @@ def as_json(value: Any, status: int = 200, media: str = "application/json") -> A
     return Answer([("Content-Type", media)], json.dumps(value).encode(), status)
 
 
-def begin(url: str, request: Request) -> socket.socket:
-    """Sends a request, and returns the connection on which its answer will come."""
+def begin(url: str, request: Request, more: bool = False) -> socket.socket:
+    """Sends a request, and returns the connection on which its answer will come. With `more`, its missing end may follow."""
     at = urlsplit(url)
     connection = socket.create_connection((at.hostname, at.port or 80), PATIENCE)
     with contextlib.suppress(OSError):  # a refusal may come before the end of the body
         connection.sendall(request.encode(at.netloc))
-        if request.missing:
+        if request.missing and not more:
             connection.shutdown(socket.SHUT_WR)
     return connection
 

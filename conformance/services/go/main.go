@@ -24,10 +24,14 @@ var (
 	address = "127.0.0.1:" + os.Getenv("PORT")
 	prefix  = os.Getenv("PREFIX")
 	paths   = []string{"/guarded/*", "/starred/*", "/orders/{id}/pay"}
+	guarded = append(strings.Fields(os.Getenv("MORE_PATHS")), paths...)
 )
 
-// The service is also built against releases, without current.go, which sets these.
+// The service is also built against releases: without current.go, and before 0.1.0 without
+// released.go. Those files set these.
 var (
+	addOmitted = func(*gateway.Rule) {}
+	webhooks   = func() []gateway.Rule { return nil }
 	addRedrive = func(*gateway.Rule) {}
 	addAttempt = func(*report, *http.Request) {}
 	setAction  = func(context.Context, gateway.Action) {}
@@ -69,15 +73,27 @@ func outer(next http.Handler) http.Handler {
 }
 
 func rules() (list []gateway.Rule) {
-	for _, path := range paths {
+	for _, path := range guarded {
 		rule := gateway.Rule{Path: path, Methods: []string{"POST", "PUT", "DELETE"}, Caller: gateway.Caller{Kind: gateway.CallerNone}}
-		if os.Getenv("CALLER") == "user" {
+		switch os.Getenv("CALLER") {
+		case "user":
 			rule.Caller = gateway.CallerFunc(userOf)
+		case "":
+			rule.Caller = gateway.Caller{}
 		}
+		rule.Keys, rule.KeyOptional = []gateway.KeySource{keySource()}, os.Getenv("KEY_REQUIRED") == "false"
 		addRedrive(&rule)
+		addOmitted(&rule)
 		list = append(list, rule)
 	}
-	return list
+	return append(list, webhooks()...)
+}
+
+func keySource() gateway.KeySource {
+	if pointer := os.Getenv("KEY_POINTER"); pointer != "" {
+		return gateway.KeySource{Kind: gateway.FromBody, Name: pointer}
+	}
+	return gateway.KeySource{Kind: gateway.FromHeader, Name: cmp.Or(os.Getenv("KEY_HEADER"), "Idempotency-Key")}
 }
 
 func userOf(r *http.Request) (string, error) {
@@ -92,21 +108,35 @@ func userOf(r *http.Request) (string, error) {
 }
 
 func runGateway(binary, upstream string) error {
-	caller := cmp.Or(map[string]string{"user": "header:X-User"}[os.Getenv("CALLER")], "none")
-	config := fmt.Sprintf("listen = %q\nadmin-listen = '127.0.0.1:0'\nupstream = %q\nendpoints = [%q]\nnamespace = %q\ncaller = %q\ntrusted-proxies = ['127.0.0.1']\n",
-		address, upstream, os.Getenv("ONCED_ENDPOINTS"), os.Getenv("NAMESPACE"), caller)
-	for _, path := range paths {
-		config += fmt.Sprintf("[[routes]]\npath = %q\nmethods = ['POST', 'PUT', 'DELETE']\npreserve-host = true\n", prefix+path)
-		if window := os.Getenv("REDRIVE_FOR"); window != "" {
-			config += fmt.Sprintf("redrive-for = %q\n", window)
+	file := fmt.Sprintf("%s/gateway-%d.toml", os.TempDir(), os.Getpid())
+	config := fmt.Sprintf("listen = %q\nadmin-listen = '127.0.0.1:0'\nupstream = %q\nendpoints = [%q]\nnamespace = %q\ntrusted-proxies = ['127.0.0.1']\n",
+		address, upstream, os.Getenv("ONCED_ENDPOINTS"), os.Getenv("NAMESPACE"))
+	config += setting("caller", map[string]string{"user": "header:X-User", "none": "none"}[os.Getenv("CALLER")])
+	for _, path := range guarded {
+		config += fmt.Sprintf("[[routes]]\npath = %q\nmethods = ['POST', 'PUT', 'DELETE']\npreserve-host = true\nkey = [%q]\nkey-required = %t\n",
+			prefix+path, keySource(), os.Getenv("KEY_REQUIRED") != "false")
+		config += setting("redrive-for", os.Getenv("REDRIVE_FOR")) + setting("on-omitted", os.Getenv("ON_OMITTED"))
+	}
+	if secret := os.Getenv("WEBHOOK_SECRET"); secret != "" {
+		if err := os.WriteFile(file+".secret", []byte(secret), 0o600); err != nil {
+			return err
 		}
+		config += "[[routes]]\npath = '/bare/hook'\npreset = 'github-webhook'\n" + setting("secret-file", file+".secret")
 	}
 	config += "[[routes]]\npath = '/*'\nmethods = []\n"
-	file := fmt.Sprintf("%s/gateway-%d.toml", os.TempDir(), os.Getpid())
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 		return err
 	}
 	cmd := exec.Command(binary, "gateway", "--config", file)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	return cmd.Run()
+}
+
+// setting returns a line of the gateway's file, or none for an empty value: a release may
+// not know the name.
+func setting(name, value string) string {
+	if value == "" {
+		return ""
+	}
+	return fmt.Sprintf("%s = %q\n", name, value)
 }
