@@ -1,0 +1,203 @@
+// Package grpctest tests the Go middleware with the servers and clients of grpc-go and connect-go.
+package grpctest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"connectrpc.com/connect"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/oncedtest"
+)
+
+const method = "/pay.Payments/Charge"
+
+type text = wrapperspb.StringValue
+
+// bank sends as many receipts as a request says, and then its status.
+type bank struct{ runs atomic.Int64 }
+
+func (b *bank) charge(request *text, send func(*text) error) (code codes.Code, run string) {
+	var receipts, size int
+	fmt.Sscan(request.Value, &receipts, &size, &code)
+	run = fmt.Sprint("run-", b.runs.Add(1))
+	for range receipts {
+		if send(wrapperspb.String(run+strings.Repeat(" ", size))) != nil {
+			return codes.ResourceExhausted, run
+		}
+	}
+	return code, run
+}
+
+func (b *bank) grpcServer() http.Handler {
+	return grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, s grpc.ServerStream) error {
+		var request text
+		if err := s.RecvMsg(&request); err != nil {
+			return err
+		}
+		code, run := b.charge(&request, func(m *text) error { return s.SendMsg(m) })
+		s.SetTrailer(metadata.Pairs("x-run", run))
+		return status.Error(code, run)
+	}))
+}
+
+func (b *bank) connectServer() http.Handler {
+	return connect.NewServerStreamHandler(method, func(_ context.Context, q *connect.Request[text], s *connect.ServerStream[text]) error {
+		code, run := b.charge(q.Msg, s.Send)
+		if s.ResponseTrailer().Set("X-Run", run); code != codes.OK {
+			return connect.NewError(connect.Code(code), errors.New(run))
+		}
+		return nil
+	})
+}
+
+// result is what a client sees of a call.
+type result struct {
+	code                       codes.Code
+	message, receipts, trailer string
+}
+
+type caller func(key, request string) result
+
+func grpcClient(t *testing.T, s *httptest.Server) caller {
+	conn, err := grpc.NewClient("passthrough:///"+s.Listener.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { conn.Close() })
+	return func(key, request string) (r result) {
+		stream, err := conn.NewStream(metadata.AppendToOutgoingContext(t.Context(), "idempotency-key", key), &grpc.StreamDesc{ServerStreams: true}, method)
+		if err == nil {
+			err = stream.SendMsg(wrapperspb.String(request))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		var receipt text
+		for err = stream.RecvMsg(&receipt); err == nil; err = stream.RecvMsg(&receipt) {
+			r.receipts += receipt.Value
+		}
+		if err != io.EOF {
+			r.code, r.message = status.Code(err), status.Convert(err).Message()
+		}
+		r.trailer = strings.Join(stream.Trailer().Get("x-run"), ",")
+		return r
+	}
+}
+
+func connectClient(options ...connect.ClientOption) func(*testing.T, *httptest.Server) caller {
+	return func(t *testing.T, s *httptest.Server) caller {
+		c := connect.NewClient[text, text](s.Client(), s.URL+method, options...) // HTTP/1.1
+		return func(key, request string) (r result) {
+			q := connect.NewRequest(wrapperspb.String(request))
+			q.Header().Set("Idempotency-Key", key)
+			stream, err := c.CallServerStream(t.Context(), q)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer stream.Close()
+			for stream.Receive() {
+				r.receipts += stream.Msg().Value
+			}
+			if e, ok := errors.AsType[*connect.Error](stream.Err()); ok {
+				r.code, r.message = codes.Code(e.Code()), e.Message()
+			}
+			r.trailer = stream.ResponseTrailer().Get("X-Run")
+			return r
+		}
+	}
+}
+
+func serve(t *testing.T, rule gateway.Rule, service http.Handler) (*httptest.Server, *client.Client) {
+	c := oncedtest.New(t).Client()
+	guard, err := gateway.New(gateway.Config{Client: c, Rules: []gateway.Rule{rule}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := httptest.NewUnstartedServer(guard.Middleware(service))
+	s.Config.Protocols = new(http.Protocols)
+	s.Config.Protocols.SetHTTP1(true)
+	s.Config.Protocols.SetUnencryptedHTTP2(true)
+	s.Start()
+	t.Cleanup(s.Close)
+	return s, c
+}
+
+var stacks = map[string]struct {
+	server func(*bank) http.Handler
+	client func(*testing.T, *httptest.Server) caller
+}{
+	"grpc-go":                    {(*bank).grpcServer, grpcClient},
+	"grpc-go calls connect-go":   {(*bank).connectServer, grpcClient},
+	"connect-go, gRPC, HTTP/1.1": {(*bank).connectServer, connectClient(connect.WithGRPC())},
+	"connect-go, gRPC-Web":       {(*bank).connectServer, connectClient(connect.WithGRPCWeb())},
+	"connect-go, Connect":        {(*bank).connectServer, connectClient()},
+}
+
+func TestStatusSettlesTheKey(t *testing.T) {
+	for name, stack := range stacks {
+		t.Run(name, func(t *testing.T) {
+			var b bank
+			s, cluster := serve(t, gateway.Rule{}, stack.server(&b))
+			call := stack.client(t, s)
+			for i, c := range []struct {
+				receipts int
+				code     codes.Code
+				want     string
+			}{
+				{1, codes.OK, "committed"},
+				{3, codes.OK, "committed"},
+				{0, codes.OK, "committed"},
+				{0, codes.InvalidArgument, "failed"},
+				{0, codes.NotFound, "failed"},
+				{0, codes.Unauthenticated, "released"},
+				{0, codes.PermissionDenied, "released"},
+				{0, codes.ResourceExhausted, "uncertain"},
+				{0, codes.Canceled, "uncertain"},
+				{0, codes.Unavailable, "uncertain"},
+				{0, codes.Aborted, "uncertain"},
+				{1, codes.Unauthenticated, "uncertain"},
+				{1, codes.InvalidArgument, "uncertain"},
+			} {
+				key, request, before := fmt.Sprint("charge-000", i), fmt.Sprintln(c.receipts, 0, int(c.code)), b.runs.Load()
+				first := call(key, request)
+				if rec, err := cluster.Get(t.Context(), client.GetRequest{Key: key}); err != nil || rec.Status != c.want || first.code != c.code {
+					t.Errorf("%+v: the caller sees %+v, and the record is %+v (%v)", c, first, rec, err)
+				}
+				again := call(key, request)
+				replayed, reran := again == first && first.trailer != "", b.runs.Load()-before > 1
+				if replayed != (c.want == "committed" || c.want == "failed") || reran != (c.want == "released") || c.want == "uncertain" && again.code == codes.OK {
+					t.Errorf("%+v: first %+v, then %+v", c, first, again)
+				}
+			}
+		})
+	}
+}
+
+func TestResponseWithoutItsBodyIsNotReplayed(t *testing.T) {
+	for name, stack := range stacks {
+		t.Run(name, func(t *testing.T) {
+			var b bank
+			s, _ := serve(t, gateway.Rule{MaxBody: 20}, stack.server(&b))
+			call := stack.client(t, s)
+			if first, again := call("charge-0001", "1 5000 0"), call("charge-0001", "1 5000 0"); first.code != codes.OK || again.code == codes.OK || b.runs.Load() != 1 {
+				t.Errorf("%v, then %+v, and %d runs", first.code, again, b.runs.Load())
+			}
+		})
+	}
+}
