@@ -43,12 +43,12 @@ func (t *telling) names(row outcomefile.Row) ([]string, error) {
 	}
 	// The cluster knows no routes. This setting is that of the preset gateway, which is for trades.
 	if on := t.ns.Policy.OnDuplicate; !row.HasMode && on != nil && *on != "replay" {
-		t.warn(row, "there is no column mode. A route with key-mode, such as trading-webhook, would not find these keys, and run them again")
+		t.warn(row, "there is no column mode. A route with key-mode, such as trading-webhook, takes these keys for live ones, and would run test requests with them again")
 	}
 	var names []string
 	for _, k := range keys {
 		names = append(names, k.Imported()...)
-		if row.HasMode && k.Mode == "" { // with key-mode, a request without a mode is live
+		if k.Mode == "" { // the route may have key-mode, where a request without a mode is live
 			k.Mode = "live"
 			names = append(names, slices.Compact([]string{k.Unquoted().Stored(), k.Stored()})...)
 		}

@@ -34,7 +34,9 @@ def each_effect_has_its_own_id(t: Trial) -> None:
     t.plan(Plan(429), Plan())
     for user, key in ("alice", "@"), ("alice", "@"), ("bob", "@"), ("alice", "@-2"):
         t.send(user=user, key=key)
-    equal("different effect ids", len(set(effect_ids(t))), 4)
+    released, *others = effect_ids(t)
+    equal("the effect id after a release", others[0], released)
+    equal("different effect ids", len(set(others)), 3)
 
 
 @check("redrive", {

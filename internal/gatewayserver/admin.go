@@ -29,6 +29,7 @@ type gatewayAdmin struct {
 	upstream  *prometheus.HistogramVec
 	unguarded *prometheus.CounterVec
 	proxied   *prometheus.CounterVec
+	omitted   *prometheus.CounterVec
 	reloads   *prometheus.CounterVec
 }
 
@@ -49,16 +50,19 @@ func newGatewayAdmin() *gatewayAdmin {
 			Name: "onced_gateway_upstream_seconds", Help: "Time of guarded requests in the upstream.", Buckets: buckets,
 		}, []string{"route"}),
 		unguarded: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "onced_gateway_unguarded_total", Help: "Requests with an Idempotency-Key and a changing method that no route guards.",
+			Name: "onced_gateway_unguarded_total", Help: "Changing requests that passed unguarded although they have Idempotency-Key or a similar header.",
 		}, []string{"route"}),
 		proxied: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "onced_gateway_proxied_total", Help: "Guarded requests whose response came through a proxy behind the gateway. If that proxy retries, a request can run twice.",
+		}, []string{"route"}),
+		omitted: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "onced_gateway_omitted_total", Help: "Responses that were too large, and are recorded without their body.",
 		}, []string{"route"}),
 		reloads: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "onced_gateway_reloads_total", Help: "Reloads of the rules by result: ok or refused.",
 		}, []string{"result"}),
 	}
-	a.registry.MustRegister(a.requests, a.observed, a.inside, a.upstream, a.reloads, a.unguarded, a.proxied, instanceGauge{a},
+	a.registry.MustRegister(a.requests, a.observed, a.inside, a.upstream, a.reloads, a.unguarded, a.omitted, a.proxied, instanceGauge{a},
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return a
 }
@@ -88,6 +92,9 @@ func (a *gatewayAdmin) observe(e gateway.Event) {
 	}
 	if e.Proxied {
 		a.proxied.WithLabelValues(e.Rule).Inc()
+	}
+	if e.Omitted {
+		a.omitted.WithLabelValues(e.Rule).Inc()
 	}
 	if e.Would != "" {
 		a.observed.WithLabelValues(e.Rule, e.Would, e.Code).Inc()

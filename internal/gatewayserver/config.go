@@ -70,6 +70,9 @@ func Load(from Source) (*Config, error) {
 			values[name] = fromFile
 		}
 	}
+	if (f.Endpoints != nil || from.Said("endpoints")) && len(cmdline.List(values["endpoints"])) == 0 {
+		return nil, refusef("endpoints: the list is empty: name the nodes, or leave the setting out to use %s", client.DefaultEndpoint)
+	}
 	if f.Batching != nil && !from.Said("batching") {
 		values["batching"] = strconv.FormatBool(*f.Batching)
 	}
@@ -137,6 +140,8 @@ func (r *routeFile) fromValues(values map[string]string) error {
 		"ttl":              func(s string) error { return scalar(&r.TTL, s) },
 		"preset":           func(s string) error { return scalar(&r.Preset, s) },
 		"on-duplicate":     func(s string) error { return scalar(&r.OnDuplicate, s) },
+		"on-omitted":       func(s string) error { return scalar(&r.OnOmitted, s) },
+		"ignore-query":     func(s string) error { r.IgnoreQuery = cmdline.List(s); return nil },
 		"upstream-timeout": func(s string) error { return scalar(&r.UpstreamTimeout, s) },
 		"caller":           func(s string) error { return scalar(&r.Caller, s) },
 		"trusted-proxies":  func(s string) error { return list(&r.TrustedProxies, s) },

@@ -86,9 +86,10 @@ func TestAdmin_Metrics(t *testing.T) {
 	}
 	a.observe(gateway.Event{Rule: "/*", Outcome: "passed", Unguarded: true})
 	a.observe(gateway.Event{Rule: "/*", Outcome: "passed"})
+	a.observe(gateway.Event{Rule: "/*", Outcome: "committed", Omitted: true})
 	w := httptest.NewRecorder()
 	a.handler().ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
-	for _, line := range []string{`onced_gateway_unguarded_total{route="/*"} 1`, `onced_gateway_upstream_up{upstream="http://a.example"} 1`} {
+	for _, line := range []string{`onced_gateway_unguarded_total{route="/*"} 1`, `onced_gateway_omitted_total{route="/*"} 1`, `onced_gateway_upstream_up{upstream="http://a.example"} 1`} {
 		if !strings.Contains(w.Body.String(), line) {
 			t.Errorf("%s is missing", line)
 		}
@@ -98,6 +99,26 @@ func TestAdmin_Metrics(t *testing.T) {
 func TestLoad_NamesInvisibleCharacters(t *testing.T) {
 	for text, want := range map[string]string{"# a\rttl = '1s'\r": "CR alone", "\r\nttl =\u00a0'1s'\r\n": "no-break space"} {
 		if _, err := loadText(t, text); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v", text, err)
+		}
+	}
+}
+
+func TestLoad_QueryAndOmitted(t *testing.T) {
+	c, err := loadText(t, "upstream = 'http://a.example'\n[[routes]]\nquery = 'v=2'\n[[routes]]\non-omitted = 'replay'\nignore-query = []", "on-omitted", "refuse", "ignore-query", "a,b")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, want := range []string{"v=2 [a b] refuse\n", " [] replay\n"} {
+		if got := fmt.Sprintln(c.rules[i].Query, c.rules[i].IgnoreQuery, c.rules[i].OnOmitted); got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}
+
+func TestLoad_RefusesEmptyEndpoints(t *testing.T) {
+	for text, flags := range map[string][]string{"endpoints = []": nil, "endpoints = [' ']": nil, "": {"endpoints", ","}} {
+		if _, err := loadText(t, "upstream = 'http://a.example'\n"+text, flags...); err == nil || !strings.Contains(err.Error(), "empty") {
 			t.Errorf("%q: %v", text, err)
 		}
 	}

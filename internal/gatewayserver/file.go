@@ -50,12 +50,14 @@ type gatewayFile struct {
 type routeFile struct {
 	Name            *string              `toml:"name"` // name of the route in logs and metrics (default: its path)
 	Mode            *modeText            `toml:"mode"`
-	Path            *string              `toml:"path"` // /orders, or /orders/* for all below it; the first match keeps the methods that it names, and the narrowest gets the rest (default /*)
+	Path            *string              `toml:"path"`  // /orders, or /orders/* for all below it; the first match keeps the methods that it names, and the narrowest gets the rest (default /*)
+	Query           *string              `toml:"query"` // a parameter that requests must have, as in version=new; the route comes before one with the same path and no query
 	Upstream        *urlText             `toml:"upstream"`
 	PreserveHost    *bool                `toml:"preserve-host"` // send the caller's Host (default false)
 	Namespace       *string              `toml:"namespace"`
 	Preset          *presetText          `toml:"preset"`
 	SecretFile      *string              `toml:"secret-file"`
+	IgnoreQuery     []string             `toml:"ignore-query"`
 	Methods         []string             `toml:"methods"`
 	Key             []gateway.KeySource  `toml:"key"`
 	KeyRequired     *bool                `toml:"key-required"`
@@ -67,6 +69,7 @@ type routeFile struct {
 	SoftFailAction  *gateway.Action      `toml:"soft-fail-action"` // what a soft failure does to the key (default release)
 	TTL             *durationText        `toml:"ttl"`
 	OnDuplicate     *gateway.Duplicates  `toml:"on-duplicate"`
+	OnOmitted       *gateway.Omitted     `toml:"on-omitted"`
 	Wait            *durationText        `toml:"wait"` // how long a duplicate waits under on-duplicate wait (default: connect-wait + upstream-timeout + 10 s)
 	UpstreamTimeout *durationText        `toml:"upstream-timeout"`
 	Record          *recordText          `toml:"record"`           // whole (default), or status: keep no body
@@ -269,6 +272,7 @@ var gatewayKeys = []string{
 	"upstream", "preserve-host", "namespace", "preset", "secret-file", "methods", "key", "key-required", "key-mode", "ignore", "operation", "status", "soft-fail",
 	"soft-fail-action", "ttl", "on-duplicate", "wait", "upstream-timeout", "record", "headers", "max-body", "max-request-body",
 	"caller", "trusted-proxies", "credentials", "accounts", "upgrade", "upstreams", "connect-wait", "upstream-idle", "upstream-ready", "redrive-for", "effect-header",
+	"query", "ignore-query", "on-omitted",
 	"probe", "probe-status", "probe-final-after", "probe-header-file", "probe-token-file", "ca-file", "client-cert",
 	"tls-dir", "upstream-ca-file", "upstream-client-cert",
 }
@@ -313,6 +317,8 @@ func (r *routeFile) into(rule *gateway.Rule) {
 		rule.Mode = r.Mode.mode
 	}
 	lay(&rule.Path, r.Path)
+	lay(&rule.Query, r.Query)
+	layList(&rule.IgnoreQuery, r.IgnoreQuery)
 	lay(&rule.PreserveHost, r.PreserveHost)
 	lay(&rule.Namespace, r.Namespace)
 	lay(&rule.KeyMode, r.KeyMode)
@@ -320,6 +326,7 @@ func (r *routeFile) into(rule *gateway.Rule) {
 	lay(&rule.SoftFailAction, r.SoftFailAction)
 	lay(&rule.TTL, (*time.Duration)(r.TTL))
 	lay(&rule.OnDuplicate, r.OnDuplicate)
+	lay(&rule.OnOmitted, r.OnOmitted)
 	lay(&rule.Wait, (*time.Duration)(r.Wait))
 	lay(&rule.Timeout, (*time.Duration)(r.UpstreamTimeout))
 	lay(&rule.StatusOnly, (*bool)(r.Record))
