@@ -25,7 +25,7 @@ import sys
 from typing import Any, Awaitable, Callable, Dict, Iterable, List, MutableMapping, Optional, Tuple, Union
 
 from ._guard.environ import cut
-from ._guard.messages import KEY, named
+from ._guard.messages import named
 from .client import AsyncOnced
 from .errors import Refused, _note
 from .web import Guard, Headers, Request, Response
@@ -49,7 +49,7 @@ class Idempotent:
         if scope["type"] != "http":
             return await self._app(scope, receive, send)  # type: ignore[no-any-return]
         headers, prefix = _decoded(scope["headers"]), scope.get("root_path") or getattr(self._app, "root_path", "") or ""
-        if not self._guard.guards(scope["method"], scope["path"], KEY in dict(headers), prefix=prefix, headers=lambda: headers):
+        if not self._guard.guards(scope["method"], scope["path"], bool(self._guard.key_header.lines(headers)), prefix=prefix, headers=lambda: headers):
             return await self._app(scope, receive, send)  # type: ignore[no-any-return]
         try:
             body = await self._read(receive, dict(headers).get("Content-Length", ""))

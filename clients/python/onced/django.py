@@ -31,7 +31,7 @@ from django.urls import Resolver404, resolve
 from django.utils.module_loading import import_string
 
 from ._guard import environ
-from ._guard.messages import GUARD, KEY, named
+from ._guard.messages import GUARD, named
 from ._nodes import nodes_of
 from ._world import run
 from .client import Key, Onced
@@ -69,7 +69,7 @@ class Idempotent:
     def __call__(self, request: Any) -> Any:
         meta, prefix = request.META, request.path.removesuffix(request.path_info) if request.path.endswith(request.path_info) else ""
         prefix = prefix or meta.get("SCRIPT_NAME", "")
-        if not self._guard.guards(request.method, request.path, KEY in request.headers, prefix=prefix, headers=lambda: environ.headers_of(meta)):
+        if not self._guard.guards(request.method, request.path, self._guard.key_header.variable in meta, prefix=prefix, headers=lambda: environ.headers_of(meta)):
             return self._get_response(request)
         try:
             body = _body(request, self._guard.max_body)

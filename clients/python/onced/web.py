@@ -19,9 +19,10 @@ from urllib.parse import unquote
 from ._given import check_client
 from ._guard import answers, thrown
 from ._guard.digest import digested, formerly_digested
-from ._guard.messages import GUARD, KEY, OVERRIDES, TTL, Headers, Request, Response, correlation_of, header_name
+from ._guard.key_header import KeyHeader
+from ._guard.messages import GUARD, KEY, OMITTED, OVERRIDES, RECORD, TTL, Headers, Request, Response, correlation_of, header_name
 from ._guard.naming import identity_of, names_of, sent_keys
-from ._guard.policy import Policies, Policy
+from ._guard.policy import Policies
 from ._guard.problems import problem
 from ._guard.redrive import Redrive, Windows
 from ._guard.routes import CHANGING, Routes, moves_slash, operation, other_spellings
@@ -39,7 +40,7 @@ _DECIDED = 3.0  # seconds that a claim, or the recording of an answer, may take
 
 class _Claim(NamedTuple):
     hold: Hold
-    policy: Policy  #: the one that the key was formed by
+    recorded: Callable[[Response], Dict[str, Any]]  #: returns a response in the form that is stored
 
 
 class Guard:
@@ -50,9 +51,11 @@ class Guard:
         Different callers can then use the same key, and do not see each other's answers.
         Use ``"none"`` if there is only one caller, or if all may see each other's answers.
     paths: prefixes of the guarded paths, with or without the prefix that the application is mounted
-        at. They may end in ``*``, and ``{id}``, ``:id`` or ``<id>`` is any segment. Default: all paths.
+        at. They may end in ``*``, and ``{id}``, ``:id``, ``<id>`` or ``[id]`` is any segment or
+        a part of one. Default: all paths.
     methods: the guarded methods.
     key_required: whether a request without a key is refused. Otherwise it passes unguarded.
+    key_header: the request header that carries the key.
     ttl: how long an answer is replayed.
     wait: how long a duplicate waits for the first answer. Default: it gets 409 at once.
     lease: how long a key stays claimed if the program dies.
@@ -62,19 +65,26 @@ class Guard:
         record, or in the URL. Its ``response`` is JSON, or an answer as in docs/gateways.md.
     redrive_for: for how long a retry runs the handler of an uncertain key again (docs/redrive.md).
         It needs ``paths``, or is a dict for some of them, such as ``{"/charges": "18h"}``.
-    effect_header: the header in which such a handler gets the effect id.
+    effect_header: the header in which such a handler gets the effect id. ``Onced-Record`` has the stored key.
+    on_omitted: what a duplicate gets if the response was larger than the namespace's ``maxResponseBytes``.
+        ``"replay"``: its status and headers, without a body. ``"refuse"``: 409 ``idempotency_duplicate``.
     """
 
     def __init__(self, client: Any, caller: Union[str, Callable[..., Any]], *, paths: Sequence[str] = ("/",),
                  methods: Sequence[str] = CHANGING, key_required: bool = True, ttl: Optional[Duration] = None,
                  wait: Optional[Duration] = None, lease: Duration = 40.0, max_body: int = 1 << 20,
-                 probe: Optional[Probe] = None, redrive_for: Windows = None, effect_header: str = KEY) -> None:
+                 probe: Optional[Probe] = None, redrive_for: Windows = None, effect_header: str = KEY, key_header: str = KEY,
+                 on_omitted: str = "replay") -> None:
         check_client(client)
         if caller != "none" and not callable(caller):
             raise TypeError('caller: name a function that tells who sent a request, or "none" if there is one caller alone')
         if probe and callable(caller) and isinstance(probe.ask, str) and not re.search(r"\{(caller|effectId)\}", probe.ask):
             raise ValueError("probe: its URL needs {caller}, as two callers may use the same key: one would be told what the other did")
+        if on_omitted not in ("replay", "refuse"):
+            raise ValueError(f'on_omitted is {on_omitted!r}: use "replay" or "refuse"')
         self.caller = caller
+        self.key_header = KeyHeader(key_header)
+        self._refuses_omitted, self._warned_of_omission = on_omitted == "refuse", False
         self.max_body = max_body
         self.world = client._cluster.world
         self._client = client
@@ -84,19 +94,21 @@ class Guard:
         self._routes, self._key_required = Routes(paths, methods), key_required
         self._ttl, self._wait, self._lease = (None if duration is None else seconds(duration) for duration in (ttl, wait, lease))
         self._probe = probe
-        self._redrive = Redrive(redrive_for, paths, effect_header, self._lease or 0, not callable(caller), bool(probe))
+        self._redrive = Redrive(redrive_for, paths, effect_header, self._lease or 0, not callable(caller), bool(probe), self.key_header.name)
 
     def guards(self, method: str, path: str, keyed: bool, *, prefix: str = "", headers: Callable[[], Headers] = list) -> bool:
         """Reports whether a request must go through serve. path is decoded, and prefix is
         where the application is mounted."""
-        if self._routes.cover(method, path, prefix):
-            return keyed or self._key_required
-        if not keyed:
-            return False
-        if self._routes.may_cover([method, *(value for name, value in headers() if name in OVERRIDES)], path, prefix):
+        covered = self._routes.cover(method, path, prefix)
+        if covered and (keyed or self._key_required):
             return True
-        if GUARD not in dict(headers()):
-            self._routes.warn(method, path)
+        if keyed and self._routes.may_cover([method, *(value for name, value in headers() if name in OVERRIDES)], path, prefix):
+            return True
+        if method.upper() in CHANGING:
+            lines = headers()
+            names = self.key_header.lookalikes(lines) or [self.key_header.name] * keyed
+            for name in names if names and GUARD not in dict(lines) else ():
+                self._routes.warn(method.upper(), path, name, f"if it is the key, set key_header={name[:100]!r}" if covered else "see paths and methods")
         return False
 
     def refuse(self, error: Error, headers: Optional[Headers] = None) -> Response:
@@ -127,9 +139,7 @@ class Guard:
         if checks is not None:
             checks.append(hold.confirm)
         if changes is not None:
-            changes.update({GUARD: mark, **(self._redrive.headers(hold.attempt) if window else {})})
-            if sent.lines("Accept-Encoding"):  # a later caller may need it decoded
-                changes["Accept-Encoding"] = "gzip" if answers.accepts(sent, "gzip") else "identity"
+            changes.update(self._changes(sent, hold, mark, bool(window)))
         try:
             with hold.running(), thrown.watching() as noted:
                 response: Response = await self.world.work(handle, hold)
@@ -159,6 +169,15 @@ class Guard:
             response.headers.append(("Retry-After", str(pause)))
         return response
 
+    def _changes(self, sent: Request, hold: Hold, mark: str, redrives: bool) -> Dict[str, Optional[str]]:
+        """Returns the request headers that the handler gets in place of the caller's."""
+        changes: Dict[str, Optional[str]] = {GUARD: mark, "Onced_record": None, RECORD: None}
+        if redrives:
+            changes.update(self._redrive.headers(hold.attempt))
+        if sent.lines("Accept-Encoding"):  # a later caller may need it decoded
+            changes["Accept-Encoding"] = "gzip" if answers.accepts(sent, "gzip") else "identity"
+        return changes
+
     def _not_run(self, error: Error, sent: Request, correlation: str) -> Response:
         if isinstance(error, Uncertain) and error.token:  # a redrive was granted too late to start
             error = Refused(error.code, "the redrive could not start in time; try again", retry_after=1)
@@ -171,12 +190,12 @@ class Guard:
                      window: Optional[float], correlation: str) -> Union[_Claim, Response]:
         """Returns the claim, or the recorded answer. Other guards and versions may have named
         the same request differently, so some refusals lead to another question."""
-        keys = sent_keys(sent.lines(KEY))
+        keys = sent_keys(self.key_header.lines(sent.headers), self.key_header.name)
         if len(sent.body) > self.max_body:
             raise Refused("request_too_large", f"the body is larger than the {self.max_body} bytes that are guarded")
         identity = await identity_of(who) if callable(self.caller) else ""
         call = Call("", "", digested(sent), self._ttl, self._lease,
-                    redrive_for=window, own_id=True, former_request=lambda: formerly_digested(request))
+                    redrive_for=window, own_id=self._redrive.replaces_key, former_request=lambda: formerly_digested(request))
         policy, changed = await self._policies.get(), False
         names, paths = names_of(keys, identity, policy), [request.path]
         conflict: Optional[Conflict] = None
@@ -204,13 +223,28 @@ class Guard:
                 else:
                     raise
         if hold:
-            return _Claim(hold, policy)
+            return _Claim(hold, lambda response: self._recorded(response, policy.limit))
         answer = answers.replay(record, sent)
         if answer is None:
             raise Refused("idempotency_duplicate", f"the key has an outcome ({record['status']}), and no answer was kept that could be given again", record=record)
         if conflict and moves_slash(sent._replace(path=paths[0]), answer, prefix, any_host=True):
             raise conflict  # it would send the caller to where it is
-        return answer
+        return self._without_body(record, answer, correlation) if self._refuses_omitted and answer.header(OMITTED) else answer
+
+    def _without_body(self, record: Dict[str, Any], answer: Response, correlation: str) -> Response:
+        detail = f"the request was already processed ({record['status']}, status {answer.status}), but its response was too large to store; it was not run again"
+        refusal = problem(Refused("idempotency_duplicate", detail, record=record, verdict=record["status"]), self._namespace, correlation)
+        refusal.headers.append((OMITTED, "true"))
+        return refusal
+
+    def _recorded(self, response: Response, limit: int) -> Dict[str, Any]:
+        form = answers.record(response, limit)
+        if "body" not in form and "bodyBase64" not in form and not self._warned_of_omission:
+            self._warned_of_omission = True
+            then = '409, because on_omitted is "refuse"' if self._refuses_omitted else 'an empty body: raise the limit, or set on_omitted="refuse"'
+            log.warning("onced: a response is larger than maxResponseBytes of namespace %s (%d), and is recorded without its body. A retry gets %s",
+                        self._namespace, limit, then)
+        return form
 
     async def _operation_of(self, conflict: Conflict) -> Optional[str]:
         """Returns the operation that a key is bound to, if its record can be read."""
@@ -265,9 +299,9 @@ def _judge(claim: _Claim, request: Request, response: Response, prefix: str, sai
         return NotStarted(unbound=status < 425)
     if failed or 400 <= status < 500 and status not in (408, 409):
         stored = response.header("Idempotent-Replayed").lower() == "true" or isinstance(said, Failed) and said.all_attempts
-        return Failed(f"http_{status}", answers.record(response, claim.policy.limit), all_attempts=stored)
+        return Failed(f"http_{status}", claim.recorded(response), all_attempts=stored)
     if 200 <= status < (300 if attempt.redrives else 400):
-        return Result({"response": answers.record(response, claim.policy.limit)}, None)
+        return Result({"response": claim.recorded(response)}, None)
     return Exception(f"the answer was {status}")
 
 

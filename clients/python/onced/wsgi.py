@@ -46,7 +46,7 @@ class Idempotent:
     def __call__(self, environ: Dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         prefix = environ.get("SCRIPT_NAME", "")
         method, path = environ["REQUEST_METHOD"], prefix + environ.get("PATH_INFO", "")
-        if not self._guard.guards(method, path, "HTTP_IDEMPOTENCY_KEY" in environ, prefix=prefix, headers=lambda: headers_of(environ)):
+        if not self._guard.guards(method, path, self._guard.key_header.variable in environ, prefix=prefix, headers=lambda: headers_of(environ)):
             return self._app(environ, start_response)  # type: ignore[no-any-return]
         app = _Run(self._app)
         try:

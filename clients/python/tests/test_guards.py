@@ -43,6 +43,8 @@ django.setup()
 
 
 class Case(unittest.TestCase):
+    headers = KEYED
+
     def setUp(self):
         self.cluster = oncedtest.Cluster()
         self.client = self.cluster.client()
@@ -56,15 +58,16 @@ class Case(unittest.TestCase):
             async with self.cluster.async_client() as client:
                 transport = httpx.ASGITransport(onced.asgi.Idempotent(app, client=client, caller="none", **rules), raise_app_exceptions=raises)
                 async with httpx.AsyncClient(transport=transport) as web:
-                    return await web.post("http://127.0.0.1/pay", headers=KEYED)
+                    return await web.post("http://127.0.0.1/pay", headers=self.headers)
 
         return asyncio.run(post())
 
     def post_django(self, view, rules=(), **request):
         urlpatterns[:] = [path("pay", view)]
         clear_url_caches()
+        sent = {"HTTP_" + name.upper().replace("-", "_"): value for name, value in self.headers.items()}
         with override_settings(ONCED={"caller": "none", "client": self.client, **dict(rules)}):
-            return Client(raise_request_exception=False, enforce_csrf_checks=True).post("/pay", HTTP_IDEMPOTENCY_KEY=KEY, **request)
+            return Client(raise_request_exception=False, enforce_csrf_checks=True).post("/pay", **sent, **request)
 
     def frameworks(self):
         """Yields functions that send a request to a handler, which gets headers and returns a status."""
@@ -84,7 +87,7 @@ class Case(unittest.TestCase):
             if error_page:
                 app.errorhandler(Exception)(lambda _: ("", error_page))
             app.wsgi_app = onced.wsgi.Idempotent(app.wsgi_app, client=self.client, caller="none", **rules)
-            return app.test_client().post("/pay", headers=KEYED)
+            return app.test_client().post("/pay", headers=self.headers)
 
         def by_django(handler, error_page=0, **rules):
             from rest_framework.views import APIView
@@ -169,6 +172,26 @@ class Redrives(Case):
                 self.cluster.advance("1m")
             self.assertEqual((seen, len(ids)), ([*(("uncertain", n) for n in "1248"), ("committed", None)], 1), post)
 
+    def test_the_handler_gets_the_stored_key_and_never_the_callers_own(self):
+        self.headers = {**KEYED, "Onced-Record": "forged", "Onced_Record": "forged"}
+        for rules, want in ({}, []), ({"redrive_for": {"/pay": "1h"}}, [KEY]):
+            for post in self.frameworks():
+                handler = mock.Mock(side_effect=lambda headers: handler.seen([value for name, value in headers.items() if "record" in name.lower()]) and 201)
+                post(handler, **rules)
+                handler.seen.assert_called_once_with(want)
+
+    def test_an_old_cluster_under_rerun_is_refused_unless_the_key_stands_in_for_the_id(self):
+        def old(method, path, body):
+            if "redriveFor" in body:
+                return 503, {"status": 503, "code": "upgrade_needed"}
+            status, told = oncedtest.Cluster.answer(self.cluster, method, path, body)
+            return status, {**told, "policy": {**told.get("policy", {}), "onLeaseExpiry": "rerun"}}
+
+        for header, want in ("X-Effect-Id", (503, None)), ("Idempotency-Key", (201, "committed")):
+            for post in self.frameworks():
+                self.cluster.answer = old
+                self.assertEqual((post(lambda _: 201, redrive_for={"/pay": "1h"}, effect_header=header).status_code, self.status()), want)
+
     def test_only_named_paths(self):
         for post in self.frameworks():
             post(lambda _: 500, paths=["/pa"], redrive_for="1h")
@@ -177,7 +200,54 @@ class Redrives(Case):
             self.assertRaises(ValueError, Guard, self.client, "none", redrive_for="1h", **rules)
 
 
+class KeyHeaders(Case):
+    def test_another_header_names_the_same_record(self):
+        for name in "X-Idempotency-Key", "request_id":
+            for post in self.frameworks():
+                handler, self.headers = mock.Mock(return_value=201), {name: KEY}
+                self.assertEqual([post(handler, key_header=name.lower()).status_code for _ in range(2)], [201, 201])
+                self.assertEqual((handler.call_count, self.status()), (1, "committed"))
+                self.headers = KEYED
+                self.assertEqual(post(handler, key_header=name).status_code, 400)
+        for wrong in "", "a b", ["X-Key"]:
+            self.assertRaisesRegex(ValueError, "^key_header", Guard, self.client, "none", key_header=wrong)
+
+    def test_a_key_in_a_header_that_is_not_read_is_warned_of(self):
+        for name in "X-Idempotency-Key", "PayPal-Request-Id":
+            for post in self.frameworks():
+                self.headers = {name: "the-secret-value", "X-Request-Id": "7"}
+                with self.assertLogs("onced") as logged:
+                    self.assertEqual(post(lambda _: 201, key_required=False).status_code, 201)
+                line, = logged.output
+                self.assertRegex(line, f"(?i)'/pay' has the header {name} and is not guarded.*key_header=")
+                self.assertNotIn("secret", line)
+
+
+class LargeResponses(Case):
+    def test_a_retry_gets_no_body_or_a_refusal(self):
+        for status, verdict in (201, "committed"), (402, "failed"):
+            self.setUp()
+            with self.assertLogs("onced") as logged:
+                self.post_django(lambda _, status=status: HttpResponse(b"x" * 70_000, status=status))
+            self.assertRegex(logged.output[0], "maxResponseBytes.*on_omitted")
+            replayed, refused = (self.post_django(self.fail, {"on_omitted": mode}) for mode in ("replay", "refuse"))
+            self.assertEqual((replayed.status_code, replayed.content), (status, b""))
+            self.assertEqual((refused.status_code, refused.json()["code"], refused.json()["verdict"]), (409, "idempotency_duplicate", verdict))
+        self.assertRaisesRegex(ValueError, "^on_omitted", Guard, self.client, "none", on_omitted="drop")
+
+
 class Routes(Case):
+    def test_placeholders_inside_a_segment(self):
+        for rule, sent, want in (
+            ("/o/{id}:capture", "/o/7:capture", True), ("/o/{id}:capture", "/o/7:void", False), ("/f/:id.json", "/f/7.json", True),
+            ("/v{version}/pay", "/v2/pay", True), ("/o/[id]/pay", "/o/7/pay", True), ("/o/[id]/pay", "/o/7/8/pay", False),
+            ("/o/[...rest]", "/o/7/8", True), ("/o/[[...rest]]", "/o/7/8", True), ("/o/[id].json", "/o/[id].json", True),
+        ):
+            self.assertEqual(Guard(self.client, "none", paths=[rule]).guards("POST", sent, False), want, (rule, sent))
+        with self.assertLogs("onced") as logged:
+            Guard(self.client, "none", paths=["/o/{id}", "/o/[[...rest]]", "/o/{id/pay"])
+        self.assertEqual(["/o/{id/pay" in line for line in logged.output], [True])
+
     def test_the_spellings_of_routers(self):
         for rule, sent, prefix, want in (
             ("/a/<int:id>/pay", "/a/7/pay", "", True), ("/a/{rest:path}/pay", "/a/7/8/pay", "", True), ("/a/{id}/pay", "/a/7/8/pay", "", False),

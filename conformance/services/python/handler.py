@@ -24,11 +24,13 @@ def rules(user_header: Any) -> dict[str, Any]:
             raise PermissionError("the session has expired")
         return object() if user == "object" else user
 
+    options = {name.lower(): os.environ[name] for name in ("REDRIVE_FOR", "KEY_HEADER", "ON_OMITTED") if os.environ.get(name)}
     return {
         "caller": caller if os.environ["CALLER"] == "user" else "none",
-        "paths": ["/guarded/", "/starred/*", "/orders/{id}/pay"],
+        "paths": ["/guarded/", "/starred/*", "/orders/{id}/pay", *os.environ.get("MORE_PATHS", "").split()],
         "methods": ["POST", "PUT", "DELETE"],
-        **({"redrive_for": os.environ["REDRIVE_FOR"]} if os.environ["REDRIVE_FOR"] else {}),
+        **({"key_required": False} if os.environ.get("KEY_REQUIRED") == "false" else {}),
+        **options,
     }
 
 

@@ -11,13 +11,13 @@ from typing import Any, Dict, Iterator, Optional
 
 from .._tags import grouped, ungrouped
 from .._values import json_bytes
-from .messages import GUARD, TOKEN, TTL, Headers, Request, Response, as_utf8, header_name
+from .messages import GUARD, OMITTED, TOKEN, TTL, Headers, Request, Response, as_utf8, header_name
 
 #: headers that belong to one connection, one caller or one moment, and are not recorded
 NEVER_KEPT = frozenset((
     "Connection", "Keep-Alive", "Proxy-Connection", "Proxy-Authenticate", "Proxy-Authorization", "Proxy-Authentication-Info", "Te",
     "Trailer", "Transfer-Encoding", "Upgrade", "Set-Cookie", "Set-Cookie2", "Authorization", "Www-Authenticate", "Date", "Server",
-    "Content-Length", "X-Correlation-Id", "Idempotent-Replayed", "Onced-Outcome", "Onced-Response-Omitted", GUARD, TTL,
+    "Content-Length", "X-Correlation-Id", "Idempotent-Replayed", "Onced-Outcome", OMITTED, GUARD, TTL,
 ))
 #: what redaction takes for a secret: idem/secrets.go
 _SECRET = re.compile(
@@ -36,11 +36,13 @@ def _forms(response: Response, limit: int) -> Iterator[Dict[str, Any]]:
     gone = (header_name(name.strip()) for name in response.header("Connection").split(","))
     kept = sorted(response.without(*NEVER_KEPT, *gone).headers, key=lambda line: line[0])
     head: Dict[str, Any] = {"status": response.status, "headersBase64": [grouped(f"{name}: {value}".encode("latin-1", "replace")) for name, value in kept]}
-    texts = [[name, as_utf8(value)] for name, value in kept]
-    short = {"status": response.status, "headers": texts} if all(_harmless(text) for line in texts for text in line) else head
-    if len(response.body) <= limit:
+    fits = len(response.body) <= limit
+    if fits:
         safe = grouped(response.body)
         yield {**head, "bodyBase64": safe}
+    texts = [[name, as_utf8(value)] for name, value in kept]
+    short = {"status": response.status, "headers": texts} if all(_harmless(text) for line in texts for text in line) else head
+    if fits:
         for member, text in ("body", as_utf8(response.body.decode("latin-1"))), ("bodyBase64", base64.b64encode(response.body).decode()):
             if _harmless(text):
                 yield {**short, member: text}
@@ -82,7 +84,7 @@ def _recorded(told: Any) -> Optional[Response]:
             return Response(told["status"], headers, ungrouped(told["bodyBase64"]))
     except (AttributeError, TypeError, ValueError):
         return None
-    return Response(told["status"], [*headers, ("Onced-Response-Omitted", "true")], b"")
+    return Response(told["status"], [*headers, (OMITTED, "true")], b"")
 
 
 def _resolved(settled: Dict[str, Any]) -> Response:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import ipaddress
 import json
@@ -43,11 +44,16 @@ def formerly_digested(request: Request) -> Dict[str, Any]:
     return {**what, **_body(request, kind, _shortest_float, boundary[1].encode() if boundary else b"", kind)}
 
 
+@functools.lru_cache(maxsize=512)
+def _chooses_account(name: str) -> bool:
+    letters = re.sub("[-_.]", "", name.lower())
+    return any(word in letters for word in _ACCOUNT) and not name.startswith("Sec-")
+
+
 def _head(request: Request, text: Callable[[str], str]) -> Dict[str, Any]:
     account: List[str] = []
-    for name, value in sorted(request.headers, key=lambda line: line[0]):
-        if any(word in re.sub("[-_.]", "", name.lower()) for word in _ACCOUNT) and not name.startswith("Sec-"):
-            account += [name, text(value)]
+    for name, value in sorted((line for line in request.headers if _chooses_account(line[0])), key=lambda line: line[0]):
+        account += [name, text(value)]
     host = "".join(request.lines("Host"))
     if _names_tenant(host):
         account += ["Host", text(host).lower()]
@@ -133,6 +139,7 @@ def _quoted(char: str) -> str:
     return f"\\u{code:04x}" if code <= 0xFFFF else f"\\U{code:08x}"
 
 
+@functools.lru_cache(maxsize=512)
 def _names_tenant(host: str) -> bool:
     """Reports whether a Host header can choose an account. An IP address cannot, because it
     is that of one of several equal servers."""

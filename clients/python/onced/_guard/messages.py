@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import functools
 import re
 import secrets
 from typing import Iterable, List, NamedTuple, Optional, Tuple
 
 KEY, GUARD, TTL = "Idempotency-Key", "Onced-Guard", "Onced-Ttl"
-CORRELATION = "X-Correlation-Id"
+CORRELATION, RECORD, OMITTED = "X-Correlation-Id", "Onced-Record", "Onced-Response-Omitted"
 OVERRIDES = ("X-Http-Method-Override", "X-Http-Method", "X-Method-Override")
 TOKEN = r"[!#$%&'*+.^_`|~0-9A-Za-z-]+"
 
@@ -46,6 +47,7 @@ class Response(NamedTuple):
         return int(text) if text.isdecimal() else None
 
 
+@functools.lru_cache(maxsize=512)
 def header_name(name: str) -> str:
     """Returns the name of a header in the form Http-Header."""
     return "-".join(part.capitalize() for part in name.split("-"))

@@ -9,7 +9,7 @@ from typing import Any, Awaitable, Callable, Dict, List, NamedTuple
 from .._keys import misnames, nobody, stored_key
 from .._log import log, warn_once
 from ..errors import Refused
-from .messages import as_utf8
+from .messages import KEY, as_utf8
 from .policy import Policy
 
 _MOST_FORMER_KEYS = 4
@@ -55,32 +55,32 @@ async def identity_of(who: Callable[[], Awaitable[Any]]) -> str:
     raise Refused("caller_unknown", "it is not known who sent the request; nothing was run")
 
 
-def sent_keys(lines: List[str]) -> List[str]:
+def sent_keys(lines: List[str], header: str = KEY) -> List[str]:
     """Returns the key that was sent, and after it the other reading of the same bytes.
     Gateways store keys as UTF-8, and this guard as Latin-1 where that is printable."""
     other = as_utf8(lines[0].strip(" \t")) if len(lines) == 1 and not lines[0].isascii() else None
     if other is None:
-        return [_sent_key(lines)]
+        return [_sent_key(lines, header)]
     try:
-        return [_sent_key(lines), other]
+        return [_sent_key(lines, header), other]
     except Refused:
         # TypeScript may still store it as Latin-1, and trims the byte that ends a letter such as à.
-        return [_sent_key([other]), lines[0].strip(" \t\xa0")]
+        return [_sent_key([other], header), lines[0].strip(" \t\xa0")]
 
 
-def _sent_key(lines: List[str]) -> str:
-    """Returns the key from the Idempotency-Key header, plain or in quotes. There is no
+def _sent_key(lines: List[str], header: str) -> str:
+    """Returns the key from the lines of its header, plain or in quotes. There is no
     fallback: a part of a key, or one of two keys, would be a different key."""
     if not lines:
-        raise Refused("idempotency_key_missing", "the request has no Idempotency-Key header: send one that names this intent")
+        raise Refused("idempotency_key_missing", f"the request has no {header} header: send one that names this intent")
     text = lines[0].strip(" \t")
     quoted = re.fullmatch(r'"((?:[ !#-\[\]-~]|\\["\\])*)"', text)
     if quoted:
         text = re.sub(r"\\(.)", r"\1", quoted[1])
     elif "," in text or text.startswith('"') or len(lines) > 1:
-        raise Refused("idempotency_key_invalid", "the Idempotency-Key header has more than one key, or a broken one: send exactly one")
+        raise Refused("idempotency_key_invalid", f"the {header} header has more than one key, or a broken one: send exactly one")
     if len(lines) > 1 or len(text) > 255 or not text.isprintable():
-        raise Refused("idempotency_key_invalid", "an Idempotency-Key has 1 to 255 printable characters, and is there once")
+        raise Refused("idempotency_key_invalid", f"the {header} header has 1 to 255 printable characters, and is there once")
     if not text.strip():
-        raise Refused("idempotency_key_missing", "the Idempotency-Key header is empty: send a key that names this intent")
+        raise Refused("idempotency_key_missing", f"the {header} header is empty: send a key that names this intent")
     return text

@@ -10,26 +10,30 @@ from .._hold import Attempt
 from .._log import warn_once
 from .._values import Duration, window
 from .answers import NEVER_KEPT
-from .messages import KEY, TOKEN, header_name
+from .messages import KEY, RECORD, TOKEN, header_name
 from .routes import Paths, readings
 
 Windows = Union[Duration, Mapping[str, Duration], None]
 
 
 class Redrive:
-    def __init__(self, windows: Windows, paths: Sequence[str], header: str, lease: float, one_caller: bool, probes: bool) -> None:
+    def __init__(self, windows: Windows, paths: Sequence[str], header: str, lease: float, one_caller: bool, probes: bool, key_header: str = KEY) -> None:
         if not isinstance(windows, Mapping):
             windows = {} if windows is None else dict.fromkeys(paths, windows)
         longest_first = sorted(windows, key=len, reverse=True)
         self._windows = [(Paths([path], whole_segments=True), window(windows[path])) for path in longest_first]
         self._header, self._lease = header_name(header), lease
+        self.replaces_key = self._header == key_header  #: without an effect id, the handler then gets the caller's key
+        self._carries_keys = self._header in (KEY, key_header)
+        for covered, _ in self._windows:
+            covered.warn_of_brackets()
         if not windows:
             return
         if any(not path.strip("/*") for path in windows):
             raise ValueError("redrive_for: name the paths whose handlers pass the effect id to each of their effects; any other handler would run twice")
-        if not re.fullmatch(TOKEN, header) or self._header in (*NEVER_KEPT, "Host", "Cookie", "Content-Type", "Content-Encoding", "Accept-Encoding"):
+        if not re.fullmatch(TOKEN, header) or self._header in (*NEVER_KEPT, RECORD, "Host", "Cookie", "Content-Type", "Content-Encoding", "Accept-Encoding"):
             raise ValueError(f"effect_header: {header!r} cannot carry the effect id: use a header such as X-Effect-Id")
-        if probes and self._header == KEY:
+        if probes and self._carries_keys:
             raise ValueError("effect_header: the probe asks by the caller's key, which the effect id would replace: name another header, such as X-Effect-Id")
         if any(length <= lease for _, length in self._windows):
             warn_once("redrive_for is not longer than the lease of %g s, so nothing is redriven", lease)
@@ -41,7 +45,8 @@ class Redrive:
 
     def headers(self, attempt: Attempt) -> Dict[str, Optional[str]]:
         """Returns what replaces the caller's headers. Without an id only its key stays."""
-        return {self._header: attempt.effect_id} if attempt.effect_id or self._header != KEY else {}
+        effect = {self._header: attempt.effect_id} if attempt.effect_id or not self._carries_keys else {}
+        return {**effect, RECORD: attempt.key}
 
     def pause(self, attempt: Attempt) -> int:
         """Returns after how many seconds a retry redrives an attempt in doubt, or 0."""

@@ -14,24 +14,31 @@ from .messages import Request, Response
 CHANGING = ("POST", "PUT", "PATCH", "DELETE")
 PATH_SAFE = "/:@!$&'()*+,;=~"  # what a path may have without escapes
 
-_PARAMETER = re.compile(r"(\{[^/]+?\}+|<[^/>]+>|(?<=/):\w+|\*)")
+_PARAMETER = re.compile(r"(\{[^/]+?\}+|<[^/>]+>|(?<=/)\[\[\.\.\.[^/\[\]]+\]\]$|\[[^/\[\]]+\]|(?<=/):\w+|\*)")
 _MOST_WARNINGS = 200
 
 
 class Paths:
-    """Prefixes of paths, in which ``{id}``, ``:id``, ``<id>`` and ``*`` are any segment."""
+    """Prefixes of paths, in which ``{id}``, ``:id``, ``<id>``, ``[id]`` and ``*`` are any segment, or a part of one."""
 
     def __init__(self, prefixes: Iterable[str], whole_segments: bool = False) -> None:
         patterns = ["(?!)"]
+        self.unclear: List[str] = []  #: prefixes with a bracket that belongs to no placeholder
         for prefix in prefixes:
             if not isinstance(prefix, str):
                 raise TypeError(f'paths: {prefix!r} is no text such as "/payments/"')
             pieces = _PARAMETER.split("/" + unquote(prefix).lstrip("/").rstrip("*"))
+            if re.search(r"[][{}<>]", "".join(pieces[::2])):
+                self.unclear.append(prefix)
             pieces[::2] = map(re.escape, pieces[::2])
-            pieces[1::2] = (".*" if p.startswith("<path:") or p.endswith(":path}") else "[^/]+" for p in pieces[1::2])
+            pieces[1::2] = (".*" if p.startswith(("<path:", "[...", "[[...")) or p.endswith(":path}") else "[^/]+" for p in pieces[1::2])
             end = r"(?:/|\Z)" if whole_segments and not prefix.endswith(("/", "*")) else ""
             patterns += [re.escape(prefix) + end, "".join(pieces) + end]
         self._pattern = re.compile("|".join(patterns), re.DOTALL)
+
+    def warn_of_brackets(self) -> None:
+        for prefix in self.unclear:
+            warn_once("the path %s has a bracket that belongs to no placeholder such as {id}, so it matches only that very text", prefix)
 
     def cover(self, spellings: Iterable[str]) -> bool:
         return any(map(self._pattern.match, spellings))
@@ -58,23 +65,24 @@ class Routes:
         self._paths, self._folded = Paths(paths), Paths(p.lower() for p in paths)
         self._slashed = Paths((p.lower().rstrip("/") for p in paths if p.endswith("/")), whole_segments=True)
         self._warned: Set[str] = set()
+        self._paths.warn_of_brackets()
 
     def cover(self, method: str, path: str, prefix: str) -> bool:
-        return method.upper() in self._methods and self._paths.cover(readings(path, prefix))
+        return method.upper() in self._methods and (self._paths.cover([path]) or self._paths.cover(readings(path, prefix)))
 
     def may_cover(self, methods: Iterable[str], path: str, prefix: str) -> bool:
         """Reports whether a lenient router would take a request for a guarded one."""
         spellings = {s for p in readings(path, prefix) for s in (p.lower(), posixpath.normpath(p.lower()))}
         return any(m.strip().upper() in self._methods for m in methods) and (self._folded.cover(spellings) or self._slashed.cover(spellings))
 
-    def warn(self, method: str, path: str) -> None:
-        """Tells once for each route that a key has no effect."""
+    def warn(self, method: str, path: str, header: str, remedy: str) -> None:
+        """Tells once for each route and header that a key has no effect."""
         # A segment with a digit is taken for an id, unless it is a version.
         route = "/".join("*" if re.search(r"[\d@]", s) and not re.fullmatch(r"v\d{1,2}", s) else s for s in path[:200].split("/"))
-        method = method.upper()
-        if method in CHANGING and method + route not in self._warned and len(self._warned) < _MOST_WARNINGS:
-            self._warned.add(method + route)
-            log.warning("onced: %s %r has an Idempotency-Key and is not guarded, so a retry runs again: see paths and methods%s", method, path[:200],
+        cause = f"{method} {route} {header[:100]}"
+        if cause not in self._warned and len(self._warned) < _MOST_WARNINGS:
+            self._warned.add(cause)
+            log.warning("onced: %s %r has the header %s and is not guarded, so a retry runs again: %s%s", method, path[:200], header[:100], remedy,
                         ". Further routes are not reported" if len(self._warned) >= _MOST_WARNINGS else "")
 
 
