@@ -12,8 +12,9 @@ import (
 const (
 	boundLogEvery = 500 * time.Millisecond
 	purgeEvery    = 2 * time.Second
-	purgeRests    = 9      // pause after a purge, as a multiple of its duration, while there is room
-	compactLeast  = 10_000 // swept records that are worth a compaction
+	purgeRests    = 9                // pause after a purge, as a multiple of its duration, while there is room
+	purgeLeast    = 30 * time.Second // the shortest such pause, because each purge flushes the state
+	compactLeast  = 10_000           // swept records that are worth a compaction
 )
 
 // boundLog keeps the log within its bytes.
@@ -48,8 +49,11 @@ func (n *Node) purgeState(ctx context.Context) {
 		if began.Before(rested) && !tight {
 			continue
 		}
-		err := n.store.States.Purge(ctx)
-		rested = time.Now().Add(min(purgeRests*time.Since(began), time.Minute))
+		var err error
+		if n.store.States.PurgeDue() {
+			err = n.store.States.Purge(ctx)
+			rested = time.Now().Add(min(max(purgeRests*time.Since(began), purgeLeast), time.Minute))
+		}
 		if compact = compact || worthCompacting(most, records, tight); compact && err == nil && (tight || !backlog) {
 			if err = n.store.States.Compact(ctx); err == nil {
 				most, compact = records, false

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
@@ -51,6 +52,8 @@ type diskState struct {
 	failed func(error)
 	pacer  pacer
 
+	tableEnds atomic.Pointer[[][]byte] // sorted keys at which new tables end; see endOfTable
+
 	writeMu sync.RWMutex // guards buffer, and orders the writes of a purge and of the state machine
 	buffer  writeBuffer
 
@@ -85,11 +88,14 @@ func openDiskState(dir string, o stateOptions) (*diskState, error) {
 		LBaseMaxBytes:               64 << 20,
 		FormatMajorVersion:          pebbleFormat,
 		Logger:                      logger{"state", o.Logger, o.Failed},
-		EventListener:               events("state", o.Logger, o.Failed, o.Stalled),
+		EventListener:               events("state", s.files, o.Stalled),
 	}
 	// Swept keys are random, so pebble would rewrite up to 40 MB for each MB of their
 	// tombstones. Scans start behind those, and Compact gives the room back.
 	options.Experimental.TombstoneDenseCompactionThreshold = -1
+	// A purge rewrites whole tables, so those that it meets must be small.
+	options.Experimental.SpanPolicyFunc = s.endOfTable
+	options.TargetFileSizes[1], options.TargetFileSizes[2] = 1<<20, 8<<20
 	if o.ReadOnly {
 		options.EventListener.DataCorruption = func(pebble.DataCorruptionInfo) {} // the read returns it
 	}
@@ -109,15 +115,13 @@ func openDiskState(dir string, o stateOptions) (*diskState, error) {
 }
 
 // events returns a listener for what pebble reports about the state or the log.
-func events(what string, log *slog.Logger, failed func(error), stalled func() func()) *pebble.EventListener {
+func events(what string, files *files, stalled func() func()) *pebble.EventListener {
 	var mu sync.Mutex // guards over
 	var over func()
 	return &pebble.EventListener{
-		// pebble retries a failed write at once and for ever; other writes stall
-		// meanwhile.
-		BackgroundError: func(err error) { log.Error("the "+what+" cannot be written", "error", err) },
+		BackgroundError: func(err error) { files.failedInBackground(what, err) },
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
-			failed(fmt.Errorf("%s is damaged: file %s: %w", what, info.Path, oneLine(info.Details)))
+			files.failed(fmt.Errorf("%s is damaged: file %s: %w", what, info.Path, oneLine(info.Details)))
 		},
 		WriteStallBegin: func(pebble.WriteStallBeginInfo) {
 			mu.Lock()

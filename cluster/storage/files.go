@@ -26,6 +26,8 @@ type files struct {
 	failed func(error)
 	pacer  *pacer      // nil: tables are written at full speed
 	ending atomic.Bool // the database is closing: writes no longer wait, and errors are only returned
+
+	retries atomic.Uint64 // of flushes and compactions
 }
 
 const (
@@ -101,6 +103,22 @@ func (fs *files) patiently(f func() error) error {
 		err = f()
 	}
 	return err
+}
+
+// failedInBackground handles a failed flush or compaction, which pebble repeats at once
+// and for ever. A lack of space or of file descriptors may pass, so that only slows it
+// down. Anything else ends the node, as a failed write of the log does.
+func (fs *files) failedInBackground(what string, err error) {
+	switch {
+	case fs.ending.Load():
+	case noSpace(err) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE):
+		if fs.retries.Add(1)%100 == 1 {
+			fs.log.Error("the "+what+" cannot be written, retrying", "error", err)
+		}
+		time.Sleep(50 * time.Millisecond)
+	default:
+		fs.failed(fmt.Errorf("write the %s: %w", what, oneLine(err)))
+	}
 }
 
 // told reports an error of the write-ahead log before pebble sees it: pebble then

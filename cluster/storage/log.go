@@ -45,6 +45,7 @@ type Log struct {
 	closed bool
 
 	writeMu     sync.Mutex            // one write at a time
+	cut         atomic.Bool           // the end was deleted, and nothing was appended since
 	broken      atomic.Pointer[error] // why db can no longer be used
 	first, last atomic.Uint64         // 0: there are no entries
 }
@@ -125,7 +126,7 @@ func (l *Log) open(o LogOptions, readOnly bool) error {
 		LBaseMaxBytes:               64 << 20,
 		FormatMajorVersion:          pebbleFormat,
 		Logger:                      logger{"log", o.Logger, l.files.failed},
-		EventListener:               events("log", o.Logger, l.files.failed, nil),
+		EventListener:               events("log", l.files, nil),
 	}
 	options.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
 	err := caught(func() (err error) {
@@ -250,6 +251,9 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 	if len(entries) == 0 {
 		return nil
 	}
+	if l.cut.Swap(false) { // these replace the deleted end: see logStore.cut
+		return l.append(entries, deleteRoom)
+	}
 	err := l.append(entries, writeRoom)
 	if noSpace(err) && onlyUpkeep(entries) {
 		return l.append(entries, upkeepRoom)
@@ -327,6 +331,9 @@ func (l *Log) DeleteRange(first, last uint64) error {
 		}
 		if err := l.commit(b, end); err != nil {
 			return err
+		}
+		if end {
+			l.cut.Store(true)
 		}
 		return l.findEnds()
 	})

@@ -34,6 +34,10 @@ type logStore struct {
 	deletable func() (uint64, error)
 	anchor    atomic.Pointer[raft.Log] // see anchorOf; may be nil
 	sizes     logSizes
+	// cut is set from raft's deletion of the log's end until the append that replaces it.
+	// If that append fails, raft still believes in the deleted entries: it refuses all
+	// that follow, and votes as if it had them. Only a restart corrects that.
+	cut atomic.Bool
 }
 
 // FirstIndex implements raft.LogStore.
@@ -88,6 +92,14 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
 	}
+	err := s.store(logs)
+	if s.cut.Swap(false) && err != nil && !storeClosed(err) {
+		s.guard.onDamage(&HaltError{ExitStalled, fmt.Errorf("the end of this node's log could not be replaced by the leader's (%w); nothing is lost: remove the cause, and start the node again", err)})
+	}
+	return err
+}
+
+func (s *logStore) store(logs []*raft.Log) error {
 	before, err := s.before(logs[0].Index)
 	if err != nil {
 		return err
@@ -149,7 +161,10 @@ func (s *logStore) DeleteRange(first, last uint64) error {
 			return nil
 		}
 	}
-	return s.remove(first, last)
+	if err = s.remove(first, last); err == nil && last >= high {
+		s.cut.Store(true)
+	}
+	return err
 }
 
 func (s *logStore) remove(first, last uint64) error {

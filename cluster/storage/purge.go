@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -20,12 +21,26 @@ const kindPurge = 0x01
 // purgeAtOnce limits the notes that one Purge keeps in memory.
 const purgeAtOnce = 10_000
 
+// mostTableEnds limits the additional tables of one flush.
+const mostTableEnds = 128
+
+var purgeNotes = fsm.Span{From: []byte{kindPurge}, To: []byte{kindPurge + 1}}
+
 func purgeKey(span fsm.Span) []byte { return append([]byte{kindPurge}, span.From...) }
 
 // Purge rewrites the files that hold expired or redacted responses, or the records of a
 // deleted namespace. It waits for backups and transfers that may still read them.
 func (s *States) Purge(ctx context.Context) error {
 	return s.onDisk(func(d *diskState) error { return d.purge(ctx) })
+}
+
+// PurgeDue reports whether Purge has anything to do.
+func (s *States) PurgeDue() (due bool) {
+	err := s.onDisk(func(d *diskState) error {
+		scan(d, d.db, purgeNotes, func(_, _ []byte) bool { due = true; return false })
+		return nil
+	})
+	return due || err != nil
 }
 
 // Compact rewrites all files, a few at a time, which gives back the room of swept
@@ -54,7 +69,7 @@ func (s *States) onDisk(f func(*diskState) error) error {
 
 func (s *diskState) purge(ctx context.Context) error {
 	var spans []fsm.Span
-	scan(s, s.db, fsm.Span{From: []byte{kindPurge}, To: []byte{kindPurge + 1}}, func(key, to []byte) bool {
+	scan(s, s.db, purgeNotes, func(key, to []byte) bool {
 		spans = append(spans, fsm.Span{From: bytes.Clone(key[1:]), To: bytes.Clone(to)})
 		return len(spans) < purgeAtOnce
 	})
@@ -65,6 +80,7 @@ func (s *diskState) purge(ctx context.Context) error {
 		return err
 	}
 	defer s.pacer.hurry()()
+	s.endTablesAfter(spans)
 	for _, span := range spans {
 		s.clearAgain(span)
 	}
@@ -75,6 +91,35 @@ func (s *diskState) purge(ctx context.Context) error {
 		s.purged(span)
 	}
 	return nil
+}
+
+// endTablesAfter makes new tables end a little after each span of expired responses. A
+// flush would otherwise put the deletion into one table with all recent changes, and to
+// compact that table is to rewrite the whole state. The first end leaves a small table
+// for the next purges; the second keeps new responses out of their way.
+func (s *diskState) endTablesAfter(spans []fsm.Span) {
+	var ends [][]byte
+	for _, span := range spans {
+		for _, later := range []time.Duration{2 * time.Minute, 20 * time.Minute} {
+			if end, ok := fsm.ExpiringLater(span.To, later); ok && len(ends) < mostTableEnds {
+				ends = append(ends, end)
+			}
+		}
+	}
+	if len(ends) > 0 {
+		slices.SortFunc(ends, bytes.Compare)
+		s.tableEnds.Store(&ends)
+	}
+}
+
+// endOfTable is a pebble.SpanPolicyFunc: it says where a table that begins with first ends.
+func (s *diskState) endOfTable(first []byte) (_ pebble.SpanPolicy, end []byte, _ error) {
+	if ends := s.tableEnds.Load(); ends != nil {
+		if i := slices.IndexFunc(*ends, func(e []byte) bool { return bytes.Compare(first, e) < 0 }); i >= 0 {
+			end = (*ends)[i]
+		}
+	}
+	return pebble.SpanPolicy{}, end, nil
 }
 
 // awaitViews waits until the views that exist now are released.

@@ -1,0 +1,69 @@
+package storage
+
+import (
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/internal/nodetest"
+)
+
+// A day's responses expire at the rate at which new ones come, and a purge runs every 30 s.
+func TestSteadyExpiryDoesNotRewriteTheState(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		namespaces int
+		anyTTL     bool
+	}{"one namespace": {1, false}, "ttls of every length": {1, true}, "five namespaces": {5, false}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, err := openDiskState("state", stateOptions{FS: vfs.NewMem(), Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { panic(err) }})
+			must(t, err)
+			defer s.Close()
+			defer s.pacer.hurry()()
+			m, random := fsm.New(s), rand.NewChaCha8([32]byte{})
+			const records, day, step = 14_400, 24 * time.Hour, 6 * time.Second
+			run := func(now, ttl time.Duration) {
+				ns, key, response := fmt.Sprint("ns-", m.RecordCount()%int64(c.namespaces)), fmt.Sprint(random.Uint64()), make([]byte, 1200)
+				_, _ = random.Read(response)
+				r := applyAt(m, now, &fsm.Command{Op: fsmpb.Op_OP_RESERVE, Namespace: ns, Key: key, AttemptId: "a"})
+				r = applyAt(m, now, &fsm.Command{
+					Op: fsmpb.Op_OP_COMMIT, Namespace: ns, Key: key, Token: r.Record.Token, OutcomeDigest: "d", Response: response, HasResponse: true, TtlUs: fsm.Micros(ttl),
+				})
+				if r.Outcome != fsm.OutcomeCommitted {
+					t.Fatal(r.Code, r.Detail)
+				}
+			}
+			for i := range c.namespaces {
+				applyAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: fmt.Sprint("ns-", i)})
+			}
+			for i := range time.Duration(records) {
+				run(0, (i+1)*step)
+			}
+			must(t, s.compact(t.Context()))
+			written := func() uint64 { all := s.db.Metrics().Total(); return all.TableBytesCompacted + all.TableBytesFlushed }
+			size, before := uint64(s.db.Metrics().Total().TablesSize), written()
+			minutes := nodetest.Length(15, 240)
+			for now := step; now <= time.Duration(minutes)*time.Minute; now += step {
+				ttl := day
+				if c.anyTTL {
+					ttl = step + time.Duration(random.Uint64()%uint64(day-step))
+				}
+				if run(now, ttl); now%(30*time.Second) == 0 {
+					must(t, s.purge(t.Context()))
+				}
+			}
+			each, tables := (written()-before)/uint64(minutes), s.db.Metrics().Total().TablesCount
+			t.Logf("%d bytes written a minute for a state of %d, in %d tables", each, size, tables)
+			if each > size*2/3 || tables > 120 {
+				t.Error("want less than two thirds of the state, and at most 120 tables")
+			}
+		})
+	}
+}

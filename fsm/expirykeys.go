@@ -1,0 +1,18 @@
+package fsm
+
+import (
+	"bytes"
+	"time"
+)
+
+// ExpiringLater takes the end of a cleared span of expired responses, and returns the key
+// at which the responses of that namespace begin that expire d later. It returns false for
+// any other key. An Engine can use it to keep what is cleared next apart from the rest.
+func ExpiringLater(end []byte, d time.Duration) ([]byte, bool) {
+	const zeroAndTime = 1 + 8
+	if len(end) <= zeroAndTime || end[0] != kindResponse || bytes.IndexByte(end, 0) != len(end)-zeroAndTime {
+		return nil, false
+	}
+	namespace, at, _ := splitTimed(end)
+	return order{kindResponse, namespace}.at(at + Micros(d)), true
+}
