@@ -78,6 +78,9 @@ func (c *conn) serve() {
 	}
 	for {
 		what, n := c.next()
+		if !c.place.work() {
+			return
+		}
 		if what == plain && slices.Contains(c.server.Streams, c.req.url.Path) {
 			what = foreign
 		}
@@ -100,6 +103,9 @@ func (c *conn) serve() {
 		c.posted = c.req.Method == http.MethodPost
 		if !ok {
 			return
+		}
+		if len(c.in) == 0 {
+			c.place.rest()
 		}
 	}
 }

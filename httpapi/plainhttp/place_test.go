@@ -11,9 +11,8 @@ import (
 	"time"
 )
 
-// When all places are taken, the oldest connection without a request is closed. A
-// connection that has sent a request keeps its place until it ends, even if net/http
-// serves it.
+// When all places are taken, the oldest connection without a request is closed, before
+// any that has sent one.
 func TestSilentCallersKeepNobodyOut(t *testing.T) {
 	t.Parallel()
 	addr, s := start(t, answers, false)
@@ -54,11 +53,55 @@ func TestSilentCallersKeepNobodyOut(t *testing.T) {
 			t.Errorf("silent caller %d is kept", i+1)
 		}
 	}
-	if !isClosed(dial(t, addr)) {
-		t.Error("there is a place for a third")
-	}
 	for i, c := range callers {
 		_ = c.Close()
 		await(1 - i)
+	}
+}
+
+func TestIdleCallersKeepNobodyOut(t *testing.T) {
+	t.Parallel()
+	for name, header := range map[string]string{"plain": "", "net/http": "Te: x\r\n"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			called, finish := make(chan struct{}), make(chan struct{})
+			addr, s := start(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+				if r.URL.Path == "/slow" {
+					called <- struct{}{}
+					<-finish
+				}
+			}), false)
+			s.mu.Lock()
+			s.MaxConns = 2
+			s.mu.Unlock()
+			send := func(c net.Conn, path string) net.Conn {
+				_, _ = io.WriteString(c, "GET "+path+" HTTP/1.1\r\nHost: x\r\n"+header+"\r\n")
+				return c
+			}
+			responds := func(c net.Conn) bool {
+				_, err := http.ReadResponse(bufio.NewReader(c), nil)
+				return err == nil
+			}
+			busy := send(dial(t, addr), "/slow")
+			<-called
+			idle := send(dial(t, addr), "/")
+			if !responds(idle) {
+				t.Fatal("the second caller is kept out")
+			}
+			var probe net.Conn
+			eventually(t, func() bool { probe = send(dial(t, addr), "/readyz"); return responds(probe) })
+			if responds(send(idle, "/")) {
+				t.Error("the idle connection is still open")
+			}
+			send(probe, "/slow")
+			<-called
+			if responds(send(dial(t, addr), "/")) {
+				t.Error("a connection was replaced during its call")
+			}
+			close(finish)
+			if !responds(busy) || !responds(probe) {
+				t.Error("a call in progress got no response")
+			}
+		})
 	}
 }

@@ -66,9 +66,21 @@ func receive(s *http.Server) {
 		}
 		return ctx
 	}
+	told := s.ConnState
+	s.ConnState = func(c net.Conn, state http.ConnState) {
+		if b, ok := c.(*begun); ok && state == http.StateIdle {
+			b.place.rest()
+		}
+		if told != nil {
+			told(c, state)
+		}
+	}
 	h := s.Handler
 	s.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if b, ok := r.Context().Value(begunKey{}).(*begun); ok {
+			if !b.place.work() {
+				panic(http.ErrAbortHandler)
+			}
 			b.place.settle()
 			if b.tls != nil {
 				r.TLS = b.tls

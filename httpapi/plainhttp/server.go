@@ -29,8 +29,8 @@ type Server struct {
 	// set before Serve.
 	PlaintextToo bool
 	// MaxConns is the largest number of open connections; 0: no limit. A new connection
-	// replaces the oldest one that has not sent a complete request. If there is none,
-	// the new connection is closed. MaxConns must be set before Serve.
+	// replaces the oldest one that has not sent a complete request, or else an idle one.
+	// If all are in a call, the new connection is closed. MaxConns must be set before Serve.
 	MaxConns int
 	// Streams are paths whose answers are sent while they are written. Only net/http
 	// can do that, so it serves them. Streams must be set before Serve.
@@ -52,6 +52,7 @@ type Server struct {
 	conns     map[*conn]bool
 	open      int       // connections, including those of net/http
 	silent    list.List // of *place: connections without a complete request, oldest first
+	served    list.List // of *place: all others
 	saidNoTLS time.Time
 	listener  net.Listener
 	others    *handover
