@@ -46,6 +46,7 @@ type network struct {
 	stalls   *atomic.Int32                    // writes that the disk has not answered in time; nil: none
 	served   chan struct{}                    // holds one token for each request under way
 	news     *commitNotifier
+	names    peerNames
 
 	ctx    context.Context // ends when the network closes
 	cancel context.CancelFunc
@@ -339,14 +340,4 @@ func (n *network) connect(ctx context.Context, addr string, withTLS bool) (c *tr
 		}
 	}
 	return c, who, nil
-}
-
-func (n *network) dialAddr(ctx context.Context, addr string) (net.Conn, error) {
-	if n.cfg.dial != nil {
-		return n.cfg.dial(ctx, addr)
-	}
-	d := net.Dialer{KeepAliveConfig: net.KeepAliveConfig{
-		Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3,
-	}}
-	return d.DialContext(ctx, "tcp", addr)
 }

@@ -1,0 +1,139 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	lookupPatience = 50 * time.Millisecond // then a dial uses the addresses of the last lookup
+	lookupTimeout  = 10 * time.Second
+	nextAddress    = 100 * time.Millisecond // then the next address of a name is dialled, too
+)
+
+// peerNames resolves the host names of other nodes, and keeps the last result. So an
+// election needs no name server, which may have failed together with the leader. An
+// outdated address does no harm, because the handshake says who responds. The zero value
+// is ready for use.
+type peerNames struct {
+	lookup func(ctx context.Context, host string) ([]netip.Addr, error) // for tests; nil: the system's resolver
+
+	mu    sync.Mutex // guards hosts and its values
+	hosts map[string]*peerName
+}
+
+type peerName struct {
+	addresses []netip.Addr  // from the last lookup that succeeded
+	err       error         // of the last lookup
+	looking   chan struct{} // closed when the lookup in progress ends; nil: there is none
+}
+
+// resolve returns the addresses of host. A lookup outlives the dial that started it, so
+// that even a slow name server brings a changed address to the next dial.
+func (n *network) resolve(ctx context.Context, host string) ([]netip.Addr, error) {
+	names := &n.names
+	names.mu.Lock()
+	if names.hosts == nil {
+		names.hosts = map[string]*peerName{}
+	}
+	name := cmp.Or(names.hosts[host], &peerName{})
+	names.hosts[host] = name
+	if name.looking == nil && n.start(func() { names.refresh(n.ctx, host, name) }) {
+		name.looking = make(chan struct{})
+	}
+	looking := name.looking
+	var impatient <-chan time.Time
+	if len(name.addresses) > 0 {
+		impatient = time.After(lookupPatience)
+	}
+	names.mu.Unlock()
+	select {
+	case <-looking:
+	case <-impatient:
+	case <-ctx.Done():
+	}
+	names.mu.Lock()
+	defer names.mu.Unlock()
+	if len(name.addresses) > 0 {
+		return name.addresses, nil
+	}
+	return nil, cmp.Or[error](name.err, &net.DNSError{Name: host, Err: "the name server did not respond in time", IsTimeout: true})
+}
+
+func (p *peerNames) refresh(ctx context.Context, host string, name *peerName) {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	var addresses []netip.Addr
+	var err error
+	if p.lookup != nil {
+		addresses, err = p.lookup(ctx, host)
+	} else {
+		addresses, err = net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if name.err = err; err == nil {
+		name.addresses = addresses
+	}
+	close(name.looking)
+	name.looking = nil
+}
+
+// dialAddr opens a TCP connection to another node.
+func (n *network) dialAddr(ctx context.Context, addr string) (net.Conn, error) {
+	if n.cfg.dial != nil {
+		return n.cfg.dial(ctx, addr)
+	}
+	host, port, err := net.SplitHostPort(addr)
+	if _, notIP := netip.ParseAddr(host); err != nil || host == "" || notIP == nil {
+		return dialTCP(ctx, addr)
+	}
+	addresses, err := n.resolve(ctx, host)
+	if err != nil {
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
+	}
+	return dialFirst(ctx, addresses, port)
+}
+
+// dialFirst returns the first connection that one of the addresses accepts. An address
+// that drops packets must not use up the time of the others.
+func dialFirst(ctx context.Context, addresses []netip.Addr, port string) (net.Conn, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	conns, errs := make([]net.Conn, len(addresses)), make([]error, len(addresses))
+	var dials sync.WaitGroup
+	for i, ip := range addresses {
+		ended := make(chan struct{})
+		dials.Go(func() {
+			defer close(ended)
+			if conns[i], errs[i] = dialTCP(ctx, net.JoinHostPort(ip.Unmap().String(), port)); errs[i] == nil {
+				cancel()
+			}
+		})
+		select {
+		case <-ended:
+		case <-time.After(nextAddress):
+		}
+	}
+	dials.Wait()
+	conns = slices.DeleteFunc(conns, func(c net.Conn) bool { return c == nil })
+	if len(conns) == 0 {
+		return nil, errs[0]
+	}
+	for _, spare := range conns[1:] {
+		_ = spare.Close()
+	}
+	return conns[0], nil
+}
+
+func dialTCP(ctx context.Context, addr string) (net.Conn, error) {
+	d := net.Dialer{KeepAliveConfig: net.KeepAliveConfig{
+		Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3,
+	}}
+	return d.DialContext(ctx, "tcp", addr)
+}
