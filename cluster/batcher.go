@@ -242,7 +242,10 @@ func (n *Node) appendEntry(ctx context.Context, e *fsm.Entry) outcome {
 	n.commands.Add(uint64(len(e.Commands)))
 	n.writes.Add(mostRecords(e.Commands))
 	f := r.Apply(data, enqueueTimeout)
-	if err := await(ctx, f); err != nil {
+	err = await(ctx, f)
+	n.progressWatch.appended(err)
+	if err != nil {
+		n.progressWatch.expect()
 		if ctx.Err() != nil {
 			n.abandoned.Add(1)
 		}

@@ -179,6 +179,10 @@ func (c Config) validated() (Config, error) {
 	return c, nil
 }
 
+func (c Config) electionTimeout() time.Duration {
+	return time.Duration(c.Multiplier) * 200 * time.Millisecond
+}
+
 // memory is what a node without a data directory keeps across restarts.
 type memory struct {
 	store    *storage.Memory

@@ -98,8 +98,8 @@ func (n *Node) servePeer(ctx context.Context, from string, req *peerpb.Request) 
 	case *peerpb.Request_Join:
 		return n.serveJoin(ctx, from, b.Join)
 	case *peerpb.Request_Lead:
-		if why := n.handOverTo(ctx, b.Lead.To); why != "" {
-			return refusalOf(peerpb.Refusal_REASON_UNSPECIFIED, why)
+		if err := n.handOverTo(ctx, b.Lead.To); err != nil {
+			return refusalOf(peerpb.Refusal_REASON_UNSPECIFIED, err.Error())
 		}
 		return &peerpb.Response{Body: &peerpb.Response_Pong{Pong: n.pong()}}
 	}

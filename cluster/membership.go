@@ -15,7 +15,6 @@ import (
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
-	"github.com/onced/onced/idem"
 )
 
 const (
@@ -66,8 +65,14 @@ func (n *Node) changeMember(ctx context.Context) (did bool, err error) {
 	}
 	for _, x := range nodes {
 		if x.Draining && x.Node.Id == n.cfg.NodeID {
-			if to := n.successor(servers, nodes); to != nil {
-				return true, n.leadershipTo(ctx, to)
+			// A transfer that fails must not keep a new node from joining.
+			if to := n.responsive(n.staying(servers)); len(to) > 0 {
+				if err := n.transferTo(ctx, to); err != nil {
+					n.log.Warn("this node is drained, but still leads", "error", err)
+				}
+			}
+			if !n.isLeader() {
+				return true, nil
 			}
 		}
 	}
@@ -102,8 +107,8 @@ func (n *Node) removeMember(ctx context.Context, x *fsmpb.NodeState, servers []r
 		return false, nil
 	}
 	if id == n.cfg.NodeID {
-		if to := n.successor(rest, nil); to != nil {
-			return true, n.leadershipTo(ctx, to)
+		if to := n.responsive(rest); len(to) > 0 {
+			return true, n.transferTo(ctx, to)
 		}
 		return false, nil
 	}
@@ -182,96 +187,6 @@ func (n *Node) holds(ctx context.Context, servers []raft.Server) bool {
 	}
 	asked.Wait()
 	return int(alive.Load()) > voters/2
-}
-
-// successor returns the best voter to lead after this node, or nil.
-func (n *Node) successor(servers []raft.Server, nodes []*fsmpb.NodeState) (best *raft.Server) {
-	var most uint64
-	for _, s := range servers {
-		id := string(s.ID)
-		stays := !slices.ContainsFunc(nodes, func(x *fsmpb.NodeState) bool {
-			return x.Node.Id == id && (x.Draining || x.Wish >= fsmpb.NodeWish_NODE_WISH_GONE)
-		})
-		if h, ok := n.peers.last(id); ok && !h.missed && stays && s.Suffrage == raft.Voter && heldBy(h.pong) >= most {
-			most, best = heldBy(h.pong), &s
-		}
-	}
-	return best
-}
-
-func (n *Node) leadershipTo(ctx context.Context, s *raft.Server) error {
-	return await(ctx, n.raft.Load().LeadershipTransferToServer(s.ID, s.Address))
-}
-
-// MoveLeader makes the leader hand over to the node to, or to the best one if to is
-// empty. It returns once this node knows the new leader.
-func (n *Node) MoveLeader(ctx context.Context, to string) error {
-	was := n.Leader()
-	refused := func(why string) error {
-		return &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo, Detail: why}
-	}
-	if n.isLeader() {
-		if why := n.handOverTo(ctx, to); why != "" {
-			return refused(why)
-		}
-		n.awaitLeader(ctx, was, to)
-		return nil
-	}
-	_, addr, _ := n.leader.current()
-	if addr == "" || addr == n.cfg.PeerAdvertise {
-		return refused(n.whyNot().Error())
-	}
-	resp, err := n.net.call(ctx, addr, &peerpb.Request{Body: &peerpb.Request_Lead{Lead: &peerpb.Lead{To: to}}})
-	switch {
-	case err != nil:
-		return refused(err.Error())
-	case resp.GetPong() == nil:
-		return refused(resp.GetRefusal().GetDetail() + resp.GetUnknown().GetDetail())
-	}
-	n.awaitLeader(ctx, was, to)
-	return nil
-}
-
-// awaitLeader waits until this node knows a leader other than was, or until to
-// leads.
-func (n *Node) awaitLeader(ctx context.Context, was, to string) {
-	for {
-		id, _, changed := n.leader.current()
-		if id != "" && (id != was || id == to) {
-			return
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-// handOverTo transfers leadership, or returns why it cannot.
-func (n *Node) handOverTo(ctx context.Context, to string) (why string) {
-	servers := n.servers()
-	var s *raft.Server
-	switch i := serverIndex(servers, to); {
-	case !n.isLeader():
-		return "another node leads by now: ask again"
-	case to == n.cfg.NodeID:
-		return ""
-	case to == "":
-		var nodes []*fsmpb.NodeState
-		n.fsm.read(func(m *fsm.Machine) { nodes = m.Nodes() })
-		if s = n.successor(servers, nodes); s == nil {
-			return "no other node can lead: each is silent, drained or without a vote"
-		}
-	case i < 0 || servers[i].Suffrage != raft.Voter:
-		return to + " is no node that has a vote"
-	default:
-		s = &servers[i]
-	}
-	if err := n.leadershipTo(ctx, s); err != nil {
-		return errors.Join(errors.New("leadership was not handed to "+string(s.ID)), err).Error()
-	}
-	return ""
 }
 
 // joinTimeout limits how long a new node waits for the reply of one member.

@@ -43,6 +43,7 @@ func newCollector(n *Node) *collector {
 	add("onced_leader", "1 while this node leads and may decide.")
 	add("onced_leader_known", "1 while this node knows a leader.")
 	add("onced_ready", "1 while every readiness check passes.")
+	add("onced_write_wait_seconds", "How long this node has waited for the cluster to decide any write; 0: it is not waiting. An idle cluster is probed every 15 s.")
 	add("onced_term", "Raft term of this node.")
 	add("onced_log_entries_total", "Log entries that this node proposed.")
 	add("onced_log_commands_total", "Commands in the log entries that this node proposed.")
@@ -154,6 +155,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		ready = ready && k.OK
 	}
 	flag("onced_ready", ready)
+	gauge("onced_write_wait_seconds", n.progressWatch.waited().Seconds())
 	counter("onced_leader_changes_total", n.leader.changes.Load())
 	counter("onced_log_entries_total", n.entries.Load())
 	counter("onced_log_commands_total", n.commands.Load())

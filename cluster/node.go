@@ -50,6 +50,9 @@ type Node struct {
 	wished   chan struct{} // the same, for the leader's changeMembers
 	draining chan struct{} // closed by Drain
 
+	transferring  chan struct{} // holds a value during a transfer of leadership
+	progressWatch progressWatch
+
 	shortVoters atomic.Value // string: the voters that a majority needs, and whose disks are short
 
 	entries   atomic.Uint64 // log entries proposed here
@@ -80,7 +83,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	n := &Node{
 		cfg: cfg, log: cfg.Logger.With("node", cfg.NodeID), halted: make(chan struct{}), draining: make(chan struct{}),
-		learned: make(chan struct{}, 1), wished: make(chan struct{}, 1),
+		learned: make(chan struct{}, 1), wished: make(chan struct{}, 1), transferring: make(chan struct{}, 1),
 	}
 	n.ctx, n.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	n.clock = newClock(time.Now, cfg.Wall)
@@ -243,6 +246,7 @@ func (n *Node) join() error {
 	n.task(n.boundLog)
 	n.task(n.purgeState)
 	n.task(n.watchRoom)
+	n.task(n.watchWrites)
 	n.task(n.raiseLevel)
 	n.task(n.flushReplays)
 	n.task(n.readState)
@@ -261,7 +265,7 @@ func (n *Node) raftConfig() *raft.Config {
 	m := time.Duration(n.cfg.Multiplier)
 	c.LocalID = raft.ServerID(n.cfg.NodeID)
 	c.HeartbeatTimeout = m * 200 * time.Millisecond
-	c.ElectionTimeout = m * 200 * time.Millisecond
+	c.ElectionTimeout = n.cfg.electionTimeout()
 	c.LeaderLeaseTimeout = m * 150 * time.Millisecond
 	c.CommitTimeout = commitTimeout
 	c.SnapshotInterval = 15 * time.Second
@@ -280,6 +284,7 @@ func (n *Node) raftConfig() *raft.Config {
 // appliedEntry anchors the clock at an entry that was applied live. For a leader's
 // own entries, appendEntry does that.
 func (n *Node) appliedEntry(stamp fsm.Time) {
+	n.progressWatch.decided()
 	if n.caughtUp.Load() && !n.isLeader() {
 		n.clock.applied(stamp, time.Now())
 	}
@@ -351,7 +356,7 @@ func (n *Node) Close(ctx context.Context) error {
 	r := n.raft.Load()
 	if r != nil && !n.isHalted() {
 		n.lastReplays(ctx)
-		n.handOver(ctx, r)
+		n.handOver(ctx)
 	}
 	n.cancel()
 	if r == nil {
@@ -372,29 +377,6 @@ func (n *Node) Close(ctx context.Context) error {
 		err = errors.Join(err, fmt.Errorf("close the store: %w", cerr))
 	}
 	return err
-}
-
-// handOver transfers leadership before a stop, so that nobody waits for an
-// election. It gives up when ctx ends, when no node can take over, or after three
-// tries.
-func (n *Node) handOver(ctx context.Context, r *raft.Raft) {
-	conf := r.GetConfiguration()
-	if conf.Error() != nil || voters(conf.Configuration().Servers) < 2 {
-		return
-	}
-	for range 3 {
-		if r.State() != raft.Leader || ctx.Err() != nil {
-			return
-		}
-		if err := await(ctx, r.LeadershipTransfer()); err == nil {
-			return
-		} else {
-			n.log.Warn("leadership could not be handed over", "error", err)
-		}
-		if sleep(ctx, 50*time.Millisecond) {
-			return
-		}
-	}
 }
 
 // Events returns the recent events of this node.

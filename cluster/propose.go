@@ -264,8 +264,10 @@ func (n *Node) pause(ctx context.Context, d time.Duration, changed <-chan struct
 // proposeOnce proposes once: here if this node leads, otherwise through the leader.
 // Without commands it gets an index for a strong read.
 func (n *Node) proposeOnce(ctx context.Context, cmds []*fsm.Command) outcome {
+	via := n.forwarder
 	if n.isLeader() {
-		return n.batch.submit(ctx, newProposal(ctx, cmds))
+		via = n.batch
 	}
-	return n.forwarder.submit(ctx, newProposal(ctx, cmds))
+	n.progressWatch.expect()
+	return via.submit(ctx, newProposal(ctx, cmds))
 }

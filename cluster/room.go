@@ -94,20 +94,42 @@ func (n *Node) countRoom() (short []string, ample []raft.Server) {
 	return short, ample
 }
 
-// yieldTo hands over to the best of the voters, if that one still has plenty of room. It
-// does so a little before this node would refuse claims.
+// yieldTo hands over to one of the voters that have plenty of room. It does so a little
+// before this node would refuse claims.
 func (n *Node) yieldTo(ctx context.Context, ample []raft.Server) {
-	var nodes []*fsmpb.NodeState
-	n.fsm.read(func(m *fsm.Machine) { nodes = m.Nodes() })
-	to := n.successor(ample, nodes)
-	if space := n.space(); to == nil || space.Free > space.Reserve()*5/4 {
+	if space := n.space(); space.Free > space.Reserve()*5/4 {
 		return
 	}
-	if pong, ok := n.peers.reaches(ctx, *to, n.fsm.index()); ok && votes(pong) && pong.Room == peerpb.Room_ROOM_AMPLE {
-		if err := n.leadershipTo(ctx, to); err != nil {
-			n.log.Warn("leadership could not be handed to a node with more room", "error", err)
+	to := slices.DeleteFunc(n.responsive(n.staying(ample)), func(s raft.Server) bool {
+		pong, _ := n.peers.ping(ctx, s) // the last one may be two seconds old
+		return pong.GetRoom() != peerpb.Room_ROOM_AMPLE
+	})
+	if len(to) == 0 {
+		return
+	}
+	if err := n.transferTo(ctx, to); err != nil {
+		n.log.Warn("leadership could not be handed to a node with more room", "error", err)
+	}
+}
+
+// refusesClaims describes, from the replies of the servers, that the leader refuses new
+// claims. It returns "" if it does not.
+func refusesClaims(servers []raft.Server, pongs []*peerpb.Pong, leader string) string {
+	var short []string
+	able := 0
+	for i, s := range servers {
+		switch {
+		case s.Suffrage != raft.Voter || pongs[i] == nil:
+		case pongs[i].Room == peerpb.Room_ROOM_SHORT:
+			short = append(short, string(s.ID))
+		default:
+			able++
 		}
 	}
+	if len(short) == 0 || able > voters(servers)/2 && !slices.Contains(short, leader) {
+		return ""
+	}
+	return "the disk is nearly full on " + strings.Join(short, ", ")
 }
 
 // shortOfRoom names the nodes whose disks keep this leader from granting new claims, or

@@ -21,6 +21,9 @@ import (
 // checkStaying is the check that fails while callers should use other nodes.
 const checkStaying = "staying"
 
+// checkWrites is the check that fails while the cluster decides nothing.
+const checkWrites = "writes"
+
 // Ready returns every check that this node must pass to serve, in order. It is
 // ready if all are OK. The detail of a check says what is missing.
 func (n *Node) Ready() []idem.Check {
@@ -43,6 +46,7 @@ func (n *Node) Ready() []idem.Check {
 	}
 	live, _ := n.clock.isLive()
 	leads := !n.isLeader() || n.leads() == nil
+	stall := n.progressWatch.stall()
 	checks := []idem.Check{
 		check("running", !n.isHalted() && !n.leaving.Load(), "the node has halted or is stopping"),
 		check("joined", joined, why),
@@ -50,6 +54,7 @@ func (n *Node) Ready() []idem.Check {
 		check("caughtUp", n.keepsUp(), "this node is behind the leader, and cannot confirm writes yet"),
 		check("clock", live, "the leader's time has not been heard since the start"),
 		check("announced", n.isAnnounced(), "this node's address is not in the log yet"),
+		check(checkWrites, stall == "", stall),
 	}
 	drained := false
 	n.fsm.read(func(m *fsm.Machine) { drained = m.Node(n.cfg.NodeID).GetDraining() })
@@ -121,6 +126,7 @@ func (n *Node) Status(ctx context.Context) idem.ClusterStatus {
 		}
 		delete(known, string(s.ID))
 	}
+	st.WritesStalled, st.NewKeysRefused = n.progressWatch.stall(), refusesClaims(servers, pongs, n.Leader())
 	st.Quorum.CanLose = max(0, able-st.Quorum.Needed)
 	for _, x := range known {
 		if s, ok := outsiderStatus(x); ok {

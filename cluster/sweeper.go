@@ -73,7 +73,7 @@ func mostRecords(cmds []*fsm.Command) (records uint64) {
 }
 
 // sweep runs on the leader. It proposes sweeps of what is due, and the checks of
-// the state. An idle cluster writes nothing.
+// the state.
 func (n *Node) sweep(ctx context.Context) {
 	checked := time.Now()
 	for !beat(ctx, sweepEvery) {

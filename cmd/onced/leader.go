@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -69,10 +70,17 @@ func (a *app) leaderMoveCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if _, err := client.do(cmd.Context(), a, "POST", "/v1/cluster/leader", body, 0); err != nil {
+			// One node only: a move that has failed would fail again, and writes wait during each.
+			one, _, err := a.whoKnowsALeader(cmd.Context(), &client)
+			if err != nil {
+				return a.callError(err, called{verb: "leader"}, client.out)
+			}
+			only := *one
+			only.endpointList, _, _ = strings.Cut(one.endpointList, ",")
+			if _, err := only.do(cmd.Context(), a, "POST", "/v1/cluster/leader", body, 0); err != nil {
 				return a.callError(err, called{verb: "leader move"}, client.out)
 			}
-			return a.showLeader(cmd, &client)
+			return a.showLeader(cmd, one)
 		},
 	}
 	cmd.Flags().SortFlags = false

@@ -66,8 +66,8 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reading *readin
 	if err := unmarshalReply(nodes, &cluster); err != nil {
 		return err
 	}
-	if cluster.Leader == nil && reading.consistency == "" {
-		reading.consistency = "local" // there is no leader to wait for
+	if !decidesWrites(&cluster) && reading.consistency == "" {
+		reading.consistency = "local" // a strong read needs a write
 	}
 	limit := "100" // to find the oldest that a retry will settle
 	if client.out.json {
@@ -143,7 +143,7 @@ func (a *app) whoKnowsALeader(ctx context.Context, client *apiClient) (*apiClien
 	return client, cutOff, err
 }
 
-// headline is healthLine with the held namespaces. Only a lost majority comes before them.
+// headline is healthLine with the held namespaces. Only stopped writes come before them.
 func headline(s *idem.ClusterStatus, held []httpapi.Hold, now time.Time) string {
 	health := healthLine(s)
 	if len(held) == 0 {
@@ -159,10 +159,14 @@ func headline(s *idem.ClusterStatus, held []httpapi.Hold, now time.Time) string 
 		text += ": " + quote(first.Reason)
 	}
 	text += fmt.Sprintf("\n  record what ran: onced settle -n %s --from FILE; then: onced ns open %[1]s --reason WHY", first.Namespace)
-	if s.Leader == nil {
+	if !decidesWrites(s) {
 		return health + "\n" + text
 	}
 	return text + "\n" + strings.TrimPrefix(health, "Healthy. ")
+}
+
+func decidesWrites(s *idem.ClusterStatus) bool {
+	return s.Leader != nil && s.WritesStalled == "" && s.Quorum.Reachable >= s.Quorum.Needed
 }
 
 // healthLine returns how the cluster is, and what to do, in a sentence or two.
@@ -188,8 +192,16 @@ func healthLine(s *idem.ClusterStatus) string {
 	switch {
 	case s.Leader == nil && q.Reachable < q.Needed:
 		return fmt.Sprintf("NO MAJORITY: %d of %d nodes answer, %d are needed. Nothing new is granted and nobody runs\ntwice; settled outcomes are still replayed. To do: %s.", q.Reachable, q.Voters, q.Needed, remedy)
+	case s.Leader == nil && s.WritesStalled != "":
+		return fmt.Sprintf("NO WRITES: no leader is elected, and %s. Settled outcomes are still replayed.\nTo do: %s.", s.WritesStalled, cmp.Or(remedy, "read the logs of the nodes"))
 	case s.Leader == nil:
 		return "Electing a leader. Calls wait for it; this takes about a second."
+	case q.Reachable < q.Needed:
+		return fmt.Sprintf("NO WRITES: %d of %d nodes can store a write, %d are needed. Settled outcomes are still replayed.\nTo do: %s.", q.Reachable, q.Voters, q.Needed, remedy)
+	case s.WritesStalled != "":
+		return fmt.Sprintf("NO WRITES: %s leads, but %s. Settled outcomes are still replayed.\nTo do: %s.", *s.Leader, s.WritesStalled, cmp.Or(remedy, "read the log of "+*s.Leader+", and restart it"))
+	case s.NewKeysRefused != "":
+		return fmt.Sprintf("NO NEW KEYS: %s. Commits and replays go on. %s leads.\nTo do: %s.", s.NewKeysRefused, *s.Leader, cmp.Or(remedy, "free disk space"))
 	case len(todo) > 0 && q.CanLose == 0:
 		return fmt.Sprintf("Working, but the next loss stops all writes: %s. %s leads.", remedy, *s.Leader)
 	case len(todo) > 0:

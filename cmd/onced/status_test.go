@@ -54,7 +54,14 @@ func TestHealthInOneSentence(t *testing.T) {
 	leader := "n2"
 	for want, s := range map[string]idem.ClusterStatus{
 		"Healthy. n2 leads, 3 of 3": {Leader: &leader, Quorum: idem.Quorum{Voters: 3, Reachable: 3, Needed: 2, CanLose: 1}},
-		"Electing a leader.":        {Quorum: idem.Quorum{Voters: 3, Reachable: 2, Needed: 2}},
+		"NO WRITES: n2 leads, but no write has been decided for 9s.": {
+			Leader: &leader, Quorum: idem.Quorum{Voters: 3, Reachable: 3, Needed: 2, CanLose: 1}, WritesStalled: "no write has been decided for 9s",
+		},
+		"NO WRITES: 1 of 3 nodes can store a write": {Leader: &leader, Quorum: idem.Quorum{Voters: 3, Reachable: 1, Needed: 2}},
+		"NO NEW KEYS: the disk is nearly full on n2.": {
+			Leader: &leader, Quorum: idem.Quorum{Voters: 3, Reachable: 3, Needed: 2, CanLose: 1}, NewKeysRefused: "the disk is nearly full on n2",
+		},
+		"Electing a leader.": {Quorum: idem.Quorum{Voters: 3, Reachable: 2, Needed: 2}},
 		"Working. n2 leads, 4 of 5 nodes answer, 1 more may be lost: bring back n5.": {
 			Leader: &leader, Quorum: idem.Quorum{Voters: 5, Reachable: 4, Needed: 3, CanLose: 1},
 			Nodes: []idem.NodeStatus{{ID: "n5", Voter: true, Role: "unreachable"}, {ID: "paris", Role: "unreachable"}},

@@ -92,6 +92,8 @@ func TestTheFirstSentence(t *testing.T) {
 		"healthy":     "Healthy. n2 leads, 3 of 3 nodes answer, 1 may be lost.",
 		"electing":    "Electing a leader.",
 		"disk-full":   "Working, but the next loss stops all writes. The disk of n3 is full: free some space. n2 leads.",
+		"no-writes":   "No writes: no write has been decided for 9s.",
+		"no-new-keys": "No new keys: the disk is nearly full on n2.",
 		"one-down":    "Working, but the next loss stops all writes.",
 		"no-majority": "No majority: 1 of 3 nodes answers, 2 are needed.",
 	} {

@@ -17,6 +17,8 @@ var states = map[string]func() *fake{
 	"calm":        calm,
 	"empty":       empty,
 	"electing":    func() *fake { f := healthy(); f.lead(""); return f },
+	"no-writes":   func() *fake { f := healthy(); f.cluster.WritesStalled = "no write has been decided for 9s"; return f },
+	"no-new-keys": func() *fake { f := healthy(); f.cluster.NewKeysRefused = "the disk is nearly full on n2"; return f },
 	"one-down":    func() *fake { f := healthy(); f.lose("n3"); return f },
 	"disk-full":   func() *fake { f := healthy(); f.silence("n3", "diskFull"); return f },
 	"no-majority": func() *fake { f := healthy(); f.lose("n2"); f.lose("n3"); f.lead(""); return f },

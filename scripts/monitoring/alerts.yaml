@@ -13,6 +13,9 @@ groups:
       # How many more nodes may be lost; negative without a majority.
       - record: onced:can_lose:max
         expr: max by (job) (onced_voters_reachable - floor(onced_voters / 2) - 1)
+      # For how long no node has seen a write decided, although each waits for one.
+      - record: onced:write_wait_seconds:min
+        expr: min by (job) (onced_write_wait_seconds)
 
       # A job that had nodes within the last day and still has targets, but no node of
       # which knows a leader.
@@ -28,6 +31,18 @@ groups:
             No node that answers knows a leader. Callers get 503, and nobody runs anything twice; recorded outcomes are still
             replayed. See who is missing with "onced node ls", and bring one of them back.
           runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncednomajority
+
+      # Nodes probe an idle cluster themselves. A leader that comes and goes counts as one.
+      - alert: OncedNoWrites
+        expr: onced:write_wait_seconds:min > 5 and on (job) max_over_time(onced:leader_known:max[30s]) == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "onced {{ $labels.job }}: has a leader, but decides no writes"
+          description: >-
+            Every node has waited for {{ $value | humanizeDuration }} or more. Callers get 503; recorded outcomes are still replayed.
+            "onced status" names the leader and any full disks. Free disk space, or read the leader's log and restart it.
+          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncednowrites
 
       - alert: OncedCanLoseNone
         expr: onced:can_lose:max == 0 and on (job) max by (job) (onced_voters) > 2
@@ -45,6 +60,7 @@ groups:
           sum by (job) (rate(onced_requests_total{operation="reserve",outcome=~"idempotency_unavailable|overloaded|quota_exceeded"}[3m]))
           > 0.01 * sum by (job) (rate(onced_requests_total{operation="reserve"}[3m]))
           and on (job) onced:leader_known:max == 1
+          unless on (job) onced:write_wait_seconds:min > 5
         for: 5m
         labels: {severity: page}
         annotations:
@@ -109,6 +125,7 @@ groups:
           last_over_time(onced_node_info[1d]) and on (job, instance) up
           unless on (job, instance) onced_ready == 1
           and on (job) onced:can_lose:max > 0
+          unless on (job) onced:write_wait_seconds:min > 5
         for: 10m
         labels: {severity: ticket}
         annotations:

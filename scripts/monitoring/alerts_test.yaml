@@ -86,6 +86,7 @@ tests:
       - {series: 'onced_voters_reachable{job="pay",instance="a"}', values: '3x120 2x120 1x120 stale'}
       - {series: 'onced_voters_reachable{job="pay",instance="b"}', values: '3x120 2x120 stale'}
       # Consequences of the outage, which must not cause alerts of their own.
+      - {series: 'onced_write_wait_seconds{job="pay",instance="a"}', values: '0x240 15+15x119 stale'}
       - {series: 'onced_oldest_uncertain_seconds{job="pay",instance="a",namespace="default"}', values: '0x240 2000x120 stale'}
       - {series: 'onced_records{job="pay",instance="a",namespace="default",status="uncertain"}', values: '0x240 0+500x120 stale'}
       - {series: 'onced_requests_total{job="pay",instance="a",namespace="default",operation="reserve",outcome="idempotency_unavailable"}', values: '0x240 0+500x120 stale'}
@@ -106,6 +107,30 @@ tests:
         eval_time: 80m
         exp_samples: [{labels: 'ALERTS{alertname="OncedNoMajority",alertstate="firing",job="pay",severity="page"}', value: 1}]
       - {<<: *no_majority, eval_time: 100m}
+
+  - name: one node waits for a write, then all do, under a leader
+    interval: 15s
+    input_series:
+      - *up1
+      - *up2
+      - *info1
+      - *info2
+      - *known1
+      - *known2
+      - *voters1
+      - *reachable1
+      - {series: 'onced_write_wait_seconds{job="pay",instance="a"}', values: '0x100 15+15x300'}
+      - {series: 'onced_write_wait_seconds{job="pay",instance="b"}', values: '0x120 15+15x280'}
+      - {series: 'onced_ready{job="pay",instance="a"}', values: '1x100 0x300'}
+      - {series: 'onced_ready{job="pay",instance="b"}', values: '1x120 0x280'}
+      - {series: 'onced_requests_total{job="pay",instance="a",namespace="default",operation="reserve",outcome="idempotency_unavailable"}', values: '0x120 0+500x280'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 29m, exp_samples: []}
+      - &no_writes
+        expr: ALERTS{alertstate="firing"}
+        eval_time: 32m
+        exp_samples: [{labels: 'ALERTS{alertname="OncedNoWrites",alertstate="firing",job="pay",severity="page"}', value: 1}]
+      - {<<: *no_writes, eval_time: 1h}
 
   - name: one of five is down, and one is behind
     interval: 15s

@@ -128,6 +128,13 @@ function nodesHealth() {
       others: others(),
     };
   }
+  if (cluster.writesStalled) {
+    const todo = cluster.leader ? `Read the log of ${cluster.leader}, which leads, and restart it.` : 'No leader is elected: read the logs of the nodes.';
+    return { tone: 'bad', says: `No writes: ${cluster.writesStalled}.`, means: `Settled outcomes are still replayed. ${room || todo}`, others: others() };
+  }
+  if (cluster.leader && cluster.newKeysRefused) {
+    return { tone: 'bad', says: `No new keys: ${cluster.newKeysRefused}.`, means: 'Commits and replays go on. Free some disk space.' };
+  }
   if (!cluster.leader) return { tone: 'warn', says: 'Electing a leader.', means: 'Calls wait for it; this takes about a second.' };
   const silence = away.length ? `${list(away)} does not answer. ` : '';
   if ((room || silence) && !canLose) {

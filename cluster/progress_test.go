@@ -1,0 +1,71 @@
+package cluster
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/onced/onced/cluster/peerpb"
+	"github.com/onced/onced/idem"
+)
+
+func failedChecks(n *Node) []idem.Check {
+	return slices.DeleteFunc(n.Ready(), func(k idem.Check) bool { return k.OK })
+}
+
+func TestAnIdleClusterIsHealthy(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, c *virtualTrio) {
+		before := c.nodes[c.lead].fsm.index()
+		for range 120 {
+			time.Sleep(time.Second)
+			for _, n := range c.nodes {
+				if failed := failedChecks(n); len(failed) > 0 {
+					t.Fatalf("%s: %v", n.ID(), failed)
+				}
+			}
+		}
+		if entries := c.nodes[c.lead].fsm.index() - before; entries < 6 || entries > 10 {
+			t.Errorf("%d entries in two idle minutes, want one in 15 s", entries)
+		}
+	})
+}
+
+// Every node responds and knows the leader, and nobody calls, but the leader stores nothing.
+func TestAClusterThatDecidesNothingIsNotHealthy(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, c *virtualTrio) {
+		leader := c.nodes[c.lead]
+		c.gates[c.lead].shut()
+		time.Sleep(quietAtMost + 3*stalledAfter)
+		for _, n := range c.nodes {
+			failed, status := failedChecks(n), n.Status(t.Context())
+			if len(failed) != 1 || failed[0].Name != "writes" || n.Leader() != leader.ID() || !strings.Contains(status.WritesStalled, "no write has been decided for") {
+				t.Errorf("%s: failed checks %v, leader %q, status %q", n.ID(), failed, n.Leader(), status.WritesStalled)
+			}
+		}
+		c.gates[c.lead].open()
+		c.waitReady()
+	})
+}
+
+func TestStatusSaysThatNewKeysAreRefused(t *testing.T) {
+	t.Parallel()
+	servers := []raft.Server{{ID: "n1"}, {ID: "n2"}, {ID: "n3"}}
+	short, ample := &peerpb.Pong{Room: peerpb.Room_ROOM_SHORT}, &peerpb.Pong{Room: peerpb.Room_ROOM_AMPLE}
+	for _, c := range []struct {
+		pongs []*peerpb.Pong
+		names string
+	}{
+		{[]*peerpb.Pong{ample, ample, short}, ""},
+		{[]*peerpb.Pong{ample, nil, nil}, ""},
+		{[]*peerpb.Pong{short, ample, ample}, "n1"},
+		{[]*peerpb.Pong{ample, short, short}, "n2, n3"},
+		{[]*peerpb.Pong{ample, nil, short}, "n3"},
+	} {
+		if got := refusesClaims(servers, c.pongs, "n1"); strings.TrimPrefix(got, "the disk is nearly full on ") != c.names {
+			t.Errorf("%v: %q, want %q", c.pongs, got, c.names)
+		}
+	}
+}
