@@ -142,11 +142,11 @@ func TestAnUnansweredTransferEndsSoon(t *testing.T) {
 	})
 }
 
-// Two transfers to a dead node, past all checks, leave raft rejecting every entry.
+// Two transfers to a paused node, past all checks, leave raft rejecting every entry.
 func TestALeaderThatIsStuckInATransferEndsItself(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, c *virtualTrio) {
 		leader, to := c.nodes[c.lead], c.members[(c.lead+1)%3]
-		c.crash((c.lead + 1) % 3)
+		c.cut((c.lead+1)%3, true)
 		settled(t, leader, "before")
 		for range 2 {
 			time.Sleep(time.Second)
@@ -160,6 +160,7 @@ func TestALeaderThatIsStuckInATransferEndsItself(t *testing.T) {
 		case <-time.After(time.Minute):
 			t.Error("the leader goes on")
 		}
+		c.cut((c.lead+1)%3, false)
 		time.Sleep(redialAtMost) // raft's transfer ends
 	})
 }
