@@ -16,6 +16,7 @@ import (
 
 const (
 	progressEvery = 500 * time.Millisecond
+	overdueAfter  = 2 * time.Second  // then an empty entry shows whether only one call was unlucky
 	stalledAfter  = defaultBudget    // without a decision for so long, a node is not ready
 	quietAtMost   = 15 * time.Second // then the leader commits an empty entry
 	// stuckAfter is how long a leader may reject writes for a transfer, beyond the two
@@ -38,7 +39,10 @@ func (w *progressWatch) expect() {
 }
 
 // decided notes that the cluster has decided an entry.
-func (w *progressWatch) decided() { w.waitingSince.Store(nil) }
+func (w *progressWatch) decided() {
+	w.waitingSince.Store(nil)
+	w.inTransfer.Store(false)
+}
 
 // appended notes the result of an entry that this node has given to raft.
 func (w *progressWatch) appended(err error) {
@@ -76,7 +80,7 @@ func (n *Node) watchWrites(ctx context.Context) {
 		if !n.isLeader() {
 			quiet += stalledAfter
 		}
-		if n.progressWatch.waited() > progressEvery || time.Since(quietSince) > quiet {
+		if n.progressWatch.waited() > overdueAfter || time.Since(quietSince) > quiet {
 			probe, cancel := context.WithTimeout(ctx, stalledAfter)
 			n.proposeOnce(probe, nil)
 			cancel()
