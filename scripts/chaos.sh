@@ -7,7 +7,9 @@
 #   scripts/chaos.sh oversleep   60 s in which nodes lead after they were paused; no root
 #   scripts/chaos.sh operate     60 s in which nodes are added, removed and replaced,
 #                                get old data and new certificates; no root
-#   scripts/chaos.sh ci          about nine minutes: all of these; as root also network
+#   scripts/chaos.sh commands    90 s of leader move, drain, node remove and backup save,
+#                                aimed at dead, paused and slow nodes; no root
+#   scripts/chaos.sh ci          about ten minutes: all of these; as root also network
 #                                namespaces, disks, 25 power cuts, damage, limits and
 #                                clocks; and starts on 1,000 damaged copies of the data
 #   scripts/chaos.sh brief       the same kinds of faults in a third of the time
@@ -108,12 +110,14 @@ case $mode in
 quick) run quick 60s basic order-once 0 ;;
 oversleep) run oversleep 60s oversleep mixed 0 ;;
 operate) run operate 60s operate mixed 0 ;;
+commands) run commands 90s commands mixed 0 ;;
 ci)
 	damage "${DAMAGES:-1000}"
 	run failover 40s kill,pause,isolate order-once 13
 	run oversleep 40s oversleep mixed 5 --plaintext
 	run links 60s basic mixed 16
 	run operate 45s operate mixed 10
+	run commands 60s commands mixed 6
 	if $root; then as_root 60s 14 25; else echo "=== network namespaces, disks, limits and clocks: skipped, they need root"; fi
 	;;
 brief)
@@ -121,12 +125,13 @@ brief)
 	run links 25s basic mixed 7
 	run oversleep 15s oversleep mixed 2 --plaintext
 	run operate 20s operate mixed 5
+	run commands 20s commands mixed 3
 	if $root; then as_root 20s 5 8; else echo "=== network namespaces, disks, limits and clocks: skipped, they need root"; fi
 	;;
 long)
 	for part in ${PART:-machine links path path}; do
 		case $part in
-		links) run long-links 30m basic,operate mixed 250 --rest 400ms --check-within 20m ;;
+		links) run long-links 30m basic,operate,commands mixed 250 --rest 400ms --check-within 20m ;;
 		machine)
 			$root || { echo "chaos: the part machine needs root: PART='links path' runs the others" >&2 && exit 2; }
 			need_root_tools
@@ -144,6 +149,7 @@ soak)
 		run oversleep 5m oversleep mixed 0
 		run links 5m basic mixed 0
 		run operate 5m operate mixed 0
+		run commands 5m commands mixed 0
 		if $root; then as_root 5m 0 0; fi
 		if [ "$(uname)" = Linux ]; then whole_path 10m; fi
 		damage 5000

@@ -83,7 +83,7 @@ func between(rng *rand.Rand, lo, hi time.Duration) time.Duration {
 
 // Faults returns all faults, in the order of the documents.
 func Faults() []*Fault {
-	return slices.Concat(processFaults, linkFaults, networkFaults, diskFaults, damageFaults, limitFaults, clockFaults, operateFaults)
+	return slices.Concat(processFaults, linkFaults, networkFaults, diskFaults, damageFaults, limitFaults, clockFaults, operateFaults, commandFaults)
 }
 
 // FaultNames returns the names of all faults.
@@ -98,24 +98,25 @@ func FaultNames() []string {
 // The names for sets of faults.
 var faultSets = map[string]func(*Fault) bool{
 	"basic": func(f *Fault) bool {
-		return !f.Root && f.Needs <= byProxies && !slices.Contains(damageFaults, f) && !slices.Contains(operateFaults, f)
+		return !f.Root && f.Needs <= byProxies && !slices.Contains(slices.Concat(damageFaults, operateFaults, commandFaults), f)
 	},
 	"links": func(f *Fault) bool { return f.Needs == byProxies },
 	"net": func(f *Fault) bool {
 		return f.Needs == namespaces || slices.Contains(linkFaults, f) && f.Needs == anything
 	},
-	"disk":   func(f *Fault) bool { return slices.Contains(diskFaults, f) },
-	"power":  func(f *Fault) bool { return strings.HasPrefix(f.Name, "powercut") },
-	"damage": func(f *Fault) bool { return slices.Contains(damageFaults, f) },
-	"limit":  func(f *Fault) bool { return slices.Contains(limitFaults, f) },
-	"clock":  func(f *Fault) bool { return f.Needs == clocks },
+	"disk":     func(f *Fault) bool { return slices.Contains(diskFaults, f) || f.Name == "commands-full" },
+	"commands": func(f *Fault) bool { return slices.Contains(commandFaults, f) && !f.Root },
+	"power":    func(f *Fault) bool { return strings.HasPrefix(f.Name, "powercut") },
+	"damage":   func(f *Fault) bool { return slices.Contains(damageFaults, f) },
+	"limit":    func(f *Fault) bool { return slices.Contains(limitFaults, f) },
+	"clock":    func(f *Fault) bool { return f.Needs == clocks },
 	"operate": func(f *Fault) bool {
 		return slices.Contains(operateFaults, f) || slices.Contains([]string{"rolling", "wipe"}, f.Name)
 	},
 }
 
 // ParseFaults parses a list of faults and sets: basic, links, net, disk, power,
-// damage, limit, clock, operate.
+// damage, limit, clock, operate, commands.
 func ParseFaults(list string) ([]*Fault, error) {
 	var out []*Fault
 	add := func(f *Fault) {
@@ -137,7 +138,7 @@ func ParseFaults(list string) ([]*Fault, error) {
 			}
 		}
 		if !found {
-			return nil, fmt.Errorf("no fault is named %q: use %s, or a set: basic, links, net, disk, power, damage, limit, clock, operate", name, strings.Join(FaultNames(), ", "))
+			return nil, fmt.Errorf("no fault is named %q: use %s, or a set: basic, links, net, disk, power, damage, limit, clock, operate, commands", name, strings.Join(FaultNames(), ", "))
 		}
 	}
 	if len(out) == 0 {

@@ -199,6 +199,12 @@ func stopAll(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 // throttle lets a node run only 5 ms of every 100 ms.
 func throttle(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 	n, leads := r.victim(ctx, rng)
+	hurt := slowDown(ctx, n, rng)
+	hurt.leader = leads
+	return hurt, nil
+}
+
+func slowDown(ctx context.Context, n *Node, rng *rand.Rand) *injured {
 	p := n.process()
 	work, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	done := make(chan int)
@@ -218,7 +224,7 @@ func throttle(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 		done <- stops
 	}()
 	return &injured{
-		target: n.ID, leader: leads, hold: between(rng, time.Second, 4*time.Second),
+		target: n.ID, hold: between(rng, time.Second, 4*time.Second),
 		heal: func(context.Context) (string, error) {
 			cancel()
 			if stops := <-done; stops > 0 {
@@ -226,5 +232,5 @@ func throttle(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 			}
 			return "", nil
 		},
-	}, nil
+	}
 }

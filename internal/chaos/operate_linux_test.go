@@ -11,10 +11,23 @@ import (
 // TestOperateFaults: each fault does what it says, under load, and nothing is lost.
 func TestOperateFaults(t *testing.T) {
 	nodetest.OnlyLong(t, "TestEveryFaultIsDescribedAndBites, TestNodeMoves and TestLearner")
+	injectEach(t, operateFaults)
+}
+
+func TestCommandFaults(t *testing.T) {
+	nodetest.OnlyLong(t, "TestEveryFaultIsDescribedAndBites and TestAMoveToASickNodeStopsNoWrite")
+	faults, err := ParseFaults("commands")
+	if err != nil || len(faults) != 3 {
+		t.Fatal(faults, err)
+	}
+	injectEach(t, faults)
+}
+
+func injectEach(t *testing.T, faults []*Fault) {
 	t.Parallel()
 	l := newLab(t, 3, nil)
 	l.writing(func() {
-		for _, f := range operateFaults {
+		for _, f := range faults {
 			l.moreAcks(20)
 			hurt, err := f.Inject(t.Context(), l.rig, rand.New(rand.NewPCG(1, 1)))
 			if err != nil {

@@ -28,6 +28,7 @@ type Report struct {
 	LongestGapMs     int64  `json:"longestGapMs"`
 	Changes          int    `json:"changes"`     // nodes that joined or left
 	ChangeGapMs      int64  `json:"changeGapMs"` // LongestGapMs during these changes
+	AdminRounds      int    `json:"adminRounds"` // of policy changes, a redaction and a hold
 	WorstSkewMs      int64  `json:"worstSkewMs"` // difference between log time and this host's clock
 
 	LoadSeconds  float64 `json:"loadSeconds"`

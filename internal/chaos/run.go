@@ -225,6 +225,10 @@ func (r *runner) work(ctx context.Context) {
 	all.Add(2)
 	go func() { defer all.Done(); r.load.run(load, r.Workload, r.Clients) }()
 	go func() { defer all.Done(); r.hashes.watch(load, r.rig.nodes, max(r.Rest, 100*time.Millisecond)) }()
+	admin := &administrator{nodes: r.rig.nodes, rng: rand.New(rand.NewPCG(r.Seed, 1<<41)), rest: max(r.Rest/8, 20*time.Millisecond)}
+	if r.Workload == Mixed {
+		all.Go(func() { admin.run(load) })
+	}
 	rng := rand.New(rand.NewPCG(r.Seed, 0))
 	m := &nemesis{
 		rig: r.rig, faults: r.Faults, rng: rng, progress: r.Progress, pace: r.load.pace,
@@ -241,6 +245,12 @@ func (r *runner) work(ctx context.Context) {
 	r.to = r.history.now()
 	stop()
 	all.Wait()
+	if r.report.AdminRounds = admin.rounds; r.Workload == Mixed {
+		r.Progress("policies were changed, a response redacted, and a namespace held and opened in %d rounds", admin.rounds)
+	}
+	for _, why := range admin.wrong {
+		r.report.wrong("administration: %s", why)
+	}
 	for _, i := range r.report.Faults {
 		if w := r.history.firstAckAfter(i.struck); w > 0 && i.struck > 0 {
 			i.WriteMs = (w - i.struck) / int64(time.Millisecond)

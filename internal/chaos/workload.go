@@ -21,7 +21,8 @@ const (
 	OrderOnce = "order-once"
 	// Mixed: every operation, in any order, with right and wrong tokens, requests
 	// and versions. It uses hot and cold keys in namespaces with short leases and
-	// ttls. It also places orders.
+	// ttls. It also places orders, and an administrator changes policies, redacts, holds
+	// and opens.
 	Mixed = "mixed"
 )
 
