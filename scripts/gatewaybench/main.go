@@ -1,11 +1,11 @@
 // Command gatewaybench measures how much a gateway adds to the latency of an upstream.
 // Each round sends requests in turn to the upstream itself, to the gateway with new
 // keys (first requests), to the gateway with the same keys (replays), and a reserve and
-// a commit to a node. scripts/bench.sh gateway starts everything that it needs.
+// a commit to a node. With -against it compares the processor time of two gateways instead.
+// scripts/bench.sh gateway starts everything that it needs.
 package main
 
 import (
-	"bufio"
 	"errors"
 	"flag"
 	"fmt"
@@ -13,12 +13,10 @@ import (
 	"log"
 	"net"
 	"net/http"
-	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-json-experiment/json"
@@ -41,17 +39,18 @@ type bench struct {
 func main() {
 	log.SetFlags(0)
 	onced := flag.String("onced", "bin/onced", "the binary")
+	against := flag.String("against", "", "another binary: compare the processor time of the two gateways")
 	endpoints := flag.String("endpoints", "http://127.0.0.1:4747", "nodes, comma-separated")
 	rounds := flag.Int("rounds", 5, "rounds")
 	per := flag.Int("per", 300, "requests of each kind in a round")
 	clients := flag.Int("clients", 1, "requests at a time")
 	flag.Parse()
-	if err := run(*onced, *endpoints, *rounds, *per, *clients); err != nil {
+	if err := run(*onced, *against, *endpoints, *rounds, *per, *clients); err != nil {
 		log.Fatal("gatewaybench: ", err)
 	}
 }
 
-func run(onced, endpoints string, rounds, per, clients int) error {
+func run(onced, against, endpoints string, rounds, per, clients int) error {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return err
@@ -61,28 +60,19 @@ func run(onced, endpoints string, rounds, per, clients int) error {
 		http:     &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 2 * clients}},
 		upstream: "http://" + l.Addr().String(), node: strings.Split(endpoints, ",")[0], clients: clients, per: per,
 	}
-	cmd := exec.Command(onced, "gateway", "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--upstream", b.upstream,
-		"--endpoints", endpoints, "--drain-delay", "0s", "--log-level", "error")
-	cmd.Stderr = os.Stderr
-	out, err := cmd.StdoutPipe()
+	g, err := startGateway(onced, b.upstream, endpoints)
 	if err != nil {
 		return err
 	}
-	if err := cmd.Start(); err != nil {
-		return err
+	defer g.stop()
+	if b.gateway = g.url; against != "" {
+		other, err := startGateway(against, b.upstream, endpoints)
+		if err != nil {
+			return err
+		}
+		defer other.stop()
+		return b.compare(g, other, rounds)
 	}
-	defer func() {
-		_ = cmd.Process.Signal(syscall.SIGTERM)
-		_ = cmd.Wait()
-	}()
-	line, err := bufio.NewReader(out).ReadString('\n')
-	if err != nil {
-		return fmt.Errorf("the gateway did not start: %w", err)
-	}
-	_, rest, _ := strings.Cut(line, "gateway on ")
-	address, _, _ := strings.Cut(rest, ",")
-	b.gateway = "http://" + address
-
 	if _, err := b.round(-1); err != nil { // warms up connections and caches
 		return err
 	}
@@ -114,6 +104,9 @@ func run(onced, endpoints string, rounds, per, clients int) error {
 func serveUpstream(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.Copy(io.Discard, r.Body)
 	w.Header().Set("Content-Type", "application/json")
+	if r.URL.Path == "/chunked" {
+		w.Header().Set("Transfer-Encoding", "chunked")
+	}
 	_, _ = w.Write([]byte(`{"success":true,"order":"0123456789abcdef0123456789abcdef"}`))
 }
 
@@ -136,38 +129,33 @@ func (b *bench) round(r int) ([][]time.Duration, error) {
 	}
 	run := time.Now().UnixNano()
 	for k, call := range calls {
-		var mu sync.Mutex // guards next and failed
-		next, failed := 0, error(nil)
-		took[k] = make([]time.Duration, b.per)
-		var wg sync.WaitGroup
-		for range b.clients {
-			wg.Go(func() {
-				for {
-					mu.Lock()
-					n := next
-					next++
-					mu.Unlock()
-					if n >= b.per {
-						return
-					}
-					began := time.Now()
-					err := call(fmt.Sprintf("bench-%d-%03d-%06d-%s", run, r+1, n, []string{"u", "g", "g", "n"}[k]))
-					took[k][n] = time.Since(began)
-					if err != nil {
-						mu.Lock()
-						failed = errors.Join(failed, fmt.Errorf("%s: %w", kinds[k], err))
-						mu.Unlock()
-						return
-					}
-				}
-			})
-		}
-		wg.Wait()
-		if failed != nil {
-			return nil, failed
+		var err error
+		took[k], err = b.send(func(n int) error {
+			return call(fmt.Sprintf("bench-%d-%03d-%06d-%s", run, r+1, n, []string{"u", "g", "g", "n"}[k]))
+		})
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", kinds[k], err)
 		}
 	}
 	return took, nil
+}
+
+// send makes the calls of one kind in a round, and returns how long each of them took.
+func (b *bench) send(call func(n int) error) ([]time.Duration, error) {
+	var next atomic.Int64
+	took, failed := make([]time.Duration, b.per), make([]error, b.clients)
+	var wg sync.WaitGroup
+	for c := range b.clients {
+		wg.Go(func() {
+			for n := int(next.Add(1) - 1); n < b.per && failed[c] == nil; n = int(next.Add(1) - 1) {
+				began := time.Now()
+				failed[c] = call(n)
+				took[n] = time.Since(began)
+			}
+		})
+	}
+	wg.Wait()
+	return took, errors.Join(failed...)
 }
 
 func (b *bench) do(url, key, body string) (*http.Response, []byte, error) {
