@@ -11,6 +11,7 @@ import tempfile
 from pathlib import Path
 
 from checks import answers, requests
+from harness import envoy
 from harness.check import CHECKS, Check, report, run_all
 from harness.expect import equal, fresh, replays, require
 from harness.guard import Bench, Guard, Service
@@ -27,15 +28,17 @@ PROXIES = {
     "nginx": ("nginx.conf", "daemon off; master_process off; pid pid; events {} http { access_log off; " + NGINX_FOLDERS + "\n%s}", "nginx -p . -e stderr -c config"),
     "haproxy": ("haproxy.cfg", "global\n    maxconn 200\n%s", "haproxy -db -f config"),
     "caddy": ("Caddyfile", "{\n\tadmin off\n}\n%s", "XDG_CONFIG_HOME=. XDG_DATA_HOME=. caddy run --adapter caddyfile --config config"),
+    "envoy": ("envoy.yaml", "%s", "mv config config.yaml && " + envoy.COMMAND),
 }
 
 
 def start(bench: Bench, name: str, one: Service, two: Service) -> Service:
     file, frame, command = PROXIES[name]
     url, config = f"http://127.0.0.1:{free_port()}", (EXAMPLES / file).read_text()
-    for port, instead in (":8000", url), (":4780", one.url), (":4790", two.url):
-        require(port in config, f"{file} does not use the port {port}")
-        config = config.replace(port, instead[instead.rindex(":") :])
+    before = "port_value: " if name == "envoy" else ":"
+    for port, instead in ("8000", url), ("4780", one.url), ("4790", two.url):
+        require(before + port in config, f"{file} does not use the port {port}")
+        config = config.replace(before + port, before + instead.rpartition(":")[2])
     folder = tempfile.mkdtemp(dir=bench.files)
     Path(folder, "config").write_text(frame % config)
     bench.start(f"cd {shlex.quote(folder)} && {command}", {}).await_answer(url, "/bare/ready")
@@ -93,7 +96,7 @@ def main() -> int:
         checks = [check for check in CHECKS if check.body in bodies or (check.rule, check.setup) == ("G3", "plain") or check.name in ("concurrent duplicates", "caller hangs up")]
         checks += [Check("proxy", body.__name__, body) for body in (forged_headers, path_is_unchanged, server_error_is_not_repeated)]
         checks += [Check("proxy", f"gateway dies: {method}", gateway_dies, (gateway, method)) for method in ("POST", "PUT")]
-        proxies = [Guard(bench, name, start(bench, name, one, two).url, proxy=True) for name in PROXIES]
+        proxies = [Guard(bench, name, start(bench, name, one, two).url, proxy=True) for name in PROXIES if name != "envoy" or envoy.present()]
         return report(run_all([(proxy, check) for check in checks for proxy in proxies]))
 
 

@@ -171,3 +171,15 @@ func TestHop_ProxyBehindIsReported(t *testing.T) {
 		}
 	}
 }
+
+func TestHop_CallerCannotAskASidecarToRetry(t *testing.T) {
+	t.Parallel()
+	f := newFront(t, newQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, r.Header.Get("X-Envoy-Retry-On"), r.Header.Get("X-Envoy-Retry-Grpc-On"))
+	}), gateway.Rule{})
+	for method, want := range map[string]string{"POST": "", "GET": "5xxinternal"} {
+		if g := f.send(method, "/", "order-0001", "", "x-envoy-retry-on", "5xx", "x-envoy-retry-grpc-on", "internal"); string(g.body) != want {
+			t.Errorf("%s: the service got %q", method, g.body)
+		}
+	}
+}

@@ -163,6 +163,8 @@ func rewrite(p *httputil.ProxyRequest) {
 	}
 	if h := handlingOf(p.In.Context()); h != nil {
 		p.Out.Header.Set(guardHeader, h.mark)
+		delete(p.Out.Header, "X-Envoy-Retry-On") // with these a caller can turn on a sidecar's retries
+		delete(p.Out.Header, "X-Envoy-Retry-Grpc-On")
 		ruleOf(p.In).sendEffect(p.Out.Header, &h.attempt) // again: the caller's Connection header may have removed it
 	}
 	*p.Out = *p.Out.WithContext(context.WithValue(p.Out.Context(), receivedKey{}, p.In))

@@ -1,19 +1,22 @@
 #!/usr/bin/env bash
 # Runs the conformance suite (conformance/README.md) for this project's guards.
 #
-#   scripts/conformance.sh                  guards, controls and proxies
+#   scripts/conformance.sh                  all of the below but released
 #   scripts/conformance.sh guards [FLAG...] the suite, with flags of conformance/run.py
 #   scripts/conformance.sh released [FLAG...] the same for the release 946f7a5, which fails
 #   scripts/conformance.sh controls         the release and a service without a guard must fail
-#   scripts/conformance.sh proxies          the settings in examples/proxies
+#   scripts/conformance.sh proxies          the settings in examples/proxies; Envoy's if it is on PATH
+#   scripts/conformance.sh upstreams        the gateway in front of gunicorn, and of Envoy
+#   scripts/conformance.sh outage           all nodes stop for 35 s while requests run
 #
 # GUARDS="flask hono" chooses services, ONCED_BIN a binary, and SET=oldest the oldest
-# frameworks. ONCED_LONG=1 adds all pairs and the slow controls.
+# frameworks. ONCED_LONG=1 adds all pairs and the slow controls, and makes the outage last
+# three minutes.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 case ${1:-guards} in
-guards | released | controls | proxies) ;;
-*) echo "usage: scripts/conformance.sh [guards|released|controls|proxies] [FLAG...]" >&2 && exit 2 ;;
+guards | released | controls | proxies | upstreams | outage) ;;
+*) echo "usage: scripts/conformance.sh [guards|released|controls|proxies|upstreams|outage] [FLAG...]" >&2 && exit 2 ;;
 esac
 [ -n "${ONCED_FRAMEWORKS:-}" ] || exec scripts/frameworks.sh "${SET:-current}" scripts/conformance.sh "$@"
 
@@ -97,6 +100,18 @@ proxies() {
 	DEBIAN="nginx haproxy caddy" scripts/frameworks.sh "$ONCED_FRAMEWORKS" python conformance/proxies.py "$endpoint" "$(service current gateway)"
 }
 
+upstreams() { python conformance/upstreams.py "$endpoint" "$work/current/onced" "$(service current unguarded)"; }
+
+# Next and express-parsed have the guards of hono and express.
+outage() {
+	local name commands=() seconds=35
+	[ -z "${ONCED_LONG:-}" ] || seconds=180
+	for name in "${names[@]}"; do
+		[[ $name = next || $name = express-parsed ]] || commands+=("$(service current "$name")")
+	done
+	python conformance/outage.py "$seconds" "$work/current/onced" "${commands[@]}"
+}
+
 # Next's bundler follows no link out of its folder.
 cp -al "$NODE_PATH" "$work" 2>/dev/null || cp -a "$NODE_PATH" "$work"
 [ -n "${ONCED_BIN:-}" ] || go build -ldflags=-s -o "$work/onced" ./cmd/onced
@@ -120,5 +135,7 @@ else
 	guards
 	controls
 	proxies
+	upstreams
+	outage
 	echo "conformance: all ok, $SECONDS s"
 fi
