@@ -251,7 +251,7 @@ func (a *app) bench(ctx context.Context, o *benchOptions) error {
 		cpu = nil
 	}
 	load := bench.Load{Clients: o.clients, Rate: o.rate, For: o.length, Warmup: o.warmup, Start: start, CPU: cpu}
-	shown := newBenchProgress(a.stderr, a.getenv("TERM"))
+	shown := newBenchProgress(unescaped(a.stderr), a.getenv("TERM"))
 	var r *bench.Result
 	if o.beside > 0 {
 		r, err = load.Beside(ctx, o.load, o.beside, shown.show)

@@ -38,12 +38,12 @@ func (c *execChild) run(ctx context.Context, a client.Attempt) (execResult, erro
 			fmt.Fprintf(c.stderr, "onced: --redrive-for has no effect below feature level 3 (onced upgrade finish); this run has the random effect id %s\n", a.EffectID)
 		}
 	}
-	stdout, err := newOutputPipe("standard output", c.stdout, c.limit)
+	stdout, err := newOutputPipe("standard output", unescaped(c.stdout), c.limit)
 	if err != nil {
 		return none, client.Unbound(err)
 	}
 	defer stdout.in.Close()
-	stderr, err := newOutputPipe("standard error", c.stderr, c.limit)
+	stderr, err := newOutputPipe("standard error", unescaped(c.stderr), c.limit)
 	if err != nil {
 		return none, client.Unbound(err)
 	}

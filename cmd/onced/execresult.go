@@ -3,6 +3,8 @@ package main
 import (
 	"encoding/base64"
 	"fmt"
+	"io"
+	"regexp"
 	"strings"
 	"unicode/utf8"
 
@@ -18,8 +20,8 @@ func (a *app) replayExec(r *execResult, rec *idem.Record) error {
 	if err != nil {
 		return &exitError{exitExecFailed, fmt.Sprintf("it ran, and its record is not one of exec: %v", err), lookAtRun(rec)}
 	}
-	_, err = a.stdout.Write(stdout)
-	if _, failed := a.stderr.Write(stderr); err == nil {
+	_, err = a.stdout.Write(withoutColours(a.stdout, stdout))
+	if _, failed := a.stderr.Write(withoutColours(a.stderr, stderr)); err == nil {
 		err = failed
 	}
 	if err != nil {
@@ -35,6 +37,17 @@ func (a *app) replayExec(r *execResult, rec *idem.Record) error {
 		fmt.Fprintf(a.stderr, "onced: it ran before and ended with exit code %d at %s; to run it again, use another --key\n", r.ExitCode, rec.SettledAt)
 	}
 	return exitWith(r.ExitCode)
+}
+
+var colours = regexp.MustCompile("\x1b\\[[0-9;]*m")
+
+// withoutColours removes colours from recorded output if w is a terminal, where they would
+// be shown escaped.
+func withoutColours(w io.Writer, output []byte) []byte {
+	if !isTerminal(unescaped(w)) {
+		return output
+	}
+	return colours.ReplaceAll(output, nil)
 }
 
 // execVerdict answers for a settled key that has no result of exec, as after onced resolve.

@@ -64,9 +64,9 @@ func untilSignal() context.Context {
 
 // run executes one command line, and returns the exit code of the process.
 func (a *app) run(ctx context.Context, args ...string) int {
-	out := &stdout{w: a.stdout}
+	out := &stdout{w: escaping(a.stdout)}
 	mine := *a
-	mine.stdout, mine.heard = out, &apicall.Heard{}
+	mine.stdout, mine.stderr, mine.heard = out, escaping(a.stderr), &apicall.Heard{}
 	root := mine.rootCommand()
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
@@ -78,7 +78,7 @@ func (a *app) run(ctx context.Context, args ...string) int {
 	if err == nil {
 		return exitOK
 	}
-	return a.report(cmd, err)
+	return mine.report(cmd, err)
 }
 
 func (a *app) rootCommand() *cobra.Command {

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/internal/apicall"
+	"github.com/onced/onced/internal/cmdline"
 )
 
 // output is the -o flag: text for people, or the HTTP API's JSON for programs.
@@ -70,7 +71,7 @@ func (a *app) printReply(r *apicall.Answer) error {
 func table(w io.Writer, lines ...string) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	for _, line := range lines {
-		fmt.Fprintln(tw, oneWay(line))
+		fmt.Fprintln(tw, cmdline.Printable(oneWay(line)))
 	}
 	return tw.Flush()
 }

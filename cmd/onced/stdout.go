@@ -8,6 +8,8 @@ import (
 	"os/signal"
 	"sync"
 	"syscall"
+
+	"github.com/onced/onced/internal/cmdline"
 )
 
 // stdout is where every command writes its answer. It keeps the first error, so that no
@@ -36,6 +38,28 @@ func (o *stdout) fault() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.err
+}
+
+// escaping returns w, or if that is a terminal, a writer that escapes control characters.
+// Responses and other text of callers must not be able to command an operator's terminal.
+func escaping(w io.Writer) io.Writer {
+	if isTerminal(w) {
+		return &cmdline.Terminal{Raw: w}
+	}
+	return w
+}
+
+// unescaped returns the terminal behind w, or else w. It is for this program's own control
+// sequences, and for those of a command that it runs.
+func unescaped(w io.Writer) io.Writer {
+	inner := w
+	if out, ok := w.(*stdout); ok {
+		inner = out.w
+	}
+	if t, ok := inner.(*cmdline.Terminal); ok {
+		return t.Raw
+	}
+	return w
 }
 
 // outliveReaders lets a command continue when the reader of its output is gone, because

@@ -12,6 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
+
+	"github.com/onced/onced/internal/cmdline"
 )
 
 // watchEvery is the time between two pictures of --watch.
@@ -73,7 +75,7 @@ func (a *app) draw(text string, columns, rows int) error {
 	}
 	const top, endOfLine, endOfScreen = "\x1b[H", "\x1b[K\n", "\x1b[J"
 	shown := top
-	for line := range strings.Lines(text) {
+	for line := range strings.Lines(cmdline.Printable(text)) {
 		line = strings.TrimSuffix(line, "\n")
 		rows -= 1 + max(0, utf8.RuneCountInString(line)-1)/columns // a long line takes several rows
 		if rows < 2 {
@@ -82,13 +84,13 @@ func (a *app) draw(text string, columns, rows int) error {
 		}
 		shown += line + endOfLine
 	}
-	_, err := fmt.Fprint(a.stdout, shown, endOfScreen)
+	_, err := fmt.Fprint(unescaped(a.stdout), shown, endOfScreen)
 	return err
 }
 
 // screenOf returns the size of the terminal that shows w, or 0 and 0 if there is none.
 func screenOf(w io.Writer) (columns, rows int) {
-	switch out := w.(type) {
+	switch out := unescaped(w).(type) {
 	case *stdout:
 		return screenOf(out.w)
 	case *picture:

@@ -33,8 +33,15 @@ func (i *Instance) stop(delay time.Duration, halted <-chan *cluster.HaltError, l
 		return e
 	}
 	logger.Info("stopping: no new calls, handing over")
-	if err := i.Close(handOverTime); err != nil {
-		return fmt.Errorf("stopped, but not cleanly: %v", err)
+	closed := make(chan error, 1)
+	go func() { closed <- i.Close(handOverTime) }()
+	select {
+	case err := <-closed:
+		if err != nil {
+			return fmt.Errorf("stopped, but not cleanly: %v", err)
+		}
+	case e := <-halted: // for example, the state cannot be written: then Close never returns
+		return e
 	}
 	logger.Info("stopped")
 	return nil
