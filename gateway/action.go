@@ -124,6 +124,7 @@ func (r *Rule) factsOf(q *http.Request, response *captured, trailers http.Header
 		slashRedirect: slashRedirect(q, response.status, response.sent.Get("Location")),
 		replayed:      strings.EqualFold(response.sent.Get("Idempotent-Replayed"), "true"),
 	}
+	f.inconclusive = r.connectInconclusive(q, response)
 	if f.status/100 == 2 && len(r.SoftFail) > 0 {
 		failed, known := r.softFailed(response)
 		f.softFailed, f.unreadable = failed, !known

@@ -22,8 +22,11 @@ import (
 // another key or mode from its body would run again.
 func (r *Rule) identify(in *incoming) (identity, *idem.Error) {
 	id, e := r.identifyIn(in)
+	if !id.absent || len(in.body) == 0 {
+		return id, e
+	}
 	pointers := r.keyPointers()
-	if !id.absent || len(pointers) == 0 || len(in.body) == 0 {
+	if len(pointers) == 0 {
 		return id, e
 	}
 	opened, refused := in.open(r.MaxRequestBody)

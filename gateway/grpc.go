@@ -87,6 +87,15 @@ func (p rpcProtocol) facts(response *captured, trailers http.Header) facts {
 	return facts{status: code.status, inconclusive: code.name == "canceled" || code.name == "resource_exhausted" || messages && code.name != "ok"}
 }
 
+// connectInconclusive reports whether the response to a unary call of Connect, which has its
+// code in the HTTP status, is canceled or resource_exhausted. A rule for that very status wins.
+func (r *Rule) connectInconclusive(q *http.Request, response *captured) bool {
+	status := response.status
+	return (status == http.StatusTooManyRequests || status == 499) && len(q.Header["Connect-Protocol-Version"]) > 0 &&
+		strings.HasPrefix(response.sent.Get("Content-Type"), "application/json") &&
+		!slices.ContainsFunc(r.Statuses, func(s StatusRule) bool { return s.Status == status })
+}
+
 // The flags of a frame.
 const (
 	frameCompressed  = 0x01

@@ -39,12 +39,20 @@ func (a *answer) header(name string) string {
 	return strings.Join(lines, ", ")
 }
 
+// trailers returns the names of the recorded headers that are sent after the body.
+func (a *answer) trailers() []string {
+	if names := a.header("Trailer"); names != "" {
+		return connectionList([]string{names})
+	}
+	return nil
+}
+
 // write sends the answer as a replay for q.
 func (a *answer) write(w http.ResponseWriter, q *http.Request) {
 	h := w.Header()
 	compressed := compresses(h)
 	body, length, decoded := a.bodyFor(q)
-	trailers := connectionList([]string{a.header("Trailer")})
+	trailers := a.trailers()
 	// Which lines are sent depends on the headers of outer handlers, so h changes only afterwards.
 	lines := slices.DeleteFunc(slices.Clone(a.headers), func(kept [2]string) bool {
 		name := http.CanonicalHeaderKey(kept[0])

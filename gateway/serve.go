@@ -81,8 +81,13 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), ruleKey{}, rule)))
 		return
 	}
+	g.serveGuarded(w, r, rule, next, middleware, &ev, refuse)
+}
+
+// serveGuarded answers a request whose method and path a rule guards.
+func (g *Guard) serveGuarded(w http.ResponseWriter, r *http.Request, rule *Rule, next http.Handler, middleware bool, ev *Event, refuse func(int, *idem.Error)) {
 	if rule.keyless(r) {
-		g.passKeyless(w, r, rule, next, nil, &ev)
+		g.passKeyless(w, r, rule, next, nil, ev)
 		return
 	}
 	in, e := read(w, r, rule.MaxRequestBody)
@@ -99,9 +104,9 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 		w.WriteHeader(http.StatusOK)
 		return
 	}
-	claim, e := g.claim(in, rule, correlation)
+	claim, e := g.claim(in, rule, r.Header.Get(correlationHeader))
 	if claim == nil && e == nil {
-		g.passKeyless(w, r, rule, next, in, &ev)
+		g.passKeyless(w, r, rule, next, in, ev)
 		return
 	}
 	if e == nil {
@@ -119,7 +124,7 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 	}
 	run.rec = newRecorder(w, capture, max(kept, usualLimit), rule.Timeout, middleware)
 	run.rec.withheld = rule.sender != nil
-	run.answer(w, &ev, refuse)
+	run.answer(w, ev, refuse)
 	run.linger(w)
 }
 

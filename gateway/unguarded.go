@@ -16,10 +16,13 @@ import (
 // keyLikeNames recognise the headers in which clients of various APIs send their keys.
 var keyLikeNames = wordsOf("idempoten", "paypalrequestid", "repeatabilityrequestid")
 
+// reading are the methods that change nothing.
+var reading = []string{"GET", "HEAD", "OPTIONS", "TRACE", "QUERY"}
+
 // keyLikeHeader returns the name of a header that shows that the sender of a changing
 // request expects a guard, or "". rule may be nil.
 func keyLikeHeader(q *http.Request, rule *Rule) (found string) {
-	if !slices.Contains(changing, strings.ToUpper(q.Method)) {
+	if slices.Contains(reading, strings.ToUpper(q.Method)) {
 		return ""
 	}
 	var buf [64]byte

@@ -22,8 +22,12 @@ func TestUnguarded_KeyInAnotherHeader(t *testing.T) {
 		} {
 			var shop till
 			f, log := guard(newCluster(t), shop.ring, c.rule)
+			method := "POST"
+			if c.header == "X-Order" {
+				method = "MERGE"
+			}
 			for range 2 {
-				f.is(f.post("/pay", "", "{}", c.header, "order-0001"), 200, "")
+				f.is(f.send(method, "/pay", "", "{}", c.header, "order-0001"), 200, "")
 				if ev := <-f.events; ev.Unguarded != (c.warns > 0) {
 					t.Errorf("%s: %+v", c.header, ev)
 				}

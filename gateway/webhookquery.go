@@ -64,9 +64,9 @@ func (c *claim) compareEndpoint(operation string) (samePath, sameQuery bool) {
 // the key to its operation, so unbind claims it with that operation, runs nothing, and
 // releases it unbound. It reports whether the delivery should try its own claim again.
 func (c *claim) unbind(ctx context.Context, on *client.Client, conflict error) bool {
-	reading, cancel := context.WithTimeout(ctx, claimTimeout)
+	short, cancel := context.WithTimeout(ctx, claimTimeout)
 	defer cancel()
-	rec, err := on.Get(reading, client.GetRequest{Key: keyOf(conflict, c.call.Key)})
+	rec, err := on.Get(short, client.GetRequest{Key: keyOf(conflict, c.call.Key)})
 	if err != nil || rec.Status != "released" && !rec.Takeover {
 		return false
 	}

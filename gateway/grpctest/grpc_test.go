@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -82,12 +83,10 @@ func grpcClient(t *testing.T, s *httptest.Server) caller {
 	t.Cleanup(func() { conn.Close() })
 	return func(key, request string) (r result) {
 		stream, err := conn.NewStream(metadata.AppendToOutgoingContext(t.Context(), "idempotency-key", key), &grpc.StreamDesc{ServerStreams: true}, method)
-		if err == nil {
-			err = stream.SendMsg(wrapperspb.String(request))
-		}
 		if err != nil {
 			t.Fatal(err)
 		}
+		stream.SendMsg(wrapperspb.String(request)) // RecvMsg returns its error
 		var receipt text
 		for err = stream.RecvMsg(&receipt); err == nil; err = stream.RecvMsg(&receipt) {
 			r.receipts += receipt.Value
@@ -129,13 +128,17 @@ func serve(t *testing.T, rule gateway.Rule, service http.Handler) (*httptest.Ser
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := httptest.NewUnstartedServer(guard.Middleware(service))
+	return listen(t, guard.Middleware(service)), c
+}
+
+func listen(t *testing.T, h http.Handler) *httptest.Server {
+	s := httptest.NewUnstartedServer(h)
 	s.Config.Protocols = new(http.Protocols)
 	s.Config.Protocols.SetHTTP1(true)
 	s.Config.Protocols.SetUnencryptedHTTP2(true)
 	s.Start()
 	t.Cleanup(s.Close)
-	return s, c
+	return s
 }
 
 var stacks = map[string]struct {
@@ -199,5 +202,35 @@ func TestResponseWithoutItsBodyIsNotReplayed(t *testing.T) {
 				t.Errorf("%v, then %+v, and %d runs", first.code, again, b.runs.Load())
 			}
 		})
+	}
+}
+
+func TestResponseTooLargeForConnectDoesNotRunAgain(t *testing.T) {
+	for want, rule := range map[int64]gateway.Rule{1: {}, 2: {Statuses: []gateway.StatusRule{{Status: 429, Action: gateway.Release}}}} {
+		var runs atomic.Int64
+		s, _ := serve(t, rule, connect.NewUnaryHandler(method, func(context.Context, *connect.Request[text]) (*connect.Response[text], error) {
+			return connect.NewResponse(wrapperspb.String(fmt.Sprint("receipt ", runs.Add(1)))), nil
+		}, connect.WithSendMaxBytes(5)))
+		q := connect.NewRequest(wrapperspb.String("pay"))
+		q.Header().Set("Idempotency-Key", "charge-0001")
+		c := connect.NewClient[text, text](s.Client(), s.URL+method)
+		_, first := c.CallUnary(t.Context(), q)
+		if _, again := c.CallUnary(t.Context(), q); connect.CodeOf(first) != connect.CodeResourceExhausted || runs.Load() != want {
+			t.Errorf("%v, then %v: %d runs, want %d", first, again, runs.Load(), want)
+		}
+	}
+}
+
+func TestGatewayRefusesGRPC(t *testing.T) {
+	var runs atomic.Int64
+	service := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { runs.Add(1) }))
+	defer service.Close()
+	upstream, _ := url.Parse(service.URL)
+	guard, err := gateway.New(gateway.Config{Client: oncedtest.New(t).Client(), Rules: []gateway.Rule{{Upstream: upstream}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := grpcClient(t, listen(t, guard.Proxy()))("charge-0001", ""); !strings.Contains(got.message, "does not proxy gRPC") || runs.Load() > 0 {
+		t.Errorf("%+v, and %d runs", got, runs.Load())
 	}
 }

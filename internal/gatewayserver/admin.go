@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
 )
 
@@ -65,6 +66,13 @@ func newGatewayAdmin() *gatewayAdmin {
 	a.registry.MustRegister(a.requests, a.observed, a.inside, a.upstream, a.reloads, a.unguarded, a.omitted, a.proxied, instanceGauge{a},
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return a
+}
+
+// unrecordedGauge reports the outcomes that c keeps until the cluster accepts them.
+func unrecordedGauge(c *client.Client) prometheus.Collector {
+	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "onced_gateway_unrecorded_outcomes", Help: "Outcomes that the cluster has not accepted yet. They are lost if the gateway stops.",
+	}, func() float64 { return float64(c.Unrecorded()) })
 }
 
 // instanceGauge reports the instances of the present rules.

@@ -1,6 +1,7 @@
 package gatewayserver
 
 import (
+	"context"
 	"fmt"
 	"net/http/httptest"
 	"net/url"
@@ -9,6 +10,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
@@ -122,4 +126,18 @@ func TestLoad_RefusesEmptyEndpoints(t *testing.T) {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
+}
+
+func TestAdmin_UnrecordedOutcomes(t *testing.T) {
+	cluster := oncedtest.New(t)
+	c, registry := cluster.Client(client.WithSettleTimeout(time.Millisecond)), prometheus.NewRegistry()
+	registry.MustRegister(unrecordedGauge(c))
+	client.Do(t.Context(), c, client.Call{Key: "order-0001", Operation: "pay", Request: 1}, func(context.Context, client.Attempt) (int, error) {
+		cluster.SetDown(true)
+		return 1, nil
+	})
+	if got, err := registry.Gather(); err != nil || got[0].Metric[0].Gauge.GetValue() != 1 {
+		t.Errorf("%v, %v", got, err)
+	}
+	cluster.SetDown(false)
 }

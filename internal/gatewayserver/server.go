@@ -55,6 +55,7 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 		return c.ruleError(err)
 	}
 	g.admin.guard = g.guard
+	g.admin.registry.MustRegister(unrecordedGauge(cl))
 	if err := g.check(ctx, c.rules); err != nil {
 		return err
 	}
