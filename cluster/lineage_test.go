@@ -1,0 +1,28 @@
+package cluster
+
+import (
+	"testing"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
+)
+
+func TestTheLineageIsTheIDOfTheFirstFounding(t *testing.T) {
+	t.Parallel()
+	m := fsm.New(fsm.NewMemory())
+	started := func() *Node { return &Node{cfg: Config{DataDir: "data"}, fsm: &raftFSM{machine: m}} }
+	n := started()
+	if got := n.Lineage(); got != "" {
+		t.Errorf("without data: %q", got)
+	}
+	m.Apply(1, &fsm.Entry{TimeUs: 1, Commands: []*fsm.Command{{Op: fsmpb.Op_OP_INIT, ClusterId: "first"}}})
+	if got := n.Lineage(); got != "first" {
+		t.Errorf("after the founding: %q", got)
+	}
+	for _, id := range []string{"second", "third"} {
+		m.FenceRestore(m.Now(), id, true)
+		if got := started().Lineage(); got != "first" || m.ClusterID() != id {
+			t.Errorf("restored as %s: %q", m.ClusterID(), got)
+		}
+	}
+}
