@@ -29,7 +29,7 @@ def is_address(host: str) -> bool:
 
 def connect(host: str, port: int, patience: float, deadline: float) -> socket.socket:
     """Gives up at the deadline, or patience seconds after the last address was started."""
-    addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    addresses = list(socket.getaddrinfo(host, port, type=socket.SOCK_STREAM))
     error: OSError = TimeoutError("timed out")
     with selectors.DefaultSelector() as selector:
         try:

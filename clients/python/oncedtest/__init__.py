@@ -203,7 +203,7 @@ class Cluster:
             if status == "uncertain":
                 self._redrive(record, body, window)
             else:
-                record.effect = _Effect(secrets.token_hex(16), self._now, self._now + window) if window else None
+                record.effect = self._effect_after(record, identity, body, window) if window else None
             self._caller_in_use |= bool(body.get("callerEpoch")) and not self._caller
             self._last_token = max(self._last_token + 1, int(self._now * 1e6))
             record.attempt, record.token, record.attempt_id = record.attempt + 1, str(self._last_token), attempt_id
@@ -219,6 +219,15 @@ class Cluster:
         if record.ended:
             answer["previousAttempt"] = {"attempt": record.attempt - 1, "ended": record.ended}
         return 201, answer
+
+    def _effect_after(self, record: _Record, identity: Tuple[str, str], body: Dict[str, Any], window: float) -> _Effect:
+        """Returns the effect of a new claim. It is the same after a release by the holder, which may have been wrong."""
+        effect = record.effect
+        if effect and record.ended == "released" and record.identity == identity:
+            effect.until = min(effect.until, effect.since + window)
+            if not _after(self._now + _lease_of(body), effect.until):
+                return effect
+        return _Effect(secrets.token_hex(16), self._now, self._now + window)
 
     def _redrive(self, record: _Record, body: Dict[str, Any], window: float) -> None:
         """Lets a reserve take over an uncertain key, by the rules of docs/redrive.md."""
@@ -304,7 +313,7 @@ class Cluster:
         if under_way or record.status(self._now) == "pending":
             raise _Refusal("idempotency_in_flight", retryAfterMs=10)
         if verdict == "not_applied":
-            ended = record.ended if record.state == "released" else verdict
+            ended = record.ended if record.state == "released" and not (record.effect and body.get("allAttempts")) else verdict
             self._release(op, body)
             record.ended = ended
         elif record.state != verdict or "response" in body or "errorCode" in body:

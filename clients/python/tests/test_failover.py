@@ -1,0 +1,206 @@
+"""Other clusters, discovered addresses, names with a dark address, and proxies."""
+
+import asyncio
+import contextlib
+import inspect
+import json
+import logging
+import os
+import secrets
+import socket
+import threading
+import time
+import unittest
+from unittest import mock
+from urllib.parse import urlsplit
+
+import oncedtest
+from onced import AsyncOnced, Onced, Unavailable
+from onced._http import Answer, NeverSent
+from support import PATIENCE, soon
+
+NODE = os.environ["ONCED_ENDPOINTS"].split(",")[0]
+logging.getLogger("onced").addHandler(logging.NullHandler())
+
+
+async def done(result):
+    return await result if inspect.isawaitable(result) else result
+
+
+class Hosts:
+    """Stands in for the network. The cluster lists the nodes n1 and n2."""
+
+    def __init__(self, client):
+        self.lineages, self.refusals, self.dark, self.requests = {}, {}, set(), []
+        client._transport.send = self.send
+
+    async def send(self, method, base, path, headers, *_):
+        host = urlsplit(base).hostname
+        self.requests.append((host, path.rpartition("/")[2], headers.get("Onced-Lineage")))
+        if host in self.dark or self.refusals.get(host):
+            self.refusals[host] = max(0, self.refusals.get(host, 0) - (method == "POST"))
+            raise NeverSent(host)
+        record = {"key": "some-key", "status": "cancelled"}
+        body = {"outcome": "cancelled", "record": record, "nodes": [{"id": n, "httpAddress": n} for n in ("n1", "n2")]}
+        named = {"Onced-Node": host, "Onced-Lineage": self.lineages.get(host, "ours")}
+        return Answer(200, named, json.dumps(body).encode(), time.monotonic())
+
+    def written(self):
+        return [host for host, op, _ in self.requests if op == "cancel"]
+
+
+class Case(unittest.IsolatedAsyncioTestCase):
+    async def write(self, client):
+        try:
+            await done(client.cancel("some-key", "test"))
+        finally:
+            await done(client.close())
+
+
+class Lineages(Case):
+    async def test_the_first_is_kept_and_sent(self):
+        for kind in Onced, AsyncOnced:
+            client = kind("a", "b", discovery=False, budget=0.3)
+            hosts = Hosts(client)
+            await self.write(client)
+            hosts.lineages["a"] = "theirs"
+            await self.write(client)
+            self.assertEqual(hosts.requests, [("a", "cancel", None), ("a", "cancel", "ours"), ("b", "cancel", "ours")])
+
+    async def test_the_error_names_the_other_cluster_whatever_fails_after_it(self):
+        client = Onced("a", "b", budget=0.3, lineage="ours")
+        hosts = Hosts(client)
+        hosts.lineages["a"], hosts.dark = "theirs", {"b"}
+        with self.assertRaisesRegex(Unavailable, "^wrong_cluster: http://a .* theirs, .* ours.*ONCED_LINEAGE") as raised:
+            await self.write(client)
+        self.assertEqual((raised.exception.applied, client._cluster.nodes._endpoints), ("no", ["http://a", "http://b"]))
+
+    async def test_any_turns_the_check_off(self):
+        client = Onced("a", discovery=False, lineage="any")
+        hosts = Hosts(client)
+        for hosts.lineages["a"] in "ours", "theirs":
+            await self.write(client)
+        self.assertEqual(hosts.requests, [("a", "cancel", None)] * 2)
+        for wrong in "two words", "x" * 65, "a\r\nb":
+            self.assertRaisesRegex(ValueError, "^lineage: ", Onced, "a", lineage=wrong)
+
+    @mock.patch.dict("os.environ", ONCED_LINEAGE="production")
+    async def test_nothing_is_claimed_in_another_cluster(self):
+        keys = [secrets.token_hex(8) for _ in range(5)]
+        async with AsyncOnced(NODE, budget=3) as client:
+            errors = await asyncio.gather(*(client.once(key=key)(self.fail)() for key in keys), return_exceptions=True)
+        self.assertEqual({e.code for e in errors}, {"wrong_cluster"})
+        with Onced(NODE, lineage="dev") as reader:
+            for key in keys:
+                self.assertRaisesRegex(Exception, "^idempotency_not_found", reader.get, key)
+
+    @mock.patch.dict("os.environ", ONCED_LINEAGE="production")
+    def test_a_fake_has_the_lineage_dev(self):
+        cluster = oncedtest.Cluster()
+        self.assertRaisesRegex(Unavailable, "^wrong_cluster", cluster.client(lineage="other", budget=0.01).once(key="order-0001")(self.fail))
+        self.assertEqual(cluster.client().once(key="order-0001", operation="pay")(lambda: 1)(), 1)
+
+
+class Discovery(Case):
+    async def behind_a_balancer(self, kind):
+        client = kind("lb", budget=PATIENCE)
+        hosts = Hosts(client)
+        await self.write(client)
+        hosts.requests.clear()
+        return client, hosts
+
+    async def test_no_call_waits_on_an_address_that_never_responded(self):
+        for kind in Onced, AsyncOnced:
+            client, hosts = await self.behind_a_balancer(kind)
+            hosts.dark, hosts.refusals["lb"] = {"n1", "n2"}, 3
+            await self.write(client)
+            self.assertEqual(hosts.written(), ["lb"] * 4)
+
+    async def test_an_address_that_responds_takes_over_and_is_dropped_when_it_stops(self):
+        for kind in Onced, AsyncOnced:
+            client, hosts = await self.behind_a_balancer(kind)
+            hosts.dark = {"lb", "n1"}
+            await self.write(client)
+            self.assertEqual((set(hosts.written()), hosts.written()[-1]), ({"lb", "n2"}, "n2"))
+            hosts.dark, hosts.refusals["lb"], hosts.requests = {"n1", "n2"}, 2, []
+            await self.write(client)
+            self.assertEqual(hosts.written(), ["n2", "lb", "lb", "lb"])
+
+    async def test_another_cluster_at_a_discovered_address_gets_no_call(self):
+        client, hosts = await self.behind_a_balancer(AsyncOnced)
+        hosts.lineages, hosts.refusals["lb"] = {"n1": "theirs", "n2": "theirs"}, 2
+        await self.write(client)
+        self.assertEqual(set(hosts.written()), {"lb"})
+
+    @mock.patch("onced._nodes._LEARN_AGAIN", 0)
+    def test_a_question_that_is_lost_with_its_loop_is_asked_again(self):
+        client = AsyncOnced("lb")
+        hosts = Hosts(client)
+
+        async def never_list(*request):
+            return await (asyncio.Event().wait() if request[2] == "/v1/cluster" else hosts.send(*request))
+
+        client._transport.send = never_list
+        asyncio.run(client.cancel("some-key", "test"))
+        client._transport.send = hosts.send
+        asyncio.run(self.write(client))
+        self.assertEqual(client._cluster.nodes._endpoints, ["http://lb", "http://n1", "http://n2"])
+
+
+@contextlib.contextmanager
+def dark_address():
+    """Yields the address of a listener whose queue is full, so that connecting to it hangs."""
+    with contextlib.ExitStack() as stack:
+        address = stack.enter_context(socket.create_server(("127.0.0.1", 0), backlog=0)).getsockname()
+        for _ in range(3):
+            filler = stack.enter_context(socket.socket())
+            filler.setblocking(False)
+            filler.connect_ex(address)
+        yield address
+
+
+class Addresses(Case):
+    def resolving(self, *addresses):
+        return mock.patch("socket.getaddrinfo", return_value=[(socket.AF_INET, socket.SOCK_STREAM, 0, "", address) for address in addresses])
+
+    @mock.patch("onced._world._CONNECT", 2 * PATIENCE)  # so that only the race can get past the first address
+    async def test_a_name_whose_first_addresses_are_dark_or_closed(self):
+        live = (urlsplit(NODE).hostname, urlsplit(NODE).port)
+        with socket.socket() as closed, dark_address() as dark:
+            closed.bind(("127.0.0.1", 0))
+            with self.resolving(dark, closed.getsockname(), dark, live):
+                for kind in Onced, AsyncOnced:
+                    client, key = kind("onced.test:4747", discovery=False, budget=PATIENCE, try_timeout=PATIENCE), secrets.token_hex(8)
+                    await done(client.cancel(key, "test"))
+                    self.assertEqual((await done(client.get(key)))["status"], "cancelled")
+                    await done(client.close())
+
+    async def test_a_name_that_is_all_dark_fails_and_leaves_no_socket(self):
+        with dark_address() as dark, self.resolving(dark, dark):
+            before = len(os.listdir("/dev/fd"))
+            for kind in Onced, AsyncOnced:
+                with self.assertRaises(Unavailable) as raised:
+                    await self.write(kind("onced.test:4747", budget=0.4))
+                self.assertEqual(raised.exception.applied, "no")
+            await soon(lambda: len(os.listdir("/dev/fd")) <= before)
+
+    async def test_no_proxy_gets_the_token(self):
+        with socket.create_server(("127.0.0.1", 0)) as proxy, socket.create_server(("127.0.0.1", 0)) as node:
+            def receive():
+                with node.accept()[0] as connection:
+                    heard.append(connection.recv(1 << 16))
+                    connection.sendall(b"HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n")
+
+            heard, url = [], f"http://127.0.0.1:{proxy.getsockname()[1]}"
+            with mock.patch.dict("os.environ", HTTP_PROXY=url, http_proxy=url, ALL_PROXY=url, NO_PROXY="", no_proxy=""):
+                for kind in Onced, AsyncOnced:
+                    threading.Thread(target=receive, daemon=True).start()
+                    with self.assertRaisesRegex(Exception, "^forbidden"):
+                        await self.write(kind(f"127.0.0.1:{node.getsockname()[1]}", token="the-token"))
+                    self.assertIn(b"Bearer the-token", heard.pop())
+            proxy.setblocking(False)
+            self.assertRaises(BlockingIOError, proxy.accept)
+
+
+if __name__ == "__main__":
+    unittest.main()
