@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # Tests the clients in all languages: the shared test cases, their own tests, the fakes
 # for unit tests, the recipes, the examples of the README, and finally a race of all
-# clients for the same keys. The HTTP guards have scripts/conformance.sh.
-# KEYS=1000 and RACES=40 make the races shorter. SET=oldest takes the oldest runtimes and
+# clients for the same keys. The HTTP guards have scripts/conformance.sh, and the
+# adapters of Tx scripts/transactions.sh.
+# KEYS=1000 makes the race shorter. SET=oldest takes the oldest runtimes and
 # frameworks of scripts/frameworks.sh, and leaves out what does not depend on them.
 set -eu
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -143,7 +144,6 @@ if [ "$ONCED_FRAMEWORKS" = current ]; then
 	vectors other-languages ruby_ examples/ruby/vectors.rb
 	finished
 	check tx-python python clients/python/tests/postgres.py
-	check tx-shared go test -C clients/txtest -tags clients -count=1 -run TestLanguagesShareTheMarkers
 fi
 check typescript clients/typescript/check.sh
 for file in clients/python/tests/test_*.py clients/recipes/test_recipes.py; do

@@ -1,5 +1,3 @@
-//go:build clients
-
 package txtest
 
 import (
@@ -32,7 +30,7 @@ var values = map[string]any{
 }
 
 // Each language finishes what another has committed only in the database. The record
-// must be the one that the first would have made. This needs scripts/frameworks.sh.
+// must be the one that the first would have made.
 func TestLanguagesShareTheMarkers(t *testing.T) {
 	db, cluster := empty(t), oncedtest.New(t)
 	must(db.Exec("CREATE SEQUENCE runs"))

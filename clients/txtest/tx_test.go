@@ -1,20 +1,13 @@
-// Package txtest tests client.Tx against a real PostgreSQL. It is a module of its own,
-// so that onced depends on no driver:
-//
-//	scripts/postgres.sh go test -C clients/txtest ./...
+// Package txtest tests Tx in all languages against a real PostgreSQL. It is a module of
+// its own, so that onced depends on no driver. scripts/transactions.sh runs it.
 package txtest
 
 import (
-	"bufio"
 	"context"
 	"database/sql"
 	"errors"
-	"fmt"
-	"net/http/httptest"
 	"os"
-	"os/exec"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -56,45 +49,11 @@ func number(db *sql.DB, query string, args ...any) (n int) {
 	return n
 }
 
-// fate stops its process before COMMIT until its input ends, and then kills it before,
-// during or after that statement, or never.
-type fate struct {
-	when       string
-	committing bool
-}
-
-func die() { _ = syscall.Kill(os.Getpid(), syscall.SIGKILL); select {} }
-
-func (f *fate) TraceQueryStart(ctx context.Context, _ *pgx.Conn, q pgx.TraceQueryStartData) context.Context {
-	if f.committing = q.SQL == "commit"; f.committing {
-		fmt.Println("at commit")
-		_, _ = os.Stdin.Read(make([]byte, 1))
-		switch f.when {
-		case "before":
-			die()
-		case "during":
-			go die()
-		}
-	}
-	return ctx
-}
-
-func (f *fate) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {
-	if f.committing && f.when == "after" {
-		die()
-	}
-}
-
 func TestMain(m *testing.M) {
-	switch job := strings.Fields(os.Getenv("TXTEST_JOB")); {
-	case os.Getenv("ONCED_TEST_POSTGRES") == "":
-		panic("run these tests under scripts/postgres.sh")
-	case len(job) == 3:
-		c := must(client.New(client.WithEndpoints(job[0]), client.WithoutDiscovery()))
-		fmt.Println(recipes.PlaceOrder(context.Background(), c, connect("read committed", &fate{when: job[1]}), job[2], 10))
-	default:
-		m.Run()
+	if project == "" {
+		panic("run these tests with scripts/transactions.sh")
 	}
+	m.Run()
 }
 
 // atMarker is called just before the marker is inserted.
@@ -106,37 +65,6 @@ func (a *atMarker) TraceQueryStart(ctx context.Context, _ *pgx.Conn, q pgx.Trace
 		a.do()
 	}
 	return ctx
-}
-
-// A retry races with a process that has outlived its lease and dies around COMMIT.
-func TestRacesWithKills(t *testing.T) {
-	db, cluster, retry := empty(t), oncedtest.New(t), &atMarker{}
-	node, c := httptest.NewServer(cluster), cluster.Client()
-	defer node.Close()
-	pools := []*sql.DB{connect("read committed", retry), connect("repeatable read", retry), connect("serializable", retry)}
-	for i := range 600 {
-		id, when := fmt.Sprintf("%04d", i), []string{"before", "during", "after", "never"}[i%4]
-		first := exec.CommandContext(t.Context(), os.Args[0])
-		first.Env = append(os.Environ(), "TXTEST_JOB="+node.URL+" "+when+" "+id)
-		in, out := must(first.StdinPipe()), bufio.NewReader(must(first.StdoutPipe()))
-		must(0, first.Start())
-		if said, err := out.ReadString('\n'); said != "at commit\n" {
-			t.Fatalf("the first attempt says %q, %v", said, err)
-		}
-		cluster.Advance(time.Minute)
-		retry.do = func() { in.Close() }
-		receipt, err := recipes.PlaceOrder(t.Context(), c, pools[i%3], id, 10)
-		if err != nil {
-			t.Fatalf("%s, killed %s: %v", id, when, err)
-		}
-		_ = first.Wait()
-		if n := number(db, "SELECT count(*) FROM orders WHERE id = $1", id); n != 1 {
-			t.Fatalf("%s, killed %s: %d rows", id, when, n)
-		}
-		if want := fmt.Sprint(number(db, "SELECT receipt FROM orders WHERE id = $1", id)); receipt != want {
-			t.Fatalf("%s, killed %s: the receipt is %s, the row has %s", id, when, receipt, want)
-		}
-	}
 }
 
 func TestWhatTheFunctionMayDo(t *testing.T) {

@@ -17,11 +17,12 @@ other calls get what it returned. See https://github.com/onced/onced.
 from ._hold import Attempt, attempt
 from ._keys import stored_key
 from ._probe import Probe
+from ._tx import Database
 from ._version import __version__ as __version__
 from .client import AsyncClaim, AsyncOnced, Claim, Onced
 from .errors import Conflict, Error, Expired, Failed, InFlight, NotReplayable, NotStarted, Refused, Unavailable, Uncertain, Unrecorded
 
 __all__ = [
-    "AsyncClaim", "AsyncOnced", "Attempt", "Claim", "Conflict", "Error", "Expired", "Failed", "InFlight", "NotReplayable",
+    "AsyncClaim", "AsyncOnced", "Attempt", "Claim", "Conflict", "Database", "Error", "Expired", "Failed", "InFlight", "NotReplayable",
     "NotStarted", "Onced", "Probe", "Refused", "Unavailable", "Uncertain", "Unrecorded", "attempt", "stored_key",
 ]

@@ -6,83 +6,97 @@ others read its outcome.
 
 from __future__ import annotations
 
+import abc
 import contextlib
-import inspect
 import json
-from typing import Any, AsyncContextManager, AsyncIterator, Awaitable, Callable, Dict, Iterator, List, Protocol, Tuple
+from typing import Any, AsyncContextManager, Awaitable, Callable, Dict, Iterator, List, Optional, Union
 
 from ._hold import Call, Cluster, attempt, error_code
 from ._lazy import is_lazy
+from ._log import log
 from ._results import OMITTED, Result, not_replayable, result_of
 from ._tags import decode
+from ._tx_fence import Fence, Run, using
 from ._values import json_bytes, member_text
-from .errors import Error, Failed, NotStarted
+from .errors import Error, Failed, NotStarted, Uncertain
 
 TABLE = "CREATE TABLE onced_effects (effect_id text PRIMARY KEY, outcome text, created_at timestamptz NOT NULL DEFAULT now())"
 
-_INSERT = "INSERT INTO onced_effects (effect_id) VALUES (%s) ON CONFLICT DO NOTHING RETURNING txid_current()"
-_UPDATE = "UPDATE onced_effects SET outcome = %s WHERE effect_id = %s AND txid_current() = %s RETURNING 1"
-_SELECT = "SELECT outcome FROM onced_effects WHERE effect_id = %s"
+# The statements are the same in all languages. client/txmarker.go explains them.
+_SAVEPOINT = "SAVEPOINT onced_effect"
+_UNDO = "ROLLBACK TO SAVEPOINT onced_effect"
+_MARK = ("INSERT INTO onced_effects (effect_id, outcome) VALUES ($1, NULLIF($2, '')) ON CONFLICT DO NOTHING RETURNING json_build_array(current_setting('role'), "
+         "(SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = to_regclass('onced_effects')) || ', ' || current_setting('search_path'), txid_current()::text)::text")
+_SWITCH = ("SELECT json_build_array(current_setting('role'), current_setting('search_path'), set_config('role', $1, true), set_config('search_path', $2, true))::text "
+           "WHERE txid_current()::text = $3")
+_STORE = "UPDATE onced_effects SET outcome = $1 WHERE effect_id = $2 AND outcome IS NULL RETURNING set_config('role', $3, true) || set_config('search_path', $4, true)"
+_REVISIT = "SELECT set_config('role', $1, true) || set_config('search_path', $2, true) || set_config('lock_timeout', '5s', true)"
+_READ = "SELECT coalesce(outcome, '') FROM onced_effects WHERE effect_id = $1"
+
 _SERIALIZATION_FAILURE, _UNDEFINED_TABLE = "40001", "42P01"
+_SAVEPOINT_GONE = ("25P01", "3B001")  # no transaction, or another one
+_LEVELS = ("read committed", "repeatable read", "serializable")
 _MOST_BEGINS = 10
 _NOT_KEPT = object()  # the value of a marker without a response
 
 _in_use: Dict[int, object] = {}  # by the id of the connection
 
+Outcome = Union[Result, Failed]
 
-class Database(Protocol):
-    """One connection to PostgreSQL."""
 
-    connection: Any
+class Database(abc.ABC):
+    """Adapts one connection of a PostgreSQL library for tx."""
 
+    name: str  #: of the library, for errors
+    isolation: Optional[str] = None  #: set by tx
+
+    def __init__(self, connection: Any, fence: Optional[Fence] = None) -> None:
+        self.connection = connection  #: what the function uses
+        self.fence = fence or Fence()
+
+    @abc.abstractmethod
     def in_transaction(self) -> bool: ...
 
-    def atomic(self) -> AsyncContextManager[None]:
-        """Returns a transaction, or inside of one a savepoint."""
+    @abc.abstractmethod
+    def transaction(self) -> AsyncContextManager[None]:
+        """Runs a block in a new transaction. It raises unless PostgreSQL has committed."""
 
-    async def rows(self, statement: str, *values: Any) -> List[Tuple[Any, ...]]: ...
+    @abc.abstractmethod
+    async def query(self, statement: str, *values: str) -> Optional[str]:
+        """Runs a statement with the parameters $1, $2 and so on, each once and in order. Returns
+        the only column of its first row, if it has one."""
+
+    @abc.abstractmethod
+    async def close(self) -> None:
+        """Makes sure that nothing more is committed through the connection."""
+
+    async def flush(self) -> None:
+        """Sends the changes that the library still holds in memory."""
+        return None
 
 
-class Psycopg:
-    """A Connection or an AsyncConnection of psycopg 3."""
+def isolated(choose: Callable[..., Database], isolation: Optional[str]) -> Callable[..., Database]:
+    """Returns choose, for transactions with an isolation level."""
+    if isolation is not None and isolation not in _LEVELS:
+        raise ValueError(f"isolation must be one of: {', '.join(_LEVELS)}")
 
-    def __init__(self, connection: Any, blocking: bool) -> None:
-        if not (hasattr(connection, "transaction") and hasattr(connection, "pgconn")) or inspect.iscoroutinefunction(connection.commit) == blocking:
-            wanted = "a Connection" if blocking else "an AsyncConnection"
-            raise TypeError(f"tx needs {wanted} of psycopg 3, or a function of the arguments that returns one, and got {type(connection)}")
-        self.connection, self._blocking = connection, blocking
+    def database(*args: Any, **kwargs: Any) -> Database:
+        db = choose(*args, **kwargs)
+        db.isolation = isolation
+        return db
 
-    def in_transaction(self) -> bool:
-        return self.connection.info.transaction_status.name not in ("IDLE", "UNKNOWN")
-
-    @contextlib.asynccontextmanager
-    async def atomic(self) -> AsyncIterator[None]:
-        async with contextlib.AsyncExitStack() as stack:
-            if self._blocking:
-                stack.enter_context(self.connection.transaction())
-            else:
-                await stack.enter_async_context(self.connection.transaction())
-            yield
-            # psycopg leaves the block of a broken connection without COMMIT and without an error.
-            if self.connection.closed:
-                raise ConnectionError("the connection to the database is closed")
-            return
-        raise RuntimeError("the function raised psycopg.Rollback")
-
-    async def rows(self, statement: str, *values: Any) -> List[Tuple[Any, ...]]:
-        cursor = self.connection.cursor(row_factory=lambda _: tuple)
-        if self._blocking:
-            with cursor:
-                return list(cursor.execute(statement, values).fetchall())
-        async with cursor:
-            await cursor.execute(statement, values)
-            return list(await cursor.fetchall())
+    return database
 
 
 async def transact(cluster: Cluster, call: Call, db: Database, function: Callable[[], Awaitable[Any]]) -> Any:
     """Claims the key, and settles it with the outcome in the marker."""
-    with _alone(db):
-        value = await cluster.once(call, _Transaction(call, db, function).run)
+    with _alone(db), using(db.fence) as run:
+        try:
+            value = await cluster.once(call, _Transaction(cluster, call, db, run, function).run)
+        except Uncertain as doubt:
+            if isinstance(doubt.__cause__, _Ended):  # each retry would find the same marker
+                doubt.args, doubt.redrive_until = (f"{call.key}: {doubt.__cause__}",), None
+            raise
     if value is _NOT_KEPT:
         raise not_replayable(call.key)
     return value
@@ -91,110 +105,186 @@ async def transact(cluster: Cluster, call: Call, db: Database, function: Callabl
 @contextlib.contextmanager
 def _alone(db: Database) -> Iterator[None]:
     if _in_use.setdefault(id(db.connection), db) is not db:
-        raise RuntimeError("another tx is using this connection: give each call its own; nothing was run")
+        raise RuntimeError(f"another tx is using this connection of {db.name}: give each call its own; nothing was run")
     try:
         if db.in_transaction():
-            raise RuntimeError("tx cannot run inside another transaction, which could still roll back: end that first (in Django, see "
-                               "also ATOMIC_REQUESTS and non_atomic_requests); nothing was run")
+            raise RuntimeError(f"tx cannot run inside another transaction of {db.name}, which could still roll back: commit or roll back that "
+                               "first (in Django, see also ATOMIC_REQUESTS and non_atomic_requests); nothing was run")
         yield
     finally:
         del _in_use[id(db.connection)]
 
 
+class _Ended(RuntimeError):
+    def __init__(self) -> None:
+        super().__init__("the function ended the transaction itself, so a part of its work may be committed: check that, then run "
+                         "onced resolve. Leave COMMIT and ROLLBACK to tx")
+
+
+class _RollBack(Exception):
+    """Leaves a transaction that has nothing to commit."""
+
+
 class _Transaction:
     """The work of one attempt."""
 
-    def __init__(self, call: Call, db: Database, function: Callable[[], Awaitable[Any]]) -> None:
-        self._call, self._db, self._function = call, db, function
+    def __init__(self, cluster: Cluster, call: Call, db: Database, run: Run, function: Callable[[], Awaitable[Any]]) -> None:
+        self._cluster, self._call, self._db, self._run, self._function = cluster, call, db, run, function
+        self._began: List[str] = []  # the result of _MARK, once the marker is inserted
+        self._own: Dict[str, Outcome] = {}  # the outcome that this attempt has tried to commit, by its text
+        self._marked = False  # another attempt has committed the marker
+        self._undone = False  # the function's writes are certainly gone
         self._ended = False  # the function has ended the transaction
 
     async def run(self) -> Result:
         """Returns the result. An error other than Failed and NotStarted becomes a doubt."""
-        begins = 0
+        try:
+            outcome = await self._outcome()
+        finally:
+            with contextlib.suppress(Exception):
+                # The fence cannot tell what a thread does for the function from what it does later.
+                if not self._run.committed and (any(thread.is_alive() for thread in self._run.threads) or self._db.in_transaction()):
+                    await self._db.close()
+        if isinstance(outcome, Failed):
+            raise outcome
+        return outcome
+
+    async def _outcome(self) -> Outcome:
+        try:
+            found = await self._mark("", self._work)
+        except Exception as e:
+            if self._began:
+                return await self._decide(e)
+            if self._marked:
+                raise
+            remedy = f". Create the table: {TABLE}" if _sqlstate(e) == _UNDEFINED_TABLE else ""
+            raise NotStarted(f"the marker could not be written: {e}{remedy}") from e
+        return self._parse(next(iter(self._own)) if found is None else found)
+
+    async def _mark(self, outcome: str, then: Callable[[], Awaitable[None]]) -> Optional[str]:
+        """Begins a transaction and inserts the marker. If one is committed already, it returns its
+        outcome. Otherwise it calls then, and commits unless that raises."""
+        db, effect_id, begins = self._db, str(attempt().effect_id), 0
         while True:
             begins += 1
-            marked = committing = False
+            inserted = False
+            if self._began and db.in_transaction():
+                raise ConnectionError("the transaction could not be rolled back")
             try:
-                async with self._db.atomic():
-                    first = await self._db.rows(_INSERT, attempt().effect_id)  # waits for a concurrent attempt
-                    marked = True
-                    outcome = await (self._work(first[0][0]) if first else self._earlier())
-                    committing = True
+                async with db.transaction():
+                    if db.isolation:
+                        await db.query(f"SET TRANSACTION ISOLATION LEVEL {db.isolation}")
+                    await (db.query(_REVISIT, *self._began[:2]) if self._began else db.query(_SAVEPOINT))
+                    began = await db.query(_MARK, effect_id, outcome)
+                    if began is None:
+                        self._marked = True
+                        found = await db.query(_READ, effect_id)
+                        if found is None:
+                            raise RuntimeError("the marker exists, but this role cannot read it")
+                        return found
+                    inserted, self._began = True, self._began or json.loads(began)
+                    await then()
+                return None
             except Exception as e:
-                if not marked and _sqlstate(e) == _SERIALIZATION_FAILURE and begins < _MOST_BEGINS:
-                    continue
-                if not marked:
-                    remedy = f". Create the table: {TABLE}" if _sqlstate(e) == _UNDEFINED_TABLE else ""
-                    raise NotStarted(f"the marker could not be written: {e}{remedy}") from e
-                if self._ended:
-                    # What it wrote after its ROLLBACK may be there. A marker without an outcome stops redrives.
-                    async with self._db.atomic():
-                        await self._db.rows(_INSERT, attempt().effect_id)
-                if committing or isinstance(e, Error) and e.key is not None or not await self._rolled_back():
-                    if isinstance(e, (Failed, NotStarted)):
-                        raise RuntimeError("the transaction may have had its effect") from e
+                # With a serialization failure here, the other attempt has committed after our snapshot.
+                if inserted or _sqlstate(e) != _SERIALIZATION_FAILURE or begins == _MOST_BEGINS:
                     raise
-                if isinstance(e, NotStarted):
-                    raise
-                raise NotStarted(f"the transaction was rolled back after {type(e).__name__}: {e}") from e
-            if isinstance(outcome, Failed):
-                raise outcome
-            return outcome
 
-    async def _work(self, began: int) -> Result | Failed:
-        """Runs the function. began is the id of the transaction that wrote the marker."""
+    async def _work(self) -> None:
+        """Runs the function, and writes its result into the marker."""
+        db, run, waits = self._db, self._run, not self._cluster.world.blocking
         try:
-            async with self._db.atomic():
-                value = await self._call_function(began)
+            with run.inside():
+                value = await self._function()
                 if is_lazy(value, any_awaitable=False):
                     raise TypeError(f"the function returned a {type(value).__name__}, whose work would be outside the transaction")
+                if waits:
+                    await run.drain()
+                await db.flush()
                 result = result_of(value, self._call.operation, self._call.converted)
-                # Inside the savepoint, so that the outcome goes wherever the function's rows go.
-                await self._store(began, verdict="committed", **result.members)
-            return result
-        except Failed as failed:
-            if failed.key is not None:
-                raise
-            members = {} if failed.response is None else result_of(failed.response, self._call.operation).members
-            await self._store(began, verdict="failed", errorCode=error_code(failed.code), **members)
-            failed.all_attempts = True
-            return failed
-
-    async def _call_function(self, began: int) -> Any:
-        try:
-            return await self._function()
+            text = self._prepare(result, verdict="committed", **result.members)
+            was = await db.query(_SWITCH, *self._began)
+            if was is None or await db.query(_STORE, text, str(attempt().effect_id), *json.loads(was)[:2]) is None:
+                self._ended = True
+                raise RuntimeError("the marker is not in the transaction any more")
         except Exception:
-            with contextlib.suppress(Exception):  # an aborted transaction answers nothing
-                self._ended = await self._db.rows("SELECT txid_current()") != [(began,)]
+            if waits:
+                await run.drain()
+            try:
+                await db.query(_UNDO)
+                self._undone = True
+            except Exception as e:
+                self._ended = self._ended or _sqlstate(e) in _SAVEPOINT_GONE
             raise
 
-    async def _store(self, began: int, **outcome: Any) -> None:
-        if not await self._db.rows(_UPDATE, json_bytes(outcome).decode(), attempt().effect_id, began):
-            self._ended = True
-            raise RuntimeError("the function ended the transaction: leave COMMIT and ROLLBACK to tx")
+    async def _decide(self, error: Exception) -> Outcome:
+        """Settles after an error, in a new transaction, by what the marker says."""
+        if self._ended:
+            # What it wrote after its ROLLBACK may be there. A marker without an outcome stops redrives.
+            await self._mark("", _commit)
+            raise _Ended() from error
+        if isinstance(error, Error) and error.key is not None:
+            raise error  # from another call inside the function, which had an effect outside
+        if isinstance(error, Failed):
+            members = {} if error.response is None else result_of(error.response, self._call.operation).members
+            error.all_attempts = True
+            text = self._prepare(error, verdict="failed", errorCode=error_code(error.code), **members)
+            try:
+                found = await self._mark(text, _commit)
+            except Exception as e:
+                error = e
+            else:
+                return self._parse(text if found is None else found)
+        elif self._undone:
+            raise _not_started(error)
+        try:
+            found = await self._mark("", _roll_back)
+        except _RollBack:
+            pass
+        except Exception as e:
+            raise RuntimeError(f"the transaction may have been committed, and its marker cannot be read: {e}") from error
+        else:
+            log.warning("%s: the transaction is committed, despite this error: %r", self._call.key, error)
+            return self._parse(found or "")
+        raise _not_started(error)
 
-    async def _earlier(self) -> Result | Failed:
-        rows = await self._db.rows(_SELECT, attempt().effect_id)
-        column = rows[0][0] if rows and rows[0][0] else "{}"
-        text = column.decode() if isinstance(column, bytes) else column  # bytes in a SQL_ASCII database
-        outcome = json.loads(text)
+    def _prepare(self, outcome: Outcome, **fields: Any) -> str:
+        """Returns the text of the outcome that this attempt writes."""
+        text = json_bytes({"namespace": self._cluster.nodes.namespace, "key": attempt().key, **fields}).decode()
+        self._own[text] = outcome
+        return text
+
+    def _parse(self, text: str) -> Outcome:
+        """Returns the outcome of a committed marker."""
+        if text in self._own:
+            self._run.committed = isinstance(self._own[text], Result)
+            return self._own[text]
+        outcome = json.loads(text or "{}")
         kept = Result({"response": member_text(text, "response")}, decode(outcome["response"])) if "response" in outcome else None
         if outcome.get("verdict") == "committed":
             return kept or Result(OMITTED, _NOT_KEPT)
         if outcome.get("verdict") == "failed":
             response = Result(OMITTED, None) if outcome.get("responseOmitted") else kept
             return Failed(outcome.get("errorCode") or "failed", response, replayed=True, all_attempts=True)
-        raise RuntimeError("the marker has no outcome: an earlier attempt's function ended the transaction itself")
+        raise _Ended()
 
-    async def _rolled_back(self) -> bool:
-        """Reports whether a new transaction finds no marker."""
-        try:
-            async with self._db.atomic():
-                return not await self._db.rows(_SELECT, attempt().effect_id)
-        except Exception:
-            return False
+
+async def _commit() -> None:
+    pass
+
+
+async def _roll_back() -> None:
+    raise _RollBack
+
+
+def _not_started(error: Exception) -> NotStarted:
+    if isinstance(error, NotStarted):
+        return error
+    told = NotStarted(f"the transaction was rolled back after {type(error).__name__}: {error}")
+    told.__cause__ = error
+    return told
 
 
 def _sqlstate(error: BaseException) -> Any:
-    """Returns the code of an error of psycopg 3 or 2, which Django may have wrapped."""
+    """Returns the code of a driver's error, which Django or SQLAlchemy may have wrapped."""
     return next((code for e in (error, error.__cause__) for name in ("sqlstate", "pgcode") if (code := getattr(e, name, None))), None)

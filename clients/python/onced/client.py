@@ -16,7 +16,8 @@ from ._models import converter
 from ._nodes import Nodes
 from ._probe import Probe
 from ._results import replay, result_of
-from ._tx import Database, Psycopg, transact
+from ._tx import Database, isolated, transact
+from ._tx_adapters import chooser, is_connection
 from ._values import Duration, seconds, window
 from ._world import Loop, Threads, run
 from .errors import Failed, NotStarted
@@ -162,21 +163,16 @@ class _Client:
         transaction, together with a row in the table ``onced_effects``. After a crash, the
         next call finds that row or runs the function, so no person is needed.
 
-        conn: the psycopg connection that the function uses, or a function of the arguments that
-            returns it. It must not be in a transaction, or be used by anything else during the call.
-        options: those of ``once``. ``redrive_for`` is 24 hours by default.
+        conn: what the function uses: a connection of psycopg 3 or asyncpg, or a session of SQLAlchemy.
+            Or a function of the arguments that returns it. It must not be in a transaction, or be used
+            by anything else during the call.
+        options: those of ``once``, and ``isolation``, such as ``"serializable"``. ``redrive_for`` is
+            24 hours by default.
 
         ``Failed`` undoes the function's changes and is recorded. Other exceptions roll back,
         and become the cause of ``NotStarted``. After ``Uncertain``, call again.
         """
-        chooses = callable(conn) and not hasattr(conn, "cursor")
-
-        def database(*args: Any, **kwargs: Any) -> Database:
-            return Psycopg(conn(*args, **kwargs) if chooses else conn, self._cluster.world.blocking)
-
-        if not chooses:
-            database()
-        return self._decorator(database, key=key, **options)
+        return self._decorator(isolated(chooser(conn, self._cluster.world.blocking), options.pop("isolation", None)), key=key, **options)
 
     def _decorator(self, database: Optional[Callable[..., Database]], *, key: Key, operation: Optional[str] = None,
                    request: Optional[Callable[..., Any]] = None, returns: Optional[Callable[[Any], Any]] = None, ttl: Optional[Duration] = None,
@@ -199,7 +195,7 @@ class _Client:
                     return self._cluster.once(this, work)
                 db = database(*args, **kwargs)
                 if request is None:
-                    this.request = {argument: value for argument, value in this.request.items() if value is not db.connection}
+                    this.request = {argument: value for argument, value in this.request.items() if not is_connection(value, db)}
                 return transact(self._cluster, this, db, work)
 
             return self._wrap(function, call, converter(returns))

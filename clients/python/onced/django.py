@@ -33,6 +33,8 @@ from django.utils.module_loading import import_string
 from ._guard import environ
 from ._guard.messages import GUARD, named
 from ._nodes import nodes_of
+from ._tx import Database, isolated
+from ._tx_adapters import first_text, with_percent
 from ._world import run
 from .client import Key, Onced
 from .errors import Refused, _note
@@ -226,26 +228,32 @@ def tx(client: Onced, *, key: Key, using: Optional[str] = None, **options: Any) 
     run inside ``atomic``, so test it with a TransactionTestCase."""
     if not isinstance(client, Onced):
         raise TypeError("client: Django's transactions need an Onced")
-    return client._decorator(lambda *_, **__: _Database(using), key=key, **options)
+    return client._decorator(isolated(lambda *_, **__: _Database(using), options.pop("isolation", None)), key=key, **options)
 
 
-class _Database:
-    """The connection of this thread."""
+class _Database(Database):
+    """The connection of this thread. Django lets no other thread use it, so it needs no fence, and
+    nothing can fail between the marker and COMMIT."""
+
+    name = "Django"
 
     def __init__(self, using: Optional[str]) -> None:
-        self.connection = transaction.get_connection(using)
+        super().__init__(transaction.get_connection(using))
         if self.connection.vendor != "postgresql":
-            raise ImproperlyConfigured(f"tx needs PostgreSQL, and the database {self.connection.alias!r} is {self.connection.vendor}")
+            raise ImproperlyConfigured(f"tx needs PostgreSQL, and Django's database {self.connection.alias!r} is {self.connection.vendor}")
 
     def in_transaction(self) -> bool:
         return not self.connection.get_autocommit()
 
     @contextlib.asynccontextmanager
-    async def atomic(self) -> AsyncIterator[None]:
-        with transaction.atomic(self.connection.alias, durable=not self.in_transaction()):
+    async def transaction(self) -> AsyncIterator[None]:
+        with transaction.atomic(self.connection.alias, durable=True):
             yield
 
-    async def rows(self, statement: str, *values: Any) -> List[Tuple[Any, ...]]:
+    async def query(self, statement: str, *values: str) -> Optional[str]:
         with self.connection.cursor() as cursor:
-            cursor.execute(statement, values)
-            return list(cursor.fetchall())
+            cursor.execute(with_percent(statement), values)
+            return first_text(cursor.description and cursor.fetchone())
+
+    async def close(self) -> None:
+        self.connection.close()

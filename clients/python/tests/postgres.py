@@ -1,10 +1,9 @@
-"""Tests of tx, with a cluster at ONCED_ENDPOINTS: scripts/postgres.sh python postgres.py
+"""Tests of tx: scripts/postgres.sh python postgres.py
 
-RACES is the number of races for each driver.
+What holds for every adapter is tested in clients/txtest.
 """
 
 import asyncio
-import collections
 import concurrent.futures
 import contextlib
 import importlib
@@ -12,10 +11,7 @@ import logging
 import os
 import pathlib
 import secrets
-import signal
 import sys
-import time
-import traceback
 import unittest
 from decimal import Decimal
 
@@ -24,14 +20,13 @@ import onced.django
 import oncedtest
 import psycopg
 from django.conf import settings
-from onced import Failed, InFlight, NotReplayable, NotStarted, Onced, Uncertain, _tx
+from onced import Failed, NotReplayable, NotStarted, Uncertain, _tx
 
 sys.path.append(str(pathlib.Path(__file__).parents[2] / "recipes"))
 orders = importlib.import_module("transaction").orders
 
 URL, SCHEMA = os.environ["ONCED_TEST_POSTGRES"], "python_" + secrets.token_hex(4)
 OPTIONS = {**psycopg.conninfo.conninfo_to_dict(URL), "options": f"-c search_path={SCHEMA}"}
-RACES = int(os.environ.get("RACES", "600"))
 INSERT = "INSERT INTO orders (key, receipt) VALUES (%s, %s)"
 settings.configure(DATABASES={"default": {}, "shop": {"ENGINE": "django.db.backends.postgresql", "NAME": OPTIONS["dbname"], "OPTIONS": OPTIONS}})
 django.setup()
@@ -119,11 +114,6 @@ class Driver:
                 self.assertEqual(self.state(), ("uncertain", 1))
                 self.cluster.advance("1m")
 
-    def test_an_error_of_commit_is_a_doubt(self):
-        late = "CREATE TABLE late (n int UNIQUE INITIALLY DEFERRED); INSERT INTO late VALUES (1), (1)"
-        self.assertRaises(Uncertain, self.place, lambda sql: sql(late) and None)
-        self.assertEqual(self.state(), ("uncertain", 0))
-
     def test_a_redrive_waits_for_the_earlier_attempt(self):
         def slow(sql):
             self.cluster.advance("2h")
@@ -146,68 +136,6 @@ class Driver:
             self.assertEqual(self.state(), (None, 0))
             sql("SET search_path = pg_catalog; COMMIT")
             self.assertRaisesRegex(NotStarted, "CREATE TABLE onced_effects", tx(self.fail))
-
-    def test_races(self):
-        """A process claims a key and is killed around its COMMIT, while a retry takes over."""
-        receipts = {}
-        for first in range(0, RACES, 20):
-            keys = {f"{self.key}-{n}": n % 5 for n in range(first, min(first + 20, RACES))}
-            doomed = [self.fork(key, moment) for key, moment in keys.items()]
-            with Onced(discovery=False) as client, self.open(client, key="{key}", operation="place") as (tx, sql):
-                place = tx(self.order(sql, "the retry"))
-                for key, (pid, began) in zip(keys, doomed):
-                    with began:
-                        self.assertEqual(began.read(1), b"!")
-                    deadline = time.monotonic() + 60
-                    while key not in receipts:
-                        self.assertLess(time.monotonic(), deadline)
-                        try:
-                            receipts[key] = place(key)
-                        except InFlight:
-                            time.sleep(0.02)
-                    self.assertEqual(os.waitpid(pid, 0)[1], signal.SIGKILL)
-        self.assertEqual(sorted(query("SELECT key, receipt FROM orders WHERE key LIKE %s", self.key + "%")), sorted(receipts.items()))
-        self.assertEqual(len(receipts), RACES)
-        ways = collections.Counter(receipts.values())
-        self.assertGreaterEqual(min(ways["the killed process"], ways["the retry"]), RACES // 5)
-        print(f"{type(self).__name__}: {RACES} races, one row each, written by {dict(ways)}", flush=True)
-
-    def fork(self, key, moment):
-        """Starts a process that dies 0: before COMMIT, 1: after it, 2: after sending it. At 3 and
-        4 it first waits until the retry is blocked by its marker."""
-        began, say = os.pipe()
-        pid = os.fork()
-        if pid:
-            os.close(say)
-            return pid, open(began, "rb")
-        try:
-            with self.open(Onced(discovery=False), key="{key}", operation="place", lease="300ms") as (tx, sql):
-                commit = psycopg.Connection._exec_command
-
-                def deadly(conn, command, *more):
-                    if command != b"COMMIT":
-                        return (yield from commit(conn, command, *more))
-                    os.write(say, b"!")
-                    if moment >= 3:
-                        while not conn.pgconn.exec_(b"SELECT 1 FROM pg_locks WHERE NOT granted AND transactionid = xid(pg_current_xact_id())").ntuples:
-                            time.sleep(0.02)
-                    if moment == 1:
-                        conn.pgconn.exec_(command)
-                    elif moment in (2, 4):
-                        conn.pgconn.send_query(command)
-                    os.kill(os.getpid(), signal.SIGKILL)
-
-                async def nothing(hold):
-                    """The holder is as if paused: it does not look at its lease."""
-
-                psycopg.Connection._exec_command, onced._hold.Hold.begin = deadly, nothing
-                tx(self.order(sql, "the killed process"))(key)
-        except BaseException:
-            traceback.print_exc()
-        os._exit(1)
-
-    def order(self, sql, receipt):
-        return lambda key: (sql(INSERT, (key, receipt)), receipt)[1]
 
 
 class Psycopg(Driver, unittest.TestCase):

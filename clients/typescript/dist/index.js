@@ -20,6 +20,7 @@ import { askOnce } from "./probe.js";
 import { checkWork, resultOf } from "./result.js";
 import { tokenIn } from "./token.js";
 import { Transaction } from "./tx.js";
+import { adapt } from "./txadapters.js";
 import { warnings } from "./warnings.js";
 export { Conflict, Expired, Failed, InFlight, NotReplayable, NotStarted, OncedError, Refused, Unavailable, Uncertain, Unrecorded } from "./errors.js";
 export { keyOf } from "./keys.js";
@@ -58,11 +59,10 @@ export class Client {
         checkWork(run);
         return this.cluster.once(call, run);
     }
-    async tx(pool, call, run) {
+    async tx(db, call, run) {
         checkWork(run);
-        if (typeof pool?.totalCount !== "number")
-            throw new TypeError("tx needs a Pool of node-postgres: a single client may be inside another transaction");
-        return this.cluster.withHold({ ...call, redriveFor: call.redriveFor ?? "24h" }, (hold) => new Transaction(pool, hold, run).settle());
+        const database = adapt(db, call.isolation), { namespace } = this.cluster.nodes;
+        return this.cluster.withHold({ ...call, redriveFor: call.redriveFor ?? "24h" }, (hold) => new Transaction(database, hold, namespace, run, call.isolation).settle());
     }
     /**
      * Returns a function that runs once for each key:

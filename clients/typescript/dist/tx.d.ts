@@ -1,42 +1,52 @@
 import { Hold } from "./hold.js";
 import type { Attempt } from "./types.js";
-/** What `tx` needs of a pooled client of node-postgres. */
-export interface Connection {
-    query(text: string, values?: unknown[]): Promise<{
-        rowCount: number | null;
-        rows: Record<string, unknown>[];
-    }>;
-    release(destroy?: boolean): void;
-    on(event: "error", listener: () => void): unknown;
-    off(event: "error", listener: () => void): unknown;
+/** The isolation level of a transaction. */
+export type Isolation = "read committed" | "repeatable read" | "serializable";
+/** Adapts a PostgreSQL library for `tx`. H is the library's transaction. */
+export interface Database<H> {
+    /**
+     * Calls `run` in a new transaction, never in a savepoint of another. Rolls back and throws the
+     * error if `run` throws. Otherwise it commits, and throws unless PostgreSQL has confirmed that.
+     */
+    transact(run: (tx: OpenTransaction<H>) => Promise<void>, isolation?: Isolation): Promise<void>;
 }
-/** What `tx` needs of a Pool of node-postgres. */
-export interface Pool<C extends Connection> {
-    readonly totalCount: number;
-    connect(): Promise<C>;
-    /** Not called. The compiler infers C only if both overloads are here. */
-    connect(callback: never): void;
+/** A transaction of a `Database`. */
+export interface OpenTransaction<H> {
+    /**
+     * Runs a statement with the parameters $1, $2 and so on. Returns the only column of its first
+     * row, if it has one. Errors of PostgreSQL have its SQLSTATE in `code`.
+     */
+    query(statement: string, ...values: string[]): Promise<string | undefined>;
+    /** Calls `use` with the library's transaction, which must refuse queries once `use` has ended. */
+    lend<T>(use: (handle: H) => Promise<T>): Promise<T>;
 }
 /** One attempt at a transaction. */
-export declare class Transaction<C extends Connection> {
-    private readonly pool;
+export declare class Transaction<H> {
+    private readonly db;
     private readonly hold;
+    private readonly namespace;
     private readonly run;
-    private stage;
+    private readonly isolation?;
     private readonly id;
-    private earlier?;
-    constructor(pool: Pool<C>, hold: Hold, run: (db: C, attempt: Attempt) => unknown);
+    private began?;
+    private written?;
+    private marked;
+    private undone;
+    private ended;
+    constructor(db: Database<H>, hold: Hold, namespace: string, run: (db: H, attempt: Attempt) => unknown, isolation?: Isolation | undefined);
     /** Runs the function unless its marker exists, and settles the key. */
     settle(): Promise<unknown>;
-    private connected;
-    /** Begins, and reports whether the marker is new. This waits for a concurrent attempt. */
+    /** Returns the outcome of the committed marker. An error other than NotStarted is a doubt. */
+    private committed;
+    /**
+     * Begins a transaction and inserts the marker. If one is committed already, it returns its
+     * outcome. Otherwise it calls `then`, and commits unless that throws.
+     */
     private mark;
-    private stored;
+    /** Runs the function, and writes its result into the marker. */
     private work;
-    /** What a function wrote after its own ROLLBACK may be there. A marker without an outcome stops redrives. */
-    private ended;
-    /** Returns NotStarted if the attempt certainly left nothing, otherwise an error that is a doubt. */
-    private verdictOn;
-    /** Looks for the marker with an INSERT, because a SELECT would not wait for a COMMIT under way. */
-    private unmarked;
+    /** Settles after an error, in a new transaction, by what the marker says. */
+    private decide;
+    /** Returns the text of the outcome that this attempt writes. */
+    private prepare;
 }

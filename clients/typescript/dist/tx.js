@@ -1,143 +1,165 @@
 // An effect and its marker in one PostgreSQL transaction.
-import { Failed, NotStarted, OncedError, isVerdict } from "./errors.js";
+import { Failed, NotStarted, OncedError, Uncertain, isVerdict } from "./errors.js";
 import { replay, warnRounded } from "./hold.js";
 import { Verbatim, memberText } from "./jsontext.js";
 import { finished, resultOf } from "./result.js";
 import { untag } from "./tags.js";
 import { messageOf } from "./warnings.js";
-const MARK = "INSERT INTO onced_effects (effect_id) VALUES ($1) ON CONFLICT DO NOTHING";
+// The statements are the same in all languages. client/txmarker.go explains them.
+const SAVEPOINT = "SAVEPOINT onced_effect";
+const UNDO = "ROLLBACK TO SAVEPOINT onced_effect";
+const MARK = "INSERT INTO onced_effects (effect_id, outcome) VALUES ($1, NULLIF($2, '')) ON CONFLICT DO NOTHING RETURNING json_build_array(current_setting('role'), "
+    + "(SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = to_regclass('onced_effects')) || ', ' || current_setting('search_path'), txid_current()::text)::text";
+const SWITCH = "SELECT json_build_array(current_setting('role'), current_setting('search_path'), set_config('role', $1, true), set_config('search_path', $2, true))::text WHERE txid_current()::text = $3";
+const STORE = "UPDATE onced_effects SET outcome = $1 WHERE effect_id = $2 AND outcome IS NULL RETURNING set_config('role', $3, true) || set_config('search_path', $4, true)";
+const REVISIT = "SELECT set_config('role', $1, true) || set_config('search_path', $2, true) || set_config('lock_timeout', '5s', true)";
+const READ = "SELECT coalesce(outcome, '') FROM onced_effects WHERE effect_id = $1";
 const TABLE = "CREATE TABLE onced_effects (effect_id text PRIMARY KEY, outcome text, created_at timestamptz NOT NULL DEFAULT now())";
 const SERIALIZATION_FAILURE = "40001", UNDEFINED_TABLE = "42P01";
-const SAVEPOINT_GONE = ["25P01", "3B001"];
+const SAVEPOINT_GONE = ["25P01", "3B001"]; // no transaction, or another one
 const MOST_BEGINS = 10;
+const ROLL_BACK = new Error("nothing to commit");
+class Ended extends Error {
+    constructor() {
+        super(...arguments);
+        this.message = "the function ended the transaction itself, so a part of its work may be committed: check that, then run onced resolve. Leave COMMIT and ROLLBACK to tx";
+    }
+}
 const membersOf = ({ json }) => (json === undefined ? { responseOmitted: true } : { response: json });
 const sqlState = (error) => error?.code;
+const notStarted = (cause, remedy = "") => cause instanceof NotStarted ? cause : new NotStarted(`nothing was committed: ${messageOf(cause)}${remedy}`, { cause });
 /** One attempt at a transaction. */
 export class Transaction {
-    constructor(pool, hold, run) {
-        this.pool = pool;
+    constructor(db, hold, namespace, run, isolation) {
+        this.db = db;
         this.hold = hold;
+        this.namespace = namespace;
         this.run = run;
-        this.stage = "before";
-        this.id = hold.attempt.effectId;
+        this.isolation = isolation;
+        this.marked = false; // another attempt has committed the marker
+        this.undone = false; // the function's writes are certainly gone
+        this.ended = false; // the function has ended the transaction
+        this.id = String(hold.attempt.effectId);
     }
     /** Runs the function unless its marker exists, and settles the key. */
     async settle() {
         const { hold } = this;
-        let outcome, own;
+        let text, outcome;
         try {
-            [outcome, own] = await this.connected(async (db) => ((await this.mark(db)) ? this.work(db) : [await this.stored(db), undefined]));
+            text = await this.committed();
+            outcome = JSON.parse(text || "{}");
+            if (!["committed", "failed"].includes(outcome.verdict))
+                throw new Ended();
         }
-        catch (e) {
-            throw await hold.failWith(await this.verdictOn(e));
+        catch (cause) {
+            const error = await hold.failWith(cause), { key, token } = hold.attempt;
+            // Without a window, because each retry would find the same marker.
+            throw cause instanceof Ended ? new Uncertain(`${key}: ${cause.message}`, key, token, { cause }) : error;
         }
-        const json = this.earlier ?? outcome.response;
-        if (this.earlier)
-            warnRounded(this.earlier.text, hold.warn);
-        if (outcome.verdict === "failed") {
-            const failure = own instanceof Failed ? own : Object.assign(new Failed(outcome.errorCode, untag(outcome.response)), { replayed: true });
-            throw await hold.fail(Object.assign(failure, { allAttempts: true }), json !== undefined || outcome.responseOmitted ? { json } : undefined);
-        }
-        if (own && "first" in own)
+        const own = text === this.written?.text ? this.written.own : undefined;
+        if (own && !(own instanceof Failed))
             return hold.record(own);
+        // As text, because another language may have written numbers that JavaScript would round.
+        const json = "response" in outcome ? new Verbatim(memberText(text, "response")) : undefined;
+        if (json && !own)
+            warnRounded(json.text, hold.warn);
+        if (outcome.verdict === "failed") {
+            const failure = own ?? Object.assign(new Failed(outcome.errorCode, untag(outcome.response)), { replayed: true });
+            throw await hold.fail(Object.assign(failure, { allAttempts: true }), json || outcome.responseOmitted ? { json } : undefined);
+        }
         await hold.record({ json, first: untag(outcome.response) });
         return replay({ ...outcome, key: hold.attempt.key, status: "committed" }, hold.warn);
     }
-    async connected(use) {
-        const db = await this.pool.connect();
-        let broken = false;
-        const broke = () => { broken = true; };
-        db.on("error", broke); // without a listener a lost connection ends the process
+    /** Returns the outcome of the committed marker. An error other than NotStarted is a doubt. */
+    async committed() {
         try {
-            return await use(db);
+            return (await this.mark("", (tx) => this.work(tx))) ?? String(this.written?.text);
         }
         catch (e) {
-            await db.query("ROLLBACK").catch(broke);
-            throw e;
-        }
-        finally {
-            db.release(broken);
-            db.off("error", broke);
+            if (this.began)
+                return this.decide(e);
+            throw this.marked ? e : notStarted(e, sqlState(e) === UNDEFINED_TABLE ? `; run ${TABLE}` : "");
         }
     }
-    /** Begins, and reports whether the marker is new. This waits for a concurrent attempt. */
-    async mark(db) {
+    /**
+     * Begins a transaction and inserts the marker. If one is committed already, it returns its
+     * outcome. Otherwise it calls `then`, and commits unless that throws.
+     */
+    async mark(outcome, then) {
         for (let begins = 1;; begins++) {
-            await db.query("BEGIN");
+            let inserted = false, found;
             try {
-                return (await db.query(MARK, [this.id])).rowCount === 1;
+                await this.db.transact(async (tx) => {
+                    await (this.began ? tx.query(REVISIT, ...this.began.slice(0, 2)) : tx.query(SAVEPOINT));
+                    const began = await tx.query(MARK, this.id, outcome);
+                    if (began === undefined) {
+                        this.marked = true;
+                        found = await tx.query(READ, this.id);
+                        throw new Error("the marker exists, but this role cannot read it");
+                    }
+                    inserted = true;
+                    this.began ??= JSON.parse(began);
+                    await then?.(tx);
+                }, this.isolation);
+                return undefined;
             }
             catch (e) {
-                if (sqlState(e) !== SERIALIZATION_FAILURE || begins === MOST_BEGINS)
+                if (found !== undefined)
+                    return found;
+                // With a serialization failure here, the other attempt has committed after our snapshot.
+                if (inserted || sqlState(e) !== SERIALIZATION_FAILURE || begins === MOST_BEGINS)
                     throw e;
-                await db.query("ROLLBACK");
             }
         }
     }
-    async stored(db) {
-        this.stage = "may have committed";
-        const { rows } = await db.query("SELECT outcome FROM onced_effects WHERE effect_id = $1", [this.id]);
-        await db.query("ROLLBACK");
-        const text = String(rows[0]?.outcome ?? null), outcome = JSON.parse(text);
-        if (!["committed", "failed"].includes(outcome?.verdict))
-            throw new Error(`the marker ${this.id} has no outcome: the function ended the transaction itself`);
-        if ("response" in outcome)
-            this.earlier = new Verbatim(memberText(text, "response"));
-        return outcome;
-    }
-    async work(db) {
+    /** Runs the function, and writes its result into the marker. */
+    async work(tx) {
         const { attempt, warn } = this.hold;
-        let outcome, own;
-        await db.query("SAVEPOINT onced_effect");
-        attempt.signal.throwIfAborted();
-        this.stage = "running";
         try {
-            own = resultOf(await finished(await this.run(db, attempt)), warn);
-            outcome = { verdict: "committed", ...membersOf(own) };
+            attempt.signal.throwIfAborted();
+            const own = await tx.lend(async (handle) => resultOf(await finished(await this.run(handle, attempt)), warn));
+            const text = this.prepare(own, { verdict: "committed", ...membersOf(own) });
+            const was = await tx.query(SWITCH, ...(this.began ?? []));
+            this.ended = was === undefined || (await tx.query(STORE, text, this.id, ...JSON.parse(was).slice(0, 2))) === undefined;
+            if (this.ended)
+                throw new Error("the marker is not in the transaction any more");
         }
         catch (e) {
-            const fault = await db.query("ROLLBACK TO SAVEPOINT onced_effect").then(() => undefined, (fault) => fault);
-            if (SAVEPOINT_GONE.includes(sqlState(fault)))
-                throw await this.ended(db, e);
-            if (!isVerdict(e) || !(e instanceof Failed))
-                throw e;
-            if (fault)
-                throw fault;
-            own = e;
-            outcome = { verdict: "failed", errorCode: e.code, ...(e.response !== undefined && membersOf(resultOf(e.response, warn))) };
+            await tx.query(UNDO).then(() => (this.undone = true), (fault) => (this.ended ||= SAVEPOINT_GONE.includes(sqlState(fault))));
+            throw e;
         }
-        const { rowCount } = await db.query("UPDATE onced_effects SET outcome = $2 WHERE effect_id = $1 AND outcome IS NULL", [this.id, JSON.stringify(outcome)]);
-        this.stage = "may have committed";
-        if (rowCount !== 1)
-            throw await this.ended(db);
-        await db.query("COMMIT");
-        return [outcome, own];
     }
-    /** What a function wrote after its own ROLLBACK may be there. A marker without an outcome stops redrives. */
-    async ended(db, cause) {
-        this.stage = "may have committed";
-        await db.query("ROLLBACK");
-        await db.query(MARK, [this.id]);
-        return new Error("the function ended the transaction itself: leave COMMIT and ROLLBACK to tx", { cause });
+    /** Settles after an error, in a new transaction, by what the marker says. */
+    async decide(cause) {
+        if (this.ended) {
+            await this.mark(""); // what it wrote after its ROLLBACK may be there, so a marker without an outcome must stop redrives
+            throw new Ended(undefined, { cause });
+        }
+        if (cause instanceof OncedError && cause.key)
+            throw cause; // from another call inside the function, which had an effect outside
+        if (isVerdict(cause) && cause instanceof Failed) {
+            const response = cause.response === undefined ? {} : membersOf(resultOf(cause.response, this.hold.warn));
+            const text = this.prepare(cause, { verdict: "failed", errorCode: cause.code, ...response });
+            try {
+                return (await this.mark(text)) ?? text;
+            }
+            catch (e) {
+                cause = e;
+            }
+        }
+        else if (this.undone) {
+            throw notStarted(cause);
+        }
+        try {
+            return String(await this.mark("", () => Promise.reject(ROLL_BACK)));
+        }
+        catch (e) {
+            throw e === ROLL_BACK ? notStarted(cause) : new Error(`the transaction may have been committed, and its marker cannot be read: ${messageOf(e)}`, { cause });
+        }
     }
-    /** Returns NotStarted if the attempt certainly left nothing, otherwise an error that is a doubt. */
-    async verdictOn(cause) {
-        if (this.stage === "may have committed" || (cause instanceof OncedError && cause.key))
-            return cause;
-        if (this.stage === "running" && !(await this.unmarked()))
-            return new Error("the transaction may have been committed", { cause });
-        if (cause instanceof NotStarted)
-            return cause;
-        const remedy = this.stage === "before" && sqlState(cause) === UNDEFINED_TABLE ? `; run ${TABLE}` : "";
-        return new NotStarted(`nothing was committed: ${messageOf(cause)}${remedy}`, { cause });
-    }
-    /** Looks for the marker with an INSERT, because a SELECT would not wait for a COMMIT under way. */
-    unmarked() {
-        return this.connected(async (db) => {
-            await db.query("BEGIN; SET LOCAL lock_timeout = '5s'");
-            const { rowCount } = await db.query(MARK, [this.id]);
-            await db.query("ROLLBACK");
-            return rowCount === 1;
-        }).catch(() => false);
+    /** Returns the text of the outcome that this attempt writes. */
+    prepare(own, outcome) {
+        this.written = { own, text: JSON.stringify({ namespace: this.namespace, key: this.hold.attempt.key, ...outcome }) };
+        return this.written.text;
     }
 }

@@ -19,7 +19,9 @@ import { Fetch, env, now } from "./platform.js";
 import { askOnce } from "./probe.js";
 import { Concrete, Recorded, checkWork, resultOf } from "./result.js";
 import { tokenIn } from "./token.js";
-import { Connection, Pool, Transaction } from "./tx.js";
+import { Database, Isolation, Transaction } from "./tx.js";
+import { Orm, TransactionOf, adapt } from "./txadapters.js";
+import type { Connection, Pool } from "./txpg.js";
 import type { Attempt, Call as CallOf, KeyRecord, Probe as ProbeOf } from "./types.js";
 import { warnings } from "./warnings.js";
 
@@ -29,12 +31,16 @@ export { keyOf } from "./keys.js";
 export type { Fetch } from "./platform.js";
 export { recorded } from "./result.js";
 export type { Recorded } from "./result.js";
-export type { Connection, Pool } from "./tx.js";
+export type { Database, Isolation, OpenTransaction } from "./tx.js";
+export type { TransactionOf } from "./txadapters.js";
+export type { Connection, Pool } from "./txpg.js";
 export type { Attempt, Finding, KeyRecord } from "./types.js";
 export { version } from "./version.js";
 
 /** A call that is to run once. */
 export type Call = CallOf<Client>;
+/** A call of `tx`. Without `isolation`, the database's default applies. */
+export type TxCall = Call & { isolation?: Isolation };
 /** Asks the service that does the work what happened to an uncertain key, and settles the key. */
 export type Probe = ProbeOf<Client>;
 
@@ -166,16 +172,21 @@ export class Client {
    * `onced_effects` with the work, so that a retry settles an uncertain key without a person.
    * `redriveFor` is 24 h by default.
    *
-   * `run` gets a client of the pool inside the transaction. It must have no effect outside, and
-   * must not commit or roll back. If it throws, its writes are undone: `Failed` is recorded,
-   * and any other error becomes the cause of a `NotStarted`.
+   * `db` is a Pool of node-postgres, a PrismaClient, a Drizzle database or a Knex instance. `run`
+   * gets that library's transaction, and must have no effect outside it. If it throws, its
+   * writes are undone: `Failed` is recorded, and any other error becomes the cause of a
+   * `NotStarted`.
    */
-  tx<C extends Connection, T>(pool: Pool<C>, call: Call & Concrete<T>, run: (db: C, attempt: Attempt) => T | Promise<T>): Promise<Recorded<Awaited<T>>>;
-  tx<C extends Connection, T>(pool: Pool<C>, call: Call, run: (db: C, attempt: Attempt) => T | Promise<T>): Promise<T>;
-  async tx<C extends Connection>(pool: Pool<C>, call: Call, run: (db: C, attempt: Attempt) => unknown): Promise<unknown> {
+  tx<H, T>(db: Database<H>, call: TxCall & Concrete<T>, run: (tx: H, attempt: Attempt) => T | Promise<T>): Promise<Recorded<Awaited<T>>>;
+  tx<D extends Orm, T>(db: D, call: TxCall & Concrete<T>, run: (tx: TransactionOf<D>, attempt: Attempt) => T | Promise<T>): Promise<Recorded<Awaited<T>>>;
+  tx<C extends Connection, T>(db: Pool<C>, call: TxCall & Concrete<T>, run: (db: C, attempt: Attempt) => T | Promise<T>): Promise<Recorded<Awaited<T>>>;
+  tx<H, T>(db: Database<H>, call: TxCall, run: (tx: H, attempt: Attempt) => T | Promise<T>): Promise<T>;
+  tx<D extends Orm, T>(db: D, call: TxCall, run: (tx: TransactionOf<D>, attempt: Attempt) => T | Promise<T>): Promise<T>;
+  tx<C extends Connection, T>(db: Pool<C>, call: TxCall, run: (db: C, attempt: Attempt) => T | Promise<T>): Promise<T>;
+  async tx(db: unknown, call: TxCall, run: (tx: unknown, attempt: Attempt) => unknown): Promise<unknown> {
     checkWork(run);
-    if (typeof pool?.totalCount !== "number") throw new TypeError("tx needs a Pool of node-postgres: a single client may be inside another transaction");
-    return this.cluster.withHold({ ...call, redriveFor: call.redriveFor ?? "24h" }, (hold) => new Transaction(pool, hold, run).settle());
+    const database = adapt(db, call.isolation), { namespace } = this.cluster.nodes;
+    return this.cluster.withHold({ ...call, redriveFor: call.redriveFor ?? "24h" }, (hold) => new Transaction(database, hold, namespace, run, call.isolation).settle());
   }
 
   /**

@@ -1,11 +1,10 @@
 // Client.tx with the PostgreSQL at ONCED_TEST_POSTGRES (scripts/postgres.sh).
+// What holds for every adapter is tested in clients/txtest.
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
-import { once } from "node:events";
 import test from "node:test";
-import { Failed, NotStarted, OncedError, Uncertain, onced } from "../dist/index.js";
+import { Failed, NotStarted, Uncertain, Unrecorded } from "../dist/index.js";
 import { Cluster } from "../dist/oncedtest.js";
-import { endpoint, gate, load, never, newKey } from "./support.js";
+import { gate, load, never, newKey } from "./support.js";
 
 const pg = load("pg"), connectionString = process.env.ONCED_TEST_POSTGRES ?? assert.fail("run this under scripts/postgres.sh");
 const insert = async (db, key) => (await db.query("INSERT INTO orders (key) VALUES ($1) RETURNING id", [key])).rows[0].id;
@@ -18,15 +17,7 @@ async function setUp(t, settings = "") {
   await pool.query(`CREATE SCHEMA ${schema}; CREATE TABLE orders (id serial, key text);
     CREATE TABLE onced_effects (effect_id text PRIMARY KEY, outcome text, created_at timestamptz NOT NULL DEFAULT now())`);
   const cluster = new Cluster();
-  return { pool, config, cluster, client: cluster.client({ settleTimeout: 1 }), key: newKey() };
-}
-
-/** Has fault send the next COMMIT of a connection. */
-function atCommit(db, fault) {
-  db.query = (text, ...more) => {
-    if (text === "COMMIT" || text === "ROLLBACK") delete db.query;
-    return text === "COMMIT" ? fault(() => db.query(text)) : pg.Client.prototype.query.call(db, text, ...more);
-  };
+  return { pool, cluster, client: cluster.client({ settleTimeout: 1 }), key: newKey() };
 }
 
 test("an error undoes the writes and frees the key", async (t) => {
@@ -43,11 +34,12 @@ test("a redrive takes a result or a failure from the marker", async (t) => {
     const key = newKey();
     await assert.rejects(client.tx(pool, { key }, async (db) => {
       await insert(db, key);
-      atCommit(db, (commit) => commit().then(() => assert.fail("the answer is lost")));
+      cluster.down = true;
       if (fails) throw new Failed("declined", value);
       return value;
-    }), Uncertain);
-    cluster.advance("1s");
+    }), Unrecorded);
+    cluster.down = false;
+    cluster.advance("1m");
     for (let i = 0; i < 2; i++) {
       if (fails) await assert.rejects(client.tx(pool, { key }, never), { code: "declined", response: value, replayed: true });
       else assert.deepEqual(await client.tx(pool, { key }, never), value);
@@ -62,7 +54,7 @@ test("a function that ends the transaction itself does not run again", async (t)
     const key = newKey();
     for (let i = 0; i < 2; i++) {
       await assert.rejects(client.tx(pool, { key }, async (db) => {
-        await db.query(end);
+        await db.query(`/* unseen */ ${end}`);
         await insert(db, key);
         if (error) throw error;
       }), Uncertain);
@@ -93,41 +85,45 @@ test("mistakes of set-up name their remedy", async (t) => {
   await assert.rejects(client.tx(pool, { key }, never), { name: "NotStarted", message: /CREATE TABLE onced_effects/ });
 });
 
-test("600 races with kills around COMMIT leave one row each", async (t) => {
-  const { pool, config } = await setUp(t), client = onced(endpoint), keys = Array.from({ length: 600 }, newKey), answers = new Map();
-  const admin = new pg.Pool({ connectionString, max: 2 });
-  t.after(() => admin.end());
-  const cut = (db) => db.connection.stream.destroy(), kill = (db) => admin.query("SELECT pg_terminate_backend($1)", [db.processID]);
-  const faults = [
-    (db, commit) => (cut(db), commit()),
-    (db, commit) => Promise.all([commit(), cut(db)]),
-    (db, commit) => kill(db).then(commit),
-    (db, commit) => Promise.all([kill(db), commit()]).finally(() => cut(db)),
-    (db, commit) => commit().then(() => cut(db)).then(commit),
-  ];
-  async function race(key, fault) {
-    const retry = () => client.tx(pool, { key, wait: "30s" }, (db) => {
-      if (fault) atCommit(db, fault.bind(undefined, db));
-      fault = undefined;
-      return insert(db, key);
-    }).catch((e) => (e instanceof OncedError && !t.signal.aborted ? retry() : Promise.reject(e)));
-    answers.set(key, await Promise.all([retry(), retry()]));
+test("the handle passes for the client, until the function ends", async (t) => {
+  const { pool, client, key } = await setUp(t);
+  let kept;
+  await client.tx(pool, { key }, async (db) => {
+    assert.ok((kept = db) instanceof pg.Client);
+    assert.equal(db.escapeLiteral("it's"), "'it''s'");
+    const logged = [], { query } = db;
+    db.query = (...args) => (logged.push(args[0]), query.apply(db, args));
+    const { rows } = await new Promise((resolve) => db.query({ text: "SELECT $1::int", rowMode: "array" }, [7], (_, result) => resolve(result)));
+    const streamed = await new Promise((resolve) => db.query(new pg.Query("SELECT 8 AS n")).on("row", resolve));
+    assert.deepEqual([rows, streamed, logged.length], [[[7]], { n: 8 }, 2]);
+  });
+  await assert.rejects(kept.query("SELECT 1"), /has ended/);
+  assert.match((await new Promise((resolve) => kept.query("SELECT 1", resolve))).message, /has ended/);
+  assert.throws(() => kept.query(new pg.Query("SELECT 1")), /has ended/);
+});
+
+test("a transaction of the function is a savepoint, or is refused", async (t) => {
+  const { pool, client } = await setUp(t);
+  for (const [statements, rows] of [
+    [["begin", "INSERT", "commit"], 1], [["START TRANSACTION;", "INSERT", "ABORT", "INSERT"], 1], [["BEGIN READ ONLY", "END", "INSERT"], 1],
+    [["BEGIN ISOLATION LEVEL READ COMMITTED", "INSERT", "COMMIT WORK"], 1], [["BEGIN ISOLATION LEVEL SERIALIZABLE", "INSERT", "COMMIT"], 0],
+    [["BEGIN", "INSERT"], 0], [["BEGIN", "BEGIN", "INSERT", "COMMIT"], 0], [["INSERT", "ROLLBACK"], 0],
+  ]) {
+    const key = newKey(), told = await client.tx(pool, { key }, async (db) => {
+      for (const statement of statements) await (statement === "INSERT" ? insert(db, key) : db.query(statement)).catch(() => undefined);
+    }).then(() => "placed", (e) => e.name);
+    assert.deepEqual([told, (await ids(pool, key)).length], [rows ? "placed" : "NotStarted", rows], statements.join());
   }
-  // A tenth of the first attempts are in processes that die.
-  for (const [i, moment] of ["before", "during", "after"].entries()) {
-    const child = spawn(process.execPath, [new URL("txdies.js", import.meta.url).pathname, JSON.stringify(config), moment, ...keys.slice(20 * i, 20 * i + 20)], { stdio: "inherit" });
-    assert.deepEqual(await once(child, "exit"), [null, "SIGKILL"]);
-  }
-  const queue = [...keys.entries()];
-  await Promise.all(Array.from({ length: 100 }, async () => {
-    for (let next = queue.pop(); next; next = queue.pop()) await race(next[1], next[0] >= 60 && faults[next[0] % faults.length]);
-  }));
-  let redriven = 0;
-  for (const key of keys) {
-    const rows = await ids(pool, key), { status, redrives } = await client.get(key);
-    assert.deepEqual([status, ...answers.get(key)], ["committed", ...rows, ...rows]);
-    if (redrives) redriven++;
-  }
-  t.diagnostic(`${redriven} of ${keys.length} keys were redriven`);
-  assert.ok(redriven >= 300);
+});
+
+test("a COMMIT that rolls back commits no key", async (t) => {
+  const { pool, client, cluster, key } = await setUp(t);
+  pool.once("acquire", (db) => { // somebody who has kept the pool's client
+    db.query = async (text, values) => {
+      if (text === "COMMIT") await (delete db.query, db.query("SELECT 1/0").catch(() => undefined));
+      return pg.Client.prototype.query.call(db, text, values);
+    };
+  });
+  await assert.rejects(client.tx(pool, { key }, (db) => insert(db, key)), { name: "NotStarted", message: /rolled back at COMMIT/ });
+  assert.deepEqual([cluster.status(key), await ids(pool, key)], ["released", []]);
 });

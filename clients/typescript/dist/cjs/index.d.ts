@@ -12,7 +12,9 @@ import { Cluster } from "./cluster.js";
 import { Hold } from "./hold.js";
 import { Fetch } from "./platform.js";
 import { Concrete, Recorded } from "./result.js";
-import { Connection, Pool } from "./tx.js";
+import { Database, Isolation } from "./tx.js";
+import { Orm, TransactionOf } from "./txadapters.js";
+import type { Connection, Pool } from "./txpg.js";
 import type { Attempt, Call as CallOf, KeyRecord, Probe as ProbeOf } from "./types.js";
 export { Conflict, Expired, Failed, InFlight, NotReplayable, NotStarted, OncedError, Refused, Unavailable, Uncertain, Unrecorded } from "./errors.js";
 export type { Duration } from "./duration.js";
@@ -20,11 +22,17 @@ export { keyOf } from "./keys.js";
 export type { Fetch } from "./platform.js";
 export { recorded } from "./result.js";
 export type { Recorded } from "./result.js";
-export type { Connection, Pool } from "./tx.js";
+export type { Database, Isolation, OpenTransaction } from "./tx.js";
+export type { TransactionOf } from "./txadapters.js";
+export type { Connection, Pool } from "./txpg.js";
 export type { Attempt, Finding, KeyRecord } from "./types.js";
 export { version } from "./version.js";
 /** A call that is to run once. */
 export type Call = CallOf<Client>;
+/** A call of `tx`. Without `isolation`, the database's default applies. */
+export type TxCall = Call & {
+    isolation?: Isolation;
+};
 /** Asks the service that does the work what happened to an uncertain key, and settles the key. */
 export type Probe = ProbeOf<Client>;
 /** The base URLs of nodes, the nearest first: in a list, or in one text with commas. */
@@ -131,12 +139,17 @@ export declare class Client {
      * `onced_effects` with the work, so that a retry settles an uncertain key without a person.
      * `redriveFor` is 24 h by default.
      *
-     * `run` gets a client of the pool inside the transaction. It must have no effect outside, and
-     * must not commit or roll back. If it throws, its writes are undone: `Failed` is recorded,
-     * and any other error becomes the cause of a `NotStarted`.
+     * `db` is a Pool of node-postgres, a PrismaClient, a Drizzle database or a Knex instance. `run`
+     * gets that library's transaction, and must have no effect outside it. If it throws, its
+     * writes are undone: `Failed` is recorded, and any other error becomes the cause of a
+     * `NotStarted`.
      */
-    tx<C extends Connection, T>(pool: Pool<C>, call: Call & Concrete<T>, run: (db: C, attempt: Attempt) => T | Promise<T>): Promise<Recorded<Awaited<T>>>;
-    tx<C extends Connection, T>(pool: Pool<C>, call: Call, run: (db: C, attempt: Attempt) => T | Promise<T>): Promise<T>;
+    tx<H, T>(db: Database<H>, call: TxCall & Concrete<T>, run: (tx: H, attempt: Attempt) => T | Promise<T>): Promise<Recorded<Awaited<T>>>;
+    tx<D extends Orm, T>(db: D, call: TxCall & Concrete<T>, run: (tx: TransactionOf<D>, attempt: Attempt) => T | Promise<T>): Promise<Recorded<Awaited<T>>>;
+    tx<C extends Connection, T>(db: Pool<C>, call: TxCall & Concrete<T>, run: (db: C, attempt: Attempt) => T | Promise<T>): Promise<Recorded<Awaited<T>>>;
+    tx<H, T>(db: Database<H>, call: TxCall, run: (tx: H, attempt: Attempt) => T | Promise<T>): Promise<T>;
+    tx<D extends Orm, T>(db: D, call: TxCall, run: (tx: TransactionOf<D>, attempt: Attempt) => T | Promise<T>): Promise<T>;
+    tx<C extends Connection, T>(db: Pool<C>, call: TxCall, run: (db: C, attempt: Attempt) => T | Promise<T>): Promise<T>;
     /**
      * Returns a function that runs once for each key:
      *

@@ -23,6 +23,7 @@ const probe_js_1 = require("./probe.js");
 const result_js_1 = require("./result.js");
 const token_js_1 = require("./token.js");
 const tx_js_1 = require("./tx.js");
+const txadapters_js_1 = require("./txadapters.js");
 const warnings_js_1 = require("./warnings.js");
 var errors_js_2 = require("./errors.js");
 Object.defineProperty(exports, "Conflict", { enumerable: true, get: function () { return errors_js_2.Conflict; } });
@@ -75,11 +76,10 @@ class Client {
         (0, result_js_1.checkWork)(run);
         return this.cluster.once(call, run);
     }
-    async tx(pool, call, run) {
+    async tx(db, call, run) {
         (0, result_js_1.checkWork)(run);
-        if (typeof pool?.totalCount !== "number")
-            throw new TypeError("tx needs a Pool of node-postgres: a single client may be inside another transaction");
-        return this.cluster.withHold({ ...call, redriveFor: call.redriveFor ?? "24h" }, (hold) => new tx_js_1.Transaction(pool, hold, run).settle());
+        const database = (0, txadapters_js_1.adapt)(db, call.isolation), { namespace } = this.cluster.nodes;
+        return this.cluster.withHold({ ...call, redriveFor: call.redriveFor ?? "24h" }, (hold) => new tx_js_1.Transaction(database, hold, namespace, run, call.isolation).settle());
     }
     /**
      * Returns a function that runs once for each key:

@@ -1,0 +1,297 @@
+"""The adapters of tx. They recognise a library by its objects, and import none that is not in use."""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+import re
+import weakref
+from typing import Any, AsyncIterator, Callable, Optional
+
+from ._tx import Database
+from ._tx_fence import Fence
+
+_ACCEPTED = {
+    True: "a Connection of psycopg 3 or a Session of SQLAlchemy",
+    False: "an AsyncConnection of psycopg 3, a Connection of asyncpg or an AsyncSession of SQLAlchemy",
+}
+_PARAMETER = re.compile(r"\$(\d)")
+_SCOPED = ("scoped_session", "async_scoped_session")
+_SECOND_BIND = "the function of tx used a second bind of its session, which is outside the transaction of the marker"
+_INERROR = 3  # libpq's status of an aborted transaction
+
+
+def chooser(conn: Any, blocking: bool) -> Callable[..., Database]:
+    """Returns a function that adapts conn for a call with these arguments. It refuses at once what
+    no call could use."""
+    if _is_a(conn, "sqlalchemy", *_SCOPED):
+        return lambda *_, **__: _adapt(conn(), blocking)
+    if callable(conn) and not hasattr(conn, "cursor") and not _is_a(conn, "sqlalchemy"):
+        return lambda *args, **kwargs: _adapt(conn(*args, **kwargs), blocking)
+    _adapt(conn, blocking)
+    return lambda *_, **__: _adapt(conn, blocking)
+
+
+def _adapt(conn: Any, blocking: bool) -> Database:
+    if isinstance(conn, Database):
+        return conn
+    if _is_a(conn, "sqlalchemy", *_SCOPED):
+        return _adapt(conn(), blocking)
+    if hasattr(conn, "transaction") and hasattr(conn, "pgconn") and inspect.iscoroutinefunction(conn.commit) != blocking:
+        return Psycopg(conn, blocking)
+    if not blocking and _is_a(conn, "asyncpg", "Connection", "PoolConnectionProxy"):
+        return Asyncpg(conn)
+    if _is_a(conn, "sqlalchemy", "Session" if blocking else "AsyncSession"):
+        return SQLAlchemy(conn, blocking)
+    raise TypeError(f"tx of {'Onced' if blocking else 'AsyncOnced'} needs {_ACCEPTED[blocking]}, or a function of the arguments that returns one, "
+                    f"and got {type(conn)}. For Django, use onced.django.tx")
+
+
+def is_connection(argument: Any, db: Database) -> bool:
+    """Reports whether an argument is the connection, and so no part of the request."""
+    return argument is db.connection or _is_a(argument, "sqlalchemy", *_SCOPED)
+
+
+def _is_a(value: Any, package: str, *names: str) -> bool:
+    return any(kind.__module__.partition(".")[0] == package and (not names or kind.__name__ in names) for kind in type(value).__mro__)
+
+
+def with_percent(statement: str) -> str:
+    """Returns a statement in the parameter style of psycopg."""
+    return _PARAMETER.sub("%s", statement)
+
+
+def first_text(row: Any) -> Optional[str]:
+    value = row[0] if row else None
+    return value.decode() if isinstance(value, bytes) else value  # bytes in a SQL_ASCII database
+
+
+class _Fenced:
+    """Takes the place of the method through which an object sends every statement."""
+
+    def __init__(self, owner: Any, name: str) -> None:
+        self.fence, self.owner, self._method = Fence(), weakref.ref(owner), getattr(type(owner), name)
+
+    @classmethod
+    def install(cls, owner: Any, name: str) -> Any:
+        if not isinstance(getattr(owner, name), cls):
+            setattr(owner, name, cls(owner, name))
+        return getattr(owner, name)
+
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+        self.fence.admit()
+        return self._method(self.owner(), *args, **kwargs)
+
+
+class _Wait(_Fenced):
+    """Connection.wait of psycopg."""
+
+    aborted = False  # the last statement was sent in an aborted transaction
+
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+        self.fence.admit()
+        connection: Any = self.owner()
+        self.aborted = connection.pgconn.transaction_status == _INERROR
+        return self._method(connection, *args, **kwargs)
+
+
+class Psycopg(Database):
+    """A Connection or an AsyncConnection of psycopg 3."""
+
+    name = "psycopg"
+
+    def __init__(self, connection: Any, blocking: bool) -> None:
+        self._wait, self._blocking = _Wait.install(connection.connection, "wait"), blocking
+        super().__init__(connection, self._wait.fence)
+
+    def in_transaction(self) -> bool:
+        return self.connection.info.transaction_status.name not in ("IDLE", "UNKNOWN")
+
+    @contextlib.asynccontextmanager
+    async def transaction(self) -> AsyncIterator[None]:
+        complete = False
+        async with contextlib.AsyncExitStack() as stack:
+            if self._blocking:
+                stack.enter_context(self.connection.transaction())
+            else:
+                await stack.enter_async_context(self.connection.transaction())
+            yield
+            # psycopg leaves the block of a broken connection without COMMIT and without an error.
+            if self.connection.closed:
+                raise ConnectionError("the connection to the database is closed")
+            complete = True
+        if not complete:
+            raise RuntimeError("the function raised psycopg.Rollback")
+        if self._wait.aborted:
+            raise RuntimeError("PostgreSQL rolled back at COMMIT, because a statement had failed")
+
+    async def query(self, statement: str, *values: str) -> Optional[str]:
+        cursor = self.connection.cursor(row_factory=lambda _: tuple)
+        if self._blocking:
+            with cursor:
+                cursor.execute(with_percent(statement), values)
+                return first_text(cursor.description and cursor.fetchone())
+        async with cursor:
+            await cursor.execute(with_percent(statement), values)
+            return first_text(cursor.description and await cursor.fetchone())
+
+    async def close(self) -> None:
+        if self._blocking:
+            with self.connection.lock:  # another thread may be in a query
+                self.connection.close()
+        else:
+            await self.connection.close()
+
+
+class _Protocol:
+    """Takes the place of the object through which asyncpg sends every statement."""
+
+    _SENDING = frozenset(("query", "prepare", "bind", "execute", "bind_execute", "bind_execute_many", "copy_in", "copy_out"))
+
+    def __init__(self, protocol: Any) -> None:
+        self.fence, self._protocol = Fence(), protocol
+
+    def __getattr__(self, name: str) -> Any:
+        if name in self._SENDING:
+            self.fence.admit()
+        return getattr(self._protocol, name)
+
+
+class Asyncpg(Database):
+    """A Connection of asyncpg, also one from a pool."""
+
+    name = "asyncpg"
+
+    def __init__(self, connection: Any) -> None:
+        self._raw = getattr(connection, "_con", connection)
+        if self._raw is None or self._raw.is_closed():
+            raise ConnectionError("tx cannot use this connection of asyncpg: it is closed, or back in its pool; nothing was run")
+        if not isinstance(self._raw._protocol, _Protocol):
+            self._raw._protocol = _Protocol(self._raw._protocol)
+        super().__init__(connection, self._raw._protocol.fence)
+
+    def in_transaction(self) -> bool:
+        return not self._raw.is_closed() and bool(self._raw.is_in_transaction())
+
+    @contextlib.asynccontextmanager
+    async def transaction(self) -> AsyncIterator[None]:
+        begun = self._raw.transaction()  # so that those of the function become savepoints
+        try:
+            await begun.start()
+            try:
+                yield
+            except BaseException:
+                with contextlib.suppress(Exception):
+                    await begun.rollback()
+                raise
+            if await self._raw.execute("COMMIT") != "COMMIT":  # begun.commit would not tell
+                raise RuntimeError("PostgreSQL rolled back at COMMIT, because a statement had failed")
+        finally:
+            self._raw._top_xact = None
+
+    async def query(self, statement: str, *values: str) -> Optional[str]:
+        return first_text(await self._raw.fetchrow(statement, *values))
+
+    async def close(self) -> None:
+        self._raw.terminate()
+
+
+class SQLAlchemy(Database):
+    """A Session or an AsyncSession of SQLAlchemy 2."""
+
+    name = "SQLAlchemy"
+
+    def __init__(self, session: Any, blocking: bool) -> None:
+        self._session, self._blocking = session if blocking else session.sync_session, blocking
+        why = self._unusable()
+        if why:
+            raise TypeError(f"tx cannot use this Session of SQLAlchemy: {why}")
+        super().__init__(session, _Fenced.install(self._session, "_autobegin_t").fence)
+        self._root: Any = None  # the session's transaction
+        self._wire: Any = None  # and its connection
+        self._committing = self._spread = False
+
+    def _unusable(self) -> str:
+        if not hasattr(self._session, "_autobegin_t"):
+            return "it needs version 2"
+        try:
+            bind = self._session.get_bind()
+        except Exception as e:
+            return f"it has no default bind, which is where the marker goes: {e}"
+        if bind.dialect.name != "postgresql":
+            return f"it needs PostgreSQL, and this is {bind.dialect.name}"
+        if bind.get_execution_options().get("isolation_level", getattr(bind.dialect, "_on_connect_isolation_level", None)) == "AUTOCOMMIT":
+            return "its isolation level is AUTOCOMMIT"
+        return ""
+
+    def in_transaction(self) -> bool:
+        bind = self._session.get_bind()
+        return bool(self._session.in_transaction() or hasattr(bind, "in_transaction") and bind.in_transaction())
+
+    async def _call(self, function: Callable[[], Any]) -> Any:
+        return function() if self._blocking else await self.connection.run_sync(lambda _: function())
+
+    @contextlib.asynccontextmanager
+    async def transaction(self) -> AsyncIterator[None]:
+        stack = contextlib.ExitStack()
+        try:
+            await self._call(lambda: self._begin(stack))
+            yield
+            await self._call(self._commit)
+        except BaseException:
+            try:
+                await self._call(self._session.rollback)
+            except Exception:
+                await self.close()
+            raise
+        finally:
+            await self._call(stack.close)
+
+    def _begin(self, stack: contextlib.ExitStack) -> None:
+        from sqlalchemy import event
+
+        self._committing = False
+        # Inside this block, a session that was rolled back refuses to begin again.
+        self._root = stack.enter_context(self._session.begin())
+        self._wire = self._session.connection()
+        for target, name, listener in (
+            (self._session, "before_commit", self._before_commit),
+            (self._session, "after_begin", self._after_begin),
+            (self._wire, "before_cursor_execute", lambda *_: self.fence.admit()),
+        ):
+            event.listen(target, name, listener)
+            stack.callback(event.remove, target, name, listener)
+
+    def _before_commit(self, session: Any) -> None:
+        if self._committing:
+            self._execute("SELECT 1")  # SQLAlchemy would not notice that COMMIT rolls back after an error in another listener
+        elif not session.in_nested_transaction():
+            raise RuntimeError("the function of tx must not commit its session: use flush() or begin_nested()")
+
+    def _after_begin(self, _session: Any, _transaction: Any, connection: Any) -> None:
+        if connection is not self._wire:
+            self._spread = True
+            raise RuntimeError(_SECOND_BIND)
+
+    def _commit(self) -> None:
+        if self._spread:
+            raise RuntimeError(_SECOND_BIND)
+        self._committing = True
+        self._root.commit()
+
+    def _execute(self, statement: str, *values: str) -> Optional[str]:
+        from sqlalchemy import text
+
+        if not self._root.is_active:
+            raise RuntimeError("the session was rolled back, by the function or after an error in a flush")
+        result = self._wire.execute(text(_PARAMETER.sub(r":p\1", statement)), {f"p{n}": value for n, value in enumerate(values, 1)})
+        return first_text(result.returns_rows and result.first())
+
+    async def query(self, statement: str, *values: str) -> Optional[str]:
+        return await self._call(lambda: self._execute(statement, *values))  # type: ignore[no-any-return]
+
+    async def flush(self) -> None:
+        await self._call(self._session.flush)
+
+    async def close(self) -> None:
+        await self._call(self._session.invalidate)

@@ -1,0 +1,125 @@
+package txtest
+
+import (
+	"database/sql"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// awkward is a function for Tx. The workers know these steps:
+//
+//	insert, unflushed   add the key's row as the library does; the second leaves it in memory if it can
+//	sql:S, swallow:S    run a statement; the second ignores its error
+//	stray:S             start a statement, and do not wait for it
+//	branches            start branches that add rows at once, and again after Tx has returned
+//	nested              add the row in the library's own transaction
+//	nested-throw        the same, but that transaction fails, and the error is caught
+//	commit              commit as the library does
+//	throw, fail         end with an ordinary error; with Failed
+//
+// KEY in a statement stands for the key.
+type awkward struct {
+	name   string
+	steps  []string
+	result string
+	rows   int
+}
+
+const insertWith = "INSERT INTO public.orders (key, receipt, basket) VALUES ('KEY', "
+
+var awkwardFunctions = []awkward{
+	{"plain", []string{"insert"}, "ok", 1},
+	{"error", []string{"insert", "throw"}, "NotStarted", 0},
+	{"failure", []string{"insert", "fail"}, "Failed", 0},
+	{"failure after a failed statement", []string{"insert", "swallow:SELECT 1/0", "fail"}, "Failed", 0},
+	{"ignored error", []string{"insert", "swallow:SELECT 1/0"}, "NotStarted", 0},
+	{"a branch throws", []string{"branches", "throw"}, "NotStarted", 0},
+	{"a branch fails", []string{"branches", "fail"}, "Failed", 0},
+	{"query not awaited", []string{"stray:" + insertWith + "'first', NULL)"}, "ok", 1},
+	{"failing query not awaited", []string{"insert", "stray:SELECT 1/0"}, "NotStarted", 0},
+	{"not flushed", []string{"unflushed"}, "ok", 1},
+	{"not flushed, then a failure", []string{"unflushed", "fail"}, "Failed", 0},
+	{"nested", []string{"nested"}, "ok", 1},
+	{"nested, then an error", []string{"nested", "throw"}, "NotStarted", 0},
+	{"nested rolls back", []string{"insert", "nested-throw"}, "ok", 1},
+	{"deferred constraint", []string{"sql:" + insertWith + "'first', -1)"}, "NotStarted", 0},
+	{"tenant", []string{"sql:SET LOCAL ROLE tenant", "sql:SET LOCAL search_path = tenant", "sql:" + insertWith + "'of a tenant', NULL)"}, "ok", 1},
+	{"tenant fails", []string{"insert", "sql:SET LOCAL ROLE tenant", "sql:SET LOCAL search_path = tenant", "fail"}, "Failed", 0},
+	{"writes after its own rollback", []string{"sql:/**/ ROLLBACK", "sql:" + insertWith + "'first', NULL)", "sql:/**/ COMMIT"}, "Uncertain", 1},
+	{"does so and throws", []string{"sql:/**/ ROLLBACK", "sql:" + insertWith + "'first', NULL)", "sql:/**/ COMMIT", "throw"}, "Uncertain", 1},
+	{"commits and fails", []string{"insert", "sql:/**/ COMMIT", "fail"}, "Uncertain", 1},
+}
+
+func TestAwkwardFunctions(t *testing.T) {
+	eachAdapter(t, func(t *testing.T, a adapter) { awkwardTable(t, a, newRig(t, false)) })
+}
+
+func awkwardTable(t *testing.T, a adapter, r *rig) {
+	// A COMMIT by the function is refused where the library lets us see it, and never succeeds.
+	commits := awkward{"commits", []string{"insert", "commit"}, "NotStarted", 0}
+	if a.language == "go" || a.name == "asyncpg" || a.name == "prisma" {
+		commits.result, commits.rows = "Uncertain", 1
+	}
+	w := r.start(t, a)
+	for i, f := range append(slices.Clip(awkwardFunctions), commits) {
+		key := fmt.Sprintf("order-9%05d", i)
+		steps := strings.Split(strings.ReplaceAll(strings.Join(f.steps, "\n"), "KEY", key), "\n")
+		r.judge(t, w, f, w.call(t, request{Key: key, Receipt: "first", Steps: steps}))
+	}
+	r.judge(t, w, awkward{name: "serialization failure", result: "NotStarted"}, r.writeSkew(t, w, "order-800000"))
+	r.judge(t, w, awkward{name: "waits for a serializable attempt", result: "Unrecorded", rows: 1}, r.overtake(t, w, r.start(t, a), "order-800001"))
+	if n := number(r.db, "SELECT count(*) FROM tenant.onced_effects"); n != 0 {
+		t.Errorf("the tenant's table has %d markers", n)
+	}
+}
+
+// judge checks the first call, and then a retry whose function is plain.
+func (r *rig) judge(t *testing.T, w *worker, f awkward, first response) {
+	t.Helper()
+	if rows := r.receipts(first.Key); first.Result != f.result || len(rows) != f.rows || first.Window {
+		t.Errorf("%s: %+v with the rows %q, want %s and %d rows", f.name, first, rows, f.result, f.rows)
+	}
+	want, value, rows := f.result, "", f.rows
+	switch f.result {
+	case "ok", "Unrecorded":
+		want, value = "ok", "first"
+	case "NotStarted":
+		want, value, rows = "ok", "retry", 1
+	case "Uncertain":
+		r.outliveLeases()
+	}
+	retry := w.call(t, request{Key: first.Key, Receipt: "retry", Steps: []string{"insert"}})
+	if got := r.receipts(first.Key); retry.Result != want || retry.Value != value || len(got) != rows || retry.Window {
+		t.Errorf("%s: the retry is %+v with the rows %q, want %s %q and %d rows", f.name, retry, got, want, value, rows)
+	}
+}
+
+// writeSkew has PostgreSQL refuse the COMMIT of a serializable transaction.
+func (r *rig) writeSkew(t *testing.T, w *worker, key string) response {
+	const read = "SELECT count(*) FROM orders"
+	trap := r.proxy.trap(key)
+	told := w.send(request{Key: key, Receipt: "first", Isolation: "serializable", Steps: []string{"sql:" + read, "insert"}})
+	held := receive(t, "COMMIT", trap)
+	other := must(r.db.BeginTx(t.Context(), &sql.TxOptions{Isolation: sql.LevelSerializable}))
+	must(other.Exec(read + "; INSERT INTO orders (key) VALUES ('another')"))
+	must(0, other.Commit())
+	held.pass()
+	return receive(t, "the response", told)
+}
+
+// overtake lets a serializable retry wait at the marker of an attempt that then commits.
+func (r *rig) overtake(t *testing.T, w, second *worker, key string) response {
+	trap := r.proxy.trap(key)
+	told := w.send(request{Key: key, Receipt: "first", Steps: []string{"insert"}})
+	held := receive(t, "COMMIT", trap)
+	r.outliveLeases()
+	retry := second.send(request{Key: key, Receipt: "retry", Isolation: "serializable", Steps: []string{"insert"}})
+	eventually(t, "the retry waits", func() bool { return r.waiting() == 1 })
+	held.pass()
+	if got := receive(t, "the retry", retry); got.Value != "first" {
+		t.Errorf("the retry that has waited: %+v", got)
+	}
+	return receive(t, "the response", told)
+}

@@ -1,0 +1,171 @@
+package txtest
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"testing"
+)
+
+// length returns the number of rounds, and of races in each.
+func length() (rounds, races int) {
+	if os.Getenv("ONCED_LONG") == "1" {
+		return 20, 15
+	}
+	return 4, 5
+}
+
+func TestRaces(t *testing.T) {
+	eachAdapter(t, func(t *testing.T, a adapter) { races(t, newRig(t, false), a, a) })
+}
+
+func TestThroughPgBouncer(t *testing.T) {
+	eachAdapter(t, func(t *testing.T, a adapter) {
+		r := newRig(t, true)
+		awkwardTable(t, a, r)
+		races(t, r, a, a)
+	})
+}
+
+// In each language, the client of 0.1.0 finishes what a new one of the next language began, and the reverse.
+func TestRacesWithReleasedClients(t *testing.T) {
+	for old, today := range map[adapter]adapter{
+		{name: "database/sql", language: "go"}:               {name: "sqlalchemy+psycopg", language: "python"},
+		{name: "psycopg", language: "python", single: true}: {name: "prisma", language: "node"},
+		{name: "pg", language: "node"}:                       {name: "pgx", language: "go"},
+	} {
+		old.released = true
+		t.Run(old.language+" first", func(t *testing.T) { t.Parallel(); races(t, newRig(t, false), old, today) })
+		t.Run(old.language+" second", func(t *testing.T) { t.Parallel(); races(t, newRig(t, false), today, old) })
+	}
+}
+
+// race is one key whose first attempt meets a fault at COMMIT.
+type race struct {
+	request
+	fate         string
+	commit       *commit
+	first, retry <-chan response
+}
+
+// round says what else happens to its races.
+type round struct {
+	killed bool // the process of the first attempts
+	raced  bool // the retries are waiting at the markers when the fault comes
+}
+
+func races(t *testing.T, r *rig, first, second adapter) {
+	rounds, each := length()
+	doomed, other, writers := r.start(t, first), r.start(t, second), map[string]int{}
+	for i := range rounds {
+		round := round{killed: i%2 == 1, raced: i%4 >= 2}
+		if doomed.cmd.ProcessState != nil {
+			doomed = r.start(t, first)
+		}
+		all := r.reachCommit(t, doomed, i, each)
+		if round.raced {
+			r.outliveLeases()
+			for _, race := range all {
+				race.retry = other.send(race.again())
+			}
+			eventually(t, "the retries wait", func() bool { return r.waiting() == each })
+		}
+		if round.killed {
+			doomed.kill()
+		}
+		for _, race := range all {
+			r.strike(t, race, round)
+		}
+		for race, told := range r.collect(t, all, round, !first.single && !first.released, !first.released) {
+			writers[r.settle(t, race, append(told, other.call(t, race.again())))]++
+		}
+	}
+	t.Logf("%d races; the row was written by %v", rounds*each, writers)
+	if writers["first"] == 0 || writers["retry"] == 0 || writers["nobody"] == 0 {
+		t.Errorf("the faults have missed a case: %v", writers)
+	}
+}
+
+func (race *race) again() request {
+	return request{Key: race.Key, Receipt: "retry", Steps: race.Steps}
+}
+
+func (race *race) fails() bool { return slices.Contains(race.Steps, "fail") }
+
+// reachCommit starts first attempts, and returns when all have sent their COMMIT. Every fifth reports a failure.
+func (r *rig) reachCommit(t *testing.T, w *worker, round, races int) (all []*race) {
+	var traps []<-chan *commit
+	for i := range races {
+		race := &race{
+			request: request{Key: fmt.Sprintf("order-%03d%03d", round, i), Receipt: "first", Steps: []string{"insert"}},
+			fate:    []string{"lost", "cut while sent", "unanswered", "late"}[(i+round)%4],
+		}
+		if i%5 == 4 {
+			race.Steps = append(race.Steps, "fail")
+		}
+		traps = append(traps, r.proxy.trap(race.Key))
+		race.first, all = w.send(race.request), append(all, race)
+	}
+	for i, race := range all {
+		race.commit = receive(t, "the COMMIT of "+race.Key, traps[i])
+	}
+	return all
+}
+
+// strike does to a COMMIT what its fate says.
+func (r *rig) strike(t *testing.T, race *race, round round) {
+	switch race.fate {
+	case "lost":
+		race.commit.cut()
+	case "cut while sent":
+		race.commit.deliver(false)
+	case "unanswered":
+		race.commit.deliver(true)
+	case "late": // it arrives when its sender has begun to ask what happened
+		race.commit.caller.Close()
+		eventually(t, "the sender asks", func() bool { return round.killed || len(race.first) > 0 || r.waiting() > 0 })
+		race.commit.deliver(true)
+	}
+}
+
+// collect returns the responses so far. An attempt that can ask the marker must not be in doubt, and
+// one that is in doubt must name its window.
+func (r *rig) collect(t *testing.T, all []*race, round round, asks, hasWindow bool) map[*race][]response {
+	told := map[*race][]response{}
+	for _, race := range all {
+		told[race] = nil
+		if round.raced {
+			told[race] = append(told[race], receive(t, "the retry of "+race.Key, race.retry))
+		}
+		if round.killed {
+			continue
+		}
+		first := receive(t, "the first attempt of "+race.Key, race.first)
+		switch {
+		case first.Result == "ok", first.Result == "Failed":
+			told[race] = append(told[race], first)
+		case round.raced && (first.Result == "Unrecorded" || first.Result == "Uncertain"): // it has lost its claim
+		case first.Result == "NotStarted" && len(r.receipts(race.Key)) == 0:
+		case first.Result == "Uncertain" && first.Window == hasWindow && (!asks || race.fate == "late"):
+		default:
+			t.Errorf("%+v, COMMIT %s: %+v with the rows %q", round, race.fate, first, r.receipts(race.Key))
+		}
+	}
+	r.outliveLeases()
+	return told
+}
+
+// settle checks that all responses agree with the database and the cluster, and returns who wrote the row.
+func (r *rig) settle(t *testing.T, race *race, told []response) (writer string) {
+	rows, status := r.receipts(race.Key), r.status(t, race.Key)
+	for _, got := range told {
+		good := status == "committed" && got.Result == "ok" && slices.Equal(rows, []string{got.Value})
+		if race.fails() {
+			good = status == "failed" && got.Result == "Failed" && len(rows) == 0
+		}
+		if !good {
+			t.Errorf("COMMIT %s: %+v, the key is %s, and the rows are %q", race.fate, got, status, rows)
+		}
+	}
+	return append(rows, "nobody")[0]
+}

@@ -1,0 +1,82 @@
+import { Gate } from "./txgate.js";
+import { fromPool, nodePostgres } from "./txpg.js";
+const LEVELS = { "read committed": "ReadCommitted", "repeatable read": "RepeatableRead", serializable: "Serializable" };
+const IN_TRANSACTION = "it is a transaction, which could still roll back";
+const has = (value, name) => value?.[name] !== undefined;
+const isPool = (value) => typeof value?.totalCount === "number";
+function refuse(name, why) {
+    throw new TypeError(`the ${name} adapter of tx cannot use this object: ${why}`);
+}
+/** Returns the adapter for what was passed to `tx`, or throws if there is none. */
+export function adapt(db, isolation) {
+    if (isolation !== undefined && !Object.hasOwn(LEVELS, isolation))
+        throw new TypeError(`isolation must be one of: ${Object.keys(LEVELS).join(", ")}`);
+    if (isPool(db))
+        return nodePostgres(fromPool(db));
+    if (has(db, "$queryRawUnsafe"))
+        return prisma(db);
+    if (has(db, "transact"))
+        return db;
+    if (has(db, "transactionProvider") && has(db, "client"))
+        return knex(db);
+    if (has(db, "transaction") && has(db, "session"))
+        return drizzle(db);
+    throw new TypeError("tx needs a Pool of node-postgres, a PrismaClient, a Drizzle database or a Knex instance. A single client may be inside another transaction");
+}
+function drizzle(db) {
+    const primary = db.$primary ?? db, { session } = primary;
+    if (has(db, "rollback"))
+        refuse("Drizzle", IN_TRANSACTION);
+    const kind = primary.constructor[Symbol.for("drizzle:entityKind")];
+    if (kind !== "NodePgDatabase" || !isPool(session.client))
+        refuse("Drizzle", "it needs drizzle-orm/node-postgres with a Pool");
+    return nodePostgres({ ...fromPool(session.client), enter: (client, body) => Object.assign(Object.create(session), { client }).transaction(body) });
+}
+function knex(db) {
+    if (db.isTransaction)
+        refuse("Knex", IN_TRANSACTION);
+    if (db.client.driverName !== "pg")
+        refuse("Knex", `it needs the client pg, and this is ${db.client.driverName}`);
+    return nodePostgres({
+        acquire: () => db.client.acquireConnection(),
+        release(client, broken) {
+            // Knex's pool drops a connection with this mark, but only when it is next asked for one.
+            if (broken)
+                Object.assign(client, { __knex__disposed: "broken" }).end().catch(() => undefined);
+            db.client.releaseConnection(client);
+        },
+        enter: (connection, body, executionPromise) => db.transaction((trx) => body(Object.assign(trx, { executionPromise })), { connection }),
+    });
+}
+/** Prisma's own time limit would roll back in the middle of a nested write, whose rest then commits. */
+const NO_TIMEOUT = 2 ** 31 - 1;
+function prisma(db) {
+    if (!has(db, "$extends"))
+        refuse("Prisma", IN_TRANSACTION);
+    if (!/^postgres/.test(db._activeProvider ?? "postgresql"))
+        refuse("Prisma", `it needs PostgreSQL, and this is ${db._activeProvider}`);
+    return {
+        async transact(run, isolation) {
+            const gate = new Gate();
+            let own, txid;
+            const $allOperations = ({ args, query }) => Array.isArray(args) && args[0] === own ? query(args) : gate.pass(() => query(args));
+            await db.$extends({ query: { $allOperations } }).$transaction(async (tx) => {
+                const query = (statement, ...values) => firstText(tx, (own = statement), ...values);
+                await run({ query, lend: (use) => gate.during(() => use(tx)) });
+                txid = await query("SELECT txid_current()::text");
+            }, { isolationLevel: isolation && LEVELS[isolation], timeout: NO_TIMEOUT });
+            // Prisma does not tell whether COMMIT has rolled back.
+            if ((await firstText(db, "SELECT txid_status($1::text::bigint)", String(txid))) !== "committed")
+                throw new Error("PostgreSQL has not confirmed the COMMIT");
+        },
+    };
+}
+async function firstText(db, statement, ...values) {
+    try {
+        return Object.values((await db.$queryRawUnsafe(statement, ...values))[0] ?? {})[0];
+    }
+    catch (cause) {
+        const { meta, message } = cause;
+        throw Object.assign(new Error(message, { cause }), { code: meta?.driverAdapterError?.cause?.originalCode ?? meta?.code });
+    }
+}

@@ -1,0 +1,106 @@
+// The adapters of `tx`. They recognise a library by its objects, and import none.
+import type { Database, Isolation } from "./tx.js";
+import { Gate } from "./txgate.js";
+import { Connection, Pool, fromPool, nodePostgres } from "./txpg.js";
+
+/** What the function of `tx` gets for a PrismaClient, a Drizzle database or a Knex instance. */
+export type TransactionOf<D> =
+  D extends { $transaction(run: (tx: infer H) => never, ...more: never[]): unknown } ? H
+  : D extends { transaction(run: (tx: infer H) => never, ...more: never[]): unknown } ? H
+  : never;
+
+/** A PrismaClient, a Drizzle database or a Knex instance. */
+export type Orm = { $transaction: unknown } | { transaction: unknown };
+
+interface Prisma {
+  _activeProvider?: string;
+  $extends(extension: object): Prisma;
+  $transaction(run: (tx: Prisma) => Promise<void>, options: object): Promise<void>;
+  $queryRawUnsafe(statement: string, ...values: string[]): PromiseLike<Record<string, string>[]>;
+}
+
+interface Drizzle {
+  $primary?: Drizzle;
+  session: { client?: unknown };
+}
+
+interface Knex {
+  isTransaction?: boolean;
+  client: { driverName?: string; acquireConnection(): Promise<Connection>; releaseConnection(client: Connection): unknown };
+  transaction(body: (trx: object) => Promise<unknown>, config: object): PromiseLike<unknown>;
+}
+
+const LEVELS = { "read committed": "ReadCommitted", "repeatable read": "RepeatableRead", serializable: "Serializable" };
+const IN_TRANSACTION = "it is a transaction, which could still roll back";
+
+const has = (value: unknown, name: string): boolean => (value as Record<string, unknown> | undefined)?.[name] !== undefined;
+const isPool = (value: unknown): value is Pool<Connection> => typeof (value as Pool<Connection> | undefined)?.totalCount === "number";
+
+function refuse(name: string, why: string): never {
+  throw new TypeError(`the ${name} adapter of tx cannot use this object: ${why}`);
+}
+
+/** Returns the adapter for what was passed to `tx`, or throws if there is none. */
+export function adapt(db: unknown, isolation?: Isolation): Database<unknown> {
+  if (isolation !== undefined && !Object.hasOwn(LEVELS, isolation)) throw new TypeError(`isolation must be one of: ${Object.keys(LEVELS).join(", ")}`);
+  if (isPool(db)) return nodePostgres(fromPool(db));
+  if (has(db, "$queryRawUnsafe")) return prisma(db as Prisma);
+  if (has(db, "transact")) return db as Database<unknown>;
+  if (has(db, "transactionProvider") && has(db, "client")) return knex(db as Knex);
+  if (has(db, "transaction") && has(db, "session")) return drizzle(db as Drizzle);
+  throw new TypeError("tx needs a Pool of node-postgres, a PrismaClient, a Drizzle database or a Knex instance. A single client may be inside another transaction");
+}
+
+function drizzle(db: Drizzle): Database<unknown> {
+  const primary = db.$primary ?? db, { session } = primary;
+  if (has(db, "rollback")) refuse("Drizzle", IN_TRANSACTION);
+  const kind = (primary.constructor as unknown as Record<symbol, unknown>)[Symbol.for("drizzle:entityKind")];
+  if (kind !== "NodePgDatabase" || !isPool(session.client)) refuse("Drizzle", "it needs drizzle-orm/node-postgres with a Pool");
+  return nodePostgres({ ...fromPool(session.client), enter: (client, body) => Object.assign(Object.create(session), { client }).transaction(body) });
+}
+
+function knex(db: Knex): Database<unknown> {
+  if (db.isTransaction) refuse("Knex", IN_TRANSACTION);
+  if (db.client.driverName !== "pg") refuse("Knex", `it needs the client pg, and this is ${db.client.driverName}`);
+  return nodePostgres({
+    acquire: () => db.client.acquireConnection(),
+    release(client, broken) {
+      // Knex's pool drops a connection with this mark, but only when it is next asked for one.
+      if (broken) Object.assign(client as Connection & { end(): Promise<void> }, { __knex__disposed: "broken" }).end().catch(() => undefined);
+      db.client.releaseConnection(client);
+    },
+    enter: (connection, body, executionPromise) => db.transaction((trx) => body(Object.assign(trx, { executionPromise })), { connection }),
+  });
+}
+
+/** Prisma's own time limit would roll back in the middle of a nested write, whose rest then commits. */
+const NO_TIMEOUT = 2 ** 31 - 1;
+
+function prisma(db: Prisma): Database<unknown> {
+  if (!has(db, "$extends")) refuse("Prisma", IN_TRANSACTION);
+  if (!/^postgres/.test(db._activeProvider ?? "postgresql")) refuse("Prisma", `it needs PostgreSQL, and this is ${db._activeProvider}`);
+  return {
+    async transact(run, isolation) {
+      const gate = new Gate();
+      let own: string | undefined, txid: string | undefined;
+      const $allOperations = ({ args, query }: { args: unknown; query(args: unknown): PromiseLike<unknown> }): PromiseLike<unknown> =>
+        Array.isArray(args) && args[0] === own ? query(args) : gate.pass(() => query(args));
+      await db.$extends({ query: { $allOperations } }).$transaction(async (tx) => {
+        const query = (statement: string, ...values: string[]): Promise<string | undefined> => firstText(tx, (own = statement), ...values);
+        await run({ query, lend: (use) => gate.during(() => use(tx)) });
+        txid = await query("SELECT txid_current()::text");
+      }, { isolationLevel: isolation && LEVELS[isolation], timeout: NO_TIMEOUT });
+      // Prisma does not tell whether COMMIT has rolled back.
+      if ((await firstText(db, "SELECT txid_status($1::text::bigint)", String(txid))) !== "committed") throw new Error("PostgreSQL has not confirmed the COMMIT");
+    },
+  };
+}
+
+async function firstText(db: Prisma, statement: string, ...values: string[]): Promise<string | undefined> {
+  try {
+    return Object.values((await db.$queryRawUnsafe(statement, ...values))[0] ?? {})[0];
+  } catch (cause) {
+    const { meta, message } = cause as Error & { meta?: { code?: string; driverAdapterError?: { cause?: { originalCode?: string } } } };
+    throw Object.assign(new Error(message, { cause }), { code: meta?.driverAdapterError?.cause?.originalCode ?? meta?.code });
+  }
+}

@@ -1,0 +1,23 @@
+#!/usr/bin/env bash
+# Tests Tx in all languages, with every adapter, on a throw-away PostgreSQL and through
+# PgBouncer. ONCED_LONG=1 runs 300 races for each adapter instead of 20.
+# Usage: scripts/transactions.sh [FLAGS OF GO TEST]     such as -run 'Awkward/prisma' -v
+set -eu
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+if [ "${ONCED_FRAMEWORKS:-}" != orms ]; then
+	DEBIAN=pgbouncer exec scripts/frameworks.sh orms scripts/postgres.sh scripts/transactions.sh "$@"
+fi
+project=$(mktemp -d)
+trap 'rm -rf "$project"' EXIT
+export TXTEST_PROJECT=$project PYTHONDONTWRITEBYTECODE=1
+
+# A user's project in TypeScript. Prisma's client needs no engine; the variable keeps the
+# command from downloading the one for migrations.
+mkdir "$project/node_modules"
+ln -s "$NODE_PATH"/* "$project/node_modules"
+ln -s "$PWD/clients/typescript" "$project/node_modules/onced"
+cp clients/txtest/testdata/schema.prisma "$project"
+(cd "$project" && PRISMA_SCHEMA_ENGINE_BINARY=$(type -P true) CHECKPOINT_DISABLE=1 prisma generate --no-hints --schema schema.prisma >/dev/null)
+
+go vet -C clients/txtest ./...
+go test -C clients/txtest -count=1 -parallel 2 -timeout 40m . "$@"
