@@ -31,6 +31,8 @@ export declare class Cluster {
     /** Answers one call of the API. */
     answer(_method: string, path: string, body: any): Promise<[number, Record<string, unknown>]>;
     private reserve;
+    /** Returns the effect of a first attempt. It keeps the id of a released one while a lease fits into its window. */
+    private effectOf;
     /** Prepares an uncertain record for its next attempt, or refuses that. */
     private redrive;
     private checkRenewal;

@@ -37,12 +37,12 @@ interface ExpressRequest extends NodeRequest {
 
 /** Returns the middleware. The rules are those of "onced/web". */
 export function idempotent<R = any>(client: Client, rules: Rules<R>): (request: any, response: any, next: (error?: unknown) => void) => void {
-  const guard = new Guard(client, rules), passed = new WeakSet<ExpressRequest>();
+  const guard = new Guard(client, rules), passed = new WeakSet<ExpressRequest>(), keyHeader = guard.keyHeader.toLowerCase();
   return (request: ExpressRequest, response, next) => {
     const [path, query = ""] = request.originalUrl.split(/\?([^]*)/);
     const head = { method: request.method, path, query, headers: rawFields(request).map(([name, value]): Fields[0] => [headerName(name), value]) };
     // A key that only earlier middleware has set is refused as missing, rather than passed unguarded.
-    if (passed.has(request) || !(guard.guards(request.method, request.headers["idempotency-key"] !== undefined) || guard.covers(head))) return next();
+    if (passed.has(request) || !(guard.guards(request.method, request.headers[keyHeader] !== undefined) || guard.covers(head))) return next();
     if (rules.redriveFor !== undefined && !request.route && !request.baseUrl) {
       return next(new TypeError("onced: redriveFor would run every handler again: use it on the routes that pass the effect id on, as in app.post(path, idempotent(...), handler)"));
     }

@@ -175,7 +175,7 @@ export class Cluster {
       if (status === "pending") throw new Refusal("idempotency_in_flight", { retryAfterMs: 10 }); // a client that waits tries again soon
       this.lastToken = Math.max(this.lastToken + 1, this.now * 1000);
       if (status === "uncertain") this.redrive(record, window, credentialHash, body.lease);
-      else record.effect = window ? { id: this.lastToken.toString(16).padStart(32, "0"), from: this.now, until: this.now + window, redrives: 0 } : undefined;
+      else record.effect = window ? this.effectOf(same && record.ended === "released" ? record.effect : undefined, window, body.lease) : undefined;
       this.callerInUse ||= Boolean(body.callerEpoch) && !this.caller;
       Object.assign(record, {
         attempt: record.attempt + 1, attemptId, token: String(this.lastToken), state: "pending", unbound: false,
@@ -186,6 +186,13 @@ export class Cluster {
     const previousAttempt = ended && { attempt: attempt - 1, ended };
     const effect = { effectId: record.effect?.id, ...record.window };
     return [201, { outcome: "reserved", ...effect, exclusive: !record.effect || undefined, token, attemptId, attempt, resumed, previousAttempt, ...this.lease(record, body.lease), record: this.shown(key) }];
+  }
+
+  /** Returns the effect of a first attempt. It keeps the id of a released one while a lease fits into its window. */
+  private effectOf(released: Rec["effect"], window: number, lease?: Duration): Rec["effect"] {
+    const until = released ? Math.min(released.until, released.from + window) : 0;
+    if (released && this.now + leaseOf(lease) <= until) return { ...released, until };
+    return { id: this.lastToken.toString(16).padStart(32, "0"), from: this.now, until: this.now + window, redrives: 0 };
   }
 
   /** Prepares an uncertain record for its next attempt, or refuses that. */
@@ -269,7 +276,9 @@ export class Cluster {
     const underWay = record.state === "doubted" && verdict === "not_applied" && !body.sure && this.now < record.leaseEnds;
     if (underWay || record.status(this.now) === "pending") throw new Refusal("idempotency_in_flight", { retryAfterMs: 10 });
     if (verdict === "not_applied") {
-      const ended = record.state === "released" ? record.ended : verdict;
+      const dropsEffect = record.state === "released" && record.ended === "released" && record.effect && body.allAttempts;
+      const ended = record.state === "released" && !dropsEffect ? record.ended : verdict;
+      if (dropsEffect) record.effect = undefined;
       this.release(body, true);
       record.ended = ended;
     } else if (record.state !== verdict || "response" in body || "errorCode" in body) {

@@ -101,7 +101,11 @@ test("below level 3 the work runs without redrive", async (t) => {
     await assert.rejects(client.once(call(), throws(new Failed("no", 1, { allAttempts: true }))), Failed);
     const guarded = idempotent(client, { caller: () => 7, redriveFor: "1h" }, ({ headers }) => new Response(headers.get("Idempotency-Key")));
     assert.equal(await (await guarded(request(key))).text(), key);
-    await assert.rejects((await newClient({ onLeaseExpiry: "rerun" }, old)).once(call(), never), { code: "upgrade_needed" });
+    const reruns = await newClient({ onLeaseExpiry: "rerun" }, old), rules = { caller: () => 7, redriveFor: "1h" };
+    await assert.rejects(reruns.once(call(), never), { code: "upgrade_needed" });
+    const refusal = await idempotent(reruns, { ...rules, effectHeader: "X-Effect" }, never)(request(key));
+    assert.deepEqual([refusal.status, (await refusal.json()).code], [503, "upgrade_needed"]);
+    assert.equal((await idempotent(reruns, rules, () => new Response())(request(key))).status, 200);
   }
 });
 

@@ -53,7 +53,7 @@ test("methods in any spelling are guarded, and others warn once for a route", as
   const put = guard(paid, { methods: ["PUT"] });
   assert.ok(await guarded(put, { headers: { "X-HTTP-Method-Override": "put" } }));
   for (const init of [{ path: "/orders/1" }, { path: "/orders/2" }, { method: "GET" }]) assert.ok(!(await guarded(put, init)));
-  assert.match(said.join("\n"), /^onced: POST \/orders\/1 has an Idempotency-Key.*$/);
+  assert.match(said.join("\n"), /^onced: POST \/orders\/1 has the header Idempotency-Key.*add POST to methods$/);
 });
 
 test("the effect id never becomes the key of a Request that is used again", async () => {

@@ -12,7 +12,11 @@ export function rules(userHeader) {
     if (user === "raise") throw new Error("the session has expired");
     return user === "object" ? { id: 7 } : user;
   };
-  return { caller: process.env.CALLER === "user" ? caller : "none", methods: ["POST", "PUT", "DELETE"], redriveFor: process.env.REDRIVE_FOR || undefined };
+  const { CALLER, REDRIVE_FOR, KEY_REQUIRED, KEY_HEADER, ON_OMITTED } = process.env;
+  return {
+    caller: CALLER === "user" ? caller : "none", methods: ["POST", "PUT", "DELETE"], redriveFor: REDRIVE_FOR || undefined,
+    keyRequired: KEY_REQUIRED !== "false", keyHeader: KEY_HEADER || undefined, onOmitted: ON_OMITTED || undefined,
+  };
 }
 
 export const outerHeaders = (origin) => ({ "X-Frame-Options": "DENY", ...(origin && { "Access-Control-Allow-Origin": origin }) });

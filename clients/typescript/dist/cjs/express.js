@@ -24,12 +24,12 @@ var run_js_1 = require("./guard/run.js");
 Object.defineProperty(exports, "attemptOf", { enumerable: true, get: function () { return run_js_1.attemptOf; } });
 /** Returns the middleware. The rules are those of "onced/web". */
 function idempotent(client, rules) {
-    const guard = new guard_js_1.Guard(client, rules), passed = new WeakSet();
+    const guard = new guard_js_1.Guard(client, rules), passed = new WeakSet(), keyHeader = guard.keyHeader.toLowerCase();
     return (request, response, next) => {
         const [path, query = ""] = request.originalUrl.split(/\?([^]*)/);
         const head = { method: request.method, path, query, headers: rawFields(request).map(([name, value]) => [(0, message_js_1.headerName)(name), value]) };
         // A key that only earlier middleware has set is refused as missing, rather than passed unguarded.
-        if (passed.has(request) || !(guard.guards(request.method, request.headers["idempotency-key"] !== undefined) || guard.covers(head)))
+        if (passed.has(request) || !(guard.guards(request.method, request.headers[keyHeader] !== undefined) || guard.covers(head)))
             return next();
         if (rules.redriveFor !== undefined && !request.route && !request.baseUrl) {
             return next(new TypeError("onced: redriveFor would run every handler again: use it on the routes that pass the effect id on, as in app.post(path, idempotent(...), handler)"));

@@ -182,7 +182,7 @@ class Cluster {
             if (status === "uncertain")
                 this.redrive(record, window, credentialHash, body.lease);
             else
-                record.effect = window ? { id: this.lastToken.toString(16).padStart(32, "0"), from: this.now, until: this.now + window, redrives: 0 } : undefined;
+                record.effect = window ? this.effectOf(same && record.ended === "released" ? record.effect : undefined, window, body.lease) : undefined;
             this.callerInUse ||= Boolean(body.callerEpoch) && !this.caller;
             Object.assign(record, {
                 attempt: record.attempt + 1, attemptId, token: String(this.lastToken), state: "pending", unbound: false,
@@ -193,6 +193,13 @@ class Cluster {
         const previousAttempt = ended && { attempt: attempt - 1, ended };
         const effect = { effectId: record.effect?.id, ...record.window };
         return [201, { outcome: "reserved", ...effect, exclusive: !record.effect || undefined, token, attemptId, attempt, resumed, previousAttempt, ...this.lease(record, body.lease), record: this.shown(key) }];
+    }
+    /** Returns the effect of a first attempt. It keeps the id of a released one while a lease fits into its window. */
+    effectOf(released, window, lease) {
+        const until = released ? Math.min(released.until, released.from + window) : 0;
+        if (released && this.now + leaseOf(lease) <= until)
+            return { ...released, until };
+        return { id: this.lastToken.toString(16).padStart(32, "0"), from: this.now, until: this.now + window, redrives: 0 };
     }
     /** Prepares an uncertain record for its next attempt, or refuses that. */
     redrive(record, window, credentials, lease) {
@@ -279,7 +286,10 @@ class Cluster {
         if (underWay || record.status(this.now) === "pending")
             throw new Refusal("idempotency_in_flight", { retryAfterMs: 10 });
         if (verdict === "not_applied") {
-            const ended = record.state === "released" ? record.ended : verdict;
+            const dropsEffect = record.state === "released" && record.ended === "released" && record.effect && body.allAttempts;
+            const ended = record.state === "released" && !dropsEffect ? record.ended : verdict;
+            if (dropsEffect)
+                record.effect = undefined;
             this.release(body, true);
             record.ended = ended;
         }

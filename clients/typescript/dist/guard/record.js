@@ -5,10 +5,11 @@ import { isObject } from "../tags.js";
 import { HEADER_NAME, asUtf8, header, headerName, without } from "./message.js";
 /** Headers of an answer that are meant for the guard, and do not reach the caller. */
 export const FOR_THE_GUARD = ["Onced-Ttl", "Onced-Guard"];
+export const OMITTED = "Onced-Response-Omitted";
 const NEVER_KEPT = [
     "Connection", "Keep-Alive", "Proxy-Connection", "Proxy-Authenticate", "Proxy-Authorization", "Proxy-Authentication-Info", "Te",
     "Trailer", "Transfer-Encoding", "Upgrade", "Set-Cookie", "Set-Cookie2", "Authorization", "Www-Authenticate", "Date", "Server",
-    "Content-Length", "X-Correlation-Id", "Idempotent-Replayed", "Onced-Outcome", "Onced-Response-Omitted", ...FOR_THE_GUARD,
+    "Content-Length", "X-Correlation-Id", "Idempotent-Replayed", "Onced-Outcome", OMITTED, ...FOR_THE_GUARD,
 ];
 /** What the cluster redacts in a text (idem/secrets.go), except for JWTs. */
 const SECRET = /-----BEGIN [A-Z\d ]*PRIVATE KEY( BLOCK)?-----|(?<![A-Za-z\d])((AKIA[A-Z\d]{16}|S[A-Z2-7]{55})(?![A-Za-z\d])|gh[a-z]_[A-Za-z\d]{16}|sk_(live|test)_[A-Za-z\d])/;
@@ -24,6 +25,8 @@ export function record(answer, limit) {
             return form;
     return { status: answer.status, headers: [] };
 }
+/** Reports whether a recorded response lacks its body. */
+export const lacksBody = (recorded) => !("body" in recorded || "bodyBase64" in recorded);
 /** Yields the forms of an answer, the preferred one first. */
 function* forms({ status, headers, body }, limit) {
     const perConnection = header(headers, "Connection").split(",").map((name) => headerName(name.trim()));
@@ -54,7 +57,7 @@ export function replay(settled, text) {
     kept.push(["Idempotent-Replayed", "true"]);
     if (body)
         return { status, headers: kept, body };
-    return { status, headers: [...without(kept, ["Content-Encoding"]), ["Onced-Response-Omitted", "true"]], body: new Uint8Array() };
+    return { status, headers: [...without(kept, ["Content-Encoding"]), [OMITTED, "true"]], body: new Uint8Array() };
 }
 /** Tells an answer from a body that happens to have a member `status`. */
 function isAnswer(value, members) {

@@ -20,6 +20,8 @@ export declare class Run {
     thrown?: unknown;
     /** Set by an inner guard that ran nothing, because this one holds its record. */
     blocksInner: boolean;
+    /** The response was too large, and is recorded without its body. */
+    omitted: boolean;
     constructor(guard: object, cluster: Cluster, hold: Hold, policy: Policy, request: Incoming);
     /** Lets attemptOf and inner guards find this run by the framework's request. */
     attach(request: unknown): void;

@@ -3,7 +3,7 @@ import { Failed, NotStarted, Unrecorded, isVerdict } from "../errors.js";
 import { messageOf } from "../warnings.js";
 import { declaredLength, hasBody, header } from "./message.js";
 import { isSlashRedirect } from "./operation.js";
-import { record } from "./record.js";
+import { lacksBody, record } from "./record.js";
 // Shared by all copies of this package.
 const runs = () => (globalThis[Symbol.for("onced.runs")] ??= new WeakMap());
 /** Returns the run of the nearest guard that a framework's request has passed. */
@@ -22,6 +22,8 @@ export class Run {
         this.changes = new Map();
         /** Set by an inner guard that ran nothing, because this one holds its record. */
         this.blocksInner = false;
+        /** The response was too large, and is recorded without its body. */
+        this.omitted = false;
     }
     /** Lets attemptOf and inner guards find this run by the framework's request. */
     attach(request) {
@@ -38,6 +40,7 @@ export class Run {
         const { attempt } = this.hold;
         this.takeTtl(header(answer.headers, "Onced-Ttl"));
         const recorded = record(answer, this.policy.limit), error = this.judge(answer, recorded);
+        this.omitted = lacksBody(recorded) && (!error || (error instanceof Failed && error.response === recorded));
         const outcome = await (error ? this.failed(error) : this.settle((by) => by.record({ json: recorded, first: undefined }).then(() => "committed", () => "unrecorded")));
         const headers = [["Idempotent-Replayed", "false"], ["Onced-Outcome", outcome]];
         if (outcome === "uncertain" && Date.parse(attempt.redriveUntil ?? "") > Date.now() && !header(answer.headers, "Retry-After")) {

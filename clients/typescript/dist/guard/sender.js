@@ -6,22 +6,22 @@ import { messageOf } from "../warnings.js";
 import { asUtf8 } from "./message.js";
 const MOST_FORMER_KEYS = 4;
 /**
- * Returns the readings of the Idempotency-Key header, plain or in quotes. The first names new
+ * Returns the readings of the key's header, plain or in quotes. The first names new
  * records: the bytes as Latin-1, if that is printable. Guards in Go read them as UTF-8.
  */
-export function sentKeys(lines) {
+export function sentKeys(name, lines) {
     if (!lines.length)
-        throw new Refused("idempotency_key_missing", "the request has no Idempotency-Key header: send one that names this intent");
+        throw new Refused("idempotency_key_missing", `the request has no ${name} header: send one that names this intent`);
     const text = lines[0].trim(), quoted = /^"((?:[ !#-[\]-~]|\\["\\])*)"$/.exec(text);
     // There is no fallback: a part of a key, or one of two keys, would be a different key.
     if (!quoted && /^"|,/.test(text))
-        throw new Refused("idempotency_key_invalid", "the Idempotency-Key header has more than one key, or a broken one: send exactly one");
+        throw new Refused("idempotency_key_invalid", `the ${name} header has more than one key, or a broken one: send exactly one`);
     const readings = quoted ? [quoted[1].replace(/\\(.)/g, "$1")] : [text, asUtf8(lines[0])?.replace(/^[ \t]+|[ \t]+$/g, "") ?? text];
     const valid = [...new Set(readings)].filter((key) => [...key].length <= 255 && !UNPRINTABLE.test(key));
     if (lines.length > 1 || !valid.length)
-        throw new Refused("idempotency_key_invalid", "an Idempotency-Key has 1 to 255 printable characters, and is there once");
+        throw new Refused("idempotency_key_invalid", `the key in ${name} has 1 to 255 printable characters, and is there once`);
     if (!valid[0].trim())
-        throw new Refused("idempotency_key_missing", "the Idempotency-Key header is empty: send a key that names this intent");
+        throw new Refused("idempotency_key_missing", `the ${name} header is empty: send a key that names this intent`);
     return valid;
 }
 /** Reports whether an identity is a typical value for "not signed in". */

@@ -3,6 +3,7 @@ import { ms } from "../duration.js";
 import { Conflict, InFlight, OncedError, Refused } from "../errors.js";
 import type { Client } from "../index.js";
 import { sha256 } from "../platform.js";
+import type { KeyRecord } from "../types.js";
 import { warnings } from "../warnings.js";
 import { digested, formerlyDigested } from "./digest.js";
 import { acceptable, accepts } from "./encoding.js";
@@ -10,13 +11,15 @@ import { CORRELATION, Fields, Incoming, OVERRIDES, Outgoing, correlationOf, head
 import { operationOf, otherOperations, redirectedTo, samePath } from "./operation.js";
 import { Policies, Policy } from "./policy.js";
 import { problem, tooLarge } from "./problem.js";
-import { replay } from "./record.js";
-import { CHANGING, Rules, checkRules, effectHeaderOf, methodsOf } from "./rules.js";
+import { OMITTED, replay } from "./record.js";
+import { Rules, checkRules, effectHeaderOf, keyHeaderOf, methodsOf, replacesKey } from "./rules.js";
 import { Run, runOf } from "./run.js";
 import { addressOf, identityOf, sentKeys } from "./sender.js";
+import { warnIfKeyed } from "./unguarded.js";
 
 const DECIDED = 3000; // ms for a claim, and for recording an answer
 const LEASE = "40s";
+const RECORD = "Onced-Record";
 
 /** The headers to add to the handler's answer, or the answer if the handler did not run. */
 export type Served = { first: Fields } | { answer: Outgoing };
@@ -24,15 +27,18 @@ export type Served = { first: Fields } | { answer: Outgoing };
 /** Answers each request with a key once. */
 export class Guard<R> {
   readonly maxBody: number;
+  /** The name of the header that has the key. */
+  readonly keyHeader: string;
   private readonly cluster: Cluster;
   private readonly policies: Policies;
   private readonly methods: string[];
-  private readonly warnUnguarded = warnings(); // apart from the others, because callers choose the paths
+  private readonly warn = warnings(); // apart from the client's, because callers choose the paths
 
   constructor(private readonly client: Client, private readonly rules: Rules<R>) {
     if (!client?.cluster) throw new TypeError('client: the first argument is a client, such as onced("http://127.0.0.1:4747")');
     checkRules(rules);
     this.maxBody = rules.maxBody ?? 1 << 20;
+    this.keyHeader = keyHeaderOf(rules);
     this.methods = methodsOf(rules);
     this.cluster = client.cluster.within(DECIDED);
     this.policies = new Policies(this.cluster, rules.caller === "none" ? "none" : "function");
@@ -47,15 +53,11 @@ export class Guard<R> {
   }
 
   /** Like guards, but it also reads method overrides, and warns if a key has no effect. */
-  covers({ method, path, headers }: Omit<Incoming, "body">): boolean {
-    const keyed = lines(headers, "Idempotency-Key").length > 0;
+  covers(request: Omit<Incoming, "body">): boolean {
+    const { method, headers } = request, keyed = lines(headers, this.keyHeader).length > 0;
     if (this.guards(method, keyed)) return true;
-    if (!keyed) return false;
-    if (OVERRIDES.flatMap((name) => header(headers, name).split(",")).some((other) => other && this.guards(other.trim(), true))) return true;
-    if (CHANGING.includes(method.toUpperCase())) {
-      const route = path.split("/").map((segment) => (/\d/.test(segment) && !/^v\d+$/.test(segment) ? "*" : segment)).join("/");
-      this.warnUnguarded(`${method} ${path.slice(0, 200)} has an Idempotency-Key and is not guarded, so a retry runs again: add ${method} to methods`, `${method} ${route}`);
-    }
+    if (keyed && OVERRIDES.flatMap((name) => header(headers, name).split(",")).some((other) => other && this.guards(other.trim(), true))) return true;
+    warnIfKeyed(request, this.keyHeader, this.guards(method, true), this.warn);
     return false;
   }
 
@@ -92,7 +94,12 @@ export class Guard<R> {
       await this.tracked(run.failed(e));
       throw e;
     }
-    return { first: await this.tracked(run.answered(answer)) };
+    const first = await this.tracked(run.answered(answer));
+    if (run.omitted) {
+      const gets = this.rules.onOmitted === "refuse" ? '409 (onOmitted is "refuse")' : 'an empty body, or 409 with onOmitted: "refuse"';
+      this.warn(`the response to ${request.method} ${request.path.slice(0, 200)} is larger than the namespace's maxResponseBytes, so a retry gets ${gets}`, "omitted");
+    }
+    return { first };
   }
 
   /** Lets Client.idle wait for an outcome whose caller may have gone. */
@@ -105,8 +112,11 @@ export class Guard<R> {
     if (lines(headers, "Onced-Guard").length) changes.set("Onced-Guard", undefined);
     // Every guard can decode gzip for a retry that does not accept it.
     if (header(headers, "Accept-Encoding")) changes.set("Accept-Encoding", accepts(headers, "gzip") ? "gzip" : "identity");
-    const name = effectHeaderOf(this.rules);
-    if (hold.attempt.effectId || name !== "Idempotency-Key") changes.set(name, hold.attempt.effectId);
+    // Some servers read an underscore as a hyphen.
+    for (const [name] of headers) if (name === RECORD || name === "Onced_record") changes.set(name, undefined);
+    if (this.rules.redriveFor === undefined) return;
+    changes.set(RECORD, hold.attempt.key);
+    if (hold.attempt.effectId || !replacesKey(this.rules)) changes.set(effectHeaderOf(this.rules), hold.attempt.effectId);
   }
 
   /** Reports whether a gateway that forwarded the request says that it holds this record. */
@@ -122,13 +132,14 @@ export class Guard<R> {
 
   /** Returns a Run if the handler must run, otherwise the recorded answer. Throws refusals. */
   private async admit(request: Incoming, of: R, correlationId: string): Promise<Run | Outgoing> {
-    const { rules } = this, { caller } = rules, readings = sentKeys(lines(request.headers, "Idempotency-Key"));
+    const { rules } = this, { caller } = rules, readings = sentKeys(this.keyHeader, lines(request.headers, this.keyHeader));
     if (request.body.length > this.maxBody) throw tooLarge(this.maxBody);
     const identity = caller === "none" ? "" : await identityOf(() => caller.call(rules, of), this.cluster.warn);
     const call = {
       operation: await operationOf(request.method, request.path),
       request: await digested(request, this.cluster.warn), formerRequest: () => formerlyDigested(request),
-      ttl: rules.ttl, lease: rules.lease ?? LEASE, redriveFor: rules.redriveFor, idOptional: true,
+      ttl: rules.ttl, lease: rules.lease ?? LEASE, redriveFor: rules.redriveFor,
+      idOptional: effectHeaderOf(rules) === this.keyHeader, // without an id the handler still gets the caller's key
     };
     for (let tries = 1; ; tries++) {
       const policy = await this.policies.get(), { key, formerKeys, hashes, keyBornMs } = await addressOf(readings, identity, policy);
@@ -170,6 +181,13 @@ export class Guard<R> {
     if (!answer) throw new Refused("idempotency_duplicate", `the key has an outcome (${record.status}), and no answer was kept that could be given again`, { key: record.key, record });
     const target = redirectedTo(request, answer);
     if (conflict && target !== undefined && samePath(target, request.path)) throw conflict; // its replay would loop
+    return this.rules.onOmitted === "refuse" && header(answer.headers, OMITTED) ? this.refuseOmitted(record, answer.status, call) : answer;
+  }
+
+  private refuseOmitted(record: KeyRecord, status: number, { more }: Claim): Outgoing {
+    const detail = `the request was already processed (${record.status}, status ${status}), but its response was too large to store; it was not run again`;
+    const { answer } = this.refuse(new Refused("idempotency_duplicate", detail, { key: record.key, record, verdict: record.status }), [[CORRELATION, String(more?.correlationId)]]);
+    answer.headers.push([OMITTED, "true"]);
     return answer;
   }
 }

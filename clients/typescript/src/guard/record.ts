@@ -7,10 +7,11 @@ import { Fields, HEADER_NAME, Outgoing, asUtf8, header, headerName, without } fr
 
 /** Headers of an answer that are meant for the guard, and do not reach the caller. */
 export const FOR_THE_GUARD = ["Onced-Ttl", "Onced-Guard"];
+export const OMITTED = "Onced-Response-Omitted";
 const NEVER_KEPT = [ // headers that belong to one connection, one caller or one moment
   "Connection", "Keep-Alive", "Proxy-Connection", "Proxy-Authenticate", "Proxy-Authorization", "Proxy-Authentication-Info", "Te",
   "Trailer", "Transfer-Encoding", "Upgrade", "Set-Cookie", "Set-Cookie2", "Authorization", "Www-Authenticate", "Date", "Server",
-  "Content-Length", "X-Correlation-Id", "Idempotent-Replayed", "Onced-Outcome", "Onced-Response-Omitted", ...FOR_THE_GUARD,
+  "Content-Length", "X-Correlation-Id", "Idempotent-Replayed", "Onced-Outcome", OMITTED, ...FOR_THE_GUARD,
 ];
 /** What the cluster redacts in a text (idem/secrets.go), except for JWTs. */
 const SECRET = /-----BEGIN [A-Z\d ]*PRIVATE KEY( BLOCK)?-----|(?<![A-Za-z\d])((AKIA[A-Z\d]{16}|S[A-Z2-7]{55})(?![A-Za-z\d])|gh[a-z]_[A-Za-z\d]{16}|sk_(live|test)_[A-Za-z\d])/;
@@ -26,6 +27,9 @@ export function record(answer: Outgoing, limit: number): Members {
   for (const form of forms(answer, limit)) if (utf8(JSON.stringify(form)).length <= limit) return form;
   return { status: answer.status, headers: [] };
 }
+
+/** Reports whether a recorded response lacks its body. */
+export const lacksBody = (recorded: Members): boolean => !("body" in recorded || "bodyBase64" in recorded);
 
 /** Yields the forms of an answer, the preferred one first. */
 function* forms({ status, headers, body }: Outgoing, limit: number): Generator<Members> {
@@ -54,7 +58,7 @@ export function replay(settled: KeyRecord, text: () => string): Outgoing | undef
   const kept = without(valid.map(([name, value]) => [headerName(name), value]), NEVER_KEPT);
   kept.push(["Idempotent-Replayed", "true"]);
   if (body) return { status, headers: kept, body };
-  return { status, headers: [...without(kept, ["Content-Encoding"]), ["Onced-Response-Omitted", "true"]], body: new Uint8Array() };
+  return { status, headers: [...without(kept, ["Content-Encoding"]), [OMITTED, "true"]], body: new Uint8Array() };
 }
 
 type Kept = Omit<Outgoing, "body"> & { body?: Uint8Array };

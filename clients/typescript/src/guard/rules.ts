@@ -18,6 +18,14 @@ export interface Rules<R> {
    * Whether a request without a key is refused. If false, it passes unguarded. Default: true.
    */
   keyRequired?: boolean;
+  /** The request header that has the key. Default: Idempotency-Key. */
+  keyHeader?: string;
+  /**
+   * What a duplicate gets if the first response was larger than the namespace's
+   * `maxResponseBytes`: its status without a body ("replay", the default), or 409
+   * `idempotency_duplicate` ("refuse"). Some SDKs take an empty body for a failure.
+   */
+  onOmitted?: "replay" | "refuse";
   /** How long an answer is replayed. */
   ttl?: Duration;
   /** How long a duplicate waits for the first answer. Default: it gets 409 at once. */
@@ -48,7 +56,14 @@ export function methodsOf<R>({ methods = CHANGING }: Rules<R>): string[] {
   return String(methods ?? CHANGING).toUpperCase().split(/[\s,|]+/).flatMap((method) => (method === "*" || method === "ALL" ? CHANGING : [method]));
 }
 
-export const effectHeaderOf = <R>(rules: Rules<R>): string => headerName(rules.effectHeader ?? "Idempotency-Key");
+const USUAL_HEADER = "Idempotency-Key";
+
+export const keyHeaderOf = <R>(rules: Rules<R>): string => headerName(rules.keyHeader ?? USUAL_HEADER);
+
+export const effectHeaderOf = <R>(rules: Rules<R>): string => headerName(rules.effectHeader ?? USUAL_HEADER);
+
+/** Reports whether the effect id goes into a header in which callers send a key. */
+export const replacesKey = <R>(rules: Rules<R>): boolean => [USUAL_HEADER, keyHeaderOf(rules)].includes(effectHeaderOf(rules));
 
 /** Throws if the rules cannot work. */
 export function checkRules<R>(rules: Rules<R>): void {
@@ -58,13 +73,16 @@ export function checkRules<R>(rules: Rules<R>): void {
   if (rules.caller !== "none" && typeof rules.probe?.ask === "string" && !/\{(caller|effectId)\}/.test(rules.probe.ask)) {
     throw new TypeError("probe: its URL needs {caller}, as two callers may use the same key: one would be told what the other did");
   }
+  const { keyHeader, onOmitted } = rules;
+  if (keyHeader !== undefined && !(typeof keyHeader === "string" && HEADER_NAME.test(keyHeader))) throw new TypeError(`keyHeader: ${JSON.stringify(keyHeader)} is not a header name`);
+  if (![undefined, "replay", "refuse"].includes(onOmitted)) throw new TypeError(`onOmitted: use "replay" or "refuse", not ${JSON.stringify(onOmitted)}`);
   if (rules.redriveFor === undefined) {
     if (rules.effectHeader !== undefined) throw new TypeError("effectHeader: there is an effect id only with redriveFor");
     return;
   }
   if (!(ms(rules.redriveFor) >= ms("1s") && ms(rules.redriveFor) <= ms("720h"))) throw new TypeError('redriveFor: use "1s" to "720h"');
   if (!HEADER_NAME.test(effectHeaderOf(rules))) throw new TypeError(`effectHeader: ${JSON.stringify(rules.effectHeader)} is no header name`);
-  if (rules.probe && effectHeaderOf(rules) === "Idempotency-Key") {
+  if (rules.probe && replacesKey(rules)) {
     throw new TypeError("probe: it asks about the caller's key, which redriveFor replaces: name another header in effectHeader");
   }
 }

@@ -7,7 +7,7 @@ import { messageOf } from "../warnings.js";
 import { Fields, Incoming, Outgoing, declaredLength, hasBody, header } from "./message.js";
 import { isSlashRedirect } from "./operation.js";
 import type { Policy } from "./policy.js";
-import { record } from "./record.js";
+import { lacksBody, record } from "./record.js";
 
 // Shared by all copies of this package.
 const runs = (): WeakMap<object, Run> => ((globalThis as unknown as Record<symbol, WeakMap<object, Run>>)[Symbol.for("onced.runs")] ??= new WeakMap());
@@ -26,6 +26,8 @@ export class Run {
   thrown?: unknown;
   /** Set by an inner guard that ran nothing, because this one holds its record. */
   blocksInner = false;
+  /** The response was too large, and is recorded without its body. */
+  omitted = false;
 
   constructor(readonly guard: object, readonly cluster: Cluster, readonly hold: Hold, private readonly policy: Policy, private readonly request: Incoming) {}
 
@@ -44,6 +46,7 @@ export class Run {
     const { attempt } = this.hold;
     this.takeTtl(header(answer.headers, "Onced-Ttl"));
     const recorded = record(answer, this.policy.limit), error = this.judge(answer, recorded);
+    this.omitted = lacksBody(recorded) && (!error || (error instanceof Failed && error.response === recorded));
     const outcome = await (error ? this.failed(error) : this.settle((by) => by.record({ json: recorded, first: undefined }).then(() => "committed", () => "unrecorded")));
     const headers: Fields = [["Idempotent-Replayed", "false"], ["Onced-Outcome", outcome]];
     if (outcome === "uncertain" && Date.parse(attempt.redriveUntil ?? "") > Date.now() && !header(answer.headers, "Retry-After")) {

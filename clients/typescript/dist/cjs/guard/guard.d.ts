@@ -13,15 +13,17 @@ export declare class Guard<R> {
     private readonly client;
     private readonly rules;
     readonly maxBody: number;
+    /** The name of the header that has the key. */
+    readonly keyHeader: string;
     private readonly cluster;
     private readonly policies;
     private readonly methods;
-    private readonly warnUnguarded;
+    private readonly warn;
     constructor(client: Client, rules: Rules<R>);
     /** Reports whether a request must go through serve. */
     guards(method: string, keyed: boolean): boolean;
     /** Like guards, but it also reads method overrides, and warns if a key has no effect. */
-    covers({ method, path, headers }: Omit<Incoming, "body">): boolean;
+    covers(request: Omit<Incoming, "body">): boolean;
     /** Returns the answer for the refusal of a request with these headers. Any other error is thrown on. */
     refuse(error: unknown, headers?: Fields): {
         answer: Outgoing;
@@ -42,4 +44,5 @@ export declare class Guard<R> {
     private admit;
     /** Claims a key. An existing record may have another spelling of the path, or another of the hashes. */
     private claim;
+    private refuseOmitted;
 }

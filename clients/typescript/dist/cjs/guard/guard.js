@@ -15,18 +15,21 @@ const record_js_1 = require("./record.js");
 const rules_js_1 = require("./rules.js");
 const run_js_1 = require("./run.js");
 const sender_js_1 = require("./sender.js");
+const unguarded_js_1 = require("./unguarded.js");
 const DECIDED = 3000; // ms for a claim, and for recording an answer
 const LEASE = "40s";
+const RECORD = "Onced-Record";
 /** Answers each request with a key once. */
 class Guard {
     constructor(client, rules) {
         this.client = client;
         this.rules = rules;
-        this.warnUnguarded = (0, warnings_js_1.warnings)(); // apart from the others, because callers choose the paths
+        this.warn = (0, warnings_js_1.warnings)(); // apart from the client's, because callers choose the paths
         if (!client?.cluster)
             throw new TypeError('client: the first argument is a client, such as onced("http://127.0.0.1:4747")');
         (0, rules_js_1.checkRules)(rules);
         this.maxBody = rules.maxBody ?? 1 << 20;
+        this.keyHeader = (0, rules_js_1.keyHeaderOf)(rules);
         this.methods = (0, rules_js_1.methodsOf)(rules);
         this.cluster = client.cluster.within(DECIDED);
         this.policies = new policy_js_1.Policies(this.cluster, rules.caller === "none" ? "none" : "function");
@@ -42,18 +45,13 @@ class Guard {
         return this.methods.includes(method.toUpperCase()) && (keyed || this.rules.keyRequired !== false);
     }
     /** Like guards, but it also reads method overrides, and warns if a key has no effect. */
-    covers({ method, path, headers }) {
-        const keyed = (0, message_js_1.lines)(headers, "Idempotency-Key").length > 0;
+    covers(request) {
+        const { method, headers } = request, keyed = (0, message_js_1.lines)(headers, this.keyHeader).length > 0;
         if (this.guards(method, keyed))
             return true;
-        if (!keyed)
-            return false;
-        if (message_js_1.OVERRIDES.flatMap((name) => (0, message_js_1.header)(headers, name).split(",")).some((other) => other && this.guards(other.trim(), true)))
+        if (keyed && message_js_1.OVERRIDES.flatMap((name) => (0, message_js_1.header)(headers, name).split(",")).some((other) => other && this.guards(other.trim(), true)))
             return true;
-        if (rules_js_1.CHANGING.includes(method.toUpperCase())) {
-            const route = path.split("/").map((segment) => (/\d/.test(segment) && !/^v\d+$/.test(segment) ? "*" : segment)).join("/");
-            this.warnUnguarded(`${method} ${path.slice(0, 200)} has an Idempotency-Key and is not guarded, so a retry runs again: add ${method} to methods`, `${method} ${route}`);
-        }
+        (0, unguarded_js_1.warnIfKeyed)(request, this.keyHeader, this.guards(method, true), this.warn);
         return false;
     }
     /** Returns the answer for the refusal of a request with these headers. Any other error is thrown on. */
@@ -94,7 +92,12 @@ class Guard {
             await this.tracked(run.failed(e));
             throw e;
         }
-        return { first: await this.tracked(run.answered(answer)) };
+        const first = await this.tracked(run.answered(answer));
+        if (run.omitted) {
+            const gets = this.rules.onOmitted === "refuse" ? '409 (onOmitted is "refuse")' : 'an empty body, or 409 with onOmitted: "refuse"';
+            this.warn(`the response to ${request.method} ${request.path.slice(0, 200)} is larger than the namespace's maxResponseBytes, so a retry gets ${gets}`, "omitted");
+        }
+        return { first };
     }
     /** Lets Client.idle wait for an outcome whose caller may have gone. */
     tracked(work) {
@@ -107,9 +110,15 @@ class Guard {
         // Every guard can decode gzip for a retry that does not accept it.
         if ((0, message_js_1.header)(headers, "Accept-Encoding"))
             changes.set("Accept-Encoding", (0, encoding_js_1.accepts)(headers, "gzip") ? "gzip" : "identity");
-        const name = (0, rules_js_1.effectHeaderOf)(this.rules);
-        if (hold.attempt.effectId || name !== "Idempotency-Key")
-            changes.set(name, hold.attempt.effectId);
+        // Some servers read an underscore as a hyphen.
+        for (const [name] of headers)
+            if (name === RECORD || name === "Onced_record")
+                changes.set(name, undefined);
+        if (this.rules.redriveFor === undefined)
+            return;
+        changes.set(RECORD, hold.attempt.key);
+        if (hold.attempt.effectId || !(0, rules_js_1.replacesKey)(this.rules))
+            changes.set((0, rules_js_1.effectHeaderOf)(this.rules), hold.attempt.effectId);
     }
     /** Reports whether a gateway that forwarded the request says that it holds this record. */
     async heldBySender({ headers }, key) {
@@ -122,14 +131,15 @@ class Guard {
     }
     /** Returns a Run if the handler must run, otherwise the recorded answer. Throws refusals. */
     async admit(request, of, correlationId) {
-        const { rules } = this, { caller } = rules, readings = (0, sender_js_1.sentKeys)((0, message_js_1.lines)(request.headers, "Idempotency-Key"));
+        const { rules } = this, { caller } = rules, readings = (0, sender_js_1.sentKeys)(this.keyHeader, (0, message_js_1.lines)(request.headers, this.keyHeader));
         if (request.body.length > this.maxBody)
             throw (0, problem_js_1.tooLarge)(this.maxBody);
         const identity = caller === "none" ? "" : await (0, sender_js_1.identityOf)(() => caller.call(rules, of), this.cluster.warn);
         const call = {
             operation: await (0, operation_js_1.operationOf)(request.method, request.path),
             request: await (0, digest_js_1.digested)(request, this.cluster.warn), formerRequest: () => (0, digest_js_1.formerlyDigested)(request),
-            ttl: rules.ttl, lease: rules.lease ?? LEASE, redriveFor: rules.redriveFor, idOptional: true,
+            ttl: rules.ttl, lease: rules.lease ?? LEASE, redriveFor: rules.redriveFor,
+            idOptional: (0, rules_js_1.effectHeaderOf)(rules) === this.keyHeader, // without an id the handler still gets the caller's key
         };
         for (let tries = 1;; tries++) {
             const policy = await this.policies.get(), { key, formerKeys, hashes, keyBornMs } = await (0, sender_js_1.addressOf)(readings, identity, policy);
@@ -178,6 +188,12 @@ class Guard {
         const target = (0, operation_js_1.redirectedTo)(request, answer);
         if (conflict && target !== undefined && (0, operation_js_1.samePath)(target, request.path))
             throw conflict; // its replay would loop
+        return this.rules.onOmitted === "refuse" && (0, message_js_1.header)(answer.headers, record_js_1.OMITTED) ? this.refuseOmitted(record, answer.status, call) : answer;
+    }
+    refuseOmitted(record, status, { more }) {
+        const detail = `the request was already processed (${record.status}, status ${status}), but its response was too large to store; it was not run again`;
+        const { answer } = this.refuse(new errors_js_1.Refused("idempotency_duplicate", detail, { key: record.key, record, verdict: record.status }), [[message_js_1.CORRELATION, String(more?.correlationId)]]);
+        answer.headers.push([record_js_1.OMITTED, "true"]);
         return answer;
     }
 }

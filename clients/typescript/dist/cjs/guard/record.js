@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.FOR_THE_GUARD = void 0;
+exports.lacksBody = exports.OMITTED = exports.FOR_THE_GUARD = void 0;
 exports.record = record;
 exports.replay = replay;
 // Answers as they are recorded. The forms are those of the gateway.
@@ -10,10 +10,11 @@ const tags_js_1 = require("../tags.js");
 const message_js_1 = require("./message.js");
 /** Headers of an answer that are meant for the guard, and do not reach the caller. */
 exports.FOR_THE_GUARD = ["Onced-Ttl", "Onced-Guard"];
+exports.OMITTED = "Onced-Response-Omitted";
 const NEVER_KEPT = [
     "Connection", "Keep-Alive", "Proxy-Connection", "Proxy-Authenticate", "Proxy-Authorization", "Proxy-Authentication-Info", "Te",
     "Trailer", "Transfer-Encoding", "Upgrade", "Set-Cookie", "Set-Cookie2", "Authorization", "Www-Authenticate", "Date", "Server",
-    "Content-Length", "X-Correlation-Id", "Idempotent-Replayed", "Onced-Outcome", "Onced-Response-Omitted", ...exports.FOR_THE_GUARD,
+    "Content-Length", "X-Correlation-Id", "Idempotent-Replayed", "Onced-Outcome", exports.OMITTED, ...exports.FOR_THE_GUARD,
 ];
 /** What the cluster redacts in a text (idem/secrets.go), except for JWTs. */
 const SECRET = /-----BEGIN [A-Z\d ]*PRIVATE KEY( BLOCK)?-----|(?<![A-Za-z\d])((AKIA[A-Z\d]{16}|S[A-Z2-7]{55})(?![A-Za-z\d])|gh[a-z]_[A-Za-z\d]{16}|sk_(live|test)_[A-Za-z\d])/;
@@ -29,6 +30,9 @@ function record(answer, limit) {
             return form;
     return { status: answer.status, headers: [] };
 }
+/** Reports whether a recorded response lacks its body. */
+const lacksBody = (recorded) => !("body" in recorded || "bodyBase64" in recorded);
+exports.lacksBody = lacksBody;
 /** Yields the forms of an answer, the preferred one first. */
 function* forms({ status, headers, body }, limit) {
     const perConnection = (0, message_js_1.header)(headers, "Connection").split(",").map((name) => (0, message_js_1.headerName)(name.trim()));
@@ -59,7 +63,7 @@ function replay(settled, text) {
     kept.push(["Idempotent-Replayed", "true"]);
     if (body)
         return { status, headers: kept, body };
-    return { status, headers: [...(0, message_js_1.without)(kept, ["Content-Encoding"]), ["Onced-Response-Omitted", "true"]], body: new Uint8Array() };
+    return { status, headers: [...(0, message_js_1.without)(kept, ["Content-Encoding"]), [exports.OMITTED, "true"]], body: new Uint8Array() };
 }
 /** Tells an answer from a body that happens to have a member `status`. */
 function isAnswer(value, members) {

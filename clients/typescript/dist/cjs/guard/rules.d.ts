@@ -16,6 +16,14 @@ export interface Rules<R> {
      * Whether a request without a key is refused. If false, it passes unguarded. Default: true.
      */
     keyRequired?: boolean;
+    /** The request header that has the key. Default: Idempotency-Key. */
+    keyHeader?: string;
+    /**
+     * What a duplicate gets if the first response was larger than the namespace's
+     * `maxResponseBytes`: its status without a body ("replay", the default), or 409
+     * `idempotency_duplicate` ("refuse"). Some SDKs take an empty body for a failure.
+     */
+    onOmitted?: "replay" | "refuse";
     /** How long an answer is replayed. */
     ttl?: Duration;
     /** How long a duplicate waits for the first answer. Default: it gets 409 at once. */
@@ -41,6 +49,9 @@ export interface Rules<R> {
 export declare const CHANGING: string[];
 /** Returns the guarded methods in upper case. */
 export declare function methodsOf<R>({ methods }: Rules<R>): string[];
+export declare const keyHeaderOf: <R>(rules: Rules<R>) => string;
 export declare const effectHeaderOf: <R>(rules: Rules<R>) => string;
+/** Reports whether the effect id goes into a header in which callers send a key. */
+export declare const replacesKey: <R>(rules: Rules<R>) => boolean;
 /** Throws if the rules cannot work. */
 export declare function checkRules<R>(rules: Rules<R>): void;

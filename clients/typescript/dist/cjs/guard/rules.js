@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.effectHeaderOf = exports.CHANGING = void 0;
+exports.replacesKey = exports.effectHeaderOf = exports.keyHeaderOf = exports.CHANGING = void 0;
 exports.methodsOf = methodsOf;
 exports.checkRules = checkRules;
 const duration_js_1 = require("../duration.js");
@@ -10,8 +10,14 @@ exports.CHANGING = ["POST", "PUT", "PATCH", "DELETE"];
 function methodsOf({ methods = exports.CHANGING }) {
     return String(methods ?? exports.CHANGING).toUpperCase().split(/[\s,|]+/).flatMap((method) => (method === "*" || method === "ALL" ? exports.CHANGING : [method]));
 }
-const effectHeaderOf = (rules) => (0, message_js_1.headerName)(rules.effectHeader ?? "Idempotency-Key");
+const USUAL_HEADER = "Idempotency-Key";
+const keyHeaderOf = (rules) => (0, message_js_1.headerName)(rules.keyHeader ?? USUAL_HEADER);
+exports.keyHeaderOf = keyHeaderOf;
+const effectHeaderOf = (rules) => (0, message_js_1.headerName)(rules.effectHeader ?? USUAL_HEADER);
 exports.effectHeaderOf = effectHeaderOf;
+/** Reports whether the effect id goes into a header in which callers send a key. */
+const replacesKey = (rules) => [USUAL_HEADER, (0, exports.keyHeaderOf)(rules)].includes((0, exports.effectHeaderOf)(rules));
+exports.replacesKey = replacesKey;
 /** Throws if the rules cannot work. */
 function checkRules(rules) {
     if (rules?.caller !== "none" && typeof rules?.caller !== "function") {
@@ -20,6 +26,11 @@ function checkRules(rules) {
     if (rules.caller !== "none" && typeof rules.probe?.ask === "string" && !/\{(caller|effectId)\}/.test(rules.probe.ask)) {
         throw new TypeError("probe: its URL needs {caller}, as two callers may use the same key: one would be told what the other did");
     }
+    const { keyHeader, onOmitted } = rules;
+    if (keyHeader !== undefined && !(typeof keyHeader === "string" && message_js_1.HEADER_NAME.test(keyHeader)))
+        throw new TypeError(`keyHeader: ${JSON.stringify(keyHeader)} is not a header name`);
+    if (![undefined, "replay", "refuse"].includes(onOmitted))
+        throw new TypeError(`onOmitted: use "replay" or "refuse", not ${JSON.stringify(onOmitted)}`);
     if (rules.redriveFor === undefined) {
         if (rules.effectHeader !== undefined)
             throw new TypeError("effectHeader: there is an effect id only with redriveFor");
@@ -29,7 +40,7 @@ function checkRules(rules) {
         throw new TypeError('redriveFor: use "1s" to "720h"');
     if (!message_js_1.HEADER_NAME.test((0, exports.effectHeaderOf)(rules)))
         throw new TypeError(`effectHeader: ${JSON.stringify(rules.effectHeader)} is no header name`);
-    if (rules.probe && (0, exports.effectHeaderOf)(rules) === "Idempotency-Key") {
+    if (rules.probe && (0, exports.replacesKey)(rules)) {
         throw new TypeError("probe: it asks about the caller's key, which redriveFor replaces: name another header in effectHeader");
     }
 }

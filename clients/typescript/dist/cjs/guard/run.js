@@ -27,6 +27,8 @@ class Run {
         this.changes = new Map();
         /** Set by an inner guard that ran nothing, because this one holds its record. */
         this.blocksInner = false;
+        /** The response was too large, and is recorded without its body. */
+        this.omitted = false;
     }
     /** Lets attemptOf and inner guards find this run by the framework's request. */
     attach(request) {
@@ -43,6 +45,7 @@ class Run {
         const { attempt } = this.hold;
         this.takeTtl((0, message_js_1.header)(answer.headers, "Onced-Ttl"));
         const recorded = (0, record_js_1.record)(answer, this.policy.limit), error = this.judge(answer, recorded);
+        this.omitted = (0, record_js_1.lacksBody)(recorded) && (!error || (error instanceof errors_js_1.Failed && error.response === recorded));
         const outcome = await (error ? this.failed(error) : this.settle((by) => by.record({ json: recorded, first: undefined }).then(() => "committed", () => "unrecorded")));
         const headers = [["Idempotent-Replayed", "false"], ["Onced-Outcome", outcome]];
         if (outcome === "uncertain" && Date.parse(attempt.redriveUntil ?? "") > Date.now() && !(0, message_js_1.header)(answer.headers, "Retry-After")) {

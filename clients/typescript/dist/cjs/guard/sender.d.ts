@@ -1,10 +1,10 @@
 import { Warn } from "../warnings.js";
 import type { Policy } from "./policy.js";
 /**
- * Returns the readings of the Idempotency-Key header, plain or in quotes. The first names new
+ * Returns the readings of the key's header, plain or in quotes. The first names new
  * records: the bytes as Latin-1, if that is printable. Guards in Go read them as UTF-8.
  */
-export declare function sentKeys(lines: string[]): string[];
+export declare function sentKeys(name: string, lines: string[]): string[];
 /** Returns the identity that the caller function gives. Refuses one that names nobody. */
 export declare function identityOf(caller: () => unknown, warn: Warn): Promise<string>;
 /** How a request is known to the cluster. */

@@ -1,0 +1,4 @@
+import type { Warn } from "../warnings.js";
+import type { Incoming } from "./message.js";
+/** `methodGuarded`: the request would be guarded if it had a key in `keyHeader`. */
+export declare function warnIfKeyed({ method, path, headers }: Omit<Incoming, "body">, keyHeader: string, methodGuarded: boolean, warn: Warn): void;

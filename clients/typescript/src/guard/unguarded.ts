@@ -1,0 +1,18 @@
+// Warns of requests that pass unguarded although their sender expects them to run once.
+import type { Warn } from "../warnings.js";
+import type { Incoming } from "./message.js";
+import { CHANGING } from "./rules.js";
+
+/** Headers in which APIs take an idempotency key. X-Request-Id is not one: proxies make a new one for each try. */
+const KEY_LIKE = /idempoten|^(paypal|repeatability)requestid$/;
+
+/** `methodGuarded`: the request would be guarded if it had a key in `keyHeader`. */
+export function warnIfKeyed({ method, path, headers }: Omit<Incoming, "body">, keyHeader: string, methodGuarded: boolean, warn: Warn): void {
+  if (!CHANGING.includes(method.toUpperCase())) return;
+  for (const [name] of headers) {
+    if (name !== keyHeader && !KEY_LIKE.test(name.toLowerCase().replace(/[-_.]/g, ""))) continue;
+    const route = path.split("/").map((segment) => (/\d/.test(segment) && !/^v\d+$/.test(segment) ? "*" : segment)).join("/"), shown = name.slice(0, 100);
+    const remedy = methodGuarded ? `the key is read from ${keyHeader}; to use this header, set keyHeader: "${shown}"` : `add ${method} to methods`;
+    warn(`${method} ${path.slice(0, 200)} has the header ${shown} and is not guarded, so a retry runs again: ${remedy}`, `${method} ${shown} ${route}`);
+  }
+}
