@@ -21,6 +21,8 @@ var gatewaySettings = []setting{
 	{name: "upstream-ca-file", usage: "CA certificates for https:// upstreams, read again when they change (default: those of the system)"},
 	{name: "upstream-client-cert", usage: "client certificate for https:// upstreams; its key is in the same file, or beside it in FILE.key"},
 	{name: "endpoints", usage: "base URLs of nodes, comma-separated (default " + defaultEndpoint + ")"},
+	{name: "lineage", usage: "refuse any cluster but the one with this lineage, as onced status shows it; any turns the check off (default: the first that responds)"},
+	{name: "discovery", usage: "true (default: also use the addresses that the nodes advertise), or false: use only --endpoints, as behind a load balancer"},
 	{name: "batching", usage: "true (default: concurrent requests share their calls to the cluster), or false: each call goes alone"},
 	{name: "namespace", usage: "namespace of the keys (default: default)"},
 	{name: "preset", usage: "stripe-webhook, github-webhook, shopify-webhook, slack-webhook or standard-webhook: the signatures and event ids of that sender; trading-webhook: the keys, soft failures and duplicates of a trading gateway"},

@@ -126,7 +126,7 @@ func (a *gatewayAdmin) notReady(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, readyTime)
 	defer cancel()
 	err := a.guard.Check(ctx)
-	if _, ok := errors.AsType[*gateway.PolicyError](err); ok {
+	if _, ok := errors.AsType[*gateway.PolicyError](err); ok || errors.Is(err, client.ErrWrongCluster) {
 		return err.Error()
 	}
 	if err != nil {

@@ -36,6 +36,8 @@ type Config struct {
 	listen, admin string
 	tlsDir        string
 	endpoints     []string
+	lineage       string
+	discovery     bool
 	batching      bool
 	token         client.Option
 	tokenFile     string
@@ -44,6 +46,7 @@ type Config struct {
 	rules         []gateway.Rule
 	ruleError     func(error) error // adds the line of the route to an error about the rules
 	drainDelay    time.Duration
+	leastDrain    time.Duration
 	LogLevel      slog.Level
 	LogJSON       bool
 }
@@ -64,7 +67,7 @@ func Load(from Source) (*Config, error) {
 	for name, fromFile := range map[string]string{
 		"listen": f.Listen, "admin-listen": f.AdminListen, "endpoints": strings.Join(f.Endpoints, ","), "token-file": f.TokenFile,
 		"ca-file": f.CAFile, "client-cert": f.ClientCert, "probe-token-file": f.ProbeTokenFile,
-		"tls-dir": f.TLSDir, "drain-delay": f.DrainDelay, "log-level": f.LogLevel, "log-format": f.LogFormat,
+		"lineage": f.Lineage, "tls-dir": f.TLSDir, "drain-delay": f.DrainDelay, "log-level": f.LogLevel, "log-format": f.LogFormat,
 	} {
 		if fromFile != "" && !from.Said(name) {
 			values[name] = fromFile
@@ -73,13 +76,15 @@ func Load(from Source) (*Config, error) {
 	if (f.Endpoints != nil || from.Said("endpoints")) && len(cmdline.List(values["endpoints"])) == 0 {
 		return nil, refusef("endpoints: the list is empty: name the nodes, or leave the setting out to use %s", client.DefaultEndpoint)
 	}
-	if f.Batching != nil && !from.Said("batching") {
-		values["batching"] = strconv.FormatBool(*f.Batching)
+	for name, fromFile := range map[string]*bool{"batching": f.Batching, "discovery": f.Discovery} {
+		if fromFile != nil && !from.Said(name) {
+			values[name] = strconv.FormatBool(*fromFile)
+		}
 	}
 	if err := f.routeFile.fromValues(values); err != nil {
 		return nil, err
 	}
-	c := &Config{source: from, notes: notes, listen: values["listen"], admin: values["admin-listen"], trust: trust{values["ca-file"], values["client-cert"]}}
+	c := &Config{source: from, notes: notes, leastDrain: defaultLeastDrain, listen: values["listen"], admin: values["admin-listen"], trust: trust{values["ca-file"], values["client-cert"]}}
 	if err := c.parse(values); err != nil {
 		return nil, err
 	}
@@ -211,12 +216,17 @@ func (c *Config) parse(values map[string]string) error {
 	if len(c.endpoints) == 0 {
 		c.endpoints = []string{client.DefaultEndpoint}
 	}
-	switch batching := values["batching"]; batching {
-	case "", "true":
-		c.batching = true
-	case "false":
-	default:
-		return refusef("--batching %s: use true or false", strconv.Quote(batching))
+	if c.lineage = values["lineage"]; c.lineage != "" {
+		if err := idem.CheckLineage(c.lineage); err != nil {
+			return refusef("--lineage: %v", err)
+		}
+	}
+	for name, on := range map[string]*bool{"batching": &c.batching, "discovery": &c.discovery} {
+		v := values[name]
+		if v != "" && v != "true" && v != "false" {
+			return refusef("--%s %s: use true or false", name, strconv.Quote(v))
+		}
+		*on = v != "false"
 	}
 	c.tlsDir = values["tls-dir"]
 	c.tokenFile, c.probeToken = values["token-file"], values["probe-token-file"]
@@ -256,8 +266,11 @@ func (c *Config) prober(logger *slog.Logger) (*client.Client, error) {
 
 func (c *Config) clientBy(flag string, token client.Option, logger *slog.Logger) (*client.Client, error) {
 	options := []client.Option{
-		client.WithEndpoints(c.endpoints...), token, client.WithLogger(logger),
+		client.WithEndpoints(c.endpoints...), client.WithLineage(c.lineage), token, client.WithLogger(logger),
 		client.WithCAFile(c.trust.caFile), client.WithClientCertificate(c.trust.clientCert),
+	}
+	if !c.discovery {
+		options = append(options, client.WithoutDiscovery())
 	}
 	if !c.batching {
 		options = append(options, client.WithoutBatching())

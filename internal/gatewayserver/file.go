@@ -32,6 +32,8 @@ type gatewayFile struct {
 	AdminListen    string   `toml:"admin-listen"`
 	TLSDir         string   `toml:"tls-dir"`
 	Endpoints      []string `toml:"endpoints"`
+	Lineage        string   `toml:"lineage"`
+	Discovery      *bool    `toml:"discovery"`
 	Batching       *bool    `toml:"batching"`
 	TokenFile      string   `toml:"token-file"`
 	CAFile         string   `toml:"ca-file"`
@@ -274,7 +276,7 @@ var gatewayKeys = []string{
 	"caller", "trusted-proxies", "credentials", "accounts", "upgrade", "upstreams", "connect-wait", "upstream-idle", "upstream-ready", "redrive-for", "effect-header",
 	"query", "ignore-query", "on-omitted",
 	"probe", "probe-status", "probe-final-after", "probe-header-file", "probe-token-file", "ca-file", "client-cert",
-	"tls-dir", "upstream-ca-file", "upstream-client-cert",
+	"lineage", "discovery", "tls-dir", "upstream-ca-file", "upstream-client-cert",
 }
 
 // rules returns the rules of the file, and for each the line of its route.

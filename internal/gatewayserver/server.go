@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
 )
 
@@ -26,6 +27,7 @@ const firstCheck = 3 * time.Second
 // gatewayProcess is a running gateway.
 type gatewayProcess struct {
 	logger *slog.Logger
+	client *client.Client
 	guard  *gateway.Guard
 	admin  *gatewayAdmin
 }
@@ -42,7 +44,8 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 	if err != nil {
 		return err
 	}
-	defer cl.Close()
+	defer cl.Close() // it logs each outcome that is not recorded
+	g.client = cl
 	prober, err := c.prober(g.logger)
 	if err != nil {
 		return err
@@ -98,7 +101,7 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 			admin.Close()
 			return fmt.Errorf("the gateway stopped: %w", err)
 		case <-ctx.Done():
-			return g.stop(server, admin, c.drainDelay)
+			return g.stop(server, admin, c)
 		}
 	}
 }
@@ -149,7 +152,9 @@ func (g *gatewayProcess) check(ctx context.Context, rules []gateway.Rule) error 
 	if policy, ok := errors.AsType[*gateway.PolicyError](err); ok {
 		return &ConfigError{"namespace " + policy.Namespace + " " + policy.Problem, "set it with: " + policy.Command}
 	}
-	if err != nil {
+	if errors.Is(err, client.ErrWrongCluster) {
+		g.logger.Error("the endpoints belong to another cluster: requests are refused", "cause", err)
+	} else if err != nil {
 		g.logger.Warn("the cluster does not answer: requests are refused until it does", "cause", err)
 	}
 	return nil
@@ -180,8 +185,8 @@ func (g *gatewayProcess) reload(ctx context.Context, old *Config) {
 	}
 	g.admin.reloads.WithLabelValues("ok").Inc()
 	if c.listen != old.listen || c.admin != old.admin || c.tlsDir != old.tlsDir || c.tokenFile != old.tokenFile || c.probeToken != old.probeToken || c.trust != old.trust || c.batching != old.batching ||
-		c.drainDelay != old.drainDelay || c.LogLevel != old.LogLevel || c.LogJSON != old.LogJSON || fmt.Sprint(c.endpoints) != fmt.Sprint(old.endpoints) {
-		g.logger.Warn("listen, admin-listen, tls-dir, endpoints, batching, token-file, probe-token-file, ca-file, client-cert, drain-delay, log-level and log-format are taken at a start only")
+		c.lineage != old.lineage || c.discovery != old.discovery || c.drainDelay != old.drainDelay || c.LogLevel != old.LogLevel || c.LogJSON != old.LogJSON || fmt.Sprint(c.endpoints) != fmt.Sprint(old.endpoints) {
+		g.logger.Warn("listen, admin-listen, tls-dir, endpoints, lineage, discovery, batching, token-file, probe-token-file, ca-file, client-cert, drain-delay, log-level and log-format are taken at a start only")
 	}
 	g.logger.Info("reloaded", "rules", describeRules(c.rules))
 }

@@ -8,23 +8,26 @@ import (
 	"time"
 )
 
-// leastDrain is how long requests in progress may take when the gateway stops, unless a
+// defaultLeastDrain is how long requests in progress may take when the gateway stops, unless a
 // route allows more. It also limits the wait for the cluster once they have ended.
-const leastDrain = 40 * time.Second
+const defaultLeastDrain = 40 * time.Second
 
 // stop waits until the requests in progress have ended and their outcomes are recorded.
-func (g *gatewayProcess) stop(server, admin *http.Server, delay time.Duration) error {
+func (g *gatewayProcess) stop(server, admin *http.Server, c *Config) error {
 	defer admin.Close()
 	g.admin.going.Store(true)
-	g.logger.Info("stopping: not ready from now on, serving for the drain delay", "delay", delay)
-	<-time.After(delay)
+	g.logger.Info("stopping: not ready from now on, serving for the drain delay", "delay", c.drainDelay)
+	<-time.After(c.drainDelay)
 	began := time.Now()
 	g.guard.EndStreams()
-	end := g.drain(server, began)
+	end := g.drain(server, began, c.leastDrain)
 	ctx, cancel := context.WithDeadline(context.Background(), end)
 	defer cancel()
 	if err := g.guard.Wait(ctx); err != nil {
 		return fmt.Errorf("stopped, but not cleanly: guarded requests were running or not recorded after %s; their keys become uncertain", time.Since(began).Round(time.Second))
+	}
+	if left := g.client.Unrecorded(); left > 0 {
+		return fmt.Errorf("stopped, but not cleanly: the cluster has not accepted %d outcomes; their keys become uncertain, and the log names them", left)
 	}
 	g.logger.Info("stopped")
 	return nil
@@ -32,7 +35,7 @@ func (g *gatewayProcess) stop(server, admin *http.Server, delay time.Duration) e
 
 // drain closes the server once its requests have ended, or have had the time that the
 // routes allow. It returns until when their outcomes may be recorded.
-func (g *gatewayProcess) drain(server *http.Server, began time.Time) time.Time {
+func (g *gatewayProcess) drain(server *http.Server, began time.Time, leastDrain time.Duration) time.Time {
 	least := began.Add(leastDrain)
 	for end := later(least, g.guard.Deadline(began)); time.Now().Before(end); end = g.guard.Deadline(began) {
 		ctx, cancel := context.WithDeadline(context.Background(), end)
