@@ -9,6 +9,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
 // TuneProcess sets up the Go runtime for a process that runs nodes, until ctx ends.
@@ -32,15 +34,16 @@ func relaxGC(ctx context.Context) {
 		debug.SetGCPercent(gcPercent)
 	}
 	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(memoryLimit)
-		go keepRoom(ctx)
+		container, _ := memlimit.FromCgroup() // 0 if there is no limit, or no control group
+		debug.SetMemoryLimit(limitFor(0, container))
+		go keepRoom(ctx, container)
 	}
 }
 
 // keepRoom raises the memory limit when there is more live data. The filter for absent
 // keys grows with the records, and nodes that run in memory keep all records there. A
 // node that has no room for garbage does nothing but collect it.
-func keepRoom(ctx context.Context) {
+func keepRoom(ctx context.Context, container uint64) {
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	for t := time.NewTicker(5 * time.Second); ; {
 		select {
@@ -49,14 +52,21 @@ func keepRoom(ctx context.Context) {
 			return
 		case <-t.C:
 			metrics.Read(live)
-			debug.SetMemoryLimit(limitFor(int64(live[0].Value.Uint64())))
+			debug.SetMemoryLimit(limitFor(int64(live[0].Value.Uint64()), container))
 		}
 	}
 }
 
 // limitFor returns a memory limit that leaves room for garbage: at least half the size
-// of the live data.
-func limitFor(live int64) int64 { return max(memoryLimit, live+live/2) }
+// of the live data. In a container that may use so many bytes, it stays a fifth below
+// that, because the kernel kills a process that exceeds it. 0 means no container.
+func limitFor(live int64, container uint64) int64 {
+	limit := max(memoryLimit, live+live/2)
+	if container == 0 {
+		return limit
+	}
+	return int64(min(uint64(limit), container-container/5))
+}
 
 // addProcessor lets one more thread run Go code than there are processors, unless
 // GOMAXPROCS is set. The thread that syncs the log counts as running until the runtime
