@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -12,35 +13,65 @@ import (
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/idem"
 )
 
 // firstStart asks all other members once. If all agree, it bootstraps this node and
 // joins. With a join token, one member that lets the node in is enough.
 func (n *Node) firstStart(ctx context.Context) (done bool, err error) {
-	ask, why := func() (bool, []string, error) { return n.net.askAll(ctx, n.cfg.Members) }, "first start: waiting for all members"
 	if n.cfg.JoinToken != "" {
-		ask, why = func() (bool, []string, error) { return n.askToJoin(ctx) }, "joining: waiting for a node that lets this one in"
-	}
-	ready, waiting, err := ask()
-	if err != nil {
-		return false, err
-	}
-	if !ready {
-		for _, w := range waiting {
-			why += "; " + w
-		}
-		if n.starting.Swap(why) != why {
-			n.log.Info(why)
-		}
-		return false, nil
-	}
-	if n.cfg.JoinToken == "" {
-		if err := n.bootstrap(); err != nil {
+		ready, waiting, err := n.askToJoin(ctx)
+		if err != nil {
 			return false, err
 		}
+		if !ready {
+			n.waitFor("joining: waiting for a node that lets this one in", waiting)
+			return false, nil
+		}
+		n.starting.Store("")
+		return true, n.join()
+	}
+	reply := n.cfg.Manual.request(ctx)
+	found, err := n.foundOrFollow(ctx, n.cfg.Manual == nil || reply != nil)
+	switch {
+	case reply == nil:
+	case err != nil:
+		reply <- bootstrapResult{err: &idem.Error{Code: idem.CodeNodeConflict, Detail: err.Error()}}
+	case !found.ready:
+		reply <- bootstrapResult{err: n.notFounded()}
+	default:
+		reply <- bootstrapResult{founded: !found.started}
+	}
+	return found.ready, err
+}
+
+// foundOrFollow starts this node as one of the first members, if the others agree.
+// Without mayFound it only follows a member that has started.
+func (n *Node) foundOrFollow(ctx context.Context, mayFound bool) (firstRound, error) {
+	found, err := n.net.askAll(ctx, n.cfg.Members, mayFound)
+	switch {
+	case err != nil:
+		return firstRound{}, err
+	case !found.ready && (mayFound || found.started):
+		n.waitFor("first start: waiting for all members", found.waiting)
+		return found, nil
+	case !found.ready:
+		n.waitFor(awaitingBootstrap, found.waiting)
+		return found, nil
+	}
+	if err := n.bootstrap(); err != nil {
+		return firstRound{}, err
 	}
 	n.starting.Store("")
-	return true, n.join()
+	return found, n.join()
+}
+
+// waitFor says in the log and in the readiness checks why the node has not started.
+func (n *Node) waitFor(why string, details []string) {
+	why = strings.Join(append([]string{why}, details...), "; ")
+	if n.starting.Swap(why) != why {
+		n.log.Info(why)
+	}
 }
 
 // bootstrap writes the first raft configuration. The identity is marked only after
@@ -57,22 +88,30 @@ func (n *Node) bootstrap() error {
 	return n.id.update(func(id *identity) { id.Initialised = true })
 }
 
+// firstRound is what askAll has found.
+type firstRound struct {
+	ready   bool     // this node may bootstrap
+	started bool     // a member has started, and knows this node's instance
+	waiting []string // the members that are missing, and why
+}
+
 // askAll is one round of the first start (R34, R35): it asks every other member who
-// it is. ready means that this node may bootstrap. All members must have the same
-// list, and each must either not have started yet or know this node's instance. The
-// latter happens if this node was stopped after the others had bootstrapped. When
+// it is. All members must have the same list, and each must either not have started
+// yet or know this node's instance. The latter happens if the others have bootstrapped
+// before this node. Without mayFound, at least one must have. When
 // ready, the identity durably holds the members' instances, and the highest feature
-// level that all know, at which the cluster begins. waiting says what is missing.
+// level that all know, at which the cluster begins.
 // err is a *HaltError with exit code 78 if waiting will not help.
 //
 // After its first start a node asks nobody: a quorum is enough.
-func (n *network) askAll(ctx context.Context, members []Member) (ready bool, waiting []string, err error) {
+func (n *network) askAll(ctx context.Context, members []Member, mayFound bool) (found firstRound, err error) {
 	self := n.id.get()
 	type answer struct {
 		instance string
 		waiting  string
 		fatal    string
 		level    uint32
+		started  bool
 	}
 	answers := make([]answer, len(members))
 	var wg sync.WaitGroup
@@ -90,6 +129,7 @@ func (n *network) askAll(ctx context.Context, members []Member) (ready bool, wai
 			switch r := judgeFirstStart(self, m, reply); {
 			case r == nil:
 				answers[i].instance, answers[i].level = reply.Instance, max(1, reply.Level)
+				answers[i].started = reply.Initialised
 			case r.fatal:
 				answers[i].fatal = r.sentence
 			default:
@@ -102,24 +142,24 @@ func (n *network) askAll(ctx context.Context, members []Member) (ready bool, wai
 	level := self.Knows
 	for i, a := range answers {
 		if a.fatal != "" {
-			return false, nil, storage.Refusef("%s", a.fatal)
+			return firstRound{}, storage.Refusef("%s", a.fatal)
 		}
 		if a.waiting != "" {
-			waiting = append(waiting, a.waiting)
+			found.waiting = append(found.waiting, a.waiting)
 		}
+		found.started = found.started || a.started
 		instances[members[i].ID] = a.instance
 		level = min(level, a.level)
 	}
-	if len(waiting) > 0 {
-		return false, waiting, nil
+	if len(found.waiting) > 0 || !mayFound && !found.started {
+		return found, nil
 	}
-	if err := n.id.update(func(id *identity) {
+	err = n.id.update(func(id *identity) {
 		id.Instances = instances
 		id.rise(level, n.cfg.Version)
-	}); err != nil {
-		return false, nil, err
-	}
-	return true, nil, nil
+	})
+	found.ready = err == nil
+	return found, err
 }
 
 // judgeFirstStart checks the reply of member m to a node that has not started. It

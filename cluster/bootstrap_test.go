@@ -121,7 +121,8 @@ func TestFirstStart(t *testing.T) {
 			}
 			n2 := nodes[1]
 			before := n2.id.get()
-			ready, waiting, err := n2.net.askAll(t.Context(), n2.cfg.Members)
+			found, err := n2.net.askAll(t.Context(), n2.cfg.Members, true)
+			ready, waiting := found.ready, found.waiting
 			if c.refused != "" {
 				wantHalt(t, err, ExitRefused, c.refused)
 			} else if err != nil {
@@ -267,7 +268,8 @@ func TestFirstStartAgainstASilentPeer(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	ready, waiting, err := nodes[0].net.askAll(t.Context(), members)
+	found, err := nodes[0].net.askAll(t.Context(), members, true)
+	ready, waiting := found.ready, found.waiting
 	if ready || err != nil || len(waiting) != 1 || !strings.Contains(waiting[0], "n3 does not answer: no reply to the hello") {
 		t.Fatal(ready, waiting, err)
 	}

@@ -40,6 +40,9 @@ type Config struct {
 	// JoinToken admits a node without data to a running cluster, which Members says
 	// how to reach. A node that has joined ignores it.
 	JoinToken string
+	// Manual makes an empty node wait for Node.Bootstrap. nil: the members found the
+	// cluster as soon as all are there.
+	Manual *ManualBootstrap
 
 	Listener      net.Listener // the bound inter-node port; Close closes it
 	PeerAdvertise string       // host:port others reach it at; empty: the listener's address

@@ -59,7 +59,7 @@ func (r Reseed) approve(m *fsm.Machine, o *Outline) error {
 // Rehearse makes the checks of FromBackup, and writes nothing. It calls each for every
 // record; ended means that its retention ends before the new cluster begins.
 func (r Reseed) Rehearse(self Member, backup io.Reader, each func(m *fsm.Machine, record *fsm.Record, ended bool)) error {
-	if err := storage.HoldsNothing(r.DataDir); err != nil {
+	if err := storage.HoldsNothing(r.DataDir); err != nil && !neverStarted(r.DataDir) {
 		return err
 	}
 	s, err := fsm.NewSnapshotReader(backup)

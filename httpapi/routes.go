@@ -95,6 +95,7 @@ func (s *Server) table() []*route {
 		{"/v1/tokens/{name}", []method{{verb: http.MethodDelete, name: "token_delete", role: fsm.RoleAdmin, serve: (*call).deleteToken}}},
 		{"/v1/stats", []method{get("stats", (*call).serveStats)}},
 		{"/v1/cluster", []method{get("cluster", (*call).serveCluster)}},
+		{BootstrapPath, []method{{verb: http.MethodPost, name: "bootstrap", serve: (*call).serveBootstrap}}}, // it checks the role itself
 		{"/v1/cluster/upgrade", manage(http.MethodPost, "upgrade", (*call).serveUpgrade)},
 		{"/v1/cluster/nodes", manage(http.MethodPost, "node_add", (*call).addNode)},
 		{"/v1/cluster/nodes/{node}", manage(http.MethodDelete, "node_remove", (*call).removeNode)},

@@ -175,6 +175,8 @@ var serverSettings = []setting{
 	{name: "backup-every", value: "1h", isDuration: true, usage: "time between two of them"},
 	{name: "backup-keep", value: "48", usage: "so many are kept; the oldest goes when a new one is whole, or sooner if the data needs the room"},
 	{name: "backup-compression", value: "none", usage: "none, or zstd: the files are smaller, and end in .onced.zst"},
+	{name: "bootstrap", value: "auto", usage: "auto: empty nodes start a new cluster as soon as all are there; manual: they wait for onced bootstrap or a restore"},
+	{name: "offline", value: "false", isBool: true, usage: "open neither data nor ports, and wait: keeps a container running for onced backup restore or onced recover"},
 	{name: "new-cluster", value: "false", isBool: true, usage: "start without data although there are backups, or data in another directory: every key may run again"},
 	{name: "log-level", value: "info", usage: "debug, info, warn or error"},
 	{name: "log-format", value: "text", usage: "text or json"},

@@ -31,6 +31,8 @@ type Config struct {
 	Members           []cluster.Member
 	joinToken         string // "": the node is one of the first of its cluster
 	newCluster        bool   // an empty start is meant
+	manualBootstrap   bool   // empty nodes wait for onced bootstrap
+	offline           bool   // Run opens nothing, and only waits
 	witnessFile       string
 	tlsDir            string // "": no TLS
 	httpPlaintext     bool   // callers without TLS are served too
@@ -111,8 +113,8 @@ func ParseConfig(values map[string]string) (Config, error) {
 			return c, refusef("--bootstrap-token-hash %v, as of: printf %%s \"$ONCED_TOKEN\" | sha256sum", err)
 		}
 	}
-	if c.newCluster, err = strconv.ParseBool(cmp.Or(values["new-cluster"], "false")); err != nil {
-		return c, refusef("--new-cluster %s: use true or false", strconv.Quote(values["new-cluster"]))
+	if err := c.setStart(values); err != nil {
+		return c, err
 	}
 	insecure, err := strconv.ParseBool(values["insecure"])
 	if err != nil {
@@ -122,6 +124,22 @@ func ParseConfig(values map[string]string) (Config, error) {
 		return c, err
 	}
 	return c.withAddresses(values["http-advertise"], values["peer-advertise"], insecure)
+}
+
+// setStart parses the settings that say whether and how the node starts.
+func (c *Config) setStart(values map[string]string) (err error) {
+	for name, to := range map[string]*bool{"new-cluster": &c.newCluster, "offline": &c.offline} {
+		if *to, err = strconv.ParseBool(cmp.Or(values[name], "false")); err != nil {
+			return refusef("--%s %s: use true or false", name, strconv.Quote(values[name]))
+		}
+	}
+	switch mode, set := values["bootstrap"]; {
+	case mode == "manual":
+		c.manualBootstrap = true
+	case set && mode != "auto":
+		return refusef("--bootstrap %s: use auto or manual", strconv.Quote(mode))
+	}
+	return nil
 }
 
 // AsksCallers reports whether callers need credentials. While a cluster moves to TLS,

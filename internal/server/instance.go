@@ -31,6 +31,9 @@ type Instance struct {
 	metrics  *prometheus.Registry
 }
 
+// The API finds this interface by a type assertion.
+var _ httpapi.Bootstrapper = (*drain)(nil)
+
 // Options configures an instance.
 type Options struct {
 	Cluster        cluster.Config // Open sets Metrics, Version and Logger

@@ -14,11 +14,17 @@ import (
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/backup"
 	"github.com/onced/onced/internal/build"
+	"github.com/onced/onced/internal/pki"
 )
 
 // Run runs the node until ctx ends, and then shuts it down gracefully. It writes news
 // for people to out. If the node halts, the error is a *cluster.HaltError.
 func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) error {
+	if c.offline {
+		logger.Warn("offline is set: this node serves nothing, and leaves its data to onced backup restore and onced recover")
+		<-ctx.Done()
+		return nil
+	}
 	certificates, err := c.Certificates(logger)
 	if err != nil {
 		return err
@@ -40,12 +46,17 @@ func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) erro
 	}
 	defer peers.Close()
 	halted := make(chan *cluster.HaltError, 1)
+	var manual *cluster.ManualBootstrap
+	if c.manualBootstrap {
+		manual = cluster.NewManualBootstrap()
+	}
 	i, err := Open(ctx, Options{
 		Cluster: cluster.Config{
 			NodeID:            c.NodeID,
 			DataDir:           c.DataDir,
 			Members:           c.Members,
 			JoinToken:         c.joinToken,
+			Manual:            manual,
 			WitnessFile:       c.witnessFile,
 			Listener:          peers,
 			PeerAdvertise:     c.PeerAdvertise,
@@ -71,6 +82,11 @@ func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) erro
 	}
 	fmt.Fprintf(out, "onced %s: node %s, API %s, other nodes at %s, data in %s\n",
 		build.Read().Version, c.NodeID, c.HTTPAdvertise, c.PeerAdvertise, c.DataDir)
+	return i.serve(ctx, &c, certificates, halted, out, logger)
+}
+
+// serve runs what belongs beside an open node, until the node halts or ctx ends.
+func (i *Instance) serve(ctx context.Context, c *Config, certificates *pki.Source, halted <-chan *cluster.HaltError, out io.Writer, logger *slog.Logger) error {
 	watch, stopWatching := context.WithCancel(ctx)
 	defer stopWatching()
 	if certificates != nil {

@@ -1,0 +1,81 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"testing"
+
+	"github.com/onced/onced/idem"
+)
+
+// waitingTrio opens three nodes with a manual bootstrap, and waits until each has heard
+// that all others are empty.
+func waitingTrio(t *testing.T) *trio {
+	t.Helper()
+	c := &trio{t: t, dir: t.TempDir(), nodes: make([]*Node, 3), halts: make(chan *HaltError, 16), mod: func(c *Config) { c.Manual = NewManualBootstrap() }}
+	t.Cleanup(c.close)
+	listeners := make([]net.Listener, len(c.nodes))
+	for i := range listeners {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		listeners[i], c.members = l, append(c.members, Member{ID: fmt.Sprintf("n%d", i+1), Address: l.Addr().String()})
+	}
+	for i, l := range listeners {
+		if err := c.openOn(i, l); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, n := range c.nodes {
+		c.eventually("it waits for an operator alone", func() error {
+			if why := n.starting.Load(); why != awaitingBootstrap {
+				return fmt.Errorf("%s: %q", n.ID(), why)
+			}
+			return nil
+		})
+	}
+	return c
+}
+
+func TestManualBootstrapFoundsOnce(t *testing.T) {
+	t.Parallel()
+	c := waitingTrio(t)
+	c.stop(2)
+	_, err := c.nodes[0].Bootstrap(t.Context())
+	if e, ok := errors.AsType[*idem.Error](err); !ok || e.Code != idem.CodeUnavailable || c.nodes[0].id.get().Initialised {
+		t.Fatalf("without n3: %v", err)
+	}
+	if err := c.start(2); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []bool{true, false} {
+		if founded, err := c.nodes[0].Bootstrap(t.Context()); founded != want || err != nil {
+			t.Fatalf("founded %v, want %v: %v", founded, want, err)
+		}
+	}
+	if founded, err := c.nodes[1].Bootstrap(t.Context()); founded || err != nil {
+		t.Errorf("n2 has founded too: %v, %v", founded, err)
+	}
+	c.waitReady()
+}
+
+// n3 stops after it has told the founder that it is empty.
+func TestManualBootstrapSurvivesARestartHalfWay(t *testing.T) {
+	t.Parallel()
+	c := waitingTrio(t)
+	founder := c.nodes[0]
+	if found, err := founder.net.askAll(t.Context(), c.members, true); !found.ready {
+		t.Fatal(found, err)
+	}
+	c.stop(2)
+	if err := founder.bootstrap(); err != nil {
+		t.Fatal(err)
+	}
+	c.stop(0)
+	if err := errors.Join(c.start(0), c.start(2)); err != nil {
+		t.Fatal(err)
+	}
+	c.waitReady()
+}

@@ -1,0 +1,80 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/cenkalti/backoff/v5"
+	"github.com/spf13/cobra"
+
+	"github.com/onced/onced/httpapi"
+	"github.com/onced/onced/internal/apicall"
+)
+
+func (a *app) bootstrapCommand() *cobra.Command {
+	var (
+		client apiClient
+		wait   time.Duration
+	)
+	cmd := &cobra.Command{
+		Use:   "bootstrap",
+		Short: "Start a new cluster on empty nodes that have bootstrap = manual",
+		Long: `Start a new cluster on empty nodes that have the setting bootstrap = manual.
+Every member must be running and have no data. It needs the first admin's token,
+or a node's certificate. If the cluster exists already, nothing is changed.
+
+A new cluster knows no key. If the nodes have LOST their data, do not run this:
+every key would run again. Use onced backup restore. For the same reason, never
+run it from a hook or a job that can run again.`,
+		Example: "  onced bootstrap\n  kubectl exec onced-0 -- onced bootstrap",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if wait <= 0 {
+				return usagef("--wait %s: use a duration above zero", wait)
+			}
+			r, err := a.callPatiently(cmd.Context(), &client, wait, http.MethodPost, httpapi.BootstrapPath)
+			if err != nil {
+				return err
+			}
+			var result httpapi.Bootstrapped
+			if err := unmarshalReply(r, &result); err != nil {
+				return err
+			}
+			if _, err := a.callPatiently(cmd.Context(), &client, wait, http.MethodGet, "/v1/namespaces?consistency=strong&limit=1"); err != nil {
+				return &exitError{exitUnavailable, fmt.Sprintf("the cluster exists, but is not ready: %v", err), "see why with: onced check ready"}
+			}
+			switch {
+			case client.out.json:
+				return a.printReply(r)
+			case result.Founded:
+				_, err = fmt.Fprintln(a.stdout, "created a new cluster; it is ready")
+			default:
+				_, err = fmt.Fprintln(a.stdout, "the cluster exists already; nothing was changed")
+			}
+			return err
+		},
+	}
+	cmd.Flags().SortFlags = false
+	cmd.Flags().DurationVar(&wait, "wait", time.Minute, "how long to wait for all members to run, and then for the cluster to be ready")
+	client.addFlags(cmd)
+	return cmd
+}
+
+// callPatiently repeats a call for up to wait, while no node responds or all respond 503.
+func (a *app) callPatiently(ctx context.Context, client *apiClient, wait time.Duration, method, path string) (*apicall.Answer, error) {
+	r, err := backoff.Retry(ctx, func() (*apicall.Answer, error) {
+		r, err := client.do(ctx, a, method, path, nil, 0)
+		_, silent := errors.AsType[*apicall.Unanswered](err)
+		if p, refused := errors.AsType[*apicall.Refusal](err); err == nil || silent || refused && p.Status == http.StatusServiceUnavailable {
+			return r, err
+		}
+		return nil, backoff.Permanent(err)
+	}, backoff.WithBackOff(backoff.NewConstantBackOff(250*time.Millisecond)), backoff.WithMaxElapsedTime(wait))
+	if err != nil {
+		return nil, a.callError(err, called{verb: "bootstrap"}, client.out)
+	}
+	return r, nil
+}

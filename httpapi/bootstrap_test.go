@@ -1,0 +1,30 @@
+package httpapi
+
+import (
+	"context"
+	"testing"
+
+	"github.com/onced/onced/fsm"
+)
+
+const firstToken = "the-first-token"
+
+func (n *fakeNode) FirstToken() []byte { return fsm.HashSecret(firstToken) }
+
+func (n *fakeNode) Bootstrap(context.Context) (bool, error) {
+	n.set(n.panicIfAsked)
+	return false, n.err
+}
+
+// The first token may have been revoked since.
+func TestTheFirstTokenCountsOnlyOnAnEmptyNode(t *testing.T) {
+	t.Parallel()
+	empty := newEdge(t, func(o *Options) { o.Credentials = fsm.New(fsm.NewMemory()).Credentials })
+	empty.do("POST", BootstrapPath, "", bearing(firstToken)...).ok(200)
+	founded, _ := guardedEdge(t)
+	for e, token := range map[*edge]string{empty: "another", founded: firstToken} {
+		if got := e.do("POST", BootstrapPath, "", bearing(token)...).status; got != 401 {
+			t.Errorf("with the token %s: %d", token, got)
+		}
+	}
+}
