@@ -11,13 +11,16 @@ import (
 	"github.com/onced/onced/internal/clusterdir"
 )
 
+// initFlags are the flags of onced init.
+type initFlags struct {
+	dir, client, kubernetes string
+	renew, secrets          bool
+	hosts                   []string
+	replicas                int
+}
+
 func (a *app) initCommand() *cobra.Command {
-	var (
-		dir    string
-		renew  bool
-		client string
-		hosts  []string
-	)
+	var flags initFlags
 	cmd := &cobra.Command{
 		Use:   "init NODE=HOST[:HTTPPORT[:PEERPORT]]...",
 		Short: "Make the certificates and settings of a secure cluster",
@@ -29,41 +32,93 @@ The folder ca/ can make certificates that every node trusts: keep it off the
 servers, and keep it. --renew makes new certificates for all nodes and clients
 before the old ones end, after a year; --client makes one for a caller. Copied
 to where the old ones are, new certificates are in use within seconds, without a
-restart.`,
+restart.
+
+For the Helm chart, give --kubernetes instead of nodes. --secrets prints the
+nodes' folders as Secrets; apply them again after --renew or onced node add.`,
 		Example: `  onced init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3
   onced init n1=127.0.0.1:4747 n2=127.0.0.1:4757 n3=127.0.0.1:4767
   onced init --client gateway-eu
   onced init --renew
-  onced init --renew --host onced.example.com`,
+  onced init --renew --host onced.example.com
+  onced init --kubernetes onced
+  onced init --secrets | kubectl apply -f -`,
 		Args: cobra.ArbitraryArgs,
-		RunE: func(_ *cobra.Command, args []string) error {
-			f := clusterdir.Folder(dir)
-			if err := clusterdir.CheckHosts(hosts); err != nil {
-				return err
-			}
-			switch {
-			case client != "" && len(hosts) > 0:
-				return usagef("--host is for nodes: nobody connects to a client")
-			case (renew || client != "") && len(args) > 0 || renew && client != "":
-				return usagef("one thing at a time: nodes for a new cluster, --renew, or --client")
-			case renew:
-				return a.initRenew(f, hosts)
-			case client != "":
-				return a.initClient(f, client)
-			}
-			nodes, err := clusterdir.ParsePlaces(args)
-			if err != nil {
-				return err
-			}
-			return a.initCluster(f, nodes, hosts)
-		},
+		RunE: func(cmd *cobra.Command, args []string) error { return a.runInit(cmd, flags, args) },
 	}
 	cmd.Flags().SortFlags = false
-	cmd.Flags().StringVar(&dir, "dir", "onced-cluster", "folder of the cluster's folders; it is made")
-	cmd.Flags().BoolVar(&renew, "renew", false, "make new certificates for all nodes and clients in --dir")
-	cmd.Flags().StringVar(&client, "client", "", "NAME of a caller to make a certificate for")
-	cmd.Flags().StringSliceVar(&hosts, "host", nil, hostUsage)
+	cmd.Flags().StringVar(&flags.dir, "dir", "onced-cluster", "folder of the cluster's folders; it is made")
+	cmd.Flags().BoolVar(&flags.renew, "renew", false, "make new certificates for all nodes and clients in --dir")
+	cmd.Flags().StringVar(&flags.client, "client", "", "NAME of a caller to make a certificate for")
+	cmd.Flags().StringSliceVar(&flags.hosts, "host", nil, hostUsage)
+	cmd.Flags().StringVar(&flags.kubernetes, "kubernetes", "", "NAMESPACE[/RELEASE] of the Helm chart: the nodes are its pods; with --renew, add their names to the certificates")
+	cmd.Flags().IntVar(&flags.replicas, "replicas", 3, "number of pods, with --kubernetes")
+	cmd.Flags().BoolVar(&flags.secrets, "secrets", false, "print a Kubernetes Secret for each node in --dir")
 	return cmd
+}
+
+func (a *app) runInit(cmd *cobra.Command, flags initFlags, args []string) (err error) {
+	f, hosts := clusterdir.Folder(flags.dir), flags.hosts
+	if err := clusterdir.CheckHosts(hosts); err != nil {
+		return err
+	}
+	var release clusterdir.Release
+	pods := cmd.Flag("kubernetes").Changed
+	if pods {
+		if release, err = clusterdir.ParseRelease(flags.kubernetes); err != nil {
+			return err
+		}
+		hosts = append(hosts, release.Hosts()...)
+	}
+	switch {
+	case flags.secrets && (len(args) > 0 || len(hosts) > 0 || flags.renew || flags.client != ""):
+		return usagef("--secrets prints the nodes that are in --dir already, and goes with no other flag")
+	case cmd.Flag("replicas").Changed && (!pods || flags.renew):
+		return usagef("--replicas is for a new cluster with --kubernetes")
+	case pods && (len(args) > 0 || flags.client != ""):
+		return usagef("--kubernetes names the nodes itself: give neither nodes nor --client")
+	case flags.client != "" && len(hosts) > 0:
+		return usagef("--host is for nodes: nobody connects to a client")
+	case (flags.renew || flags.client != "") && len(args) > 0 || flags.renew && flags.client != "":
+		return usagef("one thing at a time: nodes for a new cluster, --renew, or --client")
+	case flags.secrets:
+		secrets, err := f.Secrets()
+		if err == nil {
+			_, err = fmt.Fprint(a.stdout, secrets)
+		}
+		return err
+	case flags.renew:
+		return a.initRenew(f, hosts)
+	case flags.client != "":
+		return a.initClient(f, flags.client)
+	case pods:
+		return a.initRelease(f, release, flags.replicas, hosts)
+	}
+	nodes, err := clusterdir.ParsePlaces(args)
+	if err != nil {
+		return err
+	}
+	return a.initCluster(f, nodes, hosts)
+}
+
+func (a *app) initRelease(f clusterdir.Folder, r clusterdir.Release, replicas int, hosts []string) error {
+	nodes, err := r.Places(replicas)
+	if err != nil {
+		return err
+	}
+	token := httpapi.NewSecret(fsm.RoleAdmin)
+	made, err := f.Create(nodes, hosts, token, hashText(token))
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(a.stdout, `made %s for cluster %s, certificates good until %s
+  keep it safe: it has the admin's token, and signs the certificates of this cluster
+next:
+  helm install %s deploy/chart -n %s --create-namespace --set replicas=%d --set image=IMAGE
+  onced init --secrets --dir %s | kubectl apply -f -
+  kubectl -n %[5]s exec %[8]s -- onced bootstrap
+`, f, made.Cluster, made.End.Format("2006-01-02"), r.Name, r.Namespace, replicas, f.Shell(), nodes[0].ID)
+	return err
 }
 
 func (a *app) initCluster(f clusterdir.Folder, nodes []clusterdir.Place, hosts []string) error {

@@ -1,0 +1,115 @@
+package clusterdir
+
+import (
+	"encoding/base64"
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/pelletier/go-toml/v2"
+
+	"github.com/onced/onced/internal/netaddr"
+	"github.com/onced/onced/internal/textfile"
+)
+
+// Release is an installation of the Helm chart. Its pods are NAME-0, NAME-1 and so on,
+// behind the Services NAME and NAME-nodes.
+type Release struct {
+	Name, Namespace string
+}
+
+var (
+	namespacePattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
+	releasePattern   = regexp.MustCompile(`^[a-z]([a-z0-9-]{0,43}[a-z0-9])?$`)
+	secretPattern    = regexp.MustCompile(`^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$`)
+	podAddress       = regexp.MustCompile(`^[^.]+\.[^.]+-nodes\.([a-z0-9-]+)\.svc[.:]`)
+)
+
+// ParseRelease parses NAMESPACE[/RELEASE].
+func ParseRelease(arg string) (Release, error) {
+	namespace, name, named := strings.Cut(arg, "/")
+	if !named {
+		name = "onced"
+	}
+	switch {
+	case !namespacePattern.MatchString(namespace):
+		return Release{}, invalidf("--kubernetes: %q is not a namespace: use up to 63 of a-z 0-9 -", namespace)
+	case !releasePattern.MatchString(name):
+		return Release{}, invalidf("--kubernetes: %q is not a release name: use up to 45 of a-z 0-9 -, beginning with a letter", name)
+	}
+	return Release{name, namespace}, nil
+}
+
+// Places returns the nodes of so many pods. Their hosts end in .svc, which pods resolve
+// in every namespace and under every cluster domain.
+func (r Release) Places(replicas int) ([]Place, error) {
+	if replicas < 1 || replicas > 7 || replicas%2 == 0 {
+		return nil, invalidf("--replicas %d: use 1, 3, 5 or 7", replicas)
+	}
+	places := make([]Place, replicas)
+	for i := range places {
+		id := fmt.Sprintf("%s-%d", r.Name, i)
+		places[i] = Place{ID: id, Host: id + "." + r.podDomain(), HTTP: netaddr.DefaultPort, Peer: netaddr.DefaultPort + 1}
+	}
+	return places, nil
+}
+
+func (r Release) podDomain() string { return r.Name + "-nodes." + r.Namespace + ".svc" }
+
+// Hosts returns the names that all nodes' certificates need. The pods' names are
+// wildcards, so that nodes that are added later inherit them.
+func (r Release) Hosts() []string {
+	service, pods := r.Name+"."+r.Namespace+".svc", "*."+r.podDomain()
+	return []string{r.Name, service, service + ".cluster.local", pods, pods + ".cluster.local"}
+}
+
+// Secrets returns a Kubernetes Secret for each node in the folder, as YAML. If a node's
+// host names a namespace, so does its Secret: it cannot be applied to another cluster's.
+func (f Folder) Secrets() (string, error) {
+	entries, _ := os.ReadDir(string(f))
+	var all strings.Builder
+	for _, e := range entries {
+		dir := filepath.Join(string(f), e.Name())
+		if _, err := os.Stat(filepath.Join(dir, "onced.toml")); err != nil {
+			continue
+		}
+		secret, err := secretOf(dir)
+		if err != nil {
+			return "", err
+		}
+		all.WriteString(secret)
+	}
+	if all.Len() == 0 {
+		return "", &Error{Missing, fmt.Sprintf("there is no node in %s", f), "make the nodes with onced init --kubernetes NAMESPACE, or name their folder with --dir"}
+	}
+	return all.String(), nil
+}
+
+func secretOf(dir string) (string, error) {
+	name := filepath.Base(dir)
+	if !secretPattern.MatchString(name) {
+		return "", invalidf("%s cannot be the name of a Secret: a node on Kubernetes has the name of its pod", dir)
+	}
+	var settings struct {
+		Advertise string `toml:"http-advertise"`
+	}
+	data := ""
+	for _, file := range []string{"onced.toml", "tls/ca.crt", "tls/node.crt", "tls/node.key"} {
+		content, err := textfile.Read(filepath.Join(dir, file))
+		if err == nil && file == "onced.toml" {
+			err = toml.Unmarshal(content, &settings)
+		}
+		if err != nil {
+			return "", failed(fmt.Errorf("%s of %s: %w", file, dir, err))
+		}
+		data += fmt.Sprintf("  %s: %s\n", path.Base(file), base64.StdEncoding.EncodeToString(content))
+	}
+	namespace := ""
+	if m := podAddress.FindStringSubmatch(settings.Advertise); m != nil {
+		namespace = fmt.Sprintf("  namespace: %q\n", m[1])
+	}
+	return fmt.Sprintf("---\napiVersion: v1\nkind: Secret\nmetadata:\n  name: %q\n%sdata:\n%s", name, namespace, data), nil
+}
