@@ -14,7 +14,7 @@ import (
 )
 
 type batchBody struct {
-	Operations []jsontext.Value `json:"operations"`
+	Operations idem.List[jsontext.Value] `json:"operations"`
 }
 
 // batchResult is the answer to one item, the same that the item would get if it were
@@ -103,8 +103,8 @@ func (c *call) serveBatch() *reply {
 	if err := b.list(); err != nil {
 		return c.refuse(err)
 	}
-	if n := len(b.items); n < 1 || n > MaxBatchOperations {
-		return c.refuse(invalid(fmt.Sprintf("operations has %d items, 1 to %d are allowed", n, MaxBatchOperations)))
+	if len(b.items) == 0 {
+		return c.refuse(invalid(fmt.Sprintf("operations has 0 items, 1 to %d are allowed", MaxBatchOperations)))
 	}
 	c.slab = make([]fsm.Command, len(b.items))
 	items := make([]item, len(b.items))

@@ -75,3 +75,16 @@ func TestANodeThatCatchesUpDoesNotCount(t *testing.T) {
 		t.Errorf("without n3: %v", err)
 	}
 }
+
+// A pointer repeats the names around its value, so all of them could be far larger than the response.
+func TestManySecretsMakeASmallRecord(t *testing.T) {
+	t.Parallel()
+	e := newEdge(t)
+	for key, c := range map[string]struct{ secrets, pointers int }{"kept-0001": {2000, 3}, "omitted-0001": {20_000, 0}} {
+		response := `{"` + strings.Repeat("x", 2000) + `":[` + strings.Repeat(`{"seed":1},`, c.secrets) + `0]}`
+		g := e.post("commit", fmt.Sprintf(`{"key":%q,"token":%q,"response":%s}`, key, e.reserve(key, attemptA), response)).ok(200)
+		if pointers, _ := g.at("record", "redacted").([]any); len(pointers) != c.pointers || strings.Contains(g.raw, `"seed":1`) {
+			t.Errorf("%s: %d pointers in a response of %d bytes", key, len(pointers), len(g.raw))
+		}
+	}
+}

@@ -15,7 +15,7 @@ import (
 
 type toldBody struct {
 	audited
-	Outcomes []toldOutcome `json:"outcomes"`
+	Outcomes idem.List[toldOutcome] `json:"outcomes"`
 }
 
 type toldOutcome struct {
@@ -33,8 +33,8 @@ func (c *call) serveTold() *reply {
 	if err != nil {
 		return c.refuse(err)
 	}
-	if n := len(body.Outcomes); n < 1 || n > MaxBatchOperations {
-		return c.refuse(invalid(fmt.Sprintf("outcomes has %d items, 1 to %d are allowed", n, MaxBatchOperations)))
+	if len(body.Outcomes) == 0 {
+		return c.refuse(invalid(fmt.Sprintf("outcomes has 0 items, 1 to %d are allowed", MaxBatchOperations)))
 	}
 	cmd := &fsm.Command{Op: fsmpb.Op_OP_SETTLE, Namespace: c.namespace, Credential: c.credential(), CorrelationId: c.correlation}
 	if err := body.take(cmd); err != nil {

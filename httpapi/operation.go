@@ -167,7 +167,7 @@ func (it *item) takeResponse(c *call, kind string, response jsontext.Value) *ide
 	}
 	it.cmd.HasResponse = true
 	if len(response) > fsm.MaxResponseBytes {
-		it.cmd.ResponseOmitted = true
+		it.cmd.ResponseOmitted, it.cmd.Redacted = true, nil
 		return nil
 	}
 	it.cmd.Response = response

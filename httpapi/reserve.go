@@ -23,12 +23,12 @@ type reserveBody struct {
 	Wait        jsontext.Value    `json:"wait"`
 	RedriveFor  jsontext.Value    `json:"redriveFor"`
 
-	Holder         *string  `json:"holder"`
-	CredentialHash *string  `json:"credentialHash"`
-	CallerEpoch    *uint64  `json:"callerEpoch"`
-	FormerKeys     []string `json:"formerKeys"`
-	KeyBornMs      *uint64  `json:"keyBornMs"`
-	Probe          *string  `json:"probe"`
+	Holder         *string           `json:"holder"`
+	CredentialHash *string           `json:"credentialHash"`
+	CallerEpoch    *uint64           `json:"callerEpoch"`
+	FormerKeys     idem.List[string] `json:"formerKeys"`
+	KeyBornMs      *uint64           `json:"keyBornMs"`
+	Probe          *string           `json:"probe"`
 }
 
 type reserveItem struct {

@@ -30,7 +30,7 @@ const DefaultRequestTimeout = 5 * time.Second
 // The limits of every call (docs/SIZING.md, Sizes and limits).
 const (
 	MaxBodyBytes       = 1 << 20
-	MaxBatchOperations = 1000
+	MaxBatchOperations = idem.MaxListItems
 	MaxWait            = 60 * time.Second
 	bodyTimeout        = 10 * time.Second
 )

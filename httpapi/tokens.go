@@ -28,10 +28,10 @@ type tokenList struct {
 }
 
 type addTokenBody struct {
-	Name       *string  `json:"name"`
-	Role       *string  `json:"role"`
-	Namespaces []string `json:"namespaces"`
-	SecretHash *string  `json:"secretHash"`
+	Name       *string           `json:"name"`
+	Role       *string           `json:"role"`
+	Namespaces idem.List[string] `json:"namespaces"`
+	SecretHash *string           `json:"secretHash"`
 }
 
 type rotateTokenBody struct {

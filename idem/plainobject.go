@@ -61,7 +61,8 @@ func (s *scanner) members(dst []Member, i, depth int) ([]Member, int) {
 
 // PlainList reads an object whose only member is called name and contains a list of
 // objects. It appends these objects to items, and their members to slab. It returns
-// both, so that they can be reused. ok has the same meaning as for PlainMembers.
+// both, so that they can be reused. ok has the same meaning as for PlainMembers, and is
+// false for more than MaxListItems objects.
 func PlainList(items []Item, slab []Member, data []byte, name string) (_ []Item, _ []Member, ok bool) {
 	s := scanner{v: data}
 	fail := func() ([]Item, []Member, bool) { return items, slab, false }
@@ -83,7 +84,7 @@ func PlainList(items []Item, slab []Member, data []byte, name string) (_ []Item,
 	from := len(items)
 	for more := true; more; {
 		start := s.space(i + 1) // after the bracket or a comma
-		if s.at(start) != '{' {
+		if s.at(start) != '{' || len(items)-from == MaxListItems {
 			return fail()
 		}
 		first := len(slab)

@@ -9,6 +9,13 @@ import (
 // Redacted is the JSON value that replaces a redacted one.
 const Redacted = `"[REDACTED]"`
 
+// Limits of the pointers that Redact returns. A pointer repeats the names of all objects
+// around its value, so without them a small response could have gigabytes of pointers.
+const (
+	MaxRedactedPointers     = 100
+	MaxRedactedPointerBytes = 4 << 10
+)
+
 // Redact removes secrets from a JSON response before it is stored (docs/SEMANTICS.md,
 // section 8). "[REDACTED]" replaces the value of each member with a secret name,
 // whatever that value is. It also replaces each string that is or contains something
@@ -16,7 +23,9 @@ const Redacted = `"[REDACTED]"`
 // sentence, and the rest could help to guess it. Member names are never changed.
 //
 // All other bytes stay as they are: digits, member order, escapes and white space.
-// pointers lists the replaced values as JSON pointers, in document order. If there are
+// pointers lists the replaced values as JSON pointers, in document order. If not all fit
+// into MaxRedactedPointers and MaxRedactedPointerBytes, one more pointer stands for the
+// rest: "", the whole response. Every secret is replaced regardless. If there are
 // none, out is v itself. Malformed JSON, invalid UTF-8, duplicate members and nesting
 // deeper than MaxDepth are CodeInvalidRequest, with a detail that starts with
 // "response".
@@ -32,6 +41,7 @@ func redactSlow(v jsontext.Value) (out jsontext.Value, pointers []string, err *E
 	dec := jsontext.NewDecoder(bytes.NewBuffer(v))
 	copied := int64(0) // bytes of v that have been copied or replaced
 	var scratch []byte
+	var list pointerList
 	for first := true; first || dec.StackDepth() > 0; first = false {
 		raw, isName, fail := readScalar(dec)
 		if fail != nil {
@@ -63,15 +73,35 @@ func redactSlow(v jsontext.Value) (out jsontext.Value, pointers []string, err *E
 		out = append(out, v[copied:end-int64(len(raw))]...)
 		out = append(out, Redacted...)
 		copied = end
-		pointers = append(pointers, string(dec.StackPointer()))
+		list.add(dec)
 	}
 	if err := trailingData("response", v[dec.InputOffset():]); err != nil {
 		return nil, nil, err
 	}
-	if len(pointers) == 0 {
+	if len(list.pointers) == 0 {
 		return v, nil, nil
 	}
-	return append(out, v[copied:]...), pointers, nil
+	return append(out, v[copied:]...), list.pointers, nil
+}
+
+// pointerList collects the pointers of Redact within their limits.
+type pointerList struct {
+	pointers []string
+	bytes    int
+	full     bool
+}
+
+// add adds the place of the value that dec has just read.
+func (l *pointerList) add(dec *jsontext.Decoder) {
+	if l.full {
+		return // even to form a pointer costs its length
+	}
+	pointer := string(dec.StackPointer())
+	l.bytes += len(pointer)
+	if l.full = len(l.pointers) == MaxRedactedPointers || l.bytes > MaxRedactedPointerBytes; l.full {
+		pointer = ""
+	}
+	l.pointers = append(l.pointers, pointer)
 }
 
 // readScalar reads the next token. If that is a string it returns its raw bytes; isName

@@ -249,7 +249,29 @@ func checkRedacted(t *testing.T, in, out jsontext.Value, pointers []string) {
 		}
 	}
 	walk(before, after, "", false)
-	if redacted != len(pointers) {
+	if cut := slices.Contains(pointers, ""); redacted < len(pointers) || redacted > len(pointers) && !cut {
 		t.Fatalf("%q: %d values to redact, %d pointers %q", in, redacted, len(pointers), pointers)
+	}
+}
+
+// The list of pointers has limits. The redaction has none.
+func TestRedactBoundsItsPointers(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ name, secrets, listed int }{
+		{1, MaxRedactedPointers, MaxRedactedPointers},
+		{1, MaxRedactedPointers + 1, MaxRedactedPointers},
+		{2000, 10_000, 2},
+		{50_000, 24_000, 0},
+	} {
+		name := strings.Repeat("x", c.name)
+		in := `{"` + name + `":[` + strings.Repeat(`{"seed":1},`, c.secrets-1) + `"` + stripeKey + `"]}`
+		out, pointers, err := Redact(jsontext.Value(in))
+		if want := `{"` + name + `":[` + strings.Repeat(`{"seed":`+Redacted+`},`, c.secrets-1) + Redacted + `]}`; err != nil || string(out) != want {
+			t.Fatalf("%+v: not every secret is redacted: %v", c, err)
+		}
+		rest := []string{""}[:min(1, c.secrets-c.listed)]
+		if len(pointers) < c.listed || slices.Contains(pointers[:c.listed], "") || !slices.Equal(pointers[c.listed:], rest) {
+			t.Errorf("%+v: %d pointers: %.20q", c, len(pointers), pointers[:min(len(pointers), 200)])
+		}
 	}
 }

@@ -3,6 +3,7 @@ package idem
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"reflect"
 
 	"github.com/go-json-experiment/json"
@@ -40,7 +41,42 @@ func Unmarshal(data []byte, dst any) *Error {
 	if errors.Is(err, json.ErrUnknownName) {
 		return invalid(name + " is not a member of this request")
 	}
+	if errors.Is(err, errLongList) {
+		return invalid(fmt.Sprintf("%s has %d items or more, and no list may have more than %d", name, MaxListItems+1, MaxListItems))
+	}
 	return invalid(name + " must be " + wanted(semantic.GoType))
+}
+
+// MaxListItems limits every list in a request, such as the operations of a batch.
+const MaxListItems = 1000
+
+var errLongList = errors.New("the list is too long")
+
+// List is an array in a request. Unmarshal stops at the item after MaxListItems: in
+// memory, an item may be a hundred times as large as its JSON.
+type List[T any] []T
+
+// UnmarshalJSONFrom implements json.UnmarshalerFrom.
+func (l *List[T]) UnmarshalJSONFrom(dec *jsontext.Decoder) error {
+	if dec.PeekKind() != '[' {
+		return json.UnmarshalDecode(dec, (*[]T)(l)) // null, or the usual error
+	}
+	if _, err := dec.ReadToken(); err != nil {
+		return err
+	}
+	place := dec.StackPointer()
+	for *l = (List[T]{}); dec.PeekKind() != ']'; {
+		if len(*l) == MaxListItems {
+			return &json.SemanticError{JSONPointer: place, Err: errLongList}
+		}
+		var item T
+		if err := json.UnmarshalDecode(dec, &item); err != nil {
+			return err
+		}
+		*l = append(*l, item)
+	}
+	_, err := dec.ReadToken()
+	return err
 }
 
 // memberName returns the place of a fault as people would name it: the name of a

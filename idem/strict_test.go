@@ -96,3 +96,32 @@ func TestUnmarshalRefuses(t *testing.T) {
 	wantCode(t, "no list", Unmarshal([]byte(`{"operations":{}}`), &list), CodeInvalidRequest, "operations must be an array")
 	wantCode(t, "in a list", Unmarshal([]byte(`{"operations":[{},{"mode":1}]}`), &list), CodeInvalidRequest, "/operations/1/mode must be a string")
 }
+
+func TestUnmarshalStopsInALongList(t *testing.T) {
+	t.Parallel()
+	full := strings.Repeat(`{"n":1},`, MaxListItems-1) + `{"n":2}`
+	for list, want := range map[string]string{
+		`null`:                     "",
+		`[]`:                       "",
+		`[` + full + `]`:           "",
+		`[` + full + `,{},unread]`: "items has 1001 items or more",
+		`{}`:                       "items must be an array",
+		`[{},{"n":"1"}]`:           "/items/1/n must be a whole number",
+		`[{"m":1}]`:                "/items/0/m is not a member",
+		`[{},`:                     "not well-formed",
+	} {
+		var body struct {
+			Items List[struct {
+				N int `json:"n"`
+			}] `json:"items"`
+		}
+		data := []byte(`{"items":` + list + `}`)
+		err := Unmarshal(data, &body)
+		if want == "" && (err != nil || len(body.Items) != strings.Count(list, "{")) || want != "" && (err == nil || !strings.Contains(err.Detail, want)) {
+			t.Errorf("%.30s: %d items, %v; want %q", list, len(body.Items), err, want)
+		}
+	}
+	if items, _, ok := PlainList(nil, nil, []byte(`{"items":[`+full+`,`+full+`]}`), "items"); ok || len(items) > MaxListItems {
+		t.Errorf("PlainList has read %d items", len(items))
+	}
+}

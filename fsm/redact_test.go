@@ -1,0 +1,46 @@
+package fsm
+
+import (
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/idem"
+)
+
+// Release 0.1.0 stored every pointer, also of a response that it omitted.
+func TestRedactShrinksARecordThatNoBackupHolds(t *testing.T) {
+	t.Parallel()
+	g := rigAt(t, 3)
+	c := commit(key1, g.must(reserve(key1, "a")).Record.Token, "o1")
+	c.Response, c.ResponseOmitted, c.Redacted = nil, true, slices.Repeat([]string{strings.Repeat("/x", 1000)}, 9000)
+	g.must(c)
+	if _, err := written(g.m, io.Discard); err == nil || !strings.Contains(err.Error(), "onced key redact "+key1+" -n default") {
+		t.Errorf("the backup fails with %v", err)
+	}
+	g.refused(idem.CodeUpgradeNeeded, redact(key1))
+	g.must(&Command{Op: fsmpb.Op_OP_LEVEL, Level: 4})
+	if !g.must(redact(key1)).Changed || g.must(redact(key1)).Changed {
+		t.Error("the first redaction must change the record, and its repeat must not")
+	}
+	g.m = restored(t, snapshotOf(t, g.m))
+	if r := g.must(reserve(key1, "b")).Record; r.Status != Committed || !r.ResponseOmitted || r.Redacted != nil {
+		t.Errorf("%v, omitted %v, %d pointers", r.Status, r.ResponseOmitted, len(r.Redacted))
+	}
+	audit(t, g.m)
+}
+
+func TestAnOmittedResponseLeavesNoPointers(t *testing.T) {
+	t.Parallel()
+	for level, want := range map[uint32]int{3: 1, 4: 0} { // older nodes must get the same state
+		g := rigAt(t, level)
+		g.namespace("default", &fsmpb.PolicyPatch{MaxResponseBytes: new(int64(1))})
+		c := commit(key1, g.must(reserve(key1, "a")).Record.Token, "o1")
+		c.Redacted = []string{"/password"}
+		if stored, redacted := g.must(c).Record.Redacted, g.must(redact(key1)).Record.Redacted; len(stored) != want || len(redacted) != want {
+			t.Errorf("level %d: %q, and %q after a redaction", level, stored, redacted)
+		}
+	}
+}
