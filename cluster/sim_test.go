@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
@@ -398,6 +399,8 @@ func (s *sim) run(d time.Duration) {
 	}
 	redriver := s.newRedriver(ctx)
 	clients.Go(redriver.work)
+	roamer := s.newRoamer()
+	clients.Go(func() { roamer.work(ctx) })
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		time.Sleep(time.Duration(s.rng.Int63n(int64(10 * s.pace))))
 		if s.faults["outage"] == 0 && time.Until(end) < d/2 || s.rng.Intn(30) == 0 {
@@ -413,6 +416,7 @@ func (s *sim) run(d time.Duration) {
 	time.Sleep(10 * time.Second) // all faults are over: clients finish what hangs
 	cancel()
 	clients.Wait()
+	roamer.finish()
 	s.check()
 	redriver.finish()
 	s.end()
@@ -468,12 +472,11 @@ func simResponse(token uint64) []byte {
 	return bytes.Repeat([]byte{'1' + byte(token%9)}, size)
 }
 
+// cloneCommand returns c without its deadline.
 func cloneCommand(c *fsm.Command) *fsm.Command {
-	return &fsm.Command{
-		Op: c.Op, Namespace: c.Namespace, Key: c.Key, RequestDigest: c.RequestDigest, LeaseUs: c.LeaseUs,
-		AttemptId: c.AttemptId, Token: c.Token, OutcomeDigest: c.OutcomeDigest, Response: c.Response, HasResponse: c.HasResponse,
-		RedriveForUs: c.RedriveForUs, CredentialDigest: c.CredentialDigest, Verdict: c.Verdict,
-	}
+	c = proto.CloneOf(c)
+	c.NotAfterUs = 0
+	return c
 }
 
 var (

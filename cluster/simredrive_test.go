@@ -24,6 +24,7 @@ type redriver struct {
 	keyOf map[string]string // by effect id
 
 	redriven int
+	kept     int // effect ids that a claim after a release has got
 }
 
 func (s *sim) newRedriver(ctx context.Context) *redriver {
@@ -32,6 +33,7 @@ func (s *sim) newRedriver(ctx context.Context) *redriver {
 
 func (d *redriver) work() {
 	for k := 0; d.ctx.Err() == nil; k++ {
+		d.releaseWrongly(fmt.Sprintf("released-%06d", k))
 		d.retry(fmt.Sprintf("redrive-%06d", k))
 	}
 }
@@ -114,6 +116,36 @@ func (d *redriver) retry(key string) {
 	}
 }
 
+// releaseWrongly releases a key whose effect has happened, and retries it. The receiver runs
+// each id once, so it must not see a second one, until an operator says not_applied.
+func (d *redriver) releaseWrongly(key string) {
+	received := map[string]bool{}
+	attempt := func() *fsm.Record {
+		c := d.reserve(idem.MaxRedriveFor, time.Hour) // longer than any jump of log time
+		c.CredentialDigest = fmt.Sprint("API token ", d.calls)
+		res := d.ask(key, c)
+		if res.Outcome != fsm.OutcomeReserved {
+			return nil
+		}
+		received[res.Record.Effect.ID] = true
+		released := d.ask(key, &fsm.Command{Op: fsmpb.Op_OP_RELEASE, Token: res.Record.Token, Unbound: d.dice.Intn(2) == 0})
+		d.rule(5, res.Record, released.Code == "")
+		return released.Record
+	}
+	if attempt() == nil {
+		return
+	}
+	second := attempt()
+	if second == nil || !d.rule(5, second, len(received) == 1) {
+		return
+	}
+	d.kept++
+	d.ask(key, &fsm.Command{Op: fsmpb.Op_OP_RESOLVE, Token: second.Token, Verdict: fsmpb.Verdict_VERDICT_NOT_APPLIED, AllAttempts: true})
+	if third := attempt(); third != nil {
+		d.rule(5, third, len(received) == 2)
+	}
+}
+
 // overstep tries one thing that the redrive r, or the attempt before it, must not do.
 func (d *redriver) overstep(r, before *fsm.Record) {
 	refused := func(rule int, c *fsm.Command) {
@@ -152,6 +184,9 @@ func (d *redriver) finish() {
 	var cancel context.CancelFunc
 	d.ctx, cancel = context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
+	if d.releaseWrongly("released-last"); d.kept == 0 {
+		d.t.Error("no claim after a release has got its effect id")
+	}
 	d.ask(key, d.reserve(idem.MaxRedriveFor, time.Second))
 	again := d.reserve(idem.MaxRedriveFor, time.Second)
 	res := d.ask(key, again)
@@ -176,5 +211,5 @@ func (d *redriver) finish() {
 	again.AttemptId = "after-the-restore"
 	late := m.Apply(m.Index()+1, &fsm.Entry{TimeUs: int64(m.Now()), LeaseTimeUs: int64(m.Moment().Lease.Add(time.Minute)), Commands: []*fsm.Command{again}})[0]
 	d.rule(8, res.Record, late.Code == idem.CodeUncertain && strings.Contains(late.Detail, "restored"))
-	d.t.Logf("%d redrives of %d effects", d.redriven, len(d.keyOf))
+	d.t.Logf("%d redrives of %d effects, %d effect ids kept after a release", d.redriven, len(d.keyOf), d.kept)
 }

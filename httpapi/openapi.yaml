@@ -2332,7 +2332,7 @@ components:
         response: {$ref: "#/components/schemas/AnyJSON", description: "As sent, except for white space between tokens. Kept until the ttl ends."}
         responseOmitted: {type: boolean, description: The response was too large to keep.}
         responseLeftOut: {type: boolean, description: "The response is kept, but was too large for this answer: read this record alone."}
-        redacted: {type: array, items: {type: string}, description: JSON pointers to what was removed.}
+        redacted: {type: array, items: {type: string}, description: "JSON pointers to what was removed, at most 100 and 4 KiB. If there was more, a last, empty pointer stands for it."}
         errorCode: {type: string}
         attemptId: {$ref: "#/components/schemas/AttemptID"}
         token: {$ref: "#/components/schemas/Token"}

@@ -50,6 +50,7 @@ var arrows = map[string][]string{
 	"internal/events":        {"idem", "fsm"},
 	"internal/nodetest":      {"internal/localcluster"},
 	"internal/openapitest":   {},
+	"internal/randomlog":     {"fsm"},
 	"internal/repotest":      {},
 	"cmd/onced":              {"idem", "fsm", "cluster", "httpapi", "client", "gateway", "internal/bench", "internal/build", "internal/gatewayserver", "internal/pki", "internal/backup", "internal/netaddr", "internal/cmdline", "internal/server", "internal/clusterdir", "internal/apicall", "internal/localcluster", "internal/textfile", "internal/sentkey", "internal/outcomefile"},
 	"cmd/onced-chaos":        {"internal/build", "internal/chaos", "internal/docblock", "internal/cmdline"},

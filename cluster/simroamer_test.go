@@ -1,0 +1,64 @@
+package cluster
+
+import (
+	"context"
+	"math/rand"
+	"time"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/internal/randomlog"
+)
+
+// roamer sends every operation and field of fsm.proto, in namespaces of its own. It expects
+// no results: the simulation compares the state hashes of all nodes after every entry.
+type roamer struct {
+	*sim
+	dice     *rand.Rand
+	commands *randomlog.Generator
+	sent     randomlog.Coverage // by commands that the log has decided
+}
+
+func (s *sim) newRoamer() *roamer {
+	return &roamer{s, rand.New(rand.NewSource(s.rng.Int63())), randomlog.New(s.rng.Uint64()), randomlog.Coverage{}}
+}
+
+func (r *roamer) work(ctx context.Context) {
+	for !sleep(ctx, time.Duration(r.dice.Int63n(int64(r.pace)))) {
+		r.send(ctx)
+	}
+}
+
+// send proposes some commands at any node, once.
+func (r *roamer) send(ctx context.Context) {
+	r.mu.Lock()
+	n := r.nodes[r.dice.Intn(len(r.nodes))].node
+	r.mu.Unlock()
+	if n == nil {
+		return
+	}
+	cmds := make([]*fsm.Command, 1+r.dice.Intn(8))
+	n.fsm.read(func(m *fsm.Machine) {
+		for i := range cmds {
+			cmds[i] = r.commands.Command(m)
+		}
+	})
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if d, err := n.Propose(ctx, cmds, 0); err == nil {
+		for i, res := range d.Results {
+			r.commands.Saw(res)
+			r.sent.Add(cmds[i])
+		}
+	}
+}
+
+// finish sends the healed cluster what the faults have left no time for.
+func (r *roamer) finish() {
+	for calls := 0; len(r.sent.Missing()) > 0; calls++ {
+		if calls == 3000 {
+			r.t.Errorf("the simulation never sends %v: teach them to internal/randomlog", r.sent.Missing())
+			return
+		}
+		r.send(context.Background())
+	}
+}

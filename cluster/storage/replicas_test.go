@@ -1,0 +1,248 @@
+package storage
+
+import (
+	"bytes"
+	"flag"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"sync"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/randomlog"
+)
+
+var (
+	replicaFirst = flag.Int("replicas.first", 0, "first seed of TestReplicasAgree")
+	replicaLogs  = flag.Int("replicas.logs", nodetest.Length(24, 100), "logs of TestReplicasAgree")
+)
+
+// TestReplicasAgree applies random logs to replicas with different histories. After every
+// entry they must have the same results, state hash and reads. Every operation and field of
+// fsm.proto must be in a command that was accepted.
+func TestReplicasAgree(t *testing.T) {
+	t.Parallel()
+	var mu sync.Mutex // guards accepted
+	accepted := randomlog.Coverage{}
+	t.Cleanup(func() {
+		if missing := accepted.Missing(); len(missing) > 0 && !t.Failed() {
+			t.Errorf("no accepted command had %v: teach them to internal/randomlog", missing)
+		}
+	})
+	for seed := *replicaFirst; seed < *replicaFirst+*replicaLogs; seed++ {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			t.Parallel()
+			used := newReplicaSet(t, uint64(seed)).run(250)
+			mu.Lock()
+			defer mu.Unlock()
+			maps.Copy(accepted, used)
+		})
+	}
+}
+
+// replica is a machine, and what happens to it between two entries.
+type replica struct {
+	name    string
+	m       *fsm.Machine
+	disturb func(*replica)
+
+	engine  fsm.Engine
+	fs      vfs.FS       // nil: the engine is in memory
+	filling *fsm.Filling // began some entries ago
+}
+
+type replicaSet struct {
+	t        *testing.T
+	dice     *rand.Rand
+	commands *randomlog.Generator
+	log      [][]byte
+	first    *fsm.Machine // in memory, and never disturbed
+	others   []*replica
+}
+
+func newReplicaSet(t *testing.T, seed uint64) *replicaSet {
+	s := &replicaSet{t: t, dice: rand.New(rand.NewPCG(seed, 2)), commands: randomlog.New(seed), first: fsm.New(fsm.NewMemory())}
+	s.commands.Joins = true
+	if seed%4 == 3 { // a cluster whose upgrade is not finished
+		s.commands.Level = 1 + s.dice.Uint32N(fsm.Level)
+	}
+	s.others = []*replica{
+		{name: "on pebble", fs: vfs.NewMem(), disturb: func(*replica) {}},
+		{name: "on pebble with crashes and purges", fs: vfs.NewMem(), disturb: s.crashOrPurge},
+		{name: "restarted before every entry", disturb: s.open},
+		{name: "from snapshots", disturb: s.installSnapshot},
+	}
+	for _, r := range s.others {
+		if r.engine = fsm.NewMemory(); r.fs != nil {
+			s.openDisk(r)
+			t.Cleanup(func() { s.closeDisk(r) })
+		}
+		r.m = fsm.New(r.engine)
+	}
+	return s
+}
+
+// run returns what the accepted commands have used.
+func (s *replicaSet) run(entries int) randomlog.Coverage {
+	accepted := randomlog.Coverage{}
+	for range entries {
+		e := s.commands.Entry(s.first)
+		data, err := fsm.EncodeEntry(e)
+		s.must(err)
+		s.log = append(s.log, data)
+		want := s.applyNext(s.first)
+		for i, res := range want {
+			if s.commands.Saw(res); res.Code == "" {
+				accepted.Add(e.Commands[i])
+			}
+		}
+		for _, r := range s.others {
+			s.compareResults(r, e, s.applyNext(r.m), want)
+			r.disturb(r)
+			s.compareReads(r)
+		}
+		if s.dice.IntN(400) == 0 {
+			s.restoreCluster()
+		}
+	}
+	want := s.snapshot(s.first)
+	for _, r := range s.others {
+		if !bytes.Equal(s.snapshot(r.m), want) {
+			s.t.Errorf("the replica %s writes another snapshot", r.name)
+		}
+	}
+	return accepted
+}
+
+func (s *replicaSet) applyNext(m *fsm.Machine) []fsm.Result {
+	e, err := fsm.DecodeEntry(s.log[m.Index()])
+	s.must(err)
+	return m.Apply(m.Index()+1, e)
+}
+
+func (s *replicaSet) compareResults(r *replica, e *fsm.Entry, got, want []fsm.Result) {
+	for i := range got {
+		if !proto.Equal(got[i].Proto(), want[i].Proto()) || got[i].Record.LacksResponse(r.m.Now()) {
+			s.t.Fatalf("entry %d, command %d: the replica %s has the result\n%.900v\nand not\n%.900v\nof\n%.3000v", len(s.log), i, r.name, got[i].Proto(), want[i].Proto(), e)
+		}
+	}
+	if _, _, _, diverged := r.m.Diverged(); diverged || r.m.StateHash() != s.first.StateHash() {
+		s.t.Fatalf("entry %d: the replica %s has another state hash after\n%.3000v", len(s.log), r.name, e)
+	}
+}
+
+// compareReads compares what a node serves without the log. Reads fill caches, so not every
+// entry is followed by them.
+func (s *replicaSet) compareReads(r *replica) {
+	if s.dice.IntN(4) > 0 {
+		return
+	}
+	ns, key := randomlog.Namespaces(s.first)[s.dice.IntN(2)], randomlog.Keys[s.dice.IntN(len(randomlog.Keys))]
+	read := func(m *fsm.Machine) (proto.Message, string) {
+		replay, _ := m.Replay(&fsm.Command{Op: fsmpb.Op_OP_RESERVE, Namespace: ns, Key: key, RequestDigest: "request", Operation: "pay"}, m.Now())
+		census := fsm.NewCensus(m.Moment())
+		for census.Step(m) {
+		}
+		return replay.Proto(), fmt.Sprint(m.StateHash(), m.Due(), census.Largest(fsm.NamespacesApart))
+	}
+	gotReplay, got := read(r.m)
+	wantReplay, want := read(s.first)
+	if got != want || !proto.Equal(gotReplay, wantReplay) {
+		s.t.Fatalf("after entry %d the replica %s reads\n%s %.900v\nand not\n%s %.900v", len(s.log), r.name, got, gotReplay, want, wantReplay)
+	}
+}
+
+// open starts r on what its engine has, and applies the entries that a crash has lost.
+func (s *replicaSet) open(r *replica) {
+	m, found, err := fsm.Open(r.engine)
+	s.must(err)
+	if r.m = m; !found {
+		r.m = fsm.New(r.engine)
+	}
+	for r.m.Index() < s.first.Index() {
+		s.applyNext(r.m)
+	}
+}
+
+func (s *replicaSet) crashOrPurge(r *replica) {
+	disk := r.engine.(*diskState)
+	if s.dice.IntN(8) == 0 {
+		s.finishFilling(r)
+	}
+	switch roll := s.dice.IntN(100); {
+	case roll < 2:
+		s.finishFilling(r) // a purge waits for views
+		s.must(disk.purge(s.t.Context()))
+	case roll < 4:
+		s.must(disk.Flush())
+	case roll < 7:
+		s.closeDisk(r) // without a flush
+		s.openDisk(r)
+		s.open(r)
+		r.filling = r.m.Fill()
+	}
+}
+
+func (s *replicaSet) finishFilling(r *replica) {
+	if r.filling != nil {
+		_, err := r.filling.Run(func() bool { return false })
+		s.must(err)
+		r.m.Filled(r.filling)
+		r.filling = nil
+	}
+}
+
+func (s *replicaSet) openDisk(r *replica) {
+	disk, err := openDiskState("state", stateOptions{FS: r.fs, Cache: 1 << 20, Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { panic(err) }})
+	s.must(err)
+	r.engine = disk
+}
+
+func (s *replicaSet) closeDisk(r *replica) {
+	s.finishFilling(r)
+	s.must(r.engine.(*diskState).Close())
+}
+
+// installSnapshot replaces r, now and then, with the snapshot of any replica.
+func (s *replicaSet) installSnapshot(r *replica) {
+	if s.dice.IntN(20) == 0 {
+		m, err := fsm.ReadSnapshot(bytes.NewReader(s.snapshot(s.others[s.dice.IntN(len(s.others))].m)), fsm.NewMemory())
+		s.must(err)
+		r.m = m
+	}
+}
+
+// restoreCluster begins a new generation. That is not in the log, so it must be durable.
+func (s *replicaSet) restoreCluster() {
+	now, hold := s.first.Now(), s.dice.IntN(2) == 0
+	s.first.FenceRestore(now, "restored", hold)
+	for _, r := range s.others {
+		r.m.FenceRestore(now, "restored", hold)
+		if disk, ok := r.engine.(*diskState); ok {
+			s.must(disk.Flush())
+		}
+	}
+}
+
+func (s *replicaSet) snapshot(m *fsm.Machine) []byte {
+	var b bytes.Buffer
+	view := m.View()
+	defer view.Release()
+	_, err := view.WriteTo(&b)
+	s.must(err)
+	return b.Bytes()
+}
+
+func (s *replicaSet) must(err error) {
+	if err != nil {
+		s.t.Helper()
+		s.t.Fatalf("after entry %d: %v", len(s.log), err)
+	}
+}

@@ -1,0 +1,67 @@
+package randomlog
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
+)
+
+func (g *Generator) putNamespace(m *fsm.Machine, c *fsm.Command) {
+	c.AttemptId = fmt.Sprint("change-", g.rnd.IntN(30))
+	c.Policy = &fsmpb.PolicyPatch{
+		Preset: rarely(g, 8, new(pick(g, "strict", "gateway")), nil),
+		TtlUs:  new(g.duration()), RetentionUs: new(g.duration() - 1000),
+		LeaseUs: sometimes(g, g.duration()), MaxLeaseUs: sometimes(g, 100*g.duration()),
+		RerunOnLeaseExpiry: sometimes(g, g.oneIn(2)), RerunOnExpired: sometimes(g, g.oneIn(2)),
+		RejectDuplicates: sometimes(g, g.oneIn(3)), Redact: sometimes(g, g.oneIn(2)),
+		MaxResponseBytes:    sometimes(g, pick[int64](g, 0, 100, fsm.MaxResponseBytes, fsm.MaxResponseBytes)),
+		MaxRecords:          sometimes(g, rarely[int64](g, 4, 3, 0)),
+		MaxBytes:            sometimes(g, rarely[int64](g, 4, 4000, 0)),
+		FingerprintWindowUs: sometimes(g, g.duration()), BirthLeadUs: sometimes(g, g.duration()),
+		Caller: sometimes(g, pick(g, "", "none", "header:A", "header:B")),
+	}
+	if ns, ok := m.Namespace(c.Namespace); ok && g.oneIn(8) {
+		c.ExpectedVersion = ns.Version
+	}
+}
+
+// sometimes returns a field of a patch, or nil.
+func sometimes[T any](g *Generator, value T) *T { return rarely(g, 2, &value, nil) }
+
+func (g *Generator) deleteNamespace(m *fsm.Machine, c *fsm.Command) {
+	c.Namespace, c.Force = Namespaces(m)[1], g.oneIn(2)
+}
+
+func (g *Generator) level(m *fsm.Machine, c *fsm.Command) {
+	if c.Hold = g.oneIn(5); !c.Hold {
+		c.Level, c.Force = min(m.Level()+1+g.rnd.Uint32N(3), g.Level), !g.oneIn(4)
+	}
+}
+
+func (g *Generator) credential(m *fsm.Machine, c *fsm.Command) {
+	secret := func(ends int64) *fsmpb.Secret {
+		return &fsmpb.Secret{Sha256: fsm.HashSecret(fmt.Sprint("secret ", g.rnd.IntN(20))), EndsAtUs: ends}
+	}
+	c.Grant = &fsmpb.Credential{
+		Name: pick(g, "ops", "shop"), Role: pick(g, fsm.RoleRead, fsm.RoleWrite, fsm.RoleOperator, fsm.RoleAdmin),
+		Namespaces: []string{pick(g, c.Namespace, fsm.AllNamespaces)},
+		Secrets:    []*fsmpb.Secret{secret(int64(m.Now()) + g.duration()), secret(0)}[g.rnd.IntN(2):],
+	}
+	if old := m.Credentials().ByName(c.Grant.Name); old != nil {
+		c.ExpectedVersion, c.Grant.Version, c.Grant.CreatedAtUs = old.Version, old.Version, old.CreatedAtUs
+	}
+}
+
+var spareNodes = []string{"spare-1", "spare-2"}
+
+func (g *Generator) node(m *fsm.Machine, c *fsm.Command) {
+	id := pick(g, spareNodes...)
+	c.Node = &fsmpb.Node{Id: id, Instance: pick(g, "i1", "i2"), HttpAddress: "http://" + id, PeerAddress: id + ":1", Version: pick(g, "v1", "v2")}
+	c.Wish, c.Hold = fsmpb.NodeWish(1+g.rnd.IntN(4)), g.oneIn(2)
+	c.Join = &fsmpb.Secret{Sha256: fsm.HashSecret(fmt.Sprint(c.Op, g.rnd.IntN(2))), EndsAtUs: int64(m.Now().Add(time.Hour))}
+	if invited := m.Node(id).GetJoin(); c.Op == fsmpb.Op_OP_NODE_JOIN && g.Joins && invited != nil {
+		c.Join = invited
+	}
+}
