@@ -1539,6 +1539,36 @@ paths:
         "429": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
+  /v1/cluster/bootstrap:
+    post:
+      tags: [control]
+      operationId: bootstrap
+      summary: Start a new cluster on empty nodes
+      description: |
+        For nodes with the setting `bootstrap = "manual"`. Every member must respond that it has no data; until then the
+        status is 503, and the detail names the missing ones. An empty node accepts the first admin's token or a node's
+        certificate. The call can be repeated. After a loss of data, restore a backup instead: a new cluster knows no key.
+      parameters:
+        - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/correlation"
+      responses:
+        "200":
+          description: The cluster exists.
+          content:
+            application/json:
+              schema:
+                type: object
+                additionalProperties: false
+                required: [founded]
+                properties:
+                  founded: {type: boolean, description: False if it existed before this call.}
+              example: {founded: true}
+        "400": {$ref: "#/components/responses/Problem"}
+        "401": {$ref: "#/components/responses/Problem"}
+        "403": {$ref: "#/components/responses/Problem"}
+        "409": {$ref: "#/components/responses/Problem"}
+        "500": {$ref: "#/components/responses/Problem"}
+        "503": {$ref: "#/components/responses/Problem"}
   /v1/cluster/upgrade:
     post:
       tags: [control]
