@@ -285,7 +285,7 @@ func (g *Guard) Wait(ctx context.Context) error {
 		g.fleet.CloseIdle()
 		g.workers.endIdle()
 		if err := g.client.Flush(ctx); err != nil {
-			g.log.Warn("not all unused claims are released", "cause", err)
+			g.log.Warn("not all unused claims are released, or not all outcomes are recorded", "cause", err)
 			return context.Cause(ctx)
 		}
 		return nil
