@@ -34,6 +34,8 @@ type raftFSM struct {
 
 	removal atomic.Int64 // time that the last sweep took for each record
 
+	recovering bool // a state hash that differs does not halt: no leader is left to follow
+
 	halted  atomic.Bool
 	decoder fsm.EntryDecoder // used only on raft's goroutine
 
@@ -119,7 +121,7 @@ func (a *raftFSM) Apply(l *raft.Log) any {
 	if a.onApplied != nil {
 		a.onApplied(l.Index, hash)
 	}
-	if diverged {
+	if diverged && !a.recovering {
 		a.stop(storage.Haltf("the state of this node differs from the leader's at index %d (%016x, the leader has %016x): %s", at, ours, theirs, storage.SeeDamaged))
 		return errHalted
 	}

@@ -47,6 +47,8 @@ type NewCluster struct {
 	Index  uint64
 	Time   time.Time // log time of the last known decision
 	Held   []string  // the held namespaces; none with NoHold
+
+	DiffersAt uint64 // see Survivor
 }
 
 // Survivor describes the data on a disk of a lost cluster.
@@ -56,6 +58,9 @@ type Survivor struct {
 	Index, Term       uint64   // of the last log entry
 	Time              time.Time
 	Successor         string // the cluster that has replaced this one, if the node has met it
+	// DiffersAt is the index at which the rest of the log shows that the leader had another
+	// state; 0: it does not. The leader may have granted keys that this state lacks.
+	DiffersAt uint64
 }
 
 // ClockSlack is the difference between clocks that is tolerated.
@@ -116,6 +121,7 @@ func (r Reseed) FromSurvivor(gone []string) (made NewCluster, err error) {
 				return err
 			}
 			made, err = r.seed(draft, Outline{Self: self, FromDisk: true, Members: left.Members}, (*storage.Store).OpenState)
+			made.DiffersAt = left.DiffersAt
 			return err
 		})
 	})
@@ -185,7 +191,7 @@ func (r Reseed) catchUp(draft string, then func(*fsm.Machine) error) (left Survi
 		}
 		var halt *HaltError
 		machine := newRaftFSM(func(e *HaltError) { halt = e })
-		machine.states = s.States
+		machine.states, machine.recovering = s.States, true
 		machine.take(m)
 		var members raft.Configuration
 		if marks, err := s.Snapshots.List(); err != nil {
@@ -219,6 +225,7 @@ func (r Reseed) catchUp(draft string, then func(*fsm.Machine) error) (left Survi
 		}
 		slices.SortFunc(left.Members, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
 		left.ClusterID, left.Time = m.ClusterID(), m.Now().Std()
+		left.DiffersAt, _, _, _ = m.Diverged()
 		return then(m)
 	})
 }

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -39,12 +40,13 @@ func blocks(t *testing.T, document, section string) (all []string) {
 // machines are hosts that are reached as 10.0.0.1 and so on in the documents, those
 // of another region as 10.1.0.1, each with a folder that scp copies to.
 type machines struct {
-	t    *testing.T
-	dir  string
-	net  string // begin of their addresses
-	far  string // the same in the other region
-	proc [3]*nodetest.Process
-	on   map[string]*nodetest.Process // by host, for those who come and go
+	binary string // the onced of shell; empty: that of this tree
+	t      *testing.T
+	dir    string
+	net    string // begin of their addresses
+	far    string // the same in the other region
+	proc   [3]*nodetest.Process
+	on     map[string]*nodetest.Process // by host, for those who come and go
 }
 
 func newMachines(t *testing.T) *machines {
@@ -77,7 +79,7 @@ func (m *machines) asPrinted(text string) string {
 // shell types commands of a document at the administrator's machine.
 func (m *machines) shell(commands string) string {
 	m.t.Helper()
-	bin := nodetest.Onced(m.t)
+	bin := cmp.Or(m.binary, nodetest.Onced(m.t))
 	cmd := exec.Command("bash", "-e", "-c", `scp() {
 	[ "$1" != -r ] || shift
 	cp -r "${@:1:$#-1}" "`+m.dir+`/${!#/://}"

@@ -32,8 +32,11 @@ type sentKey struct{ key, caller string }
 
 const asAdmin = ". ./onced-cluster/admin/env.sh\n"
 
-func startSite(t *testing.T) *site {
+func startSite(t *testing.T) *site { return startSiteWith(t, nodetest.Onced(t)) }
+
+func startSiteWith(t *testing.T, binary string) *site {
 	s := &site{machines: newMachines(t)}
+	s.binary = binary
 	s.shell(blocks(t, clusterPage, "Start a cluster")[0])
 	for i := range 3 {
 		s.asRoot(i, fmt.Sprintf("mkdir etc && mv n%d /etc/onced\nsystemctl start onced", i+1))
@@ -61,7 +64,7 @@ func (s *site) startGateway() {
 
 // paths moves the absolute paths of a text into machine i.
 func (s *site) paths(i int, text string) string {
-	return strings.NewReplacer("/etc/", s.home(i)+"/etc/", "/var/lib", s.home(i)+"/lib", "%S", s.home(i)+"/lib", "/usr/local/bin/onced", nodetest.Onced(s.t)).Replace(text)
+	return strings.NewReplacer("/etc/", s.home(i)+"/etc/", "/var/lib", s.home(i)+"/lib", "%S", s.home(i)+"/lib", "/usr/local/bin/onced", s.binary).Replace(text)
 }
 
 // asRoot types commands on machine i. The test stands in for systemctl, and has one user.

@@ -51,6 +51,7 @@ onced backup restore.`,
 				if err != nil {
 					return unchanged(err)
 				}
+				a.warnOfDifference(left.DiffersAt)
 				return a.showSurvivor(cmd, left)
 			}
 			made, err := r.FromSurvivor(cmdline.List(gone))
@@ -59,6 +60,7 @@ onced backup restore.`,
 			}
 			fmt.Fprintf(a.stdout, "recovered as a new cluster of one (%s): index %d, log time %s. What only %s had is forgotten.\n",
 				made.NodeID, made.Index, idem.Timestamp(made.Time), strings.Join(cmdline.List(gone), " and "))
+			a.warnOfDifference(made.DiffersAt)
 			a.printOutline(&flags.look)
 			return a.nextSteps(cmd, &flags, made)
 		},
@@ -66,6 +68,13 @@ onced backup restore.`,
 	flags.add(cmd, "data-dir")
 	cmd.Flags().StringVar(&gone, "gone", "", "ids of all other members, comma-separated: their data is destroyed, and they never run again")
 	return cmd
+}
+
+func (a *app) warnOfDifference(index uint64) {
+	if index > 0 {
+		fmt.Fprintf(a.stderr, "warning: this disk's state differs from the leader's at index %d, so it may lack older keys too. "+
+			"Import everything that ran within the retention before you open a namespace: see \"A majority has halted\" in docs/backups.md\n", index)
+	}
 }
 
 func (a *app) showSurvivor(cmd *cobra.Command, left cluster.Survivor) error {

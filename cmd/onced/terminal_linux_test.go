@@ -43,6 +43,7 @@ func TestTextOfCallersDoesNotCommandTheTerminal(t *testing.T) {
 	t.Parallel()
 	const record = `{"key":"order-0001","namespace":"default","status":"committed","holder":"web\u001b[2J","response":"a` + "\u009b2J\u202e" + `"}`
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Onced-Node", "n1")
 		if strings.Contains(r.URL.Path, "order-0002") {
 			w.WriteHeader(http.StatusBadRequest)
 			io.WriteString(w, `{"code":"invalid_request","detail":"a\u009b2J\u001b[2J"}`)
@@ -52,12 +53,12 @@ func TestTextOfCallersDoesNotCommandTheTerminal(t *testing.T) {
 	}))
 	defer node.Close()
 	for _, args := range [][]string{{"order-0001"}, {"order-0001", "-o", "json"}, {"order-0002"}} {
-		shown := onTerminal(t, append([]string{"key", "get", "--endpoints", node.URL}, args...)...)
+		shown := onTerminal(t, append([]string{"key", "get", "-n", "default", "--endpoints", node.URL}, args...)...)
 		if strings.ContainsAny(shown, "\x1b\u009b\u202e") || !strings.Contains(shown, `a\u009b2J`) {
 			t.Errorf("%v: %q", args, shown)
 		}
 	}
-	if got := runCommand(t, nil, "", "key", "get", "order-0001", "-o", "json", "--endpoints", node.URL); got.stdout != record+"\n" {
+	if got := runCommand(t, nil, "", "key", "get", "order-0001", "-n", "default", "-o", "json", "--endpoints", node.URL); got.stdout != record+"\n" {
 		t.Errorf("a script gets %q", got.stdout)
 	}
 }
