@@ -66,9 +66,14 @@ type Survivor struct {
 // ClockSlack is the difference between clocks that is tolerated.
 const ClockSlack = 10 * time.Second
 
-// FromBackup makes a cluster of self. The data directory must be empty or missing.
+// FromBackup makes a cluster of self. The data directory must be empty or missing, or
+// that of a node that has never started.
 func (r Reseed) FromBackup(self Member, backup io.Reader) (made NewCluster, err error) {
-	err = storage.Fill(r.DataDir, func(draft string) (err error) {
+	fill := storage.Fill
+	if neverStarted(r.DataDir) {
+		fill = r.replaceUnstarted
+	}
+	err = fill(r.DataDir, func(draft string) (err error) {
 		made, err = r.seed(draft, Outline{Self: self}, func(s *storage.Store) (m *fsm.Machine, err error) {
 			err = s.States.Install(backup, func(restored *fsm.Machine) { m = restored })
 			return m, unreadable(err)
@@ -76,6 +81,16 @@ func (r Reseed) FromBackup(self Member, backup io.Reader) (made NewCluster, err 
 		return err
 	})
 	return made, err
+}
+
+// replaceUnstarted is storage.Fill for the directory of a node that has never started.
+func (r Reseed) replaceUnstarted(dir string, build func(draft string) error) error {
+	return r.locked(func() error {
+		if !neverStarted(dir) { // it started before the lock was taken
+			return storage.HoldsNothing(dir)
+		}
+		return storage.Replace(dir, build)
+	})
 }
 
 // Survivor describes the data on the disk, and changes nothing.
