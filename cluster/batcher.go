@@ -27,6 +27,12 @@ const (
 	forwardsInFlight   = 2 // messages a follower has under way to the leader
 )
 
+// maxProposalBytes limits a single command, which cannot be split among entries. So it fits
+// into a message to the leader, and each record that it makes into a frame of a backup.
+const maxProposalBytes = maxFrame - 1<<20
+
+var errTooLarge = errors.New("after redaction the call has more than 7 MiB: send fewer items at a time")
+
 // proposal is a list of commands that one caller wants decided in order, in one
 // entry. A proposal without commands is a strong read, which only needs the index
 // of a new entry.
@@ -85,6 +91,9 @@ func newBatcher(n *Node, most int, admit func() error, send func(context.Context
 func (b *batcher) submit(ctx context.Context, p *proposal) outcome {
 	if err := b.admit(); err != nil {
 		return outcome{fate: rejected, err: err}
+	}
+	if p.bytes > maxProposalBytes {
+		return outcome{fate: rejected, err: errTooLarge}
 	}
 	if err := b.node.admitLevel(p.cmds); err != nil {
 		return outcome{fate: rejected, err: err}

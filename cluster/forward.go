@@ -157,14 +157,21 @@ func (n *Node) serveProposal(ctx context.Context, req *peerpb.Propose) *peerpb.R
 const maxDecisionBytes = 4 << 20
 
 // decisionProto converts a decision. Responses beyond maxDecisionBytes are left
-// out, because a list of replays can be larger than any message.
+// out, because a list of replays can be larger than any message. So are those for which
+// the rest of the records leaves no room.
 func decisionProto(d *fsm.Decision) *peerpb.Decision {
 	p := &peerpb.Decision{Index: d.Index, TimeUs: int64(d.Time), LeaseTimeUs: int64(d.Lease)}
-	bytes := 0
+	room := maxFrame
+	for i := range d.Results {
+		if r := &d.Results[i]; r.Record != nil {
+			room -= int(fsm.Size(r.Record)-r.Record.ResponseSize) + len(r.Detail) // more than they take
+		}
+	}
+	bytes, room := 0, min(room, maxDecisionBytes)
 	for i := range d.Results {
 		r := d.Results[i].Proto()
 		if rec := r.GetRecord(); rec != nil {
-			if bytes += len(rec.Response); bytes > maxDecisionBytes && len(rec.Response) > 0 || d.Results[i].Record.LacksResponse(d.Time) {
+			if bytes += len(rec.Response); bytes > room && len(rec.Response) > 0 || d.Results[i].Record.LacksResponse(d.Time) {
 				rec.Response = nil
 				p.Stripped = append(p.Stripped, uint32(i))
 			}

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -45,6 +47,42 @@ func TestALargeAnswerIsRefilledFromTheAskersMachine(t *testing.T) {
 	for i, r := range d.Results[:160] {
 		if r.Outcome != fsm.OutcomeReplayed || !bytes.Equal(r.Record.Response, body) {
 			t.Fatalf("replay %d: %v %s with %d bytes", i, r.Outcome, r.Code, len(r.Record.Response))
+		}
+	}
+}
+
+// A batch may show the largest record a thousand times.
+func TestTheLargestDecisionFitsIntoAMessage(t *testing.T) {
+	t.Parallel()
+	x := func(n int) string { return strings.Repeat("x", n) }
+	r := &fsm.Record{
+		Namespace: x(idem.MaxNamespaceLength), Key: x(idem.MaxKeyLength), Status: fsm.Failed, ExpiresAt: 1,
+		Operation: x(idem.MaxOperationLength), RequestDigest: x(idem.MaxRequestHashLength), AttemptID: x(idem.MaxAttemptIDLength),
+		ErrorCode: x(idem.MaxErrorCodeLength), OutcomeDigest: x(71), CorrelationID: x(idem.MaxCorrelationIDLength), Fingerprint: x(idem.MaxFormLength),
+		Holder: x(idem.MaxHolderLength), CredentialDigest: x(idem.MaxCredentialLength), Traceparent: x(55), Spent: make([]uint64, 8),
+		Previous: &fsm.PreviousAttempt{CorrelationID: x(idem.MaxCorrelationIDLength)}, Effect: &fsm.Effect{ID: x(32)},
+		Resolution:  &fsm.Resolution{Actor: x(idem.MaxActorLength), Reason: x(idem.MaxReasonLength)},
+		Redacted:    slices.Repeat([]string{x(idem.MaxRedactedPointerBytes / idem.MaxRedactedPointers)}, idem.MaxRedactedPointers+1),
+		HasResponse: true, Response: make([]byte, 60<<10), ResponseSize: 60 << 10,
+	}
+	d := &fsm.Decision{Results: slices.Repeat([]fsm.Result{{Code: idem.CodeAlreadySettled, Detail: x(200), Record: r}}, idem.MaxListItems)}
+	if _, err := appendFrame(nil, decisionProto(d), maxFrame); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestACommandBeyondTheLimitIsRefused(t *testing.T) {
+	t.Parallel()
+	c := newTrio(t, 3, "", nil)
+	for _, n := range []*Node{c.nodes[c.leader()], c.nodes[c.follower()]} {
+		r, _ := decide(t, n, reserveCmd("huge-on-"+n.ID()))
+		commit := commitCmd(r.Record.Key, r.Record.Token)
+		commit.Redacted = []string{strings.Repeat("x", maxProposalBytes)}
+		if e, ok := errors.AsType[*idem.Error](decideOn(n, commit)); !ok || e.Code != idem.CodeRequestTooLarge {
+			t.Errorf("%s: %v", n.ID(), e)
+		}
+		if r, _ = decide(t, n, commitCmd(r.Record.Key, r.Record.Token)); !r.Changed {
+			t.Errorf("%s: the smaller commit: %+v", n.ID(), r)
 		}
 	}
 }

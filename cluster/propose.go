@@ -226,6 +226,9 @@ func (n *Node) retry(ctx context.Context, cmds []*fsm.Command, responses int) (*
 				return nil, err
 			}
 		}
+		if errors.Is(o.err, errTooLarge) {
+			return nil, &idem.Error{Code: idem.CodeRequestTooLarge, Detail: o.err.Error()}
+		}
 		if errors.Is(o.err, errOverloaded) && !lost {
 			return nil, overloaded()
 		}
