@@ -38,8 +38,8 @@ func (c *cluster) upgrade(ctx context.Context, older, newer string, clients int)
 				if err := c.change(ctx, r, n, runs); err != nil {
 					return err
 				}
-				if bin == newer && rises {
-					if err := c.asksForNew(ctx, n, http.StatusConflict); err != nil {
+				if bin == newer {
+					if err := c.worksAt(ctx, n, level); err != nil {
 						return err
 					}
 				}
@@ -53,7 +53,7 @@ func (c *cluster) upgrade(ctx context.Context, older, newer string, clients int)
 			return err
 		}
 		for n := range runs {
-			if err := c.asksForNew(ctx, n, http.StatusCreated); err != nil {
+			if err := c.worksAt(ctx, n, fsm.Level); err != nil {
 				return err
 			}
 		}
@@ -101,15 +101,28 @@ func (c *cluster) change(ctx context.Context, r *roller, n int, runs []string) e
 	return fmt.Errorf("n%d never came to lead", n+1)
 }
 
-// asksForNew sends node n a call that needs feature level 3.
-func (c *cluster) asksForNew(ctx context.Context, n, want int) error {
-	body := fmt.Sprintf(`{"key":"next-%d-%d","redriveFor":"10m"}`, n, time.Now().UnixNano())
-	status, reply, err := post(ctx, c.endpoints[n]+"/v1/namespaces/default/reserve", []byte(body))
-	if err != nil {
-		return err
+// worksAt checks that node n follows the rules of a feature level: redriveFor needs level 3,
+// and from level 4 a release keeps the effect id.
+func (c *cluster) worksAt(ctx context.Context, n int, level uint32) error {
+	url, key := c.endpoints[n]+"/v1/namespaces/default/", fmt.Sprintf("next-%d-%d", n, time.Now().UnixNano())
+	var grants [2]idem.Answer
+	for i := range grants {
+		status, reply, err := post(ctx, url+"reserve", fmt.Appendf(nil, `{"key":%q,"redriveFor":"10m"}`, key))
+		switch {
+		case err != nil:
+			return err
+		case level < 3 && status == http.StatusConflict && bytes.Contains(reply, []byte(`"upgrade_needed"`)):
+			return nil
+		case level < 3 || status != http.StatusCreated || json.Unmarshal(reply, &grants[i]) != nil:
+			return fmt.Errorf("at level %d, n%d responds %d to a reserve with redriveFor: %s", level, n+1, status, reply)
+		}
+		status, reply, err = post(ctx, url+"release", fmt.Appendf(nil, `{"key":%q,"token":%q}`, key, grants[i].Token))
+		if err != nil || status != http.StatusOK {
+			return errors.Join(fmt.Errorf("n%d responds %d to a release: %s", n+1, status, reply), err)
+		}
 	}
-	if status != want || want == http.StatusConflict && !bytes.Contains(reply, []byte(`"upgrade_needed"`)) {
-		return fmt.Errorf("the new operation on n%d is answered %d, not %d: %s", n+1, status, want, reply)
+	if before, after := grants[0].EffectID, grants[1].EffectID; (before == after) != (level >= 4) {
+		return fmt.Errorf("at level %d, n%d grants the effect id %s after a release of %s", level, n+1, after, before)
 	}
 	return nil
 }
