@@ -1,22 +1,45 @@
-// The benchmark's callers of the TypeScript client. languages.go describes the argument and the output.
+// The benchmark's callers in TypeScript. languages.go describes the argument and the output.
 import { randomUUID } from "node:crypto";
+import { createRequire } from "node:module";
 import { onced } from "../../clients/typescript/dist/index.js";
 
-/** @type {{callers: number, replayed: number, padding: string, phases: number[]}} */
+/** @type {{guard?: "onced" | "powertools", redis?: string, callers: number, replayed: number, padding: string, phases: number[]}} */
 const job = JSON.parse(process.argv[2]);
-const client = onced();
 /** @type {string[]} */
 const runs = [];
 
 /** @returns {string} */
 const freshKey = () => `order:${randomUUID().slice(0, 34)}`;
 
+/** @type {(key: string) => string} */
+function work(key) {
+  runs.push(key);
+  return key + job.padding;
+}
+
+/** @typedef {{guarded(key: string): Promise<string>, close(): Promise<void>}} Guard */
+
+/** @returns {Guard} */
+function byOnced() {
+  const client = onced();
+  return { guarded: (key) => client.once({ key }, () => work(key)), close: () => client.idle() };
+}
+
+/** @returns {Promise<Guard>} */
+async function byPowertools() {
+  const load = createRequire(import.meta.url);
+  const { IdempotencyConfig, makeIdempotent } = load("@aws-lambda-powertools/idempotency");
+  const { CachePersistenceLayer } = load("@aws-lambda-powertools/idempotency/cache");
+  const client = await load("@redis/client").createClient({ url: `redis://${job.redis}` }).connect();
+  const config = new IdempotencyConfig({ lambdaContext: { getRemainingTimeInMillis: () => 30_000 } });
+  return { guarded: makeIdempotent(work, { persistenceStore: new CachePersistenceLayer({ client }), config }), close: () => client.close() };
+}
+
+const guard = job.guard === "powertools" ? await byPowertools() : byOnced();
+
 /** @type {(key: string) => Promise<void>} */
 async function call(key) {
-  const got = await client.once({ key }, () => {
-    runs.push(key);
-    return key + job.padding;
-  });
+  const got = await guard.guarded(key);
   if (got !== key + job.padding) throw new Error(`a wrong answer for ${key}: ${got}`);
 }
 
@@ -51,3 +74,4 @@ for (const seconds of job.phases) {
     throw new Error(`the work ran ${runs.length} times in ${latenciesMs.length} calls`);
   }
 }
+await guard.close();
