@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"errors"
 	"net/http"
 	"strconv"
@@ -10,6 +11,7 @@ import (
 	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/errcode"
 )
 
 // CodeUpstreamUnreachable is the code of a 502 for a request that certainly did not
@@ -36,39 +38,10 @@ const CodeNotAcknowledged idem.Code = "webhook_not_acknowledged"
 // arrived at less than 1000 bytes a second. Nothing was claimed, and it may be sent again.
 const CodeRequestTimeout idem.Code = "request_timeout"
 
-// problemText has the status and the title of every problem that a Guard answers with.
-// It differs from the table in httpapi/status.go, because a Guard answers the callers
-// of a service and not those of the cluster. One code has another status:
-// upgrade_needed is 409 for a program that uses a feature too early. Here it is the
-// gateway that has used the feature. Its caller's request is fine, so the answer is
-// 503, as for everything that the gateway and the cluster have to sort out.
-var problemText = map[idem.Code]struct {
-	status int
-	title  string
-}{
-	idem.CodeKeyMissing:       {http.StatusBadRequest, "Idempotency key missing"},
-	idem.CodeKeyInvalid:       {http.StatusBadRequest, "Idempotency key invalid"},
-	idem.CodeInvalidRequest:   {http.StatusBadRequest, "Invalid request"},
-	idem.CodeRequestTooLarge:  {http.StatusRequestEntityTooLarge, "Request too large"},
-	CodeRequestTimeout:        {http.StatusRequestTimeout, "Request timeout"},
-	idem.CodeKeyExpired:       {http.StatusGone, "Idempotency key expired"},
-	idem.CodeKeyConflict:      {http.StatusUnprocessableEntity, "Idempotency key used for another request"},
-	idem.CodeOtherCredentials: {http.StatusUnprocessableEntity, "Idempotency key used with other credentials"},
-	CodeCallerUnknown:         {http.StatusUnauthorized, "Caller unknown"},
-	idem.CodeInFlight:         {http.StatusConflict, "Attempt in flight"},
-	idem.CodeUncertain:        {http.StatusConflict, "Outcome uncertain"},
-	idem.CodeHeld:             {http.StatusConflict, "Idempotency key held"},
-	idem.CodeCancelled:        {http.StatusConflict, "Idempotency key cancelled"},
-	idem.CodeDuplicate:        {http.StatusConflict, "Duplicate request"},
-	idem.CodeQuotaExceeded:    {http.StatusTooManyRequests, "Quota exceeded"},
-	idem.CodeOverloaded:       {http.StatusServiceUnavailable, "Overloaded"},
-	idem.CodeUpgradeNeeded:    {http.StatusServiceUnavailable, "Upgrade needed"},
-	idem.CodeUnavailable:      {http.StatusServiceUnavailable, "Idempotency unavailable"},
-	idem.CodeRouteNotFound:    {http.StatusNotFound, "Route not found"},
-	CodeSignatureInvalid:      {http.StatusUnauthorized, "Webhook signature invalid"},
-	CodeNotAcknowledged:       {http.StatusServiceUnavailable, "Webhook not acknowledged"},
-	CodeUpstreamUnreachable:   {http.StatusBadGateway, "Upstream unreachable"},
-	CodeUpstreamFailed:        {http.StatusBadGateway, "Upstream failed"},
+// responseFor returns the status and the title of a code. One that is not meant for the
+// callers of a service counts as unavailable.
+func responseFor(code idem.Code) *errcode.GuardResponse {
+	return cmp.Or(errcode.AtGuard(code), errcode.AtGuard(idem.CodeUnavailable))
 }
 
 // problem is an idem.Problem as the callers of a Guard see it. It shows only the state
@@ -110,7 +83,7 @@ func refusalOf(err error) *idem.Error {
 	if !ok {
 		return &idem.Error{Code: idem.CodeUnavailable}
 	}
-	if _, ours := problemText[p.Code]; !ours {
+	if errcode.AtGuard(p.Code) == nil {
 		return &idem.Error{Code: idem.CodeUnavailable, Detail: "the cluster refuses the gateway, whose log says why; nothing was run", RetryAfter: p.RetryAfter}
 	}
 	return p
@@ -134,15 +107,12 @@ func retryable(e *idem.Error) bool {
 
 // writeProblem sends a problem. If status is 0, the status of the code is used.
 func writeProblem(w http.ResponseWriter, status int, e *idem.Error, correlation string) {
-	text, known := problemText[e.Code]
-	if !known {
-		text.status, text.title = http.StatusServiceUnavailable, "Idempotency unavailable"
-	}
+	text := responseFor(e.Code)
 	if status == 0 {
-		status = text.status
+		status = text.Status
 	}
 	p := problem{
-		Type: "https://onced.dev/problems/" + string(e.Code), Title: text.title, Status: status, Detail: strings.ToValidUTF8(e.Detail, "?"),
+		Type: "https://onced.dev/problems/" + string(e.Code), Title: text.Title, Status: status, Detail: strings.ToValidUTF8(e.Detail, "?"),
 		Code: e.Code, Retryable: retryable(e), SafeNewKey: e.Code.SafeNewKey(),
 		Key: e.Key, Verdict: e.Verdict, CorrelationID: correlation,
 	}

@@ -46,7 +46,7 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 	}()
 	refuse := func(status int, e *idem.Error) {
 		if status == 0 {
-			status = problemText[e.Code].status
+			status = responseFor(e.Code).Status
 		}
 		ev.Code, ev.Status = string(e.Code), status
 		if !middleware {

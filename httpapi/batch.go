@@ -120,7 +120,7 @@ func (c *call) serveBatch() *reply {
 			place := *err
 			if place.Detail == "" {
 				_, st := problemTypeOf(err.Code)
-				place.Detail = st.detail
+				place.Detail = st.Detail
 			}
 			if c.joined == "" {
 				place.Detail = "operations[" + strconv.Itoa(i) + "]: " + place.Detail

@@ -51,7 +51,7 @@ func (c *call) serveTold() *reply {
 		case idem.CodeInvalidRequest, idem.CodeKeyInvalid, idem.CodeKeyMissing:
 			_, st := problemTypeOf(err.Code)
 			told.Refused = append(told.Refused, idem.ToldError{
-				Key: body.Outcomes[i].Key, Code: err.Code, Detail: "outcomes[" + strconv.Itoa(i) + "]: " + cmp.Or(err.Detail, st.detail),
+				Key: body.Outcomes[i].Key, Code: err.Code, Detail: "outcomes[" + strconv.Itoa(i) + "]: " + cmp.Or(err.Detail, st.Detail),
 			})
 		default: // an error of the namespace or of this node
 			return c.refuse(err)

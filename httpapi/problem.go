@@ -7,6 +7,7 @@ import (
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/errcode"
 )
 
 // ProblemTypeBase is the common beginning of every problem type; the code follows it.
@@ -19,7 +20,7 @@ const maxRetryAfter = 5 * time.Second
 // problem is an idem.Problem that encodes itself. Its record contains only what a
 // caller without the token may know.
 type problem struct {
-	standing      *problemType
+	standing      *errcode.NodeResponse
 	detail        string
 	code          idem.Code
 	safeNewKey    bool
@@ -48,8 +49,8 @@ func (p *problem) write(e *encoder) {
 	e.name(`"type":"` + ProblemTypeBase)
 	e.raw(string(p.code))
 	e.raw(`"`)
-	e.text(`"title":`, p.standing.title)
-	e.number(`"status":`, uint64(p.standing.status))
+	e.text(`"title":`, p.standing.Title)
+	e.number(`"status":`, uint64(p.standing.Status))
 	e.textIf(`"detail":`, p.detail)
 	e.text(`"code":`, string(p.code))
 	e.boolean(`"retryable":`, p.code.Retryable())
@@ -136,10 +137,10 @@ func newProblem(p *problem, code idem.Code, retryAfter time.Duration) *reply {
 	code, st := problemTypeOf(code)
 	p.standing, p.code, p.safeNewKey = st, code, code.SafeNewKey()
 	if p.detail == "" {
-		p.detail = st.detail
+		p.detail = st.Detail
 	}
 	if code == idem.CodeInternal {
-		p.detail = st.detail // never reveal internals
+		p.detail = st.Detail // never reveal internals
 	}
 	if code == idem.CodeUnavailable && p.applied == "" {
 		p.applied = idem.AppliedUnknown // it may have been applied unless we know otherwise
@@ -147,16 +148,16 @@ func newProblem(p *problem, code idem.Code, retryAfter time.Duration) *reply {
 	if code == idem.CodeOverloaded {
 		p.applied = idem.AppliedNo
 	}
-	if st.retryAfter > 0 {
+	if st.RetryAfter > 0 {
 		if retryAfter <= 0 {
-			retryAfter = st.retryAfter
+			retryAfter = st.RetryAfter
 		}
 		p.retryAfterMs = max(1, (retryAfter + time.Millisecond - 1).Milliseconds())
 	} else {
 		retryAfter = 0
 	}
 	return &reply{
-		status: st.status, outcome: string(code), body: p, problem: true,
+		status: st.Status, outcome: string(code), body: p, problem: true,
 		key: p.key, retryAfter: retryAfter,
 	}
 }

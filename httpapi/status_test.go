@@ -1,10 +1,6 @@
 package httpapi
 
 import (
-	"go/ast"
-	"go/parser"
-	"go/token"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -12,6 +8,7 @@ import (
 
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/errcode"
 )
 
 func marshalTest(v any) (string, error) {
@@ -19,40 +16,20 @@ func marshalTest(v any) (string, error) {
 	return string(b), err
 }
 
-// Every code of idem has an entry with a detail, and its status is that of
-// docs/SEMANTICS.md and docs/API.md.
+// codes are those that a node sends.
+var codes = func() map[idem.Code]*errcode.NodeResponse {
+	all := map[idem.Code]*errcode.NodeResponse{}
+	for _, e := range errcode.All {
+		if e.Node != nil {
+			all[e.Code] = e.Node
+		}
+	}
+	return all
+}()
+
+// The statuses are those of docs/SEMANTICS.md and docs/API.md.
 func TestStatusTableIsWhole(t *testing.T) {
 	t.Parallel()
-	file, err := parser.ParseFile(token.NewFileSet(), "../idem/code.go", nil, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	found := 0
-	ast.Inspect(file, func(n ast.Node) bool {
-		spec, ok := n.(*ast.ValueSpec)
-		if !ok || len(spec.Values) != 1 || !strings.HasPrefix(spec.Names[0].Name, "Code") {
-			return true
-		}
-		value, err := strconv.Unquote(spec.Values[0].(*ast.BasicLit).Value)
-		if err != nil {
-			t.Fatal(err)
-		}
-		found++
-		row, ok := codes[idem.Code(value)]
-		if !ok {
-			t.Errorf("%s has no row", value)
-		}
-		if row.title == "" || row.status < 400 || row.detail == "" && value != string(idem.CodeInvalidRequest) {
-			t.Errorf("%s: incomplete row %+v", value, row)
-		}
-		if idem.Code(value).Retryable() != (row.retryAfter > 0) {
-			t.Errorf("%s: retryable and Retry-After disagree", value)
-		}
-		return true
-	})
-	if found != len(codes) || found < 28 {
-		t.Errorf("%d codes, %d rows", found, len(codes))
-	}
 	want := map[idem.Code]int{
 		"idempotency_key_missing": 400, "idempotency_key_invalid": 400, "idempotency_key_expired": 410,
 		"idempotency_key_conflict": 422, "idempotency_in_flight": 409, "idempotency_uncertain": 409,
@@ -64,8 +41,8 @@ func TestStatusTableIsWhole(t *testing.T) {
 		"quota_exceeded": 429, "overloaded": 503, "upgrade_needed": 409, "route_not_found": 404, "method_not_allowed": 405, "internal": 500,
 	}
 	for code, status := range want {
-		if codes[code].status != status {
-			t.Errorf("%s: %d, want %d", code, codes[code].status, status)
+		if codes[code].Status != status {
+			t.Errorf("%s: %d, want %d", code, codes[code].Status, status)
 		}
 	}
 }

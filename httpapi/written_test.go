@@ -111,7 +111,7 @@ type oracleProblemRecord struct {
 
 func oracleOfProblem(p *problem) *oracleProblem {
 	v := &oracleProblem{
-		Type: ProblemTypeBase + string(p.code), Title: p.standing.title, Status: p.standing.status, Detail: p.detail,
+		Type: ProblemTypeBase + string(p.code), Title: p.standing.Title, Status: p.standing.Status, Detail: p.detail,
 		Code: p.code, Retryable: p.code.Retryable(), SafeNewKey: p.safeNewKey, Applied: p.applied, Key: p.key,
 		Operation: p.operation, AttemptID: p.attemptID, Verdict: p.verdict, RetryAfterMs: p.retryAfterMs, CorrelationID: p.correlationID,
 	}

@@ -15,21 +15,22 @@ import (
 	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/backup"
 	"github.com/onced/onced/internal/clusterdir"
+	"github.com/onced/onced/internal/errcode"
 	"github.com/onced/onced/internal/server"
 )
 
 // Exit codes of all commands.
 const (
-	exitOK          = 0 // also for a replayed outcome
-	exitInternal    = 1 // an internal error, or a failed check
-	exitUsage       = 2
-	exitUnavailable = 3
-	exitNotFound    = 4
-	exitConflict    = 5
-	exitInFlight    = 6
-	exitUncertain   = 7
-	exitDenied      = 8 // access denied, or over quota
-	exitExpired     = 9
+	exitOK          = 0                    // also for a replayed outcome
+	exitInternal    = errcode.ExitInternal // an internal error, or a failed check
+	exitUsage       = errcode.ExitUsage
+	exitUnavailable = errcode.ExitUnavailable
+	exitNotFound    = errcode.ExitNotFound
+	exitConflict    = errcode.ExitConflict
+	exitInFlight    = errcode.ExitInFlight
+	exitUncertain   = errcode.ExitUncertain
+	exitDenied      = errcode.ExitDenied // access denied, or over quota
+	exitExpired     = errcode.ExitExpired
 	exitOutput      = 10 // done, but the answer could not be written
 	exitInterrupted = 130
 
@@ -118,64 +119,11 @@ func oneParagraph(s string) string {
 	return strings.ReplaceAll(strings.TrimSpace(s), "\n\n", "\n")
 }
 
-var exitByCode = map[idem.Code]int{
-	idem.CodeKeyMissing:           exitUsage,
-	idem.CodeKeyInvalid:           exitUsage,
-	idem.CodeTokenMissing:         exitUsage,
-	idem.CodeInvalidRequest:       exitUsage,
-	idem.CodeRequestTooLarge:      exitUsage,
-	idem.CodeUnsupportedMediaType: exitUsage,
-
-	idem.CodeUnavailable: exitUnavailable,
-	idem.CodeOverloaded:  exitUnavailable,
-
-	idem.CodeTooManyRequests: exitUnavailable,
-	idem.CodeWrongCluster:    exitUnavailable,
-
-	idem.CodeNotFound:          exitNotFound,
-	idem.CodeNamespaceNotFound: exitNotFound,
-	idem.CodeNamespaceRetired:  exitNotFound,
-
-	idem.CodeCredentialNotFound: exitNotFound,
-	idem.CodeCredentialConflict: exitConflict,
-
-	idem.CodeNodeNotFound: exitNotFound,
-	idem.CodeNodeConflict: exitConflict,
-	idem.CodeQuorumAtRisk: exitConflict,
-
-	idem.CodeKeyConflict:       exitConflict,
-	idem.CodeCancelled:         exitConflict,
-	idem.CodeDuplicate:         exitConflict,
-	idem.CodeAttemptSpent:      exitConflict,
-	idem.CodeOtherCredentials:  exitConflict,
-	idem.CodeCallerChanged:     exitConflict,
-	idem.CodeStaleToken:        exitConflict,
-	idem.CodeAlreadySettled:    exitConflict,
-	idem.CodeStaleVersion:      exitConflict,
-	idem.CodeNamespaceNotEmpty: exitConflict,
-	idem.CodeNamespaceNotHeld:  exitConflict,
-	idem.CodeUpgradeNeeded:     exitConflict,
-
-	idem.CodeInFlight:      exitInFlight,
-	idem.CodeUncertain:     exitUncertain,
-	idem.CodeHeld:          exitUncertain,
-	idem.CodeUnauthorized:  exitDenied,
-	idem.CodeForbidden:     exitDenied,
-	idem.CodeQuotaExceeded: exitDenied,
-	idem.CodeKeyExpired:    exitExpired,
-
-	// This is the wrong server, or another version of it. The user cannot correct that
-	// in the command line.
-	idem.CodeRouteNotFound:    exitInternal,
-	idem.CodeMethodNotAllowed: exitInternal,
-	idem.CodeInternal:         exitInternal,
-}
-
 // exitFor returns the exit code for a problem. If this binary does not know the
 // problem's code, because the server is newer, the HTTP status decides.
 func exitFor(code idem.Code, status int) int {
-	if exit, ok := exitByCode[code]; ok {
-		return exit
+	if e := errcode.Find(code); e != nil {
+		return e.Exit
 	}
 	switch status {
 	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType:

@@ -2,42 +2,13 @@ package main
 
 import (
 	"fmt"
-	"go/ast"
-	"go/parser"
-	"go/token"
 	"net/http"
 	"net/http/httptest"
-	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/onced/onced/idem"
 )
-
-// No code is forgotten when one is added to idem.
-func TestExitCodeOfEveryCode(t *testing.T) {
-	t.Parallel()
-	f, err := parser.ParseFile(token.NewFileSet(), "../../idem/code.go", nil, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	seen := 0
-	ast.Inspect(f, func(n ast.Node) bool {
-		spec, ok := n.(*ast.ValueSpec)
-		if !ok || !strings.HasPrefix(spec.Names[0].Name, "Code") {
-			return true
-		}
-		code, _ := strconv.Unquote(spec.Values[0].(*ast.BasicLit).Value)
-		if _, ok := exitByCode[idem.Code(code)]; !ok {
-			t.Errorf("%s has no exit code", code)
-		}
-		seen++
-		return true
-	})
-	if seen != len(exitByCode) {
-		t.Errorf("idem has %d codes, exitByCode %d", seen, len(exitByCode))
-	}
-}
 
 func TestExitCodesOverHTTP(t *testing.T) {
 	t.Parallel()

@@ -1,91 +1,39 @@
 package main
 
 import (
-	"encoding/json"
-	"errors"
 	"fmt"
-	"go/ast"
-	"net/http"
-	"slices"
 	"strconv"
-	"strings"
+
+	"github.com/onced/onced/internal/errcode"
 )
 
-// explained is one code of onced explain -o json.
-type explained struct {
-	Code, Meaning, Next   string
-	Status, ExitCode      int
-	Retryable, SafeNewKey bool
-}
-
-func writeErrors(p *page, onced program, code source) error {
-	out, err := onced.output("explain", "-o", "json")
-	if err != nil {
-		return err
-	}
-	var all struct{ Codes []explained }
-	if err := json.Unmarshal([]byte(out), &all); err != nil {
-		return err
-	}
+func writeErrors(p *page, _ program, _ source) error {
 	p.add("# Errors and exit codes",
 		"The `type` of a problem is `https://onced.dev/problems/CODE`: a name, not a page. `onced explain CODE` prints the\n"+
 			"texts below. [HTTP API](../API.md#errors) explains `retryable` and `safeNewKey`.",
 		"## Answers of a node")
 	p.table("code", "status", "retryable", "safeNewKey", "exit code")
-	for _, e := range all.Codes {
-		p.row(codeLink(e.Code), strconv.Itoa(e.Status), yesNo(e.Retryable), yesNo(e.SafeNewKey), strconv.Itoa(e.ExitCode))
-	}
-	gateways, err := gatewayProblems(code)
-	if err != nil {
-		return err
+	for _, e := range errcode.All {
+		if e.Node != nil {
+			p.row(codeLink(string(e.Code)), strconv.Itoa(e.Node.Status), yesNo(e.Code.Retryable()), yesNo(e.Code.SafeNewKey()), strconv.Itoa(e.Exit))
+		}
 	}
 	p.add("## Answers of a gateway", "The first caller gets `idempotency_uncertain` with 502 or 504\n"+
 		"([when](../gateways.md#what-an-answer-does-to-the-key)). After any 503 the same request can succeed later.")
 	p.table("code", "status")
-	for _, e := range gateways {
-		p.row(codeLink(e.Code), strconv.Itoa(e.Status))
-		if !slices.ContainsFunc(all.Codes, func(known explained) bool { return known.Code == e.Code }) {
-			all.Codes = append(all.Codes, e)
+	for _, e := range errcode.All {
+		if e.Guard != nil {
+			p.row(codeLink(string(e.Code)), strconv.Itoa(e.Guard.Status))
 		}
 	}
 	p.add(exitCodes, "## What each code means")
-	for _, e := range all.Codes {
-		p.add("### "+e.Code, plain(e.Meaning), plain(e.Next))
+	for _, e := range errcode.All {
+		p.add("### "+string(e.Code), plain(e.Causes), plain(e.Remedy))
 	}
 	return nil
 }
 
 func codeLink(code string) string { return fmt.Sprintf("[`%s`](#%[1]s)", code) }
-
-// gatewayProblems reads the table problemText of package gateway. The meaning of a code
-// is the comment of its constant.
-func gatewayProblems(code source) (problems []explained, err error) {
-	statuses := map[string]int{}
-	for status := 400; status < 600; status++ {
-		statuses["Status"+strings.ReplaceAll(http.StatusText(status), " ", "")] = status
-	}
-	table := code.declaration("problemText", "gateway")
-	if table == nil {
-		return nil, errors.New("package gateway has no table problemText")
-	}
-	for _, row := range find[*ast.KeyValueExpr](table) {
-		name := lastName(row.Key)
-		constant, status := code.declaration(name, "idem", "gateway"), find[*ast.SelectorExpr](row.Value)
-		if constant == nil || len(status) == 0 || statuses[status[0].Sel.Name] == 0 {
-			return nil, fmt.Errorf("cannot read the row %s of problemText", name)
-		}
-		comment := constant.Doc.Text()
-		for _, d := range find[*ast.GenDecl](code["gateway"]...) {
-			if len(d.Specs) == 1 && d.Specs[0] == constant {
-				comment = d.Doc.Text()
-			}
-		}
-		problems = append(problems, explained{
-			Code: text(constant.Values[0]), Status: statuses[status[0].Sel.Name], Meaning: strings.Replace(comment, name, "This", 1),
-		})
-	}
-	return problems, nil
-}
 
 const exitCodes = `## Exit codes
 

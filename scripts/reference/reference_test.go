@@ -67,7 +67,7 @@ func TestEveryExitCodeIsExplained(t *testing.T) {
 		t.Fatal(err)
 	}
 	explanations, seen := exitCodes+pagesIn(t, "docs")["gateways.md"], 0
-	for _, spec := range find[*ast.ValueSpec](slices.Concat(code["cmd/onced"], code["cluster/storage"])...) {
+	for _, spec := range find[*ast.ValueSpec](slices.Concat(code["cmd/onced"], code["internal/errcode"], code["cluster/storage"])...) {
 		if name := spec.Names[0].Name; strings.HasPrefix(strings.ToLower(name), "exit") && len(spec.Values) == 1 {
 			if number, ok := spec.Values[0].(*ast.BasicLit); ok {
 				seen++
