@@ -136,6 +136,7 @@ export ONCED_ENDPOINTS
 # Alone, because their bursts would delay the tests that have short leases.
 check leaving-python python clients/python/tests/leaving.py
 check leaving-typescript node --test clients/typescript/test/leaving.js
+check burst-typescript node --test clients/typescript/test/burst.js
 finished
 if [ "$ONCED_FRAMEWORKS" = current ]; then
 	check go go_tests

@@ -1,21 +1,44 @@
 // 5,000 calls at once, in a process that may open 256 files, run once each and are committed.
-// It uses the cluster of ONCED_ENDPOINTS, with ONCED_CA_FILE and ONCED_TOKEN if they are set.
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import https from "node:https";
+import { tmpdir } from "node:os";
 import test from "node:test";
 import { promisify } from "node:util";
-import { newKey, program } from "./support.js";
+import { front, newKey, program } from "./support.js";
 
-for (const [count, options, more] of [[5000, {}, {}], [5000, {}, { wait: "1m" }], [1000, { batch: false }, {}]]) {
-  test(`${count} calls with ${JSON.stringify({ ...options, ...more })}`, async () => {
-    const job = program(`
-      import { appendFileSync } from "node:fs";
-      const client = onced(undefined, { budget: 120_000, settleTimeout: 120_000, ...${JSON.stringify(options)} });
-      let runs = 0;
-      const pay = (i) => client.once({ key: "${newKey()}:" + i, ...${JSON.stringify(more)} }, () => (appendFileSync("/dev/null", "paid"), runs++, i));
-      const burst = async () => (await Promise.all(Array.from({ length: ${count} }, (_, i) => pay(i)))).filter((result, i) => result === i).length;
-      console.log(await burst(), await burst(), runs);`);
-    const { stdout } = await promisify(execFile)("sh", ["-c", 'ulimit -n 256 && exec "$@"', "sh", process.execPath, ...job]);
-    assert.equal(stdout, `${count} ${count} ${count}\n`);
-  });
+const run = promisify(execFile);
+
+async function burst(count, endpoints, options, call = {}) {
+  const job = program(`
+    import { appendFileSync } from "node:fs";
+    const client = onced(${JSON.stringify(endpoints)}, { budget: 120_000, settleTimeout: 120_000, ...${JSON.stringify(options)} });
+    let runs = 0;
+    const pay = (i) => client.once({ key: "${newKey()}:" + i, ...${JSON.stringify(call)} }, () => (appendFileSync("/dev/null", "paid"), runs++, i));
+    const all = async () => (await Promise.all(Array.from({ length: ${count} }, (_, i) => pay(i)))).filter((result, i) => result === i).length;
+    console.log(await all(), await all(), runs);`);
+  const { stdout } = await run("sh", ["-c", 'ulimit -n 256 && exec "$@"', "sh", process.execPath, ...job]);
+  assert.equal(stdout, `${count} ${count} ${count}\n`);
 }
+
+test("with the default options", () => burst(5000));
+
+test("calls that would wait for a duplicate", () => burst(5000, undefined, {}, { wait: "1m" }));
+
+test("without batches", () => burst(1000, undefined, { batch: false }));
+
+test("with TLS and a token file", async (t) => {
+  const dir = await mkdtemp(`${tmpdir()}/onced-`), [caFile, keyFile, tokenFile] = ["ca.crt", "ca.key", "token"].map((name) => `${dir}/${name}`);
+  t.after(() => rm(dir, { recursive: true }));
+  await run("openssl", ["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1", "-out", caFile, "-keyout", keyFile]);
+  await writeFile(tokenFile, "secret");
+  const keys = { cert: await readFile(caFile), key: await readFile(keyFile) }, tokens = new Set();
+  const { url } = await front(t, ({ headers }, pass) => {
+    tokens.add(headers.authorization);
+    delete headers.authorization;
+    return pass();
+  }, (listener) => https.createServer(keys, listener));
+  await burst(5000, url.replace("http:", "https:"), { caFile, tokenFile });
+  assert.deepEqual([...tokens], ["Bearer secret"]);
+});
