@@ -1,13 +1,14 @@
 // Tests of the recipes, with a cluster in memory and the PostgreSQL of scripts/postgres.sh.
 import assert from "node:assert/strict";
 import test, { beforeEach } from "node:test";
-import { Expired, NotStarted, Refused } from "onced";
+import { Expired, Failed, NotStarted, Refused } from "onced";
 import { Cluster } from "onced/oncedtest";
 import pg from "pg";
 import { nightly } from "./cron.js";
 import { importRows } from "./import.js";
 import { outcomeOf } from "./outcome.js";
 import { consumer } from "./queue.js";
+import { fulfil } from "./steps.js";
 import { placeOrder } from "./transaction.js";
 import { webhook } from "./webhook.js";
 
@@ -50,6 +51,42 @@ test("queue", async () => {
   cluster.down = true;
   got.push(await consume({ id: "0003", body: "pay" }));
   assert.deepEqual([got, runs, people.length], [[false, true, true, true, true, false], 3, 2]);
+});
+
+test("each consumer handles a message once", async (t) => {
+  const handled = [], people = [], warn = t.mock.method(console, "warn", () => undefined);
+  const consumers = ["billing", "mail", ""].map((name) => consumer(client, async () => void handled.push(name), (_, e) => people.push(e.code), { name }));
+  for (const id of ["7", "7", undefined, null, " "]) for (const consume of consumers) assert.ok(await consume({ id, body: "pay" }));
+  assert.deepEqual([handled, people], [["billing", "mail", ""], Array(9).fill("idempotency_key_missing")]);
+  assert.deepEqual(["consumer:billing:7", "message:7"].map((key) => cluster.status(key)), ["committed", "committed"]);
+  assert.equal(warn.mock.callCount(), 1);
+  assert.throws(() => consumer(client, broke, broke, { name: "a:b" }), /name/);
+});
+
+test("a message is delivered again while it can be redriven", async () => {
+  const ids = [], people = [], got = [];
+  const consume = consumer(client, (_, { effectId }) => (ids.push(effectId), broke()), (message) => people.push(message), { name: "billing", redriveFor: "1h" });
+  for (const pause of ["1m", "2h", "1m"]) {
+    got.push(await consume({ id: "7", body: "pay" }));
+    cluster.advance(pause);
+  }
+  assert.deepEqual([got, ids, people.length], [[false, false, true], [ids[0], ids[0]], 1]);
+});
+
+test("steps", async () => {
+  const runs = [], faults = [new NotStarted()];
+  const steps = Object.fromEntries(["charge", "ship", "mail"].map((name) => [name, async (order) => {
+    if (name === "ship" && order === "8") throw new Failed("no_stock");
+    if (name === "ship" && faults.length) throw faults.pop();
+    runs.push(`${name} ${order}`);
+  }]));
+  assert.equal(await fulfil(client, "7", steps).catch(outcomeOf), "again");
+  cluster.advance("23h");
+  for (let i = 0; i < 2; i++) {
+    await fulfil(client, "7", steps);
+    await assert.rejects(fulfil(client, "8", steps), { name: "Failed", code: "no_stock" });
+  }
+  assert.deepEqual(runs, ["charge 7", "ship 7", "mail 7", "charge 8"]);
 });
 
 test("webhook", async () => {

@@ -36,6 +36,92 @@ func TestConsume(t *testing.T) {
 	}
 }
 
+func TestEachConsumerHandlesAMessageOnce(t *testing.T) {
+	t.Parallel()
+	c := oncedtest.New(t).Client()
+	var handled []string
+	refused := 0
+	for _, id := range []string{"7", "7", " "} {
+		for _, name := range []string{"billing", "mail", "", "a:b"} {
+			ack := recipes.Consumer{
+				Client: c, Name: name,
+				Handle: func(context.Context, string, client.Attempt) error { handled = append(handled, name); return nil },
+				ToPeople: func(_ recipes.Message, err error) {
+					if errors.Is(err, client.ErrKeyMissing) {
+						refused++
+					}
+				},
+			}.Consume(t.Context(), recipes.Message{ID: id, Body: "pay"})
+			if ack != (name != "a:b") {
+				t.Errorf("%q acknowledges %q: %t", name, id, ack)
+			}
+		}
+	}
+	if !slices.Equal(handled, []string{"billing", "mail", ""}) || refused != 3 {
+		t.Errorf("handled by %q, %d refused", handled, refused)
+	}
+	for _, key := range []string{"consumer:billing:7", "message:7"} {
+		if _, err := c.Get(t.Context(), client.GetRequest{Key: key}); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+func TestAMessageIsDeliveredAgainWhileItCanBeRedriven(t *testing.T) {
+	t.Parallel()
+	cluster, people := oncedtest.New(t), 0
+	var ids []string
+	var got []bool
+	consumer := recipes.Consumer{
+		Client: cluster.Client(), Name: "billing", RedriveFor: time.Hour, ToPeople: func(recipes.Message, error) { people++ },
+		Handle: func(_ context.Context, _ string, a client.Attempt) error {
+			ids = append(ids, a.EffectID)
+			return errBroke
+		},
+	}
+	for _, pause := range []time.Duration{time.Minute, 2 * time.Hour, 0} {
+		got = append(got, consumer.Consume(t.Context(), recipes.Message{ID: "7"}))
+		cluster.Advance(pause)
+	}
+	if !slices.Equal(got, []bool{false, false, true}) || len(ids) != 2 || ids[0] != ids[1] || people != 1 {
+		t.Errorf("acknowledged %t with the ids %q, %d for people", got, ids, people)
+	}
+}
+
+func TestFulfil(t *testing.T) {
+	t.Parallel()
+	cluster := oncedtest.New(t)
+	c := cluster.Client()
+	var runs []string
+	ctx, die := context.WithCancel(t.Context())
+	steps := []recipes.Step{
+		{Name: "charge", Do: func(_ context.Context, order string) error { runs = append(runs, "charge "+order); die(); return nil }},
+		{Name: "ship", Do: func(_ context.Context, order string) error {
+			if order == "8" {
+				return client.Failed("no_stock", nil)
+			}
+			runs = append(runs, "ship "+order)
+			return nil
+		}},
+	}
+	if err := recipes.Fulfil(ctx, c, "7", steps); !errors.Is(err, client.ErrUncertain) {
+		t.Fatal(err)
+	}
+	if err := c.Flush(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	cluster.Advance(23 * time.Hour)
+	for range 2 {
+		done, failed := recipes.Fulfil(t.Context(), c, "7", steps), recipes.Fulfil(t.Context(), c, "8", steps)
+		if failure, ok := failed.(*client.FailedError); done != nil || !ok || failure.Code != "no_stock" {
+			t.Errorf("%v, %v", done, failed)
+		}
+	}
+	if !slices.Equal(runs, []string{"charge 7", "ship 7", "charge 8"}) {
+		t.Error(runs)
+	}
+}
+
 func TestWebhook(t *testing.T) {
 	t.Parallel()
 	runs := 0

@@ -11,7 +11,7 @@ import (
 type next int
 
 const (
-	again  next = iota // it has not run, and may run later
+	again  next = iota // it has not run, or a retry can settle it
 	done               // it has run, now or before
 	failed             // it has failed for good
 	person             // repeating it cannot help, and it is not known to be done
@@ -21,14 +21,19 @@ const (
 func after(err error) next {
 	// These wrap the error of your function, which may be that of another call of Do. So
 	// they go by their type, not by errors.Is.
-	switch err.(type) {
+	switch err := err.(type) {
 	case nil:
 		return done
 	case *client.NotStartedError:
 		return again
 	case *client.FailedError:
 		return failed
-	case *client.UncertainError, *client.UnrecordedError:
+	case *client.UncertainError:
+		if !err.RedriveUntil.IsZero() { // after the window, the error has none
+			return again
+		}
+		return person
+	case *client.UnrecordedError:
 		return person
 	}
 	if errors.Is(err, client.ErrReplay) { // only its result is gone

@@ -17,7 +17,7 @@ func TestAfter(t *testing.T) {
 		done:   {nil, client.ErrReplay, &idem.Error{Code: idem.CodeKeyExpired, Verdict: "committed"}, &idem.Error{Code: idem.CodeDuplicate, Record: &idem.Record{Status: "committed"}}},
 		failed: {&client.FailedError{}, &idem.Error{Code: idem.CodeKeyExpired, Verdict: "failed"}},
 		person: {client.ErrExpired, client.ErrUncertain, client.ErrConflict, &client.UncertainError{Err: client.ErrReplay}, &client.UnrecordedError{Err: client.ErrUnavailable}},
-		again:  {client.ErrQuota, client.ErrHeld, client.ErrUnauthorized, context.Canceled, &idem.Error{Code: "new"}, &client.NotStartedError{Err: client.ErrUncertain}},
+		again:  {&client.UncertainError{RedriveUntil: time.Now()}, client.ErrQuota, client.ErrHeld, client.ErrUnauthorized, context.Canceled, &idem.Error{Code: "new"}, &client.NotStartedError{Err: client.ErrUncertain}},
 	} {
 		for _, err := range errs {
 			if got := after(err); got != want {

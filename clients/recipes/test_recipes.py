@@ -7,8 +7,9 @@ from unittest import mock
 import oncedtest
 from batch_import import import_rows
 from cron import nightly
-from onced import NotStarted, Refused
+from onced import Failed, NotStarted, Refused, attempt
 from queue_consumer import consumer
+from steps import fulfilment
 from webhook import webhook
 
 
@@ -53,6 +54,45 @@ class Recipes(unittest.TestCase):
         self.cluster.down = True
         got.append(consume("0003", "pay"))
         self.assertEqual((got, len(runs), len(people)), ([False, True, True, True, True, False], 3, 2))
+
+    def test_each_consumer_handles_a_message_once(self):
+        handled, people = [], []
+        with self.assertLogs(level="WARNING") as logs:
+            consumers = [consumer(self.client, lambda _, name=name: handled.append(name), lambda _, e: people.append(e.code), name) for name in ("billing", "mail", "")]
+        self.assertTrue(all(consume(id, "pay") for id in (0, 0, None, " ", b"") for consume in consumers))
+        self.assertEqual((handled, people, len(logs.output)), (["billing", "mail", ""], ["idempotency_key_missing"] * 9, 1))
+        self.assertEqual([self.cluster.status(key) for key in ("consumer:billing:0", "message:0")], ["committed"] * 2)
+        self.assertRaises(ValueError, consumer, self.client, self.fail, self.fail, "a:b")
+
+    def test_a_message_is_delivered_again_while_it_can_be_redriven(self):
+        ids, people, got = [], mock.Mock(), []
+        consume = consumer(self.client, lambda _: ids.append(attempt().effect_id) or 1 / 0, people, "billing", redrive_for="1h")
+        for pause in "1m", "2h", "1m":
+            got.append(consume(7, "pay"))
+            self.cluster.advance(pause)
+        self.assertEqual((got, ids, people.call_count), ([False, False, True], ids[:1] * 2, 1))
+
+    def test_steps(self):
+        runs = []
+
+        def ship(order):
+            if order == 8:
+                raise Failed("no_stock")
+            runs.append(("ship", order))
+
+        class Dying(dict):
+            def items(self):
+                yield next(iter(super().items()))
+                raise SystemExit
+
+        steps = {"charge": lambda order: runs.append(("charge", order)), "ship": ship}
+        self.assertRaises(SystemExit, fulfilment(self.client, Dying(steps)), 7)
+        self.cluster.advance("23h")
+        fulfil = fulfilment(self.client, steps)
+        for _ in range(2):
+            fulfil(7)
+            self.assertRaisesRegex(Failed, "no_stock", fulfil, 8)
+        self.assertEqual(runs, [("charge", 7), ("ship", 7), ("charge", 8)])
 
     def test_webhook(self):
         runs = []

@@ -119,6 +119,7 @@ type telling struct {
 	stored                   bool
 	ns                       *idem.Namespace
 	warned                   map[string]bool
+	suspects                 int // keys that were looked up because they look like effect ids
 	rehearsal
 
 	mu      sync.Mutex      // guards what follows, and stderr
@@ -165,6 +166,7 @@ func (t *telling) all(ctx context.Context, next outcomefile.Next) (err error) {
 		}
 		for i, name := range names {
 			if i == 0 {
+				t.suspect(calls, row, name)
 				batch = append(batch, toldRow{row, name})
 			} else {
 				twins = append(twins, toldRow{row, name})
@@ -193,6 +195,10 @@ func (t *telling) read(next outcomefile.Next) (outcomefile.Row, []string, error)
 	}
 	if err != nil {
 		return row, nil, usagef("--from: %v", err)
+	}
+	if row.Namespace != "" && row.Namespace != t.namespace {
+		t.refuse(row.Key, idem.CodeInvalidRequest, fmt.Sprintf("line %d: it belongs to the namespace %.64q, and this is %s", row.Line, row.Namespace, t.namespace))
+		return row, nil, nil
 	}
 	names, err := t.names(row)
 	if wrong, ok := errors.AsType[*idem.Error](err); ok {

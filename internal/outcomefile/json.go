@@ -72,7 +72,7 @@ func (r *Row) setMembers(object []byte) error {
 		seen = append(seen, col)
 		text := string(value)
 		whole := len(bytes.TrimLeft(value, "-0123456789")) == 0
-		if col != "response" && !whole && json.Unmarshal(value, &text) != nil {
+		if col != "response" && col != "responseomitted" && !whole && json.Unmarshal(value, &text) != nil {
 			return fmt.Errorf("%.40q is %.40s, neither text nor a whole number", name, text)
 		}
 		if err := r.set(col, text); err != nil {

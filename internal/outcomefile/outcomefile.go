@@ -21,7 +21,8 @@ import (
 type Row struct {
 	idem.ToldOutcome
 	Caller, Mode       string
-	HasCaller, HasMode bool // the column is there, even if it is empty
+	HasCaller, HasMode bool   // the column is there, even if it is empty
+	Namespace          string // in the markers of Tx
 	Line               int
 }
 
@@ -119,6 +120,9 @@ func (r *Row) set(column, value string) error {
 		r.Mode, r.HasMode = strings.ToLower(trimmed), true
 	case "verdict":
 		r.Verdict = strings.ToLower(trimmed)
+	case "namespace":
+		r.Namespace = trimmed
+	case "responseomitted": // in the markers of Tx, which then have no response
 	case "errorcode":
 		r.ErrorCode = trimmed
 	case "response":
