@@ -30,9 +30,9 @@ func TestThroughPgBouncer(t *testing.T) {
 // In each language, the client of 0.1.0 finishes what a new one of the next language began, and the reverse.
 func TestRacesWithReleasedClients(t *testing.T) {
 	for old, today := range map[adapter]adapter{
-		{name: "database/sql", language: "go"}:               {name: "sqlalchemy+psycopg", language: "python"},
+		{name: "database/sql", language: "go"}:              {name: "sqlalchemy+psycopg", language: "python"},
 		{name: "psycopg", language: "python", single: true}: {name: "prisma", language: "node"},
-		{name: "pg", language: "node"}:                       {name: "pgx", language: "go"},
+		{name: "pg", language: "node"}:                      {name: "pgx", language: "go"},
 	} {
 		old.released = true
 		t.Run(old.language+" first", func(t *testing.T) { t.Parallel(); races(t, newRig(t, false), old, today) })

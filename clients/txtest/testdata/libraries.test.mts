@@ -1,0 +1,92 @@
+// Tests the types of tx and what only one library has, in the database of schema.sql at DATABASE_URL.
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import test, { after } from "node:test";
+import { PrismaPg } from "@prisma/adapter-pg";
+import { drizzle } from "drizzle-orm/node-postgres";
+import { pgTable, serial, text, withReplicas } from "drizzle-orm/pg-core";
+import { drizzle as drizzleOverHttp } from "drizzle-orm/pg-proxy";
+import knexOf from "knex";
+import { Database, Failed, NotStarted } from "onced";
+import { Cluster } from "onced/oncedtest";
+import pg from "pg";
+import { PrismaClient } from "./prisma/index.js";
+
+const connectionString = process.env.DATABASE_URL, pool = new pg.Pool({ connectionString });
+const orders = pgTable("orders", { id: serial(), key: text() }), db = drizzle(pool, { schema: { orders } });
+const knex = knexOf({ client: "pg", connection: connectionString });
+const prisma = new PrismaClient({ adapter: new PrismaPg(pool), transactionOptions: { maxWait: 60_000 } });
+const cluster = new Cluster(), client = cluster.client(), never = (): never => assert.fail("it ran");
+const count = async (key: string) => (await pool.query("SELECT FROM orders WHERE key = $1", [key])).rowCount;
+after(() => Promise.all([pool.end(), knex.destroy()]));
+
+test("the function gets the transaction of its library, with its types", async () => {
+  const key = randomUUID(), call = () => ({ key: randomUUID(), isolation: "repeatable read" as const });
+  const extended = prisma.$extends({ result: { order: { label: { needs: { id: true }, compute: ({ id }) => `#${id}` } } } });
+  const ids: number[] = [
+    (await client.tx(prisma, call(), (tx) => tx.order.create({ data: { key, receipt: "" } }))).id,
+    await client.tx(extended, call(), async (tx) => Number((await tx.order.create({ data: { key, receipt: "" } })).label.slice(1))),
+    (await client.tx(db, call(), (tx) => tx.insert(orders).values({ key }).returning().execute()))[0].id,
+    await client.tx(withReplicas(db, [db]), call(), async (tx) => (await tx.insert(orders).values({ key }), (await tx.query.orders.findMany()).length)),
+    await client.tx(knex, call(), async (trx) => (assert.ok(trx.isTransaction && !trx.isCompleted()), (await trx("orders").insert({ key }, "id"))[0].id)),
+  ];
+  assert.deepEqual(ids, [1, 2, 3, 4, 5]);
+  // @ts-expect-error: a transaction has no such model
+  await assert.rejects(client.tx(prisma, call(), (tx) => tx.invoice.count()), NotStarted);
+  // @ts-expect-error: nor such a table
+  await assert.rejects(client.tx(db, call(), (tx) => tx.query.invoices.findMany()), NotStarted);
+});
+
+test("what cannot be used is refused before the claim", async () => {
+  const key = randomUUID();
+  await prisma.$transaction((tx) => assert.rejects(client.tx(tx as never, { key }, never), /Prisma adapter .* a transaction/), { timeout: 60_000 });
+  await db.transaction((tx) => assert.rejects(client.tx(tx, { key }, never), /Drizzle adapter .* a transaction/));
+  await knex.transaction((trx) => assert.rejects(client.tx(trx, { key }, never), /Knex adapter .* a transaction/));
+  await assert.rejects(client.tx(drizzle(new pg.Client({ connectionString })), { key }, never), /Drizzle adapter .* a Pool/);
+  await assert.rejects(client.tx(drizzleOverHttp(never), { key }, never), /Drizzle adapter .* node-postgres/);
+  await assert.rejects(client.tx(knexOf({ client: "mysql" }), { key }, never), /Knex adapter .* mysql/);
+  await assert.rejects(client.tx(pool, { key, isolation: "snapshot" as never }, never), /isolation must be/);
+  assert.equal(cluster.status(key), undefined);
+});
+
+test("Knex's executionPromise tells how the real transaction ended", async () => {
+  const ends: Promise<string>[] = [];
+  for (const basket of [null, -1]) {
+    await client.tx(knex, { key: randomUUID() }, async (trx) => {
+      ends.push(trx.executionPromise.then(() => "committed", () => "rolled back"));
+      await trx("orders").insert({ basket });
+    }).catch(() => undefined);
+  }
+  assert.deepEqual(await Promise.all(ends), ["committed", "rolled back"]);
+});
+
+test("an ORM's own rollback commits nothing", async () => {
+  const key = randomUUID();
+  await assert.rejects(client.tx(knex, { key }, async (trx) => void (await trx("orders").insert({ key }), await trx.rollback())), NotStarted);
+  await assert.rejects(client.tx(db, { key }, async (tx) => (await tx.insert(orders).values({ key }), tx.rollback())), NotStarted);
+  assert.deepEqual([cluster.status(key), await count(key)], ["released", 0]);
+});
+
+test("Prisma's time limit does not end the transaction under a nested write", async () => {
+  const key = randomUUID(), hasty = new PrismaClient({ adapter: new PrismaPg(pool), transactionOptions: { maxWait: 60_000, timeout: 200 } });
+  await pool.query(`CREATE FUNCTION slowly() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.5); RETURN NEW; END';
+    CREATE TRIGGER slowly BEFORE INSERT ON baskets FOR EACH ROW EXECUTE FUNCTION slowly(); ALTER TABLE orders DROP CONSTRAINT orders_basket_fkey`);
+  const told = await client.tx(hasty, { key }, async (tx) => {
+    await tx.basket.create({ data: { orders: { create: [{ key, receipt: "" }] } } });
+    throw new Failed();
+  }).catch((e) => e.name);
+  assert.deepEqual([await count(key), told], [0, "Failed"]);
+});
+
+test("an adapter of one's own", async () => {
+  const key = randomUUID(), own: Database<pg.PoolClient> = {
+    async transact(run) {
+      const conn = await pool.connect();
+      await conn.query("BEGIN");
+      await run({ query: async (text, ...values) => (await conn.query({ text, values, rowMode: "array" })).rows[0]?.[0], lend: (use) => use(conn) });
+      await conn.query("COMMIT").finally(() => conn.release());
+    },
+  };
+  await client.tx(own, { key }, async (conn) => void (await conn.query("INSERT INTO orders (key) VALUES ($1)", [key])));
+  assert.deepEqual([cluster.status(key), await count(key)], ["committed", 1]);
+});
