@@ -196,6 +196,7 @@ func TestInstance_ComesLastUntilACheckReachesIt(t *testing.T) {
 		in.failed.Store(new(time.Now().Add(-time.Hour)))
 	}
 	s.await(blue + " " + green)
+	all[2].failed.Store(new(time.Now().Add(-time.Hour)))
 	for range all {
 		if list, _ := s.pool.order(nil); list[2] != all[2] {
 			t.Fatalf("%s comes last", list[2].dialer.address)
