@@ -32,6 +32,28 @@ func TestRedactShrinksARecordThatNoBackupHolds(t *testing.T) {
 	audit(t, g.m)
 }
 
+// A batch may ask for such a record a thousand times.
+func TestLongListsOfPointersCountTowardsTheBudget(t *testing.T) {
+	t.Parallel()
+	g := newRig(t)
+	c := commit(key1, g.must(reserve(key1, "a")).Record.Token, "o1")
+	c.Redacted = slices.Repeat([]string{"/123456789"}, 1000)
+	g.must(c)
+	const room = 15_000
+	budget, again := room, reserve(key1, "b")
+	first, _ := g.m.ReplayWithin(again, g.now, &budget)
+	if _, local := g.m.ReplayWithin(again, g.now, &budget); local || len(first.Record.Redacted) != 1000 {
+		t.Errorf("from memory: %d pointers, and the second replay: %v", len(first.Record.Redacted), local)
+	}
+	results := g.m.ApplyWithin(g.m.Index()+1, &Entry{Commands: []*Command{again, again}}, room)
+	if whole, cut := results[0].Record, results[1].Record; len(whole.Redacted) != 1000 || !slices.Equal(cut.Redacted, []string{""}) || len(cut.Response) == 0 {
+		t.Errorf("from the log: %d pointers, then %d", len(whole.Redacted), len(cut.Redacted))
+	}
+	if stored := g.rec(key1).Redacted; len(stored) != 1000 {
+		t.Errorf("%d pointers are stored", len(stored))
+	}
+}
+
 func TestAnOmittedResponseLeavesNoPointers(t *testing.T) {
 	t.Parallel()
 	for level, want := range map[uint32]int{3: 1, 4: 0} { // older nodes must get the same state

@@ -271,6 +271,9 @@ func (m *Machine) ReplayWithin(c *Command, now Time, budget *int) (Result, bool)
 	if r == nil || !r.Settled() || r.RerunOnExpired || now >= r.ExpiresAt || differs(r, c) != "" {
 		return Result{}, false
 	}
+	if !pointersFit(r, budget) { // an entry reads the record only once for all its commands
+		return Result{}, false
+	}
 	if r, ok = m.within(r, budget); !ok {
 		return Result{}, false
 	}

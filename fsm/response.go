@@ -1,5 +1,7 @@
 package fsm
 
+import "github.com/onced/onced/idem"
+
 // A response may be a thousand times as large as its record, and no rule depends on its
 // bytes. So it is read only for a caller, and within a budget.
 
@@ -48,10 +50,32 @@ func (m *Machine) within(r *Record, budget *int) (*Record, bool) {
 	return m.WithResponse(r)
 }
 
+// pointersFit reports whether the budget has room for the pointers of r, and takes them
+// from it. Only lists beyond the limits of idem.Redact count, which 0.1.0 and older stored.
+func pointersFit(r *Record, budget *int) bool {
+	size := 0
+	for _, pointer := range r.Redacted {
+		size += len(pointer)
+	}
+	switch {
+	case size <= idem.MaxRedactedPointerBytes:
+	case size > *budget:
+		return false
+	default:
+		*budget -= size
+	}
+	return true
+}
+
 // addResponses gives the results of an entry their responses. The entry must not be saved
 // yet: a later command of it may have redacted one.
 func (m *Machine) addResponses(results []Result, budget int) {
 	for i := range results {
+		if r := results[i].Record; r != nil && !pointersFit(r, &budget) {
+			cut := *r
+			cut.Redacted = []string{""} // as idem.Redact ends a list that is too long
+			results[i].Record = &cut
+		}
 		if r := results[i].Record; r != nil && r.ResponseSize > 0 && !ttlOver(r, m.now) {
 			results[i].Record, _ = m.within(r, &budget)
 		}
