@@ -76,7 +76,7 @@ func races(t *testing.T, r *rig, first, second adapter) {
 		for _, race := range all {
 			r.strike(t, race, round)
 		}
-		for race, told := range r.collect(t, all, round, !first.single && !first.released, !first.released) {
+		for race, told := range r.collect(t, all, round, !first.single && !first.released, !first.released || first.language == "node") {
 			writers[r.settle(t, race, append(told, other.call(t, race.again())))]++
 		}
 	}

@@ -43,7 +43,7 @@ test("what cannot be used is refused before the claim", async () => {
   await db.transaction((tx) => assert.rejects(client.tx(tx, { key }, never), /Drizzle adapter .* a transaction/));
   await knex.transaction((trx) => assert.rejects(client.tx(trx, { key }, never), /Knex adapter .* a transaction/));
   await assert.rejects(client.tx(drizzle(new pg.Client({ connectionString })), { key }, never), /Drizzle adapter .* a Pool/);
-  await assert.rejects(client.tx(drizzleOverHttp(never), { key }, never), /Drizzle adapter .* node-postgres/);
+  await assert.rejects(client.tx(drizzleOverHttp(never), { key }, never), /Drizzle adapter .*node-postgres/);
   await assert.rejects(client.tx(knexOf({ client: "mysql" }), { key }, never), /Knex adapter .* mysql/);
   await assert.rejects(client.tx(pool, { key, isolation: "snapshot" as never }, never), /isolation must be/);
   assert.equal(cluster.status(key), undefined);
