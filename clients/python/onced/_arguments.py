@@ -5,12 +5,14 @@ from __future__ import annotations
 import functools
 import inspect
 import string
-from typing import AbstractSet, Any, Callable, Dict, Mapping, Optional, Sequence, Union
+from typing import AbstractSet, Any, Callable, Dict, List, Mapping, Optional, Sequence, Union
 
 from . import _keys
 from .errors import refused
 
 Key = Union[str, Callable[..., str]]
+
+_EMPTY = ("", "''", "b''", "()", "[]", "{}")
 
 
 def name_of(function: Any) -> str:
@@ -47,15 +49,39 @@ def key_of(function: Callable[..., Any], key: Key) -> Callable[..., str]:
     """Returns a function that forms the key of a call from its arguments."""
     if not isinstance(key, str):
         return lambda *args, **kwargs: _keys.checked(key(*args, **kwargs))
-    form, by_name = key, _by_name(function)
-    return lambda *args, **kwargs: _keys.checked(_Named().vformat(form, (), by_name(args, kwargs)))
+    form, by_name, names = key, _by_name(function), _plain_fields(key)
+
+    def formed(*args: Any, **kwargs: Any) -> Any:
+        values = by_name(args, kwargs)
+        if names and all([_is_plain(values.get(name)) for name in names]):  # much faster, and _Named would refuse nothing
+            return _keys.checked(form.format_map(values))
+        return _keys.checked(_Named().vformat(form, (), values))
+
+    return formed
+
+
+def _is_plain(value: Any) -> bool:
+    return type(value) is int or type(value) is str and value.strip() not in _EMPTY
+
+
+def _plain_fields(form: str) -> List[str]:
+    """Returns the fields of a template if all are bare names."""
+    try:
+        fields = [field[1:] for field in string.Formatter().parse(form) if field[1] is not None]
+    except ValueError:
+        return []
+    return [str(name) for name, _, _ in fields] if all(str(name).isidentifier() and not spec and not conversion for name, spec, conversion in fields) else []
 
 
 def _by_name(function: Callable[..., Any]) -> Callable[[Sequence[Any], Mapping[str, Any]], Dict[str, Any]]:
     """Returns a function that lists the arguments of a call by name, including defaults."""
     signature = inspect.signature(function)
+    names = list(signature.parameters)
+    ordinary = all(parameter.kind is parameter.POSITIONAL_OR_KEYWORD for parameter in signature.parameters.values())
 
     def arguments(args: Sequence[Any], kwargs: Mapping[str, Any]) -> Dict[str, Any]:
+        if ordinary and len(args) + len(kwargs) == len(names) and (not kwargs or kwargs.keys() == set(names[len(args):])):
+            return {**dict(zip(names, args)), **{name: kwargs[name] for name in names[len(args):]}} if kwargs else dict(zip(names, args))
         bound = signature.bind(*args, **kwargs)
         bound.apply_defaults()
         by_name = dict(bound.arguments)
@@ -78,6 +104,6 @@ class _Named(string.Formatter):
 
     def format_field(self, value: Any, spec: str) -> str:
         text = str(super().format_field(value, spec))
-        if value is None or text.strip() in ("", "''", "b''", "()", "[]", "{}"):
+        if value is None or text.strip() in _EMPTY:
             raise ValueError(f"a part of the key is {value!r}: a key names one intent, and this one would be shared")
         return text

@@ -13,12 +13,14 @@ from .errors import refused
 #: is not saved, or a masked secret
 _DEFAULT_TEXT = re.compile(r" at 0x[0-9a-fA-F]+[>;,]|\[object \w+\]|\w object \(None\)|\((?:transient|pending) \d+\)>|(?<!\*)\*{10}(?![*\w@])")
 
+_VALID = re.compile(r"[A-Za-z0-9._:-]{8,256}")
+
 INVALID = "a key has 8 to 256 letters, digits and . _ : -; onced.stored_key(text) makes one of any text"
 
 
 def valid(key: str) -> bool:
     """Reports whether the API takes a key as it is."""
-    return bool(re.fullmatch(r"[A-Za-z0-9._:-]{8,256}", key))
+    return bool(_VALID.fullmatch(key))
 
 
 def part(*texts: str) -> bytes:
@@ -48,6 +50,8 @@ def misnames(caller: Any) -> bool:
 
 def checked(key: Any) -> Any:
     """Returns the text of a key that was formed from arguments, if a retry will form the same."""
+    if type(key) is str and valid(key):
+        return key
     if isinstance(key, (int, uuid.UUID)) and not isinstance(key, bool):
         return str(key)
     if key is not None and (not isinstance(key, str) or _DEFAULT_TEXT.search(key)):

@@ -25,6 +25,8 @@ class Held(Protocol):
 def is_lazy(value: Any, any_awaitable: bool = True) -> bool:
     """Reports whether a result stands for work that has not ended. In asyncio programs some
     finished results can be awaited too, such as the rows of an ORM."""
+    if type(value) in (dict, str, list, int, type(None)):
+        return False
     kinds = (Coroutine, Generator, AsyncGenerator, asyncio.Future, concurrent.futures.Future, map, filter)
     return isinstance(value, kinds) or any_awaitable and inspect.isawaitable(value)
 

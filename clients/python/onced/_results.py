@@ -8,7 +8,7 @@ import json
 import math
 from collections import Counter, OrderedDict, deque
 from types import SimpleNamespace
-from typing import AbstractSet, Any, Dict, Mapping, NamedTuple, Set
+from typing import AbstractSet, Any, Dict, Mapping, NamedTuple, Set, Tuple
 
 from . import _models, canonical
 from ._log import warn_once
@@ -36,12 +36,7 @@ def result_of(value: Any, operation: str = "", converted: bool = False) -> Resul
         return value
     changed: Set[str] = set()
     try:
-        try:
-            first = canonical.plain(value)
-            json_bytes(first)
-        except (TypeError, ValueError):
-            first = value
-        response = _encode(first, changed)
+        first, response = _forms(value, changed)
         data = json_bytes(response)
         if len(data) > _LARGEST:
             raise ValueError(f"it has more than {_LARGEST} bytes")
@@ -53,6 +48,36 @@ def result_of(value: Any, operation: str = "", converted: bool = False) -> Resul
     if changed and not converted:
         warn_once("a retry of %r gets plain data in place of %s: convert it with returns=", operation, ", ".join(sorted(changed)))
     return Result({"response": response}, decode(response) if converted else first)
+
+
+def _forms(value: Any, changed: Set[str]) -> Tuple[Any, Any]:
+    """Returns a value for its first caller, and for its record."""
+    try:
+        return _json_copy(value), _json_copy(value)
+    except _NeedsMore:
+        pass
+    try:
+        first = canonical.plain(value)
+        json_bytes(first)
+    except (TypeError, ValueError):
+        first = value
+    return first, _encode(first, changed)
+
+
+class _NeedsMore(Exception):
+    """A value must be converted or tagged."""
+
+
+def _json_copy(value: Any) -> Any:
+    """Copies a value of exact JSON types. That is the usual result, and this is much faster."""
+    kind = type(value)
+    if kind is str or kind is int or kind is bool or value is None or kind is float and math.isfinite(value):
+        return value
+    if kind is list:
+        return [_json_copy(item) for item in value]
+    if kind is dict and MARK not in value and set(map(type, value)) <= {str}:
+        return {name: item if type(item) is str else _json_copy(item) for name, item in value.items()}
+    raise _NeedsMore
 
 
 def _encode(value: Any, changed: Set[str]) -> Any:

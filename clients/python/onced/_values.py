@@ -10,6 +10,7 @@ from typing import Any, Union
 Duration = Union[str, float, int, timedelta]  #: a string such as "90s" or "1h30m", or seconds
 
 _UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
+_json = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
 
 def seconds(duration: Duration) -> float:
@@ -53,9 +54,9 @@ def member_text(text: str, name: str) -> Verbatim:
 def json_bytes(value: Any) -> bytes:
     """Returns JSON in its shortest form, because limits count its bytes. Members of the
     outermost object may be Verbatim."""
-    if isinstance(value, dict) and any(isinstance(v, Verbatim) for v in value.values()):
+    if isinstance(value, dict) and Verbatim in map(type, value.values()):
         return b"{%s}" % b",".join(json_bytes(name) + b":" + (v if isinstance(v, Verbatim) else json_bytes(v)) for name, v in value.items())
-    return json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode("utf-8", "backslashreplace")
+    return _json(value).encode("utf-8", "backslashreplace")
 
 
 def one_line(text: str) -> str:

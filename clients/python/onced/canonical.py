@@ -25,6 +25,7 @@ from ._tags import MARK, entry, scalar, tag
 SEQUENCES = (list, tuple, deque, array.array, UserList, ValuesView)
 
 _MAX_DEPTH = 64
+_sorted_json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), sort_keys=True, check_circular=False).encode
 
 
 def plain(value: Any, place: str = "") -> Any:
@@ -63,7 +64,23 @@ def canonical(value: Any) -> str:
 
 def digest(request: Any) -> str:
     """Returns the digest with which the cluster compares requests."""
+    if _is_simple(request, 0):
+        return "sha256-" + hashlib.sha256(_sorted_json(request).encode()).hexdigest()
     return _hashed(_content(request, "request"))
+
+
+def _is_simple(value: Any, depth: int) -> bool:
+    """Reports whether the json module writes a value in its canonical form, which is much faster.
+    It writes floats differently, and sorts names that are not ASCII differently."""
+    kind = type(value)
+    if kind is dict and depth < _MAX_DEPTH:
+        for name, item in value.items():
+            if type(name) is not str or not name.isascii() or type(item) is not str and not _is_simple(item, depth + 1):
+                return False
+        return True
+    if kind is list and depth < _MAX_DEPTH:
+        return all([_is_simple(item, depth + 1) for item in value])
+    return kind is str or kind is bool or value is None or kind is int and value.bit_length() <= 64
 
 
 def former_digest(request: Any) -> str:
