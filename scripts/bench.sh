@@ -20,7 +20,10 @@ usage: bench.sh COMMAND [ARGUMENTS]
             --rounds N (5)   --for LENGTH (2s)   --warmup LENGTH (500ms)
             --only PARTS     guard,apart,tls,replay,gateway,languages,batches
             --systems LIST   onced,etcd,redis,postgres,onced-tls,etcd-tls,
-                             gateway,nginx,python,typescript
+                             gateway,nginx,python,typescript, and the clients'
+                             rivals: python-powertools,python-redis,
+                             typescript-powertools,fastapi,fastapi-redis,
+                             express,express-redis
             --callers N      only the rows with so many callers
             --profiles DIR   a CPU profile of each row's Go callers, nothing written
             --onced-args S   more arguments for each node of onced

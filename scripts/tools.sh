@@ -1,19 +1,22 @@
 #!/usr/bin/env bash
 # Installs the pinned tools of scripts/lint that read Python or TypeScript, once, and
 # prints their folder. It needs python3 with venv, or node with npm.
-# Usage: scripts/tools.sh python|node
+# With "rivals", it installs what the benchmark compares the clients with instead.
+# Usage: scripts/tools.sh python|node [rivals]
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-case ${1:-} in
-python) pins=scripts/lint/requirements.txt ;;
-node) pins=scripts/lint/package.json ;;
+case ${1:-}/${2:-} in
+python/) pins=scripts/lint/requirements.txt ;;
+node/) pins=scripts/lint/package.json ;;
+python/rivals) pins=scripts/benchpeers/rivals/requirements.txt ;;
+node/rivals) pins=scripts/benchpeers/rivals/package.json ;;
 *)
-	echo "usage: scripts/tools.sh python|node" >&2
+	echo "usage: scripts/tools.sh python|node [rivals]" >&2
 	exit 2
 	;;
 esac
-folder=${ONCED_TOOLS:-$PWD/bin/tools}/$1
+folder=${ONCED_TOOLS:-$PWD/bin/tools}/$1${2:+-$2}
 if ! cmp -s "$pins" "$folder/installed"; then
 	rm -rf "$folder"
 	mkdir -p "$folder"

@@ -42,12 +42,22 @@ func TestSystems(t *testing.T) {
 		}
 	}
 	begin(t, systems[nameOnced]) // others use it
-	for _, name := range systemNames {
+	names := systemNames
+	if os.Getenv("ONCED_LONG") == "" {
+		names = names[:slices.Index(names, namePythonPowertools)] // the others install packages
+	}
+	for _, name := range names {
 		t.Run(name, func(t *testing.T) {
 			if _, err := exec.LookPath(cmp.Or(needs[name], bin)); err != nil {
 				t.Skipf("%s is not installed: %v", name, err)
 			}
 			s := systems[name]
+			if usesRedis(name) && name != nameRedis {
+				if _, err := exec.LookPath(needs[nameRedis]); err != nil {
+					t.Skipf("%s is not installed: %v", nameRedis, err)
+				}
+				begin(t, systems[nameRedis])
+			}
 			if name != nameOnced {
 				begin(t, s)
 			}

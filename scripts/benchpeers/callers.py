@@ -8,7 +8,10 @@ import json
 import secrets
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Awaitable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
+from typing import Any, Callable
 
 from onced import AsyncOnced, Onced
 
@@ -29,12 +32,43 @@ async def async_work(key: str) -> str:
     return work(key)
 
 
-blocking = Onced().once(key="{key}")(work)
-awaiting = AsyncOnced().once(key="{key}")(async_work)
+def by_powertools() -> Callable[[str], Any]:
+    from aws_lambda_powertools.utilities.idempotency import IdempotencyConfig, idempotent_function
+    from aws_lambda_powertools.utilities.idempotency.persistence.cache import CachePersistenceLayer
+    from redis import Redis
+
+    store = CachePersistenceLayer(client=Redis.from_url(f"redis://{job['redis']}", decode_responses=True))
+    lease: Any = SimpleNamespace(get_remaining_time_in_millis=lambda: 30_000)
+    guarded = idempotent_function(work, data_keyword_argument="key", persistence_store=store, config=IdempotencyConfig(lambda_context=lease))
+    return lambda key: guarded(key=key)
+
+
+def by_redis() -> Callable[[str], Awaitable[Any]]:
+    """The least that an asyncio program can do: SET NX, and then SET."""
+    from redis.asyncio import Redis
+
+    redis = Redis.from_url(f"redis://{job['redis']}")
+
+    async def guarded(key: str) -> Any:
+        if not await redis.set(key, "pending", nx=True, px=30_000):
+            return json.loads(await redis.get(key) or "")
+        result = await async_work(key)
+        await redis.set(key, json.dumps(result), px=86_400_000)
+        return result
+
+    return guarded
+
+
+blocks = job["guard"] == "powertools" or job["guard"] == "onced" and (job["threads"] or job["callers"] == 1)
+guard: Callable[[str], Any]
+if job["guard"] == "onced":
+    guard = Onced().once(key="{key}")(work) if blocks else AsyncOnced().once(key="{key}")(async_work)
+else:
+    guard = by_powertools() if blocks else by_redis()
 
 
 async def call(key: str) -> None:
-    got = blocking(key) if job["callers"] == 1 else await awaiting(key)
+    got = guard(key) if blocks else await guard(key)
     if got != key + job["padding"]:
         sys.exit(f"a wrong answer for {key}: {got!r}")
 
@@ -54,11 +88,13 @@ async def call_until(end: float, keys: Iterator[str], latencies: list[float]) ->
 
 async def main() -> None:
     callers = await asyncio.gather(*(keys_of_a_caller() for _ in range(job["callers"])))
+    loop, threads = asyncio.get_running_loop(), ThreadPoolExecutor(job["callers"])
     for seconds in job["phases"]:
         runs.clear()
         latencies: list[float] = []
         began, cpu = time.perf_counter(), time.process_time()
-        await asyncio.gather(*(call_until(began + seconds, keys, latencies) for keys in callers))
+        calls = [call_until(began + seconds, keys, latencies) for keys in callers]
+        await asyncio.gather(*(loop.run_in_executor(threads, asyncio.run, caller) if job["threads"] else caller for caller in calls))
         took = {"seconds": time.perf_counter() - began, "cpuSeconds": time.process_time() - cpu}
         print(json.dumps({**took, "latenciesMs": latencies}), flush=True)
         if runs:

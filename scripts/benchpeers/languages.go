@@ -7,26 +7,24 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/onced/onced/internal/bench"
 )
 
-// language is the cluster as a program in another language calls it. The program gets
+// language is a program in another language that calls the cluster, or a rival. It gets
 // a scriptJob as its argument. It prints a phase after its warm-up, and another after
 // the measured time. It fails at the first error or wrong answer.
-type language struct {
-	name, settings      string
-	interpreter, script string
-	warmups             float64 // times the usual warm-up
-	root                string  // of the repository
-	cluster             *onced
-}
+type language struct{ script }
+
+// nodeWarmups is how many times the usual warm-up Node.js gets, for its compiler.
+const nodeWarmups = 4
 
 type scriptJob struct {
+	Guard    string    `json:"guard"`
+	Redis    string    `json:"redis"` // its address, for a rival
 	Callers  int       `json:"callers"`
+	Threads  bool      `json:"threads"`  // each caller is a thread
 	Replayed int       `json:"replayed"` // keys for each caller; 0: every key is fresh
 	Padding  string    `json:"padding"`  // follows the key in a response
 	Phases   []float64 `json:"phases"`   // in seconds
@@ -37,18 +35,21 @@ type phase struct {
 	LatenciesMs         []float64
 }
 
-func (l *language) begin(context.Context, string) error {
-	_, err := exec.LookPath(l.interpreter)
+func (l *language) begin(ctx context.Context, _ string) error {
+	if l.guard != byOnced {
+		return l.install(ctx)
+	}
+	_, err := exec.LookPath(l.interpreter())
 	return err
 }
 
 func (l *language) end() {} // each run ends its program
 
-func (l *language) pids() []int { return l.cluster.pids() }
-
-func (l *language) facts() facts {
-	said, _ := output(l.interpreter, "--version")
-	return facts{l.name, strings.TrimPrefix(version(said, "Python"), "v"), l.settings}
+func (l *language) pids() []int {
+	if l.guard != byOnced {
+		return l.redis.pids()
+	}
+	return l.cluster.pids()
 }
 
 func (l *language) run(ctx context.Context, j job) (*bench.Result, error) {
@@ -72,24 +73,25 @@ func (l *language) run(ctx context.Context, j job) (*bench.Result, error) {
 	}
 	out.Close()
 	if err := cmp.Or(cmd.Wait(), err); err != nil {
-		return nil, fmt.Errorf("%s: %w", l.script, err)
+		return nil, fmt.Errorf("%s: %w", cmd.Args[1], err)
 	}
 	return last.result(), nil
 }
 
 func (l *language) command(ctx context.Context, j job) (*exec.Cmd, error) {
-	urls, err := l.cluster.endpoints(ctx)
-	if err != nil {
-		return nil, err
+	if !l.python {
+		j.warmup *= nodeWarmups
 	}
-	asked := scriptJob{Callers: j.callers, Padding: padding, Phases: []float64{l.warmups * j.warmup.Seconds(), j.measured.Seconds()}}
+	asked := scriptJob{
+		Guard: l.guard, Redis: l.redis.address, Callers: j.callers, Threads: j.work == guardThreads,
+		Padding: padding, Phases: []float64{j.warmup.Seconds(), j.measured.Seconds()},
+	}
 	if j.work.replays() {
 		asked.Replayed = replayedKeys
 	}
-	arg, err := json.Marshal(asked)
-	cmd := exec.CommandContext(ctx, l.interpreter, filepath.Join("scripts", "benchpeers", l.script), string(arg))
-	cmd.Dir, cmd.Stderr = l.root, os.Stderr
-	cmd.Env = append(cleanEnvironment(), "ONCED_ENDPOINTS="+strings.Join(urls, ","), "PYTHONPATH=clients/python")
+	args, env, err := l.invocation(ctx, "callers", asked)
+	cmd := exec.CommandContext(ctx, l.interpreter(), args...)
+	cmd.Env, cmd.Stderr = append(cleanEnvironment(), env...), os.Stderr
 	return cmd, err
 }
 

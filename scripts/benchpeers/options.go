@@ -117,6 +117,7 @@ func (o options) needed() []string {
 		for _, t := range s.turnsOf(o.systems, 0) {
 			needed[t.system] = true
 			needed[nameOnced] = needed[nameOnced] || usesCluster(t.system)
+			needed[nameRedis] = needed[nameRedis] || usesRedis(t.system)
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(systemNames), func(name string) bool { return !needed[name] })

@@ -14,38 +14,60 @@ const (
 	nameNginx      = "nginx"
 	namePython     = "python"
 	nameTypeScript = "typescript"
+
+	namePythonPowertools = "python-powertools"
+	namePythonRedis      = "python-redis"
+	nameNodePowertools   = "typescript-powertools"
+	nameFastAPI          = "fastapi"
+	nameFastAPIRedis     = "fastapi-redis"
+	nameExpress          = "express"
+	nameExpressRedis     = "express-redis"
 )
 
 // systemNames is in the order in which the systems start.
 var systemNames = []string{
 	nameOnced, nameEtcd, nameRedis, namePostgres, nameOncedTLS, nameEtcdTLS, nameGateway, nameNginx, namePython, nameTypeScript,
+	namePythonPowertools, namePythonRedis, nameNodePowertools, nameFastAPI, nameFastAPIRedis, nameExpress, nameExpressRedis,
 }
 
 // usesCluster reports whether a system needs the nodes of the system onced.
 func usesCluster(name string) bool {
-	return slices.Contains([]string{nameOnced, nameGateway, namePython, nameTypeScript}, name)
+	return slices.Contains([]string{nameOnced, nameGateway, namePython, nameTypeScript, nameFastAPI, nameExpress}, name)
+}
+
+// usesRedis reports whether a system needs the server of the system redis.
+func usesRedis(name string) bool {
+	return slices.Contains([]string{nameRedis, namePythonPowertools, namePythonRedis, nameNodePowertools, nameFastAPIRedis, nameExpressRedis}, name)
 }
 
 // newSystems returns all systems by name. root is the repository's folder.
 func newSystems(root, bin string, args []string) map[string]system {
-	cluster := &onced{bin: bin, args: args}
+	cluster, store := &onced{bin: bin, args: args}, &redis{}
+	python := func(name, guard, settings string) script {
+		return script{name: name, settings: settings, python: true, guard: guard, root: root, cluster: cluster, redis: store}
+	}
+	node := func(name, guard, settings string) script {
+		return script{name: name, settings: settings, guard: guard, root: root, cluster: cluster, redis: store}
+	}
 	return map[string]system{
 		nameOnced:    cluster,
 		nameEtcd:     &etcd{},
-		nameRedis:    &redis{},
+		nameRedis:    store,
 		namePostgres: &postgres{},
 		nameOncedTLS: &onced{bin: bin, args: args, secure: true},
 		nameEtcdTLS:  &etcd{secure: true},
 		nameGateway:  &gateway{cluster: cluster},
 		nameNginx:    &nginx{},
-		namePython: &language{
-			name: namePython, settings: "one process; `Onced` for one caller, `AsyncOnced` for more",
-			interpreter: "python3", script: "callers.py", warmups: 1, root: root, cluster: cluster,
-		},
-		nameTypeScript: &language{
-			name: nameTypeScript, settings: "one process of Node.js; four times the warm-up, for its compiler",
-			interpreter: "node", script: "callers.mjs", warmups: 4, root: root, cluster: cluster,
-		},
+
+		namePython:           &language{python(namePython, byOnced, "one process; `Onced` for one caller or threads, else `AsyncOnced`")},
+		nameTypeScript:       &language{node(nameTypeScript, byOnced, "one process of Node.js; four times the warm-up, for its compiler")},
+		namePythonPowertools: &language{python(namePythonPowertools, byPowertools, "`idempotent_function` on Redis")},
+		namePythonRedis:      &language{python(namePythonRedis, byRedis, "redis-py with asyncio: `SET NX`, then `SET`")},
+		nameNodePowertools:   &language{node(nameNodePowertools, byPowertools, "`makeIdempotent` on Redis")},
+		nameFastAPI:          &webService{script: python(nameFastAPI, byOnced, "uvicorn, `onced.asgi`")},
+		nameFastAPIRedis:     &webService{script: python(nameFastAPIRedis, byRedis, "uvicorn, a middleware for Redis that compares the body")},
+		nameExpress:          &webService{script: node(nameExpress, byOnced, "`onced/express`")},
+		nameExpressRedis:     &webService{script: node(nameExpressRedis, byRedis, "a middleware for Redis that compares the body")},
 	}
 }
 
@@ -72,8 +94,11 @@ var plan = []step{
 	{"tls", 64, []turn{{nameOncedTLS, guard}, {nameEtcdTLS, guard}}},
 	{"replay", 64, []turn{{nameOnced, replay}, {nameEtcd, replay}, {nameEtcd, replayTxn}, {nameRedis, replay}, {namePostgres, replay}}},
 	{"gateway", 64, []turn{{nameGateway, firstRequest}, {nameGateway, replay}, {nameNginx, firstRequest}}},
-	{"languages", 1, []turn{{namePython, guard}, {nameTypeScript, guard}}},
-	{"languages", 64, []turn{{namePython, guard}, {nameTypeScript, guard}, {namePython, replay}, {nameTypeScript, replay}}},
+	{"languages", 1, []turn{{namePython, guard}, {namePythonPowertools, guard}, {nameTypeScript, guard}, {nameNodePowertools, guard}}},
+	{"languages", 16, []turn{{namePython, guardThreads}, {namePythonPowertools, guardThreads}}},
+	{"languages", 64, []turn{{namePython, guard}, {namePythonRedis, guard}, {nameTypeScript, guard}, {nameNodePowertools, guard}}},
+	{"languages", 64, []turn{{namePython, replay}, {nameTypeScript, replay}, {nameNodePowertools, replay}}},
+	{"languages", 32, []turn{{nameFastAPI, firstRequest}, {nameFastAPIRedis, firstRequest}, {nameExpress, firstRequest}, {nameExpressRedis, firstRequest}}},
 	{"batches", 16, []turn{{nameOnced, guardBatch}, {nameRedis, guardBatch}}},
 }
 

@@ -42,6 +42,14 @@ var ratios = []ratio{
 	{"replay", "replays a second, against Redis", rate, row{nameOnced, replay, 64}, row{nameRedis, replay, 64}, goal{}},
 	{"gateway", "gateway's CPU for a first request, against nginx", serverCPU, row{nameGateway, firstRequest, 64}, row{nameNginx, firstRequest, 64}, goal{8, 5}},
 	{"gateway", "gateway's CPU for a replay, against nginx", serverCPU, row{nameGateway, replay, 64}, row{nameNginx, firstRequest, 64}, goal{3.5, 2}},
+	{"languages", "TypeScript's CPU, 64 callers, against Powertools", clientCPU, row{nameTypeScript, guard, 64}, row{nameNodePowertools, guard, 64}, goal{3, 1}},
+	{"languages", "TypeScript's CPU for a replay, against Powertools", clientCPU, row{nameTypeScript, replay, 64}, row{nameNodePowertools, replay, 64}, goal{1.3, 0.7}},
+	{"languages", "TypeScript's CPU, one caller, against Powertools", clientCPU, row{nameTypeScript, guard, 1}, row{nameNodePowertools, guard, 1}, goal{4, 2}},
+	{"languages", "Python's CPU, one thread, against Powertools", clientCPU, row{namePython, guard, 1}, row{namePythonPowertools, guard, 1}, goal{2, 1}},
+	{"languages", "Python's CPU, 16 threads, against Powertools", clientCPU, row{namePython, guardThreads, 16}, row{namePythonPowertools, guardThreads, 16}, goal{1.4, 0.8}},
+	{"languages", "asyncio's CPU, 64 callers, against redis-py", clientCPU, row{namePython, guard, 64}, row{namePythonRedis, guard, 64}, goal{1.5, 1}},
+	{"languages", "Express's CPU, against a Redis middleware", serverCPU, row{nameExpress, firstRequest, 32}, row{nameExpressRedis, firstRequest, 32}, goal{4.5, 2.5}},
+	{"languages", "FastAPI's CPU, against a Redis middleware", serverCPU, row{nameFastAPI, firstRequest, 32}, row{nameFastAPIRedis, firstRequest, 32}, goal{2, 1.3}},
 	{"batches", "operations a second, against Redis pipelines", rate, row{nameOnced, guardBatch, 16}, row{nameRedis, guardBatch, 16}, goal{}},
 }
 

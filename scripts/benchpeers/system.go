@@ -27,6 +27,7 @@ const (
 	guard        work = "guarded operation"           // reserve a new key, then commit it
 	guardHonest  work = "guarded operation, complete" // with everything that the cheapest way leaves out
 	guardApart   work = "guarded operation, a client each"
+	guardThreads work = "guarded operation, threads"
 	guardBatch   work = "guarded operations in batches" // or pipelines
 	firstRequest work = "first request"                 // to a proxy
 	replay       work = "replay"                        // get the outcome of a committed key
