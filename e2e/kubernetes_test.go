@@ -192,13 +192,14 @@ func TestAddressesChangeUnderTheirNames(t *testing.T) {
 	for i := range p.proc {
 		p.start(i)
 	}
-	for _, proc := range p.proc {
-		proc.Says("cluster onced-0,onced-1,onced-2 ready")
-	}
 	call := func(script string) *nodetest.Process {
 		t.Helper()
 		return nodetest.StartProgram(t, "ip", "netns", "exec", p.namespace+podCallers, "bash", "-c",
 			`. "$0/onced-cluster/admin/env.sh"; PATH=$1:$PATH; `+script, p.dir, filepath.Dir(nodetest.Onced(t)))
+	}
+	call("onced bootstrap")
+	for _, proc := range p.proc {
+		proc.Says("cluster onced-0,onced-1,onced-2 ready")
 	}
 	callers := call(`for ((i = 0; ; i++)); do onced reserve "write-$(printf %06d $i)" --timeout 2s >/dev/null && echo $i; done`)
 	written := func() int { return strings.Count(callers.Stdout.String(), "\n") }

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Creates the files of a release: an archive for each platform, with onced, onced-chaos
-# and the list of their modules (CycloneDX), and the checksums of all archives. It
-# builds the last commit, without later changes. The result depends only on the commit,
-# not on the folder. The default version is that of the source. With it, the packages for
-# Python and npm are built too, if pip and npm are there.
+# Creates the files of a release: for each platform an archive with onced, onced-chaos,
+# the manual and the files for operators, and the list of their modules (CycloneDX); the
+# container image as an OCI archive; and the checksums of all. It builds the last commit,
+# without later changes. The result depends only on the commit, not on the folder. The
+# default version is that of the source. With it, the packages for Python and npm are
+# built too, if pip and npm are there.
 # Usage: scripts/release.sh [v1.2.3 [OS/ARCH]...]     OUT is the folder for the files
 set -eu
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -58,14 +59,26 @@ notices() {
 git clone --quiet --no-tags . "$work/source"
 cd "$work/source"
 git update-ref "refs/tags/$version" HEAD
+for_operators=(
+	LICENSE README.md CHANGELOG.md docs deploy/chart deploy/examples deploy/rollout.sh scripts/kubernetes scripts/systemd
+	scripts/monitoring/{alerts.yaml,dashboard.json,prometheus.yml}
+)
+in_image=()
 for platform; do
 	name=onced_${version#v}_${platform/\//_}
 	GOOS=${platform%/*} GOARCH=${platform#*/} go build -ldflags "-s -w" -o "$work/$name/" ./cmd/onced ./cmd/onced-chaos
 	"$work/sbom" "$work/$name"/* >"$out/$name.sbom.json"
 	notices "$work/$name"/* >"$work/$name/THIRD-PARTY.txt"
 	git -c tar.umask=022 archive --output "$out/$name.tar.gz" \
-		--add-file "$work/$name/onced" --add-file "$work/$name/onced-chaos" --add-file "$work/$name/THIRD-PARTY.txt" HEAD LICENSE README.md CHANGELOG.md
+		--add-file "$work/$name/onced" --add-file "$work/$name/onced-chaos" --add-file "$work/$name/THIRD-PARTY.txt" HEAD "${for_operators[@]}"
+	if [ "${platform%/*}" = linux ]; then
+		cp LICENSE "$work/$name/"
+		in_image+=("$work/$name/onced")
+	fi
 done
+if [ ${#in_image[@]} -gt 0 ]; then
+	go run -C deploy ./image -name "onced:${version#v}" -archive "$out/onced_${version#v}_image.tar" "${in_image[@]}"
+fi
 if [ "$version" != "$current" ]; then
 	echo "release: no packages for Python and npm, because theirs is $current" >&2
 elif python3 -m pip --version >/dev/null 2>&1 && command -v npm >/dev/null; then

@@ -1,0 +1,46 @@
+{{/* The name of everything. onced init --kubernetes NAMESPACE/RELEASE makes the same names. */}}
+{{- define "onced.name" -}}
+{{- if not (regexMatch "^[a-z]([a-z0-9-]{0,43}[a-z0-9])?$" .Release.Name) -}}
+{{- fail "the release name must have up to 45 of a-z 0-9 -, and begin with a letter" -}}
+{{- end -}}
+{{- .Release.Name -}}
+{{- end -}}
+
+{{- define "onced.image" -}}
+{{- required "image is required: push one with deploy/image.sh REGISTRY/NAME:TAG, then add --set image=REGISTRY/NAME:TAG" .Values.image | quote -}}
+{{- end -}}
+
+{{/* What follows a pod's name in its host name. */}}
+{{- define "onced.domain" -}}
+{{- .Release.Name }}-nodes{{ if .Values.advertiseFullNames }}.{{ .Release.Namespace }}.svc{{ end -}}
+{{- end -}}
+
+{{- define "onced.endpoints" -}}
+{{- range $i := until (int .Values.replicas) -}}
+{{- if $i }},{{ end }}https://{{ $.Release.Name }}-{{ $i }}.{{ include "onced.domain" $ }}:4747
+{{- end -}}
+{{- end -}}
+
+{{- define "onced.containerSecurity" -}}
+{allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+{{- end -}}
+
+{{/* What the pods of the nodes and of the backup job have in common. */}}
+{{- define "onced.pod" -}}
+enableServiceLinks: false # its ONCED_ variables would be taken as settings
+automountServiceAccountToken: false
+securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
+{{- range $field := list "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" }}
+{{- with get $.Values $field }}
+{{ $field }}: {{ toJson . }}
+{{- end }}
+{{- end }}
+{{- end -}}
+
+{{- define "onced.claim" -}}
+accessModes: [ReadWriteOnce]
+resources: {requests: {storage: {{ .size }}}}
+{{- with .className }}
+storageClassName: {{ quote . }}
+{{- end }}
+{{- end -}}

@@ -1,0 +1,26 @@
+{{- $name := include "onced.name" . -}}
+{{- $labels := merge (dict "app" $name) (default dict .Values.monitoring.labels) | toJson -}}
+{{- with .Values.monitoring.tokenSecret }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata: {name: {{ quote $name }}, labels: {{ $labels }}}
+spec:
+  selector: {matchLabels: {app: {{ quote $name }}}}
+  podMetricsEndpoints:
+    - port: http
+      scheme: https
+      interval: 15s
+      authorization: {credentials: {name: {{ quote . }}, key: token}}
+      tlsConfig: {serverName: localhost, ca: {secret: {name: {{ $name }}-0, key: ca.crt}}} # each node's certificate has this name
+{{- end }}
+{{- with .Values.monitoring.alerts }}
+{{- $groups := (fromYaml .).groups }}
+{{- if not $groups }}{{ fail "monitoring.alerts has no groups of rules: use --set-file monitoring.alerts=scripts/monitoring/alerts.yaml" }}{{ end }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata: {name: {{ quote $name }}, labels: {{ $labels }}}
+spec:
+  groups: {{- toYaml $groups | nindent 4 }}
+{{- end }}

@@ -1,0 +1,79 @@
+{{- $name := include "onced.name" . -}}
+{{- $app := quote $name -}}
+{{- $pods := until (int (max 5 .Values.replicas)) -}}
+{{- if hasKey .Values.podLabels "app" }}{{ fail "podLabels: the label app selects the pods, and cannot be set" }}{{ end -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: {{ $app }}, labels: {app: {{ $app }}}}
+spec:
+  serviceName: {{ $name }}-nodes
+  replicas: {{ .Values.replicas }}
+  podManagementPolicy: Parallel # at the first start all nodes must be there
+  # A rolling update ignores the disruption budget, and goes on while a pod is down.
+  # deploy/rollout.sh evicts the pods instead.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
+  selector: {matchLabels: {app: {{ $app }}}}
+  template:
+    metadata:
+      labels: {{- toYaml (merge (dict "app" $name) .Values.podLabels) | nindent 8 }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec:
+      {{- include "onced.pod" . | nindent 6 }}
+      terminationGracePeriodSeconds: 30 # the drain delay and up to 8 s
+      {{- if .Values.onePodPerMachine }}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: {{ $app }}}}}
+      {{- end }}
+      topologySpreadConstraints:
+        - {maxSkew: 1, topologyKey: topology.kubernetes.io/zone, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {app: {{ $app }}}}}
+      containers:
+        - name: onced
+          image: {{ include "onced.image" . }}
+          imagePullPolicy: {{ .Values.imagePullPolicy }}
+          ports: [{name: http, containerPort: 4747}, {name: nodes, containerPort: 4748}]
+          env:
+            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: ONCED_CONFIG, value: /etc/onced/$(POD_NAME)/onced.toml}
+            - {name: ONCED_TLS_DIR, value: /etc/onced/$(POD_NAME)}
+            - {name: ONCED_DATA_DIR, value: /var/lib/onced/data}
+            - {name: ONCED_BACKUP_DIR, value: {{ ternary "/var/lib/onced-backups" "/var/lib/onced/backups" .Values.backups.volume.enabled }}}
+            - {name: ONCED_BOOTSTRAP, value: manual} # pods that have lost their volumes must not start an empty cluster
+            - {name: ONCED_DRAIN_DELAY, value: 5s} # until no Service sends callers to this node
+            {{- if .Values.advertiseFullNames }}
+            - {name: ONCED_HTTP_ADVERTISE, value: "$(POD_NAME).{{ include "onced.domain" . }}:4747"}
+            {{- end }}
+            {{- range $key, $value := merge (dict) .Values.settings (dict "log-format" "json") }}
+            - {name: ONCED_{{ $key | upper | replace "-" "_" }}, value: {{ ternary $value (int64 $value) (kindIs "string" $value) | quote }}}
+            {{- end }}
+            # For commands in the container. The node's own certificate counts as an admin.
+            - {name: ONCED_ENDPOINTS, value: "https://127.0.0.1:4747"}
+            - {name: ONCED_CA_FILE, value: /etc/onced/$(POD_NAME)/ca.crt}
+            - {name: ONCED_CLIENT_CERT, value: /etc/onced/$(POD_NAME)/node.crt}
+          # There is no livenessProbe: a node that cannot continue exits itself, and a
+          # node without a majority must not be stopped.
+          readinessProbe: {httpGet: {path: /readyz, port: http, scheme: HTTPS}, periodSeconds: 2, timeoutSeconds: 3, failureThreshold: 1}
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          securityContext: {{ include "onced.containerSecurity" . }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/onced}
+            {{- if .Values.backups.volume.enabled }}
+            - {name: backups, mountPath: /var/lib/onced-backups}
+            {{- end }}
+            {{- range $pods }}
+            - {name: {{ $name }}-{{ . }}, mountPath: /etc/onced/{{ $name }}-{{ . }}, readOnly: true}
+            {{- end }}
+      volumes: # a StatefulSet has one list for all pods; each Secret gives the same rights
+        {{- range $pods }}
+        - {name: {{ $name }}-{{ . }}, secret: {secretName: {{ $name }}-{{ . }}, defaultMode: 0440{{ if ge . (int (min 3 $.Values.replicas)) }}, optional: true{{ end }}}}
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec: {{- include "onced.claim" .Values.storage | nindent 8 }}
+    {{- if .Values.backups.volume.enabled }}
+    - metadata: {name: backups}
+      spec: {{- include "onced.claim" .Values.backups.volume | nindent 8 }}
+    {{- end }}

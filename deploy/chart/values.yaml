@@ -1,0 +1,71 @@
+# Required: the image that deploy/image.sh has pushed, as REGISTRY/NAME:TAG.
+image: ""
+imagePullPolicy: IfNotPresent
+imagePullSecrets: [] # such as [{name: registry}]
+
+# 1, 3, 5 or 7. Each pod needs the Secret of its name, from onced init --secrets. On a
+# running cluster, change it only as docs/kubernetes.md says.
+replicas: 3
+
+resources:
+  requests: {cpu: 500m, memory: 1Gi}
+  limits: {memory: 2Gi}
+
+# The data volume of each pod. Kubernetes does not let you change this later.
+storage:
+  size: 20Gi
+  className: "" # the default class
+
+backups:
+  # Each node writes a backup every hour, and keeps 48. With this they have a volume of
+  # their own; without it they share the data's. This cannot be changed later either.
+  volume:
+    enabled: true
+    size: 50Gi
+    className: ""
+  # A CronJob that saves a backup and runs your uploader, which finds the file at
+  # $BACKUP_FILE.
+  upload:
+    enabled: false
+    schedule: "17 * * * *"
+    image: "" # such as rclone/rclone
+    command: [] # such as [sh, -c, 'rclone copyto $BACKUP_FILE store:backups/$(date +%FT%H%M).onced.zst']
+    env: []
+    envFrom: [] # such as [{secretRef: {name: rclone}}]
+    serviceAccountName: ""
+
+# Settings of the nodes, such as {log-level: debug, backup-keep: 24}.
+settings: {}
+
+# No two pods share a machine. Turn it off only to try onced on a single machine.
+onePodPerMachine: true
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podLabels: {}
+podAnnotations: {}
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+
+# The nodes tell callers their pods' full names, which work in every namespace. With
+# false they tell the names in their Secrets.
+advertiseFullNames: true
+
+# Only nodes may reach port 4748, and only callers port 4747.
+networkPolicy:
+  enabled: false
+  callers: [] # NetworkPolicy peers, including Prometheus; empty: everybody
+
+# For the Prometheus Operator.
+monitoring:
+  # The Secret whose key "token" has an API token that may read all namespaces. With it
+  # there is a PodMonitor.
+  tokenSecret: ""
+  # For a PrometheusRule: --set-file monitoring.alerts=scripts/monitoring/alerts.yaml
+  alerts: ""
+  labels: {} # by which your Prometheus selects both

@@ -1,0 +1,120 @@
+//go:build linux
+
+package rig
+
+import (
+	"archive/tar"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"sync"
+
+	"github.com/google/go-containerregistry/pkg/name"
+	"github.com/google/go-containerregistry/pkg/registry"
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/empty"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/google/go-containerregistry/pkg/v1/remote"
+	"github.com/google/go-containerregistry/pkg/v1/tarball"
+)
+
+// Registry is the address of the only registry that pods pull from.
+const Registry = "127.0.0.1:5000"
+
+func (c *Cluster) serveRegistry() error {
+	l, err := net.Listen("tcp", Registry)
+	if err == nil {
+		go http.Serve(l, registry.New(registry.Logger(c.log)))
+	}
+	return err
+}
+
+// image is an unpacked image.
+type image struct {
+	root   string
+	config v1.Config
+}
+
+type imageCache struct {
+	dir    string
+	mu     sync.Mutex
+	pulled map[string]image
+}
+
+// pull unpacks the variant of an image for this machine, once for each name.
+func (c *imageCache) pull(reference string) (image, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if known, ok := c.pulled[reference]; ok {
+		return known, nil
+	}
+	if !strings.HasPrefix(reference, Registry+"/") {
+		return image{}, fmt.Errorf("the image %s is not in %s", reference, Registry)
+	}
+	ref, err := name.ParseReference(reference)
+	if err != nil {
+		return image{}, err
+	}
+	img, err := remote.Image(ref, remote.WithPlatform(v1.Platform{OS: "linux", Architecture: runtime.GOARCH}))
+	if err != nil {
+		return image{}, err
+	}
+	config, err := img.ConfigFile()
+	if err != nil {
+		return image{}, err
+	}
+	unpacked := image{filepath.Join(c.dir, fmt.Sprint(len(c.pulled))), config.Config}
+	if err := os.MkdirAll(unpacked.root, 0o755); err != nil {
+		return image{}, err
+	}
+	untar := exec.Command("tar", "--extract", "--numeric-owner", "--directory", unpacked.root)
+	untar.Stdin = mutate.Extract(img)
+	if out, err := untar.CombinedOutput(); err != nil {
+		return image{}, fmt.Errorf("unpacking %s: %v: %s", reference, err, out)
+	}
+	if c.pulled == nil {
+		c.pulled = map[string]image{}
+	}
+	c.pulled[reference] = unpacked
+	return unpacked, nil
+}
+
+// PushSelf pushes an image that holds this program, which must be static, as its
+// entrypoint /program. That is how a test gets its own code into a pod.
+func PushSelf(reference, program string) error {
+	self, err := os.ReadFile("/proc/self/exe")
+	if err != nil {
+		return err
+	}
+	var packed bytes.Buffer
+	w := tar.NewWriter(&packed)
+	err = w.WriteHeader(&tar.Header{Name: program, Mode: 0o755, Size: int64(len(self))})
+	_, written := w.Write(self)
+	if err := errors.Join(err, written, w.Close()); err != nil {
+		return err
+	}
+	layer, err := tarball.LayerFromOpener(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(packed.Bytes())), nil }, tarball.WithCompressedCaching)
+	if err != nil {
+		return err
+	}
+	img, err := mutate.AppendLayers(empty.Image, layer)
+	if err == nil {
+		img, err = mutate.Config(img, v1.Config{Entrypoint: []string{"/" + program}})
+	}
+	if err != nil {
+		return err
+	}
+	ref, err := name.ParseReference(reference)
+	if err != nil {
+		return err
+	}
+	return remote.Write(ref, img)
+}

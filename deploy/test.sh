@@ -1,0 +1,36 @@
+#!/usr/bin/env bash
+# Tests the image, the chart, and the commands of docs/kubernetes.md on a real control
+# plane. It needs Linux, root, micromamba, iproute2, nftables and util-linux, and installs
+# the rest from conda-forge, once. Logs go to bin/kubernetes-logs.
+# Usage: deploy/test.sh [FLAGS OF go test]
+# Without ONCED_LONG=1 it runs the install and one failure, and builds one architecture.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+pins="kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0 etcd=3.4.16 jq=1"
+tools=${ONCED_TOOLS:-$PWD/bin/tools}/kubernetes
+if [ "$(cat "$tools/installed" 2>/dev/null)" != "$pins" ]; then
+	command -v micromamba >/dev/null || {
+		echo "deploy/test.sh: micromamba is needed, to install $pins" >&2
+		exit 1
+	}
+	rm -rf "$tools"
+	# shellcheck disable=SC2086
+	micromamba create --quiet --yes --prefix "$tools" --override-channels --channel conda-forge $pins
+	echo "$pins" >"$tools/installed"
+fi
+
+GOTOOLCHAIN=$(sed -n 's/^toolchain //p' go.mod)
+export GOTOOLCHAIN CGO_ENABLED=0 PATH=$tools/bin:$PATH:/usr/sbin
+# The tests have no network, so whatever they build must be downloaded here.
+if [ "${ONCED_LONG:-}" = 1 ]; then
+	scripts/released.sh d58780a >/dev/null
+	GOARCH=arm64 go list -deps ./cmd/onced >/dev/null
+else
+	ARCHS=$(go env GOARCH)
+	export ARCHS
+fi
+go list -deps ./cmd/onced >/dev/null
+go vet -C deploy ./...
+rm -rf bin/kubernetes-logs
+go test -C deploy -count 1 -timeout 90m ./... "$@"

@@ -1,0 +1,99 @@
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/onced/onced/internal/localcluster"
+	"github.com/onced/onced/internal/nodetest"
+)
+
+// manualNodes are three secure nodes with bootstrap = manual.
+type manualNodes struct {
+	*localcluster.Plan
+	t     *testing.T
+	procs [3]*nodetest.Process
+}
+
+func (c *manualNodes) start(i int, flags ...string) *nodetest.Process {
+	c.procs[i] = nodetest.Start(c.t, c.Args(i, append(flags, "--bootstrap", "manual", "--backup-dir", "")...)...)
+	return c.procs[i]
+}
+
+// expect runs a command against n1 with this token, and checks its exit code and output.
+func (c *manualNodes) expect(token string, code int, says string, args ...string) {
+	c.t.Helper()
+	cmd := exec.Command(nodetest.Onced(c.t), args...)
+	cmd.Env = []string{"ONCED_ENDPOINTS=" + c.URLs()[0], "ONCED_CA_FILE=" + c.CAFile, "ONCED_TOKEN=" + token}
+	out, _ := cmd.CombinedOutput()
+	if got := cmd.ProcessState.ExitCode(); (got == 0) != (code == 0) || code > 0 && got != code || !strings.Contains(string(out), says) {
+		c.t.Fatalf("onced %v: exit code %d, want %d and %q:\n%s", args, got, code, says, out)
+	}
+}
+
+func TestOnlyAnOperatorFoundsAManualCluster(t *testing.T) {
+	t.Parallel()
+	plan, err := localcluster.FreePlan(filepath.Join(t.TempDir(), "cluster"), 3)
+	if err == nil {
+		err = plan.Secure(nodetest.Onced(t))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	const fails, waits = -1, "waits for an operator"
+	c := &manualNodes{Plan: plan, t: t}
+	c.start(0).Says(waits)
+	c.start(1).Says(waits)
+	c.expect(c.Token, 3, "n3 does not answer", "bootstrap", "--wait", "1ms")
+
+	// The call above has left no permission behind.
+	c.start(2).Says(`knows no key: onced bootstrap"`)
+	c.expect(c.Token, 0, "made", "init", "--dir", c.Dir, "--client", "shop")
+	c.expect("", fails, "first admin's token", "bootstrap")
+	c.expect(c.Token+"x", fails, "first admin's token", "bootstrap")
+	c.expect("", fails, "first admin's token", "bootstrap", "--client-cert", filepath.Join(c.Dir, "clients/shop/client.crt"))
+	c.expect(c.Token, 3, "", "reserve", "order-0001", "--timeout", "100ms")
+	c.expect(c.Token, 3, waits, "check", "ready")
+
+	c.expect(c.Token, 0, "created a new cluster", "bootstrap")
+	c.expect(c.Token, 0, "nothing was changed", "bootstrap")
+	c.expect("", 0, `"founded":false`, "bootstrap", "-o", "json", "--client-cert", filepath.Join(c.Dir, "n2/tls/node.crt"))
+	c.expect(c.Token, 0, "first", "exec", "--key", "order-0001", "--", "/bin/echo", "first")
+	backup := filepath.Join(t.TempDir(), "backup.onced")
+	c.expect(c.Token, 0, "", "backup", "save", backup)
+
+	wipe := func(i int) {
+		c.procs[i].Kill()
+		if err := os.RemoveAll(c.Nodes[i].Data); err != nil {
+			t.Fatal(err)
+		}
+	}
+	wipe(2)
+	if code := c.start(2).Exit(); code != 78 {
+		t.Errorf("a wiped node beside started ones ends with %d", code)
+	}
+
+	// All disks are lost. The nodes wait, and a restore may replace what they have written.
+	for i := range c.procs {
+		wipe(i)
+	}
+	c.start(0).Says(waits)
+	c.start(1).Says(waits)
+	c.start(2).Says(`knows no key: onced bootstrap"`)
+	restore := []string{"backup", "restore", backup, "--config", filepath.Join(c.Dir, "n1/onced.toml")}
+	c.expect("", 78, "in use", restore...)
+	c.procs[0].Kill()
+	c.start(0, "--offline").Says("offline is set")
+	c.expect("", 0, "would restore", append(restore, "--dry-run")...)
+	c.expect("", 0, "restored as a new cluster", restore...)
+	if c.procs[0].Signal(syscall.SIGTERM); c.procs[0].Exit() != 0 {
+		t.Error("an offline node does not stop cleanly")
+	}
+	c.start(0).Says("cluster n1 ready")
+	c.expect(c.Token, 0, "nothing was changed", "bootstrap")
+	c.expect(c.Token, 0, "committed", "key", "get", "order-0001")
+}
