@@ -43,6 +43,11 @@ func TestRelease(t *testing.T) {
 	in(first, "sha256sum --check --strict checksums.txt")
 	in(first, "tar -xzf onced_0.0.1-test_"+strings.ReplaceAll(platform, "/", "_")+".tar.gz")
 	in(first, "test -s LICENSE -a -s README.md -a -s CHANGELOG.md")
+	in(first, "test -s docs/OPERATIONS.md -a -s deploy/chart/Chart.yaml -a -s scripts/systemd/onced.service -a -s scripts/monitoring/alerts.yaml")
+	if runtime.GOOS == "linux" { // the image has the archive's binary
+		in(first, `mkdir image; cd image; tar -xf ../onced_0.0.1-test_image.tar; tar -xzf "$(ls -S blobs/sha256/* | head -n 1)"
+			cmp bin/onced ../onced; cmp usr/share/doc/onced/THIRD-PARTY.txt ../THIRD-PARTY.txt`)
+	}
 	for _, module := range []string{"Go", "github.com/hashicorp/raft", "github.com/cockroachdb/pebble/v2"} {
 		in(first, "grep -E '^==== "+module+"(@.*)?: LICENSE' THIRD-PARTY.txt")
 	}
