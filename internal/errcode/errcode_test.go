@@ -28,7 +28,7 @@ var sources = []struct {
 	{"clients/typescript/src/guard", regexp.MustCompile(`([a-z_]+): \[[45]\d\d, `), true},
 }
 
-var goCode = regexp.MustCompile(`(?:\bCode +=|Error\{\s*Code:|\bCode\() *"([a-z_]+)"`)
+var goCode = regexp.MustCompile(`(?:(?: |idem\.)Code +=|Error\{\s*Code:|\bCode\() *"([a-z_]+)"`)
 
 func TestEveryCodeThatTheProductSendsIsInTheTable(t *testing.T) {
 	found := map[idem.Code]bool{}
