@@ -33,6 +33,9 @@ func (c *call) serveBootstrap() *reply {
 	if err := c.mayBootstrap(node); err != nil {
 		return c.refuse(err)
 	}
+	if err := c.decodeBody(&struct{}{}, true); err != nil {
+		return c.refuse(err)
+	}
 	var body Bootstrapped
 	if node != nil {
 		ctx := c.context(0, false)

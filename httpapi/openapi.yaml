@@ -1551,6 +1551,11 @@ paths:
       parameters:
         - $ref: "#/components/parameters/timeout"
         - $ref: "#/components/parameters/correlation"
+      requestBody:
+        content:
+          application/json:
+            schema: {type: object, additionalProperties: false}
+            example: {}
       responses:
         "200":
           description: The cluster exists.
@@ -1567,6 +1572,8 @@ paths:
         "401": {$ref: "#/components/responses/Problem"}
         "403": {$ref: "#/components/responses/Problem"}
         "409": {$ref: "#/components/responses/Problem"}
+        "413": {$ref: "#/components/responses/Problem"}
+        "415": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
   /v1/cluster/upgrade:
