@@ -86,8 +86,8 @@ func (v *View) WriteTo(w io.Writer) (int64, error) {
 		Fingerprints: f.counts[frameFingerprint], Nodes: f.counts[frameNode],
 		AuditEntries: f.counts[frameAudit], Credentials: f.counts[frameCredential], Sha256: f.sum.Sum(nil),
 	})
-	if err := f.out.Flush(); f.err == nil {
-		f.err = err
+	if f.err == nil {
+		f.err = f.out.Flush()
 	}
 	return f.written, f.err
 }

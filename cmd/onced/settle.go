@@ -164,6 +164,9 @@ func (t *telling) all(ctx context.Context, next outcomefile.Next) (err error) {
 			send()
 			return errors.Join(group.Wait(), err)
 		}
+		if len(batch)+len(twins)+len(names) > toldAtOnce || bytes+len(names)*len(row.Response) >= toldBytes {
+			send() // a row's twins depend on what becomes of its first name
+		}
 		for i, name := range names {
 			if i == 0 {
 				t.suspect(calls, row, name)
@@ -212,14 +215,16 @@ func (t *telling) read(next outcomefile.Next) (outcomefile.Row, []string, error)
 	return row, names, err
 }
 
-// send records rows, and counts them. Their twins count only if they are refused.
+// send records rows, and counts them. Their twins count only if they are refused. A row that
+// must not fail a redriven key does not fail it under another name either.
 func (t *telling) send(ctx context.Context, rows, twins []toldRow) error {
 	call := t.record
 	if t.DryRun {
 		call = t.foresee
 	}
 	reported := map[int]bool{}
-	for i, part := range [][]toldRow{rows, twins} {
+	for i, list := range []*[]toldRow{&rows, &twins} {
+		part := *list
 		if len(part) == 0 {
 			continue
 		}
@@ -229,6 +234,7 @@ func (t *telling) send(ctx context.Context, rows, twins []toldRow) error {
 		}
 		if i == 0 {
 			t.count(told)
+			twins = withoutRedriven(twins, rows, told.Refused)
 		}
 		for _, r := range told.Refused {
 			if row, fresh := refusedRow(part, r, reported); fresh || i == 0 {
@@ -237,6 +243,20 @@ func (t *telling) send(ctx context.Context, rows, twins []toldRow) error {
 		}
 	}
 	return nil
+}
+
+// withoutRedriven drops the twins of the rows that were refused because their key was
+// redriven. Lines do not tell rows apart: a JSON array may have only one.
+func withoutRedriven(twins, rows []toldRow, refused []idem.ToldError) []toldRow {
+	for _, r := range refused {
+		i := slices.IndexFunc(rows, func(row toldRow) bool { return row.stored == r.Key })
+		if r.Code == idem.CodeUncertain && i >= 0 {
+			twins = slices.DeleteFunc(twins, func(twin toldRow) bool {
+				return twin.Key == rows[i].Key && twin.Caller == rows[i].Caller && twin.Mode == rows[i].Mode && twin.Verdict == "failed"
+			})
+		}
+	}
+	return twins
 }
 
 // refusedRow returns the last row with the refused key that was not reported before.

@@ -48,7 +48,12 @@ func (t *telling) foresee(ctx context.Context, rows []toldRow) (told idem.ToldAn
 		default:
 			t.NotCompared++
 		}
+		if status == statusRedriven && row.Verdict == "committed" {
+			status, t.verdicts[row.stored] = "", row.Verdict
+		}
 		switch status {
+		case statusRedriven:
+			told.Refused = append(told.Refused, idem.ToldError{Key: row.stored, Code: idem.CodeUncertain, Detail: "the key was redriven, and an earlier attempt may have succeeded; below feature level 4 it would be recorded regardless"})
 		case "":
 			told.Recorded++
 		case row.Verdict:
@@ -62,7 +67,10 @@ func (t *telling) foresee(ctx context.Context, rows []toldRow) (told idem.ToldAn
 	return told, nil
 }
 
-// standing returns the status of a key, or "" if settle would give it an outcome.
+// statusRedriven stands for a key without an outcome that an import may commit, but not fail.
+const statusRedriven = "redriven"
+
+// standing returns the status of a key, or "" if settle would give it any outcome.
 func (t *telling) standing(ctx context.Context, key string) (string, error) {
 	r, err := t.client.do(ctx, t.app, "GET", namespacePath(t.namespace, "records", key), nil, 0)
 	if p, ok := errors.AsType[*apicall.Refusal](err); ok && p.Problem.Code == idem.CodeNotFound {
@@ -73,7 +81,11 @@ func (t *telling) standing(ctx context.Context, key string) (string, error) {
 	}
 	record, err := readRecord(r.Body)
 	reruns := t.ns.Policy.OnExpired != nil && *t.ns.Policy.OnExpired == "rerun"
-	if slices.Contains([]string{"uncertain", "released"}, record.Status) || record.Status == "expired" && reruns {
+	open := slices.Contains([]string{"uncertain", "released"}, record.Status)
+	if open && record.Redrives > 0 {
+		return statusRedriven, err
+	}
+	if open || record.Status == "expired" && reruns {
 		return "", err
 	}
 	return cmp.Or(record.Verdict, record.Status), err
