@@ -8,6 +8,8 @@ import threading
 import time
 from typing import Callable
 
+from ._log import log
+
 
 class Timer:
     """Most work ends before its first renewal, so adding and cancelling are cheap, and seldom
@@ -56,4 +58,7 @@ class Timer:
             ending = self._wakes_at == before  # otherwise something was just added, and more will follow
             for action, moment in self._due.copy().items():
                 if moment <= now and self._due.pop(action, None) is not None:
-                    action()
+                    try:
+                        action()
+                    except Exception:  # the other leases still need this thread
+                        log.exception("a lease could not be renewed")
