@@ -25,6 +25,10 @@ func (n *Node) firstStart(ctx context.Context) (done bool, err error) {
 			return false, err
 		}
 		if !ready {
+			if n.cfg.Manual != nil {
+				waiting = append(waiting, "if all nodes have lost their data, restore it: onced backup restore")
+				defer sleep(ctx, manualPause)
+			}
 			n.waitFor("joining: waiting for a node that lets this one in", waiting)
 			return false, nil
 		}
@@ -130,7 +134,9 @@ func (n *network) askAll(ctx context.Context, members []Member, mayFound bool) (
 			case r == nil:
 				answers[i].instance, answers[i].level = reply.Instance, max(1, reply.Level)
 				answers[i].started = reply.Initialised
-			case r.fatal:
+			// After a loss of all disks the settings are of different days. That must not
+			// hide the advice to restore.
+			case r.fatal && (reply.Initialised || n.cfg.Manual == nil):
 				answers[i].fatal = r.sentence
 			default:
 				answers[i].waiting = m.ID + ": " + r.sentence

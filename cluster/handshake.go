@@ -171,6 +171,9 @@ func checkHandshake(self identity, h *peerpb.Hello) *handshakeRefusal {
 	if self.Initialised && h.Joining {
 		return nil // the log checks its token
 	}
+	if h.Joining { // its list is from another day, so a difference means nothing
+		return refuse("%s has not started yet", self.NodeID)
+	}
 	if r := checkDisk(self, h.NodeId, h.Instance, h.Joined); r != nil {
 		return r
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"testing"
 
 	"github.com/onced/onced/idem"
@@ -78,4 +79,26 @@ func TestManualBootstrapSurvivesARestartHalfWay(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.waitReady()
+}
+
+// n2 was once replaced, so its settings have a join token and the members of that day.
+func TestEmptyNodesWithSettingsOfDifferentDaysWait(t *testing.T) {
+	t.Parallel()
+	c := waitingTrio(t)
+	c.stop(1)
+	c.mod = func(c *Config) { c.Manual, c.JoinToken, c.Members = NewManualBootstrap(), "used up", c.Members[:2] }
+	if err := c.start(1); err != nil {
+		t.Fatal(err)
+	}
+	for i, says := range []string{"the cluster lists differ", "n1 has not started yet; if all nodes have lost their data"} {
+		c.eventually("it says why it waits", func() error {
+			if why := c.nodes[i].starting.Load().(string); !strings.Contains(why, says) || !strings.Contains(why, "onced backup restore") {
+				return errors.New(why)
+			}
+			return nil
+		})
+		if _, err := c.nodes[i].Bootstrap(t.Context()); err == nil || c.nodes[i].isHalted() {
+			t.Errorf("n%d: bootstrap gives %v; halted: %v", i+1, err, c.nodes[i].isHalted())
+		}
+	}
 }

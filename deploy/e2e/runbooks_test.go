@@ -260,10 +260,16 @@ func loseAllVolumes(o operator, s *shop) {
 		loseVolumes(o, "onced-0", "onced-1", "onced-2")
 		o.until("the pods say what they wait for", func() bool {
 			out, _ := o.try("kubectl -n onced logs onced-0")
-			return strings.Contains(out, `that knows no key: onced bootstrap"`)
+			return strings.Contains(out, "waits for an operator")
 		})
+		o.until("callers are turned away", func() bool { return s.send(s.newOrder()) != nil })
 		if s.send(forgotten) == nil {
 			o.Error("the empty pods serve")
+		}
+		for name, p := range o.nodes() {
+			if p.Starts != 1 || !p.Running || p.Ready {
+				o.Errorf("%s does not wait: %+v", name, p)
+			}
 		}
 		rebuild(o, s, "Or restore a backup")
 	})
