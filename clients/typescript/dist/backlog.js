@@ -25,12 +25,15 @@ export class Backlog {
     get size() {
         return this.outcomes.size;
     }
-    /** Keeps an outcome: without its response if there is no room for that. Reports whether it is kept. */
+    has(key, token) {
+        return this.outcomes.has(idOf({ body: { key, token } }));
+    }
+    /** Keeps an outcome: without its response if there is no room for that. */
     keep(outcome, retryAfter = 0) {
         this.forget(outcome);
         if (this.size >= this.mostOutcomes) {
             logError(`${nameOf(outcome)} is not recorded and is dropped, because ${this.size} outcomes already wait for the cluster: ${this.remedy}`);
-            return false;
+            return;
         }
         if (this.characters + sizeOf(outcome) > this.mostCharacters) {
             outcome.warn("too many results wait for the cluster, so further outcomes are kept without their result: a retry does not get it");
@@ -40,7 +43,6 @@ export class Backlog {
         this.characters += sizeOf(outcome);
         this.notBefore = now() + retryAfter;
         retries.add(this);
-        return true;
     }
     /** Drops the outcome of this attempt, if one is kept. */
     forget(outcome) {

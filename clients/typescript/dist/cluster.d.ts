@@ -87,4 +87,5 @@ export declare class Cluster {
      * would become uncertain, and a person would have to find out that nothing happened.
      */
     private giveBack;
+    private notGivenBack;
 }

@@ -155,7 +155,7 @@ export class Cluster {
                 throw new Uncertain(`${call.key}: an earlier attempt may have done it, and nobody knows: find out, then onced resolve${why}`, call.key, undefined, { cause: e });
             }
             if (e.applied === "unknown")
-                this.start(this.giveBack(reserve));
+                this.start(this.giveBack(reserve).catch((why) => this.notGivenBack(call.key, why)));
             throw e;
         }
     }
@@ -289,6 +289,10 @@ export class Cluster {
             const [op, outcome] = body.redrives ? ["doubt", "doubted"] : ["release", "released"]; // a redrive cannot release
             await this.settle(op, outcome, { key: body.record.key, token: body.token, reason: "the answer to the claim was lost; nothing ran" });
         }
+    }
+    notGivenBack(key, why) {
+        if (isTemporary(why))
+            this.warn(`${key} ran nothing, but may have been claimed and could not be released, so it may become uncertain`, "not given back");
     }
 }
 /** Checks a 2xx answer: the work may start only if this attempt was granted this key. */

@@ -57,7 +57,8 @@ async function serve(guard, head, request, response, next) {
     }
     if ("answer" in served)
         return send(response, served.answer);
-    setRequestHeader(request, "Accept-Encoding", encodings); // for compression by outer middleware
+    if (request.headers["accept-encoding"] !== encodings)
+        setRequestHeader(request, "Accept-Encoding", encodings); // for compression by outer middleware
     held?.release(served.first);
 }
 function send(response, { status, headers, body }) {
@@ -69,7 +70,12 @@ function send(response, { status, headers, body }) {
     setFields(response, withOuter(outer, headers));
     response.end(nodeBuffer()?.from(body) ?? body);
 }
-const rawFields = ({ rawHeaders }) => rawHeaders.flatMap((name, i) => (i % 2 ? [] : [[name, rawHeaders[i + 1]]]));
+function rawFields({ rawHeaders }) {
+    const fields = [];
+    for (let i = 0; i < rawHeaders.length; i += 2)
+        fields.push([rawHeaders[i], rawHeaders[i + 1]]);
+    return fields;
+}
 function setRequestHeader(request, name, value) {
     const { headers, headersDistinct = {} } = request, lower = name.toLowerCase();
     request.rawHeaders = rawFields(request).filter(([other]) => other.toLowerCase() !== lower).flat();

@@ -102,7 +102,7 @@ export class Hold {
     }
     /** Makes sure that the work starts in the first 80 % of the lease. */
     async begin() {
-        let why = new Error(`a lease of ${this.length} ms ends before the answers arrive: ask for a longer lease`);
+        let why;
         try {
             for (let tries = 0; tries < 3 && !this.call.signal?.aborted; tries++) {
                 if (now() - this.sent < 0.8 * this.length) {
@@ -111,8 +111,7 @@ export class Hold {
                 }
                 await this.extend(now() + this.cluster.budget);
             }
-            if (this.call.signal?.aborted)
-                why = this.call.signal.reason;
+            why = this.call.signal?.aborted ? this.call.signal.reason : new Error(`a lease of ${this.length} ms ends before the answers arrive: ask for a longer lease`);
         }
         catch (e) {
             why = e;

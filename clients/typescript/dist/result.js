@@ -10,6 +10,8 @@ export function checkWork(run) {
 }
 /** Waits for work that a returned value still stands for: a generator, or promises inside it. */
 export async function finished(value) {
+    if (typeof value !== "object" || value === null)
+        return value;
     if (/^((Async)?Generator|Iterator Helper)$/.test(kindOf(value))) {
         const items = [];
         for await (const item of value)

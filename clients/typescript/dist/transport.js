@@ -1,6 +1,6 @@
 // Sends one HTTP request: through fetch, or through the dispatcher below Node's own fetch.
 import { concat } from "./bytes.js";
-import { now } from "./platform.js";
+import { env, now } from "./platform.js";
 const UNDICI_CONNECT_TIMEOUT = 12_000; // ms; its default of 10 s, by a coarse timer
 /** No byte of the request was sent. */
 export class NotSent extends Error {
@@ -43,8 +43,12 @@ export function globalDispatcher() {
 }
 /** Reports whether the global fetch sends even requests for this machine to the proxy in HTTP_PROXY. */
 export function obeysProxyVariables() {
+    if ("Deno" in globalThis)
+        return true; // the program may not be allowed to read the variables
+    if ("Bun" in globalThis)
+        return ["HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy"].some(env);
     globalDispatcher();
-    return "Bun" in globalThis || "Deno" in globalThis || DISPATCHERS.some((name) => dispatchers[name]?.constructor?.name === "EnvHttpProxyAgent");
+    return DISPATCHERS.some((name) => dispatchers[name]?.constructor?.name === "EnvHttpProxyAgent");
 }
 /** Sends as Node's fetch would, without the cost of its Request, Response and streams. */
 export function throughDispatcher(dispatcher, { base, path, method, headers, body, connectTimeout }) {

@@ -38,7 +38,7 @@ export interface Recorder {
 /** Reports whether an error says nothing about the key, so that the same call may succeed later. */
 export const isTemporary = (error: unknown): boolean => error instanceof Unavailable || (error as Refused | undefined)?.code === "unauthorized";
 
-const idOf = ({ body }: Outcome): string => `${body.key} ${body.token}`;
+const idOf = ({ body }: Pick<Outcome, "body">): string => `${body.key} ${body.token}`;
 const sizeOf = ({ response }: Outcome): number => (typeof response === "object" ? response.text.length : 0);
 const nameOf = ({ op, body }: Outcome): string => `${body.key} (${op === "commit" ? "committed" : "failed"}, fencing token ${body.token})`;
 
@@ -53,12 +53,16 @@ export class Backlog {
     return this.outcomes.size;
   }
 
-  /** Keeps an outcome: without its response if there is no room for that. Reports whether it is kept. */
-  keep(outcome: Outcome, retryAfter = 0): boolean {
+  has(key: string, token: string): boolean {
+    return this.outcomes.has(idOf({ body: { key, token } }));
+  }
+
+  /** Keeps an outcome: without its response if there is no room for that. */
+  keep(outcome: Outcome, retryAfter = 0): void {
     this.forget(outcome);
     if (this.size >= this.mostOutcomes) {
       logError(`${nameOf(outcome)} is not recorded and is dropped, because ${this.size} outcomes already wait for the cluster: ${this.remedy}`);
-      return false;
+      return;
     }
     if (this.characters + sizeOf(outcome) > this.mostCharacters) {
       outcome.warn("too many results wait for the cluster, so further outcomes are kept without their result: a retry does not get it");
@@ -68,7 +72,6 @@ export class Backlog {
     this.characters += sizeOf(outcome);
     this.notBefore = now() + retryAfter;
     retries.add(this);
-    return true;
   }
 
   /** Drops the outcome of this attempt, if one is kept. */

@@ -70,7 +70,7 @@ async function serve<R>(guard: Guard<R>, head: Omit<Incoming, "body">, request: 
     served = guard.refuse(e, head.headers);
   }
   if ("answer" in served) return send(response, served.answer);
-  setRequestHeader(request, "Accept-Encoding", encodings); // for compression by outer middleware
+  if (request.headers["accept-encoding"] !== encodings) setRequestHeader(request, "Accept-Encoding", encodings); // for compression by outer middleware
   held?.release(served.first);
 }
 
@@ -82,7 +82,11 @@ function send(response: NodeResponse, { status, headers, body }: Outgoing): void
   response.end(nodeBuffer()?.from(body) ?? body);
 }
 
-const rawFields = ({ rawHeaders }: ExpressRequest): Fields => rawHeaders.flatMap((name, i): Fields => (i % 2 ? [] : [[name, rawHeaders[i + 1]]]));
+function rawFields({ rawHeaders }: ExpressRequest): Fields {
+  const fields: Fields = [];
+  for (let i = 0; i < rawHeaders.length; i += 2) fields.push([rawHeaders[i], rawHeaders[i + 1]]);
+  return fields;
+}
 
 function setRequestHeader(request: ExpressRequest, name: string, value: string | undefined): void {
   const { headers, headersDistinct = {} } = request, lower = name.toLowerCase();

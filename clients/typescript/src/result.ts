@@ -18,6 +18,7 @@ export function checkWork(run: unknown): void {
 
 /** Waits for work that a returned value still stands for: a generator, or promises inside it. */
 export async function finished(value: unknown): Promise<unknown> {
+  if (typeof value !== "object" || value === null) return value;
   if (/^((Async)?Generator|Iterator Helper)$/.test(kindOf(value))) {
     const items: unknown[] = [];
     for await (const item of value as AsyncIterable<unknown>) items.push(item);

@@ -9,7 +9,7 @@ import { Backlog } from "../dist/backlog.js";
 import { Failed, NotStarted, Refused, Unrecorded, onced } from "../dist/index.js";
 import { Verbatim } from "../dist/jsontext.js";
 import { Cluster } from "../dist/oncedtest.js";
-import { idempotent } from "../dist/web.js";
+import { attemptOf, idempotent } from "../dist/web.js";
 import { eventually, front, gate, never, newKey, program, request, throws, warnings } from "./support.js";
 
 function errors(t) {
@@ -52,6 +52,25 @@ test("a guard's response is replayed after an outage", async (t) => {
   cluster.down = false;
   await eventually(() => cluster.status(key) === "committed");
   assert.equal(await (await guarded(request(key))).text(), "paid");
+});
+
+test("a guard logs each outcome that it gives up", async (t) => {
+  warnings(t);
+  const said = errors(t), client = new Cluster().client(), keys = [newKey(), newKey()];
+  const guarded = idempotent(client, { caller: "none" }, async (sent) => {
+    await client.fail(attemptOf(sent).key, attemptOf(sent).token, "by_hand");
+    return new Response("paid");
+  });
+  for (const key of keys) await guarded(request(key));
+  await client.idle();
+  assert.deepEqual(said.map((line) => /outcome of (\w+) .*could not be recorded/.exec(line)[1]), keys);
+});
+
+test("a claim that cannot be given back is warned of", async (t) => {
+  const said = warnings(t), client = onced("http://onced.test", { fetch: throws(), budget: 10, settleTimeout: 10 });
+  await assert.rejects(client.once({ key: "order-0001" }, never), { applied: "unknown" });
+  await client.idle();
+  assert.match(said.join(), /order-0001 ran nothing.*uncertain/);
 });
 
 test("idle tries once more and logs what is left, and a refused outcome is an error", async (t) => {

@@ -102,7 +102,7 @@ test("a connect has a limit of its own", async (t) => {
 
 test("a token for this machine does not pass a proxy", async (t) => {
   const node = await front(t), pretend = {
-    Bun: "globalThis.Bun = {};", Deno: "globalThis.Deno = {};",
+    Bun: 'globalThis.Bun = {}; process.env.http_proxy = "http://127.0.0.1:1";', Deno: "globalThis.Deno = {};",
     Node: 'globalThis[Symbol.for("undici.globalDispatcher.1")] = new (class EnvHttpProxyAgent {})();',
   };
   for (const [name, code] of Object.entries(pretend)) {

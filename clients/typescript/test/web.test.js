@@ -54,6 +54,9 @@ test("methods in any spelling are guarded, and others warn once for a route", as
   assert.ok(await guarded(put, { headers: { "X-HTTP-Method-Override": "put" } }));
   for (const init of [{ path: "/orders/1" }, { path: "/orders/2" }, { method: "GET" }]) assert.ok(!(await guarded(put, init)));
   assert.match(said.join("\n"), /^onced: POST \/orders\/1 has the header Idempotency-Key.*add POST to methods$/);
+  await put(new Request("http://127.0.0.1/orders", { method: "POST", headers: { "X-HTTP-Method-Override": "put" } }));
+  await guarded(put, { method: "MERGE" });
+  assert.match(said.slice(1).join("\n"), /overrides its method.*not guarded.*\n.*add MERGE to methods$/);
 });
 
 test("the effect id never becomes the key of a Request that is used again", async () => {

@@ -31,8 +31,9 @@ export declare class Backlog {
     private notBefore;
     constructor(cluster: Recorder, mostOutcomes?: number, mostCharacters?: number);
     get size(): number;
-    /** Keeps an outcome: without its response if there is no room for that. Reports whether it is kept. */
-    keep(outcome: Outcome, retryAfter?: number): boolean;
+    has(key: string, token: string): boolean;
+    /** Keeps an outcome: without its response if there is no room for that. */
+    keep(outcome: Outcome, retryAfter?: number): void;
     /** Drops the outcome of this attempt, if one is kept. */
     forget(outcome: Outcome): void;
     /** Tells that the program is making calls, so that a retry cannot be what keeps it alive. */

@@ -158,7 +158,7 @@ class Cluster {
                 throw new errors_js_1.Uncertain(`${call.key}: an earlier attempt may have done it, and nobody knows: find out, then onced resolve${why}`, call.key, undefined, { cause: e });
             }
             if (e.applied === "unknown")
-                this.start(this.giveBack(reserve));
+                this.start(this.giveBack(reserve).catch((why) => this.notGivenBack(call.key, why)));
             throw e;
         }
     }
@@ -292,6 +292,10 @@ class Cluster {
             const [op, outcome] = body.redrives ? ["doubt", "doubted"] : ["release", "released"]; // a redrive cannot release
             await this.settle(op, outcome, { key: body.record.key, token: body.token, reason: "the answer to the claim was lost; nothing ran" });
         }
+    }
+    notGivenBack(key, why) {
+        if ((0, backlog_js_1.isTemporary)(why))
+            this.warn(`${key} ran nothing, but may have been claimed and could not be released, so it may become uncertain`, "not given back");
     }
 }
 exports.Cluster = Cluster;

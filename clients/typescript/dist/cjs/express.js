@@ -62,7 +62,8 @@ async function serve(guard, head, request, response, next) {
     }
     if ("answer" in served)
         return send(response, served.answer);
-    setRequestHeader(request, "Accept-Encoding", encodings); // for compression by outer middleware
+    if (request.headers["accept-encoding"] !== encodings)
+        setRequestHeader(request, "Accept-Encoding", encodings); // for compression by outer middleware
     held?.release(served.first);
 }
 function send(response, { status, headers, body }) {
@@ -74,7 +75,12 @@ function send(response, { status, headers, body }) {
     (0, held_js_1.setFields)(response, (0, message_js_1.withOuter)(outer, headers));
     response.end((0, platform_js_1.nodeBuffer)()?.from(body) ?? body);
 }
-const rawFields = ({ rawHeaders }) => rawHeaders.flatMap((name, i) => (i % 2 ? [] : [[name, rawHeaders[i + 1]]]));
+function rawFields({ rawHeaders }) {
+    const fields = [];
+    for (let i = 0; i < rawHeaders.length; i += 2)
+        fields.push([rawHeaders[i], rawHeaders[i + 1]]);
+    return fields;
+}
 function setRequestHeader(request, name, value) {
     const { headers, headersDistinct = {} } = request, lower = name.toLowerCase();
     request.rawHeaders = rawFields(request).filter(([other]) => other.toLowerCase() !== lower).flat();

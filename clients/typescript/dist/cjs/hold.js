@@ -109,7 +109,7 @@ class Hold {
     }
     /** Makes sure that the work starts in the first 80 % of the lease. */
     async begin() {
-        let why = new Error(`a lease of ${this.length} ms ends before the answers arrive: ask for a longer lease`);
+        let why;
         try {
             for (let tries = 0; tries < 3 && !this.call.signal?.aborted; tries++) {
                 if ((0, platform_js_1.now)() - this.sent < 0.8 * this.length) {
@@ -118,8 +118,7 @@ class Hold {
                 }
                 await this.extend((0, platform_js_1.now)() + this.cluster.budget);
             }
-            if (this.call.signal?.aborted)
-                why = this.call.signal.reason;
+            why = this.call.signal?.aborted ? this.call.signal.reason : new Error(`a lease of ${this.length} ms ends before the answers arrive: ask for a longer lease`);
         }
         catch (e) {
             why = e;

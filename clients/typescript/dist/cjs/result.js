@@ -16,6 +16,8 @@ function checkWork(run) {
 }
 /** Waits for work that a returned value still stands for: a generator, or promises inside it. */
 async function finished(value) {
+    if (typeof value !== "object" || value === null)
+        return value;
     if (/^((Async)?Generator|Iterator Helper)$/.test((0, tags_js_1.kindOf)(value))) {
         const items = [];
         for await (const item of value)

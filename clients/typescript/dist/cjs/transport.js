@@ -55,8 +55,12 @@ function globalDispatcher() {
 }
 /** Reports whether the global fetch sends even requests for this machine to the proxy in HTTP_PROXY. */
 function obeysProxyVariables() {
+    if ("Deno" in globalThis)
+        return true; // the program may not be allowed to read the variables
+    if ("Bun" in globalThis)
+        return ["HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy"].some(platform_js_1.env);
     globalDispatcher();
-    return "Bun" in globalThis || "Deno" in globalThis || DISPATCHERS.some((name) => dispatchers[name]?.constructor?.name === "EnvHttpProxyAgent");
+    return DISPATCHERS.some((name) => dispatchers[name]?.constructor?.name === "EnvHttpProxyAgent");
 }
 /** Sends as Node's fetch would, without the cost of its Request, Response and streams. */
 function throughDispatcher(dispatcher, { base, path, method, headers, body, connectTimeout }) {

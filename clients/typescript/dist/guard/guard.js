@@ -46,8 +46,11 @@ export class Guard {
         const { method, headers } = request, keyed = lines(headers, this.keyHeader).length > 0;
         if (this.guards(method, keyed))
             return true;
-        if (keyed && OVERRIDES.flatMap((name) => header(headers, name).split(",")).some((other) => other && this.guards(other.trim(), true)))
+        const overrides = headers.some(([name, value]) => OVERRIDES.includes(name) && value.split(",").some((other) => this.guards(other.trim(), keyed)));
+        if (overrides && keyed)
             return true;
+        if (overrides)
+            this.warn(`${method} ${request.path.slice(0, 200)} overrides its method, has no key, and is not guarded: add ${method} to methods`, `override ${method}`);
         warnIfKeyed(request, this.keyHeader, this.guards(method, true), this.warn);
         return false;
     }

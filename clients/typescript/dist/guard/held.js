@@ -3,7 +3,14 @@ import { nodeBuffer } from "../platform.js";
 import { declaredLength, headerName, lines } from "./message.js";
 import { FOR_THE_GUARD } from "./record.js";
 const SETTERS = ["setHeader", "appendHeader", "removeHeader"];
-export const fieldsOf = (response) => Object.entries(response.getHeaders()).flatMap(([name, value]) => [value].flat().map((line) => [headerName(name), String(line)]));
+export function fieldsOf(response) {
+    const fields = [];
+    for (const [name, value] of Object.entries(response.getHeaders())) {
+        for (const line of Array.isArray(value) ? value : [value])
+            fields.push([headerName(name), String(line)]);
+    }
+    return fields;
+}
 export function setFields(response, fields) {
     for (const [name] of fields) {
         const values = lines(fields, name);

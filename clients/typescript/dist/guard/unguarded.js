@@ -1,9 +1,9 @@
-import { CHANGING } from "./rules.js";
 /** Headers in which APIs take an idempotency key. X-Request-Id is not one: proxies make a new one for each try. */
 const KEY_LIKE = /idempoten|^(paypal|repeatability)requestid$/;
+const SAFE = ["GET", "HEAD", "OPTIONS", "TRACE", "QUERY"];
 /** `methodGuarded`: the request would be guarded if it had a key in `keyHeader`. */
 export function warnIfKeyed({ method, path, headers }, keyHeader, methodGuarded, warn) {
-    if (!CHANGING.includes(method.toUpperCase()))
+    if (SAFE.includes(method.toUpperCase()))
         return;
     for (const [name] of headers) {
         if (name !== keyHeader && !KEY_LIKE.test(name.toLowerCase().replace(/[-_.]/g, "")))

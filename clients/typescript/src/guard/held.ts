@@ -18,8 +18,13 @@ export interface NodeResponse extends Record<"write" | "end" | "writeHead" | "fl
   destroy(): unknown;
 }
 
-export const fieldsOf = (response: NodeResponse): Fields =>
-  Object.entries(response.getHeaders()).flatMap(([name, value]) => [value].flat().map((line): Fields[0] => [headerName(name), String(line)]));
+export function fieldsOf(response: NodeResponse): Fields {
+  const fields: Fields = [];
+  for (const [name, value] of Object.entries(response.getHeaders())) {
+    for (const line of Array.isArray(value) ? value : [value]) fields.push([headerName(name), String(line)]);
+  }
+  return fields;
+}
 
 export function setFields(response: NodeResponse, fields: Fields): void {
   for (const [name] of fields) {

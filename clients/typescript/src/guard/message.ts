@@ -28,8 +28,16 @@ export const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
 /** Headers that make some services treat a request as one with another method. */
 export const OVERRIDES = ["X-Http-Method-Override", "X-Http-Method", "X-Method-Override"];
 
+const names = new Map<string, string>(); // most requests have the same few
+
 /** Returns the name of a header in the form Http-Header. */
-export const headerName = (name: string): string => name.toLowerCase().replace(/(^|-)[a-z]/g, (c) => c.toUpperCase());
+export function headerName(name: string): string {
+  let known = names.get(name);
+  if (known !== undefined) return known;
+  known = name.toLowerCase().replace(/(^|-)[a-z]/g, (c) => c.toUpperCase());
+  if (names.size < 512 && name.length <= 64) names.set(name, known);
+  return known;
+}
 
 export const lines = (headers: Fields, name: string): string[] => headers.filter(([other]) => other === name).map(([, value]) => value);
 
@@ -40,8 +48,10 @@ export const without = (headers: Fields, names: string[]): Fields => headers.fil
 /** Returns the caller's correlation id if the API takes it, or a new one, which is no secret. */
 export function correlationOf(headers: Fields): string {
   const sent = lines(headers, CORRELATION).join("\n");
-  return /^[ -~]{1,128}$/.test(sent) ? sent : Array.from({ length: 32 }, () => Math.floor(Math.random() * 16).toString(16)).join("");
+  return /^[ -~]{1,128}$/.test(sent) ? sent : randomWord() + randomWord() + randomWord() + randomWord();
 }
+
+const randomWord = (): string => Math.floor(Math.random() * 2 ** 32).toString(16).padStart(8, "0");
 
 /** Reads the bytes of a header as UTF-8. Returns undefined if they are not. */
 export const asUtf8 = (value: string): string | undefined => (/[\u0100-\uffff]/.test(value) ? value : fromUtf8(latin1(value)));

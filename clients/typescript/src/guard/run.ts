@@ -3,7 +3,7 @@ import { ms } from "../duration.js";
 import { Failed, NotStarted, Unrecorded, isVerdict } from "../errors.js";
 import type { Hold } from "../hold.js";
 import type { Attempt } from "../types.js";
-import { messageOf } from "../warnings.js";
+import { logError, messageOf } from "../warnings.js";
 import { Fields, Incoming, Outgoing, declaredLength, hasBody, header } from "./message.js";
 import { isSlashRedirect } from "./operation.js";
 import type { Policy } from "./policy.js";
@@ -69,8 +69,12 @@ export class Run {
   private async settle(say: (by: Hold) => Promise<string>): Promise<string> {
     const outcome = await say(this.hold);
     if (outcome === "unrecorded") {
-      this.cluster.warn(`${this.hold.attempt.key}: the outcome is not recorded yet; trying again in the background`, outcome);
-      this.cluster.start(say(this.hold.through(this.cluster)));
+      const { cluster } = this, { key, token } = this.hold.attempt;
+      cluster.warn(`${key}: the outcome is not recorded yet; trying again in the background`, outcome);
+      cluster.start(say(this.hold.through(cluster)).then((again) => {
+        if (again !== "unrecorded" || cluster.backlog.has(key, token)) return;
+        logError(`the outcome of ${key} (fencing token ${token}) could not be recorded: check the record, and settle it with onced resolve -n ${cluster.nodes.namespace}`);
+      }));
     }
     return outcome;
   }

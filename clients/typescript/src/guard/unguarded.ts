@@ -1,14 +1,14 @@
 // Warns of requests that pass unguarded although their sender expects them to run once.
 import type { Warn } from "../warnings.js";
 import type { Incoming } from "./message.js";
-import { CHANGING } from "./rules.js";
 
 /** Headers in which APIs take an idempotency key. X-Request-Id is not one: proxies make a new one for each try. */
 const KEY_LIKE = /idempoten|^(paypal|repeatability)requestid$/;
+const SAFE = ["GET", "HEAD", "OPTIONS", "TRACE", "QUERY"];
 
 /** `methodGuarded`: the request would be guarded if it had a key in `keyHeader`. */
 export function warnIfKeyed({ method, path, headers }: Omit<Incoming, "body">, keyHeader: string, methodGuarded: boolean, warn: Warn): void {
-  if (!CHANGING.includes(method.toUpperCase())) return;
+  if (SAFE.includes(method.toUpperCase())) return;
   for (const [name] of headers) {
     if (name !== keyHeader && !KEY_LIKE.test(name.toLowerCase().replace(/[-_.]/g, ""))) continue;
     const route = path.split("/").map((segment) => (/\d/.test(segment) && !/^v\d+$/.test(segment) ? "*" : segment)).join("/"), shown = name.slice(0, 100);

@@ -49,8 +49,11 @@ class Guard {
         const { method, headers } = request, keyed = (0, message_js_1.lines)(headers, this.keyHeader).length > 0;
         if (this.guards(method, keyed))
             return true;
-        if (keyed && message_js_1.OVERRIDES.flatMap((name) => (0, message_js_1.header)(headers, name).split(",")).some((other) => other && this.guards(other.trim(), true)))
+        const overrides = headers.some(([name, value]) => message_js_1.OVERRIDES.includes(name) && value.split(",").some((other) => this.guards(other.trim(), keyed)));
+        if (overrides && keyed)
             return true;
+        if (overrides)
+            this.warn(`${method} ${request.path.slice(0, 200)} overrides its method, has no key, and is not guarded: add ${method} to methods`, `override ${method}`);
         (0, unguarded_js_1.warnIfKeyed)(request, this.keyHeader, this.guards(method, true), this.warn);
         return false;
     }

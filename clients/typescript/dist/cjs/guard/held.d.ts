@@ -13,7 +13,7 @@ export interface NodeResponse extends Record<"write" | "end" | "writeHead" | "fl
     once(event: string, listener: () => void): unknown;
     destroy(): unknown;
 }
-export declare const fieldsOf: (response: NodeResponse) => Fields;
+export declare function fieldsOf(response: NodeResponse): Fields;
 export declare function setFields(response: NodeResponse, fields: Fields): void;
 /**
  * Holds an answer back until it is recorded. To the framework it looks as if it were being sent,

@@ -1,14 +1,21 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Held = exports.fieldsOf = void 0;
+exports.Held = void 0;
+exports.fieldsOf = fieldsOf;
 exports.setFields = setFields;
 const bytes_js_1 = require("../bytes.js");
 const platform_js_1 = require("../platform.js");
 const message_js_1 = require("./message.js");
 const record_js_1 = require("./record.js");
 const SETTERS = ["setHeader", "appendHeader", "removeHeader"];
-const fieldsOf = (response) => Object.entries(response.getHeaders()).flatMap(([name, value]) => [value].flat().map((line) => [(0, message_js_1.headerName)(name), String(line)]));
-exports.fieldsOf = fieldsOf;
+function fieldsOf(response) {
+    const fields = [];
+    for (const [name, value] of Object.entries(response.getHeaders())) {
+        for (const line of Array.isArray(value) ? value : [value])
+            fields.push([(0, message_js_1.headerName)(name), String(line)]);
+    }
+    return fields;
+}
 function setFields(response, fields) {
     for (const [name] of fields) {
         const values = (0, message_js_1.lines)(fields, name);
@@ -122,7 +129,7 @@ class Held {
         const given = more.find((argument) => argument && typeof argument === "object") ?? {};
         const flat = !Array.isArray(given) ? Object.entries(given).flat() : Array.isArray(given[0]) ? given.flat() : given;
         setFields(response, flat.flatMap((name, i) => (i % 2 ? [] : [flat[i + 1]].flat().map((value) => [String(name), String(value)]))));
-        this.head = { status, message: response.statusMessage, headers: (0, exports.fieldsOf)(response) };
+        this.head = { status, message: response.statusMessage, headers: fieldsOf(response) };
         return response;
     }
     take([chunk, encoding]) {

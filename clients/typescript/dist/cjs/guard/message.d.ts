@@ -23,7 +23,7 @@ export declare const HEADER_NAME: RegExp;
 /** Headers that make some services treat a request as one with another method. */
 export declare const OVERRIDES: string[];
 /** Returns the name of a header in the form Http-Header. */
-export declare const headerName: (name: string) => string;
+export declare function headerName(name: string): string;
 export declare const lines: (headers: Fields, name: string) => string[];
 export declare const header: (headers: Fields, name: string) => string;
 export declare const without: (headers: Fields, names: string[]) => Fields;

@@ -1,6 +1,7 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.hasBody = exports.asUtf8 = exports.without = exports.header = exports.lines = exports.headerName = exports.OVERRIDES = exports.HEADER_NAME = exports.CORRELATION = void 0;
+exports.hasBody = exports.asUtf8 = exports.without = exports.header = exports.lines = exports.OVERRIDES = exports.HEADER_NAME = exports.CORRELATION = void 0;
+exports.headerName = headerName;
 exports.correlationOf = correlationOf;
 exports.declaredLength = declaredLength;
 exports.withOuter = withOuter;
@@ -9,9 +10,17 @@ exports.CORRELATION = "X-Correlation-Id";
 exports.HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
 /** Headers that make some services treat a request as one with another method. */
 exports.OVERRIDES = ["X-Http-Method-Override", "X-Http-Method", "X-Method-Override"];
+const names = new Map(); // most requests have the same few
 /** Returns the name of a header in the form Http-Header. */
-const headerName = (name) => name.toLowerCase().replace(/(^|-)[a-z]/g, (c) => c.toUpperCase());
-exports.headerName = headerName;
+function headerName(name) {
+    let known = names.get(name);
+    if (known !== undefined)
+        return known;
+    known = name.toLowerCase().replace(/(^|-)[a-z]/g, (c) => c.toUpperCase());
+    if (names.size < 512 && name.length <= 64)
+        names.set(name, known);
+    return known;
+}
 const lines = (headers, name) => headers.filter(([other]) => other === name).map(([, value]) => value);
 exports.lines = lines;
 const header = (headers, name) => (0, exports.lines)(headers, name).join(", ");
@@ -21,8 +30,9 @@ exports.without = without;
 /** Returns the caller's correlation id if the API takes it, or a new one, which is no secret. */
 function correlationOf(headers) {
     const sent = (0, exports.lines)(headers, exports.CORRELATION).join("\n");
-    return /^[ -~]{1,128}$/.test(sent) ? sent : Array.from({ length: 32 }, () => Math.floor(Math.random() * 16).toString(16)).join("");
+    return /^[ -~]{1,128}$/.test(sent) ? sent : randomWord() + randomWord() + randomWord() + randomWord();
 }
+const randomWord = () => Math.floor(Math.random() * 2 ** 32).toString(16).padStart(8, "0");
 /** Reads the bytes of a header as UTF-8. Returns undefined if they are not. */
 const asUtf8 = (value) => (/[\u0100-\uffff]/.test(value) ? value : (0, bytes_js_1.fromUtf8)((0, bytes_js_1.latin1)(value)));
 exports.asUtf8 = asUtf8;

@@ -1,12 +1,12 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.warnIfKeyed = warnIfKeyed;
-const rules_js_1 = require("./rules.js");
 /** Headers in which APIs take an idempotency key. X-Request-Id is not one: proxies make a new one for each try. */
 const KEY_LIKE = /idempoten|^(paypal|repeatability)requestid$/;
+const SAFE = ["GET", "HEAD", "OPTIONS", "TRACE", "QUERY"];
 /** `methodGuarded`: the request would be guarded if it had a key in `keyHeader`. */
 function warnIfKeyed({ method, path, headers }, keyHeader, methodGuarded, warn) {
-    if (!rules_js_1.CHANGING.includes(method.toUpperCase()))
+    if (SAFE.includes(method.toUpperCase()))
         return;
     for (const [name] of headers) {
         if (name !== keyHeader && !KEY_LIKE.test(name.toLowerCase().replace(/[-_.]/g, "")))
