@@ -410,13 +410,19 @@ func TestMachineAgainstModel(t *testing.T) {
 			d.policy[ns], _ = Preset("strict")
 			setPolicy(ns, policies[rapid.IntRange(0, 3).Draw(rt, "policy")])
 		}
-		// A third of the runs is about redrives, with one key so that they happen.
-		keys, windows := keys, []int64{0}
-		if rapid.IntRange(0, 2).Draw(rt, "redrives") == 0 {
+		// Half of the runs are about effects, with one key so that they have several attempts.
+		// Some of those release often, as a holder does that is wrong about its work.
+		keys, windows, spaces := keys, []int64{0}, []string{"default", "team"}
+		ops, fewestSteps := []fsmpb.Op{1, 1, 1, 1, 2, 3, 4, 5, 6, 7, 15}, 1
+		switch rapid.IntRange(0, 3).Draw(rt, "theme") {
+		case 0:
+			ops, spaces, fewestSteps = []fsmpb.Op{1, 4, 1, 4, 1, 7, 1, 4, 7, 1, 15}, spaces[:1], 50
+			fallthrough
+		case 1:
 			keys, windows = keys[:1], []int64{200_000, 40_000, 15_000, 0}
 		}
-		nsGen := rapid.SampledFrom([]string{"default", "team"})
-		for i := rapid.IntRange(1, 60).Draw(rt, "steps"); i > 0; i-- {
+		nsGen := rapid.SampledFrom(spaces)
+		for i := rapid.IntRange(fewestSteps, 60).Draw(rt, "steps"); i > 0; i-- {
 			// Often jump exactly to an edge, or a microsecond beside it.
 			if at, ok := g.m.NextDue(); ok && at > g.now && rapid.IntRange(0, 4).Draw(rt, "edge") == 0 {
 				g.now = max(g.now, at-1+Time(rapid.IntRange(0, 2).Draw(rt, "beside")))
@@ -475,7 +481,7 @@ func TestMachineAgainstModel(t *testing.T) {
 				}
 			default:
 				c := &Command{
-					Op:  []fsmpb.Op{1, 1, 1, 1, 2, 3, 4, 5, 6, 7, 15}[kind],
+					Op:  ops[kind],
 					Key: rapid.SampledFrom(keys).Draw(rt, "key"), Namespace: ns,
 					AttemptId:     rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "attempt"),
 					RequestDigest: rapid.SampledFrom([]string{aHash, aHash, aHash, bHash}).Draw(rt, "request"),
