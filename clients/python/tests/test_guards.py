@@ -176,9 +176,9 @@ class Redrives(Case):
         self.headers = {**KEYED, "Onced-Record": "forged", "Onced_Record": "forged"}
         for rules, want in ({}, []), ({"redrive_for": {"/pay": "1h"}}, [KEY]):
             for post in self.frameworks():
-                handler = mock.Mock(side_effect=lambda headers: handler.seen([value for name, value in headers.items() if "record" in name.lower()]) and 201)
-                post(handler, **rules)
-                handler.seen.assert_called_once_with(want)
+                seen = []
+                post(lambda headers, seen=seen: seen.append([value for name, value in headers.items() if "record" in name.lower()]) or 201, **rules)
+                self.assertEqual(seen, [want])
 
     def test_an_old_cluster_under_rerun_is_refused_unless_the_key_stands_in_for_the_id(self):
         def old(method, path, body):
