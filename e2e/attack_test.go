@@ -30,11 +30,20 @@ func besiege(t *testing.T, address string, many int, say func(net.Conn)) (closed
 	stop := make(chan struct{})
 	var callers, standing sync.WaitGroup
 	standing.Add(many)
+	// The real callers run in this process, too. Behind thousands of goroutines that all dial,
+	// on a busy machine they would miss the nodes' deadline for a handshake.
+	dialling := make(chan struct{}, 2)
 	for range many {
 		callers.Go(func() {
 			for first := true; ; first = false {
+				select {
+				case dialling <- struct{}{}:
+				case <-stop:
+					return
+				}
 				again := time.NewTimer(5 * time.Second)
 				c, err := net.DialTimeout("tcp", address, 5*time.Second)
+				<-dialling
 				if err == nil {
 					say(c)
 				}
