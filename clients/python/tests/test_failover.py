@@ -84,10 +84,11 @@ class Lineages(Case):
         for wrong in "two words", "x" * 65, "a\r\nb":
             self.assertRaisesRegex(ValueError, "^lineage: ", Onced, "a", lineage=wrong)
 
-    @mock.patch.dict("os.environ", ONCED_LINEAGE="production")
     async def test_nothing_is_claimed_in_another_cluster(self):
         keys = [secrets.token_hex(8) for _ in range(5)]
-        async with AsyncOnced(NODE, budget=3) as client:
+        with mock.patch.dict("os.environ", ONCED_LINEAGE="production"):
+            client = AsyncOnced(NODE, budget=3)
+        async with client:
             errors = await asyncio.gather(*(client.once(key=key)(self.fail)() for key in keys), return_exceptions=True)
         self.assertEqual({e.code for e in errors}, {"wrong_cluster"})
         with Onced(NODE, lineage="dev") as reader:
