@@ -34,7 +34,9 @@ usage: bench.sh COMMAND [ARGUMENTS]
             over net/http. Arguments: --rounds N (3), --for LENGTH (1s)
   gateway   the latency that it adds to an upstream: three nodes with disks,
             one gateway and the bare upstream, asked in turn. Arguments:
-            -rounds N (default 5), -per N requests a round (300), -clients N (1)
+            -rounds N (default 5), -per N requests a round (300), -clients N (1);
+            -against BINARY compares the processor time of two gateways instead,
+            as in -against "$(scripts/released.sh d58780a)/onced" -per 2000
   scale     onced by the records it holds, by its nodes, and by what fails. A full
             run takes about 35 minutes on a quiet machine, and 60 GB of disk.
             Arguments: --quick, --records LIST, --nodes LIST, --only PARTS,
