@@ -182,6 +182,7 @@ class Tasks(unittest.IsolatedAsyncioTestCase):
         for batch in self.wire.batches():
             self.assertTrue(len(batch) == 1 or key not in [item["key"] for item in batch])
 
+    @mock.patch("onced._lanes._LINGER", PATIENCE)
     async def test_a_caller_who_leaves_before_its_batch_claims_nothing(self):
         keys = new_keys(4)
         calls = list(map(self.call, keys))
@@ -191,12 +192,10 @@ class Tasks(unittest.IsolatedAsyncioTestCase):
         self.assertNotIn(keys[1], str(self.wire.requests))
 
     async def test_no_work_starts_after_its_lease(self):
-        left = []
-
         def work():
-            lease = leases[attempt().key]
-            left.append(lease._sent + lease.length - time.monotonic())
-            time.sleep(0.15)  # blocks the loop, while the other grants of the batch wait
+            ran.append(attempt().key)
+            if len(ran) == 2:  # blocks the loop for longer than a lease, while the other grants of its batch wait
+                clock.monotonic = lambda: time.monotonic() + 3600
 
         async def app(scope, receive, send):
             work()
@@ -206,17 +205,16 @@ class Tasks(unittest.IsolatedAsyncioTestCase):
             scope = {"type": "http", "method": "POST", "path": "/", "headers": [(b"idempotency-key", key.encode())]}
             return guard(scope, mock.AsyncMock(return_value={"type": "http.request"}), mock.AsyncMock())
 
-        def note(lease):
-            leases[lease._attempt.key] = lease
-
         self.use(AsyncOnced(namespace="test-" + secrets.token_hex(8), **PATIENT))
         await self.client._cluster.namespace({"onLeaseExpiry": "uncertain"})
-        leases, guard = {}, onced.asgi.Idempotent(app, client=self.client, caller="none", lease="500ms")
+        guard = onced.asgi.Idempotent(app, client=self.client, caller="none", lease="10m")
         await guard._guard._policies.get()
-        with mock.patch("onced._lease.Lease.keep", note):
-            for start in request, lambda key: self.client.once(key=key, lease="500ms")(work)():
-                await asyncio.gather(*map(start, new_keys(7)), return_exceptions=True)
-        self.assertGreater(min(left), 0)
+        for start in request, lambda key: self.client.once(key=key, lease="10m")(work)():
+            ran, clock, keys = [], mock.Mock(monotonic=time.monotonic), new_keys(7)
+            with mock.patch("onced._lease.time", clock):
+                await asyncio.gather(*map(start, keys), return_exceptions=True)
+            self.assertEqual(len(ran), 2)
+            self.assertEqual({(await self.client.get(key))["status"] for key in keys if key not in ran}, {"released"})
 
 
 @mock.patch("onced._lanes._LINGER", PATIENCE)
