@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Tests Tx in all languages, with every adapter, on a throw-away PostgreSQL and through
-# PgBouncer. ONCED_LONG=1 runs 300 races for each adapter instead of 20.
+# PgBouncer. ONCED_LONG=1 runs 300 races for each adapter instead of 20, and all
+# adapters through PgBouncer.
 # Usage: scripts/transactions.sh [FLAGS OF GO TEST]     such as -run 'Awkward/prisma' -v
 set -eu
 cd "$(dirname "${BASH_SOURCE[0]}")/.."

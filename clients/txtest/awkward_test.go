@@ -53,7 +53,7 @@ var awkwardFunctions = []awkward{
 }
 
 func TestAwkwardFunctions(t *testing.T) {
-	eachAdapter(t, func(t *testing.T, a adapter) { awkwardTable(t, a, newRig(t, false)) })
+	each(t, adapters, func(t *testing.T, a adapter) { awkwardTable(t, a, newRig(t, false)) })
 }
 
 func awkwardTable(t *testing.T, a adapter, r *rig) {

@@ -7,20 +7,26 @@ import (
 	"testing"
 )
 
+var long = os.Getenv("ONCED_LONG") == "1"
+
 // length returns the number of rounds, and of races in each.
 func length() (rounds, races int) {
-	if os.Getenv("ONCED_LONG") == "1" {
+	if long {
 		return 20, 15
 	}
 	return 4, 5
 }
 
 func TestRaces(t *testing.T) {
-	eachAdapter(t, func(t *testing.T, a adapter) { races(t, newRig(t, false), a, a) })
+	each(t, adapters, func(t *testing.T, a adapter) { races(t, newRig(t, false), a, a) })
 }
 
+// The short run takes one adapter of each language.
 func TestThroughPgBouncer(t *testing.T) {
-	eachAdapter(t, func(t *testing.T, a adapter) {
+	some := slices.DeleteFunc(slices.Clone(adapters), func(a adapter) bool {
+		return !long && !slices.Contains([]string{"pgx", "sqlalchemy-async+asyncpg", "prisma"}, a.name)
+	})
+	each(t, some, func(t *testing.T, a adapter) {
 		r := newRig(t, true)
 		awkwardTable(t, a, r)
 		races(t, r, a, a)
@@ -55,20 +61,20 @@ type round struct {
 }
 
 func races(t *testing.T, r *rig, first, second adapter) {
-	rounds, each := length()
+	rounds, keys := length()
 	doomed, other, writers := r.start(t, first), r.start(t, second), map[string]int{}
 	for i := range rounds {
 		round := round{killed: i%2 == 1, raced: i%4 >= 2}
 		if doomed.cmd.ProcessState != nil {
 			doomed = r.start(t, first)
 		}
-		all := r.reachCommit(t, doomed, i, each)
+		all := r.reachCommit(t, doomed, i, keys)
 		if round.raced {
 			r.outliveLeases()
 			for _, race := range all {
 				race.retry = other.send(race.again())
 			}
-			eventually(t, "the retries wait", func() bool { return r.waiting() == each })
+			eventually(t, "the retries wait", func() bool { return r.waiting() == keys })
 		}
 		if round.killed {
 			doomed.kill()
@@ -80,7 +86,7 @@ func races(t *testing.T, r *rig, first, second adapter) {
 			writers[r.settle(t, race, append(told, other.call(t, race.again())))]++
 		}
 	}
-	t.Logf("%d races; the row was written by %v", rounds*each, writers)
+	t.Logf("%d races; the row was written by %v", rounds*keys, writers)
 	if writers["first"] == 0 || writers["retry"] == 0 || writers["nobody"] == 0 {
 		t.Errorf("the faults have missed a case: %v", writers)
 	}

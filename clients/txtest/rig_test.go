@@ -48,7 +48,7 @@ var adapters = []adapter{
 	{name: "prisma", language: "node"},
 }
 
-func eachAdapter(t *testing.T, test func(*testing.T, adapter)) {
+func each(t *testing.T, adapters []adapter, test func(*testing.T, adapter)) {
 	for _, a := range adapters {
 		t.Run(strings.ReplaceAll(a.name, "/", "-"), func(t *testing.T) { t.Parallel(); test(t, a) })
 	}
