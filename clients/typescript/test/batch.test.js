@@ -133,20 +133,21 @@ test("a call that ends in the queue was not sent, and one that leaves its batch 
 });
 
 test("work that blocks does not let the next of its batch start after its lease", async (t) => {
-  const real = performance.now.bind(performance), extended = new Set();
-  let skipped = 0;
+  const real = performance.now.bind(performance), extended = new Set(), later = [];
+  let skipped = 0, batch;
   t.mock.method(performance, "now", () => real() + skipped);
   const { url } = await front(t, (call, pass) => {
+    if (isBatch(call) && opsOf(call)[0] === "reserve") batch ??= call.body.operations.map(({ key }) => key);
     for (const { op = call.op, key } of call.body.operations ?? [call.body]) if (op === "extend") extended.add(key);
     return pass();
   });
   const client = onced(url, { ...PATIENT, budget: 1e6, tryTimeout: 1e6, settleTimeout: 1e6 });
-  const ends = await many(6, (i) => client.once({ key: newKey(), lease: "60s" }, ({ key }) => {
-    const fresh = !skipped || extended.has(key);
-    if (i === 1) skipped = 60_000; // the first of the batch
-    return fresh;
+  await many(30, () => client.once({ key: newKey(), lease: "60s" }, ({ key }) => {
+    if (!batch?.includes(key)) return;
+    if (skipped) later.push(extended.has(key));
+    skipped = 60_000; // the first work of the batch blocks for a whole lease
   }));
-  assert.deepEqual(ends.slice(1), Array(5).fill(true));
+  assert.deepEqual(later, batch.slice(1).map(() => true));
 });
 
 test("a shared signal has one listener, and none afterwards", async () => {
