@@ -157,7 +157,7 @@ func (c *container) runOnce(stopping context.Context) {
 		err = cmd.Start()
 	}
 	if err != nil {
-		p.cluster.log.Fatalf("%s: %v", p, err)
+		panic(err)
 	}
 	defer context.AfterFunc(stopping, func() { _ = cmd.Process.Signal(syscall.SIGTERM) })()
 	defer context.AfterFunc(p.killed, func() { _ = cmd.Process.Kill() })()

@@ -29,6 +29,10 @@ const (
 // scratchVariable names the private directory, and says that the process is isolated.
 const scratchVariable = "RIG_SCRATCH"
 
+// The network of a process is that of its first thread. So the main goroutine keeps that
+// thread, and no goroutine that enters a pod's network can get it.
+func init() { runtime.LockOSThread() }
+
 // Isolate must be the first call of TestMain. It starts the program again in private
 // namespaces, and returns only there. It needs root.
 func Isolate() {
@@ -71,7 +75,6 @@ func startIsolated() error {
 	}
 	cmd.Env = append(cmd.Env, scratchVariable+"="+scratch)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-	runtime.LockOSThread() // Pdeathsig is tied to the thread
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS | syscall.CLONE_NEWPID, Pdeathsig: syscall.SIGKILL}
 	return cmd.Run()
 }

@@ -92,7 +92,7 @@ func (c *Cluster) newPod(o podObject) *pod {
 func (p *pod) run() {
 	log := p.cluster.log
 	if err := p.connect(); err != nil {
-		log.Fatalf("%s: %v", p, err)
+		panic(err)
 	}
 	log.Printf("%s is number %d, at %s on %s", p, p.number, p.ip, p.Spec.NodeName)
 	err := p.prepare()

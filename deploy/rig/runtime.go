@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"syscall"
 
@@ -50,7 +49,7 @@ func runContainerInit() error {
 	if err := json.Unmarshal([]byte(os.Args[1]), &s); err != nil {
 		return err
 	}
-	runtime.LockOSThread() // the network and no_new_privs belong to the thread that calls exec
+	// The network and no_new_privs belong to this thread, which also calls exec.
 	if err := errors.Join(enterNetwork(s.Network), s.buildRoot()); err != nil {
 		return err
 	}
