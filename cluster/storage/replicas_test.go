@@ -39,7 +39,9 @@ func TestReplicasAgree(t *testing.T) {
 	for seed := *replicaFirst; seed < *replicaFirst+*replicaLogs; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
-			used := newReplicaSet(t, uint64(seed)).run(250)
+			s := newReplicaSet(t, uint64(seed))
+			defer s.close() // t.Cleanup would keep every log in memory until the last one ends
+			used := s.run(250)
 			mu.Lock()
 			defer mu.Unlock()
 			maps.Copy(accepted, used)
@@ -82,11 +84,18 @@ func newReplicaSet(t *testing.T, seed uint64) *replicaSet {
 	for _, r := range s.others {
 		if r.engine = fsm.NewMemory(); r.fs != nil {
 			s.openDisk(r)
-			t.Cleanup(func() { s.closeDisk(r) })
 		}
 		r.m = fsm.New(r.engine)
 	}
 	return s
+}
+
+func (s *replicaSet) close() {
+	for _, r := range s.others {
+		if r.fs != nil {
+			s.closeDisk(r)
+		}
+	}
 }
 
 // run returns what the accepted commands have used.
