@@ -1,6 +1,6 @@
 // Outcomes that could not be recorded in time. They are sent again for as long as the process lives.
 import { Unavailable } from "./errors.js";
-import { idleTimer, now } from "./platform.js";
+import { now } from "./platform.js";
 import { stillConnecting } from "./transport.js";
 import { logError, messageOf } from "./warnings.js";
 const MOST_OUTCOMES = 100_000, MOST_CHARACTERS = 32 << 20; // the second is for their responses
@@ -121,6 +121,15 @@ export class Backlog {
 function recordedBefore({ op, response }, error) {
     const { code, record } = error;
     return response === "omitted" && code === "idempotency_already_settled" && record?.status === (op === "commit" ? "committed" : "failed") && !record.resolution;
+}
+/** Sets a timer that does not keep the process alive. */
+function idleTimer(run, ms) {
+    const timer = setTimeout(run, ms);
+    if (typeof timer === "number")
+        globalThis.Deno?.unrefTimer(timer);
+    else
+        timer.unref?.();
+    return timer;
 }
 /**
  * Retries all backlogs of the process together. A request keeps the process alive and the pause

@@ -26,9 +26,6 @@ export declare function randomId(): Promise<string>;
 export declare function onAbort(signal: AbortSignal, aborted: () => void): () => void;
 /** Waits for some time, or until signal ends or `until` is settled. */
 export declare function sleep(ms: number, signal?: AbortSignal, until?: Promise<unknown>): Promise<void>;
-export type Timer = ReturnType<typeof setTimeout>;
-/** Sets a timer that does not keep the process alive. */
-export declare function idleTimer(run: () => void, ms: number): Timer;
 /** Runs a function in a turn of the event loop of its own, after all promises that are ready. */
 export declare const nextTurn: (run: () => void) => unknown;
 export declare const now: () => number;

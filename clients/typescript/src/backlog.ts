@@ -1,7 +1,7 @@
 // Outcomes that could not be recorded in time. They are sent again for as long as the process lives.
 import { Refused, Unavailable } from "./errors.js";
 import type { Verbatim } from "./jsontext.js";
-import { Timer, idleTimer, now } from "./platform.js";
+import { now } from "./platform.js";
 import { stillConnecting } from "./transport.js";
 import { Warn, logError, messageOf } from "./warnings.js";
 
@@ -148,13 +148,21 @@ function recordedBefore({ op, response }: Outcome, error: unknown): boolean {
   return response === "omitted" && code === "idempotency_already_settled" && record?.status === (op === "commit" ? "committed" : "failed") && !record.resolution;
 }
 
+/** Sets a timer that does not keep the process alive. */
+function idleTimer(run: () => void, ms: number): ReturnType<typeof setTimeout> {
+  const timer = setTimeout(run, ms);
+  if (typeof timer === "number") (globalThis as { Deno?: { unrefTimer(id: number): void } }).Deno?.unrefTimer(timer);
+  else (timer as { unref?(): void }).unref?.();
+  return timer;
+}
+
 /**
  * Retries all backlogs of the process together. A request keeps the process alive and the pause
  * does not, so there must be moments without any request, in which an idle process ends.
  */
 class Retries {
   private readonly backlogs = new Set<Backlog>();
-  private timer?: Timer;
+  private timer?: ReturnType<typeof setTimeout>;
   private running = false;
   private ended = -Infinity;
   private readonly report = (): void => this.backlogs.forEach((backlog) => backlog.report());

@@ -4,7 +4,7 @@ import { ms, written } from "./duration.js";
 import { Failed, NotReplayable, NotStarted, OncedError, Refused, Uncertain, Unrecorded, isVerdict, refused } from "./errors.js";
 import { Verbatim, numbersOf } from "./jsontext.js";
 import type { Answer } from "./nodes.js";
-import { Timer, now, onAbort, sleep } from "./platform.js";
+import { now, onAbort, sleep } from "./platform.js";
 import { Result, finished, resultOf } from "./result.js";
 import { untag } from "./tags.js";
 import type { Attempt, Call, KeyRecord } from "./types.js";
@@ -64,7 +64,7 @@ export class Hold {
   readonly warn: Warn;
   private lost?: AbortController; // made on demand: it costs more than the rest of a call
   private unwatch?: () => void;
-  private renewal?: Timer; // set from the start of the work to its end
+  private renewal?: ReturnType<typeof setTimeout>; // set from the start of the work to its end
   private ended = false;
   private generation: number;
   private length: number;

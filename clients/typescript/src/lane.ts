@@ -1,7 +1,7 @@
 // A queue of tries of one kind for one node. It limits their connections, and joins those that wait into batches.
 // Tries are joined, not calls: budget, retries and failover stay with each call.
 import { BatchMode, batchOf, pauseAfter, resultsOf, retryAlone } from "./batch.js";
-import { Timer, nextTurn, now, onAbort } from "./platform.js";
+import { nextTurn, now, onAbort } from "./platform.js";
 import type { Message, NodeResponse } from "./protocol.js";
 import { InFlight, NotSent, aborted } from "./transport.js";
 
@@ -39,7 +39,7 @@ class Pending {
   /** When the try ends. It is fixed once it has been sent. */
   ends?: number;
   done = false;
-  timer?: Timer;
+  timer?: ReturnType<typeof setTimeout>;
   unwatch?: () => void;
   /** Leaves the request that carries it. */
   leave?: () => void;
@@ -70,7 +70,7 @@ export class Lane {
   private active = 0; // requests in flight
   private readonly began: number[] = []; // of those that came from `joinable`, the oldest first
   private moved = -Infinity; // when the node last decided a request
-  private timer?: Timer;
+  private timer?: ReturnType<typeof setTimeout>;
 
   constructor(private readonly link: Link, private readonly connections: number, private readonly mode: BatchMode = "all") {}
 

@@ -127,6 +127,15 @@ function recordedBefore({ op, response }, error) {
     const { code, record } = error;
     return response === "omitted" && code === "idempotency_already_settled" && record?.status === (op === "commit" ? "committed" : "failed") && !record.resolution;
 }
+/** Sets a timer that does not keep the process alive. */
+function idleTimer(run, ms) {
+    const timer = setTimeout(run, ms);
+    if (typeof timer === "number")
+        globalThis.Deno?.unrefTimer(timer);
+    else
+        timer.unref?.();
+    return timer;
+}
 /**
  * Retries all backlogs of the process together. A request keeps the process alive and the pause
  * does not, so there must be moments without any request, in which an idle process ends.
@@ -155,7 +164,7 @@ class Retries {
     }
     schedule() {
         if (!this.running && this.backlogs.size)
-            this.timer ??= (0, platform_js_1.idleTimer)(() => void this.round(), (0, transport_js_1.stillConnecting)() + PAUSE * (1 + Math.random()));
+            this.timer ??= idleTimer(() => void this.round(), (0, transport_js_1.stillConnecting)() + PAUSE * (1 + Math.random()));
     }
     async round() {
         clearTimeout(this.timer);
