@@ -21,8 +21,12 @@ const kindPurge = 0x01
 // purgeAtOnce limits the notes that one Purge keeps in memory.
 const purgeAtOnce = 10_000
 
-// mostTableEnds limits the additional tables of one flush.
-const mostTableEnds = 128
+const (
+	// tableEndsAfter is longer than a flushed table waits for its compaction, so no purge
+	// meets the table that follows. Each namespace may get one more table in that time.
+	tableEndsAfter = 10 * time.Minute
+	mostTableEnds  = 64 // limits the additional tables of one flush
+)
 
 var purgeNotes = fsm.Span{From: []byte{kindPurge}, To: []byte{kindPurge + 1}}
 
@@ -95,15 +99,12 @@ func (s *diskState) purge(ctx context.Context) error {
 
 // endTablesAfter makes new tables end a little after each span of expired responses. A
 // flush would otherwise put the deletion into one table with all recent changes, and to
-// compact that table is to rewrite the whole state. The first end leaves a small table
-// for the next purges; the second keeps new responses out of their way.
+// compact that table is to rewrite the whole state.
 func (s *diskState) endTablesAfter(spans []fsm.Span) {
 	var ends [][]byte
 	for _, span := range spans {
-		for _, later := range []time.Duration{2 * time.Minute, 20 * time.Minute} {
-			if end, ok := fsm.ExpiringLater(span.To, later); ok && len(ends) < mostTableEnds {
-				ends = append(ends, end)
-			}
+		if end, ok := fsm.ExpiringLater(span.To, tableEndsAfter); ok && len(ends) < mostTableEnds {
+			ends = append(ends, end)
 		}
 	}
 	if len(ends) > 0 {
