@@ -199,7 +199,7 @@ func do[T any](ctx context.Context, c *Client, call Call, run func(ctx context.C
 		if !o.failOpen || !noDecision(err) || ctx.Err() != nil {
 			return out, err
 		}
-		c.log.Warn("running unguarded: the cluster does not decide, and FailOpen was asked for", "cause", err)
+		c.log.Warn("running unguarded: the cluster is unavailable, and FailOpen is set", "cause", err)
 		out.Unguarded = true
 		a := Attempt{Key: call.Key}
 		out.Value, err = run(ctx, a)
@@ -408,7 +408,7 @@ func (h *leaseKeeper) settle(ctx context.Context, a Attempt, p any, outcome erro
 	if s == nil {
 		return nil, outcome
 	}
-	h.c.warnRedacted("replays of a result will lack what was taken for secrets", s.Record)
+	h.c.warnRedacted("replays of a result will lack the values that were redacted as secrets", s.Record)
 	if failed, ok := outcome.(*FailedError); ok {
 		failed.Response = s.Record.Response
 	}

@@ -81,7 +81,7 @@ func (h *leaseKeeper) fresh(ctx context.Context) error {
 			return err
 		}
 	}
-	return fmt.Errorf("%w: a lease of %s ends before the answers arrive: ask for a longer one", ErrLeaseLost, h.current().Length())
+	return fmt.Errorf("%w: a lease of %s ends before the responses arrive: ask for a longer one", ErrLeaseLost, h.current().Length())
 }
 
 // keep renews the lease in the background until stop is called. If the lease is lost,

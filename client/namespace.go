@@ -34,7 +34,7 @@ func (c *Client) namespaceCall(ctx context.Context, r *apicall.Request) (*idem.N
 	err := c.api.Call(ctx, r, func(a *apicall.Answer) error {
 		*ns = idem.Namespace{}
 		if err := json.Unmarshal(a.Body, ns); err != nil || ns.Name != c.namespace {
-			return &unexpectedResponse{fmt.Sprintf("the answer is not the namespace that was asked for (%v)", err)}
+			return &unexpectedResponse{fmt.Sprintf("the response is not the namespace that was asked for (%v)", err)}
 		}
 		return nil
 	})

@@ -176,7 +176,7 @@ func (c *Client) afterDoubt(ctx context.Context, call *Call, attempt uint32, dou
 	rec, err := c.findOut(ctx, doubt.Key, call.Probe, call.Wait)
 	switch {
 	case err != nil:
-		c.log.Warn("a run is in doubt, and nobody could say what came of it", "cause", err)
+		c.log.Warn("a run is uncertain, and the probe could not find its outcome", "cause", err)
 	case rec.Attempt != attempt: // a later attempt, perhaps by another caller
 	case rec.Status == "committed", rec.Status == "failed":
 		return rec, c.replay(rec, value)

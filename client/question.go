@@ -81,16 +81,16 @@ func (q *Question) Ask(ctx context.Context, _ *idem.Record) (found Finding, err 
 	body, err := io.ReadAll(io.LimitReader(res.Body, maxFinding+1))
 	switch {
 	case err != nil:
-		return found, fmt.Errorf("its answer was cut: %w", err)
+		return found, fmt.Errorf("its response was cut off: %w", err)
 	case len(body) > maxFinding:
-		return found, errors.New("its answer is larger than 1 MiB")
+		return found, errors.New("its response is larger than 1 MiB")
 	}
 	said := strconv.Itoa(res.StatusCode) + " " + http.StatusText(res.StatusCode)
 	if readable(res.Header, body) {
 		found = q.read(res.StatusCode, body)
 	}
 	if age := res.Header.Get("Age"); age != "" && age != "0" && found.Verdict != "committed" {
-		return Finding{}, errors.New("its answer comes from a cache, and the service may know more by now: have the path not cached")
+		return Finding{}, errors.New("its response comes from a cache, and may be stale: turn off caching for the path")
 	}
 	found.Reason = "the service answered " + said
 	found.Said = strings.TrimSpace(said + "\n" + legible(body))
@@ -191,5 +191,5 @@ func (s StatusVerdict) Validate() error {
 	case s.Verdict == "committed":
 		return fmt.Errorf("%d does not say that it happened", s.Status)
 	}
-	return fmt.Errorf("%q is no verdict: use committed, failed or not_applied", s.Verdict)
+	return fmt.Errorf("%q is not a verdict: use committed, failed or not_applied", s.Verdict)
 }

@@ -42,7 +42,7 @@ func (c *Client) Get(ctx context.Context, req GetRequest) (*idem.Record, error) 
 	err := c.api.Call(ctx, r, func(a *apicall.Answer) error {
 		*rec = idem.Record{}
 		if err := json.Unmarshal(a.Body, rec); err != nil || rec.Key != req.Key || rec.Status == "" {
-			return &unexpectedResponse{fmt.Sprintf("the answer is not the record that was asked for (%v)", err)}
+			return &unexpectedResponse{fmt.Sprintf("the response is not the record that was asked for (%v)", err)}
 		}
 		return nil
 	})
@@ -73,7 +73,7 @@ func read[List any](ctx context.Context, c *Client, path string, whole func(*Lis
 	err := c.api.Call(ctx, &apicall.Request{Method: http.MethodGet, Path: path}, func(a *apicall.Answer) error {
 		list = new(List)
 		if err := json.Unmarshal(a.Body, list); err != nil || !whole(list) {
-			return &unexpectedResponse{fmt.Sprintf("the answer is not a list of records (%v)", err)}
+			return &unexpectedResponse{fmt.Sprintf("the response is not a list of records (%v)", err)}
 		}
 		return nil
 	})

@@ -265,12 +265,12 @@ func reservation(w *idem.ReserveRequest, status int, b jsontext.Value, sent time
 	res := &Reservation{Outcome: ans.Outcome, Record: ans.Record}
 	if ans.Outcome == Replayed {
 		if status != http.StatusOK || ans.Record.Status != "committed" && ans.Record.Status != "failed" {
-			return nil, &unexpectedResponse{"the answer is a replay without an outcome"}
+			return nil, &unexpectedResponse{"the response is a replay without an outcome"}
 		}
 		return res, nil
 	}
 	if _, err := idem.ParseToken(ans.Token); err != nil || status != http.StatusCreated || ans.AttemptID != w.AttemptID {
-		return nil, &unexpectedResponse{"the answer grants nothing to this attempt"}
+		return nil, &unexpectedResponse{"the response grants nothing to this attempt"}
 	}
 	lease, err := leaseOf(ans, sent)
 	if err != nil {

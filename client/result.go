@@ -143,7 +143,7 @@ func exactNumber(dec *jsontext.Decoder, p *any) error {
 
 // replay decodes a recorded outcome into what p points to.
 func (c *Client) replay(rec *idem.Record, p any) error {
-	c.warnRedacted("a replayed result lacks what was taken for secrets", rec)
+	c.warnRedacted("a replayed result lacks the values that were redacted as secrets", rec)
 	if rec.Status == "failed" {
 		return &FailedError{Key: rec.Key, Code: rec.ErrorCode, Replayed: true, Response: rec.Response}
 	}

@@ -17,7 +17,7 @@ func (c *Client) Whoami(ctx context.Context) (*idem.Identity, error) {
 	err := c.api.Call(ctx, &apicall.Request{Method: http.MethodGet, Path: "/v1/whoami"}, func(a *apicall.Answer) error {
 		*who = idem.Identity{}
 		if err := json.Unmarshal(a.Body, who); err != nil || who.Role == "" {
-			return &unexpectedResponse{fmt.Sprintf("the answer does not say who the caller is (%v)", err)}
+			return &unexpectedResponse{fmt.Sprintf("the response does not say who the caller is (%v)", err)}
 		}
 		return nil
 	})

@@ -66,7 +66,7 @@ func (c *Client) path(parts ...string) string {
 	return string(p)
 }
 
-var errOtherKey = &unexpectedResponse{"the answer is about another key"}
+var errOtherKey = &unexpectedResponse{"the response is about another key"}
 
 // decodeAnswer decodes a 2xx answer about a key. It refuses an answer about another
 // key, or with an outcome that the call cannot have. If key is "", the caller must
@@ -76,7 +76,7 @@ func decodeAnswer(b []byte, key string, outcomes ...string) (*idem.Answer, error
 	if ans == nil {
 		ans = new(idem.Answer)
 		if err := json.Unmarshal(b, ans); err != nil {
-			return nil, &unexpectedResponse{fmt.Sprintf("the answer is not JSON as a node of onced sends it: %v", err)}
+			return nil, &unexpectedResponse{fmt.Sprintf("the response is not the JSON of an onced node: %v", err)}
 		}
 	}
 	known := false
@@ -85,9 +85,9 @@ func decodeAnswer(b []byte, key string, outcomes ...string) (*idem.Answer, error
 	}
 	switch {
 	case !known:
-		return nil, &unexpectedResponse{fmt.Sprintf("the answer has the outcome %q", ans.Outcome)}
+		return nil, &unexpectedResponse{fmt.Sprintf("the response has the outcome %q", ans.Outcome)}
 	case ans.Record == nil:
-		return nil, &unexpectedResponse{"the answer has no record"}
+		return nil, &unexpectedResponse{"the response has no record"}
 	case key != "" && ans.Record.Key != key:
 		return nil, errOtherKey
 	}
@@ -98,7 +98,7 @@ func decodeAnswer(b []byte, key string, outcomes ...string) (*idem.Answer, error
 func leaseOf(ans *idem.Answer, sent time.Time) (Lease, error) {
 	d, err := time.ParseDuration(ans.LeaseRemaining)
 	if err != nil || d < 0 {
-		return Lease{}, &unexpectedResponse{fmt.Sprintf("the answer has the leaseRemaining %q", ans.LeaseRemaining)}
+		return Lease{}, &unexpectedResponse{fmt.Sprintf("the response has the leaseRemaining %q", ans.LeaseRemaining)}
 	}
 	return Lease{sent, d}, nil
 }

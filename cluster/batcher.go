@@ -259,7 +259,7 @@ func (n *Node) appendEntry(ctx context.Context, e *fsm.Entry) outcome {
 			n.abandoned.Add(1)
 		}
 		if resultOf(err) == indeterminate && !errors.Is(err, raft.ErrLeadershipLost) {
-			n.log.Warn("the fate of a log entry is unknown", "error", err)
+			n.log.Warn("the result of a log entry is unknown", "error", err)
 		}
 		return outcome{fate: resultOf(err), err: err}
 	}

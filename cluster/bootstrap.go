@@ -29,7 +29,7 @@ func (n *Node) firstStart(ctx context.Context) (done bool, err error) {
 				waiting = append(waiting, "if all nodes have lost their data, restore it: onced backup restore")
 				defer sleep(ctx, manualPause)
 			}
-			n.waitFor("joining: waiting for a node that lets this one in", waiting)
+			n.waitFor("joining: waiting for a node to accept this one", waiting)
 			return false, nil
 		}
 		n.starting.Store("")

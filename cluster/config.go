@@ -150,7 +150,7 @@ func (c Config) validated() (Config, error) {
 		return c, storage.Refusef("cluster list does not name this node (%s): add %s=%s", c.NodeID, c.NodeID, c.PeerAdvertise)
 	}
 	if voters == 0 {
-		return c, storage.Refusef("cluster list: all nodes are learners, and nobody could decide anything: take one out of --learners")
+		return c, storage.Refusef("cluster list: all nodes are learners, but at least one must vote: remove one from --learners")
 	}
 	if c.Multiplier == 0 {
 		c.Multiplier = 2

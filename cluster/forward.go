@@ -11,7 +11,7 @@ import (
 	"github.com/onced/onced/fsm"
 )
 
-var errLeaderChanged = errors.New("the leader changed before it answered")
+var errLeaderChanged = errors.New("the leader changed before it responded")
 
 // forward sends a request to the leader. It forwards commands, not HTTP requests,
 // so a request that is sent twice is not decided twice. It ends when the leader
@@ -83,7 +83,7 @@ func outcomeOf(resp *peerpb.Response) outcome {
 	case *peerpb.Response_Unknown:
 		return outcome{fate: indeterminate, err: errors.New(b.Unknown.Detail)}
 	}
-	return outcome{fate: indeterminate, err: errors.New("the leader's answer is of an unknown kind")}
+	return outcome{fate: indeterminate, err: errors.New("the leader's response is of an unknown kind")}
 }
 
 // servePeer handles a request of another node.
@@ -199,7 +199,7 @@ func (n *Node) refill(ctx context.Context, o outcome) outcome {
 			n.fsm.read(func(m *fsm.Machine) { r.Record, whole = m.WithResponse(r.Record) })
 		}
 		if !whole {
-			return outcome{fate: indeterminate, err: errors.New("the leader's answer was too large to send whole")}
+			return outcome{fate: indeterminate, err: errors.New("the leader's response was too large to send in full")}
 		}
 	}
 	return o

@@ -156,7 +156,7 @@ func openIdentity(dir, nodeID string, members []Member, rand io.Reader) (*identi
 		return &identityStore{current: id}, err
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, storage.Refusef("data directory %s cannot be made: %w", dir, err)
+		return nil, storage.Refusef("data directory %s cannot be created: %w", dir, err)
 	}
 	s := &identityStore{path: filepath.Join(dir, identityFile)}
 	id, err := readIdentity(s.path)
@@ -170,7 +170,7 @@ func openIdentity(dir, nodeID string, members []Member, rand io.Reader) (*identi
 		return s, s.create(dir, fresh)
 	}
 	if err != nil {
-		return nil, storage.Refusef("%s is damaged (%w): put a good copy back. If there is none: %s", s.path, err, storage.SeeDamaged)
+		return nil, storage.Refusef("%s is damaged (%w): restore a good copy. If there is none: %s", s.path, err, storage.SeeDamaged)
 	}
 	if id.NodeID != nodeID {
 		return nil, storage.Refusef("data directory %s belongs to node %s, not to %s: use its own directory, or set --node-id %s", dir, id.NodeID, nodeID, id.NodeID)

@@ -180,7 +180,7 @@ func (n *Node) upgrade() (u idem.Upgrade, rises time.Time) {
 	u.Possible = max(u.Active, common)
 	switch newest := n.peers.newest(); {
 	case u.Possible > u.Active:
-		u.Detail = "onced upgrade finish makes use of it; until then you can go back to the version before"
+		u.Detail = "activate it with onced upgrade finish; until then you can roll back to the previous version"
 		if !u.Held && u.Active < fsm.ClosedLevel {
 			rises = since.Add(n.cfg.levelAfter)
 			u.RisesAt = idem.Timestamp(rises)

@@ -24,50 +24,50 @@ type collector struct {
 func newCollector(n *Node) *collector {
 	c := &collector{node: n, descs: map[string]*prometheus.Desc{}, applies: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name:    "onced_apply_duration_seconds",
-		Help:    "Time that this node's machine took for a log entry, by what was in it: a sweep or none.",
+		Help:    "Time to apply a log entry to the state machine, by whether it contains a sweep.",
 		Buckets: []float64{.0001, .00025, .0005, .001, .002, .003, .004, .005, .0075, .01, .02, .05, .1, .25, 1},
 	}, []string{"entry"}), writes: prometheus.NewHistogram(prometheus.HistogramOpts{
 		Name:    "onced_log_sync_duration_seconds",
-		Help:    "Time that this node's disk took to have log entries for good. Each decision waits for it on a majority.",
+		Help:    "Latency of the Raft log's fsync. Every write waits for it on a majority of nodes.",
 		Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 8},
 	})}
 	n.fsm.swept, n.fsm.others = c.applies.WithLabelValues("sweep"), c.applies.WithLabelValues("other")
 	add := func(name, help string, labels ...string) {
 		c.descs[name] = prometheus.NewDesc(name, help, labels, nil)
 	}
-	add("onced_node_info", "1, labelled with the id of this node, as peer has it elsewhere.", "node")
-	add("onced_voters", "Nodes of the cluster that have a vote.")
-	add("onced_voters_reachable", "Nodes with a vote that have answered this node lately, itself included.")
-	add("onced_leader_changes_total", "Times that this node has heard of a leader: another one, or one after there was none.")
-	add("onced_applied_index", "Log index that this node's machine has applied.")
-	add("onced_leader", "1 while this node leads and may decide.")
-	add("onced_leader_known", "1 while this node knows a leader.")
-	add("onced_ready", "1 while every readiness check passes.")
+	add("onced_node_info", "Always 1, labelled with this node's id, as in the peer label of other metrics.", "node")
+	add("onced_voters", "Number of voting nodes.")
+	add("onced_voters_reachable", "Voting nodes that have responded to this node recently, including itself.")
+	add("onced_leader_changes_total", "Leader changes seen by this node, including a leader after a time without one.")
+	add("onced_applied_index", "Last log index applied to this node's state machine.")
+	add("onced_leader", "1 if this node is the leader and can commit writes.")
+	add("onced_leader_known", "1 if this node knows a leader.")
+	add("onced_ready", "1 if every readiness check passes.")
 	add("onced_write_wait_seconds", "How long this node has waited for the cluster to decide any write; 0: it is not waiting. An idle cluster is probed every 15 s.")
-	add("onced_term", "Raft term of this node.")
+	add("onced_term", "Current Raft term of this node.")
 	add("onced_log_entries_total", "Log entries that this node proposed.")
 	add("onced_log_commands_total", "Commands in the log entries that this node proposed.")
-	add("onced_abandoned_entries_total", "Log entries whose fate this node stopped waiting for, at its end.")
-	add("onced_waiting_commands", "Commands that wait for a log entry on this node. A large one counts once for each 16 KiB.")
-	add("onced_forwarded_total", "Messages that this node sent to a leader to have commands decided.")
-	add("onced_local_answers_total", "Commands that this node answered from its own memory.")
-	add("onced_parked_calls", "Calls that wait on this node for another attempt.")
+	add("onced_abandoned_entries_total", "Proposed log entries whose result was still unknown when this node stopped.")
+	add("onced_waiting_commands", "Commands queued for a log entry on this node. A large command counts once per 16 KiB.")
+	add("onced_forwarded_total", "Messages with commands that this node forwarded to the leader.")
+	add("onced_local_answers_total", "Commands that this node served from its local state.")
+	add("onced_parked_calls", "Requests waiting on this node for another attempt's outcome.")
 	add("onced_log_bytes", "Bytes of the log store on disk.")
 	add("onced_state_bytes", "Bytes of the state on disk.")
-	add("onced_disk_free_bytes", "Room on the disk of the data directory; +Inf in memory.")
-	add("onced_disk_reserve_bytes", "Room on that disk that is not for new claims.")
-	add("onced_claims_refused_for_room", "1 while this node leads and refuses new claims, because disks are nearly full.")
-	add("onced_snapshot_timestamp_seconds", "When this node's newest snapshot was made, in seconds since 1970; 0: there is none. The log behind it can go.")
-	add("onced_sweep_lag_seconds", "How long the record that is next to be swept has been due; 0: none is.")
+	add("onced_disk_free_bytes", "Free space on the data directory's disk; +Inf for an in-memory node.")
+	add("onced_disk_reserve_bytes", "Space on the data directory's disk that is reserved, and not available to new keys.")
+	add("onced_claims_refused_for_room", "1 if this node is the leader and rejects new keys because disks are nearly full.")
+	add("onced_snapshot_timestamp_seconds", "Time of this node's newest snapshot, in Unix seconds; 0 if there is none.")
+	add("onced_sweep_lag_seconds", "How long the oldest record that is due for deletion has waited for a sweep; 0 if there is none.")
 	add("onced_peer_clock_offset_seconds", "How far a peer's wall clock is ahead of this node's.", "peer")
-	add("onced_records", "Records by namespace and status, expired ones apart. lapsed: the lease is over, and the next caller takes over. redrivable: a retry may still settle it. uncertain: it needs a person. Beyond 1,000 namespaces those with fewest records are counted together, as _other.", "namespace", "status")
-	add("onced_namespaces_held", "Namespaces that refuse new keys until a person opens them, after a restore or for an import.")
+	add("onced_records", "Records by namespace and status, excluding expired ones. lapsed: the lease has expired, and the next caller takes over. redrivable: a retry may still settle it. uncertain: it needs an operator. Beyond 1,000 namespaces, the smallest are grouped as _other.", "namespace", "status")
+	add("onced_namespaces_held", "Held namespaces: they reject new keys until an operator opens them, after a restore or an import.")
 	add("onced_record_bytes", "Bytes that count against the quota of a namespace.", "namespace")
 	add("onced_namespace_max_records", "Limit on the records of a namespace; absent without one.", "namespace")
 	add("onced_namespace_max_bytes", "Limit on onced_record_bytes of a namespace; absent without one.", "namespace")
-	add("onced_oldest_uncertain_seconds", "How long the record has been uncertain that has waited for a person for longest; 0: none does.", "namespace")
-	add("onced_raft_last_contact_seconds", "Time since raft here heard of its leader; 0 on the leader, absent before the first.")
-	add("onced_raft", "A figure of raft's own statistics.", "name")
+	add("onced_oldest_uncertain_seconds", "How long the oldest key that needs an operator has been uncertain; 0 if there is none.", "namespace")
+	add("onced_raft_last_contact_seconds", "Time since this node's last contact with the leader; 0 on the leader, absent before the first contact.")
+	add("onced_raft", "Statistics of the Raft library.", "name")
 	return c
 }
 

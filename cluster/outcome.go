@@ -38,7 +38,7 @@ var (
 	errHalted     = errors.New("the node has halted")
 	errStarting   = errors.New("the node has not joined the others yet")
 	errLate       = errors.New("the call's deadline passed before it was proposed")
-	errNoAnswer   = errors.New("no answer before the deadline")
+	errNoAnswer   = errors.New("no response before the deadline")
 	errHungUp     = errors.New("the client closed the connection")
 	errStoodStill = errors.New("the leader was paused while the call waited there")
 	errNoClock    = errors.New("the wall clocks of a majority are not known yet")

@@ -89,7 +89,7 @@ func unreadable(err error) error {
 	case errors.Is(err, fsm.ErrUnknownFormat):
 		return storage.Refusef("the backup was made by a later version of onced, restore it with that one: %w", err)
 	case errors.Is(err, fsm.ErrDamaged):
-		return storage.Refusef("the backup is damaged, take another: %w", err)
+		return storage.Refusef("the backup is damaged, use another: %w", err)
 	}
 	return err
 }

@@ -198,11 +198,11 @@ func (p *peerConn) roundTrip(ctx context.Context, req *peerpb.Request) (*peerpb.
 		case resp := <-answer: // it was the last thing that arrived
 			return resp, nil
 		default:
-			return nil, fmt.Errorf("the connection ended before an answer: %w", p.goneErr)
+			return nil, fmt.Errorf("the connection ended before a response: %w", p.goneErr)
 		}
 	case <-ctx.Done():
 		p.suspect(sent)
-		return nil, fmt.Errorf("no answer: %w", ctx.Err())
+		return nil, fmt.Errorf("no response: %w", ctx.Err())
 	}
 }
 
@@ -341,7 +341,7 @@ func (s *peerSession) answer(ctx context.Context, req *peerpb.Request) *peerpb.R
 	if resp := (*h)(ctx, s.from, req); resp != nil {
 		return resp
 	}
-	return unknownOf("the request has no answer")
+	return unknownOf("the request has no response")
 }
 
 // write sends a reply, or ends the connection: the other node would wait for a
@@ -349,7 +349,7 @@ func (s *peerSession) answer(ctx context.Context, req *peerpb.Request) *peerpb.R
 func (s *peerSession) write(id uint64, resp *peerpb.Response) {
 	b, err := appendFrame(nil, &peerpb.Response{Id: id, Body: resp.GetBody()}, maxFrame)
 	if err != nil {
-		b, err = appendFrame(nil, &peerpb.Response{Id: id, Body: unknownOf("the answer is too large").Body}, maxFrame)
+		b, err = appendFrame(nil, &peerpb.Response{Id: id, Body: unknownOf("the response is too large").Body}, maxFrame)
 	}
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()

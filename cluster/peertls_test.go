@@ -106,9 +106,9 @@ func TestPeerTLSRefuses(t *testing.T) {
 		want  string
 	}{
 		"plaintext":           {want: "the caller uses plaintext"},
-		"no certificate":      {shows: a.node("n1"), bare: true, want: "no certificate was shown"},
+		"no certificate":      {shows: a.node("n1"), bare: true, want: "no certificate was presented"},
 		"a client's":          {shows: a.source(pki.Client, "n1", now), want: "n1 is a client"},
-		"another authority's": {shows: newTestAuthority(t).node("n1"), want: "not signed by an authority"},
+		"another authority's": {shows: newTestAuthority(t).node("n1"), want: "not signed by a trusted authority"},
 		"another cluster's":   {shows: a.of("c-2").node("n1"), want: "n1 is a node of cluster c-2, and this is c-1"},
 		"ended":               {shows: a.source(pki.Node, "n1", now.Add(-pki.LeafLife-time.Hour)), want: "the certificate of node n1 ended on"},
 		"another node's":      {shows: a.node("n3"), want: "the certificate is that of n3, the hello that of n1"},
@@ -173,7 +173,7 @@ func TestPeerTLSJudgesWhoAnswers(t *testing.T) {
 	t.Parallel()
 	a := newTestAuthority(t)
 	for want, there := range map[string]*pki.Source{
-		"not signed by an authority":                   newTestAuthority(t).node("n2"),
+		"not signed by a trusted authority":                   newTestAuthority(t).node("n2"),
 		"is a node of cluster c-2":                     a.of("c-2").node("n2"),
 		"that of n3, the answer that of n2":            a.node("n3"),
 		"TLS handshake failed: tls: first record does": nil,

@@ -175,10 +175,10 @@ func (s Survivor) without(gone []string) (self Member, err error) {
 	gone = slices.Sorted(slices.Values(gone))
 	switch {
 	case self.ID == "":
-		return self, storage.Refusef("%s is no member of its cluster any more: recover another node", s.NodeID)
+		return self, storage.Refusef("%s is no longer a member of its cluster: recover another node", s.NodeID)
 	case len(others) == 0 && s.Successor != "": // it does not start as it is
 	case len(others) == 0:
-		return self, storage.Refusef("%s is alone in its cluster, and needs nobody else: start it", s.NodeID)
+		return self, storage.Refusef("%s is the only member of its cluster and needs no recovery: start it", s.NodeID)
 	case !slices.Equal(others, gone):
 		return self, storage.Refusef("the other members are %s, and not %s: those that are named must never run again, so name exactly them", strings.Join(others, ","), strings.Join(gone, ","))
 	}
@@ -285,7 +285,7 @@ func (r Reseed) seed(draft string, o Outline, load func(*storage.Store) (*fsm.Ma
 func (r Reseed) fits(m *fsm.Machine) error {
 	switch at := m.Now().Std(); {
 	case m.Level() > fsm.Level:
-		return storage.Refusef("the data is at feature level %d, and onced %s knows only %d: take a later version", m.Level(), r.Version, fsm.Level)
+		return storage.Refusef("the data is at feature level %d, and onced %s knows only %d: use a later version", m.Level(), r.Version, fsm.Level)
 	case r.NoHold != "" && r.NoHold != m.ClusterID():
 		return storage.Refusef("--no-hold %s: the data is of another cluster. Keys of real payments would run twice, so name the right one", r.NoHold)
 	case r.Now.Add(ClockSlack).Before(at):

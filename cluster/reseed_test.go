@@ -153,7 +153,7 @@ func TestFromBackup(t *testing.T) {
 	if _, err := later.View().WriteTo(&ofLater); err != nil {
 		t.Fatal(err)
 	}
-	refusedReseed(t, dir, from(reseed(data), ofLater.Bytes()), "take a later version")
+	refusedReseed(t, dir, from(reseed(data), ofLater.Bytes()), "use a later version")
 	full := filepath.Join(c.dir, "n2")
 	refusedReseed(t, full, from(reseed(full), c.backup), "is not empty, it holds")
 
@@ -208,7 +208,7 @@ func TestFromSurvivor(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	refusedReseed(t, data, recover("n2", "n3"), "n1 is alone in its cluster")
+	refusedReseed(t, data, recover("n2", "n3"), "n1 is the only member of its cluster")
 	one := c.alone(t, c.dir, made)
 	if r, _ := decide(t, one.nodes[0], reserveCmd("after-backup")); r.Outcome != fsm.OutcomeReplayed {
 		t.Errorf("what was settled last: %v %s", r.Outcome, r.Code)

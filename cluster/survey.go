@@ -81,6 +81,6 @@ func checkSuccessor(id identity) error {
 	if id.Successor == "" {
 		return nil
 	}
-	return storage.Refusef("cluster %s was restored or recovered from that of this node, %s: both would run the same keys. To have %s in the new cluster: empty its data directory, and add it there with onced node add. If the new cluster was a mistake, stop it for good, and run onced recover on this data",
+	return storage.Refusef("cluster %s was restored or recovered from that of this node, %s: both would run the same keys. To have %s in the new cluster: empty its data directory, and add it there with onced node add. If the new cluster was a mistake, stop it permanently, and run onced recover on this data",
 		id.Successor, id.ClusterID, id.NodeID)
 }

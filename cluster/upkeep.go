@@ -23,7 +23,7 @@ func (n *Node) boundLog(ctx context.Context) {
 		var unmarked error // raft has logged it
 		err := n.store.BoundLog(n.space(), func() { unmarked = await(ctx, n.raft.Load().Snapshot()) })
 		if err != nil {
-			n.log.Warn("the log cannot be cut", "error", err)
+			n.log.Warn("cannot truncate the Raft log", "error", err)
 		}
 		if err != nil || unmarked != nil {
 			sleep(ctx, purgeEvery)

@@ -123,7 +123,7 @@ func TestCertificatesAreReplacedUnderLoad(t *testing.T) {
 				t.Fatalf("n2 shows another certificate on %s", port)
 			}
 		}
-		return strings.Contains(m.proc[1].Stderr.String(), "its key is that of another certificate")
+		return strings.Contains(m.proc[1].Stderr.String(), "key belongs to another certificate")
 	})
 	end()
 }
@@ -163,9 +163,9 @@ func TestStrangersAtTheInterNodePort(t *testing.T) {
 	before := m.shell(". ./onced-cluster/admin/env.sh; onced node ls | grep leader")
 	log := &m.proc[0].Stderr
 	for _, x := range []struct{ cert, want string }{
-		{"", "no certificate was shown"},
+		{"", "no certificate was presented"},
 		{"onced-cluster/clients/gateway-eu/client", "gateway-eu is a client"},
-		{"other/n1/tls/node", "not signed by an authority"},
+		{"other/n1/tls/node", "not signed by a trusted authority"},
 		{"ended", "the certificate of node n2 ended on"},
 		{"plaintext", "the caller uses plaintext"},
 	} {

@@ -241,7 +241,7 @@ func TestKilledRestore(t *testing.T) {
 		default:
 			t.Fatalf("round %d: exit %d, %s", round, code, out)
 		}
-		n.does([]string{"recover", "--data-dir", data}, "n1 is alone in cluster ")
+		n.does([]string{"recover", "--data-dir", data}, "n1 is the only member of cluster ")
 		if err := os.RemoveAll(data); err != nil {
 			t.Fatal(err)
 		}

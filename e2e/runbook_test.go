@@ -149,7 +149,7 @@ func TestRunbookLostMajority(t *testing.T) {
 	s.refusesToStart(2, "n1 is in cluster ")
 	s.proc[0].Kill()
 	s.refusesToStart(2, "was restored or recovered from that of this node")
-	s.says(s.asRoot(2, "onced recover --data-dir /var/lib/onced"), "has taken the place of this one", "--gone n1,n2")
+	s.says(s.asRoot(2, "onced recover --data-dir /var/lib/onced"), "has replaced this one", "--gone n1,n2")
 	s.startUnit(0)
 	s.rebuild(known)
 }
@@ -173,6 +173,6 @@ func TestRunbookLostCluster(t *testing.T) {
 	s.says(s.asRoot(0, s.steps(toRestore)), "Tokens are as they were then: admin.")
 	s.proc[0].Says("cluster n1 ready")
 	s.refusesToStart(1, "from the same cluster as this node")
-	s.refusesSteps(2, toRestore, "has already taken the place of")
+	s.refusesSteps(2, toRestore, "has already replaced")
 	s.rebuild(known)
 }

@@ -100,11 +100,11 @@ func (u *run) receipt(rec *idem.Record) (*answer, *idem.Error) {
 		case a.status/100 == 2:
 			return a, nil
 		case a.status/100 == 3:
-			return nil, u.unacknowledged("the recorded answer is a redirect, so the event may not have been handled")
+			return nil, u.unacknowledged("the recorded response is a redirect, so the event may not have been handled")
 		}
 	case status == "cancelled", status == "failed" && byPerson(rec.Resolution):
 	default:
-		return nil, u.unacknowledged("the event is recorded as " + status + ", and no person has settled it")
+		return nil, u.unacknowledged("the event is recorded as " + status + ", and no operator has settled it")
 	}
 	return &answer{status: http.StatusOK}, nil
 }

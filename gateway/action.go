@@ -43,7 +43,7 @@ func (a *Action) UnmarshalText(b []byte) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%q is no action: use commit, fail, release or uncertain", b)
+	return fmt.Errorf("%q is not an action: use commit, fail, release or uncertain", b)
 }
 
 // StatusRule maps one status, or a class of statuses, to an action.
@@ -67,7 +67,7 @@ func (s *StatusRule) UnmarshalText(b []byte) error {
 	}
 	n, err := strconv.Atoi(status)
 	if err != nil || (n < 2 || n > 5) && (n < 200 || n > 599) {
-		return fmt.Errorf("%q is no status: use 200 to 599, or 2xx to 5xx", status)
+		return fmt.Errorf("%q is not a status: use 200 to 599, or 2xx to 5xx", status)
 	}
 	s.Status = n
 	return nil

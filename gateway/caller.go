@@ -125,7 +125,7 @@ func unknownCaller(detail string) *idem.Error {
 // have identities.
 func (g *Guard) identityOf(q *http.Request, rule *Rule, c Caller) (string, *idem.Error) {
 	if err := rule.follows(c); err != nil {
-		return "", &idem.Error{Code: idem.CodeUnavailable, Detail: "the gateway cannot tell who asks: " + err.Error()}
+		return "", &idem.Error{Code: idem.CodeUnavailable, Detail: "the gateway cannot identify the caller: " + err.Error()}
 	}
 	var id string
 	var refused *idem.Error
@@ -180,11 +180,11 @@ func (r *Rule) headerIdentity(q *http.Request, name string) (string, *idem.Error
 	lines := q.Header[name]
 	switch {
 	case !r.isSecret(name) && !r.trusts(q.RemoteAddr):
-		return "", unknownCaller("the header " + name + " is taken from trusted proxies alone, and the request came from another address")
+		return "", unknownCaller("the header " + name + " is accepted only from trusted proxies, and the request came from another address")
 	case len(lines) > 1:
 		return "", unknownCaller("the header " + name + " is there more than once")
 	case len(lines) == 0:
-		return "", unknownCaller("the header " + name + ", which says who asks, is missing")
+		return "", unknownCaller("the header " + name + ", which identifies the caller, is missing")
 	}
 	if slices.Contains(connectionTokens(q.Header), name) {
 		return "", unknownCaller("the Connection header names " + name + ", which must reach the upstream")

@@ -59,17 +59,17 @@ func (n *namespace) agree(ctx context.Context, p *policy, r *Rule) (*policy, err
 	now := r.callerUnder(p).String()
 	switch {
 	case p.callers.unknown != nil:
-		return nil, &PolicyError{n.Namespace(), "tells callers apart in a way that this version does not know: " + p.callers.unknown.Error(), "onced ns set " + n.Namespace() + " --caller RULE"}
+		return nil, &PolicyError{n.Namespace(), "identifies callers in a way that this version does not know: " + p.callers.unknown.Error(), "onced ns set " + n.Namespace() + " --caller RULE"}
 	case own != "" && own != now:
-		return nil, &PolicyError{n.Namespace(), "tells callers apart by " + now + ", and this gateway by " + own, "--caller " + now}
+		return nil, &PolicyError{n.Namespace(), "identifies callers by " + now + ", and this gateway by " + own, "--caller " + now}
 	}
 	if err := r.follows(p.callers.now); err != nil {
-		return nil, &PolicyError{n.Namespace(), "tells callers apart by " + now + ", and this gateway cannot: " + err.Error(), "--trusted-proxies, or another gateway"}
+		return nil, &PolicyError{n.Namespace(), "identifies callers by " + now + ", and this gateway cannot: " + err.Error(), "--trusted-proxies, or another gateway"}
 	}
 	for _, former := range p.callers.formers {
 		if err := r.follows(former); err != nil {
 			return nil, &PolicyError{
-				n.Namespace(), "has records from when callers were told apart by " + former.String() + ", and this gateway cannot: " + err.Error(),
+				n.Namespace(), "has records from when callers were identified by " + former.String() + ", and this gateway cannot: " + err.Error(),
 				"what that took, until those records are gone; or use a new namespace",
 			}
 		}
@@ -155,10 +155,10 @@ func (n *namespace) tellCallers(c *callerRules, own string) {
 		n.log.Warn("this guard has no caller setting and follows the rule of its namespace, so it does not compare credentials. Set caller to confirm that, or use a namespace of its own",
 			"namespace", n.Namespace(), "caller", c.now.String())
 	case c.now.Kind == "":
-		n.log.Info("callers share their keys, and only the first one's credentials are shown its answer: a client that changes its token between two tries is told 422. Set caller to tell them apart",
+		n.log.Info("callers share their keys, and a response is replayed only to the first caller's credentials: a client that changes its token between retries gets 422. Set caller to identify them",
 			"namespace", n.Namespace())
 	case c.now.Kind == CallerHeader && slices.Contains(secrets, c.now.Name):
-		n.log.Warn("callers are told apart by a credential: a request that is repeated with a new one runs again. Do so only for API keys that never change",
+		n.log.Warn("callers are identified by a credential: a request that is retried with a new one runs again. Use this only for API keys that never change",
 			"namespace", n.Namespace(), "caller", c.now.String())
 	default:
 		n.log.Info("callers are told apart", "namespace", n.Namespace(), "caller", c.now.String())

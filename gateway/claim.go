@@ -104,7 +104,7 @@ func (c *claim) address() *idem.Error {
 	}
 	if err != nil {
 		if c.in.r.Context().Err() == nil {
-			c.g.log.Warn("refused: how callers are told apart is not known", "rule", c.rule.Name, "cause", err)
+			c.g.log.Warn("refused: the namespace's caller rule is not known", "rule", c.rule.Name, "cause", err)
 		}
 		return refusalOf(err)
 	}

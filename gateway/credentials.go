@@ -38,9 +38,9 @@ func (c *Credential) UnmarshalText(b []byte) error {
 func (c Credential) validate() error {
 	switch {
 	case c.Kind != "header" && c.Kind != "cookie":
-		return fmt.Errorf("%q is no credential: use header:NAME or cookie:NAME", c.Kind+":"+c.Name)
+		return fmt.Errorf("%q is not a credential: use header:NAME or cookie:NAME", c.Kind+":"+c.Name)
 	case !idem.IsHeaderName(c.Name):
-		return fmt.Errorf("%q is no name of a %s", c.Name, c.Kind)
+		return fmt.Errorf("%q is not a valid %s name", c.Name, c.Kind)
 	case c.Kind == "header" && c.Name == "Cookie":
 		return fmt.Errorf("cookies change between requests: use the name of the session cookie, as in cookie:session")
 	}

@@ -104,7 +104,7 @@ func TestCorrelation(t *testing.T) {
 						t.Errorf("%s: replayed with %v", name, again.header)
 					}
 				}
-				if n := log.with("a key is in doubt", id, "rule=/*", "onced resolve", "onced key get"); n != want {
+				if n := log.with("a key is uncertain", id, "rule=/*", "onced resolve", "onced key get"); n != want {
 					t.Errorf("%s %s: %d lines, want %d:\n%s", name, path, n, want, log)
 				}
 			}

@@ -84,7 +84,7 @@ func (in *incoming) json() (jsontext.Value, *idem.Error) {
 	doc := jsontext.Value(in.body)
 	if !doc.IsValid() {
 		if says || trimmed[0] == '{' {
-			in.refused = &idem.Error{Code: idem.CodeInvalidRequest, Detail: "the body is not well-formed JSON (or has a member twice)"}
+			in.refused = &idem.Error{Code: idem.CodeInvalidRequest, Detail: "the body is not well-formed JSON (or has a duplicate field)"}
 		}
 		return nil, in.refused
 	}
@@ -221,7 +221,7 @@ func (r *Rule) completeAccounts() error {
 	r.Accounts = slices.Clone(r.Accounts)
 	for i, name := range r.Accounts {
 		if !idem.IsHeaderName(name) {
-			return fmt.Errorf("accounts: %q is no header name", name)
+			return fmt.Errorf("accounts: %q is not a header name", name)
 		}
 		r.Accounts[i] = http.CanonicalHeaderKey(name)
 	}

@@ -46,7 +46,7 @@ func (k KeySource) validate() error {
 	switch k.Kind {
 	case FromHeader:
 		if !idem.IsHeaderName(k.Name) {
-			return fmt.Errorf("%q is no header name such as Idempotency-Key", k.Name)
+			return fmt.Errorf("%q is not a header name such as Idempotency-Key", k.Name)
 		}
 		return nil
 	case FromBody:
@@ -57,7 +57,7 @@ func (k KeySource) validate() error {
 		}
 		return nil
 	}
-	return fmt.Errorf("%q is no source of keys: use header:NAME, body:POINTER or fingerprint:trade", k.String())
+	return fmt.Errorf("%q is not a key source: use header:NAME, body:POINTER or fingerprint:trade", k.String())
 }
 
 // identity is the key or the fingerprint of a request.

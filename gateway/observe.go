@@ -130,9 +130,9 @@ func (o *observation) observe(refused *idem.Error) {
 
 // observedLines are the log messages for the values of Event.Would.
 var observedLines = map[string]string{
-	"replayed":  "observed: this request would not have run, and its caller would have been given the first answer",
+	"replayed":  "observed: this request would not have run, and its caller would have been given the first response",
 	"refused":   "observed: this request would have been refused",
-	"uncertain": "observed: this request would have left its key in doubt, and retries of it would have been refused",
+	"uncertain": "observed: this request would have left its key uncertain, and retries of it would have been refused",
 }
 
 // claim claims the key as for a guarded request. The error is what the caller would
@@ -230,7 +230,7 @@ func (n *namespace) observations(ctx context.Context, g *Guard) (*client.Client,
 	n.observedTried, n.observedFault = time.Now(), err
 	if err != nil {
 		g.log.Warn("observing is not possible: all requests pass unobserved", "cause", err,
-			"next", "see that the cluster answers and that the namespace "+n.Namespace()+" exists; if this gateway may not make namespaces: onced ns set "+name+" --on-lease-expiry rerun")
+			"next", "check that the cluster responds and that the namespace "+n.Namespace()+" exists; if this gateway may not make namespaces: onced ns set "+name+" --on-lease-expiry rerun")
 		return nil, err
 	}
 	n.observed = c

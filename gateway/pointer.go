@@ -54,7 +54,7 @@ func (m *Match) in(body jsontext.Value) bool {
 
 func checkPointer(s string) error {
 	if !strings.HasPrefix(s, "/") || !jsontext.Pointer(s).IsValid() {
-		return fmt.Errorf("%q is no JSON pointer such as /idempotencyKey", s)
+		return fmt.Errorf("%q is not a JSON pointer such as /idempotencyKey", s)
 	}
 	return nil
 }

@@ -153,11 +153,11 @@ func (r *Rule) fits(p *policy) (problem, mend string) {
 	case p.reruns:
 		return "lets expired keys run again, and a probe would then find the order before (on-expired)", "--on-expired reject, or a route without probe"
 	case now.Kind == CallerHeader && r.isSecret(now.Name):
-		return "tells callers apart by the credentials in " + now.Name + ", which a probe would write into records and URLs", "--caller with an identity that is no secret, or a route without probe"
+		return "identifies callers by the credentials in " + now.Name + ", which a probe would write into records and URLs", "--caller with an identity that is no secret, or a route without probe"
 	case known && !named:
-		return "tells callers apart, and the probe " + r.Probe.URL + " does not: it would find another one's order", "{caller} in the route's probe"
+		return "identifies callers, but the probe " + r.Probe.URL + " does not: it could find another caller's order", "{caller} in the route's probe"
 	case named && !known:
-		return "does not tell callers apart, and the probe " + r.Probe.URL + " has {caller}", "--caller RULE, or a probe without {caller}"
+		return "does not identify callers, but the probe " + r.Probe.URL + " has {caller}", "--caller RULE, or a probe without {caller}"
 	}
 	return "", ""
 }

@@ -497,9 +497,9 @@ func TestProbe_Refused(t *testing.T) {
 	}
 	for _, c := range []struct{ policy, probe, says string }{
 		{`{"onExpired":"rerun"}`, "/{key}", "on-expired"},
-		{`{"caller":"whoami:/me#/id"}`, "/{key}", "tells callers apart"},
+		{`{"caller":"whoami:/me#/id"}`, "/{key}", "identifies callers"},
 		{`{"caller":"header:X-Api-Key"}`, "/{key}?of={caller}", "X-Api-Key"},
-		{`{"caller":"none"}`, "/{key}?of={caller}", "does not tell callers apart"},
+		{`{"caller":"none"}`, "/{key}?of={caller}", "does not identify callers"},
 		{`{"caller":"whoami:/me#/id"}`, "/{key}?of={caller}", ""},
 	} {
 		f := newFront(t, "http://127.0.0.1:1", probing(c.probe))

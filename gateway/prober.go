@@ -224,7 +224,7 @@ func (p *prober) settle(ctx context.Context, q *pursuit, ns *namespace, rules *r
 		rec, err := q.ask(ctx, rule.Probe.turns, func(ctx context.Context) (*idem.Record, error) { return ns.Client.Probe(ctx, key, probe) })
 		if err == nil {
 			if rec.Resolution != nil && rec.Resolution.Actor == probe.Name {
-				p.g.log.Info("a key in doubt is settled: the service says what became of it",
+				p.g.log.Info("an uncertain key was resolved by a probe",
 					"rule", rule.Name, "namespace", ns.Namespace(), "key", digest(key), "verdict", rec.Status, "correlation", rec.CorrelationID)
 			}
 			return rec
@@ -238,7 +238,7 @@ func (p *prober) settle(ctx context.Context, q *pursuit, ns *namespace, rules *r
 			if rec != nil {
 				correlation = rec.CorrelationID
 			}
-			p.g.log.Warn("a key stays in doubt for now: its service is asked again and again, and a person may find out sooner",
+			p.g.log.Warn("a key stays uncertain for now: the probe keeps retrying, and an operator can resolve it sooner",
 				"rule", rule.Name, "namespace", ns.Namespace(), "key", digest(key), "correlation", correlation, "cause", err)
 		}
 		q.awaited = q.awaited && pause < probePatience
@@ -307,7 +307,7 @@ func (u *run) verdict(key string, patience time.Duration) *idem.Record {
 // asked. Otherwise a person must resolve the key, which can take days.
 func (u *run) promise(e *idem.Error) {
 	if e.Code == idem.CodeUncertain && u.asked != nil {
-		e.Detail = "the request may have had its effect, and the service is asked what became of it: send the same request again for its outcome"
+		e.Detail = "the request may have had its effect, and the service is being probed: send the same request again for its outcome"
 		e.RetryAfter = verdictRetry
 	}
 }

@@ -106,9 +106,9 @@ func (g *Guard) upstreamFailed(w http.ResponseWriter, r *http.Request, err error
 		status = http.StatusGatewayTimeout
 	}
 	if r.Context().Err() == nil {
-		g.log.Warn("the upstream did not answer", "rule", ruleOf(r).Name, "cause", err)
+		g.log.Warn("the upstream did not respond", "rule", ruleOf(r).Name, "cause", err)
 	}
-	e := &idem.Error{Code: CodeUpstreamFailed, Detail: "the upstream did not answer"}
+	e := &idem.Error{Code: CodeUpstreamFailed, Detail: "the upstream did not respond"}
 	if upstream.Safe(r.Method) {
 		e.Applied = idem.AppliedNo
 	}

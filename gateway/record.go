@@ -75,7 +75,7 @@ func encode(status int, headers [][2]string, body []byte, kept bool, limit int64
 func marshal(rec *recorded) jsontext.Value {
 	b, err := json.Marshal(rec)
 	if err != nil {
-		panic(fmt.Sprintf("gateway: an answer cannot be written as JSON: %v", err)) // cannot happen: all strings are valid UTF-8
+		panic(fmt.Sprintf("gateway: a response cannot be written as JSON: %v", err)) // cannot happen: all strings are valid UTF-8
 	}
 	return b
 }
@@ -125,7 +125,7 @@ type answer struct {
 	omitted bool // there was a body, but it was not kept
 }
 
-var errNotRecorded = errors.New("the record does not hold an answer that a gateway recorded")
+var errNotRecorded = errors.New("the record does not contain a response that a gateway recorded")
 
 // decode decodes a response that encode has written.
 func decode(v jsontext.Value) (*answer, error) {

@@ -146,7 +146,7 @@ func (m *Mode) UnmarshalText(b []byte) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%q is no mode: use enforce or observe", b)
+	return fmt.Errorf("%q is not a mode: use enforce or observe", b)
 }
 
 // Duplicates says what a duplicate of a settled request gets.
@@ -271,7 +271,7 @@ func (r Rule) complete() (Rule, error) {
 	r.Headers = slices.Clone(r.Headers)
 	for i, h := range r.Headers {
 		if !idem.IsHeaderName(h) {
-			return r, fmt.Errorf("headers: %q is no header name", h)
+			return r, fmt.Errorf("headers: %q is not a header name", h)
 		}
 		if r.Headers[i] = http.CanonicalHeaderKey(h); neverKept[r.Headers[i]] {
 			return r, fmt.Errorf("headers: %s is never kept: it belongs to one caller or one connection", r.Headers[i])

@@ -110,7 +110,7 @@ func (u *run) failure(d decision) (int, *idem.Error) {
 	case end == notSent && d.otherAttempt:
 		return http.StatusBadGateway, uncertain("the upstream cannot be reached, and an earlier attempt may have had its effect")
 	case end == notSent:
-		return 0, &idem.Error{Code: CodeUpstreamUnreachable, Detail: "nothing was sent: the upstream cannot be reached; the key was given back", RetryAfter: time.Second}
+		return 0, &idem.Error{Code: CodeUpstreamUnreachable, Detail: "nothing was sent: the upstream cannot be reached; the key was released", RetryAfter: time.Second}
 	case end == cutShort:
 		return http.StatusBadGateway, uncertain("the answer ended before its Content-Length")
 	case end == noResponse:
@@ -118,7 +118,7 @@ func (u *run) failure(d decision) (int, *idem.Error) {
 		if errors.Is(u.flight.Failed, upstream.ErrTimeout) {
 			status = http.StatusGatewayTimeout
 		}
-		return status, uncertain("the request was sent and no whole answer came back: it may have had its effect; it will not be sent again")
+		return status, uncertain("the request was sent, but no complete response came back: it may have had its effect; it will not be sent again")
 	}
 	return 0, nil
 }
@@ -241,14 +241,14 @@ func (u *run) warnDoubt(namespace string) {
 		cause = fmt.Errorf("the handler panicked: %v", u.thrown)
 	}
 	if u.redrivable {
-		u.g.log.Info("a key is in doubt, and a retry of its caller can settle it", "rule", u.rule.Name, "namespace", namespace,
+		u.g.log.Info("a key is uncertain, and its caller's retry can settle it", "rule", u.rule.Name, "namespace", namespace,
 			"key", digest(u.key), "correlation", u.call.CorrelationID, "cause", cause, "until", u.handling.attempt.RedriveUntil)
 		return
 	}
-	u.g.log.Warn("a key is in doubt: its request may have had its effect, and will not be run again until somebody says what happened",
+	u.g.log.Warn("a key is uncertain: its request may have had its effect, and will not run again until the key is resolved",
 		"rule", u.rule.Name, "namespace", namespace, "key", digest(u.key), "correlation", u.call.CorrelationID, "cause", cause,
 		"next", "onced uncertain -n "+namespace+" -o json shows the key with this correlationId; "+
-			"onced key get tells more of it; look in the service what became of it, then say so with onced resolve")
+			"onced key get shows its details; check its outcome in the service, then record it with onced resolve")
 }
 
 // ttlHeader is the header with which a service sets how long its answer is replayed.
@@ -263,7 +263,7 @@ func (u *run) setTTL(a client.Attempt) {
 	}
 	ttl, err := idem.ParseDuration("Onced-TTL", u.rec.ttl, time.Millisecond, maxTTL)
 	if err != nil {
-		u.g.log.Warn("the header Onced-TTL of an answer is malformed: its outcome is replayed for the usual time", "rule", u.rule.Name, "cause", err)
+		u.g.log.Warn("the Onced-TTL header of a response is malformed: the default ttl applies", "rule", u.rule.Name, "cause", err)
 		return
 	}
 	a.SetTTL(ttl)

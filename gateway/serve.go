@@ -215,7 +215,7 @@ func (u *run) conclude(w http.ResponseWriter, ev *Event, settled bool, err error
 		}
 	case !settled:
 		outcome = "unrecorded"
-		u.g.log.Error("an outcome is known and not recorded yet: the cluster does not answer", "rule", u.rule.Name, "key", digest(u.key),
+		u.g.log.Error("an outcome is known and not recorded yet: the cluster does not respond", "rule", u.rule.Name, "key", digest(u.key),
 			"namespace", u.ns.Namespace(), "correlation", u.call.CorrelationID, "outcome", past(action))
 	case errors.Is(err, client.ErrUnrecorded):
 		outcome = "unrecorded"
@@ -242,7 +242,7 @@ func (u *run) decline(w http.ResponseWriter, ev *Event, err error, refuse func(i
 	}
 	u.promise(e)
 	if u.in.r.Context().Err() == nil && (e.Code == idem.CodeUnavailable || e.Code == idem.CodeOverloaded || e.Code == idem.CodeUpgradeNeeded) {
-		u.g.log.Warn("refused: the cluster does not decide", "rule", u.rule.Name, "cause", err)
+		u.g.log.Warn("refused: the cluster is unavailable", "rule", u.rule.Name, "cause", err)
 	}
 	refuse(0, e)
 }
@@ -262,12 +262,12 @@ func (u *run) replay(w http.ResponseWriter, ev *Event, rec *idem.Record, refuse 
 	}
 	a, err := u.answerFor(rec)
 	if err != nil {
-		duplicate("the key has an outcome (" + rec.Status + "), and no answer was kept that could be given again")
+		duplicate("the key has an outcome (" + rec.Status + "), but no response was stored to replay")
 		return
 	}
 	if u.respelt != nil && slashRedirect(u.respelt, a.status, a.header("Location")) {
 		// It would lead back here, and the request may have run by following it.
-		refuse(0, &idem.Error{Code: idem.CodeKeyConflict, Detail: "the key was used with another spelling of the path, and its answer was a redirect", Key: rec.Key})
+		refuse(0, &idem.Error{Code: idem.CodeKeyConflict, Detail: "the key was used with another spelling of the path, and its response was a redirect", Key: rec.Key})
 		return
 	}
 	if e := u.refuseOmitted(rec, a); e != nil {

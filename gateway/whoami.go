@@ -88,7 +88,7 @@ func (r *Rule) showCredentials(ask, q *http.Request) (shown []byte) {
 // ask sends the question and returns the value at pointer in the answer.
 func (g *Guard) ask(via http.RoundTripper, question *http.Request, pointer jsontext.Pointer) (string, *idem.Error) {
 	silent := func(cause string) *idem.Error {
-		g.log.Warn("the service does not say who asks: requests are refused", "url", question.URL.Redacted(), "cause", cause)
+		g.log.Warn("the service does not identify the caller: requests are rejected", "url", question.URL.Redacted(), "cause", cause)
 		return &idem.Error{Code: idem.CodeUnavailable, Detail: "the service did not say who sent the request; nothing was run", RetryAfter: time.Second}
 	}
 	res, err := via.RoundTrip(question)
@@ -105,21 +105,21 @@ func (g *Guard) ask(via http.RoundTripper, question *http.Request, pointer jsont
 	case res.StatusCode != http.StatusOK:
 		return "", silent("it answered " + res.Status)
 	case len(body) > whoamiSize || !jsontext.Value(body).IsValid():
-		return "", silent("its answer is no JSON document, or a long one")
+		return "", silent("its response is not JSON, or is too large")
 	}
 	v, there := lookup(body, pointer)
 	if !there {
-		return "", unknownCaller("the service names nobody for these credentials")
+		return "", unknownCaller("the service has no identity for these credentials")
 	}
 	switch v.Kind() {
 	case '"':
 		text, err := jsontext.AppendUnquote(nil, v)
 		if err != nil {
-			return "", silent("the identity is no text")
+			return "", silent("the identity is not valid text")
 		}
 		return string(text), nil
 	case '0':
 		return string(v), nil
 	}
-	return "", unknownCaller("the service names nobody for these credentials")
+	return "", unknownCaller("the service has no identity for these credentials")
 }

@@ -48,7 +48,7 @@ func newAccess(o Options, reg *prometheus.Registry) *access {
 		credentials: o.Credentials, peer: o.Peer,
 		refusals: register(reg, prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "onced_access_refused_total",
-			Help: "Calls that were refused for their credentials, by reason: missing, unknown, ended or forbidden.",
+			Help: "Requests that failed authentication or authorization, by reason: missing, unknown, ended or forbidden.",
 		}, []string{"reason"})),
 	}
 	for _, reason := range []string{refusedMissing, refusedUnknown, refusedEnded, refusedForbidden} {
@@ -157,7 +157,7 @@ func (c *call) denied(reason string, code idem.Code) *idem.Error {
 		if c.by != nil {
 			name = c.by.Name
 		}
-		c.srv.log.Warn("calls are refused for their credentials; this line comes at most every 10 s, see onced_access_refused_total",
+		c.srv.log.Warn("requests failed authentication or authorization (logged at most every 10 s); see onced_access_refused_total",
 			"reason", reason, "credential", name, "operation", c.operation, "remote", c.r.RemoteAddr, "correlation_id", c.correlation)
 	}
 	if code == idem.CodeUnauthorized {

@@ -357,7 +357,7 @@ func TestWhoWatches(t *testing.T) {
 	if strings.Contains(metrics, some) || strings.Contains(metrics, all) || strings.Contains(metrics, root) {
 		t.Error("a token is in the metrics")
 	}
-	if n := strings.Count(e.logs.String(), "calls are refused"); n != 1 {
+	if n := strings.Count(e.logs.String(), "requests failed authentication"); n != 1 {
 		t.Errorf("%d lines on refused calls", n)
 	}
 }

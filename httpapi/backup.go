@@ -26,7 +26,7 @@ func (c *call) serveBackup() *reply {
 	case c.srv.backup <- struct{}{}:
 		defer func() { <-c.srv.backup }()
 	default:
-		return c.refuse(&idem.Error{Code: idem.CodeTooManyRequests, Detail: "this node sends one backup at a time: ask another node, or ask again when that one is done"})
+		return c.refuse(&idem.Error{Code: idem.CodeTooManyRequests, Detail: "this node sends one backup at a time: use another node, or retry when the running backup is done"})
 	}
 	if _, _, err := c.read(fsm.ReadOptions{Strong: true}, func(*fsm.Machine, fsm.Moment) {}); err != nil {
 		return c.refuse(err)

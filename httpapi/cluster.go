@@ -167,7 +167,7 @@ func (c *call) moveLeader() *reply {
 		case !n.Voter:
 			err = &idem.Error{Code: idem.CodeNodeConflict, Detail: "to: " + body.To + " has no vote, so it cannot lead"}
 		case n.Drained:
-			err = &idem.Error{Code: idem.CodeNodeConflict, Detail: "to: " + body.To + " is drained, so it does not lead: end that first, with onced node drain " + body.To + " --undo"}
+			err = &idem.Error{Code: idem.CodeNodeConflict, Detail: "to: " + body.To + " is drained, so it cannot lead: undo that first, with onced node drain " + body.To + " --undo"}
 		}
 		if err != nil {
 			return c.refuse(err)

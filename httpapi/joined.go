@@ -90,7 +90,7 @@ func (c *call) decideBatch(cmds []*fsm.Command) (*fsm.Decision, error) {
 // takeHeaders reads the members that stand for the headers of a joined reserve.
 func (b *reserveItem) takeHeaders(c *call, cmd *fsm.Command) *idem.Error {
 	if c.joined == "" && (b.Deadline != nil || b.Traceparent != nil) {
-		return invalid("deadline and traceparent are members only in a joined batch")
+		return invalid("deadline and traceparent are allowed only in a joined batch")
 	}
 	if b.Traceparent != nil && idem.IsTraceparent(*b.Traceparent) {
 		cmd.Traceparent = *b.Traceparent

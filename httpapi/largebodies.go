@@ -20,7 +20,7 @@ var (
 
 	overloadedByBodies = &idem.Error{
 		Code:   idem.CodeOverloaded,
-		Detail: "this node works on too many large requests: nothing was changed, repeat after Retry-After",
+		Detail: "this node is handling too many large requests: nothing was changed, retry after Retry-After",
 	}
 )
 

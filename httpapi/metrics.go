@@ -30,17 +30,17 @@ func newMetrics(reg *prometheus.Registry, version string) *metrics {
 	m := &metrics{
 		requests: register(reg, prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "onced_requests_total",
-			Help: "Answers by operation, outcome or problem code, and namespace; items of a batch count as their own operation. Beyond 1,000 namespaces those called least are counted together, as _other.",
+			Help: "Responses by operation, outcome or error code, and namespace. Each item of a batch counts as its own operation. Beyond 1,000 namespaces, the least used are grouped as _other.",
 		}, []string{"operation", "outcome", "namespace"})),
 		durations: register(reg, prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "onced_request_duration_seconds",
-			Help:    "Time from the headers of a request to its answer, by operation, without the time that it waited for another attempt.",
+			Help:    "Request latency by operation, from the headers to the response, excluding time spent waiting for another attempt.",
 			Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 60},
 		}, []string{"operation"})),
 		handler: promhttp.HandlerFor(reg, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}),
 	}
 	info := register(reg, prometheus.NewGaugeVec(prometheus.GaugeOpts{
-		Name: "onced_build_info", Help: "1, labelled with the version that runs.",
+		Name: "onced_build_info", Help: "Always 1, labelled with the running version.",
 	}, []string{"version"}))
 	info.WithLabelValues(version).Set(1)
 	return m

@@ -131,7 +131,7 @@ func (c *call) list(o fsm.ReadOptions, f func(v *fsm.View, now fsm.Moment)) (uin
 	select {
 	case c.srv.listing <- struct{}{}:
 	case <-ctx.Done():
-		return 0, 0, &idem.Error{Code: idem.CodeOverloaded, Detail: "this node makes one listing at a time, and others came first; try again later"}
+		return 0, 0, &idem.Error{Code: idem.CodeOverloaded, Detail: "this node is busy with other listings: retry later"}
 	}
 	defer func() { <-c.srv.listing }()
 	v := c.srv.node.View()

@@ -110,9 +110,9 @@ func TestCallersThatDoNotRead(t *testing.T) {
 	if n := e.srv.unwritten.bytes.Load(); n > maxUnwritten+4<<20 {
 		t.Errorf("%d bytes wait", n)
 	}
-	e.do("POST", "/v1/namespaces/large/batch", `{"operations":[{"op":"reserve","key":"large-key-0900"}]}`).problem(503, idem.CodeOverloaded).says("read slowly")
-	e.do("POST", "/v1/namespaces/large/reserve", `{"key":"large-key-0001"}`).problem(503, idem.CodeOverloaded).says("read slowly")
-	e.do("GET", "/v1/namespaces/large/records/large-key-0001", "").problem(503, idem.CodeOverloaded).says("read slowly")
+	e.do("POST", "/v1/namespaces/large/batch", `{"operations":[{"op":"reserve","key":"large-key-0900"}]}`).problem(503, idem.CodeOverloaded).says("slow clients")
+	e.do("POST", "/v1/namespaces/large/reserve", `{"key":"large-key-0001"}`).problem(503, idem.CodeOverloaded).says("slow clients")
+	e.do("GET", "/v1/namespaces/large/records/large-key-0001", "").problem(503, idem.CodeOverloaded).says("slow clients")
 	e.do("GET", "/v1/namespaces/large/records/large-key-0900", "").problem(404, idem.CodeNotFound)
 	e.do("POST", "/v1/namespaces/large/reserve", `{"key":"large-key-0900"}`).ok(201)
 }

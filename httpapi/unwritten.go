@@ -50,7 +50,7 @@ func (u *unwritten) give(n int) {
 // overloadedByReaders refuses a large answer while too many are unwritten.
 var overloadedByReaders = &idem.Error{
 	Code:   idem.CodeOverloaded,
-	Detail: "too many large answers of this node wait for callers that read slowly: nothing was changed, repeat after Retry-After",
+	Detail: "this node has too many large responses waiting for slow clients: nothing was changed, retry after Retry-After",
 }
 
 // writeLarge writes b in parts. A caller that does not read each part in time is

@@ -31,11 +31,11 @@ func CheckCallerRule(kind, name string) error {
 		return nil
 	case CallerHeader:
 		if !IsHeaderName(name) {
-			return fmt.Errorf("%q is no header name such as X-User-Id", name)
+			return fmt.Errorf("%q is not a header name such as X-User-Id", name)
 		}
 		for _, other := range []string{"Cookie", "Host", "Idempotency-Key"} {
 			if strings.EqualFold(name, other) {
-				return fmt.Errorf("%q: %s does not say who asks: a request that is repeated could run again. Use whoami:PATH#POINTER for users with cookies", rule, other)
+				return fmt.Errorf("%q: %s does not identify the caller: a request that is repeated could run again. Use whoami:PATH#POINTER for users with cookies", rule, other)
 			}
 		}
 		return nil
@@ -43,7 +43,7 @@ func CheckCallerRule(kind, name string) error {
 		_, _, err := WhoamiQuestion(name)
 		return err
 	}
-	return fmt.Errorf("%q does not tell callers apart: use header:NAME, whoami:PATH#POINTER or none", rule)
+	return fmt.Errorf("%q is not a caller rule: use header:NAME, whoami:PATH#POINTER or none", rule)
 }
 
 // WhoamiQuestion returns where the rule "whoami:name" asks for the caller's identity,
@@ -55,7 +55,7 @@ func WhoamiQuestion(name string) (*url.URL, jsontext.Pointer, error) {
 		return nil, "", fmt.Errorf("%q: name the path to ask and the JSON pointer to the identity, %s", CallerWhoami+":"+name, example)
 	}
 	if !strings.HasPrefix(pointer, "/") || !jsontext.Pointer(pointer).IsValid() {
-		return nil, "", fmt.Errorf("%q is no JSON pointer, %s", pointer, example)
+		return nil, "", fmt.Errorf("%q is not a JSON pointer, %s", pointer, example)
 	}
 	u, err := url.Parse(where)
 	if err != nil || u.User != nil || (u.Host == "" || u.Scheme != "http" && u.Scheme != "https") && (u.Host != "" || u.Scheme != "" || !strings.HasPrefix(u.Path, "/")) {

@@ -155,7 +155,7 @@ func syntaxError(field string, err error) *Error {
 	}
 	switch {
 	case errors.Is(err, jsontext.ErrDuplicateName):
-		return invalid(field + " has the member " + cut(string(syntax.JSONPointer)) + " more than once")
+		return invalid(field + " has the field " + cut(string(syntax.JSONPointer)) + " more than once")
 	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF):
 		return invalid(field + " is empty or ends too early")
 	}

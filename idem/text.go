@@ -129,7 +129,7 @@ func CheckProbe(s string) *Error {
 	}
 	u, err := url.Parse(s)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || u.Fragment != "" {
-		return invalid("probe is no URL such as http://127.0.0.1:8080/orders/by-key/order-0001")
+		return invalid("probe is not a URL such as http://127.0.0.1:8080/orders/by-key/order-0001")
 	}
 	return nil
 }

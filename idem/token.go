@@ -11,7 +11,7 @@ import (
 // valid token; commands and records use it for "no token".
 func ParseToken(s string) (uint64, *Error) {
 	if strings.TrimSpace(s) == "" {
-		return 0, &Error{Code: CodeTokenMissing, Detail: "token is missing: send the one that the reserve answered with"}
+		return 0, &Error{Code: CodeTokenMissing, Detail: "token is missing: send the fencing token from the reserve response"}
 	}
 	for i := range len(s) {
 		if s[i] < '0' || s[i] > '9' {
@@ -29,7 +29,7 @@ func ParseToken(s string) (uint64, *Error) {
 }
 
 func tokenInvalid() *Error {
-	return invalid("token must be a decimal number as the reserve answered it: digits only, no leading zero, at most 18446744073709551615")
+	return invalid("token must be a decimal number as in the reserve response: digits only, no leading zero, at most 18446744073709551615")
 }
 
 // FormatToken formats a token for ParseToken.

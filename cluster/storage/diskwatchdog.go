@@ -82,7 +82,7 @@ func (g diskWatchdog) watch(what string) (done func()) {
 			dog.Reset(g.stallAfter / stallSteps)
 			return
 		}
-		go g.onDamage(&HaltError{ExitStalled, fmt.Errorf("%s: the disk has not answered for %v", what, g.stallAfter)})
+		go g.onDamage(&HaltError{ExitStalled, fmt.Errorf("%s: the disk has not responded for %v", what, g.stallAfter)})
 	})
 	return func() {
 		mu.Lock()

@@ -688,7 +688,7 @@ func TestB04_DiskThatDoesNotAnswer(t *testing.T) {
 		if got := d.all(); len(got) != 1 {
 			t.Fatalf("a hung disk: %v", got)
 		} else {
-			wantHalt(t, got[0], ExitStalled, "store log entries: the disk has not answered for 8s")
+			wantHalt(t, got[0], ExitStalled, "store log entries: the disk has not responded for 8s")
 		}
 	})
 }

@@ -30,7 +30,7 @@ type apiClient struct {
 func (c *apiClient) addFlags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&c.endpointList, "endpoints", "", "base URLs of nodes, comma-separated (default $ONCED_ENDPOINTS, or "+defaultEndpoint+")")
 	c.trust.addFlags(cmd)
-	cmd.Flags().DurationVar(&c.timeout, "timeout", 5*time.Second, "how long each node may take to decide")
+	cmd.Flags().DurationVar(&c.timeout, "timeout", 5*time.Second, "timeout of the request to each node")
 	addTokenFlag(cmd, &c.tokenFile)
 	c.out.addFlag(cmd)
 }

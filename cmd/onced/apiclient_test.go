@@ -94,12 +94,12 @@ func TestUnavailableTellsTheAttemptID(t *testing.T) {
 	}
 	breaks := newFakeNode(t, 0, "")
 	got = runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", breaks.URL)
-	if id := breaks.attemptIDs(t)[0]; got.code != exitUnavailable || !strings.Contains(got.stderr, "may have been decided") || !strings.Contains(got.stderr, id) {
+	if id := breaks.attemptIDs(t)[0]; got.code != exitUnavailable || !strings.Contains(got.stderr, "may have been applied") || !strings.Contains(got.stderr, id) {
 		t.Errorf("%+v", got)
 	}
 	// One broke off, the other surely did nothing: together still unknown.
 	got = runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", breaks.URL+","+noLeader.URL)
-	if got.code != exitUnavailable || !strings.Contains(got.stderr, "may have been decided") {
+	if got.code != exitUnavailable || !strings.Contains(got.stderr, "may have been applied") {
 		t.Errorf("%+v", got)
 	}
 }
@@ -136,7 +136,7 @@ func TestNotAnOncedNode(t *testing.T) {
 	t.Parallel()
 	other := newFakeNode(t, 404, "<html>nothing here</html>")
 	got := runCommand(t, nil, "", "key", "get", "order-0001", "--endpoints", other.URL)
-	if got.code != exitNotFound || !strings.Contains(got.stderr, "not as a node of onced does") {
+	if got.code != exitNotFound || !strings.Contains(got.stderr, "not from an onced node") {
 		t.Errorf("%+v", got)
 	}
 	hello := newFakeNode(t, 200, "hello")

@@ -26,17 +26,17 @@ func (a *app) reserveCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "reserve KEY",
-		Short: "Ask for the right to run a key, or for its outcome",
-		Long: `Ask for the right to run a key. One caller is told "reserved" and gets a token:
-it runs, and then commits or releases with that token. The others are told the
-outcome ("replayed", exit code 0), or that the key is in flight (6), uncertain
-(7), of another request (5) or expired (9).
+		Short: "Reserve a key before running its work, or get its recorded outcome",
+		Long: `Reserve a key. One caller gets "reserved" and a fencing token: it runs the work,
+then commits or releases with that token. Other callers get the recorded outcome
+("replayed", exit code 0) or an error: the key is in flight (6), uncertain (7),
+used for another request (5) or expired (9).
 
-The --attempt-id names this attempt; asking again with it gives the same grant,
-so a lost answer does no harm. Left out, one is made and printed.`,
+A retry with the same --attempt-id returns the same grant, so a lost response is
+harmless. If you give none, one is generated and printed.`,
 		Example: `  onced reserve order-0001 --request '{"amount":10}'
   onced reserve order-0001 --request @order.json --operation payments.create
-  onced reserve order-0001 --wait 30s      # wait for the outcome of another
+  onced reserve order-0001 --wait 30s      # wait if another attempt is running
   onced reserve order-0001 -o json | jq -r .token`,
 		Args: oneKey,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -69,14 +69,14 @@ so a lost answer does no harm. Left out, one is made and printed.`,
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	addNamespaceFlag(cmd, &namespace)
-	flags.StringVar(&operation, "operation", "", "the write's stable name; another one on the same key is a conflict")
-	flags.StringVar(&request, requestFlag, "", "the request: JSON, @FILE, or - for standard input; only its digest is kept")
-	flags.StringVar(&attemptID, "attempt-id", "", "names this attempt: 16 to 128 characters, random (default: one is made)")
-	flags.DurationVar(&lease, leaseFlag, 0, "how long the holder may work (default: the namespace's)")
+	flags.StringVar(&operation, "operation", "", "stable name of the operation; reusing the key for another operation is a conflict")
+	flags.StringVar(&request, requestFlag, "", "the request: JSON, @FILE, or - for standard input; only its digest is stored")
+	flags.StringVar(&attemptID, "attempt-id", "", "id of this attempt: 16 to 128 random characters (default: generated)")
+	flags.DurationVar(&lease, leaseFlag, 0, "how long the holder may work before it must extend (default: the namespace's)")
 	flags.DurationVar(&ttl, ttlFlag, 0, "how long the outcome is replayed after it is settled (default: the namespace's)")
 	flags.DurationVar(&wait, "wait", 0, "if the key is in flight, wait this long for its outcome, at most 60s")
-	flags.DurationVar(&redriveFor, "redrive-for", 0, "for so long a retry is granted the key if it is uncertain; only if the receiver runs the effect id once")
-	flags.StringVar(&holder, "holder", "", "who runs it, for people who look at the key (default: user and host)")
+	flags.DurationVar(&redriveFor, "redrive-for", 0, "how long a retry may take over the key if it becomes uncertain; use only if the receiver deduplicates by effect id")
+	flags.StringVar(&holder, "holder", "", "name of the holder, shown to operators (default: user and host)")
 	a.acceptSent(cmd, &client, &namespace)
 	client.addFlags(cmd)
 	return cmd
@@ -101,11 +101,11 @@ func (a *app) commitCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "commit KEY --token TOKEN",
-		Short: "Record that a reserved key ran, and what came of it",
-		Long: `Record the outcome of a key that was reserved: every later reserve of it is told
-this outcome. Repeating the same commit changes nothing.`,
+		Short: "Record the successful outcome of a reserved key",
+		Long: `Record the successful outcome of a reserved key. Every later reserve replays it.
+Repeating the same commit changes nothing.`,
 		Example: `  onced commit order-0001 --token 1700000000000001 --response '{"id":7}'
-  onced commit order-0001 --token 1700000000000001 --response @answer.json
+  onced commit order-0001 --token 1700000000000001 --response @response.json
   run-it | onced commit order-0001 --token 1700000000000001 --response -`,
 		Args: oneKey,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -127,9 +127,9 @@ this outcome. Repeating the same commit changes nothing.`,
 	}
 	cmd.Flags().SortFlags = false
 	addNamespaceFlag(cmd, &namespace)
-	cmd.Flags().StringVar(&token, "token", "", "the token that reserve gave (required)")
-	cmd.Flags().StringVar(&response, "response", "", "the outcome: JSON, @FILE, or - for standard input")
-	cmd.Flags().DurationVar(&ttl, "ttl", 0, "how long this outcome is replayed (default: as reserve had it)")
+	cmd.Flags().StringVar(&token, "token", "", "fencing token from reserve (required)")
+	cmd.Flags().StringVar(&response, "response", "", "response to record: JSON, @FILE, or - for standard input")
+	cmd.Flags().DurationVar(&ttl, "ttl", 0, "how long the outcome is replayed (default: the ttl of the reserve)")
 	a.acceptSent(cmd, &client, &namespace)
 	client.addFlags(cmd)
 	return cmd
@@ -144,21 +144,22 @@ func (a *app) failCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "fail KEY --token TOKEN --error-code CODE",
-		Short: "Record that a reserved key ran and failed for good",
-		Long: `Record that a key ran and failed for good: every later reserve of it is told
-this failure, and nobody runs it again. Repeating the same fail changes nothing.
+		Short: "Record the permanent failure of a reserved key",
+		Long: `Record that the work of a key ran and failed permanently. Every later reserve
+replays the failure, and the work does not run again. Repeating the same fail
+changes nothing.
 
-What surely did not start is released instead. What may have run (a time-out
-after the order was sent) is neither: say so with onced doubt.`,
+If the work certainly did not start, use onced release. If it may have run (a
+timeout after the request was sent), use onced doubt.`,
 		Example: `  onced fail order-0001 --token 1700000000000001 --error-code card_declined
-  onced fail order-0001 --token 1700000000000001 --error-code card_declined --response @answer.json`,
+  onced fail order-0001 --token 1700000000000001 --error-code card_declined --response @response.json`,
 		Args: oneKey,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := needToken(token, args[0]); err != nil {
 				return err
 			}
 			if errorCode == "" {
-				return usagef("which --error-code? It names why the key failed, for programs: --error-code card_declined")
+				return usagef("--error-code is required, for example: --error-code card_declined")
 			}
 			body := idem.SettleRequest{Key: &args[0], Token: &token, ErrorCode: errorCode, AllAttempts: allAttempts}
 			if cmd.Flags().Changed("response") {
@@ -175,11 +176,11 @@ after the order was sent) is neither: say so with onced doubt.`,
 	}
 	cmd.Flags().SortFlags = false
 	addNamespaceFlag(cmd, &namespace)
-	cmd.Flags().StringVar(&token, "token", "", "the token that reserve gave (required)")
-	cmd.Flags().StringVar(&errorCode, "error-code", "", "why it failed, one word for programs (required)")
+	cmd.Flags().StringVar(&token, "token", "", "fencing token from reserve (required)")
+	cmd.Flags().StringVar(&errorCode, "error-code", "", "machine-readable code of the failure (required)")
 	addAllAttemptsFlag(cmd, &allAttempts)
-	cmd.Flags().StringVar(&response, "response", "", "what the failure answered: JSON, @FILE, or - for standard input")
-	cmd.Flags().DurationVar(&ttl, "ttl", 0, "how long this outcome is replayed (default: as reserve had it)")
+	cmd.Flags().StringVar(&response, "response", "", "error response to record: JSON, @FILE, or - for standard input")
+	cmd.Flags().DurationVar(&ttl, "ttl", 0, "how long the outcome is replayed (default: the ttl of the reserve)")
 	a.acceptSent(cmd, &client, &namespace)
 	client.addFlags(cmd)
 	return cmd
@@ -193,13 +194,13 @@ func (a *app) releaseCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "release KEY --token TOKEN",
-		Short: "Give a reserved key back, because it surely did not run",
-		Long: `Give a reserved key back: the next reserve of it is granted. Release only what
-surely did not run. When in doubt (a time-out, a broken connection) say so with
-onced doubt instead: nobody runs it a second time then.
+		Short: "Release a reserved key whose work certainly did not run",
+		Long: `Release a reserved key, so that the next reserve is granted. Release only if the
+work certainly did not run. After a timeout or a broken connection use onced
+doubt instead, which prevents a second run.
 
-The next reserve must be for the same request, unless --unbound is given: for a
-request that was refused before it could count, as for want of a login.`,
+The next reserve must be for the same request. --unbound lifts that rule: use it
+if the request was rejected before processing, such as for a missing login.`,
 		Example: `  onced release order-0001 --token 1700000000000001
   onced release order-0001 --token 1700000000000001 --reason 'the exchange was closed'`,
 		Args: oneKey,
@@ -213,9 +214,9 @@ request that was refused before it could count, as for want of a login.`,
 	}
 	cmd.Flags().SortFlags = false
 	addNamespaceFlag(cmd, &namespace)
-	cmd.Flags().StringVar(&token, "token", "", "the token that reserve gave (required)")
-	cmd.Flags().StringVar(&reason, "reason", "", "why, for the audit trail")
-	cmd.Flags().BoolVar(&unbound, "unbound", false, "the next reserve may be for another request")
+	cmd.Flags().StringVar(&token, "token", "", "fencing token from reserve (required)")
+	cmd.Flags().StringVar(&reason, "reason", "", "reason, for the audit trail")
+	cmd.Flags().BoolVar(&unbound, "unbound", false, "allow the next reserve to be for another request")
 	a.acceptSent(cmd, &client, &namespace)
 	client.addFlags(cmd)
 	return cmd
@@ -228,22 +229,21 @@ func (a *app) doubtCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "doubt KEY --token TOKEN --reason REASON",
-		Short: "Say that the work has stopped and nobody knows whether it was done",
-		Long: `Say that the holder of a reserved key has stopped, and does not know whether its
-work was done: a time-out after the order was sent, a broken connection. The key
-is uncertain at once, so that whoever finds out can settle it without waiting for
-the end of the lease. Nobody runs it meanwhile.
+		Short: "Mark a reserved key as uncertain: its work may or may not have run",
+		Long: `Report that the holder has stopped and does not know the outcome, for example
+after a timeout or a broken connection. The key becomes uncertain at once, so it
+can be settled without waiting for the lease to expire. It does not run meanwhile.
 
-Once it is known: onced commit, fail or release with the same token, or
-onced resolve for somebody else's key.`,
-		Example: `  onced doubt order-0001 --token 1700000000000001 --reason 'no answer from the bank'`,
+When the outcome is known, the holder runs onced commit, fail or release with the
+same fencing token, or an operator runs onced resolve.`,
+		Example: `  onced doubt order-0001 --token 1700000000000001 --reason 'no response from the bank'`,
 		Args:    oneKey,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := needToken(token, args[0]); err != nil {
 				return err
 			}
 			if reason == "" {
-				return usagef("which --reason? Whoever looks into it needs to know what happened")
+				return usagef("--reason is required: tell the operator what happened")
 			}
 			body := idem.SettleRequest{Key: &args[0], Token: &token, Reason: reason}
 			return a.settle(cmd, &client, called{verb: "doubt", namespace: namespace, key: args[0]}, body, 0)
@@ -251,8 +251,8 @@ onced resolve for somebody else's key.`,
 	}
 	cmd.Flags().SortFlags = false
 	addNamespaceFlag(cmd, &namespace)
-	cmd.Flags().StringVar(&token, "token", "", "the token that reserve gave (required)")
-	cmd.Flags().StringVar(&reason, "reason", "", "what happened, for whoever looks into it (required)")
+	cmd.Flags().StringVar(&token, "token", "", "fencing token from reserve (required)")
+	cmd.Flags().StringVar(&reason, "reason", "", "what happened, for the operator who investigates (required)")
 	a.acceptSent(cmd, &client, &namespace)
 	client.addFlags(cmd)
 	return cmd
@@ -266,10 +266,10 @@ func (a *app) extendCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "extend KEY --token TOKEN",
-		Short: "Renew the lease of a reserved key, because the work takes longer",
-		Long: `Renew the lease of a reserved key from now. Extend before the old lease is over:
-then nobody takes the holder for dead. An extension never shortens a lease, and
-is cut to the namespace's maxLease.`,
+		Short: "Extend the lease of a reserved key",
+		Long: `Extend the lease of a reserved key, counted from now. Extend before the lease
+expires, or the holder is presumed dead. An extension never shortens a lease, and
+is capped at the namespace's maxLease.`,
 		Example: `  onced extend order-0001 --token 1700000000000001
   onced extend order-0001 --token 1700000000000001 --lease 5m`,
 		Args: oneKey,
@@ -286,8 +286,8 @@ is cut to the namespace's maxLease.`,
 	}
 	cmd.Flags().SortFlags = false
 	addNamespaceFlag(cmd, &namespace)
-	cmd.Flags().StringVar(&token, "token", "", "the token that reserve gave (required)")
-	cmd.Flags().DurationVar(&lease, "lease", 0, "how long from now (default: the namespace's lease)")
+	cmd.Flags().StringVar(&token, "token", "", "fencing token from reserve (required)")
+	cmd.Flags().DurationVar(&lease, "lease", 0, "new lease, counted from now (default: the namespace's lease)")
 	a.acceptSent(cmd, &client, &namespace)
 	client.addFlags(cmd)
 	return cmd
@@ -300,16 +300,15 @@ func (a *app) cancelCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "cancel KEY --reason REASON",
-		Short: "Forbid a key that nobody holds: it can never start",
-		Long: `Forbid a key: a request that may still arrive with it can never start. Only a key
-that nobody has reserved, or that was given back, can be cancelled; what is in
-flight, uncertain or settled is told as such and stays as it is. The cancel is
-written to the audit trail.`,
+		Short: "Cancel a key that has not started, so that it never runs",
+		Long: `Cancel a key, so that a request that still arrives with it never runs. Only a key
+that is unused or released can be cancelled. A key that is in flight, uncertain or
+settled is reported and left unchanged. The cancel is written to the audit trail.`,
 		Example: `  onced cancel order-0001 --reason 'the customer called the order off'`,
 		Args:    oneKey,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if reason == "" {
-				return usagef("which --reason? The audit trail needs it")
+				return usagef("--reason is required for the audit trail")
 			}
 			body := idem.SettleRequest{Key: &args[0], Reason: reason}
 			return a.settle(cmd, &client, called{verb: "cancel", namespace: namespace, key: args[0]}, body, 0)
@@ -317,7 +316,7 @@ written to the audit trail.`,
 	}
 	cmd.Flags().SortFlags = false
 	addNamespaceFlag(cmd, &namespace)
-	cmd.Flags().StringVar(&reason, "reason", "", "why, for the audit trail (required)")
+	cmd.Flags().StringVar(&reason, "reason", "", "reason, for the audit trail (required)")
 	a.acceptSent(cmd, &client, &namespace)
 	client.addFlags(cmd)
 	return cmd
@@ -335,7 +334,7 @@ func oneKey(_ *cobra.Command, args []string) error {
 	case 1:
 		return nil
 	}
-	return usagef("one KEY at a time, not %d: put JSON in quotes", len(args))
+	return usagef("expected one KEY, got %d arguments: put JSON in quotes", len(args))
 }
 
 // settle sends a call of the data plane and prints the answer.
@@ -362,7 +361,7 @@ func (a *app) printAnswer(r *apicall.Answer, c called, out output) error {
 		key = answer.Record.Key
 	}
 	if answer.Token != "" {
-		a.claimed = fmt.Sprintf("claimed: key %s, token %s\n  run it and commit, or give it back: %s",
+		a.claimed = fmt.Sprintf("claimed: key %s, token %s\n  run it and commit, or release it: %s",
 			key, answer.Token, c.command(fmt.Sprintf("release %s --token %s", key, answer.Token)))
 	}
 	if answer.Token != "" && answer.Redrives > 0 {
@@ -382,10 +381,10 @@ func (a *app) printAnswer(r *apicall.Answer, c called, out output) error {
 		lines = append(lines, attempt, "lease\t"+answer.LeaseRemaining)
 		lines = append(lines, effectLines(answer.EffectID, answer.RedriveUntil, answer.Redrives)...)
 		if p := answer.PreviousAttempt; p != nil && answer.Redrives == 0 {
-			lines = append(lines, fmt.Sprintf("before\tattempt %d %s, claimed %s: look whether it ran", p.Attempt, p.Ended, p.ClaimedAt))
+			lines = append(lines, fmt.Sprintf("before\tattempt %d %s, claimed %s: check whether it ran", p.Attempt, p.Ended, p.ClaimedAt))
 		}
 		table(a.stdout, lines...)
-		run, no := "run it", c.command(fmt.Sprintf("release %s --token %s", key, answer.Token))+"   # it surely did not"
+		run, no := "run it", c.command(fmt.Sprintf("release %s --token %s", key, answer.Token))+"   # it certainly did not run"
 		if answer.EffectID != "" {
 			run = "run it with the effect id"
 		}
@@ -393,9 +392,9 @@ func (a *app) printAnswer(r *apicall.Answer, c called, out output) error {
 			run = "an earlier attempt may have run, so the key must not be released; " + run
 			no = c.onKey("fail", key, "--token", answer.Token, "--error-code declined --all-attempts") + "   # the receiver has stored a failure for the id"
 		}
-		fmt.Fprintf(a.stdout, "\n%s, then:\n  %s   # it ran\n  %s\n  %s   # nobody knows\n", run,
+		fmt.Fprintf(a.stdout, "\n%s, then:\n  %s   # it ran\n  %s\n  %s   # the outcome is unknown\n", run,
 			c.command(fmt.Sprintf("commit %s --token %s --response '{\"ok\":true}'", key, answer.Token)), no,
-			c.command(fmt.Sprintf("doubt %s --token %s --reason 'no answer in time'", key, answer.Token)))
+			c.command(fmt.Sprintf("doubt %s --token %s --reason 'timed out'", key, answer.Token)))
 		return nil
 	}
 	if answer.LeaseRemaining != "" {
@@ -410,7 +409,7 @@ func (a *app) printAnswer(r *apicall.Answer, c called, out output) error {
 // needToken returns a usage error if the token is missing.
 func needToken(token, key string) error {
 	if token == "" {
-		return usagef("which --token? It is in the answer to: onced reserve %s", key)
+		return usagef("--token is required: use the fencing token from onced reserve %s", key)
 	}
 	return nil
 }

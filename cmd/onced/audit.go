@@ -29,14 +29,13 @@ func (a *app) auditCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "audit",
-		Short: "Who freed, resolved, cancelled or configured what, when and why",
-		Long: `Print the last entries of the audit trail, oldest first: who freed, resolved,
-cancelled or configured what, when and why. The cluster keeps 90 days: the last
-100,000 entries of people (verdicts, policies), and apart from them the last 10,000
-of programs, which --people leaves out. --follow prints each new one as it comes,
-to keep them elsewhere for longer.
+		Short: "Show the audit trail",
+		Long: `Show the latest entries of the audit trail, oldest first: who released, resolved,
+cancelled or configured what, when and why. The cluster keeps entries for 90 days,
+up to 100,000 from operators (verdicts, policies) and 10,000 from programs. To keep
+them longer, export them with --follow.
 
-With -o json: one object {"entries":[...]}; with --follow too, one line an entry.`,
+-o json prints one object {"entries":[...]}, or with --follow one entry per line.`,
 		Example: `  onced audit
   onced audit --key order-0001 --newest
   onced audit --action resolve -n payments
@@ -48,7 +47,7 @@ With -o json: one object {"entries":[...]}; with --follow too, one line an entry
 				return usagef("--limit %d: use 1 or more", limit)
 			}
 			if newest && follow {
-				return usagef("--newest and --follow: give one of them")
+				return usagef("--newest and --follow cannot be used together")
 			}
 			t := &auditTrail{app: a, client: &client, people: people, query: queryOf("namespace", namespace, "key", key, "action", action)}
 			if err := t.last(cmd.Context(), limit, newest, follow); err != nil || !follow {
@@ -58,13 +57,13 @@ With -o json: one object {"entries":[...]}; with --follow too, one line an entry
 		},
 	}
 	cmd.Flags().SortFlags = false
-	cmd.Flags().IntVar(&limit, "limit", 50, "the last so many entries")
-	cmd.Flags().BoolVar(&newest, "newest", false, "the newest first")
-	cmd.Flags().StringVarP(&namespace, "namespace", "n", "", "only of this namespace (default: of all)")
-	cmd.Flags().StringVar(&key, "key", "", "only of this key")
-	cmd.Flags().StringVar(&action, "action", "", "only of this action, as resolve")
-	cmd.Flags().BoolVar(&people, "people", false, "without what programs do all day: release, doubt, cancel")
-	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "go on with each new entry until interrupted")
+	cmd.Flags().IntVar(&limit, "limit", 50, "number of entries to show")
+	cmd.Flags().BoolVar(&newest, "newest", false, "show the newest entry first")
+	cmd.Flags().StringVarP(&namespace, "namespace", "n", "", "filter by namespace (default: all)")
+	cmd.Flags().StringVar(&key, "key", "", "filter by key")
+	cmd.Flags().StringVar(&action, "action", "", "filter by action, such as resolve")
+	cmd.Flags().BoolVar(&people, "people", false, "show operators' actions only: omit release, doubt and cancel")
+	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "stream new entries until interrupted")
 	client.addFlags(cmd)
 	return cmd
 }
@@ -186,7 +185,7 @@ func (t *auditTrail) follow(ctx context.Context) error {
 			return nil
 		case err != nil && exitOf(err) == exitUnavailable:
 			if !silent {
-				fmt.Fprintf(t.app.stderr, "no answer, asking on: %v\n", err)
+				fmt.Fprintf(t.app.stderr, "no response, retrying: %v\n", err)
 			}
 			silent = true
 			continue

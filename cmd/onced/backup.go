@@ -19,10 +19,10 @@ import (
 func (a *app) backupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup",
-		Short: "Save the whole state, check it, and restore from it",
-		Long: `Save the whole state, check it, and restore from it. Nodes do the first by
-themselves: see --backup-dir of onced server. A backup holds every recorded
-response: keep it as you keep the data.`,
+		Short: "Save, verify, compare and restore backups",
+		Long: `Save, verify, compare and restore backups. For scheduled backups, see --backup-dir
+of onced server. A backup contains every recorded response: protect it as you
+protect the data directory.`,
 		Example: "  onced backup save payments.onced\n  onced backup verify payments.onced",
 		Args:    cobra.ArbitraryArgs,
 		RunE:    groupRun,
@@ -38,11 +38,12 @@ func (a *app) backupSaveCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "save FILE|-",
-		Short: "Save the state of the cluster to a file",
-		Long: `Save the state of the cluster to a file, with everything that was acknowledged
-before. The file is read back and has its name only when it is whole. With - it
-goes to standard output, for programs that encrypt or upload it: exit code 0 says
-that all of it was whole. So it is with a pipe or a device. Links are followed.`,
+		Short: "Save a backup of the cluster to a file",
+		Long: `Save a backup that includes every write acknowledged so far. The file gets its
+final name only after it has been read back and verified. Symbolic links are followed.
+
+With - the backup goes to standard output, for example to encrypt or upload it.
+There, and for a pipe or a device, only exit code 0 means that it is complete.`,
 		Example: `  onced backup save payments.onced
   onced backup save - | age -r age1... >payments.onced.age`,
 		Args: cobra.ExactArgs(1),
@@ -58,7 +59,7 @@ that all of it was whole. So it is with a pipe or a device. Links are followed.`
 		},
 	}
 	cmd.Flags().SortFlags = false
-	cmd.Flags().StringVar(&compression, "compression", string(backup.None), "none or zstd; a FILE that ends in .zst gets zstd")
+	cmd.Flags().StringVar(&compression, "compression", string(backup.None), "compression: none or zstd (zstd if FILE ends in .zst)")
 	client.addFlags(cmd)
 	return cmd
 }
@@ -94,13 +95,13 @@ func (a *app) saveBackup(ctx context.Context, client *apiClient, name string, c 
 	defer from.Close()
 	var info *backup.Info
 	if stream != nil {
-		left = "what was written is no backup: throw it away"
+		left = "the output is not a valid backup: discard it"
 		info, err = backup.Copy(stream, c, from)
 	} else {
 		info, err = backup.Write(path, c, ctx.Err, func(w io.Writer) error { _, err := io.Copy(w, from); return err })
 	}
 	if err != nil {
-		return failed("the backup is not whole", err)
+		return failed("backup verification failed", err)
 	}
 	if client.out.json && stream != a.stdout {
 		return a.printJSON(info)
@@ -120,7 +121,7 @@ func (a *app) backupInspectCommand() *cobra.Command {
 	var out output
 	cmd := &cobra.Command{
 		Use:     "inspect FILE|-",
-		Short:   "Tell what is in a backup: its cluster, its time, its records by status",
+		Short:   "Show a backup's cluster, time and record counts",
 		Example: "  onced backup inspect payments.onced",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -154,7 +155,7 @@ func (a *app) printBackupCounts(info *backup.Info) error {
 func (a *app) backupVerifyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "verify FILE|-...",
-		Short: "Check that backups are whole; exit code 0, or 1 and where one is damaged",
+		Short: "Verify the integrity of backups; exit code 1 if one is damaged",
 		Example: `  onced backup verify backups/*.onced
   age -d -i key.txt payments.onced.age | onced backup verify -`,
 		Args: cobra.MinimumNArgs(1),
@@ -221,12 +222,12 @@ func (a *app) backupDiffCommand() *cobra.Command {
 	var out output
 	cmd := &cobra.Command{
 		Use:   "diff OLD NEW",
-		Short: "List the keys that were claimed, settled or freed between two backups",
-		Long: `List the keys that were claimed, settled or freed between two backups of a
-cluster. NEW may also be the data directory of a node that is stopped: what has
-run since the backup, as far as that node has heard.
+		Short: "List the keys that changed between two backups",
+		Long: `List the keys that were reserved, settled or released between two backups of a
+cluster. NEW may also be the data directory of a stopped node, which shows what ran
+since the backup as far as that node knows.
 
-The keys are listed as they are stored, which is what onced settle --stored takes.`,
+Keys are listed in their stored form, which onced settle --stored accepts.`,
 		Example: `  onced backup diff monday.onced tuesday.onced
   onced backup diff payments.onced /var/lib/onced -o json`,
 		Args: cobra.ExactArgs(2),
@@ -265,7 +266,7 @@ The keys are listed as they are stored, which is what onced settle --stored take
 			return table(a.stdout, lines...)
 		},
 	}
-	sent.addFlags(cmd, "only this key, as a client sent it to a gateway")
+	sent.addFlags(cmd, "filter by key, as a client sent it to a gateway")
 	out.addFlag(cmd)
 	return cmd
 }

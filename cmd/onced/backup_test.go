@@ -70,7 +70,7 @@ func TestB19_HalfABackupIsNone(t *testing.T) {
 			if got := save(file); got.code != exitInternal || !strings.Contains(got.stderr, "no file was written") {
 				t.Errorf("%s: %+v", what, got)
 			}
-			if got := save("-"); got.code != exitInternal || !strings.Contains(got.stderr, "throw it away") {
+			if got := save("-"); got.code != exitInternal || !strings.Contains(got.stderr, "discard it") {
 				t.Errorf("%s, to standard output: exit %d, %s", what, got.code, got.stderr)
 			}
 		}
@@ -79,7 +79,7 @@ func TestB19_HalfABackupIsNone(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := runCommand(t, nil, "", "backup", "verify", bad, file); got.code != exitInternal || !strings.Contains(got.stdout, file+": whole: index 4") ||
-			!strings.Contains(got.stderr, bad+" is no backup, or it is damaged") {
+			!strings.Contains(got.stderr, bad+" is not a backup, or it is damaged") {
 			t.Errorf("verify %s: %+v", what, got)
 		}
 		if err := os.Remove(bad); err != nil {

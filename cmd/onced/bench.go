@@ -54,32 +54,31 @@ func (a *app) benchCommand() *cobra.Command {
 	var o benchOptions
 	cmd := &cobra.Command{
 		Use:   "bench WORKLOAD",
-		Short: "Measure a cluster: operations a second, latencies, processor time",
-		Long: `Measure a cluster under load. It writes keys of its own, bench-..., which expire
-as the namespace says; give it a --namespace of its own when that matters.
+		Short: "Benchmark a cluster: throughput, latency and CPU time",
+		Long: `Benchmark a cluster. It writes keys named bench-..., which expire by the policy of
+the namespace. Use --namespace to keep them apart from real keys.
 
-  lifecycle  reserve a fresh key, then commit it: one guarded operation
-  reserve    reserve a fresh key, nothing after it: it stays in flight
-  replay     reserve a key that was committed before, and get its outcome
-  storm      all clients reserve the same key at once; who is granted it commits
-             it, then comes the next key. Every answer is one operation. More
-             than one grant for a key fails the run
+  lifecycle  reserve a new key, then commit it: one guarded operation
+  reserve    reserve a new key and leave it in flight
+  replay     reserve a committed key and get its outcome
+  storm      all clients reserve the same key at once; the winner commits it, then
+             all move to the next key. Each response is one operation. A second
+             grant for a key fails the run
   batch      --batch-size reserves in one call, then their commits in another;
-             with --replay one call of reserves of committed keys
-  mixed      of lifecycle (fresh), replay and storm, by --mix
+             with --replay, one call that reserves committed keys
+  mixed      lifecycle (fresh), replay and storm, weighted by --mix
 
-With --rate max each client makes its next call when the last one has ended.
-With a rate, every call has a time at which it is due, and its latency counts
-from then: what waits behind a slow answer is not left out of the figures. A call
-that finds no free client before the end is the error not_sent: raise --clients,
-or the rate is more than the cluster can do.
+With --rate max the load is closed-loop: each client calls again when its last call
+ends. With a fixed rate, latency counts from each call's scheduled time, so it
+includes queueing. A call that finds no free client before the end counts as the
+error not_sent: raise --clients, or lower the rate.
 
-Latencies are of calls that did not fail; a call of batch is the whole batch.
-"CPU us for each" is the processor time for one operation: of this command, and
-of all servers together when each endpoint tells it on /metrics. Compare figures
-of one machine and one hour with each other, and no others.
+Latencies cover successful calls; for batch, a call is the whole batch.
+"CPU us for each" is the CPU time per operation: of this command, and of all servers
+together if every endpoint serves /metrics. Compare only results that were measured
+on the same machine at about the same time.
 
-Ctrl-C ends the run early, with the figures so far.`,
+Ctrl-C ends the run early and prints the results so far.`,
 		Example: `  onced bench lifecycle
   onced bench lifecycle --clients 256 --for 30s -o json > before.json
   onced bench lifecycle --clients 256 --for 30s --compare before.json
@@ -97,19 +96,19 @@ Ctrl-C ends the run early, with the figures so far.`,
 	}
 	f := cmd.Flags()
 	f.SortFlags = false
-	f.IntVarP(&o.clients, "clients", "c", 64, "clients, each with a connection and one call at a time")
-	f.StringVar(&o.rateText, "rate", "max", "calls a second, all clients together, or max")
-	f.DurationVar(&o.length, "for", 10*time.Second, "how long is measured")
-	f.DurationVar(&o.warmup, "warmup", 2*time.Second, "how long the load runs before that")
+	f.IntVarP(&o.clients, "clients", "c", 64, "number of clients, each with one connection and one call at a time")
+	f.StringVar(&o.rateText, "rate", "max", "total calls per second, or max")
+	f.DurationVar(&o.length, "for", 10*time.Second, "duration of the measurement")
+	f.DurationVar(&o.warmup, "warmup", 2*time.Second, "duration of the warm-up before the measurement")
 	addNamespaceFlag(cmd, &o.namespace)
-	f.IntVar(&o.valueSize, "value-size", 64, fmt.Sprintf("bytes of the response of a commit, %d to %d", bench.MinValueSize, bench.MaxValueSize))
-	f.IntVar(&o.batchSize, "batch-size", 50, fmt.Sprintf("batch: operations of a call, 1 to %d", bench.MaxBatchSize))
-	f.BoolVar(&o.replay, "replay", false, "batch: duplicates of committed keys instead of fresh ones")
-	f.StringVar(&o.mixText, "mix", mixText(bench.DefaultMix), "mixed: how often each kind of call, as weights")
-	f.IntVar(&o.keys, "keys", bench.PreparedKeys, "replay: keys to commit first")
-	f.StringVar(&o.spread, "target", string(bench.SpreadAny), "leader: all clients at the leader; any: each stays at one endpoint, taken in turn; all: each goes round all of them")
-	f.IntVar(&o.beside, "hot-key-clients", 0, "measure once more while this many further clients storm one key after the other, and tell both")
-	f.StringVar(&o.compare, "compare", "", "FILE with what -o json gave before: print how many times those figures the new ones are")
+	f.IntVar(&o.valueSize, "value-size", 64, fmt.Sprintf("size of a committed response in bytes, %d to %d", bench.MinValueSize, bench.MaxValueSize))
+	f.IntVar(&o.batchSize, "batch-size", 50, fmt.Sprintf("batch: operations per call, 1 to %d", bench.MaxBatchSize))
+	f.BoolVar(&o.replay, "replay", false, "batch: reserve committed keys instead of new ones")
+	f.StringVar(&o.mixText, "mix", mixText(bench.DefaultMix), "mixed: weight of each kind of call")
+	f.IntVar(&o.keys, "keys", bench.PreparedKeys, "replay: number of keys to commit first")
+	f.StringVar(&o.spread, "target", string(bench.SpreadAny), "where clients send calls: leader, any (each client keeps one endpoint) or all (round robin)")
+	f.IntVar(&o.beside, "hot-key-clients", 0, "measure again while this many extra clients contend for hot keys, and report both runs")
+	f.StringVar(&o.compare, "compare", "", "compare with FILE, the -o json output of an earlier run")
 	f.StringVar(&o.sloText, "slo", "", "objectives, comma-separated: p50, p90, p99, p99.9, max < a duration, opsPerSecond > a number; exit code 1 when one is missed")
 	f.StringVar(&o.client.endpointList, "endpoints", "", "base URLs of nodes, comma-separated (default $ONCED_ENDPOINTS, or "+defaultEndpoint+")")
 	o.client.trust.addFlags(cmd)
@@ -126,9 +125,9 @@ func oneWorkload(_ *cobra.Command, args []string) error {
 	known := strings.Join(bench.Workloads, ", ")
 	switch {
 	case len(args) == 0:
-		return usagef("which WORKLOAD? One of %s", known)
+		return usagef("WORKLOAD is required: use one of %s", known)
 	case len(args) > 1:
-		return usagef("one WORKLOAD at a time, not %d", len(args))
+		return usagef("expected one WORKLOAD, got %d", len(args))
 	case !slices.Contains(bench.Workloads, args[0]):
 		msg := "unknown workload " + quote(args[0])
 		if near := nearest(args[0], bench.Workloads); near != "" {
@@ -191,7 +190,7 @@ func (o *benchOptions) check(a *app, cmd *cobra.Command) (err error) {
 	}
 	if o.rateText != "max" {
 		if o.rate, err = strconv.ParseFloat(o.rateText, 64); err != nil || !(o.rate > 0 && o.rate <= 1e9) {
-			return usagef("--rate %s: use calls a second, above zero, or max", quote(o.rateText))
+			return usagef("--rate %s: use calls per second, above zero, or max", quote(o.rateText))
 		}
 	}
 	if o.sloText != "" {
@@ -206,7 +205,7 @@ func (o *benchOptions) check(a *app, cmd *cobra.Command) (err error) {
 			err = json.Unmarshal(b, o.before)
 		}
 		if err != nil {
-			return &exitError{exitUsage, fmt.Sprintf("--compare: %v", err), "it takes what onced bench -o json has printed"}
+			return &exitError{exitUsage, fmt.Sprintf("--compare: %v", err), "use the output of onced bench -o json"}
 		}
 	}
 	endpoints, err := o.client.endpoints(a)
@@ -301,15 +300,15 @@ func (a *app) printBench(o *benchOptions, r *bench.Result) error {
 func (o *benchOptions) verdict(ctx context.Context, r *bench.Result) error {
 	if n := o.load.DoubleGrants(); n > 0 {
 		return &exitError{
-			exitInternal, fmt.Sprintf("%d grants were given for keys that had been granted or committed before: that must never be", n),
+			exitInternal, fmt.Sprintf("safety violation: %d grants were given for keys that were already granted or committed", n),
 			"unless the namespace lets keys run again (onced ns get " + o.namespace + "), keep the data and the logs of all nodes",
 		}
 	}
 	if ctx.Err() != nil {
-		return &exitError{exitInterrupted, "interrupted: the figures are those so far", ""}
+		return &exitError{exitInterrupted, "interrupted: the results are partial", ""}
 	}
 	if r.Unanswered() {
-		return &exitError{exitUnavailable, "no call was answered", "look whether the nodes are ready: onced check ready"}
+		return &exitError{exitUnavailable, "no call got a response", "check that the nodes are ready: onced check ready"}
 	}
 	if r.Operations == 0 && r.Failed() > 0 {
 		most := ""
@@ -335,7 +334,7 @@ func (o *benchOptions) verdict(ctx context.Context, r *bench.Result) error {
 // benchError returns the error for a run that has no results.
 func benchError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
-		return &exitError{exitInterrupted, "interrupted before there were figures", ""}
+		return &exitError{exitInterrupted, "interrupted before there were results", ""}
 	}
 	if errors.Is(err, bench.ErrNoAnswer) {
 		return &exitError{exitUnavailable, err.Error(), noClusterHint}

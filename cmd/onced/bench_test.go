@@ -41,7 +41,7 @@ func TestBenchFailsOnADoubleGrant(t *testing.T) {
 	t.Parallel()
 	liar, _ := benchNode(t, http.StatusCreated, `{"outcome":"reserved","token":"12345"}`)
 	got := runCommand(t, nil, "", benchArgs("storm", liar, "--slo", "p50<10s")...)
-	if got.code != exitInternal || !strings.Contains(got.stderr, "that must never be") || !strings.Contains(got.stdout, "granted_again") {
+	if got.code != exitInternal || !strings.Contains(got.stderr, "safety violation") || !strings.Contains(got.stdout, "granted_again") {
 		t.Errorf("%+v", got)
 	}
 	if got := runCommand(t, nil, "", benchArgs("storm", liar, "-o", "json")...); got.code != exitInternal || strings.Contains(got.stdout, `"doubleGrants":0`) {
@@ -77,7 +77,7 @@ func TestBenchExitCodes(t *testing.T) {
 		}
 	}))
 	t.Cleanup(hijack.Close)
-	if got := runCommand(t, nil, "", benchArgs("reserve", hijack.URL)...); got.code != exitUnavailable || !strings.Contains(got.stderr, "no call was answered") {
+	if got := runCommand(t, nil, "", benchArgs("reserve", hijack.URL)...); got.code != exitUnavailable || !strings.Contains(got.stderr, "no call got a response") {
 		t.Errorf("%+v", got)
 	}
 }
@@ -103,7 +103,7 @@ func TestBenchInterrupted(t *testing.T) {
 	cancel()
 	select {
 	case code := <-done:
-		if code != exitInterrupted || !strings.Contains(stderr.String(), "the figures are those so far") || !strings.HasPrefix(stdout.String(), `{"workload":"reserve"`) {
+		if code != exitInterrupted || !strings.Contains(stderr.String(), "the results are partial") || !strings.HasPrefix(stdout.String(), `{"workload":"reserve"`) {
 			t.Errorf("exit %d\n%s%s", code, stdout.String(), stderr.String())
 		}
 	case <-time.After(20 * time.Second):

@@ -23,7 +23,7 @@ func (a *app) bootstrapCommand() *cobra.Command {
 		Use:   "bootstrap",
 		Short: "Start a new cluster on empty nodes that have bootstrap = manual",
 		Long: `Start a new cluster on empty nodes that have the setting bootstrap = manual.
-Every member must be running and have no data. It needs the first admin's token,
+Every member must be running and have no data. It needs the first admin's API token,
 or a node's certificate. If the cluster exists already, nothing is changed.
 
 A new cluster knows no key. If the nodes have LOST their data, do not run this:

@@ -16,7 +16,7 @@ import (
 	"github.com/onced/onced/internal/apicall"
 )
 
-const noClusterHint = "is a cluster running there? --endpoints or ONCED_ENDPOINTS says where; to try one: onced dev"
+const noClusterHint = "check that a cluster is running at --endpoints or ONCED_ENDPOINTS; to start one locally: onced dev"
 
 // called says what a call was about. The hint after an error needs it.
 type called struct {
@@ -85,13 +85,13 @@ func unreachedHint(err error) string {
 	case errors.Is(err, client.ErrWrongCluster):
 		return "check --endpoints and ONCED_ENDPOINTS, then --lineage and ONCED_LINEAGE"
 	case errors.As(err, &x509.UnknownAuthorityError{}):
-		return "name the certificates that vouch for it: --ca-file FILE, or ONCED_CA_FILE (onced init writes it into admin/env.sh)"
+		return "give the cluster's CA certificate with --ca-file FILE or ONCED_CA_FILE (onced init sets it in admin/env.sh)"
 	case errors.As(err, &x509.CertificateInvalidError{}):
 		return "check this machine's clock, and renew the node's certificate if it has expired"
 	case errors.As(err, &x509.HostnameError{}):
 		return "use a name that the node's certificate has, or renew the certificate with this name"
 	case errors.As(err, new(*net.DNSError)):
-		return "check the names in --endpoints or ONCED_ENDPOINTS, and the name server"
+		return "check the names in --endpoints or ONCED_ENDPOINTS, and DNS"
 	}
 	return ""
 }
@@ -103,7 +103,7 @@ func strangerHint(e *apicall.Stranger) string {
 	case status/100 == 3:
 		return "redirects are not followed: name the nodes themselves in --endpoints or ONCED_ENDPOINTS"
 	case strings.HasPrefix(e.Endpoint, "http://") && bytes.Contains(e.Answer.Body, []byte("https://")):
-		return "it speaks TLS: write https:// for http:// in --endpoints or ONCED_ENDPOINTS"
+		return "the node uses TLS: replace http:// with https:// in --endpoints or ONCED_ENDPOINTS"
 	}
 	return "check --endpoints and ONCED_ENDPOINTS"
 }
@@ -112,34 +112,34 @@ func strangerHint(e *apicall.Stranger) string {
 func (a *app) repeatHint(c called, unknown bool) string {
 	switch {
 	case c.verb == "reserve" && unknown:
-		return "it may have been decided: ask again with the same --attempt-id " + c.attemptID
+		return "the call may have been applied: retry with the same --attempt-id " + c.attemptID
 	case c.verb == "reserve":
-		return "ask again, best with the same --attempt-id " + c.attemptID
+		return "retry, preferably with the same --attempt-id " + c.attemptID
 	case c.verb == "ns set":
-		return "look what it is now, and set again if need be: onced ns get " + c.namespace
+		return "check the current policy, and set it again if needed: onced ns get " + c.namespace
 	case c.verb == "commit" || c.verb == "fail" || c.verb == "release" || c.verb == "doubt" || c.verb == "extend" || c.verb == "resolve":
-		return "repeat the same command: with the same --token it changes nothing twice"
+		return "retry the same command: it is idempotent with the same --token"
 	}
 	if strings.HasPrefix(c.verb, "token ") {
-		return "look what there is now: onced token ls"
+		return "check the current API tokens: onced token ls"
 	}
 	if c.verb == "cancel" || c.verb == "sweep" || c.verb == "settle" || c.verb == "redact" || c.verb == "ns hold" || c.verb == "ns open" {
-		return "repeat the same command: it changes nothing twice"
+		return "retry the same command: it is idempotent"
 	}
 	return ""
 }
 
 func (a *app) problemHint(p *apicall.Refusal, c called) string {
-	look := "look at it: " + c.onKey("key get", c.key)
+	look := "inspect the key: " + c.onKey("key get", c.key)
 	if p.Problem.Code == idem.CodeUncertain && strings.Contains(p.Problem.Detail, "allAttempts") && (c.verb == "fail" || c.verb == "resolve") {
-		return "if the receiver says so of the effect id, add --all-attempts; " + look
+		return "if the receiver confirms this for the effect id, add --all-attempts; " + look
 	}
 	switch p.Problem.Code {
 	case idem.CodeUnavailable, idem.CodeOverloaded:
 		return a.repeatHint(c, p.Problem.Applied != idem.AppliedNo)
 	case idem.CodeKeyMissing, idem.CodeKeyInvalid:
 		if c.verb == "get" {
-			return "a key is 8 to 256 of A-Z a-z 0-9 . _ : -; one that a client sent to a gateway: onced key get --sent KEY"
+			return "a key is 8 to 256 of A-Z a-z 0-9 . _ : -; for a key that a client sent to a gateway: onced key get --sent KEY"
 		}
 		return "a key is 8 to 256 of A-Z a-z 0-9 . _ : -"
 	case idem.CodeKeyConflict:
@@ -147,14 +147,14 @@ func (a *app) problemHint(p *apicall.Refusal, c called) string {
 	case idem.CodeInFlight:
 		switch c.verb {
 		case "reserve":
-			return fmt.Sprintf("wait for its outcome by asking again with --wait 30s --attempt-id %s", c.attemptID)
+			return fmt.Sprintf("to wait for its outcome, retry with --wait 30s --attempt-id %s", c.attemptID)
 		case "resolve":
-			return "see until when its lease runs: " + c.onKey("key get", c.key)
+			return "see when its lease expires: " + c.onKey("key get", c.key)
 		}
 		return look
 	case idem.CodeUncertain:
 		if c.verb == "cancel" || c.verb == "reserve" {
-			return "its holder may have run: find out, then say so: " + c.onKey("resolve", c.key, "--token TOKEN --verdict committed|failed|not_applied --reason WHY --actor YOU") + "\n  " + look
+			return "the work may have run: check, then resolve the key: " + c.onKey("resolve", c.key, "--token TOKEN --verdict committed|failed|not_applied --reason WHY --actor YOU") + "\n  " + look
 		}
 		return look
 	case idem.CodeHeld:
@@ -162,36 +162,36 @@ func (a *app) problemHint(p *apicall.Refusal, c called) string {
 	case idem.CodeNamespaceNotHeld:
 		return "hold it first: onced ns hold " + c.namespace + " --reason WHY"
 	case idem.CodeNamespaceRetired:
-		return "its name is never given out again: take another; list them with: onced ns ls"
+		return "a deleted namespace's name cannot be reused: choose another; list namespaces with: onced ns ls"
 	case idem.CodeNamespaceNotEmpty:
-		return "let its records expire, or drop them with their outcomes: onced ns rm " + c.namespace + " --force"
+		return "let its records expire, or delete them and their outcomes: onced ns rm " + c.namespace + " --force"
 	case idem.CodeAttemptSpent:
-		return "this attempt held the key before and lost it: leave --attempt-id out to make a new one"
+		return "this attempt held the key before and lost it: omit --attempt-id to start a new attempt"
 	case idem.CodeOtherCredentials:
-		return "send the credentials that the key was first used with, or take another key for another request"
+		return "send the credentials that the key was first used with, or use another key for another request"
 	case idem.CodeCallerChanged:
-		return "see the rule that keys are formed by now: onced ns get " + c.namespace
+		return "see the namespace's current caller rule: onced ns get " + c.namespace
 	case idem.CodeStaleVersion:
 		if c.verb == "ns set" {
-			return "somebody changed it meanwhile: look at it, and set again: onced ns get " + c.namespace
+			return "the policy was changed concurrently: review it, then set it again: onced ns get " + c.namespace
 		}
 		return look
 	case idem.CodeStaleToken, idem.CodeAlreadySettled, idem.CodeDuplicate, idem.CodeCancelled, idem.CodeKeyExpired:
 		return look
 	case idem.CodeNotFound:
 		if c.verb == "get --sent" {
-			return "does the namespace have a caller rule (onced ns get " + cmp.Or(c.namespace, "NAME") + ")? Then say who sent it: --caller-id ID"
+			return "does the namespace have a caller rule (onced ns get " + cmp.Or(c.namespace, "NAME") + ")? Then name the caller: --caller-id ID"
 		}
 		if c.verb == "resolve" || c.verb == "get" {
-			return "list what is there: " + c.command("key ls") + "; one that a client sent to a gateway: onced key get --sent KEY"
+			return "list the keys: " + c.command("key ls") + "; for a key that a client sent to a gateway: onced key get --sent KEY"
 		}
-		return "claim it first: " + c.onKey("reserve", c.key)
+		return "reserve it first: " + c.onKey("reserve", c.key)
 	case idem.CodeUnauthorized:
-		return "set ONCED_TOKEN or --token-file to a token of this cluster; an admin makes one: onced token add NAME --role ROLE -n NAMESPACES"
+		return "set ONCED_TOKEN or --token-file to an API token of this cluster; an admin creates one with: onced token add NAME --role ROLE -n NAMESPACES"
 	case idem.CodeForbidden:
-		return "use a token with the role and the namespace; an admin sees who has what: onced token ls"
+		return "use an API token with the required role and namespace; an admin can list them: onced token ls"
 	case idem.CodeQuorumAtRisk:
-		return "bring back the nodes that do not answer, or remove one that is lost for good: onced node remove NODE"
+		return "restart the unreachable nodes, or remove one that is permanently lost: onced node remove NODE"
 	case idem.CodeNodeNotFound, idem.CodeNodeConflict:
 		return "see: onced node ls"
 	case idem.CodeCredentialNotFound:
@@ -200,9 +200,9 @@ func (a *app) problemHint(p *apicall.Refusal, c called) string {
 		return "see: onced token ls"
 	case idem.CodeNamespaceNotFound:
 		if c.namespace == "" {
-			return "check the names: onced ns ls; namespaces are made first: onced ns set NAME"
+			return "check the names: onced ns ls; create a namespace with: onced ns set NAME"
 		}
-		return "check the name: onced ns ls; namespaces are made first: onced ns set " + c.namespace
+		return "check the name: onced ns ls; create the namespace with: onced ns set " + c.namespace
 	}
 	if p.Problem.Code == idem.CodeQuotaExceeded {
 		return "the namespace is full: onced sweep, or raise its quota: onced ns set " + c.namespace + " --max-records N"

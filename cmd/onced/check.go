@@ -16,18 +16,19 @@ import (
 func (a *app) checkCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check",
-		Short: "Health checks of a node, for containers and scripts",
-		Long: `Health checks of a node, for containers and scripts: exit code 0 when it is well,
-3 when not. live asks whether the process runs: only a failure of this is a
-reason to kill it. ready asks whether the node can serve: a node that lost its
-quorum is alive and not ready, and killing it would make things worse.`,
+		Short: "Check the health of a node, for containers and scripts",
+		Long: `Check the health of a node: exit code 0 if it is healthy, 3 if not.
+
+live checks that the process is running. Restart a node only if this check fails.
+ready checks that the node can serve requests. A node without a quorum is live but
+not ready, and restarting it does not help.`,
 		Example: "  onced check ready --endpoints http://127.0.0.1:4747\n  onced check live",
 		Args:    cobra.ArbitraryArgs,
 		RunE:    groupRun,
 	}
 	cmd.AddCommand(
-		a.checkOneCommand("ready", "/readyz?verbose", "Can the node serve?"),
-		a.checkOneCommand("live", "/healthz", "Does the process run?"),
+		a.checkOneCommand("ready", "/readyz?verbose", "Check that the node can serve requests."),
+		a.checkOneCommand("live", "/healthz", "Check that the process is running."),
 	)
 	return cmd
 }
@@ -37,8 +38,8 @@ func (a *app) checkOneCommand(name, path, short string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   name,
 		Short: short + " Exit code 0 or 3",
-		Long: short + ` Exit code 0 or 3. With several endpoints each of them must be
-well: give the one of the node that is meant.`,
+		Long: short + ` Exit code 0 or 3. With several endpoints, all of them must
+pass: to check one node, give only its endpoint.`,
 		Example: "  onced check " + name + " --endpoints http://127.0.0.1:4747\n  HEALTHCHECK CMD [\"onced\", \"check\", \"" + name + "\"]",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -90,7 +91,7 @@ func checkNode(ctx context.Context, round apicall.Round, endpoint, path string) 
 		r, err = round.Ask(ctx, endpoint, &apicall.Request{Method: "GET", Path: brief}) // the short form needs no credentials
 	}
 	if err != nil {
-		result.Detail = fmt.Sprintf("no answer: %v", rootCause(err))
+		result.Detail = fmt.Sprintf("no response: %v", rootCause(err))
 		return result
 	}
 	var body struct {
@@ -99,7 +100,7 @@ func checkNode(ctx context.Context, round apicall.Round, endpoint, path string) 
 		Checks []idem.Check `json:"checks"`
 	}
 	if err := json.Unmarshal(r.Body, &body); err != nil || body.Status == "" || !r.Named() {
-		result.Detail = fmt.Sprintf("answered %d, and not as a node of onced does", r.Status)
+		result.Detail = fmt.Sprintf("status %d, and the response is not from an onced node", r.Status)
 		return result
 	}
 	result.OK, result.Detail, result.Checks = r.Status == http.StatusOK, body.Reason, body.Checks

@@ -15,7 +15,7 @@ import (
 )
 
 func addTokenFlag(cmd *cobra.Command, file *string) {
-	cmd.Flags().StringVar(file, "token-file", "", "file with the token of this cluster (default $ONCED_TOKEN, or the file that $ONCED_TOKEN_FILE names)")
+	cmd.Flags().StringVar(file, "token-file", "", "file with the API token (default $ONCED_TOKEN, or the file in $ONCED_TOKEN_FILE)")
 }
 
 // tokenFrom returns the token from the environment, or the name of the file that has
@@ -46,13 +46,13 @@ func (a *app) token(flag string, endpoints []string) (string, error) {
 		return "", nil
 	}
 	if strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return "", usagef("the token has a blank, a line break or a character that tokens do not have: copy it again")
+		return "", usagef("the API token contains a space, a line break or another invalid character: copy it again")
 	}
 	for _, e := range endpoints {
 		if u, err := url.Parse(e); err == nil && u.Scheme != "https" && !netaddr.IsLoopback(u.Hostname()) {
 			return "", &exitError{
-				exitUsage, "the token is not sent to " + e + ": everybody on the way could read it there, and use it",
-				"name the endpoint with https://; a cluster without TLS takes no token: leave out ONCED_TOKEN and --token-file",
+				exitUsage, "refusing to send the API token to " + e + ": the connection is not encrypted",
+				"use an https:// endpoint; for a cluster without TLS, unset ONCED_TOKEN and omit --token-file",
 			}
 		}
 	}
@@ -73,8 +73,8 @@ func (a *app) clientToken(flag string) client.Option {
 type trust struct{ caFile, clientCert, lineage string }
 
 func (t *trust) addFlags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&t.caFile, "ca-file", "", "certificates that vouch for the nodes of https:// endpoints (default $ONCED_CA_FILE, or those of the system)")
-	cmd.Flags().StringVar(&t.clientCert, "client-cert", "", "certificate to show them; its key is in the same file, or beside it in FILE.key (default $ONCED_CLIENT_CERT, or none)")
+	cmd.Flags().StringVar(&t.caFile, "ca-file", "", "CA certificates for https:// endpoints (default $ONCED_CA_FILE, or the system's)")
+	cmd.Flags().StringVar(&t.clientCert, "client-cert", "", "client certificate; its private key is in the same file, or beside it in FILE.key (default $ONCED_CLIENT_CERT, or none)")
 	cmd.Flags().StringVar(&t.lineage, "lineage", "", "refuse any cluster but the one with this lineage, as onced status shows it (default $ONCED_LINEAGE, or the first that responds)")
 }
 
@@ -103,7 +103,7 @@ func (t *trust) open(a *app) (*pki.Source, error) {
 	}
 	s, err := pki.Open(t.files(a), nil, nil)
 	if err != nil {
-		return nil, &exitError{exitUsage, err.Error(), "name other files with --ca-file and --client-cert, or ONCED_CA_FILE and ONCED_CLIENT_CERT"}
+		return nil, &exitError{exitUsage, err.Error(), "set other files with --ca-file and --client-cert, or ONCED_CA_FILE and ONCED_CLIENT_CERT"}
 	}
 	return s, nil
 }

@@ -25,27 +25,26 @@ func (a *app) consoleCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "console",
-		Short: "Open the cluster's console in a browser",
-		Long: `Print an address on this machine where a browser shows the cluster's console, and open
-it if there is a desktop. The calls of the console go out with the token and the
-certificates that the other commands use, so whoever has the address may do what you
-may: do not pass it on. It is good until this command ends.
+		Short: "Open the web console in a browser",
+		Long: `Serve the cluster's web console on a local address, and open it in a browser if there
+is a desktop. The console uses your API token and certificates, so anyone with the
+address has your permissions: do not share it. It is valid until this command exits.
 
-On a machine without a browser choose a port, and have ssh bring it to yours:
+On a machine without a browser, choose a port and forward it with ssh:
 
   ssh -L 4800:127.0.0.1:4800 HOST onced console --port 4800`,
 		Example: "  onced console\n  onced console --port 4800 --no-open",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if port < 0 || port > 65535 {
-				return usagef("--port %d: use 1 to 65535, or 0 for any that is free", port)
+				return usagef("--port %d: use 1 to 65535, or 0 for any free port", port)
 			}
 			return a.console(cmd.Context(), &client, port, !noOpen)
 		},
 	}
 	cmd.Flags().SortFlags = false
-	cmd.Flags().IntVar(&port, "port", 0, "port on this machine (default: any that is free)")
-	cmd.Flags().BoolVar(&noOpen, "no-open", false, "print the address, and start no browser")
+	cmd.Flags().IntVar(&port, "port", 0, "local port (default: any free port)")
+	cmd.Flags().BoolVar(&noOpen, "no-open", false, "print the address without opening a browser")
 	client.addFlags(cmd)
 	return cmd
 }
@@ -72,7 +71,7 @@ func (a *app) console(ctx context.Context, client *apiClient, port int, open boo
 	if client.out.json {
 		err = a.printJSON(map[string]string{"address": address + door.secret})
 	} else {
-		_, err = fmt.Fprintf(a.stdout, "The console, %s:\n\n  %s\n\nWhoever has this address may do the same. Ctrl-C ends it.\n", who, address+door.secret)
+		_, err = fmt.Fprintf(a.stdout, "The console, %s:\n\n  %s\n\nAnyone with this address has the same permissions. Ctrl-C stops the console.\n", who, address+door.secret)
 	}
 	if err != nil {
 		return errors.Join(err, listener.Close())
@@ -81,7 +80,7 @@ func (a *app) console(ctx context.Context, client *apiClient, port int, open boo
 		defer a.openBrowser(address + door.ticket())()
 	}
 	if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
-		return &exitError{exitInternal, fmt.Sprintf("the console has ended: %v", err), ""}
+		return &exitError{exitInternal, fmt.Sprintf("the console stopped: %v", err), ""}
 	}
 	return nil
 }

@@ -91,7 +91,7 @@ func (d *consoleDoor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case visit && r.Method == http.MethodGet && d.admits(secret):
 		d.letIn(w, r)
 	case !fromConsole(r):
-		refuseConsole(w, "the request comes from another page")
+		refuseConsole(w, "cross-origin requests are not allowed")
 	case !d.knows(r):
 		refuseConsole(w, "open the address that onced console has printed; it is a new one at each start")
 	default:
@@ -145,7 +145,7 @@ func (d *consoleDoor) letIn(w http.ResponseWriter, r *http.Request) {
 }
 
 func refuseConsole(w http.ResponseWriter, why string) {
-	http.Error(w, "The console of onced is closed to this request: "+why+".", http.StatusForbidden)
+	http.Error(w, "The onced console rejected this request: "+why+".", http.StatusForbidden)
 }
 
 // noNodeAnswers answers with the same kind of problem as a node, so that the console

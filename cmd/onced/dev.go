@@ -43,15 +43,14 @@ func (a *app) devCommand() *cobra.Command {
 	var o devOptions
 	cmd := &cobra.Command{
 		Use:   "dev",
-		Short: "Run a whole cluster in this process, for trying things out",
-		Long: `Run a whole cluster in this process, in memory unless --data-dir is given.
+		Short: "Run a local development cluster in one process",
+		Long: `Run a local development cluster in one process, in memory unless --data-dir is given.
 
-Node i serves HTTP on PORT+10(i-1) and the other nodes on the port after it.
-Without --port the first block that is free is taken, from 4747 on; with it
-exactly these ports, or the start ends with exit code 78 and names the busy
-one. With --data-dir the ports of the first start are kept.
+Node i serves HTTP on PORT+10(i-1), and peer traffic on the next port. Without
+--port it takes the first free block of ports from 4747. With --port, a busy port
+is an error (exit code 78). With --data-dir it keeps the ports of the first start.
 
-Ctrl-C stops all nodes gracefully, a second Ctrl-C at once.`,
+Ctrl-C stops all nodes gracefully. A second Ctrl-C exits at once.`,
 		Example: `  onced dev
   onced dev --nodes 1 --port 5000
   onced dev --data-dir ./dev-data
@@ -82,8 +81,8 @@ Ctrl-C stops all nodes gracefully, a second Ctrl-C at once.`,
 	cmd.Flags().SortFlags = false
 	cmd.Flags().IntVar(&o.nodes, "nodes", 3, "number of nodes, 1 to 5")
 	cmd.Flags().IntVar(&o.port, "port", 0, "HTTP port of the first node (default 4747, or the next free block)")
-	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "keep the data here (default: in memory)")
-	cmd.Flags().StringVar(&o.logLevel, "log-level", "error", "debug, info, warn or error")
+	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "data directory (default: in memory)")
+	cmd.Flags().StringVar(&o.logLevel, "log-level", "error", "log level: debug, info, warn or error")
 	o.out.addFlag(cmd)
 	return cmd
 }
@@ -154,8 +153,8 @@ func (o *devOptions) bind() (b *localcluster.Block, notice string, err error) {
 		if port != 0 && port != kept {
 			return nil, "", &exitError{
 				exitRefused,
-				fmt.Sprintf("the data in %s was made with --port %d, and the nodes know each other by it", o.dataDir, kept),
-				"leave --port out, or take another --data-dir",
+				fmt.Sprintf("the data in %s was created with --port %d, which is part of the nodes' addresses", o.dataDir, kept),
+				"omit --port, or use another --data-dir",
 			}
 		}
 		port = kept
@@ -165,7 +164,7 @@ func (o *devOptions) bind() (b *localcluster.Block, notice string, err error) {
 		if err != nil {
 			hint := "stop what uses it, choose another --port, or leave --port out to take the next free ports"
 			if kept != 0 {
-				hint = fmt.Sprintf("stop what uses it: the data in %s was made with these ports", o.dataDir)
+				hint = fmt.Sprintf("stop what uses it: the data in %s was created with these ports", o.dataDir)
 			}
 			return nil, "", &exitError{exitRefused, err.Error(), hint}
 		}
@@ -212,8 +211,8 @@ func keptPort(dir string, nodes int) (int, error) {
 	if n != nodes {
 		return 0, &exitError{
 			exitRefused,
-			fmt.Sprintf("the data in %s was made with --nodes %d", dir, n),
-			fmt.Sprintf("give --nodes %d, or take another --data-dir", n),
+			fmt.Sprintf("the data in %s was created with --nodes %d", dir, n),
+			fmt.Sprintf("use --nodes %d, or another --data-dir", n),
 		}
 	}
 	return port, nil

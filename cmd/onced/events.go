@@ -35,16 +35,15 @@ func (a *app) eventsCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "events",
-		Short: "Follow what happens: keys, leaders, nodes and namespaces",
-		Long: `Print what happens in the cluster, as it happens, until interrupted. When a node goes
-away or knows no leader another one is asked, from the last event on. If events were
-missed all the same, a line says so.
+		Short: "Stream events of keys, nodes, leaders and namespaces",
+		Long: `Stream the cluster's events until interrupted. If a node fails or has no leader, the
+stream resumes on another node from the last event. Missed events are reported.
 
-Of keys: granted, duplicate, conflict, committed, failed, released, cancelled,
-doubted, uncertain, resolved, redacted. Of the cluster: namespace, leader, no_leader,
+Key events: granted, duplicate, conflict, committed, failed, released, cancelled,
+doubted, uncertain, resolved, redacted. Cluster events: namespace, leader, no_leader,
 node_lost, node_back.
 
-With -o json: one event a line, as the HTTP API has it.`,
+-o json prints one event per line, in the format of the HTTP API.`,
 		Example: `  onced events
   onced events --kind uncertain -n payments
   onced events -o json >>events.jsonl`,
@@ -56,10 +55,10 @@ With -o json: one event a line, as the HTTP API has it.`,
 	}
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	flags.StringVarP(&namespace, "namespace", "n", "", "only of this namespace (default: of all)")
-	flags.StringVar(&kind, "kind", "", "only of this kind")
-	flags.StringVar(&key, "key", "", "only of this key")
-	flags.StringVar(&lastEvent, "after", "", "begin after the event of this id")
+	flags.StringVarP(&namespace, "namespace", "n", "", "filter by namespace (default: all)")
+	flags.StringVar(&kind, "kind", "", "filter by kind of event")
+	flags.StringVar(&key, "key", "", "filter by key")
+	flags.StringVar(&lastEvent, "after", "", "start after the event with this id")
 	client.addFlags(cmd)
 	return cmd
 }
@@ -90,7 +89,7 @@ func (a *app) followEvents(ctx context.Context, client *apiClient, path, after s
 			return err
 		}
 		if heard && !known || !silent {
-			fmt.Fprintf(a.stderr, "no more from %s, asking on: %v\n", endpoints[0], err)
+			fmt.Fprintf(a.stderr, "lost the stream from %s, reconnecting: %v\n", endpoints[0], err)
 		}
 		silent = true
 		endpoints = append(endpoints[1:], endpoints[0])
@@ -117,9 +116,9 @@ func (a *app) streamEvents(ctx context.Context, round apicall.Round, client *api
 		return false, err
 	}
 	defer res.Stream.Close()
-	silence := time.AfterFunc(longestSilence, func() { cancel(fmt.Errorf("it has said nothing for %s", longestSilence)) })
+	silence := time.AfterFunc(longestSilence, func() { cancel(fmt.Errorf("no data for %s", longestSilence)) })
 	defer silence.Stop()
-	election := time.AfterFunc(longestElection, func() { cancel(errors.New("it knows no leader")) })
+	election := time.AfterFunc(longestElection, func() { cancel(errors.New("the node has no leader")) })
 	election.Stop()
 	defer election.Stop()
 	lines := bufio.NewReader(res.Stream)
@@ -127,7 +126,7 @@ func (a *app) streamEvents(ctx context.Context, round apicall.Round, client *api
 	for {
 		line, err := lines.ReadString('\n')
 		if errors.Is(err, io.EOF) {
-			err = errors.New("it has ended the stream")
+			err = errors.New("the node closed the stream")
 		}
 		if ended := context.Cause(ctx); ended != nil {
 			err = ended
@@ -201,7 +200,7 @@ func (a *app) printEvent(from *serverEvent, out output) error {
 		if e.Missed > 0 {
 			missed = grouped(e.Missed)
 		}
-		_, err := fmt.Fprintf(a.stdout, "MISSED: %s events. What waits for a person is in onced uncertain, and what people did in onced audit\n", missed)
+		_, err := fmt.Fprintf(a.stdout, "MISSED: %s events. See onced uncertain for keys that need an operator, and onced audit for operators' actions\n", missed)
 		return err
 	}
 	var what []string

@@ -36,7 +36,7 @@ func TestEventsGoOnAtAnotherNode(t *testing.T) {
 		"id: 9-0\nevent: leader\ndata: {\"id\":\"9-0\",\"time\":\"2026-03-03T03:12:05Z\",\"kind\":\"leader\",\"detail\":\"n2 leads\"}\n\n")
 	for _, format := range []struct{ name, want string }{
 		{"text", "2026-03-03T03:12:04Z  uncertain  payments order-7, charges.create\n" +
-			"MISSED: 1,200 events. What waits for a person is in onced uncertain, and what people did in onced audit\n" +
+			"MISSED: 1,200 events. See onced uncertain for keys that need an operator, and onced audit for operators' actions\n" +
 			"2026-03-03T03:12:05Z  leader     n2 leads\n"},
 		{"json", `{"id":"7-0","time":"2026-03-03T03:12:04Z","kind":"uncertain","namespace":"payments","key":"order-7","operation":"charges.create","count":1}` + "\n" +
 			`{"kind":"gap","missed":1200}` + "\n" +
@@ -89,7 +89,7 @@ func TestEventsLeaveANodeThatIsCutOff(t *testing.T) {
 	})
 	interrupt()
 	<-code
-	if got, want := stderr.String(), "no more from "+cutOff+", asking on: it knows no leader\n"; got != want {
+	if got, want := stderr.String(), "lost the stream from "+cutOff+", reconnecting: the node has no leader\n"; got != want {
 		t.Errorf("said %q, want %q", got, want)
 	}
 }

@@ -43,64 +43,64 @@ func (a *app) execCommand() *cobra.Command {
 	var o execOptions
 	cmd := &cobra.Command{
 		Use:   "exec --key KEY [flags] -- COMMAND [ARGUMENT...]",
-		Short: "Run a command once in the whole fleet",
-		Long: `Run a command once in the whole fleet: on whichever machine comes first. The
-others wait for it to end, and then print its output and exit with its code, as
-everybody does who comes later, until --ttl is over.
+		Short: "Run a command once across all machines",
+		Long: `Run a command once across all machines. The first machine to reserve the key runs
+it. The others wait, then print its recorded output and exit with its code. So does
+every later exec with the same key, until --ttl expires.
 
-Any exit code is an outcome, recorded and replayed. The exit code is that of the
-command, and 128 + N when signal N ended it. exec's own failures: 127 no such
-command, 126 it cannot be run (both give the key back, for any command), 125
-anything else, with the code and what to do next. When exec is killed the key
-becomes uncertain at the end of its lease, and nothing runs until somebody says
-what happened (onced resolve). On Linux the command is killed with it; what the command had started
-itself, and commands on other systems, may go on: look before you say that nothing
-was applied.
+Every exit code of the command is recorded and replayed (128 + N for signal N).
+exec's own exit codes are 127 (command not found) and 126 (cannot be run), which
+both release the key, and 125 for any other error.
+
+If exec is killed, the key becomes uncertain when its lease expires, and nothing
+runs until an operator resolves it (onced resolve). On Linux the command is killed
+with exec. Its child processes, and the command on other systems, may keep running:
+check for them before you resolve the key as not_applied.
 
 With --redrive-for, a later exec runs the command again if the key is uncertain.
-Set it only if every effect of the command goes to a receiver that runs
-$ONCED_EFFECT_ID once. In such a rerun only exit code 0 is recorded; any other
-leaves the key uncertain, and exec exits with 125.
+Set it only if every effect of the command goes to a receiver that deduplicates by
+$ONCED_EFFECT_ID. In such a rerun only exit code 0 is recorded; any other leaves
+the key uncertain, and exec exits with 125.
 
-SIGTERM goes to the command. The output goes through as it comes; what is kept
-of it is bounded by the namespace (maxResponseBytes) and subject to its redact.`,
+SIGTERM is forwarded to the command. Output is streamed. The recorded copy is
+limited by the namespace's maxResponseBytes, and redacted if it has redact set.`,
 		Example: `  onced exec --key backup:2026-11-30 -- /usr/local/bin/backup --full
   onced exec --key migrate:0042 --lease 10m --ttl 30d -- ./migrate up
-  onced exec --key report:week-48 --wait 0s -- ./report   # 125 if another is at it`,
+  onced exec --key report:week-48 --wait 0s -- ./report   # 125 if it is running elsewhere`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return usagef("which COMMAND? Put it behind --")
+				return usagef("COMMAND is required: put it after --")
 			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if cmd.ArgsLenAtDash() != 0 {
-				return usagef("put -- before the command, so that its flags are its own")
+				return usagef("put -- before the command, to separate its flags from those of exec")
 			}
 			return a.exec(cmd.Context(), o, args)
 		},
 	}
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	flags.StringVar(&o.key, "key", "", "names this run, in the whole fleet (required)")
+	flags.StringVar(&o.key, "key", "", "idempotency key of this run, the same on all machines (required)")
 	addNamespaceFlag(cmd, &o.namespace)
-	flags.StringVar(&o.operation, "operation", "exec", "the run's stable name; another one on the same key is a conflict")
-	flags.DurationVar(&o.lease, "lease", 0, "renewed while the command runs (default: the namespace's)")
+	flags.StringVar(&o.operation, "operation", "exec", "stable name of the operation; reusing the key for another operation is a conflict")
+	flags.DurationVar(&o.lease, "lease", 0, "lease, renewed while the command runs (default: the namespace's)")
 	flags.DurationVar(&o.ttl, "ttl", 0, "how long the outcome is replayed (default: the namespace's)")
-	flags.DurationVar(&o.wait, "wait", 24*time.Hour, "how long to wait for another machine's run; 0s: not at all")
-	flags.DurationVar(&o.redriveFor, "redrive-for", 0, "run an uncertain key again, with the same $ONCED_EFFECT_ID, for so long after its first run: 1s to 30d")
+	flags.DurationVar(&o.wait, "wait", 24*time.Hour, "how long to wait for a run on another machine; 0s does not wait")
+	flags.DurationVar(&o.redriveFor, "redrive-for", 0, "how long after its first run an uncertain key may run again with the same $ONCED_EFFECT_ID: 1s to 30d")
 	flags.StringVar(&o.endpoints, "endpoints", "", "base URLs of nodes, comma-separated (default $ONCED_ENDPOINTS, or "+defaultEndpoint+")")
 	flags.BoolVar(&o.noDiscovery, "no-discovery", false, "use only these endpoints, and not the addresses that the nodes advertise")
 	o.trust.addFlags(cmd)
 	addTokenFlag(cmd, &o.tokenFile)
-	flags.DurationVar(&o.timeout, "timeout", 10*time.Second, "how long to try to reach a decision")
+	flags.DurationVar(&o.timeout, "timeout", 10*time.Second, "how long to keep trying to reach the cluster")
 	return cmd
 }
 
 // exec runs the command under the key, or replays its recorded outcome.
 func (a *app) exec(ctx context.Context, o execOptions, args []string) error {
 	if o.key == "" {
-		return usagef("which --key names this run?")
+		return usagef("--key is required: it identifies this run")
 	}
 	if o.redriveFor != 0 && (o.redriveFor < idem.MinRedriveFor || o.redriveFor > idem.MaxRedriveFor) {
 		return usagef("--redrive-for %s: use 1s to 30d", idem.FormatDuration(o.redriveFor))
@@ -187,13 +187,13 @@ func execRefused(err error, o execOptions, child *execChild) error {
 		case child.started:
 			code = exitExecNotRunnable
 		}
-		return &exitError{code, fmt.Sprintf("%s did not start, and its key was given back: %v", quote(child.args[0]), whyNotStarted(err)), ""}
+		return &exitError{code, fmt.Sprintf("%s did not start, and its key was released: %v", quote(child.args[0]), whyNotStarted(err)), ""}
 	}
 	if child.signals.interrupted() && !child.started && !errors.Is(err, client.ErrUncertain) {
 		return &exitError{exitExecFailed, "interrupted before it began: nothing ran", ""}
 	}
 	resolve := func(token string) string {
-		hint := "find out, then say so: onced resolve " + o.key + on + " --token " + token + " --verdict committed|failed|not_applied --reason WHY --actor YOU"
+		hint := "check what happened, then resolve the key: onced resolve " + o.key + on + " --token " + token + " --verdict committed|failed|not_applied --reason WHY --actor YOU"
 		if o.redriveFor != 0 {
 			hint += "\n  if onced key get shows an effect id, look for that at the receiver; failed and not_applied then need --all-attempts"
 		}
@@ -206,7 +206,7 @@ func execRefused(err error, o execOptions, child *execChild) error {
 				"run the same command again; or " + resolve(u.Token),
 			}
 		}
-		return &exitError{exitExecFailed, fmt.Sprintf("the command began and nobody knows how it ended: %v", u.Err), resolve(u.Token)}
+		return &exitError{exitExecFailed, fmt.Sprintf("the command started, and its outcome is unknown: %v", u.Err), resolve(u.Token)}
 	}
 	p, ok := errors.AsType[*idem.Error](err)
 	if !ok {
@@ -216,16 +216,16 @@ func execRefused(err error, o execOptions, child *execChild) error {
 	hint := child.problemHint(&apicall.Refusal{Problem: idem.Problem{Code: p.Code}}, called{verb: "exec", namespace: o.namespace, key: o.key})
 	switch p.Code {
 	case idem.CodeUncertain:
-		sentence = "an earlier run began and nobody knows how it ended (" + string(p.Code) + ")"
+		sentence = "an earlier run started, and its outcome is unknown (" + string(p.Code) + ")"
 		if o.redriveFor != 0 {
 			sentence += ": " + p.Detail
 		}
-		hint = resolve("TOKEN") + "\n  its token: onced key get " + o.key + on
+		hint = resolve("TOKEN") + "\n  for its fencing token: onced key get " + o.key + on
 	case idem.CodeKeyConflict:
 		sentence = "the key was used for another command or other arguments (" + string(p.Code) + ")"
-		hint = "use another key for another run; look at this one: onced key get " + o.key + on
+		hint = "use another key for another run; inspect this one: onced key get " + o.key + on
 	case idem.CodeUnavailable, idem.CodeOverloaded:
-		sentence = "the cluster does not decide, so nothing ran (" + string(p.Code) + ")"
+		sentence = "the cluster is unavailable, so nothing ran (" + string(p.Code) + ")"
 		hint = "see why: onced node ls; then run the same command again"
 		if p.Detail == apicall.NoNode {
 			sentence = fmt.Sprintf("nothing ran: %v", err)
@@ -236,7 +236,7 @@ func execRefused(err error, o execOptions, child *execChild) error {
 			}
 		}
 	case idem.CodeInFlight:
-		sentence = "another machine is running it, for longer than --wait (" + string(p.Code) + ")"
+		sentence = "another machine is still running it after --wait (" + string(p.Code) + ")"
 		if o.redriveFor != 0 {
 			sentence += "; or the pause between two redrives is not over"
 		}

@@ -18,7 +18,7 @@ import (
 func (a *app) replayExec(r *execResult, rec *idem.Record) error {
 	stdout, stderr, err := r.output()
 	if err != nil {
-		return &exitError{exitExecFailed, fmt.Sprintf("it ran, and its record is not one of exec: %v", err), lookAtRun(rec)}
+		return &exitError{exitExecFailed, fmt.Sprintf("it ran, but its record was not written by onced exec: %v", err), lookAtRun(rec)}
 	}
 	_, err = a.stdout.Write(withoutColours(a.stdout, stdout))
 	if _, failed := a.stderr.Write(withoutColours(a.stderr, stderr)); err == nil {
@@ -58,13 +58,13 @@ func execVerdict(rec *idem.Record, err error) error {
 	case rec.ResponseOmitted: // exec commits failures too
 		return &exitError{exitExecFailed, "it ran before, and its exit code is not kept", lookAtRun(rec)}
 	case rec.Response != nil:
-		return &exitError{exitExecFailed, fmt.Sprintf("it ran before, and its record is not one of exec: %v", err), lookAtRun(rec)}
+		return &exitError{exitExecFailed, fmt.Sprintf("it ran before, but its record was not written by onced exec: %v", err), lookAtRun(rec)}
 	}
 	return nil
 }
 
 func lookAtRun(rec *idem.Record) string {
-	return "look at it: onced key get " + cmdline.Quote(rec.Key) + " -n " + rec.Namespace
+	return "inspect the key: onced key get " + cmdline.Quote(rec.Key) + " -n " + rec.Namespace
 }
 
 // execResult is the recorded outcome of a command.

@@ -88,7 +88,7 @@ func asExit(err error) *exitError {
 		return &exitError{exitFor("", e.Answer.Status), "no node of onced answered: " + e.Error(), strangerHint(e)}
 	}
 	if e, ok := errors.AsType[*backup.DamagedError](err); ok {
-		return &exitError{exitInternal, e.Error(), "take an older one"}
+		return &exitError{exitInternal, e.Error(), "use an older backup"}
 	}
 	return nil
 }
@@ -185,6 +185,6 @@ func busy(flag, address string, err error) *exitError {
 	return &exitError{
 		exitRefused,
 		fmt.Sprintf("%s %s cannot be listened on: %v", flag, address, rootCause(err)),
-		"stop what uses that port, or choose another with " + flag,
+		"stop the process that uses that port, or choose another with " + flag,
 	}
 }

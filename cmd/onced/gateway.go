@@ -10,14 +10,14 @@ import (
 )
 
 var gatewaySettings = []setting{
-	{name: "listen", value: "127.0.0.1:4780", usage: "host:port to serve callers on"},
+	{name: "listen", value: "127.0.0.1:4780", usage: "host:port to listen on"},
 	{name: "admin-listen", value: "127.0.0.1:4781", usage: "host:port of /healthz, /readyz and /metrics"},
 	{name: "tls-dir", usage: "directory with tls.crt and tls.key (or node.crt and node.key): callers are served with TLS only; changed files are used without a restart (default: plain text)"},
-	{name: "upstream", usage: "base URL of the service that is guarded, as in http://127.0.0.1:8080 (required, here or for each route)"},
-	{name: "upstreams", usage: "base URLs of several instances of the service, comma-separated; it wins over --upstream"},
+	{name: "upstream", usage: "base URL of the guarded service, such as http://127.0.0.1:8080 (required, here or for each route)"},
+	{name: "upstreams", usage: "base URLs of several instances of the service, comma-separated; overrides --upstream"},
 	{name: "connect-wait", usage: "how long a request that was not sent keeps trying to reach an instance; 5s suits deploys (default 0s: each instance once)"},
-	{name: "upstream-idle", usage: "how long an unused connection is kept, shorter than the service keeps it; 0s reuses none (default 1s)"},
-	{name: "upstream-ready", usage: "path that each instance is asked for every second; without a 2xx it gets no new requests (default: none)"},
+	{name: "upstream-idle", usage: "idle timeout of upstream connections; keep it below the service's own; 0s disables reuse (default 1s)"},
+	{name: "upstream-ready", usage: "health check path, requested from each instance every second; without a 2xx the instance gets no new requests (default: none)"},
 	{name: "upstream-ca-file", usage: "CA certificates for https:// upstreams, read again when they change (default: those of the system)"},
 	{name: "upstream-client-cert", usage: "client certificate for https:// upstreams; its key is in the same file, or beside it in FILE.key"},
 	{name: "endpoints", usage: "base URLs of nodes, comma-separated (default " + defaultEndpoint + ")"},
@@ -28,50 +28,51 @@ var gatewaySettings = []setting{
 	{name: "preset", usage: "stripe-webhook, github-webhook, shopify-webhook, slack-webhook or standard-webhook: the signatures and event ids of that sender; trading-webhook: the keys, soft failures and duplicates of a trading gateway"},
 	{name: "secret-file", usage: "file with the signing secrets for a sender's --preset, one a line; read again on SIGHUP"},
 	{name: "ignore-query", usage: "query parameters that may differ between the deliveries of a webhook, comma-separated; any other difference means another endpoint"},
-	{name: "mode", usage: "enforce (default), or observe: every request passes, and the gateway counts and logs what it would have replayed or refused"},
-	{name: "caller", usage: "who is asking: header:NAME as trusted proxies set it, whoami:PATH#POINTER as the service tells it, or none for one customer (default: what the namespace says, or else credentials are compared)"},
-	{name: "trusted-proxies", usage: "addresses and networks whose --caller header and forwarded scheme and host are believed, comma-separated"},
+	{name: "mode", usage: "enforce (default), or observe: every request passes, and the gateway counts and logs what it would have replayed or rejected"},
+	{name: "caller", usage: "how to identify the caller: header:NAME (set by a trusted proxy), whoami:PATH#POINTER (asks the service), or none for a single tenant (default: the namespace's rule, or else credentials are compared)"},
+	{name: "trusted-proxies", usage: "addresses and networks whose --caller header and forwarded scheme and host are trusted, comma-separated"},
 	{name: "methods", usage: "guarded methods (default POST,PUT,PATCH,DELETE); others pass through"},
-	{name: "key", usage: "where the key is, in order: header:NAME, body:POINTER, fingerprint:trade (default header:Idempotency-Key)"},
+	{name: "key", usage: "where to read the idempotency key, in order: header:NAME, body:POINTER, fingerprint:trade (default header:Idempotency-Key)"},
 	{name: "key-required", usage: "true (default: no key is 400), or false: a request without a key passes"},
-	{name: "ignore", usage: "members of a JSON body that may differ between retries, as in /sentAt,/trace/*"},
+	{name: "ignore", usage: "fields of a JSON body that may differ between retries, such as /sentAt,/trace/*"},
 	{name: "ttl", usage: "how long an outcome is replayed (default: the namespace's)"},
-	{name: "soft-fail", usage: "what in the body of a 2xx means that it did not happen, as in /success=false"},
-	{name: "on-duplicate", usage: "what a duplicate is told: replay (default), reject with 409, or wait for the first one's answer"},
+	{name: "soft-fail", usage: "field and value in a 2xx body that mean the request had no effect, such as /success=false"},
+	{name: "on-duplicate", usage: "response to a duplicate: replay (default), reject with 409, or wait for the first request's response"},
 	{name: "on-omitted", usage: "what a duplicate gets if the response was too large to record: replay (default: its status and an empty body), or refuse with 409 and the verdict"},
-	{name: "upstream-timeout", usage: "how long the upstream may take (default 30s); the lease is 10 s longer"},
-	{name: "redrive-for", usage: "for how long a caller's retry sends an uncertain request again; only for a service that runs each effect id once, and remembers it for longer (default 0s: never)"},
+	{name: "upstream-timeout", usage: "timeout of an upstream request (default 30s); the lease is 10 s longer"},
+	{name: "redrive-for", usage: "how long a caller's retry may resend an uncertain request; only for a service that deduplicates by effect id, and for longer than this (default 0s: never)"},
 	{name: "effect-header", usage: "header that carries the effect id with --redrive-for (default Idempotency-Key, in place of the caller's key)"},
-	{name: "probe", usage: "where the service says what became of a key in doubt, as in /orders/by-key/{key}?customer={caller} (default: people find out)"},
-	{name: "probe-status", usage: "what a status of its answer means, beyond the verdict in the body, as in 200=committed,404=not_applied"},
-	{name: "probe-final-after", usage: "how long after a request broke off the service must still not know its key, to give it back (default: never)"},
-	{name: "probe-header-file", usage: "file with the headers that the probe shows to the service, as in Authorization: Bearer TOKEN; read again each time"},
-	{name: "probe-token-file", usage: "file with the token, of the role operator, by which the probe settles keys (default: that of the gateway)"},
-	{name: "ca-file", usage: "certificates that vouch for the nodes of https:// endpoints (default: those of the system)"},
-	{name: "client-cert", usage: "certificate to show them; its key is in the same file, or beside it in FILE.key"},
-	{name: "token-file", usage: "file with the token that the gateway shows to the cluster, read again when it changes (default: $ONCED_TOKEN)"},
-	{name: "drain-delay", value: "1s", usage: "at a stop, serve on for this long while /readyz answers 503"},
-	{name: "log-level", value: "info", usage: "debug, info, warn or error"},
-	{name: "log-format", value: "text", usage: "text or json"},
+	{name: "probe", usage: "path at which the service reports the outcome of an uncertain key, such as /orders/by-key/{key}?customer={caller} (default: none; an operator resolves the key)"},
+	{name: "probe-status", usage: "verdict for each status of a probe response, in addition to a verdict in its body, such as 200=committed,404=not_applied"},
+	{name: "probe-final-after", usage: "how long after an interrupted request the service must still not know its key before the key is released (default: never)"},
+	{name: "probe-header-file", usage: "file with headers for probe requests, such as Authorization: Bearer TOKEN; read for each probe"},
+	{name: "probe-token-file", usage: "file with the API token (role operator) that the probe resolves keys with (default: the gateway's token)"},
+	{name: "ca-file", usage: "CA certificates for https:// endpoints (default: the system's)"},
+	{name: "client-cert", usage: "client certificate for the cluster; its private key is in the same file, or beside it in FILE.key"},
+	{name: "token-file", usage: "file with the gateway's API token, reloaded when it changes (default: $ONCED_TOKEN)"},
+	{name: "drain-delay", value: "1s", usage: "on shutdown, keep serving for this long while /readyz returns 503"},
+	{name: "log-level", value: "info", usage: "log level: debug, info, warn or error"},
+	{name: "log-format", value: "text", usage: "log format: text or json"},
 }
 
 func (a *app) gatewayCommand() *cobra.Command {
 	var configFile string
 	cmd := &cobra.Command{
 		Use:   "gateway",
-		Short: "Guard an HTTP service: each request with a key has its effect once",
-		Long: `Guard an HTTP service: each request with a key has its effect once, and whoever
-sends it again is given the first answer. The service needs no change.
+		Short: "Run a reverse proxy that makes an HTTP service idempotent",
+		Long: `Run a reverse proxy that makes an HTTP service idempotent. A request with an
+idempotency key takes effect once, and its retries get the first response. The
+service needs no change.
 
-When the cluster does not decide, the answer is 503 and the service is not
-called. A time-out or a broken connection after the request was sent leaves the
-key uncertain: it is not sent again until somebody says what happened: a person,
-with onced resolve, or the service itself, where --probe says how to ask it.
+If the cluster is unavailable, the response is 503 and the service is not called.
+A timeout or a broken connection after the request was sent leaves the key
+uncertain. The request is not sent again until the key is resolved: by an operator
+with onced resolve, or by asking the service at --probe.
 
-The flags are for one route; --config names a TOML file with [[routes]]. SIGHUP
-reads that file again: a bad one is refused with its line, and the old rules
-stay. SIGTERM: /readyz answers 503 for --drain-delay, then unguarded streams
-are ended, other requests get the time that their routes allow, and it exits 0.`,
+The flags configure one route. For several, give --config a TOML file with [[routes]].
+SIGHUP reloads that file; if it is invalid, the error is logged and the old routes
+stay. On SIGTERM, /readyz returns 503 for --drain-delay, then unguarded streams are
+closed, other requests get the time that their routes allow, and it exits 0.`,
 		Example: `  onced gateway --upstream http://127.0.0.1:8080
   onced gateway --upstream http://127.0.0.1:8080 --preset trading-webhook --namespace trading
   onced gateway --upstream http://127.0.0.1:8080 --preset stripe-webhook --secret-file stripe.secret --namespace stripe

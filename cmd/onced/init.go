@@ -23,19 +23,18 @@ func (a *app) initCommand() *cobra.Command {
 	var flags initFlags
 	cmd := &cobra.Command{
 		Use:   "init NODE=HOST[:HTTPPORT[:PEERPORT]]...",
-		Short: "Make the certificates and settings of a secure cluster",
-		Long: `Make the certificates and settings of a secure cluster: one folder a machine,
-and one for whoever looks after the cluster. HOST is where callers and the other
-nodes reach the node. Ports are 4747 and the one after it unless they are given.
+		Short: "Generate the certificates and configuration of a secure cluster",
+		Long: `Generate the certificates and configuration of a secure cluster: one directory per
+node, and one for the admin. HOST is the address at which clients and other nodes
+reach the node. The default ports are 4747 (HTTP) and the next one (peers).
 
-The folder ca/ can make certificates that every node trusts: keep it off the
-servers, and keep it. --renew makes new certificates for all nodes and clients
-before the old ones end, after a year; --client makes one for a caller. Copied
-to where the old ones are, new certificates are in use within seconds, without a
-restart.
+The directory ca/ holds the certificate authority: back it up, and keep it off the
+servers. Certificates expire after a year. --renew issues new ones for all nodes and
+clients, and --client issues one for a new client. Copy new certificates over the old
+ones: they are loaded within seconds, without a restart.
 
 For the Helm chart, give --kubernetes instead of nodes. --secrets prints the
-nodes' folders as Secrets; apply them again after --renew or onced node add.`,
+nodes' directories as Secrets; apply them again after --renew or onced node add.`,
 		Example: `  onced init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3
   onced init n1=127.0.0.1:4747 n2=127.0.0.1:4757 n3=127.0.0.1:4767
   onced init --client gateway-eu
@@ -47,9 +46,9 @@ nodes' folders as Secrets; apply them again after --renew or onced node add.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return a.runInit(cmd, flags, args) },
 	}
 	cmd.Flags().SortFlags = false
-	cmd.Flags().StringVar(&flags.dir, "dir", "onced-cluster", "folder of the cluster's folders; it is made")
-	cmd.Flags().BoolVar(&flags.renew, "renew", false, "make new certificates for all nodes and clients in --dir")
-	cmd.Flags().StringVar(&flags.client, "client", "", "NAME of a caller to make a certificate for")
+	cmd.Flags().StringVar(&flags.dir, "dir", "onced-cluster", "output directory; created if it is missing")
+	cmd.Flags().BoolVar(&flags.renew, "renew", false, "renew the certificates of all nodes and clients in --dir")
+	cmd.Flags().StringVar(&flags.client, "client", "", "issue a client certificate for this NAME")
 	cmd.Flags().StringSliceVar(&flags.hosts, "host", nil, hostUsage)
 	cmd.Flags().StringVar(&flags.kubernetes, "kubernetes", "", "NAMESPACE[/RELEASE] of the Helm chart: the nodes are its pods; with --renew, add their names to the certificates")
 	cmd.Flags().IntVar(&flags.replicas, "replicas", 3, "number of pods, with --kubernetes")
@@ -78,9 +77,9 @@ func (a *app) runInit(cmd *cobra.Command, flags initFlags, args []string) (err e
 	case pods && (len(args) > 0 || flags.client != ""):
 		return usagef("--kubernetes names the nodes itself: give neither nodes nor --client")
 	case flags.client != "" && len(hosts) > 0:
-		return usagef("--host is for nodes: nobody connects to a client")
+		return usagef("--host applies to nodes, and cannot be used with --client")
 	case (flags.renew || flags.client != "") && len(args) > 0 || flags.renew && flags.client != "":
-		return usagef("one thing at a time: nodes for a new cluster, --renew, or --client")
+		return usagef("give only one of: nodes for a new cluster, --renew, or --client")
 	case flags.secrets:
 		secrets, err := f.Secrets()
 		if err == nil {
@@ -166,4 +165,4 @@ func (a *app) initRenew(f clusterdir.Folder, hosts []string) error {
 	return err
 }
 
-const hostUsage = "more names that callers reach the nodes under, as that of a load balancer"
+const hostUsage = "extra host names for the nodes' certificates, such as that of a load balancer"

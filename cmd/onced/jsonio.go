@@ -62,7 +62,7 @@ func marshalBody(body any) ([]byte, error) {
 // know, because the node may be newer.
 func unmarshalReply(r *apicall.Answer, to any) error {
 	if err := json.Unmarshal(r.Body, to, jsontext.AllowDuplicateNames(false)); err != nil {
-		return &exitError{exitInternal, fmt.Sprintf("the node's answer cannot be read: %v", err), "check --endpoints and ONCED_ENDPOINTS"}
+		return &exitError{exitInternal, fmt.Sprintf("cannot parse the node's response: %v", err), "check --endpoints and ONCED_ENDPOINTS"}
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ import (
 func (a *app) keyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "key",
-		Short:   "Look at keys, and drop what they should not have kept",
+		Short:   "Inspect and list keys, and redact stored responses",
 		Example: "  onced key get order-0001\n  onced key ls -n payments",
 		Args:    cobra.ArbitraryArgs,
 		RunE:    groupRun,
@@ -40,14 +40,13 @@ func (a *app) keyGetCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "get KEY",
-		Short: "Print the record of a key, and what has happened to it",
-		Long: `Print the record of a key, and what has happened to it. Without -n it is looked for in
-all namespaces. With -o json there is one record: where several namespaces have the
-key, that of default.
+		Short: "Show the record and history of a key",
+		Long: `Show the record and history of a key. Without -n, all namespaces are searched.
+-o json prints one record: if several namespaces have the key, the one in default.
 
-A gateway stores some keys under another name: those with characters that onced's
-own keys do not have, and all keys of a namespace with a caller rule. --sent finds
-the record of a key as the client sent it.`,
+A gateway stores a key under another name if it has characters that onced's own keys
+do not allow, or if the namespace has a caller rule. Use --sent to look up a key as
+the client sent it.`,
 		Example: `  onced key get order-0001
   onced key get order-0001 -n payments -o json
   onced key get --sent 'a+b/c=='
@@ -77,7 +76,7 @@ the record of a key as the client sent it.`,
 	}
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	flags.StringVarP(&namespace, "namespace", "n", "", "namespace of the key (default: wherever it is)")
+	flags.StringVarP(&namespace, "namespace", "n", "", "namespace of the key (default: search all)")
 	sent.insteadOfKey(cmd)
 	addWatchFlag(cmd, &watch)
 	reading.addFlag(cmd)
@@ -196,7 +195,7 @@ func (l *keyLook) find(ctx context.Context, key string) (found []idem.Record, at
 		}
 		names = append(names, record.Namespace)
 	}
-	return nil, at, usagef("%s have this key: say which with -n", strings.Join(names, " and "))
+	return nil, at, usagef("%s have this key: choose one with -n", strings.Join(names, " and "))
 }
 
 // notFound returns the error for a key that was not found. Without a leader nobody
@@ -207,7 +206,7 @@ func (l *keyLook) notFound(key string) error {
 	}
 	p := idem.Problem{
 		Type: "about:blank", Title: "No such key", Status: http.StatusNotFound, Code: idem.CodeNotFound, Key: key,
-		Detail: "no namespace that you may see has a record of " + key,
+		Detail: "no namespace that you can read has a record of " + key,
 	}
 	body, err := marshalBody(p)
 	if err != nil {
@@ -225,7 +224,7 @@ func (l *keyLook) list(found []idem.Record, at time.Time) error {
 	if err := listing(l.stdout, lines...); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintln(l.stderr, "\nlook at one of them: "+called{}.onKey("key get", found[0].Key, "-n", found[0].Namespace))
+	_, err := fmt.Fprintln(l.stderr, "\ninspect one of them: "+called{}.onKey("key get", found[0].Key, "-n", found[0].Namespace))
 	return err
 }
 
@@ -263,7 +262,7 @@ func (l *keyLook) printStory(ctx context.Context, record *idem.Record) error {
 			what += " by " + e.Actor
 		}
 		if e.Kind == "lapsed" {
-			e.Detail = "its lease ended without a word from its holder"
+			e.Detail = "its lease expired without an outcome"
 		}
 		if e.Detail != "" {
 			what += ": " + e.Detail
@@ -281,22 +280,22 @@ func (l *keyLook) printChoices(record *idem.Record) error {
 	resolve := func(flags string) string {
 		return called{namespace: record.Namespace}.onKey("resolve", record.Key, flags)
 	}
-	text := "\nLook whether its work was done, where that would show. Then say so, with one of these:\n"
+	text := "\nCheck in the affected system whether the work was done. Then resolve the key with one of these:\n"
 	if record.Takeover {
-		text = "\nIt waits for nobody: the namespace says onLeaseExpiry rerun, and THE NEXT CALLER RUNS. Only if that must\nnot be, say what happened, with one of these:\n"
+		text = "\nIt needs no operator: the namespace has onLeaseExpiry rerun, so THE NEXT CALLER RUNS. To prevent that,\nresolve the key with one of these:\n"
 	}
 	if record.EffectID != "" {
-		text = "\nLook for the effect id at the receiver: every attempt has sent it. Then say so, with one of these:\n"
+		text = "\nLook for the effect id at the receiver: every attempt has sent it. Then resolve the key with one of these:\n"
 	}
 	if record.Redrivable {
-		text = "\nIt needs no person yet: its caller's retry will settle it. If none will come:" + text
+		text = "\nIt needs no operator yet: its caller's retry will settle it. If no retry will come:" + text
 	}
 	if record.Probe != "" {
-		text += "\n# ask the service, which knows as a rule\n" + resolve("--probe "+cmdline.Quote(record.Probe)+" --actor \"$USER\"")
+		text += "\n# ask the service, which usually knows\n" + resolve("--probe "+cmdline.Quote(record.Probe)+" --actor \"$USER\"")
 	}
 	for _, choice := range []struct{ verdict, meaning string }{
-		{"committed", "it ran; add what callers are to be answered: --response '{...}'"},
-		{"failed", "it did not run, and must not any more"},
+		{"committed", "it ran; add the response to replay: --response '{...}'"},
+		{"failed", "it did not run, and must never run"},
 		{"not_applied", "it did not run AND WILL NOT: the next caller runs"},
 	} {
 		if record.EffectID != "" && choice.verdict != "committed" {
@@ -323,11 +322,12 @@ func (a *app) keyLsCommand() *cobra.Command {
 		all                       bool
 	)
 	cmd := &cobra.Command{
-		Use:   "ls",
-		Short: "List the keys of a namespace, in key order",
-		Long: `List the keys of a namespace, in key order. Tokens are not listed: onced key get
-shows that of one key. What waits for a person, in all namespaces, is in onced uncertain.`,
-		Example: `  onced key ls --status pending            # who is at work
+		Use:     "ls",
+		Aliases: []string{"list"},
+		Short:   "List the keys of a namespace, in key order",
+		Long: `List the keys of a namespace, in key order. Fencing tokens are not listed: onced key get
+shows that of one key. For the keys that need an operator, use onced uncertain.`,
+		Example: `  onced key ls --status pending            # keys in flight
   onced key ls -n payments --prefix order- --limit 20
   onced key ls --all -o json | jq -r '.records[].key'`,
 		Args: cobra.NoArgs,
@@ -337,7 +337,7 @@ shows that of one key. What waits for a person, in all namespaces, is in onced u
 			}
 			if all {
 				if cmd.Flags().Changed("limit") {
-					return usagef("--limit and --all: give one of them")
+					return usagef("--limit and --all cannot be used together")
 				}
 				limit = 1<<63 - 1
 			}
@@ -348,9 +348,9 @@ shows that of one key. What waits for a person, in all namespaces, is in onced u
 	flags.SortFlags = false
 	addNamespaceFlag(cmd, &namespace)
 	flags.StringVar(&status, "status", "", strings.Join(recordStatuses, ", "))
-	flags.StringVar(&prefix, "prefix", "", "only keys that begin so")
-	flags.IntVar(&limit, "limit", 100, "at most so many")
-	flags.BoolVar(&all, "all", false, "all of them, however many")
+	flags.StringVar(&prefix, "prefix", "", "filter by key prefix")
+	flags.IntVar(&limit, "limit", 100, "maximum number of keys to list")
+	flags.BoolVar(&all, "all", false, "list all keys, without a limit")
 	reading.addFlag(cmd)
 	client.addFlags(cmd)
 	_ = cmd.RegisterFlagCompletionFunc("status", cobra.FixedCompletions(recordStatuses, cobra.ShellCompDirectiveNoFileComp))
@@ -471,14 +471,14 @@ func (a *app) keyRedactCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "redact KEY --reason REASON",
-		Short: "Drop the stored response of a key, and keep its verdict",
-		Long: `Drop the stored response of a key: a person in it asked to be forgotten, or it has
-a secret. The verdict stays, so the key cannot run again, and duplicates are
-answered as for a response that was too large to keep.
+		Short: "Delete the stored response of a key, and keep its verdict",
+		Long: `Delete the stored response of a key, for example because it contains personal data
+or a secret. The verdict stays, so the key cannot run again. Duplicates are handled
+as if the response had been too large to record.
 
-It leaves the state's files on every node within about a minute, or after a backup
-or a snapshot that is under way. Backups that were made before still have it, and
-so have the log's files, until newer entries have replaced it.`,
+The response is erased from every node's state files within about a minute, or after
+a running backup or snapshot ends. It remains in earlier backups, and in the Raft
+log's files until newer entries replace it.`,
 		Example: "  onced key redact order-0001 --reason 'the customer asked for it'",
 		Args:    oneKey,
 		RunE: func(cmd *cobra.Command, args []string) error {

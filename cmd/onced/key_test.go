@@ -54,7 +54,7 @@ func TestKeysLikeFlagsCanBePasted(t *testing.T) {
 		line, _, _ = strings.Cut(line, "\n")
 		return runCommand(t, environ, "", strings.Fields(fill.Replace(line))...)
 	}
-	look := pasted(runCommand(t, environ, "", "uncertain").stderr, "look at the oldest: ")
+	look := pasted(runCommand(t, environ, "", "uncertain").stderr, "inspect the oldest: ")
 	if got := pasted(look.stdout, "\n"); got.code != exitOK || !strings.Contains(got.stdout, "committed") {
 		t.Errorf("%+v after %+v", got, look)
 	}
@@ -74,7 +74,7 @@ func TestTakeoversWaitForNobody(t *testing.T) {
 		t.Fatalf("%+v", got)
 	}
 	cluster.Advance(time.Hour)
-	if got := runCommand(t, nil, "", "uncertain", "--endpoints", node.URL); !strings.Contains(got.stdout, "1 of these wait for nobody") {
+	if got := runCommand(t, nil, "", "uncertain", "--endpoints", node.URL); !strings.Contains(got.stdout, "1 of these need no operator") {
 		t.Errorf("%+v", got)
 	}
 	if got := runCommand(t, nil, "", "key", "get", "job-0001", "-n", "cron", "--endpoints", node.URL); !strings.Contains(got.stdout, "THE NEXT CALLER RUNS") {

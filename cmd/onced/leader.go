@@ -12,7 +12,7 @@ import (
 func (a *app) leaderCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "leader",
-		Short:   "See which node leads, or have another lead",
+		Short:   "Show the leader, or transfer leadership",
 		Example: "  onced leader show\n  onced leader move n2",
 		Args:    cobra.ArbitraryArgs,
 		RunE:    groupRun,
@@ -45,7 +45,7 @@ func (a *app) showLeader(cmd *cobra.Command, client *apiClient) error {
 		return err
 	}
 	if status.Leader == nil {
-		return &exitError{exitUnavailable, "no node leads now", "see which nodes are missing: onced node ls"}
+		return &exitError{exitUnavailable, "the cluster has no leader", "see which nodes are missing: onced node ls"}
 	}
 	if client.out.json {
 		return a.printJSON(map[string]any{"leader": *status.Leader, "term": status.Term})
@@ -58,7 +58,7 @@ func (a *app) leaderMoveCommand() *cobra.Command {
 	var client apiClient
 	cmd := &cobra.Command{
 		Use:     "move [NODE]",
-		Short:   "Hand leadership over, to NODE or to whoever is best",
+		Short:   "Transfer leadership to NODE, or to the best candidate",
 		Example: "  onced leader move\n  onced leader move n2",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -89,7 +89,7 @@ func (a *app) rootCommand() *cobra.Command {
 caller may execute. The others get the recorded result, or are told that there
 is none yet.
 
-Start with a whole cluster in one process. It prints what to try next:
+Start with a local cluster in one process. It prints what to try next:
 
   onced dev`,
 		Version:       build.Read().String(),
@@ -107,8 +107,8 @@ Start with a whole cluster in one process. It prints what to try next:
 	root.SuggestionsMinimumDistance = 2
 	root.AddGroup(
 		&cobra.Group{ID: "run", Title: "Run a cluster:"},
-		&cobra.Group{ID: "use", Title: "Use it, through any node:"},
-		&cobra.Group{ID: "call", Title: "See how it is, and what waits for a person:"},
+		&cobra.Group{ID: "use", Title: "Work with keys:"},
+		&cobra.Group{ID: "call", Title: "Monitor and troubleshoot:"},
 		&cobra.Group{ID: "tend", Title: "Administration:"},
 	)
 	for _, cmd := range []*cobra.Command{a.devCommand(), a.initCommand(), a.serverCommand(), a.gatewayCommand()} {
@@ -147,7 +147,7 @@ func groupRun(cmd *cobra.Command, args []string) error {
 	var known []string
 	for _, c := range cmd.Commands() {
 		if c.IsAvailableCommand() {
-			known = append(known, c.Name())
+			known = append(append(known, c.Name()), c.Aliases...)
 		}
 	}
 	msg := "unknown command " + quote(args[0]) + " for " + quote(cmd.CommandPath())
@@ -174,7 +174,7 @@ func (a *app) versionCommand() *cobra.Command {
 	var out output
 	cmd := &cobra.Command{
 		Use:     "version",
-		Short:   "Print the version of this program, its commit, and the Go that built it",
+		Short:   "Print the version, commit and Go version",
 		Example: "  onced version\n  onced version -o json",
 		Args:    cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {

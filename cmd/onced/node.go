@@ -19,8 +19,11 @@ import (
 
 func (a *app) nodeCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "node",
-		Short:   "See the nodes, add, drain and remove them",
+		Use:   "node",
+		Short: "List, add, drain, remove and replace nodes",
+		Long: `List, add, drain and remove nodes.
+
+To replace a node, add the new one and remove the old one, in either order.`,
 		Example: "  onced node ls\n  onced node add n4=10.0.0.4\n  onced node remove n3",
 		Args:    cobra.ArbitraryArgs,
 		RunE:    groupRun,
@@ -32,8 +35,9 @@ func (a *app) nodeCommand() *cobra.Command {
 func (a *app) nodeLsCommand() *cobra.Command {
 	var client apiClient
 	cmd := &cobra.Command{
-		Use:   "ls",
-		Short: "List the nodes, as one of them sees the others",
+		Use:     "ls",
+		Aliases: []string{"list"},
+		Short:   "List the nodes and their status",
 		Example: `  onced node ls
   onced node ls --endpoints http://127.0.0.1:4757
   onced node ls -o json | jq -r .leader`,
@@ -101,20 +105,20 @@ func (a *app) nodeAddCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "add NODE=HOST[:HTTPPORT[:PEERPORT]]",
-		Short: "Let a new node join, and make the folder that it needs",
-		Long: `Let a new node join, and make the folder that it needs: settings, certificates,
-and a token that is good for one disk and one hour. Copy the folder to the new
-machine and start it there. It learns everything first, and gets its vote after
-that; with --learner it never does: a copy in another place, which nobody waits
-for and which answers duplicates there.
+		Short: "Add a node: generate its configuration, certificates and join token",
+		Long: `Add a node. This creates a directory with its configuration, its certificates, and
+a join token that is valid for one hour and one data directory. Copy the directory
+to the new machine and start the node there. It catches up first, then becomes a
+voter. With --learner it never votes: use that for a remote replica, which serves
+duplicates locally and does not slow down writes.
 
-To replace a machine, add the new one and remove the old one; the order does not
-matter. An id may be used again once its node is removed.`,
+To replace a node, add the new one and remove the old one, in either order. An id
+can be reused once its node is removed.`,
 		Example: `  onced node add n4=10.0.0.4
   onced node add paris=10.8.0.1 --learner`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return usagef("which node? Give its name and host, as in: onced node add n4=10.0.0.4")
+				return usagef("a node's name and host are required, for example: onced node add n4=10.0.0.4")
 			}
 			return nil
 		},
@@ -130,9 +134,9 @@ matter. An id may be used again once its node is removed.`,
 		},
 	}
 	cmd.Flags().SortFlags = false
-	cmd.Flags().StringVar(&dir, "dir", "onced-cluster", "folder of the cluster's folders; the new one is made in it")
-	cmd.Flags().StringVar(&ca, "ca", "", "folder with ca.crt and ca.key, if the cluster has TLS (default: ca in --dir)")
-	cmd.Flags().BoolVar(&learner, "learner", false, "it never gets a vote")
+	cmd.Flags().StringVar(&dir, "dir", "onced-cluster", "output directory of onced init; the node's directory is created in it")
+	cmd.Flags().StringVar(&ca, "ca", "", "directory with ca.crt and ca.key, if the cluster has TLS (default: ca in --dir)")
+	cmd.Flags().BoolVar(&learner, "learner", false, "add a non-voting replica")
 	cmd.Flags().StringSliceVar(&hosts, "host", nil, hostUsage)
 	client.addFlags(cmd)
 	return cmd
@@ -193,7 +197,7 @@ func (a *app) addNode(cmd *cobra.Command, client *apiClient, f clusterdir.Folder
 	}
 	_, err = fmt.Fprintf(a.stdout, `made %s%s%s
   copy it to %s within an hour, and there: onced server --config %s/onced.toml
-  then see how it comes in: onced node ls
+  then watch it join: onced node ls
 `, filepath.Join(string(f), p.ID), former, names, p.Host, p.ID)
 	return err
 }
@@ -207,7 +211,7 @@ func nodePath(id string) string { return "/v1/cluster/nodes/" + url.PathEscape(i
 func oneNode(_ *cobra.Command, args []string) error {
 	switch {
 	case len(args) > 1:
-		return usagef("one NODE at a time, not %d", len(args))
+		return usagef("expected one NODE, got %d", len(args))
 	case len(args) == 0 || args[0] == "":
 		return &exitError{exitUsage, "which NODE?", "list them with: onced node ls"}
 	}
@@ -217,11 +221,14 @@ func oneNode(_ *cobra.Command, args []string) error {
 func (a *app) nodeRemoveCommand() *cobra.Command {
 	var client apiClient
 	cmd := &cobra.Command{
-		Use:   "remove NODE",
-		Short: "Take a node out for good; its id is free for a new disk then",
-		Long: `Take a node out for good, alive or lost. If it runs it stops itself. It is refused
-while the others would have no majority without it. Its data directory is of no
-use any more: empty it before the same machine joins again.`,
+		Use:     "remove NODE",
+		Aliases: []string{"rm"},
+		Short:   "Remove a node from the cluster permanently",
+		Long: `Remove a node permanently, whether it is running or lost. A running node shuts down.
+The command fails if the remaining nodes would have no quorum. The node's data cannot
+be reused: empty its data directory before the machine joins again.
+
+To replace the node, also run onced node add. It may reuse the id.`,
 		Example: "  onced node remove n3",
 		Args:    oneNode,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -263,7 +270,7 @@ func (a *app) untilOut(ctx context.Context, client *apiClient, id string) (statu
 			return status, nil
 		}
 		if time.Since(began) > removalLasts {
-			return status, &exitError{exitUnavailable, id + " is not out yet: the leader tries on", "see: onced node ls"}
+			return status, &exitError{exitUnavailable, id + " is not removed yet: the leader keeps trying", "see: onced node ls"}
 		}
 		select {
 		case <-time.After(100 * time.Millisecond):
@@ -280,11 +287,11 @@ func (a *app) nodeDrainCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "drain NODE",
-		Short: "Get a node ready to be stopped: leadership and callers go elsewhere",
-		Long: `Get a node ready to be stopped: it hands leadership over and takes it no more, and
-its /readyz answers 503, so that load balancers send callers elsewhere. It stays
-so over a restart, until --undo. It is refused while writes would stop without the
-node.`,
+		Short: "Drain a node before maintenance: move leadership and traffic away",
+		Long: `Drain a node before you stop it. It transfers leadership and does not lead again, and
+its /readyz returns 503, so that load balancers send traffic elsewhere. It stays
+drained across restarts, until --undo. The command fails if writes would stop without
+the node.`,
 		Example: "  onced node drain n2\n  onced node drain n2 --undo",
 		Args:    oneNode,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -298,7 +305,7 @@ node.`,
 			if client.out.json {
 				return nil
 			}
-			said := " is drained; take it back with: onced node drain " + args[0] + " --undo"
+			said := " is drained; undo with: onced node drain " + args[0] + " --undo"
 			if undo {
 				said = " takes part again"
 			}
@@ -307,7 +314,7 @@ node.`,
 		},
 	}
 	cmd.Flags().SortFlags = false
-	cmd.Flags().BoolVar(&undo, "undo", false, "it takes part again")
+	cmd.Flags().BoolVar(&undo, "undo", false, "return the node to service")
 	client.addFlags(cmd)
 	return cmd
 }

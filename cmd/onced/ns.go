@@ -21,7 +21,7 @@ import (
 func (a *app) nsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "ns",
-		Short:   "Namespaces and their policies",
+		Short:   "Manage namespaces and their policies",
 		Example: "  onced ns ls\n  onced ns set payments --preset strict --ttl 72h",
 		Args:    cobra.ArbitraryArgs,
 		RunE:    groupRun,
@@ -34,6 +34,7 @@ func (a *app) nsLsCommand() *cobra.Command {
 	var client apiClient
 	cmd := &cobra.Command{
 		Use:     "ls",
+		Aliases: []string{"list"},
 		Short:   "List the namespaces",
 		Example: "  onced ns ls\n  onced ns ls -o json | jq -r '.namespaces[].name'",
 		Args:    cobra.NoArgs,
@@ -93,7 +94,7 @@ func (a *app) nsGetCommand() *cobra.Command {
 	var client apiClient
 	cmd := &cobra.Command{
 		Use:     "get NAME",
-		Short:   "Print the policy of a namespace",
+		Short:   "Show the policy of a namespace",
 		Example: "  onced ns get default\n  onced ns get payments -o json | jq .policy",
 		Args:    oneNamespace,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -115,11 +116,12 @@ func (a *app) nsRmCommand() *cobra.Command {
 		force  bool
 	)
 	cmd := &cobra.Command{
-		Use:   "rm NAME",
-		Short: "Retire a namespace; its name is never given out again",
-		Long: `Retire a namespace. One that holds records is refused, unless --force drops them
-all: their outcomes are replayed no more. The name is never given out again, so
-that no old key can start anew under it; default cannot be retired.`,
+		Use:     "rm NAME",
+		Aliases: []string{"remove"},
+		Short:   "Delete a namespace; its name cannot be reused",
+		Long: `Delete a namespace. If it has records, the command fails unless --force deletes them
+too; their outcomes are then no longer replayed. The name can never be reused, so that
+an old key cannot run again under it. The namespace default cannot be deleted.`,
 		Example: "  onced ns rm trial\n  onced ns rm trial --force",
 		Args:    oneNamespace,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -138,7 +140,7 @@ that no old key can start anew under it; default cannot be retired.`,
 		},
 	}
 	cmd.Flags().SortFlags = false
-	cmd.Flags().BoolVar(&force, "force", false, "drop the records that it holds, their outcomes with them")
+	cmd.Flags().BoolVar(&force, "force", false, "also delete its records and their outcomes")
 	client.addFlags(cmd)
 	return cmd
 }
@@ -151,7 +153,7 @@ func oneNamespace(_ *cobra.Command, args []string) error {
 	case 1:
 		return nil
 	}
-	return usagef("one NAME at a time, not %d", len(args))
+	return usagef("expected one NAME, got %d", len(args))
 }
 
 // printNamespace prints a namespace. did is what the command did to it, or "" if it
@@ -271,15 +273,15 @@ func policyNumber(name, usage string, member func(*idem.Policy) **int64) policyF
 }
 
 var policyFlags = []policyFlag{
-	policyText("preset", "start from strict or gateway; the other flags go on top", func(p *idem.Policy) **string { return &p.Preset }, "strict", "gateway"),
-	policyText("ttl", "how long an outcome is replayed after it is settled, as in 24h", func(p *idem.Policy) **string { return &p.TTL }),
-	policyText("retention", "how long the verdict outlives the ttl", func(p *idem.Policy) **string { return &p.Retention }),
-	policyText("lease", "how long a holder may work when it does not say", func(p *idem.Policy) **string { return &p.Lease }),
-	policyText("max-lease", "longer leases are cut to it", func(p *idem.Policy) **string { return &p.MaxLease }),
-	policyText("on-lease-expiry", "uncertain, or rerun: MAY RUN A KEY TWICE", func(p *idem.Policy) **string { return &p.OnLeaseExpiry }, "uncertain", "rerun"),
-	policyText("on-expired", "reject, or rerun: an expired key is a new one", func(p *idem.Policy) **string { return &p.OnExpired }, "reject", "rerun"),
-	policyText("on-duplicate", "replay the outcome, or reject", func(p *idem.Policy) **string { return &p.OnDuplicate }, "replay", "reject"),
-	{"redact", "true or false: take secrets out of responses before they are stored", nil, func(p *idem.Policy, value string) error {
+	policyText("preset", "reset the policy to strict or gateway, then apply the other flags", func(p *idem.Policy) **string { return &p.Preset }, "strict", "gateway"),
+	policyText("ttl", "how long an outcome is replayed after it is settled, such as 24h", func(p *idem.Policy) **string { return &p.TTL }),
+	policyText("retention", "how long the verdict is kept after the ttl", func(p *idem.Policy) **string { return &p.Retention }),
+	policyText("lease", "default lease of a reserve", func(p *idem.Policy) **string { return &p.Lease }),
+	policyText("max-lease", "maximum lease; longer ones are capped", func(p *idem.Policy) **string { return &p.MaxLease }),
+	policyText("on-lease-expiry", "when a lease expires: uncertain, or rerun (MAY RUN A KEY TWICE)", func(p *idem.Policy) **string { return &p.OnLeaseExpiry }, "uncertain", "rerun"),
+	policyText("on-expired", "for an expired key: reject, or rerun it as a new key", func(p *idem.Policy) **string { return &p.OnExpired }, "reject", "rerun"),
+	policyText("on-duplicate", "for a duplicate: replay the outcome, or reject", func(p *idem.Policy) **string { return &p.OnDuplicate }, "replay", "reject"),
+	{"redact", "true or false: remove secrets from responses before they are stored", nil, func(p *idem.Policy, value string) error {
 		on, err := strconv.ParseBool(value)
 		if err != nil {
 			return usagef("--redact %s: use true or false", quote(value))
@@ -287,12 +289,12 @@ var policyFlags = []policyFlag{
 		p.Redact = &on
 		return nil
 	}},
-	policyNumber("max-response-bytes", "larger responses are not kept, their verdict is", func(p *idem.Policy) **int64 { return &p.MaxResponseBytes }),
-	policyNumber("max-records", "no new claims beyond so many records; 0: no limit", func(p *idem.Policy) **int64 { return &p.MaxRecords }),
-	policyNumber("max-bytes", "no new claims beyond so many bytes; 0: no limit", func(p *idem.Policy) **int64 { return &p.MaxBytes }),
-	policyText("fingerprint-window", "how long after its settlement a trade is still the same trade", func(p *idem.Policy) **string { return &p.FingerprintWindow }),
-	policyText("birth-lead", "how far ahead of the cluster's time a key may be born: 24h, or 1m where keys come from hosts with right clocks", func(p *idem.Policy) **string { return &p.BirthLead }),
-	policyText("caller", "how gateways tell callers apart, as in header:X-User-Id; none: they are one", func(p *idem.Policy) **string { return &p.Caller }),
+	policyNumber("max-response-bytes", "maximum size of a stored response; for a larger one only the verdict is stored", func(p *idem.Policy) **int64 { return &p.MaxResponseBytes }),
+	policyNumber("max-records", "quota: reject new keys above this many records; 0 is no limit", func(p *idem.Policy) **int64 { return &p.MaxRecords }),
+	policyNumber("max-bytes", "quota: reject new keys above this many bytes; 0 is no limit", func(p *idem.Policy) **int64 { return &p.MaxBytes }),
+	policyText("fingerprint-window", "how long after it is settled a trade with the same fingerprint is a duplicate", func(p *idem.Policy) **string { return &p.FingerprintWindow }),
+	policyText("birth-lead", "how far a UUIDv7 key's timestamp may be ahead of the cluster's clock: 24h, or 1m if clients have accurate clocks", func(p *idem.Policy) **string { return &p.BirthLead }),
+	policyText("caller", "how gateways identify callers, such as header:X-User-Id; none for a single tenant", func(p *idem.Policy) **string { return &p.Caller }),
 }
 
 func (a *app) nsSetCommand() *cobra.Command {
@@ -303,17 +305,19 @@ func (a *app) nsSetCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "set NAME",
-		Short: "Make a namespace, or change the named parts of its policy",
-		Long: `Make a namespace, or change the named parts of its policy; the others stay as
-they are. The policy is read first and changed only if it is still that one, so
-two people cannot undo each other's change unseen (exit code 5 then).
+		Short: "Create a namespace, or update its policy",
+		Long: `Create a namespace, or update its policy. Without --preset, settings that you do not
+name keep their values. --preset resets them to the preset's values.
 
-A key keeps the ttl, retention and re-run rules that it was reserved under.
+The update applies only if the policy has not changed since the command read it, so
+concurrent updates cannot overwrite each other (exit code 5).
 
---on-lease-expiry rerun lets the next caller run when the holder's lease is over.
-The holder may have run: that can be a double run. Keep uncertain, unless running
-twice does no harm.`,
-		Example: `  onced ns set payments                     # as strict, the preset of default
+A key keeps the ttl, retention and rerun rules that it was reserved under.
+
+--on-lease-expiry rerun lets the next caller run when the holder's lease expires.
+The holder may have run too, so the work can run twice. Keep the value uncertain
+unless a double run is harmless.`,
+		Example: `  onced ns set payments                     # a new namespace has the preset strict
   onced ns set payments --ttl 72h --max-records 1000000
   onced ns set orders --preset gateway
   onced ns set orders --caller header:X-User-Id
@@ -365,8 +369,8 @@ twice does no harm.`,
 			_ = cmd.RegisterFlagCompletionFunc(f.name, cobra.FixedCompletions(f.words, cobra.ShellCompDirectiveNoFileComp))
 		}
 	}
-	flags.StringVar(&policy, "policy", "", "the same as JSON with the API's names: JSON, @FILE, or - for standard input")
-	flags.Uint64Var(&expected, "expected-version", 0, "change only this version (default: the one that is read first)")
+	flags.StringVar(&policy, "policy", "", "policy with the API's field names: JSON, @FILE, or - for standard input")
+	flags.Uint64Var(&expected, "expected-version", 0, "update only if the policy has this version (default: the version just read)")
 	client.addFlags(cmd)
 	return cmd
 }
@@ -380,7 +384,7 @@ func (a *app) policyOf(cmd *cobra.Command, text string) (*idem.Policy, error) {
 			return nil, err
 		}
 		if err := json.Unmarshal(v, p, json.RejectUnknownMembers(true)); err != nil {
-			return nil, &exitError{exitUsage, fmt.Sprintf("--policy: %v", err), "see the members with: onced ns get default -o json"}
+			return nil, &exitError{exitUsage, fmt.Sprintf("--policy: %v", err), "see the fields with: onced ns get default -o json"}
 		}
 	}
 	for _, f := range policyFlags {
@@ -403,40 +407,40 @@ type audited struct {
 }
 
 func (w *audited) addFlags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&w.Reason, "reason", "", "why, for the audit trail (required)")
+	cmd.Flags().StringVar(&w.Reason, "reason", "", "reason, for the audit trail (required)")
 	addActorFlag(cmd, &w.Actor)
 }
 
 func addActorFlag(cmd *cobra.Command, actor *string) {
-	cmd.Flags().StringVar(actor, "actor", "", "who says so, for the audit trail")
+	cmd.Flags().StringVar(actor, "actor", "", "your name, for the audit trail")
 }
 
 func (w *audited) check() error {
 	if w.Reason == "" {
-		return usagef("which --reason? The audit trail needs it")
+		return usagef("--reason is required for the audit trail")
 	}
 	return nil
 }
 
 func (a *app) nsHoldCommand() *cobra.Command {
-	return a.nsStepCommand("hold", "Grant nothing that the cluster does not know, until the namespace is opened",
-		`Hold a namespace. While it is held a key that the cluster does not know counts as
-one that may have run: whoever reserves it is told idempotency_held. Outcomes are
-replayed, and holders settle their keys, as ever. New work goes on with keys that
-carry their birth (UUIDv7) once they are younger than the hold by birthLead.
+	return a.nsStepCommand("hold", "Hold a namespace: reject unknown keys until it is opened",
+		`Hold a namespace. While it is held, an unknown key is treated as one that may have
+run: reserving it fails with idempotency_held. Outcomes are still replayed, and holders
+can still settle their keys. UUIDv7 keys created at least birthLead after the hold
+began are still granted.
 
-It is for the time in which the outcomes of another system are taken over (onced
-settle). A cluster that was restored or recovered holds all its namespaces.`,
+Hold a namespace while you import keys from another system (onced settle). A restored
+or recovered cluster starts with all namespaces held.`,
 		"the keys of last week are imported")
 }
 
 func (a *app) nsOpenCommand() *cobra.Command {
-	return a.nsStepCommand("open", "End the hold of a namespace: all keys may be reserved again",
-		`End the hold of a namespace.
+	return a.nsStepCommand("open", "Open a held namespace: accept unknown keys again",
+		`Open a held namespace.
 
-DANGER: from now on a key that the cluster does not know is granted. Record first
-what ran before the hold (onced settle), and make sure that no holder from before a
-restore is still at work: what was not recorded runs again when it is retried.`,
+DANGER: from now on, unknown keys are granted. First import the keys that ran before
+the hold (onced settle), and make sure that no holder from before a restore is still
+running. A key that was not imported runs again when it is retried.`,
 		"all outcomes are in")
 }
 

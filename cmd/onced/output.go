@@ -22,7 +22,7 @@ import (
 type output struct{ json bool }
 
 func (o *output) addFlag(cmd *cobra.Command) {
-	cmd.Flags().VarP(o, "output", "o", "text for people, json for programs")
+	cmd.Flags().VarP(o, "output", "o", "output format: text or json")
 	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"text", "json"}, cobra.ShellCompDirectiveNoFileComp))
 }
 

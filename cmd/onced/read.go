@@ -26,7 +26,7 @@ type reading struct {
 }
 
 func (r *reading) addFlag(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&r.consistency, "consistency", "", "strong, or local: what one node knows, which may be old (default strong, and local for people when no leader answers)")
+	cmd.Flags().StringVar(&r.consistency, "consistency", "", "strong, or local for one node's possibly stale view (default strong; text output falls back to local if there is no leader)")
 	_ = cmd.RegisterFlagCompletionFunc("consistency", cobra.FixedCompletions([]string{"strong", "local"}, cobra.ShellCompDirectiveNoFileComp))
 }
 

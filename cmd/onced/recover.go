@@ -29,13 +29,14 @@ func (a *app) recoverCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "recover",
-		Short: "Make a new cluster from a disk that is left when the majority is lost",
-		Long: `Make a new cluster of one node from a disk that is left when the majority is
-lost for good. A majority that can come back is better: it has forgotten nothing.
+		Short: "Recover from a permanent loss of quorum, using a surviving node's data",
+		Long: `Create a new single-node cluster from a surviving node's data, after a majority of
+nodes is permanently lost. If the majority can be restarted, do that instead: it
+loses no data.
 
-Without --gone it only shows what is on the disk. Recover the one with the highest
-term, and among those the one with the highest last entry. What was acknowledged
-and is on the lost disks alone is forgotten, so every namespace is held, as after
+Without --gone, this only shows what is on the disk. Recover the node with the highest
+term, and among those the one with the highest last entry. Acknowledged writes that
+were only on the lost disks are gone, so every namespace is held, as after
 onced backup restore.`,
 		Example: `  onced recover --config n1/onced.toml
   onced recover --config n1/onced.toml --gone n2,n3
@@ -66,7 +67,7 @@ onced backup restore.`,
 		},
 	}
 	flags.add(cmd, "data-dir")
-	cmd.Flags().StringVar(&gone, "gone", "", "ids of all other members, comma-separated: their data is destroyed, and they never run again")
+	cmd.Flags().StringVar(&gone, "gone", "", "ids of all other members, comma-separated; confirms that their data is destroyed and they never run again")
 	return cmd
 }
 
@@ -87,14 +88,14 @@ func (a *app) showSurvivor(cmd *cobra.Command, left cluster.Survivor) error {
 	}
 	again := strings.Replace(serverCommand(cmd, cmd.Flag("config").Value.String()), "onced server", "onced recover", 1)
 	if left.Successor != "" {
-		fmt.Fprintf(a.stdout, "Cluster %s has taken the place of this one. Recover only if that was a mistake, and stop it for good first.\n", left.Successor)
+		fmt.Fprintf(a.stdout, "Cluster %s has replaced this one. Recover only if that was a mistake, and stop it permanently first.\n", left.Successor)
 		if len(others) == 0 {
 			_, err := fmt.Fprintf(a.stdout, "Then: %s --gone none\n", again)
 			return err
 		}
 	}
 	if len(others) == 0 {
-		_, err := fmt.Fprintf(a.stdout, "%s is alone in cluster %s and needs nobody else: start it\n", left.NodeID, left.ClusterID)
+		_, err := fmt.Fprintf(a.stdout, "%s is the only member of cluster %s and needs no recovery: start it\n", left.NodeID, left.ClusterID)
 		return err
 	}
 	_, err := fmt.Fprintf(a.stdout, `%s of cluster %s: term %d, last entry %d, log time %s; members %s
@@ -126,10 +127,10 @@ func (f *reseedFlags) add(cmd *cobra.Command, shown ...string) {
 		cmd.Flags().Lookup(s.name).Hidden = !slices.Contains(shown, s.name)
 	}
 	addConfigFlag(cmd, &f.config)
-	cmd.Flags().StringVar(&f.notBefore, "not-before", "", "a TIME that the former cluster did not get past, as in 2026-12-17T13:00:00Z (default: what the clock says)")
+	cmd.Flags().StringVar(&f.notBefore, "not-before", "", "a TIME later than anything that the former cluster did, such as 2026-12-17T13:00:00Z (default: now)")
 	cmd.Flags().BoolVar(&f.look.FarAhead, "far-ahead", false, "accept a --not-before that is more than a day ahead of the clock")
-	cmd.Flags().BoolVar(&f.look.IgnoreRunning, "ignore-running", false, "go on although the former cluster, or one made from it, still runs")
-	cmd.Flags().StringVar(&f.noHold, "no-hold", "", "for test data alone: let keys run again; give the id of the former cluster")
+	cmd.Flags().BoolVar(&f.look.IgnoreRunning, "ignore-running", false, "continue even if the former cluster, or one restored from it, is still running")
+	cmd.Flags().StringVar(&f.noHold, "no-hold", "", "test data only: do not hold namespaces, so keys can run again; give the id of the former cluster")
 }
 
 // reseed returns the settings of the node, and the cluster.Reseed that creates it.
@@ -188,13 +189,13 @@ func (a *app) nextSteps(cmd *cobra.Command, flags *reseedFlags, made cluster.New
 	}
 	fmt.Fprintln(a.stdout, "UUIDv7 keys from before now get idempotency_key_expired if they have no record, whether they ran or not. Use a new key only if you know that the work was not done.")
 	if len(made.Held) > 0 {
-		fmt.Fprintf(a.stdout, "Held: %s. Keys that it does not know, or that were given back, are answered idempotency_held: nobody runs them.\n", shortList(made.Held))
+		fmt.Fprintf(a.stdout, "Held: %s. Unknown and released keys get idempotency_held, and do not run.\n", shortList(made.Held))
 		steps = append(steps,
 			"find what ran since:\tthe charges and orders from "+since+" on, by their key or correlation id",
 			// -n is there even for the default namespace. Users with several namespaces
 			// must see to which one the outcomes go when they paste this line.
-			"tell onced of each, name by name:\tonced settle -n "+made.Held[0]+" --from ran.csv",
-			"let callers in again, name by name:\tonced ns open "+made.Held[0]+" --reason 'all that ran is settled'",
+			"import them, for each namespace:\tonced settle -n "+made.Held[0]+" --from ran.csv",
+			"open each namespace:\tonced ns open "+made.Held[0]+" --reason 'all that ran is settled'",
 		)
 	}
 	for i, step := range steps {

@@ -10,7 +10,7 @@ import (
 )
 
 func addAllAttemptsFlag(cmd *cobra.Command, all *bool) {
-	cmd.Flags().BoolVar(all, "all-attempts", false, "the verdict covers every attempt with the key's effect id: the receiver was asked about that id")
+	cmd.Flags().BoolVar(all, "all-attempts", false, "the verdict covers every attempt with the key's effect id; check that id at the receiver first")
 }
 
 // effectLines describes the effect of a claim with redriveFor.
@@ -48,7 +48,7 @@ func whoSettles(r *idem.Record, now time.Time) string {
 	case r.Takeover:
 		return "the next caller runs"
 	}
-	return "needs a person"
+	return "needs an operator"
 }
 
 // printRedrivable says how many of total keys a retry will settle, if there are any.
@@ -72,5 +72,5 @@ func (a *app) printRedrivable(page *uncertainPage, total int64, now time.Time) {
 	} else if n > 1 {
 		rest = grouped(n) + " need"
 	}
-	fmt.Fprintf(a.stdout, "  %s; %s a person\n", retry, rest)
+	fmt.Fprintf(a.stdout, "  %s; %s an operator\n", retry, rest)
 }

@@ -41,38 +41,37 @@ func (a *app) resolveCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "resolve KEY --token TOKEN --verdict VERDICT --reason REASON --actor ACTOR",
-		Short: "Settle uncertain keys for their holders, after looking what they did",
-		Long: `Settle an uncertain key: its holder said that it does not know the outcome, or its
-lease is over and no outcome came. Look first what the attempt did, where it would
-show (the bank's statement, the exchange's order list), then say so:
+		Short: "Resolve uncertain keys: record whether their work ran",
+		Long: `Resolve an uncertain key: its holder reported an unknown outcome, or its lease expired
+without one. First check what the attempt did in the affected system (the bank
+statement, the exchange's order list). Then give a verdict:
 
   committed     it ran, and this is its --response
-  failed        it ran and failed for good, or must not run any more
+  failed        it ran and failed permanently, or it must never run
   not_applied   it did not run AND WILL NOT: the key is free, the next caller runs
 
-DANGER: a wrong not_applied causes a double run. The holder must be dead, or cut off from what it would act on, and nothing that it
-sent may still be under way. No software can know that for you. When in doubt,
-wait, or use failed: nobody runs then.
+DANGER: a wrong not_applied causes a double run. The holder must be dead or cut off
+from the affected system, and none of its requests may still be in flight. onced cannot
+check that for you. If you are unsure, wait, or use failed, which runs nothing.
 
-A holder that has stopped may have sent something that still takes effect. Until
-its lease is over not_applied is therefore refused (exit code 6), unless you say
---sure.
+A stopped holder may have sent a request that still takes effect. So not_applied is
+rejected until the lease expires (exit code 6), unless you add --sure.
 
-The --token names the attempt that was judged; onced key get KEY shows it. If
-another attempt has the key by now, the answer is idempotency_stale_token and
-nothing changes. With --expected-version nothing changes either if the same holder
-has come back meanwhile: what you saw is old then. Every resolve is written to the audit trail.
+--token is the fencing token of the attempt that you checked; onced key get KEY shows
+it. If another attempt has the key by now, the error is idempotency_stale_token and
+nothing changes. With --expected-version, nothing changes either if the same holder
+has come back since you looked. Every resolve is written to the audit trail.
 
 If the key has an effect id, look for that id at the receiver. not_applied then
 needs --all-attempts, and so does failed after a redrive.
 
-With --probe the service itself is asked, and what it says is recorded. It answers
+--probe asks the service and records its verdict. The service responds with
 {"verdict":"committed","response":{...}}, see docs/gateways.md.
 
-MANY AT ONCE: --all-of NAMESPACE in place of KEY and --token settles every uncertain
-key of a namespace, or those that --operation, --holder and --older-than name. What
-changes meanwhile stays as it is, and is counted (exit code 5). Look first with
---dry-run. not_applied wants the number of keys typed, or --yes-all N from a script.`,
+To resolve many keys, give --all-of NAMESPACE instead of KEY and --token. Filter with
+--operation, --holder and --older-than, and preview with --dry-run. Keys that change
+meanwhile are skipped and counted (exit code 5). not_applied asks you to type the
+number of keys; scripts give --yes-all N.`,
 		Example: `  onced key get order-0001                 # status uncertain, its token
   onced resolve order-0001 --token 1700000000000001 --verdict committed \
     --response '{"chargeId":"ch_81"}' --reason 'found in the statement' --actor alice
@@ -86,7 +85,7 @@ changes meanwhile stays as it is, and is counted (exit code 5). Look first with
 				return oneKey(cmd, args)
 			}
 			if len(args) > 0 {
-				return usagef("KEY and --all-of: give one of them")
+				return usagef("KEY and --all-of cannot be used together")
 			}
 			return nil
 		},
@@ -97,30 +96,30 @@ changes meanwhile stays as it is, and is counted (exit code 5). Look first with
 			}
 			if ask.url != "" {
 				if token+verdict+reason+response+errorCode != "" || sure || allAttempts || version != 0 || actor == "" {
-					return usagef("--probe goes with --actor alone: the service says the rest")
+					return usagef("--probe can only be combined with --actor: the service gives the verdict")
 				}
 				ask.actor = actor
 				return a.resolveByProbe(cmd.Context(), &client, called{verb: "resolve", namespace: namespace, key: args[0]}, ask)
 			}
 			switch {
 			case token == "" && all.namespace == "":
-				return &exitError{exitUsage, "which --token? It names the attempt that was judged", "see it with: " + called{namespace: namespace}.onKey("key get", args[0])}
+				return &exitError{exitUsage, "--token is required: the fencing token of the attempt that you checked", "see it with: " + called{namespace: namespace}.onKey("key get", args[0])}
 			case verdict == "":
-				return usagef("which --verdict? committed, failed or not_applied")
+				return usagef("--verdict is required: committed, failed or not_applied")
 			case reason == "":
-				return usagef("which --reason? The audit trail needs it")
+				return usagef("--reason is required for the audit trail")
 			case reason == howYouKnow:
-				return &exitError{exitUsage, "nothing has changed: the command is as it was printed, without your reason", "write what you saw, and where, in the place of " + howYouKnow}
+				return &exitError{exitUsage, "nothing has changed: --reason is still the placeholder", "write what you checked, and where, instead of " + howYouKnow}
 			case actor == "":
-				return &exitError{exitUsage, "which --actor? The audit trail needs to know who judged", "say who you are, as in: --actor alice"}
+				return &exitError{exitUsage, "--actor is required for the audit trail", "give your name, for example: --actor alice"}
 			}
 			if sure && verdict != "not_applied" {
-				return usagef("--sure goes with --verdict not_applied")
+				return usagef("--sure requires --verdict not_applied")
 			}
 			switch verdict {
 			case "committed":
 				if changed(codeFlag) {
-					return usagef("--error-code goes with --verdict failed")
+					return usagef("--error-code requires --verdict failed")
 				}
 			case "failed":
 			case "not_applied":
@@ -154,17 +153,17 @@ changes meanwhile stays as it is, and is counted (exit code 5). Look first with
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	addNamespaceFlag(cmd, &namespace)
-	flags.StringVar(&token, "token", "", "of the attempt that was judged (required with KEY)")
-	flags.Uint64Var(&version, "expected-version", 0, "of the record that was looked at: if its holder has come back since, nothing changes")
+	flags.StringVar(&token, "token", "", "fencing token of the attempt that you checked (required with KEY)")
+	flags.Uint64Var(&version, "expected-version", 0, "version of the record that you checked; if the record has changed since, nothing is resolved")
 	flags.StringVar(&verdict, verdictFlag, "", "committed, failed or not_applied (required)")
-	flags.StringVar(&reason, "reason", "", "how it is known, for the audit trail (required)")
-	flags.StringVar(&actor, "actor", "", "who judged, for the audit trail (required)")
-	flags.StringVar(&response, responseFlag, "", "committed, failed: the outcome: JSON, @FILE, or - for standard input")
-	flags.StringVar(&errorCode, codeFlag, "", "failed: why, one word for programs")
-	flags.BoolVar(&sure, "sure", false, "not_applied before the lease's end: nothing that was sent can still take effect")
+	flags.StringVar(&reason, "reason", "", "evidence for the verdict, for the audit trail (required)")
+	flags.StringVar(&actor, "actor", "", "your name, for the audit trail (required)")
+	flags.StringVar(&response, responseFlag, "", "response to record with committed or failed: JSON, @FILE, or - for standard input")
+	flags.StringVar(&errorCode, codeFlag, "", "machine-readable code of the failure, with failed")
+	flags.BoolVar(&sure, "sure", false, "allow not_applied before the lease expires; confirms that no sent request can still take effect")
 	addAllAttemptsFlag(cmd, &allAttempts)
-	flags.StringVar(&ask.url, "probe", "", "URL at which the service says what became of the key, instead of a verdict")
-	flags.StringVar(&ask.headerFile, "probe-header-file", "", "file with the headers that the service is shown, as in Authorization: Bearer TOKEN")
+	flags.StringVar(&ask.url, "probe", "", "URL at which the service reports the key's outcome, instead of --verdict")
+	flags.StringVar(&ask.headerFile, "probe-header-file", "", "file with headers for the probe request, such as Authorization: Bearer TOKEN")
 	a.acceptSent(cmd, &client, &namespace)
 	all.addFlags(cmd)
 	client.addFlags(cmd)
@@ -181,16 +180,16 @@ type resolveAll struct {
 }
 
 func (all *resolveAll) addFlags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&all.namespace, "all-of", "", "instead of KEY: the uncertain keys of this namespace")
+	cmd.Flags().StringVar(&all.namespace, "all-of", "", "resolve the uncertain keys of this namespace, instead of KEY")
 	all.filter.addFlags(cmd)
-	cmd.Flags().BoolVar(&all.dryRun, "dry-run", false, "with --all-of: show which keys they are, and change nothing")
-	cmd.Flags().IntVar(&all.yesAll, "yes-all", 0, "with --all-of and not_applied: how many keys are to be free, for scripts")
+	cmd.Flags().BoolVar(&all.dryRun, "dry-run", false, "with --all-of: list the matching keys, and change nothing")
+	cmd.Flags().IntVar(&all.yesAll, "yes-all", 0, "with --all-of and not_applied: confirm the number of keys, without a prompt")
 }
 
 // check refuses flags that would have no effect. Some are only for --all-of, and others
 // only for a KEY.
 func (all *resolveAll) check(cmd *cobra.Command) error {
-	wrong, with := []string{"operation", "holder", "older-than", "dry-run", "yes-all"}, "goes with --all-of NAMESPACE"
+	wrong, with := []string{"operation", "holder", "older-than", "dry-run", "yes-all"}, "requires --all-of NAMESPACE"
 	if all.namespace != "" {
 		wrong, with = []string{"token", "expected-version", "namespace", "sure", "probe"}, "is for one KEY, not for --all-of"
 	}
@@ -242,7 +241,7 @@ func (all *resolveAll) run(ctx context.Context, a *app, client *apiClient, verdi
 			return err
 		}
 		if r.Token == "" {
-			return &exitError{exitDenied, "your token may see the keys, and not settle them", "it takes the role operator: an admin sees who has what with: onced token ls"}
+			return &exitError{exitDenied, "your API token can read the keys, but not resolve them", "resolving needs the role operator; an admin can list the roles: onced token ls"}
 		}
 		keys[i] = doubtful{r.Key, r.Token, r.Version, r.EffectID != ""}
 	}
@@ -267,7 +266,7 @@ func (all *resolveAll) run(ctx context.Context, a *app, client *apiClient, verdi
 		return a.callError(err, c, output{})
 	}
 	if len(done.Refused) > 0 {
-		return &exitError{exitConflict, grouped(int64(len(done.Refused))) + " keys were not settled, and stay as they are", "look at what is left: " + c.command("uncertain")}
+		return &exitError{exitConflict, grouped(int64(len(done.Refused))) + " keys were not resolved, and are unchanged", "list the remaining keys: " + c.command("uncertain")}
 	}
 	return nil
 }
@@ -300,7 +299,7 @@ func (all *resolveAll) show(a *app, page *uncertainPage, at time.Time) error {
 func (all *resolveAll) confirm(a *app, n int) error {
 	typed := all.yesAll
 	if typed == 0 {
-		fmt.Fprintf(a.stderr, "\nnot_applied frees these keys: the next caller of each RUNS. Where one of them ran, or\nwhat it sent is still under way, that is a double run. How many keys are to be free? ")
+		fmt.Fprintf(a.stderr, "\nnot_applied frees these keys: the next caller of each RUNS. If one of them ran, or its request\nis still in flight, that is a double run. Type the number of keys to confirm: ")
 		line, _ := bufio.NewReader(a.stdin).ReadString('\n')
 		typed, _ = strconv.Atoi(strings.ReplaceAll(strings.TrimSpace(line), ",", ""))
 	}
@@ -309,7 +308,7 @@ func (all *resolveAll) confirm(a *app, n int) error {
 	}
 	return &exitError{
 		exitUsage, fmt.Sprintf("nothing has changed: not_applied would free %d keys, and the number given is %d", n, typed),
-		fmt.Sprintf("if all of them surely did not run, and will not: --yes-all %d", n),
+		fmt.Sprintf("if all of them certainly did not run, and will not: --yes-all %d", n),
 	}
 }
 
@@ -321,7 +320,7 @@ func (all *resolveAll) tell(a *app, out output, done *resolvedAll, verdict strin
 	case done.Uncertain == 0:
 		return nil
 	case all.dryRun:
-		_, err := fmt.Fprintf(a.stdout, "\nnothing has changed; without --dry-run %s keys are said to be %s\n", grouped(int64(done.Uncertain)), verdict)
+		_, err := fmt.Fprintf(a.stdout, "\nnothing has changed; without --dry-run %s keys are resolved as %s\n", grouped(int64(done.Uncertain)), verdict)
 		return err
 	}
 	reasons := map[idem.Code]int{}
@@ -416,7 +415,7 @@ func (done *resolvedAll) add(r *apicall.Answer, keys []doubtful, verdict idem.Se
 		return err
 	}
 	if len(answer.Results) != len(keys) {
-		return &exitError{exitInternal, fmt.Sprintf("the node gave %d answers for %d keys", len(answer.Results), len(keys)), "see what is left with: onced uncertain"}
+		return &exitError{exitInternal, fmt.Sprintf("the node returned %d results for %d keys", len(answer.Results), len(keys)), "see what is left with: onced uncertain"}
 	}
 	var undecided error
 	for i, result := range answer.Results {
@@ -489,7 +488,7 @@ func (a *app) resolveByProbe(ctx context.Context, api *apiClient, c called, p pr
 		return a.printJSON(rec)
 	}
 	if said == nil {
-		return table(a.stdout, rec.Status+"\t"+rec.Key+"\tit is not uncertain, and nobody was asked")
+		return table(a.stdout, rec.Status+"\t"+rec.Key+"\tthe key is not uncertain, so the service was not asked")
 	}
 	return table(a.stdout, "resolved\t"+rec.Key+"\t"+rec.Status)
 }
@@ -503,7 +502,7 @@ func (a *app) probeError(err error, rec *idem.Record, c called) error {
 	}
 	hint := a.problemHint(&apicall.Refusal{Problem: idem.Problem{Code: problem.Code}}, c)
 	if problem.Code == idem.CodeUncertain && rec != nil {
-		hint = "find out in another way, then say so: " + c.onKey("resolve", c.key, "--token "+rec.Token+" --verdict committed|failed|not_applied --reason WHY --actor YOU")
+		hint = "check in another way, then resolve the key: " + c.onKey("resolve", c.key, "--token "+rec.Token+" --verdict committed|failed|not_applied --reason WHY --actor YOU")
 	}
 	return &exitError{exitFor(problem.Code, 0), "not settled: " + err.Error(), hint}
 }

@@ -21,14 +21,15 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "restore FILE|-",
-		Short: "Make a new cluster of one node from a backup",
-		Long: `Make a new cluster of one node from a backup, in an empty data directory. The
-others join it with empty ones. No node of the former cluster may run any more:
-it asks them first. Under systemd, give --data-dir /var/lib/onced, as user onced.
+		Short: "Restore a backup as a new single-node cluster",
+		Long: `Restore a backup into an empty data directory, as a new single-node cluster. The other
+nodes then join with empty data directories. Every node of the former cluster must be
+stopped; the command checks this. Under systemd, run it as user onced with
+--data-dir /var/lib/onced.
 
-What was decided since the backup is forgotten, so every namespace is held:
-outcomes are replayed, and keys that are not known are run by nobody until you
-have said which ones ran since. It prints how to go on.`,
+Writes since the backup are lost, so every namespace is held: outcomes are replayed,
+but unknown keys do not run until you import the keys that ran since and open the
+namespace. The command prints these steps.`,
 		Example: `  onced backup restore payments.onced --config n1/onced.toml --dry-run
   onced backup restore payments.onced --config n1/onced.toml
   onced backup restore payments.onced.gz --data-dir ./n1-data --node-id n1`,
@@ -62,7 +63,7 @@ have said which ones ran since. It prints how to go on.`,
 		},
 	}
 	flags.add(cmd, "data-dir", "node-id", "peer-advertise")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "make every check, show counts and samples, and write nothing")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "run all checks and show counts and samples, but write nothing")
 	return cmd
 }
 

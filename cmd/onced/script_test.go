@@ -203,7 +203,7 @@ func TestNoClusterIsExit3(t *testing.T) {
 		{"sweep"},
 	} {
 		got := runCommand(t, nil, "", append(args, "--endpoints", node.URL)...)
-		if got.code != exitUnavailable || !strings.Contains(got.stderr, "repeat the same command") {
+		if got.code != exitUnavailable || !strings.Contains(got.stderr, "retry the same command") {
 			t.Errorf("%v: %+v", args, got)
 		}
 	}

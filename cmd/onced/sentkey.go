@@ -16,7 +16,7 @@ type sentFlags struct{ sentkey.Key }
 
 func (s *sentFlags) addFlags(cmd *cobra.Command, usage string) {
 	cmd.Flags().StringVar(&s.Sent, "sent", "", usage)
-	cmd.Flags().StringVar(&s.Caller, "caller-id", "", "with --sent: who sent it, as the namespace's caller rule tells callers apart")
+	cmd.Flags().StringVar(&s.Caller, "caller-id", "", "with --sent: the caller's id, as the namespace's caller rule defines it")
 	cmd.Flags().StringVar(&s.Mode, "mode", "", "with --sent: live or test, if the route has key-mode")
 }
 
@@ -25,9 +25,9 @@ func (s *sentFlags) read(cmd *cobra.Command) error {
 	if !cmd.Flags().Changed("sent") {
 		switch {
 		case s.Caller != "":
-			return usagef("--caller-id goes with --sent")
+			return usagef("--caller-id requires --sent")
 		case s.Mode != "":
-			return usagef("--mode goes with --sent")
+			return usagef("--mode requires --sent")
 		}
 		return nil
 	}
@@ -55,7 +55,7 @@ func (s *sentFlags) insteadOfKey(cmd *cobra.Command) {
 		case s.Sent == "":
 			return check(cmd, args)
 		case len(args) > 0:
-			return usagef("KEY and --sent: give one of them")
+			return usagef("KEY and --sent cannot be used together")
 		}
 		return check(cmd, []string{s.Sent})
 	}
@@ -89,11 +89,11 @@ func (l *keyLook) toChange(ctx context.Context, namespace string, k sentkey.Key,
 	if rule := ruleOf(ns); !sentkey.Separates(rule) {
 		k = k.Shared()
 	} else if k.Caller == "" {
-		return "", usagef("which --caller-id? %s tells callers apart by %s", namespace, rule)
+		return "", usagef("--caller-id is required: %s identifies callers by %s", namespace, rule)
 	}
 	c, err := l.locate(ctx, called{namespace: namespace}, k)
 	if err == nil && !hasToken && !slices.Contains(slices.Concat(k.Readings(), k.Imported(), k.Shared().Readings()), c.key) {
-		err = usagef("which --mode? The key was sent to a route with key-mode: say live or test")
+		err = usagef("--mode is required: the key was sent to a route with key-mode; use live or test")
 	}
 	return c.key, err
 }
@@ -145,7 +145,7 @@ func (l *keyLook) locate(ctx context.Context, c called, k sentkey.Key) (called, 
 		return slices.ContainsFunc(standing, func(c called) bool { return slices.Contains(append(k.Readings(), k.Shared().Readings()...), c.key) })
 	}
 	if has("live") && has("test") {
-		return c, usagef("which --mode? The key was sent both live and as a test")
+		return c, usagef("--mode is required: the key was sent in both live and test mode")
 	}
 	c.key = k.Unquoted().Stored()
 	return slices.Concat(standing, released, []called{c})[0], nil

@@ -17,19 +17,19 @@ func (a *app) serverCommand() *cobra.Command {
 	var configFile string
 	cmd := &cobra.Command{
 		Use:   "server",
-		Short: "Run one node",
-		Long: `Run one node of a cluster. Every node is told the same --cluster; without it
-the node is a cluster of one.
+		Short: "Run a cluster node",
+		Long: `Run one node of a cluster. Give every node the same --cluster. Without it, the node
+forms a single-node cluster.
 
-Each flag can also be an environment variable (--node-id: ONCED_NODE_ID) or a
-key of the TOML file that --config names (node-id = "n1"). The flag wins over
-the environment, the environment over the file.
+Each flag can also be an environment variable (--node-id: ONCED_NODE_ID) or a key in
+the TOML file of --config (node-id = "n1"). Flags override the environment, and the
+environment overrides the file.
 
-SIGTERM or SIGINT: /readyz answers 503 while the node serves on for
---drain-delay, so that load balancers go elsewhere; then the calls under way
-end, leadership is handed over, and it exits 0. Nobody is refused. A second
-signal exits at once. Exit codes: 70 halted (damage, an unknown
-entry, a diverged state), 71 the disk does not answer, 78 refused to start.`,
+On SIGTERM or SIGINT the node shuts down gracefully. /readyz returns 503 for
+--drain-delay while it keeps serving, so that load balancers move away. Then it
+finishes running requests, transfers leadership and exits 0. A second signal exits
+at once. Exit codes: 70 halted (corrupt data, an unknown log entry or diverged
+state), 71 the disk is unresponsive, 78 refused to start.`,
 		Example: `  onced server --data-dir ./data
 
   # three nodes on one machine, each in its own terminal

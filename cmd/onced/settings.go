@@ -24,7 +24,7 @@ import (
 func (a *app) configCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "config",
-		Short:   "What server would run on, from flags, environment and file",
+		Short:   "Show or validate the server's configuration",
 		Example: "  onced config show --config onced.toml\n  onced config validate --config onced.toml",
 		Args:    cobra.ArbitraryArgs,
 		RunE:    groupRun,
@@ -40,9 +40,9 @@ func (a *app) configShowCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "show",
-		Short: "Print every setting as server would take it",
-		Long: `Print every setting as server would take it, from the same flags, environment and
-file. The output is a file for --config.`,
+		Short: "Show the server's effective configuration",
+		Long: `Show the configuration that onced server would use, given the same flags, environment
+and file. The output is a valid file for --config.`,
 		Example: "  onced config show --config onced.toml\n  ONCED_NODE_ID=n2 onced config show -o json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -95,10 +95,10 @@ func (a *app) configValidateCommand() *cobra.Command {
 	var configFile string
 	cmd := &cobra.Command{
 		Use:   "validate",
-		Short: "Tell whether server would take these settings; exit code 0 or 78",
-		Long: `Tell whether server would take these settings, from the same flags, environment
-and file: exit code 0, or 78 with the setting to change. Nothing is opened, so
-whether the ports are free and the data fits is not looked at.`,
+		Short: "Validate the server's configuration; exit code 0 or 78",
+		Long: `Validate the configuration that onced server would use, given the same flags,
+environment and file. Exit code 78 names the invalid setting. Ports and the data
+directory are not checked.`,
 		Example: "  onced config validate --config onced.toml",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -157,31 +157,31 @@ var serverSettings = []setting{
 	{name: "node-id", value: "n1", usage: "permanent, unique id of this node; it must be in --cluster"},
 	{name: "data-dir", isPath: true, usage: "directory of this node's data (required)"},
 	{name: "http-addr", value: "127.0.0.1:4747", usage: "host:port to serve the HTTP API on"},
-	{name: "peer-addr", value: "127.0.0.1:4748", usage: "host:port to serve the other nodes on"},
-	{name: "http-advertise", usage: "host:port or URL that clients reach the HTTP API at (default: --http-addr)"},
-	{name: "peer-advertise", usage: "host:port that the other nodes reach this one at (default: its entry in --cluster, or --peer-addr)"},
+	{name: "peer-addr", value: "127.0.0.1:4748", usage: "host:port to listen on for other nodes"},
+	{name: "http-advertise", usage: "host:port or URL of the HTTP API to advertise to clients (default: --http-addr)"},
+	{name: "peer-advertise", usage: "host:port to advertise to other nodes (default: this node's entry in --cluster, or --peer-addr)"},
 	{name: "cluster", usage: "all nodes of the cluster, the same on each: n1=host:peerport,n2=host:peerport,... (default: this node alone)"},
-	{name: "learners", usage: "ids of --cluster that have no vote: they have everything, and answer duplicates"},
-	{name: "join", usage: "token of onced node add: join the cluster of the other nodes in --cluster; ignored once this node has"},
-	{name: "witness-file", isPath: true, usage: "where this node remembers how far each node's data had got; on another disk it notices an old copy of its own (default: in --data-dir)"},
-	{name: "tls-dir", isPath: true, usage: "directory with node.crt, node.key and ca.crt, as onced init makes it: TLS on both ports"},
-	{name: "http-tls", value: server.TLSRequired, usage: "required, or optional: callers without TLS are served too, while they move to https://"},
-	{name: "peer-tls", value: server.TLSRequired, usage: "required, or optional: nodes without TLS are spoken to as well, until each has its --tls-dir"},
-	{name: "raft-multiplier", value: "2", usage: "1 to 10: times the base timeouts of 200 ms; higher for slow networks"},
+	{name: "learners", usage: "ids in --cluster of non-voting replicas, which serve duplicates"},
+	{name: "join", usage: "join token from onced node add, to join the nodes in --cluster; ignored once this node has joined"},
+	{name: "witness-file", isPath: true, usage: "where this node records each node's progress; on a separate disk, it also detects a rollback of its own data (default: in --data-dir)"},
+	{name: "tls-dir", isPath: true, usage: "directory with node.crt, node.key and ca.crt from onced init; enables TLS on both ports"},
+	{name: "http-tls", value: server.TLSRequired, usage: "TLS for clients: required, or optional to also serve plain HTTP while they migrate"},
+	{name: "peer-tls", value: server.TLSRequired, usage: "TLS between nodes: required, or optional until every node has its --tls-dir"},
+	{name: "raft-multiplier", value: "2", usage: "multiplier of the 200 ms Raft timeouts, 1 to 10; raise it for slow networks"},
 	{name: "snapshot-threshold", value: "32768", usage: "log entries between snapshots"},
-	{name: "request-timeout", value: "5s", isDuration: true, usage: "a call is decided within this, or answers 503"},
-	{name: "drain-delay", value: "1s", isDuration: true, usage: "at a stop, serve on for this long while /readyz answers 503; longer than load balancers take to notice"},
-	{name: "backup-dir", isPath: true, usage: "directory that this node writes backups of the cluster to, best on another disk (default: none are written)"},
-	{name: "backup-every", value: "1h", isDuration: true, usage: "time between two of them"},
-	{name: "backup-keep", value: "48", usage: "so many are kept; the oldest goes when a new one is whole, or sooner if the data needs the room"},
-	{name: "backup-compression", value: "none", usage: "none, or zstd: the files are smaller, and end in .onced.zst"},
+	{name: "request-timeout", value: "5s", isDuration: true, usage: "timeout of a request, after which it returns 503"},
+	{name: "drain-delay", value: "1s", isDuration: true, usage: "on shutdown, keep serving for this long while /readyz returns 503; set it above your load balancer's detection time"},
+	{name: "backup-dir", isPath: true, usage: "directory for scheduled backups, preferably on another disk (default: no backups)"},
+	{name: "backup-every", value: "1h", isDuration: true, usage: "time between scheduled backups"},
+	{name: "backup-keep", value: "48", usage: "number of backups to keep; the oldest is deleted once a new one is verified, or sooner if the data needs the space"},
+	{name: "backup-compression", value: "none", usage: "compression of backups: none, or zstd (files end in .onced.zst)"},
 	{name: "bootstrap", value: "auto", usage: "auto: empty nodes start a new cluster as soon as all are there; manual: they wait for onced bootstrap or a restore"},
 	{name: "offline", value: "false", isBool: true, usage: "open neither data nor ports, and wait: keeps a container running for onced backup restore or onced recover"},
-	{name: "new-cluster", value: "false", isBool: true, usage: "start without data although there are backups, or data in another directory: every key may run again"},
-	{name: "log-level", value: "info", usage: "debug, info, warn or error"},
-	{name: "log-format", value: "text", usage: "text or json"},
-	{name: "bootstrap-token-hash", usage: "SHA-256 of the first admin's token, in hexadecimal; ignored once there is an admin. With it, as with TLS, callers need credentials (onced token)"},
-	{name: "insecure", value: "false", isBool: true, usage: "serve on more than loopback without TLS: only on a network whose every host is trusted"},
+	{name: "new-cluster", value: "false", isBool: true, usage: "start empty even if backups or another data directory exist; every key may run again"},
+	{name: "log-level", value: "info", usage: "log level: debug, info, warn or error"},
+	{name: "log-format", value: "text", usage: "log format: text or json"},
+	{name: "bootstrap-token-hash", usage: "SHA-256 of the first admin's API token, in hexadecimal; ignored once there is an admin. Like TLS, it turns on authentication (onced token)"},
+	{name: "insecure", value: "false", isBool: true, usage: "allow non-loopback addresses without TLS; use only on a network where every host is trusted"},
 	logStoreSetting,
 }
 

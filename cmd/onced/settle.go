@@ -37,38 +37,41 @@ func (a *app) settleCommand() *cobra.Command {
 		stored, dryRun                 bool
 	)
 	cmd := &cobra.Command{
-		Use:   "settle --from FILE",
-		Short: "Record what ran before the cluster knew of it, from a file",
-		Long: `Record outcomes of keys that ran without a claim of this cluster: in another
-system before it, or after the backup that it was restored from. Only while the
-namespace is held, so that nobody claims a key meanwhile:
+		Use:     "settle --from FILE",
+		Aliases: []string{"import"},
+		Short:   "Import existing keys from a file (alias: import)",
+		Long: `Import the outcomes of keys that ran without this cluster: in a previous system, or
+after the backup that it was restored from. The namespace must be held, so that no
+key is reserved during the import:
 
-  onced ns hold payments --reason 'the keys of last week are imported'
+  onced ns hold payments --reason 'importing keys'
   onced settle -n payments --from ran.csv --dry-run
   onced settle -n payments --from ran.csv
-  onced ns open payments --reason 'all are in'
+  onced ns open payments --reason 'import finished'
 
-The file is a table with a header, as databases and spreadsheets export it, or JSON
-objects, in lines or in an array. A row has at most 2 MiB:
+The file is a table with a header row (such as CSV), JSON lines or a JSON array. A row
+has at most 2 MiB:
 
   key,verdict,response                 {"key":"order-0001","verdict":"committed","response":{"id":7}}
   order-0001,committed,"{""id"":7}"    {"key":"order-0002","verdict":"failed","errorCode":"declined"}
   order-0002,failed,
 
-verdict is committed or failed. response (JSON) and errorCode may be left out.
-key is the key as it was sent. If the namespace has a caller rule, add caller: who
-sent it. If the route has key-mode, add mode: live or test.
+verdict is committed or failed. response (JSON) and errorCode are optional. key is the
+key as the client sent it. If the namespace has a caller rule, add the column caller.
+If the route has key-mode, add the column mode: live or test.
 
-A key that has the same verdict stays as it is. One that has another, or that
-somebody holds, is reported, and stays as it is, too; the exit code is 5 then. The
-same file can be given again, also after a break.`,
+A key that already has the same verdict is skipped. A key that has another verdict, or
+is in flight, is reported and left unchanged (exit code 5). It is safe to import a file
+again, also after an interruption.
+
+To settle an uncertain key, use onced resolve instead.`,
 		Example: "  onced settle --from ran.csv\n  redis-export | onced settle -n payments --from -",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			in := a.stdin
 			switch from {
 			case "":
-				return usagef("which file? --from FILE, or --from - for standard input")
+				return usagef("--from is required: give a FILE, or - for standard input")
 			case "-":
 			default:
 				f, err := os.Open(from)
@@ -95,17 +98,17 @@ same file can be given again, also after a break.`,
 				return &exitError{exitConflict, fmt.Sprintf("%d outcomes would not be recorded", t.refused), ""}
 			}
 			if err == nil && t.refused > 0 {
-				return &exitError{exitConflict, fmt.Sprintf("%d outcomes were not recorded, and their keys stay as they are", t.refused), "look at each: " + called{namespace: namespace}.command("key get --sent KEY")}
+				return &exitError{exitConflict, fmt.Sprintf("%d outcomes were not recorded, and their keys are unchanged", t.refused), "inspect each key: " + called{namespace: namespace}.command("key get --sent KEY")}
 			}
 			return err
 		},
 	}
 	cmd.Flags().SortFlags = false
-	cmd.Flags().StringVar(&from, "from", "", "the file, or - for standard input (required)")
+	cmd.Flags().StringVar(&from, "from", "", "file to import, or - for standard input (required)")
 	addNamespaceFlag(cmd, &namespace)
-	cmd.Flags().StringVar(&reason, "reason", "", "how it is known, for the audit trail (default: the name of the file)")
+	cmd.Flags().StringVar(&reason, "reason", "", "source of the outcomes, for the audit trail (default: the file name)")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "check the file, show counts and the first keys, and change nothing")
-	cmd.Flags().BoolVar(&stored, "stored", false, "take the keys as they are: they are the cluster's own, or pass no gateway or middleware")
+	cmd.Flags().BoolVar(&stored, "stored", false, "import keys verbatim: they are in stored form, or pass through no gateway or middleware")
 	addActorFlag(cmd, &actor)
 	client.addFlags(cmd)
 	return cmd

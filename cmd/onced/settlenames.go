@@ -30,11 +30,11 @@ func (t *telling) names(row outcomefile.Row) ([]string, error) {
 	switch separate := sentkey.Separates(rule); {
 	case separate && !row.HasCaller:
 		return nil, &exitError{
-			exitUsage, fmt.Sprintf("line %d has no caller, and %s tells callers apart by %s: a retry would not find the key, and run again; nothing from there on was read", row.Line, t.namespace, rule),
-			"add a column caller with who sent each key; for keys that pass no gateway or middleware: --stored",
+			exitUsage, fmt.Sprintf("line %d has no caller, and %s identifies callers by %s: a retry would not find the key, and run again; nothing from there on was read", row.Line, t.namespace, rule),
+			"add a column caller with the id of each key's caller; for keys that pass no gateway or middleware: --stored",
 		}
 	case separate && k.Caller == "":
-		return nil, &idem.Error{Code: idem.CodeInvalidRequest, Detail: "caller is empty: say who sent the key"}
+		return nil, &idem.Error{Code: idem.CodeInvalidRequest, Detail: "caller is empty: give the id of the caller that sent the key"}
 	case rule == "none":
 		keys[0] = k.Shared()
 	case !separate && k.Caller != "":

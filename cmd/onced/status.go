@@ -25,11 +25,12 @@ func (a *app) statusCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "How the cluster is, and what waits for a person, on one screen",
-		Long: `How the cluster is, what waits for a person, and how many records each namespace has.
-The exit code is 0 whenever a node answers: scripts ask onced check ready.
+		Short: "Show cluster health, and what needs an operator",
+		Long: `Show the cluster's health, the keys that need an operator, and the number of records in
+each namespace. The exit code is 0 whenever a node responds: in scripts, use
+onced check ready.
 
-With -o json: {"cluster":...,"uncertain":...,"stats":...}, each as the HTTP API has it.`,
+-o json prints {"cluster":...,"uncertain":...,"stats":...}, in the formats of the HTTP API.`,
 		Example: "  onced status\n  onced status --watch",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -104,7 +105,7 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reading *readin
 	fmt.Fprintf(a.stdout, "\n%s\n", uncertainLine(&page, waiting.Time()))
 	a.printRedrivable(&page, page.Total, waiting.Time())
 	if page.Total > 0 {
-		fmt.Fprintln(a.stdout, "  look at them: onced uncertain")
+		fmt.Fprintln(a.stdout, "  list them: onced uncertain")
 	}
 	return a.printStats(&stats)
 }
@@ -158,7 +159,7 @@ func headline(s *idem.ClusterStatus, held []httpapi.Hold, now time.Time) string 
 	if first.Reason != "" {
 		text += ": " + quote(first.Reason)
 	}
-	text += fmt.Sprintf("\n  record what ran: onced settle -n %s --from FILE; then: onced ns open %[1]s --reason WHY", first.Namespace)
+	text += fmt.Sprintf("\n  import the keys that ran: onced settle -n %s --from FILE; then: onced ns open %[1]s --reason WHY", first.Namespace)
 	if !decidesWrites(s) {
 		return health + "\n" + text
 	}

@@ -72,9 +72,9 @@ func outliveReaders() { signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) 
 func lostOutput(err error, claimed string) error {
 	switch {
 	case claimed != "":
-		return &exitError{exitOutput, fmt.Sprintf("the answer could not be written: %v", rootCause(err)), claimed}
+		return &exitError{exitOutput, fmt.Sprintf("the response could not be written: %v", rootCause(err)), claimed}
 	case errors.Is(err, syscall.EPIPE):
 		return &silentExit{exitOutput} // for example "onced key ls | head": the reader needs no more
 	}
-	return &exitError{exitOutput, fmt.Sprintf("the output could not be written: %v", rootCause(err)), "make room for it, then ask again"}
+	return &exitError{exitOutput, fmt.Sprintf("the output could not be written: %v", rootCause(err)), "free disk space, then run the command again"}
 }

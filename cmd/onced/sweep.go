@@ -13,10 +13,9 @@ func (a *app) sweepCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "sweep",
-		Short: "Remove now what is due, instead of waiting for the leader's timer",
-		Long: `Do one sweep now: what is past its retention is removed. The leader does this by
-itself; a sweep by hand is for who waits for room under a quota. An uncertain key
-is never removed.`,
+		Short: "Delete records that are past their retention now",
+		Long: `Delete the records that are past their retention. The leader does this automatically;
+run it by hand to free room under a quota sooner. Uncertain keys are never deleted.`,
 		Example: "  onced sweep\n  onced sweep --limit 10000",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -55,7 +54,7 @@ is never removed.`,
 		},
 	}
 	cmd.Flags().SortFlags = false
-	cmd.Flags().Uint32Var(&limit, "limit", 0, "at most so many records (default 1000)")
+	cmd.Flags().Uint32Var(&limit, "limit", 0, "maximum number of records to delete (default 1000)")
 	client.addFlags(cmd)
 	return cmd
 }

@@ -18,16 +18,15 @@ import (
 func (a *app) tokenCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "token",
-		Short: "Who may call the cluster: tokens, their roles and namespaces",
-		Long: `Who may call the cluster. Each credential has a name, a role, and the namespaces
-that it is for. Its secret is a token, which callers send: ONCED_TOKEN, or
---token-file. The cluster keeps no more of it than a digest.
+		Short: "Create, list, rotate and revoke API tokens",
+		Long: `Manage API tokens. Each has a name, a role and a list of namespaces. Clients read it
+from ONCED_TOKEN or --token-file. The cluster stores only its digest.
 
-  read      records and lists
+  read      read records and lists
   write     also reserve, commit, fail, release, extend, doubt, cancel
-  operator  also resolve, with the tokens of uncertain keys: people on call
-  admin     also policies, the audit trail, and tokens for the same namespaces;
-            with -n '*' everything`,
+  operator  also resolve, and read the fencing tokens of uncertain keys
+  admin     also manage policies, the audit trail and API tokens of its namespaces;
+            with -n '*', everything`,
 		Example: "  onced token add gateway-eu --role write -n payments,refunds\n  onced token ls\n  onced token rotate gateway-eu --overlap 24h\n  onced token rm gateway-eu",
 		Args:    cobra.ArbitraryArgs,
 		RunE:    groupRun,
@@ -43,8 +42,9 @@ func (a *app) tokenAddCommand() *cobra.Command {
 		namespaces string
 	)
 	cmd := &cobra.Command{
-		Use:   "add NAME --role read|write|operator|admin -n NAMESPACE,...",
-		Short: "Let somebody in; the token is shown once",
+		Use:     "add NAME --role read|write|operator|admin -n NAMESPACE,...",
+		Aliases: []string{"create"},
+		Short:   "Create an API token; its secret is shown once (alias: create)",
 		Example: `  onced token add gateway-eu --role write -n payments,refunds
   onced token add on-call --role operator -n '*'
   onced token add ci --role read -n default -o json | jq -r .secret`,
@@ -53,11 +53,11 @@ func (a *app) tokenAddCommand() *cobra.Command {
 			r, ok := fsm.RoleOf(role)
 			switch {
 			case role == "":
-				return &exitError{exitUsage, "what may " + args[0] + " do?", "say --role read, write, operator or admin"}
+				return &exitError{exitUsage, "--role is required for " + args[0], "use --role read, write, operator or admin"}
 			case !ok:
 				return usagef("--role %s: use read, write, operator or admin", quote(role))
 			case len(cmdline.List(namespaces)) == 0:
-				return &exitError{exitUsage, "where may " + args[0] + " do it?", "name the namespaces, as in -n payments,refunds, or all: -n '*'"}
+				return &exitError{exitUsage, "-n is required for " + args[0], "name the namespaces, as in -n payments,refunds, or all: -n '*'"}
 			}
 			secret := httpapi.NewSecret(r)
 			return a.putToken(cmd, &client, "add", args[0], "/v1/tokens", secret, map[string]any{
@@ -80,10 +80,10 @@ func (a *app) tokenRotateCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "rotate NAME",
-		Short: "Give a credential a new token; the old one goes on for a while",
-		Long: `Give a credential a new token. The old one is good for --overlap longer, so that
-callers can go over one by one; clients that read it from a file do so by
-themselves. Has somebody else got hold of it? Then --overlap 0s ends it now.`,
+		Short: "Rotate an API token; the old secret stays valid for --overlap",
+		Long: `Rotate an API token. The old secret stays valid for --overlap, so that clients can
+switch one by one. Clients that read it from a file switch automatically. If the token
+has leaked, use --overlap 0s to invalidate the old secret at once.`,
 		Example: "  onced token rotate gateway-eu\n  onced token rotate gateway-eu --overlap 0s     # it has leaked",
 		Args:    oneCredential,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -104,7 +104,7 @@ themselves. Has somebody else got hold of it? Then --overlap 0s ends it now.`,
 		},
 	}
 	cmd.Flags().SortFlags = false
-	cmd.Flags().StringVar(&overlap, "overlap", "24h", "how long the old token is still good")
+	cmd.Flags().StringVar(&overlap, "overlap", "24h", "how long the old secret stays valid")
 	client.addFlags(cmd)
 	return cmd
 }
@@ -125,7 +125,7 @@ func (a *app) putToken(cmd *cobra.Command, client *apiClient, verb, name, path, 
 	if err := unmarshalReply(r, &t); err != nil {
 		return err
 	}
-	a.claimed = "the token is lost; make another: onced token rotate " + name + " --overlap 0s"
+	a.claimed = "the new secret is lost; generate another: onced token rotate " + name + " --overlap 0s"
 	if client.out.json {
 		t.Secret = secret
 		return a.printJSON(&t)
@@ -144,7 +144,8 @@ func (a *app) tokenLsCommand() *cobra.Command {
 	var client apiClient
 	cmd := &cobra.Command{
 		Use:     "ls",
-		Short:   "List the credentials; their tokens are shown to nobody",
+		Aliases: []string{"list"},
+		Short:   "List API tokens, without their secrets",
 		Example: "  onced token ls\n  onced token ls -o json | jq -r '.tokens[].name'",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -173,7 +174,8 @@ func (a *app) tokenRmCommand() *cobra.Command {
 	var client apiClient
 	cmd := &cobra.Command{
 		Use:     "rm NAME",
-		Short:   "Let somebody in no more; all nodes refuse the tokens at once",
+		Aliases: []string{"remove", "revoke"},
+		Short:   "Revoke an API token on all nodes at once (alias: revoke)",
 		Example: "  onced token rm gateway-eu",
 		Args:    oneCredential,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -219,5 +221,5 @@ func oneCredential(_ *cobra.Command, args []string) error {
 	case 1:
 		return nil
 	}
-	return usagef("one NAME at a time, not %d", len(args))
+	return usagef("expected one NAME, got %d", len(args))
 }

@@ -22,9 +22,9 @@ type uncertainFilter struct {
 }
 
 func (f *uncertainFilter) addFlags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.operation, "operation", "", "only keys of this operation")
-	cmd.Flags().StringVar(&f.holder, "holder", "", "only keys of this holder")
-	cmd.Flags().DurationVar(&f.olderThan, "older-than", 0, "only keys that have been uncertain for longer, as in 10m")
+	cmd.Flags().StringVar(&f.operation, "operation", "", "filter by operation")
+	cmd.Flags().StringVar(&f.holder, "holder", "", "filter by holder")
+	cmd.Flags().DurationVar(&f.olderThan, "older-than", 0, "only keys that have been uncertain for longer than this, such as 10m")
 }
 
 // query returns the filter as the API's query parameters. If namespace is "", it is for
@@ -54,13 +54,13 @@ func (a *app) uncertainCommand() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "uncertain",
-		Short: "List the keys that wait for a person, oldest first",
-		Long: `List the keys that wait for a person, in all namespaces, oldest first. Nobody knows
-whether their work was done: their holder said so, or died. Nobody runs them until
-somebody has looked, and says with onced resolve what became of them.
+		Short: "List uncertain keys, which need an operator",
+		Long: `List the uncertain keys of all namespaces, oldest first. Their work may or may not have
+run: the holder reported an unknown outcome, or died. They do not run again until an
+operator checks what happened and records it with onced resolve.
 
-A key that was claimed with redriveFor needs no person while a retry can settle it.
-The list says until when.`,
+A key that was reserved with redriveFor needs no operator while a retry can settle it.
+The list shows until when.`,
 		Example: `  onced uncertain
   onced uncertain -n payments --operation charges.create --older-than 10m
   onced uncertain --watch`,
@@ -81,9 +81,9 @@ The list says until when.`,
 	}
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	flags.StringVarP(&namespace, "namespace", "n", "", "only keys of this namespace (default: of all)")
+	flags.StringVarP(&namespace, "namespace", "n", "", "filter by namespace (default: all)")
 	filter.addFlags(cmd)
-	flags.IntVar(&limit, "limit", 20, "list at most so many; all are counted")
+	flags.IntVar(&limit, "limit", 20, "maximum number of keys to list; all are counted")
 	addWatchFlag(cmd, &watch)
 	reading.addFlag(cmd)
 	client.addFlags(cmd)
@@ -112,7 +112,7 @@ func (a *app) showUncertain(ctx context.Context, client *apiClient, reading *rea
 		fmt.Fprintln(a.stderr, "there are more: --limit N")
 	}
 	oldest, err := readRecord(page.Records[0])
-	fmt.Fprintln(a.stderr, "\nlook at the oldest: "+called{namespace: oldest.Namespace}.onKey("key get", oldest.Key))
+	fmt.Fprintln(a.stderr, "\ninspect the oldest: "+called{namespace: oldest.Namespace}.onKey("key get", oldest.Key))
 	return err
 }
 
@@ -183,7 +183,7 @@ func (a *app) printUncertain(page *uncertainPage, now time.Time) error {
 	if err := listing(a.stdout, lines...); err != nil || free == 0 {
 		return err
 	}
-	_, err := fmt.Fprintf(a.stdout, "\n%d of these wait for nobody: their namespace says onLeaseExpiry rerun, and the next caller runs\n", free)
+	_, err := fmt.Fprintf(a.stdout, "\n%d of these need no operator: their namespace has onLeaseExpiry rerun, and the next caller runs\n", free)
 	return err
 }
 

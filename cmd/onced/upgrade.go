@@ -11,19 +11,19 @@ import (
 func (a *app) upgradeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "upgrade",
-		Short: "See, finish or hold the upgrade to a new version",
-		Long: `A new version comes in one node at a time, and until the upgrade is finished you
-can go back the same way. What came with the new version can be used after that.
-An upgrade finishes by itself once every node has run the new version for 24 hours.
-A feature level that is still open, as level 4 is, waits for onced upgrade finish.`,
+		Short: "Show, finish or hold a rolling upgrade",
+		Long: `Upgrade one node at a time. Until the upgrade is finished you can roll back the same
+way; the new version's features become available after that. An upgrade finishes
+automatically once every node has run the new version for 24 hours. A feature level
+that is still open, as level 4 is, waits for onced upgrade finish.`,
 		Example: "  onced upgrade status\n  onced upgrade finish",
 		Args:    cobra.ArbitraryArgs,
 		RunE:    groupRun,
 	}
 	cmd.AddCommand(
-		a.upgradeStepCommand("status", "Which level is active, and what the next one waits for"),
-		a.upgradeStepCommand("finish", "Make use of the new version now; the version before cannot start after that"),
-		a.upgradeStepCommand("hold", "Do not finish by itself: wait for `onced upgrade finish`"),
+		a.upgradeStepCommand("status", "Show the active feature level, and what blocks the next one"),
+		a.upgradeStepCommand("finish", "Finish the upgrade now; the previous version cannot start afterwards"),
+		a.upgradeStepCommand("hold", "Do not finish automatically: wait for `onced upgrade finish`"),
 	)
 	return cmd
 }
@@ -72,8 +72,8 @@ func (a *app) upgradeStepCommand(verb, short string) *cobra.Command {
 	}
 	cmd.Flags().SortFlags = false
 	if verb != "status" {
-		cmd.Flags().StringVar(&reason, "reason", "", "why, for the audit trail")
-		cmd.Flags().StringVar(&actor, "actor", "", "who says so, for the audit trail")
+		cmd.Flags().StringVar(&reason, "reason", "", "reason, for the audit trail")
+		cmd.Flags().StringVar(&actor, "actor", "", "your name, for the audit trail")
 	}
 	client.addFlags(cmd)
 	return cmd

@@ -20,7 +20,7 @@ import (
 const watchEvery = 2 * time.Second
 
 func addWatchFlag(cmd *cobra.Command, watch *bool) {
-	cmd.Flags().BoolVarP(watch, "watch", "w", false, "show it again every 2 s, until interrupted")
+	cmd.Flags().BoolVarP(watch, "watch", "w", false, "refresh every 2 s until interrupted")
 }
 
 // picture is the output for one round of --watch, and the size of the screen.

@@ -235,7 +235,7 @@ func (s *Server) sayNoTLS(remote net.Addr, err error) {
 	defer s.mu.Unlock()
 	if now := time.Now(); now.Sub(s.saidNoTLS) > 10*time.Second {
 		s.saidNoTLS = now
-		s.logf("plainhttp: no TLS with %s; this line comes at most every 10 s: %v", remote, err)
+		s.logf("plainhttp: TLS handshake with %s failed (logged at most every 10 s): %v", remote, err)
 	}
 }
 

@@ -90,7 +90,7 @@ func (b *Backlog) Flush(ctx context.Context) error {
 			return nil
 		}
 		if left <= 0 {
-			return fmt.Errorf("the cluster does not answer, so up to %d claims stay until their leases end", jobs)
+			return fmt.Errorf("the cluster does not respond, so up to %d claims stay until their leases end", jobs)
 		}
 		select {
 		case <-idle:

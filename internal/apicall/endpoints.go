@@ -159,7 +159,7 @@ func (e *endpoint) exposes() bool { return e.scheme != "https" && !onlyThere(e.h
 func (s *endpoints) keepSecret(t *Token) error {
 	for _, e := range s.given {
 		if t.get() != "" && e.exposes() {
-			return invalid("the token is not sent to " + e.base + ", where everybody on the way could read it: use https, or no token")
+			return invalid("refusing to send the API token to " + e.base + " without encryption: use https, or no token")
 		}
 	}
 	return nil

@@ -22,7 +22,7 @@ func (g *generation) hear(base string, h http.Header) error {
 	for {
 		highest := g.highest.Load()
 		if told < highest {
-			return fmt.Errorf("%s was left behind when the cluster was restored (generation %d, the cluster is at %d): its answer does not count; stop it, and take it out of the endpoints",
+			return fmt.Errorf("%s was left behind when the cluster was restored (generation %d, the cluster is at %d): its responses are discarded; stop it, and remove it from the endpoints",
 				base, told, highest)
 		}
 		if told == highest || g.highest.CompareAndSwap(highest, told) {

@@ -25,7 +25,7 @@ func (e *Stranger) Error() string {
 	if kind != "" {
 		kind = " (" + kind + ")"
 	}
-	return fmt.Sprintf("%s answered %d%s, and not as a node of onced does", e.Endpoint, e.Answer.Status, kind)
+	return fmt.Sprintf("%s answered %d%s, and the response is not from an onced node", e.Endpoint, e.Answer.Status, kind)
 }
 
 // Named reports whether the answer has a node's name, as each that a node sends has.

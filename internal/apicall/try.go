@@ -158,7 +158,7 @@ func (h *Heard) exchange(ctx context.Context, client *http.Client, base, token s
 		return nil, err
 	}
 	if len(a.Body) > maxAnswerBytes {
-		return nil, fmt.Errorf("%s: the answer is larger than %d bytes", base, maxAnswerBytes)
+		return nil, fmt.Errorf("%s: the response is larger than %d bytes", base, maxAnswerBytes)
 	}
 	return a, nil
 }

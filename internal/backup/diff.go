@@ -29,7 +29,7 @@ type DamagedError struct {
 }
 
 func (e *DamagedError) Error() string {
-	return fmt.Sprintf("%s is no backup, or it is damaged: %v", e.Name, e.Err)
+	return fmt.Sprintf("%s is not a backup, or it is damaged: %v", e.Name, e.Err)
 }
 
 // Diff calls each for every record that is new or changed in the newer backup. It reads

@@ -125,7 +125,7 @@ func Write(path string, c Compression, pause func() error, fill func(io.Writer) 
 	}
 	info, err := Read(slow)
 	if err != nil {
-		return nil, fmt.Errorf("what was written to %s is not whole, is its disk well? %w", filepath.Dir(path), err)
+		return nil, fmt.Errorf("backup verification failed for %s; check the disk: %w", filepath.Dir(path), err)
 	}
 	if err := part.CloseAtomicallyReplace(); err != nil {
 		return nil, err

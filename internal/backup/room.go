@@ -30,7 +30,7 @@ func (s *Schedule) GiveWay(ctx context.Context) {
 func (s *Schedule) roomToWrite() error {
 	s.makeRoom()
 	if space, err := s.space(s.Dir); err == nil && (space.Free < leaveFree || space.Tight() && s.besideData()) {
-		return fmt.Errorf("the disk of %s has only %d MB left: make room there, or keep fewer with --backup-keep", s.Dir, space.Free>>20)
+		return fmt.Errorf("the disk of %s has only %d MB left: free space there, or keep fewer with --backup-keep", s.Dir, space.Free>>20)
 	}
 	return nil
 }
@@ -64,7 +64,7 @@ func (s *Schedule) makeRoom() {
 	for i := len(found) - 1; kept >= 0 && i > kept && s.crowded(); i-- {
 		if os.Remove(found[i].Path) == nil {
 			s.early.Inc()
-			s.log.Warn("removed a backup before its turn, because the data needs the room: put --backup-dir on another disk", "file", found[i].Path)
+			s.log.Warn("deleted a backup early, because the data needs the space: put --backup-dir on another disk", "file", found[i].Path)
 		}
 	}
 }

@@ -61,13 +61,13 @@ func NewSchedule(p Plan, node Node, metrics prometheus.Registerer, log *slog.Log
 	s := &Schedule{
 		Plan: p, node: node, log: log, space: storage.SpaceOf, checked: map[string]bool{},
 		early: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "onced_backups_removed_early_total", Help: "Backups that this node removed before their turn, because the disk of its data ran short.",
+			Name: "onced_backups_removed_early_total", Help: "Backups that this node deleted early because the data disk was low on space.",
 		}),
 		last: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "onced_backup_last_success_seconds", Help: "Log time of this node's newest whole backup, in seconds since 1970; 0: there is none.",
+			Name: "onced_backup_last_success_seconds", Help: "Log time of this node's newest verified backup, in Unix seconds; 0 if there is none.",
 		}),
 		size: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "onced_backup_bytes", Help: "Size of this node's newest whole backup.",
+			Name: "onced_backup_bytes", Help: "Size of this node's newest verified backup, in bytes.",
 		}),
 	}
 	metrics.MustRegister(s.last, s.size, s.early)
@@ -141,7 +141,7 @@ func (s *Schedule) Run(ctx context.Context) {
 			return
 		case err != nil:
 			wait = s.Every / 10
-			s.log.Error("no backup was written; those that are there stay", "error", err, "again in", wait)
+			s.log.Error("backup failed; existing backups are kept", "error", err, "again in", wait)
 		default:
 			s.log.Info("backup", "file", file)
 		}
@@ -169,7 +169,7 @@ func (s *Schedule) save(ctx context.Context) (file string, err error) {
 		return "", fmt.Errorf("%w: make it writable for this user, or name another with --backup-dir", err)
 	}
 	if _, _, err := s.node.Read(ctx, fsm.ReadOptions{Strong: true}, func(*fsm.Machine, fsm.Moment) {}); err != nil {
-		return "", fmt.Errorf("no majority answers, see onced node ls: %w", err)
+		return "", fmt.Errorf("no quorum, see onced node ls: %w", err)
 	}
 	view := s.node.View()
 	defer view.Release()

@@ -124,7 +124,7 @@ func TestSpoiledBackupsAreNoticed(t *testing.T) {
 	} {
 		n.pass()
 		s.through = func(w io.Writer) io.Writer { return spoiled{w, spoil} }
-		if file, err := s.save(t.Context()); err == nil || !strings.Contains(err.Error(), "is not whole") {
+		if file, err := s.save(t.Context()); err == nil || !strings.Contains(err.Error(), "verification failed") {
 			t.Errorf("%s: %s, %v", what, file, err)
 		}
 		if after := names(t, s.Dir); !slices.Equal(after, before) {
@@ -132,7 +132,7 @@ func TestSpoiledBackupsAreNoticed(t *testing.T) {
 		}
 	}
 	s.through, n.err = nil, context.DeadlineExceeded
-	if _, err := s.save(t.Context()); err == nil || !strings.Contains(err.Error(), "no majority") {
+	if _, err := s.save(t.Context()); err == nil || !strings.Contains(err.Error(), "no quorum") {
 		t.Errorf("without a majority: %v", err)
 	}
 }

@@ -48,7 +48,7 @@ type Made struct {
 // nodes, for their certificates. token is the first admin's.
 func (f Folder) Create(nodes []Place, hosts []string, token, tokenHash string) (m Made, err error) {
 	if _, err := os.Lstat(string(f)); err == nil {
-		return m, &Error{Exists, fmt.Sprintf("%s is there already, and nothing in it was changed", f), "take another --dir, or make new certificates for it with: onced init --renew"}
+		return m, &Error{Exists, fmt.Sprintf("%s already exists, and was not changed", f), "use another --dir, or renew its certificates with: onced init --renew"}
 	}
 	fresh, err := os.MkdirTemp(filepath.Dir(filepath.Clean(string(f))), ".onced-init-")
 	if err != nil {
@@ -173,7 +173,7 @@ func (f Folder) AddClient(name string) (string, error) {
 	}
 	dir := filepath.Join(string(f), clientsFolder, name)
 	if _, err := os.Lstat(dir); err == nil {
-		return "", &Error{Exists, dir + " is there already, and nothing in it was changed", "make new certificates with: onced init --renew"}
+		return "", &Error{Exists, dir + " already exists, and was not changed", "make new certificates with: onced init --renew"}
 	}
 	pair, err := ca.Issue(pki.Client, name, nil, time.Now())
 	if err != nil {

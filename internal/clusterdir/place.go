@@ -50,7 +50,7 @@ const placeExample = "use NODE=HOST[:HTTPPORT[:PEERPORT]], as in n1=10.0.0.1 or 
 // address.
 func ParsePlaces(args []string) (places []Place, err error) {
 	if len(args) == 0 {
-		return nil, invalidf("which nodes? Give each its name and host, as in: onced init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
+		return nil, invalidf("nodes are required: give the name and host of each, such as: onced init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
 	}
 	taken := map[string]string{}
 	for _, arg := range args {
@@ -81,14 +81,14 @@ func ParsePlace(arg string) (p Place, err error) {
 		return p, invalidf("%s: %v", strconv.Quote(arg), err)
 	}
 	if isOwnFolder(id) {
-		return p, invalidf("%s: %s is a folder of another kind: take another name", strconv.Quote(arg), id)
+		return p, invalidf("%s: %s is a reserved directory name: use another name", strconv.Quote(arg), id)
 	}
 	host, ports, _ := strings.Cut(rest, ":")
 	if inner, after, ok := strings.Cut(strings.TrimPrefix(rest, "["), "]"); ok && strings.HasPrefix(rest, "[") {
 		host, ports = inner, strings.TrimPrefix(after, ":")
 	}
 	if !isHost(host) {
-		return p, invalidf("%s: %s is no host that others can reach: %s", strconv.Quote(arg), strconv.Quote(host), placeExample)
+		return p, invalidf("%s: %s is not a host that others can reach: %s", strconv.Quote(arg), strconv.Quote(host), placeExample)
 	}
 	p = Place{ID: id, Host: host, HTTP: netaddr.DefaultPort}
 	httpText, peerText, two := strings.Cut(ports, ":")
@@ -116,7 +116,7 @@ func isHost(host string) bool {
 func CheckHosts(hosts []string) error {
 	for _, h := range hosts {
 		if !isHost(h) {
-			return invalidf("--host: %s is no host that others can reach", strconv.Quote(h))
+			return invalidf("--host: %s is not a host that others can reach", strconv.Quote(h))
 		}
 	}
 	return nil

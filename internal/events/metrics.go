@@ -44,9 +44,9 @@ func count(in map[total]int64, of total, n int64) {
 
 var (
 	uncertainDesc = prometheus.NewDesc("onced_uncertain_total",
-		"Keys that became uncertain since this node started. Every node counts all of them: take the largest.", []string{"namespace"}, nil)
+		"Keys that became uncertain since this node started. Every node counts all keys: aggregate with max.", []string{"namespace"}, nil)
 	resolvedDesc = prometheus.NewDesc("onced_resolved_total",
-		"Uncertain keys that a person or a probe settled since this node started, by verdict. Every node counts all of them: take the largest.", []string{"namespace", "verdict"}, nil)
+		"Uncertain keys resolved by an operator or a probe since this node started, by verdict. Every node counts all keys: aggregate with max.", []string{"namespace", "verdict"}, nil)
 )
 
 // Describe implements prometheus.Collector.

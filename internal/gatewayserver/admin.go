@@ -39,19 +39,19 @@ func newGatewayAdmin() *gatewayAdmin {
 	a := &gatewayAdmin{
 		registry: prometheus.NewRegistry(),
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "onced_gateway_requests_total", Help: "Requests by route, outcome and the code of a problem.",
+			Name: "onced_gateway_requests_total", Help: "Requests by route, outcome and error code.",
 		}, []string{"route", "outcome", "code"}),
 		observed: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "onced_gateway_observed_total", Help: "Requests of routes with mode = observe, by what guarding would have made of them and the code of a problem.",
+			Name: "onced_gateway_observed_total", Help: "Requests on routes with mode = observe, by the outcome and error code that enforcing would have given.",
 		}, []string{"route", "would", "code"}),
 		inside: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "onced_gateway_overhead_seconds", Help: "Time of guarded requests outside the upstream.", Buckets: buckets,
+			Name: "onced_gateway_overhead_seconds", Help: "Latency that the gateway adds to guarded requests, excluding the upstream.", Buckets: buckets,
 		}, []string{"route", "outcome"}),
 		upstream: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "onced_gateway_upstream_seconds", Help: "Time of guarded requests in the upstream.", Buckets: buckets,
+			Name: "onced_gateway_upstream_seconds", Help: "Upstream latency of guarded requests.", Buckets: buckets,
 		}, []string{"route"}),
 		unguarded: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "onced_gateway_unguarded_total", Help: "Changing requests that passed unguarded although they have Idempotency-Key or a similar header.",
+			Name: "onced_gateway_unguarded_total", Help: "Mutating requests that passed unguarded although they have Idempotency-Key or a similar header.",
 		}, []string{"route"}),
 		proxied: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "onced_gateway_proxied_total", Help: "Guarded requests whose response came through a proxy behind the gateway. If that proxy retries, a request can run twice.",
@@ -60,7 +60,7 @@ func newGatewayAdmin() *gatewayAdmin {
 			Name: "onced_gateway_omitted_total", Help: "Responses that were too large, and are recorded without their body.",
 		}, []string{"route"}),
 		reloads: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "onced_gateway_reloads_total", Help: "Reloads of the rules by result: ok or refused.",
+			Name: "onced_gateway_reloads_total", Help: "Configuration reloads by result: ok or refused.",
 		}, []string{"result"}),
 	}
 	a.registry.MustRegister(a.requests, a.observed, a.inside, a.upstream, a.reloads, a.unguarded, a.omitted, a.proxied, instanceGauge{a},
@@ -121,7 +121,7 @@ func (a *gatewayAdmin) observe(e gateway.Event) {
 // notReady returns the reason why requests cannot be guarded, or "" if they can.
 func (a *gatewayAdmin) notReady(ctx context.Context) string {
 	if a.going.Load() {
-		return "the gateway is about to stop: ask another"
+		return "the gateway is shutting down"
 	}
 	ctx, cancel := context.WithTimeout(ctx, readyTime)
 	defer cancel()
@@ -130,7 +130,7 @@ func (a *gatewayAdmin) notReady(ctx context.Context) string {
 		return err.Error()
 	}
 	if err != nil {
-		return fmt.Sprintf("the cluster does not answer: %v", err)
+		return fmt.Sprintf("the cluster does not respond: %v", err)
 	}
 	return ""
 }

@@ -104,7 +104,7 @@ func Load(from Source) (*Config, error) {
 	for i := range c.rules {
 		if len(c.rules[i].Upstreams) == 0 {
 			if configFile == "" {
-				return nil, refusef("which service is guarded? Set --upstream, as in: --upstream http://127.0.0.1:8080")
+				return nil, refusef("--upstream is required: name the guarded service, such as --upstream http://127.0.0.1:8080")
 			}
 			return nil, c.ruleError(&gateway.RuleError{Index: i, Err: errors.New("upstream is missing: name the service that is guarded")})
 		}

@@ -120,7 +120,7 @@ func (f HeaderFile) Header() (http.Header, error) {
 	}
 	h, err := textproto.NewReader(bufio.NewReader(bytes.NewReader(append(bytes.TrimSpace(text), "\r\n\r\n"...)))).ReadMIMEHeader()
 	if err != nil || len(h) == 0 {
-		return nil, fmt.Errorf("%s has no headers such as Authorization: Bearer TOKEN, one a line", string(f))
+		return nil, fmt.Errorf("%s has no headers such as Authorization: Bearer TOKEN, one per line", string(f))
 	}
 	return http.Header(h), nil
 }
@@ -184,7 +184,7 @@ type presetText string
 // UnmarshalText reads the name of a preset.
 func (p *presetText) UnmarshalText(b []byte) error {
 	if s := string(b); s != "" && s != "trading-webhook" && webhook.Find(s) == nil {
-		return fmt.Errorf("%q is no preset: use %s or trading-webhook", b, webhook.Presets())
+		return fmt.Errorf("%q is not a preset: use %s or trading-webhook", b, webhook.Presets())
 	}
 	*p = presetText(b)
 	return nil
@@ -233,7 +233,7 @@ func readGatewayFile(name string, nearest func(string, []string) string) (*gatew
 		line, _ := malformed.Position()
 		reason := strings.TrimPrefix(malformed.Error(), "toml: ")
 		if m := wrongType.FindStringSubmatch(reason); m != nil {
-			reason = "a TOML " + m[1] + " is no value for this key"
+			reason = "a TOML " + m[1] + " is not a valid value for this key"
 		}
 		return nil, nil, refusef("--config %s, line %d: %s", name, line, reason+invisible(text, line))
 	}

@@ -211,7 +211,7 @@ func TestTLS_ListenerFollowsItsFiles(t *testing.T) {
 		t.Errorf("plain text is served: %d", res.StatusCode)
 	}
 	write("tls.key", []byte("half a file"))
-	nodetest.Eventually(t, "the broken key is noticed", func() bool { return shown() == "old" && g.logged("cannot be used") })
+	nodetest.Eventually(t, "the broken key is noticed", func() bool { return shown() == "old" && g.logged("cannot load the new certificates") })
 	issue("new")
 	nodetest.Eventually(t, "the new certificate is shown", func() bool { return shown() == "new" })
 	if !strings.Contains(g.metrics(), "\nonced_gateway_certificate_expires_seconds ") {

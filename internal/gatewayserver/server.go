@@ -155,7 +155,7 @@ func (g *gatewayProcess) check(ctx context.Context, rules []gateway.Rule) error 
 	if errors.Is(err, client.ErrWrongCluster) {
 		g.logger.Error("the endpoints belong to another cluster: requests are refused", "cause", err)
 	} else if err != nil {
-		g.logger.Warn("the cluster does not answer: requests are refused until it does", "cause", err)
+		g.logger.Warn("the cluster does not respond: requests are rejected until it does", "cause", err)
 	}
 	return nil
 }
@@ -186,7 +186,7 @@ func (g *gatewayProcess) reload(ctx context.Context, old *Config) {
 	g.admin.reloads.WithLabelValues("ok").Inc()
 	if c.listen != old.listen || c.admin != old.admin || c.tlsDir != old.tlsDir || c.tokenFile != old.tokenFile || c.probeToken != old.probeToken || c.trust != old.trust || c.batching != old.batching ||
 		c.lineage != old.lineage || c.discovery != old.discovery || c.drainDelay != old.drainDelay || c.LogLevel != old.LogLevel || c.LogJSON != old.LogJSON || fmt.Sprint(c.endpoints) != fmt.Sprint(old.endpoints) {
-		g.logger.Warn("listen, admin-listen, tls-dir, endpoints, lineage, discovery, batching, token-file, probe-token-file, ca-file, client-cert, drain-delay, log-level and log-format are taken at a start only")
+		g.logger.Warn("listen, admin-listen, tls-dir, endpoints, lineage, discovery, batching, token-file, probe-token-file, ca-file, client-cert, drain-delay, log-level and log-format change only at a restart")
 	}
 	g.logger.Info("reloaded", "rules", describeRules(c.rules))
 }

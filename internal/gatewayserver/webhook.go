@@ -78,7 +78,7 @@ func readSecrets(name string) (secrets []string, err error) {
 		}
 	}
 	if secrets == nil {
-		return nil, errors.New("it has no secret: write one a line")
+		return nil, errors.New("it has no secret: write one per line")
 	}
 	return secrets, nil
 }

@@ -33,7 +33,7 @@ var idPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 // CheckID returns an error if id cannot name a node or a client.
 func CheckID(id string) error {
 	if !idPattern.MatchString(id) {
-		return fmt.Errorf("%q is no name: use 1 to 63 of A-Z a-z 0-9 . _ -", id)
+		return fmt.Errorf("%q is not a valid name: use 1 to 63 of A-Z a-z 0-9 . _ -", id)
 	}
 	return nil
 }

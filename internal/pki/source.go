@@ -96,7 +96,7 @@ func (s *Source) Get() *Loaded {
 	if err != nil {
 		if said := err.Error(); said != s.fault {
 			s.fault = said
-			s.log.Error("the certificates that are there now cannot be used; the former ones stay in use", "reason", said)
+			s.log.Error("cannot load the new certificates; the previous ones stay in use", "reason", said)
 		}
 		return s.now
 	}
@@ -170,7 +170,7 @@ func keyPair(cert, key []byte) (*tls.Certificate, error) {
 	case err == nil:
 		return &c, nil
 	case strings.Contains(err.Error(), "does not match"):
-		return nil, errors.New("its key is that of another certificate: copy the files of this certificate again, all of them; in a chain it comes first")
+		return nil, errors.New("the private key belongs to another certificate: copy all files of this certificate again; in a chain it must come first")
 	}
 	return nil, errors.New(strings.TrimPrefix(err.Error(), "tls: "))
 }

@@ -15,7 +15,7 @@ const day = "2 January 2006"
 // have signed it, it is valid now, and it may be used for usage.
 func (l *Loaded) Verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now time.Time) (Name, error) {
 	if len(chain) == 0 {
-		return Name{}, errors.New("no certificate was shown")
+		return Name{}, errors.New("no certificate was presented")
 	}
 	leaf := chain[0]
 	name, named := NameIn(leaf)
@@ -30,10 +30,10 @@ func (l *Loaded) Verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now t
 		return Name{}, fmt.Errorf("this machine's clock says %s, and the certificate of %s is valid only from %s: set the clock",
 			now.Format(day), holder, leaf.NotBefore.Format(day))
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired && now.After(leaf.NotAfter):
-		return Name{}, fmt.Errorf("the certificate of %s ended on %s: make new ones with \"onced init --renew\" and copy them there; no restart is needed",
+		return Name{}, fmt.Errorf("the certificate of %s expired on %s: renew it with \"onced init --renew\" and copy it there; no restart is needed",
 			holder, leaf.NotAfter.Format(day))
 	case errors.As(err, &x509.UnknownAuthorityError{}):
-		return Name{}, fmt.Errorf("the certificate of %s was not signed by an authority that is trusted here", holder)
+		return Name{}, fmt.Errorf("the certificate of %s is not signed by a trusted authority", holder)
 	case err != nil:
 		return Name{}, fmt.Errorf("the certificate of %s: %w", holder, err)
 	case !named:

@@ -74,7 +74,7 @@ func ParseConfig(values map[string]string) (Config, error) {
 		joinToken: values["join"], witnessFile: values["witness-file"],
 	}
 	if c.DataDir == "" {
-		return c, refusef("where does this node keep its data? Set --data-dir, as in: --data-dir ./%s-data", c.NodeID)
+		return c, refusef("--data-dir is required, for example: --data-dir ./%s-data", c.NodeID)
 	}
 	var err error
 	if c.Members, err = parseMembers(values["cluster"], cmdline.List(values["learners"])); err != nil {
@@ -183,7 +183,7 @@ func (c Config) withAddresses(httpAdvertise, peerAdvertise string, insecure bool
 		}
 		if host, port, _ := net.SplitHostPort(l.address); !netaddr.IsLoopback(host) && !insecure && c.tlsDir == "" {
 			return c, &ConfigError{
-				fmt.Sprintf("%s %s would serve other hosts without TLS: whoever is between could read and change what is said", l.flag, l.address),
+				fmt.Sprintf("%s %s would serve other hosts without TLS: anyone on the network could read and change the traffic", l.flag, l.address),
 				fmt.Sprintf("make certificates with onced init, serve loopback only with %s 127.0.0.1:%s, or give --insecure if every host of that network is trusted", l.flag, port),
 			}
 		}

@@ -27,7 +27,7 @@ func (c *Config) lookBeforeStart(ctx context.Context, certificates *pki.Source, 
 		return nil // cluster.Open says what is wrong with it
 	case own.Started:
 		if c.newCluster {
-			log.Warn("new-cluster is still set: take it out, or this node starts empty after a loss of its data")
+			log.Warn("new-cluster is still set: remove it, or this node starts empty after a loss of its data")
 		}
 		if dir := c.dataElsewhere(); dir != "" {
 			log.Warn("the settings name a second directory with data of this node, which is not used", "used", c.DataDir, "unused", dir)
@@ -69,7 +69,7 @@ func (c *Config) checkTwins(ctx context.Context, certificates *pki.Source, own c
 		if s.ClusterID != own.ClusterID && !slices.Contains(own.Ancestors, s.ClusterID) && shareOne(s.Ancestors, own.Ancestors) {
 			return &ConfigError{
 				fmt.Sprintf("%s runs as cluster %s, which was restored or recovered from the same cluster as this node: both would run the same keys", s.NodeID, s.ClusterID),
-				fmt.Sprintf("keep one of them: stop %s for good, or empty %s and let this node join with: onced node add %s=HOST", s.NodeID, c.DataDir, c.NodeID),
+				fmt.Sprintf("keep one of them: stop %s permanently, or empty %s and let this node join with: onced node add %s=HOST", s.NodeID, c.DataDir, c.NodeID),
 			}
 		}
 	}

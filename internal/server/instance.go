@@ -110,9 +110,9 @@ func Open(ctx context.Context, c Options) (*Instance, error) {
 func (c *Options) warnOfAccess(hasAdmin bool) {
 	switch {
 	case hasAdmin && !c.credentials:
-		c.Logger.Warn("this cluster has credentials and this node asks nobody for them: set bootstrap-token-hash, as on the others")
+		c.Logger.Warn("this cluster has API tokens, but this node does not check them: set bootstrap-token-hash, as on the other nodes")
 	case !hasAdmin && c.credentials && c.Cluster.FirstToken == nil && c.Cluster.JoinToken == "":
-		c.Logger.Warn("callers need credentials, and this node knows of no admin who could make some: if the cluster has none, make one with this node's certificate: onced token add NAME --role admin -n '*' --client-cert node.crt")
+		c.Logger.Warn("authentication is on, but this node knows of no admin: if the cluster has none, create one with this node's certificate: onced token add NAME --role admin -n '*' --client-cert node.crt")
 	}
 }
 

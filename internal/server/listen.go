@@ -31,7 +31,7 @@ func listen(ctx context.Context, flag, address string, patience time.Duration, s
 			return nil, &ListenError{flag, address, err}
 		}
 		if say != nil {
-			say(fmt.Sprintf("%s %s is in use, perhaps still by this node's process before: waiting for it, up to %v", flag, address, patience))
+			say(fmt.Sprintf("%s %s is in use, perhaps by this node's previous process: waiting for it, up to %v", flag, address, patience))
 			say = nil
 		}
 		select {

@@ -116,7 +116,7 @@ func (l *Look) judge(o cluster.Outline, running []cluster.Standing) *ConfigError
 			former, members = append(former, s.NodeID), s.Members
 		case !slices.Contains(lineage, s.ClusterID) && shareOne(s.Ancestors, lineage):
 			return &ConfigError{
-				fmt.Sprintf("%s runs in cluster %s, which has already taken the place of %s: a second one would run the same keys", s.NodeID, s.ClusterID, o.ClusterID),
+				fmt.Sprintf("%s runs in cluster %s, which has already replaced %s: a second one would run the same keys", s.NodeID, s.ClusterID, o.ClusterID),
 				fmt.Sprintf("let this node join it, with empty data: onced node add %s=HOST", o.Self.ID),
 			}
 		case s.Started:
@@ -138,13 +138,13 @@ func (l *Look) judge(o cluster.Outline, running []cluster.Standing) *ConfigError
 	found := fmt.Sprintf("cluster %s still runs on %s", o.ClusterID, strings.Join(slices.Compact(slices.Sorted(slices.Values(former))), ", "))
 	switch {
 	case left <= voters/2:
-		l.Warn(found + ", without a majority. That data may be newer: stop the node, and look at it with onced recover")
+		l.Warn(found + ", without a majority. That data may be newer: stop the node, and inspect it with onced recover")
 		return nil
 	case o.FromDisk:
 		return &ConfigError{found + ": with this node that is a majority, and nothing is lost", "start this node: onced server" + l.Config.Flags}
 	}
 	return &ConfigError{
-		found + ": that is a majority, with all data. A restored node in a member's place stops them for good",
+		found + ": that is a majority, with all data. A restored node in a member's place stops them permanently",
 		fmt.Sprintf("replace only this node: onced node remove %s, then onced node add %[1]s=HOST", o.Self.ID),
 	}
 }

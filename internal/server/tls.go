@@ -35,7 +35,7 @@ func (c *Config) setTLS(values map[string]string, insecure bool) error {
 		}
 	}
 	if insecure && c.tlsDir != "" {
-		return refusef("--insecure says that there is no TLS, and --tls-dir that there is: leave one of them out. While a cluster moves to TLS: --http-tls %s --peer-tls %[1]s", TLSOptional)
+		return refusef("--insecure and --tls-dir cannot be used together. To migrate a cluster to TLS, use: --http-tls %s --peer-tls %[1]s", TLSOptional)
 	}
 	return nil
 }
@@ -55,9 +55,9 @@ func (c *Config) Certificates(logger *slog.Logger) (*pki.Source, error) {
 		case err != nil:
 			return err
 		case name.Kind != pki.Node || name.ID != c.NodeID:
-			return fmt.Errorf("node.crt is that of %s %s, and this node is %s: copy the folder of this node", name.Kind, name.ID, c.NodeID)
+			return fmt.Errorf("node.crt belongs to %s %s, but this node is %s: copy this node's own directory", name.Kind, name.ID, c.NodeID)
 		case cluster != "" && name.Cluster != cluster:
-			return fmt.Errorf("node.crt is of cluster %s, and this node is in %s", name.Cluster, cluster)
+			return fmt.Errorf("node.crt belongs to cluster %s, but this node is in %s", name.Cluster, cluster)
 		}
 		cluster = name.Cluster
 		return nil
@@ -77,7 +77,7 @@ func warnOfEnd(ctx context.Context, s *pki.Source, logger *slog.Logger) {
 	defer daily.Stop()
 	for {
 		if end := s.Get().NotAfter(); time.Until(end) < endsSoon {
-			logger.Warn("the certificate of this node ends soon: make new ones with \"onced init --renew\" and copy them here; no restart is needed", "ends", end)
+			logger.Warn("this node's certificate expires soon: renew it with \"onced init --renew\" and copy it here; no restart is needed", "ends", end)
 		}
 		select {
 		case <-daily.C:
@@ -90,7 +90,7 @@ func warnOfEnd(ctx context.Context, s *pki.Source, logger *slog.Logger) {
 // CertificateEnd returns the metric of the time that the certificate has left.
 func CertificateEnd(s *pki.Source) prometheus.Collector {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "onced_certificate_expires_seconds", Help: "Seconds until the certificate of this node ends.",
+		Name: "onced_certificate_expires_seconds", Help: "Seconds until this node's certificate expires.",
 	}, func() float64 { return time.Until(s.Get().NotAfter()).Seconds() })
 }
 

@@ -26,7 +26,7 @@ type Verifier struct {
 func NewVerifier(preset string, secrets []string) (*Verifier, error) {
 	v := &Verifier{Sender: Find(preset)}
 	if v.Sender == nil {
-		return nil, fmt.Errorf("%q is no preset: use one of %s", preset, Presets())
+		return nil, fmt.Errorf("%q is not a preset: use one of %s", preset, Presets())
 	}
 	if len(secrets) == 0 {
 		return nil, fmt.Errorf("%s needs the endpoint's signing secret", preset)
