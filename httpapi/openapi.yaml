@@ -8,7 +8,7 @@ info:
     Every error is an RFC 9457 problem. Programs should switch on its code.
     If the cluster has credentials, every call needs a token or a client certificate, except those for health, the console and this document. Without credentials every caller is an admin.
     A call that the token does not allow is refused in the same way whether or not the key or the namespace exists.
-    Unknown members, unknown query parameters and duplicate members are refused. An optional member that is null counts as absent.
+    Unknown fields, unknown query parameters and duplicate fields are rejected. An optional field that is null counts as absent.
   license: {name: Apache-2.0, identifier: Apache-2.0}
 servers:
   - url: /
@@ -29,7 +29,7 @@ paths:
       operationId: reserve
       summary: Claim a key, or get its outcome
       description: >-
-        A caller that has no key sends a fingerprint instead. A repeat with the same attemptId gets the same grant. Without an attemptId the node generates one and returns it in its answer: if that answer is lost, the caller cannot get the same grant again. Idempotent-Replayed is true on a replay, false on a grant.
+        A caller that has no key sends a fingerprint instead. A repeat with the same attemptId gets the same grant. Without an attemptId the node generates one and returns it in its response: if that response is lost, the caller cannot get the same grant again. Idempotent-Replayed is true on a replay, false on a grant.
       parameters:
         - $ref: "#/components/parameters/idempotencyKey"
         - $ref: "#/components/parameters/timeout"
@@ -204,7 +204,7 @@ paths:
     post:
       tags: [data]
       operationId: fail
-      summary: Record that the effect failed for good
+      summary: Record that the effect failed permanently
       description: >-
         Like commit, with the reason in errorCode.
       parameters:
@@ -410,7 +410,7 @@ paths:
       operationId: doubt
       summary: Report that the work has stopped and its outcome is not known
       description: >-
-        For a holder that stopped after the effect may have begun, for example after a truncated answer, a timeout or a crash. The key becomes uncertain at once, and not only when its lease ends.
+        For a holder that stopped after the effect may have begun, for example after a truncated response, a timeout or a crash. The key becomes uncertain at once, and not only when its lease ends.
         The holder may still commit, fail or release. It must not reserve the key again with this attemptId.
       parameters:
         - $ref: "#/components/parameters/idempotencyKey"
@@ -426,7 +426,7 @@ paths:
             example:
               key: order-20261130-0001
               token: "1796052345678901"
-              reason: the answer was cut off
+              reason: the response was cut off
       responses:
         "200":
           description: "Uncertain from now on."
@@ -456,7 +456,7 @@ paths:
                   createdAt: "2026-11-30T10:00:00.000Z"
                   leaseExpiresAt: "2026-11-30T10:00:30.000Z"
                   doubtedAt: "2026-11-30T10:00:01.000Z"
-                  doubtReason: the answer was cut off
+                  doubtReason: the response was cut off
                   ttl: 24h
                   replays: 0
         "400": {$ref: "#/components/responses/Problem"}
@@ -543,7 +543,7 @@ paths:
     post:
       tags: [data]
       operationId: resolve
-      summary: Settle an uncertain attempt
+      summary: Resolve an uncertain key
       description: >-
         The token names the attempt. The verdict not_applied states that the attempt had no effect and never will: the cluster cannot check that.
       parameters:
@@ -744,7 +744,7 @@ paths:
     post:
       tags: [control]
       operationId: settle
-      summary: Record outcomes without a claim
+      summary: Import existing keys
       description: >-
         For keys that ran before the cluster was in use, or after the backup that it was restored from. Allowed only while the namespace is held.
         A key that already has the same verdict stays as it is. A key that has another verdict, or that is held by a caller, is refused, and the others are still recorded. The same list can be sent again.
@@ -798,7 +798,7 @@ paths:
       description: >-
         A list of independent operations. They are executed in order, each sees the effects of those before it, and each is answered as if it had been sent alone. The batch is not atomic.
         A malformed item gets its own 400, and the others are still executed. If there is no decision, each item gets its own 503.
-        The headers Idempotency-Key and If-Match are not allowed with a batch, and the member wait only with joined.
+        The headers Idempotency-Key and If-Match are not allowed with a batch, and the field wait only with joined.
       parameters:
         - name: joined
           in: query
@@ -928,7 +928,7 @@ paths:
       tags: [watch]
       operationId: story
       summary: The history of a key
-      description: Oldest first, from its record and the audit trail. Of attempts before the last two, only what people and holders reported is known.
+      description: Oldest first, from its record and the audit trail. Of attempts before the last two, only what operators and holders reported is known.
       parameters:
         - $ref: "#/components/parameters/consistency"
         - $ref: "#/components/parameters/minIndex"
@@ -1054,7 +1054,7 @@ paths:
       tags: [control]
       operationId: namespace_put
       summary: Create a namespace, or change parts of its policy
-      description: The preset is applied first, then the other members. Absent members stay as they are. A new namespace starts with the preset strict.
+      description: The preset is applied first, then the other fields. Absent fields stay as they are. A new namespace starts with the preset strict.
       parameters:
         - $ref: "#/components/parameters/ifMatch"
         - $ref: "#/components/parameters/timeout"
@@ -1082,7 +1082,7 @@ paths:
     delete:
       tags: [control]
       operationId: namespace_delete
-      summary: Retire a namespace
+      summary: Delete a namespace
       description: Its name can never be used again.
       parameters:
         - name: force
@@ -1355,8 +1355,8 @@ paths:
     get:
       tags: [control]
       operationId: token_list
-      summary: List credentials
-      description: The credentials that the caller may manage, by name. A secret is only in the answer to the call that created it.
+      summary: List API tokens
+      description: The credentials that the caller may manage, by name. A secret is only in the response to the call that created it.
       parameters:
         - $ref: "#/components/parameters/timeout"
         - $ref: "#/components/parameters/lineage"
@@ -1379,9 +1379,9 @@ paths:
     post:
       tags: [control]
       operationId: token_add
-      summary: Create a credential
+      summary: Create an API token
       description: >-
-        Only this answer contains the token. A caller that generates the token itself sends its SHA-256 as secretHash instead, and can then repeat the call.
+        Only this response contains the token. A caller that generates the token itself sends its SHA-256 as secretHash instead, and can then repeat the call.
       parameters:
         - $ref: "#/components/parameters/timeout"
         - $ref: "#/components/parameters/lineage"
@@ -1411,7 +1411,7 @@ paths:
     post:
       tags: [control]
       operationId: token_rotate
-      summary: Rotate the token of a credential
+      summary: Rotate an API token
       description: >-
         The previous token stays valid during the overlap, so that callers can change one by one. While two tokens are valid, a third is refused, unless overlap is 0s, which ends both.
       parameters:
@@ -1443,7 +1443,7 @@ paths:
     delete:
       tags: [control]
       operationId: token_delete
-      summary: Remove a credential
+      summary: Revoke an API token
       parameters:
         - $ref: "#/components/parameters/timeout"
         - $ref: "#/components/parameters/lineage"
@@ -1616,7 +1616,7 @@ paths:
     post:
       tags: [control]
       operationId: node_add
-      summary: Let a new node join
+      summary: Add a node
       description: |
         The new node needs the token in its setting `join`, and the addresses of the others in `cluster`; `onced node add`
         writes both. It first copies the state, and then gets a vote, unless it is a learner. The token is valid for one
@@ -1634,7 +1634,7 @@ paths:
             example: {id: n4, peerAddress: "10.0.0.4:4748"}
       responses:
         "201":
-          description: The node may join. Only this answer contains `joinToken`.
+          description: The node may join. Only this response contains `joinToken`.
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Invitation"}
@@ -1684,7 +1684,7 @@ paths:
       operationId: node_drain
       summary: Drain a node before it is stopped
       description: |
-        The node hands over leadership. Until `undo` it does not lead again, and its `/readyz` answers 503. The call is
+        The node hands over leadership. Until `undo` it does not lead again, and its `/readyz` returns 503. The call is
         refused with `quorum_at_risk` if writes would stop without the node.
       parameters:
         - name: node
@@ -1774,7 +1774,7 @@ paths:
       tags: [node]
       operationId: healthz
       security: []
-      summary: Alive
+      summary: Liveness check
       description: Does not depend on a quorum. Any query parameters are accepted.
       responses:
         "200":
@@ -1789,7 +1789,7 @@ paths:
       tags: [node]
       operationId: readyz
       security: []
-      summary: Able to serve
+      summary: Readiness check
       parameters:
         - name: verbose
           in: query
@@ -1906,7 +1906,7 @@ components:
     ifMatch:
       name: If-Match
       in: header
-      description: The version in quotes, as in ETag. If the stored version differs, the answer is 412.
+      description: The version in quotes, as in ETag. If the stored version differs, the response is 412.
       schema: {type: string, pattern: '^"[1-9][0-9]*"$'}
       example: '"2"'
     deadline:
@@ -1930,7 +1930,7 @@ components:
     correlation:
       name: X-Correlation-ID
       in: header
-      description: Returned in the answer. If it is absent or not 1 to 128 printable ASCII characters, the node generates one.
+      description: Returned in the response. If it is absent or not 1 to 128 printable ASCII characters, the node generates one.
       schema: {type: string}
     consistency:
       name: consistency
@@ -1940,7 +1940,7 @@ components:
     minIndex:
       name: minIndex
       in: query
-      description: Wait until this log index, from an earlier Onced-Index, is applied. If that takes too long, the answer is 503.
+      description: Wait until this log index, from an earlier Onced-Index, is applied. If that takes too long, the response is 503.
       schema: {type: integer, minimum: 0}
     limit:
       name: limit
@@ -1966,7 +1966,7 @@ components:
       description: From the request, or generated.
       schema: {type: string}
     Onced-Node:
-      description: The node that answered.
+      description: The node that responded.
       schema: {type: string}
     Onced-Leader:
       description: The leader that this node knows; absent if it knows none.
@@ -1975,7 +1975,7 @@ components:
       description: Changes when a node comes, goes or gets another HTTP address. Then GET /v1/cluster lists the nodes anew.
       schema: {type: string}
     Onced-Generation:
-      description: Rises with each restore or recovery; absent if there was none. Ignore an answer with a lower number than you have seen, or with none, because it comes from a node that was left behind.
+      description: Rises with each restore or recovery; absent if there was none. Ignore a response with a lower number than you have seen, or with none, because it comes from a node that was left behind.
       schema: {type: string, pattern: "^[1-9][0-9]*$"}
     Onced-Lineage:
       description: The id of the cluster that was first founded; restores keep it. Absent while the node has no data. Keep the first that you see, send it with each request, and discard every response that has another.
@@ -2116,12 +2116,12 @@ components:
         ttl: {$ref: "#/components/schemas/DurationOrMs"}
         lease: {$ref: "#/components/schemas/DurationOrMs"}
         wait: {$ref: "#/components/schemas/DurationOrMs", description: At most 60s; not in a batch.}
-        holder: {type: [string, "null"], minLength: 1, maxLength: 256, description: "Who claims the key, for people to read: host, process, version."}
+        holder: {type: [string, "null"], minLength: 1, maxLength: 256, description: "Who claims the key, for operators to read: host, process, version."}
         credentialHash: {type: [string, "null"], minLength: 1, maxLength: 128, description: "Hash of the credentials that came with the request. Callers with other credentials do not get the outcome. It does not decide who may run."}
         callerEpoch: {$ref: "#/components/schemas/VersionOrNull", description: "For gateways: the namespace's callerEpoch for which the key was formed."}
         formerKeys: {type: [array, "null"], maxItems: 4, items: {$ref: "#/components/schemas/Key"}, description: "For gateways: the names of the key under the namespace's formerCallers. If one of them has a record that is not released, that record decides."}
         keyBornMs: {type: [integer, "null"], minimum: 0, description: "For gateways: when the caller's key was created, in milliseconds since 1970, if the formed key does not show it."}
-        probe: {type: [string, "null"], minLength: 1, maxLength: 2048, description: "An http or https URL at which the service tells the outcome of the attempt, if nobody else can. Kept while the key is pending; never kept in a namespace with onExpired: rerun. Nodes do not call it: gateways and people do."}
+        probe: {type: [string, "null"], minLength: 1, maxLength: 2048, description: "An http or https URL at which the service tells the outcome of the attempt, if nobody else can. Kept while the key is pending; never kept in a namespace with onExpired: rerun. Nodes do not call it: gateways and operators do."}
         correlationId: {$ref: "#/components/schemas/CorrelationIDOrNull"}
         redriveFor: {$ref: "#/components/schemas/DurationOrMs", description: "1s to 30 days. For so long after the first attempt, a retry that has it too is granted the key if it is uncertain. Only for a receiver that runs an effectId once. Needs feature level 3."}
     Commit:
@@ -2176,7 +2176,7 @@ components:
         key: {$ref: "#/components/schemas/Key"}
         idempotencyKey: {$ref: "#/components/schemas/Key"}
         token: {$ref: "#/components/schemas/Token"}
-        reason: {type: [string, "null"], maxLength: 1024, description: Shown to whoever settles the key.}
+        reason: {type: [string, "null"], maxLength: 1024, description: Shown to the operator who resolves the key.}
         expectedVersion: {$ref: "#/components/schemas/VersionOrNull"}
         correlationId: {$ref: "#/components/schemas/CorrelationIDOrNull"}
     Extend:
@@ -2357,7 +2357,7 @@ components:
       type: object
       additionalProperties: false
       required: [namespace, key, operation, status, attempt, version, createdAt, replays]
-      description: Members that do not apply to the status are absent. attemptId and token are for the holder and the admin role.
+      description: Fields that do not apply to the status are absent. attemptId and token are for the holder and the admin role.
       properties:
         namespace: {type: string}
         key: {$ref: "#/components/schemas/Key"}
@@ -2368,7 +2368,7 @@ components:
         takeover: {type: boolean, description: "With status uncertain: a reserve would take the key over."}
         response: {$ref: "#/components/schemas/AnyJSON", description: "As sent, except for white space between tokens. Kept until the ttl ends."}
         responseOmitted: {type: boolean, description: The response was too large to keep.}
-        responseLeftOut: {type: boolean, description: "The response is kept, but was too large for this answer: read this record alone."}
+        responseLeftOut: {type: boolean, description: "The response is kept, but was too large for this response: read this record alone."}
         redacted: {type: array, items: {type: string}, description: "JSON pointers to what was removed, at most 100 and 4 KiB. If there was more, a last, empty pointer stands for it."}
         errorCode: {type: string}
         attemptId: {$ref: "#/components/schemas/AttemptID"}
@@ -2394,7 +2394,7 @@ components:
         effectId: {type: string, pattern: "^[0-9a-f]{32}$", description: "With redriveFor: the id to send to the receiver. Only for those who may see the token."}
         redriveUntil: {$ref: "#/components/schemas/Time", description: The end of the window for redrives.}
         redrives: {type: integer, minimum: 1, description: Earlier attempts with this effectId.}
-        redrivable: {type: boolean, description: "With status uncertain: a retry before redriveUntil may settle it. Otherwise it needs a person."}
+        redrivable: {type: boolean, description: "With status uncertain: a retry before redriveUntil may settle it. Otherwise it needs an operator."}
     Resolution:
       type: object
       additionalProperties: false
@@ -2477,7 +2477,7 @@ components:
       type: object
       additionalProperties: false
       required: [status, attempt, version, createdAt]
-      description: Never contains an attemptId or a token. settledAt and the members after it come only with idempotency_already_settled.
+      description: Never contains an attemptId or a token. settledAt and the fields after it come only with idempotency_already_settled.
       properties:
         status: {$ref: "#/components/schemas/Status"}
         attempt: {type: integer, minimum: 0}
@@ -2495,9 +2495,9 @@ components:
     PolicyPatch:
       type: object
       additionalProperties: false
-      description: Members that are absent or null stay as they are.
+      description: Fields that are absent or null stay as they are.
       properties:
-        preset: {enum: [strict, gateway, null], description: Applied first; the other members override it.}
+        preset: {enum: [strict, gateway, null], description: Applied first; the other fields override it.}
         ttl: {$ref: "#/components/schemas/DurationOrNull"}
         retention: {$ref: "#/components/schemas/DurationOrNull"}
         lease: {$ref: "#/components/schemas/DurationOrNull"}
@@ -2585,7 +2585,7 @@ components:
         secrets: {type: integer, minimum: 1, maximum: 2, description: How many tokens are valid now.}
         createdAt: {$ref: "#/components/schemas/Time"}
         olderEndsAt: {$ref: "#/components/schemas/Time", description: When the older of two tokens expires.}
-        secret: {type: string, description: The token. Only in the answer to the call that created it.}
+        secret: {type: string, description: The token. Only in the response to the call that created it.}
     CredentialAdd:
       type: object
       additionalProperties: false
@@ -2713,7 +2713,7 @@ components:
         action: {type: string}
         namespace: {type: string}
         key: {type: string}
-        actor: {type: string, description: The person or program that the caller named.}
+        actor: {type: string, description: The operator or program that the caller named.}
         credential: {type: string, description: "The credential whose token was used, or node/ID for the certificate of a node."}
         reason: {type: string}
         detail: {type: string}

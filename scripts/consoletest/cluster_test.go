@@ -137,13 +137,13 @@ func (c *cluster) settleOne(t *testing.T) {
 	c.leave("payments", "charges.create", "gw-1", "charge-7001")
 	b := open(t, c.url(0), "#/")
 	b.tokenIs(c.Token)
-	b.shows("main h2", "Waits for a person")
+	b.shows("main h2", "Needs an operator")
 	b.shows("nav", "Uncertain1")
 	b.press("/")
 	b.write("charge-7001")
 	b.press("\r")
 	b.at("#/key/payments/charge-7001")
-	b.shows("main", "nobody had said what happened")
+	b.shows("main", "Its lease expired without an outcome")
 	tabTo := func(name string) {
 		t.Helper()
 		for range 40 {
@@ -340,7 +340,7 @@ func (c *cluster) outlive(t *testing.T) {
 	b.tokenIs(c.Token)
 	b.shows("#health", "Healthy")
 	c.Procs[0].Kill()
-	b.shows("#health", nodetest.Address(c.Port)+" does not answer. This is the last picture")
+	b.shows("#health", nodetest.Address(c.Port)+" does not answer. This is the last known state")
 	b.shows("main", "follower") // from the last update
 	b.until(fmt.Sprintf("document.querySelector('#health a').href === %q", c.url(1)+"/"))
 	c.Start(0)
@@ -361,5 +361,5 @@ func (c *cluster) alone(t *testing.T) {
 	b.press("g", "a")
 	b.shows("main", "reminder-00599 and 999 more in mail")
 	b.press("g", "o")
-	b.shows("main", "Waits for a person")
+	b.shows("main", "Needs an operator")
 }

@@ -107,7 +107,7 @@ func TestNothingIsLeftForTheNextPerson(t *testing.T) {
 	f.mu.Lock()
 	delete(f.tokens, "an-operator")
 	f.mu.Unlock()
-	b.shows("main", "Who are you?")
+	b.shows("main", "Sign in")
 	if text := get[string](b, `document.title + document.body.innerText`); strings.Contains(text, "charge-") || strings.Contains(text, "ncertain") {
 		t.Errorf("behind a token that is good no more there is:\n%s", text)
 	}
@@ -188,7 +188,7 @@ func TestOldFiguresAreNotShownAsNew(t *testing.T) {
 	b := open(t, node, "#/")
 	b.shows("#health", "Healthy.")
 	stuck.Store(true)
-	b.shows("#health", "no longer says everything.")
+	b.shows("#health", "some of its data is unavailable.")
 	stuck.Store(false)
 	b.shows("#health", "Healthy.")
 	f.lead("")
@@ -210,7 +210,7 @@ func TestNamesThatMislead(t *testing.T) {
 	b.shows("main", "constructor")
 	get[string](b, `location.hash = '#/constructor'`)
 	b.at("#/constructor")
-	b.shows("main", "Waits for a person")
+	b.shows("main", "Needs an operator")
 	get[string](b, `location.hash = '#/keys/constructor'`)
 	b.shows("main td", "pay  1")
 }
@@ -238,7 +238,7 @@ func TestASearchLooksEverywhere(t *testing.T) {
 	b.shows("main", "basket-00001")
 	broken.Store(true)
 	get[string](b, `location.hash = '#/find/basket-0'`)
-	b.shows("main h1", "This could not be read")
+	b.shows("main h1", "Could not load this page")
 }
 
 // TestATabThatIsOpenedAgainAsksAnew: the token survives a reload, but not a tab that
@@ -256,7 +256,7 @@ func TestATabThatIsOpenedAgainAsksAnew(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.do(chromedp.Reload())
-	b.shows("main", "Who are you?")
+	b.shows("main", "Sign in")
 }
 
 // TestTheButtonSaysWhatItRecords: arrow keys can change the choice while it is not

@@ -131,7 +131,7 @@ func TestRolesAreOfferedWhatTheyMay(t *testing.T) {
 	_, node := serve(t, "credentials")
 	b := open(t, node, "#/key/payments/charge-20391")
 	b.tokenIs("a-reader")
-	b.shows("main", "it takes the role operator")
+	b.shows("main", "needs the role operator")
 	if text := b.text(); strings.Contains(text, "Audit") || strings.Contains(text, "orders") || get[bool](b, `Boolean(document.querySelector('main form'))`) {
 		t.Errorf("a reader of payments is offered more than it may:\n%s", text)
 	}
@@ -148,7 +148,7 @@ func TestWatchingIsCheap(t *testing.T) {
 	t.Parallel()
 	_, node := serve(t, "calm")
 	b := open(t, node, "#/")
-	b.shows("main", "Lately")
+	b.shows("main", "Recent events")
 	calls := `performance.getEntriesByType('resource').filter((e) => e.name.includes('/v1/'))`
 	before := get[int](b, calls+".length")
 	b.until(calls + ".length >= " + string(rune('0'+before)) + " + 5")
@@ -164,7 +164,7 @@ func TestKeyboard(t *testing.T) {
 	t.Parallel()
 	_, node := serve(t, "healthy")
 	b := open(t, node, "#/")
-	b.shows("main", "Lately")
+	b.shows("main", "Recent events")
 	for letter, page := range map[string]string{"u": "#/uncertain", "k": "#/keys", "n": "#/nodes", "l": "#/live", "a": "#/audit", "o": "#/"} {
 		b.press("g", letter)
 		b.at(page)
@@ -251,9 +251,9 @@ func TestNoNodeAnswers(t *testing.T) {
 	b := open(t, proxy.URL, "#/")
 	b.shows("#health", "Healthy.")
 	down.Store(true)
-	b.shows("#health", "No node answers.")
-	b.shows("#health", "This is the last picture, from")
-	b.shows("main", "Waits for a person")
+	b.shows("#health", "No node responds.")
+	b.shows("#health", "This is the last known state, from")
+	b.shows("main", "Needs an operator")
 	down.Store(false)
 	b.shows("#health", "Healthy.")
 }

@@ -183,7 +183,7 @@ class Cluster:
             if e.code == "idempotency_key_invalid":
                 e.args = (f"{e} (onced.stored_key(text) makes a key of any text)",)
             if e.code == "idempotency_uncertain":
-                message = f"{call.key}: an earlier attempt may have done it, and nobody knows: find out, then onced resolve"
+                message = f"{call.key}: an earlier attempt may have done it: check its outcome, then run onced resolve"
                 if call.redrive_for is not None:
                     message += f" ({e})"
                 raise Uncertain(message, key=call.key) from e
@@ -231,7 +231,7 @@ class Cluster:
                     if not call.own_id and (await self.namespace())["policy"].get("onLeaseExpiry") == "rerun":
                         raise refused("upgrade_needed", "the cluster gives no effect id yet, and onLeaseExpiry: rerun would repeat the work "
                                       "under another one: upgrade the cluster; nothing was run") from e
-                    warn_once("redrive_for has no effect in namespace %s until the cluster is upgraded: uncertain keys need a person", self.nodes.namespace)
+                    warn_once("redrive_for has no effect in namespace %s until the cluster is upgraded: uncertain keys need an operator", self.nodes.namespace)
                     del reserve["redriveFor"]
                 else:
                     raise
@@ -262,14 +262,14 @@ class Cluster:
                     return told
             except (ValueError, KeyError, TypeError):
                 pass
-            raise Unreadable("an answer that is no namespace")
+            raise Unreadable("the response is not a namespace")
 
         return await self.nodes.call("", change or {}, time.monotonic() + self.budget, accept, method="PUT" if change else "GET", version=version)
 
     async def get(self, key: str) -> Dict[str, Any]:
         """Returns the record of a key."""
         if not _keys.valid(key):  # it would change the path
-            raise refused("idempotency_key_invalid", f"{key!r} is no key: {_keys.INVALID}")
+            raise refused("idempotency_key_invalid", f"{key!r} is not a valid key: {_keys.INVALID}")
         record: Dict[str, Any] = await self.nodes.call(
             "records/" + key, {}, time.monotonic() + self.budget, lambda answer: record_of(answer, key), method="GET")
         return record
@@ -337,7 +337,7 @@ def _granted(reserve: Dict[str, Any], answer: Answer) -> Dict[str, Any]:
             return told
     except (ValueError, KeyError, TypeError, AttributeError):
         pass
-    raise Unreadable(f"an answer ({answer.status}) that grants nothing to this attempt")
+    raise Unreadable(f"the response ({answer.status}) grants nothing to this attempt")
 
 
 def _former_digest(call: Call) -> Optional[str]:
@@ -378,7 +378,7 @@ class Hold:
                 if self.lease.lets_start():
                     return self._keep_lease()
                 await self.lease.extend(time.monotonic() + self._cluster.budget)
-            why: Exception = TimeoutError(f"a lease of {self.lease.length} s ends before the answers arrive: ask for a longer lease")
+            why: Exception = TimeoutError(f"a lease of {self.lease.length} s ends before the responses arrive: ask for a longer lease")
         except Refused as e:
             why = e
         except RuntimeError as e:
@@ -523,9 +523,9 @@ class Hold:
         await self._cluster.world.wait(said, _DOUBT_PATIENCE)
         if not isinstance(error, Exception) and not (self.interrupted and isinstance(error, asyncio.CancelledError)):
             return error  # an interrupt or a cancellation is raised unchanged
-        message = f"{self.attempt.key}: nobody knows whether it was done, and nobody runs it again: find out, then onced resolve"
+        message = f"{self.attempt.key}: the outcome is unknown, and the key will not run again: check what happened, then run onced resolve"
         if self.attempt.redrive_until:
-            message = f"{self.attempt.key}: nobody knows whether it was done: call again before {self.attempt.redrive_until:%Y-%m-%d %H:%M:%S} UTC to redrive it"
+            message = f"{self.attempt.key}: the outcome is unknown: call again before {self.attempt.redrive_until:%Y-%m-%d %H:%M:%S} UTC to redrive it"
         return self._because(Uncertain(message, key=self.attempt.key, token=self.attempt.token, redrive_until=self.attempt.redrive_until), error)
 
     async def _say_doubt(self, reason: str, said: Any, patience: float) -> None:
@@ -558,7 +558,7 @@ class Hold:
             reason, said = "its holder knows the outcome and could not record it", self._cluster.world.event()
             with contextlib.suppress(RuntimeError):  # no thread: the key is uncertain when its lease ends
                 self._cluster.world.start(self._say_doubt(reason, said, self._cluster.settle_timeout))
-        remedy = "this client keeps trying to record it until it is closed" if self.kept else "say so again with the token of this error"
+        remedy = "this client keeps trying to record it until it is closed" if self.kept else "record it again with the token of this error"
         message = f"{self.attempt.key}: the work ended, and the cluster does not know how ({why}): {remedy}"
         return Unrecorded(message, key=self.attempt.key, token=self.attempt.token, value=value)
 

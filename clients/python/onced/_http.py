@@ -113,7 +113,7 @@ class Http:
             status, told, data, reusable = await _Reader(stream, deadline).answer()
         except ValueError as e:
             stream.close()
-            raise Unreadable(f"{base} answers with what is no HTTP: {e}") from e
+            raise Unreadable(f"{base} sent a response that is not HTTP: {e}") from e
         except BaseException:
             stream.close()
             raise
@@ -170,7 +170,7 @@ class _Reader:
             first, _, head = (await self._until(b"\r\n\r\n")).partition(b"\n")
             line = first.split(None, 2)
             if len(line) < 2 or not line[0].startswith(b"HTTP/1.") or not line[1].isdigit():
-                raise Unreadable("what answers does not speak HTTP/1.1")
+                raise Unreadable("the server does not speak HTTP/1.1")
             status, headers = int(line[1]), Headers(head)
         length = headers.get("Content-Length")
         reusable = line[0] == b"HTTP/1.1" and str(headers.get("Connection", "")).lower() != "close"
@@ -187,20 +187,20 @@ class _Reader:
     async def _more(self) -> None:
         data = await self._stream.read(self._deadline)
         if not data:
-            raise ConnectionError("the connection ended before the whole answer came")
+            raise ConnectionError("the connection ended before the response was complete")
         self._data += data
 
     async def _until(self, mark: bytes) -> bytes:
         while mark not in self._data:
             if len(self._data) > 1 << 16:
-                raise Unreadable("the head of the answer is too large")
+                raise Unreadable("the response headers are too large")
             await self._more()
         found, self._data = self._data.split(mark, 1)
         return found + mark
 
     async def _exactly(self, length: int) -> bytes:
         if length > _MOST:
-            raise Unreadable("the answer is too large")
+            raise Unreadable("the response is too large")
         if length == len(self._data):
             whole, self._data = self._data, b""
             return whole
@@ -223,7 +223,7 @@ class _Reader:
                     pass  # trailers
                 return whole
             if len(whole) + size > _MOST:
-                raise Unreadable("the answer is too large")
+                raise Unreadable("the response is too large")
             whole += (await self._exactly(size + 2))[:-2]
 
     async def _rest(self) -> bytes:
@@ -232,4 +232,4 @@ class _Reader:
                 await self._more()
         except ConnectionError:
             return self._data
-        raise Unreadable("the answer is too large")
+        raise Unreadable("the response is too large")

@@ -59,7 +59,7 @@ def parse_endpoint(text: str) -> str:
     try:
         _ = url.port
     except ValueError:  # the other endpoints may work
-        warn_once("%r cannot be reached, because its port is no number: separate endpoints with commas", text)
+        warn_once("%r cannot be reached, because its port is not a number: separate endpoints with commas", text)
     return base
 
 
@@ -346,7 +346,7 @@ class Nodes:
         told = int(headers.get("Onced-Generation") or 0)
         if told < self.generation:
             raise ConnectionError(f"{node} was left behind when the cluster was restored (generation {told}, the cluster is at "
-                                  f"{self.generation}): its answer does not count; stop it, and take it out of the endpoints")
+                                  f"{self.generation}): its responses are discarded; stop it, and remove it from the endpoints")
         self.generation = told
         self._leader.heard(node, name)
         self._proofs.proven.add(node)
@@ -452,7 +452,7 @@ def _problem(node: str, answer: Answer) -> Tuple[Refused, float]:
                            retry_after=retry_after, record=told.get("record"), verdict=told.get("verdict")), retry_after
     except (ValueError, KeyError, TypeError):
         pass
-    strange = f"{node} answered {answer.status} ({answer.headers.get('Content-Type')}), and not as a node of onced does"
+    strange = f"{node} answered {answer.status} ({answer.headers.get('Content-Type')}), and the response is not from an onced node"
     code = {413: "request_too_large", 401: "unauthorized", 403: "forbidden"}.get(answer.status)
     if code:
         return refused(code, strange), 0.0
@@ -481,7 +481,7 @@ def read(answer: Answer, key: Optional[str], *outcomes: str) -> Dict[str, Any]:
             return told  # type: ignore[no-any-return]
     except (ValueError, KeyError, TypeError):
         pass
-    raise Unreadable(f"an answer ({answer.status}) that is none to this call")
+    raise Unreadable(f"the response ({answer.status}) does not match this call")
 
 
 def record_of(answer: Answer, key: str) -> Dict[str, Any]:
@@ -492,7 +492,7 @@ def record_of(answer: Answer, key: str) -> Dict[str, Any]:
             return record  # type: ignore[no-any-return]
     except (ValueError, KeyError, TypeError):
         pass
-    raise Unreadable(f"an answer ({answer.status}) that is not the record that was asked for")
+    raise Unreadable(f"the response ({answer.status}) is not the record that was asked for")
 
 
 def nodes_of(text: str) -> List[str]:

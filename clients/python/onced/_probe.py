@@ -159,7 +159,7 @@ class Probe:
             raise ValueError(f"it answered {answer.status}, with {len(answer.body)} bytes")
         found: Dict[str, Any] = json.loads(answer.body)
         if answer.headers.get("Age", "0") != "0" and found["verdict"] != "committed":
-            raise ValueError("its answer comes from a cache, and it may know more by now: have the path not cached")
+            raise ValueError("its response comes from a cache, and may be stale: turn off caching for the path")
         return found
 
     def _doubts(self, found: Dict[str, Any], record: Dict[str, Any], age: float) -> Optional[str]:

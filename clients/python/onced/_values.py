@@ -20,7 +20,7 @@ def seconds(duration: Duration) -> float:
     if isinstance(duration, str):
         parts = re.findall(r"([\d.]+)(ms|s|m|h|d)", duration)
         if not parts or "".join(n + unit for n, unit in parts) != duration:
-            raise ValueError(f'{duration!r} is no duration such as "250ms", "90s", "1h30m" or "7d"')
+            raise ValueError(f'{duration!r} is not a duration such as "250ms", "90s", "1h30m" or "7d"')
         return sum(float(n) * _UNITS[unit] for n, unit in parts)
     return float(duration)
 

@@ -139,7 +139,7 @@ class _Run:
         if self._head is None or not self._whole.is_set():
             task, self._task = self._task, None
             task.result()  # raises what the application raised
-            raise RuntimeError("the application ended without a whole answer")
+            raise RuntimeError("the application ended without a complete response")
         return self._head._replace(body=bytes(self._body[:self._head.length()]))
 
     async def _start(self, scope: Message) -> None:

@@ -226,7 +226,7 @@ class Guard:
             return _Claim(hold, lambda response: self._recorded(response, policy.limit))
         answer = answers.replay(record, sent)
         if answer is None:
-            raise Refused("idempotency_duplicate", f"the key has an outcome ({record['status']}), and no answer was kept that could be given again", record=record)
+            raise Refused("idempotency_duplicate", f"the key has an outcome ({record['status']}), but no response was stored to replay", record=record)
         if conflict and moves_slash(sent._replace(path=paths[0]), answer, prefix, any_host=True):
             raise conflict  # it would send the caller to where it is
         return self._without_body(record, answer, correlation) if self._refuses_omitted and answer.header(OMITTED) else answer
@@ -264,7 +264,7 @@ class Guard:
         told = await say(hold)
         if isinstance(told, Unrecorded):
             # The caller gets the answer anyway, and it is recorded in the background.
-            log.error("an answer is known and not recorded yet: %s", told)
+            log.error("a response is known and not recorded yet: %s", told)
             if not hold.kept:
                 with contextlib.suppress(RuntimeError):  # no thread can be started
                     self.world.start(say(hold.through(self._client._cluster)))

@@ -106,9 +106,9 @@ class _Run:
         except Exception:
             if not (self._body and self._whole()):
                 raise
-            log.exception("the application failed after its answer was complete")
+            log.exception("the application failed after its response was complete")
         if self._head is None:
-            raise RuntimeError("the application ended without an answer")
+            raise RuntimeError("the application ended without a response")
         return self._head._replace(body=bytes(self._body[:self._head.length()]))
 
     def _start(self, status: str, headers: Any, exc_info: Any = None) -> Callable[[bytes], None]:

@@ -56,9 +56,9 @@ let leads = true; // there was a leader at this node's last answer
 
 // outsider says what a proxy or onced console has answered instead of a node.
 function outsider(answer, text) {
-  if (answer.status > 500) return 'No node answers.';
+  if (answer.status > 500) return 'No node responds.';
   if (answer.headers.get('Content-Type')?.startsWith('text/plain') && text.length < 300) return text;
-  return `${location.host} is no node of onced (status ${answer.status}).`;
+  return `${location.host} is not an onced node (status ${answer.status}).`;
 }
 
 async function ask(url, { method = 'GET', headers, body, seconds = 8 } = {}) {

@@ -43,15 +43,15 @@ export default async function audit(parts, query) {
     e.preventDefault();
     location.hash = to('audit', [], Object.fromEntries(new FormData(e.target)));
   };
-  const none = Object.values(filter).some(Boolean) ? 'No entry is like that.' : 'Nobody has changed anything by hand yet.';
+  const none = Object.values(filter).some(Boolean) ? 'No entries match.' : 'The audit trail is empty.';
   return {
     title: 'Audit',
-    note: 'Who freed, resolved, cancelled or configured what, newest first.',
+    note: 'Who released, resolved, cancelled or configured what, newest first.',
     body: h('div.stack',
       h('form.tools', { onsubmit: search }, entry('Namespace', 'namespace', filter.namespace), entry('Key', 'key', filter.key),
-        entry('Did', 'action', filter.action), h('button', { type: 'submit' }, 'Show')),
+        entry('Action', 'action', filter.action), h('button', { type: 'submit' }, 'Show')),
       h('section.card',
-        last ? table('Audit trail, newest first', ['When', 'Who', 'Did', 'To', 'Because'], rows, '.folds') : h('p.dim', none),
+        last ? table('Audit trail, newest first', ['Time', 'Actor', 'Action', 'Target', 'Reason'], rows, '.folds') : h('p.dim', none),
         more(next, page))),
   };
 }

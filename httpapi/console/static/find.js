@@ -47,8 +47,8 @@ const form = (text, caller) => h('form.tools', {
   },
 }, entry('Key as sent', 'sent', text), entry('Sent by', 'caller', caller), h('button', { type: 'submit' }, 'Find'));
 
-const help = () => h('p.dim', 'Where a namespace tells callers apart, fill in “Sent by”: the id that its caller rule gives, such as a',
-  ' user’s number. Capital letters count. When ttl and retention are over, nothing is left of a key.');
+const help = () => h('p.dim', 'If the namespace has a caller rule, fill in “Sent by”: the id that its caller rule gives, such as a',
+  ' user’s number. Keys are case-sensitive. A key is deleted after its ttl and retention.');
 
 // find looks for this key in all namespaces, then for keys with this prefix.
 export default async function find([text = ''], query) {
@@ -63,7 +63,7 @@ export default async function find([text = ''], query) {
   const [found, rest] = records.length || caller ? [records] : await beginning(text);
   const asked = [h('span.mono', text), caller && [' from ', h('span.mono', caller)]];
   if (!found.length) {
-    return { title: 'No such key', body: page(h('p', 'No key in the namespaces that you may see is ', asked, caller ? '.' : ', or begins so.'), help()) };
+    return { title: 'No such key', body: page(h('p', 'No key in the namespaces that you may see is ', asked, caller ? '.' : ', or starts with it.'), help()) };
   }
   return {
     title: `${rest ? 'Some of the keys: ' : ''}${plural(found.length, 'key')}`,

@@ -12,16 +12,16 @@ function coming(r) {
   if (r.status === 'pending') later.push([r.leaseExpiresAt, 'The lease ends. Without an outcome the key is uncertain then']);
   if (['committed', 'failed'].includes(r.status)) later.push([r.expiresAt, 'The outcome is replayed until then']);
   if (r.retainedUntil) later.push([r.retainedUntil, 'The record is removed']);
-  if (r.redrivable) later.push([r.redriveUntil, 'The window for retries ends. Without an outcome it needs a person then']);
-  else if (r.status === 'uncertain' && !r.takeover) later.push(['', 'It stays so until somebody says what happened']);
+  if (r.redrivable) later.push([r.redriveUntil, 'The window for retries ends. Without an outcome it needs an operator then']);
+  else if (r.status === 'uncertain' && !r.takeover) later.push(['', 'It stays uncertain until it is resolved']);
   return later.filter(([t]) => !t || Date.parse(t) > now());
 }
 
 // outlook says who will settle an uncertain key that has a window for retries.
 function outlook(r) {
   if (r.status !== 'uncertain' || !r.redriveUntil) return '';
-  if (!r.redrivable) return h('p.box.warn', h('b', 'Needs a person.'), ' No retry can settle it now.');
-  return h('p.box', h('b', 'A retry will settle this until ', clock(r.redriveUntil), '.'), ' It needs a person only if none comes.');
+  if (!r.redrivable) return h('p.box.warn', h('b', 'Needs an operator.'), ' No retry can settle it now.');
+  return h('p.box', h('b', 'A retry will settle this until ', clock(r.redriveUntil), '.'), ' It needs an operator only if none comes.');
 }
 
 const when = (t) => t && h('p.when', at(t), ' · ', age(t));
@@ -33,17 +33,17 @@ function line(event) {
     event.detail && h('p.quote', event.detail), when(event.time));
 }
 
-const story = (r, events) => h('section.card', h('h2', 'Its story'),
+const story = (r, events) => h('section.card', h('h2', 'History'),
   h('ol.story', events.map(line), coming(r).map(([t, words]) => h('li.later', dot(), h('p', words), when(t)))));
 
 // response is hidden until asked for: somebody may be looking over the user's shoulder.
 function response(r) {
-  if (r.responseOmitted) return h('p.dim', 'There was a response. It was too large to keep, or somebody has dropped it.');
+  if (r.responseOmitted) return h('p.dim', 'There was a response. It was too large to store, or it was redacted.');
   if (r.response === undefined) return h('p.dim', 'No response was recorded with it.');
   const place = h('div');
   const shown = () => [
     h('pre', { tabindex: 0, 'aria-label': 'Response' }, JSON.stringify(r.response, null, 2)),
-    r.redacted && h('p.dim', `Taken out before it was stored: ${r.redacted.join(', ')}`),
+    r.redacted && h('p.dim', `Redacted before it was stored: ${r.redacted.join(', ')}`),
   ];
   const button = h('button', {
     type: 'button',
@@ -55,13 +55,13 @@ function response(r) {
       put(place, open && shown());
     },
   }, 'Show the response');
-  return [h('div.foot', button, h('span.dim', 'It may name a customer.')), place];
+  return [h('div.foot', button, h('span.dim', 'It may contain personal data.')), place];
 }
 
 function answer(r, policy) {
   const [words, status] = told(r, policy);
   const settled = ['committed', 'failed'].includes(r.status);
-  return h('section.card', h('h2', 'A caller that asks now is told', h('small', `HTTP ${status}`)), h('p', words),
+  return h('section.card', h('h2', 'Response to a retry now', h('small', `HTTP ${status}`)), h('p', words),
     settled && [h('p.dim', 'With another request under this key it is a conflict, and nothing of the first is shown.'), response(r)]);
 }
 
@@ -69,17 +69,17 @@ function answer(r, policy) {
 const probe = (address) => (/^https?:/.test(address)
   ? h('a', { href: address, target: '_blank', rel: 'noreferrer' }, address) : address);
 
-const about = (r) => h('section.card.ids', h('h2', 'Facts'), facts([
-  ['Holder', r.holder], ['Ask here', r.probe && probe(r.probe)], ['Error code', r.errorCode], ['Attempt', count(r.attempt)],
+const about = (r) => h('section.card.ids', h('h2', 'Details'), facts([
+  ['Holder', r.holder], ['Probe URL', r.probe && probe(r.probe)], ['Error code', r.errorCode], ['Attempt', count(r.attempt)],
   ['Effect id', r.effectId], ['Redrives', r.redrives && count(r.redrives)],
-  ['Attempt id', r.attemptId], ['Token', r.token], ['Replays', r.replays && plural(r.replays, 'time')],
+  ['Attempt id', r.attemptId], ['Fencing token', r.token], ['Replays', r.replays && plural(r.replays, 'time')],
   ['Request', r.requestHash], ['Correlation id', r.correlationId], ['Trace', r.traceparent], ['Version', count(r.version)],
 ], '.mono'));
 
 const further = (namespace, key) => h('section.card', h('h2', 'From a terminal'),
   command(`onced key get ${quoted(key)} -n ${quoted(namespace)}`),
   h('p', h('a', { href: to('live', [], { namespace, key }) }, 'Follow this key'),
-    may('admin') && [' · ', h('a', { href: to('audit', [], { namespace, key }) }, 'Its audit entries')]));
+    may('admin') && [' · ', h('a', { href: to('audit', [], { namespace, key }) }, 'Audit entries')]));
 
 // watched says that the key has changed since it was drawn. It keeps what is typed.
 function watched(r) {
@@ -91,7 +91,7 @@ function watched(r) {
     const fresh = await read(record(r.namespace, r.key)).catch((e) => (e.status === 404 ? { status: 'removed' } : r));
     const same = fresh.version === r.version && fresh.status === r.status && fresh.redrivable === r.redrivable;
     if (same !== says.hasChildNodes()) return;
-    put(says, !same && h('button.box.run', { type: 'button', onclick: () => reread(says) }, 'The key has changed since. Read again'));
+    put(says, !same && h('button.box.run', { type: 'button', onclick: () => reread(says) }, 'The key has changed since. Reload'));
   };
   return [says, look];
 }

@@ -62,7 +62,7 @@ async function list(namespace, query) {
     e.preventDefault();
     go({ prefix: e.target.elements.prefix.value.trim() });
   };
-  const none = filter.status || filter.prefix ? 'No key here is like that.' : 'This namespace has no key yet.';
+  const none = filter.status || filter.prefix ? 'No keys match.' : 'This namespace has no key yet.';
   const any = rows.children.length || next; // a short page need not be the last
   return {
     title: namespace,
@@ -70,7 +70,7 @@ async function list(namespace, query) {
     body: h('div.stack',
       h('form.tools', { onsubmit: search },
         choice('Status', filter.status, [['', 'any'], ...statuses], (status) => go({ status })),
-        entry('Begins with', 'prefix', filter.prefix), h('button', { type: 'submit' }, 'Show')),
+        entry('Prefix', 'prefix', filter.prefix), h('button', { type: 'submit' }, 'Show')),
       h('section.card',
         any ? table(`Keys of ${namespace}`, ['Key', 'Status', ['Operation', 'wide'], 'Reserved', ['Replays', 'num wide']], rows) : h('p.dim', none),
         more(next, page))),

@@ -7,10 +7,10 @@ import { namespaces, picture } from './watch.js';
 import { clusterKinds, keyKinds, sentence, to, tone } from './words.js';
 
 const kept = 300; // lines; there may be thousands per second, and nobody reads them all
-const states = { open: 'Connected', lost: 'The connection is lost. Trying again', refused: 'Refused' };
+const states = { open: 'Connected', lost: 'Connection lost. Reconnecting', refused: 'Refused' };
 
 const clock = (t) => h('time', { datetime: t, title: at(t) }, new Date(t).toLocaleTimeString('en-GB'));
-const missing = (n) => `${n ? plural(n, 'event is', 'events are') : 'Some events are'} missing here: they came faster than this page has read them`;
+const missing = (n) => `${n ? plural(n, 'event is', 'events are') : 'Some events are'} missing here: they arrived faster than this page could read them`;
 const row = (e) => (e.time ? h('li', dot(tone(e)), clock(e.time), h('span', sentence(e)))
   : h('li', dot('warn'), h('time', '…'), h('span', missing(e.missed))));
 
@@ -50,7 +50,7 @@ export default async function live(parts, query) {
     onclick() {
       paused = !paused;
       pause.setAttribute('aria-pressed', paused);
-      pause.textContent = paused ? 'Go on' : 'Pause';
+      pause.textContent = paused ? 'Resume' : 'Pause';
       draw();
     },
   }, 'Pause');
@@ -59,7 +59,7 @@ export default async function live(parts, query) {
   const kinds = [...keyKinds, ...clusterKinds].map((kind) => [kind, kind.replace('_', ' ')]);
   return {
     title: 'Live',
-    note: 'What happens, as it happens.',
+    note: 'Events in real time.',
     body: h('div.stack',
       h('div.tools', choice('Namespace', filter.namespace, [['', 'all'], ...names], (namespace) => go({ namespace })),
         choice('Kind', filter.kind, [['', 'all'], ...kinds], (kind) => go({ kind })), chip('key', filter.key, () => go({ key: '' })), pause, says),

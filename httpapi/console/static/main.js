@@ -80,7 +80,7 @@ async function open() {
     next = await (Object.hasOwn(pages, page) ? pages[page] : overview)(parts, query);
   } catch (e) {
     const gone = e.status === 404;
-    next = { title: gone ? 'Not here' : 'This could not be read', body: h('section.card', problem(e, !gone && open)) };
+    next = { title: gone ? 'Not found' : 'Could not load this page', body: h('section.card', problem(e, !gone && open)) };
   }
   if (mine !== turn || !next) {
     next?.left?.();
@@ -106,7 +106,7 @@ async function start() {
   mark('stranger', false);
   const name = [h('b', me.name), ` ${me.role}`];
   put($('who'), me.credentials && (signedIn() ? h('button.quiet', {
-    type: 'button', title: 'Forget the token', 'aria-label': `${me.name}, ${me.role}. Forget the token`, onclick: forget,
+    type: 'button', title: 'Sign out', 'aria-label': `${me.name}, ${me.role}. Sign out`, onclick: forget,
   }, name) : h('span.dim', name)));
   await watch(frame);
   await open();
@@ -134,7 +134,7 @@ async function begin() {
     await start();
   } catch (e) {
     if (e.status === 401) return; // now asking for a token
-    put($('main'), h('section.card', problem(e), h('p.dim', 'This page tries again by itself.')));
+    put($('main'), h('section.card', problem(e), h('p.dim', 'This page retries automatically.')));
     setTimeout(begin, 2000);
   }
 }

@@ -21,15 +21,15 @@ function stopping(n) {
 }
 
 export function nodeTable(all) {
-  if (!picture.cluster) return h('p.dim', 'Nothing has been read yet.');
+  if (!picture.cluster) return h('p.dim', 'No data yet.');
   const more = (columns) => (all ? columns : []);
   return table('Nodes', [
-    'Node', 'Role', ['Behind', 'num'], ['Heard', 'num'], ['Clock', all ? 'num' : 'num wide'],
-    ...more([['May be stopped', 'wide'], ['Version', 'wide'], ['Address', 'wide']]),
+    'Node', 'Role', ['Behind', 'num'], ['Last contact', 'num'], ['Clock', all ? 'num' : 'num wide'],
+    ...more([['Safe to stop', 'wide'], ['Version', 'wide'], ['Address', 'wide']]),
   ], picture.cluster.nodes.map((n) => h('tr',
     h('td', h('b', n.id), n.id === picture.node && h('span.dim.wide', ' this one')),
     h('td', tag(n.role), n.drained && h('span.dim', ' drained'), n.detail && h('span.dim', ` ${n.detail}`)),
-    h('td.num', { title: 'entries of the log' }, n.lag < 0 ? '–' : count(n.lag)),
+    h('td.num', { title: 'log entries' }, n.lag < 0 ? '–' : count(n.lag)),
     h('td.num', heard(n)),
     h(all ? 'td.num' : 'td.num.wide', clock(n)),
     more([h('td.wide', stopping(n)), h('td.wide', n.version || '–'), h('td.mono.wide', n.httpAddress || '–')]))));

@@ -49,11 +49,11 @@ function held() {
   const all = holds();
   if (!all.length) return '';
   const name = quoted(all[0].namespace);
-  return h('section.card.wants', h('h2', 'Held until a person opens them'),
+  return h('section.card.wants', h('h2', 'Held namespaces'),
     h('ul.plain', all.slice(0, mostHolds).map((hold) => h('li', h('a', { href: to('keys', [hold.namespace]) }, hold.namespace),
       h('span.dim', ' for ', age(hold.since, 'since'), hold.reason && `: ${hold.reason}`))),
     all.length > mostHolds && h('li.dim', `and ${count(all.length - mostHolds)} more`)),
-    h('p.more', 'Known outcomes are replayed. Record every key that ran without this cluster’s knowledge: ',
+    h('p.more', 'Known outcomes are replayed. Import every key that ran without this cluster’s knowledge: ',
       h('code', `onced settle -n ${name} --from FILE`)),
     h('p', 'Only then open it: ', h('code', `onced ns open ${name} --reason WHY`)));
 }
@@ -65,20 +65,20 @@ function waiting(oldest) {
   const left = uncertain();
   const most = namespaces().filter(([, n]) => forPerson(n)).sort((a, b) => forPerson(b[1]) - forPerson(a[1]));
   if (!left) {
-    return h('section.card', h('h2', 'Waits for a person'),
-      h('div.calm', h('b.huge', '0'), h('p', redrivable() ? 'No key, so far.' : 'Nothing. Every key has an outcome, or its holder is at work.')),
+    return h('section.card', h('h2', 'Needs an operator'),
+      h('div.calm', h('b.huge', '0'), h('p', redrivable() ? 'No key, so far.' : 'Nothing. Every key has an outcome, or is in flight.')),
       retries());
   }
-  const says = left === 1 ? 'key may have run, and nobody has said so. It stays blocked until somebody looks.'
-    : 'keys may have run, and nobody has said so. They stay blocked until somebody looks.';
+  const says = left === 1 ? 'key may or may not have run. It stays blocked until an operator resolves it.'
+    : 'keys may or may not have run. They stay blocked until an operator resolves them.';
   return h('section.card.wants',
-    h('h2', 'Waits for a person', oldest && !redrivable() && h('small', 'oldest for ', age(oldest, 'since'))),
+    h('h2', 'Needs an operator', oldest && !redrivable() && h('small', 'oldest for ', age(oldest, 'since'))),
     h('div.calm', h('b.huge', count(left)), h('p', says)),
     h('ul.shares',
       most.slice(0, 4).map(([name, n]) => h('li', h('a', { href: to('uncertain', [], { namespace: name }) }, name),
         share(forPerson(n) / forPerson(most[0][1])), h('span.num', count(forPerson(n))))),
       most.length > 4 && h('li.dim', `and ${plural(most.length - 4, 'more namespace')}`)),
-    h('a.button.main', { href: '#/uncertain' }, left === 1 ? 'Look at it' : 'Look at them'), retries());
+    h('a.button.main', { href: '#/uncertain' }, left === 1 ? 'Review it' : 'Review them'), retries());
 }
 
 const nodes = () => h('section.card',
@@ -124,9 +124,9 @@ const usual = ['granted', 'duplicate', 'committed', 'released'];
 
 function lately() {
   const events = (picture.activity?.events ?? []).filter((e) => !usual.includes(e.kind)).slice(0, 8);
-  return h('section.card', h('h2', 'Lately', h('small', h('a', { href: '#/live' }, 'as it happens'))),
+  return h('section.card', h('h2', 'Recent events', h('small', h('a', { href: '#/live' }, 'as it happens'))),
     events.length ? h('ol.log', events.map((e) => h('li', dot(tone(e)), age(e.time), h('span', sentence(e)))))
-      : h('p.dim', 'Nothing worth a line: no change of leader, no key that became uncertain.'));
+      : h('p.dim', 'No leader changes and no new uncertain keys.'));
 }
 
 function empty() {
@@ -146,7 +146,7 @@ export default async function overview() {
   const draw = () => {
     if (wasHeld && !holds().length) page.replaceChildren(); // refresh would not give the next card its listeners
     wasHeld = holds().length > 0;
-    if (!picture.stats) refresh(page, h('section.card', h('p.dim', 'Nothing has been read yet.')), nodes());
+    if (!picture.stats) refresh(page, h('section.card', h('p.dim', 'No data yet.')), nodes());
     else if (namespaces().some(([, n]) => total(n))) refresh(page, held(), h('div.pair', waiting(uncertain() && oldest), nodes()), spaces(), lately());
     else refresh(page, held() || empty(), nodes(), lately());
   };

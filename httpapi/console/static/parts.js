@@ -23,7 +23,7 @@ export const entry = (label, name, value) => h('label.filter', label, h('input',
 
 // chip shows an active filter, and removes it when clicked.
 export const chip = (name, value, drop) => value && h('button.chip', {
-  type: 'button', 'aria-label': `No longer only ${name} ${value}`, onclick: drop,
+  type: 'button', 'aria-label': `Remove the filter ${name} ${value}`, onclick: drop,
 }, h('span.dim', `${name} `), value, h('span', { 'aria-hidden': 'true' }, ' ✕'));
 
 // command shows the equivalent command, with a button to copy it.

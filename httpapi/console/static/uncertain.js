@@ -87,7 +87,7 @@ function groupRow(group, filter, selection, faults) {
     h('td.num', count(n), group.redrivable && h('div.dim', `${count(group.redrivable)} for a retry`)));
 }
 
-const waitsFor = (r) => (r.redrivable ? ['a retry, until ', clock(r.redriveUntil)] : h('span.hot', 'a person'));
+const waitsFor = (r) => (r.redrivable ? ['a retry, until ', clock(r.redriveUntil)] : h('span.hot', 'an operator'));
 
 const row = (r, selection) => h('tr',
   check(`Select ${r.key}`, {
@@ -121,7 +121,7 @@ export default async function uncertain(parts, query) {
     });
     tray.hidden = !list.length;
     put(tray, h('b', { role: 'status' }, `${plural(list.length, 'key')} selected`),
-      h('button', { type: 'button', onclick: () => { sheet = settleTogether(list, reload); } }, 'Settle them together'),
+      h('button', { type: 'button', onclick: () => { sheet = settleTogether(list, reload); } }, 'Resolve them together'),
       h('button.quiet', { type: 'button', onclick: () => selection.clear() }, 'Clear'));
   });
 
@@ -134,7 +134,7 @@ export default async function uncertain(parts, query) {
   if (total > 1) {
     const left = first.groups.length - mostGroups;
     put(groups,
-      h('h2', 'Together', h('small', !narrow && first.grouped < total ? `of the oldest ${count(first.grouped)}` : 'by operation and holder')),
+      h('h2', 'Groups', h('small', !narrow && first.grouped < total ? `of the oldest ${count(first.grouped)}` : 'by operation and holder')),
       table('Groups', [...column(), 'Operation', 'Namespace', ['Holder', 'wide'], ['Oldest for', 'wide'], ['Keys', 'num']],
         first.groups.slice(0, mostGroups).map((g) => groupRow(g, filter, selection, faults))),
       left > 0 && h('p.dim', `and ${plural(left, 'smaller group')}`));
@@ -144,12 +144,12 @@ export default async function uncertain(parts, query) {
       ...column(), 'Key', 'Uncertain for', 'Waits for', ['Namespace', 'wide'], ['Operation', 'wide'], ['Holder', 'wide'], ['Attempt', 'num wide'],
     ], rows),
     more(add(first), async (cursor) => add(await read('uncertain', { ...filter, limit: atOnce, cursor }))));
-  const none = () => h('section.card', h('p', narrow || filter.namespace ? 'No uncertain key is like that.'
-    : 'Nothing waits for a person. Every key has an outcome, or its holder is at work.'));
+  const none = () => h('section.card', h('p', narrow || filter.namespace ? 'No uncertain keys match.'
+    : 'Nothing needs an operator. Every key has an outcome, or is in flight.'));
 
   const reload = () => reread(page);
   const seen = counted();
-  const stale = h('button.box.run', { type: 'button', hidden: true, onclick: reload }, 'The number has changed. Read again');
+  const stale = h('button.box.run', { type: 'button', hidden: true, onclick: reload }, 'The number has changed. Reload');
   const go = (change) => { location.hash = to('uncertain', [], { ...filter, ...change }); };
   const names = [...new Set([...first.namespaces.map((n) => n.name), filter.namespace])].filter(Boolean).sort();
   const page = h('div.stack', stale,
@@ -161,10 +161,10 @@ export default async function uncertain(parts, query) {
   return {
     title: total ? plural(total, 'uncertain key') : 'Uncertain',
     note: total > 0 && h('p.lead', 'The oldest for ', age(first.records[0]?.uncertainSince, 'since'),
-      '. Nobody knows whether the work was done. ',
+      '. The work may or may not have been done. ',
       first.redrivable && `A retry will settle ${count(first.redrivable)} of them, if it comes in time. `,
       first.redrivable !== total && [first.redrivable ? 'For the others, look' : 'Look',
-        ' where the effect would be: the bank’s statement, the order list. Then say what you saw.']),
+        ' where the effect would be: the bank’s statement, the order list. Then record a verdict.']),
     body: page,
     changed() {
       stale.hidden = !tray.hidden || counted() === seen;

@@ -26,18 +26,18 @@ const input = (name, attributes) => h('input', { id: name, name, autocomplete: '
 
 // The other fields of each verdict.
 const details = {
-  committed: (records) => field('response', 'What callers are told from now on',
-    `JSON${records.length > 1 ? ', the same for all' : ''}. Leave it empty if there is nothing to tell.`,
+  committed: (records) => field('response', 'Response to replay',
+    `JSON${records.length > 1 ? ', the same for all' : ''}. Leave it empty if there is no response.`,
     h('textarea', { id: 'response', name: 'response', rows: 2, spellcheck: 'false', placeholder: '{"chargeId":"ch_81"}' })),
 
-  failed: () => field('errorCode', 'Error code', 'One word, for programs.', input('errorCode', { value: 'never_arrived', maxlength: 128 })),
+  failed: () => field('errorCode', 'Error code', 'A machine-readable code.', input('errorCode', { value: 'never_arrived', maxlength: 128 })),
 
   not_applied(records) {
     const one = records.length === 1;
     const sure = one ? records[0].key : String(records.length);
     const runs = one ? `Its lease runs until ${at(records[0].leaseExpiresAt)}` : 'Some leases still run';
     return [
-      h('div.box.bad', h('p', h('b', 'This is the one way in which a person can cause a double run.')),
+      h('div.box.bad', h('p', h('b', 'This is the only way in which an operator can cause a double run.')),
         h('p', 'The holder must be dead or cut off, and nothing that it sent may still be under way. “I do not see it yet” is not enough.',
           records.some(held) && ` ${runs}: it may be at work now.`)),
       field('sure', one ? 'Type the key to confirm' : `Type the number of keys to confirm: ${sure}`, '',
@@ -87,7 +87,7 @@ function complete(form) {
     if (response?.value.trim()) JSON.parse(response.value);
     response?.setCustomValidity(!response.value || JSON.rawJSON ? '' : 'This browser is too old to send numbers unchanged. Use the command below');
   } catch {
-    response.setCustomValidity('This is no JSON. Text goes in quotes: "like this"');
+    response.setCustomValidity('This is not JSON. Text goes in quotes: "like this"');
   }
   return form.reportValidity();
 }
@@ -99,14 +99,14 @@ const changedMeanwhile = ['idempotency_stale_token', 'idempotency_already_settle
 export function verdictForm(records, send) {
   if (!may('operator')) {
     return h('section.card', h('h2', 'What happened?'),
-      h('p', `Your token is good for looking (${me.name}, ${me.role}). To settle a key it takes the role operator.`));
+      h('p', `Your API token is read-only here (${me.name}, ${me.role}). Resolving a key needs the role operator.`));
   }
   const one = records.length === 1 && records[0];
   const more = h('div');
-  const shell = h('details', { hidden: true }, h('summary', 'The same as a command'), command(''));
+  const shell = h('details', { hidden: true }, h('summary', 'Equivalent command'), command(''));
   const fault = h('div');
   const foot = h('div.foot');
-  const does = one ? 'Record this verdict' : `Settle ${plural(records.length, 'key')}`;
+  const does = one ? 'Record this verdict' : `Resolve ${plural(records.length, 'key')}`;
   const button = h('button.main', { type: 'submit' }, does);
 
   const typed = () => {

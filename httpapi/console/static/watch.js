@@ -111,9 +111,9 @@ export function health() {
 function nodesHealth() {
   const { cluster, at } = picture;
   const old = at > 0 && !document.hidden && now() - at > 15000;
-  const gone = picture.gone || (old && `${picture.node} answers, but no longer says everything.`);
+  const gone = picture.gone || (old && `${picture.node} responds, but some of its data is unavailable.`);
   if (gone || !cluster) {
-    const means = at ? 'This is the last picture, from ' : '';
+    const means = at ? 'This is the last known state, from ' : '';
     return { tone: 'bad', says: gone || 'Nothing is known yet.', means, at, others: others() };
   }
   const { voters, reachable, needed, canLose } = cluster.quorum;

@@ -12,7 +12,7 @@ export function welcome(start) {
   const token = h('input', {
     id: 'token', type: 'password', autocomplete: 'off', required: true, spellcheck: 'false', 'aria-describedby': 'token-help',
   });
-  const button = h('button.main', { type: 'submit' }, 'Go on');
+  const button = h('button.main', { type: 'submit' }, 'Sign in');
   const submit = async (e) => {
     e.preventDefault();
     button.disabled = true;
@@ -27,9 +27,9 @@ export function welcome(start) {
     button.disabled = false;
   };
   put($('main'), h('form.card.welcome', { onsubmit: submit },
-    h('h1', 'Who are you?'), h('p', 'This cluster answers those who have a token.'),
-    h('div.field', h('label', { for: 'token' }, 'Token'), token,
-      h('small', { id: 'token-help' }, h('code', 'onced token add'), ' makes one. It is kept until you close this tab.')),
+    h('h1', 'Sign in'), h('p', 'This cluster requires an API token.'),
+    h('div.field', h('label', { for: 'token' }, 'API token'), token,
+      h('small', { id: 'token-help' }, h('code', 'onced token add'), ' creates one. It is kept until you close this tab.')),
     fault, button));
   token.focus();
 }

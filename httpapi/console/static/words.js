@@ -29,24 +29,24 @@ const ofKey = {
   duplicate: ['', 'was asked for again'],
   conflict: ['warn', 'came with another request: a conflict'],
   committed: ['ok', 'was committed'],
-  failed: ['bad', 'failed for good'],
-  released: ['', 'was given back'],
+  failed: ['bad', 'failed permanently'],
+  released: ['', 'was released'],
   cancelled: ['', 'was cancelled'],
-  doubted: ['warn', 'is in doubt: its holder does not know whether it ran'],
+  doubted: ['warn', 'is uncertain: its holder does not know whether it ran'],
   uncertain: ['warn', 'became uncertain: its lease ended without an outcome'],
   resolved: ['ok', 'was resolved'],
-  redacted: ['', 'had its response dropped'],
+  redacted: ['', 'had its response redacted'],
 };
 const ofMany = {
   conflict: 'conflicts: keys came with another request',
-  doubted: 'keys are in doubt',
+  doubted: 'keys were reported as uncertain',
   duplicate: 'duplicates',
   resolved: 'keys were resolved',
   uncertain: 'keys became uncertain',
 };
 const ofCluster = {
-  leader: ['ok', 'A node leads'],
-  no_leader: ['bad', 'No node leads'],
+  leader: ['ok', 'A leader was elected'],
+  no_leader: ['bad', 'No leader'],
   node_lost: ['bad', 'A node does not answer'],
   node_back: ['ok', 'A node answers again'],
   namespace: ['', 'A namespace was changed'],
@@ -72,14 +72,14 @@ export function sentence(event) {
 // The events in the history of a key.
 const chapters = {
   claimed: ['run', 'Claimed'],
-  lapsed: ['warn', 'Its lease ended, and nobody had said what happened'],
-  doubted: ['warn', 'Its holder said: I do not know whether it ran'],
+  lapsed: ['warn', 'Its lease expired without an outcome'],
+  doubted: ['warn', 'Its holder reported an unknown outcome'],
   committed: ['ok', 'It ran, and its outcome was committed'],
-  failed: ['bad', 'Failed for good'],
-  released: ['', 'Given back: it did not run'],
+  failed: ['bad', 'Failed permanently'],
+  released: ['', 'Released: it did not run'],
   cancelled: ['', 'Cancelled: it must never start'],
-  resolved: ['ok', 'Resolved: somebody looked, and said what happened'],
-  redacted: ['', 'Its response was dropped'],
+  resolved: ['ok', 'Resolved by an operator or a probe'],
+  redacted: ['', 'Its response was redacted'],
   replayed: ['', 'Replayed'],
 };
 export function chapter(event) {
@@ -89,17 +89,17 @@ export function chapter(event) {
 
 // told is what a caller gets who repeats the request now: the words and the HTTP status.
 const answers = {
-  pending: ['Another attempt is at work. Ask again later, or wait.', 409],
-  uncertain: ['It may have run, and nobody knows. Do not run it.', 409],
+  pending: ['Another attempt is in flight. Retry later, or wait.', 409],
+  uncertain: ['It may or may not have run. Do not run it.', 409],
   committed: ['It ran. Every caller gets the recorded outcome.', 200],
-  failed: ['It failed for good. Every caller gets the recorded failure.', 200],
+  failed: ['It failed permanently. Every caller gets the recorded failure.', 200],
   expired: ['It is over, and the outcome is no longer kept. Do not run it.', 410],
-  released: ['You may run it: the claim before was given back.', 201],
+  released: ['You may run it: the previous claim was released.', 201],
   cancelled: ['It was cancelled and never starts.', 409],
   takeover: ['You may run it. The attempt before may have run, too: this namespace lets the next caller take over.', 201],
   redrive: ['If it asks with redriveFor and the same credentials: run it again, under the same effect id. Others must not run it.', '201 or 409'],
-  rerun: ['You may run it: its outcome has expired, and this namespace starts such keys anew.', 201],
-  reject: ['It is done already. This namespace tells no outcomes.', 409],
+  rerun: ['You may run it: its outcome has expired, and this namespace runs such keys again.', 201],
+  reject: ['It is done already. This namespace does not replay outcomes.', 409],
 };
 export function told({ status, takeover, redrivable }, policy) {
   if (redrivable) return answers.redrive;

@@ -66,7 +66,7 @@ class Policies:
             warn_once('namespace %s tells callers apart by "%s", and this service by "%s". Use another namespace, or: onced ns set %s --caller %s',
                       name, rule, self._rule, name, self._rule, level=logging.ERROR)
         if foreign or differs:
-            raise Refused("idempotency_unavailable", "the service and its namespace tell callers apart in different ways; nothing was run")
+            raise Refused("idempotency_unavailable", "the service and its namespace identify callers in different ways; nothing was run")
         if not rule:
             warn_once("namespace %s has no caller rule, and this service may not set one, so callers share their keys. "
                       "If all its guards can follow the rule: onced ns set %s --caller %s", name, name, self._rule)
@@ -93,6 +93,6 @@ class Policies:
                 page = json.loads(answer.body)
                 return not page["records"] and not page.get("nextCursor")
             except (ValueError, KeyError, TypeError):
-                raise Unreadable("an answer that is no list of records") from None
+                raise Unreadable("the response is not a list of records") from None
 
         return await self._cluster.nodes.call("records?limit=1", {}, time.monotonic() + self._cluster.budget, accept, method="GET")
