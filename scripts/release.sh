@@ -62,6 +62,7 @@ git update-ref "refs/tags/$version" HEAD
 for_operators=(
 	LICENSE README.md CHANGELOG.md docs deploy/chart deploy/examples deploy/rollout.sh scripts/kubernetes scripts/systemd
 	scripts/monitoring/{alerts.yaml,dashboard.json,prometheus.yml}
+	clients/{python,typescript}/README.md clients/recipes examples
 )
 in_image=()
 for platform; do

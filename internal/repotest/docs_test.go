@@ -102,8 +102,8 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 			}
 		}
 	}
-	if promises := testName.FindAllString(prose(t, "docs/GUARANTEES.md"), -1); len(promises) < 30 {
-		t.Errorf("docs/GUARANTEES.md names %d tests", len(promises))
+	if promises := testName.FindAllString(prose(t, "docs/testing.md"), -1); len(promises) < 30 {
+		t.Errorf("docs/testing.md names %d tests", len(promises))
 	}
 }
 
@@ -176,6 +176,40 @@ func TestDocumentLinksLeadSomewhere(t *testing.T) {
 			if anchor != "" && !slices.Contains(anchorsOf(t, target), anchor) {
 				t.Errorf("%s: %s has no heading #%s", doc, target, anchor)
 			}
+		}
+	}
+}
+
+// Released programs, alerts and client packages cite these, so they must stay.
+func TestReleasedLinksLeadSomewhere(t *testing.T) {
+	t.Parallel()
+	for page, anchors := range map[string][]string{
+		"OPERATIONS":      {"an-uncertain-key-at-night", "monitoring"},
+		"RELIABILITY":     {"runs", "the-whole-path"},
+		"SIZING":          {"sizes-and-limits"},
+		"client":          {"the-leader-and-batches"},
+		"cluster":         {"upgrade"},
+		"compatibility":   {"what-is-checked"},
+		"gateways":        {"let-the-service-say-it", "onced-exec"},
+		"other-languages": {"writing-to-the-leader"},
+		"redrive":         {"transactions"},
+		"tutorial":        {"from-any-language-three-calls"},
+	} {
+		for _, anchor := range anchors {
+			if !slices.Contains(anchorsOf(t, "docs/"+page+".md"), anchor) {
+				t.Errorf("the page %s has lost its heading #%s", page, anchor)
+			}
+		}
+	}
+}
+
+// Every page can be found from the index of the manual.
+func TestIndexListsEveryPage(t *testing.T) {
+	t.Parallel()
+	index := prose(t, "docs/README.md")
+	for _, doc := range documents(t) {
+		if name, ok := strings.CutPrefix(doc, "docs/"); ok && name != "README.md" && !strings.Contains(index, "]("+name+")") {
+			t.Errorf("docs/README.md does not list %s", name)
 		}
 	}
 }

@@ -266,7 +266,10 @@ func TestTheTablesAreTheCommands(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	for _, b := range append(wholeReport().blocks(), tables{name: "targets"}, tables{name: partSize}) {
+	if targets, err := docblock.Bench.Check("TARGETS.md"); err != nil || !slices.Contains(targets, "targets") {
+		t.Errorf("TARGETS.md has the blocks %v: %v", targets, err)
+	}
+	for _, b := range append(wholeReport().blocks(), tables{name: partSize}) {
 		if !slices.Contains(names, b.name) {
 			t.Errorf("no place for %s", b.name)
 		}

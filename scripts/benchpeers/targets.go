@@ -71,7 +71,7 @@ func compare(ctx context.Context, o options) (err error) {
 	for _, t := range targets {
 		fmt.Print(t.row(o.commit))
 		if o.document != "" && t.whole {
-			err = cmp.Or(err, docblock.Bench.WriteRow(o.document, "targets", targetHead, t.row(o.commit)))
+			err = cmp.Or(err, docblock.Bench.WriteRow(o.targets, "targets", targetHead, t.row(o.commit)))
 		}
 	}
 	return err

@@ -93,8 +93,11 @@ func (c *cluster) applied(ctx context.Context, entry string) (applied, error) {
 // typical one.
 func (r *runner) stall(what string, during, beside []time.Duration) {
 	with, without := ms(quantile(during, 0.99)), ms(quantile(beside, 0.99))
-	r.table.add(what+": p99 of guarded operations added", max(0, with-without), milliseconds,
-		fmt.Sprintf("%s instead of %s; %d a second over all nodes, %d beside it", number(with, milliseconds), number(without, milliseconds), besideRate, len(during)))
+	// A baseline that is far slower than the event was disturbed, and the difference says nothing.
+	if without <= 2*with {
+		r.table.add(what+": p99 of guarded operations added", max(0, with-without), milliseconds,
+			fmt.Sprintf("%s instead of %s; %d a second over all nodes, %d beside it", number(with, milliseconds), number(without, milliseconds), besideRate, len(during)))
+	}
 	worst, usual := ms(quantile(during, 1)), ms(median(beside))
 	r.table.add(what+": worst guarded operation, less a usual one", max(0, worst-usual), milliseconds,
 		fmt.Sprintf("%s; usual %s, worst without %s", number(worst, milliseconds), number(usual, milliseconds), number(ms(quantile(beside, 1)), milliseconds)))

@@ -66,7 +66,7 @@ func TestEveryExitCodeIsExplained(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	explanations, seen := exitCodes+pagesIn(t, "docs")["gateways.md"], 0
+	explanations, seen := exitCodes+pagesIn(t, "docs")["exec.md"], 0
 	for _, spec := range find[*ast.ValueSpec](slices.Concat(code["cmd/onced"], code["internal/errcode"], code["cluster/storage"])...) {
 		if name := spec.Names[0].Name; strings.HasPrefix(strings.ToLower(name), "exit") && len(spec.Values) == 1 {
 			if number, ok := spec.Values[0].(*ast.BasicLit); ok {
@@ -80,6 +80,19 @@ func TestEveryExitCodeIsExplained(t *testing.T) {
 	if seen < 15 {
 		t.Errorf("found only %d exit codes", seen)
 	}
+}
+
+// namesOf returns the name of a command, and the aliases that its help lists.
+func namesOf(c command) []string {
+	names := []string{c.name}
+	if _, rest, ok := strings.Cut(c.text, "\nAliases:\n"); ok {
+		line, _, _ := strings.Cut(rest, "\n")
+		group := c.name[:strings.LastIndex(c.name, " ")+1]
+		for alias := range strings.SplitSeq(line, ",") {
+			names = append(names, group+strings.TrimSpace(alias))
+		}
+	}
+	return names
 }
 
 // The commands, flags and metrics that the written pages name exist.
@@ -107,7 +120,9 @@ func TestPagesNameWhatExists(t *testing.T) {
 			line, _, _ := strings.Cut(m[1]+" ", " -- ")
 			var known []string
 			for _, c := range commands {
-				if strings.HasPrefix(line+" ", c.name+" ") || strings.HasPrefix(c.name, line) {
+				if slices.ContainsFunc(namesOf(c), func(name string) bool {
+					return strings.HasPrefix(line+" ", name+" ") || strings.HasPrefix(name, line)
+				}) {
 					known = append(known, "help")
 					for _, f := range c.flags {
 						known = append(known, f.name)
