@@ -66,7 +66,7 @@ If the key has an effect id, look for that id at the receiver. not_applied then
 needs --all-attempts, and so does failed after a redrive.
 
 --probe asks the service and records its verdict. The service responds with
-{"verdict":"committed","response":{...}}, see docs/gateways.md.
+{"verdict":"committed","response":{...}}, see docs/probes.md.
 
 To resolve many keys, give --all-of NAMESPACE instead of KEY and --token. Filter with
 --operation, --holder and --older-than, and preview with --dry-run. Keys that change

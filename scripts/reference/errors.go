@@ -19,7 +19,7 @@ func writeErrors(p *page, _ program, _ source) error {
 		}
 	}
 	p.add("## Answers of a gateway", "The first caller gets `idempotency_uncertain` with 502 or 504\n"+
-		"([when](../gateways.md#what-an-answer-does-to-the-key)). After any 503 the same request can succeed later.")
+		"([when](../gateways.md#what-a-response-does-to-the-key)). After any 503 the same request can succeed later.")
 	p.table("code", "status")
 	for _, e := range errcode.All {
 		if e.Guard != nil {
@@ -52,7 +52,7 @@ const exitCodes = `## Exit codes
 | 10 | done, but the answer could not be written. Standard error has the token of a claim |
 | 130 | interrupted |
 
-[onced exec](../gateways.md#onced-exec) has codes of its own.
+[onced exec](../exec.md) has codes of its own.
 
 ## Exit codes of a server
 
