@@ -438,7 +438,7 @@ func (h *leaseKeeper) fail(ctx context.Context, o *FailedError) (*Settlement, er
 func (h *leaseKeeper) record(ctx context.Context, v *verdict) (*Settlement, error) {
 	v.c, v.key, v.token, v.generation, v.ttl = h.c, h.claim.Key, h.claim.Token, h.generation, h.outcomeTTL()
 	s, err := v.send(ctx)
-	if noDecision(err) {
+	if worthResending(err) {
 		h.c.unrecorded.keep(*v, err)
 	}
 	return s, err

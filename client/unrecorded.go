@@ -28,6 +28,10 @@ const (
 
 var errRestored = errors.New("the cluster was restored since, and an attempt that it has lost may have succeeded")
 
+// worthResending reports whether an outcome that failed with err may be recorded later. An API
+// token can be revoked shortly before its file has the new one.
+func worthResending(err error) bool { return noDecision(err) || errors.Is(err, ErrUnauthorized) }
+
 // unrecorded holds the outcomes that Do could not record in time, and sends them until the
 // cluster decides. Otherwise their keys would wait for an operator, although this process
 // knows what happened.
@@ -109,7 +113,7 @@ func (u *unrecorded) resend(v verdict) error {
 	if v.errorCode != "" {
 		// A commit stays true after a restore, and a failure may not. The read shows
 		// whether there was one.
-		if _, err := v.c.Get(ctx, GetRequest{Key: v.key}); noDecision(err) {
+		if _, err := v.c.Get(ctx, GetRequest{Key: v.key}); worthResending(err) {
 			return err
 		}
 		if v.c.api.Generation() != v.generation {
@@ -127,7 +131,7 @@ func (u *unrecorded) finish(batch []*verdict, errs []error) (progress bool, left
 	clear(u.queue[:len(batch)])
 	u.queue = u.queue[len(batch):]
 	for i, v := range batch {
-		if noDecision(errs[i]) {
+		if worthResending(errs[i]) {
 			u.queue = append(u.queue, v)
 			continue
 		}

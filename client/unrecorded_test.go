@@ -103,6 +103,25 @@ func TestAKeptOutcomeThatIsRefusedIsLogged(t *testing.T) {
 	})
 }
 
+func TestOutcomesOutlastARevokedToken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newOutage(t)
+		for i, result := range []error{nil, declined} {
+			key := fmt.Sprintf("order-%04d", i)
+			_, err := client.Do(t.Context(), o.c, client.Call{Key: key}, func(context.Context, client.Attempt) (string, error) {
+				o.setFault(client.ErrUnauthorized)
+				return "paid", result
+			})
+			is(t, err, client.ErrUnrecorded, client.ErrUnauthorized)
+			time.Sleep(time.Minute)
+			o.setFault(nil)
+			o.end(t)
+		}
+		o.want(t, "order-0000", "committed")
+		o.want(t, "order-0001", "failed")
+	})
+}
+
 func TestClosingLogsWhatIsNotRecorded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutage(t)

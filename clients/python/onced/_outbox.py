@@ -30,7 +30,8 @@ _outboxes: weakref.WeakSet[Outbox] = weakref.WeakSet()
 
 
 def is_temporary(error: Refused) -> bool:
-    return isinstance(error, Unavailable) or error.code == "too_many_requests"
+    """An API token can be revoked shortly before the client has the new one."""
+    return isinstance(error, Unavailable) or error.code in ("too_many_requests", "unauthorized")
 
 
 @dataclass

@@ -15,6 +15,7 @@ import onced.asgi
 import onced.wsgi
 import oncedtest
 from onced import Failed, NotReplayable, NotStarted, Uncertain, Unrecorded, attempt
+from onced._http import Answer
 from support import PATIENCE, eventually, soon
 
 KEY = "order-0001"
@@ -99,6 +100,22 @@ class KeptOutcomes(Case):
         with self.assertLogs("onced", "ERROR") as logged:
             self.client.close()
         self.assertRegex(logged.output[0], f"{KEY}: the kept outcome .* is refused.*already_settled")
+
+    def test_an_outcome_outlasts_a_revoked_token(self):
+        send, revoked, refusals = self.cluster.send, threading.Event(), []
+
+        async def checked(method, base, path, *more):
+            if not revoked.is_set():
+                return await send(method, base, path, *more)
+            refusals.append(path)
+            return Answer(401, {}, b"", time.monotonic())
+
+        with mock.patch.object(self.cluster, "send", checked):
+            self.assertRaises(Unrecorded, self.client.once(key=KEY)(revoked.set))
+            eventually(lambda: sum(path.endswith("commit") for path in refusals) >= 3)
+            revoked.clear()
+            self.recorded()
+        self.assertEqual(self.cluster.status(KEY), "committed")
 
     @mock.patch("onced._outbox.Outbox.resume")
     def test_a_verdict_by_hand_replaces_the_kept_one(self, _):
