@@ -58,7 +58,7 @@ func (u *run) recordBehind(refusal *idem.Error) (*idem.Record, *idem.Error) {
 		switch {
 		case errors.Is(err, client.ErrNotFound):
 		case err != nil:
-			return nil, u.unacknowledged("the event's record cannot be read: " + string(refusalOf(err).Code))
+			return nil, u.unacknowledged("the event's record cannot be read: "+string(refusalOf(err).Code), "error", err)
 		case rec.Status == "released":
 		case rec.Operation == "" && refusal.Code != idem.CodeKeyConflict: // imported
 			return rec, nil
@@ -68,7 +68,7 @@ func (u *run) recordBehind(refusal *idem.Error) (*idem.Record, *idem.Error) {
 				return nil, u.unacknowledged("the event's id was used with another operation")
 			}
 			if !sameQuery {
-				return nil, u.otherQuery()
+				return nil, u.otherQuery(rec)
 			}
 			return rec, nil
 		}

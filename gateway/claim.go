@@ -104,7 +104,7 @@ func (c *claim) address() *idem.Error {
 	}
 	if err != nil {
 		if c.in.r.Context().Err() == nil {
-			c.g.log.Warn("refused: the namespace's caller rule is not known", "rule", c.rule.Name, "cause", err)
+			c.logRefusal("the namespace's caller rule is not known", err)
 		}
 		return refusalOf(err)
 	}
@@ -161,6 +161,14 @@ func (c *claim) address() *idem.Error {
 		c.call.Wait = 0 // it would wait for itself
 	}
 	return nil
+}
+
+// logRefusal logs why the cluster has not decided a request.
+func (c *claim) logRefusal(why string, cause error) {
+	if errors.Is(cause, client.ErrWrongCluster) {
+		why = "an endpoint belongs to another cluster"
+	}
+	c.g.log.Warn("refused: "+why, "rule", c.rule.Name, "cause", cause)
 }
 
 // named is a key as it is called under one caller rule, with the hash that decides who
@@ -260,7 +268,7 @@ func (c *claim) do(ctx context.Context, on *client.Client, run func(context.Cont
 			c.call.CredentialHash, c.hashes = c.hashes[0], c.hashes[1:]
 		case len(c.formerHashes) > 0 && blamesCredentials(err):
 			c.call.CredentialHash, c.formerHashes = c.formerHashes[0], nil
-		case c.byID && errors.Is(err, client.ErrConflict) && c.unbind(ctx, on, err):
+		case c.byID && errors.Is(err, client.ErrConflict) && c.reconcileQuery(ctx, on, err):
 		case c.rule.Operation == "" && c.respelt == nil && onlyOperationDiffers(err):
 			if err = c.respell(ctx, on, err); err != nil {
 				return out, err

@@ -242,7 +242,7 @@ func (u *run) decline(w http.ResponseWriter, ev *Event, err error, refuse func(i
 	}
 	u.promise(e)
 	if u.in.r.Context().Err() == nil && (e.Code == idem.CodeUnavailable || e.Code == idem.CodeOverloaded || e.Code == idem.CodeUpgradeNeeded) {
-		u.g.log.Warn("refused: the cluster is unavailable", "rule", u.rule.Name, "cause", err)
+		u.logRefusal("the cluster is unavailable", err)
 	}
 	refuse(0, e)
 }

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -26,9 +27,13 @@ func (r *Rule) querySuffix(query string) string {
 	if r.sender == nil {
 		return ""
 	}
+	return suffixWithout(r.IgnoreQuery, query)
+}
+
+func suffixWithout(ignored []string, query string) string {
 	var counted []string
 	for _, p := range parameters(query) {
-		if !slices.Contains(r.IgnoreQuery, p[0]) {
+		if !slices.Contains(ignored, p[0]) {
 			counted = append(counted, url.QueryEscape(p[0])+"="+url.QueryEscape(p[1]))
 		}
 	}
@@ -38,6 +43,30 @@ func (r *Rule) querySuffix(query string) string {
 	slices.Sort(counted)
 	sum := sha256.Sum256([]byte(strings.Join(counted, "&")))
 	return fmt.Sprintf(" ?%x", sum[:8])
+}
+
+// mostIgnored limits the parameters whose combinations hasSuffix tries.
+const mostIgnored = 8
+
+// hasSuffix reports whether a record with this suffix has the query of a delivery. The record
+// may be from before a parameter was added to IgnoreQuery.
+func (r *Rule) hasSuffix(query, suffix string) bool {
+	sent := parameters(query)
+	names := slices.DeleteFunc(slices.Clone(r.IgnoreQuery), func(name string) bool {
+		return !slices.ContainsFunc(sent, func(p [2]string) bool { return p[0] == name })
+	})
+	for counted := range 1 << min(len(names), mostIgnored) {
+		var ignored []string
+		for i, name := range names {
+			if counted>>i&1 == 0 {
+				ignored = append(ignored, name)
+			}
+		}
+		if suffixWithout(ignored, query) == suffix {
+			return true
+		}
+	}
+	return false
 }
 
 var querySuffixPattern = regexp.MustCompile(` \?[0-9a-f]{16}$`)
@@ -57,34 +86,54 @@ func (c *claim) compareEndpoint(operation string) (samePath, sameQuery bool) {
 	plain := strings.TrimSuffix(operation, suffix)
 	samePath = operation == withSuffix(c.rule.operation(c.in.r), suffix) ||
 		c.rule.Operation == "" && (spells(plain, c.in.r) || spells(plain, withOtherSlash(c.in.r)))
-	return samePath, suffix == c.query
+	return samePath, c.rule.hasSuffix(c.in.r.URL.RawQuery, suffix)
+}
+
+// reconcileQuery handles a conflict with a record whose operation has another suffix. If that
+// stands for the delivery's own query, the call takes it over, so it can be replayed or
+// redriven. It reports whether the delivery should try its claim again.
+func (c *claim) reconcileQuery(ctx context.Context, on *client.Client, conflict error) bool {
+	short, cancel := context.WithTimeout(ctx, claimTimeout)
+	defer cancel()
+	rec, err := on.Get(short, client.GetRequest{Key: keyOf(conflict, c.call.Key)})
+	if err != nil {
+		return false
+	}
+	suffix := querySuffixPattern.FindString(rec.Operation)
+	switch samePath, sameQuery := c.compareEndpoint(rec.Operation); {
+	case !samePath, suffix == c.query:
+		return false
+	case sameQuery:
+		c.query, c.call.Operation = suffix, withSuffix(c.rule.operation(c.in.r), suffix)
+		return true
+	}
+	return (rec.Status == "released" || rec.Takeover) && c.unbind(ctx, on, rec)
 }
 
 // unbind lets a delivery claim a key that was released under another query. A release binds
 // the key to its operation, so unbind claims it with that operation, runs nothing, and
-// releases it unbound. It reports whether the delivery should try its own claim again.
-func (c *claim) unbind(ctx context.Context, on *client.Client, conflict error) bool {
-	short, cancel := context.WithTimeout(ctx, claimTimeout)
-	defer cancel()
-	rec, err := on.Get(short, client.GetRequest{Key: keyOf(conflict, c.call.Key)})
-	if err != nil || rec.Status != "released" && !rec.Takeover {
-		return false
-	}
-	if samePath, sameQuery := c.compareEndpoint(rec.Operation); !samePath || sameQuery {
-		return false
-	}
+// releases it unbound. It reports whether that succeeded.
+func (c *claim) unbind(ctx context.Context, on *client.Client, rec *idem.Record) bool {
 	call := c.call
 	call.Operation, call.Request, call.RequestHash = rec.Operation, nil, rec.RequestHash
 	call.RedriveFor, call.Wait, call.ProbeURL = 0, 0, ""
-	_, err = client.Do(ctx, on, call, func(context.Context, client.Attempt) (jsontext.Value, error) {
+	_, err := client.Do(ctx, on, call, func(context.Context, client.Attempt) (jsontext.Value, error) {
 		return nil, client.Unbound(errors.New("a delivery with another query takes over"))
 	}, client.Detached())
 	return reportedBy(err) == Release
 }
 
 // otherQuery refuses a copy of an event that is recorded for another query.
-func (u *run) otherQuery() *idem.Error {
-	return u.unacknowledged("the event is recorded for a URL with another query, so this endpoint may not have handled it", "next",
-		`if two endpoints share this path, give one its own route with query = "NAME=VALUE" and its own namespace; `+
-			"if it is one endpoint, list its parameters in ignore-query (docs/webhooks.md)")
+func (u *run) otherQuery(rec *idem.Record) *idem.Error {
+	why := "the event is recorded for a URL with another query, so this endpoint may not have handled it"
+	if !querySuffixPattern.MatchString(rec.Operation) {
+		why = "the event is recorded without a query, or by a guard of 0.1.0, so this endpoint may not have handled it"
+	}
+	next := "if one endpoint has this path, list its parameters in ignore-query; if two share it, import the ids that one has handled " +
+		`into a new namespace, then give it a route with that namespace and query = "NAME=VALUE" (docs/webhooks.md)`
+	if rec.Status == "uncertain" {
+		next = "onced uncertain -n " + u.ns.Namespace() + " -o json shows the key whose correlationId is recordCorrelation; " +
+			"check its outcome in the service, then record it with onced resolve: after not_applied, the next delivery runs. Also, " + next
+	}
+	return u.unacknowledged(why, "status", cmp.Or(rec.Verdict, rec.Status), "recordCorrelation", rec.CorrelationID, "next", next)
 }

@@ -75,6 +75,51 @@ func TestWebhookQuery_ReleasedKeyRunsForAnyQuery(t *testing.T) {
 	})
 }
 
+// The log's remedy must also reach the events that were recorded before it was applied.
+func TestWebhookQuery_IgnoredLater(t *testing.T) {
+	bothGuards(t, func(t *testing.T, guard guarding) {
+		var shop till
+		rule := hookRule("stripe")
+		rule.RedriveFor, rule.IgnoreQuery = time.Hour, []string{"try"}
+		before, _ := guard(newCluster(t), shop.echo, rule)
+		rule.IgnoreQuery = []string{"unused", "token", "try"}
+		f, _ := guard(before.cluster, shop.echo, rule)
+		const first, again = "/hook?v=1&token=a&try=1", "/hook/?v=1&token=a&try=2"
+		f.is(before.deliverAt(first, "evt_committed"), 202, "")
+		f.is(before.deliverAt(first, "evt_uncertain", "Status", "500"), 500, "")
+		f.is(before.deliverAt(first, "evt_released", "Status", "429"), 429, "")
+		f.set(func() { f.ahead += time.Minute })
+		for _, id := range []string{"evt_committed", "evt_uncertain", "evt_released"} {
+			effect := f.record(t, id).EffectID
+			f.is(f.deliverAt(again, id), 202, "")
+			f.is(f.deliverAt(again, id), 202, "")
+			f.is(f.deliverAt("/hook?v=2&token=a", id), 503, notAcknowledged)
+			if got := f.record(t, id).EffectID; got != effect || got == "" {
+				t.Errorf("%s: the effect id was %q, and is %q", id, effect, got)
+			}
+		}
+		f.set(func() { f.ahead += 48 * time.Hour })
+		f.is(f.deliverAt(again, "evt_committed"), 200, "")
+		shop.ran(t, 5)
+	})
+}
+
+func TestWebhookQuery_LogNamesTheWayOut(t *testing.T) {
+	bothGuards(t, func(t *testing.T, guard guarding) {
+		var shop till
+		f, log := guard(newCluster(t), shop.echo, hookRule("stripe"))
+		f.is(f.deliverAt("/hook", "evt_committed"), 202, "") // 0.1.0 stores any query like this
+		f.is(f.deliverAt("/hook", "evt_uncertain", "Status", "500", "X-Correlation-Id", "first-try"), 500, "")
+		for _, id := range []string{"evt_committed", "evt_uncertain"} {
+			f.is(f.deliverAt("/hook?token=a", id), 503, notAcknowledged)
+		}
+		log.has(t, 2, "by a guard of 0.1.0")
+		log.has(t, 2, "import the ids")
+		log.has(t, 1, "after not_applied")
+		log.has(t, 1, "status=uncertain recordCorrelation=first-try")
+	})
+}
+
 func TestWebhookQuery_RouteOfItsOwn(t *testing.T) {
 	t.Parallel()
 	var shop till

@@ -30,7 +30,7 @@ func TestLineage(t *testing.T) {
 			if status := g.post("/pay"); status != want || (runs.Load() == 1) != (want == 200) {
 				t.Errorf("%d after %d runs", status, runs.Load())
 			}
-			if said := g.logged("belong to another cluster") && g.logged("production"); said != (want == 503) {
+			if said := g.logged("belong to another cluster") && g.logged("production") && g.logged("refused: an endpoint belongs to another cluster"); said != (want == 503) {
 				t.Errorf("the log names the other cluster: %t", said)
 			}
 		})
