@@ -152,7 +152,7 @@ export class Cluster {
                 e.message += `; ${KEY_REMEDY}`;
             if (e.code === "idempotency_uncertain") {
                 const why = reserve.redriveFor && e.detail ? ` (${e.detail})` : "";
-                throw new Uncertain(`${call.key}: an earlier attempt may have done it, and nobody knows: find out, then onced resolve${why}`, call.key, undefined, { cause: e });
+                throw new Uncertain(`${call.key}: an earlier attempt may have done it: check its outcome, then run onced resolve${why}`, call.key, undefined, { cause: e });
             }
             if (e.applied === "unknown")
                 this.start(this.giveBack(reserve).catch((why) => this.notGivenBack(call.key, why)));
@@ -185,7 +185,7 @@ export class Cluster {
                     if (!call.idOptional && (await this.namespace()).policy.onLeaseExpiry === "rerun") {
                         throw refused("upgrade_needed", "redriveFor needs feature level 3: with onLeaseExpiry rerun this cluster would repeat the work with another effectId");
                     }
-                    this.warn("redriveFor needs feature level 3: until the cluster is upgraded, uncertain keys wait for a person");
+                    this.warn("redriveFor needs feature level 3: until the cluster is upgraded, uncertain keys need an operator");
                     delete reserve.redriveFor;
                 }
                 else {
@@ -213,11 +213,11 @@ export class Cluster {
     /** Returns the record of a key. */
     async get(key) {
         if (!API_KEY.test(key)) { // it would change the path
-            throw refused("idempotency_key_invalid", `${JSON.stringify(key)} is no key: a key has 8 to 256 letters, digits and . _ : -; ${KEY_REMEDY}`);
+            throw refused("idempotency_key_invalid", `${JSON.stringify(key)} is not a valid key: a key has 8 to 256 letters, digits and . _ : -; ${KEY_REMEDY}`);
         }
         return this.nodes.call({ op: `records/${key}`, method: "GET", deadline: now() + this.budget }, ({ body }) => {
             if (body.key !== key || !body.status)
-                throw new Unreadable("an answer that is not the record that was asked for");
+                throw new Unreadable("the response is not the record that was asked for");
             return body;
         });
     }
@@ -229,7 +229,7 @@ export class Cluster {
     settle(op, outcome, body, deadline = now() + this.settleTimeout, oneRound = false) {
         return this.nodes.call({ op, body, deadline, oneRound }, (answer) => {
             if (answer.body.outcome !== outcome || answer.body.record?.key !== body.key)
-                throw new Unreadable("an answer that is none to this call");
+                throw new Unreadable("the response does not match this call");
             return answer;
         });
     }
@@ -275,7 +275,7 @@ export class Cluster {
     namespace(policy, version) {
         return this.nodes.call({ op: "", method: policy ? "PUT" : "GET", body: policy, version, deadline: now() + this.budget }, ({ body }) => {
             if (!body.name || !body.policy)
-                throw new Unreadable("an answer that is no namespace");
+                throw new Unreadable("the response is not a namespace");
             return body;
         });
     }
@@ -303,6 +303,6 @@ function granted(reserve, answer) {
         ? answer.status === 200 && ["committed", "failed"].includes(record?.status)
         : outcome === "reserved" && answer.status === 201 && attemptId === reserve.attemptId && /^\d+$/.test(token) && leaseRemainingMs >= 0;
     if (!ours || !good)
-        throw new Unreadable(`an answer (${answer.status}) that grants nothing to this attempt`);
+        throw new Unreadable(`the response (${answer.status}) grants nothing to this attempt`);
     return answer;
 }

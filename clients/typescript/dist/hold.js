@@ -111,7 +111,7 @@ export class Hold {
                 }
                 await this.extend(now() + this.cluster.budget);
             }
-            why = this.call.signal?.aborted ? this.call.signal.reason : new Error(`a lease of ${this.length} ms ends before the answers arrive: ask for a longer lease`);
+            why = this.call.signal?.aborted ? this.call.signal.reason : new Error(`a lease of ${this.length} ms ends before the responses arrive: ask for a longer lease`);
         }
         catch (e) {
             why = e;
@@ -132,7 +132,7 @@ export class Hold {
         const body = this.body(this.call.lease === undefined ? {} : { lease: written(this.call.lease) });
         const answer = await this.cluster.settle("extend", "extended", body, deadline);
         if (!(answer.body.leaseRemainingMs >= 0))
-            throw refused("idempotency_unavailable", "an answer without a lease");
+            throw refused("idempotency_unavailable", "the response has no lease");
         [this.length, this.sent] = [answer.body.leaseRemainingMs, answer.sent];
     }
     renewAt(moment) {
@@ -249,14 +249,14 @@ export class Hold {
         this.cluster.background.start(said);
         await sleep(DOUBT_PATIENCE, undefined, said);
         const { key, token, redriveUntil } = this.attempt;
-        const next = redriveUntil ? `a retry can settle it until ${redriveUntil}` : "nobody runs it again: find out, then onced resolve";
-        return new Uncertain(`${key}: nobody knows whether it was done, and ${next}`, key, token, { cause, redriveUntil });
+        const next = redriveUntil ? `a retry can settle it until ${redriveUntil}` : "the key will not run again: check what happened, then run onced resolve";
+        return new Uncertain(`${key}: the outcome is unknown, and ${next}`, key, token, { cause, redriveUntil });
     }
     outcome(members) {
         const { ttl } = this.attempt;
         try {
             if (Number.isNaN(ttl))
-                throw new TypeError("NaN is no duration");
+                throw new TypeError("NaN is not a duration");
             if (ttl !== undefined)
                 return this.body({ ...members, ttl: written(Math.min(Math.max(ms(ttl), 1), LONGEST_TTL)) });
         }
@@ -270,7 +270,7 @@ export class Hold {
             this.cluster.background.start(this.cluster.settle("doubt", "doubted", this.body({ reason: "its holder knows the outcome and could not record it" })));
         }
         const { key, token } = this.attempt;
-        const next = isTemporary(why) && !(cause instanceof NotStarted) ? "the client keeps trying while this process lives" : "say so again with the token of this error";
+        const next = isTemporary(why) && !(cause instanceof NotStarted) ? "the client keeps trying while this process lives" : "record it again with the token of this error";
         const message = `${key}: the work ended, and the cluster does not know how (${why.message}): ${next}`;
         return new Unrecorded(message, key, token, value, { cause });
     }

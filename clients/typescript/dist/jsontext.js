@@ -69,7 +69,7 @@ export function canonicalText(text) {
         for (let quoted = next(); quoted !== "}"; quoted = next()) {
             const name = JSON.parse(quoted);
             if (members.has(name))
-                throw new TypeError(`it has the member ${quoted} twice`);
+                throw new TypeError(`it has the field ${quoted} twice`);
             members.set(name, value(next(), depth + 1));
         }
         return `{${byName(members).map(([name, member]) => `${canonical(name)}:${member}`).join()}}`;

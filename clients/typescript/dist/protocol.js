@@ -80,7 +80,7 @@ export class Protocol {
     checkGeneration(base, told) {
         if (told < this.generation) {
             throw new Error(`${base} was left behind when the cluster was restored (generation ${told}, the cluster is at ${this.generation}): ` +
-                "its answer does not count; stop it, and take it out of the endpoints");
+                "its responses are discarded; stop it, and remove it from the endpoints");
         }
         this.generation = told;
     }

@@ -169,7 +169,7 @@ export class Cluster {
       if (e.code === "idempotency_key_invalid") e.message += `; ${KEY_REMEDY}`;
       if (e.code === "idempotency_uncertain") {
         const why = reserve.redriveFor && e.detail ? ` (${e.detail})` : "";
-        throw new Uncertain(`${call.key}: an earlier attempt may have done it, and nobody knows: find out, then onced resolve${why}`, call.key, undefined, { cause: e });
+        throw new Uncertain(`${call.key}: an earlier attempt may have done it: check its outcome, then run onced resolve${why}`, call.key, undefined, { cause: e });
       }
       if (e.applied === "unknown") this.start(this.giveBack(reserve).catch((why) => this.notGivenBack(call.key, why)));
       throw e;
@@ -197,7 +197,7 @@ export class Cluster {
           if (!call.idOptional && (await this.namespace()).policy.onLeaseExpiry === "rerun") {
             throw refused("upgrade_needed", "redriveFor needs feature level 3: with onLeaseExpiry rerun this cluster would repeat the work with another effectId");
           }
-          this.warn("redriveFor needs feature level 3: until the cluster is upgraded, uncertain keys wait for a person");
+          this.warn("redriveFor needs feature level 3: until the cluster is upgraded, uncertain keys need an operator");
           delete reserve.redriveFor;
         } else {
           throw e;
@@ -223,10 +223,10 @@ export class Cluster {
   /** Returns the record of a key. */
   async get(key: string): Promise<KeyRecord> {
     if (!API_KEY.test(key)) { // it would change the path
-      throw refused("idempotency_key_invalid", `${JSON.stringify(key)} is no key: a key has 8 to 256 letters, digits and . _ : -; ${KEY_REMEDY}`);
+      throw refused("idempotency_key_invalid", `${JSON.stringify(key)} is not a valid key: a key has 8 to 256 letters, digits and . _ : -; ${KEY_REMEDY}`);
     }
     return this.nodes.call({ op: `records/${key}`, method: "GET", deadline: now() + this.budget }, ({ body }) => {
-      if (body.key !== key || !body.status) throw new Unreadable("an answer that is not the record that was asked for");
+      if (body.key !== key || !body.status) throw new Unreadable("the response is not the record that was asked for");
       return body;
     });
   }
@@ -239,7 +239,7 @@ export class Cluster {
   /** Sends a call that settles a key. */
   settle(op: string, outcome: string, body: Record<string, unknown>, deadline = now() + this.settleTimeout, oneRound = false): Promise<Answer> {
     return this.nodes.call({ op, body, deadline, oneRound }, (answer) => {
-      if (answer.body.outcome !== outcome || answer.body.record?.key !== body.key) throw new Unreadable("an answer that is none to this call");
+      if (answer.body.outcome !== outcome || answer.body.record?.key !== body.key) throw new Unreadable("the response does not match this call");
       return answer;
     });
   }
@@ -282,7 +282,7 @@ export class Cluster {
   /** Returns the namespace, after changing its policy if one is given. */
   namespace(policy?: Namespace["policy"], version?: number): Promise<Namespace> {
     return this.nodes.call({ op: "", method: policy ? "PUT" : "GET", body: policy, version, deadline: now() + this.budget }, ({ body }) => {
-      if (!body.name || !body.policy) throw new Unreadable("an answer that is no namespace");
+      if (!body.name || !body.policy) throw new Unreadable("the response is not a namespace");
       return body;
     });
   }
@@ -311,6 +311,6 @@ function granted(reserve: Record<string, unknown>, answer: Answer): Answer {
   const good = outcome === "replayed"
     ? answer.status === 200 && ["committed", "failed"].includes(record?.status)
     : outcome === "reserved" && answer.status === 201 && attemptId === reserve.attemptId && /^\d+$/.test(token) && leaseRemainingMs >= 0;
-  if (!ours || !good) throw new Unreadable(`an answer (${answer.status}) that grants nothing to this attempt`);
+  if (!ours || !good) throw new Unreadable(`the response (${answer.status}) grants nothing to this attempt`);
   return answer;
 }

@@ -7,7 +7,7 @@ export function ms(duration: Duration): number {
   const units: Record<string, number> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
   const parts = [...duration.matchAll(/(\d+\.?\d*|\.\d+)(ms|s|m|h|d)/g)];
   if (!parts.length || parts.map((part) => part[0]).join("") !== duration) {
-    throw new TypeError(`${JSON.stringify(duration)} is no duration such as "250ms", "90s", "1h30m" or "7d"`);
+    throw new TypeError(`${JSON.stringify(duration)} is not a duration such as "250ms", "90s", "1h30m" or "7d"`);
   }
   return parts.reduce((sum, [, n, unit]) => sum + Number(n) * units[unit], 0);
 }

@@ -62,7 +62,7 @@ export function canonicalText(text: string): string {
     const members = new Map<string, string>();
     for (let quoted = next(); quoted !== "}"; quoted = next()) {
       const name: string = JSON.parse(quoted);
-      if (members.has(name)) throw new TypeError(`it has the member ${quoted} twice`);
+      if (members.has(name)) throw new TypeError(`it has the field ${quoted} twice`);
       members.set(name, value(next(), depth + 1));
     }
     return `{${byName(members).map(([name, member]) => `${canonical(name)}:${member}`).join()}}`;

@@ -123,7 +123,7 @@ export class Nodes {
         message = this.tryOf(request, token, failures?.rounds ?? 0);
         const response = await this.connectionsTo(node).exchange(message), { status, head } = response;
         if (status >= 200 && status < 300) {
-          if (response.body === undefined) throw new Unreadable("an answer that is no JSON");
+          if (response.body === undefined) throw new Unreadable("the response is not JSON");
           const result = accept(response);
           this.decided(node, head, writes, leader);
           this.discovery.refresh(node, head.members);
@@ -251,7 +251,7 @@ function problemOf(node: string, { status, head, body }: NodeResponse): Refused 
     retryAfter = told.retryAfterMs || retryAfter;
     return refused(told.code, told.detail ?? told.title, { applied: told.applied, retryAfter, record: told.record, key: told.key, verdict: told.verdict } as Told);
   }
-  const strange = `${node} answered ${status} (${head.header("Content-Type")}), and not as a node of onced does`;
+  const strange = `${node} answered ${status} (${head.header("Content-Type")}), and the response is not from an onced node`;
   const code = ({ 413: "request_too_large", 401: "unauthorized", 403: "forbidden" } as Record<number, string>)[status];
   if (code) return refused(code, strange);
   if (status < 500 && status !== 429) throw new Unreadable(strange);

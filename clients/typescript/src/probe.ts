@@ -82,7 +82,7 @@ async function question(template: string, probe: Probe, record: KeyRecord, signa
   if (answer.status !== 200 || text.length > LARGEST) throw new Error(`it answered ${answer.status}, with ${text.length} characters`);
   const found = JSON.parse(text);
   if ((answer.headers.get("Age") ?? "0") !== "0" && found?.verdict !== "committed") {
-    throw new Error("its answer comes from a cache, and it may know more by now: have the path not cached");
+    throw new Error("its response comes from a cache, and may be stale: turn off caching for the path");
   }
   return found;
 }

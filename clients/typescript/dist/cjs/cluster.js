@@ -155,7 +155,7 @@ class Cluster {
                 e.message += `; ${keys_js_1.KEY_REMEDY}`;
             if (e.code === "idempotency_uncertain") {
                 const why = reserve.redriveFor && e.detail ? ` (${e.detail})` : "";
-                throw new errors_js_1.Uncertain(`${call.key}: an earlier attempt may have done it, and nobody knows: find out, then onced resolve${why}`, call.key, undefined, { cause: e });
+                throw new errors_js_1.Uncertain(`${call.key}: an earlier attempt may have done it: check its outcome, then run onced resolve${why}`, call.key, undefined, { cause: e });
             }
             if (e.applied === "unknown")
                 this.start(this.giveBack(reserve).catch((why) => this.notGivenBack(call.key, why)));
@@ -188,7 +188,7 @@ class Cluster {
                     if (!call.idOptional && (await this.namespace()).policy.onLeaseExpiry === "rerun") {
                         throw (0, errors_js_1.refused)("upgrade_needed", "redriveFor needs feature level 3: with onLeaseExpiry rerun this cluster would repeat the work with another effectId");
                     }
-                    this.warn("redriveFor needs feature level 3: until the cluster is upgraded, uncertain keys wait for a person");
+                    this.warn("redriveFor needs feature level 3: until the cluster is upgraded, uncertain keys need an operator");
                     delete reserve.redriveFor;
                 }
                 else {
@@ -216,11 +216,11 @@ class Cluster {
     /** Returns the record of a key. */
     async get(key) {
         if (!keys_js_1.API_KEY.test(key)) { // it would change the path
-            throw (0, errors_js_1.refused)("idempotency_key_invalid", `${JSON.stringify(key)} is no key: a key has 8 to 256 letters, digits and . _ : -; ${keys_js_1.KEY_REMEDY}`);
+            throw (0, errors_js_1.refused)("idempotency_key_invalid", `${JSON.stringify(key)} is not a valid key: a key has 8 to 256 letters, digits and . _ : -; ${keys_js_1.KEY_REMEDY}`);
         }
         return this.nodes.call({ op: `records/${key}`, method: "GET", deadline: (0, platform_js_1.now)() + this.budget }, ({ body }) => {
             if (body.key !== key || !body.status)
-                throw new nodes_js_1.Unreadable("an answer that is not the record that was asked for");
+                throw new nodes_js_1.Unreadable("the response is not the record that was asked for");
             return body;
         });
     }
@@ -232,7 +232,7 @@ class Cluster {
     settle(op, outcome, body, deadline = (0, platform_js_1.now)() + this.settleTimeout, oneRound = false) {
         return this.nodes.call({ op, body, deadline, oneRound }, (answer) => {
             if (answer.body.outcome !== outcome || answer.body.record?.key !== body.key)
-                throw new nodes_js_1.Unreadable("an answer that is none to this call");
+                throw new nodes_js_1.Unreadable("the response does not match this call");
             return answer;
         });
     }
@@ -278,7 +278,7 @@ class Cluster {
     namespace(policy, version) {
         return this.nodes.call({ op: "", method: policy ? "PUT" : "GET", body: policy, version, deadline: (0, platform_js_1.now)() + this.budget }, ({ body }) => {
             if (!body.name || !body.policy)
-                throw new nodes_js_1.Unreadable("an answer that is no namespace");
+                throw new nodes_js_1.Unreadable("the response is not a namespace");
             return body;
         });
     }
@@ -307,6 +307,6 @@ function granted(reserve, answer) {
         ? answer.status === 200 && ["committed", "failed"].includes(record?.status)
         : outcome === "reserved" && answer.status === 201 && attemptId === reserve.attemptId && /^\d+$/.test(token) && leaseRemainingMs >= 0;
     if (!ours || !good)
-        throw new nodes_js_1.Unreadable(`an answer (${answer.status}) that grants nothing to this attempt`);
+        throw new nodes_js_1.Unreadable(`the response (${answer.status}) grants nothing to this attempt`);
     return answer;
 }

@@ -77,7 +77,7 @@ function canonicalText(text) {
         for (let quoted = next(); quoted !== "}"; quoted = next()) {
             const name = JSON.parse(quoted);
             if (members.has(name))
-                throw new TypeError(`it has the member ${quoted} twice`);
+                throw new TypeError(`it has the field ${quoted} twice`);
             members.set(name, value(next(), depth + 1));
         }
         return `{${(0, bytes_js_1.byName)(members).map(([name, member]) => `${(0, canonical_js_1.canonical)(name)}:${member}`).join()}}`;

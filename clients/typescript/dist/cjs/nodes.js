@@ -80,7 +80,7 @@ class Nodes {
                 const response = await this.connectionsTo(node).exchange(message), { status, head } = response;
                 if (status >= 200 && status < 300) {
                     if (response.body === undefined)
-                        throw new Unreadable("an answer that is no JSON");
+                        throw new Unreadable("the response is not JSON");
                     const result = accept(response);
                     this.decided(node, head, writes, leader);
                     this.discovery.refresh(node, head.members);
@@ -216,7 +216,7 @@ function problemOf(node, { status, head, body }) {
         retryAfter = told.retryAfterMs || retryAfter;
         return (0, errors_js_1.refused)(told.code, told.detail ?? told.title, { applied: told.applied, retryAfter, record: told.record, key: told.key, verdict: told.verdict });
     }
-    const strange = `${node} answered ${status} (${head.header("Content-Type")}), and not as a node of onced does`;
+    const strange = `${node} answered ${status} (${head.header("Content-Type")}), and the response is not from an onced node`;
     const code = { 413: "request_too_large", 401: "unauthorized", 403: "forbidden" }[status];
     if (code)
         return (0, errors_js_1.refused)(code, strange);

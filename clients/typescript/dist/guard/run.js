@@ -102,7 +102,7 @@ export class Run {
             this.hold.attempt.ttl = text;
         }
         catch (e) {
-            this.cluster.warn(`an answer is replayed for the usual time, because its Onced-TTL is malformed: ${messageOf(e)}`, "Onced-TTL");
+            this.cluster.warn(`a response is replayed for the default ttl, because its Onced-TTL is malformed: ${messageOf(e)}`, "Onced-TTL");
         }
     }
 }

@@ -180,7 +180,7 @@ export class Guard<R> {
     }
     if ("hold" in claimed) return new Run(this, this.client.cluster, claimed.hold, policy, request);
     const { record, response } = claimed, answer = replay(record, response);
-    if (!answer) throw new Refused("idempotency_duplicate", `the key has an outcome (${record.status}), and no answer was kept that could be given again`, { key: record.key, record });
+    if (!answer) throw new Refused("idempotency_duplicate", `the key has an outcome (${record.status}), but no response was stored to replay`, { key: record.key, record });
     const target = redirectedTo(request, answer);
     if (conflict && target !== undefined && samePath(target, request.path)) throw conflict; // its replay would loop
     return this.rules.onOmitted === "refuse" && header(answer.headers, OMITTED) ? this.refuseOmitted(record, answer.status, call) : answer;

@@ -151,7 +151,7 @@ export class Held {
     let bytes: Uint8Array = new Uint8Array();
     if (typeof chunk === "string") bytes = nodeBuffer()?.from(chunk, typeof encoding === "string" ? encoding : "utf8") ?? utf8(chunk);
     else if (ArrayBuffer.isView(chunk)) bytes = new Uint8Array(chunk as Uint8Array); // a copy: the writer may reuse it
-    else if (chunk && typeof chunk !== "function") throw new TypeError("a part of an answer must be a string, a Buffer or a Uint8Array");
+    else if (chunk && typeof chunk !== "function") throw new TypeError("a response chunk must be a string, a Buffer or a Uint8Array");
     if (!this.head) this.response.writeHead(this.response.statusCode); // as Node does, for hooks of inner middleware
     this.parts.push(bytes);
     this.size += bytes.length;

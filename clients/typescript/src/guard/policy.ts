@@ -54,9 +54,9 @@ export class Policies {
       cluster.warn(`namespace ${name} names records by the caller rule "${foreign}", so this service with "${own}" would run their retries again. `
         + "Serve it by that rule while it has such records, or use another namespace");
     }
-    if (differs) cluster.warn(`namespace ${name} tells callers apart by "${rule}", and this service by "${own}": use another namespace, or ${command}`);
+    if (differs) cluster.warn(`namespace ${name} identifies callers by "${rule}", and this service by "${own}": use another namespace, or ${command}`);
     if (foreign || differs) {
-      throw new Refused("idempotency_unavailable", "the service and its namespace tell callers apart in different ways; nothing was run");
+      throw new Refused("idempotency_unavailable", "the service and its namespace identify callers in different ways; nothing was run");
     }
     if (!rule) cluster.warn(`namespace ${name} has no caller rule, so callers share their keys. If no other guard depends on that: ${command}`);
     return { rule, formers, epoch: callerEpoch || undefined, limit: policy.maxResponseBytes || 1 << 16, reruns: policy.onLeaseExpiry === "rerun" };

@@ -81,7 +81,7 @@ export function checkRules<R>(rules: Rules<R>): void {
     return;
   }
   if (!(ms(rules.redriveFor) >= ms("1s") && ms(rules.redriveFor) <= ms("720h"))) throw new TypeError('redriveFor: use "1s" to "720h"');
-  if (!HEADER_NAME.test(effectHeaderOf(rules))) throw new TypeError(`effectHeader: ${JSON.stringify(rules.effectHeader)} is no header name`);
+  if (!HEADER_NAME.test(effectHeaderOf(rules))) throw new TypeError(`effectHeader: ${JSON.stringify(rules.effectHeader)} is not a header name`);
   if (rules.probe && replacesKey(rules)) {
     throw new TypeError("probe: it asks about the caller's key, which redriveFor replaces: name another header in effectHeader");
   }

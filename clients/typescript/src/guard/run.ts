@@ -102,7 +102,7 @@ export class Run {
       if (ms(text) < 1 || ms(text) > ms("8760h")) throw new RangeError(`${text} is not between 1ms and 8760h`);
       this.hold.attempt.ttl = text;
     } catch (e) {
-      this.cluster.warn(`an answer is replayed for the usual time, because its Onced-TTL is malformed: ${messageOf(e)}`, "Onced-TTL");
+      this.cluster.warn(`a response is replayed for the default ttl, because its Onced-TTL is malformed: ${messageOf(e)}`, "Onced-TTL");
     }
   }
 }

@@ -187,7 +187,7 @@ class Guard {
             return new run_js_1.Run(this, this.client.cluster, claimed.hold, policy, request);
         const { record, response } = claimed, answer = (0, record_js_1.replay)(record, response);
         if (!answer)
-            throw new errors_js_1.Refused("idempotency_duplicate", `the key has an outcome (${record.status}), and no answer was kept that could be given again`, { key: record.key, record });
+            throw new errors_js_1.Refused("idempotency_duplicate", `the key has an outcome (${record.status}), but no response was stored to replay`, { key: record.key, record });
         const target = (0, operation_js_1.redirectedTo)(request, answer);
         if (conflict && target !== undefined && (0, operation_js_1.samePath)(target, request.path))
             throw conflict; // its replay would loop

@@ -141,7 +141,7 @@ class Held {
         else if (ArrayBuffer.isView(chunk))
             bytes = new Uint8Array(chunk); // a copy: the writer may reuse it
         else if (chunk && typeof chunk !== "function")
-            throw new TypeError("a part of an answer must be a string, a Buffer or a Uint8Array");
+            throw new TypeError("a response chunk must be a string, a Buffer or a Uint8Array");
         if (!this.head)
             this.response.writeHead(this.response.statusCode); // as Node does, for hooks of inner middleware
         this.parts.push(bytes);

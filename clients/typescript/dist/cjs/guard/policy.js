@@ -42,9 +42,9 @@ class Policies {
                 + "Serve it by that rule while it has such records, or use another namespace");
         }
         if (differs)
-            cluster.warn(`namespace ${name} tells callers apart by "${rule}", and this service by "${own}": use another namespace, or ${command}`);
+            cluster.warn(`namespace ${name} identifies callers by "${rule}", and this service by "${own}": use another namespace, or ${command}`);
         if (foreign || differs) {
-            throw new errors_js_1.Refused("idempotency_unavailable", "the service and its namespace tell callers apart in different ways; nothing was run");
+            throw new errors_js_1.Refused("idempotency_unavailable", "the service and its namespace identify callers in different ways; nothing was run");
         }
         if (!rule)
             cluster.warn(`namespace ${name} has no caller rule, so callers share their keys. If no other guard depends on that: ${command}`);

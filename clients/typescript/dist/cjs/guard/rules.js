@@ -39,7 +39,7 @@ function checkRules(rules) {
     if (!((0, duration_js_1.ms)(rules.redriveFor) >= (0, duration_js_1.ms)("1s") && (0, duration_js_1.ms)(rules.redriveFor) <= (0, duration_js_1.ms)("720h")))
         throw new TypeError('redriveFor: use "1s" to "720h"');
     if (!message_js_1.HEADER_NAME.test((0, exports.effectHeaderOf)(rules)))
-        throw new TypeError(`effectHeader: ${JSON.stringify(rules.effectHeader)} is no header name`);
+        throw new TypeError(`effectHeader: ${JSON.stringify(rules.effectHeader)} is not a header name`);
     if (rules.probe && (0, exports.replacesKey)(rules)) {
         throw new TypeError("probe: it asks about the caller's key, which redriveFor replaces: name another header in effectHeader");
     }

@@ -107,7 +107,7 @@ class Run {
             this.hold.attempt.ttl = text;
         }
         catch (e) {
-            this.cluster.warn(`an answer is replayed for the usual time, because its Onced-TTL is malformed: ${(0, warnings_js_1.messageOf)(e)}`, "Onced-TTL");
+            this.cluster.warn(`a response is replayed for the default ttl, because its Onced-TTL is malformed: ${(0, warnings_js_1.messageOf)(e)}`, "Onced-TTL");
         }
     }
 }
