@@ -110,7 +110,7 @@ func TestPeerTLSRefuses(t *testing.T) {
 		"a client's":          {shows: a.source(pki.Client, "n1", now), want: "n1 is a client"},
 		"another authority's": {shows: newTestAuthority(t).node("n1"), want: "not signed by a trusted authority"},
 		"another cluster's":   {shows: a.of("c-2").node("n1"), want: "n1 is a node of cluster c-2, and this is c-1"},
-		"ended":               {shows: a.source(pki.Node, "n1", now.Add(-pki.LeafLife-time.Hour)), want: "the certificate of node n1 ended on"},
+		"ended":               {shows: a.source(pki.Node, "n1", now.Add(-pki.LeafLife-time.Hour)), want: "the certificate of node n1 expired on"},
 		"another node's":      {shows: a.node("n3"), want: "the certificate is that of n3, the hello that of n1"},
 		"that of n1":          {shows: a.node("n1")},
 	} {

@@ -166,7 +166,7 @@ func TestStrangersAtTheInterNodePort(t *testing.T) {
 		{"", "no certificate was presented"},
 		{"onced-cluster/clients/gateway-eu/client", "gateway-eu is a client"},
 		{"other/n1/tls/node", "not signed by a trusted authority"},
-		{"ended", "the certificate of node n2 ended on"},
+		{"ended", "the certificate of node n2 expired on"},
 		{"plaintext", "the caller uses plaintext"},
 	} {
 		at := m.host(0) + ":4748"

@@ -163,7 +163,7 @@ func TestBatchChecksTheRoleOfEachOperation(t *testing.T) {
 	resolve := `{"op":"resolve","key":"order-0001","token":"` + holder + `","verdict":"committed","reason":"so","actor":"ann"}`
 	g := e.do("POST", "/v1/namespaces/a/batch", `{"operations":[`+resolve+`,{"op":"reserve","key":"order-0002"}]}`, bearing(token)...).ok(200)
 	results := g.at("results").([]any)
-	if first := results[0].(map[string]any); first["status"] != 403.0 || !strings.Contains(first["body"].(map[string]any)["detail"].(string), "operations[0]: the token") {
+	if first := results[0].(map[string]any); first["status"] != 403.0 || !strings.Contains(first["body"].(map[string]any)["detail"].(string), "operations[0]: the API token") {
 		t.Errorf("resolve in a batch: %v", first)
 	}
 	if second := results[1].(map[string]any); second["status"] != 201.0 {
