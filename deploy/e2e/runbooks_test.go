@@ -186,6 +186,7 @@ func rollOutTheService(o operator, s *shop) {
 		o.Error("the order of the containers makes no difference")
 	}
 	o.run("kubectl -n shop rollout undo deployment/shop", "kubectl -n shop rollout status deployment/shop")
+	o.until("the old pods are gone", func() bool { return len(o.cluster.Pods("shop", "shop")) == 2 })
 }
 
 func renewCertificates(o operator, s *shop) {
