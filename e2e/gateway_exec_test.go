@@ -54,14 +54,14 @@ func TestExec(t *testing.T) {
 		if err := os.WriteFile(file, []byte("no program"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		is(t, start("job-0002", "--", "no-such-command-anywhere"), 127, "", "given back")
-		is(t, start("job-0002", "--", "no-such-command-anywhere"), 127, "", "given back") // it was
-		is(t, start("job-0003", "--", file), 126, "", "given back")
-		is(t, start("job-0004", "--", filepath.Join(dir, "nothing")), 127, "", "given back")
+		is(t, start("job-0002", "--", "no-such-command-anywhere"), 127, "", "was released")
+		is(t, start("job-0002", "--", "no-such-command-anywhere"), 127, "", "was released") // it was
+		is(t, start("job-0003", "--", file), 126, "", "was released")
+		is(t, start("job-0004", "--", filepath.Join(dir, "nothing")), 127, "", "was released")
 		if err := os.Chmod(file, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		is(t, start("job-0003", "--", file), 126, "", "given back") // exec format error
+		is(t, start("job-0003", "--", file), 126, "", "was released") // exec format error
 		// Whoever mends the command line uses the same key again.
 		is(t, start("job-0002", "--", "echo", "mended"), 0, "mended\n", "")
 		is(t, start("job-0003", "--", "echo", "mended"), 0, "mended\n", "")

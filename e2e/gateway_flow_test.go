@@ -160,7 +160,7 @@ func TestGatewayRefusesToStart(t *testing.T) {
 	n.policy("trades", `{"preset":"gateway"}`)
 	endpoint := "http://" + nodetest.Address(n.port[0])
 	for want, args := range map[string][]string{
-		"Set --upstream": {},
+		"--upstream is required":                      {},
 		"onced ns set strictly --on-duplicate replay": {"--upstream", "http://127.0.0.1:1", "--namespace", "strictly"},
 		"onced ns set trades --preset strict":         {"--upstream", "http://127.0.0.1:1", "--namespace", "trades"},
 		"onced ns set nowhere":                        {"--upstream", "http://127.0.0.1:1", "--namespace", "nowhere"},
