@@ -173,7 +173,7 @@ func TestPeerTLSJudgesWhoAnswers(t *testing.T) {
 	t.Parallel()
 	a := newTestAuthority(t)
 	for want, there := range map[string]*pki.Source{
-		"not signed by a trusted authority":                   newTestAuthority(t).node("n2"),
+		"not signed by a trusted authority":            newTestAuthority(t).node("n2"),
 		"is a node of cluster c-2":                     a.of("c-2").node("n2"),
 		"that of n3, the answer that of n2":            a.node("n3"),
 		"TLS handshake failed: tls: first record does": nil,
