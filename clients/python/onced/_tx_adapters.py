@@ -210,6 +210,7 @@ class SQLAlchemy(Database):
         self._root: Any = None  # the session's transaction
         self._wire: Any = None  # and its connection
         self._committing = self._spread = False
+        self._worked = False  # the function has returned in this transaction
 
     def _unusable(self) -> str:
         if not hasattr(self._session, "_autobegin_t"):
@@ -250,10 +251,13 @@ class SQLAlchemy(Database):
     def _begin(self, stack: contextlib.ExitStack) -> None:
         from sqlalchemy import event
 
-        self._committing = False
+        self._committing = self._worked = False
         # Inside this block, a session that was rolled back refuses to begin again.
         self._root = stack.enter_context(self._session.begin())
-        self._wire = self._session.connection()
+        # After a query of an after_begin listener it is too late for SET TRANSACTION. A bound
+        # Connection would keep the option for good.
+        early = self.isolation and not hasattr(self._session.get_bind(), "in_transaction")
+        self._wire = self._session.connection(execution_options={"isolation_level": str(self.isolation).upper()} if early else None)
         for target, name, listener in (
             (self._session, "before_commit", self._before_commit),
             (self._session, "after_begin", self._after_begin),
@@ -274,6 +278,11 @@ class SQLAlchemy(Database):
             raise RuntimeError(_SECOND_BIND)
 
     def _commit(self) -> None:
+        if not self._worked:
+            # Only the marker: the session's listeners would take this for a commit of the function's work.
+            self._wire.commit()
+            self._root.close()
+            return
         if self._spread:
             raise RuntimeError(_SECOND_BIND)
         self._committing = True
@@ -292,6 +301,7 @@ class SQLAlchemy(Database):
 
     async def flush(self) -> None:
         await self._call(self._session.flush)
+        self._worked = True
 
     async def close(self) -> None:
         await self._call(self._session.invalidate)

@@ -11,7 +11,7 @@ import asyncpg
 import oncedtest
 import psycopg
 import sqlalchemy
-from onced import NotStarted
+from onced import Failed, NotStarted
 from onced._tx_adapters import _adapt
 from sqlalchemy import event, orm, text
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
@@ -104,6 +104,40 @@ class Libraries(unittest.IsolatedAsyncioTestCase):
             event.listen(session, "before_commit", audit)
             self.assertRaises(NotStarted, self.place, session)
         self.assertEqual(self.state(), ("released", 0))
+
+    def test_commit_listeners_do_not_run_for_a_failure(self):
+        def decline():
+            raise Failed("declined")
+
+        with engine.connect() as conn:
+            for session in orm.Session(engine), orm.Session(conn):
+                self.key, commits = secrets.token_hex(8), []
+                event.listen(session, "before_commit", lambda s: s.add(Order(key=self.key)))  # an outbox
+                event.listen(session, "after_commit", commits.append)
+                self.assertRaises(Failed, self.place, session, decline)
+                self.assertEqual((self.state(), commits), (("failed", 0), []))
+                self.assertEqual(session.scalar(text("SELECT count(*) FROM onced_effects WHERE outcome LIKE :key"), {"key": f"%{self.key}%"}), 1)
+                session.close()
+
+    def test_a_listener_that_raises_after_the_commit(self):
+        def notify(session):
+            commits.append(session)
+            raise ConnectionError("the broker is down")
+
+        commits = []
+        with orm.Session(engine) as session:
+            event.listen(session, "after_commit", notify)
+            self.place(session)
+        self.assertEqual((self.state(), len(commits)), (("committed", 1), 1))
+
+    def test_an_isolation_level_with_a_listener_that_queries_first(self):
+        with orm.Session(engine) as session:
+            def level():
+                return session.scalar(text("SHOW transaction_isolation"))
+
+            event.listen(session, "after_begin", lambda _session, _transaction, conn: conn.execute(text("SELECT set_config('app.tenant', '7', true)")))
+            self.assertEqual(self.client.tx(session, key=self.key, isolation="serializable")(level)(), "serializable")
+            self.assertEqual(level(), "read committed")
 
     async def test_a_commit_that_rolls_back(self):
         """Code outside the function shares the connection, and fails just before COMMIT."""
