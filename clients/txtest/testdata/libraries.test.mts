@@ -78,6 +78,17 @@ test("Prisma's time limit does not end the transaction under a nested write", as
   assert.deepEqual([await count(key), told], [0, "Failed"]);
 });
 
+test("a Prisma extension that moves queries into its own transaction is refused", async () => {
+  const key = randomUUID(), $allOperations = async ({ args, query }: any) =>
+    (await prisma.$transaction([prisma.$executeRaw`SELECT set_config('app.tenant', '7', true)`, query(args)]))[1];
+  const place = (db: unknown) => client.tx(db as typeof prisma, { key }, async (tx) => void (await tx.order.create({ data: { key, receipt: "" } })));
+  for (const db of [prisma.$extends({ query: { $allOperations } }), prisma.$extends({ query: { $allModels: { $allOperations } } })]) {
+    await assert.rejects(place(db), { name: "NotStarted", message: /extension of this PrismaClient/ });
+  }
+  await place(prisma);
+  assert.deepEqual([cluster.status(key), await count(key)], ["committed", 1]);
+});
+
 test("an adapter of one's own", async () => {
   const key = randomUUID(), own: Database<pg.PoolClient> = {
     async transact(run) {

@@ -19,6 +19,12 @@ interface Prisma {
   $queryRawUnsafe(statement: string, ...values: string[]): PromiseLike<Record<string, string>[]>;
 }
 
+interface PrismaOperation {
+  args: unknown;
+  query(args: unknown): PromiseLike<unknown>;
+  __internalParams?: { transaction?: { kind?: string } };
+}
+
 interface Drizzle {
   $primary?: Drizzle;
   session: { client?: unknown };
@@ -76,6 +82,9 @@ function knex(db: Knex): Database<unknown> {
 /** Prisma's own time limit would roll back in the middle of a nested write, whose rest then commits. */
 const NO_TIMEOUT = 2 ** 31 - 1;
 
+/** Prisma's example of row-level security does this. The marker, or the tenant's setting, would be in another transaction. */
+const MOVED = "an extension of this PrismaClient moves queries into a $transaction of its own: pass tx a client without it, and call set_config inside the function";
+
 function prisma(db: Prisma): Database<unknown> {
   if (!has(db, "$extends")) refuse("Prisma", IN_TRANSACTION);
   if (!/^postgres/.test(db._activeProvider ?? "postgresql")) refuse("Prisma", `it needs PostgreSQL, and this is ${db._activeProvider}`);
@@ -83,8 +92,10 @@ function prisma(db: Prisma): Database<unknown> {
     async transact(run, isolation) {
       const gate = new Gate();
       let own: string | undefined, txid: string | undefined;
-      const $allOperations = ({ args, query }: { args: unknown; query(args: unknown): PromiseLike<unknown> }): PromiseLike<unknown> =>
-        Array.isArray(args) && args[0] === own ? query(args) : gate.pass(() => query(args));
+      const $allOperations = ({ args, query, __internalParams }: PrismaOperation): PromiseLike<unknown> => {
+        if (__internalParams?.transaction?.kind === "batch") throw new Error(MOVED);
+        return Array.isArray(args) && args[0] === own ? query(args) : gate.pass(() => query(args));
+      };
       await db.$extends({ query: { $allOperations } }).$transaction(async (tx) => {
         const query = (statement: string, ...values: string[]): Promise<string | undefined> => firstText(tx, (own = statement), ...values);
         await run({ query, lend: (use) => gate.during(() => use(tx)) });

@@ -53,6 +53,8 @@ function knex(db) {
 }
 /** Prisma's own time limit would roll back in the middle of a nested write, whose rest then commits. */
 const NO_TIMEOUT = 2 ** 31 - 1;
+/** Prisma's example of row-level security does this. The marker, or the tenant's setting, would be in another transaction. */
+const MOVED = "an extension of this PrismaClient moves queries into a $transaction of its own: pass tx a client without it, and call set_config inside the function";
 function prisma(db) {
     if (!has(db, "$extends"))
         refuse("Prisma", IN_TRANSACTION);
@@ -62,7 +64,11 @@ function prisma(db) {
         async transact(run, isolation) {
             const gate = new txgate_js_1.Gate();
             let own, txid;
-            const $allOperations = ({ args, query }) => Array.isArray(args) && args[0] === own ? query(args) : gate.pass(() => query(args));
+            const $allOperations = ({ args, query, __internalParams }) => {
+                if (__internalParams?.transaction?.kind === "batch")
+                    throw new Error(MOVED);
+                return Array.isArray(args) && args[0] === own ? query(args) : gate.pass(() => query(args));
+            };
             await db.$extends({ query: { $allOperations } }).$transaction(async (tx) => {
                 const query = (statement, ...values) => firstText(tx, (own = statement), ...values);
                 await run({ query, lend: (use) => gate.during(() => use(tx)) });
