@@ -56,7 +56,8 @@ func TestOnlyAnOperatorFoundsAManualCluster(t *testing.T) {
 	c.expect("", fails, "first admin's token", "bootstrap")
 	c.expect(c.Token+"x", fails, "first admin's token", "bootstrap")
 	c.expect("", fails, "first admin's token", "bootstrap", "--client-cert", filepath.Join(c.Dir, "clients/shop/client.crt"))
-	c.expect(c.Token, 3, "", "reserve", "order-0001", "--timeout", "100ms")
+	c.expect(c.Token, 3, waits, "reserve", "order-0001")
+	c.expect(c.Token, 3, waits, "status")
 	c.expect(c.Token, 3, waits, "check", "ready")
 
 	c.expect(c.Token, 0, "created a new cluster", "bootstrap")

@@ -148,7 +148,7 @@ func credentialOfPeer(all *fsm.Credentials, peer string) *fsm.Credential {
 func (c *call) denied(reason string, code idem.Code) *idem.Error {
 	a := c.srv.access
 	if !c.srv.knowsCredentials() {
-		return &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo, RetryAfter: time.Second}
+		return &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo, RetryAfter: time.Second, Detail: c.srv.whyNotJoined()}
 	}
 	a.refusals.WithLabelValues(reason).Inc()
 	now, last := c.srv.now().UnixNano(), a.told.Load()

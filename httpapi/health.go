@@ -55,3 +55,14 @@ func (c *call) serveReady() *reply {
 	}
 	return rep
 }
+
+// whyNotJoined returns what a node that is in no cluster yet waits for, or "". /readyz
+// tells everybody the same.
+func (s *Server) whyNotJoined() string {
+	for _, check := range s.node.Ready() {
+		if check.Name == "joined" && !check.OK {
+			return check.Detail
+		}
+	}
+	return ""
+}

@@ -191,6 +191,8 @@ func healthLine(s *idem.ClusterStatus) string {
 	remedy := strings.Join(todo, ", or ")
 	q := s.Quorum
 	switch {
+	case s.Leader == nil && s.ClusterID == "" && slices.ContainsFunc(s.Nodes, func(n idem.NodeStatus) bool { return n.Role == "starting" }):
+		return "NOT STARTED: this node has no data. Nothing is granted or replayed.\nTo do: see what it waits for with: onced check ready"
 	case s.Leader == nil && q.Reachable < q.Needed:
 		return fmt.Sprintf("NO MAJORITY: %d of %d nodes answer, %d are needed. Nothing new is granted and nobody runs\ntwice; settled outcomes are still replayed. To do: %s.", q.Reachable, q.Voters, q.Needed, remedy)
 	case s.Leader == nil && s.WritesStalled != "":

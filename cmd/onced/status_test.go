@@ -61,7 +61,8 @@ func TestHealthInOneSentence(t *testing.T) {
 		"NO NEW KEYS: the disk is nearly full on n2.": {
 			Leader: &leader, Quorum: idem.Quorum{Voters: 3, Reachable: 3, Needed: 2, CanLose: 1}, NewKeysRefused: "the disk is nearly full on n2",
 		},
-		"Electing a leader.": {Quorum: idem.Quorum{Voters: 3, Reachable: 2, Needed: 2}},
+		"Electing a leader.":                  {Quorum: idem.Quorum{Voters: 3, Reachable: 2, Needed: 2}},
+		"NOT STARTED: this node has no data.": {Quorum: idem.Quorum{Voters: 1, Reachable: 1, Needed: 1}, Nodes: []idem.NodeStatus{{ID: "n1", Role: "starting", Voter: true}}},
 		"Working. n2 leads, 4 of 5 nodes answer, 1 more may be lost: bring back n5.": {
 			Leader: &leader, Quorum: idem.Quorum{Voters: 5, Reachable: 4, Needed: 3, CanLose: 1},
 			Nodes: []idem.NodeStatus{{ID: "n5", Voter: true, Role: "unreachable"}, {ID: "paris", Role: "unreachable"}},
