@@ -46,7 +46,9 @@ func (c *call) serveBackup() *reply {
 	ctx, cancel := context.WithTimeout(c.r.Context(), c.srv.backupTime)
 	defer cancel()
 	end, _ := ctx.Deadline()
-	_ = http.NewResponseController(c.w).SetWriteDeadline(end) // every connection supports deadlines
+	conn := http.NewResponseController(c.w)
+	_ = conn.Flush()               // without headers, an early failure would look like a dead node
+	_ = conn.SetWriteDeadline(end) // every connection supports deadlines
 	size, err := view.WriteTo(&calmly{ctx, c.w, time.Now()})
 	if err != nil {
 		c.srv.log.Warn("a backup was interrupted and is incomplete", "error", err, "bytes", size,

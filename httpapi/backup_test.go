@@ -49,11 +49,11 @@ func TestBackupThatBreaksOff(t *testing.T) {
 	e := newEdge(t)
 	e.srv.backupTime = 0
 	res, err := e.http.Get(e.url + BackupPath)
-	if err == nil {
-		defer res.Body.Close()
-		_, err = io.ReadAll(res.Body)
+	if err != nil {
+		t.Fatalf("the node looks dead: %v", err)
 	}
-	if !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
+	defer res.Body.Close()
+	if _, err = io.ReadAll(res.Body); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("it ended with %v", err)
 	}
 }

@@ -88,11 +88,12 @@ func (a *app) saveBackup(ctx context.Context, client *apiClient, name string, c 
 		defer f.Close()
 		stream = f
 	}
-	from, err := client.open(ctx, a, httpapi.BackupPath, httpapi.BackupTime)
+	body, err := client.open(ctx, a, httpapi.BackupPath, httpapi.BackupTime)
 	if err != nil {
 		return a.callError(err, called{verb: "backup"}, client.out)
 	}
-	defer from.Close()
+	defer body.Close()
+	from := &watchedReader{from: body}
 	var info *backup.Info
 	if stream != nil {
 		left = "the output is not a valid backup: discard it"
@@ -100,7 +101,10 @@ func (a *app) saveBackup(ctx context.Context, client *apiClient, name string, c 
 	} else {
 		info, err = backup.Write(path, c, ctx.Err, func(w io.Writer) error { _, err := io.Copy(w, from); return err })
 	}
-	if err != nil {
+	switch {
+	case errors.Is(from.err, io.ErrUnexpectedEOF):
+		return failed(`the backup was cut off; for the cause, search the nodes' logs for "a backup was interrupted"`, from.err)
+	case err != nil:
 		return failed("backup verification failed", err)
 	}
 	if client.out.json && stream != a.stdout {
@@ -108,6 +112,19 @@ func (a *app) saveBackup(ctx context.Context, client *apiClient, name string, c 
 	}
 	_, err = fmt.Fprintf(tell, "saved: %v; read back and whole\n", info)
 	return err
+}
+
+// watchedReader keeps the last error of a download, to tell it from damaged content.
+type watchedReader struct {
+	from io.Reader
+	err  error
+}
+
+func (r *watchedReader) Read(p []byte) (n int, err error) {
+	if n, err = r.from.Read(p); err != nil {
+		r.err = err
+	}
+	return n, err
 }
 
 // isStdout reports whether path is another name of standard output, as /dev/stdout is.

@@ -95,6 +95,27 @@ func TestB19_HalfABackupIsNone(t *testing.T) {
 	}
 }
 
+// Only the node knows why it has cut off a backup, so the command points to its log.
+func TestBackupThatIsCutOffPointsToTheLog(t *testing.T) {
+	t.Parallel()
+	whole := backupOf(t, 3)
+	for _, sent := range []int{0, len(whole) / 2} {
+		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Onced-Node", "n1")
+			_, _ = w.Write(whole[:sent])
+			_ = http.NewResponseController(w).Flush()
+			panic(http.ErrAbortHandler)
+		}))
+		t.Cleanup(node.Close)
+		for _, to := range []string{"-", filepath.Join(t.TempDir(), "cut.onced")} {
+			got := runCommand(t, nil, "", "backup", "save", to, "--endpoints", node.URL)
+			if got.code != exitInternal || !strings.Contains(got.stderr, "search the nodes' logs") {
+				t.Errorf("%d bytes to %s: exit code %d, %s", sent, to, got.code, got.stderr)
+			}
+		}
+	}
+}
+
 // What is in a backup, and what has changed since another.
 func TestBackupsAreLookedInto(t *testing.T) {
 	t.Parallel()
