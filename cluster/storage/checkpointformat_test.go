@@ -10,16 +10,26 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// checkpointDigests has, for each format, the digest of the state below. Add a row for a new
-// format. Change a row only if nodes of both versions can use each other's files.
-var checkpointDigests = map[uint32]string{
-	1: "f120e0e9634ff89902f99014",
+// checkpointDigests has, for each format and feature level, the digest of the state below.
+// Add a row for a new format or level. Change a row only if nodes of both versions can use
+// each other's files.
+var checkpointDigests = map[[2]uint32]string{
+	{1, 3}: "f120e0e9634ff89902f99014",
+	{1, 4}: "632ca9ebaec9939e152ad8b0",
 }
 
 // A node takes another's files as they are if both name the same format. So the format
 // must rise when the same commands leave other bytes in the engine.
 func TestCheckpointFormatFollowsTheState(t *testing.T) {
 	t.Parallel()
+	for level := uint32(3); level <= fsm.Level; level++ {
+		if got := stateDigest(t, level); got != checkpointDigests[[2]uint32{checkpointFormat, level}] {
+			t.Errorf("at level %d the state has the digest %s, which is not that of format %d: raise checkpointFormat", level, got, checkpointFormat)
+		}
+	}
+}
+
+func stateDigest(t *testing.T, level uint32) string {
 	engine := fsm.NewMemory()
 	m := fsm.New(engine)
 	apply := func(c *fsm.Command) fsm.Result {
@@ -30,7 +40,7 @@ func TestCheckpointFormatFollowsTheState(t *testing.T) {
 		}
 		return r
 	}
-	apply(&fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level})
+	apply(&fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: level})
 	apply(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "orders"})
 	for i, op := range []fsmpb.Op{fsmpb.Op_OP_COMMIT, fsmpb.Op_OP_FAIL, fsmpb.Op_OP_RELEASE, fsmpb.Op_OP_EXTEND} {
 		key := fmt.Sprint("order-000", i)
@@ -50,7 +60,5 @@ func TestCheckpointFormatFollowsTheState(t *testing.T) {
 		_, _ = fmt.Fprintf(sum, "%x %x\n", key, value)
 		return true
 	})
-	if got := fmt.Sprintf("%x", sum.Sum(nil)[:12]); got != checkpointDigests[checkpointFormat] {
-		t.Errorf("the state has the digest %s, which is not that of format %d: raise checkpointFormat", got, checkpointFormat)
-	}
+	return fmt.Sprintf("%x", sum.Sum(nil)[:12])
 }

@@ -1,7 +1,7 @@
 {{- $name := include "onced.name" . -}}
 {{- $app := quote $name -}}
 {{- $pods := until (int (max 5 .Values.replicas)) -}}
-{{- if hasKey .Values.podLabels "app" }}{{ fail "podLabels: the label app selects the pods, and cannot be set" }}{{ end -}}
+{{- if hasKey (.Values.podLabels | default dict) "app" }}{{ fail "podLabels: the label app selects the pods, and cannot be set" }}{{ end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: {{ $app }}, labels: {app: {{ $app }}}}
@@ -15,7 +15,7 @@ spec:
   selector: {matchLabels: {app: {{ $app }}}}
   template:
     metadata:
-      labels: {{- toYaml (merge (dict "app" $name) .Values.podLabels) | nindent 8 }}
+      labels: {{- toYaml (merge (dict "app" $name) (.Values.podLabels | default dict)) | nindent 8 }}
       {{- with .Values.podAnnotations }}
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
