@@ -128,6 +128,9 @@ function nodesHealth() {
       others: others(),
     };
   }
+  if (!cluster.leader && !cluster.clusterId && cluster.nodes.some((n) => n.role === 'starting')) {
+    return { tone: 'bad', says: 'Not started: this node has no data.', means: 'Nothing is granted or replayed. See what it waits for with: onced check ready' };
+  }
   if (cluster.writesStalled) {
     const todo = cluster.leader ? `Read the log of ${cluster.leader}, which leads, and restart it.` : 'No leader is elected: read the logs of the nodes.';
     return { tone: 'bad', says: `No writes: ${cluster.writesStalled}.`, means: `Settled outcomes are still replayed. ${room || todo}`, others: others() };
