@@ -42,12 +42,15 @@ func (n *Node) firstStart(ctx context.Context) (done bool, err error) {
 	case err != nil:
 		reply <- bootstrapResult{err: &idem.Error{Code: idem.CodeNodeConflict, Detail: err.Error()}}
 	case !found.ready:
-		reply <- bootstrapResult{err: n.notFounded()}
+		why := strings.Join(append([]string{awaitingMembers}, found.waiting...), "; ")
+		reply <- bootstrapResult{err: &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo, Detail: why}}
 	default:
 		reply <- bootstrapResult{founded: !found.started}
 	}
 	return found.ready, err
 }
+
+const awaitingMembers = "first start: waiting for all members"
 
 // foundOrFollow starts this node as one of the first members, if the others agree.
 // Without mayFound it only follows a member that has started.
@@ -56,8 +59,8 @@ func (n *Node) foundOrFollow(ctx context.Context, mayFound bool) (firstRound, er
 	switch {
 	case err != nil:
 		return firstRound{}, err
-	case !found.ready && (mayFound || found.started):
-		n.waitFor("first start: waiting for all members", found.waiting)
+	case !found.ready && (n.cfg.Manual == nil || found.started):
+		n.waitFor(awaitingMembers, found.waiting)
 		return found, nil
 	case !found.ready:
 		n.waitFor(awaitingBootstrap, found.waiting)

@@ -59,7 +59,7 @@ func oracleAnswer(a *answer, now fsm.Moment) *idem.Answer {
 	switch a.res.Outcome {
 	case fsm.OutcomeReserved:
 		v.Token, v.AttemptID, v.Attempt = idem.FormatToken(r.Token), r.AttemptID, r.Attempt
-		v.Resumed = &a.res.Resumed
+		v.Resumed, v.Exclusive = &a.res.Resumed, r.Exclusive()
 		v.LeaseRemaining, v.LeaseRemainingMs = idem.FormatDuration(a.res.LeaseRemaining), new(max(0, a.res.LeaseRemaining.Milliseconds()))
 		if p := r.Previous; p != nil {
 			v.PreviousAttempt = &idem.PreviousAttempt{
