@@ -20,14 +20,14 @@ import (
 )
 
 var (
-	replicaFirst = flag.Int("replicas.first", 0, "first seed of TestReplicasAgree")
-	replicaLogs  = flag.Int("replicas.logs", nodetest.Length(24, 100), "logs of TestReplicasAgree")
+	replicaFirst = flag.Int("replicas.first", 0, "first seed of TestReplicasAgreeOnRandomLogs")
+	replicaLogs  = flag.Int("replicas.logs", nodetest.Length(24, 100), "logs of TestReplicasAgreeOnRandomLogs")
 )
 
-// TestReplicasAgree applies random logs to replicas with different histories. After every
+// TestReplicasAgreeOnRandomLogs applies each log to replicas with different histories. After every
 // entry they must have the same results, state hash and reads. Every operation and field of
 // fsm.proto must be in a command that was accepted.
-func TestReplicasAgree(t *testing.T) {
+func TestReplicasAgreeOnRandomLogs(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex // guards accepted
 	accepted := randomlog.Coverage{}
