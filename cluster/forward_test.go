@@ -37,7 +37,9 @@ func TestALargeAnswerIsRefilledFromTheAskersMachine(t *testing.T) {
 	}
 	// One new key prevents an answer from memory.
 	cmds = append(cmds, reserveCmd("fresh-among-large"))
-	d, err := follower.Propose(t.Context(), cmds, 0)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute) // a busy machine may elect meanwhile
+	defer cancel()
+	d, err := follower.Propose(ctx, cmds, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

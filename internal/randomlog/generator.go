@@ -155,7 +155,8 @@ func (g *Generator) reserve(m *fsm.Machine, c *fsm.Command) {
 	if ns, ok := m.Namespace(c.Namespace); ok && g.oneIn(3) {
 		c.CallerEpoch = rarely(g, 8, ns.CallerEpoch+1, ns.CallerEpoch)
 	}
-	born := m.Now().Add(fsm.Duration(g.duration() - g.duration()))
+	ahead, back := g.duration(), g.duration()
+	born := m.Now().Add(fsm.Duration(ahead - back))
 	switch g.rnd.IntN(20) {
 	case 0, 1, 2:
 		c.Key, c.Fingerprint = "", pick(g, "trade:x", "trade:y")

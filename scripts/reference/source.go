@@ -75,15 +75,3 @@ func lastName(e ast.Expr) string {
 	}
 	return ""
 }
-
-// declaration returns where one of the packages gives a constant or variable its value.
-func (s source) declaration(name string, packages ...string) *ast.ValueSpec {
-	for _, pkg := range packages {
-		for _, spec := range find[*ast.ValueSpec](s[pkg]...) {
-			if spec.Names[0].Name == name && len(spec.Values) == 1 {
-				return spec
-			}
-		}
-	}
-	return nil
-}
