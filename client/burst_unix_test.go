@@ -15,9 +15,10 @@ import (
 	"time"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/internal/nodetest"
 )
 
-const burstCalls = 5000
+var burstCalls = nodetest.Length(1000, 5000)
 
 // The calls are made by a process of their own, because the limit holds for a process.
 func TestABurstFitsIntoFewOpenFiles(t *testing.T) {
@@ -61,7 +62,7 @@ func burst(t *testing.T, url string) {
 		}
 		calls.Wait()
 		c.Close()
-		if runs.Load() != burstCalls {
+		if runs.Load() != int64(burstCalls) {
 			t.Errorf("%d runs", runs.Load())
 		}
 	}
