@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/idem"
 )
 
 const firstToken = "the-first-token"
@@ -27,4 +28,11 @@ func TestTheFirstTokenCountsOnlyOnAnEmptyNode(t *testing.T) {
 			t.Errorf("with the token %s: %d", token, got)
 		}
 	}
+}
+
+func TestABootstrapThatAMemberRefuses(t *testing.T) {
+	t.Parallel()
+	e := newEdge(t)
+	e.node.set(func() { e.node.err = &idem.Error{Code: idem.CodeNodeConflict, Detail: "n2 has data"} })
+	e.do("POST", BootstrapPath, "").problem(409, idem.CodeNodeConflict).says("n2 has data")
 }
