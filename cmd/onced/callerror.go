@@ -62,6 +62,9 @@ func (a *app) callError(err error, c called, out output) error {
 		if u.Sent {
 			hint = a.repeatHint(c, true)
 		}
+		if errors.Is(u.Err, client.ErrWrongCluster) {
+			return &exitError{exitUnavailable, u.Err.Error(), hint}
+		}
 		return &exitError{exitUnavailable, fmt.Sprintf("no node answered: %v", u.Err), hint}
 	}
 	p, ok := errors.AsType[*apicall.Refusal](err)

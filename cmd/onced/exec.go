@@ -232,7 +232,7 @@ func execRefused(err error, o execOptions, child *execChild) error {
 		} else if cause := apicall.Cause(err); cause != nil {
 			sentence += ": " + cause.Error()
 			if remedy := unreachedHint(cause); remedy != "" {
-				sentence, hint = fmt.Sprintf("no node of the cluster was reached, so nothing ran (%s): %v", p.Code, cause), remedy
+				sentence, hint = fmt.Sprintf("no endpoint leads to the cluster, so nothing ran (%s): %v", p.Code, cause), remedy
 			}
 		}
 	case idem.CodeInFlight:

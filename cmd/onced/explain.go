@@ -56,6 +56,9 @@ a retry or a new key is safe. Without CODE, list all codes. This works offline.`
 				if near := nearest(args[0], codes); near != "" {
 					hint = "did you mean: onced explain " + near
 				}
+				if same := codesWithStatus(args[0]); len(same) > 0 {
+					hint = "use the response's field code; these have that HTTP status: " + strings.Join(same, ", ")
+				}
 				return &exitError{exitNotFound, "there is no code " + quote(args[0]), hint}
 			}
 			if out.json {
@@ -78,6 +81,15 @@ func findExplanation(s string) (*errcode.Entry, bool) {
 		}
 	}
 	return nil, false
+}
+
+func codesWithStatus(status string) (codes []string) {
+	for _, e := range errcode.All {
+		if fmt.Sprint(e.Status()) == status {
+			codes = append(codes, string(e.Code))
+		}
+	}
+	return codes
 }
 
 func (a *app) explainAll(out output) error {

@@ -39,6 +39,7 @@ func TestExplainMistakes(t *testing.T) {
 	if got := runCommand(t, nil, "", "explain", "idempotency_uncertian"); got.code != exitNotFound || !strings.Contains(got.stderr, "onced explain idempotency_uncertain") {
 		t.Errorf("%+v", got)
 	}
+	runCommand(t, nil, "", "explain", "409").endsWith(t, exitNotFound, "idempotency_in_flight, idempotency_uncertain")
 	if got := runCommand(t, nil, "", "explain", "Uncertain"); got.code != exitOK || !strings.Contains(got.stdout, "onced resolve") {
 		t.Errorf("%+v", got)
 	}

@@ -20,7 +20,7 @@ import (
 func (a *app) nodeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "node",
-		Short: "List, add, drain, remove and replace nodes",
+		Short: "List, add, drain and remove nodes, also to replace one",
 		Long: `List, add, drain and remove nodes.
 
 To replace a node, add the new one and remove the old one, in either order.`,

@@ -57,6 +57,7 @@ var All = []*Entry{
 		Node:  &NodeResponse{409, "Outcome uncertain", "the holder stopped and its outcome is not known: the holder or an operator must settle the key", 0},
 		Guard: &GuardResponse{409, "Outcome uncertain"},
 		Causes: "The work may or may not have happened. The holder reported a doubt, or its lease ended without an outcome. " +
+			"A guard reports a doubt when the service times out or fails; if it gave no response, the first caller gets this code with 502 or 504. " +
 			"The detail says if a redrive was refused, and why.",
 		Remedy: "Do not run, and do not use a new key. The holder can still commit, and a probe or a retry with redrive may settle the key. " +
 			"Otherwise check whether the effect happened, and record that with onced resolve. " +

@@ -79,6 +79,7 @@ test("Prisma's time limit does not end the transaction under a nested write", as
 });
 
 test("a Prisma extension that moves queries into its own transaction is refused", async () => {
+  // eslint-disable-next-line @typescript-eslint/no-explicit-any -- Prisma has no name for this type
   const key = randomUUID(), $allOperations = async ({ args, query }: any) =>
     (await prisma.$transaction([prisma.$executeRaw`SELECT set_config('app.tenant', '7', true)`, query(args)]))[1];
   const place = (db: unknown) => client.tx(db as typeof prisma, { key }, async (tx) => void (await tx.order.create({ data: { key, receipt: "" } })));
