@@ -1,0 +1,98 @@
+package io.github.onced;
+
+import java.time.Duration;
+
+/**
+ * Describes work that is to run once. It is immutable: each method returns a changed copy.
+ *
+ * <pre>{@code
+ * Call.key("charge", order.id()).request(order).waitFor(Duration.ofSeconds(10))
+ * }</pre>
+ */
+public final class Call {
+    final String key;
+    final String operation;
+    final Object request;
+    final Duration ttl;
+    final Duration lease;
+    final Duration wait;
+    final Duration redriveFor;
+
+    private Call(
+            String key,
+            String operation,
+            Object request,
+            Duration ttl,
+            Duration lease,
+            Duration wait,
+            Duration redriveFor) {
+        this.key = key;
+        this.operation = operation;
+        this.request = request;
+        this.ttl = ttl;
+        this.lease = lease;
+        this.wait = wait;
+        this.redriveFor = redriveFor;
+    }
+
+    /**
+     * Begins a call whose key is these ids, joined with colons. An id is any printable text, a number or a UUID. A key
+     * that the API would refuse is stored as a digest, the same as in the other clients.
+     *
+     * @throws IllegalArgumentException if a part is null, empty, or an object's default text
+     */
+    public static Call key(Object... parts) {
+        return new Call(Keys.of(parts), null, null, null, null, Duration.ZERO, null);
+    }
+
+    /** Returns the key as it is stored. */
+    public String storedKey() {
+        return key;
+    }
+
+    /** Names the kind of work, such as "payments.charge". The same key with another operation is a {@link Conflict}. */
+    public Call operation(String operation) {
+        return new Call(key, operation, request, ttl, lease, wait, redriveFor);
+    }
+
+    /** Says what the caller wants done. The same key with another request is a {@link Conflict}. */
+    public Call request(Object request) {
+        return new Call(key, operation, request, ttl, lease, wait, redriveFor);
+    }
+
+    /** Sets how long the outcome is replayed. The default is set in the namespace. */
+    public Call ttl(Duration ttl) {
+        return new Call(key, operation, request, atLeast(1, "ttl", ttl), lease, wait, redriveFor);
+    }
+
+    /** Sets how long the key stays claimed if this program dies. The default is set in the namespace. */
+    public Call lease(Duration lease) {
+        return new Call(key, operation, request, ttl, atLeast(1, "lease", lease), wait, redriveFor);
+    }
+
+    /** Sets how long to wait for the outcome if another call is doing the work. By default it is {@link InFlight} at once. */
+    public Call waitFor(Duration wait) {
+        return new Call(key, operation, request, ttl, lease, atLeast(0, "waitFor", wait), redriveFor);
+    }
+
+    /**
+     * Lets a retry run an uncertain key again, for so long after the first attempt: 1 s to 30 days. Every effect of the
+     * work must go to a receiver that runs an {@link Attempt#effectId} once, and remembers it for longer than this.
+     * Otherwise the effect can happen twice.
+     */
+    public Call redriveFor(Duration window) {
+        return new Call(key, operation, request, ttl, lease, wait, atLeast(1000, "redriveFor", window));
+    }
+
+    static Duration atLeast(long millis, String name, Duration d) {
+        if (d == null || d.compareTo(Duration.ofMillis(millis)) < 0 || d.toDays() > 36_500) {
+            throw new IllegalArgumentException(name + " must be between " + millis + " ms and 100 years, not " + d);
+        }
+        return d;
+    }
+
+    @Override
+    public String toString() {
+        return key;
+    }
+}

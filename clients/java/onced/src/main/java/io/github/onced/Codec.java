@@ -1,0 +1,41 @@
+package io.github.onced;
+
+import com.fasterxml.jackson.databind.ObjectMapper;
+import java.lang.reflect.Type;
+import java.util.function.BiFunction;
+import java.util.function.Function;
+
+/** Writes requests and results as JSON, and reads results back. It must be safe for concurrent use. */
+public interface Codec {
+    /** Returns the value as JSON. */
+    String encode(Object value) throws Exception;
+
+    /** Returns the value of the type that the JSON stands for. */
+    Object decode(String json, Type type) throws Exception;
+
+    /** Returns a codec that uses your own mapper of Jackson 2. */
+    static Codec jackson(ObjectMapper mapper) {
+        return new JacksonCodec(mapper);
+    }
+
+    /**
+     * Returns a codec of two functions. For a mapper of Jackson 3:
+     *
+     * <pre>{@code
+     * Codec.of(mapper::writeValueAsString, (json, type) -> mapper.readValue(json, mapper.constructType(type)))
+     * }</pre>
+     */
+    static Codec of(Function<Object, String> encode, BiFunction<String, Type, Object> decode) {
+        return new Codec() {
+            @Override
+            public String encode(Object value) {
+                return encode.apply(value);
+            }
+
+            @Override
+            public Object decode(String json, Type type) {
+                return decode.apply(json, type);
+            }
+        };
+    }
+}
