@@ -53,7 +53,8 @@ func TestGoldenSnapshot(t *testing.T) {
 	later.restore()
 	later.must(settle(settlement("order-0000000z", committed, "o1")))
 	later.must(redact("order-0000000a"))
-	for name, m := range map[string]*Machine{"snapshot_3.bin": rich.m, "snapshot_3_restored.bin": later.m} {
+	kept, _ := releasedAt(t, keptEffectLevel, false)
+	for name, m := range map[string]*Machine{"snapshot_3.bin": rich.m, "snapshot_3_restored.bin": later.m, "snapshot_3_kept_effect.bin": kept.m} {
 		today := snapshotOf(t, m)
 		b := golden(t, name, today)
 		got := restored(t, b)

@@ -45,7 +45,7 @@ func (m *Machine) redrive(sp *namespaceState, r *Record, c *Command, key string)
 		return refuseSpent(r)
 	}
 	if why := m.noRedrive(sp.ns, r, c, m.Moment()); why != "" {
-		return refuseWith(idem.CodeUncertain, "nobody knows whether the work was done, and it is not redriven: "+why+"; the holder or a person settles the key", r)
+		return refuseWith(idem.CodeUncertain, "nobody knows whether the work was done, and it is not redriven: "+why+"; the holder or an operator settles the key", r)
 	}
 	if sp.ns.Held() {
 		return refuseHeld(sp.ns, r)

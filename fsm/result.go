@@ -110,9 +110,9 @@ func (m *Machine) refuseInFlight(r *Record) Result {
 
 func refuseUncertain(r *Record) Result {
 	if r.Doubted() {
-		return refuseWith(idem.CodeUncertain, "the holder of the key stopped and does not know whether its work was done; the holder or a person settles the key", r)
+		return refuseWith(idem.CodeUncertain, "the holder of the key stopped and does not know whether its work was done; the holder or an operator settles the key", r)
 	}
-	return refuseWith(idem.CodeUncertain, "the lease of the key is over and nobody has said whether the work was done; the holder or a person settles the key", r)
+	return refuseWith(idem.CodeUncertain, "the lease of the key is over and nobody has said whether the work was done; the holder or an operator settles the key", r)
 }
 
 func refuseSpent(r *Record) Result {

@@ -195,10 +195,11 @@ func (a *app) addNode(cmd *cobra.Command, client *apiClient, f clusterdir.Folder
 	if len(shared) > 0 {
 		names = "\n  its certificate has the names that the others share: " + strings.Join(shared, ", ")
 	}
-	_, err = fmt.Fprintf(a.stdout, `made %s%s%s
-  copy it to %s within an hour, and there: onced server --config %s/onced.toml
-  then watch it join: onced node ls
-`, filepath.Join(string(f), p.ID), former, names, p.Host, p.ID)
+	next := fmt.Sprintf("copy it to %s within an hour, and there: onced server --config %s/onced.toml", p.Host, p.ID)
+	if p.IsPod() {
+		next = fmt.Sprintf("apply its Secret: onced init --secrets --dir %s | kubectl apply -f -\n  within an hour, start the pod %s, or delete it if it exists", f.Shell(), p.ID)
+	}
+	_, err = fmt.Fprintf(a.stdout, "made %s%s%s\n  %s\n  then watch it join: onced node ls\n", filepath.Join(string(f), p.ID), former, names, next)
 	return err
 }
 

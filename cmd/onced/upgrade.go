@@ -14,8 +14,7 @@ func (a *app) upgradeCommand() *cobra.Command {
 		Short: "Show, finish or hold a rolling upgrade",
 		Long: `Upgrade one node at a time. Until the upgrade is finished you can roll back the same
 way; the new version's features become available after that. An upgrade finishes
-automatically once every node has run the new version for 24 hours. A feature level
-that is still open, as level 4 is, waits for onced upgrade finish.`,
+automatically once every node has run the new version for 24 hours.`,
 		Example: "  onced upgrade status\n  onced upgrade finish",
 		Args:    cobra.ArbitraryArgs,
 		RunE:    groupRun,

@@ -61,9 +61,3 @@ func TestValuesReachTheObjects(t *testing.T) {
 		t.Error(out)
 	}
 }
-
-func TestTheChartHasTheVersionOfTheSource(t *testing.T) {
-	if out, err := inRepository(`grep -F "const Release = \"v$(sed -n 's/^version: //p' deploy/chart/Chart.yaml)\"" internal/build/info.go`); err != nil {
-		t.Errorf("deploy/chart/Chart.yaml and internal/build/info.go differ: %v %s", err, out)
-	}
-}

@@ -57,6 +57,9 @@ func (r Release) Places(replicas int) ([]Place, error) {
 	return places, nil
 }
 
+// IsPod reports whether p has the host name of one of the chart's pods.
+func (p Place) IsPod() bool { return podAddress.MatchString(p.At(p.HTTP)) }
+
 func (r Release) podDomain() string { return r.Name + "-nodes." + r.Namespace + ".svc" }
 
 // Hosts returns the names that all nodes' certificates need. The pods' names are

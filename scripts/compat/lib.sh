@@ -11,7 +11,7 @@ export PYTHONDONTWRITEBYTECODE=1
 serve() {
 	stop_server
 	: >"$work/dev.json"
-	"$1" dev --port "${PORT:-5960}" -o json >"$work/dev.json" 2>"$work/dev.log" &
+	"$1" dev --port "${PORT:-5780}" -o json >"$work/dev.json" 2>"$work/dev.log" &
 	server=$!
 	until [ -s "$work/dev.json" ]; do
 		kill -0 "$server" 2>/dev/null || { cat "$work/dev.log" >&2 && exit 1; }
