@@ -11,19 +11,18 @@ usage: bench.sh COMMAND [ARGUMENTS]
             of a million records, against a release. Ends with the table of all
             targets. About 16 minutes. The arguments of peers, and
             --keep DIR       keep the filled clusters there, for later runs
-  peers     onced's clients and gateway beside etcd, Redis, PostgreSQL and nginx,
-            each asked in turn. About 8 minutes on a quiet machine. Writes each
+  peers     onced's clients and gateway beside etcd, Valkey, PostgreSQL and nginx,
+            each asked in turn. About 14 minutes on a quiet machine. Writes each
             part into docs/BENCHMARKS.md if it measures all its rows. On Debian:
-            apt-get install redis-server postgresql nginx python3 nodejs; etcd is
-            taken from PATH, or fetched. Arguments:
+            apt-get install postgresql nginx python3-venv nodejs npm default-jdk
+            maven. Arguments:
+            --etcd BINARY    etcd 3.7 or newer (default: etcd in PATH)
+            --valkey BINARY  Valkey 9.1 or newer (default: valkey-server in PATH)
             --quick          one round of short measurements, nothing written
             --rounds N (5)   --for LENGTH (2s)   --warmup LENGTH (500ms)
-            --only PARTS     guard,apart,tls,replay,gateway,languages,batches
-            --systems LIST   onced,etcd,redis,postgres,onced-tls,etcd-tls,
-                             gateway,nginx,python,typescript, and the clients'
-                             rivals: python-powertools,python-redis,
-                             typescript-powertools,fastapi,fastapi-redis,
-                             express,express-redis
+            --only PARTS     guard,release,languages,java,replay,gateway,apart,
+                             tls,floor
+            --systems LIST   only these, named as in the tables
             --callers N      only the rows with so many callers
             --profiles DIR   a CPU profile of each row's Go callers, nothing written
             --onced-args S   more arguments for each node of onced
@@ -68,7 +67,6 @@ floor | peers | targets) # the clients of the peers are in a module of their own
 	commit=$(git rev-parse --short=12 HEAD 2>/dev/null || echo unknown)
 	if [ -n "$(git status --porcelain -- '*.go' go.mod clients 2>/dev/null)" ]; then commit="$commit and changes"; fi
 	go build -o bin/ ./cmd/onced
-	if etcd=$(scripts/etcd.sh); then PATH=$PATH:${etcd%/*}; fi # not every part needs it
 	exec bin/benchpeers "$command" --onced bin/onced --commit "$commit" --document docs/BENCHMARKS.md "$@"
 	;;
 age)

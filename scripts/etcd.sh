@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Prints the path of an etcd server for comparisons: the one in PATH, or else Debian's,
-# which it unpacks once. Installing that package would also start a service.
+# Prints the path of an etcd server for comparisons under faults: the one in PATH, or else
+# Debian's, which it unpacks once. Installing that package would also start a service.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 

@@ -30,37 +30,31 @@ func TestSystems(t *testing.T) {
 	}
 	postgresDir, _ := postgresBin()
 	needs := map[string]string{
-		nameEtcd: "etcd", nameEtcdTLS: "etcd", nameRedis: "redis-server", namePostgres: filepath.Join(postgresDir, "postgres"),
-		nameNginx: nginxBin(), namePython: "python3", nameTypeScript: "node",
+		nameEtcd: "etcd", nameEtcdTLS: "etcd", nameValkey: "valkey-server", nameReplicas: "valkey-server",
+		namePostgres: filepath.Join(postgresDir, "postgres"), nameNginx: nginxBin(), namePython: "python3", nameTypeScript: "node", nameJava: "mvn",
 	}
-	systems := newSystems("../..", bin, nil)
-	begin := func(t *testing.T, s system) {
-		dir := serverDir(t)
-		t.Cleanup(s.end)
-		if err := s.begin(t.Context(), dir); err != nil {
-			t.Fatal(err)
-		}
+	root, err := filepath.Abs("../..")
+	if err != nil {
+		t.Fatal(err)
 	}
-	begin(t, systems[nameOnced]) // others use it
 	names := systemNames
 	if os.Getenv("ONCED_LONG") == "" {
-		names = names[:slices.Index(names, namePythonPowertools)] // the others install packages
+		names = names[:slices.Index(names, nameJava)]
 	}
 	for _, name := range names {
 		t.Run(name, func(t *testing.T) {
-			if _, err := exec.LookPath(cmp.Or(needs[name], bin)); err != nil {
-				t.Skipf("%s is not installed: %v", name, err)
+			systems := newSystems(root, binaries{bin, needs[nameEtcd], needs[nameValkey]}, nil)
+			for _, name := range slices.Compact([]string{storeOf(name), name}) {
+				if _, err := exec.LookPath(cmp.Or(needs[name], bin)); err != nil {
+					t.Skipf("%s is not installed: %v", name, err)
+				}
+				dir := serverDir(t)
+				t.Cleanup(systems[name].end)
+				if err := systems[name].begin(t.Context(), dir); err != nil {
+					t.Fatal(err)
+				}
 			}
 			s := systems[name]
-			if usesRedis(name) && name != nameRedis {
-				if _, err := exec.LookPath(needs[nameRedis]); err != nil {
-					t.Skipf("%s is not installed: %v", nameRedis, err)
-				}
-				begin(t, systems[nameRedis])
-			}
-			if name != nameOnced {
-				begin(t, s)
-			}
 			if f := s.facts(); f.Version == "" || strings.Contains(f.Version, " ") {
 				t.Errorf("version %q", f.Version)
 			}
@@ -113,6 +107,15 @@ func TestWhatIsLaunchedIsEnded(t *testing.T) {
 		t.Errorf("it runs, or does not tell what it said: %v", err)
 	}
 	_ = syscall.Kill(-p.Pid(), syscall.SIGKILL) // its sleep is in the same group
+}
+
+// TestMain serves the child that the part floor starts.
+func TestMain(m *testing.M) {
+	if slices.Contains(os.Args, "echo-server") {
+		main()
+		return
+	}
+	m.Run()
 }
 
 func TestTreeCPU(t *testing.T) {
@@ -273,5 +276,42 @@ func TestTheTablesAreTheCommands(t *testing.T) {
 		if !slices.Contains(names, b.name) {
 			t.Errorf("no place for %s", b.name)
 		}
+	}
+}
+
+func TestAnOldPeerIsRefused(t *testing.T) {
+	for said, accepted := range map[string]bool{"3.4.23": false, "3.6.16": false, "unknown": false, "3.7.1": true, "3.10.0": true, "4.0.0-rc.1": true} {
+		b := binaries{etcd: filepath.Join(t.TempDir(), "etcd")}
+		if err := os.WriteFile(b.etcd, []byte("#!/bin/sh\necho etcd Version: "+said+"\necho Git SHA: 1\n"), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		if err := b.findPeers([]string{nameOnced, nameEtcdTLS}); accepted != (err == nil) || err != nil && !strings.Contains(err.Error(), said) {
+			t.Errorf("%s: %v", said, err)
+		}
+	}
+	if err := new(binaries).findPeers([]string{nameReplicas}); err == nil || !strings.Contains(err.Error(), "--valkey") {
+		t.Errorf("without Valkey: %v", err)
+	}
+}
+
+func TestAPartThatFailsDoesNotStopTheOthers(t *testing.T) {
+	page := filepath.Join(t.TempDir(), "page.md")
+	text, err := os.ReadFile(benchmarks)
+	if err := cmp.Or(err, os.WriteFile(page, text, 0o644)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := fileSystem(os.TempDir()); err != nil {
+		t.Skip(err)
+	}
+	o, err := parse("peers", []string{"--onced", "missing", "--only", "guard,floor", "--systems", nameOnced, "--rounds", "1", "--document", page, "-o", page + ".json"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	o.floorFor = 200 * time.Millisecond
+	if err := compare(t.Context(), o); err == nil || !strings.Contains(err.Error(), "the part guard failed") {
+		t.Errorf("%v", err)
+	}
+	if after, _ := os.ReadFile(page); string(after) == string(text) {
+		t.Error("the part after it was not written")
 	}
 }

@@ -34,7 +34,6 @@ func count(n int, err error) (int, error) {
 type calls struct {
 	guard  func(ctx context.Context, key string) error
 	replay func(ctx context.Context, key string) error
-	batch  func(ctx context.Context, keys []string) error // nil unless the plan asks for it
 	close  func()
 }
 
@@ -100,17 +99,12 @@ func (c calls) operation(w work, written *[]string) bench.Op {
 			n++
 			return count(1, c.replay(ctx, (*written)[n%len(*written)]))
 		}
-		key, size := freshKey(), 1
-		var err error
-		if w == guardBatch {
-			size, err = batch, c.batch(ctx, append(freshKeys(batch-1), key))
-		} else {
-			err = c.guard(ctx, key)
-		}
+		key := freshKey()
+		err := c.guard(ctx, key)
 		if err == nil {
 			*written = append((*written)[:0], key)
 		}
-		return count(size, err)
+		return count(1, err)
 	}
 }
 

@@ -3,10 +3,12 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -41,4 +43,30 @@ func TestAProxyThatRunsTheServiceTwiceEndsTheRun(t *testing.T) {
 	if _, err := p.run(t.Context(), shortJob); err == nil || !strings.Contains(err.Error(), "the service ran") {
 		t.Error(err)
 	}
+}
+
+func TestJoinedCallersShareASendAndItsError(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		sent, proceed := make(chan []int, 100), make(chan struct{})
+		send := joined(func(_ context.Context, items ...int) error {
+			sent <- items
+			<-proceed
+			return fmt.Errorf("%d items", len(items))
+		})
+		errs := make([]error, pipelines+5)
+		for i := range errs {
+			go func() { errs[i] = send(t.Context(), i) }()
+			synctest.Wait()
+		}
+		if len(sent) != pipelines {
+			t.Errorf("%d sends are under way", len(sent))
+		}
+		close(proceed)
+		synctest.Wait()
+		for i, err := range errs {
+			if want := map[bool]string{true: "1 items", false: "5 items"}[i < pipelines]; fmt.Sprint(err) != want {
+				t.Errorf("caller %d: %v, want %s", i, err, want)
+			}
+		}
+	})
 }

@@ -22,6 +22,7 @@ import (
 
 // etcd is a cluster of three nodes.
 type etcd struct {
+	bin       string
 	nodes     []*localcluster.Process
 	endpoints []string
 	secure    bool // with TLS for clients and between the nodes
@@ -54,7 +55,7 @@ func (e *etcd) begin(ctx context.Context, dir string) error {
 			"--initial-cluster", strings.Join(members, ","), "--initial-cluster-state", "new",
 			"--logger", "zap", "--log-level", "warn", "--quota-backend-bytes", databaseMax,
 		}
-		p, err := launch(dir, name, nil, "etcd", append(args, tlsArgs...)...)
+		p, err := launch(dir, name, nil, e.bin, append(args, tlsArgs...)...)
 		if err != nil {
 			return err
 		}
@@ -96,7 +97,7 @@ func (e *etcd) end() { localcluster.Stop(syscall.SIGKILL, e.nodes...) }
 func (e *etcd) pids() []int { return pidsOf(e.nodes) }
 
 func (e *etcd) facts() facts {
-	said, _ := output("etcd", "--version")
+	said, _ := output(e.bin, "--version")
 	if e.secure {
 		return facts{nameEtcdTLS, version(said, "etcd Version:"), "three nodes with TLS for clients and peers; no authentication of clients"}
 	}
@@ -132,48 +133,22 @@ func (e *etcd) leader(ctx context.Context) (string, error) {
 	return leads, nil
 }
 
-// etcdClaim turns t into a transaction that claims a key if it does not exist, and
-// otherwise returns it.
-func etcdClaim(t clientv3.Txn, key string, opts ...clientv3.OpOption) clientv3.Txn {
-	return t.If(clientv3.Compare(clientv3.Version(key), "=", 0)).
-		Then(clientv3.OpPut(key, claim(key), opts...)).Else(clientv3.OpGet(key))
-}
-
 // etcdGuard is a guarded operation: it claims the key, and settles it if nobody has changed it since.
-// With a lease the key disappears after its ttl; without one it stays until somebody
-// removes it.
-func etcdGuard(ctx context.Context, c *clientv3.Client, key string, lease bool) error {
-	var opts []clientv3.OpOption
-	if lease {
-		granted, err := c.Grant(ctx, int64(ttl.Seconds()))
-		if err != nil {
-			return err
-		}
-		opts = append(opts, clientv3.WithLease(granted.ID))
-	}
-	claimed, err := etcdClaim(c.Txn(ctx), key, opts...).Commit()
+func etcdGuard(ctx context.Context, c *clientv3.Client, key string) error {
+	claimed, err := c.Txn(ctx).If(clientv3.Compare(clientv3.Version(key), "=", 0)).
+		Then(clientv3.OpPut(key, claim(key))).Else(clientv3.OpGet(key)).Commit()
 	if err != nil {
 		return err
 	}
 	settled, err := c.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", claimed.Header.Revision)).
-		Then(clientv3.OpPut(key, responseTo(key), opts...)).Commit()
-	if err == nil && (!claimed.Succeeded || !settled.Succeeded) {
-		err = errWrong
-	}
-	return err
+		Then(clientv3.OpPut(key, responseTo(key))).Commit()
+	return checked(err, err == nil && claimed.Succeeded && settled.Succeeded)
 }
 
-// etcdReplay gets an outcome with a linearizable read, or with the transaction of a claim.
-func etcdReplay(ctx context.Context, c *clientv3.Client, key string, asClaim bool) error {
-	holds := func(got *clientv3.GetResponse) bool {
-		return got != nil && len(got.Kvs) == 1 && string(got.Kvs[0].Value) == responseTo(key)
-	}
-	if asClaim {
-		got, err := etcdClaim(c.Txn(ctx), key).Commit()
-		return checked(err, err == nil && holds((*clientv3.GetResponse)(got.Responses[0].GetResponseRange())))
-	}
+// etcdReplay gets an outcome with a linearizable read.
+func etcdReplay(ctx context.Context, c *clientv3.Client, key string) error {
 	got, err := c.Get(ctx, key)
-	return checked(err, holds(got))
+	return checked(err, err == nil && len(got.Kvs) == 1 && string(got.Kvs[0].Value) == responseTo(key))
 }
 
 // run calls the leader. One shared connection serves etcd best.
@@ -185,8 +160,8 @@ func (e *etcd) run(ctx context.Context, j job) (*bench.Result, error) {
 	return runCallers(ctx, j, j.work == guardApart, func() (calls, error) {
 		c, err := e.dial(leader)
 		return calls{
-			guard:  func(ctx context.Context, key string) error { return etcdGuard(ctx, c, key, j.work == guardHonest) },
-			replay: func(ctx context.Context, key string) error { return etcdReplay(ctx, c, key, j.work == replayTxn) },
+			guard:  func(ctx context.Context, key string) error { return etcdGuard(ctx, c, key) },
+			replay: func(ctx context.Context, key string) error { return etcdReplay(ctx, c, key) },
 			close:  func() { c.Close() },
 		}, err
 	})

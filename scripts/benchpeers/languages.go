@@ -7,18 +7,17 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/onced/onced/internal/bench"
 )
 
-// language is a program in another language that calls the cluster, or a rival. It gets
+// language is a program that calls the cluster with one of its clients, or a rival. It gets
 // a scriptJob as its argument. It prints a phase after its warm-up, and another after
 // the measured time. It fails at the first error or wrong answer.
 type language struct{ script }
-
-// nodeWarmups is how many times the usual warm-up Node.js gets, for its compiler.
-const nodeWarmups = 4
 
 type scriptJob struct {
 	Guard    string    `json:"guard"`
@@ -35,11 +34,38 @@ type phase struct {
 	LatenciesMs         []float64
 }
 
-func (l *language) begin(ctx context.Context, _ string) error {
-	if l.guard != byOnced {
+func (l *language) begin(ctx context.Context, dir string) (err error) {
+	switch {
+	case l.guard != byOnced:
 		return l.install(ctx)
+	case l.kind == golang:
+		module := l.root
+		if l.release != nil {
+			module = l.release.source
+		}
+		l.built = filepath.Join(dir, "callers")
+		_, err = runIn(ctx, module, "go", "build", "-buildvcs=false", "-o", l.built, l.path("scripts/benchpeers/gocallers/main.go"))
+	case l.kind == java:
+		err = l.compileJava(ctx, dir)
+	default:
+		_, err = exec.LookPath(l.interpreter())
 	}
-	_, err := exec.LookPath(l.interpreter())
+	return err
+}
+
+// compileJava builds the Java client, and the callers into dir.
+func (l *language) compileJava(ctx context.Context, dir string) error {
+	list := filepath.Join(dir, "classpath")
+	_, err := runIn(ctx, l.path("clients/java/onced"), "mvn", "-B", "-q", "compile", "dependency:build-classpath", "-DincludeScope=runtime", "-Dmdep.outputFile="+list)
+	if err != nil {
+		return err
+	}
+	jars, err := os.ReadFile(list)
+	if err != nil {
+		return err
+	}
+	l.built = dir + ":" + l.path("clients/java/onced/target/classes") + ":" + string(jars)
+	_, err = runIn(ctx, dir, "javac", "-Xlint:all", "-cp", l.built, "-d", dir, l.path("scripts/benchpeers/Callers.java"))
 	return err
 }
 
@@ -47,12 +73,15 @@ func (l *language) end() {} // each run ends its program
 
 func (l *language) pids() []int {
 	if l.guard != byOnced {
-		return l.redis.pids()
+		return l.store.pids()
 	}
 	return l.cluster.pids()
 }
 
 func (l *language) run(ctx context.Context, j job) (*bench.Result, error) {
+	j.warmup *= l.kind.warmups
+	ctx, cancel := context.WithTimeout(ctx, j.warmup+j.measured+2*time.Minute) // a program that hangs is an error
+	defer cancel()
 	cmd, err := l.command(ctx, j)
 	if err != nil {
 		return nil, err
@@ -73,26 +102,26 @@ func (l *language) run(ctx context.Context, j job) (*bench.Result, error) {
 	}
 	out.Close()
 	if err := cmp.Or(cmd.Wait(), err); err != nil {
-		return nil, fmt.Errorf("%s: %w", cmd.Args[1], err)
+		return nil, fmt.Errorf("its program: %w", cmp.Or(ctx.Err(), err))
 	}
 	return last.result(), nil
 }
 
 func (l *language) command(ctx context.Context, j job) (*exec.Cmd, error) {
-	if !l.python {
-		j.warmup *= nodeWarmups
-	}
 	asked := scriptJob{
-		Guard: l.guard, Redis: l.redis.address, Callers: j.callers, Threads: j.work == guardThreads,
+		Guard: l.guard, Redis: l.store.address, Callers: j.callers, Threads: j.work == guardThreads,
 		Padding: padding, Phases: []float64{j.warmup.Seconds(), j.measured.Seconds()},
 	}
 	if j.work.replays() {
 		asked.Replayed = replayedKeys
 	}
-	args, env, err := l.invocation(ctx, "callers", asked)
-	cmd := exec.CommandContext(ctx, l.interpreter(), args...)
+	line, env, err := l.invocation(ctx, "callers", asked)
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
 	cmd.Env, cmd.Stderr = append(cleanEnvironment(), env...), os.Stderr
-	return cmd, err
+	return cmd, nil
 }
 
 func (p phase) result() *bench.Result {

@@ -1,4 +1,4 @@
-// Command benchpeers compares onced with etcd, Redis, PostgreSQL and nginx on this machine. It
+// Command benchpeers compares onced with etcd, Valkey, PostgreSQL and nginx on this machine. It
 // measures them alternately in the same run, and prints the ratios.
 // scripts/bench.sh targets, peers and floor run it. docs/BENCHMARKS.md
 // explains what each system does, and why. It needs Linux.

@@ -14,7 +14,7 @@ type figure struct {
 	Clients      int     `json:"clients"`
 	Round        int     `json:"round"`
 	OpsPerSecond float64 `json:"opsPerSecond"`
-	P50          float64 `json:"p50Ms"` // of a call, which can be a batch
+	P50          float64 `json:"p50Ms"`
 	P99          float64 `json:"p99Ms"`
 	ServerCPU    float64 `json:"serverCpuUs"`
 	ClientCPU    float64 `json:"clientCpuUs"`

@@ -106,7 +106,6 @@ func (o *onced) run(ctx context.Context, j job) (*bench.Result, error) {
 		return calls{
 			guard:  func(ctx context.Context, key string) error { return oncedDo(ctx, c, key, 1) },
 			replay: func(ctx context.Context, key string) error { return oncedDo(ctx, c, key, 0) },
-			batch:  func(ctx context.Context, keys []string) error { return oncedBatch(ctx, c, keys) },
 			close:  func() { c.Close() },
 		}, err
 	})
@@ -120,31 +119,6 @@ func oncedDo(ctx context.Context, c *client.Client, key string, wantRuns int) er
 		return want, nil
 	})
 	return checked(err, runs == wantRuns && got.Replayed == (runs == 0) && got.Value == want)
-}
-
-// oncedBatch reserves the keys in one call, and commits them in a second.
-func oncedBatch(ctx context.Context, c *client.Client, keys []string) error {
-	ops := make([]client.BatchOperation, len(keys))
-	for i, key := range keys {
-		ops[i] = client.ReserveRequest{Key: key}
-	}
-	results, err := c.Batch(ctx, ops...)
-	if err != nil {
-		return err
-	}
-	for i, r := range results {
-		if err := checked(r.Err, r.Reservation != nil && r.Reservation.Claim != nil); err != nil {
-			return err
-		}
-		ops[i] = client.CommitRequest{Key: keys[i], Token: r.Reservation.Claim.Token, Response: responseTo(keys[i])}
-	}
-	results, err = c.Batch(ctx, ops...)
-	for _, r := range results {
-		if r.Err != nil {
-			return r.Err
-		}
-	}
-	return err
 }
 
 func pidsOf(all []*localcluster.Process) []int {

@@ -12,7 +12,7 @@ import (
 
 // options are the command-line options.
 type options struct {
-	onced     string // path of the binary
+	binaries
 	oncedArgs string
 	commit    string
 	systems   []string
@@ -31,12 +31,16 @@ type options struct {
 
 // parse reads the arguments of the command peers or targets.
 func parse(command string, args []string) (o options, err error) {
-	allParts := partNames()
+	allParts := append(partNames(), partFloor)
 	if command == "targets" {
-		allParts = append(allParts, partSize)
+		for _, p := range longParts {
+			allParts = append(allParts, p.name)
+		}
 	}
 	f := flag.NewFlagSet(command, flag.ExitOnError)
 	f.StringVar(&o.onced, "onced", "bin/onced", "the binary")
+	f.StringVar(&o.etcd, "etcd", "etcd", "the binary of etcd "+etcdVersion+" or newer")
+	f.StringVar(&o.valkey, "valkey", "valkey-server", "the binary of Valkey "+valkeyVersion+" or newer")
 	f.StringVar(&o.oncedArgs, "onced-args", "", "more arguments for each node, as in \"--snapshot-threshold 8192\"")
 	f.StringVar(&o.commit, "commit", "unknown", "the commit that is measured")
 	systems := f.String("systems", strings.Join(systemNames, ","), "systems to measure")
@@ -70,7 +74,7 @@ func parse(command string, args []string) (o options, err error) {
 	if f.NArg() > 0 || o.rounds < 1 || o.timing.measured <= 0 || o.timing.warmup < 0 {
 		return o, fmt.Errorf("--rounds of 1 or more, --for above zero, and no other arguments: %q", f.Args())
 	}
-	if len(o.needed()) == 0 && !slices.Contains(o.parts, partSize) {
+	if len(o.needed(o.parts...)) == 0 && !slices.ContainsFunc(o.parts, func(p string) bool { return !slices.Contains(partNames(), p) }) {
 		return o, errors.New("no row matches --only, --systems and --callers together")
 	}
 	o.onced, err = filepath.Abs(o.onced)
@@ -103,23 +107,19 @@ func choose(flagName, list string, known []string) ([]string, error) {
 	return chosen, nil
 }
 
-// steps returns the chosen steps of the plan.
-func (o options) steps() []step {
+// steps returns the chosen steps of some parts.
+func (o options) steps(parts ...string) []step {
 	return slices.DeleteFunc(slices.Clone(plan), func(s step) bool {
-		return !slices.Contains(o.parts, s.part) || o.callers != 0 && o.callers != s.clients
+		return !slices.Contains(parts, s.part) || o.callers != 0 && o.callers != s.clients
 	})
 }
 
-func (o options) allSteps() bool { return len(o.steps()) == len(plan) }
-
-// needed returns the systems that must run.
-func (o options) needed() []string {
+// needed returns the systems that must run for some parts.
+func (o options) needed(parts ...string) []string {
 	needed := map[string]bool{}
-	for _, s := range o.steps() {
+	for _, s := range o.steps(parts...) {
 		for _, t := range s.turnsOf(o.systems, 0) {
-			needed[t.system] = true
-			needed[nameOnced] = needed[nameOnced] || usesCluster(t.system)
-			needed[nameRedis] = needed[nameRedis] || usesRedis(t.system)
+			needed[t.system], needed[storeOf(t.system)] = true, true
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(systemNames), func(name string) bool { return !needed[name] })

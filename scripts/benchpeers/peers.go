@@ -4,69 +4,111 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"log"
 	"os"
 	"path/filepath"
 	"runtime/pprof"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/onced/onced/internal/docblock"
 )
 
-// member is one of the compared systems.
-type member struct {
-	name string
-	system
+// comparison is a run of the plan's parts, one after the other.
+type comparison struct {
+	options
+	report
+	dir  string
+	disk *device // nil: it does not count flushes
 }
 
-// peers runs the whole comparison. All systems run from the beginning to the end, but
-// only one at a time gets load.
+// peers measures the chosen parts. Each is published when it ends. One that fails does not stop
+// the others.
 func peers(ctx context.Context, o options) ([]target, error) {
 	dir, fsName, err := workDir()
 	if err != nil {
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
-	r := &report{
+	c := &comparison{options: o, dir: dir, report: report{
 		Date: time.Now().UTC().Format("2006-01-02"), Commit: o.commit, Rounds: o.rounds,
-		Seconds: o.timing.measured.Seconds(), Warmup: o.timing.warmup.Seconds(), IdleFlushes: -1,
+		Seconds: o.timing.measured.Seconds(), Warmup: o.timing.warmup.Seconds(),
+	}}
+	c.disk, c.Flushes = findDisk(dir)
+	c.Machine = thisMachine(fsName, "no device that is known")
+	if c.disk != nil {
+		c.Machine.Device = c.disk.name
 	}
-	var disk *device
-	disk, r.Flushes = findDisk(dir)
-	r.Machine = thisMachine(fsName, "no device that is known")
-	if disk != nil {
-		r.Machine.Device = disk.name
+	var failed []error
+	for _, part := range append(partNames(), partFloor) {
+		if !slices.Contains(o.parts, part) || ctx.Err() != nil {
+			continue
+		}
+		before, began := len(c.Figures), time.Now()
+		err := c.measurePart(ctx, part)
+		if err != nil {
+			c.Figures = c.Figures[:before]
+		} else {
+			err = c.publish(part)
+		}
+		if err != nil {
+			failed = append(failed, fmt.Errorf("the part %s failed: %w", part, err))
+			log.Print(failed[len(failed)-1])
+		}
+		fmt.Fprintf(os.Stderr, "%s took %s\n", part, time.Since(began).Round(time.Second))
 	}
+	failed = append(failed, ctx.Err(), c.publish("machine"))
+	fmt.Fprintf(os.Stderr, "raw figures: %s\n", c.json)
+	return c.report.targets(), errors.Join(failed...)
+}
 
-	systems := newSystems(".", o.onced, strings.Fields(o.oncedArgs))
-	var members []member
-	for _, name := range o.needed() {
-		fmt.Fprintf(os.Stderr, "starting %s\n", name)
+// measurePart runs all rounds of a part. Its systems start with fresh data and run to its end, but
+// only one at a time gets load.
+func (c *comparison) measurePart(ctx context.Context, part string) error {
+	if part == partFloor {
+		return c.measureFloor(ctx)
+	}
+	root, err := os.Getwd()
+	if err != nil {
+		return err
+	}
+	dir := filepath.Join(c.dir, part)
+	defer os.RemoveAll(dir)
+	systems := newSystems(root, c.binaries, strings.Fields(c.oncedArgs))
+	for _, name := range c.needed(part) {
 		at := filepath.Join(dir, name)
-		if err := os.Mkdir(at, 0o755); err != nil {
-			return nil, err
+		if err := os.MkdirAll(at, 0o755); err != nil {
+			return err
 		}
 		defer systems[name].end()
 		if err := systems[name].begin(ctx, at); err != nil {
-			return nil, fmt.Errorf("%s: %w", name, err)
+			return fmt.Errorf("%s: %w", name, err)
 		}
-		r.Systems = append(r.Systems, systems[name].facts())
-		if _, borrowsNodes := systems[name].(*language); !borrowsNodes {
-			members = append(members, member{name, systems[name]})
-		}
-	}
-	if o.allSteps() {
-		if err := r.idle(ctx, members, max(3*time.Second, o.timing.measured), disk); err != nil {
-			return nil, err
+		if f := systems[name].facts(); !slices.Contains(c.Systems, f) {
+			fmt.Fprintf(os.Stderr, "started %s %s\n", name, f.Version)
+			c.Systems = append(c.Systems, f)
 		}
 	}
-	for round := range o.rounds {
-		if err := r.round(ctx, o, dir, round, systems, disk); err != nil {
-			return nil, err
+	for round := range c.Rounds {
+		if err := c.round(ctx, part, round, systems); err != nil {
+			return err
 		}
 	}
-	return r.targets(), r.publish(o)
+	return nil
+}
+
+func (c *comparison) measureFloor(ctx context.Context) error {
+	for range c.Rounds {
+		limits, err := floors(ctx, c.dir, c.floorFor)
+		if err != nil {
+			return err
+		}
+		c.Floors = append(c.Floors, limits)
+	}
+	return nil
 }
 
 // findDisk returns the device under dir if it counts flushes, and a text that explains
@@ -82,70 +124,23 @@ func findDisk(dir string) (*device, string) {
 	return &d, "Flushes are those that the device completed, by /proc/diskstats."
 }
 
-// idle measures what the systems use without load, and the number of flushes.
-func (r *report) idle(ctx context.Context, members []member, length time.Duration, disk *device) error {
-	meters := make([]*meter, len(members))
-	for i, m := range members {
-		meters[i] = &meter{pids: m.pids(), disk: disk}
-	}
-	sampleAll := func() error {
-		for _, m := range meters {
-			if err := m.mark(); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	if err := sampleAll(); err != nil {
-		return err
-	}
-	select {
-	case <-time.After(length):
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	if err := sampleAll(); err != nil {
-		return err
-	}
-	for i, m := range members {
-		from, to := meters[i].samples[0], meters[i].samples[1]
-		took := to.at.Sub(from.at).Seconds()
-		r.Idle = append(r.Idle, idleUsage{m.facts().Name, (to.server - from.server).Seconds() / took})
-		if disk != nil {
-			r.IdleFlushes = float64(to.flushes-from.flushes) / took
-		}
-	}
-	return nil
-}
-
-// round measures the floor and everything in the plan once.
-func (r *report) round(ctx context.Context, o options, dir string, round int, systems map[string]system, disk *device) error {
-	fmt.Fprintf(os.Stderr, "round %d of %d\n", round+1, o.rounds)
-	if o.allSteps() {
-		limits, err := floors(ctx, dir, o.floorFor)
-		if err != nil {
-			return err
-		}
-		r.Floors = append(r.Floors, limits)
-	}
-	for _, s := range o.steps() {
-		for _, t := range s.turnsOf(o.systems, round) {
-			stop, err := startProfile(o.profiles, row{t.system, t.work, s.clients})
+// round measures everything in a part once.
+func (c *comparison) round(ctx context.Context, part string, round int, systems map[string]system) error {
+	fmt.Fprintf(os.Stderr, "%s, round %d of %d\n", part, round+1, c.Rounds)
+	for _, s := range c.steps(part) {
+		for _, t := range s.turnsOf(c.systems, round) {
+			stop, err := startProfile(c.profiles, row{t.system, t.work, s.clients})
 			if err != nil {
 				return err
 			}
-			f, err := measure(ctx, systems[t.system], t.work, s.clients, o.timing, disk, r.Machine.Cores)
-			servers := systems[t.system]
-			if usesCluster(t.system) {
-				servers = systems[nameOnced]
-			}
-			err = cmp.Or(err, stop(), settle(servers.pids(), o.timing.measured))
+			f, err := measure(ctx, systems[t.system], t.work, s.clients, c.timing, c.disk, c.Machine.Cores)
+			err = cmp.Or(err, stop(), settle(systems[storeOf(t.system)].pids(), c.timing.measured))
 			if err != nil {
 				return fmt.Errorf("%s, %s at %d clients: %w", t.system, t.work, s.clients, err)
 			}
 			f.System, f.Round = t.system, round
-			r.Figures = append(r.Figures, f)
-			fmt.Fprintf(os.Stderr, "  %-32s %4d callers  %-10s %9s/s  p50 %7.2f ms  server %6.1f µs  client %6.1f µs  other %2.0f %%\n",
+			c.Figures = append(c.Figures, f)
+			fmt.Fprintf(os.Stderr, "  %-32s %4d callers  %-21s %9s/s  p50 %7.2f ms  server %6.1f µs  client %6.1f µs  other %2.0f %%\n",
 				t.work, s.clients, t.system, thousands(f.OpsPerSecond), f.P50, f.ServerCPU, f.ClientCPU, 100*f.OtherCPU)
 		}
 	}
@@ -189,39 +184,34 @@ func (r *report) blocks() (blocks []tables) {
 		}
 	}
 	if len(r.Floors) > 0 {
-		blocks = append(blocks, tables{"machine", r.machineLines(), all}, tables{"floor", floorTable(r.Floors), all})
+		blocks = append(blocks, tables{partFloor, floorTable(r.Floors), len(r.Floors) == r.Rounds})
 	}
-	return blocks
+	return append(blocks, tables{"machine", r.machineLines(), all})
 }
 
-// publish saves the raw figures, prints the tables, and writes them into the document.
-func (r *report) publish(o options) error {
-	raw, err := json.MarshalIndent(r, "", " ")
+// publish saves the raw figures so far, prints one block, and writes it into the document.
+func (c *comparison) publish(name string) error {
+	raw, err := json.MarshalIndent(c.report, "", " ")
 	if err != nil {
 		return err
 	}
-	if o.json == "" {
+	if c.json == "" {
 		file, err := os.CreateTemp("", "onced-bench-peers-*.json")
 		if err != nil {
 			return err
 		}
 		file.Close()
-		o.json = file.Name()
+		c.json = file.Name()
 	}
-	if err := os.WriteFile(o.json, append(raw, '\n'), 0o644); err != nil {
-		return err
-	}
-	blocks := r.blocks()
-	for _, b := range blocks {
+	err = os.WriteFile(c.json, append(raw, '\n'), 0o644)
+	for _, b := range c.blocks() {
+		if b.name != name {
+			continue
+		}
 		fmt.Println(b.body)
-	}
-	fmt.Fprintf(os.Stderr, "raw figures: %s\n", o.json)
-	for _, b := range blocks {
-		if o.document != "" && b.whole {
-			if err := docblock.Bench.Write(o.document, b.name, b.body); err != nil {
-				return err
-			}
+		if c.document != "" && b.whole {
+			err = errors.Join(err, docblock.Bench.Write(c.document, b.name, b.body))
 		}
 	}
-	return nil
+	return err
 }

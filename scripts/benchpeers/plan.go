@@ -4,17 +4,23 @@ import "slices"
 
 // The names of the systems, as in --systems.
 const (
-	nameOnced      = "onced"
-	nameEtcd       = "etcd"
-	nameRedis      = "redis"
-	namePostgres   = "postgres"
-	nameOncedTLS   = "onced-tls"
-	nameEtcdTLS    = "etcd-tls"
-	nameGateway    = "gateway"
-	nameNginx      = "nginx"
+	nameOnced    = "onced"
+	nameEtcd     = "etcd"
+	nameReplicas = "valkey-replicas"
+	nameValkey   = "valkey"
+	namePostgres = "postgres"
+	nameOncedTLS = "onced-tls"
+	nameEtcdTLS  = "etcd-tls"
+	nameGateway  = "gateway"
+	nameNginx    = "nginx"
+
+	nameGo         = "go"
 	namePython     = "python"
 	nameTypeScript = "typescript"
 
+	nameJava             = "java"
+	nameReleased         = "onced-" + lastRelease
+	nameGoReleased       = "go-" + lastRelease
 	namePythonPowertools = "python-powertools"
 	namePythonRedis      = "python-redis"
 	nameNodePowertools   = "typescript-powertools"
@@ -24,50 +30,62 @@ const (
 	nameExpressRedis     = "express-redis"
 )
 
-// systemNames is in the order in which the systems start.
+// lastRelease is the release against which one caller must get no slower.
+const lastRelease = "d58780a"
+
+// systemNames is in the order in which the systems start. From nameJava on, they first
+// build or install something.
 var systemNames = []string{
-	nameOnced, nameEtcd, nameRedis, namePostgres, nameOncedTLS, nameEtcdTLS, nameGateway, nameNginx, namePython, nameTypeScript,
-	namePythonPowertools, namePythonRedis, nameNodePowertools, nameFastAPI, nameFastAPIRedis, nameExpress, nameExpressRedis,
+	nameOnced, nameEtcd, nameValkey, nameReplicas, namePostgres, nameOncedTLS, nameEtcdTLS, nameGateway, nameNginx, nameGo, namePython, nameTypeScript,
+	nameJava, nameReleased, nameGoReleased, namePythonPowertools, namePythonRedis, nameNodePowertools, nameFastAPI, nameFastAPIRedis, nameExpress, nameExpressRedis,
 }
 
-// usesCluster reports whether a system needs the nodes of the system onced.
-func usesCluster(name string) bool {
-	return slices.Contains([]string{nameOnced, nameGateway, namePython, nameTypeScript, nameFastAPI, nameExpress}, name)
-}
-
-// usesRedis reports whether a system needs the server of the system redis.
-func usesRedis(name string) bool {
-	return slices.Contains([]string{nameRedis, namePythonPowertools, namePythonRedis, nameNodePowertools, nameFastAPIRedis, nameExpressRedis}, name)
+// storeOf returns the system that keeps the keys of the named one. That may be the same.
+func storeOf(name string) string {
+	switch name {
+	case nameGateway, nameGo, nameJava, namePython, nameTypeScript, nameFastAPI, nameExpress:
+		return nameOnced
+	case namePythonPowertools, namePythonRedis, nameNodePowertools, nameFastAPIRedis, nameExpressRedis:
+		return nameValkey
+	case nameGoReleased:
+		return nameReleased
+	}
+	return name
 }
 
 // newSystems returns all systems by name. root is the repository's folder.
-func newSystems(root, bin string, args []string) map[string]system {
-	cluster, store := &onced{bin: bin, args: args}, &redis{}
-	python := func(name, guard, settings string) script {
-		return script{name: name, settings: settings, python: true, guard: guard, root: root, cluster: cluster, redis: store}
+func newSystems(root string, bin binaries, args []string) map[string]system {
+	cluster, store := &onced{bin: bin.onced, args: args}, &valkey{bin: bin.valkey}
+	old := &released{root: root}
+	in := func(kind toolchain, name, guard, settings string) script {
+		return script{name: name, settings: settings, kind: kind, guard: guard, root: root, cluster: cluster, store: store}
 	}
-	node := func(name, guard, settings string) script {
-		return script{name: name, settings: settings, guard: guard, root: root, cluster: cluster, redis: store}
-	}
+	oldClient := in(golang, nameGoReleased, byOnced, "the same, built with the client of the release, on its nodes")
+	oldClient.cluster, oldClient.release = &old.onced, old
 	return map[string]system{
 		nameOnced:    cluster,
-		nameEtcd:     &etcd{},
-		nameRedis:    store,
+		nameEtcd:     &etcd{bin: bin.etcd},
+		nameValkey:   store,
+		nameReplicas: &valkey{bin: bin.valkey, replicas: 2},
 		namePostgres: &postgres{},
-		nameOncedTLS: &onced{bin: bin, args: args, secure: true},
-		nameEtcdTLS:  &etcd{secure: true},
+		nameOncedTLS: &onced{bin: bin.onced, args: args, secure: true},
+		nameEtcdTLS:  &etcd{bin: bin.etcd, secure: true},
 		nameGateway:  &gateway{cluster: cluster},
 		nameNginx:    &nginx{},
+		nameReleased: old,
 
-		namePython:           &language{python(namePython, byOnced, "one process; `Onced` for one caller or threads, else `AsyncOnced`")},
-		nameTypeScript:       &language{node(nameTypeScript, byOnced, "one process of Node.js; four times the warm-up, for its compiler")},
-		namePythonPowertools: &language{python(namePythonPowertools, byPowertools, "`idempotent_function` on Redis")},
-		namePythonRedis:      &language{python(namePythonRedis, byRedis, "redis-py with asyncio: `SET NX`, then `SET`")},
-		nameNodePowertools:   &language{node(nameNodePowertools, byPowertools, "`makeIdempotent` on Redis")},
-		nameFastAPI:          &webService{script: python(nameFastAPI, byOnced, "uvicorn, `onced.asgi`")},
-		nameFastAPIRedis:     &webService{script: python(nameFastAPIRedis, byRedis, "uvicorn, a middleware for Redis that compares the body")},
-		nameExpress:          &webService{script: node(nameExpress, byOnced, "`onced/express`")},
-		nameExpressRedis:     &webService{script: node(nameExpressRedis, byRedis, "a middleware for Redis that compares the body")},
+		nameGo:               &language{in(golang, nameGo, byOnced, "`client.Do` in a process of its own")},
+		nameJava:             &language{in(java, nameJava, byOnced, "one JVM, a thread for each caller; 24 times the warm-up, for its compiler")},
+		nameGoReleased:       &language{oldClient},
+		namePython:           &language{in(python, namePython, byOnced, "one process; `Onced` for one caller or threads, else `AsyncOnced`")},
+		nameTypeScript:       &language{in(node, nameTypeScript, byOnced, "one process of Node.js; four times the warm-up, for its compiler")},
+		namePythonPowertools: &language{in(python, namePythonPowertools, byPowertools, "`idempotent_function` on Valkey")},
+		namePythonRedis:      &language{in(python, namePythonRedis, byRedis, "redis-py with asyncio on Valkey: `SET NX`, then `SET`")},
+		nameNodePowertools:   &language{in(node, nameNodePowertools, byPowertools, "`makeIdempotent` on Valkey")},
+		nameFastAPI:          &webService{script: in(python, nameFastAPI, byOnced, "uvicorn, `onced.asgi`")},
+		nameFastAPIRedis:     &webService{script: in(python, nameFastAPIRedis, byRedis, "uvicorn, a Redis middleware on Valkey that compares the body")},
+		nameExpress:          &webService{script: in(node, nameExpress, byOnced, "`onced/express`")},
+		nameExpressRedis:     &webService{script: in(node, nameExpressRedis, byRedis, "a Redis middleware on Valkey that compares the body")},
 	}
 }
 
@@ -84,23 +102,26 @@ type turn struct {
 	work   work
 }
 
-// plan is what one round measures.
+// plan is what one round of each part measures. The parts with targets come first.
 var plan = []step{
-	{"guard", 1, []turn{{nameOnced, guard}, {nameEtcd, guard}, {nameRedis, guard}, {namePostgres, guard}}},
-	{"guard", 64, []turn{{nameOnced, guard}, {nameEtcd, guard}, {nameRedis, guard}, {namePostgres, guard}}},
-	{"guard", 256, []turn{{nameOnced, guard}, {nameEtcd, guard}, {nameRedis, guard}}},
-	{"guard", 64, []turn{{nameEtcd, guardHonest}, {nameRedis, guardHonest}}},
-	{"apart", 64, []turn{{nameOnced, guardApart}, {nameEtcd, guardApart}}},
-	{"tls", 64, []turn{{nameOncedTLS, guard}, {nameEtcdTLS, guard}}},
-	{"replay", 64, []turn{{nameOnced, replay}, {nameEtcd, replay}, {nameEtcd, replayTxn}, {nameRedis, replay}, {namePostgres, replay}}},
-	{"gateway", 64, []turn{{nameGateway, firstRequest}, {nameGateway, replay}, {nameNginx, firstRequest}}},
+	{"guard", 1, []turn{{nameOnced, guard}, {nameEtcd, guard}, {nameReplicas, guard}, {nameValkey, guard}, {namePostgres, guard}}},
+	{"guard", 64, []turn{{nameEtcd, guard}, {nameOnced, guard}, {nameReplicas, guardJoined}, {nameReplicas, guard}, {nameValkey, guardJoined}, {nameValkey, guard}, {namePostgres, guard}}},
+	{"guard", 256, []turn{{nameEtcd, guard}, {nameOnced, guard}, {nameReplicas, guardJoined}, {nameReplicas, guard}, {nameValkey, guardJoined}, {nameValkey, guard}}},
+	{"release", 1, []turn{{nameGo, guard}, {nameGoReleased, guard}}},
 	{"languages", 1, []turn{{namePython, guard}, {namePythonPowertools, guard}, {nameTypeScript, guard}, {nameNodePowertools, guard}}},
 	{"languages", 16, []turn{{namePython, guardThreads}, {namePythonPowertools, guardThreads}}},
 	{"languages", 64, []turn{{namePython, guard}, {namePythonRedis, guard}, {nameTypeScript, guard}, {nameNodePowertools, guard}}},
-	{"languages", 64, []turn{{namePython, replay}, {nameTypeScript, replay}, {nameNodePowertools, replay}}},
+	{"languages", 64, []turn{{nameTypeScript, replay}, {nameNodePowertools, replay}}},
 	{"languages", 32, []turn{{nameFastAPI, firstRequest}, {nameFastAPIRedis, firstRequest}, {nameExpress, firstRequest}, {nameExpressRedis, firstRequest}}},
-	{"batches", 16, []turn{{nameOnced, guardBatch}, {nameRedis, guardBatch}}},
+	{"java", 64, []turn{{nameJava, guard}, {nameGo, guard}}},
+	{"replay", 64, []turn{{nameOnced, replay}, {nameEtcd, replay}, {nameValkey, replayJoined}, {nameValkey, replay}}},
+	{"gateway", 64, []turn{{nameGateway, firstRequest}, {nameGateway, replay}, {nameNginx, firstRequest}}},
+	{"apart", 64, []turn{{nameOnced, guardApart}, {nameEtcd, guardApart}}},
+	{"tls", 64, []turn{{nameOncedTLS, guard}, {nameEtcdTLS, guard}}},
 }
+
+// partFloor measures no system, but the machine's own limits.
+const partFloor = "floor"
 
 // partNames returns the parts of the plan, in its order.
 func partNames() (names []string) {

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -40,4 +41,23 @@ func await(ctx context.Context, what string, all []*localcluster.Process, ready 
 		return fmt.Errorf("%s is not ready: %w", what, err)
 	}
 	return nil
+}
+
+func listens(address string) error {
+	c, err := net.Dial("tcp", address)
+	if err != nil {
+		return err
+	}
+	return c.Close()
+}
+
+// runIn runs a command in dir to its end, and returns what it prints.
+func runIn(ctx context.Context, dir, name string, args ...string) (string, error) {
+	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.Dir, cmd.Stderr = dir, os.Stderr
+	said, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s: %w %s", strings.Join(cmd.Args, " "), err, said)
+	}
+	return strings.TrimSpace(string(said)), nil
 }

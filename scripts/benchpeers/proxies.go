@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -46,13 +45,7 @@ func (p *proxy) launch(ctx context.Context, dir, path string, args ...string) (e
 	if p.process, err = launch(dir, "proxy", nil, path, args...); err != nil {
 		return err
 	}
-	return await(ctx, path, []*localcluster.Process{p.process}, func(context.Context) error {
-		c, err := net.Dial("tcp", p.address)
-		if err != nil {
-			return err
-		}
-		return c.Close()
-	})
+	return await(ctx, path, []*localcluster.Process{p.process}, func(context.Context) error { return listens(p.address) })
 }
 
 func (p *proxy) end() {

@@ -10,26 +10,16 @@ import (
 // report has all results of a run. It is saved as a file, and the tables are made from
 // it.
 type report struct {
-	Date    string      `json:"date"`
-	Commit  string      `json:"commit"`
-	Machine machine     `json:"machine"`
-	Rounds  int         `json:"rounds"`
-	Seconds float64     `json:"seconds"` // of each measurement
-	Warmup  float64     `json:"warmup"`
-	Systems []facts     `json:"systems"`
-	Figures []figure    `json:"figures"`
-	Floors  [][]limit   `json:"floors"` // by round
-	Idle    []idleUsage `json:"idle"`
-	// IdleFlushes is the number of flushes per second while all systems run without
-	// load; negative if they are not counted.
-	IdleFlushes float64 `json:"idleFlushes"`
-	Flushes     string  `json:"flushes"` // how flushes were counted, or why not
-}
-
-// idleUsage is what a system uses without load.
-type idleUsage struct {
-	System string  `json:"system"`
-	CPU    float64 `json:"cpu"` // fraction of one core
+	Date    string    `json:"date"`
+	Commit  string    `json:"commit"`
+	Machine machine   `json:"machine"`
+	Rounds  int       `json:"rounds"`
+	Seconds float64   `json:"seconds"` // of each measurement
+	Warmup  float64   `json:"warmup"`
+	Systems []facts   `json:"systems"`
+	Figures []figure  `json:"figures"`
+	Floors  [][]limit `json:"floors"`  // by round
+	Flushes string    `json:"flushes"` // how flushes were counted, or why not
 }
 
 // rounds groups the figures for the ratios.
@@ -72,11 +62,11 @@ func (r *report) partTables(part string) string {
 		r.figureTable(part), r.ratioTable(part), r.Date, r.Commit, r.Rounds, short(r.Seconds), short(r.Warmup), errorLines(figures))
 }
 
-// ratioTable lists the ratios of a part that are not targets.
+// ratioTable lists the ratios of a part.
 func (r *report) ratioTable(part string) string {
 	var b strings.Builder
 	for _, t := range ratios {
-		if v := t.values(r.rounds()); t.part == part && t.goal == (goal{}) && len(v) > 0 {
+		if v := t.values(r.rounds()); t.part == part && len(v) > 0 {
 			fmt.Fprintf(&b, "| %s | %s |\n", t.what, spreadCells(v))
 		}
 	}
@@ -174,19 +164,9 @@ func (r *report) machineLines() string {
 	m := r.Machine
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s, %d cores, %.0f GiB, Linux %s, %s on %s, %s; load average before the run %s. %s", m.CPU, m.Cores, m.MemoryGiB, m.Kernel, m.FileSystem, m.Device, m.Go, m.Load, r.Flushes)
-	if r.IdleFlushes >= 0 {
-		fmt.Fprintf(&b, " While no system is asked there are %s a second.", short(r.IdleFlushes))
-	}
-	b.WriteString("\n\n")
-	b.WriteString("| system | version | settings | CPU when idle |\n|---|---|---|---|\n")
+	b.WriteString("\n\n| system | version | settings |\n|---|---|---|\n")
 	for _, s := range r.Systems {
-		idle := "–"
-		for _, i := range r.Idle {
-			if i.System == s.Name {
-				idle = fmt.Sprintf("%.1f %% of a core", 100*i.CPU)
-			}
-		}
-		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", s.Name, s.Version, s.Settings, idle)
+		fmt.Fprintf(&b, "| %s | %s | %s |\n", s.Name, s.Version, s.Settings)
 	}
 	return b.String()
 }

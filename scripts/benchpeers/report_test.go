@@ -36,15 +36,16 @@ func TestRatiosAreTakenWithinARound(t *testing.T) {
 		}
 	}
 	got := r.targets()
-	if len(got) != 1 || got[0].whole || !strings.HasSuffix(got[0].row("abc"), "| 4.00 x | 1.00 to 5.00 | ≥ 3 | ≥ 4.5 | must | `abc` |\n") {
+	if len(got) != 1 || got[0].whole || !strings.HasSuffix(got[0].row("abc"), "| 4.00 x | 1.00 to 5.00 | ≥ 3.3 | ≥ 4.5 | must | `abc` |\n") {
 		t.Errorf("%+v", got)
 	}
 }
 
 func TestGoals(t *testing.T) {
 	for g, cases := range map[goal]map[float64]string{
-		{3, 4.5}: {2.9: "**neither**", 3: "must", 4.5: "aim", 9: "aim"},
-		{8, 5}:   {8.1: "**neither**", 8: "must", 5: "aim", 0: "aim"},
+		atMost(1, 0):    {1.1: "**neither**", 1: "must", 0: "must"},
+		atLeast(3, 4.5): {2.9: "**neither**", 3: "must", 4.5: "aim", 9: "aim"},
+		atMost(8, 5):    {8.1: "**neither**", 8: "must", 5: "aim", 0: "aim"},
 	} {
 		for v, want := range cases {
 			if got := g.reached(v); got != want {
@@ -58,7 +59,7 @@ func TestAPartWithoutARowIsNotWhole(t *testing.T) {
 	r := wholeReport()
 	r.Figures = slices.DeleteFunc(r.Figures, func(f figure) bool { return f.System == nameNginx })
 	for _, b := range r.blocks() {
-		if b.whole == slices.Contains([]string{"gateway", "machine", "floor"}, b.name) {
+		if b.whole == slices.Contains([]string{"gateway", "machine"}, b.name) {
 			t.Errorf("%s is whole: %v", b.name, b.whole)
 		}
 	}
@@ -85,15 +86,28 @@ func TestSizeTargets(t *testing.T) {
 
 func TestOptionsChooseTheSystems(t *testing.T) {
 	for args, want := range map[string]string{
-		"--systems onced,etcd,redis,postgres": "onced etcd redis postgres",
-		"--only gateway":                      "onced gateway nginx",
-		"--callers 256":                       "onced etcd redis",
-		"--only tls --systems redis":          "no row matches",
-		"--only size":                         `--only: "size" is none of`,
+		"--systems onced,etcd,valkey,postgres": "onced etcd valkey postgres",
+		"--only gateway":                       "onced gateway nginx",
+		"--callers 256":                        "onced etcd valkey valkey-replicas",
+		"--systems express-redis":              "valkey express-redis",
+		"--only tls --systems valkey":          "no row matches",
+		"--only size":                          `--only: "size" is none of`,
 	} {
 		o, err := parse("peers", strings.Fields(args))
-		if got := strings.Join(o.needed(), " "); got != want && (err == nil || !strings.HasPrefix(err.Error(), want)) {
+		if got := strings.Join(o.needed(o.parts...), " "); got != want && (err == nil || !strings.HasPrefix(err.Error(), want)) {
 			t.Errorf("%s: %q, %v", args, got, err)
 		}
+	}
+}
+
+func TestARoundWithFailedCallsOfThePeerIsLeftOut(t *testing.T) {
+	r := &report{Rounds: 2, Figures: []figure{
+		{Round: 0, System: nameOnced, Work: guard, Clients: 64, OpsPerSecond: 30},
+		{Round: 0, System: nameEtcd, Work: guard, Clients: 64, OpsPerSecond: 10},
+		{Round: 1, System: nameOnced, Work: guard, Clients: 64, OpsPerSecond: 30},
+		{Round: 1, System: nameEtcd, Work: guard, Clients: 64, OpsPerSecond: 1, Errors: map[string]int64{"timeout": 1}},
+	}}
+	if got := r.targets(); len(got) != 1 || !slices.Equal(got[0].values, []float64{3}) {
+		t.Errorf("%+v", got)
 	}
 }

@@ -88,8 +88,8 @@ func (r sizeReport) targets() ([]target, error) {
 	}
 	records := thousands(r.Records)
 	return []target{
-		{"time to join " + records + " records, against " + baseline, goal{0.7, 0.3}, join, true},
-		{"p99 that a sweep of " + records + " records adds, against " + baseline, goal{0.5, 0.2}, sweep, true},
+		{"time to join " + records + " records, against " + baseline, atMost(0.7, 0.3), join, true},
+		{"p99 that a sweep of " + records + " records adds, against " + baseline, atMost(0.5, 0.2), sweep, true},
 	}, nil
 }
 

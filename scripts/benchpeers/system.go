@@ -15,7 +15,6 @@ const (
 	keyBytes     = 40 // of each key
 	valueBytes   = 64 // of each recorded response, as JSON
 	replayedKeys = 8  // that each caller replays in turn
-	batch        = 50 // operations in a batch or pipeline
 	ttl          = 24 * time.Hour
 	databaseMax  = "8589934592" // quota of etcd, which a long run must not reach
 )
@@ -24,17 +23,16 @@ const (
 type work string
 
 const (
-	guard        work = "guarded operation"           // reserve a new key, then commit it
-	guardHonest  work = "guarded operation, complete" // with everything that the cheapest way leaves out
+	guard        work = "guarded operation"         // reserve a new key, then commit it
+	guardJoined  work = "guarded operation, joined" // concurrent callers share pipelines
 	guardApart   work = "guarded operation, a client each"
 	guardThreads work = "guarded operation, threads"
-	guardBatch   work = "guarded operations in batches" // or pipelines
-	firstRequest work = "first request"                 // to a proxy
-	replay       work = "replay"                        // get the outcome of a committed key
-	replayTxn    work = "replay as a claim"             // the same, with the call that would claim the key
+	firstRequest work = "first request" // to a proxy
+	replay       work = "replay"        // get the outcome of a committed key
+	replayJoined work = "replay, joined"
 )
 
-func (w work) replays() bool { return w == replay || w == replayTxn }
+func (w work) replays() bool { return w == replay || w == replayJoined }
 
 // job is one measurement.
 type job struct {

@@ -1,24 +1,30 @@
 package main
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/onced/onced/internal/docblock"
 )
 
-// goal has the ratio that onced must reach, and a better one that it aims at.
-type goal struct{ must, aim float64 }
+// goal has the ratio that onced must reach, and a better one that it aims at, or 0 for none.
+type goal struct {
+	must, aim float64
+	bound     string
+}
+
+func atLeast(must, aim float64) goal { return goal{must, aim, "≥"} }
+func atMost(must, aim float64) goal  { return goal{must, aim, "≤"} }
 
 // reached says which of the two a ratio reaches.
 func (g goal) reached(v float64) string {
-	better := g.aim - g.must // only its sign counts
+	reaches := func(limit float64) bool { return g.bound == "≥" && v >= limit || g.bound == "≤" && v <= limit }
 	switch {
-	case (v-g.aim)*better >= 0:
+	case g.aim != 0 && reaches(g.aim):
 		return "aim"
-	case (v-g.must)*better >= 0:
+	case reaches(g.must):
 		return "must"
 	}
 	return "**neither**"
@@ -35,12 +41,12 @@ type target struct {
 const targetHead = "| figure | median | rounds | must | aim | reached | commit |\n|---|--:|--:|--:|--:|---|---|\n"
 
 func (t target) row(commit string) string {
-	bound := "≥"
-	if t.goal.aim < t.goal.must {
-		bound = "≤"
+	aim := "–"
+	if t.goal.aim != 0 {
+		aim = fmt.Sprintf("%s %g", t.goal.bound, t.goal.aim)
 	}
-	return fmt.Sprintf("| %s | %s | %s %g | %s %g | %s | `%s` |\n",
-		t.what, spreadCells(t.values), bound, t.goal.must, bound, t.goal.aim, t.goal.reached(median(t.values)), commit)
+	return fmt.Sprintf("| %s | %s | %s %g | %s | %s | `%s` |\n",
+		t.what, spreadCells(t.values), t.goal.bound, t.goal.must, aim, t.goal.reached(median(t.values)), commit)
 }
 
 func (r *report) targets() (targets []target) {
@@ -53,17 +59,29 @@ func (r *report) targets() (targets []target) {
 	return targets
 }
 
-// compare measures the chosen parts, and ends with the table of their targets. If a later
-// part fails, the earlier ones are still published.
+// longParts are the parts that other programs measure. Only the command targets has them.
+var longParts = []struct {
+	name    string
+	measure func(context.Context, options) ([]target, error)
+}{
+	{partSize, sizes},
+}
+
+// compare measures the chosen parts, and ends with the table of their targets. If a part
+// fails, the others are still published.
 func compare(ctx context.Context, o options) (err error) {
 	var targets []target
-	if len(o.needed()) > 0 {
+	if err := o.findPeers(o.needed(o.parts...)); err != nil {
+		return err
+	}
+	if len(o.needed(o.parts...)) > 0 || slices.Contains(o.parts, partFloor) {
 		targets, err = peers(ctx, o)
 	}
-	if err == nil && slices.Contains(o.parts, partSize) {
-		var more []target
-		more, err = sizes(ctx, o)
-		targets = append(targets, more...)
+	for _, p := range longParts {
+		if slices.Contains(o.parts, p.name) && ctx.Err() == nil {
+			more, failed := p.measure(ctx, o)
+			targets, err = append(targets, more...), errors.Join(err, failed)
+		}
 	}
 	if len(targets) > 0 {
 		fmt.Print(targetHead)
@@ -71,7 +89,7 @@ func compare(ctx context.Context, o options) (err error) {
 	for _, t := range targets {
 		fmt.Print(t.row(o.commit))
 		if o.document != "" && t.whole {
-			err = cmp.Or(err, docblock.Bench.WriteRow(o.targets, "targets", targetHead, t.row(o.commit)))
+			err = errors.Join(err, docblock.Bench.WriteRow(o.targets, "targets", targetHead, t.row(o.commit)))
 		}
 	}
 	return err

@@ -1,0 +1,63 @@
+package main
+
+import (
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// binaries has the paths of the servers.
+type binaries struct{ onced, etcd, valkey string }
+
+// The targets are set against these versions. An older etcd is much slower, and would flatter onced.
+const (
+	etcdVersion   = "3.7"
+	valkeyVersion = "9.1"
+)
+
+// findPeers makes the paths of the peers absolute that the named systems need. It refuses
+// one that is missing or too old.
+func (b *binaries) findPeers(systems []string) error {
+	for _, peer := range []struct {
+		name, least, mark string
+		path              *string
+	}{
+		{nameEtcd, etcdVersion, "etcd Version:", &b.etcd},
+		{nameValkey, valkeyVersion, "Valkey server v=", &b.valkey},
+	} {
+		if !slices.ContainsFunc(systems, func(name string) bool { return strings.HasPrefix(name, peer.name) }) {
+			continue
+		}
+		path, err := exec.LookPath(*peer.path)
+		if err == nil {
+			*peer.path, err = filepath.Abs(path)
+		}
+		if err == nil {
+			err = checkVersion(*peer.path, peer.mark, peer.least)
+		}
+		if err != nil {
+			return fmt.Errorf("%w. Name %s %s or newer with --%[2]s, or leave it out with --systems", err, peer.name, peer.least)
+		}
+	}
+	return nil
+}
+
+func checkVersion(path, mark, least string) error {
+	said, err := output(path, "--version")
+	if err != nil {
+		return fmt.Errorf("%s --version: %w", path, err)
+	}
+	if slices.Compare(majorAndMinor(version(said, mark)), majorAndMinor(least)) < 0 {
+		return fmt.Errorf("%s has the version %q", path, version(said, mark))
+	}
+	return nil
+}
+
+// majorAndMinor returns zeros for a text that is no version.
+func majorAndMinor(version string) []int {
+	var major, minor int
+	_, _ = fmt.Sscanf(version, "%d.%d", &major, &minor)
+	return []int{major, minor}
+}

@@ -1,0 +1,46 @@
+package main
+
+import (
+	"context"
+	"runtime"
+	"sync"
+)
+
+// pipelines is how many are under way at once, so that the server has work while callers read their answers.
+const pipelines = 2
+
+// joined returns a function like send, whose concurrent callers share one call of send. A lone
+// caller sends at once. The others gather while the calls before theirs are under way.
+func joined[T any](send func(context.Context, ...T) error) func(context.Context, ...T) error {
+	type group struct {
+		items []T
+		done  chan struct{}
+		err   error
+	}
+	var mu sync.Mutex
+	var open *group
+	places := make(chan struct{}, pipelines)
+	return func(ctx context.Context, items ...T) error {
+		mu.Lock()
+		first := open == nil
+		if first {
+			open = &group{done: make(chan struct{})}
+		}
+		g := open
+		g.items = append(g.items, items...)
+		mu.Unlock()
+		if !first {
+			<-g.done
+			return g.err
+		}
+		places <- struct{}{}
+		runtime.Gosched() // callers that were just answered may still join
+		mu.Lock()
+		open = nil
+		mu.Unlock()
+		g.err = send(ctx, g.items...)
+		close(g.done)
+		<-places
+		return g.err
+	}
+}
