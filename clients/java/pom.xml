@@ -12,6 +12,7 @@
 
   <modules>
     <module>onced</module>
+    <module>onced-spring</module>
   </modules>
 
   <properties>

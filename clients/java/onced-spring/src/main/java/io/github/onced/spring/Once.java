@@ -1,0 +1,55 @@
+package io.github.onced.spring;
+
+import java.lang.annotation.Documented;
+import java.lang.annotation.ElementType;
+import java.lang.annotation.Retention;
+import java.lang.annotation.RetentionPolicy;
+import java.lang.annotation.Target;
+
+/**
+ * Runs a method of a bean once for each key, and gives later callers the recorded result.
+ *
+ * <pre>
+ * &#64;Once(key = "'charge:' + #order.id")
+ * public Receipt charge(Order order) { ... }
+ * </pre>
+ *
+ * <p>As with {@code @Transactional}, only calls through the bean's proxy are guarded. <b>A call from the same bean is
+ * not.</b> A call inside an open transaction is refused. Durations are written as "30s" or "PT30S", and may have
+ * ${placeholders}.
+ */
+@Documented
+@Retention(RetentionPolicy.RUNTIME)
+@Target({ElementType.METHOD, ElementType.ANNOTATION_TYPE})
+public @interface Once {
+    /**
+     * A SpEL expression of the arguments. It gives an id, a list of ids that are joined with colons, or a whole {@link
+     * io.github.onced.Call} with its request and operation.
+     */
+    String key();
+
+    /** A SpEL expression for what the caller wants done. The default is the list of all arguments. */
+    String request() default "";
+
+    /** The kind of work. The default is the method's name, so set the former name here when you rename it. */
+    String operation() default "";
+
+    /** See {@link io.github.onced.Call#ttl}. */
+    String ttl() default "";
+
+    /** See {@link io.github.onced.Call#lease}. */
+    String lease() default "";
+
+    /** See {@link io.github.onced.Call#waitFor}. */
+    String waitFor() default "";
+
+    /** See {@link io.github.onced.Call#redriveFor}. */
+    String redriveFor() default "";
+
+    /**
+     * Says that the method's only effects are in a PostgreSQL transaction, and runs it by {@link io.github.onced.Tx}.
+     * The transaction manager, isolation level and timeout are those of the method's {@code @Transactional}, if it has
+     * one.
+     */
+    boolean tx() default false;
+}

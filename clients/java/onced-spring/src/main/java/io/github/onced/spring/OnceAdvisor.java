@@ -1,0 +1,154 @@
+package io.github.onced.spring;
+
+import io.github.onced.Call;
+import io.github.onced.Onced;
+import io.github.onced.ResultType;
+import io.github.onced.Tx;
+import java.lang.reflect.Method;
+import java.lang.reflect.ParameterizedType;
+import java.lang.reflect.Type;
+import java.lang.reflect.TypeVariable;
+import java.lang.reflect.UndeclaredThrowableException;
+import java.util.Arrays;
+import java.util.concurrent.CompletionStage;
+import java.util.concurrent.Future;
+import java.util.function.Supplier;
+import java.util.stream.Stream;
+import org.aopalliance.aop.Advice;
+import org.aopalliance.intercept.MethodInterceptor;
+import org.aopalliance.intercept.MethodInvocation;
+import org.springframework.aop.Pointcut;
+import org.springframework.aop.PointcutAdvisor;
+import org.springframework.aop.support.AopUtils;
+import org.springframework.aop.support.StaticMethodMatcherPointcut;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.core.GenericTypeResolver;
+import org.springframework.core.KotlinDetector;
+import org.springframework.core.ResolvableType;
+import org.springframework.core.annotation.MergedAnnotations;
+import org.springframework.core.annotation.MergedAnnotations.SearchStrategy;
+import org.springframework.util.ClassUtils;
+import org.springframework.util.function.SingletonSupplier;
+
+/** Guards one {@link Once} method of a class. */
+final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutAdvisor, MethodInterceptor {
+    private static final boolean HAS_TRANSACTIONS = has("org.springframework.transaction.TransactionManager");
+
+    final Method method;
+    private final Class<?> type;
+    private final ResultType<Object> result;
+    private final CallTemplate calls;
+    private final Supplier<Onced> onced;
+    private final Supplier<Tx> tx; // null without tx = true
+
+    OnceAdvisor(ConfigurableListableBeanFactory beans, Class<?> type, Method method, Once once) {
+        this.method = method;
+        this.type = type;
+        try {
+            result = ResultType.ofType(resultType());
+            calls = new CallTemplate(beans, method, once);
+        } catch (RuntimeException e) {
+            throw misuse(method, e);
+        }
+        if (once.tx() && !has("org.springframework.jdbc.datasource.ConnectionHolder")) {
+            throw misuse(method, "tx = true needs spring-jdbc, which the starters for JDBC and JPA have");
+        }
+        if (once.tx() && isFuture(method.getReturnType()) && !hasAnnotation("Async")) {
+            throw misuse(method, "with tx = true, the work of a returned future would be outside the transaction");
+        }
+        onced = SingletonSupplier.of(() -> beans.getBean(Onced.class));
+        tx = once.tx() ? SingletonSupplier.of(() -> Tx.of(onced.get(), SpringDatabase.of(beans, type, method))) : null;
+    }
+
+    private Type resultType() {
+        if (KotlinDetector.isSuspendingFunction(method)) {
+            throw new IllegalArgumentException("a suspending function returns before its work is done");
+        }
+        if (isOpen(ResolvableType.forMethodReturnType(method, type))) {
+            throw new IllegalArgumentException("a replay cannot know what " + method.getGenericReturnType() + " is");
+        }
+        Type resolved = GenericTypeResolver.resolveType(method.getGenericReturnType(), type);
+        return resolved;
+    }
+
+    /** Returns whether the type has a variable that the bean's class does not fix. */
+    private boolean isOpen(ResolvableType declared) {
+        if (declared.getType() instanceof TypeVariable<?> variable) {
+            return GenericTypeResolver.resolveType(variable, type).equals(variable)
+                    || variable.getGenericDeclaration() instanceof Method;
+        }
+        return declared.getType() instanceof ParameterizedType
+                && Arrays.stream(declared.getGenerics()).anyMatch(this::isOpen);
+    }
+
+    private static boolean isFuture(Class<?> type) {
+        return Future.class.isAssignableFrom(type) || CompletionStage.class.isAssignableFrom(type);
+    }
+
+    private static boolean has(String className) {
+        return ClassUtils.isPresent(className, Once.class.getClassLoader());
+    }
+
+    boolean hasAnnotation(String simpleName) {
+        return Stream.of(method, type)
+                .flatMap(element -> MergedAnnotations.from(element, SearchStrategy.TYPE_HIERARCHY).stream())
+                .anyMatch(annotation -> annotation.getType().getSimpleName().equals(simpleName));
+    }
+
+    /** Finds the client and the transaction manager, which do not exist yet when the proxy is made. */
+    void prepare() {
+        try {
+            (tx == null ? onced : tx).get();
+        } catch (RuntimeException e) {
+            throw misuse(method, e);
+        }
+    }
+
+    @Override
+    public Object invoke(MethodInvocation invocation) {
+        if (HAS_TRANSACTIONS) {
+            OpenTransaction.refuse(name(method));
+        }
+        Call call = calls.callFor(invocation.getArguments());
+        return tx == null
+                ? onced.get().once(call, result, attempt -> proceed(invocation))
+                : tx.get().once(call, result, connection -> proceed(invocation));
+    }
+
+    private static Object proceed(MethodInvocation invocation) throws Exception {
+        try {
+            return invocation.proceed();
+        } catch (Exception | Error e) {
+            throw e;
+        } catch (Throwable other) {
+            throw new UndeclaredThrowableException(other);
+        }
+    }
+
+    @Override
+    public boolean matches(Method called, Class<?> targetClass) {
+        return AopUtils.getMostSpecificMethod(called, type).equals(method);
+    }
+
+    @Override
+    public Pointcut getPointcut() {
+        return this;
+    }
+
+    @Override
+    public Advice getAdvice() {
+        return this;
+    }
+
+    static String name(Method method) {
+        return "@Once on " + ClassUtils.getQualifiedMethodName(method);
+    }
+
+    static IllegalStateException misuse(Method method, String why) {
+        return new IllegalStateException(name(method) + ": " + why);
+    }
+
+    private static IllegalStateException misuse(Method method, RuntimeException cause) {
+        return new IllegalStateException(name(method) + ": " + cause.getMessage(), cause);
+    }
+}

@@ -1,0 +1,142 @@
+package io.github.onced.spring;
+
+import java.lang.reflect.Method;
+import java.lang.reflect.Modifier;
+import java.lang.reflect.Proxy;
+import java.util.Arrays;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
+import org.springframework.aop.framework.Advised;
+import org.springframework.aop.framework.AopInfrastructureBean;
+import org.springframework.aop.framework.AopProxyUtils;
+import org.springframework.aop.framework.ProxyFactory;
+import org.springframework.aop.support.AopUtils;
+import org.springframework.beans.factory.SmartInitializingSingleton;
+import org.springframework.beans.factory.config.BeanPostProcessor;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.core.MethodIntrospector;
+import org.springframework.core.Ordered;
+import org.springframework.core.annotation.AnnotatedElementUtils;
+import org.springframework.core.annotation.AnnotationUtils;
+import org.springframework.util.ClassUtils;
+import org.springframework.util.ReflectionUtils;
+
+/** Puts a proxy before each {@link Once} method, and stops the application if it cannot. */
+final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSingleton, Ordered {
+    private final ConfigurableListableBeanFactory beans;
+    private final Map<Class<?>, List<OnceAdvisor>> advisors = new ConcurrentHashMap<>();
+    private final Map<String, List<OnceAdvisor>> guarded = new ConcurrentHashMap<>(); // by the name of the bean
+
+    OncePostProcessor(ConfigurableListableBeanFactory beans) {
+        this.beans = beans;
+    }
+
+    /** Before those that keep the bean that they see, as for {@code @KafkaListener} and {@code @Scheduled}. */
+    @Override
+    public int getOrder() {
+        return LOWEST_PRECEDENCE - 100;
+    }
+
+    @Override
+    public Object postProcessAfterInitialization(Object bean, String name) {
+        if (bean instanceof AopInfrastructureBean) { // such as a scoped proxy, whose target comes here too
+            return bean;
+        }
+        Class<?> type = classOf(bean);
+        for (Class<?> face : Proxy.isProxyClass(bean.getClass()) ? bean.getClass().getInterfaces() : new Class<?>[0]) {
+            if (Proxy.isProxyClass(type) || !face.isAssignableFrom(type)) {
+                annotated(face).keySet().forEach(method -> {
+                    throw OnceAdvisor.misuse(method, "a library implements this interface: guard a method that calls it");
+                });
+            }
+        }
+        List<OnceAdvisor> own = advisorsOf(type);
+        if (own.isEmpty()) {
+            return bean;
+        }
+        for (OnceAdvisor advisor : own) {
+            String why = whyUnreachable(bean, type, advisor.method);
+            if (why != null) {
+                throw OnceAdvisor.misuse(advisor.method, why + ", so its calls would not be guarded");
+            }
+        }
+        guarded.put(name, own);
+        if (bean instanceof Advised proxy) {
+            own.forEach(advisor -> AdviceOrder.insert(proxy, advisor));
+            return bean;
+        }
+        ProxyFactory factory = new ProxyFactory(bean);
+        factory.setProxyTargetClass(true);
+        own.forEach(factory::addAdvisor);
+        return factory.getProxy(beans.getBeanClassLoader());
+    }
+
+    private static Class<?> classOf(Object bean) {
+        return ClassUtils.getUserClass(AopProxyUtils.ultimateTargetClass(bean));
+    }
+
+    private List<OnceAdvisor> advisorsOf(Class<?> type) {
+        return advisors.computeIfAbsent(type, unused -> annotated(type).entrySet().stream()
+                .map(entry -> new OnceAdvisor(beans, type, entry.getKey(), entry.getValue()))
+                .toList());
+    }
+
+    private static Map<Method, Once> annotated(Class<?> type) {
+        MethodIntrospector.MetadataLookup<Once> lookup =
+                method -> AnnotatedElementUtils.findMergedAnnotation(method, Once.class);
+        return AnnotationUtils.isCandidateClass(type, Once.class)
+                ? MethodIntrospector.selectMethods(type, lookup)
+                : Map.of();
+    }
+
+    private static String whyUnreachable(Object bean, Class<?> type, Method method) {
+        int modifiers = method.getModifiers();
+        boolean byInterfaces = AopUtils.isJdkDynamicProxy(bean);
+        int bad = modifiers & (Modifier.PRIVATE | Modifier.STATIC | (byInterfaces ? 0 : Modifier.FINAL));
+        if (bad != 0) {
+            return "the method is " + Modifier.toString(bad);
+        }
+        if (byInterfaces) {
+            boolean declared = Arrays.stream(bean.getClass().getInterfaces())
+                    .flatMap(face -> Arrays.stream(face.getMethods()))
+                    .anyMatch(m -> AopUtils.getMostSpecificMethod(m, type).equals(method));
+            return declared ? null : "the bean's proxy has only the methods of its interfaces";
+        }
+        if (Modifier.isFinal(type.getModifiers())) {
+            return "the class is final";
+        }
+        boolean inherited = (modifiers & (Modifier.PUBLIC | Modifier.PROTECTED)) != 0
+                || method.getDeclaringClass().getPackage() == type.getPackage();
+        return inherited ? null : "the method is package-private in another package than the bean";
+    }
+
+    @Override
+    public void afterSingletonsInstantiated() {
+        for (String name : beans.getSingletonNames()) {
+            Object bean = beans.getSingleton(name);
+            if (bean == null || guarded.containsKey(name) || bean instanceof AopInfrastructureBean) {
+                continue;
+            }
+            List<OnceAdvisor> own = advisorsOf(classOf(bean));
+            if (!own.isEmpty() && !isMock(bean)) {
+                throw OnceAdvisor.misuse(
+                        own.get(0).method,
+                        "the bean '" + name + "' has no proxy. It was registered as an instance, or a "
+                                + "BeanPostProcessor needs it and has to inject it with @Lazy");
+            }
+        }
+        List.copyOf(guarded.values()).forEach(own -> own.forEach(OnceAdvisor::prepare));
+    }
+
+    /** Tests register the mocks of {@code @MockitoBean} as instances. */
+    private boolean isMock(Object bean) {
+        if (!ClassUtils.isPresent("org.mockito.Mockito", beans.getBeanClassLoader())) {
+            return false;
+        }
+        Class<?> mockito = ClassUtils.resolveClassName("org.mockito.Mockito", beans.getBeanClassLoader());
+        Method ask = ClassUtils.getMethod(mockito, "mockingDetails", Object.class);
+        Object details = ReflectionUtils.invokeMethod(ask, null, bean);
+        return (Boolean) ReflectionUtils.invokeMethod(ClassUtils.getMethod(ask.getReturnType(), "isMock"), details);
+    }
+}

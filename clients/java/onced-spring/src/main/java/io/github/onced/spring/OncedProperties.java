@@ -1,0 +1,77 @@
+package io.github.onced.spring;
+
+import io.github.onced.Onced;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.List;
+import java.util.function.Consumer;
+import org.springframework.boot.context.properties.bind.BindHandler;
+import org.springframework.boot.context.properties.bind.Bindable;
+import org.springframework.boot.context.properties.bind.Binder;
+import org.springframework.boot.context.properties.bind.handler.NoUnboundElementsBindHandler;
+import org.springframework.core.env.Environment;
+import org.springframework.core.env.SystemEnvironmentPropertySource;
+import org.springframework.util.StringUtils;
+
+/** The properties under "onced". One that is not set is null. */
+record OncedProperties(
+        List<String> endpoints,
+        String namespace,
+        String token,
+        String tokenFile,
+        String caFile,
+        String clientCert,
+        String lineage,
+        Duration budget,
+        Duration tryTimeout,
+        Duration settleTimeout,
+        Boolean discovery,
+        Boolean batching,
+        Integer maxConnections) {
+
+    /** Refuses an unknown name, except in the environment, which also has the variables of nodes and gateways. */
+    static OncedProperties of(Environment environment) {
+        BindHandler strict = new NoUnboundElementsBindHandler(
+                BindHandler.DEFAULT,
+                source -> !(source.getUnderlyingSource() instanceof SystemEnvironmentPropertySource));
+        return Binder.get(environment).bindOrCreate("onced", Bindable.of(OncedProperties.class), strict);
+    }
+
+    Onced.Builder builder() {
+        Onced.Builder builder = Onced.builder();
+        set(endpoints == null || endpoints.isEmpty() ? null : endpoints, builder::endpoints);
+        set(namespace, builder::namespace);
+        set(text(token), builder::token);
+        set(text(token) == null ? path(tokenFile) : null, builder::tokenFile);
+        set(path(caFile), builder::caFile);
+        set(path(clientCert), builder::clientCertificate);
+        set(text(lineage), builder::lineage);
+        set(budget, builder::budget);
+        set(tryTimeout, builder::tryTimeout);
+        set(settleTimeout, builder::settleTimeout);
+        set(discovery, builder::discovery);
+        set(batching, builder::batching);
+        set(maxConnections, builder::maxConnections);
+        return builder;
+    }
+
+    private static <T> void set(T value, Consumer<T> setter) {
+        if (value != null) {
+            setter.accept(value);
+        }
+    }
+
+    /** An empty variable counts as unset, as in the other clients. */
+    private static String text(String value) {
+        return StringUtils.hasText(value) ? value.strip() : null;
+    }
+
+    private static Path path(String value) {
+        return text(value) == null ? null : Path.of(text(value));
+    }
+
+    @Override
+    public String toString() {
+        return "onced.*"; // without the API token
+    }
+}

@@ -1,0 +1,266 @@
+package io.github.onced;
+
+import java.lang.reflect.Type;
+import java.sql.Connection;
+import java.sql.PreparedStatement;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.util.List;
+
+/** One attempt of {@link Tx}. The marker's primary key is the effect id, so only one of all attempts can commit. */
+final class TxAttempt {
+    // The statements are the same in all languages. client/txmarker.go explains them.
+    private static final String SAVEPOINT = "SAVEPOINT onced_effect";
+    private static final String UNDO = "ROLLBACK TO SAVEPOINT onced_effect";
+    private static final String MARK = "INSERT INTO onced_effects (effect_id, outcome) VALUES (?, NULLIF(?, '')) "
+            + "ON CONFLICT DO NOTHING RETURNING json_build_array(current_setting('role'), "
+            + "(SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = to_regclass('onced_effects')) "
+            + "|| ', ' || current_setting('search_path'), txid_current()::text)::text";
+    private static final String SWITCH = "SELECT json_build_array(current_setting('role'), "
+            + "current_setting('search_path'), set_config('role', ?, true), set_config('search_path', ?, true))::text "
+            + "WHERE txid_current()::text = ?";
+    private static final String STORE = "UPDATE onced_effects SET outcome = ? WHERE effect_id = ? AND outcome IS NULL "
+            + "RETURNING set_config('role', ?, true) || set_config('search_path', ?, true)";
+    private static final String REVISIT = "SELECT set_config('role', ?, true) || set_config('search_path', ?, true) "
+            + "|| set_config('lock_timeout', '5s', true)";
+    private static final String READ = "SELECT coalesce(outcome, '') FROM onced_effects WHERE effect_id = ?";
+
+    private static final String TABLE = "CREATE TABLE onced_effects (effect_id text PRIMARY KEY, outcome text, "
+            + "created_at timestamptz NOT NULL DEFAULT now())";
+    private static final String SERIALIZATION_FAILURE = "40001";
+    private static final String UNDEFINED_TABLE = "42P01";
+    private static final List<String> SAVEPOINT_GONE = List.of("25P01", "3B001"); // no transaction, or another one
+    private static final int MOST_BEGINS = 10;
+    private static final Database.Body COMMIT = (connection, flush) -> {};
+    private static final System.Logger LOG = System.getLogger("io.github.onced");
+
+    private final Onced onced;
+    private final Database database;
+    private final String key;
+    private final String id;
+
+    private List<String> began; // the result of MARK, once the marker is inserted
+    private TxMarker written; // the outcome that this attempt has tried to commit
+    private String found; // the outcome in a committed marker
+    private boolean inserted; // the current transaction has inserted the marker
+    private boolean marked; // another transaction has committed the marker
+    private boolean undone; // the work's writes are certainly gone
+    private boolean ended; // the work has ended the transaction
+
+    /** No retry can settle the key. */
+    static final class Ended extends Exception {
+        private static final long serialVersionUID = 1L;
+
+        Ended(Throwable cause) {
+            super(
+                    "the work ended the transaction itself, so a part of it may be committed. "
+                            + "Leave COMMIT and ROLLBACK to tx",
+                    cause);
+        }
+    }
+
+    /** Leaves a transaction that has nothing to commit. */
+    private static final class RollBack extends Exception {
+        private static final long serialVersionUID = 1L;
+    }
+
+    TxAttempt(Onced onced, Database database, Attempt attempt) {
+        this.onced = onced;
+        this.database = database;
+        key = attempt.key();
+        id = attempt.effectId();
+    }
+
+    /** Returns the result in the committed marker. An exception other than Failed and NotStarted is a doubt. */
+    Encoded run(Tx.Work<?> work, Type type) throws Exception {
+        try {
+            return committed((connection, flush) -> work(connection, flush, work, type))
+                    .outcome();
+        } catch (Error e) {
+            if (ended) {
+                stopRedrives(e);
+            }
+            throw e;
+        }
+    }
+
+    /** Runs the work, and writes its result into the marker. */
+    private void work(Connection connection, Runnable flush, Tx.Work<?> work, Type type) throws Exception {
+        try {
+            try (TxFence fence = new TxFence(connection)) {
+                Object value = work.run(fence.lent);
+                flush.run(); // first, so that the result has the ids and versions that the database has
+                written = TxMarker.of(onced.namespace(), key, onced.results.finish(value, type), null);
+            }
+            String switched = query(connection, SWITCH, began.get(0), began.get(1), began.get(2));
+            List<String> was = switched == null ? null : TxMarker.strings(switched);
+            ended = was == null || query(connection, STORE, written.text(), id, was.get(0), was.get(1)) == null;
+            if (ended) {
+                throw new SQLException("the marker is not in the transaction any more");
+            }
+        } catch (Exception | Error e) {
+            try {
+                query(connection, UNDO);
+                undone = true;
+            } catch (SQLException gone) {
+                ended |= SAVEPOINT_GONE.contains(state(gone));
+            }
+            throw e;
+        }
+    }
+
+    /** Returns the committed marker, of this attempt or of another. */
+    private TxMarker committed(Database.Body work) throws Exception {
+        try {
+            return mark("", work);
+        } catch (Ended e) {
+            throw e;
+        } catch (Exception e) {
+            boolean interrupted = Thread.interrupted() || e instanceof InterruptedException;
+            try { // a pool would give an interrupted thread no connection
+                return decide(e);
+            } finally {
+                if (interrupted) {
+                    Thread.currentThread().interrupt();
+                }
+            }
+        }
+    }
+
+    /** Settles after an error, in a new transaction, by what the marker says. */
+    private TxMarker decide(Exception cause) throws Exception {
+        if (began == null) {
+            String remedy = state(cause).equals(UNDEFINED_TABLE) ? ". Create the table: " + TABLE : "";
+            throw marked ? cause : new NotStarted("the marker could not be written: " + cause + remedy, cause);
+        }
+        if (ended) {
+            throw stopRedrives(new Ended(cause));
+        }
+        if (written == null && cause instanceof Failed failed && failed.key() == null) {
+            Encoded response = failed.given == null ? null : onced.results.encode(failed.given, Object.class);
+            Failed forAll = new Failed(failed.code(), response, failed.getCause()).allAttempts();
+            written = TxMarker.of(onced.namespace(), key, response, forAll);
+            try {
+                return mark(written.text(), COMMIT);
+            } catch (SQLException | RuntimeException e) {
+                cause = e;
+            }
+        } else if (undone) {
+            throw notStarted(cause);
+        }
+        try {
+            TxMarker committed = mark("", (connection, flush) -> {
+                throw new RollBack();
+            });
+            LOG.log(System.Logger.Level.WARNING, key + ": the marker is committed, despite this error", cause);
+            return committed;
+        } catch (RollBack noMarker) {
+            throw notStarted(cause);
+        } catch (SQLException | RuntimeException e) {
+            throw new SQLException("the transaction may be committed, and its marker cannot be read: " + e, cause);
+        }
+    }
+
+    /** What the work wrote after its own ROLLBACK may stand, so this commits a marker without an outcome. */
+    private <E extends Throwable> E stopRedrives(E error) {
+        try {
+            mark("", COMMIT);
+        } catch (Ended alreadyThere) {
+            return error;
+        } catch (Exception e) {
+            error.addSuppressed(e);
+        }
+        return error;
+    }
+
+    /**
+     * Begins a transaction and inserts the marker. If one is committed already, it returns that. Otherwise it calls
+     * then, and commits unless that throws.
+     */
+    private TxMarker mark(String outcome, Database.Body then) throws Exception {
+        for (int begins = 1; ; begins++) {
+            inserted = false;
+            try {
+                database.transact((connection, flush) -> {
+                    insert(connection, outcome);
+                    then.run(connection, flush);
+                });
+                return written;
+            } catch (Exception e) {
+                if (found != null) {
+                    boolean own = written != null && found.equals(written.text());
+                    TxMarker marker = own ? written : TxMarker.parse(found, onced.results);
+                    if (marker == null) {
+                        throw new Ended(null);
+                    }
+                    return marker;
+                }
+                // With a serialization failure here, the other attempt has committed after our snapshot.
+                if (inserted || !state(e).equals(SERIALIZATION_FAILURE) || begins == MOST_BEGINS) {
+                    throw e;
+                }
+            }
+        }
+    }
+
+    private void insert(Connection connection, String outcome) throws Exception {
+        String isolation = setIsolation(database.isolation());
+        if (isolation != null) {
+            query(connection, isolation);
+        }
+        if (began == null) {
+            query(connection, SAVEPOINT);
+        } else {
+            query(connection, REVISIT, began.get(0), began.get(1));
+        }
+        String settings = query(connection, MARK, id, outcome);
+        if (settings == null) {
+            marked = true;
+            found = query(connection, READ, id);
+            throw new SQLException("the marker exists, but this role cannot read it");
+        }
+        inserted = true;
+        if (began == null) {
+            began = TxMarker.strings(settings);
+        }
+    }
+
+    /** Returns the statement for a level, or null. The driver would set it for the session, which PgBouncer shares. */
+    static String setIsolation(int level) {
+        return level < 0
+                ? null
+                : "SET TRANSACTION ISOLATION LEVEL "
+                        + switch (level) {
+                            case Connection.TRANSACTION_READ_UNCOMMITTED, Connection.TRANSACTION_READ_COMMITTED ->
+                                "READ COMMITTED";
+                            case Connection.TRANSACTION_REPEATABLE_READ -> "REPEATABLE READ";
+                            case Connection.TRANSACTION_SERIALIZABLE -> "SERIALIZABLE";
+                            default -> throw new IllegalArgumentException(level + " is not an isolation level of JDBC");
+                        };
+    }
+
+    /** Runs a statement, and returns the only column of its first row, or null. */
+    static String query(Connection connection, String sql, String... values) throws SQLException {
+        try (PreparedStatement statement = connection.prepareStatement(sql)) {
+            for (int i = 0; i < values.length; i++) {
+                statement.setString(i + 1, values[i]);
+            }
+            if (!statement.execute()) {
+                return null;
+            }
+            try (ResultSet rows = statement.getResultSet()) {
+                return rows.next() ? rows.getString(1) : null;
+            }
+        }
+    }
+
+    private static String state(Exception e) {
+        return e instanceof SQLException coded && coded.getSQLState() != null ? coded.getSQLState() : "";
+    }
+
+    private static NotStarted notStarted(Exception cause) {
+        return cause instanceof NotStarted told && told.key() == null
+                ? told
+                : new NotStarted("nothing was committed: " + cause, cause);
+    }
+}
