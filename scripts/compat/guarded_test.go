@@ -1,6 +1,8 @@
 package compat
 
 import (
+	"crypto/hmac"
+	"crypto/sha256"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -18,6 +20,9 @@ func gatewayConfig(r release) string {
 	if r.migrate {
 		modes, callers = "mode = \"/mode\"\n", ""
 	}
+	if r.since("0.2.0") {
+		callers += "[[routes]]\npath = \"/hook\"\npreset = \"github-webhook\"\nignore-query = [\"nonce\"]\n"
+	}
 	return `namespace = "web"
 [[routes]]
 path = "/trades"
@@ -33,8 +38,9 @@ status = ["402=fail"]
 var requests = map[string]struct {
 	path, key, body string
 	headers         []string
-	later           bool // e7d9c7e cannot guard it
-	conflicts       bool // e7d9c7e compared less, so a retry across versions gets 422
+	later           bool   // e7d9c7e cannot guard it
+	conflicts       bool   // e7d9c7e compared less, so a retry across versions gets 422
+	since           string // the first version that stores it like this
 }{
 	"json":     {path: "/orders?b=2&a=%C3%A9", key: "key-json", body: `{"b": 1.50, "a": ["é", null]}`},
 	"empty":    {path: "/orders/a%20b", key: `"key-empty"`},
@@ -54,6 +60,21 @@ var requests = map[string]struct {
 	},
 	"short key": {path: "/orders", key: "{7}", body: `{}`, later: true},
 	"caller":    {path: "/callers", key: "key-caller", body: `{"a":1,"sentAt":5}`, headers: []string{"X-User", "u1"}, later: true},
+	"signed": {
+		path: "/orders", key: "key-signed", body: `{}`, since: "0.2.0",
+		headers: []string{"Signature-Input", `sig1=("@path");keyid="north"`, "Signature", "sig1=:AAAA:"},
+	},
+	"webhook": {
+		path: "/hook?b=2&a=%C3%A9&nonce=1", body: `{}`, since: "0.2.0",
+		headers: []string{"X-GitHub-Delivery", "delivery-0001", "X-Hub-Signature-256", signedByGitHub(`{}`)},
+	},
+}
+
+// signedByGitHub takes the admin's token as the signing secret, since a site has its file.
+func signedByGitHub(body string) string {
+	mac := hmac.New(sha256.New, []byte(adminToken))
+	mac.Write([]byte(body))
+	return fmt.Sprintf("sha256=%x", mac.Sum(nil))
 }
 
 // gateway starts one in front of a service that counts its effects.
@@ -77,8 +98,14 @@ func (s *site) gateway(program string) (p *nodetest.Process, url, admin string, 
 	s.t.Cleanup(service.Close)
 	port := nodetest.FreeBlock(s.t)
 	url, admin = nodetest.Address(port), nodetest.Address(port+1)
-	p = nodetest.StartProgram(s.t, program, "gateway", "--config", s.path("gateway.toml"), "--token-file", s.path("token"),
-		"--listen", url, "--admin-listen", admin, "--upstream", service.URL, "--endpoints", s.url(s.via))
+	args := []string{
+		"gateway", "--config", s.path("gateway.toml"), "--token-file", s.path("token"),
+		"--listen", url, "--admin-listen", admin, "--upstream", service.URL, "--endpoints", s.url(s.via),
+	}
+	if s.release.since("0.2.0") {
+		args = append(args, "--secret-file", s.path("token"))
+	}
+	p = nodetest.StartProgram(s.t, program, args...)
 	ready(s.t, p, "http://"+admin+"/readyz")
 	return p, "http://" + url, "http://" + admin, effects
 }
@@ -118,7 +145,9 @@ func (s *site) guarded(program string, wanted func(name string) bool) (map[strin
 }
 
 func (s *site) firstCalls(program string) map[string]answer {
-	answers, effects := s.guarded(program, func(name string) bool { return !requests[name].later || !s.release.migrate })
+	answers, effects := s.guarded(program, func(name string) bool {
+		return (!requests[name].later || !s.release.migrate) && s.release.since(requests[name].since)
+	})
 	if effects != len(answers) {
 		s.t.Fatalf("%d effects for %d first calls: %v", effects, len(answers), answers)
 	}

@@ -80,13 +80,21 @@ func (s *site) makeRecords(seen *observed) {
 	s.call("POST", "namespaces/held/hold", `{`+who+`}`)
 	s.call("POST", "namespaces/held/settle", `{`+who+`,"outcomes":[{"key":"key-imported","verdict":"committed","response":1}]}`)
 	seen.Secret = s.call("POST", "tokens", `{"name":"reader","role":"read","namespaces":["pay"]}`)["secret"].(string)
-	if s.call("GET", "cluster", "")["upgrade"].(object)["active"].(float64) < 3 {
+	level := s.call("GET", "cluster", "")["upgrade"].(object)["active"].(float64)
+	if level < 3 {
 		return
 	}
 	claim("key-redriven", redrive+`,"lease":"1s"`)
 	s.awaitStatus("key-redriven", "uncertain")
 	seen.EffectID = s.reserve("key-redriven", "2", redrive+`,"lease":"1s"`)["effectId"].(string)
 	s.awaitStatus("key-redriven", "uncertain")
+	if level < 4 {
+		return
+	}
+	kept := s.reserve("key-kept-effect", "1", redrive)
+	seen.KeptID = kept["effectId"].(string)
+	s.settle("release", "key-kept-effect", kept["token"], "")
+	finish("commit", "key-omitted-secret", `,"response":{"password":"x","text":"`+strings.Repeat("x ", 2000)+`"}`)
 }
 
 // read returns all that the API shows of the stored data, by path.
@@ -177,6 +185,12 @@ func (s *site) useRecords(seen *observed) {
 		expect(key, code)
 		s.settle("commit", key, seen.Tokens[key], payOutcome)
 		expect(key, "replayed")
+	}
+	if s.release.since("0.2.0") {
+		if got := s.reserve("key-kept-effect", "3", redrive); got["outcome"] != "reserved" || got["effectId"] != seen.KeptID {
+			s.t.Errorf("the released key has lost the effect id %s: %v", seen.KeptID, got)
+		}
+		expect("key-omitted-secret", "replayed")
 	}
 	if seen.EffectID != "" {
 		expect("key-redriven", idem.CodeUncertain)

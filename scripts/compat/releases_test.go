@@ -26,6 +26,12 @@ func all(release) bool           { return true }
 func (r release) rolls() bool    { return !r.migrate }
 func (r release) migrates() bool { return r.migrate }
 
+// since reports whether r has that version or a later one. Every release has "".
+func (r release) since(version string) bool {
+	earlier, _, _ := strings.Cut(releaseList, r.commit)
+	return version == "" || strings.Contains(earlier, "\n# "+version+"\n")
+}
+
 func eachRelease(t *testing.T, wanted func(release) bool, test func(*testing.T, release)) {
 	port := 5810
 	for line := range strings.Lines(releaseList) {

@@ -23,6 +23,8 @@ type observed struct {
 	Tokens   object            // of the claims, by key
 	Secret   string            // of a credential
 	EffectID string            // of a redriven key, from feature level 3
+	KeptID   string            // the effect id of a released key, from feature level 4
+	Lineage  any               // from 0.2.0
 	Answers  map[string]answer // of the gateway and of exec
 }
 
@@ -43,6 +45,7 @@ func (s *site) live() *observed {
 	s.call("POST", "sweep", `{}`) // waits for a leader
 	seen.Answers = s.firstCalls(program)
 	seen.Shown = s.read()
+	seen.Lineage = s.call("GET", "cluster", "")["lineage"]
 	if !s.release.migrate {
 		run(s.t, program, "backup", "save", s.path("backup.onced"), "--endpoints", s.url(s.via), "--token-file", s.path("token"))
 	}
@@ -57,8 +60,16 @@ func (s *site) check(program string, seen *observed, nodes ...int) {
 	for _, s.via = range nodes {
 		s.compare(seen.Shown)
 	}
+	s.sameLineage(seen)
 	s.useRecords(seen)
 	s.retries(program, seen.Answers)
+}
+
+// Callers that were given the lineage would refuse a cluster with another.
+func (s *site) sameLineage(seen *observed) {
+	if got := s.call("GET", "cluster", "")["lineage"]; s.release.since("0.2.0") && (got == nil || got != seen.Lineage) {
+		s.t.Errorf("the lineage was %v, and is %v", seen.Lineage, got)
+	}
 }
 
 func (s *site) migrateIfNeeded() {
@@ -147,6 +158,7 @@ func TestStoredBackup(t *testing.T) {
 			seen.Shown[pay+"records/key-redriven"].(object)["redrivable"] = nil
 		}
 		s.compare(seen.Shown)
+		s.sameLineage(seen)
 		s.retries(program, seen.Answers)
 	})
 }

@@ -39,9 +39,9 @@ func TestWriteLog(t *testing.T) {
 	for level := uint32(1); level <= Level; level++ {
 		write(level, randomEntry)
 	}
-	if Level >= 3 {
+	for level := uint32(3); level <= Level; level++ {
 		redrives := 0
-		for _, e := range write(3, entryOfRedrives(t)).m.Audit(0, 1000) {
+		for _, e := range write(level, entryOfRedrives(t, level)).m.Audit(0, 1000) {
 			if e.Action == "redrive" {
 				redrives++
 			}
@@ -50,14 +50,16 @@ func TestWriteLog(t *testing.T) {
 			t.Fatalf("the log has only %d redrives", redrives)
 		}
 	}
+	if Level >= 4 {
+		write(4, entryOfLevel4(t))
+	}
 	if err := os.WriteFile(os.Getenv("LOG_FILE"), out, 0o644); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// entryOfRedrives makes calls within the rules of level 3 and against them. They are
-// written as text, because this file must also compile with releases that lack the fields.
-func entryOfRedrives(t *testing.T) func(*rand.Rand, *rig) *Entry {
+// entryOfRedrives makes calls within the rules of redrive and against them.
+func entryOfRedrives(t *testing.T, level uint32) func(*rand.Rand, *rig) *Entry {
 	return func(rnd *rand.Rand, g *rig) *Entry {
 		pick := func(s ...string) string { return s[rnd.IntN(len(s))] }
 		g.pass(time.Duration(rnd.Int64N(int64(3 * time.Second))))
@@ -66,19 +68,53 @@ func entryOfRedrives(t *testing.T) func(*rand.Rand, *rig) *Entry {
 			rnd.Uint32(), pick("1", "2", "4"), pick("0", "12000000", "25000000", "60000000", "60000000"), pick("", "", "", "", "", bHash))
 		r, known := g.m.Record("default", key)
 		switch {
-		case g.m.Level() < 3:
-			text = "op: OP_LEVEL level: 3"
+		case g.m.Level() < level:
+			text = fmt.Sprint("op: OP_LEVEL level: ", level)
 		case rnd.IntN(50) == 0:
 			key = keyBorn(g.now.Add(time.Duration(360+rnd.IntN(10))*24*time.Hour), 0)
 		case known && rnd.IntN(3) == 0:
 			text = fmt.Sprintf(`op: OP_%s token: %d all_attempts: %t verdict: %d lease_us: 3000000 outcome_digest: "o"`,
 				pick("DOUBT", "DOUBT", "DOUBT", "EXTEND", "EXTEND", "RELEASE", "FAIL", "RESOLVE", "COMMIT"), r.Token, rnd.IntN(3) == 0, 1+rnd.IntN(3))
 		}
-		c := new(Command)
-		if err := prototext.Unmarshal([]byte(text), c); err != nil {
-			t.Fatal(err)
-		}
-		c.Namespace, c.Key, c.RequestDigest = "default", key, aHash
-		return &Entry{TimeUs: int64(g.now), LeaseTimeUs: int64(g.lease()), Commands: []*Command{c}}
+		return entryOf(t, g, key, text)
 	}
+}
+
+// entryOfLevel4 makes the calls that level 4 decides differently: claims after a release,
+// imports of redriven keys, and omitted responses with secrets. The log rises to that level
+// halfway, so that its rules also meet the records of level 3.
+func entryOfLevel4(t *testing.T) func(*rand.Rand, *rig) *Entry {
+	return func(rnd *rand.Rand, g *rig) *Entry {
+		pick := func(s ...string) string { return s[rnd.IntN(len(s))] }
+		g.pass(time.Duration(rnd.Int64N(int64(2 * time.Second))))
+		key := fmt.Sprint("order-", g.m.Index()/12)
+		r, known := g.m.Record("default", key)
+		text := fmt.Sprintf(`op: OP_RESERVE attempt_id: "%d" caller_epoch: 1 lease_us: 1000000 redrive_for_us: %s`,
+			rnd.Uint32(), pick("0", "6000000", "60000000", "60000000", "60000000", "60000000"))
+		switch n := rnd.IntN(20); {
+		case g.m.Index()%350 == 0:
+			text = fmt.Sprint("op: OP_LEVEL level: ", 3+g.m.Index()/350)
+		case n < 2:
+			key, text = fmt.Sprint("order-", rnd.Uint64N(1+g.m.Index()/12)), `op: OP_REDACT reason: "a secret"`
+		case !known || n < 13:
+		case n < 17:
+			text = fmt.Sprintf(`op: OP_RELEASE token: %d`, r.Token)
+		case n < 19:
+			text = fmt.Sprintf(`op: OP_SETTLE reason: "an import" settlements {key: %q verdict: VERDICT_FAILED outcome_digest: "o"}`, key)
+		default:
+			text = fmt.Sprintf(`op: OP_COMMIT token: %d outcome_digest: "o" response_omitted: true redacted: "/password"`, r.Token)
+		}
+		return entryOf(t, g, key, text)
+	}
+}
+
+// entryOf takes a command as text, because this file must also compile with releases that
+// lack its fields.
+func entryOf(t *testing.T, g *rig, key, text string) *Entry {
+	c := new(Command)
+	if err := prototext.Unmarshal([]byte(text), c); err != nil {
+		t.Fatal(err)
+	}
+	c.Namespace, c.Key, c.RequestDigest = "default", key, aHash
+	return &Entry{TimeUs: int64(g.now), LeaseTimeUs: int64(g.lease()), Commands: []*Command{c}}
 }
