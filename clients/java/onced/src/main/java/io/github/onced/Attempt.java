@@ -16,7 +16,7 @@ public interface Attempt {
 
     /** Returns the attempt whose work this thread is running. Throws {@link IllegalStateException} if there is none. */
     static Attempt current() {
-        Attempt attempt = Onced.RUNNING.get();
+        Attempt attempt = Run.RUNNING.get();
         if (attempt == null) {
             throw new IllegalStateException("this thread is not running guarded work");
         }

@@ -1,6 +1,7 @@
 package io.github.onced;
 
 import java.time.Duration;
+import java.util.regex.Pattern;
 
 /**
  * Describes work that is to run once. It is immutable: each method returns a changed copy.
@@ -10,6 +11,8 @@ import java.time.Duration;
  * }</pre>
  */
 public final class Call {
+    private static final Pattern OPERATION = Pattern.compile("[ -~]{0,128}");
+
     final String key;
     final String operation;
     final Object request;
@@ -52,6 +55,9 @@ public final class Call {
 
     /** Names the kind of work, such as "payments.charge". The same key with another operation is a {@link Conflict}. */
     public Call operation(String operation) {
+        if (operation == null || !OPERATION.matcher(operation).matches()) {
+            throw new IllegalArgumentException("an operation has at most 128 printable ASCII characters, unlike " + operation);
+        }
         return new Call(key, operation, request, ttl, lease, wait, redriveFor);
     }
 

@@ -2,10 +2,11 @@ package io.github.onced;
 
 import com.fasterxml.jackson.databind.ObjectMapper;
 import java.lang.reflect.Type;
+import java.util.Objects;
 import java.util.function.BiFunction;
 import java.util.function.Function;
 
-/** Writes requests and results as JSON, and reads results back. It must be safe for concurrent use. */
+/** Writes results as JSON, and reads them back. It must be safe for concurrent use. */
 public interface Codec {
     /** Returns the value as JSON. */
     String encode(Object value) throws Exception;
@@ -15,7 +16,7 @@ public interface Codec {
 
     /** Returns a codec that uses your own mapper of Jackson 2. */
     static Codec jackson(ObjectMapper mapper) {
-        return new JacksonCodec(mapper);
+        return new JacksonCodec(Objects.requireNonNull(mapper, "the mapper is null"));
     }
 
     /**

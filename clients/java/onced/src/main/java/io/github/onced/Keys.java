@@ -1,12 +1,71 @@
 package io.github.onced;
 
-import java.util.Arrays;
-import java.util.stream.Collectors;
+import java.math.BigDecimal;
+import java.nio.ByteBuffer;
+import java.nio.charset.StandardCharsets;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import java.util.StringJoiner;
+import java.util.regex.Pattern;
 
+/** Forms keys as the other clients do. */
 final class Keys {
+    private static final Pattern VALID = Pattern.compile("[A-Za-z0-9._:-]{8,256}");
+    private static final Pattern UNPRINTABLE = Pattern.compile("[\\p{Cc}\\p{Cf}\\p{Cs}\\p{Co}\\p{Zl}\\p{Zp}\\uFFFD]");
+    private static final Pattern MISSING = Pattern.compile("[\\s\\p{Z}]*(null)?");
+    /** What "charge:" + id leaves if the id is missing. */
+    private static final Pattern MISSING_AT_END = Pattern.compile("[\\w.-]*:\\s*|[\\w.:-]*[:_-]null");
+
+    private static final Pattern DEFAULT_TEXT =
+            Pattern.compile("(\\[[BCDFIJSZ]|;|[.$][A-Z][\\w$]*|/0x\\p{XDigit}+)@[0-9a-f]{5,8}(?![\\w.-])");
+    private static final byte[] PREFIX = "onced stored key 1\n".getBytes(StandardCharsets.UTF_8);
+
     private Keys() {}
 
     static String of(Object... parts) {
-        return Arrays.stream(parts).map(Object::toString).collect(Collectors.joining(":"));
+        if (parts == null || parts.length == 0) {
+            throw new IllegalArgumentException("the key is missing");
+        }
+        StringJoiner joined = new StringJoiner(":");
+        for (int i = 0; i < parts.length; i++) {
+            String text = parts[i] instanceof BigDecimal n ? n.toPlainString() : String.valueOf(parts[i]);
+            String fault = fault(parts[i], text, parts.length == 1);
+            if (fault != null) {
+                throw new IllegalArgumentException("part " + (i + 1) + " of the key " + fault);
+            }
+            joined.add(text);
+        }
+        String key = joined.toString();
+        if (VALID.matcher(key).matches()) {
+            return key;
+        }
+        byte[] bytes = key.getBytes(StandardCharsets.UTF_8);
+        ByteBuffer framed = ByteBuffer.allocate(PREFIX.length + Long.BYTES + bytes.length);
+        return "sent:" + Digest.sha256(framed.put(PREFIX).putLong(bytes.length).put(bytes).array());
+    }
+
+    private static String fault(Object part, String text, boolean whole) {
+        if (part == null || MISSING.matcher(text).matches() || whole && MISSING_AT_END.matcher(text).matches()) {
+            return "is \"" + text + "\": an id is missing, so different calls would share the key";
+        }
+        if (part instanceof Optional || part instanceof Set || part instanceof Map) {
+            return "is an Optional, a Set or a Map: use the id in it";
+        }
+        if (text.indexOf('@') >= 0
+                && (text.equals(part.getClass().getName() + "@" + Integer.toHexString(part.hashCode()))
+                        || DEFAULT_TEXT.matcher(text).find())) {
+            return "has an object's default text, which differs at a retry: use its id, not " + text;
+        }
+        return UNPRINTABLE.matcher(text).find() ? "has a character that is not printable" : null;
+    }
+
+    /** Returns a key that is in its stored form already. */
+    static String stored(String key) {
+        if (key == null || !VALID.matcher(key).matches()) {
+            throw new IllegalArgumentException("\"" + key + "\" is not a stored key, which has 8 to 256 letters, digits"
+                    + " and . _ : -; take it from an error, or from Call.key(...).storedKey()");
+        }
+        return key;
     }
 }

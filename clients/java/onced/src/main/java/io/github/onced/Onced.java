@@ -1,29 +1,56 @@
 package io.github.onced;
 
 import com.fasterxml.jackson.databind.JsonNode;
-import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.node.ObjectNode;
-import com.fasterxml.jackson.databind.util.RawValue;
-import java.net.URI;
-import java.net.http.*;
 import java.nio.file.Path;
 import java.time.Duration;
-import java.time.Instant;
-import java.util.*;
-import java.util.concurrent.*;
+import java.util.Arrays;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.CompletionStage;
+import java.util.concurrent.Executor;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Supplier;
 
-/** A client of the cluster. Create one and share it. This first form talks to one node, and does not renew leases. */
+/**
+ * Runs something only once: a charge, an e-mail, a job.
+ *
+ * <pre>{@code
+ * Receipt receipt = onced.once(Call.key("charge", order.id()).request(order), Receipt.class, attempt -> bank.pay(order));
+ * }</pre>
+ *
+ * However often this is called, and on however many machines, the bank is asked once, and all callers get the same
+ * receipt. Create one client, share it between threads, and close it before the program ends.
+ */
 public final class Onced implements AutoCloseable {
-    static final ThreadLocal<Attempt> RUNNING = new ThreadLocal<>();
-    private static final ObjectMapper JSON = new ObjectMapper();
+    /** The version of this client. */
+    public static final String VERSION = "0.2.0";
+
+    private static final long SILENCE = 5000; // close stops waiting for a cluster that is silent for so long
+    private static final ThreadLocal<Boolean> COMPLETING = ThreadLocal.withInitial(() -> false);
 
     final Results results;
-    private final Builder b;
-    private final HttpClient http = HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
+    final Cluster cluster;
+    private final Loop loop;
+    private final Transport transport;
+    private final Codec codec;
+    private final Executor executor;
+    private final AtomicInteger calls = new AtomicInteger();
+    private final AtomicBoolean closed = new AtomicBoolean();
 
-    private Onced(Builder b) {
-        this.b = b;
-        results = new Results(b.codec);
+    Onced(Loop loop, Log log, Transport transport, Settings settings, Codec codec, Executor executor) {
+        this.loop = loop;
+        this.transport = transport;
+        this.codec = codec;
+        this.executor = executor;
+        results = new Results(codec, log);
+        cluster = new Cluster(loop, log, transport, settings);
     }
 
     /** Returns a client that is configured by the ONCED_ variables. */
@@ -33,159 +60,373 @@ public final class Onced implements AutoCloseable {
 
     /** Returns a builder. What it leaves open comes from the ONCED_ variables. */
     public static Builder builder() {
-        return new Builder();
+        return new Builder(System.getenv());
     }
 
     /** Returns the namespace of this client's keys. */
     public String namespace() {
-        return b.namespace;
+        return cluster.settings.namespace();
     }
 
-    /** Runs the work in this thread if it has not been done, and otherwise returns the recorded result. */
+    /**
+     * Runs the work in this thread if it has not been done, and otherwise returns the recorded result. The work says
+     * how it ended:
+     *
+     * <ul>
+     *   <li>It returns a value, which is recorded. A future is awaited first.
+     *   <li>It throws {@link NotStarted}: the key is released, and the next call runs.
+     *   <li>It throws {@link Failed}: the failure is recorded, and every later call gets it.
+     *   <li>It throws anything else: the key is uncertain, and the work does not run again. The caller gets {@link
+     *       Uncertain}, or an {@link Error} as it is.
+     * </ul>
+     *
+     * An interrupt before the work starts causes {@link NotStarted}. The thread stays interrupted.
+     *
+     * @throws Refused if nothing ran
+     * @throws Unrecorded if the work has ended, but the cluster does not know
+     * @throws NotReplayable if the work was done before, and its result cannot be returned
+     * @throws IllegalArgumentException if the request cannot be compared or the type is lazy. Nothing was claimed
+     */
     public <T> T once(Call call, Class<T> type, Work<? extends T> work) {
         return once(call, ResultType.of(type), work);
     }
 
-    /** The same for a generic type. */
+    /** The same as {@link #once(Call, Class, Work)}, for a generic type. */
     @SuppressWarnings("unchecked")
     public <T> T once(Call call, ResultType<T> type, Work<? extends T> work) {
-        String key = call.key;
-        ObjectNode q = JSON.createObjectNode().put("key", key).put("attemptId", UUID.randomUUID().toString());
-        if (call.operation != null) q.put("operation", call.operation);
-        q.putRawValue("request", new RawValue(results.encode(call.request, Object.class).json()));
-        if (call.lease != null) q.put("lease", call.lease.toMillis() + "ms");
-        if (call.redriveFor != null) q.put("redriveFor", call.redriveFor.toMillis() + "ms");
-        if (!call.wait.isZero()) q.put("wait", call.wait.toMillis() + "ms");
-        JsonNode g = post("reserve", q), r = g.path("record");
-        if (!g.has("token")) {
-            String json = r.has("response") ? r.get("response").toString() : null;
-            if (r.path("status").asText().equals("failed"))
-                throw new Failed(key, r.path("errorCode").asText(), new Encoded(json, null, true), null, false, true, results);
-            return (T) results.decode(key, json, type.type());
-        }
-        Attempt a = new Attempt() {
-            public String key() { return key; }
-            public String token() { return g.get("token").asText(); }
-            public int number() { return g.get("attempt").asInt(); }
-            public Optional<Previous> previous() { return Optional.empty(); }
-            public String effectId() { return g.get("effectId").asText(); }
-            public int redrives() { return g.path("redrives").asInt(); }
-            public Optional<Instant> redriveUntil() { return Optional.ofNullable(g.path("redriveUntil").textValue()).map(Instant::parse); }
-            public boolean lost() { return false; }
-            public CompletionStage<Throwable> whenLost() { return new CompletableFuture<>(); }
-            public void ttl(Duration ttl) {}
-        };
-        ObjectNode s = JSON.createObjectNode().put("key", key).put("token", a.token());
-        Encoded e;
-        RUNNING.set(a);
+        Run run = enter(call, type, work);
         try {
-            e = results.finish(work.run(a), type.type());
-        } catch (Exception x) {
-            if (x instanceof NotStarted n && n.key() == null && a.redrives() == 0) {
-                post("release", s);
-                throw new NotStarted(key, n.getMessage(), n.getCause(), false);
-            }
-            if (x instanceof Failed f && f.key() == null && (a.redrives() == 0 || f.allAttempts)) {
-                Encoded y = f.given instanceof Encoded z ? z : results.encode(f.given, Object.class);
-                if (f.allAttempts) s.put("allAttempts", true);
-                post("fail", with(s.put("errorCode", f.code()), y));
-                throw new Failed(key, f.code(), y, f.getCause(), f.allAttempts, y.replayed() || f.replayed(), results);
-            }
-            post("doubt", s.put("reason", "the run failed"));
-            throw new Uncertain(key, a.token(), a.redriveUntil().orElse(null), x);
+            return (T) run.await();
         } finally {
-            RUNNING.remove();
+            calls.decrementAndGet();
         }
-        post("commit", with(s, e));
-        return (T) (e.replayed() ? results.decode(key, e.json(), type.type()) : e.value());
     }
 
-    private static ObjectNode with(ObjectNode s, Encoded e) {
-        return e.json() == null ? s.put("responseOmitted", true) : s.putRawValue("response", new RawValue(e.json()));
-    }
-
-    /** Like once, but no thread waits. The key is settled when the work's stage completes. */
+    /**
+     * Like {@link #once(Call, Class, Work)}, but no thread waits. The work starts in the builder's executor, and the key
+     * is settled when its stage completes.
+     *
+     * <p>If you cancel the future before the work starts, nothing runs and the key is released. Work that has started
+     * goes on, and its outcome is recorded.
+     */
     public <T> CompletableFuture<T> onceAsync(Call call, Class<T> type, Work<? extends CompletionStage<? extends T>> work) {
         return onceAsync(call, ResultType.of(type), work);
     }
 
-    /** The same for a generic type. */
+    /** The same as {@link #onceAsync(Call, Class, Work)}, for a generic type. */
+    @SuppressWarnings("unchecked")
     public <T> CompletableFuture<T> onceAsync(Call call, ResultType<T> type, Work<? extends CompletionStage<? extends T>> work) {
-        return CompletableFuture.supplyAsync(() -> once(call, type, a -> work.run(a).toCompletableFuture().get()), r -> new Thread(r).start());
+        Run run = enter(call, type, work);
+        CompletableFuture<T> result = new CompletableFuture<>();
+        result.whenComplete((value, error) -> {
+            if (!run.outcome.isDone()) {
+                run.leave(error == null ? new CancellationException() : error);
+            }
+        });
+        run.outcome.whenComplete((value, error) -> {
+            COMPLETING.set(true);
+            if (error == null) {
+                result.complete((T) value);
+            } else {
+                result.completeExceptionally(error);
+            }
+            COMPLETING.remove();
+            calls.decrementAndGet();
+        });
+        run.startAsync(executor);
+        return result;
     }
 
-    /** Records that the work of an uncertain attempt was done. */
+    private Run enter(Call call, ResultType<?> type, Work<?> work) {
+        Objects.requireNonNull(call, "the call is null");
+        Objects.requireNonNull(work, "the work is null");
+        Lazy.check(Objects.requireNonNull(type, "the result's type is null").type());
+        Run run = new Run(loop, results, call, new Claim(cluster, call, codec), type.type(), work);
+        calls.incrementAndGet();
+        if (closed.get()) {
+            calls.decrementAndGet();
+            throw new IllegalStateException("the onced client is closed");
+        }
+        return run;
+    }
+
+    /**
+     * Records that the work of an uncertain attempt was done. The key and the fencing token are those of an {@link
+     * Uncertain} or {@link Unrecorded}.
+     *
+     * @throws Refused if it is not recorded. After {@link Unavailable} the client keeps trying
+     */
     public void commit(String key, String token, Object response) {
-        post("commit", with(JSON.createObjectNode().put("key", key).put("token", token), results.encode(response, Object.class)));
+        conclude("commit", attempt(key, token), results.encode(response));
     }
 
-    /** Records that the work of an uncertain attempt has failed for good. */
+    /** Like {@link #commit}, for work that has failed for good. */
     public void fail(String key, String token, Failed failure) {
-        post("fail", JSON.createObjectNode().put("key", key).put("token", token).put("errorCode", failure.code()));
+        ObjectNode body = attempt(key, token).put("errorCode", failure.code());
+        if (failure.allAttempts) {
+            body.put("allAttempts", true);
+        }
+        Object given = failure.given;
+        conclude("fail", body, given == null || given instanceof Encoded ? (Encoded) given : results.encode(given));
     }
 
-    /** Records that the work of an uncertain attempt was not done, and will not be. */
+    private void conclude(String op, ObjectNode body, Encoded response) {
+        await(() -> cluster.conclude(Outcome.of(op, body, response, cluster.nodes.protocol.generation)));
+    }
+
+    /**
+     * Records that the work of an uncertain attempt was not done, and will not be. The next call runs it.
+     *
+     * @throws Refused if it is not recorded. The code "idempotency_stale_token" means that the attempt no longer holds
+     *     the key
+     */
     public void release(String key, String token) {
-        post("release", JSON.createObjectNode().put("key", key).put("token", token));
+        String body = attempt(key, token).put("reason", "not started").toString();
+        await(() -> cluster.settle("release", key, body, cluster.settleDeadline(), false));
     }
 
-    /** Returns the record of a stored key, if it has one. */
+    private static ObjectNode attempt(String key, String token) {
+        if (token == null || !token.matches("\\d{1,20}")) {
+            throw new IllegalArgumentException("a fencing token is a number, not " + token);
+        }
+        return Json.object().put("key", Keys.stored(key)).put("token", token);
+    }
+
+    /** Returns the record of a key, if it has one. The key is in the form of {@link Call#storedKey}. */
     public Optional<KeyRecord> get(String key) {
-        JsonNode r = send(HttpRequest.newBuilder(URI.create(b.endpoints.get(0) + "/v1/namespaces/" + b.namespace + "/records/" + key)));
-        r = r.has("record") ? r.get("record") : r;
-        return r.has("attempt") ? Optional.of(new KeyRecord(key, r.path("status").asText(), r.path("attempt").asInt(), r.toString())) : Optional.empty();
+        String path = "records/" + Keys.stored(key);
+        try {
+            JsonNode record = await(() -> cluster.nodes
+                            .call(path, key, null, loop.now() + cluster.settings.budget(), response -> response.text("key").equals(key))
+                            .send())
+                    .body();
+            return Optional.of(new KeyRecord(key, record.path("status").asText(), record.path("attempt").asInt(), record.toString()));
+        } catch (Refused e) {
+            if (e.code().equals("idempotency_not_found")) {
+                return Optional.empty();
+            }
+            throw e;
+        }
+    }
+
+    /** Waits for a call that has a deadline. An interrupt stays set. */
+    private <T> T await(Supplier<CompletableFuture<T>> task) {
+        try {
+            return loop.call(task).join();
+        } catch (CompletionException e) {
+            throw e.getCause() instanceof Refused refused ? (Refused) refused.fillInStackTrace() : e;
+        }
     }
 
     /** Returns how many outcomes wait in memory for the cluster to come back. */
     public int unrecorded() {
-        return 0;
+        return cluster.backlog.size();
     }
 
-    /** Waits for what the client still has to record. */
+    /**
+     * Refuses new guarded calls, and waits for those in progress and for the keys that are still to be released, for at
+     * most the settle timeout. Outcomes that are kept get one more try, and are then logged as errors. An interrupt
+     * stays set, and does not end the wait.
+     */
     @Override
-    public void close() {}
-
-    private JsonNode post(String op, ObjectNode body) {
-        JsonNode n = send(HttpRequest.newBuilder(URI.create(b.endpoints.get(0) + "/v1/namespaces/" + b.namespace + "/" + op))
-                .header("Content-Type", "application/json").POST(HttpRequest.BodyPublishers.ofString(body.toString())));
-        String code = n.path("code").textValue(), key = body.get("key").asText();
-        if ("idempotency_uncertain".equals(code)) throw new Uncertain(key, null, null, null);
-        if (code != null) throw Refused.of(new Refused.Problem(code, key, n.path("detail").asText(), Duration.ZERO, null, false), null);
-        return n;
-    }
-
-    private JsonNode send(HttpRequest.Builder r) {
-        try {
-            return JSON.readTree(http.send(r.build(), HttpResponse.BodyHandlers.ofString()).body());
-        } catch (java.io.IOException | InterruptedException e) {
-            throw Refused.of(new Refused.Problem("idempotency_unavailable", null, e.toString(), Duration.ZERO, null, true), e);
+    public void close() {
+        if (closed.getAndSet(true)) {
+            return;
         }
+        int own = Run.RUNNING.get() != null || COMPLETING.get() ? 1 : 0;
+        long deadline = cluster.settleDeadline();
+        long busy = loop.now();
+        while (loop.now() < deadline) {
+            if (calls.get() > own) {
+                busy = loop.now();
+            } else if (cluster.inBackground.get() == 0 || loop.now() > Math.max(busy, cluster.nodes.protocol.heard) + SILENCE) {
+                break;
+            }
+            await(() -> loop.sleep(5, new Loop.Caller()));
+        }
+        await(cluster.backlog::close);
+        if (calls.get() > own || cluster.inBackground.get() > 0) {
+            cluster.log.warn("the client was closed before all calls had ended: if the process ends now, their keys may become uncertain");
+        }
+        transport.disconnect();
     }
 
-    /** How to reach the cluster. */
+    /** How to reach the cluster. An ONCED_ variable that is empty counts as unset. */
     public static final class Builder {
-        List<String> endpoints = List.of(String.valueOf(System.getenv("ONCED_ENDPOINTS")).split(","));
-        String namespace = "default";
-        Codec codec = JacksonCodec.STANDARD;
+        private final Map<String, String> environment;
+        private List<String> endpoints;
+        private String namespace = "default";
+        private Codec codec = JacksonCodec.STANDARD;
+        private String token;
+        private Path tokenFile;
+        private Path caFile;
+        private Path clientCertificate;
+        private String lineage;
+        private Duration budget = Duration.ofSeconds(10);
+        private Duration tryTimeout = Duration.ofSeconds(5);
+        private Duration settleTimeout = Duration.ofSeconds(30);
+        private boolean discovery = true;
+        private boolean batching = true;
+        private int maxConnections = 48;
+        private Executor executor;
 
-        private Builder() {}
+        Builder(Map<String, String> environment) {
+            this.environment = environment;
+        }
 
-        public Builder endpoints(String... urls) { return endpoints(List.of(urls)); }
-        public Builder endpoints(List<String> urls) { endpoints = List.of(String.join(",", urls).split(",")); return this; }
-        public Builder namespace(String name) { namespace = name; return this; }
-        public Builder codec(Codec codec) { this.codec = codec; return this; }
-        public Builder token(String token) { return this; }
-        public Builder tokenFile(Path file) { return this; }
-        public Builder caFile(Path file) { return this; }
-        public Builder clientCertificate(Path file) { return this; }
-        public Builder lineage(String lineage) { return this; }
-        public Builder budget(Duration budget) { return this; }
-        public Builder tryTimeout(Duration timeout) { return this; }
-        public Builder settleTimeout(Duration timeout) { return this; }
-        public Builder discovery(boolean on) { return this; }
-        public Builder batching(boolean on) { return this; }
-        public Builder maxConnections(int most) { return this; }
-        public Builder executor(Executor executor) { return this; }
-        public Onced build() { return new Onced(this); }
+        /**
+         * Sets the base URLs of nodes, the nearest first. A text may have several, with commas. The default is
+         * ONCED_ENDPOINTS, or else http://127.0.0.1:4747.
+         */
+        public Builder endpoints(String... urls) {
+            return endpoints(Arrays.asList(urls));
+        }
+
+        /** The same as {@link #endpoints(String...)}. An empty list never stands for the default address. */
+        public Builder endpoints(List<String> urls) {
+            urls.forEach(url -> Objects.requireNonNull(url, "an endpoint is null"));
+            endpoints = Endpoints.parse(urls);
+            return this;
+        }
+
+        /** Sets the namespace of the keys. The default is "default". */
+        public Builder namespace(String name) {
+            if (name == null || !name.matches("[a-z0-9][a-z0-9._-]{0,62}")) {
+                throw new IllegalArgumentException("a namespace has up to 63 lower-case letters, digits and . _ -, unlike \"" + name + "\"");
+            }
+            namespace = name;
+            return this;
+        }
+
+        /** Sets how results are written and read. The default is a mapper of Jackson that keeps digits and zones. */
+        public Builder codec(Codec codec) {
+            this.codec = Objects.requireNonNull(codec, "the codec is null");
+            return this;
+        }
+
+        /** Sets the API token, or none with "". The default is ONCED_TOKEN. Without TLS it goes only to this machine. */
+        public Builder token(String token) {
+            this.token = Objects.requireNonNull(token, "the API token is null");
+            return this;
+        }
+
+        /** Sets a file with the API token, which is read again when it changes. The default is ONCED_TOKEN_FILE. */
+        public Builder tokenFile(Path file) {
+            tokenFile = Objects.requireNonNull(file, "the token's file is null");
+            return this;
+        }
+
+        /** Sets a PEM file with the authorities of https nodes. The default is ONCED_CA_FILE, or else the JVM's. */
+        public Builder caFile(Path file) {
+            caFile = Objects.requireNonNull(file, "the CA file is null");
+            return this;
+        }
+
+        /** Sets a PEM certificate, with its key in the same file or beside it. The default is ONCED_CLIENT_CERT. */
+        public Builder clientCertificate(Path file) {
+            clientCertificate = Objects.requireNonNull(file, "the certificate's file is null");
+            return this;
+        }
+
+        /**
+         * Accepts only the cluster with this lineage, as {@code onced status} shows it; "any" accepts all. The default
+         * is ONCED_LINEAGE, or else that of the first node that responds.
+         */
+        public Builder lineage(String lineage) {
+            this.lineage = lineage;
+            return this;
+        }
+
+        /** Sets how long a claim may take to be decided, besides its wait. The default is 10 s. */
+        public Builder budget(Duration budget) {
+            this.budget = Call.atLeast(1, "budget", budget);
+            return this;
+        }
+
+        /** Sets after how long the next node is tried. The default is 5 s. */
+        public Builder tryTimeout(Duration timeout) {
+            tryTimeout = Call.atLeast(1, "tryTimeout", timeout);
+            return this;
+        }
+
+        /** Sets how long a call waits until its outcome is recorded, before {@link Unrecorded}. The default is 30 s. */
+        public Builder settleTimeout(Duration timeout) {
+            settleTimeout = Call.atLeast(1, "settleTimeout", timeout);
+            return this;
+        }
+
+        /** Sets whether the client asks the cluster for its other nodes, and uses them. The default is true. */
+        public Builder discovery(boolean on) {
+            discovery = on;
+            return this;
+        }
+
+        /** Sets whether concurrent calls share requests. An idle client always sends at once. The default is true. */
+        public Builder batching(boolean on) {
+            batching = on;
+            return this;
+        }
+
+        /** Sets the most connections to one node, at least 8. Further calls queue. The default is 48. */
+        public Builder maxConnections(int most) {
+            if (most < 8) {
+                throw new IllegalArgumentException("maxConnections must be at least 8, not " + most);
+            }
+            maxConnections = most;
+            return this;
+        }
+
+        /** Sets where the work of onceAsync starts. The default starts a daemon thread whenever none is free. */
+        public Builder executor(Executor executor) {
+            this.executor = Objects.requireNonNull(executor, "the executor is null");
+            return this;
+        }
+
+        /**
+         * Returns the client. It makes no call yet.
+         *
+         * @throws IllegalArgumentException if a setting, a variable or a file cannot be used
+         */
+        public Onced build() {
+            Log log = new Log();
+            boolean given = token != null || tokenFile != null;
+            String text = given ? token : variable("ONCED_TOKEN");
+            text = text == null || text.isEmpty() ? null : Http.checkToken(text, given ? "the setting token" : "ONCED_TOKEN");
+            Path file = text != null ? null : given ? tokenFile : file(null, "ONCED_TOKEN_FILE");
+            Settings settings = settings(text != null || file != null);
+            Tls tls = Tls.of(file(caFile, "ONCED_CA_FILE"), file(clientCertificate, "ONCED_CLIENT_CERT"));
+            return new Onced(new Loop(), log, new Http(text, file, tls, log), settings, codec, executor);
+        }
+
+        Settings settings(boolean hasToken) {
+            List<String> nodes = endpoints;
+            if (nodes == null || nodes.isEmpty()) {
+                String fallback = nodes == null ? "http://127.0.0.1:4747" : "";
+                nodes = Endpoints.parse(List.of(Objects.requireNonNullElse(variable("ONCED_ENDPOINTS"), fallback)));
+            }
+            if (nodes.isEmpty()) {
+                throw new IllegalArgumentException("the list of endpoints is empty: name a node, or set ONCED_ENDPOINTS");
+            }
+            for (String node : nodes) {
+                if (hasToken && Endpoints.exposed(node)) {
+                    throw new IllegalArgumentException("the API token is not sent to " + node + ", where everybody on the way could read it: use https, or no token");
+                }
+            }
+            String expected = lineage == null || lineage.isEmpty() ? variable("ONCED_LINEAGE") : lineage;
+            if (expected != null && !expected.matches("[\\w.-]{1,64}")) {
+                throw new IllegalArgumentException("\"" + expected + "\" is not a lineage: use the one that onced status shows, or \"any\"");
+            }
+            return new Settings(nodes, namespace, hasToken, expected, budget.toMillis(), tryTimeout.toMillis(),
+                    settleTimeout.toMillis(), discovery, batching, maxConnections);
+        }
+
+        private String variable(String name) {
+            String text = environment.getOrDefault(name, "").strip();
+            return text.isEmpty() ? null : text;
+        }
+
+        private Path file(Path given, String name) {
+            return given != null || variable(name) == null ? given : Path.of(variable(name));
+        }
     }
 }

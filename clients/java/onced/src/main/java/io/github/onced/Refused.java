@@ -1,5 +1,6 @@
 package io.github.onced;
 
+import com.fasterxml.jackson.databind.JsonNode;
 import java.time.Duration;
 import java.util.Optional;
 
@@ -8,17 +9,21 @@ public class Refused extends OncedException {
     private static final long serialVersionUID = 1L;
 
     /** What the cluster said. Only the code is always there. */
-    record Problem(String code, String key, String detail, Duration retryAfter, String verdict, boolean maybeApplied) {}
+    record Problem(String code, String key, String detail, Duration retryAfter, String verdict, boolean maybeApplied, JsonNode record) {
+        Problem(String code, String key, String detail, Duration retryAfter, String verdict, boolean maybeApplied) {
+            this(code, key, detail, retryAfter, verdict, maybeApplied, Json.NODES.missingNode());
+        }
+    }
 
     private final Duration retryAfter;
     private final String verdict;
-    final boolean maybeApplied;
+    final transient Problem problem;
 
     Refused(Problem p, Throwable cause) {
         super(p.code(), p.key(), p.detail().isEmpty() ? p.code() : p.code() + ": " + p.detail(), cause);
         this.retryAfter = p.retryAfter();
         this.verdict = p.verdict();
-        this.maybeApplied = p.maybeApplied();
+        this.problem = p;
     }
 
     static Refused of(Problem p, Throwable cause) {

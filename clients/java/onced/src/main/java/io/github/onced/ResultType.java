@@ -2,6 +2,8 @@ package io.github.onced;
 
 import java.lang.reflect.ParameterizedType;
 import java.lang.reflect.Type;
+import java.lang.reflect.TypeVariable;
+import java.util.Arrays;
 import java.util.Objects;
 
 /** The type of a result, with its type arguments: {@code new ResultType<List<Receipt>>() {}}. */
@@ -14,6 +16,14 @@ public class ResultType<T> {
             throw new IllegalArgumentException("name the type, as in new ResultType<List<Receipt>>() {}");
         }
         type = declared.getActualTypeArguments()[0];
+        if (hasVariable(type)) {
+            throw new IllegalArgumentException(type.getTypeName() + " has a type variable, which is not known at run time: name the class");
+        }
+    }
+
+    private static boolean hasVariable(Type type) {
+        return type instanceof TypeVariable
+                || type instanceof ParameterizedType generic && Arrays.stream(generic.getActualTypeArguments()).anyMatch(ResultType::hasVariable);
     }
 
     private ResultType(Type type) {
@@ -28,6 +38,15 @@ public class ResultType<T> {
     /** Returns a type that is known by reflection, such as a method's generic return type. */
     public static ResultType<Object> ofType(Type type) {
         return new ResultType<>(type);
+    }
+
+    /**
+     * Checks that results of a type can be guarded, as each call does before it claims its key.
+     *
+     * @throws IllegalArgumentException if the type does its work later, as a Stream, an Iterator, a Mono or a Flux does
+     */
+    public static void check(Type type) {
+        Lazy.check(type);
     }
 
     /** Returns the type. */

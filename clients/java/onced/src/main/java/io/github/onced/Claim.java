@@ -1,0 +1,185 @@
+package io.github.onced;
+
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.node.ObjectNode;
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.HashSet;
+import java.util.Objects;
+import java.util.Set;
+import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
+
+/** The reserve of one call, with its retries and its wait. */
+final class Claim {
+    private static final String HOLDER = holder();
+
+    /** The right to do the work, or else the record of who did. */
+    record Result(Hold hold, JsonNode record) {}
+
+    final CompletableFuture<Result> result = new CompletableFuture<>();
+
+    private final Cluster cluster;
+    private final Loop loop;
+    private final Call call;
+    private final ObjectNode fields = Json.object();
+    private final Loop.Caller caller = new Loop.Caller();
+    private final Set<String> amended = new HashSet<>();
+    private final long waitUntil;
+    private String attemptId;
+    private String body;
+
+    /** Throws IllegalArgumentException if the request has no digest. */
+    Claim(Cluster cluster, Call call, Codec codec) {
+        this.cluster = cluster;
+        this.loop = cluster.loop;
+        this.call = call;
+        fields.put("key", call.key).put("holder", HOLDER).put("requestHash", Digest.of(call.request, codec));
+        if (call.operation != null) {
+            fields.put("operation", call.operation);
+        }
+        put(fields, "ttl", call.ttl);
+        put(fields, "lease", call.lease);
+        put(fields, "redriveFor", call.redriveFor);
+        newAttempt();
+        waitUntil = loop.now() + call.wait.toMillis();
+    }
+
+    static ObjectNode put(ObjectNode body, String field, Duration d) {
+        return d == null ? body : body.put(field, d.toMillis() + "ms");
+    }
+
+    /** The id never comes from the caller: a second call with it would get the first one's claim, and run again. */
+    private void newAttempt() {
+        attemptId = UUID.randomUUID().toString();
+        body = fields.put("attemptId", attemptId).toString();
+    }
+
+    void start() {
+        loop.run(this::reserve);
+    }
+
+    /** Ends the claim, from any thread, and releases in the background what it was or will be granted. */
+    void leave() {
+        cluster.background(loop.call(() -> {
+            caller.leave();
+            return result.thenCompose(got -> got.hold() == null
+                    ? CompletableFuture.completedFuture(null)
+                    : got.hold().giveUp(null));
+        }));
+    }
+
+    private void reserve() {
+        long asked = loop.now();
+        cluster.nodes
+                .call("reserve", call.key, body, waitUntil + cluster.settings.budget(), this::decides)
+                .waiting(waitUntil, caller)
+                .send()
+                .thenApply(this::resultOf)
+                .whenComplete((got, error) -> {
+                    if (error == null) {
+                        result.complete(got);
+                    } else {
+                        refused(Loop.unwrap(error), asked);
+                    }
+                });
+    }
+
+    private Result resultOf(Response response) {
+        if (response.status() == 201) {
+            return new Result(new Hold(cluster, call, response), null);
+        }
+        cluster.warnOfRedaction(response.body().get("record"));
+        return new Result(null, response.body().get("record"));
+    }
+
+    /** The work may start only if this attempt was granted this key. */
+    private boolean decides(Response response) {
+        JsonNode record = response.body().path("record");
+        String status = record.path("status").asText();
+        if (!record.path("key").asText().equals(call.key)) {
+            return false;
+        }
+        if (response.text("outcome").equals("replayed")) {
+            return response.status() == 200 && (status.equals("committed") || status.equals("failed"));
+        }
+        return response.text("outcome").equals("reserved")
+                && response.status() == 201
+                && response.text("attemptId").equals(attemptId)
+                && !response.text("token").isEmpty()
+                && response.body().path("leaseRemainingMs").asLong(-1) >= 0;
+    }
+
+    private void refused(Throwable error, long asked) {
+        String code = Errors.code(error);
+        long now = loop.now();
+        if (error instanceof InFlight busy && now < waitUntil) {
+            // If a node does not wait as long as it was asked to, do not call it in a tight loop.
+            boolean early = now - asked < Math.min(waitUntil - asked, Nodes.LONGEST_PARKED) / 2;
+            long pause = busy.retryAfter().isZero() ? 1000 : Math.min(busy.retryAfter().toMillis(), 1000);
+            loop.sleep(early ? Math.min(pause, waitUntil - now) : 0, caller).thenRun(this::reserve);
+        } else if (code.equals("idempotency_attempt_spent") && amended.add(code)) {
+            // The response was lost for so long that the key went on without it. Nothing ran with this attemptId.
+            newAttempt();
+            reserve();
+        } else if (fields.has("redriveFor") && cannotRedrive(error)) {
+            withoutRedrive();
+        } else if (code.equals("idempotency_uncertain")) {
+            result.completeExceptionally(new Uncertain(call.key, null, null, error));
+        } else {
+            if (error instanceof Unavailable none && none.problem.maybeApplied()) {
+                cluster.background(giveBack());
+            }
+            result.completeExceptionally(error);
+        }
+    }
+
+    private static boolean cannotRedrive(Throwable error) {
+        return Errors.code(error).equals("upgrade_needed")
+                || Errors.code(error).equals("invalid_request") && error.getMessage().contains("redriveFor is not a member");
+    }
+
+    /** Reserves again for a cluster below feature level 3, unless that would repeat the work with another effect id. */
+    private void withoutRedrive() {
+        cluster.namespace(call.key, loop.now() + cluster.settings.budget(), false).whenComplete((response, error) -> {
+            if (error != null) {
+                result.completeExceptionally(error);
+            } else if (response.body().at("/policy/onLeaseExpiry").asText().equals("rerun")) {
+                result.completeExceptionally(Errors.refused("upgrade_needed", call.key,
+                        "redriveFor needs feature level 3: with onLeaseExpiry rerun, this cluster would repeat the work with another effect id", null));
+            } else {
+                cluster.log.warn("redriveFor needs feature level 3: until the cluster is upgraded, uncertain keys need an operator");
+                body = fields.without("redriveFor").toString();
+                reserve();
+            }
+        });
+    }
+
+    /** Releases a claim that may have been granted although its response was lost. It would become uncertain. */
+    private CompletableFuture<?> giveBack() {
+        CompletableFuture<Response> again =
+                cluster.nodes.call("reserve", call.key, body, cluster.settleDeadline(), this::decides).send();
+        return Loop.then(again, (response, error) -> {
+            if (Errors.temporary(error)) {
+                cluster.warnOfUnreleased(call.key);
+            }
+            return error == null && response.status() == 201
+                    ? new Hold(cluster, call, response).giveUp(null)
+                    : CompletableFuture.completedFuture(null);
+        });
+    }
+
+    /** Returns who this process is, for people who read a record. It asks no name server, which could take long. */
+    private static String holder() {
+        String host;
+        try {
+            host = Files.readString(Path.of("/proc/sys/kernel/hostname"));
+        } catch (IOException e) {
+            host = Objects.requireNonNullElse(System.getenv("HOSTNAME"), System.getenv().getOrDefault("COMPUTERNAME", ""));
+        }
+        host = host.replaceAll("[^!-~]", "");
+        return (host.substring(0, Math.min(host.length(), 128)) + " pid " + ProcessHandle.current().pid() + " onced-java/" + Onced.VERSION).strip();
+    }
+}

@@ -1,0 +1,192 @@
+package io.github.onced;
+
+import com.fasterxml.jackson.annotation.JsonAutoDetect.Visibility;
+import com.fasterxml.jackson.annotation.PropertyAccessor;
+import com.fasterxml.jackson.core.io.NumberOutput;
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.ObjectMapper;
+import java.io.IOException;
+import java.math.BigDecimal;
+import java.math.MathContext;
+import java.nio.charset.StandardCharsets;
+import java.security.MessageDigest;
+import java.security.NoSuchAlgorithmException;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.Base64;
+import java.util.Comparator;
+import java.util.HexFormat;
+import java.util.List;
+import java.util.Set;
+
+/**
+ * Makes the digest of a request: see "Requests: what counts as the same" in docs/GUARANTEES.md. It has a mapper of its
+ * own, so that a change to the application's mapper does not turn retries into conflicts.
+ */
+final class Digest {
+    private static final int MAX_DEPTH = 64;
+    private static final ObjectMapper MAPPER = JacksonCodec.builder()
+            .visibility(PropertyAccessor.FIELD, Visibility.ANY)
+            .addModule(JacksonCodec.writers("content", Digest::writerOf))
+            .build();
+
+    private Digest() {}
+
+    /** The codec writes what the own mapper cannot, such as a message of Protocol Buffers. */
+    static String of(Object request, Codec codec) {
+        try {
+            return "sha256-" + sha256(utf8(canonical(tree(request, codec))));
+        } catch (StackOverflowError e) {
+            throw new IllegalArgumentException("the request contains itself");
+        }
+    }
+
+    private static JsonNode tree(Object request, Codec codec) {
+        try {
+            return MAPPER.valueToTree(request);
+        } catch (IllegalArgumentException e) {
+            if (codec != JacksonCodec.STANDARD && !Errors.causedBy(e, Lazy.Refusal.class)) {
+                try {
+                    JsonNode written = JacksonCodec.EXACT.readTree(codec.encode(request));
+                    if (!written.toString().contains("{}")) { // as which a lenient mapper writes what it cannot read
+                        return written;
+                    }
+                } catch (Exception also) {
+                    e.addSuppressed(also);
+                }
+            }
+            throw new IllegalArgumentException(
+                    "the request cannot be compared by its content: pass only the values that count (" + e.getMessage()
+                            + ")",
+                    e);
+        }
+    }
+
+    /** Sets and bytes have the forms of clients/vectors/values.json. */
+    private static JacksonCodec.Writer writerOf(Class<?> type) {
+        if (Set.class.isAssignableFrom(type)) {
+            return (value, out) -> {
+                List<JsonNode> items = new ArrayList<>();
+                ((Set<?>) value).forEach(item -> items.add(MAPPER.valueToTree(item)));
+                items.sort(Comparator.comparing(item -> utf8(canonical(item)), Arrays::compareUnsigned));
+                out.writeTree(Tags.tag("set", Json.NODES.arrayNode().addAll(items)));
+            };
+        }
+        if (type == byte[].class) {
+            return (value, out) -> {
+                String text = Base64.getEncoder().encodeToString((byte[]) value);
+                out.writeTree(Tags.tag("bytes", Json.NODES.textNode(text.replaceAll(".{12}(?!$)", "$0 "))));
+            };
+        }
+        if (type.getName().startsWith("tools.jackson.databind.node.")) {
+            return (value, out) -> out.writeTree(JacksonCodec.EXACT.readTree(value.toString()));
+        }
+        return null;
+    }
+
+    private static String canonical(JsonNode value) {
+        StringBuilder out = new StringBuilder();
+        write(value, out, 0);
+        return out.toString();
+    }
+
+    private static void write(JsonNode value, StringBuilder out, int depth) {
+        if (value.isContainerNode() && depth == MAX_DEPTH) {
+            throw new IllegalArgumentException("the request nests deeper than " + MAX_DEPTH + " levels");
+        }
+        if (value.isObject()) {
+            List<String> names = new ArrayList<>();
+            value.fieldNames().forEachRemaining(names::add);
+            names.sort(null);
+            out.append('{');
+            for (int i = 0; i < names.size(); i++) {
+                quote(names.get(i), out.append(i == 0 ? "" : ","));
+                write(value.get(names.get(i)), out.append(':'), depth + 1);
+            }
+            out.append('}');
+        } else if (value.isArray()) {
+            out.append('[');
+            for (int i = 0; i < value.size(); i++) {
+                write(value.get(i), out.append(i == 0 ? "" : ","), depth + 1);
+            }
+            out.append(']');
+        } else if (value.isTextual() || value.isBinary()) {
+            quote(value.asText(), out);
+        } else if (value.isBigDecimal()) {
+            out.append(decimal(value.decimalValue().stripTrailingZeros()));
+        } else if (value.isFloatingPointNumber()) {
+            double n = value.isFloat()
+                    ? Double.parseDouble(NumberOutput.toString(value.floatValue(), true))
+                    : value.doubleValue();
+            if (!Double.isFinite(n)) {
+                throw new IllegalArgumentException("the request has the number " + n + ", and JSON has none such");
+            }
+            out.append(number(shortest(n)));
+        } else if (value.isPojo()) { // a field with @JsonRawValue
+            try {
+                write(JacksonCodec.EXACT.readTree(value.toString()), out, depth);
+            } catch (IOException e) {
+                throw new IllegalArgumentException("the request has a raw value that is not JSON", e);
+            }
+        } else {
+            out.append(value.asText());
+        }
+    }
+
+    /** A decimal is a number if JSON's numbers tell it from all others. Otherwise it is a tag, so no digit is lost. */
+    private static String decimal(BigDecimal n) {
+        double near = Double.parseDouble(n.toString());
+        if (n.scale() <= 0 && n.precision() - n.scale() <= 21 || Double.isFinite(near) && shortest(near).equals(n)) {
+            return number(n);
+        }
+        return Tags.tag("decimal", Json.NODES.textNode(n.unscaledValue() + "e" + -n.scale()))
+                .toString();
+    }
+
+    /** Double.toString gives too many digits before Java 19, and never fewer than two. */
+    private static BigDecimal shortest(double n) {
+        BigDecimal digits = new BigDecimal(NumberOutput.toString(n, true));
+        BigDecimal one = digits.round(new MathContext(1));
+        return (Double.parseDouble(one.toString()) == n ? one : digits).stripTrailingZeros();
+    }
+
+    /** Writes a number as ECMAScript does. */
+    private static String number(BigDecimal n) {
+        int exponent = n.precision() - n.scale() - 1;
+        if (exponent >= -6 && exponent < 21) {
+            return n.toPlainString();
+        }
+        return n.scaleByPowerOfTen(-exponent).toPlainString() + (exponent > 0 ? "e+" : "e") + exponent;
+    }
+
+    private static void quote(String text, StringBuilder out) {
+        if (Json.broken(text)) {
+            throw new IllegalArgumentException("the request has half of a surrogate pair, which is no text");
+        }
+        out.append('"');
+        for (int i = 0; i < text.length(); i++) {
+            char c = text.charAt(i);
+            int escape = c < ' ' || c == '"' || c == '\\' ? "\"\\\b\t\n\f\r".indexOf(c) : -1;
+            if (escape >= 0) {
+                out.append('\\').append("\"\\btnfr".charAt(escape));
+            } else if (c < ' ') {
+                out.append("\\u").append(HexFormat.of().toHexDigits(c));
+            } else {
+                out.append(c);
+            }
+        }
+        out.append('"');
+    }
+
+    private static byte[] utf8(String text) {
+        return text.getBytes(StandardCharsets.UTF_8);
+    }
+
+    static String sha256(byte[] bytes) {
+        try {
+            return HexFormat.of().formatHex(MessageDigest.getInstance("SHA-256").digest(bytes));
+        } catch (NoSuchAlgorithmException e) {
+            throw new IllegalStateException(e); // every JDK has it
+        }
+    }
+}

@@ -1,0 +1,53 @@
+package io.github.onced;
+
+import com.fasterxml.jackson.databind.JsonNode;
+import java.time.Duration;
+import java.util.Set;
+
+/** What the errors of calls mean. */
+final class Errors {
+    private static final Set<String> LOST = Set.of(
+            "idempotency_uncertain",
+            "idempotency_stale_token",
+            "idempotency_not_found",
+            "idempotency_already_settled",
+            "idempotency_cancelled",
+            "idempotency_held",
+            "namespace_not_found",
+            "namespace_retired");
+
+    private Errors() {}
+
+    static Refused refused(String code, String key, String detail, Throwable cause) {
+        return Refused.of(new Refused.Problem(code, key, detail, Duration.ZERO, null, false), cause);
+    }
+
+    /** Returns the code of a refusal, or "" for any other error and for none. */
+    static String code(Throwable error) {
+        return error instanceof Refused refused ? refused.code() : "";
+    }
+
+    /** Returns what a refusal shows of the key. */
+    static JsonNode record(Throwable error) {
+        return error instanceof Refused refused ? refused.problem.record() : Json.NODES.missingNode();
+    }
+
+    /** Returns whether somebody else or nobody holds the key, or it is settled. */
+    static boolean lost(Throwable error) {
+        return LOST.contains(code(error));
+    }
+
+    /** Returns whether an error says nothing about the key, so that the same call may succeed later. */
+    static boolean temporary(Throwable error) {
+        return error instanceof Unavailable || code(error).equals("unauthorized");
+    }
+
+    static boolean causedBy(Throwable error, Class<? extends Throwable> type) {
+        for (int depth = 0; error != null && depth < 100; depth++, error = error.getCause()) {
+            if (type.isInstance(error)) {
+                return true;
+            }
+        }
+        return false;
+    }
+}

@@ -1,0 +1,80 @@
+package io.github.onced;
+
+import com.fasterxml.jackson.core.JsonParseException;
+import com.fasterxml.jackson.core.JsonParser;
+import com.fasterxml.jackson.core.JsonToken;
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.ObjectMapper;
+import com.fasterxml.jackson.databind.node.ArrayNode;
+import com.fasterxml.jackson.databind.node.JsonNodeFactory;
+import com.fasterxml.jackson.databind.node.ObjectNode;
+import com.fasterxml.jackson.databind.util.RawValue;
+import java.io.IOException;
+
+/** The JSON of the API. */
+final class Json {
+    static final JsonNodeFactory NODES = JsonNodeFactory.instance;
+    private static final ObjectMapper MAPPER = new ObjectMapper();
+
+    private Json() {}
+
+    static ObjectNode object() {
+        return NODES.objectNode();
+    }
+
+    /** Returns a node that is written as this text. */
+    static JsonNode raw(String json) {
+        return NODES.rawValueNode(new RawValue(json));
+    }
+
+    /** Parses one value. A number with a fraction or an exponent keeps its text, so that no amount is rounded. */
+    static JsonNode read(String text) throws IOException {
+        try (JsonParser parser = MAPPER.createParser(text)) {
+            JsonNode value = parser.nextToken() == null ? null : read(parser);
+            if (value == null || parser.nextToken() != null) {
+                throw new JsonParseException(parser, "the text is not one JSON value");
+            }
+            return value;
+        }
+    }
+
+    private static JsonNode read(JsonParser parser) throws IOException {
+        switch (parser.currentToken()) {
+            case START_OBJECT:
+                ObjectNode object = object();
+                for (String name = parser.nextFieldName(); name != null; name = parser.nextFieldName()) {
+                    parser.nextToken();
+                    if (object.replace(name, read(parser)) != null) {
+                        throw new JsonParseException(parser, "the field " + name + " occurs twice");
+                    }
+                }
+                return object;
+            case START_ARRAY:
+                ArrayNode array = NODES.arrayNode();
+                while (parser.nextToken() != JsonToken.END_ARRAY) {
+                    array.add(read(parser));
+                }
+                return array;
+            case VALUE_STRING:
+                return NODES.textNode(parser.getText());
+            case VALUE_NUMBER_INT:
+                return parser.getTextLength() < 19 ? NODES.numberNode(parser.getLongValue()) : raw(parser.getText());
+            case VALUE_NUMBER_FLOAT:
+                return raw(parser.getText());
+            case VALUE_NULL:
+                return NODES.nullNode();
+            default:
+                return NODES.booleanNode(parser.getBooleanValue());
+        }
+    }
+
+    /** Returns whether a text has half of a surrogate pair, which UTF-8 would turn into a question mark. */
+    static boolean broken(String text) {
+        for (int i = 0; i < text.length(); i++) {
+            if (Character.isSurrogate(text.charAt(i)) && Character.isBmpCodePoint(text.codePointAt(i++))) {
+                return true;
+            }
+        }
+        return false;
+    }
+}

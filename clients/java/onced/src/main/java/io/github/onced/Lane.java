@@ -1,0 +1,264 @@
+package io.github.onced;
+
+import com.fasterxml.jackson.databind.JsonNode;
+import java.io.IOException;
+import java.time.Instant;
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.Deque;
+import java.util.List;
+import java.util.StringJoiner;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Future;
+
+/**
+ * A queue of tries of one kind for one node. It limits their connections, and joins those that wait into batches. Tries
+ * are joined, not calls: budget, retries and failover stay with each call.
+ */
+final class Lane {
+    /** For how many milliseconds a request holds back the next batch. This bounds what a slow call costs the others. */
+    private static final long LINGER = 10;
+    /** The same once half of the connections are busy. The rest then last through an outage, in which replays go on. */
+    private static final long LONG_LINGER = 500;
+
+    private static final int MOST_ITEMS = 128;
+    private static final int MOST_CHARACTERS = 64 << 10;
+    private static final int LARGEST_ITEM = 16 << 10;
+
+    /**
+     * What is sent.
+     *
+     * @param op a route of the namespace, or a path from the root
+     * @param body a JSON object with at least one field, or null for a GET
+     * @param notAfter for claims, when the call ends in the cluster's time
+     * @param parked how long it may wait at the node for another attempt
+     */
+    record Message(String op, String body, Instant notAfter, long parked) {}
+
+    /** A try of a call. The node has {@code limit} milliseconds to decide it, and the call ends at the deadline. */
+    record Try(Message message, long limit, long deadline, Loop.Caller caller) {}
+
+    /** A try whose caller waits. */
+    private final class Pending extends CompletableFuture<Response> {
+        final Try asked;
+        final long queued = loop.now();
+        long ends; // 0 until it is sent
+        Future<?> timer;
+        Runnable leaveRequest = () -> {};
+
+        Pending(Try asked) {
+            this.asked = asked;
+        }
+
+        /** A try in a long queue does not count against the node while that works the queue off. */
+        long end() {
+            long length = asked.limit() + asked.message().parked();
+            return ends != 0 ? ends : Math.max(queued + length, Math.min(moved + length, asked.deadline()));
+        }
+
+        void expire() {
+            long left = end() - loop.now();
+            if (left > 0) {
+                timer = loop.after(left, this::expire);
+            } else {
+                giveUp(ends == 0 ? "no connection was free in time" : "no response in time");
+            }
+        }
+
+        void giveUp(String why) {
+            if (completeExceptionally(ends == 0 ? new Transport.NotSent(why, null) : new IOException(why))) {
+                leaveRequest.run();
+            }
+        }
+    }
+
+    private final Loop loop;
+    private final Link link;
+    private final int connections;
+    private final String mode;
+    private final Deque<Pending> joinable = new ArrayDeque<>();
+    private final Deque<Pending> single = new ArrayDeque<>();
+    private final Deque<Long> began = new ArrayDeque<>(); // of the requests in flight that came from joinable
+    private int active;
+    private long moved; // when the node last decided a request
+    private Future<?> timer;
+
+    Lane(Loop loop, Link link, int connections, String mode) {
+        this.loop = loop;
+        this.link = link;
+        this.connections = connections;
+        this.mode = mode;
+    }
+
+    boolean idle() {
+        return active == 0;
+    }
+
+    boolean full() {
+        return active >= connections;
+    }
+
+    CompletableFuture<Response> send(Try asked, boolean join) {
+        Pending pending = new Pending(asked);
+        Message message = asked.message();
+        pending.timer = loop.after(asked.limit() + message.parked(), pending::expire);
+        pending.whenComplete((response, error) -> pending.timer.cancel(false));
+        // A try that was sent runs on, because its response says whether there is a claim to release.
+        asked.caller().onLeave(() -> {
+            if (pending.ends == 0 || message.parked() > 0) {
+                pending.giveUp("the call was cancelled");
+            }
+        });
+        boolean fits = join && message.body().length() <= LARGEST_ITEM && asked.limit() >= 5 * LINGER;
+        (fits ? joinable : single).add(pending);
+        advance();
+        return pending;
+    }
+
+    /** Sends what may be sent now, the oldest first. */
+    private void advance() {
+        while (!full()) {
+            Pending joins = first(joinable);
+            Pending lone = first(single);
+            boolean alone = loop.now() < link.aloneUntil;
+            long hold = alone ? 0 : heldUntil() - loop.now();
+            if (joins != null && hold <= 0 && (lone == null || joins.queued <= lone.queued)) {
+                carry(alone ? List.of(joinable.remove()) : nextBatch(), !alone);
+            } else if (lone != null) {
+                carry(List.of(single.remove()), false);
+            } else {
+                if (joins != null && timer == null) {
+                    timer = loop.after(Math.min(hold, LINGER), () -> {
+                        timer = null;
+                        advance();
+                    });
+                }
+                return;
+            }
+        }
+    }
+
+    private static Pending first(Deque<Pending> queue) {
+        while (!queue.isEmpty() && queue.peek().isDone()) {
+            queue.remove();
+        }
+        return queue.peek();
+    }
+
+    private long heldUntil() {
+        if (began.size() >= Math.max(2, connections / 2)) {
+            return began.getLast() + LONG_LINGER;
+        }
+        return began.isEmpty() || joinable.size() >= MOST_ITEMS ? 0 : began.getLast() + LINGER;
+    }
+
+    private List<Pending> nextBatch() {
+        List<Pending> batch = new ArrayList<>();
+        for (int size = 0; size < MOST_CHARACTERS && batch.size() < MOST_ITEMS && first(joinable) != null; ) {
+            size += joinable.peek().asked.message().body().length();
+            batch.add(joinable.remove());
+        }
+        return batch;
+    }
+
+    /** Occupies one connection until the tries are answered. */
+    private void carry(List<Pending> tries, boolean holdsBack) {
+        Long at = loop.now();
+        active++;
+        if (holdsBack) {
+            began.add(at);
+        }
+        request(tries, mode).whenComplete((none, error) -> {
+            if (error != null) {
+                tries.stream()
+                        .filter(pending -> !single.contains(pending))
+                        .forEach(pending -> pending.completeExceptionally(Loop.unwrap(error)));
+            }
+            active--;
+            if (holdsBack) {
+                began.remove(at);
+            }
+            advance();
+        });
+    }
+
+    /** Sends tries with the timeout of the most patient one. The request ends when all of them have given up. */
+    private CompletableFuture<Void> request(List<Pending> tries, String how) {
+        long ends = 0;
+        for (Pending pending : tries) {
+            pending.ends = pending.end();
+            ends = Math.max(ends, pending.ends);
+        }
+        Message message = tries.size() == 1 ? tries.get(0).asked.message() : batch(tries, how);
+        CompletableFuture<Response> sent = link.send(message, ends - loop.now() - message.parked());
+        Runnable leave = () -> {
+            if (tries.stream().allMatch(Pending::isDone)) {
+                sent.cancel(true);
+            }
+        };
+        tries.forEach(pending -> pending.leaveRequest = leave);
+        return sent.thenCompose(response -> {
+            List<Pending> again = handOut(tries, response, how);
+            return again.isEmpty() ? CompletableFuture.completedFuture(null) : request(again, "all");
+        });
+    }
+
+    private static Message batch(List<Pending> tries, String how) {
+        StringJoiner items = new StringJoiner(",", "{\"operations\":[", "]}");
+        for (Pending pending : tries) {
+            Message m = pending.asked.message();
+            String deadline = m.notAfter() == null ? "" : "\"deadline\":\"" + m.notAfter() + "\",";
+            items.add("{\"op\":\"" + m.op() + "\"," + deadline + m.body().substring(1));
+        }
+        return new Message("batch?joined=" + how, items.toString(), null, 0);
+    }
+
+    /** Gives each try its response, and returns those that must be sent in another batch. */
+    private List<Pending> handOut(List<Pending> tries, Response response, String how) {
+        int status = response.status();
+        moved = status < 500 ? loop.now() : moved;
+        JsonNode results = response.body().path("results");
+        if (tries.size() == 1) {
+            tries.get(0).complete(response);
+            return List.of();
+        }
+        if (status != 200 || !results.isArray() || results.size() != tries.size()) {
+            refuse(tries, response);
+            return List.of();
+        }
+        List<Pending> again = new ArrayList<>();
+        for (int i = 0; i < tries.size(); i++) {
+            Pending pending = tries.get(i);
+            JsonNode body = results.get(i).path("body");
+            Response own = new Response(results.get(i).path("status").asInt(), response.head(), body, response.sent());
+            if (own.status() == 307 && own.text("again").equals("joined") && !how.equals("all")) {
+                again.add(pending);
+            } else if (own.status() == 307 || body.path("record").has("responseLeftOut")) {
+                single.add(pending);
+            } else {
+                pending.complete(own);
+            }
+        }
+        again.removeIf(Pending::isDone);
+        return again;
+    }
+
+    /** Deals with a batch that has no results. If one try, the size or the route may be why, each is sent alone. */
+    private void refuse(List<Pending> tries, Response response) {
+        int status = response.status();
+        if (status != 503) {
+            boolean olderNode = response.text("detail").equals("query: unknown parameter \"joined\"");
+            link.aloneUntil = loop.now() + (olderNode ? 30_000 : 1000);
+        }
+        boolean alone = status >= 400 && status < 500 && status != 429 || response.text("code").equals("overloaded");
+        for (Pending pending : tries) {
+            if (alone) {
+                // If a node refused it, nothing was applied, and it queues like a new try.
+                pending.ends = response.head().node().isEmpty() ? pending.ends : 0;
+                single.add(pending);
+            } else {
+                pending.complete(response);
+            }
+        }
+    }
+}

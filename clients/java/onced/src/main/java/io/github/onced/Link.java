@@ -1,0 +1,72 @@
+package io.github.onced;
+
+import java.util.concurrent.CompletableFuture;
+
+/**
+ * The connections to one node. Each kind of call has its own share, so that renewals and outcomes never wait behind
+ * claims, and claims never behind duplicates that wait for another attempt.
+ */
+final class Link {
+    /** Until then no batch is sent. */
+    long aloneUntil;
+
+    private final Loop loop;
+    private final Protocol protocol;
+    private final String base;
+    private final boolean batching;
+    private final Lane claims;
+    private final Lane waits;
+    private final Lane outcomes;
+    private final Lane renewals;
+    private final Lane others;
+
+    Link(Loop loop, Protocol protocol, String base, int connections, boolean batching) {
+        this.loop = loop;
+        this.protocol = protocol;
+        this.base = base;
+        this.batching = batching;
+        claims = new Lane(loop, this, connections / 4, "replays-first");
+        waits = new Lane(loop, this, connections / 4, "all");
+        outcomes = new Lane(loop, this, connections / 4, "all");
+        renewals = new Lane(loop, this, connections / 8, "all");
+        others = new Lane(loop, this, connections / 8, "all");
+    }
+
+    CompletableFuture<Response> send(Lane.Message message, long timeout) {
+        return protocol.send(base, message, timeout);
+    }
+
+    CompletableFuture<Response> exchange(Lane.Try asked) {
+        return switch (asked.message().op()) {
+            case "reserve" -> asked.message().parked() > 0 ? await(asked) : claims.send(asked, batching);
+            case "extend" -> renewals.send(asked, batching);
+            case "commit", "fail", "release", "doubt" -> outcomes.send(asked, batching);
+            default -> others.send(asked, false);
+        };
+    }
+
+    /**
+     * A reserve that waits at the node occupies a connection. Under load it is first sent without waiting, since most
+     * are no duplicates. If no connection is free, its caller polls.
+     */
+    private CompletableFuture<Response> await(Lane.Try asked) {
+        long parked = asked.message().parked();
+        if (batching ? waits.idle() : !waits.full()) {
+            return waits.send(parking(asked, parked), false);
+        }
+        long until = loop.now() + parked;
+        return claims.send(parking(asked, 0), batching).thenCompose(response -> {
+            long left = until - loop.now();
+            return response.text("code").equals("idempotency_in_flight") && !waits.full() && left > 0
+                    ? waits.send(parking(asked, left), false)
+                    : CompletableFuture.completedFuture(response);
+        });
+    }
+
+    private static Lane.Try parking(Lane.Try asked, long parked) {
+        Lane.Message m = asked.message();
+        String body = parked == 0 ? m.body() : "{\"wait\":\"" + parked + "ms\"," + m.body().substring(1);
+        return new Lane.Try(
+                new Lane.Message(m.op(), body, m.notAfter(), parked), asked.limit(), asked.deadline(), asked.caller());
+    }
+}

@@ -1,0 +1,41 @@
+#!/usr/bin/env bash
+# Checks the format of all Java, compiles the modules of clients/java with warnings as errors,
+# and runs their tests against a real onced. As root on Debian it installs a JDK and Maven if
+# they are missing.
+# Usage: scripts/java.sh                  everything
+#        scripts/java.sh format           rewrites the sources in the usual format
+#        scripts/java.sh mvn ARGUMENT...  Maven in clients/java, as in: mvn -pl onced test -Dtest=OnceTest
+#        scripts/java.sh with COMMAND...  any command, with a JDK and Maven on the PATH
+set -euo pipefail
+root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+
+has_tools() { command -v javac >/dev/null && command -v mvn >/dev/null; }
+if ! has_tools && [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null; then
+	apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq default-jdk-headless maven >/dev/null
+fi
+has_tools || { echo "java.sh: a JDK (17 or newer) and Maven are needed" >&2 && exit 1; }
+export MAVEN_OPTS=${MAVEN_OPTS:--XX:TieredStopAtLevel=1 -XX:+UseSerialGC}
+
+maven() { mvn -B --no-transfer-progress -f "$root/clients/java" "$@"; }
+
+# The tests start these programs. One that is named already is not built.
+programs() {
+	built=$(mktemp -d)
+	trap 'rm -rf "$built"' EXIT
+	trap 'exit 130' INT TERM HUP
+	[ -n "${ONCED_BIN:-}" ] || go build -C "$root" -o "$built/onced" ./cmd/onced
+	[ -n "${ONCED_VECTORS:-}" ] || go build -C "$root" -o "$built/vectors" ./clients/vectors
+	export ONCED_BIN=${ONCED_BIN:-$built/onced} ONCED_VECTORS=${ONCED_VECTORS:-$built/vectors}
+}
+
+case ${1:-} in
+'')
+	maven -q -N spotless:check || { echo "java.sh: to mend the format, run scripts/java.sh format" >&2 && exit 1; }
+	programs
+	maven verify
+	;;
+format) maven -q -N spotless:apply ;;
+mvn) programs && maven "${@:2}" ;;
+with) exec "${@:2}" ;;
+*) echo "usage: scripts/java.sh [format | mvn ARGUMENT... | with COMMAND...]" >&2 && exit 2 ;;
+esac
