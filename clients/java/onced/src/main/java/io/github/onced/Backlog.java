@@ -1,8 +1,8 @@
 package io.github.onced;
 
 import com.fasterxml.jackson.databind.JsonNode;
-import java.util.List;
 import java.util.LinkedHashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ThreadLocalRandom;
@@ -42,7 +42,8 @@ final class Backlog {
         }
         boolean fits = outcome.response() == null || characters + outcome.size() <= mostCharacters;
         if (!fits) {
-            cluster.log.warn("too many results wait for the cluster, so further outcomes are kept without their result");
+            cluster.log.warn(
+                    "too many results wait for the cluster, so further outcomes are kept without their result");
         }
         Outcome kept = fits ? outcome : outcome.withoutResponse();
         outcomes.put(kept.id(), kept);
@@ -60,14 +61,17 @@ final class Backlog {
     }
 
     private void retryLater() {
-        long pause = Math.max(PAUSE, notBefore - cluster.loop.now()) + ThreadLocalRandom.current().nextLong(PAUSE);
-        cluster.loop.after(pause, () -> flush(1, TIMEOUT).whenComplete((none, error) -> {
-            if (size() > 0) {
-                retryLater();
-            } else {
-                watchExit(false);
-            }
-        }));
+        long pause = Math.max(PAUSE, notBefore - cluster.loop.now())
+                + ThreadLocalRandom.current().nextLong(PAUSE);
+        cluster.loop.after(
+                pause,
+                () -> flush(1, TIMEOUT).whenComplete((none, error) -> {
+                    if (size() > 0) {
+                        retryLater();
+                    } else {
+                        watchExit(false);
+                    }
+                }));
     }
 
     /** Sends outcomes until one gets no decision. It begins with one, so an outage costs one call in each round. */
@@ -78,12 +82,17 @@ final class Backlog {
         long deadline = cluster.loop.now() + timeout;
         List<Outcome> some = outcomes.values().stream().limit(count).toList();
         // Before a failure is sent, a response must show whether the cluster was restored.
-        CompletableFuture<?> asked = some.stream().anyMatch(outcome -> outcome.op().equals("fail"))
-                ? cluster.namespace(null, deadline, true)
-                : CompletableFuture.completedFuture(null);
-        return Loop.then(asked, (none, error) -> Errors.temporary(error)
-                        ? CompletableFuture.<Void>failedFuture(error)
-                        : CompletableFuture.allOf(some.stream().map(outcome -> send(outcome, deadline)).toArray(CompletableFuture<?>[]::new)))
+        CompletableFuture<?> asked =
+                some.stream().anyMatch(outcome -> outcome.op().equals("fail"))
+                        ? cluster.namespace(null, deadline, true)
+                        : CompletableFuture.completedFuture(null);
+        return Loop.then(
+                        asked,
+                        (none, error) -> Errors.temporary(error)
+                                ? CompletableFuture.<Void>failedFuture(error)
+                                : CompletableFuture.allOf(some.stream()
+                                        .map(outcome -> send(outcome, deadline))
+                                        .toArray(CompletableFuture<?>[]::new)))
                 .thenCompose(none -> cluster.loop.call(() -> flush(AT_ONCE, timeout)));
     }
 
@@ -100,7 +109,9 @@ final class Backlog {
                 }
                 if (Errors.temporary(error)) {
                     // To the end of the queue, so that it cannot block the others.
-                    keep(outcomes.get(outcome.id()), ((Refused) error).retryAfter().toMillis());
+                    keep(
+                            outcomes.get(outcome.id()),
+                            ((Refused) error).retryAfter().toMillis());
                     return CompletableFuture.failedFuture(error);
                 }
                 if (error != null && !recordedBefore(outcome, error)) {

@@ -56,7 +56,8 @@ public final class Call {
     /** Names the kind of work, such as "payments.charge". The same key with another operation is a {@link Conflict}. */
     public Call operation(String operation) {
         if (operation == null || !OPERATION.matcher(operation).matches()) {
-            throw new IllegalArgumentException("an operation has at most 128 printable ASCII characters, unlike " + operation);
+            throw new IllegalArgumentException(
+                    "an operation has at most 128 printable ASCII characters, unlike " + operation);
         }
         return new Call(key, operation, request, ttl, lease, wait, redriveFor);
     }

@@ -118,7 +118,9 @@ final class Claim {
         if (error instanceof InFlight busy && now < waitUntil) {
             // If a node does not wait as long as it was asked to, do not call it in a tight loop.
             boolean early = now - asked < Math.min(waitUntil - asked, Nodes.LONGEST_PARKED) / 2;
-            long pause = busy.retryAfter().isZero() ? 1000 : Math.min(busy.retryAfter().toMillis(), 1000);
+            long pause = busy.retryAfter().isZero()
+                    ? 1000
+                    : Math.min(busy.retryAfter().toMillis(), 1000);
             loop.sleep(early ? Math.min(pause, waitUntil - now) : 0, caller).thenRun(this::reserve);
         } else if (code.equals("idempotency_attempt_spent") && amended.add(code)) {
             // The response was lost for so long that the key went on without it. Nothing ran with this attemptId.
@@ -138,29 +140,39 @@ final class Claim {
 
     private static boolean cannotRedrive(Throwable error) {
         return Errors.code(error).equals("upgrade_needed")
-                || Errors.code(error).equals("invalid_request") && error.getMessage().contains("redriveFor is not a member");
+                || Errors.code(error).equals("invalid_request")
+                        && error.getMessage().contains("redriveFor is not a member");
     }
 
     /** Reserves again for a cluster below feature level 3, unless that would repeat the work with another effect id. */
     private void withoutRedrive() {
-        cluster.namespace(call.key, loop.now() + cluster.settings.budget(), false).whenComplete((response, error) -> {
-            if (error != null) {
-                result.completeExceptionally(error);
-            } else if (response.body().at("/policy/onLeaseExpiry").asText().equals("rerun")) {
-                result.completeExceptionally(Errors.refused("upgrade_needed", call.key,
-                        "redriveFor needs feature level 3: with onLeaseExpiry rerun, this cluster would repeat the work with another effect id", null));
-            } else {
-                cluster.log.warn("redriveFor needs feature level 3: until the cluster is upgraded, uncertain keys need an operator");
-                body = fields.without("redriveFor").toString();
-                reserve();
-            }
-        });
+        cluster.namespace(call.key, loop.now() + cluster.settings.budget(), false)
+                .whenComplete((response, error) -> {
+                    if (error != null) {
+                        result.completeExceptionally(error);
+                    } else if (response.body()
+                            .at("/policy/onLeaseExpiry")
+                            .asText()
+                            .equals("rerun")) {
+                        result.completeExceptionally(Errors.refused(
+                                "upgrade_needed",
+                                call.key,
+                                "redriveFor needs feature level 3: with onLeaseExpiry rerun, this cluster would repeat the work with another effect id",
+                                null));
+                    } else {
+                        cluster.log.warn(
+                                "redriveFor needs feature level 3: until the cluster is upgraded, uncertain keys need an operator");
+                        body = fields.without("redriveFor").toString();
+                        reserve();
+                    }
+                });
     }
 
     /** Releases a claim that may have been granted although its response was lost. It would become uncertain. */
     private CompletableFuture<?> giveBack() {
-        CompletableFuture<Response> again =
-                cluster.nodes.call("reserve", call.key, body, cluster.settleDeadline(), this::decides).send();
+        CompletableFuture<Response> again = cluster.nodes
+                .call("reserve", call.key, body, cluster.settleDeadline(), this::decides)
+                .send();
         return Loop.then(again, (response, error) -> {
             if (Errors.temporary(error)) {
                 cluster.warnOfUnreleased(call.key);
@@ -177,9 +189,12 @@ final class Claim {
         try {
             host = Files.readString(Path.of("/proc/sys/kernel/hostname"));
         } catch (IOException e) {
-            host = Objects.requireNonNullElse(System.getenv("HOSTNAME"), System.getenv().getOrDefault("COMPUTERNAME", ""));
+            host = Objects.requireNonNullElse(
+                    System.getenv("HOSTNAME"), System.getenv().getOrDefault("COMPUTERNAME", ""));
         }
         host = host.replaceAll("[^!-~]", "");
-        return (host.substring(0, Math.min(host.length(), 128)) + " pid " + ProcessHandle.current().pid() + " onced-java/" + Onced.VERSION).strip();
+        return (host.substring(0, Math.min(host.length(), 128)) + " pid "
+                        + ProcessHandle.current().pid() + " onced-java/" + Onced.VERSION)
+                .strip();
     }
 }

@@ -39,16 +39,27 @@ final class Cluster {
 
     /** Sends a call that has a fencing token. */
     CompletableFuture<Response> settle(String op, String key, String body, long deadline, boolean oneRound) {
-        return nodes.call(op, key, body, deadline, response -> response.text("outcome").equals(OUTCOMES.get(op))
-                        && response.body().path("record").path("key").asText().equals(key)
-                        && (!op.equals("extend") || response.body().has("leaseRemainingMs")))
+        return nodes.call(
+                        op,
+                        key,
+                        body,
+                        deadline,
+                        response -> response.text("outcome").equals(OUTCOMES.get(op))
+                                && response.body()
+                                        .path("record")
+                                        .path("key")
+                                        .asText()
+                                        .equals(key)
+                                && (!op.equals("extend") || response.body().has("leaseRemainingMs")))
                 .oneRound(oneRound)
                 .send();
     }
 
     /** Reads the namespace, for a call with this key. */
     CompletableFuture<Response> namespace(String key, long deadline, boolean oneRound) {
-        return nodes.call("", key, null, deadline, response -> response.body().has("policy")).oneRound(oneRound).send();
+        return nodes.call("", key, null, deadline, response -> response.body().has("policy"))
+                .oneRound(oneRound)
+                .send();
     }
 
     /** Records an outcome. If the cluster is unavailable it fails, and the backlog keeps the outcome. */
@@ -57,7 +68,8 @@ final class Cluster {
             if (error == null) {
                 backlog.forget(outcome);
             } else if (Errors.temporary(Loop.unwrap(error))) {
-                backlog.keep(outcome, ((Refused) Loop.unwrap(error)).retryAfter().toMillis());
+                backlog.keep(
+                        outcome, ((Refused) Loop.unwrap(error)).retryAfter().toMillis());
             }
         });
     }
@@ -86,19 +98,24 @@ final class Cluster {
     }
 
     private void warnOfOmission(Outcome outcome) {
-        log.warn("a result is too large or too deep to be kept, so a retry does not get it: see the namespace's maxResponseBytes",
+        log.warn(
+                "a result is too large or too deep to be kept, so a retry does not get it: see the namespace's maxResponseBytes",
                 outcome.key() + ", " + outcome.size() + " characters");
     }
 
     void warnOfRedaction(JsonNode record) {
         if (!record.path("redacted").isEmpty()) {
-            log.warn("a retry of the operation \"" + record.path("operation").asText() + "\" gets [REDACTED] in its result."
-                            + " To store secrets: onced ns set " + settings.namespace() + " --redact=false",
+            log.warn(
+                    "a retry of the operation \"" + record.path("operation").asText()
+                            + "\" gets [REDACTED] in its result." + " To store secrets: onced ns set "
+                            + settings.namespace() + " --redact=false",
                     "at " + record.get("redacted"));
         }
     }
 
     void warnOfUnreleased(String key) {
-        log.warn("a call ran nothing, but its key may be claimed and could not be released, so it may become uncertain", key);
+        log.warn(
+                "a call ran nothing, but its key may be claimed and could not be released, so it may become uncertain",
+                key);
     }
 }

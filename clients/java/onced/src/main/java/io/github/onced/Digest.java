@@ -136,7 +136,8 @@ final class Digest {
     /** A decimal is a number if JSON's numbers tell it from all others. Otherwise it is a tag, so no digit is lost. */
     private static String decimal(BigDecimal n) {
         double near = Double.parseDouble(n.toString());
-        if (n.scale() <= 0 && n.precision() - n.scale() <= 21 || Double.isFinite(near) && shortest(near).equals(n)) {
+        if (n.scale() <= 0 && n.precision() - n.scale() <= 21
+                || Double.isFinite(near) && shortest(near).equals(n)) {
             return number(n);
         }
         return Tags.tag("decimal", Json.NODES.textNode(n.unscaledValue() + "e" + -n.scale()))

@@ -83,7 +83,8 @@ final class Discovery {
         checkAt.put(base, Long.MAX_VALUE);
         checking++;
         nodes.ask(base, "/healthz", TIMEOUT).whenComplete((response, error) -> {
-            boolean reached = error == null && (response.status() == 200 || !response.head().node().isEmpty());
+            boolean reached = error == null
+                    && (response.status() == 200 || !response.head().node().isEmpty());
             if (reached) {
                 responded(base);
             }
@@ -111,12 +112,15 @@ final class Discovery {
             }
             members = new LinkedHashMap<>();
             for (JsonNode node : response.body().get("nodes")) {
-                String other = Endpoints.neighbour(base, node.path("httpAddress").asText(""));
+                String other =
+                        Endpoints.neighbour(base, node.path("httpAddress").asText(""));
                 if (other != null && !(secret && Endpoints.exposed(other))) {
                     members.put(other, node.path("id").asText());
                 }
             }
-            all = Stream.concat(given.stream(), members.keySet().stream()).distinct().toList();
+            all = Stream.concat(given.stream(), members.keySet().stream())
+                    .distinct()
+                    .toList();
             tag = told;
             learnAt = 0;
             pause = 1000;

@@ -68,7 +68,9 @@ public final class Failed extends OncedException {
     @SuppressWarnings("unchecked")
     public <T> T response(ResultType<T> type) {
         if (given instanceof Encoded recorded) {
-            return recorded.json() == null ? (T) recorded.value() : (T) results.decode(key(), recorded.json(), type.type());
+            return recorded.json() == null
+                    ? (T) recorded.value()
+                    : (T) results.decode(key(), recorded.json(), type.type());
         }
         return (T) given;
     }

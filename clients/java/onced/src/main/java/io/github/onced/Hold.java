@@ -47,7 +47,8 @@ final class Hold implements Attempt {
         generation = cluster.nodes.protocol.generation;
         if (call.redriveFor != null && !grant.has("effectId")) {
             effectId = UUID.randomUUID().toString().replace("-", "");
-            cluster.log.warn(call.key + " runs with the random effect id " + effectId + ", which its record does not keep");
+            cluster.log.warn(
+                    call.key + " runs with the random effect id " + effectId + ", which its record does not keep");
         } else {
             effectId = grant.path("effectId").textValue();
         }
@@ -55,7 +56,8 @@ final class Hold implements Attempt {
     }
 
     private void leased(Response response) {
-        lease = new Lease(response.sent(), response.body().path("leaseRemainingMs").asLong());
+        lease = new Lease(
+                response.sent(), response.body().path("leaseRemainingMs").asLong());
         renewAt(lease.sent() + lease.length() / 3);
     }
 
@@ -92,7 +94,8 @@ final class Hold implements Attempt {
         long ends = lease.sent() + lease.length();
         boolean last = now >= ends;
         if (last && started && !grant.path("exclusive").asBoolean()) { // another attempt may be running by now
-            lost.complete(Errors.refused("idempotency_unavailable", call.key, "the lease ended before it was renewed", null));
+            lost.complete(
+                    Errors.refused("idempotency_unavailable", call.key, "the lease ended before it was renewed", null));
         }
         long deadline = !last ? ends : now + (started ? LATE_RENEWAL : cluster.settings.budget());
         String body = Claim.put(body(), "lease", call.lease).toString();
@@ -176,9 +179,10 @@ final class Hold implements Attempt {
             }
             // If the caller no longer holds the key, that is what a release is for.
             boolean released = why == null || stale || Errors.code(why).equals("idempotency_not_found");
-            return CompletableFuture.completedFuture(released
-                    ? new NotStarted(call.key, error.getMessage(), error.getCause(), error.unbound)
-                    : unrecorded(why, null, error));
+            return CompletableFuture.completedFuture(
+                    released
+                            ? new NotStarted(call.key, error.getMessage(), error.getCause(), error.unbound)
+                            : unrecorded(why, null, error));
         });
     }
 
@@ -187,7 +191,8 @@ final class Hold implements Attempt {
         end();
         CompletableFuture<Void> patience = loop.sleep(DOUBT_PATIENCE, new Loop.Caller());
         tell("the run failed and does not know whether it took effect").whenComplete((r, e) -> patience.complete(null));
-        return patience.thenApply(none -> new Uncertain(call.key, token, redriveUntil().orElse(null), cause));
+        return patience.thenApply(
+                none -> new Uncertain(call.key, token, redriveUntil().orElse(null), cause));
     }
 
     private CompletableFuture<Response> tell(String doubt) {
@@ -223,7 +228,8 @@ final class Hold implements Attempt {
     @Override
     public Optional<Previous> previous() {
         return Optional.ofNullable(grant.get("previousAttempt"))
-                .map(before -> new Previous(before.path("attempt").asInt(), before.path("ended").asText()));
+                .map(before -> new Previous(
+                        before.path("attempt").asInt(), before.path("ended").asText()));
     }
 
     @Override

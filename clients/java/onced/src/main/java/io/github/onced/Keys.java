@@ -42,11 +42,15 @@ final class Keys {
         }
         byte[] bytes = key.getBytes(StandardCharsets.UTF_8);
         ByteBuffer framed = ByteBuffer.allocate(PREFIX.length + Long.BYTES + bytes.length);
-        return "sent:" + Digest.sha256(framed.put(PREFIX).putLong(bytes.length).put(bytes).array());
+        return "sent:"
+                + Digest.sha256(
+                        framed.put(PREFIX).putLong(bytes.length).put(bytes).array());
     }
 
     private static String fault(Object part, String text, boolean whole) {
-        if (part == null || MISSING.matcher(text).matches() || whole && MISSING_AT_END.matcher(text).matches()) {
+        if (part == null
+                || MISSING.matcher(text).matches()
+                || whole && MISSING_AT_END.matcher(text).matches()) {
             return "is \"" + text + "\": an id is missing, so different calls would share the key";
         }
         if (part instanceof Optional || part instanceof Set || part instanceof Map) {

@@ -250,7 +250,8 @@ final class Lane {
             boolean olderNode = response.text("detail").equals("query: unknown parameter \"joined\"");
             link.aloneUntil = loop.now() + (olderNode ? 30_000 : 1000);
         }
-        boolean alone = status >= 400 && status < 500 && status != 429 || response.text("code").equals("overloaded");
+        boolean alone = status >= 400 && status < 500 && status != 429
+                || response.text("code").equals("overloaded");
         for (Pending pending : tries) {
             if (alone) {
                 // If a node refused it, nothing was applied, and it queues like a new try.

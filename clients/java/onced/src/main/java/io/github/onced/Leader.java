@@ -12,7 +12,8 @@ import java.util.concurrent.CompletableFuture;
 final class Leader {
     private static final long ASK_TIMEOUT = 1000;
     private static final long SHUN = 30_000;
-    private static final long DETOUR = 5; // the leader may be so much further away: replays are best at the nearest node
+    private static final long DETOUR =
+            5; // the leader may be so much further away: replays are best at the nearest node
     private static final int FORWARDED = 8;
     private static final int SAMPLES = 5;
 
@@ -70,7 +71,8 @@ final class Leader {
         Map<String, String> members = discovery.members;
         // An address that the cluster does not list may be a balancer, which must not be bypassed.
         List<String> candidates = discovery.all.stream()
-                .filter(other -> members.containsKey(base) ? leader.equals(members.get(other)) : !members.containsKey(other))
+                .filter(other ->
+                        members.containsKey(base) ? leader.equals(members.get(other)) : !members.containsKey(other))
                 .filter(other -> !other.equals(base) && usable(other))
                 .toList();
         if (!candidates.isEmpty()) {
@@ -101,12 +103,13 @@ final class Leader {
         if (samples == 0) {
             return CompletableFuture.completedFuture(false);
         }
-        return health(preferred).thenCompose(usual -> health(base).thenCompose(far -> {
-            long near = Math.min(fastest, usual.took());
-            return far.leads() && far.took() > near + DETOUR
-                    ? nearby(base, preferred, samples - 1, near)
-                    : CompletableFuture.completedFuture(far.leads());
-        }));
+        return health(preferred)
+                .thenCompose(usual -> health(base).thenCompose(far -> {
+                    long near = Math.min(fastest, usual.took());
+                    return far.leads() && far.took() > near + DETOUR
+                            ? nearby(base, preferred, samples - 1, near)
+                            : CompletableFuture.completedFuture(far.leads());
+                }));
     }
 
     private CompletableFuture<Health> health(String base) {
@@ -116,13 +119,16 @@ final class Leader {
             }
             String name = response.head().node();
             heard(base, name);
-            boolean leads = response.status() == 200 && !name.isEmpty() && name.equals(response.head().leader());
+            boolean leads = response.status() == 200
+                    && !name.isEmpty()
+                    && name.equals(response.head().leader());
             return new Health(leads, loop.now() - response.sent());
         });
     }
 
     private boolean balancer(String base) {
-        return Endpoints.hasPath(base) || varies.contains(base) && !names.get(base).equals(discovery.members.get(base));
+        return Endpoints.hasPath(base)
+                || varies.contains(base) && !names.get(base).equals(discovery.members.get(base));
     }
 
     private boolean usable(String base) {

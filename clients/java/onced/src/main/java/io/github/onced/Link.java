@@ -65,7 +65,9 @@ final class Link {
 
     private static Lane.Try parking(Lane.Try asked, long parked) {
         Lane.Message m = asked.message();
-        String body = parked == 0 ? m.body() : "{\"wait\":\"" + parked + "ms\"," + m.body().substring(1);
+        String body = parked == 0
+                ? m.body()
+                : "{\"wait\":\"" + parked + "ms\"," + m.body().substring(1);
         return new Lane.Try(
                 new Lane.Message(m.op(), body, m.notAfter(), parked), asked.limit(), asked.deadline(), asked.caller());
     }

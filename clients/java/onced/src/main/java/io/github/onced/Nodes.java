@@ -117,28 +117,30 @@ final class Nodes {
             }
             long now = loop.now();
             long left = deadline - now;
-            long parked = Math.max(
-                    0, Math.min(Math.min(waitUntil - now, LONGEST_PARKED), left - Math.min(1000, left / 4)));
+            long parked =
+                    Math.max(0, Math.min(Math.min(waitUntil - now, LONGEST_PARKED), left - Math.min(1000, left / 4)));
             long limit = Math.min(settings.tryTimeout(), left - parked);
             if (discovery.all.size() > 1) {
                 limit = Math.min(limit, Math.max((left - parked) / 2, SHORTEST_TRY));
             }
             Instant notAfter = op.equals("reserve") ? protocol.clusterTime(deadline) : null;
             Lane.Message message = new Lane.Message(op, body, notAfter, parked);
-            link(node).exchange(new Lane.Try(message, Math.max(limit, 1), deadline, caller)).whenComplete((response, error) -> {
-                try {
-                    if (error == null) {
-                        read(node, response, notAfter);
-                    } else {
-                        noResponse(node, Loop.unwrap(error));
-                    }
-                    if (!result.isDone()) {
-                        failOver(node);
-                    }
-                } catch (RuntimeException | Error e) {
-                    result.completeExceptionally(e);
-                }
-            });
+            link(node)
+                    .exchange(new Lane.Try(message, Math.max(limit, 1), deadline, caller))
+                    .whenComplete((response, error) -> {
+                        try {
+                            if (error == null) {
+                                read(node, response, notAfter);
+                            } else {
+                                noResponse(node, Loop.unwrap(error));
+                            }
+                            if (!result.isDone()) {
+                                failOver(node);
+                            }
+                        } catch (RuntimeException | Error e) {
+                            result.completeExceptionally(e);
+                        }
+                    });
         }
 
         private void read(String node, Response response, Instant notAfter) {
@@ -171,13 +173,16 @@ final class Nodes {
             int status = response.status();
             JsonNode told = response.body();
             long exact = told.path("retryAfterMs").asLong();
-            Duration after = exact > 0 ? Duration.ofMillis(exact) : retryAfter(response.head().retryAfter());
+            Duration after = exact > 0
+                    ? Duration.ofMillis(exact)
+                    : retryAfter(response.head().retryAfter());
             String code = response.text("code");
             if (!code.isEmpty() && told.path("status").asInt() == status) {
                 boolean unknown = !response.text("applied").equals("no") && !code.equals("wrong_cluster");
                 String detail = told.path("detail").asText(response.text("title"));
                 String verdict = told.path("verdict").textValue();
-                return Refused.of(new Refused.Problem(code, key, detail, after, verdict, unknown, told.path("record")), null);
+                return Refused.of(
+                        new Refused.Problem(code, key, detail, after, verdict, unknown, told.path("record")), null);
             }
             code = switch (status) {
                 case 401 -> "unauthorized";
@@ -192,7 +197,11 @@ final class Nodes {
         private void stranger(String node, int status) {
             noResponse(node, new IllegalStateException("its response (" + status + ") is not a node's to this call"));
             if (++strangers >= discovery.all.size()) {
-                note(Errors.refused("idempotency_unavailable", key, "no endpoint is a node of onced, so check the endpoints: " + node + " responded with " + status, null));
+                note(Errors.refused(
+                        "idempotency_unavailable",
+                        key,
+                        "no endpoint is a node of onced, so check the endpoints: " + node + " responded with " + status,
+                        null));
                 giveUp();
             }
         }
@@ -209,7 +218,8 @@ final class Nodes {
             }
             maybeApplied |= !(error instanceof Transport.NotSent);
             String why = error.getMessage() == null ? error.toString() : error.getMessage();
-            note(Errors.refused("idempotency_unavailable", key, "no node decided in time; " + node + ": " + why, error));
+            note(Errors.refused(
+                    "idempotency_unavailable", key, "no node decided in time; " + node + ": " + why, error));
         }
 
         /** Another cluster at an endpoint says more than the silence of the rest. */
@@ -222,7 +232,8 @@ final class Nodes {
             note(last != null ? last : Errors.refused("idempotency_unavailable", key, "the call was cancelled", null));
             Refused.Problem p = last.problem;
             result.completeExceptionally(Refused.of(
-                    new Refused.Problem(p.code(), key, p.detail(), p.retryAfter(), null, maybeApplied), last.getCause()));
+                    new Refused.Problem(p.code(), key, p.detail(), p.retryAfter(), null, maybeApplied),
+                    last.getCause()));
         }
 
         /** Keeps to a node that has decided a call, and looks for the leader if it is another. */
@@ -286,7 +297,8 @@ final class Nodes {
             String soonest = usable.stream()
                     .min(Comparator.comparing(node -> later.getOrDefault(node, 0L)))
                     .orElseThrow();
-            long jitter = ThreadLocalRandom.current().nextLong(Math.min(FIRST_PAUSE << Math.min(rounds++, 10), LONGEST_PAUSE));
+            long jitter = ThreadLocalRandom.current()
+                    .nextLong(Math.min(FIRST_PAUSE << Math.min(rounds++, 10), LONGEST_PAUSE));
             long resume = Math.max(loop.now(), later.getOrDefault(soonest, 0L)) + 1 + jitter;
             if (oneRound || resume >= deadline) {
                 giveUp();
@@ -307,8 +319,8 @@ final class Nodes {
             return Duration.ofSeconds(header.isEmpty() ? 0 : Long.parseLong(header));
         }
         try {
-            Duration left = Duration.between(
-                    Instant.now(), ZonedDateTime.parse(header, DateTimeFormatter.RFC_1123_DATE_TIME));
+            Duration left =
+                    Duration.between(Instant.now(), ZonedDateTime.parse(header, DateTimeFormatter.RFC_1123_DATE_TIME));
             return left.isNegative() ? Duration.ZERO : left;
         } catch (DateTimeParseException e) {
             return Duration.ZERO;

@@ -109,13 +109,15 @@ public final class Onced implements AutoCloseable {
      * <p>If you cancel the future before the work starts, nothing runs and the key is released. Work that has started
      * goes on, and its outcome is recorded.
      */
-    public <T> CompletableFuture<T> onceAsync(Call call, Class<T> type, Work<? extends CompletionStage<? extends T>> work) {
+    public <T> CompletableFuture<T> onceAsync(
+            Call call, Class<T> type, Work<? extends CompletionStage<? extends T>> work) {
         return onceAsync(call, ResultType.of(type), work);
     }
 
     /** The same as {@link #onceAsync(Call, Class, Work)}, for a generic type. */
     @SuppressWarnings("unchecked")
-    public <T> CompletableFuture<T> onceAsync(Call call, ResultType<T> type, Work<? extends CompletionStage<? extends T>> work) {
+    public <T> CompletableFuture<T> onceAsync(
+            Call call, ResultType<T> type, Work<? extends CompletionStage<? extends T>> work) {
         Run run = enter(call, type, work);
         CompletableFuture<T> result = new CompletableFuture<>();
         result.whenComplete((value, error) -> {
@@ -197,10 +199,16 @@ public final class Onced implements AutoCloseable {
         String path = "records/" + Keys.stored(key);
         try {
             JsonNode record = await(() -> cluster.nodes
-                            .call(path, key, null, loop.now() + cluster.settings.budget(), response -> response.text("key").equals(key))
+                            .call(
+                                    path,
+                                    key,
+                                    null,
+                                    loop.now() + cluster.settings.budget(),
+                                    response -> response.text("key").equals(key))
                             .send())
                     .body();
-            return Optional.of(new KeyRecord(key, record.path("status").asText(), record.path("attempt").asInt(), record.toString()));
+            return Optional.of(new KeyRecord(
+                    key, record.path("status").asText(), record.path("attempt").asInt(), record.toString()));
         } catch (Refused e) {
             if (e.code().equals("idempotency_not_found")) {
                 return Optional.empty();
@@ -239,14 +247,16 @@ public final class Onced implements AutoCloseable {
         while (loop.now() < deadline) {
             if (calls.get() > own) {
                 busy = loop.now();
-            } else if (cluster.inBackground.get() == 0 || loop.now() > Math.max(busy, cluster.nodes.protocol.heard) + SILENCE) {
+            } else if (cluster.inBackground.get() == 0
+                    || loop.now() > Math.max(busy, cluster.nodes.protocol.heard) + SILENCE) {
                 break;
             }
             await(() -> loop.sleep(5, new Loop.Caller()));
         }
         await(cluster.backlog::close);
         if (calls.get() > own || cluster.inBackground.get() > 0) {
-            cluster.log.warn("the client was closed before all calls had ended: if the process ends now, their keys may become uncertain");
+            cluster.log.warn(
+                    "the client was closed before all calls had ended: if the process ends now, their keys may become uncertain");
         }
         transport.disconnect();
     }
@@ -292,7 +302,8 @@ public final class Onced implements AutoCloseable {
         /** Sets the namespace of the keys. The default is "default". */
         public Builder namespace(String name) {
             if (name == null || !name.matches("[a-z0-9][a-z0-9._-]{0,62}")) {
-                throw new IllegalArgumentException("a namespace has up to 63 lower-case letters, digits and . _ -, unlike \"" + name + "\"");
+                throw new IllegalArgumentException(
+                        "a namespace has up to 63 lower-case letters, digits and . _ -, unlike \"" + name + "\"");
             }
             namespace = name;
             return this;
@@ -391,7 +402,9 @@ public final class Onced implements AutoCloseable {
             Log log = new Log();
             boolean given = token != null || tokenFile != null;
             String text = given ? token : variable("ONCED_TOKEN");
-            text = text == null || text.isEmpty() ? null : Http.checkToken(text, given ? "the setting token" : "ONCED_TOKEN");
+            text = text == null || text.isEmpty()
+                    ? null
+                    : Http.checkToken(text, given ? "the setting token" : "ONCED_TOKEN");
             Path file = text != null ? null : given ? tokenFile : file(null, "ONCED_TOKEN_FILE");
             Settings settings = settings(text != null || file != null);
             Tls tls = Tls.of(file(caFile, "ONCED_CA_FILE"), file(clientCertificate, "ONCED_CLIENT_CERT"));
@@ -405,19 +418,31 @@ public final class Onced implements AutoCloseable {
                 nodes = Endpoints.parse(List.of(Objects.requireNonNullElse(variable("ONCED_ENDPOINTS"), fallback)));
             }
             if (nodes.isEmpty()) {
-                throw new IllegalArgumentException("the list of endpoints is empty: name a node, or set ONCED_ENDPOINTS");
+                throw new IllegalArgumentException(
+                        "the list of endpoints is empty: name a node, or set ONCED_ENDPOINTS");
             }
             for (String node : nodes) {
                 if (hasToken && Endpoints.exposed(node)) {
-                    throw new IllegalArgumentException("the API token is not sent to " + node + ", where everybody on the way could read it: use https, or no token");
+                    throw new IllegalArgumentException("the API token is not sent to " + node
+                            + ", where everybody on the way could read it: use https, or no token");
                 }
             }
             String expected = lineage == null || lineage.isEmpty() ? variable("ONCED_LINEAGE") : lineage;
             if (expected != null && !expected.matches("[\\w.-]{1,64}")) {
-                throw new IllegalArgumentException("\"" + expected + "\" is not a lineage: use the one that onced status shows, or \"any\"");
+                throw new IllegalArgumentException(
+                        "\"" + expected + "\" is not a lineage: use the one that onced status shows, or \"any\"");
             }
-            return new Settings(nodes, namespace, hasToken, expected, budget.toMillis(), tryTimeout.toMillis(),
-                    settleTimeout.toMillis(), discovery, batching, maxConnections);
+            return new Settings(
+                    nodes,
+                    namespace,
+                    hasToken,
+                    expected,
+                    budget.toMillis(),
+                    tryTimeout.toMillis(),
+                    settleTimeout.toMillis(),
+                    discovery,
+                    batching,
+                    maxConnections);
         }
 
         private String variable(String name) {

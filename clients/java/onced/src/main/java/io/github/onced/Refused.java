@@ -9,7 +9,14 @@ public class Refused extends OncedException {
     private static final long serialVersionUID = 1L;
 
     /** What the cluster said. Only the code is always there. */
-    record Problem(String code, String key, String detail, Duration retryAfter, String verdict, boolean maybeApplied, JsonNode record) {
+    record Problem(
+            String code,
+            String key,
+            String detail,
+            Duration retryAfter,
+            String verdict,
+            boolean maybeApplied,
+            JsonNode record) {
         Problem(String code, String key, String detail, Duration retryAfter, String verdict, boolean maybeApplied) {
             this(code, key, detail, retryAfter, verdict, maybeApplied, Json.NODES.missingNode());
         }

@@ -17,13 +17,15 @@ public class ResultType<T> {
         }
         type = declared.getActualTypeArguments()[0];
         if (hasVariable(type)) {
-            throw new IllegalArgumentException(type.getTypeName() + " has a type variable, which is not known at run time: name the class");
+            throw new IllegalArgumentException(
+                    type.getTypeName() + " has a type variable, which is not known at run time: name the class");
         }
     }
 
     private static boolean hasVariable(Type type) {
         return type instanceof TypeVariable
-                || type instanceof ParameterizedType generic && Arrays.stream(generic.getActualTypeArguments()).anyMatch(ResultType::hasVariable);
+                || type instanceof ParameterizedType generic
+                        && Arrays.stream(generic.getActualTypeArguments()).anyMatch(ResultType::hasVariable);
     }
 
     private ResultType(Type type) {

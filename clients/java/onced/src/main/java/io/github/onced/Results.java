@@ -34,7 +34,8 @@ final class Results {
         Object finished = value;
         while (finished != null && Lazy.isFuture(finished.getClass())) {
             try {
-                finished = (finished instanceof CompletionStage<?> stage ? futureOf(stage) : (Future<?>) finished).get();
+                finished =
+                        (finished instanceof CompletionStage<?> stage ? futureOf(stage) : (Future<?>) finished).get();
             } catch (ExecutionException e) {
                 if (Loop.unwrap(e) instanceof Error error) {
                     throw error;
@@ -112,7 +113,8 @@ final class Results {
             throw new NotReplayable(key, "its result was not kept", null);
         }
         try {
-            return codec.decode(json.contains(Tags.MARK) ? Tags.unwrap(Json.read(json)).toString() : json, type);
+            return codec.decode(
+                    json.contains(Tags.MARK) ? Tags.unwrap(Json.read(json)).toString() : json, type);
         } catch (Exception e) {
             throw new NotReplayable(key, "its result cannot be read as " + type.getTypeName(), e);
         }

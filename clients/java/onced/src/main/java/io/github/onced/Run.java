@@ -211,16 +211,21 @@ final class Run {
         } else if (error instanceof Failed own && own.key() == null) {
             Encoded response;
             try {
-                response = own.given == null || own.given instanceof Encoded ? (Encoded) own.given : results.encode(own.given);
+                response = own.given == null || own.given instanceof Encoded
+                        ? (Encoded) own.given
+                        : results.encode(own.given);
             } catch (Error e) {
                 threw(e);
                 return;
             }
             boolean replayed = own.replayed() || response != null && response.replayed();
-            Failed told = new Failed(call.key, own.code(), response, own.getCause(), own.allAttempts, replayed, results);
+            Failed told =
+                    new Failed(call.key, own.code(), response, own.getCause(), own.allAttempts, replayed, results);
             end(() -> hold.fail(told));
         } else {
-            step(loop.call(() -> hold.doubt(error)), outcome::completeExceptionally,
+            step(
+                    loop.call(() -> hold.doubt(error)),
+                    outcome::completeExceptionally,
                     uncertain -> outcome.completeExceptionally(error instanceof Error ? error : uncertain));
         }
     }

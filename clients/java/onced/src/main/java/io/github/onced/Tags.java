@@ -41,7 +41,8 @@ final class Tags {
             case "object" -> value.isObject() ? children(value, Tags::unwrap) : node;
             case "set", "list" -> value.isArray() && !value.toString().contains("[REDACTED]") ? unwrap(value) : node;
             case "map" -> value.isArray() ? map(node) : node;
-            case "decimal", "bigint" -> text.matches("-?(0|[1-9]\\d*)(\\.\\d+)?([eE][+-]?\\d+)?") ? Json.raw(text) : node;
+            case "decimal", "bigint" ->
+                text.matches("-?(0|[1-9]\\d*)(\\.\\d+)?([eE][+-]?\\d+)?") ? Json.raw(text) : node;
             case "bytes" -> readable ? Json.NODES.textNode(text.replace(" ", "")) : node;
             case "duration" -> readable ? Json.NODES.textNode("PT" + text + "S") : node;
             case "datetime", "date", "time", "uuid", "path", "ip", "number" -> readable ? value : node;

@@ -21,7 +21,8 @@ import org.junit.jupiter.params.provider.ValueSource;
 /** Plays clients/vectors/vectors.json, as docs/other-languages.md describes. */
 class VectorsTest {
     static final ObjectMapper JSON = new ObjectMapper();
-    static final HttpClient HTTP = HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
+    static final HttpClient HTTP =
+            HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
 
     @ParameterizedTest
     @ValueSource(booleans = {false, true})
@@ -39,8 +40,12 @@ class VectorsTest {
             for (JsonNode c : cases) {
                 List<String> endpoints = new ArrayList<>();
                 c.get("endpoints").forEach(node -> endpoints.add(node.asText()));
-                try (Onced onced = new Onced.Builder(Map.of()).endpoints(endpoints).token(c.path("token").asText()).build()) {
-                    ask(c.get("result").asText(), play(onced, c, async)).forEach(fault -> wrong.add(c.get("name") + ": " + fault));
+                try (Onced onced = new Onced.Builder(Map.of())
+                        .endpoints(endpoints)
+                        .token(c.path("token").asText())
+                        .build()) {
+                    ask(c.get("result").asText(), play(onced, c, async))
+                            .forEach(fault -> wrong.add(c.get("name") + ": " + fault));
                 }
             }
             ask(url + "/verdict", null).forEach(fault -> wrong.add(fault.asText()));
@@ -59,7 +64,9 @@ class VectorsTest {
         Work<Object> work = attempt -> {
             JsonNode does = ask(c.get("run").asText(), null);
             return switch (does.path("raises").asText()) {
-                case "" -> JSON.treeToValue(does.path("returns").isMissingNode() ? JSON.nullNode() : does.get("returns"), Object.class);
+                case "" ->
+                    JSON.treeToValue(
+                            does.path("returns").isMissingNode() ? JSON.nullNode() : does.get("returns"), Object.class);
                 case "NotStarted" -> throw new NotStarted();
                 case "Failed" -> throw new Failed(does.get("code").asText(), does.get("response"));
                 default -> throw new IllegalStateException("broke");
@@ -67,14 +74,21 @@ class VectorsTest {
         };
         ObjectNode result = JSON.createObjectNode();
         try {
-            return result.putPOJO("value", async
-                    ? onced.onceAsync(call, Object.class, a -> CompletableFuture.completedFuture(work.run(a))).join()
-                    : onced.once(call, Object.class, work));
+            return result.putPOJO(
+                    "value",
+                    async
+                            ? onced.onceAsync(call, Object.class, a -> CompletableFuture.completedFuture(work.run(a)))
+                                    .join()
+                            : onced.once(call, Object.class, work));
         } catch (RuntimeException e) {
             if (Loop.unwrap(e) instanceof Failed failed) {
                 return result.put("failed", failed.code()).putPOJO("response", failed.response(Object.class));
             }
-            return result.put("error", e instanceof IllegalArgumentException ? "invalid_request" : ((OncedException) Loop.unwrap(e)).code());
+            return result.put(
+                    "error",
+                    e instanceof IllegalArgumentException
+                            ? "invalid_request"
+                            : ((OncedException) Loop.unwrap(e)).code());
         }
     }
 
@@ -83,6 +97,7 @@ class VectorsTest {
         if (body != null) {
             request.POST(HttpRequest.BodyPublishers.ofString(body.toString()));
         }
-        return JSON.readTree(HTTP.send(request.build(), HttpResponse.BodyHandlers.ofString()).body());
+        return JSON.readTree(
+                HTTP.send(request.build(), HttpResponse.BodyHandlers.ofString()).body());
     }
 }

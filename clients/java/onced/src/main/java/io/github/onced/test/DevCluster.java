@@ -52,13 +52,22 @@ public final class DevCluster implements AutoCloseable, BeforeAllCallback, After
         for (int tries = 1; ; tries++) {
             // Not the default port, where a program that is not under test would find this cluster.
             int port = 30_000 + 50 * ThreadLocalRandom.current().nextInt(50);
-            ProcessBuilder command = new ProcessBuilder(program.isEmpty() ? "onced" : program, "dev", "--nodes", "" + nodes, "--port", "" + port, "-o", "json");
+            ProcessBuilder command = new ProcessBuilder(
+                    program.isEmpty() ? "onced" : program,
+                    "dev",
+                    "--nodes",
+                    "" + nodes,
+                    "--port",
+                    "" + port,
+                    "-o",
+                    "json");
             command.environment().keySet().removeIf(name -> name.startsWith("ONCED_"));
             Process process;
             try {
                 process = command.redirectErrorStream(true).start();
             } catch (IOException e) {
-                throw new UncheckedIOException("onced cannot be started: put it on the PATH, or name it in ONCED_BIN", e);
+                throw new UncheckedIOException(
+                        "onced cannot be started: put it on the PATH, or name it in ONCED_BIN", e);
             }
             Thread atExit = new Thread(process::destroyForcibly);
             Runtime.getRuntime().addShutdownHook(atExit);
@@ -78,25 +87,30 @@ public final class DevCluster implements AutoCloseable, BeforeAllCallback, After
     /** Reads the output for as long as the process runs. Returns an empty list if it never says that it is ready. */
     private static List<String> endpointsOf(Process process, StringBuffer said) {
         CompletableFuture<List<String>> ready = new CompletableFuture<>();
-        Thread reader = new Thread(() -> {
-            try (var output = process.inputReader()) {
-                for (String line = output.readLine(); line != null; line = output.readLine()) {
-                    if (ready.isDone()) {
-                        System.err.println(line);
-                    } else if (line.startsWith("{") && line.contains("\"endpoints\"")) {
-                        List<String> found = new ArrayList<>();
-                        new ObjectMapper().readTree(line).path("endpoints").forEach(url -> found.add(url.asText()));
-                        ready.complete(List.copyOf(found));
-                    } else {
-                        said.append(line).append('\n');
+        Thread reader = new Thread(
+                () -> {
+                    try (var output = process.inputReader()) {
+                        for (String line = output.readLine(); line != null; line = output.readLine()) {
+                            if (ready.isDone()) {
+                                System.err.println(line);
+                            } else if (line.startsWith("{") && line.contains("\"endpoints\"")) {
+                                List<String> found = new ArrayList<>();
+                                new ObjectMapper()
+                                        .readTree(line)
+                                        .path("endpoints")
+                                        .forEach(url -> found.add(url.asText()));
+                                ready.complete(List.copyOf(found));
+                            } else {
+                                said.append(line).append('\n');
+                            }
+                        }
+                        process.onExit().join();
+                    } catch (IOException e) {
+                        said.append(e);
                     }
-                }
-                process.onExit().join();
-            } catch (IOException e) {
-                said.append(e);
-            }
-            ready.complete(List.of());
-        }, "onced-dev");
+                    ready.complete(List.of());
+                },
+                "onced-dev");
         reader.setDaemon(true);
         reader.start();
         return ready.completeOnTimeout(List.of(), 2, TimeUnit.MINUTES).join();
