@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Checks the format of all Java, compiles the modules of clients/java with warnings as errors,
-# and runs their tests against a real onced. As root on Debian it installs a JDK and Maven if
+# and runs their tests against a real onced and PostgreSQL. As root on Debian it installs a JDK and Maven if
 # they are missing.
 # Usage: scripts/java.sh                  everything
 #        scripts/java.sh format           rewrites the sources in the usual format
@@ -16,7 +16,16 @@ fi
 has_tools || { echo "java.sh: a JDK (17 or newer) and Maven are needed" >&2 && exit 1; }
 export MAVEN_OPTS=${MAVEN_OPTS:--XX:TieredStopAtLevel=1 -XX:+UseSerialGC}
 
-maven() { mvn -B --no-transfer-progress -f "$root/clients/java" "$@"; }
+maven() { "$root/scripts/postgres.sh" mvn -B --no-transfer-progress -f "$root/clients/java" "$@"; }
+
+# Spotless sees only the files below its pom, so it gets a copy at the top.
+spotless() {
+	local pom=$root/.spotless-$$.xml code=0
+	cp "$root/clients/java/pom.xml" "$pom"
+	mvn -B -q -N -f "$pom" -Dspotless.index="$root/clients/java/target/spotless-all" "spotless:$1" || code=$?
+	rm -f "$pom"
+	return "$code"
+}
 
 # The tests start these programs. One that is named already is not built.
 programs() {
@@ -30,11 +39,12 @@ programs() {
 
 case ${1:-} in
 '')
-	maven -q -N spotless:check || { echo "java.sh: to mend the format, run scripts/java.sh format" >&2 && exit 1; }
+	spotless check || { echo "java.sh: to mend the format, run scripts/java.sh format" >&2 && exit 1; }
 	programs
 	maven verify
+	maven test -Pboot4 -pl onced-spring -am -Dtest='io/github/onced/spring/**/*Test' -Dsurefire.failIfNoSpecifiedTests=false
 	;;
-format) maven -q -N spotless:apply ;;
+format) spotless apply ;;
 mvn) programs && maven "${@:2}" ;;
 with) exec "${@:2}" ;;
 *) echo "usage: scripts/java.sh [format | mvn ARGUMENT... | with COMMAND...]" >&2 && exit 2 ;;

@@ -20,6 +20,7 @@
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <!-- A fixed time makes the jars reproducible. -->
     <project.build.outputTimestamp>2026-01-01T00:00:00Z</project.build.outputTimestamp>
+    <spotless.index>${project.build.directory}/spotless-index</spotless.index>
     <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
   </properties>
 
@@ -66,17 +67,26 @@
       </plugins>
     </pluginManagement>
     <plugins>
-      <!-- mvn -N spotless:check, or spotless:apply, covers all Java in the repository. -->
+      <!-- scripts/java.sh runs it over all Java in the repository. -->
       <plugin>
         <groupId>com.diffplug.spotless</groupId>
         <artifactId>spotless-maven-plugin</artifactId>
         <version>3.10.4</version>
         <inherited>false</inherited>
         <configuration>
+          <upToDateChecking>
+            <enabled>true</enabled>
+            <indexFile>${spotless.index}</indexFile>
+          </upToDateChecking>
           <java>
             <includes>
               <include>**/*.java</include>
             </includes>
+            <excludes>
+              <exclude>bin/**</exclude>
+              <exclude>**/node_modules/**</exclude>
+              <exclude>**/target/**</exclude>
+            </excludes>
             <palantirJavaFormat>
               <version>2.89.0</version>
             </palantirJavaFormat>
