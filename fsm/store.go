@@ -6,18 +6,18 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 )
 
 // store reads the machine's records from its engine. It buffers the changes of one
 // entry, and then writes them together in one batch.
 //
-// recent, absent, tidied and firsts differ between replicas, because a restart changes
+// recent, fresh, absent, tidied and firsts differ between replicas, because a restart changes
 // them. They may save work, but no hashed state and no result may depend on them.
 type store struct {
 	engine  Engine
 	recent  *recent
-	absent  *filter // nil until it knows all records
+	fresh   map[string]*Record // by id: some new claims, which are not in recent; most are settled at once
+	absent  *filter            // nil until it knows all records
 	filling *Filling
 
 	slots   map[string]*slot  // by id: the records that the entry has used; nil: removed unread
@@ -41,11 +41,14 @@ type slot struct {
 	stored   Record // what was points to; it is reused, so only copies may leave the entry
 }
 
+// mostFresh limits store.fresh. A claim that is not there is read like any record.
+const mostFresh = 4096
+
 // spareSlots is how many slots are kept for the next entry.
 const spareSlots = 1024
 
 func newStore(e Engine) *store {
-	return &store{engine: e, recent: newRecent(), slots: map[string]*slot{}, claims: map[order]moments{}, firsts: map[order]Time{}}
+	return &store{engine: e, recent: newRecent(), fresh: map[string]*Record{}, slots: map[string]*slot{}, claims: map[order]moments{}, firsts: map[order]Time{}}
 }
 
 // find reads a record with its response.
@@ -65,7 +68,7 @@ func (s *store) read(namespace, key string, whole bool) *Record {
 		// Clipped, because other readers share b.
 		if both, ok := s.engine.Get(responseKey(nil, r), slices.Clip(b)); ok {
 			r.Response = slices.Clip(both[len(b):])
-			s.recent.put(string(id), both)
+			s.recent.put(id, both, nil)
 		}
 	}
 	return r
@@ -85,7 +88,7 @@ func (s *store) load(id []byte) packed {
 	if !ok {
 		return nil
 	}
-	s.recent.put(string(id), b)
+	s.recent.put(id, b, nil)
 	return b
 }
 
@@ -110,7 +113,10 @@ func (s *store) slot(namespace, key string) *slot {
 	}
 	x.id = string(s.room)
 	var b packed
-	if !removed {
+	if r := s.fresh[x.id]; r != nil {
+		delete(s.fresh, x.id)
+		x.was, x.now = r, r
+	} else if !removed {
 		b = s.load(s.room)
 	}
 	if b != nil {
@@ -133,8 +139,8 @@ func (s *store) touched(namespace string, key []byte) bool {
 // it.
 func (s *store) removeBlind(namespace string, place, key []byte) {
 	record := append(appendID(append(s.alloc(len(place)), kindRecord), namespace, ""), key...)
-	id := string(record[1:])
-	s.slots[id] = nil
+	id := record[1:]
+	s.slots[string(id)] = nil
 	s.set(place, nil)
 	s.set(record, nil)
 	s.recent.drop(id)
@@ -169,10 +175,16 @@ func (s *store) end(now Time, meta []byte) {
 		if !x.dirty {
 			continue
 		}
-		if b := s.write(x, now); b != nil {
-			s.recent.put(x.id, b)
-		} else {
-			s.recent.drop(x.id)
+		switch id, b := s.write(x, now); {
+		case b == nil:
+			s.recent.drop(id)
+		case x.was == nil && x.now.Status == Pending: // a new id, so recent has no older record
+			if len(s.fresh) == mostFresh {
+				clear(s.fresh)
+			}
+			s.fresh[x.id] = x.now
+		default:
+			s.recent.put(id, b, x.now.Response)
 		}
 	}
 	s.set([]byte{kindMeta}, meta)
@@ -188,9 +200,9 @@ func (s *store) end(now Time, meta []byte) {
 	s.changes, s.cleared, s.arena = s.changes[:0], s.cleared[:0], s.arena[:0]
 }
 
-// write buffers all engine changes for a changed record. It returns what the cache
-// keeps: the packed record, and its response if that is at hand.
-func (s *store) write(x *slot, now Time) packed {
+// write buffers all engine changes for a changed record. It returns its id, and the
+// packed record unless it was removed. Both are valid until the end of the entry.
+func (s *store) write(x *slot, now Time) (id []byte, value packed) {
 	timed := 1 + 8 + len(x.id) // length of the record's keys in the time indexes
 	record := append(append(s.alloc(timed), kindRecord), x.id...)
 	if was := x.was; was != nil {
@@ -204,9 +216,10 @@ func (s *store) write(x *slot, now Time) packed {
 	r := x.now
 	if r == nil {
 		s.set(record, nil)
-		return nil
+		return record[1:], nil
 	}
-	value := pack(make([]byte, 0, 224+len(r.Response)), r)
+	s.room = pack(s.room[:0], r)
+	value = append(s.alloc(len(s.room)), s.room...)
 	s.set(record, value)
 	s.orders(r, x.removal.append(s.alloc(64)), timed)
 	if len(r.Response) > 0 && !sameResponse(x.was, r) {
@@ -222,7 +235,7 @@ func (s *store) write(x *slot, now Time) packed {
 			s.filling.late = append(s.filling.late, hash)
 		}
 	}
-	return append(value, r.Response...)
+	return record[1:], value
 }
 
 // orders buffers the entries of r in the time indexes. If value is nil, it removes
@@ -250,7 +263,7 @@ func (s *store) orders(r *Record, value []byte, length int) {
 // alloc returns n bytes that are valid until the end of the entry.
 func (s *store) alloc(n int) []byte {
 	if cap(s.arena)-len(s.arena) < n {
-		s.arena = make([]byte, 0, max(32<<10, n))
+		s.arena = make([]byte, 0, max(32<<10, n, min(2*cap(s.arena), 1<<20)))
 	}
 	from := len(s.arena)
 	s.arena = s.arena[:from+n]
@@ -409,58 +422,4 @@ func (m moments) between(from, to int64) (n int64) {
 		}
 	}
 	return n
-}
-
-// recent caches the records that were written or read last, packed and with their
-// responses. Most duplicates arrive soon, and a commit follows its reserve. The
-// cache has two generations: when the younger one is full, it replaces the older
-// one, and records that were not used since are dropped.
-type recent struct {
-	mu         sync.Mutex // shared by concurrent readers
-	young, old map[string]packed
-	bytes      int // size of young
-	most       int // limit for young: half of the whole cache
-}
-
-// recentBytes is the approximate limit of a machine's cache of recent records.
-const recentBytes = 64 << 20
-
-func newRecent() *recent {
-	return &recent{young: map[string]packed{}, most: recentBytes / 2}
-}
-
-func (c *recent) get(id []byte) (packed, bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if b, ok := c.young[string(id)]; ok {
-		return b, true
-	}
-	b, ok := c.old[string(id)]
-	if ok {
-		c.keep(string(id), b)
-	}
-	return b, ok
-}
-
-// put stores b, which must not be changed afterwards.
-func (c *recent) put(id string, b packed) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.keep(id, b) // it hides the one in old, which goes first
-}
-
-func (c *recent) keep(id string, b packed) {
-	const perEntry = 100 // approximate overhead of a map entry
-	c.bytes += len(id) + len(b) + perEntry
-	c.young[id] = b
-	if c.bytes > c.most {
-		c.young, c.old, c.bytes = map[string]packed{}, c.young, 0
-	}
-}
-
-func (c *recent) drop(id string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	delete(c.young, id)
-	delete(c.old, id)
 }
