@@ -239,6 +239,10 @@ func (c *commitNotifier) sentAhead(id raft.ServerID, args *raft.AppendEntriesReq
 const (
 	commitQuiet = time.Millisecond // an entry without a successor for so long is followed by a message
 	followerAge = time.Second      // a follower that was silent for so long is left to raft
+	// The callers of an entry with so many commands need more than commitQuiet for their
+	// next calls. So it gets crowdQuiet more: a message after each such entry would
+	// double the messages between the nodes.
+	crowd, crowdQuiet = 16, 4 * time.Millisecond
 	// commitTimeout to twice commitTimeout is how often raft itself sends the
 	// commit index and retries what has failed. This is only a fallback: at raft's
 	// usual 50 ms, these messages are a quarter of the work of an idle cluster.
@@ -257,7 +261,8 @@ const (
 // in this term, and the commit index is not beyond that entry. So the message may
 // arrive late, twice or never.
 type commitNotifier struct {
-	wake chan struct{} // holds a value while there may be something to send
+	wake  chan struct{} // holds a value while there may be something to send
+	later *time.Timer   // calls look
 
 	mu     sync.Mutex
 	seen   map[raft.ServerID]*followerLog
@@ -265,7 +270,19 @@ type commitNotifier struct {
 }
 
 func newCommitNotifier() *commitNotifier {
-	return &commitNotifier{wake: make(chan struct{}, 1), seen: map[raft.ServerID]*followerLog{}}
+	c := &commitNotifier{wake: make(chan struct{}, 1), seen: map[raft.ServerID]*followerLog{}}
+	c.later = time.AfterFunc(time.Hour, c.look)
+	c.later.Stop()
+	return c
+}
+
+// committed reports an entry with so many commands, after which none is waiting.
+func (c *commitNotifier) committed(commands int) {
+	if commands < crowd {
+		c.look()
+		return
+	}
+	c.later.Reset(crowdQuiet)
 }
 
 // look wakes notifyCommitIndex.

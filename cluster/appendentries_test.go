@@ -306,6 +306,18 @@ func TestFollowersHearOfACommitOnAnIdleCluster(t *testing.T) {
 			if took := time.Since(began); err != nil || took >= soon {
 				t.Errorf("a strong read through a follower took %v: %v", took, err)
 			}
+			time.Sleep(200 * time.Millisecond)
+			var many []*fsm.Command
+			for n := range crowd {
+				many = append(many, reserveCmd(fmt.Sprint("crowd-key-", i, "-", n)))
+			}
+			if d, err = leader.Propose(t.Context(), many, 0); err != nil {
+				t.Fatal(err)
+			}
+			began = time.Now()
+			if !follower.applied(t.Context(), d.Index) || time.Since(began) >= soon+crowdQuiet {
+				t.Errorf("a follower applied an entry of many commands %v after the leader had", time.Since(began))
+			}
 		}
 	})
 }

@@ -199,8 +199,15 @@ func (n *Node) commit(ctx context.Context, batch []*proposal) outcome {
 	if len(e.Commands) == 0 {
 		e.Commands = []*fsm.Command{{Op: fsmpb.Op_OP_TICK}}
 	}
-	return n.appendEntry(ctx, e)
+	o := n.appendEntry(ctx, e)
+	if slices.ContainsFunc(batch, (*proposal).reads) {
+		n.net.news.look() // a follower may be waiting to apply it
+	}
+	return o
 }
+
+// reads reports whether a strong read waits for the entry of p.
+func (p *proposal) reads() bool { return len(p.cmds) == 0 || p.fence }
 
 // forwardBatch sends a follower's batch to the leader in one message. It waits for
 // the reply until the latest deadline of the batch's callers.
@@ -247,6 +254,7 @@ func (n *Node) appendEntry(ctx context.Context, e *fsm.Entry) outcome {
 	if err != nil {
 		return outcome{fate: rejected, err: err}
 	}
+	n.net.news.later.Stop() // this entry carries the commit index
 	n.entries.Add(1)
 	n.commands.Add(uint64(len(e.Commands)))
 	n.writes.Add(mostRecords(e.Commands))
@@ -273,7 +281,7 @@ func (n *Node) appendEntry(ctx context.Context, e *fsm.Entry) outcome {
 		n.clock.applied(stamp, at)
 	}
 	if n.batch.queue.waiting() == 0 {
-		n.net.news.look()
+		n.net.news.committed(len(e.Commands))
 	}
 	return outcome{fate: committed, decision: &fsm.Decision{Index: f.Index(), Time: d.at.Time, Lease: d.at.Lease, Results: d.results}}
 }

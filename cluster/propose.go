@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -160,20 +161,20 @@ func entryPrefix(cmds []*fsm.Command) int {
 // time, unless the caller has set an earlier one. A late copy that is applied after
 // it does nothing.
 func (n *Node) setDeadline(ctx context.Context, cmds []*fsm.Command) error {
+	if !slices.ContainsFunc(cmds, fsm.Tokenless) {
+		return nil
+	}
+	if live, heard := n.clock.isLive(); !live {
+		select {
+		case <-heard:
+		case <-ctx.Done():
+			return n.whyNot()
+		}
+	}
+	deadline, _ := ctx.Deadline()
+	until := int64(n.clock.estimate(n.fsm.now().Time).Add(time.Until(deadline)))
 	for _, c := range cmds {
-		if !fsm.Tokenless(c) {
-			continue
-		}
-		if live, heard := n.clock.isLive(); !live {
-			select {
-			case <-heard:
-			case <-ctx.Done():
-				return n.whyNot()
-			}
-		}
-		deadline, _ := ctx.Deadline()
-		until := int64(n.clock.estimate(n.fsm.now().Time).Add(time.Until(deadline)))
-		if c.NotAfterUs == 0 || until < c.NotAfterUs {
+		if fsm.Tokenless(c) && (c.NotAfterUs == 0 || until < c.NotAfterUs) {
 			c.NotAfterUs = until
 		}
 	}

@@ -164,7 +164,7 @@ func (n *Node) commitWithoutClaims(ctx context.Context, term uint64, batch []*pr
 		}
 	})
 	if len(places) == 0 {
-		if !slices.ContainsFunc(batch, func(p *proposal) bool { return len(p.cmds) == 0 || p.fence }) {
+		if !slices.ContainsFunc(batch, (*proposal).reads) {
 			return outcome{fate: committed, decision: d}
 		}
 		e.Commands = []*fsm.Command{{Op: fsmpb.Op_OP_TICK}} // strong reads need an entry
