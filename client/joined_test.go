@@ -192,6 +192,18 @@ func TestJoinedDeadlinesAreEachCallersOwn(t *testing.T) {
 	})
 }
 
+func TestJoinedCallsLeaveASilentBatchInTheirOwnTime(t *testing.T) {
+	joinTest(t, func(t *testing.T, b *busy) {
+		b.batchesMeet(fate{silent: true})
+		b.together(3, func(i int) {
+			if err := b.reserveWithin(i, []time.Duration{1500 * ms, 600 * ms, time.Minute}[i]); err != nil {
+				t.Errorf("call %d did not reach another node in time: %v", i, err)
+			}
+		})
+		b.wantSent("batch", 1)
+	})
+}
+
 func TestJoinedAfterLogTimeJumped(t *testing.T) {
 	joinTest(t, func(t *testing.T, b *busy) {
 		b.takes.Store(int64(50 * ms))

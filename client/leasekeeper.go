@@ -20,16 +20,20 @@ type leaseKeeper struct {
 
 	generation uint64 // of the cluster that granted the claim
 
-	mu    sync.Mutex // guards lease, lost and ttl
-	lease Lease
-	lost  error
-	ttl   time.Duration // of the outcome; 0: that of the claim
+	first     *time.Timer // starts the renewals; nil before keep
+	renewing  sync.WaitGroup
+	cancelRun context.CancelCauseFunc
 
-	stop func() // stops the renewals and waits for them
+	mu          sync.Mutex // guards all below
+	lease       Lease
+	lost        error
+	ttl         time.Duration // of the outcome; 0: that of the claim
+	stopped     bool
+	cancelRenew context.CancelFunc // nil until the renewals start
 }
 
 func newLeaseKeeper(c *Client, claim *Claim, want time.Duration) *leaseKeeper {
-	return &leaseKeeper{c: c, claim: claim, want: want, generation: c.api.Generation(), lease: claim.Lease, stop: func() {}}
+	return &leaseKeeper{c: c, claim: claim, want: want, generation: c.api.Generation(), lease: claim.Lease}
 }
 
 // current returns the lease as it was last renewed.
@@ -89,29 +93,49 @@ func (h *leaseKeeper) fresh(ctx context.Context) error {
 // ctx: while the run works, the key must not look abandoned, even if the caller has
 // gone.
 func (h *leaseKeeper) keep(ctx context.Context) context.Context {
-	run, cancelRun := context.WithCancelCause(ctx)
-	renew, cancelRenew := context.WithCancel(context.WithoutCancel(ctx))
-	var done sync.WaitGroup
-	done.Add(1)
+	var run context.Context
+	run, h.cancelRun = context.WithCancelCause(ctx)
 	l := h.current()
-	first := time.AfterFunc(time.Until(l.sent.Add(l.length/3)), func() { // most runs end before
-		defer done.Done()
+	h.renewing.Add(1)
+	h.first = time.AfterFunc(time.Until(l.sent.Add(l.length/3)), func() { // most runs end before
+		defer h.renewing.Done()
+		renew, cancel := context.WithCancel(context.WithoutCancel(ctx))
+		defer cancel()
+		h.mu.Lock()
+		stopped := h.stopped
+		h.cancelRenew = cancel
+		h.mu.Unlock()
+		if stopped {
+			return
+		}
 		if lost := h.renew(renew); lost != nil {
 			h.mu.Lock()
 			h.lost = fmt.Errorf("%w: %w", ErrLeaseLost, lost)
 			h.mu.Unlock()
 			h.c.log.Warn("a lease was lost while its run worked", "attempt", h.claim.Attempt, "cause", lost)
-			cancelRun(h.lostCause())
+			h.cancelRun(h.lostCause())
 		}
-	})
-	h.stop = sync.OnceFunc(func() {
-		cancelRenew()
-		if !first.Stop() {
-			done.Wait()
-		}
-		cancelRun(context.Canceled)
 	})
 	return run
+}
+
+// stop ends the renewals that keep has started, waits for them, and ends the context of
+// the run. It may be called again.
+func (h *leaseKeeper) stop() {
+	h.mu.Lock()
+	again, cancelRenew := h.stopped, h.cancelRenew
+	h.stopped = true
+	h.mu.Unlock()
+	if again || h.first == nil {
+		return
+	}
+	if cancelRenew != nil {
+		cancelRenew()
+	}
+	if !h.first.Stop() {
+		h.renewing.Wait()
+	}
+	h.cancelRun(context.Canceled)
 }
 
 // lateTry is the least time that a renewal gets when this process was too late for it, as

@@ -20,7 +20,13 @@ type plainReader struct {
 // plainAnswer returns nil if b is not one of the usual answers.
 func plainAnswer(b []byte) *idem.Answer {
 	p := plainReader{all: b, rest: string(b)}
-	a, r := new(idem.Answer), new(idem.Record)
+	both := new(struct {
+		answer  idem.Answer
+		record  idem.Record
+		resumed bool
+		lease   int64
+	})
+	a, r := &both.answer, &both.record
 	if a.Outcome = p.text(`{"outcome":`); a.Outcome == "" {
 		return nil
 	}
@@ -28,11 +34,12 @@ func plainAnswer(b []byte) *idem.Answer {
 	a.AttemptID = p.text(`,"attemptId":`)
 	a.Attempt = uint32(p.number(`,"attempt":`, 32))
 	if p.skip(`,"resumed":false`) {
-		a.Resumed = new(false)
+		a.Resumed = &both.resumed
 	}
 	a.LeaseRemaining = p.text(`,"leaseRemaining":`)
 	if p.skip(`,"leaseRemainingMs":`) {
-		a.LeaseRemainingMs = new(int64(p.number("", 63)))
+		both.lease = int64(p.number("", 63))
+		a.LeaseRemainingMs = &both.lease
 	}
 	if r.Namespace = p.text(`,"record":{"namespace":`); r.Namespace == "" {
 		return nil

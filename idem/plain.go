@@ -218,17 +218,20 @@ func (s *scanner) object(i, depth int) int {
 	}
 	var names [plainMembers][]byte
 	var last []byte
-	sorted := true // while the names are sorted, no two can be equal
+	sorted := true  // while the names are sorted, no two can be equal
+	var seen uint64 // a bit for each name; only names with the same bit can be equal
 	for n := 0; ; n++ {
 		end := s.name(i)
 		if end < 0 {
 			return -1
 		}
 		name := s.v[i:end]
+		bit := uint64(1) << ((uint(name[1]) + 5*uint(len(name))) % 64)
 		sorted = sorted && (n == 0 || string(last[:len(last)-1]) < string(name[:len(name)-1]))
-		if !sorted && (n >= len(names) || slices.ContainsFunc(names[:n], func(other []byte) bool { return string(other) == string(name) })) {
+		if !sorted && (n >= len(names) || seen&bit != 0 && slices.ContainsFunc(names[:n], func(other []byte) bool { return string(other) == string(name) })) {
 			return -1
 		}
+		seen |= bit
 		if last = name; n < len(names) {
 			names[n] = name
 		}

@@ -61,6 +61,9 @@ func (l *lane) carry(ctx context.Context, riders []*rider, path string) (again [
 	defer l.e.lanes.mu.Unlock()
 	for i, x := range riders {
 		res := &results[i]
+		if x.woken {
+			continue
+		}
 		if res.Status == http.StatusTemporaryRedirect {
 			x.sent = false
 			if path == replaysFirst && string(res.Body) == `{"again":"joined"}` {
@@ -75,7 +78,7 @@ func (l *lane) carry(ctx context.Context, riders []*rider, path string) (again [
 				x.answer.late = a.Header.Get("Onced-Time") >= idem.Timestamp(deadline(x))
 			}
 		}
-		close(x.done)
+		x.wake()
 	}
 	return again
 }
@@ -89,6 +92,9 @@ func (l *lane) board(riders []*rider) []*rider {
 	l.e.lanes.mu.Lock()
 	defer l.e.lanes.mu.Unlock()
 	return slices.DeleteFunc(riders, func(x *rider) bool {
+		if x.woken {
+			return true
+		}
 		x.sent = !x.gone && x.ctx.Err() == nil
 		return !x.sent
 	})
@@ -112,12 +118,15 @@ func (l *lane) failed(riders []*rider, a *Answer, err error) {
 	l.e.lanes.mu.Lock()
 	defer l.e.lanes.mu.Unlock()
 	for _, x := range riders {
-		if alone {
+		switch {
+		case x.woken:
+			continue
+		case alone:
 			x.alone, x.sent = true, !a.Named()
-		} else {
+		default:
 			x.answer, x.err = a, err
 		}
-		close(x.done)
+		x.wake()
 	}
 }
 

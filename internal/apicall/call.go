@@ -118,7 +118,7 @@ func (s *Caller) try(ctx context.Context, p *pacer, r *Request, t *attemptLog, a
 			return s.leaveUnexpected(e, t, p, err)
 		}
 		s.keep(p)
-		s.learn(e, a.Header)
+		s.learn(e, a)
 		if !t.reads {
 			s.follow(e, a.Header)
 		}

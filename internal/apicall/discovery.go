@@ -62,8 +62,8 @@ func (l *discovery) asked(ok bool, now time.Time) {
 }
 
 // learn asks e, which has just answered, for the members if that is due.
-func (s *Caller) learn(e *endpoint, header http.Header) {
-	if s.learner == nil || e.path || !s.learner.due(header.Get("Onced-Members"), time.Now()) {
+func (s *Caller) learn(e *endpoint, a *Answer) {
+	if s.learner == nil || e.path || !s.learner.due(a.Header.Get("Onced-Members"), a.Sent) {
 		return
 	}
 	started := s.Go(func(ctx context.Context) {

@@ -52,6 +52,9 @@ type flight struct {
 	parks  bool // it may wait at the node for another attempt
 	aboard int  // riders whose callers still wait
 	cancel context.CancelFunc
+
+	riders []*rider    // of a batch
+	timer  *time.Timer // for the first of their tries that ends
 }
 
 // rider is a try in a lane. It does not refer to its Request, which the next try changes.
@@ -67,11 +70,19 @@ type rider struct {
 	sent   bool    // a node may apply it
 	gone   bool
 
-	done chan struct{} // closed when those below are set
+	woken bool          // done is closed, and those below no longer change
+	done  chan struct{} // closed when those below are set
 	// alone asks the caller to send the try itself. It may have an incomplete answer.
 	alone  bool
+	late   bool // the try has ended without an answer
 	answer *Answer
 	err    error
+}
+
+// wake ends the try with what x has. It needs the lock of the lanes.
+func (x *rider) wake() {
+	x.woken = true
+	close(x.done)
 }
 
 // dispatch is send, in a batch with other tries if there are any.
@@ -166,14 +177,13 @@ func (l *lane) add(x *rider, now time.Time) {
 // await waits until x is done, or its try ends, and takes it off the lane. A batch ends
 // only when all of its callers have left.
 func (l *lane) await(x *rider) (err error) {
-	over := time.NewTimer(time.Until(x.ends))
-	defer over.Stop()
 	select {
 	case <-x.done:
+		if x.late {
+			err = context.DeadlineExceeded
+		}
 	case <-x.ctx.Done():
 		err = context.Cause(x.ctx)
-	case <-over.C:
-		err = context.DeadlineExceeded
 	}
 	l.e.lanes.mu.Lock()
 	defer l.e.lanes.mu.Unlock()
@@ -189,10 +199,37 @@ func (l *lane) await(x *rider) (err error) {
 	return err
 }
 
+// expire wakes the riders of f whose tries have ended, and sets one timer for the next. It
+// needs the lock of the lanes. A rider needs no timer before it departs, because no try
+// is as short as linger.
+func (l *lane) expire(f *flight, now time.Time) {
+	var next time.Time
+	for _, x := range f.riders {
+		switch {
+		case x.woken || x.gone:
+		case !now.Before(x.ends):
+			x.late = true
+			x.wake()
+		case next.IsZero() || x.ends.Before(next):
+			next = x.ends
+		}
+	}
+	if !next.IsZero() {
+		f.timer = time.AfterFunc(next.Sub(now), func() {
+			l.e.lanes.mu.Lock()
+			defer l.e.lanes.mu.Unlock()
+			l.expire(f, time.Now())
+		})
+	}
+}
+
 // land ends f, and sends the tries that have waited for it.
 func (l *lane) land(f *flight) {
 	l.e.lanes.mu.Lock()
 	defer l.e.lanes.mu.Unlock()
+	if f.timer != nil {
+		f.timer.Stop()
+	}
 	i := slices.Index(l.flights, f)
 	l.flights = slices.Delete(l.flights, i, i+1)
 	if now := time.Now(); len(l.waiting) > 0 && l.heldFor(now) <= 0 {
@@ -231,11 +268,12 @@ func (l *lane) depart(now time.Time) {
 
 func (l *lane) fly(riders []*rider, now time.Time) {
 	ctx, cancel := context.WithCancel(context.Background())
-	f := &flight{began: now, aboard: len(riders), cancel: cancel}
+	f := &flight{began: now, aboard: len(riders), cancel: cancel, riders: slices.Clone(riders)}
 	l.flights = append(l.flights, f)
 	for _, x := range riders {
 		x.flight = f
 	}
+	l.expire(f, now)
 	go func() {
 		l.carry(ctx, l.carry(ctx, riders, replaysFirst), decideAll)
 		// Once every caller has its answer, many have made their next call. Larger batches
