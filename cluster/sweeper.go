@@ -12,11 +12,12 @@ const (
 	sweepEvery = 500 * time.Millisecond
 	checkEvery = 10 * time.Second
 
-	sweepTime   = time.Millisecond // target for one sweep in the state machine
-	sweepLeast  = 50               // records in a sweep, however long they take
-	sweepRests  = 4                // pause after a sweep, as a multiple of its duration
-	sweepYields = 3                // beside calls, the pause is so many times as long
-	sweepLonger = 20 * time.Second // a backlog that lasts longer is swept twice as fast
+	sweepTime   = time.Millisecond      // target for one sweep in the state machine
+	sweepLeast  = 50                    // records in a sweep, however long they take
+	sweepRests  = 4                     // pause after a sweep, as a multiple of its duration
+	sweepYields = 3                     // beside calls, the pause is so many times as long
+	sweepLonger = 20 * time.Second      // a backlog that lasts longer is swept twice as fast
+	sweepLooks  = 10 * time.Millisecond // how often a pause looks at what was written meanwhile
 )
 
 // sweepPace spreads the work on a large backlog, so that calls hardly notice it. It
@@ -28,6 +29,8 @@ type sweepPace struct {
 	time  time.Duration // target for its duration
 	rests time.Duration // the pause after it, as a multiple of its duration
 	since time.Time     // the last change of time or rests
+
+	matched uint64 // the part of Node.writes for which sweeps have made room
 }
 
 func newSweepPace(now time.Time) sweepPace {
@@ -80,10 +83,10 @@ func (n *Node) sweep(ctx context.Context) {
 		if n.leads() != nil {
 			continue
 		}
-		writes := n.writes.Load()
-		for p := newSweepPace(time.Now()); n.due() && n.leads() == nil && ctx.Err() == nil; {
-			began, since := time.Now(), n.writes.Load()-writes
-			writes += since
+		p := newSweepPace(time.Now())
+		for p.matched = n.writes.Load(); n.due() && n.leads() == nil && ctx.Err() == nil; {
+			began, since := time.Now(), min(n.writes.Load()-p.matched, fsm.MaxSweep)
+			p.matched += since
 			o := n.proposeOnce(ctx, []*fsm.Command{{Op: fsmpb.Op_OP_SWEEP, Limit: p.size(since)}})
 			if o.fate != committed || !o.decision.Results[0].More {
 				break // the rest is tried again next time
@@ -102,9 +105,17 @@ func (n *Node) sweep(ctx context.Context) {
 // little longer only take room, so calls go first unless room is needed.
 func (n *Node) restAfterSweep(ctx context.Context, p *sweepPace, took time.Duration) {
 	before := n.commands.Load()
-	sleep(ctx, p.rests*took)
+	n.restFromSweeps(ctx, p, p.rests*took)
 	if n.commands.Load() != before && !n.roomWanted() {
-		sleep(ctx, p.yield(time.Now(), took))
+		n.restFromSweeps(ctx, p, p.yield(time.Now(), took))
+	}
+}
+
+// restFromSweeps pauses for d, but only until the records written meanwhile fill a sweep.
+// Otherwise a high load would add more than the sweeps can remove.
+func (n *Node) restFromSweeps(ctx context.Context, p *sweepPace, d time.Duration) {
+	for end := time.Now().Add(d); d > 0 && ctx.Err() == nil && n.writes.Load()-p.matched < fsm.MaxSweep; d = time.Until(end) {
+		sleep(ctx, min(d, sweepLooks))
 	}
 }
 

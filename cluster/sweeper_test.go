@@ -118,3 +118,19 @@ func TestSweepsYieldToCallsUnlessRoomIsWanted(t *testing.T) {
 		}
 	})
 }
+
+// With whole pauses, sweeps of fsm.MaxSweep would fall behind a high load for ever.
+func TestSweepsDoNotRestWhileWritesOutrunThem(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var n Node
+		p := newSweepPace(time.Now())
+		began := time.Now()
+		time.AfterFunc(time.Second, func() { n.writes.Add(fsm.MaxSweep - 1) })
+		time.AfterFunc(2*time.Second, func() { n.writes.Add(1) })
+		n.restAfterSweep(t.Context(), &p, time.Minute)
+		if got := time.Since(began); got < 2*time.Second || got > 2*time.Second+sweepLooks {
+			t.Errorf("a pause of %v, and a sweep was full after 2s", got)
+		}
+	})
+}
