@@ -313,6 +313,9 @@ func (a *raftFSM) index() uint64 { return a.reached.Load() }
 // become stale, because most of its keys were removed.
 const readEvery = time.Minute
 
+// readLogged is the number of records from which readState says when it is done.
+const readLogged = 100_000
+
 // readState reads the whole state in the background, after the start and whenever
 // the filter for absent keys has become stale. It rebuilds the filter and checks
 // the state against its hash.
@@ -321,7 +324,7 @@ func (n *Node) readState(ctx context.Context) {
 		if stale {
 			n.fsm.mu.Lock()
 			m := n.fsm.machine
-			f := m.Fill()
+			f, records, began := m.Fill(), m.RecordCount(), time.Now()
 			n.fsm.mu.Unlock()
 			whole, err := f.Run(func() bool { return ctx.Err() != nil })
 			if err != nil {
@@ -332,6 +335,9 @@ func (n *Node) readState(ctx context.Context) {
 				n.fsm.mu.Lock()
 				m.Filled(f)
 				n.fsm.mu.Unlock()
+			}
+			if whole && records >= readLogged {
+				n.log.Info("the filter for new keys is full", "records", records, "took", time.Since(began).Round(time.Millisecond))
 			}
 		}
 		sleep(ctx, readEvery)

@@ -4,8 +4,9 @@ import "fmt"
 
 // filter recognises most absent keys without asking the engine. Nearly every
 // reserve is for a new key, and engines are slowest at finding nothing. It is a
-// Bloom filter of 64-byte blocks with 12 bits a key or more, in layers. Each costs a
-// cache miss, so a small one is followed by half a million keys, and then they double.
+// Bloom filter of 64-byte blocks, in layers. Each costs a cache miss and adds its errors,
+// so a small one is followed by half a million keys, and then they double. The filter of
+// a large state begins with one layer that lasts until it is stale.
 //
 // A key that it calls absent is granted. So it must know every existing record
 // before it is asked (Machine.Fill), and each new record before its entry is
@@ -28,9 +29,22 @@ const (
 	probes     = 7 // each uses 9 bits of the hash
 )
 
+// staleAt returns how many keys the filter of so many records may have.
+func staleAt(records int64) int { return int(2*records + 1_000_000) }
+
+// filterFor returns an empty filter for a state with so many records.
+func filterFor(records int64) *filter {
+	if records < 1<<20 {
+		return new(filter)
+	}
+	const bits = 8 // twice as many at first, and a node holds two filters while it fills one
+	room := staleAt(records)
+	return &filter{layers: []layer{{make([]block, room/(512/bits)), room}}}
+}
+
 func (f *filter) add(hash uint64) {
 	if len(f.layers) == 0 || f.layers[len(f.layers)-1].room == 0 {
-		room, bits := 1<<18<<len(f.layers), keyBits
+		room, bits := max(1<<18<<len(f.layers), f.keys/2), keyBits
 		if len(f.layers) == 0 {
 			room = firstLayer
 		}
@@ -85,12 +99,13 @@ type Filling struct {
 	view *View
 	late []uint64 // hashes of records that were added since; guarded by the machine's lock
 	made *filter
+	size int64 // records in the view
 }
 
 // Fill starts to read a machine. The caller must hold the machine's write lock for
 // Fill, release it for Run, and hold it again for Filled.
 func (m *Machine) Fill() *Filling {
-	f := &Filling{view: m.View(), made: new(filter)}
+	f := &Filling{view: m.View(), size: m.RecordCount()}
 	m.store.filling = f
 	return f
 }
@@ -99,6 +114,7 @@ func (m *Machine) Fill() *Filling {
 // The error is ErrDamaged: the records in the engine do not match the state hash.
 func (f *Filling) Run(stop func() bool) (whole bool, err error) {
 	defer f.view.Release()
+	f.made = filterFor(f.size)
 	var sum uint64
 	var m Machine // only for its scratch buffer
 	var r Record
@@ -140,9 +156,5 @@ func (m *Machine) FilterIsStale() bool {
 	if s.absent == nil {
 		return true
 	}
-	var records int64
-	for _, sp := range m.spaces {
-		records += sp.records
-	}
-	return int64(s.absent.keys) > 2*records+1_000_000
+	return s.absent.keys > staleAt(m.RecordCount())
 }
