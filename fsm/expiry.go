@@ -74,6 +74,10 @@ func (m *Machine) sweepDue(left int, res *Result) {
 	}
 }
 
+// sweptAsSpan is the number of records from which a sweep clears their places in the
+// removal index as one span. An engine is slow with many small spans.
+const sweptAsSpan = 256
+
 // sweepSpace removes due records of one namespace, but no more than most. store.firsts
 // may lead here although nothing is due, and does so on some replicas only. Such a visit
 // must change nothing.
@@ -83,7 +87,7 @@ func (m *Machine) sweepSpace(sp *namespaceState, most int, res *Result) int {
 		removal
 	}
 	var batch []due
-	anyDue := false
+	anyDue, gapless := false, true
 	o := order{kindRemoval, sp.ns.Name}
 	span := Span{o.at(int64(m.store.firsts[o])), o.span().To}
 	delete(m.store.firsts, o)
@@ -94,13 +98,19 @@ func (m *Machine) sweepSpace(sp *namespaceState, most int, res *Result) int {
 		if !over || len(batch) == most || m.store.touched(sp.ns.Name, key) {
 			m.store.expect(o, Time(at))
 			res.More = res.More || over
-			return over && len(batch) < most
+			skip := over && len(batch) < most
+			gapless = gapless && !skip
+			return skip
 		}
 		batch = append(batch, due{append(m.store.alloc(len(place)), place...), readRemoval(value)})
 		return true
 	})
 	if !anyDue {
 		return 0
+	}
+	asSpan := gapless && len(batch) >= sweptAsSpan
+	if asSpan {
+		m.store.cleared = append(m.store.cleared, Span{batch[0].place, append(slices.Clip(batch[len(batch)-1].place), 0)})
 	}
 	horizon := sp.ns.Horizon
 	for i := range batch {
@@ -112,7 +122,10 @@ func (m *Machine) sweepSpace(sp *namespaceState, most int, res *Result) int {
 			continue
 		}
 		m.count(sp, &x.removal, -1)
-		m.store.removeBlind(sp.ns.Name, x.place, key)
+		m.store.removeBlind(sp.ns.Name, key)
+		if !asSpan {
+			m.store.set(x.place, nil)
+		}
 	}
 	m.forgetFormers(sp)
 	m.raiseHorizon(sp, horizon)

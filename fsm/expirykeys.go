@@ -16,3 +16,9 @@ func ExpiringLater(end []byte, d time.Duration) ([]byte, bool) {
 	namespace, at, _ := splitTimed(end)
 	return order{kindResponse, namespace}.at(at + Micros(d)), true
 }
+
+// Swept reports whether a cleared span has only the places of swept records in the removal
+// index. Like the records themselves, they need not leave an Engine's files at once.
+func (s Span) Swept() bool {
+	return len(s.From) > 0 && s.From[0] == kindRemoval && bytes.IndexByte(s.From, 0) < len(s.From)-1
+}

@@ -135,13 +135,12 @@ func (s *store) touched(namespace string, key []byte) bool {
 	return ok
 }
 
-// removeBlind removes the record at this place of the removal index without reading
-// it.
-func (s *store) removeBlind(namespace string, place, key []byte) {
-	record := append(appendID(append(s.alloc(len(place)), kindRecord), namespace, ""), key...)
+// removeBlind removes a record without reading it. Its place in the removal index is left
+// to the caller.
+func (s *store) removeBlind(namespace string, key []byte) {
+	record := append(appendID(append(s.alloc(2+len(namespace)+len(key)), kindRecord), namespace, ""), key...)
 	id := record[1:]
 	s.slots[string(id)] = nil
-	s.set(place, nil)
 	s.set(record, nil)
 	s.recent.drop(id)
 }

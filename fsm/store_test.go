@@ -16,6 +16,9 @@ type remains struct {
 }
 
 func (e *remains) Commit(changes []Change, cleared ...Span) {
+	for _, span := range cleared {
+		e.Engine.Scan(span, func(key, _ []byte) bool { e.gone[string(key)] = true; return true })
+	}
 	for _, c := range changes {
 		e.gone[string(c.Key)] = c.Value == nil
 	}

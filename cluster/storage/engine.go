@@ -83,9 +83,9 @@ func openDiskState(dir string, o stateOptions) (*diskState, error) {
 		DisableWAL:                  true,
 		MemTableSize:                uint64(min(memtable, cache/2)),
 		MemTableStopWritesThreshold: 4,
-		L0CompactionThreshold:       12, // keys are random, so each compaction rewrites the whole next level
+		L0CompactionThreshold:       32, // 16 flushes: keys are random, so each compaction rewrites the whole next level
 		L0StopWritesThreshold:       1000,
-		LBaseMaxBytes:               64 << 20,
+		LBaseMaxBytes:               256 << 20, // about as much as those flushes
 		FormatMajorVersion:          pebbleFormat,
 		Logger:                      logger{"state", o.Logger, o.Failed},
 		EventListener:               events("state", s.files, o.Stalled),
@@ -267,7 +267,9 @@ func (s *diskState) write(cleared ...fsm.Span) {
 	b := s.db.NewBatch(pebble.WithMaxRetainedSizeBytes(2 * bufferBytes))
 	for _, span := range cleared {
 		s.must(b.DeleteRange(span.From, span.To, nil))
-		s.must(b.Set(purgeKey(span), span.To, nil))
+		if !span.Swept() {
+			s.must(b.Set(purgeKey(span), span.To, nil))
+		}
 	}
 	s.must(s.buffer.moveTo(b))
 	s.must(b.Commit(pebble.NoSync))

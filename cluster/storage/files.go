@@ -74,7 +74,7 @@ func (fs *files) Create(name string, c vfs.DiskWriteCategory) (f vfs.File, err e
 		return &walFile{File: f, fs: fs}, nil
 	}
 	if fs.pacer != nil && strings.HasSuffix(name, ".sst") {
-		f = &pacedFile{f, fs.pacer, time.Now()}
+		return newTableFile(&file{&pacedFile{f, fs.pacer, time.Now()}, fs}), nil
 	}
 	return &file{f, fs}, nil
 }

@@ -99,6 +99,32 @@ func TestSweptRecordsLeaveTheFiles(t *testing.T) {
 	}
 }
 
+// Under load there are many sweeps a second, and a purge compacts each noted span by itself.
+func TestSweepsNeedNoPurge(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	s, m := begun(t, dir)
+	applyAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "team"})
+	for i := range 1000 {
+		record(m, "team", fmt.Sprint("order-", i), 0)
+	}
+	sweep := func(limit uint32) int {
+		return applyAt(m, 9*24*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: limit}).Removed
+	}
+	if removed := sweep(600); removed != 600 || s.States.PurgeDue() {
+		t.Errorf("%d of 600 removed; a purge is due: %v", removed, s.States.PurgeDue())
+	}
+	closed(t, s)
+	s, m = begun(t, dir)
+	if removed := sweep(399); removed != 399 || m.RecordCount() != 1 {
+		t.Errorf("after a restart: %d of 399 removed, %d left", removed, m.RecordCount())
+	}
+	applyAt(m, 9*24*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "team", Force: true})
+	if _, noted := s.States.engine.Get(purgeKey(fsm.Span{From: []byte("tteam\x00")}), nil); !noted {
+		t.Error("the removal index of a deleted namespace stays in the files")
+	}
+}
+
 func commandEntry(t *testing.T, index uint64, c *fsm.Command) *raft.Log {
 	data, err := fsm.EncodeEntry(&fsm.Entry{TimeUs: 1, Commands: []*fsm.Command{c}})
 	must(t, err)

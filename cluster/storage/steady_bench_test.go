@@ -1,0 +1,90 @@
+package storage
+
+import (
+	"encoding/base64"
+	"encoding/hex"
+	"flag"
+	"math/rand/v2"
+	"runtime/debug"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
+)
+
+var operations = flag.Int("operations", 1_050_000, "operations that BenchmarkSteady measures")
+
+// BenchmarkSteady measures the processor time of an operation in a state that loses as many
+// records as it gains, with its sweeps, purges and compactions:
+//
+//	go test ./cluster/storage -run xxx -bench Steady -benchtime 1x -records 2100000
+func BenchmarkSteady(b *testing.B) {
+	debug.SetGCPercent(400) // as a node does
+	s := openedForBench(b, b.TempDir())
+	defer s.Close()
+	defer s.pacer.hurry()()
+	t := &turnover{s: s, filler: filler{m: fsm.New(s), now: 1_800_000_000_000_000}, random: rand.NewChaCha8([32]byte{})}
+	policy := &fsmpb.PolicyPatch{TtlUs: new(int64(*records) * 1e6 / steadyRate), RetentionUs: new(int64(0))}
+	t.apply(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: fsm.DefaultNamespace, Policy: policy})
+	t.run(b, *records*3/2)
+	written := func() uint64 { all := s.db.Metrics().Total(); return all.TableBytesCompacted + all.TableBytesFlushed }
+	had, before, began := t.m.RecordCount(), written(), processorTime(syscall.RUSAGE_SELF)
+	t.run(b, *operations)
+	each := func(v float64) float64 { return v / float64(*operations) }
+	b.ReportMetric(each(float64((processorTime(syscall.RUSAGE_SELF) - began).Microseconds())), "cpu-us/operation")
+	b.ReportMetric(each(float64(written()-before)), "written-B/operation")
+	b.ReportMetric(1-each(float64(t.m.RecordCount()-had)), "removed/operation")
+	b.ReportMetric(float64(s.db.Metrics().Total().TablesSize)/float64(t.m.RecordCount()), "disk-B/record")
+}
+
+const steadyRate = 7000 // operations in a second of log time
+
+// turnover does to a state what a node under full load does.
+type turnover struct {
+	filler
+	s      *diskState
+	random *rand.ChaCha8
+}
+
+func (t *turnover) run(b *testing.B, operations int) {
+	const size = 35 // of an entry
+	for range operations / size {
+		t.n += size
+		t.now = t.now.Add(size * time.Second / steadyRate)
+		t.operate(size)
+		if t.n%(steadyRate/10) == 0 {
+			t.apply(&fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: fsm.MaxSweep})
+		}
+		if t.n%(30*steadyRate) == 0 {
+			if err := t.s.purge(b.Context()); err != nil {
+				b.Fatal(err)
+			}
+		}
+		for t.n%steadyRate == 0 && t.s.db.Metrics().Compact.NumInProgress > 0 {
+			time.Sleep(20 * time.Millisecond) // a node's compactions keep up
+		}
+	}
+}
+
+func (t *turnover) operate(keys int) {
+	reserves, commits := &fsm.Entry{TimeUs: int64(t.now)}, &fsm.Entry{TimeUs: int64(t.now)}
+	for range keys {
+		var r [152]byte
+		_, _ = t.random.Read(r[:])
+		key := hex.EncodeToString(r[:20])
+		reserves.Commands = append(reserves.Commands, &fsm.Command{
+			Op: fsmpb.Op_OP_RESERVE, Namespace: fsm.DefaultNamespace, Key: key, Holder: "payments-7d9f8b6c5-x2x4q payments[1]",
+			AttemptId: base64.RawURLEncoding.EncodeToString(r[20:39]), RequestDigest: "sha256-" + hex.EncodeToString(r[40:72]),
+		})
+		commits.Commands = append(commits.Commands, &fsm.Command{
+			Op: fsmpb.Op_OP_COMMIT, Namespace: fsm.DefaultNamespace, Key: key, HasResponse: true,
+			Response: base64.RawURLEncoding.AppendEncode(nil, r[72:120]), OutcomeDigest: "sha256-" + hex.EncodeToString(r[120:]),
+		})
+	}
+	for i, r := range t.m.Apply(t.m.Index()+1, reserves) {
+		commits.Commands[i].Token = r.Record.Token
+	}
+	t.m.Apply(t.m.Index()+1, commits)
+}
