@@ -32,12 +32,16 @@ func main() {
 	document := flag.String("document", "", "put the table of a whole run into this document, in the place of its block; not with -quick, -only or -o")
 	only := flag.String("only", "", "only these parts, comma-separated: "+strings.Join(partNames(), ", "))
 	released := flag.String("released", "", "compare join and sweep at the first size with this binary, and write the rounds as JSON")
-	keep := flag.String("keep", "", "with -released: keep the filled clusters in this directory for later runs")
+	keep := flag.String("keep", "", "with -released or -large: keep the filled clusters in this directory for later runs")
 	sweepFor := flag.Duration("sweep-for", 20*time.Second, "with -released: watch each sweep for no longer; a million take minutes")
-	rounds := flag.Uint("rounds", 0, "of each measurement (default: 3; with -released 5; with -quick 1)")
+	rounds := flag.Uint("rounds", 0, "of each measurement (default: 3; with -released, -steady or -large 5; with -quick 1)")
+	flag.IntVar(&p.turning, "steady", 0, "instead of the parts: three nodes with so many records, which are removed as fast as they are added; writes JSON")
+	flag.IntVar(&p.large, "large", 0, "instead of the parts: one node with so many records")
 	flag.Parse()
 	if *quick {
+		turning, large := p.turning, p.large
 		p = quickPlan
+		p.turning, p.large = turning, large
 		if !given("records") {
 			*records = "10000,100000"
 		}
@@ -45,10 +49,10 @@ func main() {
 	p.released, p.keep, p.sweepFor = *released, *keep, *sweepFor
 	if *rounds > 0 {
 		p.rounds = int(*rounds)
-	} else if p.released != "" && !*quick {
+	} else if (p.released != "" || p.turning+p.large > 0) && !*quick {
 		p.rounds = 5
 	}
-	if *quick || *released != "" || *only != "" || *out != "" {
+	if *quick || *released != "" || *only != "" || *out != "" || p.turning > 0 {
 		*document = ""
 	}
 	if err := p.set(*records, *nodes, *only, flag.Args()); err != nil {
@@ -112,19 +116,31 @@ func run(ctx context.Context, p plan, onced, out, document string) (err error) {
 		return os.WriteFile(out, []byte(table+"\n"), 0o644)
 	}
 	fmt.Println(table)
-	if document != "" {
-		return docblock.Bench.Write(document, "scale", table)
+	switch {
+	case document == "":
+		return nil
+	case p.large > 0:
+		return docblock.Bench.Write(document, "large", table)
 	}
-	return nil
+	return docblock.Bench.Write(document, "scale", table)
 }
 
-// report measures, and returns the table, or the comparison with a release.
-func (r *runner) report(ctx context.Context) (string, error) {
-	if r.released == "" {
-		err := r.all(ctx)
+// report measures, and returns the table, or JSON for scripts/benchpeers.
+func (r *runner) report(ctx context.Context) (_ string, err error) {
+	var got any
+	switch {
+	case r.released != "":
+		got, err = r.compare(ctx)
+	case r.turning > 0:
+		got, err = r.steadyState(ctx)
+	case r.large > 0:
+		err = r.largeNode(ctx)
+	default:
+		err = r.all(ctx)
+	}
+	if got == nil {
 		return r.table.markdown(r.setting()), err
 	}
-	got, err := r.compare(ctx)
 	if err != nil {
 		return "", err
 	}

@@ -22,6 +22,10 @@ type plan struct {
 	keep     string        // where the filled clusters of a comparison stay; "": nowhere
 	sweepFor time.Duration // how long a comparison watches a sweep at most
 
+	turning int // records of the steady state; 0: it is not measured
+	large   int // records of the large node; 0: it is not measured
+
+	turn         time.Duration // of a young cluster beside those two
 	rounds       int           // for each throughput
 	warmup       time.Duration // before each
 	w1, w2       time.Duration // duration of each measurement
@@ -36,11 +40,11 @@ type plan struct {
 var (
 	fullPlan = plan{
 		rounds: 3, warmup: 2 * time.Second, w1: 10 * time.Second, w2: 5 * time.Second, ttl: 3 * time.Minute,
-		steady: 50 * time.Second, restarts: 3, failovers: 10, handovers: 5, besideSettle: 5 * time.Second,
+		steady: 50 * time.Second, restarts: 3, failovers: 10, handovers: 5, besideSettle: 5 * time.Second, turn: 10 * time.Second,
 	}
 	quickPlan = plan{
 		rounds: 1, warmup: 500 * time.Millisecond, w1: time.Second, w2: time.Second, ttl: 15 * time.Second,
-		steady: 32 * time.Second, restarts: 1, failovers: 2, handovers: 1, besideSettle: time.Second,
+		steady: 32 * time.Second, restarts: 1, failovers: 2, handovers: 1, besideSettle: time.Second, turn: 2 * time.Second,
 	}
 )
 
@@ -78,6 +82,11 @@ func partNames() (names []string) {
 func (p *plan) set(records, nodes, only string, rest []string) (err error) {
 	if len(rest) > 0 {
 		return fmt.Errorf("what is %q?", rest[0])
+	}
+	for _, n := range []int{p.turning, p.large} {
+		if n != 0 && (n < leastPrepared || p.turning != 0 && p.large != 0 || p.released != "" || only != "") {
+			return fmt.Errorf("-steady and -large need %d records or more, and go with neither each other, -released nor -only", leastPrepared)
+		}
 	}
 	if p.records, err = numbers(records, 1_000, 50_000_000); err != nil {
 		return err

@@ -105,10 +105,7 @@ func (c *cluster) run(ctx context.Context, args ...string) error {
 func writeSeed(ctx context.Context, dir, file string, n int, ttl time.Duration) (size int64, err error) {
 	defer os.RemoveAll(dir)
 	damage := make(chan error, 1)
-	s, err := storage.Open(storage.Options{
-		Dir: dir, Logger: slog.New(slog.DiscardHandler), RaftLogger: hclog.NewNullLogger(), StallAfter: time.Hour,
-		OnDamage: func(err error) { damage <- err; select {} },
-	})
+	s, err := openOffline(dir, func(err error) { damage <- err; select {} })
 	if err != nil {
 		return 0, err
 	}
@@ -156,6 +153,13 @@ func writeSeed(ctx context.Context, dir, file string, n int, ttl time.Duration) 
 	size, err = view.WriteTo(w)
 	view.Release()
 	return size, errors.Join(err, w.Flush(), f.Close())
+}
+
+// openOffline opens a data directory that no node uses.
+func openOffline(dir string, onDamage func(error)) (*storage.Store, error) {
+	return storage.Open(storage.Options{
+		Dir: dir, Logger: slog.New(slog.DiscardHandler), RaftLogger: hclog.NewNullLogger(), StallAfter: time.Hour, OnDamage: onDamage,
+	})
 }
 
 func seedReserve(namespace string, n int) *fsm.Command {

@@ -12,6 +12,7 @@ import (
 type unit string
 
 const (
+	microseconds unit = "µs"
 	milliseconds unit = "ms"
 	seconds      unit = "s"
 	megabytes    unit = "MB"

@@ -1,0 +1,121 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/onced/onced/cluster/storage"
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
+)
+
+// dueShare is the rate at which records become due, as a share of a young cluster's rate.
+// They do so during the young cluster's turns too, so it must be well below a half.
+const dueShare = 0.35
+
+// steadyReport is the result of a run with -steady.
+type steadyReport struct {
+	Table  string    `json:"table"`
+	Ratios []float64 `json:"ratios"` // of the rate to a young cluster's, for each round
+}
+
+// steadyState measures three nodes that remove as many records as they add. Each of their
+// turns lasts until they have removed all that is due, and have as many records as before.
+func (r *runner) steadyState(ctx context.Context) (*steadyReport, error) {
+	trial, err := r.young(ctx, 3, r.turn/4)
+	if err != nil {
+		return nil, err
+	}
+	due := dueShare * trial.rate()
+	size := r.turning + int(2*due*r.turn.Seconds()) // it dips by what became due during a pause
+	c, err := r.newTurning(ctx, size, due)
+	if err != nil {
+		return nil, err
+	}
+	fewest := float64(size)
+	restored := func(took time.Duration, m metrics) (bool, error) {
+		records, lag := m.sum("onced_records"), m["onced_sweep_lag_seconds"]
+		if fewest = min(fewest, records); took > 30*r.turn {
+			return false, fmt.Errorf("no steady state after %s: %.0f records of %d, and the sweeps are %.0f s behind", took.Round(time.Second), records, size, lag)
+		}
+		return records >= float64(size) && lag < 1, nil
+	}
+	first, err := c.takeTurn(ctx, newKeys, 0, restored)
+	if err != nil {
+		return nil, err
+	}
+	fewest = float64(size)
+	var k rounds
+	for range r.rounds {
+		young, err := r.youngTurn(ctx, c, r.turn)
+		if err != nil {
+			return nil, err
+		}
+		old, err := c.takeTurn(ctx, newKeys, 0, restored)
+		if err != nil {
+			return nil, err
+		}
+		k.add(r, old, young)
+	}
+	last, added := k.old[len(k.old)-1].last, float64(together(k.old).operations)
+	removed := added - (last.sum("onced_records") - first.last.sum("onced_records"))
+	k.report(&r.table)
+	r.table.add("records", float64(size), count, "at the end of each turn; never fewer than "+number(fewest, count))
+	r.table.add("added in all turns", added, count, "")
+	r.table.add("removed in them", removed, count, fmt.Sprintf("at the end the sweeps are %.1f s behind", last["onced_sweep_lag_seconds"]))
+	r.table.add("state of a node on the disk", last["onced_state_bytes"]/1e6, megabytes, "before the first turn: "+number(first.last["onced_state_bytes"]/1e6, megabytes))
+	if err := r.reportMemory(c); err != nil {
+		return nil, err
+	}
+	if fewest < float64(r.turning) || removed < 0.95*added {
+		err = fmt.Errorf("that was no steady state of %d records:\n%s", r.turning, r.table.markdown(r.setting()))
+	}
+	return &steadyReport{r.table.markdown(r.setting()), k.ratios()}, err
+}
+
+// newTurning starts three nodes with size records, of which so many become due each second.
+func (r *runner) newTurning(ctx context.Context, size int, due float64) (*cluster, error) {
+	c, err := r.layOut(3, noBackups)
+	if err != nil {
+		return nil, err
+	}
+	first := c.nodes[0]
+	first.args = first.Args("--cluster", first.ID+"="+first.Peer)
+	ttl := time.Duration(float64(size) / due * float64(time.Second))
+	r.say("steady: %s records with a ttl of %s", number(float64(size), count), ttl.Round(time.Second))
+	from := time.Now().Add(-ttl * 4 / 3)
+	if err := first.create(from); err != nil {
+		return nil, err
+	}
+	err = first.change(ctx, func(w *writer, s *storage.States) error { return turnOver(ctx, w, s, from, ttl, due) })
+	if err == nil {
+		r.say("steady: the other nodes join")
+		err = c.start(ctx, first)
+	}
+	for _, n := range c.nodes[1:] {
+		if err == nil {
+			err = c.join(ctx, n)
+		}
+	}
+	return c, err
+}
+
+// turnOver gives a state the history from a time in the past until now: so many operations
+// a second, with the sweeps and purges of a node.
+func turnOver(ctx context.Context, w *writer, s *storage.States, from time.Time, ttl time.Duration, rate float64) error {
+	policy := &fsmpb.PolicyPatch{TtlUs: new(fsm.Micros(ttl)), RetentionUs: new(int64(0))}
+	err := w.apply(from, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: fsm.DefaultNamespace, Policy: policy})
+	step, purged := time.Duration(entrySize/rate*float64(time.Second)), from
+	for at, n := from, 0; err == nil && time.Since(at) > 0; at, n = at.Add(step), n+1 {
+		err = errors.Join(w.commit(at, entrySize, freshOperation), ctx.Err())
+		if err == nil && n%8 == 0 {
+			err = w.apply(at, &fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: fsm.MaxSweep})
+		}
+		if err == nil && at.Sub(purged) >= time.Minute {
+			purged, err = at, s.Purge(ctx)
+		}
+	}
+	return err
+}
