@@ -375,6 +375,21 @@ func TestKeptHistories(t *testing.T) {
 	}
 }
 
+// With copies anywhere in the log, the search of this key takes very long.
+func TestEarlyCopiesExplainRepeatedCalls(t *testing.T) {
+	t.Parallel()
+	ops, err := ReadHistory("testdata/calls-repeated-on-a-key-that-runs-again.jsonl")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for copies, want := range map[copies]bool{noCopies: false, earlyCopies: true} {
+		s := newSearch(t.Context(), ops, copies)
+		if got := porcupine.CheckOperations(s.model(), s.operations()); got != want {
+			t.Errorf("copies %d: explained is %v", copies, got)
+		}
+	}
+}
+
 // TestKeptViolations has histories that were caused by bugs of the product, with
 // the findings of the checks. They must never be explained.
 func TestKeptViolations(t *testing.T) {

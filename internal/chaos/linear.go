@@ -44,7 +44,7 @@ type unexplained struct {
 func explain(ctx context.Context, part []*Op, within time.Duration) (u unexplained) {
 	u = unexplained{part: part}
 	until := time.Now().Add(within)
-	for _, copies := range []bool{false, true} {
+	for _, copies := range []copies{noCopies, earlyCopies, anyCopies} {
 		left := time.Until(until)
 		if left <= 0 {
 			u.result = porcupine.Unknown
@@ -171,7 +171,7 @@ const drawTime = 20 * time.Second
 
 // draw writes the picture of a key's calls, as far as the model can explain them.
 func draw(ctx context.Context, path string, part []*Op) error {
-	s := newSearch(ctx, part, true)
+	s := newSearch(ctx, part, anyCopies)
 	ops := s.operations()
 	clients := map[int]int{} // porcupine draws a row for each number up to the highest
 	for i := range ops {

@@ -29,6 +29,7 @@ type search struct {
 	ctx     context.Context
 	policy  *Policy
 	birth   int64
+	copies  copies
 	known   []*Op // decided by the log
 	rank    map[*Op]int
 	ranks   []rank
@@ -56,8 +57,18 @@ const (
 	mostStates  = 20000 // possible states of the key
 )
 
-func newSearch(ctx context.Context, part []*Op, copies bool) *search {
-	s := &search{ctx: ctx, policy: policyOf(part[0].NS), birth: birthOf(part[0].Key), rank: map[*Op]int{}}
+// copies says where a call that a node has repeated may be in the log once more. Each value
+// allows all orders of the one before it, and makes the search much longer.
+type copies int
+
+const (
+	noCopies    copies = iota
+	earlyCopies        // before the entry that answered it, as nearly all are
+	anyCopies
+)
+
+func newSearch(ctx context.Context, part []*Op, copies copies) *search {
+	s := &search{ctx: ctx, copies: copies, policy: policyOf(part[0].NS), birth: birthOf(part[0].Key), rank: map[*Op]int{}}
 	for _, o := range part {
 		switch {
 		case o.Fate == Unknown:
@@ -70,7 +81,7 @@ func newSearch(ctx context.Context, part []*Op, copies bool) *search {
 			s.known = append(s.known, o)
 			// A node repeats a call after a lost reply, so it can be in the log
 			// more than once.
-			if copies && o.Kind != Get && o.Answer.Says != "replayed" {
+			if copies != noCopies && o.Kind != Get && o.Answer.Says != "replayed" {
 				s.unknown = append(s.unknown, o)
 			}
 		}
@@ -396,6 +407,9 @@ func (s *search) reach(ctx context.Context, n *spot, w window) []place {
 			for _, u := range s.unknown {
 				if u.Call > w.before {
 					break
+				}
+				if s.copies == earlyCopies && u.Fate == Known && s.rank[u] < w.rank {
+					continue
 				}
 				if u.Token != "" && u.Token != p.token {
 					continue // not_found or stale_token: nothing changes
