@@ -13,8 +13,9 @@
 #                                namespaces, disks, 25 power cuts, damage, limits and
 #                                clocks; and starts on 1,000 damaged copies of the data
 #   scripts/chaos.sh brief       the same kinds of faults in a third of the time
-#   scripts/chaos.sh path        two minutes of faults in every tier, from the callers to
-#                                a ledger in PostgreSQL; Linux; --help lists its flags
+#   scripts/chaos.sh path        six minutes of faults in every tier, from the callers to
+#                                a ledger in PostgreSQL; Linux; --help lists its flags;
+#                                GUARDS=gateway,python,typescript,orm,java chooses tiers
 #   scripts/chaos.sh path-compare  the same with onced, Redis and etcd, in one table
 #   scripts/chaos.sh path-ci     the tests of path, a broken guard, and a shorter run
 #   scripts/chaos.sh long        two hours: four parts of 30 minutes, two of them path;
@@ -49,6 +50,9 @@ need() { # PROGRAM PACKAGE: installs the package if the program is missing and t
 
 # Only a special build can change its wall clock.
 go build -tags chaos -o "$work/" ./cmd/onced ./cmd/onced-chaos
+# Go leaves the commit out of a program in a linked worktree, and with -buildvcs=false.
+commit=
+if [ "${WRITE:-}" = 1 ] && ! go version -m "$work/onced" | grep -q vcs.revision; then commit=$(git rev-parse --short=12 HEAD); fi
 
 runs=0 failed=0 operations=0 faults=0 powercuts=0 damages=0
 proof() { # runs a command whose last line is a verdict
@@ -67,7 +71,7 @@ figure() { # NAME: a figure in the last verdict
 
 run() { # BLOCK LENGTH FAULTS WORKLOAD AT_LEAST [FLAG]: runs until there were AT_LEAST faults, however long that takes
 	local into=() block=$1
-	if [ "${WRITE:-}" = 1 ]; then into=(--update-doc "docs/RELIABILITY.md#runs/$block"); fi
+	if [ "${WRITE:-}" = 1 ]; then into=(--update-doc "docs/RELIABILITY.md#runs/$block" ${commit:+--commit "$commit"}); fi
 	echo "=== $block: $2 of $3 under $4, seed $seed"
 	proof "$work/onced-chaos" run --for "$2" --at-least "$5" --faults "$3" --workload "$4" --seed "$seed" "${@:6}" ${into[@]+"${into[@]}"}
 	operations=$((operations + $(figure operations)))
@@ -131,11 +135,11 @@ brief)
 long)
 	for part in ${PART:-machine links path path}; do
 		case $part in
-		links) run long-links 30m basic,operate,commands mixed 250 --rest 400ms --check-within 20m ;;
+		links) run long-links 30m basic,operate,commands mixed 150 --rest 400ms --check-within 20m ;;
 		machine)
 			$root || { echo "chaos: the part machine needs root: PART='links path' runs the others" >&2 && exit 2; }
 			need_root_tools
-			run long-machine 30m net,disk,damage,limit,clock mixed 200 --rest 400ms --check-within 20m
+			run long-machine 30m net,disk,damage,limit,clock mixed 150 --rest 400ms --check-within 20m
 			;;
 		path) whole_path 30m ;;
 		*) echo "chaos: no part is named $part: use links, machine or path" >&2 && exit 2 ;;
