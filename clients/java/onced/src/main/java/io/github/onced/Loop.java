@@ -47,6 +47,11 @@ class Loop {
         return (System.nanoTime() - ORIGIN) / 1_000_000;
     }
 
+    /** Runs a request in a thread of its own. */
+    Future<?> block(Runnable request) {
+        return pool.submit(request);
+    }
+
     void run(Runnable task) {
         after(0, task);
     }

@@ -86,7 +86,7 @@ final class Protocol {
             }
         };
         try {
-            Future<?> running = loop.pool.submit(exchange);
+            Future<?> running = loop.block(exchange);
             result.whenComplete((response, error) -> running.cancel(result.isCancelled()));
         } catch (OutOfMemoryError e) {
             loop.run(() -> result.completeExceptionally(new Transport.NotSent("no thread could be started", e)));

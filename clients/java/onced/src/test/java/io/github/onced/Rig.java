@@ -1,0 +1,118 @@
+package io.github.onced;
+
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.IOException;
+import java.net.http.HttpHeaders;
+import java.time.Duration;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.UUID;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.function.BooleanSupplier;
+import java.util.logging.Handler;
+import java.util.logging.LogRecord;
+import java.util.logging.Logger;
+
+/** A client whose requests a test can watch, hold and break, with the messages that it logs. */
+final class Rig implements AutoCloseable, Transport {
+    static final Duration PATIENCE = Duration.ofMinutes(2);
+
+    /** A request, and how to let it reach its node. */
+    record Sent(String url, String body, Work<Reply> forward) {
+        boolean is(String op) {
+            return url.endsWith("/" + op) || body.contains("\"op\":\"" + op + "\"");
+        }
+
+        Reply pass() throws Exception {
+            return forward.run(null);
+        }
+    }
+
+    interface Network {
+        Reply carry(Sent request) throws Exception;
+    }
+
+    final List<Sent> sent = new CopyOnWriteArrayList<>();
+    final List<String> logged = new CopyOnWriteArrayList<>();
+    final Onced onced;
+    volatile Network network = Sent::pass;
+
+    private final Http http = new Http(null, null, Tls.of(null, null), new Log());
+    private final Logger logger = Logger.getLogger("io.github.onced");
+    private final Handler handler = new Handler() {
+        @Override
+        public void publish(LogRecord record) {
+            logged.add(record.getMessage());
+        }
+
+        @Override
+        public void flush() {}
+
+        @Override
+        public void close() {}
+    };
+
+    Rig(Onced.Builder builder) {
+        onced = new Onced(new Loop(), new Log(), this, builder.settings(false), JacksonCodec.STANDARD, null);
+        logger.addHandler(handler);
+        logger.setUseParentHandlers(false);
+    }
+
+    static Onced.Builder patient(Onced.Builder builder) {
+        return builder.budget(PATIENCE).settleTimeout(PATIENCE).tryTimeout(Duration.ofSeconds(30));
+    }
+
+    static Call call() {
+        return Call.key("test", UUID.randomUUID());
+    }
+
+    static void until(String what, BooleanSupplier reached) throws InterruptedException {
+        long end = System.nanoTime() + PATIENCE.toNanos();
+        while (!reached.getAsBoolean()) {
+            assertTrue(System.nanoTime() < end, what);
+            Thread.sleep(5);
+        }
+    }
+
+    static String status(Onced onced, Call call) {
+        return onced.get(call.storedKey()).map(KeyRecord::status).orElse("none");
+    }
+
+    static Reply reply(int status, String body, String... headers) {
+        Map<String, List<String>> all = new HashMap<>();
+        for (int i = 0; i < headers.length; i += 2) {
+            all.put(headers[i], List.of(headers[i + 1]));
+        }
+        return new Reply(status, HttpHeaders.of(all, (name, value) -> true), body);
+    }
+
+    long count(String op) {
+        return sent.stream().filter(request -> request.is(op)).count();
+    }
+
+    boolean told(String text) {
+        return logged.stream().anyMatch(line -> line.contains(text));
+    }
+
+    @Override
+    public Reply send(String url, Map<String, String> headers, String body) throws IOException, InterruptedException {
+        Sent request = new Sent(url, body == null ? "" : body, none -> http.send(url, headers, body));
+        sent.add(request);
+        try {
+            return network.carry(request);
+        } catch (IOException | InterruptedException e) {
+            throw e;
+        } catch (Exception e) {
+            throw new IOException(e);
+        }
+    }
+
+    @Override
+    public void close() {
+        onced.close();
+        logger.removeHandler(handler);
+        logger.setUseParentHandlers(true);
+    }
+}

@@ -1,0 +1,188 @@
+package io.github.onced;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicIntegerArray;
+import java.util.stream.IntStream;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.function.Executable;
+import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+
+/** Three real processes with TLS and API tokens. */
+@Timeout(600)
+class SecureClusterTest {
+    @TempDir
+    static Path dir;
+
+    static final Map<String, Process> nodes = new HashMap<>();
+    static final Map<String, String> environment = new HashMap<>();
+
+    static ProcessBuilder command(String... arguments) {
+        List<String> words = new ArrayList<>(List.of(System.getenv().getOrDefault("ONCED_BIN", "onced")));
+        words.addAll(List.of(arguments));
+        ProcessBuilder command = new ProcessBuilder(words).directory(dir.toFile()).redirectErrorStream(true);
+        command.environment().keySet().removeIf(name -> name.startsWith("ONCED_"));
+        return command;
+    }
+
+    static String onced(String... arguments) throws Exception {
+        ProcessBuilder command = command(arguments);
+        command.environment().putAll(environment);
+        Process process = command.start();
+        String output = new String(process.getInputStream().readAllBytes(), StandardCharsets.UTF_8);
+        assertEquals(0, process.waitFor(), output);
+        return output.strip();
+    }
+
+    @BeforeAll
+    static void start() throws Exception {
+        List<ServerSocket> free = new ArrayList<>();
+        List<String> init = new ArrayList<>(List.of("init", "--dir", dir.resolve("cluster").toString()));
+        List<String> endpoints = new ArrayList<>();
+        for (int n = 1; n <= 3; n++) {
+            ServerSocket http = new ServerSocket(0, 1, InetAddress.getLoopbackAddress());
+            ServerSocket peer = new ServerSocket(0, 1, InetAddress.getLoopbackAddress());
+            free.addAll(List.of(http, peer));
+            init.add("n" + n + "=127.0.0.1:" + http.getLocalPort() + ":" + peer.getLocalPort());
+            endpoints.add("https://127.0.0.1:" + http.getLocalPort());
+        }
+        onced(init.toArray(String[]::new));
+        dir = dir.resolve("cluster");
+        for (ServerSocket socket : free) {
+            socket.close();
+        }
+        for (String id : List.of("n1", "n2", "n3")) {
+            nodes.put(id, command("server", "--config", id + "/onced.toml").redirectOutput(dir.resolve(id + ".log").toFile()).start());
+        }
+        environment.put("ONCED_ENDPOINTS", String.join(", ", endpoints));
+        environment.put("ONCED_CA_FILE", dir.resolve("admin/ca.crt").toString());
+        environment.put("ONCED_TOKEN", Files.readString(dir.resolve("admin/env.sh")).replaceAll("(?s).*ONCED_TOKEN='?([^'\n]+).*", "$1"));
+        try (Onced onced = builder(Map.of()).build()) {
+            Rig.until("the first token is known", () -> {
+                try {
+                    return works(onced);
+                } catch (Refused e) {
+                    return false;
+                }
+            });
+        }
+    }
+
+    @AfterAll
+    static void stop() {
+        nodes.values().forEach(node -> node.destroyForcibly().onExit().join());
+    }
+
+    static Onced.Builder builder(Map<String, String> changes) {
+        Map<String, String> variables = new HashMap<>(environment);
+        variables.putAll(changes);
+        return Rig.patient(new Onced.Builder(variables));
+    }
+
+    static boolean works(Onced onced) {
+        return onced.once(Rig.call(), Boolean.class, attempt -> true);
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"UTF-8", "UTF-16LE", "UTF-16BE"})
+    void filesAreReadAsPeopleSaveThem(String charset) throws Exception {
+        Path token = Files.write(dir.resolve("token"), ("\uFEFF" + environment.get("ONCED_TOKEN") + " \r\n\r\n").getBytes(charset));
+        String pem = Files.readString(dir.resolve("admin/ca.crt")).replace("\n", " \r\n");
+        Path ca = Files.write(dir.resolve("saved.crt"), ("\uFEFF" + pem).getBytes(charset));
+        try (Onced onced = builder(Map.of("ONCED_TOKEN", " ", "ONCED_TOKEN_FILE", token + "\r", "ONCED_CA_FILE", ca.toString())).build()) {
+            assertTrue(works(onced));
+        }
+    }
+
+    @Test
+    void aTokenFileIsReadAgainWhenItsTokenIsRefused() throws Exception {
+        Path file = Files.writeString(dir.resolve("rotated"), "onced_unknown");
+        try (Onced onced = builder(Map.of()).tokenFile(file).build()) {
+            assertEquals("unauthorized", assertThrows(Refused.class, () -> works(onced)).code());
+            Files.writeString(file, environment.get("ONCED_TOKEN"));
+            assertTrue(works(onced));
+        }
+    }
+
+    @Test
+    void aCertificateTakesThePlaceOfAToken() {
+        try (Onced onced = builder(Map.of("ONCED_TOKEN", "", "ONCED_CLIENT_CERT", dir.resolve("n1/tls/node.crt").toString())).build()) {
+            assertTrue(works(onced));
+        }
+    }
+
+    @Test
+    void aNodeOfAnUnknownAuthorityIsNotTrusted() {
+        try (Onced onced = builder(Map.of("ONCED_CA_FILE", "")).budget(Duration.ofSeconds(2)).build()) {
+            assertThrows(Unavailable.class, () -> works(onced));
+        }
+    }
+
+    @Test
+    void badSettingsNameTheirCause() throws Exception {
+        Path empty = Files.writeString(dir.resolve("empty"), "\n");
+        Map<String, Executable> cases = Map.of(
+                "use https", () -> builder(Map.of("ONCED_ENDPOINTS", "onced.invalid:4747")).build(),
+                "no base URL", () -> builder(Map.of()).endpoints("ftp://127.0.0.1"),
+                "endpoints is empty", () -> new Onced.Builder(Map.of()).endpoints(List.of()).build(),
+                "ONCED_TOKEN has no API token", () -> builder(Map.of("ONCED_TOKEN", "a\r\nX: b")).build(),
+                "empty has no API token", () -> builder(Map.of()).tokenFile(empty).build(),
+                "empty has no certificate", () -> builder(Map.of()).caFile(empty).build(),
+                "absent cannot be read", () -> builder(Map.of()).caFile(dir.resolve("absent")).build(),
+                "no private key", () -> builder(Map.of()).clientCertificate(dir.resolve("admin/ca.crt")).build(),
+                "not a lineage", () -> builder(Map.of("ONCED_LINEAGE", "a b")).build(),
+                "a namespace has", () -> builder(Map.of()).namespace("../shop"));
+        cases.forEach((cause, build) -> {
+            String message = assertThrows(IllegalArgumentException.class, build, cause).getMessage();
+            assertTrue(message.contains(cause), message);
+        });
+    }
+
+    @Test
+    void everyKeyRunsOnceWhileTheOnlyGivenNodeLeadsAndIsKilled() throws Exception {
+        String leader = onced("leader", "show");
+        String endpoint = environment.get("ONCED_ENDPOINTS").split(", ")[Integer.parseInt(leader.substring(1)) - 1];
+        AtomicIntegerArray runs = new AtomicIntegerArray(600);
+        AtomicInteger total = new AtomicInteger();
+        ExecutorService callers = Executors.newFixedThreadPool(32);
+        try (Onced onced = builder(Map.of("ONCED_ENDPOINTS", endpoint)).build()) {
+            List<Future<Integer>> results = IntStream.range(0, 2 * runs.length())
+                    .mapToObj(i -> callers.submit(() -> onced.once(Call.key("leader-kill", i / 2).waitFor(Rig.PATIENCE), Integer.class, attempt -> {
+                        if (total.incrementAndGet() == 200) {
+                            nodes.get(leader).destroyForcibly().waitFor();
+                        }
+                        return runs.incrementAndGet(i / 2);
+                    })))
+                    .toList();
+            for (Future<Integer> result : results) {
+                assertEquals(1, result.get());
+            }
+            assertEquals(runs.length(), total.get());
+            assertFalse(nodes.get(leader).isAlive());
+        } finally {
+            callers.shutdownNow();
+        }
+    }
+}

@@ -1,0 +1,268 @@
+package io.github.onced;
+
+import static org.junit.jupiter.api.Assertions.assertArrayEquals;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.ObjectMapper;
+import com.fasterxml.jackson.databind.PropertyNamingStrategies;
+import io.github.onced.test.DevCluster;
+import java.io.IOException;
+import java.math.BigDecimal;
+import java.math.BigInteger;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.time.Instant;
+import java.time.LocalDate;
+import java.time.OffsetDateTime;
+import java.time.ZonedDateTime;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.Iterator;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Random;
+import java.util.Set;
+import java.util.UUID;
+import java.util.concurrent.TimeUnit;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.extension.RegisterExtension;
+
+/** What goes into a key and a digest, and what comes out of a replay. */
+@Timeout(300)
+class ValuesTest {
+    @RegisterExtension
+    static final DevCluster cluster = DevCluster.start();
+
+    final Rig rig = new Rig(Rig.patient(cluster.builder()));
+
+    @AfterEach
+    void close() {
+        rig.close();
+    }
+
+    record Line(BigDecimal amount, Optional<String> note) {}
+
+    record Receipt(UUID id, Instant at, ZonedDateTime zoned, OffsetDateTime offset, Duration took, List<Line> lines,
+            Map<Integer, LocalDate> due, Set<TimeUnit> units, BigInteger large, double zero) {}
+
+    static final Receipt RECEIPT = new Receipt(
+            UUID.randomUUID(),
+            Instant.parse("2026-01-02T03:04:05.123456789Z"),
+            ZonedDateTime.parse("2026-10-25T02:30+01:00[Europe/Berlin]"),
+            OffsetDateTime.parse("2026-01-02T03:04+05:30"),
+            Duration.ofNanos(1),
+            Stream.of("10.50", "0.00", "1E+3", "1E-30", "12345678901234567890.123456789012345678900", "100")
+                    .map(amount -> new Line(new BigDecimal(amount), Optional.of("é😀\n"))).toList(),
+            Map.of(7, LocalDate.of(2026, 1, 2)),
+            Set.of(TimeUnit.DAYS, TimeUnit.HOURS),
+            BigInteger.TEN.pow(30),
+            -0.0);
+
+    static <T> T replayed(Onced onced, ResultType<T> type, T value) {
+        Call call = Rig.call();
+        assertSame(value, onced.once(call, type, attempt -> value));
+        return onced.once(call, type, attempt -> {
+            throw new AssertionError("it ran twice");
+        });
+    }
+
+    static String digest(Object request) {
+        return Digest.of(request, JacksonCodec.STANDARD);
+    }
+
+    @Test
+    void standardTypesReplayEqualWithoutAWarning() {
+        assertEquals(List.of(RECEIPT), replayed(rig.onced, new ResultType<List<Receipt>>() {}, List.of(RECEIPT)));
+        assertEquals(new BigDecimal("10.50"), replayed(rig.onced, ResultType.of(Object.class), new BigDecimal("10.50")));
+        assertEquals(7L, replayed(rig.onced, ResultType.of(Long.class), 7L));
+        assertNull(replayed(rig.onced, ResultType.of(Void.class), null));
+        assertArrayEquals(new byte[] {-1, 0}, replayed(rig.onced, ResultType.of(byte[].class), new byte[] {-1, 0}));
+        Map<String, Object> tagLike = Map.of("$onced", "set", "value", List.of(1));
+        assertEquals(tagLike, replayed(rig.onced, ResultType.of(Object.class), tagLike));
+        assertEquals(7, replayed(rig.onced, ResultType.of(Bean.class), new Bean()).count);
+        assertEquals(List.of(), rig.logged);
+    }
+
+    static class Bean {
+        public int count = 7;
+    }
+
+    static class OneWay {
+        public final int shown;
+
+        OneWay(int a, int b) {
+            shown = a + b;
+        }
+    }
+
+    record Secret(String password) {}
+
+    record Pages(Iterator<Integer> rest) {}
+
+    @Test
+    void theFirstCallSaysWhatARetryWillLack() {
+        Map<Object, String> cases = Map.of(
+                new OneWay(1, 2), "cannot be read back",
+                new Object(), "cannot be written as JSON",
+                "half \ud800", "surrogate",
+                new StringBuilder("x".repeat(100_000)), "too large",
+                new Secret("hunter2"), "[REDACTED]");
+        cases.forEach((value, warning) -> {
+            ResultType<Object> type = ResultType.ofType(value.getClass());
+            Call call = Rig.call();
+            assertSame(value, rig.onced.once(call, type, attempt -> value));
+            assertTrue(rig.told(warning), warning + " in " + rig.logged);
+            assertEquals("committed", Rig.status(rig.onced, call));
+            if (!(value instanceof Secret)) {
+                assertThrows(NotReplayable.class, () -> rig.onced.once(call, type, attempt -> value));
+            }
+        });
+        rig.onced.once(Rig.call(), Object.class, attempt -> RECEIPT);
+        assertTrue(rig.told("java.lang.Object will be different"));
+        assertTrue(rig.onced.once(Rig.call(), Pages.class, attempt -> new Pages(List.of(1).iterator())).rest().hasNext());
+    }
+
+    record Order(String orderId, BigDecimal amount, Instant at) {}
+
+    @Test
+    void theApplicationsMapperWritesResultsAndChangesNoDigest() {
+        ObjectMapper two = new ObjectMapper().findAndRegisterModules().setPropertyNamingStrategy(PropertyNamingStrategies.SNAKE_CASE);
+        var three = tools.jackson.databind.json.JsonMapper.builder()
+                .propertyNamingStrategy(tools.jackson.databind.PropertyNamingStrategies.SNAKE_CASE)
+                .enable(tools.jackson.databind.SerializationFeature.INDENT_OUTPUT)
+                .build();
+        Order order = new Order("7", new BigDecimal("10.50"), RECEIPT.at());
+        for (Codec codec : List.of(Codec.jackson(two), Codec.of(three::writeValueAsString, (json, type) -> three.readValue(json, three.constructType(type))))) {
+            try (Onced onced = Rig.patient(cluster.builder()).codec(codec).build()) {
+                Call call = Rig.call().request(order);
+                onced.once(call, Order.class, attempt -> order);
+                assertEquals(order, onced.once(call, Order.class, attempt -> null));
+                assertEquals("7", rig.onced.once(call, Map.class, attempt -> null).get("order_id"));
+            }
+        }
+        assertEquals(digest(Map.of("a", List.of(1))), digest(three.readTree("{\"a\":[1]}")));
+    }
+
+    @Test
+    void theTagsOfOtherLanguagesAreRead() throws Exception {
+        Map<String, Object> cases = Map.of(
+                "{'$onced':'decimal','value':'10.50'}", new BigDecimal("10.50"),
+                "{'$onced':'bigint','value':'-9007199254740993'}", -9007199254740993L,
+                "{'$onced':'datetime','value':'2026-10-25T02:30:00+01:00','zone':'Europe/Berlin'}", Instant.parse("2026-10-25T01:30:00Z"),
+                "{'$onced':'duration','value':'-1.500000'}", Duration.ofMillis(-1500),
+                "{'$onced':'set','value':[1,2]}", new HashSet<>(List.of(1, 2)),
+                "{'$onced':'map','value':[[7,'a'],{'b':'c'}]}", new HashMap<>(Map.of("7", "a", "b", "c")));
+        cases.forEach((json, value) -> assertEquals(value, rig.onced.results.decode("key", json.replace('\'', '"'), value.getClass())));
+        for (JsonNode data : values().get("data")) {
+            assertEquals(data, Tags.unwrap(data));
+        }
+    }
+
+    static JsonNode values() throws IOException {
+        return Json.read(Files.readString(Path.of("../../vectors/values.json")));
+    }
+
+    static class Hidden {
+        private final int amount;
+
+        Hidden(int amount) {
+            this.amount = amount;
+        }
+    }
+
+    record Roles(Set<Object> all) {}
+
+    @Test
+    void requestsCountByContent() throws Exception {
+        JsonNode requests = values().get("requests");
+        assertEquals(digest(requests.get(0).get("json")), digest(Set.of(9, 10, "a")));
+        assertEquals(digest(requests.get(3).get("json")), digest(new byte[] {-1}));
+        assertEquals(digest(new Roles(new LinkedHashSet<>(List.of("a", "b")))), digest(new Roles(new LinkedHashSet<>(List.of("b", "a")))));
+        assertEquals(digest(10.5), digest(new BigDecimal("10.50")));
+        assertEquals(digest(1000), digest(new BigDecimal("1E+3")));
+        assertEquals(digest(0), digest(new BigDecimal("0.00")));
+        assertEquals(digest(0.1), digest(0.1f));
+        assertEquals("sha256-" + Digest.sha256("5.684341886080802e-14".getBytes()), digest(0x1p-44));
+        assertEquals(digest(Map.of("amount", 1)), digest(new Hidden(1)));
+        assertNotEquals(digest(new BigDecimal("123456789012345.68")), digest(new BigDecimal("123456789012345.69")));
+        assertNotEquals(digest(List.of(1, 2)), digest(List.of(2, 1)));
+    }
+
+    @Test
+    void theNodeMakesTheSameDigest() throws Exception {
+        Random random = new Random(1);
+        List<Object> request = new ArrayList<>(List.of(2e23, Double.MIN_VALUE, Double.MAX_VALUE, Long.MIN_VALUE));
+        for (int i = 0; i < 200; i++) {
+            request.add(random.nextGaussian() * Math.pow(10, random.nextInt(-300, 300)));
+            request.add(BigDecimal.valueOf(random.nextInt(), random.nextInt(0, 12)));
+            int[] letters = random.ints(4, 0, i % 2 == 0 ? 0x80 : 0xd800).toArray();
+            request.add(Map.of(new String(letters, 0, 4), i, "😀", true, "\ufb33", false));
+        }
+        String json = JacksonCodec.EXACT.writer().with(com.fasterxml.jackson.core.StreamWriteFeature.USE_FAST_DOUBLE_WRITER).writeValueAsString(request);
+        String body = "{\"key\":\"" + Rig.call().storedKey() + "\",\"request\":" + json.replace("4.9E-324", "5e-324") + "}";
+        String reply = rig.send(cluster.endpoints().get(0) + "/v1/namespaces/default/reserve", Map.of(), body).text();
+        assertEquals(digest(request), Json.read(reply).at("/record/requestHash").asText(), reply);
+    }
+
+    @Test
+    void aRequestWithoutContentIsRefusedBeforeTheClaim() {
+        List<Object> circle = new ArrayList<>();
+        circle.add(circle);
+        Iterator<Integer> rest = List.of(1).iterator();
+        for (Object request : List.of(new Object(), Double.NaN, "\ud800", circle, new Pages(rest), Stream.of(1), (Runnable) () -> {})) {
+            assertThrows(IllegalArgumentException.class, () -> rig.onced.once(Rig.call().request(request), Void.class, a -> null));
+        }
+        assertTrue(rest.hasNext());
+        assertEquals(List.of(), rig.sent);
+    }
+
+    @Test
+    void keysAreThoseOfTheOtherClients() {
+        assertEquals("charge:7001", Call.key("charge", 7001).storedKey());
+        assertEquals("sent:368b0956f2e695cc7722fd5ffb33d9e2bf243cbe521ccbbaf21dc1a08295b6a3", Call.key("mail", "änn@example.com").storedKey());
+        assertEquals(Call.key("mail", "ann@dev.null").storedKey(), Call.key("mail:ann@dev.null").storedKey());
+        for (Object part : new Object[] {null, "", " ", "null", "a\nb", new Object(), "id " + new Object(), new int[0], Optional.of(1), Set.of(1)}) {
+            assertThrows(IllegalArgumentException.class, () -> Call.key("charge", part), String.valueOf(part));
+        }
+        for (String whole : List.of("charge:", "charge:null", "charge-null")) {
+            assertThrows(IllegalArgumentException.class, () -> Call.key(whole));
+        }
+        assertThrows(IllegalArgumentException.class, () -> rig.onced.get("../../cluster"));
+    }
+
+    @Test
+    void damagedJsonIsRefusedOrReadAsJacksonReadsIt() throws Exception {
+        Random random = new Random(1);
+        String whole = JacksonCodec.STANDARD.encode(RECEIPT.lines());
+        String marks = "{}[]\",:\\e.-0 n";
+        int read = 0;
+        for (int i = 0; i < 5000; i++) {
+            StringBuilder text = new StringBuilder(whole);
+            text.setCharAt(random.nextInt(text.length()), marks.charAt(random.nextInt(marks.length())));
+            text.setLength(i % 4 == 0 ? random.nextInt(text.length()) : text.length());
+            String copy;
+            try {
+                copy = Json.read(text.toString()).toString();
+            } catch (IOException e) {
+                continue;
+            }
+            ObjectMapper plain = VectorsTest.JSON;
+            assertEquals(plain.readTree(text.toString()), plain.readTree(copy));
+            read++;
+        }
+        assertTrue(read > 100 && read < 4000, "read: " + read);
+    }
+}
