@@ -207,7 +207,8 @@ final class Hold implements Attempt {
                 ? "the client keeps trying until it is closed"
                 : "check the record, and settle it with the fencing token of this error or with onced resolve";
         String message = "the work ended, and the cluster does not know how (" + why.getMessage() + "): " + next;
-        return new Unrecorded(call.key, token, redriveUntil().orElse(null), value, message, thrown == null ? why : thrown);
+        return new Unrecorded(
+                call.key, token, redriveUntil().orElse(null), value, message, thrown == null ? why : thrown);
     }
 
     @Override

@@ -32,9 +32,19 @@ class BurstTest {
     @ValueSource(strings = {"threads", "futures"})
     void fiveThousandCallsAtOnce(String mode, @TempDir Path dir) throws Exception {
         Path output = dir.resolve("output");
-        Process jvm = new ProcessBuilder("sh", "-c", "ulimit -n 256 && exec \"$@\"", "sh",
-                        Path.of(System.getProperty("java.home"), "bin", "java").toString(), "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
-                        "-cp", System.getProperty("java.class.path"), BurstTest.class.getName() + "$Program", mode, String.join(",", cluster.endpoints()))
+        Process jvm = new ProcessBuilder(
+                        "sh",
+                        "-c",
+                        "ulimit -n 256 && exec \"$@\"",
+                        "sh",
+                        Path.of(System.getProperty("java.home"), "bin", "java").toString(),
+                        "-XX:TieredStopAtLevel=1",
+                        "-XX:+UseSerialGC",
+                        "-cp",
+                        System.getProperty("java.class.path"),
+                        BurstTest.class.getName() + "$Program",
+                        mode,
+                        String.join(",", cluster.endpoints()))
                 .redirectErrorStream(true)
                 .redirectOutput(output.toFile())
                 .start();
@@ -50,7 +60,9 @@ class BurstTest {
         /** The client is never closed, and one lease is still being renewed when main ends. */
         public static void main(String[] arguments) throws Exception {
             String mode = arguments[0];
-            Onced onced = Rig.patient(new Onced.Builder(Map.of())).endpoints(arguments[1]).build();
+            Onced onced = Rig.patient(new Onced.Builder(Map.of()))
+                    .endpoints(arguments[1])
+                    .build();
             onced.onceAsync(Rig.call().lease(Duration.ofSeconds(1)), Void.class, attempt -> new CompletableFuture<>());
             AtomicIntegerArray runs = new AtomicIntegerArray(CALLS);
             CompletableFuture<Void> go = new CompletableFuture<>();
@@ -58,17 +70,26 @@ class BurstTest {
             for (int i = 0; i < CALLS; i++) {
                 int n = i;
                 Call call = Call.key("burst", mode, n);
-                results.add(mode.equals("futures")
-                        ? go.thenCompose(none -> onced.onceAsync(call, Integer.class, a -> CompletableFuture.completedFuture(runs.incrementAndGet(n))))
-                        : CompletableFuture.supplyAsync(() -> {
-                            go.join();
-                            return onced.once(call, Integer.class, attempt -> runs.incrementAndGet(n));
-                        }, task -> new Thread(null, task, "caller", 256 << 10).start()));
+                results.add(
+                        mode.equals("futures")
+                                ? go.thenCompose(none -> onced.onceAsync(
+                                        call,
+                                        Integer.class,
+                                        a -> CompletableFuture.completedFuture(runs.incrementAndGet(n))))
+                                : CompletableFuture.supplyAsync(
+                                        () -> {
+                                            go.join();
+                                            return onced.once(call, Integer.class, attempt -> runs.incrementAndGet(n));
+                                        },
+                                        task -> new Thread(null, task, "caller", 256 << 10).start()));
             }
             go.complete(null);
             results.forEach(result -> assertEquals(1, result.join()));
             IntStream.range(0, CALLS)
-                    .mapToObj(n -> onced.onceAsync(Call.key("burst", mode, n), Integer.class, a -> CompletableFuture.completedFuture(runs.incrementAndGet(n))))
+                    .mapToObj(n -> onced.onceAsync(
+                            Call.key("burst", mode, n),
+                            Integer.class,
+                            a -> CompletableFuture.completedFuture(runs.incrementAndGet(n))))
                     .toList()
                     .forEach(replay -> assertEquals(1, replay.join()));
             IntStream.range(0, CALLS).forEach(n -> assertEquals(1, runs.get(n)));

@@ -25,7 +25,9 @@ class LeaderTest {
     @TestFactory
     Stream<DynamicTest> cases() throws Exception {
         List<DynamicTest> tests = new ArrayList<>();
-        for (JsonNode c : VectorsTest.JSON.readTree(Path.of("../../vectors/leader.json").toFile()).get("cases")) {
+        for (JsonNode c : VectorsTest.JSON
+                .readTree(Path.of("../../vectors/leader.json").toFile())
+                .get("cases")) {
             tests.add(DynamicTest.dynamicTest(c.get("name").asText(), () -> new Play().all(c)));
         }
         assertFalse(tests.isEmpty());
@@ -63,7 +65,10 @@ class LeaderTest {
         void all(JsonNode c) throws Exception {
             List<String> endpoints = new ArrayList<>();
             c.get("endpoints").forEach(host -> endpoints.add(host.asText()));
-            Settings settings = new Onced.Builder(Map.of()).endpoints(endpoints).discovery(c.path("discovery").asBoolean(true)).settings(false);
+            Settings settings = new Onced.Builder(Map.of())
+                    .endpoints(endpoints)
+                    .discovery(c.path("discovery").asBoolean(true))
+                    .settings(false);
             Nodes nodes = new Nodes(this, this, settings);
             for (JsonNode next : c.get("steps")) {
                 step = next;
@@ -85,7 +90,10 @@ class LeaderTest {
         }
 
         String decider(Nodes nodes, String body) throws Exception {
-            Response response = call(() -> nodes.call(body == null ? "" : "commit", "k", body, now() + 100_000, any -> true).send()).get(2, TimeUnit.MINUTES);
+            Response response = call(() -> nodes.call(
+                                    body == null ? "" : "commit", "k", body, now() + 100_000, any -> true)
+                            .send())
+                    .get(2, TimeUnit.MINUTES);
             Rig.until("idle", () -> tasks.get() == 0);
             return response.text("host");
         }
@@ -105,7 +113,8 @@ class LeaderTest {
             boolean busy = step.path("busy").asText().equals(host);
             String text = busy
                     ? "{'status':503,'code':'idempotency_unavailable','applied':'no'}"
-                    : "{'host':'" + host + "','nodes':[{'id':'n1','httpAddress':'n1'},{'id':'n2','httpAddress':'n2'},{'id':'n3','httpAddress':'n3'}]}";
+                    : "{'host':'" + host
+                            + "','nodes':[{'id':'n1','httpAddress':'n1'},{'id':'n2','httpAddress':'n2'},{'id':'n3','httpAddress':'n3'}]}";
             return Rig.reply(busy ? 503 : 200, text.replace('\'', '"'), "Onced-Node", node, "Onced-Leader", leader);
         }
     }

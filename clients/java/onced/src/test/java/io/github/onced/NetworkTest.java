@@ -58,11 +58,14 @@ class NetworkTest {
     }
 
     static void allSucceed(List<CompletableFuture<Object>> calls) {
-        IntStream.range(0, calls.size()).forEach(i -> assertEquals(i, calls.get(i).join()));
+        IntStream.range(0, calls.size())
+                .forEach(i -> assertEquals(i, calls.get(i).join()));
     }
 
     long batches() {
-        return rig.sent.stream().filter(request -> request.url().contains("batch?joined")).count();
+        return rig.sent.stream()
+                .filter(request -> request.url().contains("batch?joined"))
+                .count();
     }
 
     @ParameterizedTest
@@ -100,7 +103,10 @@ class NetworkTest {
         CompletableFuture<Object> omitted = start(tooDeep, deep);
         allSucceed(many(50));
         allSucceed(before);
-        assertEquals("invalid_request", Errors.code(assertThrows(CompletionException.class, refused::join).getCause()));
+        assertEquals(
+                "invalid_request",
+                Errors.code(
+                        assertThrows(CompletionException.class, refused::join).getCause()));
         assertSame(deep, omitted.join());
         assertEquals("committed", Rig.status(rig.onced, tooDeep));
     }
@@ -163,10 +169,15 @@ class NetworkTest {
         Settings settings = cluster.builder().budget(Duration.ofSeconds(2)).settings(false);
         try (Onced onced = new Onced(new Loop(), new Log(), rig, settings, JacksonCodec.STANDARD, queued::add)) {
             rig.network = request -> request.is("extend") ? Rig.reply(502, "") : request.pass();
-            CompletableFuture<Integer> result = onced.onceAsync(call, Integer.class, a -> CompletableFuture.completedFuture(runs.incrementAndGet()));
-            Rig.until("the lease ends", () -> !queued.isEmpty() && Rig.status(rig.onced, call).equals("uncertain"));
+            CompletableFuture<Integer> result = onced.onceAsync(
+                    call, Integer.class, a -> CompletableFuture.completedFuture(runs.incrementAndGet()));
+            Rig.until(
+                    "the lease ends",
+                    () -> !queued.isEmpty() && Rig.status(rig.onced, call).equals("uncertain"));
             queued.get(0).run();
-            assertInstanceOf(NotStarted.class, assertThrows(CompletionException.class, result::join).getCause());
+            assertInstanceOf(
+                    NotStarted.class,
+                    assertThrows(CompletionException.class, result::join).getCause());
         }
         assertEquals(0, runs.get());
     }
@@ -174,13 +185,15 @@ class NetworkTest {
     /** Ends the work of a call while the cluster is away. */
     void unrecorded(Call call, Object outcome) {
         rig.network = Rig.Sent::pass;
-        Unrecorded error = assertThrows(Unrecorded.class, () -> rig.onced.once(call, Object.class, attempt -> {
-            rig.network = request -> Rig.reply(502, "");
-            if (outcome instanceof Failed failure) {
-                throw failure;
-            }
-            return outcome;
-        }));
+        Unrecorded error = assertThrows(
+                Unrecorded.class,
+                () -> rig.onced.once(call, Object.class, attempt -> {
+                    rig.network = request -> Rig.reply(502, "");
+                    if (outcome instanceof Failed failure) {
+                        throw failure;
+                    }
+                    return outcome;
+                }));
         assertEquals(outcome instanceof Failed ? null : outcome, error.value());
         assertEquals(1, rig.onced.unrecorded());
     }
@@ -226,11 +239,16 @@ class NetworkTest {
         rig.network = request -> Rig.reply(502, "");
         Backlog backlog = new Backlog(rig.onced.cluster, 2, 5);
         for (int i = 1; i <= 3; i++) {
-            backlog.keep(new Outcome("commit", Json.object().put("key", "kept-key-" + i).put("token", "7"), "1234", false, 0), 0);
+            backlog.keep(
+                    new Outcome(
+                            "commit", Json.object().put("key", "kept-key-" + i).put("token", "7"), "1234", false, 0),
+                    0);
         }
         assertEquals(2, backlog.size());
         assertTrue(rig.told("kept-key-3"));
-        Rig.until("sent without its response", () -> rig.sent.stream().anyMatch(request -> request.body().matches(".*kept-key-2.*responseOmitted.*")));
+        Rig.until(
+                "sent without its response",
+                () -> rig.sent.stream().anyMatch(request -> request.body().matches(".*kept-key-2.*responseOmitted.*")));
         rig.onced.cluster.loop.call(backlog::close).join();
     }
 
@@ -240,7 +258,11 @@ class NetworkTest {
         Work<Void> never = attempt -> {
             throw new AssertionError("it ran");
         };
-        Rig.until("a node says so in time", () -> assertThrows(Unavailable.class, () -> rig.onced.once(Rig.call(), Void.class, never)).code().equals("wrong_cluster"));
+        Rig.until(
+                "a node says so in time",
+                () -> assertThrows(Unavailable.class, () -> rig.onced.once(Rig.call(), Void.class, never))
+                        .code()
+                        .equals("wrong_cluster"));
     }
 
     @Test

@@ -59,9 +59,11 @@ class OnceTest {
     }
 
     <E extends Throwable> E fails(Class<E> type, Call with, Exception thrown) {
-        return assertThrows(type, () -> onced.once(with, Integer.class, attempt -> {
-            throw thrown;
-        }));
+        return assertThrows(
+                type,
+                () -> onced.once(with, Integer.class, attempt -> {
+                    throw thrown;
+                }));
     }
 
     @Test
@@ -79,14 +81,17 @@ class OnceTest {
         assertEquals(1, onced.once(call.request(10), Integer.class, count));
         assertThrows(Conflict.class, () -> onced.once(call.request(11), Integer.class, count));
         assertThrows(Conflict.class, () -> onced.once(call.request(10).operation("other"), Integer.class, count));
-        assertTrue(rig.sent.stream().anyMatch(sent -> sent.is("commit") && sent.body().contains("\"ttl\":\"10800000ms\"")));
+        assertTrue(rig.sent.stream()
+                .anyMatch(sent -> sent.is("commit") && sent.body().contains("\"ttl\":\"10800000ms\"")));
         assertEquals(1, runs.get());
         assertEquals(List.of(), rig.logged);
     }
 
     @Test
     void notStartedRunsAgainAndUnboundTakesAnotherRequest() {
-        assertEquals(call.storedKey(), fails(NotStarted.class, call, new NotStarted()).key());
+        assertEquals(
+                call.storedKey(),
+                fails(NotStarted.class, call, new NotStarted()).key());
         assertThrows(Conflict.class, () -> onced.once(call.request(2), Integer.class, count));
         assertEquals(1, onced.once(call, Integer.class, count));
         Call other = Rig.call();
@@ -101,8 +106,11 @@ class OnceTest {
         Decline why = new Decline("limit", new BigDecimal("10.50"));
         Failed first = fails(Failed.class, call, new Failed("declined", why));
         Failed again = assertThrows(Failed.class, () -> onced.once(call, Integer.class, count));
-        assertEquals(List.of("declined", why, false), List.of(first.code(), first.response(Decline.class), first.replayed()));
-        assertEquals(List.of("declined", why, true), List.of(again.code(), again.response(Decline.class), again.replayed()));
+        assertEquals(
+                List.of("declined", why, false),
+                List.of(first.code(), first.response(Decline.class), first.replayed()));
+        assertEquals(
+                List.of("declined", why, true), List.of(again.code(), again.response(Decline.class), again.replayed()));
         assertEquals(0, runs.get());
     }
 
@@ -113,7 +121,10 @@ class OnceTest {
         Uncertain first = fails(Uncertain.class, call, timeout);
         assertSame(timeout, first.getCause());
         Rig.until("the doubt arrives", () -> status().equals("uncertain"));
-        assertEquals(Optional.empty(), assertThrows(Uncertain.class, () -> onced.once(call, Integer.class, count)).token());
+        assertEquals(
+                Optional.empty(),
+                assertThrows(Uncertain.class, () -> onced.once(call, Integer.class, count))
+                        .token());
         String token = first.token().orElseThrow();
         switch (verdict) {
             case "committed" -> onced.commit(first.key(), token, 7);
@@ -126,18 +137,25 @@ class OnceTest {
 
     @Test
     void anErrorIsThrownAsItIsAndLeavesTheKeyUncertain() throws Exception {
-        assertThrows(StackOverflowError.class, () -> onced.once(call, Integer.class, attempt -> {
-            throw new StackOverflowError();
-        }));
+        assertThrows(
+                StackOverflowError.class,
+                () -> onced.once(call, Integer.class, attempt -> {
+                    throw new StackOverflowError();
+                }));
         Rig.until("uncertain", () -> status().equals("uncertain"));
     }
 
     @Test
     void theVerdictOfANestedCallOrOfOnePartSaysNothingAboutTheWork() {
         for (Exception inner : List.of(new NotStarted(), new Failed("declined"))) {
-            assertThrows(Uncertain.class, () -> onced.once(Rig.call(), Integer.class, outer -> onced.once(Rig.call(), Integer.class, a -> {
-                throw inner;
-            })));
+            assertThrows(
+                    Uncertain.class,
+                    () -> onced.once(
+                            Rig.call(),
+                            Integer.class,
+                            outer -> onced.once(Rig.call(), Integer.class, a -> {
+                                throw inner;
+                            })));
             fails(Uncertain.class, Rig.call(), new CompletionException(inner));
         }
     }
@@ -150,7 +168,9 @@ class OnceTest {
         assertThrows(InFlight.class, () -> onced.once(call, Integer.class, count));
         assertThrows(InFlight.class, () -> onced.once(call.waitFor(Duration.ofMillis(50)), Integer.class, count));
         List<CompletableFuture<Integer>> waiting = Stream.generate(() -> onced.onceAsync(
-                        call.waitFor(Rig.PATIENCE), Integer.class, a -> CompletableFuture.completedFuture(count.run(a))))
+                        call.waitFor(Rig.PATIENCE),
+                        Integer.class,
+                        a -> CompletableFuture.completedFuture(count.run(a))))
                 .limit(40) // more than can wait at the node
                 .toList();
         work.complete(7);
@@ -163,14 +183,25 @@ class OnceTest {
     void aReturnedFutureIsAwaitedAndReplayedAsAFuture() throws Exception {
         ResultType<CompletionStage<List<UUID>>> type = new ResultType<>() {};
         List<UUID> ids = List.of(UUID.randomUUID());
-        CompletionStage<List<UUID>> first = onced.once(call, type, attempt -> CompletableFuture.supplyAsync(() -> {
-            assertEquals("pending", status());
-            return ids;
-        }, CompletableFuture.delayedExecutor(100, TimeUnit.MILLISECONDS)));
+        CompletionStage<List<UUID>> first = onced.once(
+                call,
+                type,
+                attempt -> CompletableFuture.supplyAsync(
+                        () -> {
+                            assertEquals("pending", status());
+                            return ids;
+                        },
+                        CompletableFuture.delayedExecutor(100, TimeUnit.MILLISECONDS)));
         assertEquals(ids, first.toCompletableFuture().getNow(null));
-        assertEquals(ids, onced.once(call, type, attempt -> null).toCompletableFuture().getNow(null));
-        assertThrows(NotStarted.class, () -> onced.once(Rig.call(), type, a -> CompletableFuture.failedStage(new NotStarted())));
-        assertThrows(Uncertain.class, () -> onced.once(Rig.call(), Object.class, a -> CompletableFuture.failedFuture(new IOException())));
+        assertEquals(
+                ids,
+                onced.once(call, type, attempt -> null).toCompletableFuture().getNow(null));
+        assertThrows(
+                NotStarted.class,
+                () -> onced.once(Rig.call(), type, a -> CompletableFuture.failedStage(new NotStarted())));
+        assertThrows(
+                Uncertain.class,
+                () -> onced.once(Rig.call(), Object.class, a -> CompletableFuture.failedFuture(new IOException())));
     }
 
     @Test
@@ -260,11 +291,16 @@ class OnceTest {
 
     @Test
     void anExecutorThatRefusesTheWorkReleasesTheKey() {
-        try (Onced full = Rig.patient(cluster.builder()).executor(task -> {
-            throw new RejectedExecutionException();
-        }).build()) {
-            CompletableFuture<Integer> result = full.onceAsync(call, Integer.class, a -> CompletableFuture.completedFuture(count.run(a)));
-            assertInstanceOf(NotStarted.class, assertThrows(CompletionException.class, result::join).getCause());
+        try (Onced full = Rig.patient(cluster.builder())
+                .executor(task -> {
+                    throw new RejectedExecutionException();
+                })
+                .build()) {
+            CompletableFuture<Integer> result =
+                    full.onceAsync(call, Integer.class, a -> CompletableFuture.completedFuture(count.run(a)));
+            assertInstanceOf(
+                    NotStarted.class,
+                    assertThrows(CompletionException.class, result::join).getCause());
         }
         assertEquals("released", status());
     }
@@ -274,11 +310,13 @@ class OnceTest {
         Call redriven = call.redriveFor(Duration.ofHours(1)).waitFor(Rig.PATIENCE);
         List<String> seen = new ArrayList<>();
         for (Exception thrown : List.of(new IOException(), new NotStarted(), new Failed("declined"))) {
-            Uncertain error = assertThrows(Uncertain.class, () -> onced.once(redriven, Integer.class, attempt -> {
-                assertEquals(seen.size(), attempt.redrives());
-                seen.add(attempt.effectId());
-                throw thrown;
-            }));
+            Uncertain error = assertThrows(
+                    Uncertain.class,
+                    () -> onced.once(redriven, Integer.class, attempt -> {
+                        assertEquals(seen.size(), attempt.redrives());
+                        seen.add(attempt.effectId());
+                        throw thrown;
+                    }));
             assertTrue(error.redriveUntil().isPresent());
             Rig.until("uncertain", () -> status().equals("uncertain"));
         }
@@ -305,12 +343,16 @@ class OnceTest {
 
     @Test
     void aLostLeaseIsTold() {
-        assertThrows(Unrecorded.class, () -> onced.once(call.lease(Duration.ofSeconds(3)), Integer.class, attempt -> {
-            assertFalse(attempt.lost());
-            onced.fail(attempt.key(), attempt.token(), new Failed("declined"));
-            assertInstanceOf(Refused.class, attempt.whenLost().toCompletableFuture().get());
-            assertTrue(attempt.lost());
-            return 7;
-        }));
+        assertThrows(
+                Unrecorded.class,
+                () -> onced.once(call.lease(Duration.ofSeconds(3)), Integer.class, attempt -> {
+                    assertFalse(attempt.lost());
+                    onced.fail(attempt.key(), attempt.token(), new Failed("declined"));
+                    assertInstanceOf(
+                            Refused.class,
+                            attempt.whenLost().toCompletableFuture().get());
+                    assertTrue(attempt.lost());
+                    return 7;
+                }));
     }
 }

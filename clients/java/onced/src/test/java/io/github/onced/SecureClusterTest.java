@@ -42,7 +42,8 @@ class SecureClusterTest {
     static ProcessBuilder command(String... arguments) {
         List<String> words = new ArrayList<>(List.of(System.getenv().getOrDefault("ONCED_BIN", "onced")));
         words.addAll(List.of(arguments));
-        ProcessBuilder command = new ProcessBuilder(words).directory(dir.toFile()).redirectErrorStream(true);
+        ProcessBuilder command =
+                new ProcessBuilder(words).directory(dir.toFile()).redirectErrorStream(true);
         command.environment().keySet().removeIf(name -> name.startsWith("ONCED_"));
         return command;
     }
@@ -59,7 +60,8 @@ class SecureClusterTest {
     @BeforeAll
     static void start() throws Exception {
         List<ServerSocket> free = new ArrayList<>();
-        List<String> init = new ArrayList<>(List.of("init", "--dir", dir.resolve("cluster").toString()));
+        List<String> init =
+                new ArrayList<>(List.of("init", "--dir", dir.resolve("cluster").toString()));
         List<String> endpoints = new ArrayList<>();
         for (int n = 1; n <= 3; n++) {
             ServerSocket http = new ServerSocket(0, 1, InetAddress.getLoopbackAddress());
@@ -74,11 +76,17 @@ class SecureClusterTest {
             socket.close();
         }
         for (String id : List.of("n1", "n2", "n3")) {
-            nodes.put(id, command("server", "--config", id + "/onced.toml").redirectOutput(dir.resolve(id + ".log").toFile()).start());
+            nodes.put(
+                    id,
+                    command("server", "--config", id + "/onced.toml")
+                            .redirectOutput(dir.resolve(id + ".log").toFile())
+                            .start());
         }
         environment.put("ONCED_ENDPOINTS", String.join(", ", endpoints));
         environment.put("ONCED_CA_FILE", dir.resolve("admin/ca.crt").toString());
-        environment.put("ONCED_TOKEN", Files.readString(dir.resolve("admin/env.sh")).replaceAll("(?s).*ONCED_TOKEN='?([^'\n]+).*", "$1"));
+        environment.put(
+                "ONCED_TOKEN",
+                Files.readString(dir.resolve("admin/env.sh")).replaceAll("(?s).*ONCED_TOKEN='?([^'\n]+).*", "$1"));
         try (Onced onced = builder(Map.of()).build()) {
             Rig.until("the first token is known", () -> {
                 try {
@@ -108,10 +116,13 @@ class SecureClusterTest {
     @ParameterizedTest
     @ValueSource(strings = {"UTF-8", "UTF-16LE", "UTF-16BE"})
     void filesAreReadAsPeopleSaveThem(String charset) throws Exception {
-        Path token = Files.write(dir.resolve("token"), ("\uFEFF" + environment.get("ONCED_TOKEN") + " \r\n\r\n").getBytes(charset));
+        Path token = Files.write(
+                dir.resolve("token"), ("\uFEFF" + environment.get("ONCED_TOKEN") + " \r\n\r\n").getBytes(charset));
         String pem = Files.readString(dir.resolve("admin/ca.crt")).replace("\n", " \r\n");
         Path ca = Files.write(dir.resolve("saved.crt"), ("\uFEFF" + pem).getBytes(charset));
-        try (Onced onced = builder(Map.of("ONCED_TOKEN", " ", "ONCED_TOKEN_FILE", token + "\r", "ONCED_CA_FILE", ca.toString())).build()) {
+        try (Onced onced = builder(
+                        Map.of("ONCED_TOKEN", " ", "ONCED_TOKEN_FILE", token + "\r", "ONCED_CA_FILE", ca.toString()))
+                .build()) {
             assertTrue(works(onced));
         }
     }
@@ -120,7 +131,9 @@ class SecureClusterTest {
     void aTokenFileIsReadAgainWhenItsTokenIsRefused() throws Exception {
         Path file = Files.writeString(dir.resolve("rotated"), "onced_unknown");
         try (Onced onced = builder(Map.of()).tokenFile(file).build()) {
-            assertEquals("unauthorized", assertThrows(Refused.class, () -> works(onced)).code());
+            assertEquals(
+                    "unauthorized",
+                    assertThrows(Refused.class, () -> works(onced)).code());
             Files.writeString(file, environment.get("ONCED_TOKEN"));
             assertTrue(works(onced));
         }
@@ -128,14 +141,21 @@ class SecureClusterTest {
 
     @Test
     void aCertificateTakesThePlaceOfAToken() {
-        try (Onced onced = builder(Map.of("ONCED_TOKEN", "", "ONCED_CLIENT_CERT", dir.resolve("n1/tls/node.crt").toString())).build()) {
+        try (Onced onced = builder(Map.of(
+                        "ONCED_TOKEN",
+                        "",
+                        "ONCED_CLIENT_CERT",
+                        dir.resolve("n1/tls/node.crt").toString()))
+                .build()) {
             assertTrue(works(onced));
         }
     }
 
     @Test
     void aNodeOfAnUnknownAuthorityIsNotTrusted() {
-        try (Onced onced = builder(Map.of("ONCED_CA_FILE", "")).budget(Duration.ofSeconds(2)).build()) {
+        try (Onced onced = builder(Map.of("ONCED_CA_FILE", ""))
+                .budget(Duration.ofSeconds(2))
+                .build()) {
             assertThrows(Unavailable.class, () -> works(onced));
         }
     }
@@ -144,18 +164,29 @@ class SecureClusterTest {
     void badSettingsNameTheirCause() throws Exception {
         Path empty = Files.writeString(dir.resolve("empty"), "\n");
         Map<String, Executable> cases = Map.of(
-                "use https", () -> builder(Map.of("ONCED_ENDPOINTS", "onced.invalid:4747")).build(),
+                "use https",
+                        () -> builder(Map.of("ONCED_ENDPOINTS", "onced.invalid:4747"))
+                                .build(),
                 "no base URL", () -> builder(Map.of()).endpoints("ftp://127.0.0.1"),
-                "endpoints is empty", () -> new Onced.Builder(Map.of()).endpoints(List.of()).build(),
-                "ONCED_TOKEN has no API token", () -> builder(Map.of("ONCED_TOKEN", "a\r\nX: b")).build(),
-                "empty has no API token", () -> builder(Map.of()).tokenFile(empty).build(),
-                "empty has no certificate", () -> builder(Map.of()).caFile(empty).build(),
-                "absent cannot be read", () -> builder(Map.of()).caFile(dir.resolve("absent")).build(),
-                "no private key", () -> builder(Map.of()).clientCertificate(dir.resolve("admin/ca.crt")).build(),
+                "endpoints is empty",
+                        () -> new Onced.Builder(Map.of()).endpoints(List.of()).build(),
+                "ONCED_TOKEN has no API token",
+                        () -> builder(Map.of("ONCED_TOKEN", "a\r\nX: b")).build(),
+                "empty has no API token",
+                        () -> builder(Map.of()).tokenFile(empty).build(),
+                "empty has no certificate",
+                        () -> builder(Map.of()).caFile(empty).build(),
+                "absent cannot be read",
+                        () -> builder(Map.of()).caFile(dir.resolve("absent")).build(),
+                "no private key",
+                        () -> builder(Map.of())
+                                .clientCertificate(dir.resolve("admin/ca.crt"))
+                                .build(),
                 "not a lineage", () -> builder(Map.of("ONCED_LINEAGE", "a b")).build(),
                 "a namespace has", () -> builder(Map.of()).namespace("../shop"));
         cases.forEach((cause, build) -> {
-            String message = assertThrows(IllegalArgumentException.class, build, cause).getMessage();
+            String message =
+                    assertThrows(IllegalArgumentException.class, build, cause).getMessage();
             assertTrue(message.contains(cause), message);
         });
     }
@@ -169,12 +200,13 @@ class SecureClusterTest {
         ExecutorService callers = Executors.newFixedThreadPool(32);
         try (Onced onced = builder(Map.of("ONCED_ENDPOINTS", endpoint)).build()) {
             List<Future<Integer>> results = IntStream.range(0, 2 * runs.length())
-                    .mapToObj(i -> callers.submit(() -> onced.once(Call.key("leader-kill", i / 2).waitFor(Rig.PATIENCE), Integer.class, attempt -> {
-                        if (total.incrementAndGet() == 200) {
-                            nodes.get(leader).destroyForcibly().waitFor();
-                        }
-                        return runs.incrementAndGet(i / 2);
-                    })))
+                    .mapToObj(i -> callers.submit(() ->
+                            onced.once(Call.key("leader-kill", i / 2).waitFor(Rig.PATIENCE), Integer.class, attempt -> {
+                                if (total.incrementAndGet() == 200) {
+                                    nodes.get(leader).destroyForcibly().waitFor();
+                                }
+                                return runs.incrementAndGet(i / 2);
+                            })))
                     .toList();
             for (Future<Integer> result : results) {
                 assertEquals(1, result.get());

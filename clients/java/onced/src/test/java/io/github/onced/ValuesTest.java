@@ -55,8 +55,17 @@ class ValuesTest {
 
     record Line(BigDecimal amount, Optional<String> note) {}
 
-    record Receipt(UUID id, Instant at, ZonedDateTime zoned, OffsetDateTime offset, Duration took, List<Line> lines,
-            Map<Integer, LocalDate> due, Set<TimeUnit> units, BigInteger large, double zero) {}
+    record Receipt(
+            UUID id,
+            Instant at,
+            ZonedDateTime zoned,
+            OffsetDateTime offset,
+            Duration took,
+            List<Line> lines,
+            Map<Integer, LocalDate> due,
+            Set<TimeUnit> units,
+            BigInteger large,
+            double zero) {}
 
     static final Receipt RECEIPT = new Receipt(
             UUID.randomUUID(),
@@ -65,7 +74,8 @@ class ValuesTest {
             OffsetDateTime.parse("2026-01-02T03:04+05:30"),
             Duration.ofNanos(1),
             Stream.of("10.50", "0.00", "1E+3", "1E-30", "12345678901234567890.123456789012345678900", "100")
-                    .map(amount -> new Line(new BigDecimal(amount), Optional.of("é😀\n"))).toList(),
+                    .map(amount -> new Line(new BigDecimal(amount), Optional.of("é😀\n")))
+                    .toList(),
             Map.of(7, LocalDate.of(2026, 1, 2)),
             Set.of(TimeUnit.DAYS, TimeUnit.HOURS),
             BigInteger.TEN.pow(30),
@@ -86,7 +96,8 @@ class ValuesTest {
     @Test
     void standardTypesReplayEqualWithoutAWarning() {
         assertEquals(List.of(RECEIPT), replayed(rig.onced, new ResultType<List<Receipt>>() {}, List.of(RECEIPT)));
-        assertEquals(new BigDecimal("10.50"), replayed(rig.onced, ResultType.of(Object.class), new BigDecimal("10.50")));
+        assertEquals(
+                new BigDecimal("10.50"), replayed(rig.onced, ResultType.of(Object.class), new BigDecimal("10.50")));
         assertEquals(7L, replayed(rig.onced, ResultType.of(Long.class), 7L));
         assertNull(replayed(rig.onced, ResultType.of(Void.class), null));
         assertArrayEquals(new byte[] {-1, 0}, replayed(rig.onced, ResultType.of(byte[].class), new byte[] {-1, 0}));
@@ -115,11 +126,16 @@ class ValuesTest {
     @Test
     void theFirstCallSaysWhatARetryWillLack() {
         Map<Object, String> cases = Map.of(
-                new OneWay(1, 2), "cannot be read back",
-                new Object(), "cannot be written as JSON",
-                "half \ud800", "surrogate",
-                new StringBuilder("x".repeat(100_000)), "too large",
-                new Secret("hunter2"), "[REDACTED]");
+                new OneWay(1, 2),
+                "cannot be read back",
+                new Object(),
+                "cannot be written as JSON",
+                "half \ud800",
+                "surrogate",
+                new StringBuilder("x".repeat(100_000)),
+                "too large",
+                new Secret("hunter2"),
+                "[REDACTED]");
         cases.forEach((value, warning) -> {
             ResultType<Object> type = ResultType.ofType(value.getClass());
             Call call = Rig.call();
@@ -132,25 +148,34 @@ class ValuesTest {
         });
         rig.onced.once(Rig.call(), Object.class, attempt -> RECEIPT);
         assertTrue(rig.told("java.lang.Object will be different"));
-        assertTrue(rig.onced.once(Rig.call(), Pages.class, attempt -> new Pages(List.of(1).iterator())).rest().hasNext());
+        assertTrue(rig.onced
+                .once(Rig.call(), Pages.class, attempt -> new Pages(List.of(1).iterator()))
+                .rest()
+                .hasNext());
     }
 
     record Order(String orderId, BigDecimal amount, Instant at) {}
 
     @Test
     void theApplicationsMapperWritesResultsAndChangesNoDigest() {
-        ObjectMapper two = new ObjectMapper().findAndRegisterModules().setPropertyNamingStrategy(PropertyNamingStrategies.SNAKE_CASE);
+        ObjectMapper two = new ObjectMapper()
+                .findAndRegisterModules()
+                .setPropertyNamingStrategy(PropertyNamingStrategies.SNAKE_CASE);
         var three = tools.jackson.databind.json.JsonMapper.builder()
                 .propertyNamingStrategy(tools.jackson.databind.PropertyNamingStrategies.SNAKE_CASE)
                 .enable(tools.jackson.databind.SerializationFeature.INDENT_OUTPUT)
                 .build();
         Order order = new Order("7", new BigDecimal("10.50"), RECEIPT.at());
-        for (Codec codec : List.of(Codec.jackson(two), Codec.of(three::writeValueAsString, (json, type) -> three.readValue(json, three.constructType(type))))) {
+        for (Codec codec : List.of(
+                Codec.jackson(two),
+                Codec.of(
+                        three::writeValueAsString, (json, type) -> three.readValue(json, three.constructType(type))))) {
             try (Onced onced = Rig.patient(cluster.builder()).codec(codec).build()) {
                 Call call = Rig.call().request(order);
                 onced.once(call, Order.class, attempt -> order);
                 assertEquals(order, onced.once(call, Order.class, attempt -> null));
-                assertEquals("7", rig.onced.once(call, Map.class, attempt -> null).get("order_id"));
+                assertEquals(
+                        "7", rig.onced.once(call, Map.class, attempt -> null).get("order_id"));
             }
         }
         assertEquals(digest(Map.of("a", List.of(1))), digest(three.readTree("{\"a\":[1]}")));
@@ -159,13 +184,20 @@ class ValuesTest {
     @Test
     void theTagsOfOtherLanguagesAreRead() throws Exception {
         Map<String, Object> cases = Map.of(
-                "{'$onced':'decimal','value':'10.50'}", new BigDecimal("10.50"),
-                "{'$onced':'bigint','value':'-9007199254740993'}", -9007199254740993L,
-                "{'$onced':'datetime','value':'2026-10-25T02:30:00+01:00','zone':'Europe/Berlin'}", Instant.parse("2026-10-25T01:30:00Z"),
-                "{'$onced':'duration','value':'-1.500000'}", Duration.ofMillis(-1500),
-                "{'$onced':'set','value':[1,2]}", new HashSet<>(List.of(1, 2)),
-                "{'$onced':'map','value':[[7,'a'],{'b':'c'}]}", new HashMap<>(Map.of("7", "a", "b", "c")));
-        cases.forEach((json, value) -> assertEquals(value, rig.onced.results.decode("key", json.replace('\'', '"'), value.getClass())));
+                "{'$onced':'decimal','value':'10.50'}",
+                new BigDecimal("10.50"),
+                "{'$onced':'bigint','value':'-9007199254740993'}",
+                -9007199254740993L,
+                "{'$onced':'datetime','value':'2026-10-25T02:30:00+01:00','zone':'Europe/Berlin'}",
+                Instant.parse("2026-10-25T01:30:00Z"),
+                "{'$onced':'duration','value':'-1.500000'}",
+                Duration.ofMillis(-1500),
+                "{'$onced':'set','value':[1,2]}",
+                new HashSet<>(List.of(1, 2)),
+                "{'$onced':'map','value':[[7,'a'],{'b':'c'}]}",
+                new HashMap<>(Map.of("7", "a", "b", "c")));
+        cases.forEach((json, value) ->
+                assertEquals(value, rig.onced.results.decode("key", json.replace('\'', '"'), value.getClass())));
         for (JsonNode data : values().get("data")) {
             assertEquals(data, Tags.unwrap(data));
         }
@@ -190,7 +222,9 @@ class ValuesTest {
         JsonNode requests = values().get("requests");
         assertEquals(digest(requests.get(0).get("json")), digest(Set.of(9, 10, "a")));
         assertEquals(digest(requests.get(3).get("json")), digest(new byte[] {-1}));
-        assertEquals(digest(new Roles(new LinkedHashSet<>(List.of("a", "b")))), digest(new Roles(new LinkedHashSet<>(List.of("b", "a")))));
+        assertEquals(
+                digest(new Roles(new LinkedHashSet<>(List.of("a", "b")))),
+                digest(new Roles(new LinkedHashSet<>(List.of("b", "a")))));
         assertEquals(digest(10.5), digest(new BigDecimal("10.50")));
         assertEquals(digest(1000), digest(new BigDecimal("1E+3")));
         assertEquals(digest(0), digest(new BigDecimal("0.00")));
@@ -211,9 +245,14 @@ class ValuesTest {
             int[] letters = random.ints(4, 0, i % 2 == 0 ? 0x80 : 0xd800).toArray();
             request.add(Map.of(new String(letters, 0, 4), i, "😀", true, "\ufb33", false));
         }
-        String json = JacksonCodec.EXACT.writer().with(com.fasterxml.jackson.core.StreamWriteFeature.USE_FAST_DOUBLE_WRITER).writeValueAsString(request);
-        String body = "{\"key\":\"" + Rig.call().storedKey() + "\",\"request\":" + json.replace("4.9E-324", "5e-324") + "}";
-        String reply = rig.send(cluster.endpoints().get(0) + "/v1/namespaces/default/reserve", Map.of(), body).text();
+        String json = JacksonCodec.EXACT
+                .writer()
+                .with(com.fasterxml.jackson.core.StreamWriteFeature.USE_FAST_DOUBLE_WRITER)
+                .writeValueAsString(request);
+        String body =
+                "{\"key\":\"" + Rig.call().storedKey() + "\",\"request\":" + json.replace("4.9E-324", "5e-324") + "}";
+        String reply = rig.send(cluster.endpoints().get(0) + "/v1/namespaces/default/reserve", Map.of(), body)
+                .text();
         assertEquals(digest(request), Json.read(reply).at("/record/requestHash").asText(), reply);
     }
 
@@ -222,8 +261,11 @@ class ValuesTest {
         List<Object> circle = new ArrayList<>();
         circle.add(circle);
         Iterator<Integer> rest = List.of(1).iterator();
-        for (Object request : List.of(new Object(), Double.NaN, "\ud800", circle, new Pages(rest), Stream.of(1), (Runnable) () -> {})) {
-            assertThrows(IllegalArgumentException.class, () -> rig.onced.once(Rig.call().request(request), Void.class, a -> null));
+        for (Object request : List.of(
+                new Object(), Double.NaN, "\ud800", circle, new Pages(rest), Stream.of(1), (Runnable) () -> {})) {
+            assertThrows(
+                    IllegalArgumentException.class,
+                    () -> rig.onced.once(Rig.call().request(request), Void.class, a -> null));
         }
         assertTrue(rest.hasNext());
         assertEquals(List.of(), rig.sent);
@@ -232,9 +274,15 @@ class ValuesTest {
     @Test
     void keysAreThoseOfTheOtherClients() {
         assertEquals("charge:7001", Call.key("charge", 7001).storedKey());
-        assertEquals("sent:368b0956f2e695cc7722fd5ffb33d9e2bf243cbe521ccbbaf21dc1a08295b6a3", Call.key("mail", "änn@example.com").storedKey());
-        assertEquals(Call.key("mail", "ann@dev.null").storedKey(), Call.key("mail:ann@dev.null").storedKey());
-        for (Object part : new Object[] {null, "", " ", "null", "a\nb", new Object(), "id " + new Object(), new int[0], Optional.of(1), Set.of(1)}) {
+        assertEquals(
+                "sent:368b0956f2e695cc7722fd5ffb33d9e2bf243cbe521ccbbaf21dc1a08295b6a3",
+                Call.key("mail", "änn@example.com").storedKey());
+        assertEquals(
+                Call.key("mail", "ann@dev.null").storedKey(),
+                Call.key("mail:ann@dev.null").storedKey());
+        for (Object part : new Object[] {
+            null, "", " ", "null", "a\nb", new Object(), "id " + new Object(), new int[0], Optional.of(1), Set.of(1)
+        }) {
             assertThrows(IllegalArgumentException.class, () -> Call.key("charge", part), String.valueOf(part));
         }
         for (String whole : List.of("charge:", "charge:null", "charge-null")) {
