@@ -100,7 +100,14 @@ func entryOfLevel4(t *testing.T) func(*rand.Rand, *rig) *Entry {
 		case n < 17:
 			text = fmt.Sprintf(`op: OP_RELEASE token: %d`, r.Token)
 		case n < 19:
-			text = fmt.Sprintf(`op: OP_SETTLE reason: "an import" settlements {key: %q verdict: VERDICT_FAILED outcome_digest: "o"}`, key)
+			e := entryOf(t, g, key, `op: OP_NAMESPACE_HOLD reason: "an import"`)
+			for _, text := range []string{
+				fmt.Sprintf(`op: OP_SETTLE reason: "an import" settlements {key: %q verdict: VERDICT_FAILED outcome_digest: "o"}`, key),
+				`op: OP_NAMESPACE_OPEN reason: "imported"`,
+			} {
+				e.Commands = append(e.Commands, entryOf(t, g, key, text).Commands...)
+			}
+			return e
 		default:
 			text = fmt.Sprintf(`op: OP_COMMIT token: %d outcome_digest: "o" response_omitted: true redacted: "/password"`, r.Token)
 		}
