@@ -49,6 +49,11 @@
       <artifactId>spring-jdbc</artifactId>
       <scope>provided</scope>
     </dependency>
+    <dependency>
+      <groupId>org.springframework.kafka</groupId>
+      <artifactId>spring-kafka</artifactId>
+      <scope>provided</scope>
+    </dependency>
     <!-- Boot 3.5 names no version of Jackson 3. -->
     <dependency>
       <groupId>tools.jackson.core</groupId>
@@ -127,6 +132,13 @@
         <spring-boot.version>4.2.0</spring-boot.version>
         <maven.main.skip>true</maven.main.skip>
       </properties>
+      <dependencies>
+        <dependency>
+          <groupId>org.springframework.boot</groupId>
+          <artifactId>spring-boot-kafka</artifactId>
+          <scope>test</scope>
+        </dependency>
+      </dependencies>
     </profile>
   </profiles>
 </project>

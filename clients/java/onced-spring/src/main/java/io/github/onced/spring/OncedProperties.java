@@ -4,6 +4,7 @@ import io.github.onced.Onced;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
+import java.util.Map;
 import java.util.function.Consumer;
 import org.springframework.boot.context.properties.bind.BindHandler;
 import org.springframework.boot.context.properties.bind.Bindable;
@@ -27,7 +28,8 @@ record OncedProperties(
         Duration settleTimeout,
         Boolean discovery,
         Boolean batching,
-        Integer maxConnections) {
+        Integer maxConnections,
+        Map<String, String> kafka) {
 
     /** Refuses an unknown name, except in the environment, which also has the variables of nodes and gateways. */
     static OncedProperties of(Environment environment) {

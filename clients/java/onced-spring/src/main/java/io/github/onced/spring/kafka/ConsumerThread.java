@@ -1,0 +1,101 @@
+package io.github.onced.spring.kafka;
+
+import io.github.onced.Call;
+import java.util.Optional;
+import org.springframework.context.ApplicationEventPublisher;
+import org.springframework.kafka.event.ConsumerStartingEvent;
+import org.springframework.kafka.event.ConsumerStoppedEvent;
+import org.springframework.kafka.listener.AbstractMessageListenerContainer;
+import org.springframework.kafka.support.KafkaUtils;
+
+/** The thread of a consumer that has onced's error handler. */
+final class ConsumerThread {
+    private static final ThreadLocal<ConsumerThread> CURRENT = new ThreadLocal<>();
+
+    /** Passes a container's events on. Those of a consumer's start and end come in its own thread. */
+    record Tracker(ApplicationEventPublisher next) implements ApplicationEventPublisher {
+        @Override
+        public void publishEvent(Object event) {
+            if (event instanceof ConsumerStartingEvent starting
+                    && starting.getSource() instanceof AbstractMessageListenerContainer<?, ?> container
+                    && ErrorHandler.isOurs(container.getCommonErrorHandler())) {
+                CURRENT.set(new ConsumerThread(container));
+            } else if (event instanceof ConsumerStoppedEvent) {
+                CURRENT.remove();
+            }
+            if (next != null) {
+                next.publishEvent(event);
+            }
+        }
+    }
+
+    /** The listener may make no guarded call. The error handler stops its container. */
+    static final class Unsupported extends IllegalStateException {
+        private static final long serialVersionUID = 1L;
+
+        Unsupported(String why) {
+            super(why);
+        }
+    }
+
+    /** Stops the container, and commits nothing. An exception would go to a handler that may skip the record. */
+    static final class Fatal extends Error {
+        private static final long serialVersionUID = 1L;
+
+        Fatal(String message, Throwable cause) {
+            super(message, cause);
+        }
+    }
+
+    private final AbstractMessageListenerContainer<?, ?> container;
+    private final String group;
+    private final Optional<String> unsupported;
+    private String lastKey;
+
+    private ConsumerThread(AbstractMessageListenerContainer<?, ?> container) {
+        this.container = container;
+        this.group = container.getGroupId();
+        this.unsupported = Containers.unsupported(container);
+    }
+
+    static Optional<ConsumerThread> current() {
+        return Optional.ofNullable(CURRENT.get());
+    }
+
+    static ConsumerThread forGuardedCall() {
+        ConsumerThread thread = CURRENT.get();
+        if (thread == null && KafkaUtils.getConsumerGroupId() != null) {
+            throw new Fatal(
+                    "this listener's container lacks onced's error handler, so it could lose records:"
+                            + " pass it to OncedErrorHandling.install after you have configured it, and before it starts",
+                    null);
+        }
+        if (thread == null) {
+            throw new IllegalStateException("KafkaCall works only in the thread that Spring Kafka calls a listener in:"
+                    + " elsewhere the group is unknown, and the offset is committed whatever becomes of the call");
+        }
+        if (thread.unsupported.isPresent()) {
+            throw new Unsupported(thread.unsupported.get());
+        }
+        return thread;
+    }
+
+    /** Returns the container of this one consumer, not its concurrent parent. */
+    AbstractMessageListenerContainer<?, ?> container() {
+        return container;
+    }
+
+    String group() {
+        return group;
+    }
+
+    Call remember(Call call) {
+        lastKey = call.storedKey();
+        return call;
+    }
+
+    /** Returns whether this is the key of the record in hand, and not that of some other call of the listener. */
+    boolean isRecordsKey(String key) {
+        return key != null && key.equals(lastKey);
+    }
+}

@@ -1,0 +1,253 @@
+package io.github.onced.spring.kafka;
+
+import io.github.onced.Failed;
+import io.github.onced.OncedException;
+import io.github.onced.Refused;
+import io.github.onced.Uncertain;
+import java.lang.reflect.InvocationHandler;
+import java.lang.reflect.Method;
+import java.lang.reflect.Proxy;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.stream.Stream;
+import org.apache.commons.logging.Log;
+import org.apache.commons.logging.LogFactory;
+import org.apache.kafka.clients.consumer.Consumer;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
+import org.apache.kafka.clients.consumer.ConsumerRecords;
+import org.apache.kafka.clients.consumer.OffsetAndMetadata;
+import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.errors.RecordDeserializationException;
+import org.springframework.aop.support.AopUtils;
+import org.springframework.core.NestedExceptionUtils;
+import org.springframework.kafka.KafkaException;
+import org.springframework.kafka.listener.AbstractMessageListenerContainer;
+import org.springframework.kafka.listener.CommonErrorHandler;
+import org.springframework.kafka.listener.ContainerProperties.AckMode;
+import org.springframework.kafka.listener.DefaultErrorHandler;
+import org.springframework.kafka.support.serializer.DeserializationException;
+
+/**
+ * The error handler of one container. It takes onced's errors, and passes the others to the handler that the container
+ * had. It is a proxy so that it also passes on the methods that only some versions of Spring Kafka have.
+ */
+final class ErrorHandler implements InvocationHandler {
+    private static final Log LOG = LogFactory.getLog(OncedErrorHandling.class);
+
+    /** How long a consumer stands still for a dead letter. After that only the partition waits. */
+    private static final Duration PATIENCE = Duration.ofSeconds(1);
+
+    /** How long the client may need, after an outage, to record an outcome that it has kept. */
+    private static final Duration KEPT_OUTCOME = Duration.ofSeconds(30);
+
+    private final AbstractMessageListenerContainer<?, ?> container;
+    private final Duration retryNotStartedFor;
+    private final CommonErrorHandler theirs;
+    private final DefaultErrorHandler springs = new DefaultErrorHandler();
+    private final DefaultErrorHandler recovering = new DefaultErrorHandler(this::recover);
+    private final DeadLetters deadLetters;
+    private final Holds holds;
+
+    private ErrorHandler(
+            AbstractMessageListenerContainer<?, ?> container, String deadLetterTopic, Duration retryNotStartedFor) {
+        this.container = container;
+        this.retryNotStartedFor = retryNotStartedFor;
+        theirs = container.getCommonErrorHandler();
+        deadLetters = new DeadLetters(container, deadLetterTopic);
+        holds = new Holds(container, deadLetters);
+        recovering.setResetStateOnRecoveryFailure(false);
+        Containers.futureReturning(container)
+                .ifPresent(adapter -> adapter.setCallbackForAsyncFailure(this::futureFailed));
+    }
+
+    static CommonErrorHandler of(
+            AbstractMessageListenerContainer<?, ?> container, String deadLetterTopic, Duration retryNotStartedFor) {
+        return (CommonErrorHandler) Proxy.newProxyInstance(
+                CommonErrorHandler.class.getClassLoader(),
+                new Class<?>[] {CommonErrorHandler.class},
+                new ErrorHandler(container, deadLetterTopic, retryNotStartedFor));
+    }
+
+    static boolean isOurs(CommonErrorHandler handler) {
+        return handler != null
+                && Proxy.isProxyClass(handler.getClass())
+                && Proxy.getInvocationHandler(handler) instanceof ErrorHandler;
+    }
+
+    @Override
+    @SuppressWarnings("unchecked")
+    public Object invoke(Object proxy, Method method, Object[] args) throws Throwable {
+        List<ConsumerRecord<?, ?>> records = new ArrayList<>();
+        switch (method.getName()) {
+            case "handleOne" -> records.add((ConsumerRecord<?, ?>) args[1]);
+            case "handleRemaining" -> records.addAll((List<ConsumerRecord<?, ?>>) args[1]);
+            case "handleBatch", "handleBatchAndReturnRemaining" ->
+                ((ConsumerRecords<?, ?>) args[1]).forEach(records::add);
+            case "handleOtherException" -> {
+                if (args[0] instanceof RecordDeserializationException unreadable && others() == recovering) {
+                    skip(unreadable, (Consumer<?, ?>) args[1]);
+                    return null;
+                }
+            }
+            case "clearThreadState" -> deadLetters.close(); // a consumer ends
+            case "equals" -> {
+                return proxy == args[0];
+            }
+            default -> {}
+        }
+        if (records.isEmpty()) {
+            return AopUtils.invokeJoinpointUsingReflection(others(), method, args);
+        }
+
+        Exception thrown = (Exception) args[0];
+        Consumer<?, ?> consumer = (Consumer<?, ?>) args[2];
+        Optional<OncedException> error = outermost(thrown, OncedException.class);
+        Optional<ConsumerThread.Unsupported> refusal = outermost(thrown, ConsumerThread.Unsupported.class);
+        if (refusal.isPresent()) {
+            throw stop(refusal.get().getMessage(), thrown, records, consumer);
+        }
+        if (error.isEmpty()) {
+            if (theirs == null && Containers.isTransactional(container)) {
+                // Without a handler the transaction is rolled back, and the AfterRollbackProcessor takes over. It does
+                // not learn of the records that the container has given to this handler.
+                if (method.getName().equals("handleRemaining")) {
+                    seek(records.subList(1, records.size()), consumer);
+                }
+                throw thrown;
+            }
+            return AopUtils.invokeJoinpointUsingReflection(others(), method, args);
+        }
+
+        Optional<String> unsupported = Containers.unsupported(container);
+        boolean handled;
+        if (unsupported.isEmpty()) {
+            handled = settle(error.get(), records.get(0));
+        } else if (Containers.returnsFuture(container)
+                && records.size() == 1
+                && hold(records.get(0)).deadLetter(reason(error.get()), Duration.ofMinutes(1))) {
+            LOG.error(unsupported.get()); // Spring has acknowledged the record, so it cannot wait
+            handled = true;
+        } else {
+            throw stop(unsupported.get(), thrown, records, consumer);
+        }
+        if (method.getName().equals("handleOne")) {
+            return handled;
+        }
+        seek(records.subList(handled ? 1 : 0, records.size()), consumer);
+        if (!handled) { // the container commits the record's offset if this method returns
+            throw new KafkaException("the record will be delivered again", KafkaException.Level.DEBUG, thrown);
+        }
+        return null;
+    }
+
+    /** Returns the handler for errors that are not onced's. A listener that cannot be guarded keeps Spring's. */
+    private CommonErrorHandler others() {
+        if (theirs != null) {
+            return theirs;
+        }
+        return Containers.unsupported(container).isPresent() ? springs : recovering;
+    }
+
+    /** Returns whether the record's offset may be committed. Otherwise its partition is paused. */
+    private boolean settle(OncedException error, ConsumerRecord<?, ?> record) {
+        Next next = Next.after(error);
+        // After another call than the record's own, the rest of the listener may be undone.
+        if (next == Next.DONE
+                && ConsumerThread.current()
+                        .filter(thread -> thread.isRecordsKey(error.key()))
+                        .isPresent()) {
+            LOG.info(record.topic() + "-" + record.partition() + "@" + record.offset() + " was handled before: "
+                    + error.getMessage());
+            return true;
+        }
+        Holds.Hold hold = hold(record);
+        boolean outcomeIsKept = error instanceof Uncertain && hold.hasWaitedFor("unrecorded");
+        boolean waits = next == Next.WAIT
+                || (next == Next.RETRY && !hold.isOverdue(error.code(), retryNotStartedFor))
+                || (outcomeIsKept && !hold.isOverdue(error.code(), KEPT_OUTCOME));
+        if (!waits) {
+            return hold.deadLetter(reason(error), PATIENCE);
+        }
+        hold.pause(error.code(), error.getMessage(), error instanceof Refused r ? r.retryAfter() : Duration.ZERO);
+        return false;
+    }
+
+    /** Takes a record that Spring's default handler has given up, and would skip. */
+    private void recover(ConsumerRecord<?, ?> record, Exception thrown) {
+        String cause = outermost(thrown, DeserializationException.class).isPresent() ? "unreadable" : "listener_error";
+        if (!hold(record).deadLetter(reason(cause, thrown), PATIENCE)) {
+            throw new KafkaException("the record is not on the dead-letter topic yet");
+        }
+    }
+
+    /** Takes a record at which poll has thrown. The consumer's position is still at that record. */
+    private void skip(RecordDeserializationException unreadable, Consumer<?, ?> consumer) {
+        TopicPartition partition = unreadable.topicPartition();
+        if (holds.at(partition, unreadable.offset(), unreadable.timestamp())
+                .deadLetter(reason("unreadable", unreadable), PATIENCE)) {
+            consumer.seek(partition, unreadable.offset() + 1);
+            AckMode mode = container.getContainerProperties().getAckMode();
+            if (mode != AckMode.MANUAL && mode != AckMode.MANUAL_IMMEDIATE) {
+                consumer.commitAsync(Map.of(partition, new OffsetAndMetadata(unreadable.offset() + 1)), null);
+            }
+        }
+    }
+
+    /** Spring Kafka 3 only logs a failed future. Version 4 replaces this callback, and calls the error handler. */
+    private void futureFailed(ConsumerRecord<?, ?> record, RuntimeException thrown) {
+        TopicPartition partition = new TopicPartition(record.topic(), record.partition());
+        LOG.error("the future for " + partition + "@" + record.offset() + " has failed", thrown);
+        outermost(thrown, OncedException.class).ifPresent(error -> {
+            Containers.unsupported(container).ifPresent(LOG::error);
+            deadLetters.send(partition, record.offset(), reason(error));
+        });
+    }
+
+    private KafkaException stop(
+            String why, Exception thrown, List<ConsumerRecord<?, ?>> records, Consumer<?, ?> consumer) {
+        seek(records, consumer);
+        container.stopAbnormally(() -> {});
+        ConsumerRecord<?, ?> first = records.get(0);
+        String message = why + ". It is stopped at " + first.topic() + "-" + first.partition() + "@" + first.offset();
+        if (Containers.isTransactional(container)) {
+            throw new ConsumerThread.Fatal(message, thrown); // the AfterRollbackProcessor could skip the record
+        }
+        LOG.error(message, thrown);
+        return new KafkaException(message, KafkaException.Level.DEBUG, thrown);
+    }
+
+    private Holds.Hold hold(ConsumerRecord<?, ?> record) {
+        return holds.at(new TopicPartition(record.topic(), record.partition()), record.offset(), record.timestamp());
+    }
+
+    private static DeadLetters.Reason reason(OncedException error) {
+        return new DeadLetters.Reason(
+                error.key(), error instanceof Failed ? "failed" : error.code(), error.getMessage());
+    }
+
+    private static DeadLetters.Reason reason(String cause, Exception thrown) {
+        return new DeadLetters.Reason(
+                null, cause, NestedExceptionUtils.getMostSpecificCause(thrown).toString());
+    }
+
+    /** Has the next poll return these records again. */
+    private static void seek(List<ConsumerRecord<?, ?>> records, Consumer<?, ?> consumer) {
+        Map<TopicPartition, Long> first = new HashMap<>();
+        records.forEach(r -> first.putIfAbsent(new TopicPartition(r.topic(), r.partition()), r.offset()));
+        first.keySet().retainAll(consumer.assignment());
+        first.forEach(consumer::seek);
+    }
+
+    /** An inner error of onced is that of a nested call, which the outer one has already taken into account. */
+    private static <T> Optional<T> outermost(Throwable thrown, Class<T> type) {
+        return Stream.iterate(thrown, t -> t != null, Throwable::getCause)
+                .limit(100) // causes can form a circle
+                .filter(type::isInstance)
+                .map(type::cast)
+                .findFirst();
+    }
+}

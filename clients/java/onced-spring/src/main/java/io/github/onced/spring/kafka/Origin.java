@@ -1,0 +1,31 @@
+package io.github.onced.spring.kafka;
+
+import java.nio.charset.StandardCharsets;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
+import org.apache.kafka.common.header.Header;
+
+/** Where a message was first published. A dead letter carries this along, so it keeps its key when it is sent again. */
+record Origin(String topic, int partition, long offset, long timestamp) {
+    static final String HEADER = "onced-origin";
+    private static final Pattern FORM = Pattern.compile("([\\w.-]{1,249}):(\\d{1,9}):(\\d{1,18}):(-1|\\d{1,18})");
+
+    static Origin of(ConsumerRecord<?, ?> record) {
+        Header header = record.headers().lastHeader(HEADER);
+        if (header == null) {
+            return new Origin(record.topic(), record.partition(), record.offset(), record.timestamp());
+        }
+        Matcher m = FORM.matcher(header.value() == null ? "" : new String(header.value(), StandardCharsets.UTF_8));
+        if (!m.matches()) {
+            throw new IllegalArgumentException("the header " + HEADER + " must be TOPIC:PARTITION:OFFSET:TIMESTAMP");
+        }
+        return new Origin(
+                m.group(1), Integer.parseInt(m.group(2)), Long.parseLong(m.group(3)), Long.parseLong(m.group(4)));
+    }
+
+    @Override
+    public String toString() {
+        return topic + ":" + partition + ":" + offset + ":" + timestamp;
+    }
+}

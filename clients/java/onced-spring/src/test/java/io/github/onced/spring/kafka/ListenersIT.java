@@ -1,0 +1,195 @@
+package io.github.onced.spring.kafka;
+
+import static io.github.onced.spring.kafka.Parts.awaitCommitted;
+import static io.github.onced.spring.kafka.Parts.header;
+import static io.github.onced.spring.kafka.Parts.send;
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+import static org.junit.jupiter.params.provider.Arguments.arguments;
+
+import io.github.onced.Call;
+import io.github.onced.Failed;
+import io.github.onced.Onced;
+import io.github.onced.spring.Once;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.stream.Stream;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.Arguments;
+import org.junit.jupiter.params.provider.MethodSource;
+import org.springframework.beans.factory.annotation.Autowired;
+import org.springframework.boot.SpringApplication;
+import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.context.annotation.Bean;
+import org.springframework.kafka.annotation.KafkaHandler;
+import org.springframework.kafka.annotation.KafkaListener;
+import org.springframework.kafka.annotation.RetryableTopic;
+import org.springframework.kafka.config.ConcurrentKafkaListenerContainerFactory;
+import org.springframework.kafka.listener.KafkaListenerErrorHandler;
+import org.springframework.kafka.listener.MessageListener;
+import org.springframework.kafka.support.Acknowledgment;
+import org.springframework.scheduling.annotation.Async;
+
+/** Annotated listeners in Spring Boot applications. */
+class ListenersIT {
+    private static final String KEY = "@kafkaCall.of(#record, #record.key())";
+    private static final List<String> EFFECTS = new CopyOnWriteArrayList<>();
+
+    private final String topic = Parts.topic(1);
+    private final String group = Parts.unique("group");
+
+    ListenersIT() throws Exception {
+        EFFECTS.clear();
+    }
+
+    @EnableAutoConfiguration
+    static class Application {
+        @Bean
+        KafkaListenerErrorHandler swallow() {
+            return (message, error) -> null;
+        }
+    }
+
+    private ConfigurableApplicationContext run(Class<?> listener, String... more) {
+        List<String> arguments = new ArrayList<>(Parts.bootArguments());
+        arguments.addAll(List.of("--topic=" + topic, "--spring.kafka.consumer.group-id=" + group));
+        arguments.addAll(List.of(more));
+        arguments.add("--logging.level.org.springframework.boot=off"); // the refusals that are expected
+        return SpringApplication.run(new Class<?>[] {Application.class, listener}, arguments.toArray(String[]::new));
+    }
+
+    static class Good {
+        @KafkaListener(topics = "${topic}")
+        @Once(key = KEY)
+        public void on(ConsumerRecord<String, String> record) {
+            EFFECTS.add(record.value());
+            if (record.value().equals("bad")) {
+                throw new Failed("declined");
+            }
+        }
+    }
+
+    @Test
+    void anAnnotatedListenerNeedsNoSetup() throws Exception {
+        Parts.create(group + ".dead", 1, Map.of());
+        send(topic, 0, "a", "bad", "a", "bad", "b");
+        try (var application = run(Good.class, "--onced.kafka.dead-letter-topic={group}.dead")) {
+            awaitCommitted(group, 5);
+            assertThat(EFFECTS).containsExactly("a", "bad", "b");
+            assertThat(Parts.read(group + ".dead"))
+                    .extracting(letter -> header(letter, "onced-key"))
+                    .hasSize(2)
+                    .containsOnly("kafka:" + group + ":" + topic + ":bad");
+
+            var later = application
+                    .getBean(ConcurrentKafkaListenerContainerFactory.class)
+                    .createContainer(topic);
+            later.getContainerProperties().setGroupId(group + "-later");
+            later.setupMessageListener((MessageListener<?, ?>)
+                    record -> EFFECTS.add(KafkaCall.of(record, "id").storedKey()));
+            later.start();
+            Parts.await("a container made later has run", () -> EFFECTS.size() == 8 || !later.isRunning());
+            later.stop();
+            assertThat(EFFECTS).contains("kafka:" + group + "-later:" + topic + ":id");
+        }
+    }
+
+    static class FutureWithItsOwnKey {
+        @Autowired
+        Onced onced;
+
+        @KafkaListener(topics = "${topic}")
+        public CompletableFuture<Void> on(ConsumerRecord<String, String> record) {
+            return onced.onceAsync(Call.key(record.topic(), record.key()), Void.class, attempt -> {
+                throw new Failed("declined");
+            });
+        }
+    }
+
+    @Test
+    void theFailureOfAReturnedFutureIsADeadLetter() throws Exception {
+        send(topic, 0, "a", "b");
+        try (var application = run(FutureWithItsOwnKey.class, "--spring.kafka.listener.poll-timeout=200ms")) {
+            Parts.await(
+                    "both are dead letters", () -> Parts.read(topic + "-dlt").size() >= 2);
+            assertThat(Parts.read(topic + "-dlt")).extracting(Parts::text).containsOnly("a", "b");
+            assertThat(application.isRunning()).isTrue();
+        }
+    }
+
+    static class NoGroupInKey {
+        @KafkaListener(topics = "${topic}")
+        @Once(key = "#id")
+        public void on(String id) {}
+    }
+
+    @KafkaListener(topics = "${topic}")
+    static class Handlers {
+        @KafkaHandler
+        @Once(key = "#id")
+        public void on(String id) {}
+    }
+
+    static class Future {
+        @KafkaListener(topics = "${topic}")
+        @Once(key = KEY)
+        public CompletableFuture<String> on(ConsumerRecord<String, String> record) {
+            return new CompletableFuture<>();
+        }
+    }
+
+    static class Retryable {
+        @RetryableTopic(attempts = "2")
+        @KafkaListener(topics = "${topic}")
+        @Once(key = KEY)
+        public void on(ConsumerRecord<String, String> record) {}
+    }
+
+    static class Acknowledging {
+        @KafkaListener(topics = "${topic}")
+        @Once(key = KEY)
+        public void on(ConsumerRecord<String, String> record, Acknowledgment ack) {}
+    }
+
+    static class Swallowing {
+        @KafkaListener(topics = "${topic}", errorHandler = "swallow")
+        @Once(key = KEY)
+        public void on(ConsumerRecord<String, String> record) {}
+    }
+
+    static class Elsewhere {
+        @Async
+        @KafkaListener(topics = "${topic}")
+        @Once(key = KEY)
+        public void on(ConsumerRecord<String, String> record) {}
+    }
+
+    static Stream<Arguments> unsafe() {
+        String none = "--nothing";
+        return Stream.of(
+                arguments(Good.class, "--spring.kafka.listener.type=batch", "it is a batch listener"),
+                arguments(Good.class, "--spring.kafka.consumer.enable-auto-commit=true", "enable.auto.commit off"),
+                arguments(Good.class, "--spring.kafka.listener.async-acks=true", "async-acks off"),
+                arguments(Good.class, "--spring.kafka.producer.transaction-id-prefix=t", "a transaction manager"),
+                arguments(Good.class, "--onced.kafka.dead-letter-topik=dead", "dead-letter-topik"),
+                arguments(NoGroupInKey.class, none, "its key lacks the consumer group"),
+                arguments(Handlers.class, none, "its key lacks the consumer group"),
+                arguments(Future.class, none, "it returns a future"),
+                arguments(Retryable.class, none, "remove @RetryableTopic"),
+                arguments(Acknowledging.class, none, "let the container acknowledge"),
+                arguments(Swallowing.class, none, "its errorHandler"),
+                arguments(Elsewhere.class, none, "@Async"));
+    }
+
+    @ParameterizedTest
+    @MethodSource
+    void unsafe(Class<?> listener, String argument, String why) {
+        assertThatThrownBy(() -> run(listener, argument).close()).hasStackTraceContaining(why);
+    }
+}

@@ -1,0 +1,269 @@
+package io.github.onced.spring.kafka;
+
+import static io.github.onced.spring.kafka.Parts.await;
+import static io.github.onced.spring.kafka.Parts.header;
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static org.assertj.core.api.Assertions.assertThat;
+
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.ObjectMapper;
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.ArrayList;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Set;
+import java.util.stream.IntStream;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.assertj.core.api.SoftAssertions;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.CleanupMode;
+import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.api.parallel.Isolated;
+import org.springframework.boot.SpringBootVersion;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.datasource.SingleConnectionDataSource;
+
+/** Kills consumers and the cluster's leader under load, and counts rows in a table that has no unique constraint. */
+@Isolated
+class ProofIT {
+    private static final boolean LONG = "1".equals(System.getenv("ONCED_LONG"));
+    private static final int MESSAGES = LONG ? 5000 : 600;
+    private static final List<String> FAULTS = LONG
+            ? List.of("kill", "leader", "kill", "stop", "both", "kill", "leader", "stop", "both", "kill")
+            : List.of("leader", "kill");
+    private static final List<String> GROUPS = List.of("tx-a", "tx-b", "plain-a", "plain-b");
+    private static final int PARTITIONS = 6;
+
+    @TempDir(cleanup = CleanupMode.ON_SUCCESS)
+    Path logs;
+
+    private final String topic = Parts.topic(PARTITIONS);
+    private final SingleConnectionDataSource database = new SingleConnectionDataSource(Parts.JDBC, true);
+    private final JdbcTemplate sql = new JdbcTemplate(database);
+    private final List<Consumer> started = new ArrayList<>();
+    private int sent;
+
+    ProofIT() throws Exception {}
+
+    private record Consumer(Process process, Path log) {
+        long said(String text) throws IOException {
+            return new String(Files.readAllBytes(log), UTF_8)
+                    .lines()
+                    .filter(line -> line.contains(text))
+                    .count();
+        }
+
+        void awaitSaid(String text, long before) throws Exception {
+            await("'" + text + "' is in " + log, () -> {
+                assertThat(process.isAlive()).as(log + " is alive").isTrue();
+                return said(text) > before;
+            });
+        }
+
+        void tell(String line) throws Exception {
+            long before = said("obeyed " + line);
+            process.getOutputStream().write((line + "\n").getBytes(UTF_8));
+            process.getOutputStream().flush();
+            awaitSaid("obeyed " + line, before);
+        }
+    }
+
+    @AfterEach
+    void end() {
+        started.forEach(consumer -> consumer.process.destroyForcibly().onExit().join());
+        database.destroy();
+    }
+
+    @Test
+    void nothingIsLostAndNothingRunsTwice() throws Exception {
+        sql.execute("CREATE TABLE IF NOT EXISTS handled (consumer_group text, id text, redrives int)");
+        sql.execute("CREATE TABLE IF NOT EXISTS onced_effects (effect_id text PRIMARY KEY, outcome text,"
+                + " created_at timestamptz NOT NULL DEFAULT now())");
+        List<Consumer> alive = new ArrayList<>(List.of(start(), start()));
+        int wave = MESSAGES / FAULTS.size();
+        for (String fault : FAULTS) {
+            for (Consumer consumer : alive) {
+                consumer.tell("thaw"); // it has started
+            }
+            // The oldest consumer is caught inside its work. The faults hit the others wherever they are.
+            Consumer victim = alive.get(0);
+            await("it has partitions in each group", () -> hasPartitions(victim));
+            long rows = rows();
+            send(wave / 2);
+            await("the consumers are at work", () -> rows() > rows + wave / 4);
+            long tx = victim.said("frozen tx");
+            long plain = victim.said("frozen plain");
+            victim.tell("freeze");
+            send(wave - wave / 2);
+            victim.awaitSaid("frozen tx", tx);
+            victim.awaitSaid("frozen plain", plain);
+
+            String leader = fault.equals("leader") || fault.equals("both") ? cluster("leader") : null;
+            if (leader != null) {
+                cluster("kill", leader);
+            }
+            if (fault.equals("leader") || fault.equals("stop")) {
+                victim.tell("thaw");
+            }
+            if (!fault.equals("leader")) {
+                ProcessHandle process = victim.process.toHandle(); // which leaves its input open
+                assertThat(fault.equals("stop") ? process.destroy() : process.destroyForcibly())
+                        .isTrue();
+                victim.process.waitFor();
+                alive.remove(0);
+                alive.add(start());
+            }
+            if (leader != null) {
+                await("another node leads", () -> !cluster("leader").equals(leader));
+                cluster("restart", leader);
+            }
+        }
+        for (String group : GROUPS) {
+            Parts.awaitCommitted(topic + "-" + group, MESSAGES);
+        }
+        SoftAssertions.assertSoftly(this::check);
+    }
+
+    private void check(SoftAssertions softly) {
+        Set<String> all = new HashSet<>(
+                IntStream.range(0, MESSAGES).mapToObj(i -> "m-" + i).toList());
+        var letters = Parts.read(topic + "-dlt");
+        for (String name : GROUPS) {
+            String group = topic + "-" + name;
+            List<String> rows =
+                    sql.queryForList("SELECT id FROM handled WHERE consumer_group = ?", String.class, group);
+            var dead = letters.stream()
+                    .filter(letter -> header(letter, "onced-group").equals(group))
+                    .toList();
+            Set<String> lost = new HashSet<>(all);
+            rows.forEach(lost::remove);
+            dead.forEach(letter -> lost.remove(Parts.text(letter)));
+            List<String> committed = new ArrayList<>();
+            List<String> left = new ArrayList<>();
+            for (JsonNode record : records((name.endsWith("a") ? "kafka:" : "kafka-at:") + group + ":")) {
+                (record.path("status").asText().equals("committed") ? committed : left)
+                        .add(record.path("key").asText());
+            }
+            int twice = rows.size() - new HashSet<>(rows).size();
+            System.out.printf(
+                    "Boot %s, %s: %d messages, %d rows, %d twice, %d lost, %d dead letters, %d keys left%n",
+                    SpringBootVersion.getVersion(),
+                    name,
+                    MESSAGES,
+                    rows.size(),
+                    twice,
+                    lost.size(),
+                    dead.size(),
+                    left.size());
+
+            softly.assertThat(twice).as(name + ": rows written twice").isZero();
+            softly.assertThat(lost).as(name + ": messages lost").isEmpty();
+            softly.assertThat(committed.size() + left.size())
+                    .as(name + ": keys")
+                    .isEqualTo(MESSAGES);
+            if (name.startsWith("tx")) {
+                softly.assertThat(rows.size()).as(name + ": rows").isEqualTo(MESSAGES);
+                softly.assertThat(left).as(name + ": keys left").isEmpty();
+            } else {
+                softly.assertThat(dead.stream().map(letter -> header(letter, "onced-key")))
+                        .as(name + ": the dead letters name each key that is left")
+                        .containsAll(left);
+            }
+        }
+
+        // The faults must have hit something.
+        long redriven = sql.queryForObject(
+                "SELECT count(*) FROM handled WHERE consumer_group LIKE ? AND redrives > 0", Long.class, topic + "%");
+        long uncertain = letters.stream()
+                .filter(letter -> header(letter, "onced-cause").equals("idempotency_uncertain"))
+                .count();
+        long kills = FAULTS.stream()
+                .filter(f -> f.equals("kill") || f.equals("both"))
+                .count();
+        System.out.printf(
+                "faults %s: %d rows come from a redrive, %d keys became uncertain%n", FAULTS, redriven, uncertain);
+        softly.assertThat(redriven).as("rows from a redrive").isGreaterThanOrEqualTo((kills + 1) / 2);
+        softly.assertThat(uncertain).as("uncertain dead letters").isGreaterThanOrEqualTo(kills);
+    }
+
+    private boolean hasPartitions(Consumer consumer) throws Exception {
+        List<String> groups = GROUPS.stream().map(name -> topic + "-" + name).toList();
+        return Parts.ADMIN.describeConsumerGroups(groups).describedGroups().values().stream()
+                .allMatch(group -> group.toCompletionStage()
+                        .thenApply(found -> found.members().stream()
+                                .anyMatch(member -> member.clientId().startsWith(consumer.log.getFileName() + "-")
+                                        && !member.assignment()
+                                                .topicPartitions()
+                                                .isEmpty()))
+                        .exceptionally(notYet -> false)
+                        .toCompletableFuture()
+                        .join());
+    }
+
+    private long rows() {
+        return sql.queryForObject("SELECT count(*) FROM handled", Long.class);
+    }
+
+    private void send(int count) throws Exception {
+        List<ProducerRecord<byte[], byte[]>> records = new ArrayList<>();
+        for (int i = 0; i < count; i++, sent++) {
+            byte[] id = ("m-" + sent).getBytes(UTF_8);
+            records.add(new ProducerRecord<>(topic, sent % PARTITIONS, id, id));
+        }
+        Parts.send(records);
+    }
+
+    private Consumer start() throws IOException {
+        Path log = logs.resolve("consumer-" + started.size());
+        List<String> command = new ArrayList<>(List.of(
+                Path.of(System.getProperty("java.home"), "bin", "java").toString(),
+                "-Xmx256m",
+                "-XX:TieredStopAtLevel=1",
+                "-XX:+UseSerialGC",
+                "-XX:-UsePerfData",
+                "-cp",
+                System.getProperty("java.class.path"),
+                ProofConsumer.class.getName(),
+                "--topic=" + topic,
+                "--spring.kafka.consumer.client-id=" + log.getFileName(),
+                "--logging.level.org.apache.kafka.common.utils=error", // the groups share that id
+                // Shorter than the lease, so that the next consumer finds the key in flight.
+                "--spring.kafka.consumer.properties.session.timeout.ms=5000",
+                "--spring.kafka.consumer.properties.heartbeat.interval.ms=500"));
+        command.addAll(Parts.bootArguments());
+        Process process = new ProcessBuilder(command)
+                .redirectErrorStream(true)
+                .redirectOutput(log.toFile())
+                .start();
+        started.add(new Consumer(process, log));
+        return started.get(started.size() - 1);
+    }
+
+    private static JsonNode records(String prefix) {
+        try {
+            String json = run(Parts.variable("ONCED_BIN"), "key", "ls", "--all", "--prefix", prefix, "-o", "json");
+            return new ObjectMapper().readTree(json).path("records");
+        } catch (Exception e) {
+            throw new AssertionError(e);
+        }
+    }
+
+    private static String cluster(String... arguments) throws Exception {
+        List<String> command = new ArrayList<>(List.of("../../../scripts/cluster.sh"));
+        command.addAll(List.of(arguments));
+        return run(command.toArray(String[]::new));
+    }
+
+    private static String run(String... command) throws Exception {
+        Process process = new ProcessBuilder(command).start();
+        String output = new String(process.getInputStream().readAllBytes(), UTF_8);
+        String errors = new String(process.getErrorStream().readAllBytes(), UTF_8);
+        assertThat(process.waitFor())
+                .as(String.join(" ", command) + ": " + errors)
+                .isZero();
+        return output.strip();
+    }
+}
