@@ -7,9 +7,10 @@ usage() {
 	cat <<'USAGE'
 usage: bench.sh COMMAND [ARGUMENTS]
 
-  targets   everything that peers measures, and the part size: a join and a sweep
-            of a million records, against a release. Ends with the table of all
-            targets. About 16 minutes. The arguments of peers, and
+  targets   everything that peers measures; the part size: a join and a sweep
+            of a million records, against a release; and the part steady: two
+            million records that turn over. Ends with the table of all
+            targets. About 25 minutes. The arguments of peers, and
             --keep DIR       keep the filled clusters there, for later runs
   peers     onced's clients and gateway beside etcd, Valkey, PostgreSQL and nginx,
             each asked in turn. About 14 minutes on a quiet machine. Writes each
@@ -39,7 +40,8 @@ usage: bench.sh COMMAND [ARGUMENTS]
   scale     onced by the records it holds, by its nodes, and by what fails. A full
             run takes about 35 minutes on a quiet machine, and 60 GB of disk.
             Arguments: --quick, --records LIST, --nodes LIST, --only PARTS,
-            -o FILE; --help tells more
+            -o FILE; --help tells more. -large N measures one node with N
+            records instead, and -keep DIR keeps its data for a day's later runs
   secure    the processor time that credentials and TLS cost a call, held against
             their limits; about five minutes. ROUNDS (7) and LENGTH (4s) are variables
   age       three nodes whose data turns over twenty times; five minutes. Fails

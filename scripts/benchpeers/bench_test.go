@@ -272,7 +272,7 @@ func TestTheTablesAreTheCommands(t *testing.T) {
 	if targets, err := docblock.Bench.Check("TARGETS.md"); err != nil || !slices.Contains(targets, "targets") {
 		t.Errorf("TARGETS.md has the blocks %v: %v", targets, err)
 	}
-	for _, b := range append(wholeReport().blocks(), tables{name: partSize}) {
+	for _, b := range append(wholeReport().blocks(), tables{name: partSize}, tables{name: partSteady}) {
 		if !slices.Contains(names, b.name) {
 			t.Errorf("no place for %s", b.name)
 		}

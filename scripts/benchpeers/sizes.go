@@ -38,22 +38,9 @@ func sizes(ctx context.Context, o options) ([]target, error) {
 	if o.quick {
 		records = "20000"
 	}
-	file, err := os.CreateTemp("", "onced-bench-sizes-*.json")
-	if err != nil {
-		return nil, err
-	}
-	defer file.Close()
-	cmd := exec.CommandContext(ctx, "scripts/bench.sh", "scale", "-onced", o.onced, "-released", released+"/onced",
-		"-records", records, "-rounds", strconv.Itoa(o.rounds), "-keep", o.keep, "-o", file.Name())
-	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // it has nodes to stop
-	if err := cmd.Run(); err != nil {
-		return nil, fmt.Errorf("bench.sh scale: %w", err)
-	}
-	fmt.Fprintf(os.Stderr, "raw figures: %s\n", file.Name())
 	var r sizeReport
-	if err := json.NewDecoder(file).Decode(&r); err != nil {
-		return nil, fmt.Errorf("%s: %w", file.Name(), err)
+	if err := scale(ctx, o, &r, "-released", released+"/onced", "-records", records, "-keep", o.keep); err != nil {
+		return nil, err
 	}
 	targets, err := r.targets()
 	if err != nil {
@@ -65,6 +52,26 @@ func sizes(ctx context.Context, o options) ([]target, error) {
 		err = docblock.Bench.Write(o.document, partSize, table)
 	}
 	return targets, err
+}
+
+// scale runs scripts/benchscale, and reads the file that it writes.
+func scale(ctx context.Context, o options, report any, args ...string) error {
+	file, err := os.CreateTemp("", "onced-bench-sizes-*.json")
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	cmd := exec.CommandContext(ctx, "scripts/bench.sh", append([]string{"scale", "-onced", o.onced, "-rounds", strconv.Itoa(o.rounds), "-o", file.Name()}, args...)...)
+	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // it has nodes to stop
+	if err := cmd.Run(); err != nil {
+		return fmt.Errorf("bench.sh scale: %w", err)
+	}
+	fmt.Fprintf(os.Stderr, "raw figures: %s\n", file.Name())
+	if err := json.NewDecoder(file).Decode(report); err != nil {
+		return fmt.Errorf("%s: %w", file.Name(), err)
+	}
+	return nil
 }
 
 // table lists the medians of both versions.

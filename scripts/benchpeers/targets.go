@@ -65,6 +65,7 @@ var longParts = []struct {
 	measure func(context.Context, options) ([]target, error)
 }{
 	{partSize, sizes},
+	{partSteady, steady},
 }
 
 // compare measures the chosen parts, and ends with the table of their targets. If a part

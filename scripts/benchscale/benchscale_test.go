@@ -164,7 +164,7 @@ time=2026-11-30T22:18:34.908Z level=INFO msg="snapshot complete up to" node=n1 c
 // TestDocument checks that the table in docs/BENCHMARKS.md was not changed by hand.
 func TestDocument(t *testing.T) {
 	t.Parallel()
-	if names, err := docblock.Bench.Check("../../docs/BENCHMARKS.md"); err != nil || !slices.Contains(names, "scale") {
+	if names, err := docblock.Bench.Check("../../docs/BENCHMARKS.md"); err != nil || !slices.Contains(names, "scale") || !slices.Contains(names, "large") {
 		t.Errorf("blocks %v: %v", names, err)
 	}
 }

@@ -42,6 +42,7 @@ func (r *runner) steadyState(ctx context.Context) (*steadyReport, error) {
 		}
 		return records >= float64(size) && lag < 1, nil
 	}
+	r.say("steady: warming up")
 	first, err := c.takeTurn(ctx, newKeys, 0, restored)
 	if err != nil {
 		return nil, err
@@ -69,7 +70,7 @@ func (r *runner) steadyState(ctx context.Context) (*steadyReport, error) {
 	if err := r.reportMemory(c); err != nil {
 		return nil, err
 	}
-	if fewest < float64(r.turning) || removed < 0.95*added {
+	if fewest < float64(r.turning) || added-removed > together(k.old).rate() { // the last look of a turn comes a little late
 		err = fmt.Errorf("that was no steady state of %d records:\n%s", r.turning, r.table.markdown(r.setting()))
 	}
 	return &steadyReport{r.table.markdown(r.setting()), k.ratios()}, err

@@ -147,7 +147,7 @@ func (r *runner) young(ctx context.Context, nodes int, length time.Duration) (tu
 	if err != nil {
 		return turn{}, err
 	}
-	t, err := c.takeTurn(ctx, newKeys, time.Second, lasting(length))
+	t, err := c.takeTurn(ctx, newKeys, r.warmup, lasting(length))
 	return t, errors.Join(err, r.drop(c))
 }
 
