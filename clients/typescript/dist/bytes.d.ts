@@ -5,7 +5,7 @@ export declare function latin1(text: string): Uint8Array;
 export declare function fromLatin1(bytes: Uint8Array): string;
 export declare const base64: (bytes: Uint8Array) => string;
 /** Returns base64 in groups that are too short for redaction to take them for a secret. */
-export declare const grouped: (bytes: Uint8Array) => string;
+export declare function grouped(bytes: Uint8Array): string;
 export declare const ungrouped: (text: string) => Uint8Array;
 export declare function concat(list: Uint8Array[]): Uint8Array;
 /** Joins parts, each with its length, so that different lists never have the same bytes. */

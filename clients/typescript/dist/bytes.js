@@ -1,4 +1,5 @@
 // Conversions between bytes and text.
+import { nodeBuffer } from "./platform.js";
 let encoder, decoder;
 export const utf8 = (text) => (encoder ??= new TextEncoder()).encode(text);
 /** Returns the text of valid UTF-8, including a byte order mark, otherwise undefined. */
@@ -22,9 +23,15 @@ export function fromLatin1(bytes) {
         text += Reflect.apply(String.fromCharCode, undefined, bytes.subarray(at, at + 8192));
     return text;
 }
-export const base64 = (bytes) => btoa(fromLatin1(bytes));
+export const base64 = (bytes) => nodeBuffer()?.from(bytes).toString("base64") ?? btoa(fromLatin1(bytes));
 /** Returns base64 in groups that are too short for redaction to take them for a secret. */
-export const grouped = (bytes) => base64(bytes).replace(/.{12}(?=.)/g, "$& ");
+export function grouped(bytes) {
+    const dense = base64(bytes);
+    let text = dense.slice(0, 12);
+    for (let at = 12; at < dense.length; at += 12)
+        text += ` ${dense.slice(at, at + 12)}`;
+    return text;
+}
 export const ungrouped = (text) => latin1(atob(text.replace(/ /g, "")));
 export function concat(list) {
     const all = new Uint8Array(list.reduce((sum, b) => sum + b.length, 0));

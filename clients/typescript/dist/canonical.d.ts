@@ -6,3 +6,5 @@ export declare const MAX_DEPTH = 64;
 export declare function canonical(value: any, depth?: number): string;
 /** Returns the digest with which the cluster compares requests. */
 export declare const digest: (request: unknown) => Promise<string>;
+/** Like digest, but undefined if that needs Web Crypto. */
+export declare function digestAtOnce(request: unknown): string | undefined;

@@ -7,9 +7,9 @@ import { Hold, mayBeRounded, replay, warnRedacted, warnRounded } from "./hold.js
 import { Verbatim, memberText } from "./jsontext.js";
 import { API_KEY, KEY_REMEDY } from "./keys.js";
 import { Unreadable } from "./nodes.js";
-import { holder, now, randomId, sleep } from "./platform.js";
+import { holder, merged, now, randomId, randomIdAtOnce, sleep } from "./platform.js";
 import { settler, untilKnown } from "./probe.js";
-import { requestDigest } from "./request.js";
+import { requestDigest, requestDigestAtOnce } from "./request.js";
 const LARGEST = 1 << 20; // bytes that a node accepts
 const LAST_TRY = 1000; // ms that idle gives the outcomes that are not recorded yet
 const MOST_DOUBTS = 20_000; // attempts that are remembered
@@ -36,7 +36,7 @@ export class Cluster {
     }
     /** Returns a Warn that names an operation. */
     warnAbout(operation) {
-        return (message, cause) => this.warn(operation ? `${operation}: ${message}` : message, cause);
+        return operation ? (message, cause) => this.warn(`${operation}: ${message}`, cause) : this.warn;
     }
     /** Runs work in the background. */
     start(work) {
@@ -95,10 +95,10 @@ export class Cluster {
         }
     }
     /** Returns a Hold if the caller must do the work, otherwise the record. */
-    async claim(call) {
-        const { probe } = call;
-        if (!probe)
-            return this.claimOnce(call);
+    claim(call) {
+        return call.probe ? this.claimAsking(call, call.probe) : this.claimOnce(call);
+    }
+    async claimAsking(call, probe) {
         settler(this, probe); // throws at once if the probe is not valid
         return this.claimOnce(call).catch(async (e) => {
             if (!(e instanceof Uncertain) || !(await untilKnown(this, call, probe, e)))
@@ -115,9 +115,11 @@ export class Cluster {
         return claim.finally(() => this.claiming.delete(claim));
     }
     async take(call) {
-        const reserve = { key: call.key, operation: call.operation ?? "", holder: await holder(), ...call.more };
+        const reserve = { key: call.key, operation: call.operation ?? "", holder: await holder() };
+        if (call.more)
+            Object.assign(reserve, call.more);
         try {
-            reserve.requestHash = await requestDigest(call.request, this.warnAbout(call.operation));
+            reserve.requestHash = requestDigestAtOnce(call.request) ?? (await requestDigest(call.request, this.warnAbout(call.operation)));
         }
         catch (e) {
             throw refused("invalid_request", e.message, { cause: e });
@@ -131,7 +133,7 @@ export class Cluster {
         const waitUntil = now() + ms(call.wait ?? 0), deadline = waitUntil + this.budget;
         // Generated for this call, and never taken from the caller: a second call with the same
         // attemptId would get the first one's claim, and repeat what may already have run.
-        reserve.attemptId = await randomId();
+        reserve.attemptId = randomIdAtOnce() ?? (await randomId());
         try {
             const granted = await this.negotiate(call, reserve, deadline, waitUntil);
             if (granted.body.outcome === "replayed")
@@ -141,7 +143,8 @@ export class Cluster {
                 hold.attempt.effectId = await randomId();
                 this.warn(`${hold.attempt.key} runs with the random effectId ${hold.attempt.effectId}, which its record does not keep`, hold.attempt.effectId);
             }
-            await hold.begin();
+            if (!hold.beginAtOnce())
+                await hold.begin();
             return { hold };
         }
         catch (e) {
@@ -194,11 +197,15 @@ export class Cluster {
             }
         }
     }
-    async reserve(reserve, deadline, waitUntil, signal) {
+    reserve(reserve, deadline, waitUntil, signal) {
+        const send = () => this.nodes.call({ op: "reserve", body: reserve, deadline, waitUntil, signal }, (answer) => granted(reserve, answer));
+        return now() < waitUntil ? this.whileInFlight(send, waitUntil, signal) : send();
+    }
+    async whileInFlight(send, waitUntil, signal) {
         for (;;) {
             const asked = now();
             try {
-                return await this.nodes.call({ op: "reserve", body: reserve, deadline, waitUntil, signal }, (answer) => granted(reserve, answer));
+                return await send();
             }
             catch (e) {
                 const at = now();
@@ -247,7 +254,7 @@ export class Cluster {
     }
     /** Sends an outcome, without its response if that does not fit. */
     async record({ op, body, response, warn }, deadline, oneRound) {
-        const send = (more) => this.settle(op, op === "commit" ? "committed" : "failed", { ...body, ...more }, deadline, oneRound);
+        const send = (more) => this.settle(op, op === "commit" ? "committed" : "failed", merged(body, more), deadline, oneRound);
         const dropped = () => warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
         if (response instanceof Verbatim && response.text.length <= LARGEST) {
             try {

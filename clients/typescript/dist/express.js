@@ -15,8 +15,9 @@ import { Guard } from "./guard/guard.js";
 import { Held, fieldsOf, setFields } from "./guard/held.js";
 import { headerName, withOuter } from "./guard/message.js";
 import { bodyLost, bodyOf, keepBody } from "./guard/nodebody.js";
-import { nodeBuffer } from "./platform.js";
+import { merged, nodeBuffer } from "./platform.js";
 export { attemptOf } from "./guard/run.js";
+const WATCH = Symbol();
 /** Returns the middleware. The rules are those of "onced/web". */
 export function idempotent(client, rules) {
     const guard = new Guard(client, rules), passed = new WeakSet(), keyHeader = guard.keyHeader.toLowerCase();
@@ -34,11 +35,13 @@ export function idempotent(client, rules) {
     };
 }
 async function serve(guard, head, request, response, next) {
+    asDictionary(request);
+    asDictionary(response);
     const encodings = request.headers["accept-encoding"];
     let held, served;
     response.once("finish", () => request.resume()); // Node discards only a body that nobody has touched
     try {
-        served = await guard.serve({ ...head, ...(await bodyOf(request, guard.maxBody)) }, request, (run) => {
+        served = await guard.serve(merged(head, await bodyOf(request, guard.maxBody)), request, (run) => {
             held = new Held(response);
             if (bodyLost(request))
                 throw new NotStarted("the caller has gone");
@@ -61,6 +64,18 @@ async function serve(guard, head, request, response, next) {
         setRequestHeader(request, "Accept-Encoding", encodings); // for compression by outer middleware
     held?.release(served.first);
 }
+const FIRST = Symbol(), SECOND = Symbol();
+/**
+ * Express sets the prototype of each request and response. V8 then makes a new hidden class for
+ * each property that is added, and finds none in its caches. An object that has lost a property
+ * other than its last is a hash table, which has neither cost.
+ */
+function asDictionary(object) {
+    const table = object;
+    table[FIRST] = table[SECOND] = undefined;
+    delete table[FIRST];
+    delete table[SECOND];
+}
 function send(response, { status, headers, body }) {
     const outer = fieldsOf(response);
     response.statusCode = status;
@@ -77,8 +92,8 @@ function rawFields({ rawHeaders }) {
     return fields;
 }
 function setRequestHeader(request, name, value) {
-    const { headers, headersDistinct = {} } = request, lower = name.toLowerCase();
-    request.rawHeaders = rawFields(request).filter(([other]) => other.toLowerCase() !== lower).flat();
+    const { headers, headersDistinct = {}, rawHeaders } = request, lower = name.toLowerCase();
+    request.rawHeaders = rawHeaders.filter((_, i) => rawHeaders[i - (i % 2)].toLowerCase() !== lower);
     delete headers[lower];
     delete headersDistinct[lower];
     if (value === undefined)
@@ -87,10 +102,9 @@ function setRequestHeader(request, name, value) {
     headers[lower] = value;
     headersDistinct[lower] = [value];
 }
-const listeners = new WeakMap(); // for the errors of guarded requests
 const watched = new WeakMap(); // the methods for which a route ends with noteError
 function noteError(error, request, _response, next) {
-    listeners.get(request)?.(error);
+    request[WATCH]?.failed(error);
     next(error);
 }
 /**
@@ -102,18 +116,22 @@ function watch(run, held, request, response) {
         run.hungUp();
     else
         response.once("close", () => run.hungUp());
-    listeners.set(request, (error) => (held.begun ? held.fail(error) : (run.thrown = error)));
-    let current;
-    const enter = (route) => {
-        current = route;
+    const { route } = request;
+    request[WATCH] = { failed: (error) => (held.begun ? held.fail(error) : (run.thrown = error)) };
+    Object.defineProperty(request, "route", ROUTE).route = route;
+}
+const ROUTE = {
+    configurable: true,
+    enumerable: true,
+    get() { return this[WATCH].route; },
+    set(route) {
+        this[WATCH].route = route;
         if (!route?.methods)
             return;
-        const own = request.method.toLowerCase(), method = route.methods[own] ? own : "all", done = watched.get(route) ?? [];
+        const own = this.method.toLowerCase(), method = route.methods[own] ? own : "all", done = watched.get(route) ?? [];
         if (done.includes(method) || (method === "all" && own === "head"))
             return; // HEAD also enters routes of other methods
         watched.set(route, [...done, method]);
         route[method](noteError);
-    };
-    enter(request.route);
-    Object.defineProperty(request, "route", { configurable: true, enumerable: true, get: () => current, set: enter });
-}
+    },
+};

@@ -8,6 +8,7 @@ import { untag } from "./tags.js";
 import { messageOf } from "./warnings.js";
 const DOUBT_PATIENCE = 1000; // ms that a caller waits until the cluster knows of a doubt
 const LATE_RENEWAL = 2000; // ms that a renewal gets after the end of its lease
+const HOLD = Symbol();
 const LONGEST_TTL = 365 * 24 * 3600 * 1000;
 /**
  * Codes that mean that the claim is lost: somebody else or nobody holds the key, or it is
@@ -52,13 +53,8 @@ export class Hold {
         this.length = leaseRemainingMs;
         this.sent = granted.sent;
         this.generation = cluster.nodes.generation;
-        const own = () => this.controller().signal;
-        let replaced;
-        this.attempt = {
-            key: record.key, token, number: attempt, previous: previousAttempt,
-            get signal() { return replaced ?? own(); },
-            set signal(other) { replaced = other; },
-        };
+        const fields = Object.defineProperty({ key: record.key, token, number: attempt, previous: previousAttempt }, HOLD, { value: this });
+        this.attempt = Object.defineProperty(fields, "signal", Hold.signal);
         if (effectId)
             Object.assign(this.attempt, { effectId, redriveUntil, redrives });
         this.warn = cluster.warnAbout(call.operation);
@@ -98,17 +94,23 @@ export class Hold {
         this.renewUntil = Math.min(this.renewUntil, now() + this.length);
     }
     body(members) {
-        return { key: this.attempt.key, token: this.attempt.token, ...members };
+        return Object.assign({ key: this.attempt.key, token: this.attempt.token }, members);
+    }
+    /** Starts renewing if the work may start now, and reports whether it may. */
+    beginAtOnce() {
+        if (this.call.signal?.aborted || !(now() - this.sent < 0.8 * this.length))
+            return false;
+        this.cluster.background.begin();
+        this.renewAt(this.sent + this.length / 3);
+        return true;
     }
     /** Makes sure that the work starts in the first 80 % of the lease. */
     async begin() {
         let why;
         try {
             for (let tries = 0; tries < 3 && !this.call.signal?.aborted; tries++) {
-                if (now() - this.sent < 0.8 * this.length) {
-                    this.cluster.background.begin();
-                    return this.renewAt(this.sent + this.length / 3);
-                }
+                if (this.beginAtOnce())
+                    return;
                 await this.extend(now() + this.cluster.budget);
             }
             why = this.call.signal?.aborted ? this.call.signal.reason : new Error(`a lease of ${this.length} ms ends before the responses arrive: ask for a longer lease`);
@@ -173,12 +175,14 @@ export class Hold {
         try {
             if (this.call.signal?.aborted)
                 throw new NotStarted(undefined, { cause: this.call.signal.reason });
-            value = await finished(await run(this.attempt));
+            value = await run(this.attempt);
+            if (typeof value === "object")
+                value = await finished(value);
         }
         catch (e) {
             throw await this.failWith(e);
         }
-        return this.commit(value);
+        return await this.commit(value);
     }
     /** Records the outcome that the error stands for, and returns the error to throw. */
     async failWith(error) {
@@ -278,3 +282,10 @@ export class Hold {
         return Object.assign(error, { key: this.attempt.key });
     }
 }
+/** All attempts share it. An accessor of their own would keep each response alive until V8's next full collection. */
+Hold.signal = {
+    configurable: true,
+    enumerable: true,
+    get() { return this[HOLD].replaced ?? this[HOLD].controller().signal; },
+    set(other) { this[HOLD].replaced = other; },
+};

@@ -15,7 +15,7 @@ import { Hold } from "./hold.js";
 import { EMPTY_PART, keyOf } from "./keys.js";
 import { networkOf } from "./network.js";
 import { Nodes } from "./nodes.js";
-import { env, now } from "./platform.js";
+import { env, merged, now } from "./platform.js";
 import { askOnce } from "./probe.js";
 import { checkWork, resultOf } from "./result.js";
 import { tokenIn } from "./token.js";
@@ -57,7 +57,7 @@ export class Client {
      */
     async once(call, run) {
         checkWork(run);
-        return this.cluster.once(call, run);
+        return await this.cluster.once(call, run);
     }
     async tx(db, call, run) {
         checkWork(run);
@@ -86,7 +86,7 @@ export class Client {
             const key = await keyOf(Number.isSafeInteger(text) || typeof text === "bigint" ? String(text) : text);
             if (EMPTY_PART.test(key))
                 this.cluster.warn(`the key ${key} seems to lack an id, so different calls may share it`, `key of ${operation}`);
-            return this.once({ ...how, operation, key, request }, () => run.apply(self, args));
+            return await this.once(merged(how, { operation, key, request }), () => run.apply(self, args));
         };
         return function (...args) {
             return call(this, args);

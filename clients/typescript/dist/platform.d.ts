@@ -4,7 +4,9 @@
  */
 export declare const node: (name: string) => Promise<any>;
 interface Buffers {
-    from(data: string | Uint8Array, encoding?: string): Uint8Array;
+    from(data: string | Uint8Array, encoding?: string): Uint8Array & {
+        toString(encoding: "hex" | "base64"): string;
+    };
 }
 /** Returns Node's class Buffer, if the runtime has it. */
 export declare const nodeBuffer: () => Buffers | undefined;
@@ -15,10 +17,24 @@ export declare const env: (name: string) => string | undefined;
 /** Returns who claims a key, for people. */
 export declare const holder: () => string | Promise<string>;
 export declare function hex(bytes: ArrayBuffer | Uint8Array): string;
+/** Returns undefined if the digest needs Web Crypto. */
+export declare function sha256AtOnce(data: string | Uint8Array): string | undefined;
 export declare function sha256(data: string | Uint8Array): Promise<string>;
 export declare function hmac(secret: string, text: string): Promise<string>;
-/** Draws each id anew. A pool of random bytes would be shared by the clones of a snapshot. */
-export declare function randomId(): Promise<string>;
+interface Random {
+    getRandomValues(bytes: Uint8Array): unknown;
+}
+/**
+ * Returns undefined if the runtime has no global crypto. Calls that start together share one draw.
+ * Its rest is dropped before any of them can have a response, because a pool that lasted would be
+ * shared by the clones of a snapshot.
+ */
+export declare function randomIdAtOnce(source?: Random | undefined): string | undefined;
+export declare const randomId: () => Promise<string>;
+/** Like `{ ...first, ...second }`, for which Node 20 makes a new hidden class each time. */
+export declare const merged: <A extends object, B extends object>(first: A, second: B) => Omit<A, keyof B> & B;
+/** Replaces a method. V8 takes a function that is assigned where it is written for long-lived, with all that it refers to. */
+export declare function override<T, Name extends keyof T>(object: T, name: Name, method: T[Name]): void;
 /**
  * Calls `aborted` when the signal ends, until the returned function is called. All calls that
  * share a signal share one listener on it, which goes with the last of them.

@@ -32,10 +32,15 @@ export function hex(bytes) {
 let hashes;
 /** Web Crypto hands each digest to another thread, which costs more than a small one itself. */
 const nativeHashes = () => (hashes ??= (typeof process !== "undefined" && Boolean(process.pid) && process.getBuiltinModule?.("crypto")) || false);
-export async function sha256(data) {
+/** Returns undefined if the digest needs Web Crypto. */
+export function sha256AtOnce(data) {
     const native = data.length <= 1 << 16 && nativeHashes();
-    if (native)
-        return native.hash?.("sha256", data) ?? native.createHash("sha256").update(data).digest("hex");
+    return native ? native.hash?.("sha256", data) ?? native.createHash("sha256").update(data).digest("hex") : undefined;
+}
+export async function sha256(data) {
+    const known = sha256AtOnce(data);
+    if (known)
+        return known;
     const bytes = typeof data === "string" ? new TextEncoder().encode(data) : data;
     return hex(await (await webcrypto()).subtle.digest("SHA-256", bytes));
 }
@@ -48,10 +53,36 @@ export async function hmac(secret, text) {
     const key = await subtle.importKey("raw", encoder.encode(secret), { name: "HMAC", hash: "SHA-256" }, false, ["sign"]);
     return hex(await subtle.sign("HMAC", key, encoder.encode(text)));
 }
-const idBytes = new Uint8Array(16);
-/** Draws each id anew. A pool of random bytes would be shared by the clones of a snapshot. */
-export async function randomId() {
-    return hex((globalThis.crypto ?? (await webcrypto())).getRandomValues(idBytes));
+const ID_LENGTH = 32;
+const oneId = new Uint8Array(ID_LENGTH / 2), manyIds = new Uint8Array(16 * oneId.length);
+let drawn; // digits that no id has used yet
+function draw(source, bytes) {
+    source.getRandomValues(bytes);
+    return nodeBuffer()?.from(bytes).toString("hex") ?? hex(bytes);
+}
+/**
+ * Returns undefined if the runtime has no global crypto. Calls that start together share one draw.
+ * Its rest is dropped before any of them can have a response, because a pool that lasted would be
+ * shared by the clones of a snapshot.
+ */
+export function randomIdAtOnce(source = globalThis.crypto) {
+    if (!source)
+        return undefined;
+    if (drawn === undefined) {
+        drawn = "";
+        void Promise.resolve().then(() => (drawn = undefined));
+        return draw(source, oneId);
+    }
+    const digits = drawn || draw(source, manyIds);
+    drawn = digits.slice(ID_LENGTH);
+    return digits.slice(0, ID_LENGTH);
+}
+export const randomId = async () => randomIdAtOnce(await webcrypto());
+/** Like `{ ...first, ...second }`, for which Node 20 makes a new hidden class each time. */
+export const merged = (first, second) => Object.assign({}, first, second);
+/** Replaces a method. V8 takes a function that is assigned where it is written for long-lived, with all that it refers to. */
+export function override(object, name, method) {
+    object[name] = method;
 }
 const watchers = new WeakMap();
 /**

@@ -1,5 +1,5 @@
 import { byName, fromLatin1, utf8 } from "./bytes.js";
-import { MAX_DEPTH, canonical, digest } from "./canonical.js";
+import { MAX_DEPTH, canonical, digest, digestAtOnce } from "./canonical.js";
 import { sha256 } from "./platform.js";
 import { bytesTag, className, entry, hasToJSON, hidesContent, kindOf, tag } from "./tags.js";
 const sorted = (items) => byName(items.map((item) => [fromLatin1(utf8(canonical(item))), item])).map(([, item]) => item);
@@ -10,6 +10,8 @@ function isData(value, depth) {
     const plain = Array.isArray(value) || (Object.getPrototypeOf(value) === Object.prototype && kindOf(value) === "Object");
     return plain && depth < MAX_DEPTH && !hasToJSON(value) && Object.values(value).every((item) => isData(item, depth + 1));
 }
+/** Like requestDigest, but undefined unless the request is plain data, and can be digested without waiting. */
+export const requestDigestAtOnce = (request) => (isData(request, 0) ? digestAtOnce(request) : undefined);
 /** Returns the digest of a request in which containers count by their content. */
 export async function requestDigest(request, warn) {
     if (isData(request, 0))

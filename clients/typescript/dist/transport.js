@@ -50,20 +50,29 @@ export function obeysProxyVariables() {
     globalDispatcher();
     return DISPATCHERS.some((name) => dispatchers[name]?.constructor?.name === "EnvHttpProxyAgent");
 }
+/** Returns the last value of a header in a list of names and values. Only names of the right length are decoded. */
+function valueOf(fields, name) {
+    for (let i = fields.length - 2; i >= 0; i -= 2) {
+        if (fields[i].length === name.length && fields[i].toString().toLowerCase() === name.toLowerCase())
+            return fields[i + 1].toString();
+    }
+    return undefined;
+}
 /** Sends as Node's fetch would, without the cost of its Request, Response and streams. */
 export function throughDispatcher(dispatcher, { base, path, method, headers, body, connectTimeout }) {
-    let abort, stopped, fail;
+    let abort, stopped, fail, ended = false;
     function stop(why) {
         if (!abort)
             abandoned = now();
         fail((stopped = why));
         abort?.(why);
     }
-    const connecting = connectTimeout === undefined ? undefined : setTimeout(() => stop(noConnection(connectTimeout)), connectTimeout);
+    let connecting;
     const response = new Promise((resolve, reject) => {
-        const slash = base.indexOf("/", base.indexOf("//") + 2), parts = [], fields = new Map();
-        let status = 0;
+        const slash = base.indexOf("/", base.indexOf("//") + 2), parts = [];
+        let status = 0, fields = [];
         fail = (why) => {
+            ended = true;
             clearTimeout(connecting);
             reject(why);
         };
@@ -77,17 +86,19 @@ export function throughDispatcher(dispatcher, { base, path, method, headers, bod
             },
             onHeaders(code, lines) {
                 status = code;
-                for (let i = 0; i < lines.length; i += 2)
-                    fields.set(String(lines[i]).toLowerCase(), lines[i + 1]);
+                fields = lines;
                 return true;
             },
             onData: (part) => parts.push(part) > 0,
             onComplete() {
+                ended = true;
                 clearTimeout(connecting);
-                resolve({ status, header: (name) => fields.get(name.toLowerCase())?.toString(), text: bodyOf(parts) });
+                resolve({ status, header: (name) => valueOf(fields, name), text: bodyOf(parts) });
             },
             onError: fail,
         });
     });
+    if (!abort && !ended && connectTimeout !== undefined)
+        connecting = setTimeout(() => stop(noConnection(connectTimeout)), connectTimeout);
     return { response, stop: () => stop(aborted()) };
 }

@@ -10,7 +10,7 @@ export class Background {
   }
 
   readonly end = (): void => {
-    if (--this.running === 0) for (const resolve of this.waiting.splice(0)) resolve();
+    if (--this.running === 0 && this.waiting.length) for (const resolve of this.waiting.splice(0)) resolve();
   };
 
   start(work: Promise<unknown>): void {

@@ -1,4 +1,5 @@
 // Conversions between bytes and text.
+import { nodeBuffer } from "./platform.js";
 
 let encoder: TextEncoder | undefined, decoder: TextDecoder | undefined;
 
@@ -25,10 +26,15 @@ export function fromLatin1(bytes: Uint8Array): string {
   return text;
 }
 
-export const base64 = (bytes: Uint8Array): string => btoa(fromLatin1(bytes));
+export const base64 = (bytes: Uint8Array): string => nodeBuffer()?.from(bytes).toString("base64") ?? btoa(fromLatin1(bytes));
 
 /** Returns base64 in groups that are too short for redaction to take them for a secret. */
-export const grouped = (bytes: Uint8Array): string => base64(bytes).replace(/.{12}(?=.)/g, "$& ");
+export function grouped(bytes: Uint8Array): string {
+  const dense = base64(bytes);
+  let text = dense.slice(0, 12);
+  for (let at = 12; at < dense.length; at += 12) text += ` ${dense.slice(at, at + 12)}`;
+  return text;
+}
 
 export const ungrouped = (text: string): Uint8Array => latin1(atob(text.replace(/ /g, "")));
 

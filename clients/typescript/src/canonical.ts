@@ -1,4 +1,4 @@
-import { sha256 } from "./platform.js";
+import { sha256, sha256AtOnce } from "./platform.js";
 
 export const MAX_DEPTH = 64;
 
@@ -15,6 +15,7 @@ export function canonical(value: any, depth = 0): string {
       if (!Number.isFinite(value)) throw new TypeError(`the request has the number ${value}, and JSON has none such`);
       return JSON.stringify(value);
     case "string":
+      if (!/[^ !#-[\]-~]/.test(value)) return `"${value}"`; // nothing to escape
       if (/\p{Surrogate}/u.test(value)) throw new TypeError("the request has half of a surrogate pair, which is no text");
       return JSON.stringify(value);
     case "boolean":
@@ -27,9 +28,22 @@ export function canonical(value: any, depth = 0): string {
   }
   if (depth === MAX_DEPTH) throw new TypeError(`the request nests deeper than ${MAX_DEPTH} levels`);
   if (Array.isArray(value)) return `[${value.map((item) => canonical(item ?? null, depth + 1)).join()}]`;
-  const names = Object.keys(value).filter((name) => value[name] !== undefined).sort();
-  return `{${names.map((name) => `${canonical(name)}:${canonical(value[name], depth + 1)}`).join()}}`;
+  let members = "";
+  for (const name of Object.keys(value).sort()) {
+    const member = value[name];
+    if (member !== undefined) members += `${members && ","}${canonical(name)}:${canonical(member, depth + 1)}`;
+  }
+  return `{${members}}`;
 }
 
 /** Returns the digest with which the cluster compares requests. */
 export const digest = async (request: unknown): Promise<string> => `sha256-${await sha256(canonical(request ?? null))}`;
+
+const NO_REQUEST = "sha256-74234e98afe7498fb5daf1f36ac2d78acc339464f950703b8c019892f982b90b"; // of null
+
+/** Like digest, but undefined if that needs Web Crypto. */
+export function digestAtOnce(request: unknown): string | undefined {
+  if (request === undefined || request === null) return NO_REQUEST;
+  const hash = sha256AtOnce(canonical(request));
+  return hash && `sha256-${hash}`;
+}

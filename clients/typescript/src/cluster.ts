@@ -7,9 +7,9 @@ import { Hold, mayBeRounded, replay, warnRedacted, warnRounded } from "./hold.js
 import { Verbatim, memberText } from "./jsontext.js";
 import { API_KEY, KEY_REMEDY } from "./keys.js";
 import { Answer, Nodes, Unreadable } from "./nodes.js";
-import { holder, now, randomId, sleep } from "./platform.js";
+import { holder, merged, now, randomId, randomIdAtOnce, sleep } from "./platform.js";
 import { settler, untilKnown } from "./probe.js";
-import { requestDigest } from "./request.js";
+import { requestDigest, requestDigestAtOnce } from "./request.js";
 import type { Attempt, Call, KeyRecord } from "./types.js";
 import type { Warn } from "./warnings.js";
 
@@ -64,7 +64,7 @@ export class Cluster {
 
   /** Returns a Warn that names an operation. */
   warnAbout(operation?: string): Warn {
-    return (message, cause) => this.warn(operation ? `${operation}: ${message}` : message, cause);
+    return operation ? (message, cause) => this.warn(`${operation}: ${message}`, cause) : this.warn;
   }
 
   /** Runs work in the background. */
@@ -121,9 +121,11 @@ export class Cluster {
   }
 
   /** Returns a Hold if the caller must do the work, otherwise the record. */
-  async claim(call: Claim): Promise<Claimed> {
-    const { probe } = call;
-    if (!probe) return this.claimOnce(call);
+  claim(call: Claim): Promise<Claimed> {
+    return call.probe ? this.claimAsking(call, call.probe) : this.claimOnce(call);
+  }
+
+  private async claimAsking(call: Claim, probe: NonNullable<Claim["probe"]>): Promise<Claimed> {
     settler(this, probe); // throws at once if the probe is not valid
     return this.claimOnce(call).catch(async (e) => {
       if (!(e instanceof Uncertain) || !(await untilKnown(this, call, probe, e))) throw e;
@@ -140,9 +142,10 @@ export class Cluster {
   }
 
   private async take(call: Claim): Promise<Claimed> {
-    const reserve: Record<string, unknown> = { key: call.key, operation: call.operation ?? "", holder: await holder(), ...call.more };
+    const reserve: Record<string, unknown> = { key: call.key, operation: call.operation ?? "", holder: await holder() };
+    if (call.more) Object.assign(reserve, call.more);
     try {
-      reserve.requestHash = await requestDigest(call.request, this.warnAbout(call.operation));
+      reserve.requestHash = requestDigestAtOnce(call.request) ?? (await requestDigest(call.request, this.warnAbout(call.operation)));
     } catch (e) {
       throw refused("invalid_request", (e as Error).message, { cause: e });
     }
@@ -152,7 +155,7 @@ export class Cluster {
     const waitUntil = now() + ms(call.wait ?? 0), deadline = waitUntil + this.budget;
     // Generated for this call, and never taken from the caller: a second call with the same
     // attemptId would get the first one's claim, and repeat what may already have run.
-    reserve.attemptId = await randomId();
+    reserve.attemptId = randomIdAtOnce() ?? (await randomId());
     try {
       const granted = await this.negotiate(call, reserve, deadline, waitUntil);
       if (granted.body.outcome === "replayed") return { record: granted.body.record, response: () => memberText(memberText(granted.text(), "record"), "response") };
@@ -161,7 +164,7 @@ export class Cluster {
         hold.attempt.effectId = await randomId();
         this.warn(`${hold.attempt.key} runs with the random effectId ${hold.attempt.effectId}, which its record does not keep`, hold.attempt.effectId);
       }
-      await hold.begin();
+      if (!hold.beginAtOnce()) await hold.begin();
       return { hold };
     } catch (e) {
       if (!(e instanceof Refused)) throw e;
@@ -206,11 +209,16 @@ export class Cluster {
     }
   }
 
-  private async reserve(reserve: Record<string, unknown>, deadline: number, waitUntil: number, signal?: AbortSignal): Promise<Answer> {
+  private reserve(reserve: Record<string, unknown>, deadline: number, waitUntil: number, signal?: AbortSignal): Promise<Answer> {
+    const send = (): Promise<Answer> => this.nodes.call({ op: "reserve", body: reserve, deadline, waitUntil, signal }, (answer) => granted(reserve, answer));
+    return now() < waitUntil ? this.whileInFlight(send, waitUntil, signal) : send();
+  }
+
+  private async whileInFlight(send: () => Promise<Answer>, waitUntil: number, signal?: AbortSignal): Promise<Answer> {
     for (;;) {
       const asked = now();
       try {
-        return await this.nodes.call({ op: "reserve", body: reserve, deadline, waitUntil, signal }, (answer) => granted(reserve, answer));
+        return await send();
       } catch (e) {
         const at = now();
         if (!(e instanceof Refused) || e.code !== "idempotency_in_flight" || at >= waitUntil) throw e;
@@ -257,7 +265,7 @@ export class Cluster {
 
   /** Sends an outcome, without its response if that does not fit. */
   private async record({ op, body, response, warn }: Outcome, deadline: number, oneRound: boolean): Promise<void> {
-    const send = (more: Record<string, unknown>): Promise<Answer> => this.settle(op, op === "commit" ? "committed" : "failed", { ...body, ...more }, deadline, oneRound);
+    const send = (more: Record<string, unknown>): Promise<Answer> => this.settle(op, op === "commit" ? "committed" : "failed", merged(body, more), deadline, oneRound);
     const dropped = (): void => warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
     if (response instanceof Verbatim && response.text.length <= LARGEST) {
       try {

@@ -18,13 +18,15 @@ import { NodeRequest, bodyLost, bodyOf, keepBody } from "./guard/nodebody.js";
 import type { Rules } from "./guard/rules.js";
 import type { Run } from "./guard/run.js";
 import type { Client } from "./index.js";
-import { nodeBuffer } from "./platform.js";
+import { merged, nodeBuffer } from "./platform.js";
 
 export type { Rules } from "./guard/rules.js";
 export { attemptOf } from "./guard/run.js";
 
 type Next = (error?: unknown) => void;
 type Route = Record<string, (handler: typeof noteError) => unknown> & { methods?: Record<string, boolean> };
+
+const WATCH = Symbol();
 
 interface ExpressRequest extends NodeRequest {
   method: string;
@@ -33,6 +35,7 @@ interface ExpressRequest extends NodeRequest {
   rawHeaders: string[];
   headersDistinct?: Record<string, string[]>;
   route?: Route;
+  [WATCH]?: { route?: Route; failed: Next };
 }
 
 /** Returns the middleware. The rules are those of "onced/web". */
@@ -52,11 +55,13 @@ export function idempotent<R = any>(client: Client, rules: Rules<R>): (request: 
 }
 
 async function serve<R>(guard: Guard<R>, head: Omit<Incoming, "body">, request: ExpressRequest, response: NodeResponse, next: Next): Promise<void> {
+  asDictionary(request);
+  asDictionary(response);
   const encodings = request.headers["accept-encoding"];
   let held: Held | undefined, served: Served;
   response.once("finish", () => request.resume()); // Node discards only a body that nobody has touched
   try {
-    served = await guard.serve({ ...head, ...(await bodyOf(request, guard.maxBody)) }, request as R, (run) => {
+    served = await guard.serve(merged(head, await bodyOf(request, guard.maxBody)), request as R, (run) => {
       held = new Held(response);
       if (bodyLost(request)) throw new NotStarted("the caller has gone");
       keepBody(request, held.answer);
@@ -74,6 +79,20 @@ async function serve<R>(guard: Guard<R>, head: Omit<Incoming, "body">, request: 
   held?.release(served.first);
 }
 
+const FIRST = Symbol(), SECOND = Symbol();
+
+/**
+ * Express sets the prototype of each request and response. V8 then makes a new hidden class for
+ * each property that is added, and finds none in its caches. An object that has lost a property
+ * other than its last is a hash table, which has neither cost.
+ */
+function asDictionary(object: object): void {
+  const table = object as Record<symbol, unknown>;
+  table[FIRST] = table[SECOND] = undefined;
+  delete table[FIRST];
+  delete table[SECOND];
+}
+
 function send(response: NodeResponse, { status, headers, body }: Outgoing): void {
   const outer = fieldsOf(response);
   response.statusCode = status;
@@ -89,8 +108,8 @@ function rawFields({ rawHeaders }: ExpressRequest): Fields {
 }
 
 function setRequestHeader(request: ExpressRequest, name: string, value: string | undefined): void {
-  const { headers, headersDistinct = {} } = request, lower = name.toLowerCase();
-  request.rawHeaders = rawFields(request).filter(([other]) => other.toLowerCase() !== lower).flat();
+  const { headers, headersDistinct = {}, rawHeaders } = request, lower = name.toLowerCase();
+  request.rawHeaders = rawHeaders.filter((_, i) => rawHeaders[i - (i % 2)].toLowerCase() !== lower);
   delete headers[lower];
   delete headersDistinct[lower];
   if (value === undefined) return;
@@ -99,11 +118,10 @@ function setRequestHeader(request: ExpressRequest, name: string, value: string |
   headersDistinct[lower] = [value];
 }
 
-const listeners = new WeakMap<ExpressRequest, Next>(); // for the errors of guarded requests
 const watched = new WeakMap<Route, string[]>(); // the methods for which a route ends with noteError
 
 function noteError(error: unknown, request: ExpressRequest, _response: unknown, next: Next): void {
-  listeners.get(request)?.(error);
+  request[WATCH]?.failed(error);
   next(error);
 }
 
@@ -114,16 +132,21 @@ function noteError(error: unknown, request: ExpressRequest, _response: unknown, 
 function watch(run: Run, held: Held, request: ExpressRequest, response: NodeResponse): void {
   if (response.destroyed) run.hungUp();
   else response.once("close", () => run.hungUp());
-  listeners.set(request, (error) => (held.begun ? held.fail(error) : (run.thrown = error)));
-  let current: Route | undefined;
-  const enter = (route?: Route): void => {
-    current = route;
+  const { route } = request;
+  request[WATCH] = { failed: (error) => (held.begun ? held.fail(error) : (run.thrown = error)) };
+  Object.defineProperty(request, "route", ROUTE).route = route;
+}
+
+const ROUTE: PropertyDescriptor & ThisType<ExpressRequest> = {
+  configurable: true,
+  enumerable: true,
+  get() { return this[WATCH]!.route; },
+  set(route?: Route) {
+    this[WATCH]!.route = route;
     if (!route?.methods) return;
-    const own = request.method.toLowerCase(), method = route.methods[own] ? own : "all", done = watched.get(route) ?? [];
+    const own = this.method.toLowerCase(), method = route.methods[own] ? own : "all", done = watched.get(route) ?? [];
     if (done.includes(method) || (method === "all" && own === "head")) return; // HEAD also enters routes of other methods
     watched.set(route, [...done, method]);
     route[method](noteError);
-  };
-  enter(request.route);
-  Object.defineProperty(request, "route", { configurable: true, enumerable: true, get: () => current, set: enter });
-}
+  },
+};

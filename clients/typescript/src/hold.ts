@@ -12,6 +12,7 @@ import { Warn, messageOf } from "./warnings.js";
 
 const DOUBT_PATIENCE = 1000; // ms that a caller waits until the cluster knows of a doubt
 const LATE_RENEWAL = 2000; // ms that a renewal gets after the end of its lease
+const HOLD = Symbol();
 const LONGEST_TTL = 365 * 24 * 3600 * 1000;
 /**
  * Codes that mean that the claim is lost: somebody else or nobody holds the key, or it is
@@ -60,9 +61,18 @@ const responseOf = (json: unknown): Outcome["response"] => (json === undefined ?
 
 /** A claimed key. It renews the lease until the outcome is known. */
 export class Hold {
+  /** All attempts share it. An accessor of their own would keep each response alive until V8's next full collection. */
+  private static readonly signal: PropertyDescriptor & ThisType<{ [HOLD]: Hold }> = {
+    configurable: true,
+    enumerable: true,
+    get() { return this[HOLD].replaced ?? this[HOLD].controller().signal; },
+    set(other: AbortSignal) { this[HOLD].replaced = other; },
+  };
+
   readonly attempt: Attempt;
   readonly warn: Warn;
   private lost?: AbortController; // made on demand: it costs more than the rest of a call
+  private replaced?: AbortSignal; // what the work has assigned to its attempt
   private unwatch?: () => void;
   private renewal?: ReturnType<typeof setTimeout>; // set from the start of the work to its end
   private ended = false;
@@ -76,13 +86,8 @@ export class Hold {
     this.length = leaseRemainingMs;
     this.sent = granted.sent;
     this.generation = cluster.nodes.generation;
-    const own = (): AbortSignal => this.controller().signal;
-    let replaced: AbortSignal | undefined;
-    this.attempt = {
-      key: record.key, token, number: attempt, previous: previousAttempt,
-      get signal() { return replaced ?? own(); },
-      set signal(other) { replaced = other; },
-    };
+    const fields = Object.defineProperty({ key: record.key, token, number: attempt, previous: previousAttempt }, HOLD, { value: this });
+    this.attempt = Object.defineProperty(fields, "signal", Hold.signal) as Attempt;
     if (effectId) Object.assign(this.attempt, { effectId, redriveUntil, redrives });
     this.warn = cluster.warnAbout(call.operation);
   }
@@ -123,7 +128,15 @@ export class Hold {
   }
 
   private body(members: Record<string, unknown>): Record<string, unknown> {
-    return { key: this.attempt.key, token: this.attempt.token, ...members };
+    return Object.assign({ key: this.attempt.key, token: this.attempt.token }, members);
+  }
+
+  /** Starts renewing if the work may start now, and reports whether it may. */
+  beginAtOnce(): boolean {
+    if (this.call.signal?.aborted || !(now() - this.sent < 0.8 * this.length)) return false;
+    this.cluster.background.begin();
+    this.renewAt(this.sent + this.length / 3);
+    return true;
   }
 
   /** Makes sure that the work starts in the first 80 % of the lease. */
@@ -131,10 +144,7 @@ export class Hold {
     let why: unknown;
     try {
       for (let tries = 0; tries < 3 && !this.call.signal?.aborted; tries++) {
-        if (now() - this.sent < 0.8 * this.length) {
-          this.cluster.background.begin();
-          return this.renewAt(this.sent + this.length / 3);
-        }
+        if (this.beginAtOnce()) return;
         await this.extend(now() + this.cluster.budget);
       }
       why = this.call.signal?.aborted ? this.call.signal.reason : new Error(`a lease of ${this.length} ms ends before the responses arrive: ask for a longer lease`);
@@ -191,11 +201,12 @@ export class Hold {
     let value: unknown;
     try {
       if (this.call.signal?.aborted) throw new NotStarted(undefined, { cause: this.call.signal.reason });
-      value = await finished(await run(this.attempt));
+      value = await run(this.attempt);
+      if (typeof value === "object") value = await finished(value);
     } catch (e) {
       throw await this.failWith(e);
     }
-    return this.commit(value);
+    return await this.commit(value);
   }
 
   /** Records the outcome that the error stands for, and returns the error to throw. */

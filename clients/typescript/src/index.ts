@@ -15,7 +15,7 @@ import { Hold } from "./hold.js";
 import { EMPTY_PART, keyOf } from "./keys.js";
 import { networkOf } from "./network.js";
 import { Nodes } from "./nodes.js";
-import { Fetch, env, now } from "./platform.js";
+import { Fetch, env, merged, now } from "./platform.js";
 import { askOnce } from "./probe.js";
 import { Concrete, Recorded, checkWork, resultOf } from "./result.js";
 import { tokenIn } from "./token.js";
@@ -164,7 +164,7 @@ export class Client {
    */
   async once<T>(call: Call, run: (attempt: Attempt) => T | Promise<T>): Promise<T> {
     checkWork(run);
-    return this.cluster.once(call, run);
+    return await this.cluster.once(call, run);
   }
 
   /**
@@ -209,7 +209,7 @@ export class Client {
       const text = how.key(...args), request = how.request ? how.request(...args) : only;
       const key = await keyOf(Number.isSafeInteger(text) || typeof text === "bigint" ? String(text) : text);
       if (EMPTY_PART.test(key)) this.cluster.warn(`the key ${key} seems to lack an id, so different calls may share it`, `key of ${operation}`);
-      return this.once({ ...how, operation, key, request }, () => run.apply(self, args));
+      return await this.once(merged(how, { operation, key, request }), () => run.apply(self, args));
     };
     return function (this: unknown, ...args) {
       return call(this, args);

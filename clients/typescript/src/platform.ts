@@ -11,7 +11,7 @@ export const node = async (name: string): Promise<any> =>
   (typeof process !== "undefined" && process.getBuiltinModule?.(name)) || import(/* @vite-ignore */ /* webpackIgnore: true */ `node:${name}`);
 
 interface Buffers {
-  from(data: string | Uint8Array, encoding?: string): Uint8Array;
+  from(data: string | Uint8Array, encoding?: string): Uint8Array & { toString(encoding: "hex" | "base64"): string };
 }
 
 /** Returns Node's class Buffer, if the runtime has it. */
@@ -64,9 +64,15 @@ let hashes: Hashes | false | undefined;
 /** Web Crypto hands each digest to another thread, which costs more than a small one itself. */
 const nativeHashes = (): Hashes | false => (hashes ??= (typeof process !== "undefined" && Boolean(process.pid) && (process.getBuiltinModule?.("crypto") as Hashes)) || false);
 
-export async function sha256(data: string | Uint8Array): Promise<string> {
+/** Returns undefined if the digest needs Web Crypto. */
+export function sha256AtOnce(data: string | Uint8Array): string | undefined {
   const native = data.length <= 1 << 16 && nativeHashes();
-  if (native) return native.hash?.("sha256", data) ?? native.createHash("sha256").update(data).digest("hex");
+  return native ? native.hash?.("sha256", data) ?? native.createHash("sha256").update(data).digest("hex") : undefined;
+}
+
+export async function sha256(data: string | Uint8Array): Promise<string> {
+  const known = sha256AtOnce(data);
+  if (known) return known;
   const bytes = typeof data === "string" ? new TextEncoder().encode(data) : data;
   return hex(await (await webcrypto()).subtle.digest("SHA-256", bytes as BufferSource));
 }
@@ -80,11 +86,44 @@ export async function hmac(secret: string, text: string): Promise<string> {
   return hex(await subtle.sign("HMAC", key, encoder.encode(text)));
 }
 
-const idBytes = new Uint8Array(16);
+const ID_LENGTH = 32;
+const oneId = new Uint8Array(ID_LENGTH / 2), manyIds = new Uint8Array(16 * oneId.length);
+let drawn: string | undefined; // digits that no id has used yet
 
-/** Draws each id anew. A pool of random bytes would be shared by the clones of a snapshot. */
-export async function randomId(): Promise<string> {
-  return hex((globalThis.crypto ?? (await webcrypto())).getRandomValues(idBytes));
+interface Random {
+  getRandomValues(bytes: Uint8Array): unknown;
+}
+
+function draw(source: Random, bytes: Uint8Array): string {
+  source.getRandomValues(bytes);
+  return nodeBuffer()?.from(bytes).toString("hex") ?? hex(bytes);
+}
+
+/**
+ * Returns undefined if the runtime has no global crypto. Calls that start together share one draw.
+ * Its rest is dropped before any of them can have a response, because a pool that lasted would be
+ * shared by the clones of a snapshot.
+ */
+export function randomIdAtOnce(source: Random | undefined = globalThis.crypto): string | undefined {
+  if (!source) return undefined;
+  if (drawn === undefined) {
+    drawn = "";
+    void Promise.resolve().then(() => (drawn = undefined));
+    return draw(source, oneId);
+  }
+  const digits = drawn || draw(source, manyIds);
+  drawn = digits.slice(ID_LENGTH);
+  return digits.slice(0, ID_LENGTH);
+}
+
+export const randomId = async (): Promise<string> => randomIdAtOnce(await webcrypto())!;
+
+/** Like `{ ...first, ...second }`, for which Node 20 makes a new hidden class each time. */
+export const merged = <A extends object, B extends object>(first: A, second: B): Omit<A, keyof B> & B => Object.assign({}, first, second);
+
+/** Replaces a method. V8 takes a function that is assigned where it is written for long-lived, with all that it refers to. */
+export function override<T, Name extends keyof T>(object: T, name: Name, method: T[Name]): void {
+  object[name] = method;
 }
 
 const watchers = new WeakMap<AbortSignal, { waiting: Set<() => void>; listener: () => void }>();

@@ -31,7 +31,8 @@ export async function finished(value: unknown): Promise<unknown> {
     else if (isObject(item) && isPlain(item)) inside = Object.values(Object.getOwnPropertyDescriptors(item)).map((member) => member.value);
     for (const inner of inside) if (typeof inner === "object") found.add(inner);
   }
-  for (const end of await Promise.allSettled([...found].filter((item) => kindOf(item) === "Promise"))) {
+  const promises = [...found].filter((item) => kindOf(item) === "Promise");
+  for (const end of promises.length ? await Promise.allSettled(promises) : []) {
     // Wrapped, because a NotStarted of one part says nothing about the others.
     if (end.status === "rejected") throw new Error("a promise in the result was rejected", { cause: end.reason });
   }
@@ -98,6 +99,7 @@ class Writer {
   }
 
   private text(value: string): string {
+    if (!/[\ud800-\udfff]/.test(value)) return value;
     const whole = value.replace(/\p{Surrogate}/gu, "\ufffd");
     if (whole !== value) this.warn("the result has half of a surrogate pair, which is no text: a retry gets U+FFFD in its place");
     return whole;

@@ -88,19 +88,30 @@ export function obeysProxyVariables(): boolean {
   return DISPATCHERS.some((name) => dispatchers[name]?.constructor?.name === "EnvHttpProxyAgent");
 }
 
+type Field = string | Uint8Array;
+
+/** Returns the last value of a header in a list of names and values. Only names of the right length are decoded. */
+function valueOf(fields: Field[], name: string): string | undefined {
+  for (let i = fields.length - 2; i >= 0; i -= 2) {
+    if (fields[i].length === name.length && fields[i].toString().toLowerCase() === name.toLowerCase()) return fields[i + 1].toString();
+  }
+  return undefined;
+}
+
 /** Sends as Node's fetch would, without the cost of its Request, Response and streams. */
 export function throughDispatcher(dispatcher: Dispatcher, { base, path, method, headers, body, connectTimeout }: HttpRequest): InFlight<HttpResponse> {
-  let abort: ((why: Error) => void) | undefined, stopped: Error | undefined, fail: (why: Error) => void;
+  let abort: ((why: Error) => void) | undefined, stopped: Error | undefined, fail: (why: Error) => void, ended = false;
   function stop(why: Error): void {
     if (!abort) abandoned = now();
     fail((stopped = why));
     abort?.(why);
   }
-  const connecting = connectTimeout === undefined ? undefined : setTimeout(() => stop(noConnection(connectTimeout)), connectTimeout);
+  let connecting: ReturnType<typeof setTimeout> | undefined;
   const response = new Promise<HttpResponse>((resolve, reject) => {
-    const slash = base.indexOf("/", base.indexOf("//") + 2), parts: Uint8Array[] = [], fields = new Map<string, unknown>();
-    let status = 0;
+    const slash = base.indexOf("/", base.indexOf("//") + 2), parts: Uint8Array[] = [];
+    let status = 0, fields: Field[] = [];
     fail = (why) => {
+      ended = true;
       clearTimeout(connecting);
       reject(why);
     };
@@ -110,18 +121,20 @@ export function throughDispatcher(dispatcher: Dispatcher, { base, path, method, 
         if (stopped) given(stopped);
         else abort = given;
       },
-      onHeaders(code: number, lines: unknown[]) {
+      onHeaders(code: number, lines: Field[]) {
         status = code;
-        for (let i = 0; i < lines.length; i += 2) fields.set(String(lines[i]).toLowerCase(), lines[i + 1]);
+        fields = lines;
         return true;
       },
       onData: (part: Uint8Array) => parts.push(part) > 0,
       onComplete() {
+        ended = true;
         clearTimeout(connecting);
-        resolve({ status, header: (name) => fields.get(name.toLowerCase())?.toString(), text: bodyOf(parts) });
+        resolve({ status, header: (name) => valueOf(fields, name), text: bodyOf(parts) });
       },
       onError: fail,
     });
   });
+  if (!abort && !ended && connectTimeout !== undefined) connecting = setTimeout(() => stop(noConnection(connectTimeout)), connectTimeout);
   return { response, stop: () => stop(aborted()) };
 }

@@ -3,11 +3,12 @@ import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import test from "node:test";
 import { runInNewContext, runInThisContext } from "node:vm";
-import { digest } from "../dist/canonical.js";
+import { canonical, digest } from "../dist/canonical.js";
 import { Conflict, Failed, NotReplayable, NotStarted, Uncertain, keyOf, onced } from "../dist/index.js";
 import { canonicalText, memberText } from "../dist/jsontext.js";
 import { Cluster } from "../dist/oncedtest.js";
-import { requestDigest } from "../dist/request.js";
+import { randomId } from "../dist/platform.js";
+import { requestDigest, requestDigestAtOnce } from "../dist/request.js";
 import { resultOf } from "../dist/result.js";
 import { untag } from "../dist/tags.js";
 import { api, dice, endpoint, load, never, newKey, throws, warnings } from "./support.js";
@@ -176,4 +177,28 @@ test("random JSON texts have the cluster's digest, or none for both", async () =
 
 test("the first caller gets no -0, because a retry does not", () => {
   assert.deepEqual(resultOf({ due: -0 }, assert.fail).first, { due: 0 });
+});
+
+test("a digest that needs no waiting is the same as any other", { skip: !process.getBuiltinModule }, async () => {
+  for (const request of [undefined, null, 0, "", [], { b: [1, null], a: undefined }]) assert.equal(requestDigestAtOnce(request), await digest(request));
+  for (const request of [new Map(), [new Set()], "x".repeat(1 << 17)]) assert.equal(requestDigestAtOnce(request), undefined);
+  for (let code = 0; code < 256; code++) assert.equal(canonical(`a${String.fromCharCode(code)}`), JSON.stringify(`a${String.fromCharCode(code)}`));
+});
+
+test("ids that are made together differ, and leave no random bytes for later ones", { skip: !globalThis.crypto }, async (t) => {
+  const ids = await Promise.all(Array.from({ length: 100 }, randomId));
+  assert.equal(new Set(ids).size, 100);
+  for (const id of ids) assert.match(id, /^[\da-f]{32}$/);
+  t.mock.method(globalThis.crypto, "getRandomValues", (bytes) => bytes.fill(0xab));
+  assert.equal(await randomId(), "ab".repeat(16));
+});
+
+test("an attempt's signal can be copied and replaced", async () => {
+  const client = new Cluster().client(), other = new AbortController().signal;
+  const seen = await client.once({ key: "signal:0001" }, (attempt) => {
+    const copy = { ...attempt }, own = attempt.signal;
+    attempt.signal = other;
+    return [copy.signal === own && own instanceof AbortSignal, attempt.signal === other, Reflect.ownKeys(copy).map(String)];
+  });
+  assert.deepEqual(seen, [true, true, ["key", "token", "number", "previous", "signal"]]);
 });

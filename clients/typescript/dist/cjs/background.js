@@ -7,7 +7,7 @@ class Background {
         this.running = 0;
         this.waiting = [];
         this.end = () => {
-            if (--this.running === 0)
+            if (--this.running === 0 && this.waiting.length)
                 for (const resolve of this.waiting.splice(0))
                     resolve();
         };

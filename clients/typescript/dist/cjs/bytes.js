@@ -1,12 +1,14 @@
 "use strict";
-// Conversions between bytes and text.
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.byName = exports.ungrouped = exports.grouped = exports.base64 = exports.utf8 = void 0;
+exports.byName = exports.ungrouped = exports.base64 = exports.utf8 = void 0;
 exports.fromUtf8 = fromUtf8;
 exports.latin1 = latin1;
 exports.fromLatin1 = fromLatin1;
+exports.grouped = grouped;
 exports.concat = concat;
 exports.framed = framed;
+// Conversions between bytes and text.
+const platform_js_1 = require("./platform.js");
 let encoder, decoder;
 const utf8 = (text) => (encoder ??= new TextEncoder()).encode(text);
 exports.utf8 = utf8;
@@ -31,11 +33,16 @@ function fromLatin1(bytes) {
         text += Reflect.apply(String.fromCharCode, undefined, bytes.subarray(at, at + 8192));
     return text;
 }
-const base64 = (bytes) => btoa(fromLatin1(bytes));
+const base64 = (bytes) => (0, platform_js_1.nodeBuffer)()?.from(bytes).toString("base64") ?? btoa(fromLatin1(bytes));
 exports.base64 = base64;
 /** Returns base64 in groups that are too short for redaction to take them for a secret. */
-const grouped = (bytes) => (0, exports.base64)(bytes).replace(/.{12}(?=.)/g, "$& ");
-exports.grouped = grouped;
+function grouped(bytes) {
+    const dense = (0, exports.base64)(bytes);
+    let text = dense.slice(0, 12);
+    for (let at = 12; at < dense.length; at += 12)
+        text += ` ${dense.slice(at, at + 12)}`;
+    return text;
+}
 const ungrouped = (text) => latin1(atob(text.replace(/ /g, "")));
 exports.ungrouped = ungrouped;
 function concat(list) {

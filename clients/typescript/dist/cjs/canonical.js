@@ -2,6 +2,7 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.digest = exports.MAX_DEPTH = void 0;
 exports.canonical = canonical;
+exports.digestAtOnce = digestAtOnce;
 const platform_js_1 = require("./platform.js");
 exports.MAX_DEPTH = 64;
 /**
@@ -19,6 +20,8 @@ function canonical(value, depth = 0) {
                 throw new TypeError(`the request has the number ${value}, and JSON has none such`);
             return JSON.stringify(value);
         case "string":
+            if (!/[^ !#-[\]-~]/.test(value))
+                return `"${value}"`; // nothing to escape
             if (/\p{Surrogate}/u.test(value))
                 throw new TypeError("the request has half of a surrogate pair, which is no text");
             return JSON.stringify(value);
@@ -35,9 +38,22 @@ function canonical(value, depth = 0) {
         throw new TypeError(`the request nests deeper than ${exports.MAX_DEPTH} levels`);
     if (Array.isArray(value))
         return `[${value.map((item) => canonical(item ?? null, depth + 1)).join()}]`;
-    const names = Object.keys(value).filter((name) => value[name] !== undefined).sort();
-    return `{${names.map((name) => `${canonical(name)}:${canonical(value[name], depth + 1)}`).join()}}`;
+    let members = "";
+    for (const name of Object.keys(value).sort()) {
+        const member = value[name];
+        if (member !== undefined)
+            members += `${members && ","}${canonical(name)}:${canonical(member, depth + 1)}`;
+    }
+    return `{${members}}`;
 }
 /** Returns the digest with which the cluster compares requests. */
 const digest = async (request) => `sha256-${await (0, platform_js_1.sha256)(canonical(request ?? null))}`;
 exports.digest = digest;
+const NO_REQUEST = "sha256-74234e98afe7498fb5daf1f36ac2d78acc339464f950703b8c019892f982b90b"; // of null
+/** Like digest, but undefined if that needs Web Crypto. */
+function digestAtOnce(request) {
+    if (request === undefined || request === null)
+        return NO_REQUEST;
+    const hash = (0, platform_js_1.sha256AtOnce)(canonical(request));
+    return hash && `sha256-${hash}`;
+}

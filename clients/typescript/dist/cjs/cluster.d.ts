@@ -64,11 +64,13 @@ export declare class Cluster {
     withHold(call: Call, work: (hold: Hold) => Promise<unknown>): Promise<unknown>;
     /** Returns a Hold if the caller must do the work, otherwise the record. */
     claim(call: Claim): Promise<Claimed>;
+    private claimAsking;
     private claimOnce;
     private take;
     /** Reserves, and amends the reserve once for each refusal that another form of it can avoid. */
     private negotiate;
     private reserve;
+    private whileInFlight;
     /** Returns the record of a key. */
     get(key: string): Promise<KeyRecord>;
     /** Records what happened to an uncertain attempt, and returns the record of the key. */

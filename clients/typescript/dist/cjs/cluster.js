@@ -39,7 +39,7 @@ class Cluster {
     }
     /** Returns a Warn that names an operation. */
     warnAbout(operation) {
-        return (message, cause) => this.warn(operation ? `${operation}: ${message}` : message, cause);
+        return operation ? (message, cause) => this.warn(`${operation}: ${message}`, cause) : this.warn;
     }
     /** Runs work in the background. */
     start(work) {
@@ -98,10 +98,10 @@ class Cluster {
         }
     }
     /** Returns a Hold if the caller must do the work, otherwise the record. */
-    async claim(call) {
-        const { probe } = call;
-        if (!probe)
-            return this.claimOnce(call);
+    claim(call) {
+        return call.probe ? this.claimAsking(call, call.probe) : this.claimOnce(call);
+    }
+    async claimAsking(call, probe) {
         (0, probe_js_1.settler)(this, probe); // throws at once if the probe is not valid
         return this.claimOnce(call).catch(async (e) => {
             if (!(e instanceof errors_js_1.Uncertain) || !(await (0, probe_js_1.untilKnown)(this, call, probe, e)))
@@ -118,9 +118,11 @@ class Cluster {
         return claim.finally(() => this.claiming.delete(claim));
     }
     async take(call) {
-        const reserve = { key: call.key, operation: call.operation ?? "", holder: await (0, platform_js_1.holder)(), ...call.more };
+        const reserve = { key: call.key, operation: call.operation ?? "", holder: await (0, platform_js_1.holder)() };
+        if (call.more)
+            Object.assign(reserve, call.more);
         try {
-            reserve.requestHash = await (0, request_js_1.requestDigest)(call.request, this.warnAbout(call.operation));
+            reserve.requestHash = (0, request_js_1.requestDigestAtOnce)(call.request) ?? (await (0, request_js_1.requestDigest)(call.request, this.warnAbout(call.operation)));
         }
         catch (e) {
             throw (0, errors_js_1.refused)("invalid_request", e.message, { cause: e });
@@ -134,7 +136,7 @@ class Cluster {
         const waitUntil = (0, platform_js_1.now)() + (0, duration_js_1.ms)(call.wait ?? 0), deadline = waitUntil + this.budget;
         // Generated for this call, and never taken from the caller: a second call with the same
         // attemptId would get the first one's claim, and repeat what may already have run.
-        reserve.attemptId = await (0, platform_js_1.randomId)();
+        reserve.attemptId = (0, platform_js_1.randomIdAtOnce)() ?? (await (0, platform_js_1.randomId)());
         try {
             const granted = await this.negotiate(call, reserve, deadline, waitUntil);
             if (granted.body.outcome === "replayed")
@@ -144,7 +146,8 @@ class Cluster {
                 hold.attempt.effectId = await (0, platform_js_1.randomId)();
                 this.warn(`${hold.attempt.key} runs with the random effectId ${hold.attempt.effectId}, which its record does not keep`, hold.attempt.effectId);
             }
-            await hold.begin();
+            if (!hold.beginAtOnce())
+                await hold.begin();
             return { hold };
         }
         catch (e) {
@@ -197,11 +200,15 @@ class Cluster {
             }
         }
     }
-    async reserve(reserve, deadline, waitUntil, signal) {
+    reserve(reserve, deadline, waitUntil, signal) {
+        const send = () => this.nodes.call({ op: "reserve", body: reserve, deadline, waitUntil, signal }, (answer) => granted(reserve, answer));
+        return (0, platform_js_1.now)() < waitUntil ? this.whileInFlight(send, waitUntil, signal) : send();
+    }
+    async whileInFlight(send, waitUntil, signal) {
         for (;;) {
             const asked = (0, platform_js_1.now)();
             try {
-                return await this.nodes.call({ op: "reserve", body: reserve, deadline, waitUntil, signal }, (answer) => granted(reserve, answer));
+                return await send();
             }
             catch (e) {
                 const at = (0, platform_js_1.now)();
@@ -250,7 +257,7 @@ class Cluster {
     }
     /** Sends an outcome, without its response if that does not fit. */
     async record({ op, body, response, warn }, deadline, oneRound) {
-        const send = (more) => this.settle(op, op === "commit" ? "committed" : "failed", { ...body, ...more }, deadline, oneRound);
+        const send = (more) => this.settle(op, op === "commit" ? "committed" : "failed", (0, platform_js_1.merged)(body, more), deadline, oneRound);
         const dropped = () => warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
         if (response instanceof jsontext_js_1.Verbatim && response.text.length <= LARGEST) {
             try {

@@ -2,10 +2,17 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.written = void 0;
 exports.ms = ms;
+const known = new Map(); // most programs use the same few
 /** Returns a duration in milliseconds. */
 function ms(duration) {
     if (typeof duration === "number")
         return duration;
+    const length = known.get(duration) ?? parse(duration);
+    if (known.size < 64)
+        known.set(duration, length);
+    return length;
+}
+function parse(duration) {
     const units = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
     const parts = [...duration.matchAll(/(\d+\.?\d*|\.\d+)(ms|s|m|h|d)/g)];
     if (!parts.length || parts.map((part) => part[0]).join("") !== duration) {

@@ -27,9 +27,12 @@ export declare class Hold {
     private readonly cluster;
     private readonly granted;
     private readonly call;
+    /** All attempts share it. An accessor of their own would keep each response alive until V8's next full collection. */
+    private static readonly signal;
     readonly attempt: Attempt;
     readonly warn: Warn;
     private lost?;
+    private replaced?;
     private unwatch?;
     private renewal?;
     private ended;
@@ -47,6 +50,8 @@ export declare class Hold {
     /** Stops renewing after one more lease. An outcome can still be recorded later. */
     abandon(): void;
     private body;
+    /** Starts renewing if the work may start now, and reports whether it may. */
+    beginAtOnce(): boolean;
     /** Makes sure that the work starts in the first 80 % of the lease. */
     begin(): Promise<void>;
     private extend;

@@ -14,6 +14,7 @@ const tags_js_1 = require("./tags.js");
 const warnings_js_1 = require("./warnings.js");
 const DOUBT_PATIENCE = 1000; // ms that a caller waits until the cluster knows of a doubt
 const LATE_RENEWAL = 2000; // ms that a renewal gets after the end of its lease
+const HOLD = Symbol();
 const LONGEST_TTL = 365 * 24 * 3600 * 1000;
 /**
  * Codes that mean that the claim is lost: somebody else or nobody holds the key, or it is
@@ -59,13 +60,8 @@ class Hold {
         this.length = leaseRemainingMs;
         this.sent = granted.sent;
         this.generation = cluster.nodes.generation;
-        const own = () => this.controller().signal;
-        let replaced;
-        this.attempt = {
-            key: record.key, token, number: attempt, previous: previousAttempt,
-            get signal() { return replaced ?? own(); },
-            set signal(other) { replaced = other; },
-        };
+        const fields = Object.defineProperty({ key: record.key, token, number: attempt, previous: previousAttempt }, HOLD, { value: this });
+        this.attempt = Object.defineProperty(fields, "signal", Hold.signal);
         if (effectId)
             Object.assign(this.attempt, { effectId, redriveUntil, redrives });
         this.warn = cluster.warnAbout(call.operation);
@@ -105,17 +101,23 @@ class Hold {
         this.renewUntil = Math.min(this.renewUntil, (0, platform_js_1.now)() + this.length);
     }
     body(members) {
-        return { key: this.attempt.key, token: this.attempt.token, ...members };
+        return Object.assign({ key: this.attempt.key, token: this.attempt.token }, members);
+    }
+    /** Starts renewing if the work may start now, and reports whether it may. */
+    beginAtOnce() {
+        if (this.call.signal?.aborted || !((0, platform_js_1.now)() - this.sent < 0.8 * this.length))
+            return false;
+        this.cluster.background.begin();
+        this.renewAt(this.sent + this.length / 3);
+        return true;
     }
     /** Makes sure that the work starts in the first 80 % of the lease. */
     async begin() {
         let why;
         try {
             for (let tries = 0; tries < 3 && !this.call.signal?.aborted; tries++) {
-                if ((0, platform_js_1.now)() - this.sent < 0.8 * this.length) {
-                    this.cluster.background.begin();
-                    return this.renewAt(this.sent + this.length / 3);
-                }
+                if (this.beginAtOnce())
+                    return;
                 await this.extend((0, platform_js_1.now)() + this.cluster.budget);
             }
             why = this.call.signal?.aborted ? this.call.signal.reason : new Error(`a lease of ${this.length} ms ends before the responses arrive: ask for a longer lease`);
@@ -180,12 +182,14 @@ class Hold {
         try {
             if (this.call.signal?.aborted)
                 throw new errors_js_1.NotStarted(undefined, { cause: this.call.signal.reason });
-            value = await (0, result_js_1.finished)(await run(this.attempt));
+            value = await run(this.attempt);
+            if (typeof value === "object")
+                value = await (0, result_js_1.finished)(value);
         }
         catch (e) {
             throw await this.failWith(e);
         }
-        return this.commit(value);
+        return await this.commit(value);
     }
     /** Records the outcome that the error stands for, and returns the error to throw. */
     async failWith(error) {
@@ -286,3 +290,10 @@ class Hold {
     }
 }
 exports.Hold = Hold;
+/** All attempts share it. An accessor of their own would keep each response alive until V8's next full collection. */
+Hold.signal = {
+    configurable: true,
+    enumerable: true,
+    get() { return this[HOLD].replaced ?? this[HOLD].controller().signal; },
+    set(other) { this[HOLD].replaced = other; },
+};

@@ -74,7 +74,7 @@ class Client {
      */
     async once(call, run) {
         (0, result_js_1.checkWork)(run);
-        return this.cluster.once(call, run);
+        return await this.cluster.once(call, run);
     }
     async tx(db, call, run) {
         (0, result_js_1.checkWork)(run);
@@ -103,7 +103,7 @@ class Client {
             const key = await (0, keys_js_1.keyOf)(Number.isSafeInteger(text) || typeof text === "bigint" ? String(text) : text);
             if (keys_js_1.EMPTY_PART.test(key))
                 this.cluster.warn(`the key ${key} seems to lack an id, so different calls may share it`, `key of ${operation}`);
-            return this.once({ ...how, operation, key, request }, () => run.apply(self, args));
+            return await this.once((0, platform_js_1.merged)(how, { operation, key, request }), () => run.apply(self, args));
         };
         return function (...args) {
             return call(this, args);

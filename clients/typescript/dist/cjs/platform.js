@@ -1,11 +1,13 @@
 "use strict";
 // Functions that differ between runtimes, or are missing in some.
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.now = exports.nextTurn = exports.holder = exports.env = exports.isServer = exports.inBrowser = exports.nodeBuffer = exports.node = void 0;
+exports.now = exports.nextTurn = exports.merged = exports.randomId = exports.holder = exports.env = exports.isServer = exports.inBrowser = exports.nodeBuffer = exports.node = void 0;
 exports.hex = hex;
+exports.sha256AtOnce = sha256AtOnce;
 exports.sha256 = sha256;
 exports.hmac = hmac;
-exports.randomId = randomId;
+exports.randomIdAtOnce = randomIdAtOnce;
+exports.override = override;
 exports.onAbort = onAbort;
 exports.sleep = sleep;
 /**
@@ -46,10 +48,15 @@ function hex(bytes) {
 let hashes;
 /** Web Crypto hands each digest to another thread, which costs more than a small one itself. */
 const nativeHashes = () => (hashes ??= (typeof process !== "undefined" && Boolean(process.pid) && process.getBuiltinModule?.("crypto")) || false);
-async function sha256(data) {
+/** Returns undefined if the digest needs Web Crypto. */
+function sha256AtOnce(data) {
     const native = data.length <= 1 << 16 && nativeHashes();
-    if (native)
-        return native.hash?.("sha256", data) ?? native.createHash("sha256").update(data).digest("hex");
+    return native ? native.hash?.("sha256", data) ?? native.createHash("sha256").update(data).digest("hex") : undefined;
+}
+async function sha256(data) {
+    const known = sha256AtOnce(data);
+    if (known)
+        return known;
     const bytes = typeof data === "string" ? new TextEncoder().encode(data) : data;
     return hex(await (await webcrypto()).subtle.digest("SHA-256", bytes));
 }
@@ -62,10 +69,38 @@ async function hmac(secret, text) {
     const key = await subtle.importKey("raw", encoder.encode(secret), { name: "HMAC", hash: "SHA-256" }, false, ["sign"]);
     return hex(await subtle.sign("HMAC", key, encoder.encode(text)));
 }
-const idBytes = new Uint8Array(16);
-/** Draws each id anew. A pool of random bytes would be shared by the clones of a snapshot. */
-async function randomId() {
-    return hex((globalThis.crypto ?? (await webcrypto())).getRandomValues(idBytes));
+const ID_LENGTH = 32;
+const oneId = new Uint8Array(ID_LENGTH / 2), manyIds = new Uint8Array(16 * oneId.length);
+let drawn; // digits that no id has used yet
+function draw(source, bytes) {
+    source.getRandomValues(bytes);
+    return (0, exports.nodeBuffer)()?.from(bytes).toString("hex") ?? hex(bytes);
+}
+/**
+ * Returns undefined if the runtime has no global crypto. Calls that start together share one draw.
+ * Its rest is dropped before any of them can have a response, because a pool that lasted would be
+ * shared by the clones of a snapshot.
+ */
+function randomIdAtOnce(source = globalThis.crypto) {
+    if (!source)
+        return undefined;
+    if (drawn === undefined) {
+        drawn = "";
+        void Promise.resolve().then(() => (drawn = undefined));
+        return draw(source, oneId);
+    }
+    const digits = drawn || draw(source, manyIds);
+    drawn = digits.slice(ID_LENGTH);
+    return digits.slice(0, ID_LENGTH);
+}
+const randomId = async () => randomIdAtOnce(await webcrypto());
+exports.randomId = randomId;
+/** Like `{ ...first, ...second }`, for which Node 20 makes a new hidden class each time. */
+const merged = (first, second) => Object.assign({}, first, second);
+exports.merged = merged;
+/** Replaces a method. V8 takes a function that is assigned where it is written for long-lived, with all that it refers to. */
+function override(object, name, method) {
+    object[name] = method;
 }
 const watchers = new WeakMap();
 /**

@@ -1,5 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
+exports.requestDigestAtOnce = void 0;
 exports.requestDigest = requestDigest;
 const bytes_js_1 = require("./bytes.js");
 const canonical_js_1 = require("./canonical.js");
@@ -13,6 +14,9 @@ function isData(value, depth) {
     const plain = Array.isArray(value) || (Object.getPrototypeOf(value) === Object.prototype && (0, tags_js_1.kindOf)(value) === "Object");
     return plain && depth < canonical_js_1.MAX_DEPTH && !(0, tags_js_1.hasToJSON)(value) && Object.values(value).every((item) => isData(item, depth + 1));
 }
+/** Like requestDigest, but undefined unless the request is plain data, and can be digested without waiting. */
+const requestDigestAtOnce = (request) => (isData(request, 0) ? (0, canonical_js_1.digestAtOnce)(request) : undefined);
+exports.requestDigestAtOnce = requestDigestAtOnce;
 /** Returns the digest of a request in which containers count by their content. */
 async function requestDigest(request, warn) {
     if (isData(request, 0))

@@ -35,7 +35,8 @@ async function finished(value) {
             if (typeof inner === "object")
                 found.add(inner);
     }
-    for (const end of await Promise.allSettled([...found].filter((item) => (0, tags_js_1.kindOf)(item) === "Promise"))) {
+    const promises = [...found].filter((item) => (0, tags_js_1.kindOf)(item) === "Promise");
+    for (const end of promises.length ? await Promise.allSettled(promises) : []) {
         // Wrapped, because a NotStarted of one part says nothing about the others.
         if (end.status === "rejected")
             throw new Error("a promise in the result was rejected", { cause: end.reason });
@@ -107,6 +108,8 @@ class Writer {
         return value;
     }
     text(value) {
+        if (!/[\ud800-\udfff]/.test(value))
+            return value;
         const whole = value.replace(/\p{Surrogate}/gu, "\ufffd");
         if (whole !== value)
             this.warn("the result has half of a surrogate pair, which is no text: a retry gets U+FFFD in its place");

@@ -3,7 +3,7 @@
 import { byName, framed, fromLatin1, fromUtf8, latin1 } from "../bytes.js";
 import { digest } from "../canonical.js";
 import { canonicalText, numbersOf } from "../jsontext.js";
-import { hex, sha256 } from "../platform.js";
+import { hex, merged, sha256 } from "../platform.js";
 import { requestDigest } from "../request.js";
 import { OVERRIDES, asUtf8, declaredLength, lines } from "./message.js";
 // Headers with these words in their names choose an account.
@@ -18,7 +18,7 @@ export async function digested(request, warn) {
         // A parser for text leaves the document as a string of the declared length.
         const parsed = request.json !== undefined && !(typeof request.json === "string" && request.body.length === declaredLength(request.headers));
         try {
-            return { ...what, json: parsed ? await requestDigest(request.json, warn) : `sha256-${await sha256(canonicalText(fromUtf8(request.body) ?? ""))}` };
+            return merged(what, { json: parsed ? await requestDigest(request.json, warn) : `sha256-${await sha256(canonicalText(fromUtf8(request.body) ?? ""))}` });
         }
         catch {
             // it has no canonical form: compare the bytes
@@ -49,7 +49,7 @@ function withShortNumbers(json) {
     return JSON.parse(json);
 }
 function head({ query, headers }, read) {
-    const account = byName(headers).filter(([name]) => ACCOUNT.test(name.toLowerCase().replace(/[-_.]/g, "")) && !name.startsWith("Sec-")).flat();
+    const account = byName(headers.filter(([name]) => ACCOUNT.test(name.toLowerCase().replace(/[-_.]/g, "")) && !name.startsWith("Sec-"))).flat();
     const host = lines(headers, "Host").join("");
     // An IP address chooses no account: it is that of one of several equal servers.
     if (host && !/^(\d+\.\d+\.\d+\.\d+|\[.*\])(:\d*)?$/.test(host))
@@ -63,7 +63,7 @@ function head({ query, headers }, read) {
 /** Adds the body's bytes, without the boundary, which clients make anew for each try. */
 async function withBytes(what, body, type, boundary) {
     const parts = boundary ? `\r\n${fromLatin1(body)}`.split(`\r\n--${boundary}`) : [];
-    return parts.length > 2 ? { ...what, contentType: [type], parts: await sha256(framed(parts.map(latin1))) } : { ...what, raw: await sha256(body) };
+    return parts.length > 2 ? { ...what, contentType: [type], parts: await sha256(framed(parts.map(latin1))) } : merged(what, { raw: await sha256(body) });
 }
 /** Reads bytes as UTF-8. If they are not, it quotes them as Go's strconv.QuoteToASCII does. */
 function text(value) {
@@ -78,7 +78,7 @@ function text(value) {
 function mediaType(value) {
     const [base] = value.split(";"), type = base.trim().toLowerCase(), parameters = new Map();
     let end = base.length;
-    for (const [whole, name, token, quoted] of value.slice(end).matchAll(PARAMETER)) {
+    for (const [whole, name, token, quoted] of end < value.length ? value.slice(end).matchAll(PARAMETER) : []) {
         const given = token ?? quoted.replace(/\\([()<>@,;:\\"/[\]?=])/g, "$1");
         if ((parameters.get(name.toLowerCase()) ?? given) !== given)
             return undefined;

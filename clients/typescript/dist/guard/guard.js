@@ -1,6 +1,6 @@
 import { ms } from "../duration.js";
 import { Conflict, InFlight, OncedError, Refused } from "../errors.js";
-import { sha256 } from "../platform.js";
+import { merged, sha256 } from "../platform.js";
 import { warnings } from "../warnings.js";
 import { digested, formerlyDigested } from "./digest.js";
 import { acceptable, accepts } from "./encoding.js";
@@ -148,7 +148,7 @@ export class Guard {
             const probe = rules.probe && (policy.rule || !identity) ? { ...rules.probe, asked: { key: readings[0], caller: identity } } : undefined;
             const wait = this.heldBy(runOf(of), key) || (await this.heldBySender(request, key)) ? 0 : rules.wait;
             try {
-                return await this.claim(request, { ...call, key, more, probe, wait }, hashes, policy);
+                return await this.claim(request, merged(call, { key, more, probe, wait }), hashes, policy);
             }
             catch (e) {
                 if (e.code !== "idempotency_caller_changed" || tries === 3)
@@ -162,7 +162,7 @@ export class Guard {
         let { operation } = call, claimed, conflict, spellings = [];
         while (!claimed) {
             try {
-                claimed = await this.cluster.claim({ ...call, operation, more: { ...call.more, credentialHash: hashes[0] } });
+                claimed = await this.cluster.claim(merged(call, { operation, more: merged(call.more ?? {}, { credentialHash: hashes[0] }) }));
             }
             catch (e) {
                 if (e.code === "idempotency_other_credentials" && hashes.length > 1) {

@@ -1,8 +1,11 @@
 import { Fields, Outgoing } from "./message.js";
 type Method = (...args: unknown[]) => unknown;
+declare const HELD: unique symbol;
 declare const SETTERS: readonly ["setHeader", "appendHeader", "removeHeader"];
 /** What is used of Node's ServerResponse. */
 export interface NodeResponse extends Record<"write" | "end" | "writeHead" | "flushHeaders" | (typeof SETTERS)[number], Method> {
+    /** The innermost guard that holds it. */
+    [HELD]?: Held;
     statusCode: number;
     statusMessage: string;
     readonly destroyed: boolean;
@@ -36,6 +39,8 @@ export declare class Held {
     private readonly undo;
     private afterwards?;
     constructor(response: NodeResponse);
+    private static headersSent;
+    private static writableEnded;
     get begun(): boolean;
     /** Says that the answer will not be completed. This does nothing if it is. */
     fail(error: unknown): void;

@@ -1,7 +1,8 @@
 import { concat, utf8 } from "../bytes.js";
-import { nodeBuffer } from "../platform.js";
+import { nodeBuffer, override } from "../platform.js";
 import { declaredLength, headerName, lines } from "./message.js";
 import { FOR_THE_GUARD } from "./record.js";
+const HELD = Symbol();
 const SETTERS = ["setHeader", "appendHeader", "removeHeader"];
 export function fieldsOf(response) {
     const fields = [];
@@ -63,8 +64,18 @@ export class Held {
                 throw Object.assign(new Error("Cannot set headers after they are sent to the client"), { code: "ERR_HTTP_HEADERS_SENT" });
             });
         }
-        this.pretend("headersSent", () => this.head !== undefined);
-        this.pretend("writableEnded", () => this.ended);
+        const outer = response[HELD];
+        response[HELD] = this;
+        this.undo.push(() => (response[HELD] = outer ?? this));
+        this.pretend("headersSent", Held.headersSent);
+        this.pretend("writableEnded", Held.writableEnded);
+    }
+    // All responses share these. Getters of their own would keep each alive until V8's next full collection.
+    static headersSent() {
+        return this[HELD].begun;
+    }
+    static writableEnded() {
+        return this[HELD].ended;
     }
     get begun() {
         return this.head !== undefined;
@@ -103,7 +114,7 @@ export class Held {
     replace(name, by) {
         const { response } = this, original = response[name];
         if (original)
-            response[name] = (...args) => (this.released ? original.apply(response, args) : by(...args));
+            override(response, name, (...args) => (this.released ? original.apply(response, args) : by(...args)));
     }
     pretend(name, get) {
         const { response } = this, before = Object.getOwnPropertyDescriptor(response, name);
@@ -158,12 +169,12 @@ export class Held {
         if (!socket)
             return;
         const { destroy } = socket;
-        socket.destroy = (error) => {
+        override(socket, "destroy", (error) => {
             if (error || this.released)
                 return destroy.call(socket, error);
             this.afterwards = () => setTimeout(() => socket.destroy());
             return socket;
-        };
+        });
         this.undo.push(() => (socket.destroy = destroy));
     }
 }

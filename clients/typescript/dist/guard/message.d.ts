@@ -24,7 +24,7 @@ export declare const HEADER_NAME: RegExp;
 export declare const OVERRIDES: string[];
 /** Returns the name of a header in the form Http-Header. */
 export declare function headerName(name: string): string;
-export declare const lines: (headers: Fields, name: string) => string[];
+export declare function lines(headers: Fields, name: string): string[];
 export declare const header: (headers: Fields, name: string) => string;
 export declare const without: (headers: Fields, names: string[]) => Fields;
 /** Returns the caller's correlation id if the API takes it, or a new one, which is no secret. */

@@ -2,7 +2,7 @@
 import { concat, utf8 } from "../bytes.js";
 import { canonical } from "../canonical.js";
 import { Refused } from "../errors.js";
-import { sleep } from "../platform.js";
+import { override, sleep } from "../platform.js";
 import { isObject } from "../tags.js";
 import { messageOf } from "../warnings.js";
 import { cutBody, tooLarge } from "./problem.js";
@@ -26,12 +26,12 @@ export function keepBody(request, answer) {
         return; // an adapter's imitation of a socket
     let putOff;
     request[KEPT] = true;
-    request.destroy = (error) => {
+    override(request, "destroy", (error) => {
         if (!request[KEPT] || !socket.destroyed)
             return destroy.call(request, error);
         putOff ??= () => destroy.call(request, error);
         return request;
-    };
+    });
     socket[KEPT] = (socket[KEPT] ?? 0) + 1;
     Object.defineProperty(socket, "readable", { configurable: true, writable: true, value: true });
     const end = () => {

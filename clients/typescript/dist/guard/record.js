@@ -20,9 +20,11 @@ function survivesRedaction(text) {
 }
 /** Returns an answer in at most limit bytes of JSON, if need be without its body and headers. */
 export function record(answer, limit) {
-    for (const form of forms(answer, limit))
-        if (utf8(JSON.stringify(form)).length <= limit)
+    for (const form of forms(answer, limit)) {
+        const text = JSON.stringify(form);
+        if (3 * text.length <= limit || utf8(text).length <= limit)
             return form;
+    }
     return { status: answer.status, headers: [] };
 }
 /** Reports whether a recorded response lacks its body. */
@@ -33,7 +35,7 @@ function* forms({ status, headers, body }, limit) {
     const kept = byName(without(headers, [...NEVER_KEPT, ...perConnection]));
     const head = { status, headersBase64: kept.map(([name, value]) => grouped(latin1(`${name}: ${value}`))) };
     if (body.length <= limit)
-        yield { ...head, bodyBase64: grouped(body) };
+        yield { status, headersBase64: head.headersBase64, bodyBase64: grouped(body) };
     const texts = kept.map(([name, value]) => [name, asUtf8(value)]);
     const shortHead = texts.flat().every(survivesRedaction) ? { status, headers: texts } : head;
     if (body.length <= limit) {

@@ -3,7 +3,7 @@
 import { byName, framed, fromLatin1, fromUtf8, latin1 } from "../bytes.js";
 import { digest } from "../canonical.js";
 import { canonicalText, numbersOf } from "../jsontext.js";
-import { hex, sha256 } from "../platform.js";
+import { hex, merged, sha256 } from "../platform.js";
 import { requestDigest } from "../request.js";
 import type { Members } from "../tags.js";
 import type { Warn } from "../warnings.js";
@@ -22,7 +22,7 @@ export async function digested(request: Incoming, warn: Warn): Promise<Members> 
     // A parser for text leaves the document as a string of the declared length.
     const parsed = request.json !== undefined && !(typeof request.json === "string" && request.body.length === declaredLength(request.headers));
     try {
-      return { ...what, json: parsed ? await requestDigest(request.json, warn) : `sha256-${await sha256(canonicalText(fromUtf8(request.body) ?? ""))}` };
+      return merged(what, { json: parsed ? await requestDigest(request.json, warn) : `sha256-${await sha256(canonicalText(fromUtf8(request.body) ?? ""))}` });
     } catch {
       // it has no canonical form: compare the bytes
     }
@@ -52,7 +52,7 @@ function withShortNumbers(json: string): unknown {
 }
 
 function head({ query, headers }: Incoming, read: (value: string) => string): Members {
-  const account = byName(headers).filter(([name]) => ACCOUNT.test(name.toLowerCase().replace(/[-_.]/g, "")) && !name.startsWith("Sec-")).flat();
+  const account = byName(headers.filter(([name]) => ACCOUNT.test(name.toLowerCase().replace(/[-_.]/g, "")) && !name.startsWith("Sec-"))).flat();
   const host = lines(headers, "Host").join("");
   // An IP address chooses no account: it is that of one of several equal servers.
   if (host && !/^(\d+\.\d+\.\d+\.\d+|\[.*\])(:\d*)?$/.test(host)) account.push("Host", host.toLowerCase());
@@ -66,7 +66,7 @@ function head({ query, headers }: Incoming, read: (value: string) => string): Me
 /** Adds the body's bytes, without the boundary, which clients make anew for each try. */
 async function withBytes(what: Members, body: Uint8Array, type?: string, boundary?: string): Promise<Members> {
   const parts = boundary ? `\r\n${fromLatin1(body)}`.split(`\r\n--${boundary}`) : [];
-  return parts.length > 2 ? { ...what, contentType: [type], parts: await sha256(framed(parts.map(latin1))) } : { ...what, raw: await sha256(body) };
+  return parts.length > 2 ? { ...what, contentType: [type], parts: await sha256(framed(parts.map(latin1))) } : merged(what, { raw: await sha256(body) });
 }
 
 /** Reads bytes as UTF-8. If they are not, it quotes them as Go's strconv.QuoteToASCII does. */
@@ -82,7 +82,7 @@ function text(value: string): string {
 function mediaType(value: string): { type: string; parameters: Map<string, string> } | undefined {
   const [base] = value.split(";"), type = base.trim().toLowerCase(), parameters = new Map<string, string>();
   let end = base.length;
-  for (const [whole, name, token, quoted] of value.slice(end).matchAll(PARAMETER)) {
+  for (const [whole, name, token, quoted] of end < value.length ? value.slice(end).matchAll(PARAMETER) : []) {
     const given = token ?? quoted.replace(/\\([()<>@,;:\\"/[\]?=])/g, "$1");
     if ((parameters.get(name.toLowerCase()) ?? given) !== given) return undefined;
     parameters.set(name.toLowerCase(), given);

@@ -2,7 +2,7 @@ import type { Claim, Claimed, Cluster } from "../cluster.js";
 import { ms } from "../duration.js";
 import { Conflict, InFlight, OncedError, Refused } from "../errors.js";
 import type { Client } from "../index.js";
-import { sha256 } from "../platform.js";
+import { merged, sha256 } from "../platform.js";
 import type { KeyRecord } from "../types.js";
 import { warnings } from "../warnings.js";
 import { digested, formerlyDigested } from "./digest.js";
@@ -150,7 +150,7 @@ export class Guard<R> {
       const probe = rules.probe && (policy.rule || !identity) ? { ...rules.probe, asked: { key: readings[0], caller: identity } } : undefined;
       const wait = this.heldBy(runOf(of), key) || (await this.heldBySender(request, key)) ? 0 : rules.wait;
       try {
-        return await this.claim(request, { ...call, key, more, probe, wait }, hashes, policy);
+        return await this.claim(request, merged(call, { key, more, probe, wait }), hashes, policy);
       } catch (e) {
         if ((e as Refused).code !== "idempotency_caller_changed" || tries === 3) throw e;
         this.policies.forget(policy);
@@ -163,7 +163,7 @@ export class Guard<R> {
     let { operation } = call, claimed: Claimed | undefined, conflict: Conflict | undefined, spellings: string[] = [];
     while (!claimed) {
       try {
-        claimed = await this.cluster.claim({ ...call, operation, more: { ...call.more, credentialHash: hashes[0] } });
+        claimed = await this.cluster.claim(merged(call, { operation, more: merged(call.more ?? {}, { credentialHash: hashes[0] }) }));
       } catch (e) {
         if ((e as Refused).code === "idempotency_other_credentials" && hashes.length > 1) {
           hashes = hashes.slice(1);

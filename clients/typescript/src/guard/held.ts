@@ -1,14 +1,17 @@
 import { concat, utf8 } from "../bytes.js";
-import { nodeBuffer } from "../platform.js";
+import { nodeBuffer, override } from "../platform.js";
 import { Fields, Outgoing, declaredLength, headerName, lines } from "./message.js";
 import { FOR_THE_GUARD } from "./record.js";
 
 type Method = (...args: unknown[]) => unknown;
 
+const HELD = Symbol();
 const SETTERS = ["setHeader", "appendHeader", "removeHeader"] as const;
 
 /** What is used of Node's ServerResponse. */
 export interface NodeResponse extends Record<"write" | "end" | "writeHead" | "flushHeaders" | (typeof SETTERS)[number], Method> {
+  /** The innermost guard that holds it. */
+  [HELD]?: Held;
   statusCode: number;
   statusMessage: string;
   readonly destroyed: boolean;
@@ -81,8 +84,20 @@ export class Held {
         throw Object.assign(new Error("Cannot set headers after they are sent to the client"), { code: "ERR_HTTP_HEADERS_SENT" });
       });
     }
-    this.pretend("headersSent", () => this.head !== undefined);
-    this.pretend("writableEnded", () => this.ended);
+    const outer = response[HELD];
+    response[HELD] = this;
+    this.undo.push(() => (response[HELD] = outer ?? this));
+    this.pretend("headersSent", Held.headersSent);
+    this.pretend("writableEnded", Held.writableEnded);
+  }
+
+  // All responses share these. Getters of their own would keep each alive until V8's next full collection.
+  private static headersSent(this: NodeResponse): boolean {
+    return this[HELD]!.begun;
+  }
+
+  private static writableEnded(this: NodeResponse): boolean {
+    return this[HELD]!.ended;
   }
 
   get begun(): boolean {
@@ -123,7 +138,7 @@ export class Held {
   /** Replaces a method until the release. It is not put back, because inner middleware may have wrapped it. */
   private replace(name: "write" | "end" | "writeHead" | "flushHeaders" | (typeof SETTERS)[number], by: Method): void {
     const { response } = this, original = response[name];
-    if (original) response[name] = (...args) => (this.released ? original.apply(response, args) : by(...args));
+    if (original) override(response, name, (...args) => (this.released ? original.apply(response, args) : by(...args)));
   }
 
   private pretend(name: string, get: () => boolean): void {
@@ -171,11 +186,11 @@ export class Held {
     const { socket } = this.response;
     if (!socket) return;
     const { destroy } = socket;
-    socket.destroy = (error) => {
+    override(socket, "destroy", (error) => {
       if (error || this.released) return destroy.call(socket, error);
       this.afterwards = () => setTimeout(() => socket.destroy());
       return socket;
-    };
+    });
     this.undo.push(() => (socket.destroy = destroy));
   }
 }

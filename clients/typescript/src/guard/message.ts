@@ -1,4 +1,5 @@
 import { fromUtf8, latin1 } from "../bytes.js";
+import { hex } from "../platform.js";
 
 /** Header lines. A value has one character for each byte. */
 export type Fields = [name: string, value: string][];
@@ -39,7 +40,11 @@ export function headerName(name: string): string {
   return known;
 }
 
-export const lines = (headers: Fields, name: string): string[] => headers.filter(([other]) => other === name).map(([, value]) => value);
+export function lines(headers: Fields, name: string): string[] {
+  const values: string[] = [];
+  for (const field of headers) if (field[0] === name) values.push(field[1]);
+  return values;
+}
 
 export const header = (headers: Fields, name: string): string => lines(headers, name).join(", ");
 
@@ -48,13 +53,11 @@ export const without = (headers: Fields, names: string[]): Fields => headers.fil
 /** Returns the caller's correlation id if the API takes it, or a new one, which is no secret. */
 export function correlationOf(headers: Fields): string {
   const sent = lines(headers, CORRELATION).join("\n");
-  return /^[ -~]{1,128}$/.test(sent) ? sent : randomWord() + randomWord() + randomWord() + randomWord();
+  return /^[ -~]{1,128}$/.test(sent) ? sent : hex(new Uint8Array(16).map(() => Math.random() * 256));
 }
 
-const randomWord = (): string => Math.floor(Math.random() * 2 ** 32).toString(16).padStart(8, "0");
-
 /** Reads the bytes of a header as UTF-8. Returns undefined if they are not. */
-export const asUtf8 = (value: string): string | undefined => (/[\u0100-\uffff]/.test(value) ? value : fromUtf8(latin1(value)));
+export const asUtf8 = (value: string): string | undefined => (!/[\x80-\xff]/.test(value) || /[\u0100-\uffff]/.test(value) ? value : fromUtf8(latin1(value)));
 
 export const hasBody = (status: number): boolean => status >= 200 && ![204, 205, 304].includes(status);
 

@@ -22,7 +22,7 @@ async function digested(request, warn) {
         // A parser for text leaves the document as a string of the declared length.
         const parsed = request.json !== undefined && !(typeof request.json === "string" && request.body.length === (0, message_js_1.declaredLength)(request.headers));
         try {
-            return { ...what, json: parsed ? await (0, request_js_1.requestDigest)(request.json, warn) : `sha256-${await (0, platform_js_1.sha256)((0, jsontext_js_1.canonicalText)((0, bytes_js_1.fromUtf8)(request.body) ?? ""))}` };
+            return (0, platform_js_1.merged)(what, { json: parsed ? await (0, request_js_1.requestDigest)(request.json, warn) : `sha256-${await (0, platform_js_1.sha256)((0, jsontext_js_1.canonicalText)((0, bytes_js_1.fromUtf8)(request.body) ?? ""))}` });
         }
         catch {
             // it has no canonical form: compare the bytes
@@ -53,7 +53,7 @@ function withShortNumbers(json) {
     return JSON.parse(json);
 }
 function head({ query, headers }, read) {
-    const account = (0, bytes_js_1.byName)(headers).filter(([name]) => ACCOUNT.test(name.toLowerCase().replace(/[-_.]/g, "")) && !name.startsWith("Sec-")).flat();
+    const account = (0, bytes_js_1.byName)(headers.filter(([name]) => ACCOUNT.test(name.toLowerCase().replace(/[-_.]/g, "")) && !name.startsWith("Sec-"))).flat();
     const host = (0, message_js_1.lines)(headers, "Host").join("");
     // An IP address chooses no account: it is that of one of several equal servers.
     if (host && !/^(\d+\.\d+\.\d+\.\d+|\[.*\])(:\d*)?$/.test(host))
@@ -67,7 +67,7 @@ function head({ query, headers }, read) {
 /** Adds the body's bytes, without the boundary, which clients make anew for each try. */
 async function withBytes(what, body, type, boundary) {
     const parts = boundary ? `\r\n${(0, bytes_js_1.fromLatin1)(body)}`.split(`\r\n--${boundary}`) : [];
-    return parts.length > 2 ? { ...what, contentType: [type], parts: await (0, platform_js_1.sha256)((0, bytes_js_1.framed)(parts.map(bytes_js_1.latin1))) } : { ...what, raw: await (0, platform_js_1.sha256)(body) };
+    return parts.length > 2 ? { ...what, contentType: [type], parts: await (0, platform_js_1.sha256)((0, bytes_js_1.framed)(parts.map(bytes_js_1.latin1))) } : (0, platform_js_1.merged)(what, { raw: await (0, platform_js_1.sha256)(body) });
 }
 /** Reads bytes as UTF-8. If they are not, it quotes them as Go's strconv.QuoteToASCII does. */
 function text(value) {
@@ -82,7 +82,7 @@ function text(value) {
 function mediaType(value) {
     const [base] = value.split(";"), type = base.trim().toLowerCase(), parameters = new Map();
     let end = base.length;
-    for (const [whole, name, token, quoted] of value.slice(end).matchAll(PARAMETER)) {
+    for (const [whole, name, token, quoted] of end < value.length ? value.slice(end).matchAll(PARAMETER) : []) {
         const given = token ?? quoted.replace(/\\([()<>@,;:\\"/[\]?=])/g, "$1");
         if ((parameters.get(name.toLowerCase()) ?? given) !== given)
             return undefined;

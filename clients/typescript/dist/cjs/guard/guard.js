@@ -151,7 +151,7 @@ class Guard {
             const probe = rules.probe && (policy.rule || !identity) ? { ...rules.probe, asked: { key: readings[0], caller: identity } } : undefined;
             const wait = this.heldBy((0, run_js_1.runOf)(of), key) || (await this.heldBySender(request, key)) ? 0 : rules.wait;
             try {
-                return await this.claim(request, { ...call, key, more, probe, wait }, hashes, policy);
+                return await this.claim(request, (0, platform_js_1.merged)(call, { key, more, probe, wait }), hashes, policy);
             }
             catch (e) {
                 if (e.code !== "idempotency_caller_changed" || tries === 3)
@@ -165,7 +165,7 @@ class Guard {
         let { operation } = call, claimed, conflict, spellings = [];
         while (!claimed) {
             try {
-                claimed = await this.cluster.claim({ ...call, operation, more: { ...call.more, credentialHash: hashes[0] } });
+                claimed = await this.cluster.claim((0, platform_js_1.merged)(call, { operation, more: (0, platform_js_1.merged)(call.more ?? {}, { credentialHash: hashes[0] }) }));
             }
             catch (e) {
                 if (e.code === "idempotency_other_credentials" && hashes.length > 1) {

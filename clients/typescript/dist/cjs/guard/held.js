@@ -7,6 +7,7 @@ const bytes_js_1 = require("../bytes.js");
 const platform_js_1 = require("../platform.js");
 const message_js_1 = require("./message.js");
 const record_js_1 = require("./record.js");
+const HELD = Symbol();
 const SETTERS = ["setHeader", "appendHeader", "removeHeader"];
 function fieldsOf(response) {
     const fields = [];
@@ -68,8 +69,18 @@ class Held {
                 throw Object.assign(new Error("Cannot set headers after they are sent to the client"), { code: "ERR_HTTP_HEADERS_SENT" });
             });
         }
-        this.pretend("headersSent", () => this.head !== undefined);
-        this.pretend("writableEnded", () => this.ended);
+        const outer = response[HELD];
+        response[HELD] = this;
+        this.undo.push(() => (response[HELD] = outer ?? this));
+        this.pretend("headersSent", Held.headersSent);
+        this.pretend("writableEnded", Held.writableEnded);
+    }
+    // All responses share these. Getters of their own would keep each alive until V8's next full collection.
+    static headersSent() {
+        return this[HELD].begun;
+    }
+    static writableEnded() {
+        return this[HELD].ended;
     }
     get begun() {
         return this.head !== undefined;
@@ -108,7 +119,7 @@ class Held {
     replace(name, by) {
         const { response } = this, original = response[name];
         if (original)
-            response[name] = (...args) => (this.released ? original.apply(response, args) : by(...args));
+            (0, platform_js_1.override)(response, name, (...args) => (this.released ? original.apply(response, args) : by(...args)));
     }
     pretend(name, get) {
         const { response } = this, before = Object.getOwnPropertyDescriptor(response, name);
@@ -163,12 +174,12 @@ class Held {
         if (!socket)
             return;
         const { destroy } = socket;
-        socket.destroy = (error) => {
+        (0, platform_js_1.override)(socket, "destroy", (error) => {
             if (error || this.released)
                 return destroy.call(socket, error);
             this.afterwards = () => setTimeout(() => socket.destroy());
             return socket;
-        };
+        });
         this.undo.push(() => (socket.destroy = destroy));
     }
 }

@@ -32,12 +32,12 @@ function keepBody(request, answer) {
         return; // an adapter's imitation of a socket
     let putOff;
     request[KEPT] = true;
-    request.destroy = (error) => {
+    (0, platform_js_1.override)(request, "destroy", (error) => {
         if (!request[KEPT] || !socket.destroyed)
             return destroy.call(request, error);
         putOff ??= () => destroy.call(request, error);
         return request;
-    };
+    });
     socket[KEPT] = (socket[KEPT] ?? 0) + 1;
     Object.defineProperty(socket, "readable", { configurable: true, writable: true, value: true });
     const end = () => {

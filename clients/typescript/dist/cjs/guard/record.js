@@ -25,9 +25,11 @@ function survivesRedaction(text) {
 }
 /** Returns an answer in at most limit bytes of JSON, if need be without its body and headers. */
 function record(answer, limit) {
-    for (const form of forms(answer, limit))
-        if ((0, bytes_js_1.utf8)(JSON.stringify(form)).length <= limit)
+    for (const form of forms(answer, limit)) {
+        const text = JSON.stringify(form);
+        if (3 * text.length <= limit || (0, bytes_js_1.utf8)(text).length <= limit)
             return form;
+    }
     return { status: answer.status, headers: [] };
 }
 /** Reports whether a recorded response lacks its body. */
@@ -39,7 +41,7 @@ function* forms({ status, headers, body }, limit) {
     const kept = (0, bytes_js_1.byName)((0, message_js_1.without)(headers, [...NEVER_KEPT, ...perConnection]));
     const head = { status, headersBase64: kept.map(([name, value]) => (0, bytes_js_1.grouped)((0, bytes_js_1.latin1)(`${name}: ${value}`))) };
     if (body.length <= limit)
-        yield { ...head, bodyBase64: (0, bytes_js_1.grouped)(body) };
+        yield { status, headersBase64: head.headersBase64, bodyBase64: (0, bytes_js_1.grouped)(body) };
     const texts = kept.map(([name, value]) => [name, (0, message_js_1.asUtf8)(value)]);
     const shortHead = texts.flat().every(survivesRedaction) ? { status, headers: texts } : head;
     if (body.length <= limit) {
