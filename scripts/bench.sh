@@ -10,11 +10,12 @@ usage: bench.sh COMMAND [ARGUMENTS]
   targets   everything that peers measures; the part size: a join and a sweep
             of a million records, against a release; and the part steady: two
             million records that turn over. Ends with the table of all
-            targets. About 25 minutes. The arguments of peers, and
+            targets. About 35 minutes. The arguments of peers, and
             --keep DIR       keep the filled clusters there, for later runs
   peers     onced's clients and gateway beside etcd, Valkey, PostgreSQL and nginx,
-            each asked in turn. About 14 minutes on a quiet machine. Writes each
-            part into docs/BENCHMARKS.md if it measures all its rows. On Debian:
+            each asked in turn. About 15 minutes on a quiet machine. Writes each
+            part into docs/BENCHMARKS.md if it measures all its rows, and a
+            summary into README.md. On Debian:
             apt-get install postgresql nginx python3-venv nodejs npm default-jdk
             maven. Arguments:
             --etcd BINARY    etcd 3.7 or newer (default: etcd in PATH)
@@ -69,7 +70,7 @@ floor | peers | targets) # the clients of the peers are in a module of their own
 	commit=$(git rev-parse --short=12 HEAD 2>/dev/null || echo unknown)
 	if [ -n "$(git status --porcelain -- '*.go' go.mod clients 2>/dev/null)" ]; then commit="$commit and changes"; fi
 	go build -o bin/ ./cmd/onced
-	exec bin/benchpeers "$command" --onced bin/onced --commit "$commit" --document docs/BENCHMARKS.md "$@"
+	exec bin/benchpeers "$command" --onced bin/onced --commit "$commit" --document docs/BENCHMARKS.md --readme README.md "$@"
 	;;
 age)
 	shift

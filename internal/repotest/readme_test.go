@@ -5,12 +5,15 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/onced/onced/internal/docblock"
 	"github.com/onced/onced/internal/nodetest"
 )
 
@@ -250,11 +253,17 @@ func (r *reader) rewrite() {
 func TestDocumentedSpeed(t *testing.T) {
 	t.Parallel()
 	measured := prose(t, "docs/BENCHMARKS.md")
-	for _, row := range table(t, readme, "speed") {
-		for i, system := range []string{"onced", "etcd", "redis"} {
-			line := fmt.Sprintf("| %s | %s | %s | %s |", row[0][0], row[1][0], system, strings.TrimSuffix(row[2+i][0], "/s"))
-			if !strings.Contains(measured, line) {
-				t.Errorf("docs/BENCHMARKS.md has no row %s", line)
+	if names, err := docblock.Bench.Check(readme); err != nil || !slices.Contains(names, "speed") {
+		t.Fatalf("the README has the blocks %v: %v", names, err)
+	}
+	cells := regexp.MustCompile(`\| ([\d,]+) \(([\d.]+ x)\)`).FindAllStringSubmatch(prose(t, readme), -1)
+	if ratios := regexp.MustCompile(`\| rate, .*(etcd|Valkey)`).FindAllString(measured, -1); len(cells) != len(ratios) {
+		t.Errorf("the README has %d ratios, and docs/BENCHMARKS.md %d", len(cells), len(ratios))
+	}
+	for _, cell := range cells {
+		for _, figure := range cell[1:] {
+			if !strings.Contains(measured, "| "+figure+" |") {
+				t.Errorf("docs/BENCHMARKS.md does not have the README's %s", figure)
 			}
 		}
 	}

@@ -26,6 +26,7 @@ type options struct {
 	keep      string // a folder for the filled clusters of the part size
 	document  string // "": print only
 	targets   string // the page with the table of targets; written only with a document
+	readme    string // the page with the summary; written only with a document
 	json      string // "": a file in the temporary directory
 }
 
@@ -54,6 +55,7 @@ func parse(command string, args []string) (o options, err error) {
 	f.StringVar(&o.keep, "keep", "", "keep the filled clusters of the part size in this folder, for later runs")
 	f.StringVar(&o.document, "document", "", "write each part into this document if all its rows are measured")
 	f.StringVar(&o.targets, "targets", "scripts/benchpeers/TARGETS.md", "with --document, write the table of targets into this page")
+	f.StringVar(&o.readme, "readme", "", "with --document, write a summary of the part guard into this page")
 	f.StringVar(&o.json, "o", "", "file for the raw figures, as JSON (default: a new one in the temporary directory)")
 	if err := f.Parse(args); err != nil {
 		return o, err

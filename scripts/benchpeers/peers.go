@@ -211,6 +211,9 @@ func (c *comparison) publish(name string) error {
 		fmt.Println(b.body)
 		if c.document != "" && b.whole {
 			err = errors.Join(err, docblock.Bench.Write(c.document, b.name, b.body))
+			if name == summarized && c.readme != "" {
+				err = errors.Join(err, docblock.Bench.Write(c.readme, summaryBlock, c.summary()))
+			}
 		}
 	}
 	return err

@@ -1,0 +1,50 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// The part of which the README has a summary, and the name of that block.
+const summarized, summaryBlock = "guard", "speed"
+
+// summary returns the README's table: the rates of the clusters, and onced's multiple of each.
+func (r *report) summary() string {
+	var b strings.Builder
+	b.WriteString("| system | 1 caller | 64 callers | 256 callers |\n|---|--:|--:|--:|\n")
+	for _, line := range []struct {
+		turn
+		label string // %s is the version
+	}{
+		{turn{nameOnced, guard}, "onced %s, three nodes"},
+		{turn{nameEtcd, guard}, "etcd %s, three nodes"},
+		{turn{nameReplicas, guard}, "Valkey %s with two replicas"},
+		{turn{nameReplicas, guardJoined}, "Valkey %s with two replicas, joined"},
+		{turn{nameValkey, guard}, "Valkey %s, one node"},
+		{turn{nameValkey, guardJoined}, "Valkey %s, one node, joined"},
+	} {
+		version := ""
+		if i := slices.IndexFunc(r.Systems, func(f facts) bool { return f.Name == line.system }); i >= 0 {
+			version = strings.TrimPrefix(r.Systems[i].Version, "v")
+		}
+		fmt.Fprintf(&b, "| %s |", fmt.Sprintf(line.label, version))
+		for _, callers := range []int{1, 64, 256} {
+			fmt.Fprintf(&b, " %s |", r.summaryCell(row{line.system, line.work, callers}))
+		}
+		b.WriteString("\n")
+	}
+	return b.String()
+}
+
+func (r *report) summaryCell(of row) string {
+	m, rounds := r.medianOf(of.system, of.work, of.clients)
+	multiples := ratio{of: rate, ours: row{nameOnced, guard, of.clients}, peer: of}.values(r.rounds())
+	switch {
+	case rounds == 0:
+		return "–"
+	case of.system == nameOnced || len(multiples) == 0:
+		return thousands(m.OpsPerSecond)
+	}
+	return fmt.Sprintf("%s (%.2f x)", thousands(m.OpsPerSecond), median(multiples))
+}
