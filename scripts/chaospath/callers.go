@@ -26,6 +26,7 @@ type callers struct {
 	entrances map[string]string
 	http      *http.Client
 	no500s    bool
+	queue     *queue // nil without consumers
 
 	mu       sync.Mutex // guards all below, and the answers of orders
 	log      *json.Encoder
@@ -34,6 +35,7 @@ type callers struct {
 	open     map[route]int // callers that wait for an answer
 	inFlight map[*http.Request]context.CancelFunc
 	served   map[route]time.Time // when the latest try began that ran and was recorded
+	holding  bool                // the cluster is down, and all guards run
 	lastRun  time.Time
 	outage   time.Duration // the longest time between two such answers
 }
@@ -96,12 +98,15 @@ func (c *callers) pay(ctx context.Context, o *order, trouble string, within time
 	defer c.locked(func() { c.open[o.Route]-- })
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
+	if o.Route.Guard == consumers {
+		return c.queue.send(ctx, o, trouble)
+	}
 	for first := time.Now(); ; trouble = "" {
 		began := time.Now()
 		a := c.try(ctx, o, trouble)
 		c.note(o, a, began)
 		// The pause grows, or retries alone would keep a starved machine from recovering.
-		if a.Final || !sleep(ctx, min(200*time.Millisecond+time.Since(first)/2, patience/6)) {
+		if a.Final || !sleep(ctx, min(200*time.Millisecond+time.Since(first)/2, 2*lease)) {
 			return a
 		}
 	}
@@ -149,6 +154,9 @@ func (c *callers) note(o *order, a answer, began time.Time) {
 	}{o.Order, began.Format(clock), now.Format(clock), a})
 	if a.Final {
 		o.Answers = append(o.Answers, a)
+	}
+	if c.holding && a.paid() && !a.Recorded {
+		o.Held = true
 	}
 	if a.Recorded && !a.Replayed {
 		c.outage, c.lastRun = max(c.outage, now.Sub(c.lastRun)), now
@@ -198,6 +206,9 @@ func (c *callers) awaitProgress(ctx context.Context, needed ...*program) error {
 func (c *callers) awaitRedrives(ctx context.Context) error {
 	var all errgroup.Group
 	for guard := range c.entrances {
+		if !slices.Contains(c.burst, route{guard, redriven}) {
+			continue
+		}
 		all.Go(func() error {
 			return await(ctx, "a redrive by "+guard, func(ctx context.Context) error {
 				if a := c.pay(ctx, c.next(route{guard, redriven}), "after", patience); !a.paid() {

@@ -44,7 +44,7 @@ func compare(ctx context.Context, o options) error {
 		}
 	}
 	table := fmt.Sprintf("`%s` at commit %s, with %d faults for each system:\n\n", o.command, o.commit, o.rounds*len(o.faults)) +
-		"| the receiver | keys in | operations | double runs | lost answers | replayed without body | keys for a person | longest outage |\n" +
+		"| the receiver | keys in | operations | double runs | lost answers | replayed without body | keys for an operator | longest outage |\n" +
 		"|---|---|--:|--:|--:|--:|--:|--:|\n" + rows[plain] + rows[redriven]
 	fmt.Print("\n", table)
 	if o.document == "" {

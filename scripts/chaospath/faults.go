@@ -18,7 +18,7 @@ type strike struct {
 
 var kinds = map[string]func(strike, context.Context) (proof string, err error){
 	"kill": strike.kill, "pause": strike.pause, "cut": strike.cut, "isolate": strike.cut, "reset": strike.cut, "hangup": strike.hangUp,
-	"deploy": strike.deploy, "replace": strike.replace, "upgrade": strike.upgrade, "finish": strike.finish,
+	"outage": strike.outage, "deploy": strike.deploy, "replace": strike.replace, "upgrade": strike.upgrade, "finish": strike.finish,
 }
 
 // inject runs a fault while its victim is being called, and waits until all is well again.
@@ -27,12 +27,17 @@ func (r *rig) inject(ctx context.Context, f fault) (proof string, err error) {
 	if err != nil {
 		return "", err
 	}
+	if f.target == consumers || f.kind == "outage" {
+		if err := awaitReady(ctx, r.tier(consumers)...); err != nil {
+			return "", err
+		}
+	}
 	flying := 0
 	err = await(ctx, "calls in flight", func(ctx context.Context) error {
 		front, p := r.tier("nginx")[0], victims[0]
 		placed, calls := front.calls.Load(), p.calls.Load()
 		if err := until(ctx, "a call to "+p.name, func() bool {
-			return front.calls.Load() > placed && p.calls.Load() > calls && r.callers.flying() >= len(r.callers.burst)/2
+			return front.calls.Load() > placed && p.calls.Load() > calls && r.callers.flying() >= len(r.callers.burst)/3
 		}); err != nil {
 			return err
 		}
@@ -51,7 +56,15 @@ func (r *rig) inject(ctx context.Context, f fault) (proof string, err error) {
 	if err := r.callers.awaitProgress(ctx, r.programs...); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("%3d in flight; %s", flying, proof), awaitReady(ctx, r.programs...)
+	return fmt.Sprintf("%3d in flight; %s", flying, proof), awaitReady(ctx, without(slices.Clone(r.programs), r.tier(consumers)...)...)
+}
+
+// restart starts the victims again. A JVM takes long, so the faults of other tiers go on meanwhile.
+func (s strike) restart(ctx context.Context) error {
+	if s.target == consumers {
+		return launch(s.victims...)
+	}
+	return start(ctx, s.victims...)
 }
 
 func (r *rig) victims(ctx context.Context, f fault) ([]*program, error) {
@@ -71,8 +84,8 @@ func (r *rig) victims(ctx context.Context, f fault) ([]*program, error) {
 	return []*program{named[f.instance%len(named)]}, nil
 }
 
-func without(all []*program, p *program) []*program {
-	return slices.DeleteFunc(all, func(other *program) bool { return other == p })
+func without(all []*program, these ...*program) []*program {
+	return slices.DeleteFunc(all, func(p *program) bool { return slices.Contains(these, p) })
 }
 
 func (r *rig) leaderAmong(ctx context.Context, nodes []*program) (leader *program, err error) {
@@ -108,7 +121,7 @@ func (s strike) kill(ctx context.Context) (proof string, err error) {
 	if err != nil {
 		return "", err
 	}
-	return proof + "died" + more, start(ctx, s.victims...)
+	return proof + "died" + more, s.restart(ctx)
 }
 
 func (s strike) pause(ctx context.Context) (string, error) {
@@ -162,7 +175,7 @@ func (s strike) deploy(ctx context.Context) (string, error) {
 	if err := p.stop(); err != nil {
 		return "", err
 	}
-	return p.name + " stopped and started", start(ctx, p)
+	return p.name + " stopped and started", s.restart(ctx)
 }
 
 func (s strike) replace(ctx context.Context) (string, error) {
@@ -175,18 +188,4 @@ func (s strike) replace(ctx context.Context) (string, error) {
 		return "", err
 	}
 	return p.name + " lost its disk and joined again" + more, s.system.replace(ctx, p)
-}
-
-func (s strike) upgrade(ctx context.Context) (string, error) {
-	if err := s.install(s.victims[0], s.binary); err != nil {
-		return "", err
-	}
-	proof, err := s.deploy(ctx)
-	return proof + " with this version", err
-}
-
-// finish is proved by the redrives at the end of the run, which need the new level.
-func (s strike) finish(ctx context.Context) (string, error) {
-	_, err := s.system.(*onced).operate(ctx, nil, "upgrade", "finish")
-	return "the upgrade is finished", err
 }

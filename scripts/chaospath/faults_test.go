@@ -17,16 +17,18 @@ import (
 )
 
 func TestRound(t *testing.T) {
-	all := catalogue(options{}.guards())
-	of := func(seed uint64) []fault { return round(rand.New(rand.NewPCG(seed, 0)), all, true) }
+	all, old := catalogue(allGuards), []string{"node1", "node2", "node3", "gateway1", "python1"}
+	of := func(seed uint64) []fault { return round(rand.New(rand.NewPCG(seed, 0)), all, old) }
 	for seed := range uint64(20) {
 		faults := of(seed)
 		if !slices.Equal(faults, of(seed)) || slices.Equal(faults, of(seed+1)) {
 			t.Fatal("the seed does not decide the faults")
 		}
-		names := "callers,nginx,gateway,service,python,typescript,ledger,leader,follower"
+		names := "callers,nginx,gateway,service,python,typescript,orm,java,ledger,leader,follower"
 		for kind := range kinds {
-			names += "," + kind
+			if kind != "outage" { // it comes once in a run
+				names += "," + kind
+			}
 		}
 		if _, err := choose(faults, names); err != nil {
 			t.Fatal(err)
@@ -38,6 +40,35 @@ func TestRound(t *testing.T) {
 	}
 	if _, err := choose(all, "kill,pasue"); err == nil {
 		t.Error("a misspelt fault is accepted")
+	}
+}
+
+func TestEveryGuardIsHit(t *testing.T) {
+	for _, guard := range allGuards {
+		if _, err := choose(catalogue(allGuards), "kill:"+guard+",pause:"+guard+",isolate:"+guard+",deploy:"+guard); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+func TestChooseGuards(t *testing.T) {
+	if guards, err := chooseGuards("java,gateway"); err != nil || !slices.Equal(guards, []string{"gateway", "java"}) {
+		t.Errorf("%v, %v", guards, err)
+	}
+	for _, list := range []string{"java", "gateway,jvaa", "gateway,gateway", ","} {
+		if _, err := chooseGuards(list); err == nil {
+			t.Errorf("%q is accepted", list)
+		}
+	}
+}
+
+func TestGuardWithoutBatchesIsFound(t *testing.T) {
+	const metrics = `onced_requests_total{namespace="gateway",operation="batch",outcome="batch"} 10
+onced_requests_total{namespace="python",operation="batch",outcome="batch"} 0
+onced_requests_total{namespace="typescript",operation="batch",outcome="invalid_request"} 7
+`
+	if got := withoutBatches([]string{"gateway", "python", "typescript"}, metrics); !slices.Equal(got, []string{"python", "typescript"}) {
+		t.Errorf("without batches: %v", got)
 	}
 }
 
@@ -58,7 +89,7 @@ func TestFaultWithoutEffectFails(t *testing.T) {
 
 func TestRouteWithoutProgressFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCallers(1, burstOf(options{}.guards()), nil, io.Discard)
+		c := newCallers(1, burstOf(allGuards), nil, io.Discard)
 		for _, via := range c.burst {
 			c.note(c.next(via), answer{Recorded: true, Replayed: via == route{"python", redriven}}, time.Now())
 		}

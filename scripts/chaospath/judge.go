@@ -22,10 +22,10 @@ type violation string
 
 const (
 	doubleRun  violation = "double"    // a second line for an order, or a line for none
-	lostEffect violation = "lost"      // acknowledged or committed, and not in the ledger
+	lostEffect violation = "lost"      // acknowledged or committed, and not in the ledger; or a message that vanished
 	foreign    violation = "foreign"   // another order's receipt, or a wrong body
-	forgotten  violation = "forgotten" // a recorded answer is gone, or a paid key is free
-	stuck      violation = "stuck"     // neither committed, free nor listed; or refused for no reason
+	forgotten  violation = "forgotten" // a recorded or held answer is gone, or a paid key is free
+	stuck      violation = "stuck"     // neither committed, free nor listed; refused for no reason; or Tx needs an operator
 )
 
 var violations = []violation{doubleRun, lostEffect, foreign, forgotten, stuck}
@@ -34,6 +34,7 @@ var violations = []violation{doubleRun, lostEffect, foreign, forgotten, stuck}
 type verdict struct {
 	orders, paid int
 	listed       int
+	held         int // their outcomes were kept through the outage
 	lostAnswers  int // a caller had a receipt, and a retry got another or none
 	omitted      int // a replay had no body
 	found        map[violation][]string
@@ -71,6 +72,9 @@ func (v *verdict) count(o *order) {
 	if o.State == listed {
 		v.listed++
 	}
+	if o.Held {
+		v.held++
+	}
 	first := slices.IndexFunc(o.Answers, answer.paid)
 	if first < 0 {
 		return
@@ -97,12 +101,19 @@ func (o *order) violations(receipts []string) map[violation]string {
 		found[forgotten] = "it is paid, and its key is free"
 	case !o.State.atRest():
 		found[stuck] = fmt.Sprintf("its key is %q, and not listed", o.State)
+	case o.Held && o.State != committed:
+		found[forgotten] = fmt.Sprintf("its guard had the outcome during the outage, and its key is %s", o.State)
+	case o.Route.Path == tx && o.State == listed:
+		found[stuck] = "its key needs an operator"
+	}
+	if o.Unheard > 0 {
+		found[lostEffect] = fmt.Sprintf("%d of its messages were neither handled nor put on the dead-letter topic", o.Unheard)
 	}
 	for _, a := range o.Answers {
 		var told entry
 		_, err := fmt.Sscanf(a.Receipt, "order %d line %d;", &told.Order, &told.Line)
 		switch {
-		case a.uncertain():
+		case a.uncertain() && o.Route.Path != tx:
 		case !a.paid():
 			found[stuck] = fmt.Sprintf("it was refused with %d %s", a.Status, a.Problem)
 		case err != nil || told.Order != o.Order:
@@ -116,4 +127,14 @@ func (o *order) violations(receipts []string) map[violation]string {
 		}
 	}
 	return found
+}
+
+// idle returns the programs that have written no line.
+func idle(writers []*program, ledger []entry) (names []string) {
+	for _, p := range writers {
+		if !slices.ContainsFunc(ledger, func(e entry) bool { return e.Writer == p.name }) {
+			names = append(names, p.name)
+		}
+	}
+	return names
 }

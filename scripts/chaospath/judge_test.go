@@ -1,11 +1,15 @@
 package main
 
 import (
+	"io"
 	"maps"
 	"net/http"
 	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 type history struct {
@@ -45,9 +49,9 @@ func TestJudge_SpoiltHistories(t *testing.T) {
 		want  violation
 		spoil func(*history)
 	}{
-		"second line":               {doubleRun, func(h *history) { h.ledger = append(h.ledger, entry{9, 0, "other id"}) }},
-		"second line, unanswered":   {doubleRun, func(h *history) { h.ledger = append(h.ledger, entry{9, 1, ""}) }},
-		"line of no order":          {doubleRun, func(h *history) { h.ledger = append(h.ledger, entry{9, 77, ""}) }},
+		"second line":               {doubleRun, func(h *history) { h.ledger = append(h.ledger, entry{9, 0, "other id", ""}) }},
+		"second line, unanswered":   {doubleRun, func(h *history) { h.ledger = append(h.ledger, entry{Line: 9, Order: 1}) }},
+		"line of no order":          {doubleRun, func(h *history) { h.ledger = append(h.ledger, entry{Line: 9, Order: 77}) }},
 		"acknowledged line is gone": {lostEffect, func(h *history) { h.ledger = h.ledger[:2] }},
 		"receipt of no line":        {lostEffect, func(h *history) { h.ledger[0].Line = 9 }},
 		"committed without a line":  {lostEffect, func(h *history) { h.orders[2].State = committed }},
@@ -59,11 +63,67 @@ func TestJudge_SpoiltHistories(t *testing.T) {
 		"uncertain and not listed":  {stuck, func(h *history) { h.orders[2].State = "uncertain" }},
 		"pending for ever":          {stuck, func(h *history) { h.orders[3].State = "pending" }},
 		"conflict with itself":      {stuck, func(h *history) { h.orders[3].Answers = []answer{{Status: 422}} }},
+		"held outcome is gone":      {forgotten, func(h *history) { h.orders[4].Held = true }},
+		"tx needs an operator":      {stuck, func(h *history) { h.orders[2].Route.Path = tx }},
+		"tx is uncertain for good":  {stuck, func(h *history) { h.orders[1].Route.Path, h.orders[1].State = tx, committed }},
+		"message vanished":          {lostEffect, func(h *history) { h.orders[3].Unheard = 1 }},
 	} {
 		h := soundHistory()
 		c.spoil(h)
-		if v := judge(h.orders, h.ledger, plain); v.passed() || !slices.Equal(slices.Collect(maps.Keys(v.found)), []violation{c.want}) {
+		if v := judge(h.orders, h.ledger, plain, tx); v.passed() || !slices.Equal(slices.Collect(maps.Keys(v.found)), []violation{c.want}) {
 			t.Errorf("%s: found %v, want %s", name, v.found, c.want)
+		}
+	}
+}
+
+func TestJudge_FindsAProgramWithoutLines(t *testing.T) {
+	if got := idle([]*program{{name: "orm1"}, {name: "orm2"}}, []entry{{Writer: "orm1"}}); !slices.Equal(got, []string{"orm2"}) {
+		t.Errorf("idle: %v", got)
+	}
+}
+
+func TestJudge_Messages(t *testing.T) {
+	number := kgo.RecordHeader{Key: "message", Value: []byte("0")}
+	reply := &kgo.Record{Topic: replies, Headers: []kgo.RecordHeader{number}, Value: []byte(`{"receipt":"order 0 line 1;","body":"order 0 line 1;"}`)}
+	dead := func(cause string) *kgo.Record {
+		return &kgo.Record{Topic: plain + deadLetters, Headers: []kgo.RecordHeader{number, {Key: "onced-cause", Value: []byte(cause)}}}
+	}
+	for name, c := range map[string]struct {
+		path     string
+		messages int
+		got      []*kgo.Record
+		want     []violation
+	}{
+		"handled":                  {tx, 1, []*kgo.Record{reply}, nil},
+		"delivered again":          {tx, 1, []*kgo.Record{reply, reply}, nil},
+		"dropped":                  {plain, 1, nil, []violation{lostEffect}},
+		"the second is dropped":    {plain, 2, []*kgo.Record{reply, reply}, []violation{lostEffect}},
+		"uncertain":                {plain, 1, []*kgo.Record{dead("idempotency_uncertain")}, nil},
+		"dead letter of tx":        {tx, 1, []*kgo.Record{dead("idempotency_uncertain")}, []violation{stuck}},
+		"dead letter while it ran": {plain, 1, []*kgo.Record{dead("idempotency_in_flight")}, []violation{stuck}},
+	} {
+		o := &order{payment: payment{Copies: 1}, Route: route{consumers, c.path}, State: committed}
+		q := &queue{callers: newCallers(1, nil, nil, io.Discard)}
+		for range c.messages {
+			q.register(o)
+		}
+		for _, record := range c.got {
+			q.receive(record)
+		}
+		if v := judge([]*order{o}, []entry{{Line: 1}}, c.path); !slices.Equal(slices.Collect(maps.Keys(v.found)), c.want) {
+			t.Errorf("%s: found %v, want %v", name, v.found, c.want)
+		}
+	}
+}
+
+func TestUnrecordedAnswerInAnOutageIsHeld(t *testing.T) {
+	c := newCallers(1, nil, nil, io.Discard)
+	for _, c.holding = range []bool{false, true} {
+		for _, a := range []answer{{Status: 201}, {Status: 503}} {
+			o := c.next(route{"python", plain})
+			if c.note(o, a, time.Now()); o.Held != (c.holding && a.paid()) {
+				t.Errorf("outage %v, status %d: held is %v", c.holding, a.Status, o.Held)
+			}
 		}
 	}
 }

@@ -17,6 +17,7 @@ var ledgerSchema string
 type entry struct {
 	Line, Order int
 	EffectID    string
+	Writer      string // the name of the program
 }
 
 func (r *rig) startLedger(ctx context.Context) error {
@@ -62,6 +63,6 @@ func (r *rig) readLedger(ctx context.Context) ([]entry, error) {
 		return nil, err
 	}
 	defer db.Close(ctx)
-	rows, _ := db.Query(ctx, "SELECT line, order_id, effect_id FROM ledger ORDER BY line")
+	rows, _ := db.Query(ctx, "SELECT line, order_id, effect_id, writer FROM ledger ORDER BY line")
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[entry])
 }

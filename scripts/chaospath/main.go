@@ -19,22 +19,19 @@ type options struct {
 	length    time.Duration
 	rounds    int
 	rate      int
+	outage    time.Duration
+	guards    []string // the tiers that claim keys
 	faultList string
 	faults    []fault
 	comparing bool
 
 	self, source     string // this program, and the root of the repository
-	binary, release  string
+	binary, release  string // release is a folder of scripts/released.sh
+	ormPython        string
+	ormModules       string
+	consumer         string // its class path
 	commit, document string
 	command          string // repeats the run
-}
-
-// guards returns the tiers that claim keys.
-func (o options) guards() []string {
-	if o.comparing {
-		return []string{"gateway"}
-	}
-	return []string{"gateway", "python", "typescript"}
 }
 
 func parse(mode string, args []string) (o options, err error) {
@@ -42,32 +39,47 @@ func parse(mode string, args []string) (o options, err error) {
 	flags := flag.NewFlagSet("scripts/chaos.sh "+mode, flag.ExitOnError)
 	if !o.comparing { // there the number of faults must not depend on a system's speed
 		flags.DurationVar(&o.length, "for", 2*time.Minute, "inject faults for at least this long")
+		flags.DurationVar(&o.outage, "outage", 70*time.Second, "how long all nodes are down, once in the run; 0 leaves that out")
 	}
 	flags.IntVar(&o.rounds, "rounds", 1, "inject each fault at least so often, however long that takes")
-	flags.IntVar(&o.rate, "rate", 25, "new orders a second")
+	flags.IntVar(&o.rate, "rate", 30, "new orders a second")
 	flags.StringVar(&o.faultList, "faults", "all", "kinds, targets or both, as in kill,ledger,pause:gateway")
 	flags.Uint64Var(&o.seed, "seed", 1, "decides the orders and the faults (the script passes $SEED)")
 	flags.StringVar(&o.binary, "onced", "", "the binary to test (set by the script)")
-	flags.StringVar(&o.release, "release", "", "the binary to upgrade from (set by the script)")
+	flags.StringVar(&o.release, "release", "", "the release to upgrade from (set by the script)")
+	flags.StringVar(&o.ormPython, "orm-python", "", "a Python with SQLAlchemy (set by the script)")
+	flags.StringVar(&o.ormModules, "orm-modules", "", "a node_modules with Drizzle (set by the script)")
+	flags.StringVar(&o.consumer, "consumer", "", "the class path of the Java consumer (set by the script)")
 	flags.StringVar(&o.commit, "commit", "", "the commit that is tested (set by the script)")
 	flags.StringVar(&o.document, "document", "", "the page that gets the figures (set by the script)")
 	_ = flags.Parse(args)
 	switch {
 	case flags.NArg() > 0:
 		return o, fmt.Errorf("%q is no flag: see --help", flags.Arg(0))
-	case o.rate < 1 || o.rounds < 1 || o.length < 0:
-		return o, errors.New("--rate and --rounds must be at least 1, and --for cannot be negative")
+	case o.rate < 1 || o.rounds < 1 || o.length < 0 || o.outage < 0:
+		return o, errors.New("--rate and --rounds must be at least 1, and --for and --outage cannot be negative")
 	}
 	o.command = fmt.Sprintf("SEED=%d scripts/chaos.sh %s", o.seed, mode)
 	if mutant := os.Getenv("MUTANT"); mutant != "" {
 		o.command = "MUTANT=" + mutant + " " + o.command
 	}
-	for _, name := range []string{"for", "rounds", "rate", "faults"} {
+	switch list := os.Getenv("GUARDS"); {
+	case o.comparing:
+		o.guards = []string{"gateway"}
+	case list == "":
+		o.guards = allGuards
+	default:
+		o.command = "GUARDS=" + list + " " + o.command
+		if o.guards, err = chooseGuards(list); err != nil {
+			return o, err
+		}
+	}
+	for _, name := range []string{"for", "outage", "rounds", "rate", "faults"} {
 		if f := flags.Lookup(name); f != nil && f.Value.String() != f.DefValue {
 			o.command += fmt.Sprintf(" --%s %s", name, f.Value)
 		}
 	}
-	if o.faults, err = choose(catalogue(o.guards()), o.faultList); err != nil {
+	if o.faults, err = choose(catalogue(o.guards), o.faultList); err != nil {
 		return o, err
 	}
 	if o.self, err = os.Executable(); err != nil {

@@ -1,26 +1,24 @@
 package main
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/localcluster"
-	"github.com/onced/onced/internal/sentkey"
 )
 
-// onced is three nodes with TLS and tokens, two gateways, and the middlewares.
+// onced is three nodes with TLS and tokens, and a pair of guards of each tier.
 type onced struct {
 	*rig
 	plan *localcluster.Plan
@@ -55,7 +53,7 @@ func memberAddress(node *program) string {
 }
 
 func (o *onced) start(ctx context.Context) error {
-	first := cmp.Or(o.release, o.binary)
+	first := o.binaryOf(o.release != "")
 	o.plan = localcluster.NewPlan(filepath.Join(o.dir, "cluster"), 0, 0)
 	for range 3 {
 		p := o.add("node", 2)
@@ -67,26 +65,30 @@ func (o *onced) start(ctx context.Context) error {
 	for i, p := range o.tier("node") {
 		p.args = append([]string{first}, o.plan.Args(i, "--http-addr", p.links[0].back, "--peer-addr", p.links[1].back,
 			"--peer-advertise", p.links[1].front, "--snapshot-threshold", "3000")...)
+		p.old = o.release != ""
 		p.ready = answers(o.plan.Client, "https://"+p.links[0].front+"/readyz")
 	}
 	if err := start(ctx, o.tier("node")...); err != nil {
 		return err
 	}
-	for _, tier := range o.guards() {
+	for _, tier := range o.guards {
 		if err := o.addGuards(ctx, tier); err != nil {
 			return err
 		}
 	}
-	return start(ctx, o.tier(o.guards()...)...)
+	return start(ctx, o.tier(o.guards...)...)
 }
 
 // addGuards adds a pair of guards, with a namespace and a token of their own.
 func (o *onced) addGuards(ctx context.Context, tier string) error {
-	caller := "function"
-	if tier == "gateway" {
-		caller = "header:X-Customer"
+	policy := []string{"ns", "set", tier, "--lease", lease.String(), "--max-lease", lease.String()}
+	switch tier {
+	case "gateway":
+		policy = append(policy, "--caller", "header:X-Customer")
+	case "python", "typescript":
+		policy = append(policy, "--caller", "function")
 	}
-	if _, err := o.operate(ctx, nil, "ns", "set", tier, "--lease", lease.String(), "--max-lease", lease.String(), "--caller", caller); err != nil {
+	if _, err := o.operate(ctx, nil, policy...); err != nil {
 		return err
 	}
 	revoke := func(ctx context.Context) error {
@@ -106,35 +108,37 @@ func (o *onced) addGuards(ctx context.Context, tier string) error {
 	case "python":
 		o.addPair(tier, env, "python3", filepath.Join(services, "service.py"))
 	case "typescript":
-		o.addPair(tier, append(env, "NODE_PATH="+o.dir+":"+os.Getenv("NODE_PATH")), "node", filepath.Join(services, "service.cjs"))
-		return os.Symlink(filepath.Join(o.source, "clients/typescript"), filepath.Join(o.dir, "onced"))
+		o.addPair(tier, env, "node", filepath.Join(services, "service.cjs"))
+	case "orm": // one in each language, so that each settles what the other has left
+		o.addServer(tier, env, o.ormPython, filepath.Join(services, "orm.py"))
+		o.addServer(tier, append(env, "NODE_PATH="+o.ormModules), "node", filepath.Join(services, "orm.cjs"))
+		return nil
+	case consumers:
+		return o.addConsumers(ctx, env)
 	default:
-		for range 2 {
-			p, admin := o.add(tier, 1), o.address()
-			p.env, p.ready = env, answers(plainHTTP, "http://"+admin+"/readyz")
-			p.args = []string{
-				"", "gateway", "--config", p.name + ".toml", "--listen", p.links[0].back, "--admin-listen", admin,
-				"--endpoints", strings.Join(o.urls("https://", "node"), ","), "--ca-file", o.plan.CAFile,
-			}
-			err = errors.Join(err, o.install(p, cmp.Or(o.release, o.binary)))
+		if err := o.addGateways(env); err != nil {
+			return err
 		}
 	}
-	return err
+	for _, p := range o.tier(tier) {
+		o.install(p, o.release != "")
+	}
+	return nil
 }
 
-// install sets the binary of a node or gateway for its next start.
-func (r *rig) install(p *program, binary string) error {
-	p.args[0] = binary
-	if p.tier != "gateway" {
-		return nil
+func (o *onced) addGateways(env []string) error {
+	for range 2 {
+		p, admin := o.add("gateway", 1), o.address()
+		p.env, p.ready = env, answers(plainHTTP, "http://"+admin+"/readyz")
+		p.args = []string{
+			o.binary, "gateway", "--config", "gateway.toml", "--listen", p.links[0].back, "--admin-listen", admin,
+			"--endpoints", strings.Join(o.urls("https://", "node"), ","), "--ca-file", o.plan.CAFile,
+		}
 	}
-	services := r.urls("http://", "service")
-	upstream := fmt.Sprintf("upstreams = [%q, %q]\nupstream-ready = '/ready'\nconnect-wait = '5s'", services[0], services[1])
-	redrive := "redrive-for = '18h'\neffect-header = 'X-Effect-Id'"
-	if binary == r.release { // it neither balances nor redrives
-		upstream, redrive = fmt.Sprintf("upstream = %q", services[slices.Index(r.tier("gateway"), p)]), ""
-	}
-	return r.write(p.name+".toml", upstream+`
+	services := o.urls("http://", "service")
+	return o.write("gateway.toml", fmt.Sprintf(`upstreams = [%q, %q]
+upstream-ready = '/ready'
+connect-wait = '5s'
 namespace = 'gateway'
 caller = 'header:X-Customer'
 trusted-proxies = ['127.0.0.1']
@@ -142,7 +146,9 @@ trusted-proxies = ['127.0.0.1']
 path = '/plain'
 [[routes]]
 path = '/redriven'
-`+redrive)
+redrive-for = '18h'
+effect-header = 'X-Effect-Id'
+`, services[0], services[1]))
 }
 
 func (o *onced) leads(ctx context.Context, node *program) bool {
@@ -152,10 +158,10 @@ func (o *onced) leads(ctx context.Context, node *program) bool {
 
 func (*onced) handOver(context.Context, *program) error { return nil } // it does so by itself
 
-// awaitBatches shows that the load makes the gateways join their calls.
+// awaitBatches shows that the load makes gateways and middlewares join their calls.
 func (o *onced) awaitBatches(ctx context.Context) error {
-	counter := regexp.MustCompile(`onced_requests_total{namespace="gateway",operation="batch",outcome="batch"} [1-9]`)
-	return await(ctx, "a batch of a gateway", func(ctx context.Context) error {
+	missing := slices.DeleteFunc(slices.Clone(o.guards), func(tier string) bool { return routesOf[tier][0].callsClient() })
+	return await(ctx, "batches", func(ctx context.Context) error {
 		for _, url := range o.urls("https://", "node") {
 			req, _ := http.NewRequestWithContext(ctx, http.MethodGet, url+"/metrics", nil)
 			req.Header.Set("Authorization", "Bearer "+o.plan.Token)
@@ -163,13 +169,21 @@ func (o *onced) awaitBatches(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			found := counter.MatchReader(bufio.NewReader(res.Body))
+			metrics, _ := io.ReadAll(res.Body)
 			res.Body.Close()
-			if found {
+			if missing = withoutBatches(missing, string(metrics)); len(missing) == 0 {
 				return nil
 			}
 		}
-		return errors.New("no node has counted one")
+		return fmt.Errorf("no node has counted one of %v", missing)
+	})
+}
+
+// withoutBatches returns the namespaces for which a node has counted no batch.
+func withoutBatches(namespaces []string, metrics string) []string {
+	return slices.DeleteFunc(namespaces, func(namespace string) bool {
+		_, count, found := strings.Cut(metrics, `onced_requests_total{namespace="`+namespace+`",operation="batch",outcome="batch"} `)
+		return found && !strings.HasPrefix(count, "0")
 	})
 }
 
@@ -194,24 +208,28 @@ func (o *onced) replace(ctx context.Context, node *program) error {
 }
 
 func (o *onced) states(ctx context.Context, orders []*order) error {
-	for _, tier := range o.guards() {
+	for _, tier := range o.guards {
 		states, err := o.statesIn(ctx, tier)
 		if err != nil {
 			return err
 		}
 		for _, each := range orders {
 			if each.Route.Guard == tier {
-				each.State = cmp.Or(states[sentkey.Key{Sent: each.Key, Caller: each.Customer}.Stored()], free)
+				each.State = cmp.Or(states[each.storedKey()], free)
 			}
 		}
 	}
 	return nil
 }
 
+func (o *onced) client(namespace string) (*client.Client, error) {
+	return client.New(client.WithEndpoints(o.urls("https://", "node")...), client.WithCAFile(o.plan.CAFile), client.WithToken(o.plan.Token),
+		client.WithNamespace(namespace), client.WithBudget(patience), client.WithTryTimeout(patience/6))
+}
+
 // statesIn reads a namespace. A key counts as listed only if `onced uncertain` would show it.
 func (o *onced) statesIn(ctx context.Context, namespace string) (map[string]state, error) {
-	c, err := client.New(client.WithEndpoints(o.urls("https://", "node")...), client.WithCAFile(o.plan.CAFile), client.WithToken(o.plan.Token),
-		client.WithNamespace(namespace), client.WithBudget(patience), client.WithTryTimeout(patience/6))
+	c, err := o.client(namespace)
 	if err != nil {
 		return nil, err
 	}

@@ -7,25 +7,9 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"github.com/onced/onced/internal/sentkey"
 )
-
-// route is a way to the ledger. Only on the path "redriven" is the receiver sent an id.
-type route struct{ Guard, Path string }
-
-const plain, redriven = "plain", "redriven"
-
-// burstOf returns the routes of the orders that are placed together. Each comes twice
-// in a row, for two customers who use the same key.
-func burstOf(guards []string) (routes []route) {
-	for i := range 5 {
-		guard := "gateway"
-		if i < len(guards) {
-			guard = guards[i]
-		}
-		routes = append(routes, route{guard, plain}, route{guard, plain}, route{guard, redriven}, route{guard, redriven})
-	}
-	return routes
-}
 
 // payment is the body of a request.
 type payment struct {
@@ -47,6 +31,8 @@ type order struct {
 	Again         time.Duration `json:",omitempty"` // a duplicate comes so long after the answer
 
 	Answers []answer // those that ended the retries
+	Unheard int      `json:",omitempty"` // its messages that were neither handled nor put on a dead-letter topic
+	Held    bool     `json:",omitempty"` // its guard had the outcome while the cluster was down
 	State   state    // of its key, at the end
 }
 
@@ -64,19 +50,36 @@ func newOrder(seed uint64, n int, via route) *order {
 	if percent(5) { // 2 to 400 kB, on both sides of what onced keeps
 		o.Copies = (100 + rng.IntN(50)) << rng.IntN(8)
 	}
+	if via.Guard == consumers { // they handle one message after the other
+		o.BeforeMs, o.AfterMs = o.BeforeMs/5, o.AfterMs/5
+	}
+	if via.callsClient() { // it would get an error for a result that was too large to keep
+		o.Copies = min(o.Copies, 50)
+	}
 	if percent(1) { // the lease must be renewed
 		o.BeforeMs += int(lease.Milliseconds())
 	}
 	if percent(1) {
 		o.Trouble = []string{"before", "after"}[rng.IntN(2)]
 	}
-	if percent(3) {
+	if percent(3) && via.Guard != consumers {
 		o.HangUp = between(rng, time.Millisecond, 300*time.Millisecond)
 	}
 	if percent(40) {
 		o.Again = between(rng, time.Millisecond, 15*time.Second)
 	}
 	return o
+}
+
+// storedKey returns the name of the order's record.
+func (o *order) storedKey() string {
+	switch o.Route.Guard {
+	case "orm":
+		return o.Customer + ":" + o.Key
+	case consumers:
+		return consumerKey(o)
+	}
+	return sentkey.Key{Sent: o.Key, Caller: o.Customer}.Stored()
 }
 
 func between(rng *rand.Rand, least, most time.Duration) time.Duration {

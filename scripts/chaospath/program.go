@@ -31,6 +31,7 @@ type program struct {
 	quit       syscall.Signal      // stops it gracefully
 	ready      func(context.Context) error
 	links      []*link
+	old        bool         // it runs the release
 	calls      atomic.Int64 // writes that its links have passed to it, without readiness checks
 
 	*localcluster.Process
@@ -57,6 +58,13 @@ func (p *program) output(ctx context.Context, args ...string) ([]byte, error) {
 
 // start starts programs together, and waits until they are ready.
 func start(ctx context.Context, all ...*program) error {
+	if err := launch(all...); err != nil {
+		return err
+	}
+	return awaitReady(ctx, all...)
+}
+
+func launch(all ...*program) error {
 	for _, p := range all {
 		process, err := localcluster.StartLogged(filepath.Join(p.dir, p.name+".log"), p.command(context.Background(), p.args...))
 		if err != nil {
@@ -67,7 +75,7 @@ func start(ctx context.Context, all ...*program) error {
 			go l.serve(process.Done)
 		}
 	}
-	return awaitReady(ctx, all...)
+	return nil
 }
 
 func awaitReady(ctx context.Context, all ...*program) error {
@@ -88,7 +96,7 @@ func (p *program) stop() error {
 	if !ended {
 		return fmt.Errorf("%s did not stop within %v", p.name, patience)
 	}
-	if code > 0 {
+	if code > 0 && code != 128+int(p.quit) { // a JVM reports the signal in its exit code
 		return p.Ended()
 	}
 	return nil

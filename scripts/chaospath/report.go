@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
+	"strings"
 
 	"github.com/onced/onced/internal/docblock"
 )
@@ -25,7 +27,13 @@ func trial(ctx context.Context, o options, name string, newSystem func(*rig) sys
 	if ctx.Err() != nil {
 		return res, errors.Join(ctx.Err(), os.RemoveAll(dir))
 	}
-	v := judge(res.orders, res.ledger, plain, redriven)
+	if len(res.idle) > 0 {
+		err = errors.Join(err, fmt.Errorf("the ledger has no line of %v", res.idle))
+	}
+	v := judge(res.orders, res.ledger, plain, redriven, tx)
+	for _, guard := range o.guards {
+		fmt.Println(summary(guard, res))
+	}
 	figures := fmt.Sprintf("%s: operations=%d faults=%d", name, v.orders, res.faults)
 	for _, kind := range violations {
 		figures += fmt.Sprintf(" %s=%d", kind, len(v.found[kind]))
@@ -33,7 +41,7 @@ func trial(ctx context.Context, o options, name string, newSystem func(*rig) sys
 			fmt.Printf("%s: %s\n", kind, why)
 		}
 	}
-	figures += fmt.Sprintf(" listed=%d seconds=%.0f", v.listed, res.took.Seconds())
+	figures += fmt.Sprintf(" listed=%d held=%d seconds=%.0f", v.listed, v.held, res.took.Seconds())
 	if err != nil {
 		fmt.Println(err)
 	}
@@ -49,16 +57,28 @@ func trial(ctx context.Context, o options, name string, newSystem func(*rig) sys
 	return res, os.RemoveAll(dir)
 }
 
+// summary says what became of the orders of one tier of guards.
+func summary(guard string, res result) string {
+	orders := slices.DeleteFunc(slices.Clone(res.orders), func(o *order) bool { return o.Route.Guard != guard })
+	text := fmt.Sprintf("%-10s", guard)
+	for _, via := range routesOf[guard] {
+		v := judge(orders, res.ledger, via.Path)
+		text += fmt.Sprintf(" %s: %d orders, %d paid, %d for an operator, %d held through the outage;", via.Path, v.orders, v.paid, v.listed, v.held)
+	}
+	return strings.TrimSuffix(text, ";")
+}
+
 // prove makes the run with onced, and writes its row.
 func prove(ctx context.Context, o options) error {
 	res, err := trial(ctx, o, "path", newOnced, verdict.passed)
 	if err != nil || o.document == "" {
 		return err
 	}
-	v := judge(res.orders, res.ledger, plain, redriven)
+	of := func(paths ...string) verdict { return judge(res.orders, res.ledger, paths...) }
+	v := of(plain, redriven, tx)
 	return docblock.Chaos.WriteRow(o.document, "path",
-		"| command | commit | operations | faults | double runs | lost effects | foreign answers | keys for a person: plain | redriven |\n|---|---|--:|--:|--:|--:|--:|--:|--:|\n",
-		fmt.Sprintf("| `%s` | %s | %d | %d | %d | %d | %d | %d | %d |\n", o.command, o.commit, v.orders, res.faults,
-			len(v.found[doubleRun]), len(v.found[lostEffect]), len(v.found[foreign]),
-			judge(res.orders, res.ledger, plain).listed, judge(res.orders, res.ledger, redriven).listed))
+		"| command | commit | operations | faults | double runs | lost effects | foreign answers | outcomes held | keys for an operator: plain | redriven | tx |\n"+
+			"|---|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|\n",
+		fmt.Sprintf("| `%s` | %s | %d | %d | %d | %d | %d | %d | %d | %d | %d |\n", o.command, o.commit, v.orders, res.faults,
+			len(v.found[doubleRun]), len(v.found[lostEffect]), len(v.found[foreign]), v.held, of(plain).listed, of(redriven).listed, of(tx).listed))
 }

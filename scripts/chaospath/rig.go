@@ -42,6 +42,7 @@ type rig struct {
 	entrances map[string]string // nginx's URL for each tier of guards
 	system    system
 	callers   *callers
+	queue     *queue // nil without consumers
 }
 
 func (r *rig) address() string {
@@ -62,10 +63,15 @@ func (r *rig) add(tier string, ports int) *program {
 // addPair adds two instances of an HTTP server that listens on $PORT.
 func (r *rig) addPair(tier string, env []string, args ...string) {
 	for range 2 {
-		p := r.add(tier, 1)
-		p.args, p.env = args, append([]string{"PORT=" + portOf(p.links[0].back), "LEDGER=" + r.ledgerURL}, env...)
-		p.ready = answers(plainHTTP, "http://"+p.links[0].front+"/ready")
+		r.addServer(tier, env, args...)
 	}
+}
+
+func (r *rig) addServer(tier string, env []string, args ...string) *program {
+	p := r.add(tier, 1)
+	p.args, p.env = args, append([]string{"PORT=" + portOf(p.links[0].back), "LEDGER=" + r.ledgerURL, "PGAPPNAME=" + p.name}, env...)
+	p.ready = answers(plainHTTP, "http://"+p.links[0].front+"/ready")
+	return p
 }
 
 func (r *rig) tier(names ...string) []*program {
@@ -110,13 +116,14 @@ func (r *rig) startNginx(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p := r.add("nginx", len(r.guards()))
+	called := slices.DeleteFunc(slices.Clone(r.guards), func(tier string) bool { return tier == consumers })
+	p := r.add("nginx", len(called))
 	conf := "daemon off; pid nginx.pid; error_log stderr crit; events { worker_connections 4096; }\nhttp {\naccess_log off;\n"
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		conf += kind + "_temp_path nginx-temp;\n"
 	}
 	r.entrances = map[string]string{}
-	for i, tier := range r.guards() {
+	for i, tier := range called {
 		text, pair := string(example), r.urls("", tier)
 		for old, ours := range map[string]string{
 			"onced_gateways": tier, "127.0.0.1:8000": p.links[i].back,
@@ -140,6 +147,9 @@ func (r *rig) startNginx(ctx context.Context) error {
 }
 
 func (r *rig) close() {
+	if r.queue != nil {
+		r.queue.close()
+	}
 	for _, p := range slices.Backward(r.programs) {
 		switch {
 		case p.Process == nil:

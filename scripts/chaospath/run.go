@@ -22,6 +22,7 @@ type result struct {
 	faults int
 	took   time.Duration
 	outage time.Duration // the longest while a single node had a fault
+	idle   []string      // programs that have a way to the ledger, and wrote no line
 }
 
 // run makes one run in dir. After an error the result has what could still be read.
@@ -37,8 +38,11 @@ func run(ctx context.Context, o options, dir string, newSystem func(*rig) system
 		return res, err
 	}
 	defer tries.Close()
-	r.callers = newCallers(o.seed, burstOf(o.guards()), r.entrances, tries)
+	r.callers = newCallers(o.seed, burstOf(o.guards), r.entrances, tries)
 	r.callers.no500s = o.comparing // they would count against the system whose run takes longest
+	if r.queue != nil {
+		r.queue.listen(r.callers)
+	}
 
 	calling, stopCalling := context.WithCancel(ctx)
 	defer stopCalling()
@@ -76,9 +80,13 @@ func (r *rig) injectAll(ctx context.Context, res *result) error {
 	r.callers.takeOutage()
 	rng, began := rand.New(rand.NewPCG(r.seed, 1<<63)), time.Now()
 	for n := 0; ; n++ {
-		for _, f := range round(rng, r.faults, n == 0 && r.release != "") {
+		faults := round(rng, r.faults, r.outdated())
+		if n == 0 && r.outage > 0 { // after the upgrade, because guards of 0.1.0 give up their outcomes
+			faults = append(faults, fault{kind: "outage", target: "cluster", hold: r.outage})
+		}
+		for _, f := range faults {
 			if res.took = time.Since(began); n >= r.rounds && res.took >= r.length {
-				return nil
+				return awaitReady(ctx, r.programs...)
 			}
 			at := time.Now().Format(clock)
 			proof, err := r.inject(ctx, f)
@@ -97,6 +105,9 @@ func (r *rig) injectAll(ctx context.Context, res *result) error {
 
 // collect reads the keys and then the ledger, and saves both as evidence.
 func (r *rig) collect(ctx context.Context, res *result) (err error) {
+	if r.queue != nil {
+		r.queue.close()
+	}
 	orders := r.callers.orders
 	// A guard may still be settling a key. One that stays unsettled is left to the judge.
 	for began := time.Now(); ; sleep(ctx, lease) {
@@ -110,7 +121,7 @@ func (r *rig) collect(ctx context.Context, res *result) (err error) {
 	if res.ledger, err = r.readLedger(ctx); err != nil {
 		return err
 	}
-	res.orders = orders
+	res.orders, res.idle = orders, idle(r.tier("service", "python", "typescript", "orm", consumers), res.ledger)
 	return errors.Join(r.write("orders.jsonl", jsonLines(orders)), r.write("ledger.jsonl", jsonLines(res.ledger)))
 }
 

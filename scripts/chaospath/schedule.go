@@ -27,7 +27,11 @@ func catalogue(guards []string) (all []fault) {
 	}
 	for _, kind := range []string{"kill", "pause", "reset", "deploy"} {
 		add(kind, "nginx", "service", "ledger", "leader")
-		add(kind, guards...)
+		for _, guard := range guards {
+			if kind != "reset" || guard != consumers { // nobody calls those
+				add(kind, guard)
+			}
+		}
 	}
 	add("hangup", "callers")
 	add("kill", "follower", "cluster")
@@ -58,17 +62,17 @@ func choose(all []fault, list string) (chosen []fault, err error) {
 // effects or its commits.
 var phases = []time.Duration{20 * time.Millisecond, 150 * time.Millisecond, 300 * time.Millisecond}
 
-// round returns each of the faults once. With upgrade, the steps of a rolling upgrade
+// round returns each of the faults once. The upgrades of the programs named in old
 // take turns with the first ones, so that these hit mixed versions.
-func round(rng *rand.Rand, faults []fault, upgrade bool) []fault {
+func round(rng *rand.Rand, faults []fault, old []string) []fault {
 	shuffled := func(all []fault) []fault {
 		rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 		return all
 	}
 	faults = shuffled(slices.Clone(faults))
-	if upgrade {
+	if len(old) > 0 {
 		var steps []fault
-		for _, name := range []string{"node1", "node2", "node3", "gateway1", "gateway2"} {
+		for _, name := range old {
 			steps = append(steps, fault{kind: "upgrade", target: name})
 		}
 		for i, step := range append(shuffled(steps), fault{kind: "finish", target: "cluster"}) {

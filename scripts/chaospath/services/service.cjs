@@ -1,9 +1,12 @@
 // The service of ../service.go, behind the Express middleware.
+const { createRequire } = require("node:module");
 const { setTimeout: sleep } = require("node:timers/promises");
 const express = require("express");
-const { onced } = require("onced");
-const { idempotent } = require("onced/express");
 const { Pool } = require("pg");
+
+// The package of a release, or of this version.
+const load = createRequire(`${process.env.PACKAGE_TREE}/clients/typescript/package.json`);
+const { onced } = load("onced"), { idempotent } = load("onced/express");
 
 const report = (error) => console.error(error.message);
 const pool = new Pool({ connectionString: process.env.LEDGER, max: 4 });
@@ -25,7 +28,7 @@ async function pay(request, response) {
 const client = onced(undefined, { namespace: "typescript" });
 const rules = { caller: (request) => request.get("X-Customer"), methods: ["POST", "PUT"] };
 const server = express()
-  .get("/ready", (request, response) => response.end())
+  .get("/ready", (request, response) => response.set("X-Package", load.resolve("onced")).end())
   .all("/plain", idempotent(client, rules), express.json(), pay)
   .all("/redriven", idempotent(client, { ...rules, redriveFor: "18h", effectHeader: "X-Effect-Id" }), express.json(), pay)
   .listen(Number(process.env.PORT), "127.0.0.1");

@@ -4,9 +4,9 @@ import asyncio
 import os
 from typing import Any
 
+import onced
 import psycopg
 import uvicorn
-from onced import AsyncOnced
 from onced.asgi import Idempotent
 from starlette.applications import Starlette
 from starlette.requests import Request
@@ -36,10 +36,11 @@ async def pay(request: Request) -> Response:
     return PlainTextResponse(receipt * payment["copies"], 201, {"X-Receipt": receipt})
 
 
-app = Starlette(routes=[Route("/ready", Response()), *(Route(path, pay, methods=["POST", "PUT"]) for path in ("/plain", "/redriven"))])
+ready = Response(headers={"X-Package": onced.__file__})
+app = Starlette(routes=[Route("/ready", ready), *(Route(path, pay, methods=["POST", "PUT"]) for path in ("/plain", "/redriven"))])
 app.add_middleware(
     Idempotent,
-    client=AsyncOnced(namespace="python"),
+    client=onced.AsyncOnced(namespace="python"),
     caller=lambda request: request.headers.get("X-Customer"),
     paths=["/plain", "/redriven"],
     methods=["POST", "PUT"],

@@ -1,0 +1,114 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/onced/onced/client"
+)
+
+// outage kills all nodes for longer than guards wait for a commit. Before that, it lets
+// an order of each guard wait at a gate in the ledger, which opens when the nodes are dead.
+// On a plain route only the guard that has the outcome can settle such an order. The
+// consumers also get one for Tx, which must not become a dead letter.
+func (s strike) outage(ctx context.Context) (string, error) {
+	var paying sync.WaitGroup
+	defer paying.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	db, err := pgx.Connect(ctx, s.ledgerURL)
+	if err != nil {
+		return "", err
+	}
+	defer db.Close(ctx)
+	for _, guard := range slices.Backward(s.guards) { // the gateway last, because it limits the time of a request
+		for _, via := range routesOf[guard] {
+			if via.Path != plain && guard != consumers {
+				continue
+			}
+			if err := s.stopAtGate(ctx, db, via, &paying); err != nil {
+				return "", err
+			}
+		}
+	}
+	for _, node := range s.victims {
+		if err := node.kill(); err != nil {
+			return "", err
+		}
+	}
+	died := time.Now()
+	s.callers.locked(func() { s.callers.holding = true })
+	if _, err := db.Exec(ctx, "SELECT pg_advisory_unlock_all()"); err != nil {
+		return "", err
+	}
+	sleep(ctx, s.hold)
+	var held []*order
+	s.callers.locked(func() {
+		s.callers.holding = false
+		held = slices.DeleteFunc(slices.Clone(s.callers.orders), func(o *order) bool { return !o.Held })
+	})
+	down := time.Since(died)
+	if err := start(ctx, s.victims...); err != nil {
+		return "", err
+	}
+	if err := s.system.(*onced).awaitCommits(ctx, held); err != nil {
+		return "", err
+	}
+	paying.Wait()
+	return fmt.Sprintf("all nodes were down for %.0f s, and then guards recorded %d outcomes", down.Seconds(), len(held)), nil
+}
+
+// stopAtGate places orders until one has its key, and waits in the ledger for a lock of db.
+func (s strike) stopAtGate(ctx context.Context, db *pgx.Conn, via route, paying *sync.WaitGroup) error {
+	var o *order
+	var placed time.Time
+	return await(ctx, "an order of "+via.Guard+" at the gate", func(try context.Context) error {
+		if time.Since(placed) > 5*lease { // the last one may have met a broken connection
+			if o != nil {
+				if _, err := db.Exec(try, "SELECT pg_advisory_unlock(1, $1)", o.Order); err != nil {
+					return err
+				}
+			}
+			o, placed = s.callers.next(via), time.Now()
+			if _, err := db.Exec(try, "SELECT pg_advisory_lock(1, $1)", o.Order); err != nil {
+				return err
+			}
+			next := o
+			paying.Go(func() { s.callers.pay(ctx, next, "", patience+s.hold) })
+		}
+		err := db.QueryRow(try, "SELECT FROM pg_locks WHERE locktype = 'advisory' AND NOT granted AND (classid, objid, objsubid) = (1, $1::int, 2)", o.Order).Scan()
+		s.callers.locked(func() { o.Held = err == nil })
+		return err
+	}, s.programs...)
+}
+
+// awaitCommits waits until the keys of the orders are committed.
+func (o *onced) awaitCommits(ctx context.Context, orders []*order) error {
+	for _, guard := range o.guards {
+		c, err := o.client(guard)
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		for _, each := range orders {
+			if each.Route.Guard != guard {
+				continue
+			}
+			if err := await(ctx, fmt.Sprintf("the outcome of order %d on %s", each.Order, guard), func(ctx context.Context) error {
+				record, err := c.Get(ctx, client.GetRequest{Key: each.storedKey()})
+				if err == nil && state(record.Status) != committed {
+					err = fmt.Errorf("its key is %s", record.Status)
+				}
+				return err
+			}, o.programs...); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

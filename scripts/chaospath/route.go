@@ -1,0 +1,55 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// route is a way to the ledger.
+type route struct{ Guard, Path string }
+
+// The paths. Only on redriven is the receiver sent an id. On tx the line is written in
+// the transaction of the client's Tx.
+const plain, redriven, tx = "plain", "redriven", "tx"
+
+// consumers is the tier that gets its orders from Kafka. All others are behind nginx.
+const consumers = "java"
+
+var allGuards = []string{"gateway", "python", "typescript", "orm", consumers}
+
+var routesOf = map[string][]route{
+	"gateway":    {{"gateway", plain}, {"gateway", redriven}},
+	"python":     {{"python", plain}, {"python", redriven}},
+	"typescript": {{"typescript", plain}, {"typescript", redriven}},
+	"orm":        {{"orm", tx}},
+	consumers:    {{consumers, plain}, {consumers, tx}},
+}
+
+// callsClient reports whether the service calls a client itself, without gateway or middleware.
+func (via route) callsClient() bool { return via.Guard == "orm" || via.Guard == consumers }
+
+// chooseGuards returns the tiers that a list names.
+func chooseGuards(list string) ([]string, error) {
+	names := strings.Split(list, ",")
+	chosen := slices.DeleteFunc(slices.Clone(allGuards), func(tier string) bool { return !slices.Contains(names, tier) })
+	if len(chosen) != len(names) || chosen[0] != "gateway" {
+		return nil, fmt.Errorf("GUARDS=%s: name gateway, and any of %s, each once", list, strings.Join(allGuards[1:], ","))
+	}
+	return chosen, nil
+}
+
+// burstOf returns the routes of the orders that are placed together. They come in pairs,
+// for two customers who use the same key. Each gateway and middleware gets four orders at
+// once, so that it has calls to join.
+func burstOf(guards []string) (routes []route) {
+	for i := range max(len(guards), 3) {
+		for _, via := range routesOf[guards[i%len(guards)]] {
+			routes = append(routes, via, via)
+			if !via.callsClient() {
+				routes = append(routes, via, via)
+			}
+		}
+	}
+	return routes
+}
