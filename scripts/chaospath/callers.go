@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -26,7 +27,8 @@ type callers struct {
 	entrances map[string]string
 	http      *http.Client
 	no500s    bool
-	queue     *queue // nil without consumers
+	queue     *queue      // nil without consumers
+	resting   atomic.Bool // no new orders are placed
 
 	mu       sync.Mutex // guards all below, and the answers of orders
 	log      *json.Encoder
@@ -61,7 +63,7 @@ func (c *callers) run(ctx, placing context.Context, rate int) {
 	}
 	for sleep(placing, every) {
 		for _, via := range c.burst {
-			if behind(via) {
+			if c.resting.Load() || behind(via) {
 				c.locked(func() { c.numbered++ }) // later orders stay the same
 				continue
 			}

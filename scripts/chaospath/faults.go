@@ -28,7 +28,7 @@ func (r *rig) inject(ctx context.Context, f fault) (proof string, err error) {
 		return "", err
 	}
 	if f.target == consumers || f.kind == "outage" {
-		if err := awaitReady(ctx, r.tier(consumers)...); err != nil {
+		if err := r.awaitConsumers(ctx); err != nil {
 			return "", err
 		}
 	}
@@ -57,6 +57,13 @@ func (r *rig) inject(ctx context.Context, f fault) (proof string, err error) {
 		return "", err
 	}
 	return fmt.Sprintf("%3d in flight; %s", flying, proof), awaitReady(ctx, without(slices.Clone(r.programs), r.tier(consumers)...)...)
+}
+
+// awaitConsumers places no orders while it waits, or a JVM on a starved machine would never start.
+func (r *rig) awaitConsumers(ctx context.Context) error {
+	r.callers.resting.Store(true)
+	defer r.callers.resting.Store(false)
+	return awaitReady(ctx, r.tier(consumers)...)
 }
 
 // restart starts the victims again. A JVM takes long, so the faults of other tiers go on meanwhile.

@@ -86,7 +86,7 @@ func (r *rig) injectAll(ctx context.Context, res *result) error {
 		}
 		for _, f := range faults {
 			if res.took = time.Since(began); n >= r.rounds && res.took >= r.length {
-				return awaitReady(ctx, r.programs...)
+				return r.awaitConsumers(ctx)
 			}
 			at := time.Now().Format(clock)
 			proof, err := r.inject(ctx, f)

@@ -119,9 +119,14 @@ public class Consumer {
     }
 
     private void reply(Message message, String receipt) throws Exception {
-        Reply reply = new Reply(receipt, receipt.repeat(message.payment().copies()), !message.ran().get());
+        Reply reply = new Reply(
+                receipt,
+                receipt.repeat(message.payment().copies()),
+                !message.ran().get());
         String value = JSON.writeValueAsString(reply);
-        kafka.send(new ProducerRecord<>("replies", 0, "", value, message.record().headers())).get();
+        kafka.send(new ProducerRecord<>(
+                        "replies", 0, "", value, message.record().headers()))
+                .get();
     }
 
     /** Starts the listeners, and reports on $PORT that it is ready while each has a partition. */
