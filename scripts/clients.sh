@@ -2,12 +2,12 @@
 # Tests the clients in all languages: the shared test cases, their own tests, the fakes
 # for unit tests, the recipes, the examples of the README, and finally a race of all
 # clients for the same keys. The HTTP guards have scripts/conformance.sh, and the
-# adapters of Tx scripts/transactions.sh.
+# adapters of Tx scripts/transactions.sh. Java's own tests are in scripts/java.sh.
 # KEYS=1000 makes the race shorter. SET=oldest takes the oldest runtimes and
 # frameworks of scripts/frameworks.sh, and leaves out what does not depend on them.
 set -eu
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-[ -n "${ONCED_FRAMEWORKS:-}" ] || DEBIAN="redis-server ruby" exec scripts/frameworks.sh "${SET:-current}" scripts/postgres.sh scripts/clients.sh
+[ -n "${ONCED_FRAMEWORKS:-}" ] || DEBIAN="redis-server ruby" exec scripts/frameworks.sh "${SET:-current}" scripts/postgres.sh scripts/java.sh with scripts/clients.sh
 began=$SECONDS
 
 GOTOOLCHAIN=$(sed -n 's/^toolchain //p' go.mod)
@@ -94,24 +94,32 @@ examples() {
 	of_readme Go >"$dir/charge.go"
 	of_readme Python >"$dir/charge.py"
 	of_readme JavaScript >"$dir/charge.mjs"
+	of_readme 'Java**' >"$dir/Charge.java"
 	sed -n '/^```python$/,/^```$/{/^```$/q;/^```/!p}' clients/python/README.md >"$dir/page.py"
 	sed -n '/^```js$/,/^```$/{/^```$/q;/^```/!p}' clients/typescript/README.md >"$dir/page.mjs"
+	sed -n '/^```java$/,/^```$/{/^```$/q;/^```/!p}' clients/java/README.md >"$dir/Page.java"
 	{
 		PYTHONPATH=$wheel python "$dir/charge.py"
 		node "$dir/charge.mjs"
 		go run "$dir/charge.go"
+		java "$dir/Charge.java"
 		PYTHONPATH=$wheel python "$dir/page.py"
 		node "$dir/page.mjs"
+		java "$dir/Page.java"
 	} | tee "$dir/said"
 	diff - "$dir/said" <<-'SAID'
 		charged by Python
 		charged by Python
 		charged by Python <nil>
+		charged by Python
 		charging 10
 		{'order': 'order-7001', 'charged': 10}
 		{'order': 'order-7001', 'charged': 10}
 		{ order: 'order-7001', charged: 10 }
 		{ order: 'order-7001', charged: 10 }
+		charging 10.50
+		Receipt[order=order-7002, charged=10.50]
+		Receipt[order=order-7002, charged=10.50]
 	SAID
 }
 
@@ -125,6 +133,8 @@ go_tests() {
 }
 
 go build -o "$tmp/" ./cmd/onced ./clients/vectors ./clients/machine
+CLASSPATH=$(scripts/java.sh classpath)
+export CLASSPATH
 vectors python python clients/python/tests/vectors.py
 vectors asyncio python clients/python/tests/vectors.py async
 vectors typescript node clients/typescript/test/vectors.js
@@ -163,7 +173,7 @@ fakes+=("$said")
 check fakes python clients/fakes.py "$machine" "${fakes[@]}"
 finished
 
-check race go test -tags clients ./clients/race -v -count=1 -timeout 170s -args -keys "${KEYS:-10000}"
+check race go test -tags clients ./clients/race -v -count=1 -timeout 10m -args -keys "${KEYS:-10000}"
 finished
 cat "$tmp/fakes.log"
 grep -o '[0-9]* keys, .*' "$tmp/race.log"

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Checks that programs written against a release keep working. It compares the exports of
 # the Go, Python and TypeScript packages. Then it runs the released clients and today's,
-# against the released server and today's.
+# against the released server and today's. Java keeps the API of scripts/compat/java-api.txt,
+# and shares its records with the released clients.
 # The tests in scripts/compat cover data, flags, routes, metrics and the gateway.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -13,6 +14,8 @@ modules=$(scripts/tools.sh node)/node_modules
 apidiff=$(go tool -n apidiff)
 go build -o "$work/" ./cmd/onced
 "$apidiff" -m -w "$work/today.api" $module
+classpath=$work:$(scripts/java.sh classpath)
+javac -encoding UTF-8 -Xlint:all -Werror -cp "$classpath" -d "$work" scripts/compat/testdata/Calls.java
 
 go_exports() {
 	(cd "$released" && "$apidiff" -m -w "$work/released.api" $module)
@@ -65,6 +68,18 @@ both_versions() {
 	RUN=$1-b "$1" "$released" | diff replayed -
 }
 
+# Java replays what the release's clients recorded, and they replay what it recorded.
+java_and_released_clients() {
+	local calls
+	for calls in python_calls typescript_calls; do RUN=old-$calls $calls "$released" >"$calls"; done
+	java -XX:TieredStopAtLevel=1 -cp "$classpath" Calls {old,java}-{python,typescript}_calls >said
+	diff "$root/scripts/compat/testdata/Calls.txt" said
+	for calls in python_calls typescript_calls; do
+		RUN=java-$calls $calls "$released" | diff <(grep -v -x ran "$calls") -
+	done
+}
+
+check "Java API" "$root/scripts/compat/java-api.sh"
 releases=$(grep -x '[0-9a-f]\+' scripts/compat/releases.txt)
 for release in $releases; do
 	folder=$(scripts/released.sh "$release")
@@ -75,8 +90,10 @@ for release in $releases; do
 	serve "$work/onced"
 	check "$release: both Python clients, today's server" both_versions python_calls
 	check "$release: both TypeScript clients, today's server" both_versions typescript_calls
+	if [ "$release" = "${releases##*$'\n'}" ]; then check "$release: Java beside its clients, today's server" java_and_released_clients; fi
 	serve "$folder/onced"
 	check "$release: both Python clients, its server" both_versions python_calls
 	check "$release: both TypeScript clients, its server" both_versions typescript_calls
+	check "$release: Java beside its clients, its server" java_and_released_clients
 done
 exit "$failed"

@@ -4,6 +4,7 @@
 # The files of scripts/release.sh must report the newest version of the changelog.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
+scripts/java.sh with true
 . scripts/compat/lib.sh
 
 module=github.com/onced/onced
@@ -15,7 +16,7 @@ git -C "$work/onced.git" symbolic-ref HEAD refs/heads/main
 git clone --quiet --no-tags "$url" "$work/clone"
 version=$(cd "$work/clone" && sed -n 's/^## \[\([0-9.]*\)\].*/\1/p' CHANGELOG.md | head -n 1)
 python3 -m venv "$work/pip"
-unset PYTHONPATH NODE_PATH
+unset PYTHONPATH NODE_PATH CLASSPATH
 export PIP_DISABLE_PIP_VERSION_CHECK=1 npm_config_audit=false npm_config_fund=false npm_config_update_notifier=false
 
 # once COMMAND...: the command guards $KEY. Its work prints "ran", and the result is
@@ -44,11 +45,12 @@ archive() {
 	once charge_by_exec "$work/archive/onced"
 }
 
-# Git fetches the module from our URL, and from no network.
-go_from_git() {
-	GOPRIVATE=github.com/onced GIT_ALLOW_PROTOCOL=file \
-		GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0="url.$url.insteadOf" GIT_CONFIG_VALUE_0=https://$module go "$@"
+# from_git COMMAND...: Git fetches the repository from our URL, and from no network.
+from_git() {
+	GIT_ALLOW_PROTOCOL=file GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0="url.$url.insteadOf" GIT_CONFIG_VALUE_0=https://$module "$@"
 }
+
+go_from_git() { GOPRIVATE=github.com/onced from_git go "$@"; }
 
 go_binary() {
 	GOBIN=$PWD go_from_git install "$module/cmd/onced@$commit"
@@ -90,14 +92,69 @@ tarball() {
 	node -p 'require("onced").version' | grep -x -F "$version"
 }
 
+# The chart is the commit's, and each file has its checksum.
+chart_and_checksums() {
+	tar -xzf "$work/archive/onced_${version}_chart.tgz"
+	diff -r onced "$work/clone/deploy/chart"
+	cd "$work/files"
+	sha256sum --check --strict --quiet checksums.txt
+	diff <(cut -c 67- checksums.txt | sort) <(find . -type f ! -name checksums.txt | cut -c 3- | sort)
+}
+
+# of_java_page LANGUAGE N: prints the Nth such block under the heading Install.
+of_java_page() {
+	awk -v fence="\`\`\`$1" -v wanted="$2" '/^## / { install = $0 == "## Install" }
+		/^```$/ { on = 0 } on { print } install && $0 == fence && ++n == wanted { on = 1 }' "$work/clone/clients/java/README.md" | grep .
+}
+
+# maven_install N: runs the page's Nth block of commands, and builds a project with the page's
+# dependency. Maven gets a repository of its own, which borrows what others have published.
+maven_install() {
+	local repository=$PWD/repository file
+	mkdir -p "$repository"
+	if [ -d ~/.m2/repository ]; then cp -Rs ~/.m2/repository/. "$repository"; fi
+	rm -rf "$repository/io/github/onced"
+	find "$repository" -type l ! -name '*.jar' ! -name '*.pom' -delete
+	export MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Dmaven.repo.local=$repository"
+	of_java_page sh "$1" >install.sh
+	(cd download && bash -e ../install.sh)
+	rm -rf download
+
+	for file in "$repository"/io/github/onced/{onced/"$version"/onced,onced-spring/"$version"/onced-spring}-"$version"{,-sources}.jar; do
+		jar -x -f "$file" META-INF/LICENSE
+		licensed META-INF
+		rm -r META-INF
+	done
+	mkdir -p src/main/java
+	cp "$root/scripts/compat/testdata/Charge.java" src/main/java
+	of_java_page xml 1 >dependency.xml
+	sed '/<dependencies>/r dependency.xml' "$root/scripts/compat/testdata/shop.xml" >pom.xml
+	mvn -B -q compile dependency:build-classpath -Dmdep.outputFile=libraries
+	once java -cp "target/classes:$(<libraries)" Charge "$version"
+}
+
+maven_from_git() {
+	mkdir download
+	from_git maven_install 1
+}
+
+jars() {
+	cp -R "$work/files" download
+	maven_install 2
+}
+
 OUT=$work/archive PATH=$work/pip/bin:$PATH "$work/clone/scripts/release.sh" "v$version" "$(go env GOOS)/$(go env GOARCH)" >/dev/null
+cp -R "$work/archive" "$work/files"
 tar -xzf "$work"/archive/*.tar.gz -C "$work/archive"
 serve "$work/archive/onced"
 check "release archive" archive
+check "chart and checksums" chart_and_checksums
 check "go install from git" go_binary
 check "go get from git" go_client
 check "wheel" wheel
 check "pip from git" pip_install "git+$url#subdirectory=clients/python"
 check "npm tarball" tarball
 check "npm from git" npm_install "git+$url"
+check "jars" jars
+check "Maven from git" maven_from_git
 exit "$failed"

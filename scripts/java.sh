@@ -6,6 +6,7 @@
 #        scripts/java.sh format           rewrites the sources in the usual format
 #        scripts/java.sh mvn ARGUMENT...  Maven in clients/java, as in: mvn -pl onced test -Dtest=OnceTest
 #        scripts/java.sh with COMMAND...  any command, with a JDK and Maven on the PATH
+#        scripts/java.sh classpath        compiles the client, and prints what a program needs to use it
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 
@@ -47,5 +48,10 @@ case ${1:-} in
 format) spotless apply ;;
 mvn) programs && maven "${@:2}" ;;
 with) exec "${@:2}" ;;
-*) echo "usage: scripts/java.sh [format | mvn ARGUMENT... | with COMMAND...]" >&2 && exit 2 ;;
+classpath)
+	target=$root/clients/java/onced/target
+	mvn -B -q -f "$root/clients/java/onced" compile dependency:build-classpath -DincludeScope=runtime -Dmdep.outputFile="$target/libraries" >&2
+	echo "$target/classes:$(<"$target/libraries")"
+	;;
+*) echo "usage: scripts/java.sh [format | mvn ARGUMENT... | with COMMAND... | classpath]" >&2 && exit 2 ;;
 esac

@@ -3,8 +3,8 @@
 # the manual and the files for operators, and the list of their modules (CycloneDX); the
 # container image as an OCI archive; and the checksums of all. It builds the last commit,
 # without later changes. The result depends only on the commit, not on the folder. The
-# default version is that of the source. With it, the packages for Python and npm are
-# built too, if pip and npm are there.
+# default version is that of the source. With it come the Helm chart, the packages for
+# Python and npm if pip and npm are there, and Java's jars and poms if Maven is.
 # Usage: scripts/release.sh [v1.2.3 [OS/ARCH]...]     OUT is the folder for the files
 set -eu
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -26,7 +26,7 @@ fi
 
 out=${OUT:-bin/release}
 mkdir -p "$out"
-rm -f "$out"/onced_* "$out"/onced-[0-9]*.{whl,tgz}
+rm -f "$out"/onced_* "$out"/onced-[0-9]*.{whl,tgz} "$out"/onced-*.{jar,pom}
 out=$(cd "$out" && pwd)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -62,7 +62,7 @@ git update-ref "refs/tags/$version" HEAD
 for_operators=(
 	LICENSE README.md CHANGELOG.md docs deploy/chart deploy/examples deploy/rollout.sh scripts/kubernetes scripts/systemd
 	scripts/monitoring/{alerts.yaml,dashboard.json,prometheus.yml}
-	clients/{python,typescript}/README.md clients/recipes examples
+	clients/{python,typescript}/README.md 'clients/java/*.md' clients/recipes examples
 )
 in_image=()
 for platform; do
@@ -80,19 +80,41 @@ done
 if [ ${#in_image[@]} -gt 0 ]; then
 	go run -C deploy ./image -name "onced:${version#v}" -archive "$out/onced_${version#v}_image.tar" "${in_image[@]}"
 fi
-if [ "$version" != "$current" ]; then
-	echo "release: no packages for Python and npm, because theirs is $current" >&2
-elif python3 -m pip --version >/dev/null 2>&1 && command -v npm >/dev/null; then
+
+python_and_npm() {
+	if ! python3 -m pip --version >/dev/null 2>&1 || ! command -v npm >/dev/null; then
+		echo "release: no packages for Python and npm, because pip or npm is missing" >&2
+		return
+	fi
+	SOURCE_DATE_EPOCH=$(git log -1 --format=%ct) python3 -m pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir "$out" ./clients/python
+	npm pack --loglevel error --pack-destination "$out" ./clients/typescript >/dev/null
+}
+
+jars() {
+	if ! command -v mvn >/dev/null; then
+		echo "release: no packages for Java, because Maven is missing" >&2
+		return
+	fi
+	mvn -B -q -f clients/java package -Dmaven.test.skip >&2
+	cp clients/java/pom.xml "$out/onced-parent-${version#v}.pom"
+	for name in onced onced-spring; do
+		cp "clients/java/$name/pom.xml" "$out/$name-${version#v}.pom"
+		cp "clients/java/$name/target/$name-${version#v}"{,-sources}.jar "$out"
+	done
+}
+
+if [ "$version" = "$current" ]; then
+	git -C deploy/chart -c tar.umask=022 archive --prefix onced/ --output "$out/onced_${version#v}_chart.tgz" HEAD
 	(
 		umask 022
-		chmod -R u=rwX,go=rX clients
-		SOURCE_DATE_EPOCH=$(git log -1 --format=%ct) python3 -m pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir "$out" ./clients/python
-		npm pack --loglevel error --pack-destination "$out" ./clients/typescript >/dev/null
+		chmod -R u=rwX,go=rX clients LICENSE
+		python_and_npm
+		jars
 	)
 else
-	echo "release: no packages for Python and npm, because pip or npm is missing" >&2
+	echo "release: no chart and no packages of the clients, because their version is $current" >&2
 fi
 cd "$out"
 shopt -s nullglob
-sha256sum onced_* onced-[0-9]*.{whl,tgz} >checksums.txt
+sha256sum onced_* onced-[0-9]*.{whl,tgz} onced-*.{jar,pom} >checksums.txt
 ls -l

@@ -12,8 +12,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"os/exec"
 	"strconv"
 	"strings"
 	"sync"
@@ -35,7 +33,7 @@ const atOnce = 24
 // No key runs twice, whatever happens to the cluster. All clients get the same result,
 // to the byte. A key that failed or is uncertain for one client is so for all.
 func TestRace(t *testing.T) {
-	effects := &effects{runs: make([]int, *keys)}
+	effects := &effects{runs: make([]int, *keys), by: map[string]int{}}
 	bank := httptest.NewServer(effects)
 	defer bank.Close()
 	c := startCluster(t)
@@ -48,6 +46,7 @@ func TestRace(t *testing.T) {
 		"python":     c.racer(t, bank.URL, "python3", "worker.py"),
 		"asyncio":    c.racer(t, bank.URL, "python3", "worker.py", "async"),
 		"typescript": c.racer(t, bank.URL, "node", "worker.js"),
+		"java":       c.racer(t, bank.URL, javaProgram(t, "Worker")...),
 	} {
 		endings := make([]string, *keys)
 		told[name] = endings
@@ -64,6 +63,7 @@ func TestRace(t *testing.T) {
 	go func() { racers.Wait(); close(over) }()
 	kills, pauses, cuts := c.faults(over)
 	<-over
+	t.Logf("runs by User-Agent: %v", effects.by)
 	wrong := 0
 	for n := range *keys {
 		want := 1
@@ -83,7 +83,7 @@ func TestRace(t *testing.T) {
 			}
 		}
 	}
-	t.Logf("%d keys, %d programs in three languages, %d leaders killed, %d nodes paused, %d times all connections cut: %d wrong, %s",
+	t.Logf("%d keys, %d programs in four languages, %d leaders killed, %d nodes paused, %d times all connections cut: %d wrong, %s",
 		*keys, len(told), kills, pauses, cuts, wrong, time.Since(began).Round(time.Second))
 	if kills == 0 || pauses == 0 || cuts == 0 {
 		t.Error("a kind of fault did not come up: race for more keys")
@@ -93,8 +93,9 @@ func TestRace(t *testing.T) {
 // effects is the guarded work. It counts how often each key runs, and decides how the
 // run ends.
 type effects struct {
-	mu   sync.Mutex // guards runs
+	mu   sync.Mutex // guards runs and by
 	runs []int
+	by   map[string]int // runs by User-Agent
 }
 
 func (e *effects) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -105,6 +106,7 @@ func (e *effects) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	e.mu.Lock()
 	e.runs[n]++
+	e.by[r.UserAgent()]++
 	first := e.runs[n] == 1
 	e.mu.Unlock()
 	switch {
@@ -131,7 +133,7 @@ type effect struct {
 var errBroke = errors.New("broke")
 
 func raceInGo(t *testing.T, c *cluster, bank string, say func(int, string)) {
-	cl, err := client.New(client.WithEndpoints(c.endpoints...), client.WithCAFile(c.CAFile), client.WithToken(c.Token), client.WithoutDiscovery())
+	cl, err := c.client()
 	if err != nil {
 		t.Error(err)
 		return
@@ -204,9 +206,7 @@ func canonical(text string) string {
 // each key.
 func (c *cluster) racer(t *testing.T, bank string, program ...string) func(say func(int, string)) {
 	return func(say func(int, string)) {
-		args := append(program[1:], bank, strconv.Itoa(*keys), strconv.Itoa(atOnce))
-		cmd := exec.CommandContext(t.Context(), program[0], args...)
-		cmd.Env = append(os.Environ(), "PYTHONPATH=../python", "ONCED_ENDPOINTS="+strings.Join(c.endpoints, ","), "ONCED_CA_FILE="+c.CAFile, "ONCED_TOKEN="+c.Token)
+		cmd := c.command(append(program, bank, strconv.Itoa(*keys), strconv.Itoa(atOnce)))
 		var stderr strings.Builder
 		cmd.Stderr = &stderr
 		out, err := cmd.StdoutPipe()

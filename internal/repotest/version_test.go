@@ -38,9 +38,19 @@ func TestOneVersion(t *testing.T) {
 		"clients/typescript/package.json":        `"version": "(.*)"`,
 		"clients/typescript/dist/version.js":     `version = "(.*)"`,
 		"clients/typescript/dist/cjs/version.js": `version = "(.*)"`,
+
+		"clients/java/onced/src/main/java/io/github/onced/Onced.java": `VERSION = "(.*)"`,
 	} {
 		if compare(file, pattern) == 0 {
 			t.Errorf("%s has no version", file)
 		}
+	}
+	named := 0
+	for file := range textsOf(t, regexp.MustCompile(`\.(md|xml)$`)) {
+		named += compare(file, `<artifactId>onced(?:-parent|-spring)?</artifactId>\s*<version>(\d[^<]*)`)
+		compare(file, `(?:io\.github\.onced:[a-z-]+:|\bonced-(?:parent-|spring-)?)(\d+\.\d+\.\d+)`)
+	}
+	if named < 3 {
+		t.Errorf("%d versions were found in the poms of Java", named)
 	}
 }
