@@ -20,5 +20,12 @@ ln -s "$PWD/clients/typescript" "$project/node_modules/onced"
 cp clients/txtest/testdata/schema.prisma "$project"
 (cd "$project" && PRISMA_SCHEMA_ENGINE_BINARY=$(type -P true) CHECKPOINT_DISABLE=1 prisma generate --no-hints --schema schema.prisma >/dev/null)
 
+# Java's workers are among the tests of onced-spring. The same classes run on Spring Boot 3.5 and 4.
+classpath() {
+	scripts/java.sh with mvn -B -q -f clients/java -pl onced-spring -am "${@:2}" dependency:build-classpath -Dmdep.outputFile="$project/$1"
+}
+classpath boot3 test-compile
+classpath boot4 compile -Pboot4
+
 go vet -C clients/txtest ./...
 go test -C clients/txtest -count=1 -parallel 2 -timeout 40m . "$@"

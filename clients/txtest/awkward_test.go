@@ -16,7 +16,8 @@ import (
 //	branches            start branches that add rows at once, and again after Tx has returned
 //	nested              add the row in the library's own transaction
 //	nested-throw        the same, but that transaction fails, and the error is caught
-//	commit              commit as the library does
+//	commit, rollback    end the transaction as the library does
+//	autocommit, close   in Java: call setAutoCommit(true) or close on the connection
 //	throw, fail         end with an ordinary error; with Failed
 //
 // KEY in a statement stands for the key.
@@ -49,6 +50,7 @@ var awkwardFunctions = []awkward{
 	{"tenant fails", []string{"insert", "sql:SET LOCAL ROLE tenant", "sql:SET LOCAL search_path = tenant", "fail"}, "Failed", 0},
 	{"writes after its own rollback", []string{"sql:/**/ ROLLBACK", "sql:" + insertWith + "'first', NULL)", "sql:/**/ COMMIT"}, "Uncertain", 1},
 	{"does so and throws", []string{"sql:/**/ ROLLBACK", "sql:" + insertWith + "'first', NULL)", "sql:/**/ COMMIT", "throw"}, "Uncertain", 1},
+	{"rolls back with SQL", []string{"insert", "sql:/**/ ROLLBACK"}, "Uncertain", 0},
 	{"commits and fails", []string{"insert", "sql:/**/ COMMIT", "fail"}, "Uncertain", 1},
 }
 
@@ -56,14 +58,37 @@ func TestAwkwardFunctions(t *testing.T) {
 	each(t, adapters, func(t *testing.T, a adapter) { awkwardTable(t, a, newRig(t, false)) })
 }
 
-func awkwardTable(t *testing.T, a adapter, r *rig) {
-	// A COMMIT by the function is refused where the library lets us see it, and never succeeds.
+// endings returns functions that end the transaction through their library. None of those calls succeeds.
+func endings(a adapter) []awkward {
+	spring := a.language == "java" && a.name != "jdbc"
+	// A COMMIT is refused where the library lets us see it.
 	commits := awkward{"commits", []string{"insert", "commit"}, "NotStarted", 0}
-	if a.language == "go" || a.name == "asyncpg" || a.name == "prisma" {
+	if a.language == "go" || a.name == "asyncpg" || a.name == "prisma" || spring {
 		commits.result, commits.rows = "Uncertain", 1
 	}
+	// A ROLLBACK is refused too, or the library refuses what follows it.
+	rollsBack := awkward{"rolls back", []string{"insert", "rollback"}, "NotStarted", 0}
+	goesOn := awkward{"rolls back and goes on", []string{"insert", "rollback", "insert"}, "NotStarted", 0}
+	if a.name == "asyncpg" || a.name == "prisma" || spring {
+		rollsBack.result, goesOn.result = "Uncertain", "Uncertain"
+		if !spring {
+			goesOn.rows = 1
+		}
+	}
+	all := []awkward{commits, rollsBack, goesOn}
+	if a.language == "java" {
+		closes := awkward{"closes", []string{"insert", "close"}, "ok", 1}
+		if spring {
+			closes.result, closes.rows = "NotStarted", 0
+		}
+		all = append(all, closes, awkward{"turns on autocommit", []string{"insert", "autocommit"}, commits.result, commits.rows})
+	}
+	return all
+}
+
+func awkwardTable(t *testing.T, a adapter, r *rig) {
 	w := r.start(t, a)
-	for i, f := range append(slices.Clip(awkwardFunctions), commits) {
+	for i, f := range slices.Concat(awkwardFunctions, endings(a)) {
 		key := fmt.Sprintf("order-9%05d", i)
 		steps := strings.Split(strings.ReplaceAll(strings.Join(f.steps, "\n"), "KEY", key), "\n")
 		r.judge(t, w, f, w.call(t, request{Key: key, Receipt: "first", Steps: steps}))

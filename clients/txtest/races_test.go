@@ -24,7 +24,7 @@ func TestRaces(t *testing.T) {
 // The short run takes one adapter of each language.
 func TestThroughPgBouncer(t *testing.T) {
 	some := slices.DeleteFunc(slices.Clone(adapters), func(a adapter) bool {
-		return !long && !slices.Contains([]string{"pgx", "sqlalchemy-async+asyncpg", "prisma"}, a.name)
+		return !long && !slices.Contains([]string{"pgx", "sqlalchemy-async+asyncpg", "prisma", "jdbc"}, a.name)
 	})
 	each(t, some, func(t *testing.T, a adapter) {
 		r := newRig(t, true)

@@ -48,7 +48,7 @@ func TestRestoreByTheRunbook(t *testing.T) {
 	node, since := serve(), time.Now().UTC().Format(time.RFC3339)
 	shell("onced backup save before.onced")
 	first, workers := map[string]response{}, map[string]*worker{}
-	for i, a := range []adapter{{name: "gorm", language: "go"}, {name: "asyncpg", language: "python"}, {name: "knex", language: "node"}} {
+	for i, a := range []adapter{{name: "gorm", language: "go"}, {name: "asyncpg", language: "python"}, {name: "knex", language: "node"}, {name: "jdbc", language: "java"}} {
 		w := r.start(t, a)
 		for j, steps := range [][]string{{"insert"}, {"sql:SELECT 1"}, {"insert", "fail"}, {"insert", "throw"}} {
 			// PostgreSQL's functions for JSON refuse the second response.

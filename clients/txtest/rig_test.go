@@ -46,6 +46,26 @@ var adapters = []adapter{
 	{name: "drizzle", language: "node"},
 	{name: "knex", language: "node"},
 	{name: "prisma", language: "node"},
+	{name: "jdbc", language: "java"},
+	{name: "spring-jdbc", language: "java"},
+	{name: "jpa-boot4", language: "java"},
+}
+
+func init() {
+	if long {
+		adapters = append(adapters, adapter{name: "jpa-boot3", language: "java"})
+	}
+}
+
+// java returns the command that starts a class among the tests of onced-spring.
+func java(adapter, class string) []string {
+	jars := project + "/boot3"
+	if strings.HasSuffix(adapter, "boot4") {
+		jars = project + "/boot4"
+	}
+	target := root + "/clients/java/onced-spring/target"
+	path := target + "/test-classes:" + target + "/classes:" + string(must(os.ReadFile(jars)))
+	return []string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", path, "io.github.onced.txtest." + class}
 }
 
 func each(t *testing.T, adapters []adapter, test func(*testing.T, adapter)) {
@@ -221,6 +241,8 @@ func (r *rig) start(t *testing.T, a adapter) *worker {
 	switch {
 	case a.language == "python":
 		program = []string{"python", "testdata/worker.py"}
+	case a.language == "java":
+		program = java(a.name, "Worker")
 	case a.language == "go" && a.released:
 		program = []string{releasedGoWorker()}
 	case a.language == "go":

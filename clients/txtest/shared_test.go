@@ -11,6 +11,7 @@ import (
 	"net/http/httptest"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -47,16 +48,17 @@ func TestLanguagesShareTheMarkers(t *testing.T) {
 	c := must(client.New(client.WithEndpoints(node.URL), client.WithoutDiscovery()))
 	defer c.Close()
 
-	program := func(name, file string) func([]string) {
+	program := func(command ...string) func([]string) {
 		return func(keys []string) {
-			if out, err := exec.CommandContext(t.Context(), name, append([]string{file, node.URL}, keys...)...).CombinedOutput(); err != nil {
-				t.Fatalf("%s: %v\n%s", file, err, out)
+			if out, err := exec.CommandContext(t.Context(), command[0], slices.Concat(command[1:], []string{node.URL}, keys)...).CombinedOutput(); err != nil {
+				t.Fatalf("%s: %v\n%s", command[0], err, out)
 			}
 		}
 	}
 	languages := map[string]func(keys []string){
 		"python": program("python", "testdata/shared.py"),
 		"node":   program("node", "testdata/shared.mjs"),
+		"java":   program(java("jdbc", "Shared")...),
 		"go": func(keys []string) {
 			for _, key := range keys {
 				_, _ = client.Tx(t.Context(), c, db, client.Call{Key: key, Operation: "place", Request: key}, func(_ context.Context, tx *sql.Tx) (any, error) {
@@ -76,7 +78,7 @@ func TestLanguagesShareTheMarkers(t *testing.T) {
 	deaf.Store(true)
 	for writer, run := range languages {
 		var keys []string
-		for _, reader := range []string{"direct", "go", "python", "node"} {
+		for _, reader := range []string{"direct", "go", "python", "node", "java"} {
 			for value := range values {
 				for _, verdict := range []string{"committed", "failed"} {
 					key := strings.Join([]string{verdict, value, writer, reader}, ".")

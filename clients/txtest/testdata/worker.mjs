@@ -15,6 +15,7 @@ const library = {
     sql: (tx, statement) => tx.query(statement),
     insert: (tx, { key, receipt }) => tx.query("INSERT INTO orders (key, receipt) VALUES ($1, $2)", [key, receipt]),
     commit: (tx) => tx.query("COMMIT"),
+    rollback: (tx) => tx.query("ROLLBACK"),
     // As code does that knows nothing of tx.
     nested: (tx, body) => load("drizzle-orm/node-postgres").drizzle(tx).transaction(() => body(tx)),
   }),
@@ -25,6 +26,7 @@ const library = {
       sql: (tx, statement) => tx.execute(statement),
       insert: (tx, row) => tx.insert(orders).values(row),
       commit: (tx) => tx.execute("COMMIT"),
+    rollback: (tx) => tx.execute("ROLLBACK"),
       nested: (tx, body) => tx.transaction(body),
     };
   },
@@ -33,6 +35,7 @@ const library = {
     sql: (tx, statement) => tx.raw(statement),
     insert: (tx, row) => tx("orders").insert(row),
     commit: (tx) => tx.commit(),
+    rollback: (tx) => tx.rollback(),
     nested: (tx, body) => tx.transaction(body),
   }),
   prisma: () => ({
@@ -41,6 +44,7 @@ const library = {
     // Several statements, which Prisma sends one after the other.
     insert: (tx, row) => tx.basket.create({ data: { orders: { create: [row] } } }),
     commit: (tx) => tx.$executeRawUnsafe("COMMIT"),
+    rollback: (tx) => tx.$executeRawUnsafe("ROLLBACK"),
     nested: (tx, body) => tx.$transaction(body),
   }),
 }[adapter]();
@@ -54,6 +58,7 @@ function stepsOf(tx, row, returned, left) {
     insert: () => insert(),
     unflushed: () => insert(),
     commit: () => library.commit(tx),
+    rollback: () => library.rollback(tx),
     throw: broke,
     fail: () => Promise.reject(new Failed("declined")),
     swallow: (statement) => sql(statement).catch(() => undefined),

@@ -54,6 +54,7 @@ class Psycopg:
     def insert(self, *row): return self.conn.execute(INSERT, row)
     def nested(self): return self.conn.transaction()
     def commit(self): return self.conn.commit()
+    def rollback(self): return self.conn.rollback()
     def unflushed(self, *row): return self.insert(*row)
 
 
@@ -68,6 +69,7 @@ class Asyncpg(Psycopg):
     def usable(self): return self.conn._con is not None and not self.conn.is_closed()
     def insert(self, *row): return self.conn.execute(INSERT % ("$1", "$2"), *row)
     def commit(self): return self.conn.execute("COMMIT")
+    def rollback(self): return self.conn.execute("ROLLBACK")
 
 
 class SQLAlchemy(Psycopg):
@@ -93,6 +95,7 @@ class Django(Psycopg):
     def insert(self, key, receipt): return Order.objects.create(key=key, receipt=receipt)
     def nested(self): return django.db.transaction.atomic()
     def commit(self): return django.db.transaction.commit()
+    def rollback(self): return django.db.transaction.rollback()
 
 
 if LIBRARY.startswith("sqlalchemy"):
@@ -143,6 +146,7 @@ class Function:
     async def unflushed(self): await done(self.db.unflushed(*self.row))
     async def sql(self, statement): await done(self.db.sql(statement))
     async def commit(self): await done(self.db.commit())
+    async def rollback(self): await done(self.db.rollback())
     async def throw(self): raise ValueError("broke")
     async def fail(self): raise onced.Failed("declined")
 

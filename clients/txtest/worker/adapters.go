@@ -56,6 +56,7 @@ func ofPgx(tx pgx.Tx, r request) library {
 		exec:   func(statement string) error { return exec(statement) },
 		insert: func() error { return exec(insertOrder, r.Key, r.Receipt) },
 		commit: func() error { return tx.Commit(ctx) },
+		undo:   func() error { return tx.Rollback(ctx) },
 		nested: func(body func(library) error) error {
 			return pgx.BeginFunc(ctx, tx, func(inner pgx.Tx) error { return body(ofPgx(inner, r)) })
 		},
@@ -72,6 +73,7 @@ func ofGorm(tx *gorm.DB, r request) library {
 		exec:   func(statement string) error { return tx.Exec(statement).Error },
 		insert: func() error { return tx.Create(&order{Key: r.Key, Receipt: r.Receipt}).Error },
 		commit: func() error { return tx.Commit().Error },
+		undo:   func() error { return tx.Rollback().Error },
 		nested: func(body func(library) error) error {
 			return tx.Transaction(func(inner *gorm.DB) error { return body(ofGorm(inner, r)) })
 		},

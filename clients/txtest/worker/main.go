@@ -38,6 +38,7 @@ type library struct {
 	insert func() error
 	nested func(body func(library) error) error
 	commit func() error
+	undo   func() error
 }
 
 // place runs a request's function in a transaction of one library.
@@ -65,6 +66,7 @@ func ofSQL(tx *sql.Tx, r request) library {
 		exec:   func(statement string) error { return exec(statement) },
 		insert: func() error { return exec(insertOrder, r.Key, r.Receipt) },
 		commit: tx.Commit,
+		undo:   tx.Rollback,
 		nested: func(body func(library) error) error {
 			_ = exec("SAVEPOINT own")
 			if err := body(ofSQL(tx, r)); err != nil {
@@ -99,6 +101,8 @@ func step(tx library, text string, later *func()) error {
 		return client.Failed("declined", nil)
 	case "commit":
 		return tx.commit()
+	case "rollback":
+		return tx.undo()
 	case "nested":
 		return tx.nested(func(inner library) error { return inner.insert() })
 	case "nested-throw":

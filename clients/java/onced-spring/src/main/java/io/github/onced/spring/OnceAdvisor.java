@@ -68,6 +68,7 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
             throw new IllegalArgumentException("a replay cannot know what " + method.getGenericReturnType() + " is");
         }
         Type resolved = GenericTypeResolver.resolveType(method.getGenericReturnType(), type);
+        ResultType.check(resolved);
         return resolved;
     }
 

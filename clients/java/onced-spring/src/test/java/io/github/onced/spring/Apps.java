@@ -1,0 +1,31 @@
+package io.github.onced.spring;
+
+import io.github.onced.test.DevCluster;
+import java.util.List;
+import org.springframework.boot.WebApplicationType;
+import org.springframework.boot.builder.SpringApplicationBuilder;
+import org.springframework.context.support.GenericApplicationContext;
+
+/** Starts small applications. */
+final class Apps {
+    private Apps() {}
+
+    /** Has these beans, and of the auto-configurations only onced's. */
+    static SpringApplicationBuilder of(String endpoints, Class<?>... beans) {
+        return new SpringApplicationBuilder(OncedAutoConfiguration.class)
+                .web(WebApplicationType.NONE)
+                .registerShutdownHook(false)
+                .properties("logging.level.root=off", "spring.main.banner-mode=off", "onced.endpoints=" + endpoints)
+                .initializers((GenericApplicationContext context) ->
+                        List.of(beans).forEach(bean -> context.registerBean(bean)));
+    }
+
+    static SpringApplicationBuilder of(DevCluster cluster, Class<?>... beans) {
+        return of(String.join(",", cluster.endpoints()), beans);
+    }
+
+    /** Returns the status of a key, or "none". */
+    static String status(DevCluster cluster, String key) {
+        return cluster.client().get(key).map(record -> record.status()).orElse("none");
+    }
+}
