@@ -35,7 +35,8 @@ public final class Tx {
         DataSource source = Objects.requireNonNull(database.dataSource(), "the DataSource is null");
         String product;
         try (Connection connection = source.getConnection()) {
-            product = connection.getMetaData().getDatabaseProductName();
+            // Unwrapped, or HikariCP would roll back a new connection, and with that the setting of its schema.
+            product = connection.unwrap(Connection.class).getMetaData().getDatabaseProductName();
         } catch (SQLException | RuntimeException unreachable) {
             return; // replays need no database, and an attempt reports the error
         }

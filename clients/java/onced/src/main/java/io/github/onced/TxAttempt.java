@@ -137,7 +137,7 @@ final class TxAttempt {
             throw stopRedrives(new Ended(cause));
         }
         if (written == null && cause instanceof Failed failed && failed.key() == null) {
-            Encoded response = failed.given == null ? null : onced.results.encode(failed.given, Object.class);
+            Encoded response = failed.given == null ? null : onced.results.encode(failed.given);
             Failed forAll = new Failed(failed.code(), response, failed.getCause()).allAttempts();
             written = TxMarker.of(onced.namespace(), key, response, forAll);
             try {

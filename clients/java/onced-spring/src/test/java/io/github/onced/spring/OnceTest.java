@@ -94,7 +94,7 @@ class OnceTest {
             return work.call();
         }
 
-        @Once(key = "#p0", request = "#p0", redriveFor = "${window}")
+        @Once(key = "#p0", request = "#p0", redriveFor = "${window}", waitFor = "1m")
         public void send(String key, List<String> effectIds) throws IOException {
             effectIds.add(Attempt.current().effectId());
             if (effectIds.size() == 1) {

@@ -25,6 +25,7 @@ import java.sql.Connection;
 import java.sql.DatabaseMetaData;
 import java.sql.PreparedStatement;
 import java.sql.SQLException;
+import java.time.Duration;
 import java.util.Objects;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
@@ -295,6 +296,7 @@ class TransactionsTest {
             return "sold";
         };
         nothingIsLeft(() -> shop.annotated(key, work), "rollback-only");
+        key += "-jdbc";
         nothingIsLeft(() -> shop.inSecond(key, work), "rollback-only");
     }
 
@@ -390,7 +392,7 @@ class TransactionsTest {
     // The rest uses Tx with plain JDBC.
 
     Object once(DataSource source, Tx.Work<?> work) {
-        return Tx.of(cluster.client(), source).once(Call.key(key), Object.class, work);
+        return Tx.of(cluster.client(), source).once(Call.key(key).waitFor(Duration.ofMinutes(1)), Object.class, work);
     }
 
     PreparedStatement insert(Connection connection) throws SQLException {
