@@ -151,7 +151,12 @@ class SpringWorker {
 
         @Override
         void commit() {
-            entities.unwrap(Session.class).getTransaction().commit();
+            ((Session) entities.getDelegate()).getTransaction().commit();
+        }
+
+        @Override
+        void rollback() {
+            ((Session) entities.getDelegate()).getTransaction().rollback();
         }
     }
 }

@@ -64,7 +64,7 @@ public final class Worker {
                     case "nested" -> nested(false);
                     case "nested-throw" -> nested(true);
                     case "commit" -> commit();
-                    case "rollback" -> connection.rollback();
+                    case "rollback" -> rollback();
                     case "autocommit" -> connection.setAutoCommit(true);
                     case "close" -> connection.close();
                     case "throw" -> throw new Exception("broke");
@@ -117,6 +117,10 @@ public final class Worker {
 
         void commit() throws SQLException {
             connection.commit();
+        }
+
+        void rollback() throws SQLException {
+            connection.rollback();
         }
     }
 
