@@ -25,13 +25,16 @@ final class TxFence implements AutoCloseable {
 
     private Object wrap(Class<?> type, Object target) {
         return Proxy.newProxyInstance(
-                TxFence.class.getClassLoader(), new Class<?>[] {type}, (proxy, method, args) -> switch (method.getName()) {
+                TxFence.class.getClassLoader(),
+                new Class<?>[] {type},
+                (proxy, method, args) -> switch (method.getName()) {
                     case "equals" -> proxy == args[0];
                     case "getConnection" -> lent;
                     case "unwrap" -> ((Class<?>) args[0]).isInstance(proxy) ? proxy : fenced(target, method, args);
                     // As in try-with-resources. The connection goes back when the transaction has ended.
                     case "close" -> proxy == lent ? null : call(target, method, args);
-                    default -> ALWAYS.contains(method.getName()) ? call(target, method, args) : fenced(target, method, args);
+                    default ->
+                        ALWAYS.contains(method.getName()) ? call(target, method, args) : fenced(target, method, args);
                 });
     }
 

@@ -96,7 +96,8 @@ final class CallTemplate {
             }
             return withOptions(request == null ? call : call.request(request.getValue(context)));
         } catch (EvaluationException | IllegalArgumentException e) {
-            throw new IllegalArgumentException(OnceAdvisor.name(method) + ": " + e.getMessage() + "; nothing was run", e);
+            throw new IllegalArgumentException(
+                    OnceAdvisor.name(method) + ": " + e.getMessage() + "; nothing was run", e);
         }
     }
 
@@ -116,8 +117,8 @@ final class CallTemplate {
         Object[] parts = id instanceof List<?> list ? list.toArray() : new Object[] {id};
         for (Object part : parts) {
             if (part == null || part.toString().isBlank()) {
-                throw new IllegalArgumentException(
-                        "the key needs " + source.toStringAST() + ", which gave " + (part == null ? "null" : "blank text"));
+                throw new IllegalArgumentException("the key needs " + source.toStringAST() + ", which gave "
+                        + (part == null ? "null" : "blank text"));
             }
         }
         return Call.key(parts);

@@ -44,10 +44,12 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
             return bean;
         }
         Class<?> type = classOf(bean);
-        for (Class<?> face : Proxy.isProxyClass(bean.getClass()) ? bean.getClass().getInterfaces() : new Class<?>[0]) {
+        for (Class<?> face :
+                Proxy.isProxyClass(bean.getClass()) ? bean.getClass().getInterfaces() : new Class<?>[0]) {
             if (Proxy.isProxyClass(type) || !face.isAssignableFrom(type)) {
                 annotated(face).keySet().forEach(method -> {
-                    throw OnceAdvisor.misuse(method, "a library implements this interface: guard a method that calls it");
+                    throw OnceAdvisor.misuse(
+                            method, "a library implements this interface: guard a method that calls it");
                 });
             }
         }
@@ -77,9 +79,11 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
     }
 
     private List<OnceAdvisor> advisorsOf(Class<?> type) {
-        return advisors.computeIfAbsent(type, unused -> annotated(type).entrySet().stream()
-                .map(entry -> new OnceAdvisor(beans, type, entry.getKey(), entry.getValue()))
-                .toList());
+        return advisors.computeIfAbsent(
+                type,
+                unused -> annotated(type).entrySet().stream()
+                        .map(entry -> new OnceAdvisor(beans, type, entry.getKey(), entry.getValue()))
+                        .toList());
     }
 
     private static Map<Method, Once> annotated(Class<?> type) {

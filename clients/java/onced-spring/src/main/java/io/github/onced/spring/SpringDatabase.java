@@ -8,7 +8,6 @@ import java.sql.Statement;
 import javax.sql.DataSource;
 import org.springframework.beans.BeanWrapper;
 import org.springframework.beans.PropertyAccessorFactory;
-
 import org.springframework.beans.factory.annotation.BeanFactoryAnnotationUtils;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.core.Ordered;
@@ -68,7 +67,8 @@ public final class SpringDatabase implements Database {
 
     /** Uses the manager and the settings that {@code @Transactional} has for the method. */
     static Database of(ConfigurableListableBeanFactory beans, Class<?> type, Method method) {
-        TransactionAttribute given = new AnnotationTransactionAttributeSource(false).getTransactionAttribute(method, type);
+        TransactionAttribute given =
+                new AnnotationTransactionAttributeSource(false).getTransactionAttribute(method, type);
         if (given == null) {
             return new SpringDatabase(defaultManager(beans), TransactionDefinition.withDefaults());
         }
@@ -117,8 +117,10 @@ public final class SpringDatabase implements Database {
         Watch watch;
         try {
             if (!status.isNewTransaction()
-                    || !(TransactionSynchronizationManager.getResource(dataSource) instanceof ConnectionHolder holder)) {
-                throw new IllegalTransactionStateException("the manager has begun no new transaction on its DataSource");
+                    || !(TransactionSynchronizationManager.getResource(dataSource)
+                            instanceof ConnectionHolder holder)) {
+                throw new IllegalTransactionStateException(
+                        "the manager has begun no new transaction on its DataSource");
             }
             TransactionSynchronizationManager.setCurrentTransactionIsolationLevel(isolation < 0 ? null : isolation);
             watch = new Watch(holder.getConnection());
@@ -162,8 +164,9 @@ public final class SpringDatabase implements Database {
         @Override
         public void suspend() {
             if (!ending) {
-                throw new IllegalTransactionStateException("inside tx, REQUIRES_NEW, NOT_SUPPORTED and other transaction "
-                        + "managers are refused: their writes would stay after a rollback, and happen again at a retry");
+                throw new IllegalTransactionStateException(
+                        "inside tx, REQUIRES_NEW, NOT_SUPPORTED and other transaction "
+                                + "managers are refused: their writes would stay after a rollback, and happen again at a retry");
             }
         }
 

@@ -269,7 +269,9 @@ class OnceTest {
     @Test
     void asyncClaimsInItsOwnThread() {
         String first = bank.elsewhere("async-001").join();
-        assertThat(first).startsWith("async-001 in ").doesNotEndWith(" " + Thread.currentThread().getName());
+        assertThat(first)
+                .startsWith("async-001 in ")
+                .doesNotEndWith(" " + Thread.currentThread().getName());
         assertThat(bank.elsewhere("async-001").join()).isEqualTo(first);
         assertThat(runs).hasValue(1);
     }
@@ -344,7 +346,12 @@ class OnceTest {
                 .collect(Collectors.joining(File.pathSeparator));
         String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
         Process process = new ProcessBuilder(
-                        java, "-XX:TieredStopAtLevel=1", "-cp", path, Bare.class.getName(), cluster.endpoints().get(0))
+                        java,
+                        "-XX:TieredStopAtLevel=1",
+                        "-cp",
+                        path,
+                        Bare.class.getName(),
+                        cluster.endpoints().get(0))
                 .redirectErrorStream(true)
                 .start();
         assertThat(new String(process.getInputStream().readAllBytes())).endsWith("true");

@@ -176,7 +176,6 @@ class StartTest {
     }
 
     static class Early implements BeanPostProcessor, PriorityOrdered {
-        
 
         @Override
         public int getOrder() {

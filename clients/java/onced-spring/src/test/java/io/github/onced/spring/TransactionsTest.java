@@ -283,7 +283,8 @@ class TransactionsTest {
                         sell(key);
                         throw new Failed("declined", 7);
                     }))
-                    .isInstanceOfSatisfying(Failed.class, f -> assertThat(f.response(int.class)).isEqualTo(7));
+                    .isInstanceOfSatisfying(
+                            Failed.class, f -> assertThat(f.response(int.class)).isEqualTo(7));
         }
         assertThat(rows()).isZero();
         assertThat(marker("springtx")).endsWith("\"verdict\":\"failed\",\"response\":7,\"errorCode\":\"declined\"}");
@@ -457,7 +458,10 @@ class TransactionsTest {
             pool.setAutoCommit(false);
             pool.setSchema("springtx");
             Tx.of(cluster.client(), pool, Connection.TRANSACTION_SERIALIZABLE)
-                    .once(Call.key(key), int.class, connection -> insert(connection).executeUpdate());
+                    .once(
+                            Call.key(key),
+                            int.class,
+                            connection -> insert(connection).executeUpdate());
             assertThat(rows()).isOne();
         }
     }

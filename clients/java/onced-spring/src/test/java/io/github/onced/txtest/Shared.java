@@ -14,10 +14,14 @@ import java.util.Map;
 /** For shared_test.go of clients/txtest: calls Tx for each key. The test judges the records. */
 public final class Shared {
     private static final Map<String, Object> VALUES = Map.of(
-            "numbers", List.of((1L << 53) + 1, new BigDecimal("0.123456789012345678901"), new BigDecimal("10.0")),
-            "text", "\0'\"<" + "é".repeat(30_000),
-            "tags", Map.of("$onced", 1),
-            "omitted", new Unwritable());
+            "numbers",
+            List.of((1L << 53) + 1, new BigDecimal("0.123456789012345678901"), new BigDecimal("10.0")),
+            "text",
+            "\0'\"<" + "é".repeat(30_000),
+            "tags",
+            Map.of("$onced", 1),
+            "omitted",
+            new Unwritable());
 
     private Shared() {}
 

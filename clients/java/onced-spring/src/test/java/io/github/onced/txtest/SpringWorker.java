@@ -104,7 +104,8 @@ class SpringWorker {
 
         @Override
         void nested(boolean fails) throws SQLException {
-            var nested = manager.getTransaction(new DefaultTransactionDefinition(TransactionDefinition.PROPAGATION_NESTED));
+            var nested =
+                    manager.getTransaction(new DefaultTransactionDefinition(TransactionDefinition.PROPAGATION_NESTED));
             insert();
             if (fails) {
                 manager.rollback(nested);

@@ -161,7 +161,8 @@ public final class Worker {
         try {
             return Map.of("Key", request.key(), "Result", "ok", "Value", place.apply(request));
         } catch (RuntimeException | Error e) {
-            boolean window = e instanceof Uncertain doubt && doubt.redriveUntil().isPresent();
+            boolean window =
+                    e instanceof Uncertain doubt && doubt.redriveUntil().isPresent();
             String result = e.getClass().getSimpleName();
             return Map.of("Key", request.key(), "Result", result, "Error", e.toString(), "Window", window);
         }
