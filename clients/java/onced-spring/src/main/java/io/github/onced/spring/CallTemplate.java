@@ -17,6 +17,7 @@ import org.springframework.core.ParameterNameDiscoverer;
 import org.springframework.expression.EvaluationException;
 import org.springframework.expression.spel.ExpressionState;
 import org.springframework.expression.spel.SpelNode;
+import org.springframework.expression.spel.ast.InlineList;
 import org.springframework.expression.spel.ast.OpPlus;
 import org.springframework.expression.spel.ast.StringLiteral;
 import org.springframework.expression.spel.ast.VariableReference;
@@ -103,14 +104,18 @@ final class CallTemplate {
 
     /** Without this, all orders that lack an id would share the key "order:null". */
     private static void checkOperands(SpelNode node, ExpressionState state) {
-        for (int i = 0; node instanceof OpPlus && i < node.getChildCount(); i++) {
+        for (int i = 0; joins(node) && i < node.getChildCount(); i++) {
             SpelNode operand = node.getChild(i);
-            if (operand instanceof OpPlus) {
+            if (joins(operand)) {
                 checkOperands(operand, state);
             } else if (!(operand instanceof StringLiteral)) {
-                keyOf(operand, operand.getValue(state));
+                keyOf(operand, Arrays.asList(operand.getValue(state), "rest")); // it may be a prefix, like "pay:"
             }
         }
+    }
+
+    private static boolean joins(SpelNode node) {
+        return node instanceof OpPlus || node instanceof InlineList;
     }
 
     private static Call keyOf(SpelNode source, Object id) {

@@ -88,6 +88,9 @@ class OnceTest {
             return Map.of("paid", List.of(Receipt.next()));
         }
 
+        @Once(key = "{#prefix + #id, 'end'}")
+        public void joined(String prefix, String id) {}
+
         @Once(key = "#key", request = "null")
         public Object run(Object key, Callable<?> work) throws Exception {
             runs.incrementAndGet();
@@ -212,6 +215,9 @@ class OnceTest {
         }
         assertThatIllegalArgumentException().isThrownBy(() -> bank.charge(null));
         assertThatIllegalArgumentException().isThrownBy(() -> bank.handle(null));
+        assertThatIllegalArgumentException().isThrownBy(() -> bank.joined("pay:", null));
+        bank.joined("pay:", "1");
+        assertThat(Apps.status(cluster, "pay:1:end")).isEqualTo("committed");
         assertThat(runs).hasValue(0);
         assertThat(Apps.status(cluster, "charge:null:1")).isEqualTo("none");
     }
