@@ -8,6 +8,7 @@ import java.util.Collections;
 import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
+import java.util.Scanner;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
@@ -15,7 +16,7 @@ import java.util.concurrent.Future;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicInteger;
 
-/** The benchmark's callers in Java, each a thread. languages.go describes the argument and the output. */
+/** The benchmark's callers in Java, each a thread. java.go describes the input and the output. */
 final class Callers {
     private Callers() {}
 
@@ -26,10 +27,12 @@ final class Callers {
         String padding = job.get("padding").asText();
         ExecutorService threads = Executors.newFixedThreadPool(callers);
         try (Onced onced = Onced.create()) {
-            for (JsonNode seconds : job.get("phases")) {
+            Scanner phases = new Scanner(System.in);
+            while (phases.hasNextLine()) {
+                double seconds = Double.parseDouble(phases.nextLine());
                 Duration cpu = cpu();
                 long began = System.nanoTime();
-                long end = began + (long) (seconds.asDouble() * 1e9);
+                long end = began + (long) (seconds * 1e9);
                 Callable<List<Double>> caller = () -> callUntil(onced, end, padding);
                 List<Double> latencies = new ArrayList<>();
                 for (Future<List<Double>> each : threads.invokeAll(Collections.nCopies(callers, caller))) {

@@ -45,27 +45,9 @@ func (l *language) begin(ctx context.Context, dir string) (err error) {
 		}
 		l.built = filepath.Join(dir, "callers")
 		_, err = runIn(ctx, module, "go", "build", "-buildvcs=false", "-o", l.built, l.path("scripts/benchpeers/gocallers/main.go"))
-	case l.kind == java:
-		err = l.compileJava(ctx, dir)
 	default:
 		_, err = exec.LookPath(l.interpreter())
 	}
-	return err
-}
-
-// compileJava builds the Java client, and the callers into dir.
-func (l *language) compileJava(ctx context.Context, dir string) error {
-	list := filepath.Join(dir, "classpath")
-	_, err := runIn(ctx, l.path("clients/java/onced"), "mvn", "-B", "-q", "compile", "dependency:build-classpath", "-DincludeScope=runtime", "-Dmdep.outputFile="+list)
-	if err != nil {
-		return err
-	}
-	jars, err := os.ReadFile(list)
-	if err != nil {
-		return err
-	}
-	l.built = dir + ":" + l.path("clients/java/onced/target/classes") + ":" + string(jars)
-	_, err = runIn(ctx, dir, "javac", "-Xlint:all", "-cp", l.built, "-d", dir, l.path("scripts/benchpeers/Callers.java"))
 	return err
 }
 

@@ -75,7 +75,7 @@ func newSystems(root string, bin binaries, args []string) map[string]system {
 		nameReleased: old,
 
 		nameGo:               &language{in(golang, nameGo, byOnced, "`client.Do` in a process of its own")},
-		nameJava:             &language{in(java, nameJava, byOnced, "one JVM, a thread for each caller; 24 times the warm-up, for its compiler")},
+		nameJava:             &jvm{language: language{in(java, nameJava, byOnced, "one JVM for all rounds, a thread for each caller; 100 times the first warm-up, for its compiler")}},
 		nameGoReleased:       &language{oldClient},
 		namePython:           &language{in(python, namePython, byOnced, "one process; `Onced` for one caller or threads, else `AsyncOnced`")},
 		nameTypeScript:       &language{in(node, nameTypeScript, byOnced, "one process of Node.js; four times the warm-up, for its compiler")},

@@ -33,7 +33,7 @@ var (
 	golang = toolchain{"go", "", 1}
 	python = toolchain{"python", ".py", 1}
 	node   = toolchain{"node", ".mjs", 4}
-	java   = toolchain{"java", "", 24}
+	java   = toolchain{"java", "", 100}
 )
 
 // script is a program that runs as a process of its own, and the servers that it can use.
