@@ -74,7 +74,8 @@ func each(t *testing.T, adapters []adapter, test func(*testing.T, adapter)) {
 	}
 }
 
-const patience = 3 * time.Minute
+// patience includes the start of a JVM with Hibernate on a busy machine.
+const patience = 10 * time.Minute
 
 func eventually(t *testing.T, what string, holds func() bool) {
 	t.Helper()
