@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Tests the Kafka listeners of onced-spring with a real broker, cluster and PostgreSQL: on Spring
 # Boot 3.5, and the same classes on Boot 4. Then it runs examples/spring-kafka.
-# The run that kills consumers and the leader has 600 messages, on Boot 3.5. With ONCED_LONG=1
-# it has 5,000, on both.
+# The run that kills consumers and the leader has 600 messages, and Boot 4 gets only the tests of
+# annotated listeners. With ONCED_LONG=1 it has 5,000, and both versions get all tests.
 # Usage: scripts/spring-kafka.sh [3.5 | 4 | example]...     TESTS=ProofIT picks tests
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -76,7 +76,7 @@ for part; do
 	3.5) tests ErrorHandlerIT,ListenersIT,ProofIT ;;
 	4)
 		[ -d clients/java/onced-spring/target/classes ] || maven compile
-		tests "ErrorHandlerIT,ListenersIT$([ "${ONCED_LONG:-}" != 1 ] || echo ,ProofIT)" -Pboot4
+		tests "ListenersIT$([ "${ONCED_LONG:-}" != 1 ] || echo ,ErrorHandlerIT,ProofIT)" -Pboot4
 		;;
 	example) example ;;
 	*) echo "usage: scripts/spring-kafka.sh [3.5 | 4 | example]..." >&2 && exit 2 ;;
