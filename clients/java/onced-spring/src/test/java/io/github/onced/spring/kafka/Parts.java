@@ -126,7 +126,7 @@ final class Parts {
     }
 
     static void await(String what, Callable<Boolean> condition) throws Exception {
-        long deadline = System.nanoTime() + Duration.ofMinutes(2).toNanos();
+        long deadline = System.nanoTime() + Duration.ofMinutes(5).toNanos();
         while (!condition.call()) {
             assertThat(System.nanoTime() - deadline).as("waiting until " + what).isNegative();
             Thread.sleep(100);

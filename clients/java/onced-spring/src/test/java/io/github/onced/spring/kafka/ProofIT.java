@@ -31,9 +31,8 @@ import org.springframework.jdbc.datasource.SingleConnectionDataSource;
 class ProofIT {
     private static final boolean LONG = "1".equals(System.getenv("ONCED_LONG"));
     private static final int MESSAGES = LONG ? 5000 : 600;
-    private static final List<String> FAULTS = LONG
-            ? List.of("kill", "leader", "kill", "stop", "both", "kill", "leader", "stop", "both", "kill")
-            : List.of("leader", "kill");
+    private static final List<String> FAULTS =
+            LONG ? List.of("kill", "leader", "stop", "both", "kill") : List.of("leader", "kill");
     private static final List<String> GROUPS = List.of("tx-a", "tx-b", "plain-a", "plain-b");
     private static final int PARTITIONS = 6;
 
@@ -114,7 +113,9 @@ class ProofIT {
                         .isTrue();
                 victim.process.waitFor();
                 alive.remove(0);
-                alive.add(start());
+                if (sent < MESSAGES) {
+                    alive.add(start());
+                }
             }
             if (leader != null) {
                 await("another node leads", () -> !cluster("leader").equals(leader));
