@@ -15,7 +15,7 @@ shift
 
 dir=$(mktemp -d)
 example=
-trap '[ -z "$example" ] || kill -INT -- "-$example" 2>/dev/null || true; scripts/cluster.sh stop >/dev/null; rm -rf "$dir"' EXIT
+trap '[ -z "$example" ] || kill -TERM -- "-$example" 2>/dev/null || true; scripts/cluster.sh stop >/dev/null; rm -rf "$dir"' EXIT
 trap 'exit 130' INT TERM HUP
 [ -n "${ONCED_BIN:-}" ] || go build -o "$dir/onced" ./cmd/onced
 export ONCED_BIN=${ONCED_BIN:-$dir/onced}
@@ -47,7 +47,9 @@ example() {
 	mkfifo "$dir/input"
 	exec 3<>"$dir/input"
 	set -m
-	env -u ONCED_TEST_KAFKA -u ONCED_TEST_POSTGRES ONCED_PORT=$((CLUSTER_PORT + 24)) KAFKA_PORT=$((CLUSTER_PORT + 26)) \
+	# A script that runs in the background ignores SIGINT, and passes that on.
+	env --default-signal=INT -u ONCED_TEST_KAFKA -u ONCED_TEST_POSTGRES \
+		ONCED_PORT=$((CLUSTER_PORT + 24)) KAFKA_PORT=$((CLUSTER_PORT + 26)) \
 		examples/spring-kafka/run.sh <&3 >"$dir/example" 2>&1 &
 	example=$!
 	set +m
@@ -62,8 +64,11 @@ example() {
 	ports=$(sed -n 's/^started: //p' "$dir/example" | grep -o -E '127\.0\.0\.1:[0-9]+' | cut -d : -f 2)
 	[ "$(wc -w <<<"$ports")" -eq 3 ] || { echo "the example did not name its three servers" && return 1; }
 	kill -INT -- "-$example"
-	wait "$example" || true
-	if kill -0 -- "-$example" 2>/dev/null; then echo "Ctrl-C left a process of the example" && return 1; fi
+	local deadline=$((SECONDS + 180))
+	while kill -0 -- "-$example" 2>/dev/null; do
+		[ "$SECONDS" -lt "$deadline" ] || { echo "Ctrl-C left a process of the example" && return 1; }
+		sleep 0.2
+	done
 	example=
 	for port in $ports; do
 		if (: <>"/dev/tcp/127.0.0.1/$port") 2>/dev/null; then echo "Ctrl-C left the server on port $port" && return 1; fi
