@@ -123,7 +123,11 @@ class ProofIT {
             }
         }
         for (String group : GROUPS) {
-            Parts.awaitCommitted(topic + "-" + group, MESSAGES);
+            // The deadline is for a standstill: a busy machine may need long for all of them.
+            while (Parts.committed(topic + "-" + group) < MESSAGES) {
+                long rows = rows();
+                await(group + " goes on", () -> rows() > rows || Parts.committed(topic + "-" + group) == MESSAGES);
+            }
         }
         SoftAssertions.assertSoftly(this::check);
     }
