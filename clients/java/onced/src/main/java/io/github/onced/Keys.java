@@ -3,6 +3,8 @@ package io.github.onced;
 import java.math.BigDecimal;
 import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
+import java.util.Calendar;
+import java.util.Date;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
@@ -55,6 +57,11 @@ final class Keys {
         }
         if (part instanceof Optional || part instanceof Set || part instanceof Map) {
             return "is an Optional, a Set or a Map: use the id in it";
+        }
+        // A java.sql.Date is a day, and has the same text everywhere.
+        if (part instanceof Calendar
+                || part instanceof Date && !part.getClass().getName().equals("java.sql.Date")) {
+            return "is a Date or a Calendar, whose text depends on the machine's time zone: use an Instant or a LocalDate";
         }
         if (text.indexOf('@') >= 0
                 && (text.equals(part.getClass().getName() + "@" + Integer.toHexString(part.hashCode()))

@@ -17,12 +17,15 @@ import java.math.BigDecimal;
 import java.math.BigInteger;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.sql.Timestamp;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.LocalDate;
 import java.time.OffsetDateTime;
 import java.time.ZonedDateTime;
 import java.util.ArrayList;
+import java.util.Calendar;
+import java.util.Date;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.Iterator;
@@ -285,6 +288,12 @@ class ValuesTest {
         }) {
             assertThrows(IllegalArgumentException.class, () -> Call.key("charge", part), String.valueOf(part));
         }
+        for (Object zoned : List.of(new Date(0), new Timestamp(0), Calendar.getInstance())) {
+            assertThrows(IllegalArgumentException.class, () -> Call.key("payout", zoned));
+        }
+        assertEquals(
+                "payout:2026-01-31",
+                Call.key("payout", java.sql.Date.valueOf("2026-01-31")).storedKey());
         for (String whole : List.of("charge:", "charge:null", "charge-null")) {
             assertThrows(IllegalArgumentException.class, () -> Call.key(whole));
         }

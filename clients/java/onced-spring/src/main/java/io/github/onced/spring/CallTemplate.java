@@ -27,16 +27,19 @@ import org.springframework.expression.spel.standard.SpelExpressionParser;
 /** Makes the {@link Call} of a {@link Once} method from its arguments. */
 final class CallTemplate {
     private static final ParameterNameDiscoverer NAMES = new DefaultParameterNameDiscoverer();
+    private static final int LONGEST_OPERATION = 128;
 
     private final ConfigurableBeanFactory beans;
     private final Method method;
+    private final String defaultOperation;
     private final SpelExpression key;
     private final SpelExpression request; // null for the arguments
     private final List<UnaryOperator<Call>> options = new ArrayList<>();
 
-    CallTemplate(ConfigurableBeanFactory beans, Method method, Once once) {
+    CallTemplate(ConfigurableBeanFactory beans, Class<?> type, Method method, Once once) {
         this.beans = beans;
         this.method = method;
+        defaultOperation = operationOf(type, method);
         key = parse(once.key());
         request = once.request().isEmpty() ? null : parse(once.request());
         if (!once.operation().isEmpty()) {
@@ -48,6 +51,12 @@ final class CallTemplate {
         duration("waitFor", once.waitFor(), Call::waitFor);
         duration("redriveFor", once.redriveFor(), Call::redriveFor);
         withOptions(Call.key("checked-at-the-start"));
+    }
+
+    /** With the method's name alone, one bean's handle(event) would be replayed for another's, which would never run. */
+    private static String operationOf(Class<?> type, Method method) {
+        String name = (type.getName() + "." + method.getName()).replaceAll("[^ -~]", "?");
+        return name.substring(Math.max(0, name.length() - LONGEST_OPERATION));
     }
 
     private SpelExpression parse(String expression) {
@@ -93,7 +102,7 @@ final class CallTemplate {
                 call = whole;
             } else {
                 checkOperands(key.getAST(), new ExpressionState(context));
-                call = keyOf(key.getAST(), id).operation(method.getName()).request(Arrays.asList(arguments));
+                call = keyOf(key.getAST(), id).operation(defaultOperation).request(Arrays.asList(arguments));
             }
             return withOptions(request == null ? call : call.request(request.getValue(context)));
         } catch (EvaluationException | IllegalArgumentException e) {

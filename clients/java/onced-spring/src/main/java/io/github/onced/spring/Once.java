@@ -15,7 +15,7 @@ import java.lang.annotation.Target;
  * </pre>
  *
  * <p>As with {@code @Transactional}, only calls through the bean's proxy are guarded. <b>A call from the same bean is
- * not.</b> A call inside an open transaction is refused. Durations are written as "30s" or "PT30S", and may have
+ * not</b>, and stops the start where it can be seen. A call inside an open transaction is refused. Durations are written as "30s" or "PT30S", and may have
  * ${placeholders}.
  */
 @Documented
@@ -31,7 +31,10 @@ public @interface Once {
     /** A SpEL expression for what the caller wants done. The default is the list of all arguments. */
     String request() default "";
 
-    /** The kind of work. The default is the method's name, so set the former name here when you rename it. */
+    /**
+     * The kind of work. The default is the full name of the bean's class, a dot and the method's name. Set the former
+     * value here when you rename or move one of them.
+     */
     String operation() default "";
 
     /** See {@link io.github.onced.Call#ttl}. */

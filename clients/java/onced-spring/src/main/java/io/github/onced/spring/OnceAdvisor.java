@@ -46,7 +46,7 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
         this.type = type;
         try {
             result = ResultType.ofType(resultType());
-            calls = new CallTemplate(beans, method, once);
+            calls = new CallTemplate(beans, type, method, once);
         } catch (RuntimeException e) {
             throw misuse(method, e);
         }

@@ -3,6 +3,7 @@ package io.github.onced.spring;
 import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
 import java.lang.reflect.Proxy;
+import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
@@ -12,7 +13,10 @@ import org.springframework.aop.framework.AopInfrastructureBean;
 import org.springframework.aop.framework.AopProxyUtils;
 import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.aop.support.AopUtils;
+import org.springframework.beans.factory.DisposableBean;
+import org.springframework.beans.factory.InitializingBean;
 import org.springframework.beans.factory.SmartInitializingSingleton;
+import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.core.MethodIntrospector;
@@ -59,6 +63,9 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
         }
         for (OnceAdvisor advisor : own) {
             String why = whyUnreachable(bean, type, advisor.method);
+            if (why == null && isCallback(name, type, advisor.method)) {
+                why = "Spring calls it without the proxy when the bean is created or destroyed";
+            }
             if (why != null) {
                 throw OnceAdvisor.misuse(advisor.method, why + ", so its calls would not be guarded");
             }
@@ -82,8 +89,33 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
         return advisors.computeIfAbsent(
                 type,
                 unused -> annotated(type).entrySet().stream()
-                        .map(entry -> new OnceAdvisor(beans, type, entry.getKey(), entry.getValue()))
+                        .map(entry -> advisor(type, entry.getKey(), entry.getValue()))
                         .toList());
+    }
+
+    private OnceAdvisor advisor(Class<?> type, Method method, Once once) {
+        OnceAdvisor advisor = new OnceAdvisor(beans, type, method, once);
+        SelfCalls.caller(type, called -> advisor.matches(called, type)).ifPresent(caller -> {
+            throw OnceAdvisor.misuse(
+                    method,
+                    caller + " calls it on the same object, which goes round the proxy and is not guarded:"
+                            + " call it from another bean, or inject this one with @Lazy");
+        });
+        return advisor;
+    }
+
+    private boolean isCallback(String name, Class<?> type, Method method) {
+        List<String> callbacks = new ArrayList<>();
+        if (beans.containsBeanDefinition(name)) {
+            BeanDefinition definition = beans.getMergedBeanDefinition(name);
+            callbacks.add(definition.getInitMethodName());
+            callbacks.add(definition.getDestroyMethodName());
+        }
+        callbacks.add(InitializingBean.class.isAssignableFrom(type) ? "afterPropertiesSet" : null);
+        callbacks.add(DisposableBean.class.isAssignableFrom(type) ? "destroy" : null);
+        return method.getParameterCount() == 0 && callbacks.contains(method.getName())
+                || AnnotatedElementUtils.isAnnotated(method, "jakarta.annotation.PostConstruct")
+                || AnnotatedElementUtils.isAnnotated(method, "jakarta.annotation.PreDestroy");
     }
 
     private static Map<Method, Once> annotated(Class<?> type) {

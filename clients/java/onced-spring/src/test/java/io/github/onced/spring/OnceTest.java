@@ -23,12 +23,14 @@ import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.UUID;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.BiFunction;
 import java.util.stream.Collectors;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
@@ -37,8 +39,11 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.extension.RegisterExtension;
 import org.springframework.aop.support.AopUtils;
+import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Lazy;
 import org.springframework.context.annotation.Scope;
 import org.springframework.context.annotation.ScopedProxyMode;
 import org.springframework.retry.annotation.Backoff;
@@ -300,6 +305,71 @@ class OnceTest {
     void aScopedBeanIsGuardedOnce() {
         Scoped scoped = app.getBean(Scoped.class);
         assertThat(scoped.charge("scoped-01")).isEqualTo(scoped.charge("scoped-01"));
+    }
+
+    static class Mailer extends Handler<Receipt> {
+        @Override
+        Receipt make() {
+            return Receipt.next();
+        }
+    }
+
+    @Test
+    void aMethodOfTheSameNameInAnotherBeanIsNotSkipped() {
+        try (var other = Apps.of(cluster, Mailer.class).run()) {
+            bank.handle("shared");
+            assertThatThrownBy(() -> other.getBean(Mailer.class).handle("shared"))
+                    .isInstanceOf(Conflict.class);
+        }
+    }
+
+    /** Calls its own method in ways that pass the proxy. */
+    static class Careful extends Scoped {
+        @Autowired
+        @Lazy
+        Careful self;
+
+        @Autowired
+        ObjectProvider<Careful> provider;
+
+        @Override
+        Receipt charge(String key) {
+            return super.charge(key);
+        }
+
+        Receipt charge(int overloaded) {
+            return self.charge("careful-" + overloaded);
+        }
+
+        Receipt byOverload() {
+            return charge(1);
+        }
+
+        Receipt byProvider() {
+            return provider.getObject().charge("careful-1");
+        }
+
+        Receipt byReference() {
+            return Optional.of("careful-1").map(self::charge).orElseThrow();
+        }
+
+        Receipt byArgument(Careful given) {
+            return given.charge("careful-1");
+        }
+
+        BiFunction<Careful, String, Receipt> unbound() {
+            return Careful::charge;
+        }
+    }
+
+    @Test
+    void aBeanMayCallItselfThroughItsProxy() {
+        try (var other = Apps.of(cluster, Careful.class).run()) {
+            Careful bean = other.getBean(Careful.class);
+            assertThat(List.of(bean.byOverload(), bean.byProvider(), bean.byReference(), bean.byArgument(bean)))
+                    .containsOnly(bean.unbound().apply(bean, "careful-1"));
+            assertThat(runs).hasValue(1);
+        }
     }
 
     interface Payer<T> {

@@ -6,6 +6,7 @@ import static org.junit.jupiter.params.provider.Arguments.arguments;
 
 import io.github.onced.Onced;
 import io.github.onced.test.DevCluster;
+import jakarta.annotation.PostConstruct;
 import java.lang.reflect.Proxy;
 import java.util.List;
 import java.util.Map;
@@ -64,6 +65,67 @@ class StartTest {
     }
 
     static final class FinalClass extends Good {}
+
+    static class CallsItself extends Good {
+        void payFirst(List<String> ids) {
+            pay(ids.get(0));
+        }
+    }
+
+    static class InLambda extends Good {
+        void payAll(List<String> ids) {
+            ids.forEach(id -> pay(id.strip()));
+        }
+    }
+
+    static class ByReference extends Good {
+        void payAll(List<String> ids) {
+            ids.forEach(this::pay);
+        }
+    }
+
+    abstract static class Template<T> {
+        abstract void pay(T id);
+
+        void process(T id) {
+            pay(id);
+        }
+    }
+
+    static class FillsTemplate extends Template<String> {
+        @Override
+        @Once(key = "#id")
+        void pay(String id) {}
+    }
+
+    interface Defaults {
+        @Once(key = "#p0")
+        default void pay(String id) {}
+
+        default void payDefault() {
+            pay("default");
+        }
+    }
+
+    static class HasDefaults implements Defaults {}
+
+    static class AtStart {
+        @PostConstruct
+        @Once(key = "'opening-balance'")
+        void pay() {}
+    }
+
+    static class Opening {
+        @Once(key = "'opening-balance'")
+        void pay() {}
+    }
+
+    static class InitMethod {
+        @Bean(initMethod = "pay")
+        Opening opening() {
+            return new Opening();
+        }
+    }
 
     static class Lazy {
         @Once(key = "#id")
@@ -207,6 +269,13 @@ class StartTest {
                 arguments(InheritsFinal.class, "the method is final"),
                 arguments(Static.class, "the method is static"),
                 arguments(FinalClass.class, "the class is final"),
+                arguments(CallsItself.class, "CallsItself.payFirst calls it on the same object"),
+                arguments(InLambda.class, "calls it on the same object"),
+                arguments(ByReference.class, "ByReference.payAll calls it on the same object"),
+                arguments(FillsTemplate.class, "Template.process calls it on the same object"),
+                arguments(HasDefaults.class, "Defaults.payDefault calls it on the same object"),
+                arguments(AtStart.class, "when the bean is created"),
+                arguments(InitMethod.class, "when the bean is created"),
                 arguments(Lazy.class, "Stream"),
                 arguments(One.class, "Mono"),
                 arguments(Many.class, "Flux"),

@@ -79,8 +79,12 @@ class SpringWorker {
         };
     }
 
-    @Once(key = "#request.key", request = "#request.key", lease = "5m", tx = true)
+    @Once(key = "#request.key", request = "#request.key", lease = "5m", tx = true, operation = "place")
     String place(Request request) throws Exception {
+        return steps(request);
+    }
+
+    private String steps(Request request) throws Exception {
         Connection connection = DataSourceUtils.getConnection(beans.getBean(DataSource.class));
         PlatformTransactionManager manager = beans.getBean(PlatformTransactionManager.class);
         return manager instanceof JdbcTransactionManager
@@ -91,7 +95,7 @@ class SpringWorker {
     @Once(key = "#request.key", request = "#request.key", lease = "5m", tx = true, operation = "place")
     @Transactional(isolation = Isolation.SERIALIZABLE)
     String serializable(Request request) throws Exception {
-        return place(request);
+        return steps(request);
     }
 
     private static final class JdbcSteps extends Worker.Steps {

@@ -11,7 +11,7 @@ import org.apache.kafka.clients.consumer.ConsumerRecord;
  * once. Its request is the record's value. Call it in the listener's own thread.
  *
  * <pre>{@code
- * onced.tx(dataSource, KafkaCall.of(record, payment.id()), ...);
+ * onced.once(KafkaCall.of(record, payment.id()), Receipt.class, attempt -> bank.pay(payment));
  *
  * @Once(key = "@kafkaCall.of(#record, #record.key())")
  * }</pre>
