@@ -116,18 +116,19 @@ final class Lane {
     }
 
     /** Sends what may be sent now, the oldest first. */
-    private void advance() {
+    void advance() {
         while (!full()) {
             Pending joins = first(joinable);
             Pending lone = first(single);
             boolean alone = loop.now() < link.aloneUntil;
             long hold = alone ? 0 : heldUntil() - loop.now();
-            if (joins != null && hold <= 0 && (lone == null || joins.queued <= lone.queued)) {
+            boolean gathers = !alone && joinable.size() < MOST_ITEMS && link.gathers(this);
+            if (joins != null && hold <= 0 && !gathers && (lone == null || joins.queued <= lone.queued)) {
                 carry(alone ? List.of(joinable.remove()) : nextBatch(), !alone);
             } else if (lone != null) {
                 carry(List.of(single.remove()), false);
             } else {
-                if (joins != null && timer == null) {
+                if (joins != null && hold > 0 && timer == null) {
                     timer = loop.after(Math.min(hold, LINGER), () -> {
                         timer = null;
                         advance();
@@ -227,6 +228,7 @@ final class Lane {
             return List.of();
         }
         List<Pending> again = new ArrayList<>();
+        int answered = 0;
         for (int i = 0; i < tries.size(); i++) {
             Pending pending = tries.get(i);
             JsonNode body = results.get(i).path("body");
@@ -236,9 +238,10 @@ final class Lane {
             } else if (own.status() == 307 || body.path("record").has("responseLeftOut")) {
                 single.add(pending);
             } else {
-                pending.complete(own);
+                answered += pending.complete(own) ? 1 : 0;
             }
         }
+        link.answered(answered);
         again.removeIf(Pending::isDone);
         return again;
     }

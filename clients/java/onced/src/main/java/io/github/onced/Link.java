@@ -1,12 +1,21 @@
 package io.github.onced;
 
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Future;
 
 /**
  * The connections to one node. Each kind of call has its own share, so that renewals and outcomes never wait behind
  * claims, and claims never behind duplicates that wait for another attempt.
  */
 final class Link {
+    /**
+     * The callers of a batch wake up one by one. If there are so many, the next batch waits for their next calls, but for
+     * at most GATHER milliseconds: otherwise they would come in several small batches, which cost the nodes much more.
+     */
+    private static final int CROWD = 8;
+
+    private static final long GATHER = 4;
+
     /** Until then no batch is sent. */
     long aloneUntil;
 
@@ -19,6 +28,8 @@ final class Link {
     private final Lane outcomes;
     private final Lane renewals;
     private final Lane others;
+    private int awaited; // callers that have their response, and have made no call since
+    private Future<?> gathering; // null unless they are waited for
 
     Link(Loop loop, Protocol protocol, String base, int connections, boolean batching) {
         this.loop = loop;
@@ -36,7 +47,37 @@ final class Link {
         return protocol.send(base, message, timeout);
     }
 
+    /** Reports that a batch has answered so many callers. */
+    void answered(int callers) {
+        if (gathering != null) {
+            awaited += callers;
+        } else if (callers >= CROWD) {
+            awaited = callers;
+            gathering = loop.after(GATHER, this::gathered);
+        }
+    }
+
+    /** Returns whether a lane should wait for more calls. Renewals never do. */
+    boolean gathers(Lane lane) {
+        return gathering != null && lane != renewals;
+    }
+
+    private void gathered() {
+        gathering.cancel(false);
+        gathering = null;
+        outcomes.advance();
+        claims.advance();
+    }
+
     CompletableFuture<Response> exchange(Lane.Try asked) {
+        CompletableFuture<Response> response = enqueue(asked);
+        if (gathering != null && --awaited <= 0) {
+            gathered();
+        }
+        return response;
+    }
+
+    private CompletableFuture<Response> enqueue(Lane.Try asked) {
         return switch (asked.message().op()) {
             case "reserve" -> asked.message().parked() > 0 ? await(asked) : claims.send(asked, batching);
             case "extend" -> renewals.send(asked, batching);
