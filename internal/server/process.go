@@ -15,24 +15,17 @@ import (
 
 // TuneProcess sets up the Go runtime for a process that runs nodes, until ctx ends.
 func TuneProcess(ctx context.Context) {
-	relaxGC(ctx)
+	limitMemory(ctx)
 	addProcessor()
 }
 
-// gcPercent lets the heap grow to five times the live data before it is collected,
-// because a node produces much garbage that is short-lived. Near memoryLimit the node
-// collects as often as it must. Without cgo the limit includes the caches of the state,
-// which are then on the heap.
-const (
-	gcPercent   = 400
-	memoryLimit = 448 << 20
-)
+// Near memoryLimit a node collects garbage as often as it must. Without cgo the limit
+// includes the caches of the state, which are then on the heap. GOGC stays at Go's default:
+// the caches have no pointers, so a collection costs less than the page faults of a larger heap.
+const memoryLimit = 448 << 20
 
-// relaxGC sets both, unless the environment of the process has GOGC or GOMEMLIMIT.
-func relaxGC(ctx context.Context) {
-	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(gcPercent)
-	}
+// limitMemory sets the limit, unless the environment of the process has GOMEMLIMIT.
+func limitMemory(ctx context.Context) {
 	if os.Getenv("GOMEMLIMIT") == "" {
 		container, _ := memlimit.FromCgroup() // 0 if there is no limit, or no control group
 		debug.SetMemoryLimit(limitFor(0, container))

@@ -5,19 +5,17 @@ import (
 	"testing"
 )
 
-// The garbage collector is set for a node, but not against GOGC.
-func TestRelaxGC(t *testing.T) {
-	for _, c := range []struct {
-		gogc string
-		want int
-	}{{"", gcPercent}, {"77", 77}, {"off", 77}} {
-		t.Setenv("GOGC", c.gogc)
-		before := debug.SetGCPercent(77) // as the runtime would have it from GOGC
-		relaxGC(t.Context())
-		got := debug.SetGCPercent(before)
-		if got != c.want {
-			t.Errorf("GOGC=%q: %d, want %d", c.gogc, got, c.want)
-		}
+// A node gets a memory limit, but not against GOMEMLIMIT.
+func TestMemoryLimitYieldsToTheEnvironment(t *testing.T) {
+	const given = 3 << 30
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(given)) // as the runtime would have it from GOMEMLIMIT
+	t.Setenv("GOMEMLIMIT", "3GiB")
+	if limitMemory(t.Context()); debug.SetMemoryLimit(-1) != given {
+		t.Errorf("GOMEMLIMIT=3GiB became %d", debug.SetMemoryLimit(-1))
+	}
+	t.Setenv("GOMEMLIMIT", "")
+	if limitMemory(t.Context()); debug.SetMemoryLimit(-1) > memoryLimit {
+		t.Errorf("the limit is %d", debug.SetMemoryLimit(-1))
 	}
 }
 
