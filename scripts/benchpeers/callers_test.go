@@ -48,7 +48,7 @@ func TestAProxyThatRunsTheServiceTwiceEndsTheRun(t *testing.T) {
 func TestJoinedCallersShareASendAndItsError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sent, proceed := make(chan []int, 100), make(chan struct{})
-		send := joined(func(_ context.Context, items ...int) error {
+		send := joined(2, func(_ context.Context, items ...int) error {
 			sent <- items
 			<-proceed
 			return fmt.Errorf("%d items", len(items))

@@ -6,12 +6,10 @@ import (
 	"sync"
 )
 
-// pipelines is how many are under way at once, so that the server has work while callers read their answers.
-const pipelines = 2
-
 // joined returns a function like send, whose concurrent callers share one call of send. A lone
-// caller sends at once. The others gather while the calls before theirs are under way.
-func joined[T any](send func(context.Context, ...T) error) func(context.Context, ...T) error {
+// caller sends at once. The others gather while the calls before theirs are under way, at most
+// pipelines at once.
+func joined[T any](pipelines int, send func(context.Context, ...T) error) func(context.Context, ...T) error {
 	type group struct {
 		items []T
 		done  chan struct{}

@@ -84,7 +84,13 @@ func (v *valkey) run(ctx context.Context, j job) (*bench.Result, error) {
 		}
 		read := func(ctx context.Context, cmds ...goredis.Cmder) error { return pipeline(ctx, c, cmds) }
 		if j.work == guardJoined || j.work == replayJoined {
-			write, read = joined(write), joined(read)
+			// With two, the server has work while callers read their answers. But two that
+			// wait for replicas stall each other, and reach a third of the rate of one.
+			pipelines := 2
+			if v.replicas > 0 {
+				pipelines = 1
+			}
+			write, read = joined(pipelines, write), joined(pipelines, read)
 		}
 		return calls{
 			guard: func(ctx context.Context, key string) error {
