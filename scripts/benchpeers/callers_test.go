@@ -48,7 +48,8 @@ func TestAProxyThatRunsTheServiceTwiceEndsTheRun(t *testing.T) {
 func TestJoinedCallersShareASendAndItsError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sent, proceed := make(chan []int, 100), make(chan struct{})
-		send := joined(2, func(_ context.Context, items ...int) error {
+		const pipelines = 2
+		send := joined(pipelines, func(_ context.Context, items ...int) error {
 			sent <- items
 			<-proceed
 			return fmt.Errorf("%d items", len(items))

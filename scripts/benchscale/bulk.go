@@ -47,7 +47,7 @@ func (b bulk) load(ctx context.Context, n *node, say func(string, ...any)) (err 
 	dir := filepath.Join(n.Data, storage.StateDir, "1")
 	options := &pebble.Options{DisableWAL: true, ErrorIfNotExists: true, DisableAutomaticCompactions: true, Logger: silent{}}
 	options.Levels[0] = pebble.LevelOptions{FilterPolicy: bloom.FilterPolicy(10), BlockSize: 16 << 10} // as a node has them
-	options.L0StopWritesThreshold = math.MaxInt32 // nothing would end the stop
+	options.L0StopWritesThreshold = math.MaxInt32                                                      // nothing would end the stop
 	options.EnsureDefaults()
 	db, err := pebble.Open(dir, options)
 	if err != nil {
