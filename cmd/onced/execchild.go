@@ -54,6 +54,7 @@ func (c *execChild) run(ctx context.Context, a client.Attempt) (execResult, erro
 	// must live as long as the command.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
+	c.signals.starting.Store(true)
 	if err := cmd.Start(); err != nil {
 		// Unbound, so that the user can correct the command line and use the same key
 		// again.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"os/signal"
+	"sync/atomic"
 	"syscall"
 )
 
@@ -26,6 +27,7 @@ type signalsOf struct {
 	done     chan struct{}
 	ended    chan struct{}
 	waiting  context.Context // ends when a signal arrives before or after the command runs
+	starting atomic.Bool     // the command may already run, although running has not received it
 }
 
 func (s *signalsOf) interrupted() bool { return s.waiting.Err() != nil }
@@ -34,7 +36,7 @@ func (s *signalsOf) interrupted() bool { return s.waiting.Err() != nil }
 // a signal ends the waiting. While it runs, signals are passed on to the command.
 func execSignals(ctx context.Context) (context.Context, *signalsOf) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	s := &signalsOf{make(chan os.Signal, 8), make(chan *os.Process), make(chan struct{}), make(chan struct{}), ctx}
+	s := &signalsOf{incoming: make(chan os.Signal, 8), running: make(chan *os.Process), done: make(chan struct{}), ended: make(chan struct{}), waiting: ctx}
 	// main's own handler would end the process at the second signal.
 	signal.Reset(os.Interrupt, syscall.SIGTERM)
 	for sig, ignored := range commandSignals {
@@ -48,19 +50,23 @@ func execSignals(ctx context.Context) (context.Context, *signalsOf) {
 		defer close(s.ended)
 		defer cancel()
 		var child *os.Process
-		var early os.Signal // arrived before the command had started
+		var early []os.Signal // arrived before the command had started
 		for {
 			select {
 			case child = <-s.running:
-				if child != nil && early != nil {
-					_ = child.Signal(early)
+				for _, sig := range early {
+					if child != nil {
+						_ = child.Signal(sig)
+					}
 				}
 			case sig := <-s.incoming:
 				switch {
 				case child == nil && (sig == syscall.SIGUSR1 || sig == syscall.SIGUSR2):
-					// These do not ask for an end.
+					if s.starting.Load() { // these do not ask for an end
+						early = append(early, sig)
+					}
 				case child == nil:
-					early = sig
+					early = append(early, sig)
 					cancel()
 				case (sig == os.Interrupt || sig == syscall.SIGQUIT) && isTerminal(os.Stdin):
 					// The terminal has already sent it to the command.
