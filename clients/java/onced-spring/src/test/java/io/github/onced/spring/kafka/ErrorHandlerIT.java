@@ -159,7 +159,7 @@ class ErrorHandlerIT {
 
     @Test
     void waitsLongerThanThePollIntervalAndStaysInItsGroup() throws Exception {
-        config.put("max.poll.interval.ms", 12_000);
+        config.put("max.poll.interval.ms", 25_000);
         var holder = inFlight("held");
         AtomicInteger assignments = new AtomicInteger();
         var container = container(this::guarded);
@@ -175,17 +175,18 @@ class ErrorHandlerIT {
         send(topic, 0, "before", "held", "after");
         start(container);
         await("it is delivered", () -> delivered("held") > 0);
-        long began = System.nanoTime();
         send(topic, 1, "beside");
         awaitCommitted(group, 2);
-        await("the poll interval is over", () -> System.nanoTime() - began > 13_000_000_000L);
+        long began = System.nanoTime();
+        int assigned = assignments.get(); // a new topic's partitions may come in two steps
+        await("the poll interval is over", () -> System.nanoTime() - began > 26_000_000_000L);
         assertThat(effects).containsExactly("before", "beside");
         assertThat(committed(group)).isEqualTo(2);
 
         holder.completeExceptionally(new NotStarted());
         awaitCommitted(group, 4);
         assertThat(effects).containsExactly("before", "beside", "held", "after");
-        assertThat(assignments).hasValue(1);
+        assertThat(assignments).hasValue(assigned);
         assertThat(deadLetters()).isEmpty();
     }
 
