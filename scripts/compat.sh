@@ -3,6 +3,7 @@
 # the Go, Python and TypeScript packages. Then it runs the released clients and today's,
 # against the released server and today's. Java keeps the API of scripts/compat/java-api.txt,
 # and shares its records with the released clients.
+# SOME=1 takes only the oldest release and the newest two.
 # The tests in scripts/compat cover data, flags, routes, metrics and the gateway.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -81,6 +82,7 @@ java_and_released_clients() {
 
 check "Java API" "$root/scripts/compat/java-api.sh"
 releases=$(grep -x '[0-9a-f]\+' scripts/compat/releases.txt)
+if [ "${SOME:-}" = 1 ]; then releases=$(head -n 1 <<<"$releases" && tail -n 2 <<<"$releases"); fi
 for release in $releases; do
 	folder=$(scripts/released.sh "$release")
 	released=$folder/source

@@ -178,7 +178,7 @@ class ErrorHandlerIT {
         send(topic, 1, "beside");
         awaitCommitted(group, 2);
         long began = System.nanoTime();
-        int assigned = assignments.get(); // a new topic's partitions may come in two steps
+        int assigned = assignments.get();
         await("the poll interval is over", () -> System.nanoTime() - began > 26_000_000_000L);
         assertThat(effects).containsExactly("before", "beside");
         assertThat(committed(group)).isEqualTo(2);
