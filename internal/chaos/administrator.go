@@ -40,7 +40,8 @@ func (a *administrator) run(ctx context.Context) {
 		a.redact(ctx, ns)
 		a.holdAndOpen(ctx, ns)
 		if old := a.rounds - adminNamespaces; old >= 0 {
-			a.call(ctx, http.MethodDelete, fmt.Sprint("admin-", old, "?force=true"), "", http.StatusOK, http.StatusNoContent, http.StatusNotFound)
+			// 410 answers a repeat, after the first response was lost.
+			a.call(ctx, http.MethodDelete, fmt.Sprint("admin-", old, "?force=true"), "", http.StatusOK, http.StatusNoContent, http.StatusNotFound, http.StatusGone)
 		}
 		if ctx.Err() != nil {
 			return
