@@ -136,6 +136,8 @@ func (r *rig) writeSkew(t *testing.T, w *worker, key string) response {
 
 // overtake lets a serializable retry wait at the marker of an attempt that then commits.
 func (r *rig) overtake(t *testing.T, w, second *worker, key string) response {
+	// A JVM may take longer to start than the first transaction may stay open.
+	second.call(t, request{Key: "order-899999", Receipt: "ready", Steps: []string{"insert"}})
 	trap := r.proxy.trap(key)
 	told := w.send(request{Key: key, Receipt: "first", Steps: []string{"insert"}})
 	held := receive(t, "COMMIT", trap)
