@@ -126,7 +126,7 @@ func (r *rig) writeSkew(t *testing.T, w *worker, key string) response {
 	const read = "SELECT count(*) FROM orders"
 	trap := r.proxy.trap(key)
 	told := w.send(request{Key: key, Receipt: "first", Isolation: "serializable", Steps: []string{"sql:" + read, "insert"}})
-	held := receive(t, "COMMIT", trap)
+	held := trapped(t, key, trap, told)
 	other := must(r.db.BeginTx(t.Context(), &sql.TxOptions{Isolation: sql.LevelSerializable}))
 	must(other.Exec(read + "; INSERT INTO orders (key) VALUES ('another')"))
 	must(0, other.Commit())
@@ -140,7 +140,7 @@ func (r *rig) overtake(t *testing.T, w, second *worker, key string) response {
 	second.call(t, request{Key: "order-899999", Receipt: "ready", Steps: []string{"insert"}})
 	trap := r.proxy.trap(key)
 	told := w.send(request{Key: key, Receipt: "first", Steps: []string{"insert"}})
-	held := receive(t, "COMMIT", trap)
+	held := trapped(t, key, trap, told)
 	r.outliveLeases()
 	retry := second.send(request{Key: key, Receipt: "retry", Isolation: "serializable", Steps: []string{"insert"}})
 	eventually(t, "the retry waits", func() bool { return r.waiting() == 1 })

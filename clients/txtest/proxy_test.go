@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 )
 
 // proxy stands before PostgreSQL, and holds back the COMMIT of chosen keys. It knows a
@@ -38,7 +39,12 @@ func newProxy(t *testing.T, server string) *proxy {
 			if err != nil {
 				return
 			}
-			go p.serve(&commit{caller: caller, server: must(net.Dial("tcp", server)), responded: make(chan struct{}), resume: make(chan struct{}, 1)})
+			conn, err := net.Dial("tcp", server)
+			if err != nil { // a pool may refill while PgBouncer ends
+				caller.Close()
+				continue
+			}
+			go p.serve(&commit{caller: caller, server: conn, responded: make(chan struct{}), resume: make(chan struct{}, 1)})
 		}
 	}()
 	return p
@@ -49,6 +55,20 @@ func (p *proxy) trap(key string) <-chan *commit {
 	held := make(chan *commit, 1)
 	p.traps.Store(key, held)
 	return held
+}
+
+// trapped waits for the COMMIT of a call, and fails with the call's response if that comes first.
+func trapped(t *testing.T, key string, trap <-chan *commit, told <-chan response) *commit {
+	t.Helper()
+	select {
+	case held := <-trap:
+		return held
+	case got := <-told:
+		t.Fatalf("%s has ended without a COMMIT: %+v", key, got)
+	case <-time.After(patience):
+		t.Fatalf("waited in vain for the COMMIT of %s", key)
+	}
+	return nil
 }
 
 func (p *proxy) serve(c *commit) {

@@ -113,7 +113,7 @@ func (r *rig) reachCommit(t *testing.T, w *worker, round, races int) (all []*rac
 		race.first, all = w.send(race.request), append(all, race)
 	}
 	for i, race := range all {
-		race.commit = receive(t, "the COMMIT of "+race.Key, traps[i])
+		race.commit = trapped(t, race.Key, traps[i], race.first)
 	}
 	return all
 }

@@ -131,7 +131,10 @@ public final class Worker {
         pool.setJdbcUrl("jdbc:postgresql://" + uri.getHost() + ":" + uri.getPort() + uri.getPath()
                 + "?sslmode=disable&gssEncMode=disable&prepareThreshold=0" + options);
         pool.setUsername(uri.getUserInfo());
-        pool.setMinimumIdle(0);
+        // When threads ask at once, HikariCP can open one connection too few. The tests hold the others, so only its
+        // housekeeper can serve the last thread, and that opens a connection only to keep one idle.
+        System.setProperty("com.zaxxer.hikari.housekeeping.periodMs", "200");
+        pool.setMinimumIdle(1);
         pool.setMaximumPoolSize(40);
         pool.setConnectionTimeout(120_000);
         return pool;
