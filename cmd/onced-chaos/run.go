@@ -68,7 +68,7 @@ the answers, a picture; and says what to type to run it again.`,
 	f.SortFlags = false
 	f.IntVar(&o.Nodes, "nodes", 3, "nodes to run, 1 to 9")
 	f.DurationVar(&o.For, "for", time.Minute, "how long load and faults go on")
-	f.IntVar(&o.AtLeast, "at-least", 0, "faults to inject, however long it takes, up to three times --for")
+	f.IntVar(&o.AtLeast, "at-least", 0, "faults to inject, however long it takes")
 	f.StringVar(&o.faults, "faults", "basic", "faults to inject, by name, or a set: basic, links, net, disk, power, damage, limit, clock, operate, commands (see: onced-chaos faults)")
 	f.StringVar(&o.Workload, "workload", chaos.OrderOnce, "what clients do: "+strings.Join(chaos.Workloads, " or "))
 	f.IntVar(&o.Clients, "clients", 24, "clients at work at once")

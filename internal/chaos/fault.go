@@ -192,18 +192,16 @@ type nemesis struct {
 	after func(ctx context.Context) error
 }
 
-// run injects faults until the time is over and there were at least atLeast, but
-// for no more than three times length. It returns the faults in order. Each kind
-// comes once before any is repeated.
+// run injects faults until the time is over and there were at least atLeast. It
+// returns the faults in order. Each kind comes once before any is repeated.
 func (m *nemesis) run(ctx context.Context, length time.Duration, atLeast int) (done []*Injected) {
-	began := time.Now()
-	until := began.Add(length)
+	until := time.Now().Add(length)
 	if len(m.faults) == 0 {
 		_ = pause(ctx, time.Until(until))
 		return nil
 	}
 	var deck []*Fault
-	for ctx.Err() == nil && (time.Now().Before(until) || len(done) < atLeast && time.Since(began) < 3*length) {
+	for ctx.Err() == nil && (time.Now().Before(until) || len(done) < atLeast) {
 		if len(deck) == 0 {
 			deck = append(deck, m.faults...)
 			m.rng.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })

@@ -37,7 +37,7 @@ type Config struct {
 	Program  string        // this onced-chaos: the exchange is `Program ledger`
 	Nodes    int           // 1 to 9
 	For      time.Duration // time of load and faults; starting, auditing and checking take longer
-	AtLeast  int           // the fewest faults, unless that takes more than three times For
+	AtLeast  int           // the fewest faults, however long that takes
 	Faults   []*Fault
 	Workload string
 	Clients  int
