@@ -77,12 +77,12 @@ while read -r patch; do
 	[ $((seen % ${part#*/})) -eq "${part%/*}" ] || continue
 	total=$((total + 1))
 	since=$SECONDS
-	if ! go test -overlay "$tmp/overlay" -count=1 -vet=off -run '^$' "$package" >"$log" 2>&1; then
+	if ! go test -overlay "$tmp/overlay" -vet=off -ldflags='-s -w' -c -o "$tmp/test" "$package" >"$log" 2>&1; then
 		echo "$name: DOES NOT BUILD. Make $patch fit the code as it is now."
 		tail -n 5 "$log"
 		continue
 	fi
-	if go test -overlay "$tmp/overlay" -count=1 -short -failfast -vet=off -timeout 120s -run "$tests" "$package" >"$log" 2>&1; then
+	if (cd "$package" && "$tmp/test" -test.short -test.failfast -test.timeout 120s -test.run "$tests") >"$log" 2>&1 </dev/null; then
 		echo "$name: NOT CAUGHT by $tests ($what)"
 		continue
 	fi
