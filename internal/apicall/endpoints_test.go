@@ -2,6 +2,14 @@ package apicall
 
 import "testing"
 
+func TestANodeThatExpectsTLSIsNamed(t *testing.T) {
+	t.Parallel()
+	answer := &Answer{Status: 400, Body: []byte("This port speaks HTTPS: write https:// for http://\n")}
+	if got := (&Stranger{Endpoint: "http://n1:4747", Answer: answer}).Error(); got != "http://n1:4747 expects TLS: use https://" {
+		t.Errorf("got %q", got)
+	}
+}
+
 // A discovered address is used only if it can be reached by, and is safe for, this
 // client.
 func TestLearnedEndpoints(t *testing.T) {

@@ -1,7 +1,9 @@
 package apicall
 
 import (
+	"bytes"
 	"fmt"
+	"net/http"
 	"path"
 	"slices"
 	"strings"
@@ -24,6 +26,9 @@ func (e *Stranger) Error() string {
 	kind := e.Answer.Header.Get("Content-Type")
 	if kind != "" {
 		kind = " (" + kind + ")"
+	}
+	if e.Answer.Status == http.StatusBadRequest && bytes.Contains(e.Answer.Body, []byte("speaks HTTPS")) {
+		return e.Endpoint + " expects TLS: use https://"
 	}
 	return fmt.Sprintf("%s answered %d%s, and the response is not from an onced node", e.Endpoint, e.Answer.Status, kind)
 }

@@ -12,6 +12,11 @@ from ._nodes import nodes_of
 _WITH_PATH = re.compile(r"\s*(\w+://)?[^/,]*[^/,:]/[^:]*")  # one URL, even if its path has a comma
 
 
+def env(name: str) -> str | None:
+    """Returns a variable without the white space around it, such as the line break that ends a secret."""
+    return os.environ.get(name, "").strip() or None
+
+
 def endpoints_of(given: object) -> list[str]:
     """Returns the endpoints in a text, which may have several with commas, or in a list of such."""
     if isinstance(given, str):

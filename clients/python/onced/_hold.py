@@ -559,6 +559,8 @@ class Hold:
             with contextlib.suppress(RuntimeError):  # no thread: the key is uncertain when its lease ends
                 self._cluster.world.start(self._say_doubt(reason, said, self._cluster.settle_timeout))
         remedy = "this client keeps trying to record it until it is closed" if self.kept else "record it again with the token of this error"
+        if why.code in GONE:
+            remedy = "this attempt can no longer record it, so check the key's record"
         message = f"{self.attempt.key}: the work ended, and the cluster does not know how ({why}): {remedy}"
         return Unrecorded(message, key=self.attempt.key, token=self.attempt.token, value=value)
 

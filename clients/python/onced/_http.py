@@ -72,11 +72,17 @@ class Trust:
         # gevent replaces the class, often after a fork, and cannot use a context of the old one.
         stamp = [os.getpid(), ssl.SSLContext, *(os.stat(name).st_mtime_ns for name in files)]
         if self._made[1] is None or self._made[0] != stamp:
-            made = ssl.create_default_context(cafile=self._ca)
+            try:
+                made = ssl.create_default_context(cafile=self._ca)
+            except ssl.SSLError as e:
+                raise ssl.SSLError(e.errno, f"the CA file {self._ca} has no certificate in PEM format: {e}") from e
             made.minimum_version = ssl.TLSVersion.TLSv1_2
             if self._certificate:
                 key = os.path.splitext(self._certificate)[0] + ".key"
-                made.load_cert_chain(self._certificate, key if os.path.exists(key) else None)
+                try:
+                    made.load_cert_chain(self._certificate, key if os.path.exists(key) else None)
+                except ssl.SSLError as e:
+                    raise ssl.SSLError(e.errno, f"{self._certificate} is no client certificate with its key in it or in {key}: {e}") from e
             self._made = (stamp, made)
         return self._made[1]  # type: ignore[return-value]
 

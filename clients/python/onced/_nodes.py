@@ -11,10 +11,11 @@ import logging
 import math
 import os
 import random
+import ssl
 import time
 from datetime import datetime, timedelta
 from typing import Any, Callable, Coroutine, Dict, List, Mapping, Optional, Sequence, Tuple, TypeVar
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlsplit
 
 from ._http import Answer, Http, NeverSent, Unreadable
 from ._lanes import Link, Try
@@ -137,6 +138,7 @@ class _Failures:
         self.problem: Optional[Refused] = None  #: the last one that a node or a proxy has named
         self.cause: Optional[Exception] = None
         self.foreign: Optional[WrongCluster] = None  #: it explains more than any later cause
+        self.untrusted: Optional[str] = None  #: a certificate was not accepted, which explains more than a later timeout
         self.unknown = False  #: a try may have been applied
         self.strangers = 0
         self.later: Dict[str, float] = {}  #: when each node may be tried again
@@ -149,13 +151,16 @@ class _Failures:
             warn_once("%s", str(cause))  # also if another endpoint decides the call
         elif not isinstance(cause, NeverSent):
             self.unknown = True
+        elif isinstance(cause.__cause__, ssl.SSLCertVerificationError):
+            self.untrusted = f"{cause}; check its certificate, and ca_file or ONCED_CA_FILE"
         self.strangers += isinstance(cause, Unreadable)
         if self.strangers >= endpoints and isinstance(cause, Unreadable):
             raise refused("idempotency_unavailable", f"no endpoint is a node of onced, check the endpoints: {cause}", applied="unknown") from cause
 
     def error(self) -> Refused:
         error = refused("wrong_cluster", str(self.foreign)) if self.foreign else self.problem
-        error = error or refused("idempotency_unavailable", f"no node decided in time: {str(self.cause) or type(self.cause).__name__}")
+        why = self.untrusted or str(self.cause) or type(self.cause).__name__
+        error = error or refused("idempotency_unavailable", f"no node decided in time: {why}")
         error.applied, error.__cause__ = "unknown" if self.unknown else "no", self.cause
         return error
 
@@ -176,7 +181,9 @@ class Nodes:
         self._check_at = 0.0
         self._members_tag = None  # type: Optional[str]  # the Onced-Members for which the members are known
         self.namespace = namespace
-        self.path = f"/v1/namespaces/{namespace}"
+        self.path = "/v1/namespaces/" + quote(f"{namespace}", safe="")  # a node says what is wrong with a name
+        if namespace == "":
+            warn_once('the namespace is empty, so every call is refused: name one, or leave the argument out for "default"')
         self._token, self._transport, self._world, self._try_timeout = token, transport, world, try_timeout
         self._log_time = _LogTime()
         self._lineage, self._join = Lineage(lineage), join
@@ -453,6 +460,8 @@ def _problem(node: str, answer: Answer) -> Tuple[Refused, float]:
     except (ValueError, KeyError, TypeError):
         pass
     strange = f"{node} answered {answer.status} ({answer.headers.get('Content-Type')}), and the response is not from an onced node"
+    if answer.status == 400 and b"speaks HTTPS" in answer.body:
+        strange = f"{node} expects TLS: use https://"
     code = {413: "request_too_large", 401: "unauthorized", 403: "forbidden"}.get(answer.status)
     if code:
         return refused(code, strange), 0.0

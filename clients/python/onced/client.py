@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import functools
 import inspect
-import os
 import time
 from typing import TYPE_CHECKING, Any, Awaitable, Callable, Dict, Iterable, Optional, Sequence, TypeVar, Union, overload
 
 from ._arguments import Key, key_of, name_of, request_of, stored_key_of
-from ._given import default_endpoints, endpoints_of
+from ._given import default_endpoints, endpoints_of, env
 from ._hold import Call, Cluster, Hold
 from ._http import Http, Trust
 from ._models import converter
@@ -30,11 +29,19 @@ T = TypeVar("T")
 _TOKEN_EVERY = 5.0  # seconds between reads of the token's file
 
 
+def _token_in(text: Optional[str], source: str) -> Optional[str]:
+    """Returns the token without the white space around it. A line break inside would end its header."""
+    token = text.lstrip("\ufeff").strip() if text else ""
+    if not (token.isascii() and token.isprintable()):
+        raise ValueError(f"{source} has a character that tokens do not have: an API token is one line of printable ASCII")
+    return token or None
+
+
 class _Token:
     """The token that calls send: fixed, or from a file."""
 
     def __init__(self, text: Optional[str], path: Optional[str]) -> None:
-        self._text, self._path, self._read = text, path, 0.0
+        self._text, self._path, self._read = _token_in(text, "the token"), path, 0.0
         if path:
             self._text = None
             if not self(True):
@@ -47,11 +54,9 @@ class _Token:
             try:
                 with open(self._path, "rb") as file:
                     saved = file.read()
-                text = saved.decode("utf-16" if saved[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig").strip()
-                if not text.isascii():
-                    raise ValueError(f"the token's file {self._path} has a character that tokens do not have")
-                self._text = text or self._text
-            except OSError:
+                text = saved.decode("utf-16" if saved[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig", "replace")
+                self._text = _token_in(text, f"the token's file {self._path}") or self._text
+            except (OSError, ValueError):
                 if self._text is None:
                     raise  # otherwise the file is probably being replaced
         return self._text
@@ -73,7 +78,7 @@ class _Client:
         raises Unrecorded, and the client keeps trying in the background.
     discovery: whether the client asks the nodes for the other nodes of the cluster, and uses
         them after the endpoints.
-    lineage: the id of the cluster, as ``onced status`` shows it. Responses of other clusters are
+    lineage: the lineage of the cluster, as ``onced status`` shows it. Responses of other clusters are
         discarded. Default: ``ONCED_LINEAGE``, or else the first cluster that responds. ``"any"`` turns this off.
     batch: whether concurrent calls share requests.
     transport: sends the calls instead of HTTP, for example an ``oncedtest.Cluster``.
@@ -85,15 +90,14 @@ class _Client:
                  token_file: Optional[str] = None, ca_file: Optional[str] = None, certificate: Optional[str] = None, budget: float = 10.0,
                  try_timeout: float = 5.0, settle_timeout: float = 30.0, discovery: bool = True, transport: Any = None,
                  lineage: Optional[str] = None, batch: bool = True) -> None:
-        env = os.environ.get
         nodes = endpoints_of(endpoints) or default_endpoints(given_empty=bool(endpoints))
         if token is None and token_file is None:
-            token, token_file = env("ONCED_TOKEN") or None, env("ONCED_TOKEN_FILE") or None
+            token, token_file = env("ONCED_TOKEN"), env("ONCED_TOKEN_FILE")
         world = self._world()
         self._transport = transport or Http(world, Trust(ca_file or env("ONCED_CA_FILE"), certificate or env("ONCED_CLIENT_CERT")))
         show = _Token(token, None if token else token_file)
         asked = Nodes(nodes, namespace, show, self._transport, world, try_timeout, discovery and transport is None,
-                      lineage or env("ONCED_LINEAGE"), batch)
+                      (lineage or "").strip() or env("ONCED_LINEAGE"), batch)
         self._cluster = Cluster(asked, world, budget, settle_timeout)
 
     @overload

@@ -117,6 +117,13 @@ class KeptOutcomes(Case):
             self.recorded()
         self.assertEqual(self.cluster.status(KEY), "committed")
 
+    def test_an_attempt_that_has_lost_its_key_is_not_told_to_record_again(self):
+        def work():
+            self.cluster.advance("1h")
+            self.client.resolve(KEY, attempt().token, "failed", actor="operator", reason="a test")
+
+        self.assertRaisesRegex(Unrecorded, "can no longer record it", self.cluster.client().once(key=KEY)(work))
+
     @mock.patch("onced._outbox.Outbox.resume")
     def test_a_verdict_by_hand_replaces_the_kept_one(self, _):
         self.end_in_an_outage(KEY, 1)

@@ -1,5 +1,6 @@
 """Endpoints, clients, durations and token files as people write them."""
 
+import ssl
 import tempfile
 import unittest
 from unittest import mock
@@ -7,11 +8,23 @@ from unittest import mock
 import onced.celery
 import oncedtest
 from onced import AsyncOnced, Onced, Probe
+from onced._http import Answer, NeverSent
 from onced._values import written
 from onced.client import _Token
 from onced.web import Guard
 
 A, B = "http://127.0.0.1:22001", "http://127.0.0.1:22002"
+
+
+class Refusing:
+    """A transport that notes its requests, and responds with 400."""
+
+    def __init__(self, body=b'{"status":400,"code":"invalid_request"}'):
+        self.body = body
+
+    async def send(self, method, base, path, headers, body, deadline):
+        self.path, self.headers = path, headers
+        return Answer(400, {}, self.body, 0.0)
 
 
 class Settings(unittest.TestCase):
@@ -57,6 +70,48 @@ class Settings(unittest.TestCase):
             with tempfile.NamedTemporaryFile(buffering=0) as file:
                 file.write("\ufeffsecret\r\n".encode(encoding))
                 self.assertEqual(_Token(None, file.name)(False), "secret")
+
+    def request(self, **options):
+        transport = Refusing()
+        self.assertRaisesRegex(onced.Refused, "invalid_request", Onced(A, transport=transport, **options).get, "order-0001")
+        return transport
+
+    def test_a_token_or_a_lineage_may_end_with_a_line_break(self):
+        with mock.patch.dict("os.environ", ONCED_TOKEN="secret\n", ONCED_LINEAGE="c-1\n"):
+            for given in {}, {"token": "\ufeffsecret\r\n", "lineage": "c-1\r\n"}:
+                headers = self.request(**given).headers
+                self.assertEqual((headers["Authorization"], headers["Onced-Lineage"]), ("Bearer secret", "c-1"))
+        self.assertRaisesRegex(ValueError, "^the token has a character", Onced, A, token="one\ntwo")
+
+    def test_a_token_file_that_goes_bad_leaves_the_token(self):
+        with tempfile.NamedTemporaryFile(buffering=0) as file:
+            file.write(b"secret\n")
+            token = _Token(None, file.name)
+            file.write(b"\xff more\n")
+            self.assertEqual(token(True), "secret")
+
+    def test_a_file_that_cannot_be_used_is_named(self):
+        with tempfile.NamedTemporaryFile(buffering=0) as file:
+            file.write(b"one\ntwo\n")
+            for option in "token_file", "ca_file", "certificate":
+                self.assertRaisesRegex((ValueError, OSError), file.name, Onced, A, **{option: file.name})
+
+    def test_a_certificate_that_is_not_accepted_explains_more_than_a_later_failure(self):
+        async def send(method, base, *_):
+            raise NeverSent(base) from ssl.SSLCertVerificationError() if base == A else None
+
+        client = Onced(A, B, transport=mock.Mock(send=send), budget=0.05)
+        self.assertRaisesRegex(onced.Unavailable, "22001.*ONCED_CA_FILE", client.get, "order-0001")
+
+    def test_a_node_that_expects_tls_is_named(self):
+        client = Onced(A, transport=Refusing(b"This port speaks HTTPS: write https:// for http://\n"))
+        self.assertRaisesRegex(onced.Unavailable, "22001 expects TLS: use https:", client.get, "order-0001")
+
+    def test_a_namespace_stays_one_segment_of_the_path(self):
+        self.assertIn("/v1/namespaces/a%20b%2F..%2Fshop%3F/", self.request(namespace="a b/../shop?").path)
+        with self.assertLogs("onced") as said:
+            Onced(A, namespace="")
+        self.assertIn("namespace is empty", said.output[0])
 
 
 if __name__ == "__main__":

@@ -270,11 +270,13 @@ export class Hold {
         return this.body(members);
     }
     unrecorded(why, value, cause = why) {
-        if (!LOST.includes(why.code)) {
+        const lost = LOST.includes(why.code);
+        if (!lost) {
             this.cluster.background.start(this.cluster.settle("doubt", "doubted", this.body({ reason: "its holder knows the outcome and could not record it" })));
         }
         const { key, token } = this.attempt;
-        const next = isTemporary(why) && !(cause instanceof NotStarted) ? "the client keeps trying while this process lives" : "record it again with the token of this error";
+        const again = lost ? "this attempt can no longer record it, so check the key's record" : "record it again with the token of this error";
+        const next = isTemporary(why) && !(cause instanceof NotStarted) ? "the client keeps trying while this process lives" : again;
         const message = `${key}: the work ended, and the cluster does not know how (${why.message}): ${next}`;
         return new Unrecorded(message, key, token, value, { cause });
     }

@@ -18,7 +18,7 @@ import { Nodes } from "./nodes.js";
 import { env, merged, now } from "./platform.js";
 import { askOnce } from "./probe.js";
 import { checkWork, resultOf } from "./result.js";
-import { tokenIn } from "./token.js";
+import { tokenIn, tokenOf } from "./token.js";
 import { Transaction } from "./tx.js";
 import { adapt } from "./txadapters.js";
 import { warnings } from "./warnings.js";
@@ -33,13 +33,15 @@ export class Client {
     constructor(endpoints, options = {}) {
         const warn = warnings(), nodes = configuredEndpoints(endpoints, warn);
         const given = options.token !== undefined || options.tokenFile !== undefined;
-        const text = options.token ?? (given ? undefined : env("ONCED_TOKEN"));
+        const text = tokenOf((options.token ?? (given ? undefined : env("ONCED_TOKEN"))) || "");
         const file = text ? undefined : options.tokenFile ?? (given ? undefined : env("ONCED_TOKEN_FILE"));
         const { namespace, tryTimeout, discovery, lineage, traceparent } = options;
         this.cluster = new Cluster(new Nodes({
             endpoints: nodes, namespace: namespace ?? "default", token: file ? tokenIn(file) : text ? () => text : undefined, ...networkOf(options),
-            tryTimeout: tryTimeout ?? 5000, discovery: discovery ?? true, lineage: lineage || env("ONCED_LINEAGE"), traceparent,
+            tryTimeout: tryTimeout ?? 5000, discovery: discovery ?? true, lineage: lineage?.trim() || env("ONCED_LINEAGE"), traceparent,
         }), options.budget ?? 10_000, options.settleTimeout ?? 30_000, warn);
+        if (namespace === "")
+            this.cluster.warn('the namespace is empty, so every call is refused: name one, or leave the option out for "default"');
         if (Object.hasOwn(options, "endpoints"))
             this.cluster.warn("the option endpoints is ignored: they come first, as in onced(endpoints, options)");
         if (typeof options === "string" || Array.isArray(options)) {

@@ -6,7 +6,7 @@ import { bodyText } from "./jsontext.js";
 import { Leader } from "./leader.js";
 import { now, sleep } from "./platform.js";
 import { Protocol, WrongCluster } from "./protocol.js";
-import { NotSent } from "./transport.js";
+import { BadFile, NotSent } from "./transport.js";
 const SHORTEST_TRY = 250; // ms; a try gets at least this, unless the call has less left
 const CONNECT_TIMEOUT = 1000; // ms, if there is another node to try; it doubles with each round
 const FIRST_PAUSE = 50, LONGEST_PAUSE = 2000; // ms; pauses between rounds over all nodes are random, up to these limits
@@ -15,6 +15,10 @@ const LONGEST_PARKED = 20_000; // ms that one call may wait at a node, so that a
 const ASK_TIMEOUT = 1000; // ms that an endpoint has to say whether it leads
 const UNDECIDED = ["idempotency_unavailable", "overloaded", "internal", "wrong_cluster"];
 const NEVER_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "EHOSTUNREACH", "ENETUNREACH", "UND_ERR_CONNECT_TIMEOUT", "EMFILE", "ConnectionRefused"];
+const UNTRUSTED = [
+    "UNABLE_TO_VERIFY_LEAF_SIGNATURE", "UNABLE_TO_GET_ISSUER_CERT_LOCALLY", "SELF_SIGNED_CERT_IN_CHAIN", "DEPTH_ZERO_SELF_SIGNED_CERT",
+    "CERT_SIGNATURE_FAILURE", "CERT_HAS_EXPIRED", "CERT_NOT_YET_VALID", "ERR_TLS_CERT_ALTNAME_INVALID",
+];
 /** The answer did not come from a node. */
 export class Unreadable extends Error {
 }
@@ -29,6 +33,8 @@ class Failures {
         this.strange = 0;
         /** A node may have applied the call. */
         this.unknown = false;
+        /** `last` names a wrong file or certificate, which explains more than a later timeout. */
+        this.misconfigured = false;
     }
     error() {
         // Another cluster at an endpoint says more than the silence of the rest.
@@ -47,7 +53,7 @@ export class Nodes {
         if (open)
             throw new TypeError(`the token is not sent to ${open}, where everybody on the way could read it: use https, or no token`);
         [this.namespace, this.given, this.first] = [namespace, endpoints, endpoints[0]];
-        this.protocol = new Protocol(transport, namespace, lineage);
+        this.protocol = new Protocol(transport, encodeURIComponent(namespace), lineage); // a node says what is wrong with a name
         this.leader = new Leader(this.given, (node) => this.health(node).catch(() => ({ leads: false, took: ASK_TIMEOUT })));
         this.discovery = new Discovery(endpoints, discovery, Boolean(token), (node, path, limit) => this.ask(node, path, limit), (members) => {
             this.leader.listed(members);
@@ -144,12 +150,17 @@ export class Nodes {
             return;
         }
         const { code } = (error.cause ?? error);
-        failures.unknown ||= !(error instanceof NotSent || NEVER_SENT.includes(code ?? ""));
+        const untrusted = UNTRUSTED.includes(code ?? "") && `its certificate is not accepted (${code}): check it, and caFile or ONCED_CA_FILE`;
+        const setting = error instanceof BadFile ? error.message : untrusted;
+        failures.unknown ||= !(error instanceof NotSent || untrusted || NEVER_SENT.includes(code ?? ""));
         if (error instanceof Unreadable && ++failures.strange >= this.discovery.all.length) {
             throw refused("idempotency_unavailable", `no endpoint is a node of onced, check the endpoints: ${error.message}`, { applied: "unknown", cause: error });
         }
+        if (failures.misconfigured && !setting)
+            return;
+        failures.misconfigured = Boolean(setting);
         const aborted = signal?.aborted ? "the call was aborted" : "no answer in time";
-        const why = error.name === "AbortError" ? aborted : code ?? error.message;
+        const why = setting || (error.name === "AbortError" ? aborted : code ?? error.message);
         failures.last = refused("idempotency_unavailable", `no node decided in time; ${node}: ${why}`, { cause: error });
     }
     /** Returns the node for the next try, after a pause if the round is over, or undefined if the call ends. */
@@ -204,13 +215,15 @@ export class Nodes {
     }
 }
 /** Reads an answer that is not a 2xx. */
-function problemOf(node, { status, head, body }) {
+function problemOf(node, { status, head, body, text }) {
     const told = body, after = head.header("Retry-After") ?? "";
     let retryAfter = /^\d+$/.test(after) ? 1000 * Number(after) : Math.max(0, Date.parse(after) - Date.now()) || 0;
     if (told?.code && told.status === status) {
         retryAfter = told.retryAfterMs || retryAfter;
         return refused(told.code, told.detail ?? told.title, { applied: told.applied, retryAfter, record: told.record, key: told.key, verdict: told.verdict });
     }
+    if (status === 400 && text().includes("speaks HTTPS"))
+        throw new Unreadable(`${node} expects TLS: use https://`);
     const strange = `${node} answered ${status} (${head.header("Content-Type")}), and the response is not from an onced node`;
     const code = { 413: "request_too_large", 401: "unauthorized", 403: "forbidden" }[status];
     if (code)

@@ -9,7 +9,8 @@ export const nodeBuffer = () => globalThis.Buffer;
 export const inBrowser = "document" in globalThis || "importScripts" in globalThis;
 /** Reports whether requests may share connections and queues. In edge runtimes each has its own, which end with it. */
 export const isServer = () => typeof process !== "undefined" && Boolean(process.pid) && !("EdgeRuntime" in globalThis) && globalThis.navigator?.userAgent !== "Cloudflare-Workers";
-export const env = (name) => (typeof process === "undefined" ? undefined : process.env?.[name] || undefined);
+/** Returns a variable without the white space around it, such as the line break that ends a secret. */
+export const env = (name) => (typeof process === "undefined" ? undefined : process.env?.[name]?.trim() || undefined);
 let ownName;
 /** Returns who claims a key, for people. */
 export const holder = () => ownName ?? findHolder().then((name) => (ownName = name));

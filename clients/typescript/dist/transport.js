@@ -5,6 +5,12 @@ const UNDICI_CONNECT_TIMEOUT = 12_000; // ms; its default of 10 s, by a coarse t
 /** No byte of the request was sent. */
 export class NotSent extends Error {
 }
+/** A file of the client's settings cannot be used. */
+export class BadFile extends NotSent {
+    constructor(what, cause) {
+        super(`${what} cannot be used: ${cause.message}`, { cause });
+    }
+}
 export const aborted = () => Object.assign(new Error("the request was aborted"), { name: "AbortError" });
 export const noConnection = (timeout) => new NotSent(`no connection within ${timeout} ms`);
 let decoder;

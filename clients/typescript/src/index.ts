@@ -18,7 +18,7 @@ import { Nodes } from "./nodes.js";
 import { Fetch, env, merged, now } from "./platform.js";
 import { askOnce } from "./probe.js";
 import { Concrete, Recorded, checkWork, resultOf } from "./result.js";
-import { tokenIn } from "./token.js";
+import { tokenIn, tokenOf } from "./token.js";
 import { Database, Isolation, Transaction } from "./tx.js";
 import { Orm, TransactionOf, adapt } from "./txadapters.js";
 import type { Connection, Pool } from "./txpg.js";
@@ -140,13 +140,14 @@ export class Client {
   constructor(endpoints?: Endpoints, options: Options = {}) {
     const warn = warnings(), nodes = configuredEndpoints(endpoints, warn);
     const given = options.token !== undefined || options.tokenFile !== undefined;
-    const text = options.token ?? (given ? undefined : env("ONCED_TOKEN"));
+    const text = tokenOf((options.token ?? (given ? undefined : env("ONCED_TOKEN"))) || "");
     const file = text ? undefined : options.tokenFile ?? (given ? undefined : env("ONCED_TOKEN_FILE"));
     const { namespace, tryTimeout, discovery, lineage, traceparent } = options;
     this.cluster = new Cluster(new Nodes({
       endpoints: nodes, namespace: namespace ?? "default", token: file ? tokenIn(file) : text ? () => text : undefined, ...networkOf(options),
-      tryTimeout: tryTimeout ?? 5000, discovery: discovery ?? true, lineage: lineage || env("ONCED_LINEAGE"), traceparent,
+      tryTimeout: tryTimeout ?? 5000, discovery: discovery ?? true, lineage: lineage?.trim() || env("ONCED_LINEAGE"), traceparent,
     }), options.budget ?? 10_000, options.settleTimeout ?? 30_000, warn);
+    if (namespace === "") this.cluster.warn('the namespace is empty, so every call is refused: name one, or leave the option out for "default"');
     if (Object.hasOwn(options, "endpoints")) this.cluster.warn("the option endpoints is ignored: they come first, as in onced(endpoints, options)");
     if (typeof options === "string" || Array.isArray(options)) {
       this.cluster.warn('the second argument is ignored, because it is no object of options: write onced([first, second], { namespace: "shop" })');

@@ -1,6 +1,6 @@
 // Sends requests with node:http and node:https, for what fetch cannot do: use given certificates, and ignore a proxy.
 import { node, now } from "./platform.js";
-import { HttpResponse, Transport, aborted, bodyOf, noConnection } from "./transport.js";
+import { BadFile, HttpResponse, Transport, aborted, bodyOf, noConnection } from "./transport.js";
 
 const RECHECK = 1000; // ms after which the files are looked at again
 /** If a name has several addresses, the next one is tried after 250 ms. Idle connections are closed before a balancer does it. */
@@ -43,6 +43,7 @@ export function httpsWith(caFile?: string, certificate?: string): Transport {
       const cert = certificate && (await fs.readFile(certificate));
       const key = certificate && (await fs.readFile(certificate.replace(/\.[^./\\]*$/, ".key")).catch(() => cert));
       const ca = caFile && (await fs.readFile(caFile));
+      if (ca && !ca.includes("CERTIFICATE-----")) throw new Error(`${caFile} has no certificate in PEM format`); // Node would ignore it
       const module = await node("https"), { createSecureContext } = await node("tls");
       made = { stamp, module, agent: new module.Agent({ ...POOL, secureContext: createSecureContext({ ca: ca || undefined, cert, key }) }) };
     }
@@ -51,7 +52,7 @@ export function httpsWith(caFile?: string, certificate?: string): Transport {
   return throughPool("secureConnect", () => {
     if (!latest || now() - checked >= RECHECK) {
       checked = Infinity; // calls that start together share one check, and so one pool
-      latest = check();
+      latest = check().catch((e) => Promise.reject(new BadFile("the CA file or the client certificate", e)));
       latest.then(() => (checked = now()), () => (latest = undefined));
     }
     return latest;

@@ -23,7 +23,8 @@ export const inBrowser = "document" in globalThis || "importScripts" in globalTh
 export const isServer = (): boolean =>
   typeof process !== "undefined" && Boolean(process.pid) && !("EdgeRuntime" in globalThis) && globalThis.navigator?.userAgent !== "Cloudflare-Workers";
 
-export const env = (name: string): string | undefined => (typeof process === "undefined" ? undefined : process.env?.[name] || undefined);
+/** Returns a variable without the white space around it, such as the line break that ends a secret. */
+export const env = (name: string): string | undefined => (typeof process === "undefined" ? undefined : process.env?.[name]?.trim() || undefined);
 
 let ownName: string | undefined;
 

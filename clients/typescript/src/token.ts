@@ -1,19 +1,29 @@
-// The API token in a file.
+// The API token, as a text or in a file.
 import { node, now } from "./platform.js";
+import { BadFile } from "./transport.js";
 
 const REREAD = 5000; // ms
+
+/** Returns the token without the white space around it. */
+export function tokenOf(text: string): string {
+  const token = text.trim();
+  if (/[^ -~]/.test(token)) throw new TypeError("the token has a character that tokens do not have: an API token is one line of printable ASCII");
+  return token;
+}
 
 /** Returns a function that reads the token every few seconds, and with `anew` at once. Concurrent calls share one read. */
 export function tokenIn(file: string): (anew: boolean) => string | undefined | Promise<string | undefined> {
   let text: string | undefined, readAt = -Infinity, reading: Promise<string | undefined> | undefined;
   async function read(): Promise<string | undefined> {
     const { readFile } = await node("fs/promises");
-    // If the file cannot be read, for example because it is being replaced, use the previous token.
-    const bytes: Uint8Array | undefined = await readFile(file).catch((e: unknown) => {
-      if (text === undefined) throw e;
-    });
-    const encoding = bytes?.[0] === 0xff ? "utf-16le" : bytes?.[0] === 0xfe ? "utf-16be" : "utf-8"; // by the byte order mark
-    text = (bytes && new TextDecoder(encoding).decode(bytes).trim()) || text;
+    try {
+      const bytes: Uint8Array = await readFile(file);
+      const encoding = bytes[0] === 0xff ? "utf-16le" : bytes[0] === 0xfe ? "utf-16be" : "utf-8"; // by the byte order mark
+      text = tokenOf(new TextDecoder(encoding).decode(bytes)) || text;
+    } catch (e) {
+      // If the file cannot be read, for example because it is being replaced, use the previous token.
+      if (text === undefined) throw new BadFile(`the token's file ${file}`, e);
+    }
     readAt = now();
     return text;
   }

@@ -32,6 +32,13 @@ export type Transport = (request: HttpRequest) => InFlight<HttpResponse>;
 /** No byte of the request was sent. */
 export class NotSent extends Error {}
 
+/** A file of the client's settings cannot be used. */
+export class BadFile extends NotSent {
+  constructor(what: string, cause: unknown) {
+    super(`${what} cannot be used: ${(cause as Error).message}`, { cause });
+  }
+}
+
 export const aborted = (): Error => Object.assign(new Error("the request was aborted"), { name: "AbortError" });
 
 export const noConnection = (timeout: number): Error => new NotSent(`no connection within ${timeout} ms`);

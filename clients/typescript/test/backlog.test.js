@@ -27,6 +27,16 @@ async function inOutage(cluster, client, key, work) {
   return error;
 }
 
+test("an attempt that has lost its key is not told to record again", async () => {
+  const cluster = new Cluster(), client = cluster.client();
+  const error = await client.once({ key: newKey() }, async ({ key, token }) => {
+    cluster.advance("1h");
+    await client.resolve(key, token, "failed", { actor: "operator", reason: "a test" });
+  }).catch((e) => e);
+  assert.ok(error instanceof Unrecorded, error);
+  assert.match(error.message, /can no longer record it/);
+});
+
 test("results and failures are recorded when the cluster is back, and releases are not kept", async () => {
   const cluster = new Cluster(), client = cluster.client({ settleTimeout: 20 });
   await inOutage(cluster, client, "given-back", throws(new NotStarted()));

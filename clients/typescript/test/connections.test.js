@@ -20,7 +20,7 @@ test("calls share one pool and one TLS context, until the certificates change", 
   let now = 0;
   t.mock.method(performance, "now", () => now);
   const send = httpsWith(file), call = () => send({ base: "https://onced.test", path: "/" }).response;
-  await assert.rejects(call(), { code: "ENOENT" });
+  await assert.rejects(call(), /ENOENT.*ca\.crt/);
   await writeFile(file, rootCertificates[0]);
   for (const [changed, pools] of [[1, 1], [1, 1], [2, 2]]) {
     now += 1000;

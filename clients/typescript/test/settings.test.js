@@ -60,3 +60,61 @@ test("a token file may have a byte order mark", async (t) => {
     assert.deepEqual([...sent], ["Bearer secret"]);
   }
 });
+
+/** Returns a fetch for an in-memory cluster that notes the values of a header. */
+function noting(name, sent, cluster = new Cluster()) {
+  return (url, init) => {
+    sent.add(init.headers[name]);
+    return cluster.fetch(url, init);
+  };
+}
+
+test("a token or a lineage may end with a line break", async (t) => {
+  for (const [option, header, want] of [["token", "Authorization", "Bearer dev"], ["lineage", "Onced-Lineage", "dev"]]) {
+    const sent = new Set(), variable = `ONCED_${option.toUpperCase()}`, before = process.env[variable] ?? "";
+    t.after(() => (process.env[variable] = before));
+    process.env[variable] = "dev\n";
+    for (const given of [{}, { [option]: " dev\r\n" }]) {
+      await onced("https://onced.test", { ...given, fetch: noting(header, sent), discovery: false }).once({ key: "order-0001" }, () => 1);
+    }
+    assert.deepEqual([...sent], [want]);
+  }
+  assert.throws(() => onced(A, { token: "one\ntwo" }), /^TypeError: the token has a character/);
+});
+
+test("a file that cannot be used is named, and nothing counts as sent", async (t) => {
+  const dir = await mkdtemp(`${tmpdir()}/onced-`), said = warnings(t);
+  t.after(() => rm(dir, { recursive: true }));
+  await writeFile(`${dir}/notes`, "one\ntwo\n");
+  for (const option of ["tokenFile", "caFile"]) {
+    for (const file of [`${dir}/missing`, `${dir}/notes`]) {
+      const client = onced("https://127.0.0.1:22001", { [option]: file, budget: 100 });
+      let error; // on a busy machine the time can end while the file is read
+      for (let tries = 0; tries < 100 && error?.applied !== "no"; tries++) error = await client.get("order-0001").catch((e) => e);
+      assert.ok(error.message.includes(file), error.message);
+      assert.equal(error.applied, "no");
+    }
+  }
+  assert.deepEqual(said, []);
+});
+
+test("a certificate that is not accepted explains more than a later failure", async () => {
+  const fetch = async (url) => {
+    throw new TypeError("fetch failed", { cause: { code: url.startsWith(A) ? "CERT_HAS_EXPIRED" : "ECONNREFUSED" } });
+  };
+  await assert.rejects(onced([A, B], { fetch, budget: 50 }).once({ key: "order-0001" }, never), { applied: "no", message: /CERT_HAS_EXPIRED.*ONCED_CA_FILE/ });
+});
+
+test("a node that expects TLS is named", async () => {
+  const fetch = async () => new Response("This port speaks HTTPS: write https:// for http://\n", { status: 400 });
+  await assert.rejects(onced(A, { fetch }).get("order-0001"), /22001 expects TLS: use https:/);
+});
+
+test("a namespace stays one segment of the path", async (t) => {
+  const said = warnings(t), urls = [];
+  const fetch = async (url) => (urls.push(url), Response.json({ status: 400, code: "invalid_request" }, { status: 400 }));
+  await assert.rejects(onced(A, { fetch, namespace: "a b/../shop?" }).once({ key: "order-0001" }, never), { code: "invalid_request" });
+  assert.deepEqual(urls, [`${A}/v1/namespaces/a%20b%2F..%2Fshop%3F/reserve`]);
+  onced(A, { namespace: "" });
+  assert.match(said.join(), /namespace is empty/);
+});

@@ -50,13 +50,15 @@ class Client {
     constructor(endpoints, options = {}) {
         const warn = (0, warnings_js_1.warnings)(), nodes = (0, endpoints_js_1.configuredEndpoints)(endpoints, warn);
         const given = options.token !== undefined || options.tokenFile !== undefined;
-        const text = options.token ?? (given ? undefined : (0, platform_js_1.env)("ONCED_TOKEN"));
+        const text = (0, token_js_1.tokenOf)((options.token ?? (given ? undefined : (0, platform_js_1.env)("ONCED_TOKEN"))) || "");
         const file = text ? undefined : options.tokenFile ?? (given ? undefined : (0, platform_js_1.env)("ONCED_TOKEN_FILE"));
         const { namespace, tryTimeout, discovery, lineage, traceparent } = options;
         this.cluster = new cluster_js_1.Cluster(new nodes_js_1.Nodes({
             endpoints: nodes, namespace: namespace ?? "default", token: file ? (0, token_js_1.tokenIn)(file) : text ? () => text : undefined, ...(0, network_js_1.networkOf)(options),
-            tryTimeout: tryTimeout ?? 5000, discovery: discovery ?? true, lineage: lineage || (0, platform_js_1.env)("ONCED_LINEAGE"), traceparent,
+            tryTimeout: tryTimeout ?? 5000, discovery: discovery ?? true, lineage: lineage?.trim() || (0, platform_js_1.env)("ONCED_LINEAGE"), traceparent,
         }), options.budget ?? 10_000, options.settleTimeout ?? 30_000, warn);
+        if (namespace === "")
+            this.cluster.warn('the namespace is empty, so every call is refused: name one, or leave the option out for "default"');
         if (Object.hasOwn(options, "endpoints"))
             this.cluster.warn("the option endpoints is ignored: they come first, as in onced(endpoints, options)");
         if (typeof options === "string" || Array.isArray(options)) {

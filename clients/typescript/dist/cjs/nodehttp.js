@@ -24,6 +24,8 @@ function httpsWith(caFile, certificate) {
             const cert = certificate && (await fs.readFile(certificate));
             const key = certificate && (await fs.readFile(certificate.replace(/\.[^./\\]*$/, ".key")).catch(() => cert));
             const ca = caFile && (await fs.readFile(caFile));
+            if (ca && !ca.includes("CERTIFICATE-----"))
+                throw new Error(`${caFile} has no certificate in PEM format`); // Node would ignore it
             const module = await (0, platform_js_1.node)("https"), { createSecureContext } = await (0, platform_js_1.node)("tls");
             made = { stamp, module, agent: new module.Agent({ ...POOL, secureContext: createSecureContext({ ca: ca || undefined, cert, key }) }) };
         }
@@ -32,7 +34,7 @@ function httpsWith(caFile, certificate) {
     return throughPool("secureConnect", () => {
         if (!latest || (0, platform_js_1.now)() - checked >= RECHECK) {
             checked = Infinity; // calls that start together share one check, and so one pool
-            latest = check();
+            latest = check().catch((e) => Promise.reject(new transport_js_1.BadFile("the CA file or the client certificate", e)));
             latest.then(() => (checked = (0, platform_js_1.now)()), () => (latest = undefined));
         }
         return latest;

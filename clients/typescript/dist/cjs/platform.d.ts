@@ -13,6 +13,7 @@ export declare const nodeBuffer: () => Buffers | undefined;
 export declare const inBrowser: boolean;
 /** Reports whether requests may share connections and queues. In edge runtimes each has its own, which end with it. */
 export declare const isServer: () => boolean;
+/** Returns a variable without the white space around it, such as the line break that ends a secret. */
 export declare const env: (name: string) => string | undefined;
 /** Returns who claims a key, for people. */
 export declare const holder: () => string | Promise<string>;

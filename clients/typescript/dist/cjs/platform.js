@@ -23,7 +23,8 @@ exports.inBrowser = "document" in globalThis || "importScripts" in globalThis;
 /** Reports whether requests may share connections and queues. In edge runtimes each has its own, which end with it. */
 const isServer = () => typeof process !== "undefined" && Boolean(process.pid) && !("EdgeRuntime" in globalThis) && globalThis.navigator?.userAgent !== "Cloudflare-Workers";
 exports.isServer = isServer;
-const env = (name) => (typeof process === "undefined" ? undefined : process.env?.[name] || undefined);
+/** Returns a variable without the white space around it, such as the line break that ends a secret. */
+const env = (name) => (typeof process === "undefined" ? undefined : process.env?.[name]?.trim() || undefined);
 exports.env = env;
 let ownName;
 /** Returns who claims a key, for people. */

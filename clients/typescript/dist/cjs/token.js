@@ -1,21 +1,33 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
+exports.tokenOf = tokenOf;
 exports.tokenIn = tokenIn;
-// The API token in a file.
+// The API token, as a text or in a file.
 const platform_js_1 = require("./platform.js");
+const transport_js_1 = require("./transport.js");
 const REREAD = 5000; // ms
+/** Returns the token without the white space around it. */
+function tokenOf(text) {
+    const token = text.trim();
+    if (/[^ -~]/.test(token))
+        throw new TypeError("the token has a character that tokens do not have: an API token is one line of printable ASCII");
+    return token;
+}
 /** Returns a function that reads the token every few seconds, and with `anew` at once. Concurrent calls share one read. */
 function tokenIn(file) {
     let text, readAt = -Infinity, reading;
     async function read() {
         const { readFile } = await (0, platform_js_1.node)("fs/promises");
-        // If the file cannot be read, for example because it is being replaced, use the previous token.
-        const bytes = await readFile(file).catch((e) => {
+        try {
+            const bytes = await readFile(file);
+            const encoding = bytes[0] === 0xff ? "utf-16le" : bytes[0] === 0xfe ? "utf-16be" : "utf-8"; // by the byte order mark
+            text = tokenOf(new TextDecoder(encoding).decode(bytes)) || text;
+        }
+        catch (e) {
+            // If the file cannot be read, for example because it is being replaced, use the previous token.
             if (text === undefined)
-                throw e;
-        });
-        const encoding = bytes?.[0] === 0xff ? "utf-16le" : bytes?.[0] === 0xfe ? "utf-16be" : "utf-8"; // by the byte order mark
-        text = (bytes && new TextDecoder(encoding).decode(bytes).trim()) || text;
+                throw new transport_js_1.BadFile(`the token's file ${file}`, e);
+        }
         readAt = (0, platform_js_1.now)();
         return text;
     }

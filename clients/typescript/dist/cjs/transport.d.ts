@@ -23,6 +23,10 @@ export type Transport = (request: HttpRequest) => InFlight<HttpResponse>;
 /** No byte of the request was sent. */
 export declare class NotSent extends Error {
 }
+/** A file of the client's settings cannot be used. */
+export declare class BadFile extends NotSent {
+    constructor(what: string, cause: unknown);
+}
 export declare const aborted: () => Error;
 export declare const noConnection: (timeout: number) => Error;
 export declare const bodyOf: (parts: Uint8Array[]) => string;

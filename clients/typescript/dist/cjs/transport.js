@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.throughFetch = exports.stillConnecting = exports.bodyOf = exports.noConnection = exports.aborted = exports.NotSent = void 0;
+exports.throughFetch = exports.stillConnecting = exports.bodyOf = exports.noConnection = exports.aborted = exports.BadFile = exports.NotSent = void 0;
 exports.globalDispatcher = globalDispatcher;
 exports.obeysProxyVariables = obeysProxyVariables;
 exports.throughDispatcher = throughDispatcher;
@@ -12,6 +12,13 @@ const UNDICI_CONNECT_TIMEOUT = 12_000; // ms; its default of 10 s, by a coarse t
 class NotSent extends Error {
 }
 exports.NotSent = NotSent;
+/** A file of the client's settings cannot be used. */
+class BadFile extends NotSent {
+    constructor(what, cause) {
+        super(`${what} cannot be used: ${cause.message}`, { cause });
+    }
+}
+exports.BadFile = BadFile;
 const aborted = () => Object.assign(new Error("the request was aborted"), { name: "AbortError" });
 exports.aborted = aborted;
 const noConnection = (timeout) => new NotSent(`no connection within ${timeout} ms`);
