@@ -194,7 +194,7 @@ func (a *app) problemHint(p *apicall.Refusal, c called) string {
 	case idem.CodeForbidden:
 		return "use an API token with the required role and namespace; an admin can list them: onced token ls"
 	case idem.CodeQuorumAtRisk:
-		return "restart the unreachable nodes, or remove one that is permanently lost: onced node remove NODE"
+		return "bring back the nodes that are unreachable or drained (onced node ls), or remove one that is permanently lost: onced node remove NODE"
 	case idem.CodeNodeNotFound, idem.CodeNodeConflict:
 		return "see: onced node ls"
 	case idem.CodeCredentialNotFound:

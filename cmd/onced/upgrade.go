@@ -88,7 +88,7 @@ func upgradeLine(u idem.Upgrade) string {
 		line += ": " + u.Detail
 	}
 	if u.RisesAt != "" {
-		line += " (by itself at " + u.RisesAt + ")"
+		line += ". The level rises by itself at " + u.RisesAt
 	}
 	if u.Held {
 		line += " (held)"
