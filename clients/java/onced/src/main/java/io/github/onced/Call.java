@@ -1,6 +1,10 @@
 package io.github.onced;
 
 import java.time.Duration;
+import java.util.Map;
+import java.util.Objects;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.regex.Pattern;
 
 /**
@@ -13,6 +17,27 @@ import java.util.regex.Pattern;
 public final class Call {
     private static final Pattern OPERATION = Pattern.compile("[ -~]{0,128}");
 
+    /**
+     * One delivery of a message. Within it a key stands for one piece of work, so a second call with the key is refused
+     * with the code "key_used_twice", unless the first one has thrown. As a replay, its work would be skipped unseen.
+     */
+    public static final class Delivery {
+        private final Map<String, CompletableFuture<?>> outcomes = new ConcurrentHashMap<>();
+
+        /** Begins a delivery. A message that is delivered again needs a new one. */
+        public Delivery() {}
+
+        void admit(String key, CompletableFuture<?> outcome) {
+            if (outcomes.merge(key, outcome, (first, next) -> first.isCompletedExceptionally() ? next : first)
+                    != outcome) {
+                String detail =
+                        "an earlier call for this delivery had the same key, so this call's work would be skipped."
+                                + " Make one guarded call for a message, and nest steps with keys of their own inside it";
+                throw new Refused(new Refused.Problem("key_used_twice", key, detail, Duration.ZERO, null, false), null);
+            }
+        }
+    }
+
     final String key;
     final String operation;
     final Object request;
@@ -20,6 +45,7 @@ public final class Call {
     final Duration lease;
     final Duration wait;
     final Duration redriveFor;
+    final Delivery delivery;
 
     private Call(
             String key,
@@ -28,7 +54,8 @@ public final class Call {
             Duration ttl,
             Duration lease,
             Duration wait,
-            Duration redriveFor) {
+            Duration redriveFor,
+            Delivery delivery) {
         this.key = key;
         this.operation = operation;
         this.request = request;
@@ -36,6 +63,7 @@ public final class Call {
         this.lease = lease;
         this.wait = wait;
         this.redriveFor = redriveFor;
+        this.delivery = delivery;
     }
 
     /**
@@ -45,7 +73,7 @@ public final class Call {
      * @throws IllegalArgumentException if a part is null, empty, or an object's default text
      */
     public static Call key(Object... parts) {
-        return new Call(Keys.of(parts), null, null, null, null, Duration.ZERO, null);
+        return new Call(Keys.of(parts), null, null, null, null, Duration.ZERO, null, null);
     }
 
     /** Returns the key as it is stored. */
@@ -59,27 +87,27 @@ public final class Call {
             throw new IllegalArgumentException(
                     "an operation has at most 128 printable ASCII characters, unlike " + operation);
         }
-        return new Call(key, operation, request, ttl, lease, wait, redriveFor);
+        return new Call(key, operation, request, ttl, lease, wait, redriveFor, delivery);
     }
 
     /** Says what the caller wants done. The same key with another request is a {@link Conflict}. */
     public Call request(Object request) {
-        return new Call(key, operation, request, ttl, lease, wait, redriveFor);
+        return new Call(key, operation, request, ttl, lease, wait, redriveFor, delivery);
     }
 
     /** Sets how long the outcome is replayed. The default is set in the namespace. */
     public Call ttl(Duration ttl) {
-        return new Call(key, operation, request, atLeast(1, "ttl", ttl), lease, wait, redriveFor);
+        return new Call(key, operation, request, atLeast(1, "ttl", ttl), lease, wait, redriveFor, delivery);
     }
 
     /** Sets how long the key stays claimed if this program dies. The default is set in the namespace. */
     public Call lease(Duration lease) {
-        return new Call(key, operation, request, ttl, atLeast(1, "lease", lease), wait, redriveFor);
+        return new Call(key, operation, request, ttl, atLeast(1, "lease", lease), wait, redriveFor, delivery);
     }
 
     /** Sets how long to wait for the outcome if another call is doing the work. By default it is {@link InFlight} at once. */
     public Call waitFor(Duration wait) {
-        return new Call(key, operation, request, ttl, lease, atLeast(0, "waitFor", wait), redriveFor);
+        return new Call(key, operation, request, ttl, lease, atLeast(0, "waitFor", wait), redriveFor, delivery);
     }
 
     /**
@@ -88,7 +116,13 @@ public final class Call {
      * Otherwise the effect can happen twice.
      */
     public Call redriveFor(Duration window) {
-        return new Call(key, operation, request, ttl, lease, wait, atLeast(1000, "redriveFor", window));
+        return new Call(key, operation, request, ttl, lease, wait, atLeast(1000, "redriveFor", window), delivery);
+    }
+
+    /** Makes this a call of that delivery. {@code KafkaCall} does so for a record. */
+    public Call within(Delivery delivery) {
+        Objects.requireNonNull(delivery, "the delivery is null");
+        return new Call(key, operation, request, ttl, lease, wait, redriveFor, delivery);
     }
 
     static Duration atLeast(long millis, String name, Duration d) {

@@ -144,10 +144,15 @@ public final class Onced implements AutoCloseable {
         Objects.requireNonNull(work, "the work is null");
         Lazy.check(Objects.requireNonNull(type, "the result's type is null").type());
         Run run = new Run(loop, results, call, new Claim(cluster, call, codec), type.type(), work);
+        if (call.delivery != null) {
+            call.delivery.admit(call.key, run.outcome);
+        }
         calls.incrementAndGet();
         if (closed.get()) {
             calls.decrementAndGet();
-            throw new IllegalStateException("the onced client is closed");
+            IllegalStateException refusal = new IllegalStateException("the onced client is closed");
+            run.outcome.completeExceptionally(refusal);
+            throw refusal;
         }
         return run;
     }

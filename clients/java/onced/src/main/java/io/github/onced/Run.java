@@ -55,7 +55,9 @@ final class Run {
         blocking = true;
         steps = queue::add;
         if (Thread.currentThread().isInterrupted()) {
-            throw cancelled(new InterruptedException());
+            NotStarted none = cancelled(new InterruptedException());
+            outcome.completeExceptionally(none);
+            throw none;
         }
         start();
         boolean interrupted = false;

@@ -67,6 +67,33 @@ class OnceTest {
     }
 
     @Test
+    void aDeliveryHasOneCallForAKey() {
+        Call first =
+                call.within(new Call.Delivery()).request(1).operation("pay").ttl(Duration.ofHours(1));
+        fails(NotStarted.class, first, new NotStarted());
+        Thread.currentThread().interrupt();
+        assertThrows(NotStarted.class, () -> onced.once(first, Integer.class, count));
+        assertTrue(Thread.interrupted());
+
+        CompletableFuture<Integer> work = new CompletableFuture<>();
+        CompletableFuture<Integer> running = onced.onceAsync(first, Integer.class, attempt -> work);
+        assertEquals(
+                "key_used_twice",
+                assertThrows(Refused.class, () -> onced.once(first, Integer.class, count))
+                        .code());
+        work.complete(7);
+        running.join();
+        Call changed = first.lease(Duration.ofMinutes(1)).waitFor(Duration.ZERO).redriveFor(Duration.ofHours(1));
+        assertEquals(
+                "key_used_twice",
+                assertThrows(Refused.class, () -> onced.once(changed, Integer.class, count))
+                        .code());
+
+        assertEquals(7, onced.once(first.within(new Call.Delivery()), Integer.class, count));
+        assertEquals(0, runs.get());
+    }
+
+    @Test
     void runsOnceInTheCallersThread() {
         Thread caller = Thread.currentThread();
         assertEquals(1, onced.once(call.request(10), Integer.class, attempt -> {

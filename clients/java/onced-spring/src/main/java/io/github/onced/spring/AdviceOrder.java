@@ -1,16 +1,28 @@
 package io.github.onced.spring;
 
 import java.util.List;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.stream.Stream;
+import org.apache.commons.logging.Log;
+import org.apache.commons.logging.LogFactory;
 import org.springframework.aop.Advisor;
+import org.springframework.aop.PointcutAdvisor;
+import org.springframework.aop.aspectj.AspectJPrecedenceInformation;
 import org.springframework.aop.framework.Advised;
 import org.springframework.aop.support.DefaultPointcutAdvisor;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 
 /**
- * Keeps {@link Once} outside a transaction, and inside retries and validation. An order number cannot do that: Spring
- * Retry's is next to that of transactions. As a post-processor without an order, this sees the finished proxy.
+ * Keeps {@link Once} outside a transaction, and inside retries, validation and security. An order number cannot do
+ * that: Spring Retry's is next to that of transactions. As a post-processor without an order, this sees the finished
+ * proxy.
  */
 final class AdviceOrder implements BeanPostProcessor {
+    private static final Log LOG = LogFactory.getLog(Once.class);
+
+    private final Set<String> warned = ConcurrentHashMap.newKeySet(); // a prototype comes here again and again
+
     /** Adds the advisor right before that of transactions, or else last. */
     static void insert(Advised proxy, OnceAdvisor once) {
         if (proxy.indexOf((Advisor) once) >= 0) { // one object under two names
@@ -37,24 +49,44 @@ final class AdviceOrder implements BeanPostProcessor {
         return bean;
     }
 
-    private static void check(Advised proxy, OnceAdvisor once, Advisor inner) {
+    private void check(Advised proxy, OnceAdvisor once, Advisor inner) {
         if (is(inner, "Retry") && once.hasAnnotation("Retryable")) {
             throw OnceAdvisor.misuse(
                     once.method,
                     "@Retryable would repeat the method under one claim: "
                             + "give retries a lower order than transactions");
         }
-        if (is(inner, "MethodValidationInterceptor")) { // or a bad argument would leave the key uncertain
-            proxy.addAdvisor(proxy.indexOf((Advisor) once), new DefaultPointcutAdvisor(once, inner.getAdvice()));
+        if (!(inner instanceof PointcutAdvisor advisor)
+                || inner instanceof OnceAdvisor
+                || !once.isIn(advisor.getPointcut())) {
+            return;
         }
+        if (is(inner, "MethodValidationInterceptor") || isSecurity(inner)) {
+            // These run outside as well. Or a replay would be unchecked, and a refusal would leave the key uncertain.
+            proxy.addAdvisor(proxy.indexOf((Advisor) once), new DefaultPointcutAdvisor(once, inner.getAdvice()));
+        } else if (Stream.of("TransactionInterceptor", "ExceptionTranslationInterceptor", "Retry")
+                .noneMatch(name -> is(inner, name))) {
+            String name = inner instanceof AspectJPrecedenceInformation aspect
+                    ? "the aspect '" + aspect.getAspectName() + "'"
+                    : inner.getAdvice().getClass().getName();
+            String warning = OnceAdvisor.name(once.method) + ": " + name + " runs inside it, so a replay skips that."
+                    + " If it must see every call, as a check of permissions must, give it a lower order than transactions";
+            if (warned.add(warning)) {
+                LOG.warn(warning);
+            }
+        }
+    }
+
+    private static boolean isSecurity(Advisor advisor) {
+        return classes(advisor).anyMatch(type -> type.getName().startsWith("org.springframework.security."));
     }
 
     /** It goes by names, because the application need not have these libraries. */
     private static boolean is(Advisor advisor, String name) {
-        Class<?> type = advisor.getAdvice().getClass();
-        while (type != null && !type.getSimpleName().contains(name)) {
-            type = type.getSuperclass();
-        }
-        return type != null;
+        return classes(advisor).anyMatch(type -> type.getSimpleName().contains(name));
+    }
+
+    private static Stream<Class<?>> classes(Advisor advisor) {
+        return Stream.iterate(advisor.getAdvice().getClass(), type -> type != null, Class::getSuperclass);
     }
 }

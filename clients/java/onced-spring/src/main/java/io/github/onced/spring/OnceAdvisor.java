@@ -96,6 +96,17 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
                 .anyMatch(annotation -> annotation.getType().getSimpleName().equals(simpleName));
     }
 
+    /** Returns whether other advice applies to this method too, be it called on the class or on an interface. */
+    boolean isIn(Pointcut pointcut) {
+        return pointcut.getClassFilter().matches(type)
+                && Stream.concat(
+                                Stream.of(method),
+                                ClassUtils.getAllInterfacesForClassAsSet(type).stream()
+                                        .flatMap(face -> Arrays.stream(face.getMethods()))
+                                        .filter(m -> matches(m, type)))
+                        .anyMatch(called -> pointcut.getMethodMatcher().matches(called, type));
+    }
+
     /** Finds the client and the transaction manager, which do not exist yet when the proxy is made. */
     void prepare() {
         try {

@@ -31,6 +31,7 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.BiFunction;
+import java.util.function.Supplier;
 import java.util.stream.Collectors;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
@@ -360,6 +361,61 @@ class OnceTest {
         BiFunction<Careful, String, Receipt> unbound() {
             return Careful::charge;
         }
+
+        class Inner {
+            Receipt byField() {
+                return self.charge("careful-1");
+            }
+        }
+
+        class OfTheProxy {
+            Receipt go() {
+                return charge("careful-1");
+            }
+        }
+
+        record Holder(Careful bean) {
+            Receipt go() {
+                return bean.charge("careful-1");
+            }
+        }
+
+        static class Changing {
+            Careful bean;
+
+            Changing(Careful first) {
+                bean = first;
+            }
+
+            void set(Careful next) {
+                bean = next;
+            }
+
+            Receipt go() {
+                return bean.charge("careful-1");
+            }
+        }
+
+        Changing changing() {
+            return new Changing(this);
+        }
+
+        List<Receipt> byNestedClasses() {
+            Careful proxy = self;
+            Supplier<Receipt> captured = new Supplier<>() {
+                @Override
+                public Receipt get() {
+                    return proxy.charge("careful-1");
+                }
+            };
+            Changing changing = changing();
+            changing.set(proxy);
+            return List.of(new Inner().byField(), new Holder(proxy).go(), captured.get(), changing.go());
+        }
+
+        Receipt byInnerClassOfTheProxy() {
+            return self.new OfTheProxy().go();
+        }
     }
 
     @Test
@@ -368,6 +424,7 @@ class OnceTest {
             Careful bean = other.getBean(Careful.class);
             assertThat(List.of(bean.byOverload(), bean.byProvider(), bean.byReference(), bean.byArgument(bean)))
                     .containsOnly(bean.unbound().apply(bean, "careful-1"));
+            assertThat(bean.byNestedClasses()).containsOnly(bean.byInnerClassOfTheProxy());
             assertThat(runs).hasValue(1);
         }
     }
@@ -417,8 +474,9 @@ class OnceTest {
     @Test
     void itNeedsNeitherTransactionsNorJackson3() throws Exception {
         String path = Arrays.stream(System.getProperty("java.class.path").split(File.pathSeparator))
-                .filter(jar -> !jar.matches(".*(spring-(tx|jdbc|orm|data|retry|kafka)|tools.jackson|aspectj|mockito|"
-                        + "spring-boot-(jdbc|jpa|sql|data|hibernate|jackson|transaction|persistence|kafka)).*"))
+                .filter(jar ->
+                        !jar.matches(".*(spring-(tx|jdbc|orm|data|retry|kafka|security)|tools.jackson|aspectj|mockito|"
+                                + "spring-boot-(jdbc|jpa|sql|data|hibernate|jackson|transaction|persistence|kafka)).*"))
                 .collect(Collectors.joining(File.pathSeparator));
         String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
         Process process = new ProcessBuilder(

@@ -11,6 +11,8 @@ import java.lang.reflect.Proxy;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Consumer;
+import java.util.function.Supplier;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
@@ -81,6 +83,88 @@ class StartTest {
     static class ByReference extends Good {
         void payAll(List<String> ids) {
             ids.forEach(this::pay);
+        }
+    }
+
+    static class InInnerClass extends Good {
+        class Job {
+            void go() {
+                pay("a");
+            }
+        }
+
+        void later(InInnerClass another) {
+            new Job().go();
+        }
+    }
+
+    static class InAnonymousClasses extends Good {
+        Supplier<Consumer<String>> later() {
+            return new Supplier<>() {
+                @Override
+                public Consumer<String> get() {
+                    return new Consumer<>() {
+                        @Override
+                        public void accept(String id) {
+                            List.of(id).forEach(InAnonymousClasses.this::pay);
+                        }
+                    };
+                }
+            };
+        }
+    }
+
+    static class InInnerField extends Good {
+        final Job job = new Job();
+
+        class Job {
+            final Runnable task = () -> pay("a");
+        }
+    }
+
+    static class InInnerConstructor extends Good {
+        class Job {
+            Job() {
+                pay("a");
+            }
+        }
+
+        void later(InInnerConstructor another) {
+            new Job();
+        }
+    }
+
+    static class InHeldLambda extends Good {
+        final Holder holder = new Holder(this);
+
+        static class Holder {
+            final Runnable task;
+
+            Holder(InHeldLambda bean) {
+                task = () -> bean.pay("a");
+            }
+        }
+    }
+
+    static class InRecord extends Good {
+        record Job(String id, InRecord bean) {
+            void go() {
+                bean.pay(id);
+            }
+        }
+
+        void later() {
+            new Job("a", this).go();
+        }
+    }
+
+    static class InHelper extends Good {
+        static void help(InHelper bean) {
+            bean.pay("a");
+        }
+
+        void later() {
+            help(this);
         }
     }
 
@@ -272,6 +356,13 @@ class StartTest {
                 arguments(CallsItself.class, "CallsItself.payFirst calls it on the same object"),
                 arguments(InLambda.class, "calls it on the same object"),
                 arguments(ByReference.class, "ByReference.payAll calls it on the same object"),
+                arguments(InInnerClass.class, "InInnerClass$Job.go calls it on the same object"),
+                arguments(InAnonymousClasses.class, "InAnonymousClasses$1$1.accept calls it on the same object"),
+                arguments(InInnerField.class, "InInnerField$Job.lambda"),
+                arguments(InInnerConstructor.class, "InInnerConstructor$Job.<init> calls it on the same object"),
+                arguments(InHeldLambda.class, "InHeldLambda$Holder.lambda"),
+                arguments(InRecord.class, "InRecord$Job.go calls it on the same object"),
+                arguments(InHelper.class, "InHelper.help calls it on the same object"),
                 arguments(FillsTemplate.class, "Template.process calls it on the same object"),
                 arguments(HasDefaults.class, "Defaults.payDefault calls it on the same object"),
                 arguments(AtStart.class, "when the bean is created"),

@@ -2,6 +2,7 @@ package io.github.onced.spring.kafka;
 
 import io.github.onced.Call;
 import java.util.Optional;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.springframework.context.ApplicationEventPublisher;
 import org.springframework.kafka.event.ConsumerStartingEvent;
 import org.springframework.kafka.event.ConsumerStoppedEvent;
@@ -51,6 +52,8 @@ final class ConsumerThread {
     private final String group;
     private final Optional<String> unsupported;
     private String lastKey;
+    private ConsumerRecord<?, ?> inHand;
+    private Call.Delivery delivery;
 
     private ConsumerThread(AbstractMessageListenerContainer<?, ?> container) {
         this.container = container;
@@ -89,9 +92,19 @@ final class ConsumerThread {
         return group;
     }
 
-    Call remember(Call call) {
+    /** Returns the call as one of this delivery. A record that is fetched again is another object. */
+    Call remember(ConsumerRecord<?, ?> record, Call call) {
+        if (record != inHand) {
+            inHand = record;
+            delivery = new Call.Delivery();
+        }
         lastKey = call.storedKey();
-        return call;
+        return call.within(delivery);
+    }
+
+    /** After an error, a container that does not seek delivers the same object again. */
+    void endDelivery() {
+        inHand = null;
     }
 
     /** Returns whether this is the key of the record in hand, and not that of some other call of the listener. */

@@ -11,7 +11,6 @@ import java.util.Optional;
 import java.util.Properties;
 import org.apache.kafka.clients.consumer.ConsumerConfig;
 import org.springframework.aop.support.AopUtils;
-import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.core.annotation.AnnotatedElementUtils;
 import org.springframework.kafka.core.ConsumerFactory;
 import org.springframework.kafka.listener.AbstractMessageListenerContainer;
@@ -78,7 +77,7 @@ final class Containers {
         } else if (Arrays.asList(method.getParameterTypes()).contains(Acknowledgment.class)) {
             why = "it would acknowledge before its work is committed, and never at a replay:"
                     + " let the container acknowledge";
-        } else if (field(listener, "errorHandler") != null) {
+        } else if (Internals.ERROR_HANDLER.of(listener) != null) {
             why = "its errorHandler would get onced's errors first, and can swallow them: use a CommonErrorHandler";
         } else if (AnnotatedElementUtils.hasAnnotation(method, Async.class)
                 || AnnotatedElementUtils.hasAnnotation(method.getDeclaringClass(), Async.class)) {
@@ -113,7 +112,7 @@ final class Containers {
 
     /** Returns the settings of the container's consumers. */
     static Map<String, Object> config(AbstractMessageListenerContainer<?, ?> container) {
-        ConsumerFactory<?, ?> factory = (ConsumerFactory<?, ?>) field(container, "consumerFactory");
+        ConsumerFactory<?, ?> factory = (ConsumerFactory<?, ?>) Internals.CONSUMER_FACTORY.of(container);
         Map<String, Object> config = new HashMap<>(factory.getConfigurationProperties());
         Properties overrides = container.getContainerProperties().getKafkaConsumerProperties();
         overrides.stringPropertyNames().forEach(name -> config.put(name, overrides.getProperty(name)));
@@ -133,19 +132,14 @@ final class Containers {
     }
 
     private static List<HandlerMethod> handlers(Object listener) {
-        Object adapter = listener instanceof MessagingMessageListenerAdapter ? field(listener, "handlerMethod") : null;
+        Object adapter = listener instanceof MessagingMessageListenerAdapter ? Internals.ADAPTER.of(listener) : null;
         if (adapter == null) {
             return List.of();
         }
-        if (field(adapter, "invokerHandlerMethod") instanceof HandlerMethod only) {
+        if (Internals.ONLY_METHOD.of(adapter) instanceof HandlerMethod only) {
             return List.of(only);
         }
-        return ((List<?>) field(field(adapter, "delegatingHandler"), "handlers"))
+        return ((List<?>) Internals.METHODS.of(Internals.DELEGATE.of(adapter)))
                 .stream().map(HandlerMethod.class::cast).toList();
-    }
-
-    /** Reads what Spring Kafka has no getter for. In a version without the field, the application does not start. */
-    static Object field(Object owner, String name) {
-        return new DirectFieldAccessor(owner).getPropertyValue(name);
     }
 }

@@ -103,6 +103,7 @@ final class ErrorHandler implements InvocationHandler {
             return AopUtils.invokeJoinpointUsingReflection(others(), method, args);
         }
 
+        ConsumerThread.current().ifPresent(ConsumerThread::endDelivery);
         Exception thrown = (Exception) args[0];
         Consumer<?, ?> consumer = (Consumer<?, ?>) args[2];
         Optional<OncedException> error = outermost(thrown, OncedException.class);

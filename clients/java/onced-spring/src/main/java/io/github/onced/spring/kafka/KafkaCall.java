@@ -8,7 +8,8 @@ import org.apache.kafka.clients.consumer.ConsumerRecord;
 
 /**
  * Makes the call for a record. Its key has the listener's consumer group and the topic, so each group handles the record
- * once. Its request is the record's value. Call it in the listener's own thread.
+ * once. Its request is the record's value. Call it in the listener's own thread. A second guarded call
+ * with the same key in one delivery is refused.
  *
  * <pre>{@code
  * onced.once(KafkaCall.of(record, payment.id()), Receipt.class, attempt -> bank.pay(payment));
@@ -27,14 +28,16 @@ public final class KafkaCall {
         ConsumerThread thread = ConsumerThread.forGuardedCall();
         Origin origin = Origin.of(record);
         // The timestamp tells the records of a recreated topic from those that had their offsets before.
-        return thread.remember(Call.key(
-                        "kafka-at",
-                        thread.group(),
-                        origin.topic(),
-                        origin.partition(),
-                        origin.offset(),
-                        origin.timestamp())
-                .request(record.value()));
+        return thread.remember(
+                record,
+                Call.key(
+                                "kafka-at",
+                                thread.group(),
+                                origin.topic(),
+                                origin.partition(),
+                                origin.offset(),
+                                origin.timestamp())
+                        .request(record.value()));
     }
 
     /**
@@ -47,6 +50,6 @@ public final class KafkaCall {
         List<Object> parts = new ArrayList<>(
                 Arrays.asList("kafka", thread.group(), Origin.of(record).topic(), id));
         parts.addAll(Arrays.asList(more));
-        return thread.remember(Call.key(parts.toArray()).request(record.value()));
+        return thread.remember(record, Call.key(parts.toArray()).request(record.value()));
     }
 }

@@ -51,6 +51,9 @@ enum Next {
             return redriven || why instanceof Unavailable || why instanceof NotStarted ? WAIT : DEAD_LETTER;
         }
         if (error instanceof Refused refused) {
+            if (refused.code().equals("key_used_twice")) {
+                return RETRY; // a listener that repeats itself after an error gets its replay in the next delivery
+            }
             if (!OF_THE_RECORD.contains(refused.code())) {
                 return WAIT; // in flight, unavailable, held, full, not allowed, or a code of a later version
             }

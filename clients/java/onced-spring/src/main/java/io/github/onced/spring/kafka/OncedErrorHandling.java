@@ -37,13 +37,15 @@ public record OncedErrorHandling(String deadLetterTopic, Duration retryNotStarte
      * Installs the handler in a container that is configured, and has not started. If the container has an error
      * handler, that one still gets all errors that are not onced's.
      *
-     * @throws IllegalStateException if the container is running, or its listener has an {@code @Once} that is not safe
+     * @throws IllegalStateException if the container is running, its listener has an {@code @Once} that is not safe,
+     *     or this version of Spring Kafka lacks something that the handler needs
      */
     public void install(AbstractMessageListenerContainer<?, ?> container) {
         if (container.isRunning()) {
             throw new IllegalStateException("the container " + container.getListenerId()
                     + " is running: install onced's error handler before it starts");
         }
+        Internals.check();
         Containers.checkAnnotations(container);
         if (!ErrorHandler.isOurs(container.getCommonErrorHandler())) {
             container.setCommonErrorHandler(ErrorHandler.of(container, deadLetterTopic, retryNotStartedFor));

@@ -306,6 +306,52 @@ class ErrorHandlerIT {
     }
 
     @Test
+    void aSecondCallWithTheRecordsKeyIsNoReplay() throws Exception {
+        handling = new OncedErrorHandling(null, Duration.ofSeconds(1));
+        send(topic, 0, "made-twice", "used-twice", "nested");
+        start(container(record -> {
+            String id = record.key();
+            Call call = KafkaCall.of(record, id);
+            ONCED.once(
+                    call,
+                    Boolean.class,
+                    attempt -> id.equals("nested")
+                            ? ONCED.once(KafkaCall.of(record, id, "step"), Boolean.class, step -> effects.add(id))
+                            : effects.add(id));
+            if (!id.equals("nested")) {
+                ONCED.once(
+                        id.equals("used-twice") ? call : KafkaCall.of(record, id),
+                        Boolean.class,
+                        attempt -> effects.add("second"));
+            }
+        }));
+        awaitCommitted(group, 3);
+        assertThat(effects).containsExactly("made-twice", "used-twice", "nested");
+        assertThat(deadLetters()).containsExactly("made-twice key_used_twice", "used-twice key_used_twice");
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void aListenerThatRepeatsItselfGetsItsReplayInTheNextDelivery(boolean seeks) throws Exception {
+        var container = container(record -> {
+            guarded(record);
+            if (delivered("a") == 1) {
+                guarded(record); // as a retry does, after what follows the call has failed
+            }
+        });
+        var theirs = new DefaultErrorHandler();
+        theirs.setSeekAfterError(seeks);
+        container.setCommonErrorHandler(theirs);
+        send(topic, 0, "a");
+        start(container);
+        await("it is delivered again", () -> delivered("a") > 1);
+        awaitCommitted(group, 1);
+        assertThat(deliveries).containsExactly("a", "a");
+        assertThat(effects).containsExactly("a");
+        assertThat(deadLetters()).isEmpty();
+    }
+
+    @Test
     void aDeadLetterThatIsSentAgainKeepsItsKey() throws Exception {
         send(topic, 0, "a");
         start(container(record -> ONCED.once(KafkaCall.of(record), Boolean.class, attempt -> {
