@@ -32,7 +32,7 @@ public final class Call {
                     != outcome) {
                 String detail =
                         "an earlier call for this delivery had the same key, so this call's work would be skipped."
-                                + " Make one guarded call for a message, and nest steps with keys of their own inside it";
+                                + " Keep the key of the first call, and add a part such as \"mail\" to this one";
                 throw new Refused(new Refused.Problem("key_used_twice", key, detail, Duration.ZERO, null, false), null);
             }
         }

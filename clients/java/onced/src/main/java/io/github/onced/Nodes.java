@@ -195,12 +195,16 @@ final class Nodes {
         }
 
         private void stranger(String node, int status) {
-            noResponse(node, new IllegalStateException("its response (" + status + ") is not a node's to this call"));
+            String hint = status == 400 && node.startsWith("http://") ? "; if it expects TLS, use https://" : "";
+            noResponse(
+                    node,
+                    new IllegalStateException("its response (" + status + ") is not a node's to this call" + hint));
             if (++strangers >= discovery.all.size()) {
                 note(Errors.refused(
                         "idempotency_unavailable",
                         key,
-                        "no endpoint is a node of onced, so check the endpoints: " + node + " responded with " + status,
+                        "no endpoint is a node of onced, so check the endpoints: " + node + " responded with " + status
+                                + hint,
                         null));
                 giveUp();
             }

@@ -161,6 +161,16 @@ class SecureClusterTest {
     }
 
     @Test
+    void plainHttpAtANodeWithTlsNamesTheCause() {
+        String plain = environment.get("ONCED_ENDPOINTS").replace("https:", "http:");
+        try (Onced onced = builder(Map.of("ONCED_ENDPOINTS", plain, "ONCED_CA_FILE", "", "ONCED_TOKEN", ""))
+                .build()) {
+            String message = assertThrows(Unavailable.class, () -> works(onced)).getMessage();
+            assertTrue(message.contains("use https://"), message);
+        }
+    }
+
+    @Test
     void badSettingsNameTheirCause() throws Exception {
         Path empty = Files.writeString(dir.resolve("empty"), "\n");
         Map<String, Executable> cases = Map.of(
