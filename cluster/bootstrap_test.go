@@ -307,7 +307,7 @@ func TestTheFirstToken(t *testing.T) {
 	if !admin.May(fsm.RoleAdmin, fsm.AllNamespaces) {
 		t.Fatalf("%v", admin)
 	}
-	d, err := c.nodes[1].Propose(t.Context(), []*fsm.Command{
+	d, err := c.nodes[1].Propose(within(t), []*fsm.Command{
 		{Op: fsmpb.Op_OP_TOKEN_PUT, Grant: &fsmpb.Credential{
 			Name: "ops", Role: fsm.RoleAdmin, Namespaces: []string{fsm.AllNamespaces}, Secrets: []*fsmpb.Secret{{Sha256: second[:]}},
 		}},

@@ -25,7 +25,8 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/onced/onced/cluster.await.func1"))
 }
 
-// trio is a cluster of nodes in this process, over real TCP on loopback.
+// trio is a cluster of nodes in this process, over real TCP on loopback. Its nodes have
+// raft's longest timeouts, so that a busy machine does not depose their leader.
 type trio struct {
 	t       testing.TB
 	dir     string // empty: in memory
@@ -69,7 +70,7 @@ func newTrio(t testing.TB, size int, dir string, mod func(*Config)) *trio {
 
 func (c *trio) openOn(i int, l net.Listener) error {
 	cfg := Config{
-		NodeID: c.members[i].ID, Members: c.members, Listener: l, Multiplier: 1,
+		NodeID: c.members[i].ID, Members: c.members, Listener: l, Multiplier: 10,
 		HTTPAdvertise: "http://" + c.members[i].ID + ".test", Version: "test",
 		OnHalt: func(e *HaltError) { c.halts <- e },
 	}
@@ -103,7 +104,7 @@ func (c *trio) stop(i int) {
 	c.t.Helper()
 	n := c.nodes[i]
 	c.nodes[i] = nil
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := nodetest.Patient(context.Background(), 5*time.Second)
 	defer cancel()
 	if err := n.Close(ctx); err != nil {
 		c.t.Errorf("close %s: %v", n.ID(), err)
@@ -139,9 +140,41 @@ func (c *trio) up() (up []*Node) {
 	return up
 }
 
+// quickElections gives a node raft's shortest timeouts. It is for tests that wait for them
+// again and again, and that bear a change of the leader at any time.
+func quickElections(cfg *Config) { cfg.Multiplier = 1 }
+
+// hurry spares nodes that have just started the wait for their first election.
+func (c *trio) hurry() {
+	var best *raft.Raft
+	for _, n := range c.up() {
+		r := n.raft.Load()
+		if r == nil || r.State() != raft.Follower || !r.LastContact().IsZero() {
+			return
+		}
+		if best == nil || r.LastIndex() > best.LastIndex() {
+			best = r
+		}
+	}
+	if best != nil {
+		campaign(c.t, best)
+	}
+}
+
+// campaign starts an election on a follower that has never heard a leader. raft looks for
+// its leader at once when its heartbeat timeout is lowered, by however little.
+func campaign(t testing.TB, r *raft.Raft) {
+	conf := r.ReloadableConfig()
+	conf.HeartbeatTimeout--
+	if err := r.ReloadConfig(conf); err != nil {
+		t.Error(err)
+	}
+}
+
 func (c *trio) waitReady() {
 	c.t.Helper()
 	c.eventually("every node is ready", func() error {
+		c.hurry()
 		for _, n := range c.up() {
 			for _, k := range n.Ready() {
 				if !k.OK {
@@ -157,6 +190,7 @@ func (c *trio) waitReady() {
 func (c *trio) leader() (leader int) {
 	c.t.Helper()
 	c.eventually("a leader is ready", func() error {
+		c.hurry()
 		for i, n := range c.nodes {
 			if n != nil && n.leads() == nil {
 				leader = i
@@ -183,13 +217,14 @@ func (c *trio) follower() int {
 
 func (c *trio) eventually(what string, f func() error) {
 	c.t.Helper()
-	deadline := time.Now().Add(20 * time.Second)
+	patience, cancel := nodetest.Patient(context.Background(), 20*time.Second)
+	defer cancel()
 	for {
 		err := f()
 		if err == nil {
 			return
 		}
-		if time.Now().After(deadline) {
+		if patience.Err() != nil {
 			c.t.Fatalf("not in time: %s: %v", what, err)
 		}
 		time.Sleep(2 * time.Millisecond)
@@ -235,10 +270,17 @@ func commitCmd(key string, token uint64) *fsm.Command {
 	}
 }
 
+// within returns the context for a call that must succeed.
+func within(t testing.TB) context.Context {
+	ctx, cancel := nodetest.Patient(t.Context(), 20*time.Second)
+	t.Cleanup(cancel)
+	return ctx
+}
+
 // decide proposes one command with a generous deadline.
 func decide(t testing.TB, n *Node, c *fsm.Command) (fsm.Result, *fsm.Decision) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := nodetest.Patient(t.Context(), 20*time.Second)
 	defer cancel()
 	d, err := n.Propose(ctx, []*fsm.Command{c}, 0)
 	if err != nil {

@@ -27,6 +27,7 @@ func inVirtualTime(t *testing.T, f func(t *testing.T, c *virtualTrio)) {
 			c.members = append(c.members, Member{ID: id, Address: id + ":1"})
 		}
 		c.mod = func(cfg *Config) {
+			quickElections(cfg)
 			cfg.dial = c.net.dialFrom(cfg.NodeID + ":1")
 			cfg.diskStall = time.Hour
 			cfg.wrapLogs = func(l raft.LogStore) raft.LogStore { return gatedLogs{l, &c.gates[cfg.NodeID[1]-'1']} }

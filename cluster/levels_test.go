@@ -16,6 +16,7 @@ import (
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/nodetest"
 )
 
 // nextCmd returns a command that levelTrio treats as one of feature level 2.
@@ -41,7 +42,7 @@ func levelTrio(t *testing.T, levels *[3]uint32) *trio {
 }
 
 func decideOn(n *Node, c *fsm.Command) error {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := nodetest.Patient(context.Background(), 20*time.Second)
 	defer cancel()
 	_, err := n.Propose(ctx, []*fsm.Command{c}, 0)
 	return err

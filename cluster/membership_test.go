@@ -31,7 +31,7 @@ func (c *trio) decide(cmd *fsm.Command) {
 
 func (c *trio) ask(cmd *fsm.Command) (code, detail string) {
 	c.t.Helper()
-	d, err := c.up()[0].Propose(c.t.Context(), []*fsm.Command{cmd}, 0)
+	d, err := c.up()[0].Propose(within(c.t), []*fsm.Command{cmd}, 0)
 	if err != nil {
 		c.t.Fatalf("%v: %v", cmd.Op, err)
 	}
@@ -95,7 +95,7 @@ func (c *trio) halted(i int, sentence string) {
 	select {
 	case h := <-c.halts:
 		wantHalt(c.t, h, ExitRefused, sentence)
-	case <-time.After(20 * time.Second):
+	case <-within(c.t).Done():
 		c.t.Fatalf("%s goes on", c.members[i].ID)
 	}
 	c.crash(i)

@@ -29,13 +29,6 @@ func echo(_ context.Context, _ string, req *peerpb.Request) *peerpb.Response {
 	return reply(req.GetFence().GetBudgetUs())
 }
 
-func within(t *testing.T) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	t.Cleanup(cancel)
-	return ctx
-}
-
 func TestPeerCallsShareAConnection(t *testing.T) {
 	t.Parallel()
 	nodes := newTestNodes(t, 2, true)

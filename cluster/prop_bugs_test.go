@@ -77,6 +77,7 @@ func TestB10_LeadersLinkBouncesWithANodeDown(t *testing.T) {
 	links := map[string]*link{}
 	var mu sync.Mutex // guards links
 	c := newTrio(t, 3, "", func(cfg *Config) {
+		quickElections(cfg)
 		l := &link{Listener: cfg.Listener}
 		mu.Lock()
 		defer mu.Unlock()

@@ -14,6 +14,7 @@ func TestANodeAloneKeepsItsTerm(t *testing.T) {
 	t.Parallel()
 	logs := map[string]*lockedBuffer{"n1": {}, "n2": {}, "n3": {}}
 	c := newTrio(t, 3, "", func(cfg *Config) {
+		quickElections(cfg)
 		cfg.Logger = slog.New(slog.NewTextHandler(logs[cfg.NodeID], nil))
 	})
 	alone := c.nodes[(c.leader()+1)%3]

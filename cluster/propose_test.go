@@ -13,6 +13,7 @@ import (
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/nodetest"
 )
 
 func TestWholeLifeThroughEveryNode(t *testing.T) {
@@ -61,7 +62,7 @@ func TestB41_B42_B61_OneGrantAKey(t *testing.T) {
 					close(crash)
 				}
 				key := fmt.Sprintf("race-%06d", k)
-				ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+				ctx, cancel := nodetest.Patient(t.Context(), 20*time.Second)
 				d, err := n.Propose(ctx, []*fsm.Command{reserveCmd(key)}, 0)
 				cancel()
 				if err != nil {
@@ -94,27 +95,43 @@ func TestB41_B42_B61_OneGrantAKey(t *testing.T) {
 	c.agree()
 }
 
-func TestAListIsOneEntry(t *testing.T) {
-	t.Parallel()
-	c := newTrio(t, 3, "", nil)
-	for i, n := range c.nodes {
-		_, before := decide(t, n, reserveCmd(fmt.Sprintf("before-%08d", i)))
+// listTakes proposes a list of reserves, and checks its results and how many entries it
+// takes. The nodes' own entries may come in between, so it tries again if there were more.
+func listTakes(t *testing.T, n *Node, entries uint64, length int, correlation string) {
+	t.Helper()
+	for try := 1; ; try++ {
+		_, before := decide(t, n, reserveCmd(fmt.Sprintf("before-%s-%d", n.ID(), try)))
 		var cmds []*fsm.Command
-		for k := range 100 {
-			cmds = append(cmds, reserveCmd(fmt.Sprintf("list-%04d-%04d", i, k)))
+		for k := range length {
+			cmd := reserveCmd(fmt.Sprintf("list-%s-%d-%04d", n.ID(), try, k))
+			cmd.CorrelationId = correlation
+			cmds = append(cmds, cmd)
 		}
-		d, err := n.Propose(t.Context(), cmds, 0)
+		d, err := n.Propose(within(t), cmds, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if d.Index != before.Index+1 {
-			t.Errorf("on %s a list of 100 took %d entries", n.ID(), d.Index-before.Index)
+		if len(d.Results) != len(cmds) {
+			t.Fatalf("%d results for %d commands", len(d.Results), len(cmds))
 		}
 		for k, r := range d.Results {
 			if r.Outcome != fsm.OutcomeReserved || r.Record.Key != cmds[k].Key {
 				t.Fatalf("result %d: %v %s %v", k, r.Outcome, r.Code, r.Record)
 			}
 		}
+		switch took := d.Index - before.Index; {
+		case took == entries:
+			return
+		case took < entries || try == 10:
+			t.Fatalf("on %s a list of %d took %d entries, want %d", n.ID(), length, took, entries)
+		}
+	}
+}
+
+func TestAListIsOneEntry(t *testing.T) {
+	t.Parallel()
+	for _, n := range newTrio(t, 3, "", nil).nodes {
+		listTakes(t, n, 1, 100, "")
 	}
 }
 
@@ -122,25 +139,7 @@ func TestAListIsOneEntry(t *testing.T) {
 // and keeps its order.
 func TestALargeListTakesAsManyEntriesAsItsBytes(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, 1, "", nil)
-	n := c.nodes[0]
-	_, before := decide(t, n, reserveCmd("before-large"))
-	var cmds []*fsm.Command
-	for k := range 12 {
-		x := reserveCmd(fmt.Sprintf("large-%04d", k))
-		x.CorrelationId = string(make([]byte, 100<<10))
-		cmds = append(cmds, x)
-	}
-	d, err := n.Propose(t.Context(), cmds, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if took := d.Index - before.Index; took != 3 {
-		t.Errorf("1.2 MB took %d entries, want 3", took)
-	}
-	if len(d.Results) != len(cmds) {
-		t.Fatalf("%d results for %d commands", len(d.Results), len(cmds))
-	}
+	listTakes(t, newTrio(t, 1, "", nil).nodes[0], 3, 12, string(make([]byte, 100<<10)))
 }
 
 // TestWaitingCommandsShareAnEntry blocks the log under 64 reserves. One entry is in

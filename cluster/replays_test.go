@@ -38,7 +38,7 @@ func TestReplaysAreCountedOnceOverAllNodes(t *testing.T) {
 	}
 	for i := range 10 { // and some that go through the log
 		list := []*fsm.Command{reserveCmd(fmt.Sprintf("beside-%06d", i)), reserveCmd("counted-key")}
-		if d, err := c.nodes[i%3].Propose(t.Context(), list, 0); err != nil || d.Local || d.Results[1].Outcome != fsm.OutcomeReplayed {
+		if d, err := c.nodes[i%3].Propose(within(t), list, 0); err != nil || d.Local || d.Results[1].Outcome != fsm.OutcomeReplayed {
 			t.Fatalf("%+v %v", d, err)
 		}
 	}

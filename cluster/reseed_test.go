@@ -233,7 +233,10 @@ func TestSuperseded(t *testing.T) {
 		}
 		halt := func(why string) { told <- why }
 		nodes[old].net.mustHalt.Store(&halt)
-		_, _ = nodes[0].net.call(within(t), nodes[1].addr(), ask(1))
+		patience := within(t)
+		for ; len(told) == 0 && patience.Err() == nil; time.Sleep(10 * time.Millisecond) { // a handshake may time out
+			_, _ = nodes[0].net.call(patience, nodes[1].addr(), ask(1))
+		}
 		select {
 		case why := <-told:
 			if want := fmt.Sprintf("n%d is in cluster new, ", 2-old); !strings.HasPrefix(why, want) {
@@ -242,7 +245,7 @@ func TestSuperseded(t *testing.T) {
 			if checkSuccessor(nodes[old].id.get()) == nil {
 				t.Error("its next start would not be refused")
 			}
-		case <-time.After(20 * time.Second):
+		default:
 			t.Errorf("n%d is not told", old+1)
 		}
 	}

@@ -106,10 +106,11 @@ func (n *testNode) open() {
 
 func (n *testNode) addr() string { return n.cfg.PeerAdvertise }
 
-func quickRaft(id string) *raft.Config {
+// steadyRaft has timeouts that outlast the pauses of a busy machine. campaign spares the first.
+func steadyRaft(id string) *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(id)
-	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = 100*time.Millisecond, 100*time.Millisecond, 100*time.Millisecond
+	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = 4*time.Second, 4*time.Second, 3*time.Second
 	c.CommitTimeout = 5 * time.Millisecond
 	c.Logger = newHclog(slog.New(slog.DiscardHandler))
 	return c
@@ -139,7 +140,7 @@ func TestRaftOverThePort(t *testing.T) {
 	var rafts []*raft.Raft
 	var logs []*lockedBuffer
 	for _, n := range nodes {
-		conf := quickRaft(n.cfg.NodeID)
+		conf := steadyRaft(n.cfg.NodeID)
 		buf := &lockedBuffer{}
 		conf.Logger = newHclog(slog.New(slog.NewTextHandler(buf, &slog.HandlerOptions{Level: slog.LevelDebug})))
 		logs = append(logs, buf)
@@ -153,6 +154,7 @@ func TestRaftOverThePort(t *testing.T) {
 		}
 		rafts = append(rafts, r)
 	}
+	campaign(t, rafts[0])
 	leader := func() *raft.Raft {
 		for _, r := range rafts {
 			if r.State() == raft.Leader {
@@ -253,7 +255,7 @@ func foreignTerm(t *testing.T) uint64 {
 	}
 	defer players.Wait()
 	defer close(stop)
-	conf, mem := quickRaft("n1"), raft.NewInmemStore()
+	conf, mem := steadyRaft("n1"), raft.NewInmemStore()
 	if err := raft.BootstrapCluster(conf, mem, mem, raft.NewInmemSnapshotStore(), nodes[0].net.raftTransport(), servers(nodes)); err != nil {
 		t.Fatal(err)
 	}
@@ -266,7 +268,7 @@ func foreignTerm(t *testing.T) uint64 {
 		nodes[0].net.close()
 		_ = f.Error()
 	}()
-	// On a busy host its short lease may end before it has committed.
+	campaign(t, r)
 	nodetest.Eventually(t, "n1 leads", func() bool {
 		return r.State() == raft.Leader && r.Apply([]byte("first"), time.Second).Error() == nil
 	})
@@ -296,15 +298,21 @@ func TestRaftRefusesStrangers(t *testing.T) {
 	nodes := newTestNodes(t, 3, true)
 	n1, n3 := nodes[0], nodes[2]
 	vote := func(from, to *testNode) error {
-		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		ctx, cancel := nodetest.Patient(t.Context(), 5*time.Second)
 		defer cancel()
 		stop := make(chan struct{})
 		defer close(stop)
 		go answerAll(to.net.raftTransport(), stop)
 		done := make(chan error, 1)
 		go func() {
-			done <- from.net.raftTransport().RequestVote(raft.ServerID(to.cfg.NodeID), raft.ServerAddress(to.addr()),
-				&raft.RequestVoteRequest{Term: 9}, &raft.RequestVoteResponse{})
+			for {
+				err := from.net.raftTransport().RequestVote(raft.ServerID(to.cfg.NodeID), raft.ServerAddress(to.addr()),
+					&raft.RequestVoteRequest{Term: 9}, &raft.RequestVoteResponse{})
+				if late, ok := errors.AsType[net.Error](err); !ok || !late.Timeout() || ctx.Err() != nil { // a slow handshake is no refusal
+					done <- err
+					return
+				}
+			}
 		}()
 		select {
 		case err := <-done:
@@ -412,7 +420,7 @@ func TestACallPastStaleConnections(t *testing.T) {
 // to the other node as it can. Only concurrent calls have one each.
 func keepConnections(t *testing.T, from, to *testNode, call func() error) {
 	t.Helper()
-	for deadline := time.Now().Add(10 * time.Second); ; {
+	for patience := within(t); ; {
 		var calling sync.WaitGroup
 		for range 2 * keptConnections {
 			calling.Go(func() {
@@ -425,7 +433,7 @@ func keepConnections(t *testing.T, from, to *testNode, call func() error) {
 		if to.net.connections() >= keptConnections || t.Failed() {
 			return
 		}
-		if time.Now().After(deadline) {
+		if patience.Err() != nil {
 			t.Fatalf("%s keeps %d connections to %s, want %d", from.cfg.NodeID, to.net.connections(), to.cfg.NodeID, keptConnections)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/nodetest"
 )
 
 type waitAnswer struct {
@@ -22,7 +23,7 @@ func (c *trio) parkOn(n *Node, cmd *fsm.Command, wait time.Duration) <-chan wait
 	before := n.fsm.keys.parked.Load()
 	ch := make(chan waitAnswer, 1)
 	go func() {
-		ctx, cancel := context.WithTimeout(context.Background(), wait+10*time.Second)
+		ctx, cancel := nodetest.Patient(context.Background(), wait+10*time.Second)
 		defer cancel()
 		d, err := n.Propose(ctx, []*fsm.Command{cmd}, wait)
 		ch <- waitAnswer{d, err}
@@ -117,14 +118,14 @@ func TestWaitOverIsInFlight(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 1, "", nil)
 	decide(t, c.nodes[0], reserveCmd("long-running"))
-	d, err := c.nodes[0].Propose(t.Context(), []*fsm.Command{reserveCmd("long-running")}, 50*time.Millisecond)
+	d, err := c.nodes[0].Propose(within(t), []*fsm.Command{reserveCmd("long-running")}, 50*time.Millisecond)
 	if err != nil || d.Results[0].Code != idem.CodeInFlight {
 		t.Fatalf("%+v %v, want in flight", d, err)
 	}
 	// Another request gets its answer at once, however long it would wait.
 	other := reserveCmd("long-running")
 	other.RequestDigest = "sha256-other"
-	d, err = c.nodes[0].Propose(t.Context(), []*fsm.Command{other}, time.Minute)
+	d, err = c.nodes[0].Propose(within(t), []*fsm.Command{other}, time.Minute)
 	if err != nil || d.Results[0].Code != idem.CodeKeyConflict {
 		t.Fatalf("%+v %v, want a conflict at once", d, err)
 	}
@@ -144,7 +145,7 @@ func TestDrainAnswersParkedCalls(t *testing.T) {
 	if a := <-parked; a.err != nil || a.d.Results[0].Code != idem.CodeInFlight {
 		t.Errorf("the parked call got %+v, %v", a.d, a.err)
 	}
-	if d, err := n.Propose(t.Context(), []*fsm.Command{reserveCmd("drained-key")}, time.Hour); err != nil || d.Results[0].Code != idem.CodeInFlight {
+	if d, err := n.Propose(within(t), []*fsm.Command{reserveCmd("drained-key")}, time.Hour); err != nil || d.Results[0].Code != idem.CodeInFlight {
 		t.Errorf("a later one got %+v, %v", d, err)
 	}
 	if k := n.Ready()[0]; k.Name != "staying" || k.OK {

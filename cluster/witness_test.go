@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"testing"
-	"time"
 )
 
 // A node's identity can be read by a goroutine that holds the state, even if a
@@ -25,7 +24,7 @@ func TestIdentityNeedsNoState(t *testing.T) {
 		if id.Progress == 0 {
 			t.Error("no progress is known")
 		}
-	case <-time.After(20 * time.Second):
+	case <-within(t).Done():
 		t.Error("it waits for the writer")
 	}
 }

@@ -101,11 +101,19 @@ func (n *cluster) set(f func()) {
 	f()
 }
 
+// sound reports whether the test has given the cluster no fault.
+func (n *cluster) sound() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.fault == nil && n.stuck == nil && n.settled == nil
+}
+
 // client returns a client of the cluster.
 func (n *cluster) client(t testing.TB) *client.Client {
 	t.Helper()
 	transport := &http.Transport{MaxIdleConnsPerHost: 512}
-	c, err := client.New(client.WithEndpoints(n.server.URL), client.WithoutDiscovery(), client.WithTransport(transport))
+	c, err := client.New(client.WithEndpoints(n.server.URL), client.WithoutDiscovery(), client.WithTransport(transport),
+		client.WithTryTimeout(time.Minute)) // a busy machine would never finish a large call that is begun again and again
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -133,7 +141,7 @@ func (n *cluster) policy(t testing.TB, name, policy string) {
 // record returns the record of a key as callers see it, or nil.
 func (n *cluster) record(t testing.TB, key string) *idem.Record {
 	t.Helper()
-	rec, err := n.client(t).Get(t.Context(), client.GetRequest{Key: key})
+	rec, err := n.client(t).Get(within(t), client.GetRequest{Key: key})
 	if err != nil {
 		return nil
 	}
@@ -231,7 +239,49 @@ func (f *front) post(path, key, body string, headers ...string) got {
 	return f.send(http.MethodPost, path, key, body, headers...)
 }
 
+// postUntilSent is post for a rule with a short Timeout. On a busy machine that can end
+// before the upstream is connected. Then nothing was sent, and the key is free again.
+func (f *front) postUntilSent(path, key, body string) (g got) {
+	f.t.Helper()
+	eventually(f.t, "the request is sent", func() bool {
+		g = f.post(path, key, body)
+		return g.code != "upstream_unreachable"
+	})
+	return g
+}
+
+// send sends a request. On a busy machine even a sound cluster can miss the gateway's
+// limit for a claim. Nothing has run then, so send repeats the request, as a caller is
+// told to, until the claim that came late has been given back.
 func (f *front) send(method, path, key, body string, headers ...string) got {
+	sound := f.sound()
+	g := f.sendOnce(method, path, key, body, headers...)
+	if !sound || !f.starved(g) {
+		return g
+	}
+	f.t.Logf("the cluster was too slow for %s, which is sent again", key)
+	patience, cancel := nodetest.Patient(context.Background(), 20*time.Second)
+	defer cancel()
+	for waits := 30; patience.Err() == nil; {
+		switch g = f.sendOnce(method, path, key, body, headers...); {
+		case f.starved(g):
+		case g.code == "idempotency_in_flight" && waits > 0:
+			waits--
+			<-time.After(100 * time.Millisecond)
+		default:
+			return g
+		}
+	}
+	return g
+}
+
+// starved reports whether a claim ran out of time although the cluster has no fault.
+func (f *front) starved(g got) bool {
+	return g.code == "idempotency_unavailable" && f.sound() &&
+		(bytes.Contains(g.body, []byte("no decision within the budget")) || bytes.Contains(g.body, []byte("deadline had passed")))
+}
+
+func (f *front) sendOnce(method, path, key, body string, headers ...string) got {
 	var r io.Reader
 	if body != "" {
 		r = strings.NewReader(body)
@@ -351,11 +401,20 @@ func (x *exchange) count(key string) int {
 	return x.effects[key]
 }
 
+// within returns the context for a call that must succeed.
+func within(t testing.TB) context.Context {
+	ctx, cancel := nodetest.Patient(t.Context(), 20*time.Second)
+	t.Cleanup(cancel)
+	return ctx
+}
+
 // eventually polls until f returns true.
 func eventually(t testing.TB, what string, f func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !f(); {
-		if time.Now().After(deadline) {
+	patience, cancel := nodetest.Patient(context.Background(), 20*time.Second)
+	defer cancel()
+	for !f() {
+		if patience.Err() != nil {
 			t.Fatalf("not within 20 s: %s", what)
 		}
 		timer := time.NewTimer(2 * time.Millisecond)

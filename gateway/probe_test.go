@@ -133,7 +133,7 @@ func TestProbe_StillUnderWay(t *testing.T) {
 	rule.Timeout = 50 * time.Millisecond
 	f := newFront(t, url, rule)
 	f.probe()
-	f.is(f.post("/orders", "order-0001", "{}"), 504, "idempotency_uncertain")
+	f.is(f.postUntilSent("/orders", "order-0001", "{}"), 504, "idempotency_uncertain")
 	<-s.begun
 	f.set(func() { f.ahead = 24 * time.Hour }) // the lease ended long ago, but the clocks of the nodes do not decide how long ago
 	before := s.questions()
@@ -285,8 +285,8 @@ func TestProbe_NeverArrived(t *testing.T) {
 	f := newFront(t, url, rule)
 	f.probe()
 	s.orders["order-0000"] = 1
-	f.is(f.post("/orders", "order-0000", "{}"), 201, "") // the service is known to know this order
-	f.is(f.post("/orders", "order-0001", "{}"), 504, "idempotency_uncertain")
+	f.is(f.postUntilSent("/orders", "order-0000", "{}"), 201, "") // the service is known to know this order
+	f.is(f.postUntilSent("/orders", "order-0001", "{}"), 504, "idempotency_uncertain")
 	f.set(func() { f.ahead = time.Minute }) // its lease has ended
 	eventually(t, "the key is given back", func() bool { return f.record(t, "order-0001").Status == "released" })
 }
@@ -453,14 +453,16 @@ func TestProbe_Thousands(t *testing.T) {
 			key := fmt.Sprintf("old-%02d-%03d", from, i)
 			ops[i] = client.ReserveRequest{Key: key, Probe: url + "/orders/by-key/" + key}
 		}
-		if _, err := c.Batch(t.Context(), ops...); err != nil {
+		if _, err := c.Batch(within(t), ops...); err != nil {
 			t.Fatal(err)
 		}
 	}
 	f.set(func() { f.ahead = time.Hour })
 	f.probe()
 	eventually(t, "old keys are asked about", asking.Load)
-	eventually(t, "all old keys are found", func() bool { return f.guard.Search(t.Context()) == nil })
+	if err := f.guard.Search(within(t)); err != nil { // finds all old keys
+		t.Fatal(err)
+	}
 	eventually(t, "a new caller has its answer", func() bool { return f.post("/orders", "order-0001", "{}").status == 201 })
 	s.want(t, "order-0001", 1)
 }

@@ -115,10 +115,12 @@ func TestRetryAfter(t *testing.T) {
 	f := newFront(t, upstream.URL, gateway.Rule{})
 	defer close(release)
 	f.is(f.post("/x", "order-0001", ""), 200, "")
+	claimed := time.Now()
+	f.set(func() { f.at = claimed }) // the claim does not age while the test waits for a processor
 	go f.post("/slow", "order-0002", "")
 	<-arrived
 	ask := func(age time.Duration) (ms int64, seconds string) {
-		f.set(func() { f.ahead = age })
+		f.set(func() { f.at = claimed.Add(age) })
 		g := f.is(f.post("/slow", "order-0002", ""), 409, "idempotency_in_flight")
 		var r refusal
 		if err := json.Unmarshal(g.body, &r); err != nil {

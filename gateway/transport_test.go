@@ -265,13 +265,14 @@ func TestTransport_DoubtIsUncertain(t *testing.T) {
 				timeout = 300 * time.Millisecond
 			}
 			f := newFront(t, upstream, gateway.Rule{Timeout: timeout})
-			g := f.is(f.post("/x", "order-0001", "{}"), c.status, "idempotency_uncertain")
+			g := f.is(f.postUntilSent("/x", "order-0001", "{}"), c.status, "idempotency_uncertain")
 			if g.header.Get("Onced-Outcome") != "uncertain" || !strings.Contains(string(g.body), `"key":"order-0001"`) {
 				t.Errorf("%v %s", g.header, g.body)
 			}
 			// At once: nobody has to wait for the end of the lease.
 			f.is(f.post("/x", "order-0001", "{}"), 409, "idempotency_uncertain")
 			f.want(t, "order-0001", "uncertain")
+			eventually(t, "the upstream has read the request", func() bool { return x.count("order-0001") > 0 })
 			if n := x.count("order-0001"); n != 1 {
 				t.Errorf("done %d times", n)
 			}

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/nodetest"
 )
 
 // Every form of a missing key is refused; none of them ends up in a shared record.
@@ -507,9 +509,10 @@ func TestSlowBody(t *testing.T) {
 
 func waitFor(t testing.TB, cond func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(10 * time.Second)
+	patience, cancel := nodetest.Patient(context.Background(), 10*time.Second)
+	defer cancel()
 	for !cond() {
-		if time.Now().After(deadline) {
+		if patience.Err() != nil {
 			t.Fatal("the condition did not come true within 10 s")
 		}
 		timer := time.NewTimer(time.Millisecond)

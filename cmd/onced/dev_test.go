@@ -74,13 +74,14 @@ func startDev(t *testing.T, args ...string) (endpoints []string, stop func() int
 // eventually polls until f gives nil.
 func eventually(t *testing.T, what string, f func() error) {
 	t.Helper()
-	deadline := time.Now().Add(20 * time.Second)
+	patience, cancel := nodetest.Patient(context.Background(), 20*time.Second)
+	defer cancel()
 	for {
 		err := f()
 		if err == nil {
 			return
 		}
-		if time.Now().After(deadline) {
+		if patience.Err() != nil {
 			t.Fatalf("not within 20 s: %s: %v", what, err)
 		}
 		time.Sleep(10 * time.Millisecond) // between two looks

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/onced/onced/internal/nodetest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -93,8 +95,10 @@ func dial(t *testing.T, addr string) net.Conn {
 
 func eventually(t *testing.T, ok func() bool) {
 	t.Helper()
-	for end := time.Now().Add(20 * time.Second); !ok(); time.Sleep(time.Millisecond) { // pause between two checks
-		if time.Now().After(end) {
+	patience, cancel := nodetest.Patient(context.Background(), 20*time.Second)
+	defer cancel()
+	for ; !ok(); time.Sleep(time.Millisecond) { // pause between two checks
+		if patience.Err() != nil {
 			t.Fatal("it does not come to that")
 		}
 	}

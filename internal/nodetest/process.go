@@ -2,6 +2,7 @@ package nodetest
 
 import (
 	"bytes"
+	"context"
 	"os"
 	"os/exec"
 	"strings"
@@ -126,8 +127,10 @@ func Eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	look := time.NewTicker(10 * time.Millisecond)
 	defer look.Stop()
-	for deadline := time.Now().Add(time.Minute); !ok(); <-look.C {
-		if time.Now().After(deadline) {
+	patience, cancel := Patient(context.Background(), time.Minute)
+	defer cancel()
+	for ; !ok(); <-look.C {
+		if patience.Err() != nil {
 			t.Fatalf("not within a minute: %s", what)
 		}
 	}

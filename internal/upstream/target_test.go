@@ -22,6 +22,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/onced/onced/internal/nodetest"
 	"github.com/onced/onced/internal/pki"
 )
 
@@ -134,8 +135,10 @@ func (s *shop) want(by string) {
 // await keeps sending requests until they are served as wanted.
 func (s *shop) await(by string) {
 	s.t.Helper()
-	for end := time.Now().Add(30 * time.Second); s.servedBy() != by; <-time.After(50 * time.Millisecond) {
-		if time.Now().After(end) {
+	patience, cancel := nodetest.Patient(context.Background(), 30*time.Second)
+	defer cancel()
+	for ; s.servedBy() != by; <-time.After(50 * time.Millisecond) {
+		if patience.Err() != nil {
 			s.t.Fatalf("never served by %q", by)
 		}
 	}
