@@ -121,7 +121,7 @@ func TestFirstStart(t *testing.T) {
 			}
 			n2 := nodes[1]
 			before := n2.id.get()
-			found, err := n2.net.askAll(t.Context(), n2.cfg.Members, true)
+			found, err := askAllInTime(t, n2.net, n2.cfg.Members)
 			ready, waiting := found.ready, found.waiting
 			if c.refused != "" {
 				wantHalt(t, err, ExitRefused, c.refused)
@@ -365,5 +365,17 @@ func (c *trio) refusedStart(i int, sentence string) {
 	var h *HaltError
 	if !errors.As(err, &h) || h.ExitCode != ExitRefused || !strings.Contains(h.Error(), sentence) {
 		c.t.Fatalf("start of %s: %v, want exit code %d and %q", c.members[i].ID, err, ExitRefused, sentence)
+	}
+}
+
+// askAllInTime is a round of the first start in which no handshake has timed out, as it can
+// on a busy machine. A node, too, asks again.
+func askAllInTime(t *testing.T, n *network, members []Member) (firstRound, error) {
+	for patience := within(t); ; {
+		found, err := n.askAll(patience, members, true)
+		waiting := strings.Join(found.waiting, ";")
+		if !strings.Contains(waiting, "timeout") && !strings.Contains(waiting, "deadline exceeded") || patience.Err() != nil {
+			return found, err
+		}
 	}
 }

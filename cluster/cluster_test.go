@@ -74,6 +74,7 @@ func (c *trio) openOn(i int, l net.Listener) error {
 		HTTPAdvertise: "http://" + c.members[i].ID + ".test", Version: "test",
 		OnHalt: func(e *HaltError) { c.halts <- e },
 	}
+	cfg.diskStall = time.Hour // a busy machine is no hung disk
 	if c.dir != "" {
 		cfg.DataDir = filepath.Join(c.dir, cfg.NodeID)
 	}

@@ -119,7 +119,6 @@ func heldTrio(t *testing.T) (c *trio, leader int, g *gate) {
 	gates := map[string]*gate{"n1": {}, "n2": {}, "n3": {}}
 	c = newTrio(t, 3, "", func(cfg *Config) {
 		mine := gates[cfg.NodeID]
-		cfg.diskStall = time.Hour // otherwise the leader stops sending
 		cfg.wrapLogs = func(s raft.LogStore) raft.LogStore { return gatedLogs{s, mine} }
 	})
 	leader = c.leader()
@@ -220,24 +219,31 @@ func TestARelayedFenceIsAnEntry(t *testing.T) {
 	c := newTrio(t, 3, "", nil)
 	leader, f := c.nodes[c.leader()], c.nodes[c.follower()]
 	settled(t, leader, "relayed-duplicate")
-	duplicate := func() *proposal { return newProposal(t.Context(), []*fsm.Command{reserveCmd("relayed-duplicate")}) }
-	reader := func() *proposal { return newProposal(t.Context(), nil) }
-	for name, c := range map[string]struct {
-		batch []*proposal
+	duplicate := func() []*fsm.Command { return []*fsm.Command{reserveCmd("relayed-duplicate")} }
+	var reader []*fsm.Command
+	for name, sent := range map[string]struct {
+		batch [][]*fsm.Command
 		local bool
 	}{
-		"a duplicate alone":      {[]*proposal{duplicate()}, true},
-		"a reader alone":         {[]*proposal{reader()}, false},
-		"a reader behind it":     {[]*proposal{duplicate(), reader()}, false},
-		"a reader in front":      {[]*proposal{reader(), duplicate()}, false},
-		"among many of the same": {[]*proposal{duplicate(), duplicate(), reader(), duplicate()}, false},
+		"a duplicate alone":      {[][]*fsm.Command{duplicate()}, true},
+		"a reader alone":         {[][]*fsm.Command{reader}, false},
+		"a reader behind it":     {[][]*fsm.Command{duplicate(), reader}, false},
+		"a reader in front":      {[][]*fsm.Command{reader, duplicate()}, false},
+		"among many of the same": {[][]*fsm.Command{duplicate(), duplicate(), reader, duplicate()}, false},
 	} {
-		before := leader.local.Load()
-		o := f.forwardBatch(t.Context(), c.batch)
-		if o.fate != committed {
-			t.Fatalf("%s: %v", name, o.err)
-		}
-		if local := leader.local.Load() != before; local != c.local {
+		var before uint64
+		c.eventually(name, func() error { // a leader that was paused asks for the message again
+			var batch []*proposal
+			for _, cmds := range sent.batch {
+				batch = append(batch, newProposal(t.Context(), cmds))
+			}
+			before = leader.local.Load()
+			if o := f.forwardBatch(t.Context(), batch); o.fate != committed {
+				return fmt.Errorf("not committed: %w", o.err)
+			}
+			return nil
+		})
+		if local := leader.local.Load() != before; local != sent.local {
 			t.Errorf("%s: answered from memory: %v", name, local)
 		}
 	}

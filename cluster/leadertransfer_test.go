@@ -29,7 +29,6 @@ func inVirtualTime(t *testing.T, f func(t *testing.T, c *virtualTrio)) {
 		c.mod = func(cfg *Config) {
 			quickElections(cfg)
 			cfg.dial = c.net.dialFrom(cfg.NodeID + ":1")
-			cfg.diskStall = time.Hour
 			cfg.wrapLogs = func(l raft.LogStore) raft.LogStore { return gatedLogs{l, &c.gates[cfg.NodeID[1]-'1']} }
 		}
 		defer func() {

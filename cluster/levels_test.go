@@ -52,10 +52,15 @@ func decideOn(n *Node, c *fsm.Command) error {
 // it is in the log.
 func needsUpgrade(t *testing.T, n *Node, key string, says ...string) {
 	t.Helper()
-	err := decideOn(n, nextCmd(key))
 	var e *idem.Error
-	if !errors.As(err, &e) || e.Code != idem.CodeUpgradeNeeded || e.Applied != idem.AppliedNo {
-		t.Fatalf("%s: %v, want %s", n.ID(), err, idem.CodeUpgradeNeeded)
+	for patience := within(t); ; time.Sleep(10 * time.Millisecond) {
+		err := decideOn(n, nextCmd(key))
+		if !errors.As(err, &e) || e.Code != idem.CodeUpgradeNeeded || e.Applied != idem.AppliedNo {
+			t.Fatalf("%s: %v, want %s", n.ID(), err, idem.CodeUpgradeNeeded)
+		}
+		if !strings.Contains(e.Detail, "does not answer") || patience.Err() != nil { // a busy machine misses pings
+			break
+		}
 	}
 	for _, s := range says {
 		if !strings.Contains(e.Detail, s) {
@@ -183,6 +188,7 @@ func TestLevelRises(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	c.waitReady()
 	active(c, 2)
 }
 

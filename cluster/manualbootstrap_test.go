@@ -67,7 +67,7 @@ func TestManualBootstrapSurvivesARestartHalfWay(t *testing.T) {
 	t.Parallel()
 	c := waitingTrio(t)
 	founder := c.nodes[0]
-	if found, err := founder.net.askAll(t.Context(), c.members, true); !found.ready {
+	if found, err := askAllInTime(t, founder.net, c.members); !found.ready {
 		t.Fatal(found, err)
 	}
 	c.stop(2)

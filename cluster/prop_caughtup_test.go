@@ -3,7 +3,6 @@ package cluster
 import (
 	"errors"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -17,7 +16,7 @@ func TestNotReadyUntilCaughtUp(t *testing.T) {
 	disks := map[string]*memory{"n1": newMemory(), "n2": newMemory(), "n3": newMemory()}
 	gates := map[string]*gate{"n1": {}, "n2": {}, "n3": {}}
 	c := newTrio(t, 3, "", func(cfg *Config) {
-		cfg.memory, cfg.diskStall = disks[cfg.NodeID], time.Hour
+		cfg.memory = disks[cfg.NodeID]
 		g := gates[cfg.NodeID]
 		cfg.wrapLogs = func(s raft.LogStore) raft.LogStore { return gatedLogs{s, g} }
 	})

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -259,7 +260,7 @@ func (f *front) send(method, path, key, body string, headers ...string) got {
 	if !sound || !f.starved(g) {
 		return g
 	}
-	f.t.Logf("the cluster was too slow for %s, which is sent again", key)
+	slog.Warn("the cluster was too slow, so a test sends its request again", "test", f.t.Name(), "key", key)
 	patience, cancel := nodetest.Patient(context.Background(), 20*time.Second)
 	defer cancel()
 	for waits := 30; patience.Err() == nil; {

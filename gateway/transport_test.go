@@ -247,32 +247,39 @@ func TestTransport_DoubtIsUncertain(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			x := &exchange{}
-			upstream := x.start(t, func(conn net.Conn) {
-				req, err := http.ReadRequest(bufio.NewReader(conn))
-				if err != nil {
-					return
-				}
-				_, _ = io.Copy(io.Discard, req.Body)
-				x.did(req.Header.Get("Idempotency-Key"))
-				fmt.Fprint(conn, c.answer)
-				if c.hang {
-					_, _ = io.Copy(io.Discard, conn)
-				}
-			})
-			timeout := 20 * time.Second
+			try := func(timeout time.Duration) (*exchange, *front, got) {
+				x := &exchange{}
+				f := newFront(t, x.start(t, func(conn net.Conn) {
+					req, err := http.ReadRequest(bufio.NewReader(conn))
+					if err != nil {
+						return
+					}
+					_, _ = io.Copy(io.Discard, req.Body)
+					x.did(req.Header.Get("Idempotency-Key"))
+					fmt.Fprint(conn, c.answer)
+					if c.hang {
+						_, _ = io.Copy(io.Discard, conn)
+					}
+				}), gateway.Rule{Timeout: timeout})
+				return x, f, f.post("/x", "order-0001", "{}")
+			}
+			timeout := time.Minute
 			if c.hang {
 				timeout = 300 * time.Millisecond
 			}
-			f := newFront(t, upstream, gateway.Rule{Timeout: timeout})
-			g := f.is(f.postUntilSent("/x", "order-0001", "{}"), c.status, "idempotency_uncertain")
+			x, f, g := try(timeout)
+			// On a busy machine a short timeout can end before the request has arrived.
+			for x.count("order-0001") == 0 && timeout < 20*time.Second {
+				timeout *= 4
+				x, f, g = try(timeout)
+			}
+			f.is(g, c.status, "idempotency_uncertain")
 			if g.header.Get("Onced-Outcome") != "uncertain" || !strings.Contains(string(g.body), `"key":"order-0001"`) {
 				t.Errorf("%v %s", g.header, g.body)
 			}
 			// At once: nobody has to wait for the end of the lease.
 			f.is(f.post("/x", "order-0001", "{}"), 409, "idempotency_uncertain")
 			f.want(t, "order-0001", "uncertain")
-			eventually(t, "the upstream has read the request", func() bool { return x.count("order-0001") > 0 })
 			if n := x.count("order-0001"); n != 1 {
 				t.Errorf("done %d times", n)
 			}

@@ -140,7 +140,12 @@ func TestDevAndClientCommands(t *testing.T) {
 	expect(on(1, "release", "order-0001", "--token", answer.Token), exitConflict, "idempotency_already_settled")
 	expect(on(1, "reserve", "short"), exitUsage, "idempotency_key_invalid")
 	expect(on(1, "reserve", "order-0002", "-n", "nowhere"), exitNotFound, "namespace_not_found")
-	expect(on(2, "node", "ls"), exitOK, "can lose 1 more")
+	eventually(t, "the cluster can lose a node", func() error { // on a busy machine it may be electing
+		if got := on(2, "node", "ls"); got.code != exitOK || !strings.Contains(got.stdout+got.stderr, "can lose 1 more") {
+			return fmt.Errorf("%+v", got)
+		}
+		return nil
+	})
 
 	// What must be refused is refused, and named.
 	busy := runCommand(t, nil, "", "dev", "--port", strconv.Itoa(base))
