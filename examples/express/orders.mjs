@@ -8,7 +8,7 @@
 // Send this twice. Both responses are {"order":1,...}, and GET /placed returns 1:
 //
 //   curl http://127.0.0.1:8080/orders -H 'Authorization: Bearer alice-secret' \
-//     -H 'Idempotency-Key: order-0002' -H 'Content-Type: application/json' -d '{"amount":10}'
+//     -H 'Idempotency-Key: express-0001' -H 'Content-Type: application/json' -d '{"amount":10}'
 
 import express from "express";
 import { onced } from "onced";

@@ -8,7 +8,7 @@ While `onced dev` runs, in the root of the repository:
 Send this twice. Both responses are {"order":1,...}, and GET /placed returns 1:
 
     curl http://127.0.0.1:8080/orders -H 'Authorization: Bearer alice-secret' \\
-        -H 'Idempotency-Key: order-0001' -H 'Content-Type: application/json' -d '{"amount":10}'
+        -H 'Idempotency-Key: fastapi-0001' -H 'Content-Type: application/json' -d '{"amount":10}'
 """
 
 from __future__ import annotations

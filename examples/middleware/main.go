@@ -3,7 +3,7 @@
 //
 //	onced dev
 //	go run ./examples/middleware
-//	curl -i http://127.0.0.1:8080/orders -H 'Idempotency-Key: order-0001' -d '{"amount":10}'
+//	curl -i http://127.0.0.1:8080/orders -H 'Idempotency-Key: middleware-0001' -d '{"amount":10}'
 //
 // With -plain the service does not guard anything. Then put a gateway in front of it.
 package main

@@ -1,8 +1,8 @@
 // Command once charges a card once for each key, however often it is run:
 //
 //	onced dev
-//	go run ./examples/once -key order-0001
-//	go run ./examples/once -key order-0001
+//	go run ./examples/once -key card-0001
+//	go run ./examples/once -key card-0001
 package main
 
 import (
