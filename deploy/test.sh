@@ -22,15 +22,14 @@ fi
 
 GOTOOLCHAIN=$(sed -n 's/^toolchain //p' go.mod)
 export GOTOOLCHAIN CGO_ENABLED=0 PATH=$tools/bin:$PATH:/usr/sbin
-# The tests have no network, so whatever they build must be downloaded here.
+# The tests have no network, and their steps have time limits, so what they build is compiled here first.
 if [ "${ONCED_LONG:-}" = 1 ]; then
 	scripts/released.sh d58780a >/dev/null
-	GOARCH=arm64 go list -deps ./cmd/onced >/dev/null
 else
 	ARCHS=$(go env GOARCH)
 	export ARCHS
 fi
-go list -deps ./cmd/onced >/dev/null
+for arch in "$(go env GOARCH)" ${ARCHS:-amd64 arm64}; do GOARCH=$arch go build -trimpath -o /dev/null ./cmd/onced; done
 go vet -C deploy ./...
 rm -rf bin/kubernetes-logs
 go test -C deploy -count 1 -timeout 90m ./... "$@"
