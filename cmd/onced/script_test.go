@@ -1,9 +1,12 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -12,6 +15,8 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/onced/onced/internal/nodetest"
 )
 
 // Every client command against one cluster of three, which all scripts share:
@@ -30,8 +35,10 @@ func TestClusterScripts(t *testing.T) {
 				return nil
 			},
 			Cmds: map[string]func(*testscript.TestScript, bool, []string){
+				"bench":  scriptBench,
 				"member": scriptMember,
 				"page":   scriptPage,
+				"retry":  scriptRetry,
 				"until":  scriptUntil,
 			},
 		})
@@ -88,6 +95,47 @@ func scriptPage(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(os.WriteFile(ts.MkAbs(args[0]), []byte(commands.String()), 0o600))
 }
 
+// bench ARG...: exec onced bench ARG..., and again with a longer --for while a busy
+// machine has let it finish no call, or has cost the cluster its leader.
+func scriptBench(ts *testscript.TestScript, neg bool, args []string) {
+	idle := regexp.MustCompile(`(?m)"(operations|keys)":0,|^(operations|storm) +0\b`)
+	at := slices.Index(args, "--for") + 1
+	length, err := time.ParseDuration(args[at])
+	ts.Check(err)
+	for ; ; length *= 4 {
+		args[at] = length.String()
+		err = ts.Exec("onced", append([]string{"bench"}, args...)...)
+		out := ts.ReadFile("stdout")
+		starved := strings.Contains(out+ts.ReadFile("stderr"), "idempotency_unavailable") || idle.MatchString(out) && !strings.Contains(out, "\nerror ")
+		if !starved || length > 5*time.Second {
+			break
+		}
+	}
+	if (err != nil) != neg {
+		ts.Fatalf("onced bench ended with %v", err)
+	}
+}
+
+// retry COMMAND...: exec, until it succeeds; with !, until it fails for another reason than
+// a missing leader. On a busy machine the nodes may be electing.
+func scriptRetry(ts *testscript.TestScript, neg bool, args []string) {
+	if len(args) == 0 {
+		ts.Fatalf("usage: retry COMMAND...")
+	}
+	patience, cancel := nodetest.Patient(context.Background(), 20*time.Second)
+	defer cancel()
+	for ; ; time.Sleep(20 * time.Millisecond) { // between two looks
+		err := ts.Exec(args[0], args[1:]...)
+		if err != nil && (!neg || strings.Contains(ts.ReadFile("stderr"), "no leader")) && patience.Err() == nil {
+			continue
+		}
+		if (err != nil) != neg {
+			ts.Fatalf("%s ended with %v", args[0], err)
+		}
+		return
+	}
+}
+
 // until TEXT COMMAND...: runs onced COMMAND again and again until it prints
 // TEXT, on stdout or stderr.
 func scriptUntil(ts *testscript.TestScript, neg bool, args []string) {
@@ -98,7 +146,8 @@ func scriptUntil(ts *testscript.TestScript, neg bool, args []string) {
 	if path := ts.Getenv("PATH"); err != nil {
 		self = strings.Split(path, ":")[0] + "/onced"
 	}
-	deadline := time.Now().Add(20 * time.Second)
+	patience, cancel := nodetest.Patient(context.Background(), 20*time.Second)
+	defer cancel()
 	for {
 		cmd := exec.Command(self, args[1:]...)
 		cmd.Env = []string{"ONCED_ENDPOINTS=" + ts.Getenv("ONCED_ENDPOINTS")}
@@ -106,7 +155,7 @@ func scriptUntil(ts *testscript.TestScript, neg bool, args []string) {
 		if strings.Contains(string(out), args[0]) {
 			return
 		}
-		if time.Now().After(deadline) {
+		if patience.Err() != nil {
 			ts.Fatalf("onced %s did not print %q within 20 s, last: %s", strings.Join(args[1:], " "), args[0], out)
 		}
 		time.Sleep(20 * time.Millisecond) // between two looks
