@@ -109,7 +109,7 @@ func (n *nodes) served(t *testing.T, ns, prefix string, calls int) time.Duration
 // may have files open.
 func TestStrangersInTheDoor(t *testing.T) {
 	nodetest.OnlyLong(t, "TestStrangersKeepNoMemberOut and TestSilentCallersKeepNobodyOut")
-	c := startTrio(t)
+	c := startTrio(t, "--raft-multiplier", "10") // the elections of a busy machine would fill the logs
 	c.stopAll()
 	c.open = 2500
 	c.startAll()
