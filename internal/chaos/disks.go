@@ -113,10 +113,31 @@ func (d *disk) powerCut() error { return command("xfs_io", "-x", "-c", "shutdown
 
 // powerOn mounts d again, with what is on the disk.
 func (d *disk) powerOn() error {
-	if err := d.detach(); err != nil {
+	if err := d.release(); err != nil {
 		return err
 	}
 	return d.attach()
+}
+
+// release unmounts d, and waits until no loop device has the image. A mount namespace
+// that was made meanwhile, as for a container, has a copy of the mount, whose device would
+// write stale blocks under the next mount. Removing the mount point ends all copies.
+func (d *disk) release() error {
+	if err := d.detach(); err != nil {
+		return err
+	}
+	if err := errors.Join(os.Remove(d.mount), os.Mkdir(d.mount, 0o700)); err != nil {
+		return err
+	}
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
+		devices, err := exec.Command("losetup", "--associated", d.image).Output()
+		if err != nil || len(devices) == 0 {
+			return err
+		}
+		if time.Now().After(deadline) {
+			return fmt.Errorf("the disk is still in use after it was unmounted: %s", devices)
+		}
+	}
 }
 
 // canary writes two files, and syncs only the first.
@@ -217,7 +238,7 @@ func (d *disk) readOnly() error {
 
 // repair checks and repairs d after an error, and mounts it again.
 func (d *disk) repair() error {
-	if err := d.detach(); err != nil {
+	if err := d.release(); err != nil {
 		return err
 	}
 	out, err := exec.Command("e2fsck", "-fy", d.image).CombinedOutput()

@@ -369,3 +369,25 @@ func TestAKillByTheLimitIsNoEndOfItsOwn(t *testing.T) {
 		}
 	}
 }
+
+// A mount namespace that is made during a run has copies of the mounts.
+func TestADiskIsNeverMountedTwice(t *testing.T) {
+	d := testDisk(t)
+	needRoot(t, "unshare")
+	other := exec.CommandContext(t.Context(), "unshare", "--mount", "sh", "-c", "echo made; exec sleep 600")
+	made, err := other.StdoutPipe()
+	if err = errors.Join(err, other.Start()); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = other.Wait() })
+	if _, err := made.Read(make([]byte, 1)); err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(d.powerCut(), d.powerOn()); err != nil {
+		t.Fatal(err)
+	}
+	devices, err := exec.Command("losetup", "--associated", d.image).Output()
+	if err != nil || strings.Count(string(devices), "\n") != 1 {
+		t.Errorf("the image must have one device: %s %v", devices, err)
+	}
+}
