@@ -166,7 +166,7 @@ func TestAnOlderStateIsRefused(t *testing.T) {
 		err := c.start(0)
 		var h *HaltError
 		if !errors.As(err, &h) || h.ExitCode != ExitHalted || !strings.Contains(h.Error(), "A damaged node") {
-			t.Errorf("%s: %v", name, err)
+			t.Fatalf("%s: %v", name, err)
 		}
 		if err := os.RemoveAll(state); err != nil {
 			t.Fatal(err)
