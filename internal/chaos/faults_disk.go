@@ -131,10 +131,12 @@ func diskFull(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 	if err != nil {
 		return nil, err
 	}
+	wasFull := !n.disk.writable()
 	return &injured{
 		target: n.ID, leader: leads, hold: between(rng, 4*time.Second, 8*time.Second),
 		heal: func(context.Context) (string, error) {
-			full := !n.disk.writable()
+			// The node may have made room meanwhile, by deleting files that it no longer needs.
+			full := wasFull || complaints() > before || !n.disk.writable()
 			if err := n.disk.empty(); err != nil {
 				return "", err
 			}
@@ -142,7 +144,7 @@ func diskFull(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 			if !full {
 				return "", err
 			}
-			return fmt.Sprintf("%d MiB filled, no write of ours went through, it complained %d times; %s", bytes>>20, complaints()-before, fate), err
+			return fmt.Sprintf("%d MiB filled, it complained %d times; %s", bytes>>20, complaints()-before, fate), err
 		},
 	}, nil
 }
