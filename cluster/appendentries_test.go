@@ -155,9 +155,9 @@ func TestAnEntryAheadOfALostWrite(t *testing.T) {
 		d   *fsm.Decision
 		err error
 	}
-	got := make(chan answer, 1)
+	got, patience := make(chan answer, 1), within(t) // an election may take longer than the default budget
 	go func() {
-		d, err := n.Propose(t.Context(), []*fsm.Command{cmd}, 0)
+		d, err := n.Propose(patience, []*fsm.Command{cmd}, 0)
 		got <- answer{d, err}
 	}()
 	c.eventually("both followers have the entry", func() error {
