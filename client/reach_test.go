@@ -23,13 +23,14 @@ func TestNoCallWaitsForAnAddressThatWasNeverReached(t *testing.T) {
 			}
 			return fate{silent: between(s, 0, time.Hour)}
 		}
-		c, err := client.New(client.WithTransport(w), client.WithEndpoints("http://balancer"))
+		c, err := client.New(client.WithTransport(w), client.WithEndpoints("http://balancer"), client.WithBackOff(50*time.Millisecond, 100*time.Millisecond))
 		succeeds(t, err)
 		defer c.Close()
 		mustReserve(t, c, "order-0001")
 		time.Sleep(time.Minute)
 		mustReserve(t, c, "order-0002")
-		if took := time.Since(start) - time.Minute; took > 1500*time.Millisecond || len(c.Endpoints()) != 4 {
+		// The outage, and at most one pause after it.
+		if took := time.Since(start) - time.Minute; took > 400*time.Millisecond || len(c.Endpoints()) != 4 {
 			t.Errorf("the call took %s with %v", took, c.Endpoints())
 		}
 		time.Sleep(time.Hour) // the firewall is gone, and so is the balancer
