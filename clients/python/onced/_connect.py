@@ -13,9 +13,10 @@ import os
 import selectors
 import socket
 import time
-from typing import Any
+from typing import Any, Collection
 
 _NEXT_AFTER = 0.25  # seconds
+_STEPS = 10
 _IN_PROGRESS = (0, errno.EINPROGRESS, errno.EWOULDBLOCK)
 
 
@@ -69,13 +70,23 @@ def _begin(address: Any) -> socket.socket:
     return sock
 
 
-async def connect_async(host: str, port: int, patience: float, deadline: float) -> socket.socket:
-    """Like connect. The caller limits the time for looking up the name."""
+async def first_done(tasks: Collection[asyncio.Task[Any]], patience: float) -> set[asyncio.Task[Any]]:
+    """Waits for the first of the tasks, and returns those that are done. The time is counted in
+    steps, and a step that comes late counts once: a blocked loop must not make a sound node
+    look unreachable."""
+    for _ in range(_STEPS):
+        done = (await asyncio.wait(tasks, timeout=patience / _STEPS, return_when=asyncio.FIRST_COMPLETED))[0]
+        if done:
+            return done
+    return set()
+
+
+async def connect_async(host: str, port: int, patience: float) -> socket.socket:
+    """Like connect. The caller watches the deadline."""
     loop = asyncio.get_running_loop()
     addresses = list(await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM))
     error: BaseException = TimeoutError("timed out")
     tries: dict[asyncio.Task[None], socket.socket] = {}
-    ends = deadline
     try:
         while addresses or tries:
             if addresses:
@@ -87,10 +98,8 @@ async def connect_async(host: str, port: int, patience: float, deadline: float) 
                     continue
                 sock.setblocking(False)
                 tries[loop.create_task(loop.sock_connect(sock, address[4]))] = sock
-                ends = min(deadline, time.monotonic() + patience)
-            left = max(0.001, ends - time.monotonic())
-            done, _ = await asyncio.wait(tries, timeout=min(left, _NEXT_AFTER) if addresses else left, return_when=asyncio.FIRST_COMPLETED)
-            if not done and time.monotonic() >= ends:
+            done = await first_done(tries, _NEXT_AFTER if addresses else patience)
+            if not done and not addresses:
                 raise TimeoutError("timed out")
             for task in done:
                 failure = task.exception()

@@ -48,9 +48,14 @@ async def _within(work: Awaitable[T], seconds: float) -> T:
     already there."""
     if sys.version_info >= (3, 12):
         return await asyncio.wait_for(work, seconds)
+    return await _until(work, lambda task: asyncio.wait([task], timeout=seconds))
+
+
+async def _until(work: Awaitable[T], wait: Callable[[Any], Awaitable[Any]]) -> T:
+    """Runs work as a task, and times out if that is not done when wait returns."""
     task = asyncio.ensure_future(work)
     try:
-        await asyncio.wait([task], timeout=seconds)
+        await wait(task)
         if not task.done():
             raise asyncio.TimeoutError
     except BaseException:
@@ -313,14 +318,14 @@ class Loop:
         return bool(place.is_closed())
 
     async def connect(self, host: str, port: int, tls: Optional[ssl.SSLContext], deadline: float) -> LoopStream:
-        async def by_name() -> Any:
-            sock = await _connect.connect_async(host, port, _CONNECT, deadline)
-            return await _within(asyncio.open_connection(sock=sock, ssl=tls, server_hostname=host if tls else None), _CONNECT)
+        async def opened() -> Any:
+            where: Dict[str, Any] = {"host": host, "port": port}
+            if not _connect.is_address(host):
+                where = {"sock": await _connect.connect_async(host, port, _CONNECT)}
+            opening = asyncio.open_connection(**where, ssl=tls, server_hostname=host if tls else None)
+            return await _until(opening, lambda task: _connect.first_done([task], _CONNECT))
 
-        if not _connect.is_address(host):
-            return LoopStream(*await _within(by_name(), left(deadline)))
-        opened = asyncio.open_connection(host, port, ssl=tls, server_hostname=host if tls else None)
-        return LoopStream(*await _within(opened, left(deadline, _CONNECT)))
+        return LoopStream(*await _within(opened(), left(deadline)))
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)

@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 import oncedtest
 from onced import AsyncOnced, Onced, Unavailable
 from onced._http import Answer, NeverSent
+from onced._world import Loop
 from support import PATIENCE, soon
 
 NODE = os.environ["ONCED_ENDPOINTS"].split(",")[0]
@@ -184,6 +185,32 @@ class Addresses(Case):
                     await self.write(kind("onced.test:4747", budget=0.4))
                 self.assertEqual(raised.exception.applied, "no")
             await soon(lambda: len(os.listdir("/dev/fd")) <= before)
+
+    @mock.patch("onced._world._CONNECT", 0.05)
+    async def test_a_blocked_loop_does_not_use_up_the_limit_of_a_connect(self):
+        def block():
+            nonlocal turn
+            time.sleep(0.06)
+            turn = asyncio.get_running_loop().call_soon(block)
+
+        with socket.create_server(("127.0.0.1", 0)) as node, self.resolving(node.getsockname()):
+            for host in "127.0.0.1", "onced.test":
+                turn = asyncio.get_running_loop().call_soon(block)
+                try:
+                    stream = await Loop().connect(host, node.getsockname()[1], None, time.monotonic() + PATIENCE)
+                finally:
+                    turn.cancel()
+                self.assertTrue(stream.usable())
+                stream.close()
+
+    @mock.patch("onced._world._CONNECT", 0.05)
+    async def test_a_connect_has_a_limit_of_its_own(self):
+        with dark_address() as dark, self.resolving(dark):
+            for host in "127.0.0.1", "onced.test":
+                deadline = time.monotonic() + PATIENCE
+                with self.assertRaises((TimeoutError, asyncio.TimeoutError)):
+                    await Loop().connect(host, dark[1], None, deadline)
+                self.assertLess(time.monotonic(), deadline)
 
     async def test_no_proxy_gets_the_token(self):
         with socket.create_server(("127.0.0.1", 0)) as proxy, socket.create_server(("127.0.0.1", 0)) as node:

@@ -1,6 +1,6 @@
 // Sends requests with node:http and node:https, for what fetch cannot do: use given certificates, and ignore a proxy.
 import { node, now } from "./platform.js";
-import { BadFile, aborted, bodyOf, noConnection } from "./transport.js";
+import { BadFile, aborted, bodyOf, limitConnect } from "./transport.js";
 const RECHECK = 1000; // ms after which the files are looked at again
 /** If a name has several addresses, the next one is tried after 250 ms. Idle connections are closed before a balancer does it. */
 const POOL = { keepAlive: true, timeout: 30_000, autoSelectFamily: true, autoSelectFamilyAttemptTimeout: 250 };
@@ -52,9 +52,9 @@ function throughPool(connected, pool) {
             sent.on("socket", (socket) => {
                 if (connectTimeout === undefined || sent.reusedSocket || !socket.connecting)
                     return;
-                const timer = setTimeout(() => sent.destroy(noConnection(connectTimeout)), connectTimeout);
+                const endLimit = limitConnect(connectTimeout, (why) => sent.destroy(why));
                 for (const event of [connected, "close"])
-                    socket.on(event, () => clearTimeout(timer));
+                    socket.on(event, endLimit);
             });
             sent.end(body);
         }));

@@ -28,7 +28,11 @@ export declare class BadFile extends NotSent {
     constructor(what: string, cause: unknown);
 }
 export declare const aborted: () => Error;
-export declare const noConnection: (timeout: number) => Error;
+/**
+ * Calls giveUp when a connect has used up its time, unless the returned function is called first. The time is counted in
+ * steps, and a step that comes late counts once: a blocked event loop must not make a sound node look unreachable.
+ */
+export declare function limitConnect(timeout: number, giveUp: (why: Error) => void): () => void;
 export declare const bodyOf: (parts: Uint8Array[]) => string;
 /** Returns for how many more milliseconds a stopped request may be connecting, which keeps the process alive. */
 export declare const stillConnecting: () => number;

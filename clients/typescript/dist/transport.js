@@ -2,6 +2,7 @@
 import { concat } from "./bytes.js";
 import { env, now } from "./platform.js";
 const UNDICI_CONNECT_TIMEOUT = 12_000; // ms; its default of 10 s, by a coarse timer
+const CONNECT_STEPS = 10;
 /** No byte of the request was sent. */
 export class NotSent extends Error {
 }
@@ -12,7 +13,20 @@ export class BadFile extends NotSent {
     }
 }
 export const aborted = () => Object.assign(new Error("the request was aborted"), { name: "AbortError" });
-export const noConnection = (timeout) => new NotSent(`no connection within ${timeout} ms`);
+/**
+ * Calls giveUp when a connect has used up its time, unless the returned function is called first. The time is counted in
+ * steps, and a step that comes late counts once: a blocked event loop must not make a sound node look unreachable.
+ */
+export function limitConnect(timeout, giveUp) {
+    let steps = CONNECT_STEPS, timer = setTimeout(step, timeout / CONNECT_STEPS);
+    function step() {
+        if (--steps)
+            timer = setTimeout(step, timeout / CONNECT_STEPS);
+        else
+            giveUp(new NotSent(`no connection within ${timeout} ms`));
+    }
+    return () => clearTimeout(timer);
+}
 let decoder;
 export const bodyOf = (parts) => (decoder ??= new TextDecoder()).decode(parts.length === 1 ? parts[0] : concat(parts));
 let abandoned = -Infinity;
@@ -73,18 +87,18 @@ export function throughDispatcher(dispatcher, { base, path, method, headers, bod
         fail((stopped = why));
         abort?.(why);
     }
-    let connecting;
+    let endLimit;
     const response = new Promise((resolve, reject) => {
         const slash = base.indexOf("/", base.indexOf("//") + 2), parts = [];
         let status = 0, fields = [];
         fail = (why) => {
             ended = true;
-            clearTimeout(connecting);
+            endLimit?.();
             reject(why);
         };
         dispatcher.dispatch({ origin: slash < 0 ? base : base.slice(0, slash), path: slash < 0 ? path : base.slice(slash) + path, method, headers, body }, {
             onConnect(given) {
-                clearTimeout(connecting);
+                endLimit?.();
                 if (stopped)
                     given(stopped);
                 else
@@ -98,13 +112,13 @@ export function throughDispatcher(dispatcher, { base, path, method, headers, bod
             onData: (part) => parts.push(part) > 0,
             onComplete() {
                 ended = true;
-                clearTimeout(connecting);
+                endLimit?.();
                 resolve({ status, header: (name) => valueOf(fields, name), text: bodyOf(parts) });
             },
             onError: fail,
         });
     });
     if (!abort && !ended && connectTimeout !== undefined)
-        connecting = setTimeout(() => stop(noConnection(connectTimeout)), connectTimeout);
+        endLimit = limitConnect(connectTimeout, stop);
     return { response, stop: () => stop(aborted()) };
 }

@@ -1,6 +1,6 @@
 // Sends requests with node:http and node:https, for what fetch cannot do: use given certificates, and ignore a proxy.
 import { node, now } from "./platform.js";
-import { BadFile, HttpResponse, Transport, aborted, bodyOf, noConnection } from "./transport.js";
+import { BadFile, HttpResponse, Transport, aborted, bodyOf, limitConnect } from "./transport.js";
 
 const RECHECK = 1000; // ms after which the files are looked at again
 /** If a name has several addresses, the next one is tried after 250 ms. Idle connections are closed before a balancer does it. */
@@ -73,8 +73,8 @@ function throughPool(connected: "connect" | "secureConnect", pool: () => Promise
       sent.on("error", reject);
       sent.on("socket", (socket: Emitter & { connecting?: boolean }) => {
         if (connectTimeout === undefined || sent.reusedSocket || !socket.connecting) return;
-        const timer = setTimeout(() => sent.destroy(noConnection(connectTimeout)), connectTimeout);
-        for (const event of [connected, "close"]) socket.on(event, () => clearTimeout(timer));
+        const endLimit = limitConnect(connectTimeout, (why) => sent.destroy(why));
+        for (const event of [connected, "close"]) socket.on(event, endLimit);
       });
       sent.end(body);
     }));

@@ -3,6 +3,7 @@ import { concat } from "./bytes.js";
 import { Fetch, env, now } from "./platform.js";
 
 const UNDICI_CONNECT_TIMEOUT = 12_000; // ms; its default of 10 s, by a coarse timer
+const CONNECT_STEPS = 10;
 
 export interface HttpRequest {
   /** The endpoint, which may have a path of its own. */
@@ -41,7 +42,18 @@ export class BadFile extends NotSent {
 
 export const aborted = (): Error => Object.assign(new Error("the request was aborted"), { name: "AbortError" });
 
-export const noConnection = (timeout: number): Error => new NotSent(`no connection within ${timeout} ms`);
+/**
+ * Calls giveUp when a connect has used up its time, unless the returned function is called first. The time is counted in
+ * steps, and a step that comes late counts once: a blocked event loop must not make a sound node look unreachable.
+ */
+export function limitConnect(timeout: number, giveUp: (why: Error) => void): () => void {
+  let steps = CONNECT_STEPS, timer = setTimeout(step, timeout / CONNECT_STEPS);
+  function step(): void {
+    if (--steps) timer = setTimeout(step, timeout / CONNECT_STEPS);
+    else giveUp(new NotSent(`no connection within ${timeout} ms`));
+  }
+  return () => clearTimeout(timer);
+}
 
 let decoder: TextDecoder | undefined;
 
@@ -113,18 +125,18 @@ export function throughDispatcher(dispatcher: Dispatcher, { base, path, method, 
     fail((stopped = why));
     abort?.(why);
   }
-  let connecting: ReturnType<typeof setTimeout> | undefined;
+  let endLimit: (() => void) | undefined;
   const response = new Promise<HttpResponse>((resolve, reject) => {
     const slash = base.indexOf("/", base.indexOf("//") + 2), parts: Uint8Array[] = [];
     let status = 0, fields: Field[] = [];
     fail = (why) => {
       ended = true;
-      clearTimeout(connecting);
+      endLimit?.();
       reject(why);
     };
     dispatcher.dispatch({ origin: slash < 0 ? base : base.slice(0, slash), path: slash < 0 ? path : base.slice(slash) + path, method, headers, body }, {
       onConnect(given: (why: Error) => void) { // called before anything is written
-        clearTimeout(connecting);
+        endLimit?.();
         if (stopped) given(stopped);
         else abort = given;
       },
@@ -136,12 +148,12 @@ export function throughDispatcher(dispatcher: Dispatcher, { base, path, method, 
       onData: (part: Uint8Array) => parts.push(part) > 0,
       onComplete() {
         ended = true;
-        clearTimeout(connecting);
+        endLimit?.();
         resolve({ status, header: (name) => valueOf(fields, name), text: bodyOf(parts) });
       },
       onError: fail,
     });
   });
-  if (!abort && !ended && connectTimeout !== undefined) connecting = setTimeout(() => stop(noConnection(connectTimeout)), connectTimeout);
+  if (!abort && !ended && connectTimeout !== undefined) endLimit = limitConnect(connectTimeout, stop);
   return { response, stop: () => stop(aborted()) };
 }

@@ -9,7 +9,9 @@ import test from "node:test";
 import { rootCertificates } from "node:tls";
 import { promisify } from "node:util";
 import { Unavailable, onced } from "../dist/index.js";
+import { directHttp } from "../dist/nodehttp.js";
 import { Cluster } from "../dist/oncedtest.js";
+import { globalDispatcher, throughDispatcher } from "../dist/transport.js";
 import { endpoint, eventually, front, never, newKey, program } from "./support.js";
 
 const PATIENT = { budget: 100_000, tryTimeout: 100_000 };
@@ -98,6 +100,20 @@ test("a connect has a limit of its own", async (t) => {
     const call = nodes.call({ op: "reserve", body: { key: newKey() }, deadline: performance.now() + 100_000, oneRound: true }, never);
     await assert.rejects(call, { message: /no connection within 1000 ms/, applied: "no" });
   }));
+});
+
+test("a blocked event loop does not use up the limit of a connect", async (t) => {
+  const { url } = await front(t, () => ({ status: 200, text: "reached" }));
+  for (const send of [directHttp(), (request) => throughDispatcher(globalDispatcher(), request)]) {
+    const earlier = new Promise(setImmediate);
+    let turn = setImmediate(function block() {
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 60);
+      turn = setImmediate(block);
+    });
+    await earlier; // the loop is blocked just after the connect has begun, and then runs timers first
+    const { response } = send({ base: url, path: "/", method: "GET", headers: {}, connectTimeout: 50 });
+    assert.equal((await response.finally(() => clearImmediate(turn))).text, "reached");
+  }
 });
 
 test("a token for this machine does not pass a proxy", async (t) => {

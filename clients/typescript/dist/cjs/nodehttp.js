@@ -56,9 +56,9 @@ function throughPool(connected, pool) {
             sent.on("socket", (socket) => {
                 if (connectTimeout === undefined || sent.reusedSocket || !socket.connecting)
                     return;
-                const timer = setTimeout(() => sent.destroy((0, transport_js_1.noConnection)(connectTimeout)), connectTimeout);
+                const endLimit = (0, transport_js_1.limitConnect)(connectTimeout, (why) => sent.destroy(why));
                 for (const event of [connected, "close"])
-                    socket.on(event, () => clearTimeout(timer));
+                    socket.on(event, endLimit);
             });
             sent.end(body);
         }));

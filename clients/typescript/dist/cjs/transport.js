@@ -1,6 +1,7 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.throughFetch = exports.stillConnecting = exports.bodyOf = exports.noConnection = exports.aborted = exports.BadFile = exports.NotSent = void 0;
+exports.throughFetch = exports.stillConnecting = exports.bodyOf = exports.aborted = exports.BadFile = exports.NotSent = void 0;
+exports.limitConnect = limitConnect;
 exports.globalDispatcher = globalDispatcher;
 exports.obeysProxyVariables = obeysProxyVariables;
 exports.throughDispatcher = throughDispatcher;
@@ -8,6 +9,7 @@ exports.throughDispatcher = throughDispatcher;
 const bytes_js_1 = require("./bytes.js");
 const platform_js_1 = require("./platform.js");
 const UNDICI_CONNECT_TIMEOUT = 12_000; // ms; its default of 10 s, by a coarse timer
+const CONNECT_STEPS = 10;
 /** No byte of the request was sent. */
 class NotSent extends Error {
 }
@@ -21,8 +23,20 @@ class BadFile extends NotSent {
 exports.BadFile = BadFile;
 const aborted = () => Object.assign(new Error("the request was aborted"), { name: "AbortError" });
 exports.aborted = aborted;
-const noConnection = (timeout) => new NotSent(`no connection within ${timeout} ms`);
-exports.noConnection = noConnection;
+/**
+ * Calls giveUp when a connect has used up its time, unless the returned function is called first. The time is counted in
+ * steps, and a step that comes late counts once: a blocked event loop must not make a sound node look unreachable.
+ */
+function limitConnect(timeout, giveUp) {
+    let steps = CONNECT_STEPS, timer = setTimeout(step, timeout / CONNECT_STEPS);
+    function step() {
+        if (--steps)
+            timer = setTimeout(step, timeout / CONNECT_STEPS);
+        else
+            giveUp(new NotSent(`no connection within ${timeout} ms`));
+    }
+    return () => clearTimeout(timer);
+}
 let decoder;
 const bodyOf = (parts) => (decoder ??= new TextDecoder()).decode(parts.length === 1 ? parts[0] : (0, bytes_js_1.concat)(parts));
 exports.bodyOf = bodyOf;
@@ -86,18 +100,18 @@ function throughDispatcher(dispatcher, { base, path, method, headers, body, conn
         fail((stopped = why));
         abort?.(why);
     }
-    let connecting;
+    let endLimit;
     const response = new Promise((resolve, reject) => {
         const slash = base.indexOf("/", base.indexOf("//") + 2), parts = [];
         let status = 0, fields = [];
         fail = (why) => {
             ended = true;
-            clearTimeout(connecting);
+            endLimit?.();
             reject(why);
         };
         dispatcher.dispatch({ origin: slash < 0 ? base : base.slice(0, slash), path: slash < 0 ? path : base.slice(slash) + path, method, headers, body }, {
             onConnect(given) {
-                clearTimeout(connecting);
+                endLimit?.();
                 if (stopped)
                     given(stopped);
                 else
@@ -111,13 +125,13 @@ function throughDispatcher(dispatcher, { base, path, method, headers, body, conn
             onData: (part) => parts.push(part) > 0,
             onComplete() {
                 ended = true;
-                clearTimeout(connecting);
+                endLimit?.();
                 resolve({ status, header: (name) => valueOf(fields, name), text: (0, exports.bodyOf)(parts) });
             },
             onError: fail,
         });
     });
     if (!abort && !ended && connectTimeout !== undefined)
-        connecting = setTimeout(() => stop((0, exports.noConnection)(connectTimeout)), connectTimeout);
+        endLimit = limitConnect(connectTimeout, stop);
     return { response, stop: () => stop((0, exports.aborted)()) };
 }
