@@ -19,10 +19,11 @@ const smallestNormal = 0x1p-1022
 // Integers without an exponent keep all their digits, and can be as large as a finite
 // float64. A number with a fraction or an exponent is converted to a float64 and then
 // to its shortest form. So it is accepted only if that float64, printed with the same
-// number of significant digits, has the same digits. Everything that a program has
-// printed from a float64 is accepted, including %.17g. 9007199254740993.0,
-// 8.500000000000001, 0.99999999999999999 and 1e-400 are not: they would have the same
-// form as another number.
+// number of significant digits, has the same digits. What a program has printed from a
+// float64 is accepted, including %.17g, except for the shortest form of some powers of
+// two. That must stay so, because gateways have stored the digest of the bytes of such
+// bodies. 9007199254740993.0, 8.500000000000001, 0.99999999999999999 and 1e-400 are not
+// accepted: they would have the same form as another number.
 //
 // The 17th digit of a number with a real fraction is not checked. It is beyond the
 // precision of a float64, and RFC 8785 rounds it too (333333333.33333329, in section
