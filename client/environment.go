@@ -28,7 +28,7 @@ func (c *config) readEnvironment() error {
 	}{
 		{"ONCED_LINEAGE", c.Lineage == "", WithLineage},
 		{"ONCED_TOKEN", c.Token == nil, WithToken},
-		{"ONCED_TOKEN_FILE", c.Token == nil && os.Getenv("ONCED_TOKEN") == "", WithTokenFile},
+		{"ONCED_TOKEN_FILE", c.Token == nil && strings.TrimSpace(os.Getenv("ONCED_TOKEN")) == "", WithTokenFile},
 		{"ONCED_CA_FILE", c.ownTransport && c.certificates.CA == "", WithCAFile},
 		{"ONCED_CLIENT_CERT", c.ownTransport && c.certificates.Cert == "", WithClientCertificate},
 	} {

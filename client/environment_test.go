@@ -41,6 +41,11 @@ func TestWithEnvironment(t *testing.T) {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
+	t.Setenv("ONCED_TOKEN", " \n")
+	t.Setenv("ONCED_TOKEN_FILE", ca+".missing")
+	if _, err := client.New(client.WithEnvironment()); err == nil || !strings.Contains(err.Error(), "ONCED_TOKEN_FILE") {
+		t.Errorf("a blank token hides the file: %v", err)
+	}
 	t.Setenv("ONCED_TOKEN", "two\nlines")
 	if _, err := client.New(client.WithEnvironment()); err == nil || !strings.Contains(err.Error(), "ONCED_TOKEN") {
 		t.Errorf("%v", err)

@@ -1,10 +1,13 @@
 package client_test
 
 import (
+	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/onced/onced/client"
@@ -84,4 +87,30 @@ func TestTokenFileIsReadAgain(t *testing.T) {
 	mustReserve(t, c, "order-0002")
 	write("")
 	mustReserve(t, c, "order-0003")
+}
+
+func TestATokenFileThatGoesBadIsLogged(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		_, w := newWire()
+		var logged strings.Builder
+		file := filepath.Join(t.TempDir(), "token")
+		succeeds(t, os.WriteFile(file, []byte("one"), 0o600))
+		c, err := client.New(client.WithTransport(w), client.WithoutDiscovery(), client.WithTokenFile(file), client.WithEndpoints("https://n1"),
+			client.WithLogger(slog.New(slog.NewTextHandler(&logged, nil))))
+		succeeds(t, err)
+		defer c.Close()
+		for i, step := range []struct {
+			saved, sent string
+			warnings    int
+		}{{"", "one", 1}, {"", "one", 1}, {"two", "two", 1}, {"s3cret\nmore", "two", 2}} {
+			succeeds(t, os.WriteFile(file, []byte(step.saved), 0o600))
+			time.Sleep(time.Minute)
+			mustReserve(t, c, fmt.Sprint("order-000", i))
+			sent := w.calls("reserve")[i].header.Get("Authorization")
+			if sent != "Bearer "+step.sent || strings.Count(logged.String(), "previous API token") != step.warnings || strings.Contains(logged.String(), "s3cret") {
+				t.Errorf("%+v: sent %q, and logged %s", step, sent, &logged)
+			}
+		}
+	})
 }

@@ -24,7 +24,7 @@ func (a *app) tokenFrom(flag string) (token, file string) {
 	if flag != "" {
 		return "", flag
 	}
-	if token := a.getenv("ONCED_TOKEN"); token != "" {
+	if token := strings.TrimSpace(a.getenv("ONCED_TOKEN")); token != "" {
 		return token, ""
 	}
 	return "", a.getenv("ONCED_TOKEN_FILE")

@@ -49,3 +49,13 @@ func TestDaysAndByteOrderMarks(t *testing.T) {
 		}
 	}
 }
+
+func TestWhiteSpaceAroundATokenInTheEnvironment(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string][2]string{"secret\r\n": {"secret", ""}, " \n": {"", "file"}} {
+		a := &app{environ: []string{"ONCED_TOKEN=" + text, "ONCED_TOKEN_FILE=file"}}
+		if token, file := a.tokenFrom(""); [2]string{token, file} != want {
+			t.Errorf("%q: the token is %q, and the file %q", text, token, file)
+		}
+	}
+}

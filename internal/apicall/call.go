@@ -127,7 +127,7 @@ func (s *Caller) try(ctx context.Context, p *pacer, r *Request, t *attemptLog, a
 	problem, final, cause := refusal(e, a)
 	if final {
 		s.keep(p)
-		if problem.Code == idem.CodeUnauthorized && s.Token.refused(a.token) {
+		if problem.Code == idem.CodeUnauthorized && s.Token.refused(a.token, s.Log) {
 			t.last, t.cause = problem, cause // the token file has a newer one
 			return false, problem
 		}

@@ -158,7 +158,7 @@ func (e *endpoint) exposes() bool { return e.scheme != "https" && !onlyThere(e.h
 // keepSecret refuses endpoints to which t must not be sent.
 func (s *endpoints) keepSecret(t *Token) error {
 	for _, e := range s.given {
-		if t.get() != "" && e.exposes() {
+		if t.exists() && e.exposes() {
 			return invalid("refusing to send the API token to " + e.base + " without encryption: use https, or no token")
 		}
 	}

@@ -1,6 +1,7 @@
 package apicall
 
 import (
+	"log/slog"
 	"strings"
 	"sync"
 	"time"
@@ -18,6 +19,7 @@ type Token struct {
 	mu   sync.Mutex // guards all below
 	text string
 	read time.Time
+	bad  bool // the last read failed
 }
 
 // FixedToken returns the token text. "" means no token.
@@ -29,9 +31,12 @@ func TokenFile(path string) (*Token, error) {
 	return &Token{path: path, text: text, read: time.Now()}, err
 }
 
-// get returns the token, or "" for none. If the file cannot be read, for example
-// because it is being replaced, get returns the previous token.
-func (t *Token) get() string {
+// exists reports whether calls send a token. TokenFile refuses an empty file.
+func (t *Token) exists() bool { return t.path != "" || t.text != "" }
+
+// get returns the token, or "" for none. If the file cannot be used, for example
+// because it is being replaced, get logs that and returns the previous token.
+func (t *Token) get(log *slog.Logger) string {
 	if t.path == "" {
 		return t.text
 	}
@@ -39,23 +44,27 @@ func (t *Token) get() string {
 	defer t.mu.Unlock()
 	if now := time.Now(); now.Sub(t.read) >= tokenEvery {
 		t.read = now
-		if text, err := readToken(t.path); err == nil {
+		text, err := readToken(t.path)
+		if err == nil {
 			t.text = text
+		} else if !t.bad {
+			log.Warn("the token file cannot be used, so the previous API token stays in use", "file", t.path, "cause", err.Error())
 		}
+		t.bad = err != nil
 	}
 	return t.text
 }
 
 // refused reports whether the file has a different token from the one that a node has
 // refused, so that the call can be repeated.
-func (t *Token) refused(sent string) bool {
+func (t *Token) refused(sent string, log *slog.Logger) bool {
 	if t.path == "" {
 		return false
 	}
 	t.mu.Lock()
 	t.read = time.Time{}
 	t.mu.Unlock()
-	return t.get() != sent
+	return t.get(log) != sent
 }
 
 func readToken(path string) (string, error) {

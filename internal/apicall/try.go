@@ -80,7 +80,7 @@ func (s *Caller) send(ctx context.Context, e *endpoint, r *Request, deadline tim
 	if r.Claims {
 		s.ShowSpan(ctx, header)
 	}
-	return s.exchange(ctx, s.http, e.base, s.Token.get(), header, r, deadline)
+	return s.exchange(ctx, s.http, e.base, s.Token.get(s.Log), header, r, deadline)
 }
 
 // httpClient follows no redirect. A node never redirects. Anything that does is not a

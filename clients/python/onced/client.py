@@ -11,6 +11,7 @@ from ._arguments import Key, key_of, name_of, request_of, stored_key_of
 from ._given import default_endpoints, endpoints_of, env
 from ._hold import Call, Cluster, Hold
 from ._http import Http, Trust
+from ._log import warn_once
 from ._models import converter
 from ._nodes import Nodes
 from ._probe import Probe
@@ -44,8 +45,7 @@ class _Token:
         self._text, self._path, self._read = _token_in(text, "the token"), path, 0.0
         if path:
             self._text = None
-            if not self(True):
-                raise ValueError(f"the token's file {path} is empty")
+            self(True)
 
     def __call__(self, now: bool) -> Optional[str]:
         """Returns the token. now forces the file to be read again."""
@@ -55,10 +55,14 @@ class _Token:
                 with open(self._path, "rb") as file:
                     saved = file.read()
                 text = saved.decode("utf-16" if saved[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig", "replace")
-                self._text = _token_in(text, f"the token's file {self._path}") or self._text
-            except (OSError, ValueError):
+                token = _token_in(text, f"the token's file {self._path}")
+                if not token:
+                    raise ValueError(f"the token's file {self._path} is empty")
+                self._text = token
+            except (OSError, ValueError) as e:
                 if self._text is None:
-                    raise  # otherwise the file is probably being replaced
+                    raise
+                warn_once("the previous API token stays in use: %s", str(e))  # somebody may be replacing the file
         return self._text
 
 

@@ -87,8 +87,13 @@ class Settings(unittest.TestCase):
         with tempfile.NamedTemporaryFile(buffering=0) as file:
             file.write(b"secret\n")
             token = _Token(None, file.name)
-            file.write(b"\xff more\n")
-            self.assertEqual(token(True), "secret")
+            for damage, cause in (lambda: file.write(b"\xff more\n"), "has a character"), (lambda: file.truncate(0), "is empty"), (file.close, "No such file"):
+                damage()
+                with self.assertLogs("onced") as logged:
+                    self.assertEqual([token(True), token(True)], ["secret", "secret"])
+                [line] = logged.output
+                for part in "previous API token", file.name, cause:
+                    self.assertIn(part, line)
 
     def test_a_file_that_cannot_be_used_is_named(self):
         with tempfile.NamedTemporaryFile(buffering=0) as file:

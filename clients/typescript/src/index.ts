@@ -144,7 +144,7 @@ export class Client {
     const file = text ? undefined : options.tokenFile ?? (given ? undefined : env("ONCED_TOKEN_FILE"));
     const { namespace, tryTimeout, discovery, lineage, traceparent } = options;
     this.cluster = new Cluster(new Nodes({
-      endpoints: nodes, namespace: namespace ?? "default", token: file ? tokenIn(file) : text ? () => text : undefined, ...networkOf(options),
+      endpoints: nodes, namespace: namespace ?? "default", token: file ? tokenIn(file, warn) : text ? () => text : undefined, ...networkOf(options),
       tryTimeout: tryTimeout ?? 5000, discovery: discovery ?? true, lineage: lineage?.trim() || env("ONCED_LINEAGE"), traceparent,
     }), options.budget ?? 10_000, options.settleTimeout ?? 30_000, warn);
     if (namespace === "") this.cluster.warn('the namespace is empty, so every call is refused: name one, or leave the option out for "default"');

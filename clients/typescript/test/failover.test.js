@@ -103,7 +103,8 @@ test("a connect has a limit of its own", async (t) => {
 });
 
 test("a blocked event loop does not use up the limit of a connect", async (t) => {
-  const { url } = await front(t, () => ({ status: 200, text: "reached" }));
+  const [{ url }, other] = await Promise.all([1, 2].map(() => front(t, () => ({ status: 200, text: "reached" }))));
+  await (await fetch(other.url)).text(); // undici compiles its parser at its first connect
   for (const send of [directHttp(), (request) => throughDispatcher(globalDispatcher(), request)]) {
     const earlier = new Promise(setImmediate);
     let turn = setImmediate(function block() {

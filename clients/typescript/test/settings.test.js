@@ -61,6 +61,27 @@ test("a token file may have a byte order mark", async (t) => {
   }
 });
 
+test("a token file that goes bad leaves the token, with a warning", async (t) => {
+  const dir = await mkdtemp(`${tmpdir()}/onced-`), tokenFile = `${dir}/token`, said = warnings(t), sent = new Set();
+  t.after(() => rm(dir, { recursive: true }));
+  let now = performance.now();
+  t.mock.method(performance, "now", () => now);
+  await writeFile(tokenFile, "secret");
+  const client = onced("https://onced.test", { tokenFile, fetch: noting("Authorization", sent), discovery: false });
+  await client.once({ key: "order-0001" }, () => 1);
+  for (const [damage, cause] of [[() => writeFile(tokenFile, "one\ntwo"), "has a character"], [() => writeFile(tokenFile, ""), "is empty"], [() => rm(tokenFile), "ENOENT"]]) {
+    await damage();
+    for (let i = 0; i < 2; i++) {
+      now += 60_000;
+      await client.get("order-0001");
+    }
+    assert.equal(said.length, 1);
+    const line = said.pop();
+    for (const part of ["previous API token", tokenFile, cause]) assert.ok(line.includes(part), line);
+  }
+  assert.deepEqual([...sent], ["Bearer secret"]);
+});
+
 /** Returns a fetch for an in-memory cluster that notes the values of a header. */
 function noting(name, sent, cluster = new Cluster()) {
   return (url, init) => {

@@ -54,7 +54,7 @@ class Client {
         const file = text ? undefined : options.tokenFile ?? (given ? undefined : (0, platform_js_1.env)("ONCED_TOKEN_FILE"));
         const { namespace, tryTimeout, discovery, lineage, traceparent } = options;
         this.cluster = new cluster_js_1.Cluster(new nodes_js_1.Nodes({
-            endpoints: nodes, namespace: namespace ?? "default", token: file ? (0, token_js_1.tokenIn)(file) : text ? () => text : undefined, ...(0, network_js_1.networkOf)(options),
+            endpoints: nodes, namespace: namespace ?? "default", token: file ? (0, token_js_1.tokenIn)(file, warn) : text ? () => text : undefined, ...(0, network_js_1.networkOf)(options),
             tryTimeout: tryTimeout ?? 5000, discovery: discovery ?? true, lineage: lineage?.trim() || (0, platform_js_1.env)("ONCED_LINEAGE"), traceparent,
         }), options.budget ?? 10_000, options.settleTimeout ?? 30_000, warn);
         if (namespace === "")

@@ -14,19 +14,25 @@ function tokenOf(text) {
     return token;
 }
 /** Returns a function that reads the token every few seconds, and with `anew` at once. Concurrent calls share one read. */
-function tokenIn(file) {
+function tokenIn(file, warn) {
     let text, readAt = -Infinity, reading;
     async function read() {
         const { readFile } = await (0, platform_js_1.node)("fs/promises");
         try {
             const bytes = await readFile(file);
             const encoding = bytes[0] === 0xff ? "utf-16le" : bytes[0] === 0xfe ? "utf-16be" : "utf-8"; // by the byte order mark
-            text = tokenOf(new TextDecoder(encoding).decode(bytes)) || text;
+            const token = tokenOf(new TextDecoder(encoding).decode(bytes));
+            if (token)
+                text = token;
+            else
+                warn(`the token's file ${file} is empty, so ${text ? "the previous API token stays in use" : "calls have no API token"}`);
         }
         catch (e) {
             // If the file cannot be read, for example because it is being replaced, use the previous token.
+            const fault = new transport_js_1.BadFile(`the token's file ${file}`, e);
             if (text === undefined)
-                throw new transport_js_1.BadFile(`the token's file ${file}`, e);
+                throw fault;
+            warn(`the previous API token stays in use: ${fault.message}`);
         }
         readAt = (0, platform_js_1.now)();
         return text;
