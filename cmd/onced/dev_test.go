@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"net/netip"
 	"os/exec"
 	"strconv"
 	"strings"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
+	"github.com/onced/onced/internal/localcluster"
 	"github.com/onced/onced/internal/netaddr"
 	"github.com/onced/onced/internal/nodetest"
 )
@@ -42,6 +44,7 @@ func startDev(t *testing.T, args ...string) (endpoints []string, stop func() int
 		cancel()
 		select {
 		case code := <-done:
+			untilClosed(t, endpoints)
 			return code
 		case <-time.After(20 * time.Second):
 			t.Error("dev does not end")
@@ -156,6 +159,23 @@ func TestDevAndClientCommands(t *testing.T) {
 	}
 	if got := on(1, "node", "ls"); got.code != exitUnavailable || !strings.Contains(got.stderr, "onced dev") {
 		t.Errorf("after the end: %+v", got)
+	}
+}
+
+// untilClosed waits until the ports of nodes that ran in this process are closed. A child
+// that another test is starting has a copy of every socket until its exec.
+func untilClosed(t *testing.T, endpoints []string) {
+	t.Helper()
+	for _, e := range endpoints {
+		port := int(netip.MustParseAddrPort(strings.TrimPrefix(e, "http://")).Port())
+		ctx, cancel := nodetest.Patient(context.Background(), 20*time.Second) // also after the test's end
+		for !localcluster.IsFree(port) || !localcluster.IsFree(port+1) {
+			if apicall.Pause(ctx, time.Millisecond) != nil {
+				t.Errorf("the ports of %s stay open", e)
+				break
+			}
+		}
+		cancel()
 	}
 }
 

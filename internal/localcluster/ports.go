@@ -4,9 +4,11 @@ import (
 	"errors"
 	"math/rand/v2"
 	"net"
+	"runtime"
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"syscall"
 )
 
 // FreePorts hands out blocks of blockSize ports. They are below the range for outgoing
@@ -30,15 +32,28 @@ next:
 			if (port-firstPort)%blockSize == 0 && !claim(port) {
 				continue next
 			}
-			l, err := net.Listen("tcp", Address(port))
-			if err != nil {
+			if !IsFree(port) {
 				continue next
 			}
-			l.Close()
 		}
 		return base, nil
 	}
 	return 0, errors.New("no free block of ports")
+}
+
+// IsFree reports whether a port of the loopback interface can be listened on.
+func IsFree(port int) bool {
+	// A child that is being started has a copy of every socket until its exec, and would
+	// keep the port busy. Only on Linux does Listen not need this lock itself.
+	if runtime.GOOS == "linux" {
+		syscall.ForkLock.RLock()
+		defer syscall.ForkLock.RUnlock()
+	}
+	l, err := net.Listen("tcp", Address(port))
+	if err == nil {
+		l.Close()
+	}
+	return err == nil
 }
 
 // claim keeps other processes from taking the block at port while its nodes are down:
