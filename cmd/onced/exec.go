@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -116,8 +115,10 @@ func (a *app) exec(ctx context.Context, o execOptions, args []string) error {
 	if o.noDiscovery {
 		options = append(options, client.WithoutDiscovery())
 	}
+	log, report := a.clientLogger()
+	defer report()
 	c, err := client.New(append(options, client.WithEndpoints(cmdline.List(list)...), client.WithNamespace(o.namespace),
-		client.WithLogger(slog.New(slog.DiscardHandler)),
+		client.WithLogger(log),
 		a.clientToken(o.tokenFile), client.WithBudget(o.timeout), client.WithSettleTimeout(execSettle))...)
 	if err != nil {
 		return usagef("%v", err)

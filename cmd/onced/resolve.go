@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"strconv"
@@ -461,8 +460,10 @@ func (a *app) resolveByProbe(ctx context.Context, api *apiClient, c called, p pr
 	if p.headerFile != "" {
 		question.Header = gatewayserver.HeaderFile(p.headerFile).Header
 	}
+	log, report := a.clientLogger()
+	defer report()
 	cl, err := client.New(append(api.trust.options(a), client.WithEndpoints(endpoints...), client.WithNamespace(c.namespace), client.WithoutDiscovery(),
-		client.WithLogger(slog.New(slog.DiscardHandler)),
+		client.WithLogger(log),
 		a.clientToken(api.tokenFile), client.WithBudget(api.timeout))...)
 	if err != nil {
 		return usagef("%v", err)

@@ -12,6 +12,9 @@ import (
 // tokenEvery is how often the token file is read while calls are made.
 const tokenEvery = 5 * time.Second
 
+// BadTokenFile is logged when the file of a token can no longer be used.
+const BadTokenFile = "the token file cannot be used, so the previous API token stays in use"
+
 // Token is the token that calls send. It is fixed, or comes from a file.
 type Token struct {
 	path string // "": the token is fixed
@@ -48,7 +51,7 @@ func (t *Token) get(log *slog.Logger) string {
 		if err == nil {
 			t.text = text
 		} else if !t.bad {
-			log.Warn("the token file cannot be used, so the previous API token stays in use", "file", t.path, "cause", err.Error())
+			log.Warn(BadTokenFile, "file", t.path, "cause", err.Error())
 		}
 		t.bad = err != nil
 	}

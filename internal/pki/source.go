@@ -14,6 +14,9 @@ import (
 	"time"
 )
 
+// BadFiles is logged when the files of a Source can no longer be used.
+const BadFiles = "cannot load the new certificates; the previous ones stay in use"
+
 // Files names the files of a program's certificates, all in PEM.
 type Files struct {
 	Cert string // this program's certificate; "": none
@@ -96,7 +99,7 @@ func (s *Source) Get() *Loaded {
 	if err != nil {
 		if said := err.Error(); said != s.fault {
 			s.fault = said
-			s.log.Error("cannot load the new certificates; the previous ones stay in use", "reason", said)
+			s.log.Error(BadFiles, "reason", said)
 		}
 		return s.now
 	}

@@ -58,6 +58,8 @@ class _Token:
                 token = _token_in(text, f"the token's file {self._path}")
                 if not token:
                     raise ValueError(f"the token's file {self._path} is empty")
+                if " " in token and self._text not in (None, token):
+                    raise ValueError(f"the token's file {self._path} has a space, which tokens do not have")
                 self._text = token
             except (OSError, ValueError) as e:
                 if self._text is None:

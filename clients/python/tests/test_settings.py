@@ -1,5 +1,6 @@
 """Endpoints, clients, durations and token files as people write them."""
 
+import os
 import ssl
 import tempfile
 import unittest
@@ -87,7 +88,8 @@ class Settings(unittest.TestCase):
         with tempfile.NamedTemporaryFile(buffering=0) as file:
             file.write(b"secret\n")
             token = _Token(None, file.name)
-            for damage, cause in (lambda: file.write(b"\xff more\n"), "has a character"), (lambda: file.truncate(0), "is empty"), (file.close, "No such file"):
+            for cause, damage in {"has a space": lambda: os.pwrite(file.fileno(), b"Bearer other", 0), "has a character": lambda: file.write(b"\xff"),
+                                  "is empty": lambda: file.truncate(0), "No such file": file.close}.items():
                 damage()
                 with self.assertLogs("onced") as logged:
                     self.assertEqual([token(True), token(True)], ["secret", "secret"])

@@ -21,6 +21,7 @@ export function tokenIn(file: string, warn: Warn): (anew: boolean) => string | u
       const bytes: Uint8Array = await readFile(file);
       const encoding = bytes[0] === 0xff ? "utf-16le" : bytes[0] === 0xfe ? "utf-16be" : "utf-8"; // by the byte order mark
       const token = tokenOf(new TextDecoder(encoding).decode(bytes));
+      if (token.includes(" ") && text && text !== token) throw new TypeError("it has a space, which tokens do not have");
       if (token) text = token;
       else warn(`the token's file ${file} is empty, so ${text ? "the previous API token stays in use" : "calls have no API token"}`);
     } catch (e) {

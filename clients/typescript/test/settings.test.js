@@ -69,8 +69,8 @@ test("a token file that goes bad leaves the token, with a warning", async (t) =>
   await writeFile(tokenFile, "secret");
   const client = onced("https://onced.test", { tokenFile, fetch: noting("Authorization", sent), discovery: false });
   await client.once({ key: "order-0001" }, () => 1);
-  for (const [damage, cause] of [[() => writeFile(tokenFile, "one\ntwo"), "has a character"], [() => writeFile(tokenFile, ""), "is empty"], [() => rm(tokenFile), "ENOENT"]]) {
-    await damage();
+  for (const [saved, cause] of [["one\ntwo", "has a character"], ["Bearer other", "has a space"], ["", "is empty"], [undefined, "ENOENT"]]) {
+    await (saved === undefined ? rm(tokenFile) : writeFile(tokenFile, saved));
     for (let i = 0; i < 2; i++) {
       now += 60_000;
       await client.get("order-0001");

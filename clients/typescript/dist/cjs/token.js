@@ -22,6 +22,8 @@ function tokenIn(file, warn) {
             const bytes = await readFile(file);
             const encoding = bytes[0] === 0xff ? "utf-16le" : bytes[0] === 0xfe ? "utf-16be" : "utf-8"; // by the byte order mark
             const token = tokenOf(new TextDecoder(encoding).decode(bytes));
+            if (token.includes(" ") && text && text !== token)
+                throw new TypeError("it has a space, which tokens do not have");
             if (token)
                 text = token;
             else

@@ -1,0 +1,29 @@
+package main
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestExecNamesATokenFileThatGoesBad(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "token")
+	if err := os.WriteFile(file, []byte("secret"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_ = os.Remove(file)
+		w.WriteHeader(http.StatusUnauthorized)
+		_, _ = io.WriteString(w, `{"status":401,"code":"unauthorized"}`)
+	}))
+	defer node.Close()
+	got := runCommand(t, []string{"ONCED_ENDPOINTS=" + node.URL}, "", "exec", "--token-file", file, "--key", "order-0001", "--", "true")
+	if strings.Count(got.stderr, "previous API token stays in use: "+file) != 1 || got.code == exitOK {
+		t.Errorf("%+v", got)
+	}
+}
