@@ -378,7 +378,7 @@ func TestB04_HungDiskOfTheLeader(t *testing.T) {
 	gates := map[string]*gate{"n1": {}, "n2": {}, "n3": {}}
 	c := newTrio(t, 3, t.TempDir(), func(cfg *Config) {
 		g := gates[cfg.NodeID]
-		cfg.diskStall = 0 // the usual time
+		cfg.diskStall = 40 * time.Second // the node halts after it, so it must outlast several elections
 		cfg.wrapLogs = func(s raft.LogStore) raft.LogStore { return gatedLogs{s, g} }
 	})
 	stuck := c.leader()

@@ -99,7 +99,7 @@ func TestB35_LostAnswerOfTheLeader(t *testing.T) {
 	var lost atomic.Int32
 	leader.net.serve(func(ctx context.Context, from string, req *peerpb.Request) *peerpb.Response {
 		resp := leader.servePeer(ctx, from, req)
-		if req.GetPropose() != nil && lost.Add(1) == 1 {
+		if req.GetPropose() != nil && resp.GetDecision() != nil && lost.Add(1) == 1 {
 			return nil // the result is unknown
 		}
 		return resp

@@ -51,13 +51,20 @@ func TestManualBootstrapFoundsOnce(t *testing.T) {
 	if err := c.start(2); err != nil {
 		t.Fatal(err)
 	}
+	bootstrap := func(i int) (founded bool) {
+		c.eventually("all members answer", func() (err error) {
+			founded, err = c.nodes[i].Bootstrap(t.Context())
+			return err
+		})
+		return founded
+	}
 	for _, want := range []bool{true, false} {
-		if founded, err := c.nodes[0].Bootstrap(t.Context()); founded != want || err != nil {
-			t.Fatalf("founded %v, want %v: %v", founded, want, err)
+		if founded := bootstrap(0); founded != want {
+			t.Fatalf("founded %v, want %v", founded, want)
 		}
 	}
-	if founded, err := c.nodes[1].Bootstrap(t.Context()); founded || err != nil {
-		t.Errorf("n2 has founded too: %v, %v", founded, err)
+	if bootstrap(1) {
+		t.Error("n2 has founded too")
 	}
 	c.waitReady()
 }

@@ -93,7 +93,7 @@ func TestBadInput(t *testing.T) {
 	n := dev(t)
 	leader := n.leader()
 	r := &refusals{t, n, []int{(leader + 1) % 3, leader}}
-	token := n.must(201, n.call(0, "default", "reserve", map[string]any{"key": "held-key-0001"})).Token
+	token := n.must(201, n.call(0, "default", "reserve", map[string]any{"key": "held-key-0001", "lease": "1h"})).Token
 	before := n.stored("default")
 	t.Run("keys", r.keys)
 	t.Run("bodies", func(t *testing.T) { (&refusals{t, n, r.which}).bodies(token) })

@@ -85,7 +85,7 @@ func TestBeforeAllColumns(t *testing.T) {
 	n.policy("gone-ns", `{}`)
 	n.policy("held-ns", `{}`)
 	n.must(204, n.do(1, "DELETE", "/v1/namespaces/gone-ns", ""))
-	token := n.must(201, n.call(0, "held-ns", "reserve", map[string]any{"key": "held-key-0001"})).Token
+	token := n.must(201, n.call(0, "held-ns", "reserve", map[string]any{"key": "held-key-0001", "lease": "1h"})).Token
 	if a := n.do(2, "DELETE", "/v1/namespaces/held-ns", ""); a.status != 409 || a.Code != "namespace_not_empty" {
 		t.Errorf("DELETE of a namespace with a record: %s", a)
 	}
