@@ -141,7 +141,7 @@ func (s *story) hear(a sent) {
 	s.success[a.body] = true
 }
 
-// Many webhooks (ten thousand in .ci/run), each sent several times over two gateways, while
+// Many webhooks (ten thousand in the long run), each sent several times over two gateways, while
 // connections are cut, answers are lost, gateways and the leader are killed.
 func TestGatewayWebhooks(t *testing.T) {
 	if nodetest.Length(true, false) { // ten thousand want the cores alone
