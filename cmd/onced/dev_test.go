@@ -23,7 +23,7 @@ import (
 
 // startDev runs dev in this process until the test ends, and gives the
 // endpoints once it has printed them.
-func startDev(t *testing.T, args ...string) (endpoints []string, stop func() int) {
+func startDev(t testing.TB, args ...string) (endpoints []string, stop func() int) {
 	t.Helper()
 	var stdout, stderr syncBuffer
 	t.Cleanup(func() {
@@ -75,7 +75,7 @@ func startDev(t *testing.T, args ...string) (endpoints []string, stop func() int
 }
 
 // eventually polls until f gives nil.
-func eventually(t *testing.T, what string, f func() error) {
+func eventually(t testing.TB, what string, f func() error) {
 	t.Helper()
 	patience, cancel := nodetest.Patient(context.Background(), 20*time.Second)
 	defer cancel()
@@ -164,7 +164,7 @@ func TestDevAndClientCommands(t *testing.T) {
 
 // untilClosed waits until the ports of nodes that ran in this process are closed. A child
 // that another test is starting has a copy of every socket until its exec.
-func untilClosed(t *testing.T, endpoints []string) {
+func untilClosed(t testing.TB, endpoints []string) {
 	t.Helper()
 	for _, e := range endpoints {
 		port := int(netip.MustParseAddrPort(strings.TrimPrefix(e, "http://")).Port())
@@ -282,7 +282,7 @@ func TestDevNodes(t *testing.T) {
 }
 
 // freeBlock returns a base port whose block of n nodes is free just now.
-func freeBlock(t *testing.T, n int) int { return nodetest.FreePorts(t, n*netaddr.PortStep) }
+func freeBlock(t testing.TB, n int) int { return nodetest.FreePorts(t, n*netaddr.PortStep) }
 
 func TestKeptPort(t *testing.T) {
 	t.Parallel()

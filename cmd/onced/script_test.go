@@ -19,29 +19,28 @@ import (
 	"github.com/onced/onced/internal/nodetest"
 )
 
-// Every client command against one cluster of three, which all scripts share:
-// each has keys and namespaces of its own.
+// Every client command against a cluster of three. Each script has a cluster of its
+// own, because status and the lists show all namespaces.
 func TestClusterScripts(t *testing.T) {
 	t.Parallel()
-	endpoints, _ := startDev(t, "--port", strconv.Itoa(freeBlock(t, 3)))
-	t.Run("scripts", func(t *testing.T) {
-		testscript.Run(t, testscript.Params{
-			Dir: "testdata/cluster",
-			Setup: func(env *testscript.Env) error {
-				env.Setenv("ONCED_ENDPOINTS", strings.Join(endpoints, ","))
-				for i, e := range endpoints {
-					env.Setenv("N"+strconv.Itoa(i+1), e)
-				}
-				return nil
-			},
-			Cmds: map[string]func(*testscript.TestScript, bool, []string){
-				"bench":  scriptBench,
-				"member": scriptMember,
-				"page":   scriptPage,
-				"retry":  scriptRetry,
-				"until":  scriptUntil,
-			},
-		})
+	testscript.Run(t, testscript.Params{
+		Dir: "testdata/cluster",
+		Setup: func(env *testscript.Env) error {
+			t := env.T().(testing.TB)
+			endpoints, _ := startDev(t, "--port", strconv.Itoa(freeBlock(t, 3)))
+			env.Setenv("ONCED_ENDPOINTS", strings.Join(endpoints, ","))
+			for i, e := range endpoints {
+				env.Setenv("N"+strconv.Itoa(i+1), e)
+			}
+			return nil
+		},
+		Cmds: map[string]func(*testscript.TestScript, bool, []string){
+			"bench":  scriptBench,
+			"member": scriptMember,
+			"page":   scriptPage,
+			"retry":  scriptRetry,
+			"until":  scriptUntil,
+		},
 	})
 }
 
