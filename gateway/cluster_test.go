@@ -47,10 +47,20 @@ type cluster struct {
 	old     idem.Code     // the cluster is at feature level 1, and answers commands of later levels with this code
 }
 
-func newCluster(t testing.TB) *cluster {
+// unusedAddress returns an address where nobody listens. A port that the system has
+// chosen would not do: once it is closed, the server of another test may get it.
+func unusedAddress(t testing.TB) string { return nodetest.Address(nodetest.FreeBlock(t)) }
+
+func newCluster(t testing.TB) *cluster { return newClusterAt(t, "127.0.0.1:0") }
+
+func newClusterAt(t testing.TB, address string) *cluster {
+	l, err := net.Listen("tcp", address)
+	if err != nil {
+		t.Fatal(err)
+	}
 	n := &cluster{machine: fsm.New(fsm.NewMemory())}
 	n.Node = memnode.New(&n.mu, n.machine, n.moment, n.faultOf)
-	n.server = httptest.NewUnstartedServer(nil)
+	n.server = &httptest.Server{Listener: l}
 	n.server.Config = httpapi.NewHTTPServer(httpapi.New(httpapi.Options{Node: n})) // it sees callers leave
 	n.server.Start()
 	t.Cleanup(n.server.Close)

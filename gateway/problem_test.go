@@ -2,7 +2,6 @@ package gateway_test
 
 import (
 	"encoding/json"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -64,12 +63,7 @@ func TestRefusals_SDKs(t *testing.T) {
 	f.is(f.post("/x", "order-0001", "{}"), 200, "")
 	go f.post("/slow", "order-0002", "{}")
 	<-arrived
-	gone, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	gone.Close()
-	nobody := newFront(t, "http://"+gone.Addr().String(), gateway.Rule{})
+	nobody := newFront(t, "http://"+unusedAddress(t), gateway.Rule{})
 	away := newFront(t, upstream.URL, gateway.Rule{})
 	away.set(func() { away.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
 	behind := newFront(t, upstream.URL, gateway.Rule{})

@@ -185,7 +185,8 @@ func TestB55_Keys(t *testing.T) {
 func TestB66_ClusterAway(t *testing.T) {
 	t.Parallel()
 	upstream, runs := statusUpstream(t)
-	f := newFront(t, upstream, gateway.Rule{})
+	f, _ := newClusterAt(t, unusedAddress(t)).logging(t, gateway.Rule{Upstream: parseURL(t, upstream)})
+	f.serve(f.guard.Proxy())
 	f.set(func() { f.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
 	if g := f.is(f.post("/x?status=200", "order-0001", ""), 503, "idempotency_unavailable"); g.header.Get("Retry-After") == "" {
 		t.Errorf("%v", g.header)

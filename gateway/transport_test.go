@@ -196,18 +196,12 @@ func TestTransport_StaleConnection(t *testing.T) {
 
 func TestTransport_NothingSentIsReleased(t *testing.T) {
 	t.Parallel()
-	refused, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := refused.Addr().String()
-	refused.Close()
 	plain := httptest.NewServer(http.NotFoundHandler())
 	defer plain.Close()
 	silent := &exchange{}
 	silentURL := silent.start(t, func(conn net.Conn) { _, _ = io.Copy(io.Discard, conn) })
 	for name, upstream := range map[string]string{
-		"connection refused":                 "http://" + address,
+		"connection refused":                 "http://" + unusedAddress(t),
 		"no such name":                       "http://no-such-host.invalid",
 		"TLS to a plain server":              "https://" + plain.Listener.Addr().String(),
 		"TLS handshake that is not answered": strings.Replace(silentURL, "http:", "https:", 1),
