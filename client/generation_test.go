@@ -3,10 +3,9 @@ package client_test
 import (
 	"errors"
 	"net/http"
-	"net/http/httptest"
 	"strings"
-	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/onced/onced/client"
@@ -17,34 +16,27 @@ import (
 // cluster, it ignores that node.
 func TestLeftBehindNodesDoNotCount(t *testing.T) {
 	t.Parallel()
-	now, before := newCluster(), newCluster()
-	now.machine.FenceRestore(now.now().Time, "c2", false)
-	var away atomic.Bool
-	old := before.handler("n2")
-	cluster, left := httptest.NewServer(now.handler("n1")), httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if away.Load() {
-			w.WriteHeader(http.StatusServiceUnavailable)
-			return
+	synctest.Test(t, func(t *testing.T) {
+		now, before := newCluster(), newCluster()
+		now.machine.FenceRestore(now.now().Time, "c2", false)
+		w := &wire{nodes: map[string]http.Handler{"restored": now.handler("n1"), "left": before.handler("n2")}}
+		c, err := client.New(client.WithTransport(w), client.WithEndpoints("http://left", "http://restored"), client.WithoutDiscovery(), client.WithBudget(300*time.Millisecond))
+		if err != nil {
+			t.Fatal(err)
 		}
-		old.ServeHTTP(w, r)
-	}))
-	defer cluster.Close()
-	defer left.Close()
-	c, err := client.New(client.WithEndpoints(left.URL, cluster.URL), client.WithoutDiscovery(), client.WithBudget(300*time.Millisecond))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	mustReserve(t, c, "order-0001") // a client without such an answer cannot know
-	if before.status(t, "order-0001") != "pending" {
-		t.Error("the first endpoint was not asked first")
-	}
-	away.Store(true)
-	mustReserve(t, c, "order-0002")
-	away.Store(false)
-	cluster.Close()
-	_, err = c.Reserve(t.Context(), client.ReserveRequest{Key: "order-0003"})
-	if !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), left.URL+" was left behind when the cluster was restored (generation 0, the cluster is at 1)") {
-		t.Errorf("%v", err)
-	}
+		defer c.Close()
+		mustReserve(t, c, "order-0001") // a client without such an answer cannot know
+		if before.status(t, "order-0001") != "pending" {
+			t.Error("the first endpoint was not asked first")
+		}
+		w.fate = func(s sent, _ int) fate {
+			return map[string]fate{"left": {status: http.StatusServiceUnavailable}}[s.host]
+		}
+		mustReserve(t, c, "order-0002")
+		w.fate = func(s sent, _ int) fate { return fate{refused: s.host == "restored"} }
+		_, err = c.Reserve(t.Context(), client.ReserveRequest{Key: "order-0003"})
+		if !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), "http://left was left behind when the cluster was restored (generation 0, the cluster is at 1)") {
+			t.Errorf("%v", err)
+		}
+	})
 }

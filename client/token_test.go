@@ -17,39 +17,41 @@ import (
 // A token is sent only to this machine or over an encrypted connection.
 func TestTokenIsNotSentInTheClear(t *testing.T) {
 	t.Parallel()
-	n, w := newWire()
-	for endpoint, taken := range map[string]bool{
-		"http://10.0.0.1:4747": false, "http://n1": false, "n1:4747": false, "https://n1": true, "http://127.0.0.1:4747": true, "http://localhost:4747": true, "http://[::1]:4747": true,
-	} {
-		c, err := client.New(client.WithTransport(w), client.WithToken("secret"), client.WithEndpoints("http://localhost", endpoint))
-		if (err == nil) != taken {
-			t.Errorf("%s: %v", endpoint, err)
+	synctest.Test(t, func(t *testing.T) {
+		n, w := newWire()
+		for endpoint, taken := range map[string]bool{
+			"http://10.0.0.1:4747": false, "http://n1": false, "n1:4747": false, "https://n1": true, "http://127.0.0.1:4747": true, "http://localhost:4747": true, "http://[::1]:4747": true,
+		} {
+			c, err := client.New(client.WithTransport(w), client.WithToken("secret"), client.WithEndpoints("http://localhost", endpoint))
+			if (err == nil) != taken {
+				t.Errorf("%s: %v", endpoint, err)
+			}
+			if err == nil {
+				c.Close()
+			}
 		}
-		if err == nil {
-			c.Close()
+		// Nor is it sent to a discovered node without encryption.
+		w.nodes["localhost"] = w.nodes["n1"]
+		n.members = []idem.NodeStatus{{ID: "n2", HTTPAddress: "http://n2"}}
+		c, err := client.New(client.WithTransport(w), client.WithToken("secret"), client.WithEndpoints("http://localhost"), client.WithBudget(100*time.Millisecond))
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	// Nor is it sent to a discovered node without encryption.
-	w.nodes["localhost"] = w.nodes["n1"]
-	n.members = []idem.NodeStatus{{ID: "n2", HTTPAddress: "http://n2"}}
-	c, err := client.New(client.WithTransport(w), client.WithToken("secret"), client.WithEndpoints("http://localhost"), client.WithBudget(100*time.Millisecond))
-	if err != nil {
-		t.Fatal(err)
-	}
-	mustReserve(t, c, key)
-	c.Close() // waits until the members are known
-	if len(w.calls("cluster")) != 1 {
-		t.Fatal("nothing was learned")
-	}
-	w.fate = func(s sent, _ int) fate { return fate{refused: s.host == "localhost"} }
-	if _, err := c.Cancel(t.Context(), client.CancelRequest{Key: key, Reason: "late"}); err == nil {
-		t.Error("a call was decided by nobody")
-	}
-	for _, s := range w.calls("") {
-		if s.host != "localhost" {
-			t.Errorf("sent to %s", s.host)
+		mustReserve(t, c, key)
+		c.Close() // waits until the members are known
+		if len(w.calls("cluster")) != 1 {
+			t.Fatal("nothing was learned")
 		}
-	}
+		w.fate = func(s sent, _ int) fate { return fate{refused: s.host == "localhost"} }
+		if _, err := c.Cancel(t.Context(), client.CancelRequest{Key: key, Reason: "late"}); err == nil {
+			t.Error("a call was decided by nobody")
+		}
+		for _, s := range w.calls("") {
+			if s.host != "localhost" {
+				t.Errorf("sent to %s", s.host)
+			}
+		}
+	})
 }
 
 // A new token in the file is used without a restart and without a failed call.
