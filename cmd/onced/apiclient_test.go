@@ -63,12 +63,11 @@ const unavailableBody = `{"type":"about:blank","title":"T","status":503,"detail"
 // and each is asked with the same attemptId (B37).
 func TestB37_FailOverKeepsTheAttemptID(t *testing.T) {
 	t.Parallel()
-	dead := httptest.NewServer(nil)
-	dead.Close()
+	dead := deadEndpoint(t)
 	breaks := newFakeNode(t, 0, "")
 	noLeader := newFakeNode(t, 503, unavailableBody)
 	good := newFakeNode(t, 201, reservedBody)
-	endpoints := strings.Join([]string{dead.URL, breaks.URL, noLeader.URL, good.URL}, ",")
+	endpoints := strings.Join([]string{dead, breaks.URL, noLeader.URL, good.URL}, ",")
 	got := runCommand(t, []string{"ONCED_ENDPOINTS=" + endpoints}, "", "reserve", "order-0001")
 	if got.code != exitOK {
 		t.Fatalf("%+v", got)

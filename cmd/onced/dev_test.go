@@ -284,6 +284,10 @@ func TestDevNodes(t *testing.T) {
 // freeBlock returns a base port whose block of n nodes is free just now.
 func freeBlock(t testing.TB, n int) int { return nodetest.FreePorts(t, n*netaddr.PortStep) }
 
+// deadEndpoint returns an endpoint that refuses connections. The port of a closed
+// httptest server would not do: the kernel may give it to the next one.
+func deadEndpoint(t testing.TB) string { return "http://" + nodetest.Address(freeBlock(t, 1)) }
+
 func TestKeptPort(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

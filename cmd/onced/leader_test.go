@@ -22,9 +22,8 @@ func TestAFailedMoveIsNotRepeatedAtTheNextNode(t *testing.T) {
 		io.WriteString(w, `{"code":"idempotency_unavailable","applied":"no","detail":"leadership stays with n1: n3 does not respond"}`)
 	}))
 	defer node.Close()
-	dead := httptest.NewServer(nil)
-	dead.Close()
-	got := runCommand(t, nil, "", "leader", "move", "n3", "--endpoints", dead.URL+","+node.URL+","+node.URL)
+	dead := deadEndpoint(t)
+	got := runCommand(t, nil, "", "leader", "move", "n3", "--endpoints", dead+","+node.URL+","+node.URL)
 	if got.code != exitUnavailable || moves.Load() != 1 || !strings.Contains(got.stderr, "n3 does not respond") {
 		t.Errorf("%d moves: %+v", moves.Load(), got)
 	}

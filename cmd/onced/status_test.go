@@ -34,17 +34,16 @@ func TestStatusBelievesWhoKnowsALeader(t *testing.T) {
 		strings.NewReplacer("ROLE1", "candidate", "ROLE2", "unreachable").Replace(nodes))
 	well := newStatusNode(t, `{"leader":"n2","quorum":{"voters":3,"reachable":2,"needed":2,"canLose":0},`+
 		strings.NewReplacer("ROLE1", "unreachable", "ROLE2", "follower").Replace(nodes))
-	dead := httptest.NewServer(nil)
-	dead.Close()
+	dead := deadEndpoint(t)
 	for endpoints, want := range map[string]string{
-		cutOff + "," + dead.URL + "," + well: "Working, but the next loss stops all writes: bring back n1. n2 leads.\n",
-		cutOff + "," + dead.URL:              "NO MAJORITY: 1 of 3 nodes answer, 2 are needed.",
+		cutOff + "," + dead + "," + well: "Working, but the next loss stops all writes: bring back n1. n2 leads.\n",
+		cutOff + "," + dead:              "NO MAJORITY: 1 of 3 nodes answer, 2 are needed.",
 	} {
 		if got := runCommand(t, nil, "", "status", "--endpoints", endpoints); got.code != exitOK || !strings.HasPrefix(got.stdout, want) {
 			t.Errorf("%+v, want %s", got, want)
 		}
 	}
-	if got := runCommand(t, nil, "", "status", "--endpoints", dead.URL); got.code != exitUnavailable {
+	if got := runCommand(t, nil, "", "status", "--endpoints", dead); got.code != exitUnavailable {
 		t.Errorf("nobody answers: %+v", got)
 	}
 }

@@ -58,7 +58,8 @@ var answers = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 // start serves h through plainhttp, or through net/http alone.
 func start(t *testing.T, h http.Handler, alone bool, set ...func(*http.Server)) (addr string, s *Server) {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	// Not port 0: after a shutdown, the kernel could give that port to another test.
+	l, err := net.Listen("tcp", nodetest.Address(nodetest.FreePorts(t, 1)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/onced/onced/internal/nodetest"
 )
 
 // rawServer serves each connection with the answers that script returns for it, one
@@ -123,12 +125,7 @@ func TestConnGoesOn(t *testing.T) {
 
 func TestConnWithoutAServer(t *testing.T) {
 	t.Parallel()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	gone := l.Addr().String()
-	l.Close()
+	gone := nodetest.Address(nodetest.FreePorts(t, 1))
 	conn := newConn([]string{gone, gone}, 1)
 	if _, _, err := conn.call(t.Context(), []byte(request)); err == nil || codeOf(err) != codeNoConnection {
 		t.Error(err)
