@@ -94,7 +94,9 @@ func newGroup(controller string, pid int, settings map[string]string) (*group, e
 	// Remove the empty groups of killed runs.
 	stale, _ := filepath.Glob(filepath.Join(root, "onced-*"))
 	for _, dir := range stale {
-		_ = os.Remove(dir)
+		if owner, _, _ := strings.Cut(strings.TrimPrefix(filepath.Base(dir), "onced-"), "-"); isDead(owner) {
+			_ = os.Remove(dir)
+		}
 	}
 	if err := os.Mkdir(g.dir, 0o755); err != nil {
 		return nil, err

@@ -331,8 +331,13 @@ func TestLittleCPU(t *testing.T) {
 
 func TestLittleMemory(t *testing.T) {
 	t.Parallel()
-	p := start(t, "sh", "-c", "read x <&0; sleep 0.2; x=$(head -c 8000000 /dev/zero | tr '\\0' x); sleep 60")
+	// No children: they could outlive it, and keep the group from being removed.
+	begin := filepath.Join(t.TempDir(), "begin")
+	p := start(t, "sh", "-c", "while [ ! -e "+begin+" ]; do :; done; exec dd if=/dev/zero of=/dev/null bs=8M count=1")
 	g, _ := groupHere(t, "memory", p, map[string]string{"memory.limit_in_bytes": "524288"})
+	if err := os.WriteFile(begin, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
 	soon(t, "the limit is hit", func() bool { return g.read("memory.failcnt", "") > 0 })
 }
 
