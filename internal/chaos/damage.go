@@ -224,8 +224,7 @@ func (d *damager) snapshot(ctx context.Context, call func(*Op) error, o *Op) err
 				return false, err
 			}
 		}
-		made, _ := filepath.Glob(filepath.Join(d.node.data(), "snapshots", "*", "state.bin"))
-		return len(made) > 0, nil
+		return len(finishedSnapshots(d.node.data())) > 0, nil
 	})
 }
 

@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"bytes"
+	"errors"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -71,6 +72,24 @@ func TestFlipsHitWhatIsWritten(t *testing.T) {
 		}
 		if !bytes.Equal(b[100:], segment[100:]) {
 			t.Errorf("seed %d, %s: behind what is written", seed, what)
+		}
+	}
+}
+
+// A node may be killed while it writes a snapshot.
+func TestAnUnfinishedSnapshotIsNotDamaged(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	const finished, unfinished = "snapshots/2-60-1798300000000/", "snapshots/2-90-1798300020000.tmp/"
+	for _, name := range []string{"identity.json", "raft.db", finished + "state.bin", finished + "meta.json", finished + "meta.json.sum", unfinished + "state.bin"} {
+		path := filepath.Join(dir, name)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte("data"), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for seed := range uint64(30) {
+		if what, err := damageOne(dir, flipBits, rand.New(rand.NewPCG(seed, 1))); err != nil {
+			t.Errorf("seed %d, %s: %v", seed, what, err)
 		}
 	}
 }

@@ -345,9 +345,16 @@ func damageWith(damage func(path string, rng *rand.Rand) (string, error)) func(c
 	}
 }
 
+// finishedSnapshots returns the state file of each snapshot in dir. It leaves out those
+// that end in .tmp: they lack files, and a node removes them when it starts.
+func finishedSnapshots(dir string) []string {
+	found, _ := filepath.Glob(filepath.Join(dir, "snapshots", "*[0-9]", "state.bin"))
+	return found
+}
+
 // damageOne damages a random file in dir.
 func damageOne(dir string, damage func(string, *rand.Rand) (string, error), rng *rand.Rand) (string, error) {
-	snapshots, _ := filepath.Glob(filepath.Join(dir, "snapshots", "*", "state.bin"))
+	snapshots := finishedSnapshots(dir)
 	files := []string{filepath.Join(dir, "identity.json"), filepath.Join(dir, "raft.db")}
 	log, _ := filepath.Glob(filepath.Join(dir, "log", "*"))
 	for _, path := range log {
