@@ -255,8 +255,12 @@ func portsIn(s string, base int) string { return movePorts(s, pagePort, base) }
 // portsOut does the reverse.
 func portsOut(s string, base int) string { return movePorts(s, base, pagePort) }
 
+// movePorts leaves the numbers of JSON alone: one of them may equal a port.
 func movePorts(s string, from, to int) string {
-	return regexp.MustCompile(`:\d+\b`).ReplaceAllStringFunc(s, func(port string) string {
+	return regexp.MustCompile(`"?:\d+\b`).ReplaceAllStringFunc(s, func(port string) string {
+		if port[0] == '"' {
+			return port
+		}
 		n, _ := strconv.Atoi(port[1:])
 		for _, o := range offsets {
 			if n == from+o {
@@ -268,3 +272,11 @@ func movePorts(s string, from, to int) string {
 }
 
 func freePorts(t *testing.T) int { return nodetest.FreePorts(t, slices.Max(offsets)+1) }
+
+func TestOnlyPortsAreMoved(t *testing.T) {
+	t.Parallel()
+	const want = `http://127.0.0.1:4757 {"leaseRemainingMs":30000}`
+	if got := portsOut(portsIn(want, 30000), 30000); got != want {
+		t.Errorf("got %s", got)
+	}
+}
