@@ -160,6 +160,7 @@ func TestStrangersAtTheInterNodePort(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	m.awaitBackups() // each costs a line and a log entry
 	before := m.shell(". ./onced-cluster/admin/env.sh; onced node ls | grep leader")
 	log := &m.proc[0].Stderr
 	for _, x := range []struct{ cert, want string }{

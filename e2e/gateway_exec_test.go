@@ -5,10 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/onced/onced/internal/nodetest"
 )
@@ -167,14 +165,10 @@ func TestExec(t *testing.T) {
 		p := start("job-0011", "--", "sh", "-c", "echo up; sleep 0.7")
 		p.Says("up")
 		w := start("job-0011", "--", "sh", "-c", "echo up; sleep 0.7")
-		began := time.Now()
-		var once sync.Once
-		nodetest.Eventually(t, "it ends", func() bool {
-			if time.Since(began) > 200*time.Millisecond {
-				once.Do(func() { w.Signal(syscall.SIGTERM) })
-			}
-			return !w.Running()
+		nodetest.Eventually(t, "it waits, or has the outcome", func() bool {
+			return !w.Running() || n.metric(0, "onced_parked_calls")+n.metric(1, "onced_parked_calls")+n.metric(2, "onced_parked_calls") > 0
 		})
+		w.Signal(syscall.SIGTERM)
 		if code := w.Exit(); code != 125 && code != 0 {
 			t.Errorf("exit %d: %s", code, w.Stderr.String())
 		}

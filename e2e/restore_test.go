@@ -59,6 +59,7 @@ func startLost(t *testing.T) *lost {
 	c.does([]string{"backup", "save", c.backup}, "saved: index ", "2 records", "read back and whole")
 	c.after = c.must(201, c.do(0, "POST", claim, `{"key":"after-0001"}`)).Token
 	c.must(200, c.do(1, "POST", commit, `{"key":"after-0001","token":"`+c.after+`"}`))
+	c.settledState(0, 1, 2) // the majority that has the commit may be without n1
 	return c
 }
 
@@ -153,6 +154,7 @@ rclone() { if [ "$1" = rcat ]; then cat >uploaded; else cat uploaded; fi; }
 			t.Errorf("no %q in\n%s", want, out)
 		}
 	}
+	m.awaitBackups()
 	if found, err := filepath.Glob(filepath.Join(m.home(0), "n1", "backups", "*.onced")); err != nil || len(found) != 1 {
 		t.Errorf("n1 has written %q by itself, %v", found, err)
 	}

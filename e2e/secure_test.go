@@ -49,11 +49,18 @@ type machines struct {
 	on     map[string]*nodetest.Process // by host, for those who come and go
 }
 
+// All machines listen on the same ports, so each test takes the next net.
+var (
+	firstNet  = rand.Int64N(250 * 15) // other processes begin elsewhere
+	netsGiven atomic.Int64
+)
+
 func newMachines(t *testing.T) *machines {
 	if runtime.GOOS != "linux" {
 		t.Skip("only Linux has all of 127.0.0.0/8 on its loopback")
 	}
-	some := fmt.Sprintf("127.%d.%d", 1+rand.IntN(250), 10+rand.IntN(15))
+	n := firstNet + netsGiven.Add(1)
+	some := fmt.Sprintf("127.%d.%d", 1+n/15%250, 10+n%15)
 	m := &machines{t: t, dir: t.TempDir(), net: some + ".", far: some + "9.", on: map[string]*nodetest.Process{}}
 	for i := range 3 {
 		if err := os.Mkdir(m.home(i), 0o700); err != nil {
@@ -117,6 +124,14 @@ func (m *machines) awaitReady() {
 	}
 }
 
+// awaitBackups waits for the backup that each node writes as soon as it is ready.
+func (m *machines) awaitBackups() {
+	m.t.Helper()
+	for _, p := range m.proc {
+		p.Says("msg=backup ")
+	}
+}
+
 const (
 	clusterPage  = "../docs/cluster.md"
 	backupsPage  = "../docs/backups.md"
@@ -158,7 +173,15 @@ func TestOperationsStartsASecureCluster(t *testing.T) {
 		t.Errorf("exec printed %q", out)
 	}
 	for _, spread := range []string{"any", "leader"} {
-		out := m.shell(env + "onced bench lifecycle --clients 4 --for 100ms --warmup 0s -o json --target " + spread)
+		// The servers' processor time counts in steps of 10 ms, and its first reading can
+		// take all of a short run. Then a longer one follows.
+		var out string
+		for _, length := range []string{"100ms", "1s", "5s"} {
+			out = m.shell(env + "onced bench lifecycle --clients 4 --warmup 0s -o json --for " + length + " --target " + spread)
+			if !strings.Contains(out, `"errors":{}`) || strings.Contains(out, `"serverCpuUs":`) {
+				break
+			}
+		}
 		if !strings.Contains(out, `"errors":{}`) || !strings.Contains(out, `"serverCpuUs":`) {
 			t.Errorf("bench printed %s", out)
 		}
@@ -186,10 +209,18 @@ func (m *machines) refusals(t *testing.T) {
 	if found == "" {
 		t.Fatalf("no new token for the admin: %s", out)
 	}
+	m.awaitTokens()
 	if out := m.shell(env + "onced token ls 2>&1 || echo exit $?"); !strings.Contains(out, "exit 8") {
 		t.Errorf("the lost token is still good: %s", out)
 	}
 	m.shell("sed -i 's/^export ONCED_TOKEN=.*/export ONCED_TOKEN=" + found + "/' onced-cluster/admin/env.sh\n" + env + "onced token ls")
+}
+
+// awaitTokens returns when n1, which callers ask first, has applied all changes of
+// credentials: a follower answers such a change before that, and a list of them after it.
+func (m *machines) awaitTokens() {
+	m.t.Helper()
+	m.shell("cd 10.0.0.1; onced token ls --endpoints https://10.0.0.1:4747 --ca-file n1/tls/ca.crt --client-cert n1/tls/node.crt")
 }
 
 // token gives that of the admin.
@@ -206,6 +237,7 @@ func (m *machines) gateway(t *testing.T) {
 	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, heard.Add(1)) }))
 	defer service.Close()
 	m.shell(". ./onced-cluster/admin/env.sh; onced init --client gateway-eu; onced token add gateway-eu --role write -n default")
+	m.awaitTokens()
 	at := m.host(0) + ":4780"
 	g := nodetest.Start(t, "gateway", "--listen", at, "--admin-listen", m.host(0)+":4781", "--upstream", service.URL,
 		"--endpoints", "https://"+m.host(0)+":4747", "--ca-file", filepath.Join(m.dir, "onced-cluster/clients/gateway-eu/ca.crt"),

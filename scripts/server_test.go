@@ -138,7 +138,7 @@ func TestServerStopAnswersTheParked(t *testing.T) {
 // After a second signal the node ends at once.
 func TestServerSecondSignal(t *testing.T) {
 	t.Parallel()
-	s := startServer(t, nodetest.FreeBlock(t), "--data-dir", t.TempDir())
+	s := startServer(t, nodetest.FreeBlock(t), "--data-dir", t.TempDir(), "--drain-delay", "60s") // so that it is still there for the second
 	s.Says("cluster n1 ready")
 	parked(t, s)
 	s.Signal(syscall.SIGTERM)
