@@ -6,6 +6,8 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -385,10 +387,7 @@ func TestMachineAgainstModel(t *testing.T) {
 		short(&fsmpb.PolicyPatch{RerunOnLeaseExpiry: proto.Bool(true), RerunOnExpired: proto.Bool(false), RejectDuplicates: proto.Bool(true)}),
 		short(&fsmpb.PolicyPatch{RerunOnLeaseExpiry: proto.Bool(false), RerunOnExpired: proto.Bool(true), RejectDuplicates: proto.Bool(false)}),
 	}
-	keys := []string{key1, "order-00000002"}
-	for k := range modelBorn {
-		keys = append(keys, k)
-	}
+	keys := append([]string{key1, "order-00000002"}, slices.Sorted(maps.Keys(modelBorn))...) // a seed must give the same cases
 	steps := 0
 	t.Cleanup(func() { t.Logf("%d operations of the machine as the model has them", steps) })
 	rapid.Check(t, func(rt *rapid.T) {
