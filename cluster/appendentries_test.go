@@ -129,6 +129,25 @@ func TestAnEntryTakesOneWrite(t *testing.T) {
 	})
 }
 
+// waitAcknowledged waits until the leader's next entry would go ahead to every follower.
+// It returns the leader's last index.
+func (c *trio) waitAcknowledged(leader *Node) (last uint64) {
+	c.t.Helper()
+	c.eventually("the followers have acknowledged the whole log", func() error {
+		last = leader.raft.Load().LastIndex()
+		news := leader.net.news
+		news.mu.Lock()
+		defer news.mu.Unlock()
+		for id, f := range news.seen {
+			if f.args.PrevLogEntry != last || f.ahead != nil && !f.ahead.isDone() {
+				return fmt.Errorf("%s has not", id)
+			}
+		}
+		return nil
+	})
+	return last
+}
+
 // TestAnEntryAheadOfALostWrite blocks the leader's log for good. The followers
 // already have the entry, and decide it without the leader. Its proposer gets one
 // answer, and the key one holder.
@@ -137,18 +156,7 @@ func TestAnEntryAheadOfALostWrite(t *testing.T) {
 	c, was, g := heldTrio(t)
 	n := c.nodes[was]
 	settled(t, n, "before-the-hang")
-	last := n.raft.Load().LastIndex()
-	c.eventually("both followers have acknowledged the whole log", func() error {
-		news := n.net.news
-		news.mu.Lock()
-		defer news.mu.Unlock()
-		for id, f := range news.seen {
-			if f.args.PrevLogEntry != last {
-				return fmt.Errorf("%s has not", id)
-			}
-		}
-		return nil
-	})
+	last := c.waitAcknowledged(n)
 	g.shut()
 	cmd := reserveCmd("ahead-of-the-hang")
 	type answer struct {

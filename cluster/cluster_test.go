@@ -25,6 +25,32 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/onced/onced/cluster.await.func1"))
 }
 
+// ownPorts is what is left of the block that listenOnOwnPort takes its ports from.
+var ownPorts struct {
+	sync.Mutex
+	next, end int
+}
+
+// listenOnOwnPort listens on a port that no other test gets, even after it is closed. A port
+// that the kernel chooses may go to another listener while its node is down.
+func listenOnOwnPort(t testing.TB) net.Listener {
+	t.Helper()
+	const block = 30
+	ownPorts.Lock()
+	defer ownPorts.Unlock()
+	if ownPorts.next == ownPorts.end {
+		ownPorts.next = nodetest.FreePorts(t, block)
+		ownPorts.end = ownPorts.next + block
+	}
+	port := ownPorts.next
+	ownPorts.next++
+	l, err := net.Listen("tcp", nodetest.Address(port))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l
+}
+
 // trio is a cluster of nodes in this process, over real TCP on loopback. Its nodes have
 // raft's longest timeouts, so that a busy machine does not depose their leader.
 type trio struct {
@@ -42,10 +68,7 @@ func newTrio(t testing.TB, size int, dir string, mod func(*Config)) *trio {
 	c := &trio{t: t, dir: dir, nodes: make([]*Node, size), mod: mod, halts: make(chan *HaltError, 16)}
 	var listeners []net.Listener
 	for i := range size {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		l := listenOnOwnPort(t)
 		listeners = append(listeners, l)
 		c.members = append(c.members, Member{ID: fmt.Sprintf("n%d", i+1), Address: l.Addr().String()})
 	}

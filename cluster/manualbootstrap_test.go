@@ -18,10 +18,7 @@ func waitingTrio(t *testing.T) *trio {
 	t.Cleanup(c.close)
 	listeners := make([]net.Listener, len(c.nodes))
 	for i := range listeners {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		l := listenOnOwnPort(t)
 		listeners[i], c.members = l, append(c.members, Member{ID: fmt.Sprintf("n%d", i+1), Address: l.Addr().String()})
 	}
 	for i, l := range listeners {

@@ -18,6 +18,7 @@ import (
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/nodetest"
 )
 
@@ -52,10 +53,7 @@ func removalOf(id string) *fsm.Command {
 // invite adds a place for a node that joins, and returns its index in c.nodes.
 func (c *trio) invite(id, token string, wish fsmpb.NodeWish) (i int, l net.Listener) {
 	c.t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	l = listenOnOwnPort(c.t)
 	c.decide(inviteOf(id, l.Addr().String(), token, wish))
 	mod := c.mod
 	c.mod = func(cfg *Config) {
@@ -111,6 +109,22 @@ func (c *trio) waitVoters(want int) {
 		}
 		return nil
 	})
+}
+
+// statusOfAll returns a status for which every node has responded. A ping can time out on
+// a busy machine.
+func (c *trio) statusOfAll(n *Node) (st idem.ClusterStatus) {
+	c.t.Helper()
+	c.eventually("every node responds", func() error {
+		st = n.Status(c.t.Context())
+		for _, x := range st.Nodes {
+			if x.Role == "unreachable" {
+				return errors.New(x.ID + " does not")
+			}
+		}
+		return nil
+	})
+	return st
 }
 
 // A host is replaced: the new node has all data before it votes, the old one halts,
@@ -254,7 +268,7 @@ func TestLearner(t *testing.T) {
 	c.waitReady()
 	c.agree()
 	c.holds(c.nodes[i], "x", 20)
-	st := c.nodes[0].Status(t.Context())
+	st := c.statusOfAll(c.nodes[0])
 	if st.Quorum.Voters != 1 || st.Nodes[0].Role != "learner" || st.Nodes[0].Voter || st.Nodes[0].Detail != "" {
 		t.Errorf("%+v", st)
 	}
@@ -279,7 +293,7 @@ func TestFullDiskIsNoVote(t *testing.T) {
 			cfg.diskRoom = func() bool { return false }
 		}
 	})
-	st := c.nodes[1].Status(t.Context())
+	st := c.statusOfAll(c.nodes[1])
 	if st.Quorum.Reachable != 2 || st.Quorum.CanLose != 0 || st.Nodes[0].Role != "diskFull" {
 		t.Errorf("%+v", st)
 	}
@@ -296,7 +310,7 @@ func TestLearnerOfTheFirstStart(t *testing.T) {
 		cfg.Members = append([]Member(nil), cfg.Members...)
 		cfg.Members[2].Learner = true
 	})
-	if st := c.nodes[0].Status(t.Context()); st.Quorum.Voters != 2 || st.Nodes[2].Role != "learner" {
+	if st := c.statusOfAll(c.nodes[0]); st.Quorum.Voters != 2 || st.Nodes[2].Role != "learner" {
 		t.Errorf("%+v", st)
 	}
 	c.crash(2)
@@ -377,9 +391,7 @@ func TestAnAnswerIsOfNow(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, 2, "", nil)
 	n, lost := c.nodes[0], c.nodes[1].pong()
-	if !n.holds(t.Context(), n.servers()) {
-		t.Error("both run")
-	}
+	nodetest.Eventually(t, "both count while they run", func() bool { return n.holds(t.Context(), n.servers()) })
 	c.crash(1)
 	n.peers.note(lost, time.Now())
 	if n.holds(t.Context(), n.servers()) {

@@ -88,12 +88,9 @@ func TestPeerNotSent(t *testing.T) {
 	nodes := newTestNodes(t, 3, true)
 	n1 := nodes[0].net
 	nodes[1].net.serve(echo)
-	unused, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	unused := listenOnOwnPort(t)
 	_ = unused.Close()
-	_, err = n1.call(within(t), unused.Addr().String(), ask(1))
+	_, err := n1.call(within(t), unused.Addr().String(), ask(1))
 	if !errors.Is(err, errNotSent) {
 		t.Errorf("nobody listens: %v", err)
 	}
@@ -206,6 +203,10 @@ func TestPeerSilentConnectionIsRetired(t *testing.T) {
 		}
 		return echo(ctx, "", req)
 	})
+	// The silence counts from the request, so a dial must not take from the time below.
+	if resp, err := nodes[0].net.call(within(t), nodes[1].addr(), ask(0)); err != nil {
+		t.Fatal(resp, err)
+	}
 	ctx, cancel := context.WithTimeout(t.Context(), quietAfter+100*time.Millisecond)
 	defer cancel()
 	if _, err := nodes[0].net.call(ctx, nodes[1].addr(), ask(1)); !errors.Is(err, context.DeadlineExceeded) {

@@ -214,6 +214,8 @@ func TestB33_FullDiskOfTheLeader(t *testing.T) {
 	})
 	was := c.leader()
 	settled(t, c.nodes[was], "room-0001")
+	// A follower without the next entry could elect the full node again, any number of times.
+	c.waitAcknowledged(c.nodes[was])
 	full[c.nodes[was].ID()].Store(true)
 	began := time.Now()
 	settled(t, c.nodes[was], "full-0001") // through the next leader

@@ -66,10 +66,7 @@ func newNodesWith(t *testing.T, count int, initialised bool, change func(*Config
 	var members []Member
 	instances := map[string]string{}
 	for i := range nodes {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		l := listenOnOwnPort(t)
 		id := fmt.Sprintf("n%d", i+1)
 		members = append(members, Member{ID: id, Address: l.Addr().String()})
 		instances[id] = "instance-" + id
