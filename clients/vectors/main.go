@@ -39,7 +39,7 @@ func main() {
 type player struct {
 	url   string // URL for the driver
 	nodes []string
-	gone  string // an address where nothing listens
+	gone  deadEnd
 	cases map[string]*played
 	order []*played
 }
@@ -62,12 +62,7 @@ func newPlayer(b []byte) (*player, error) {
 		}
 		p.nodes = append(p.nodes, url)
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return nil, err
-	}
-	p.gone = "http://" + l.Addr().String()
-	if err := l.Close(); err != nil {
+	if p.gone, err = newDeadEnd(); err != nil {
 		return nil, err
 	}
 	mux := http.NewServeMux()
@@ -86,6 +81,27 @@ func listen(h http.Handler) (url string, err error) {
 	}
 	go func() { log.Fatal(http.Serve(l, h)) }()
 	return "http://" + l.Addr().String(), nil
+}
+
+// deadEnd is an address where nothing listens. An open connection keeps the system from
+// giving its port to another listener.
+type deadEnd struct {
+	url     string
+	in, out net.Conn
+}
+
+func newDeadEnd() (d deadEnd, err error) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return d, err
+	}
+	defer l.Close()
+	d.url = "http://" + l.Addr().String()
+	if d.out, err = net.Dial("tcp", l.Addr().String()); err != nil {
+		return d, err
+	}
+	d.in, err = l.Accept()
+	return d, err
 }
 
 // assignment is a case as the driver gets it.
@@ -111,7 +127,7 @@ func (p *player) list(w http.ResponseWriter, _ *http.Request) {
 		for n := range c.Nodes {
 			url := p.nodes[n]
 			if c.Gone == fmt.Sprintf("n%d", n+1) {
-				url = p.gone
+				url = p.gone.url
 			}
 			a.Endpoints = append(a.Endpoints, url)
 		}
