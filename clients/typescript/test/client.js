@@ -58,7 +58,7 @@ test("the signal ends when the lease is lost", async () => {
   const key = newKey();
   const lost = client.once({ key, lease: "300ms" }, async ({ signal, token }) => {
     await client.release(key, token); // as if another attempt had taken over
-    await once(signal, "abort");
+    if (!signal.aborted) await once(signal, "abort"); // a renewal can be refused before the release is answered
     signal.throwIfAborted();
   });
   await assert.rejects(lost, Uncertain);
