@@ -101,6 +101,15 @@ func (c *cluster) namespace(name string) {
 	}
 }
 
+// mailToken returns a new token for the namespace mail, which node 0 knows.
+func (c *cluster) mailToken(name, role string) string {
+	c.t.Helper()
+	var made idem.Credential
+	c.call(0, "/v1/tokens", map[string]any{"name": name, "role": role, "namespaces": []string{"mail"}}, &made)
+	c.call(0, "/v1/uncertain?limit=1", nil, nil) // a strong read waits until a follower has applied it
+	return made.Secret
+}
+
 func numbered(prefix string, n int) []string {
 	keys := make([]string, n)
 	for i := range keys {
@@ -182,11 +191,10 @@ func (c *cluster) settleOne(t *testing.T) {
 
 func (c *cluster) seeNothing(t *testing.T) {
 	c.t = t
-	var made idem.Credential
-	c.call(0, "/v1/tokens", map[string]any{"name": "mail-team", "role": "operator", "namespaces": []string{"mail"}}, &made)
+	token := c.mailToken("mail-team", "operator")
 	c.leave("payments", "charges.create", "gw-1", "charge-7002")
 	b := open(t, c.url(0), "#/")
-	b.tokenIs(made.Secret)
+	b.tokenIs(token)
 	for _, page := range []string{"#/", "#/uncertain", "#/keys", "#/live", "#/find/charge-7002", "#/key/payments/charge-7002", "#/keys/payments"} {
 		get[string](b, fmt.Sprintf("location.hash = %q", page))
 		b.at(page)
@@ -241,10 +249,9 @@ func (c *cluster) hold(t *testing.T) {
 	b.shows("#health", "payments is held")
 	b.shows("main", hostile)
 
-	var made idem.Credential
-	c.call(0, "/v1/tokens", map[string]any{"name": "mail-reader", "role": "read", "namespaces": []string{"mail"}}, &made)
+	token := c.mailToken("mail-reader", "read")
 	b.do(click("#who button"))
-	b.tokenIs(made.Secret)
+	b.tokenIs(token)
 	b.shows("#health", "Healthy")
 	c.call(0, "/v1/namespaces/payments/open", map[string]string{"reason": "nothing ran"}, nil)
 }
@@ -324,7 +331,11 @@ func (c *cluster) lead(t *testing.T) {
 	c.Procs[first].Kill()
 	killed := time.Now()
 	b.shows("#health", "Working, but the next loss stops all writes.")
-	second, _ := c.leader(stays)
+	var second int
+	nodetest.Eventually(t, "another node leads", func() bool {
+		second, _ = c.leader(stays)
+		return second != first
+	})
 	elected := time.Now()
 	b.shows("#health", fmt.Sprintf("n%d leads", second+1))
 	t.Logf("killed, %.1f s later elected, %.1f s later on the page", elected.Sub(killed).Seconds(), time.Since(elected).Seconds())
@@ -350,6 +361,11 @@ func (c *cluster) outlive(t *testing.T) {
 func (c *cluster) alone(t *testing.T) {
 	c.t = t
 	c.leave("payments", "charges.create", "gw-1", "charge-7004")
+	nodetest.Eventually(t, "its lease has ended", func() bool { // the page reads its list only once
+		var record idem.Record
+		c.call(0, "/v1/namespaces/payments/records/charge-7004", nil, &record)
+		return record.Status == "uncertain"
+	})
 	b := open(t, c.url(0), "#/uncertain?namespace=payments")
 	b.tokenIs(c.Token)
 	b.shows("main", "charge-7004")
