@@ -37,6 +37,7 @@ import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
+import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigResource;
@@ -391,6 +392,10 @@ class ErrorHandlerIT {
     }
 
     private static void limit(String topic, int bytes) throws Exception {
+        // The broker learns of a new topic after the controller has confirmed it.
+        await(
+                "the broker knows " + topic,
+                () -> Parts.ADMIN.listTopics().names().get().contains(topic));
         var resource = new ConfigResource(ConfigResource.Type.TOPIC, topic);
         var change = new AlterConfigOp(new ConfigEntry("max.message.bytes", "" + bytes), AlterConfigOp.OpType.SET);
         Parts.ADMIN
@@ -462,19 +467,25 @@ class ErrorHandlerIT {
     void aRecreatedTopicHasNewKeys() throws Exception {
         var container = container(
                 record -> ONCED.once(KafkaCall.of(record), Boolean.class, attempt -> effects.add(record.timestamp())));
-        send(List.of(new ProducerRecord<>(topic, 0, System.currentTimeMillis() - 1000, null, new byte[] {'a'})));
+        sendAndForgetTopic(System.currentTimeMillis() - 1000);
         start(container);
         awaitCommitted(group, 1);
         container.stop();
         Parts.ADMIN.deleteTopics(List.of(topic)).all().get();
         awaitCommitted(group, 0);
         Parts.create(topic, 2, Map.of());
-        try (var producer = producers(Map.of()).createProducer()) { // the shared one remembers the old topic
-            producer.send(new ProducerRecord<>(topic, 0, null, "a")).get();
-        }
+        sendAndForgetTopic(System.currentTimeMillis());
         container.start();
         awaitCommitted(group, 1);
         assertThat(effects).hasSize(2);
+    }
+
+    /** The shared producer would keep asking for the topic, and the broker creates a missing one when it is asked. */
+    private void sendAndForgetTopic(long timestamp) throws Exception {
+        Map<String, Object> broker = Map.of("bootstrap.servers", Parts.BROKER);
+        try (var producer = new KafkaProducer<>(broker, new StringSerializer(), new StringSerializer())) {
+            producer.send(new ProducerRecord<>(topic, 0, timestamp, null, "a")).get();
+        }
     }
 
     @Test
