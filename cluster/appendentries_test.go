@@ -138,6 +138,9 @@ func (c *trio) waitAcknowledged(leader *Node) (last uint64) {
 		news := leader.net.news
 		news.mu.Lock()
 		defer news.mu.Unlock()
+		if len(news.seen) < len(c.members)-1 {
+			return fmt.Errorf("only %d have responded", len(news.seen))
+		}
 		for id, f := range news.seen {
 			if f.args.PrevLogEntry != last || f.ahead != nil && !f.ahead.isDone() {
 				return fmt.Errorf("%s has not", id)
