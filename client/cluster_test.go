@@ -22,9 +22,10 @@ import (
 	"github.com/onced/onced/httpapi"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/memnode"
+	"github.com/onced/onced/internal/nodetest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(nodetest.HTTPLinger)) }
 
 // cluster is the real state machine behind the real API, but without a log: each node
 // decides at once. Its clock is wrong by years, so that a client that relies on

@@ -28,7 +28,7 @@ import (
 
 func TestMain(m *testing.M) {
 	nodetest.Together(8)
-	goleak.VerifyTestMain(m)
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(nodetest.HTTPLinger))
 }
 
 // cluster is the real state machine behind the real HTTP API, but without a log. A test

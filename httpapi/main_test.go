@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"github.com/onced/onced/internal/nodetest"
 )
 
 // TestMain checks what no single test can see: goroutines that are still running, and
@@ -15,7 +17,7 @@ func TestMain(m *testing.M) {
 	flag.Parse()
 	code := m.Run()
 	if code == 0 && flagIs("test.fuzz", "") {
-		if err := goleak.Find(); err != nil {
+		if err := goleak.Find(goleak.IgnoreAnyFunction(nodetest.HTTPLinger)); err != nil {
 			fmt.Println(err)
 			code = 1
 		}

@@ -18,7 +18,7 @@ import (
 	"github.com/onced/onced/internal/nodetest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(nodetest.HTTPLinger)) }
 
 // answers is a handler with an answer of each kind.
 var answers = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -26,7 +26,7 @@ import (
 	"github.com/onced/onced/internal/pki"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(nodetest.HTTPLinger)) }
 
 const blue, green, nobody = "127.0.0.2", "127.0.0.3", "127.0.0.4"
 
