@@ -101,7 +101,7 @@ func (c *conn) serve() {
 		more := c.end()
 		c.in = append(c.in[:copy(c.in, c.in[n:])], more...)
 		c.posted = c.req.Method == http.MethodPost
-		if !ok {
+		if !ok || c.server.closing.Load() { // a shutdown during the write has left this connection open
 			return
 		}
 		if len(c.in) == 0 {

@@ -362,6 +362,35 @@ func TestShutdown(t *testing.T) {
 	}
 }
 
+// The response does not announce the end, and its connection was not idle at the shutdown.
+func TestShutdownWhileAResponseIsSent(t *testing.T) {
+	t.Parallel()
+	s := New(&http.Server{Handler: answers})
+	caller, served := net.Pipe() // a write lasts until all of it is read
+	defer caller.Close()
+	_ = caller.SetDeadline(time.Now().Add(20 * time.Second))
+	c := newConn(s, t.Context(), served)
+	if !s.keep(c) {
+		t.Fatal("the connection was refused")
+	}
+	go c.serve()
+	_, _ = io.WriteString(caller, "GET / HTTP/1.1\r\nHost: a\r\n\r\n")
+	if _, err := caller.Read(make([]byte, 1)); err != nil {
+		t.Fatal(err)
+	}
+	over, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := s.Shutdown(over); err != context.Canceled {
+		t.Fatalf("shut down with a response under way: %v", err)
+	}
+	if rest, err := io.ReadAll(caller); err != nil || !strings.Contains(string(rest), "\r\n\r\n") {
+		t.Fatalf("the rest of the response is %q, and then: %v", rest, err)
+	}
+	if err := s.Shutdown(t.Context()); err != nil {
+		t.Error(err)
+	}
+}
+
 // A connection that sends nothing, or nothing more, is closed after the timeout.
 // net/http answers an incomplete request.
 func TestTimeouts(t *testing.T) {
