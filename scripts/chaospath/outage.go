@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -36,8 +37,10 @@ func (s strike) outage(ctx context.Context) (string, error) {
 			}
 		}
 	}
+	// The gate must open within the lease, or the gateway breaks its request off. So the
+	// wait for the nodes' end comes later.
 	for _, node := range s.victims {
-		if err := node.kill(); err != nil {
+		if err := node.Signal(syscall.SIGKILL); err != nil {
 			return "", err
 		}
 	}
@@ -45,6 +48,9 @@ func (s strike) outage(ctx context.Context) (string, error) {
 	s.callers.locked(func() { s.callers.holding = true })
 	if _, err := db.Exec(ctx, "SELECT pg_advisory_unlock_all()"); err != nil {
 		return "", err
+	}
+	for _, node := range s.victims {
+		<-node.Done
 	}
 	sleep(ctx, s.hold)
 	var held []*order
