@@ -146,8 +146,8 @@ func TestAnUnansweredTransferEndsSoon(t *testing.T) {
 func TestALeaderThatIsStuckInATransferEndsItself(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, c *virtualTrio) {
 		leader, to := c.nodes[c.lead], c.members[(c.lead+1)%3]
-		// An entry that goes ahead is sent twice. With one timeout only, raft frees itself
-		// before an idle leader looks.
+		// Now the next entry is sent twice, early and by raft, and both calls time out. That
+		// keeps raft stuck until the idle leader tries a write.
 		c.waitAcknowledged(leader)
 		c.cut((c.lead+1)%3, true)
 		settled(t, leader, "before")

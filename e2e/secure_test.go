@@ -217,7 +217,7 @@ func (m *machines) refusals(t *testing.T) {
 }
 
 // awaitTokens returns when n1, which callers ask first, has applied all changes of
-// credentials: a follower answers such a change before that, and a list of them after it.
+// credentials. A follower may confirm a change before it applies it; token ls waits for that.
 func (m *machines) awaitTokens() {
 	m.t.Helper()
 	m.shell("cd 10.0.0.1; onced token ls --endpoints https://10.0.0.1:4747 --ca-file n1/tls/ca.crt --client-cert n1/tls/node.crt")
