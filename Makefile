@@ -38,7 +38,7 @@ lint:
 	$(GO) tool staticcheck ./...
 
 smoke: ## three processes, the leader killed under load, a rolling restart
-	$(GO) run ./scripts/smoke
+	$(GO) run ./test/smoke
 
 mutants: ## each safeguard taken out, and the test that notices
 	scripts/mutants.sh
@@ -67,7 +67,7 @@ generate: ## fsm/fsmpb and cluster/peerpb from their .proto files, then the refe
 
 reference: ## docs/reference, from the code
 	$(GO) build -o bin/ ./cmd/onced
-	$(GO) run ./scripts/reference bin/onced
+	$(GO) run ./tools/reference bin/onced
 
 ci:
 	.ci/run

@@ -110,6 +110,9 @@ require (
 	mvdan.cc/gofumpt v0.12.0 // indirect
 )
 
+// It has no Go, and ./... would warn of its links.
+ignore ./scripts
+
 tool (
 	golang.org/x/exp/cmd/apidiff
 	golang.org/x/perf/cmd/benchstat

@@ -6,10 +6,7 @@ toolchain go1.26.12
 
 require (
 	github.com/google/go-containerregistry v0.22.1
-	github.com/moby/spdystream v0.5.1
 	golang.org/x/crypto/x509roots/fallback v0.0.0-20261202032733-168022f7de66
-	golang.org/x/net v0.65.0
-	golang.org/x/sys v0.51.0
 )
 
 require (
@@ -21,5 +18,6 @@ require (
 	github.com/opencontainers/image-spec v1.1.1 // indirect
 	github.com/sirupsen/logrus v1.9.4 // indirect
 	golang.org/x/sync v0.22.0 // indirect
+	golang.org/x/sys v0.51.0 // indirect
 	gotest.tools/v3 v3.5.2 // indirect
 )

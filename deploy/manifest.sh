@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Prints scripts/kubernetes/onced.yaml: the chart, for those who do not use Helm. Its
+# Prints deploy/kubernetes/onced.yaml: the chart, for those who do not use Helm. Its
 # values keep the one volume and the short names of 0.1.0, so that it applies over that.
-# Usage: deploy/manifest.sh >scripts/kubernetes/onced.yaml
+# Usage: deploy/manifest.sh >deploy/kubernetes/onced.yaml
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 cat <<'HEAD'

@@ -68,7 +68,7 @@ func (f *front) raw(t *testing.T, bytes string) (statuses []int) {
 	}
 }
 
-// The lines of internal/repotest/PUBLIC-BUGS.md on headers, over raw sockets: a request is refused,
+// The lines of test/repo/PUBLIC-BUGS.md on headers, over raw sockets: a request is refused,
 // or the upstream sees it as the gateway did.
 func TestHeaders_Smuggling(t *testing.T) {
 	t.Parallel()

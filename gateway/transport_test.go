@@ -39,7 +39,7 @@ func cutter(x *exchange, from int) func(net.Conn) {
 	}
 }
 
-// The first line about net/http in internal/repotest/PUBLIC-BUGS.md: a request with an
+// The first line about net/http in test/repo/PUBLIC-BUGS.md: a request with an
 // Idempotency-Key is repeated when a reused connection breaks. Here it takes effect
 // once, whenever the connection breaks.
 func TestTransport_CutAfterTheEffect(t *testing.T) {

@@ -65,7 +65,7 @@ gateway) shift ;;
 # the servers.
 floor | peers | targets) # the clients of the peers are in a module of their own
 	shift
-	(cd scripts/benchpeers && go build -o ../../bin/benchpeers .)
+	(cd tools/bench/peers && go build -o ../../../bin/benchpeers .)
 	[ "$command" != floor ] || exec bin/benchpeers floor "$@"
 	commit=$(git rev-parse --short=12 HEAD 2>/dev/null || echo unknown)
 	if [ -n "$(git status --porcelain -- '*.go' go.mod clients 2>/dev/null)" ]; then commit="$commit and changes"; fi
@@ -74,7 +74,7 @@ floor | peers | targets) # the clients of the peers are in a module of their own
 	;;
 age)
 	shift
-	go build -o bin/ ./cmd/onced ./scripts/benchage
+	go build -o bin/ ./cmd/onced ./tools/bench/age
 	mkdir -p bin/age/n{1,2,3}
 	rm -f bin/age/*.log
 	# Only this process and its children see the mounts, which end with them.
@@ -85,13 +85,13 @@ age)
 release)
 	released=$(scripts/released.sh "${2:?name the commit of a release}")
 	shift 2
-	go build -o bin/ ./cmd/onced ./scripts/benchrelease
+	go build -o bin/ ./cmd/onced ./tools/bench/release
 	exec bin/benchrelease -released "$released/onced" "$@"
 	;;
 secure) exec scripts/benchsecure.sh ;;
 scale)
 	shift
-	go build -buildvcs=auto -o bin/ ./cmd/onced ./scripts/benchscale
+	go build -buildvcs=auto -o bin/ ./cmd/onced ./tools/bench/scale
 	exec bin/benchscale -onced bin/onced -document docs/BENCHMARKS.md "$@"
 	;;
 *)
@@ -112,6 +112,6 @@ end() {
 trap end EXIT
 trap 'exit 130' INT TERM
 go build -o "$CLUSTER_BIN" ./cmd/onced
-go build -o "$CLUSTER_DIR/gatewaybench" ./scripts/gatewaybench
+go build -o "$CLUSTER_DIR/gatewaybench" ./tools/bench/gateway
 scripts/cluster.sh start >/dev/null
 "$CLUSTER_DIR/gatewaybench" -onced "$CLUSTER_BIN" -endpoints "$(scripts/cluster.sh endpoints | paste -sd, -)" "$@"

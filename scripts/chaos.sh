@@ -31,7 +31,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 mode=${1:-quick}
 seed=${SEED:-$RANDOM}
-case $mode in path | path-compare | path-ci) SEED=$seed exec scripts/chaospath/run.sh "$@" ;; esac
+case $mode in path | path-compare | path-ci) SEED=$seed exec test/system/path/run.sh "$@" ;; esac
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 root=false
@@ -86,7 +86,7 @@ damage() { # TIMES
 }
 
 whole_path() { # LENGTH
-	proof env SEED="$seed" scripts/chaospath/run.sh path --for "$1"
+	proof env SEED="$seed" test/system/path/run.sh path --for "$1"
 	operations=$((operations + $(figure operations)))
 	faults=$((faults + $(figure faults)))
 }

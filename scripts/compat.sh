@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # Checks that programs written against a release keep working. It compares the exports of
 # the Go, Python and TypeScript packages. Then it runs the released clients and today's,
-# against the released server and today's. Java keeps the API of scripts/compat/java-api.txt,
+# against the released server and today's. Java keeps the API of test/compat/java-api.txt,
 # and shares its records with the released clients.
 # SOME=1 takes only the oldest release and the newest two.
-# The tests in scripts/compat cover data, flags, routes, metrics and the gateway.
+# The tests in test/compat cover data, flags, routes, metrics and the gateway.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-. scripts/compat/lib.sh
+. test/compat/lib.sh
 
 module=github.com/onced/onced
 python=$(scripts/tools.sh python)/bin/python
@@ -16,20 +16,21 @@ apidiff=$(go tool -n apidiff)
 go build -o "$work/" ./cmd/onced
 "$apidiff" -m -w "$work/today.api" $module
 classpath=$work:$(scripts/java.sh classpath)
-javac -encoding UTF-8 -Xlint:all -Werror -cp "$classpath" -d "$work" scripts/compat/testdata/Calls.java
+javac -encoding UTF-8 -Xlint:all -Werror -cp "$classpath" -d "$work" test/compat/testdata/Calls.java
 
 go_exports() {
 	(cd "$released" && "$apidiff" -m -w "$work/released.api" $module)
 	"$apidiff" -m -incompatible "$work/released.api" "$work/today.api" >changes 2> >(grep -v '^Ignoring internal' >&2)
 	# The levels are meant to rise. Nobody can import a command, or a package of tests alone.
 	printf -- '- ./fsm.%s: value changed\n' Level ClosedLevel >allowed
+	echo "- package $module/clients/race: removed" >>allowed # tests, and a file with their package comment
 	go list -C "$released" -f '{{if or (eq .Name "main") (not .GoFiles)}}- package {{.ImportPath}}: removed{{end}}' ./... | grep . >>allowed
 	! grep -v -F -f allowed changes
 }
 
 # The release's recipes and type tests must also compile with today's package.
 typescript_exports() {
-	NODE_PATH=$modules node "$root/scripts/compat/exports.cjs" {"$released","$root"}/clients/typescript
+	NODE_PATH=$modules node "$root/test/compat/exports.cjs" {"$released","$root"}/clients/typescript
 	if [ ! -f "$released/clients/recipes/tsconfig.json" ]; then # they import the installed package, and frameworks
 		mkdir -p user/node_modules/onced
 		cp -R "$root"/clients/typescript/{dist,package.json} user/node_modules/onced
@@ -49,12 +50,12 @@ typescript_exports() {
 	"$modules/.bin/tsc" -p recipes --noEmit --skipLibCheck
 }
 
-python_calls() { PYTHONPATH=$1/clients/python "$python" "$root/scripts/compat/testdata/calls.py"; }
+python_calls() { PYTHONPATH=$1/clients/python "$python" "$root/test/compat/testdata/calls.py"; }
 
 typescript_calls() {
 	mkdir -p node_modules
 	ln -sfn "$1/clients/typescript" node_modules/onced
-	cp "$root/scripts/compat/testdata/calls.mjs" .
+	cp "$root/test/compat/testdata/calls.mjs" .
 	node calls.mjs
 }
 
@@ -74,20 +75,20 @@ java_and_released_clients() {
 	local calls
 	for calls in python_calls typescript_calls; do RUN=old-$calls $calls "$released" >"$calls"; done
 	java -XX:TieredStopAtLevel=1 -cp "$classpath" Calls {old,java}-{python,typescript}_calls >said
-	diff "$root/scripts/compat/testdata/Calls.txt" said
+	diff "$root/test/compat/testdata/Calls.txt" said
 	for calls in python_calls typescript_calls; do
 		RUN=java-$calls $calls "$released" | diff <(grep -v -x ran "$calls") -
 	done
 }
 
-check "Java API" "$root/scripts/compat/java-api.sh"
-releases=$(grep -x '[0-9a-f]\+' scripts/compat/releases.txt)
+check "Java API" "$root/test/compat/java-api.sh"
+releases=$(grep -x '[0-9a-f]\+' test/compat/releases.txt)
 if [ "${SOME:-}" = 1 ]; then releases=$(head -n 1 <<<"$releases" && tail -n 2 <<<"$releases"); fi
 for release in $releases; do
 	folder=$(scripts/released.sh "$release")
 	released=$folder/source
 	check "$release: Go exports" go_exports
-	check "$release: Python exports" "$python" "$root/scripts/compat/exports.py" {"$released","$root"}/clients/python
+	check "$release: Python exports" "$python" "$root/test/compat/exports.py" {"$released","$root"}/clients/python
 	check "$release: TypeScript exports" typescript_exports
 	serve "$work/onced"
 	check "$release: both Python clients, today's server" both_versions python_calls

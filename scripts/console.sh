@@ -30,7 +30,7 @@ if ! command -v chromium >/dev/null; then
 	apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq chromium >/dev/null
 fi
 
-module=$(cd "$(dirname "${BASH_SOURCE[0]}")/consoletest" && pwd)
+module=$(cd "$(dirname "${BASH_SOURCE[0]}")/../test/system/console" && pwd)
 case ${1:-test} in
 test)
 	cd "$module"

@@ -5,7 +5,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 scripts/java.sh with true
-. scripts/compat/lib.sh
+. test/compat/lib.sh
 
 module=github.com/onced/onced
 url=file://$work/onced.git
@@ -58,7 +58,7 @@ go_binary() {
 }
 
 go_client() {
-	cp "$root/scripts/compat/testdata/charge.go" .
+	cp "$root/test/compat/testdata/charge.go" .
 	go mod init shop
 	go_from_git get "$module/client@$commit"
 	licensed "$(go_from_git list -m -f '{{.Dir}}' $module)" -maxdepth 1
@@ -70,7 +70,7 @@ pip_install() {
 	python3 -m venv --without-pip env
 	"$work/pip/bin/pip" --python env/bin/python install "$1"
 	licensed env/lib/*/site-packages/onced-*.dist-info
-	cp "$root/scripts/compat/testdata/charge.py" .
+	cp "$root/test/compat/testdata/charge.py" .
 	once env/bin/python charge.py
 }
 
@@ -83,7 +83,7 @@ npm_install() {
 	echo '{"private": true}' >package.json
 	npm install "$1"
 	licensed node_modules/onced
-	cp "$root/scripts/compat/testdata/charge.mjs" .
+	cp "$root/test/compat/testdata/charge.mjs" .
 	once node charge.mjs
 }
 
@@ -126,9 +126,9 @@ maven_install() {
 		rm -r META-INF
 	done
 	mkdir -p src/main/java
-	cp "$root/scripts/compat/testdata/Charge.java" src/main/java
+	cp "$root/test/compat/testdata/Charge.java" src/main/java
 	of_java_page xml 1 >dependency.xml
-	sed '/<dependencies>/r dependency.xml' "$root/scripts/compat/testdata/shop.xml" >pom.xml
+	sed '/<dependencies>/r dependency.xml' "$root/test/compat/testdata/shop.xml" >pom.xml
 	mvn -B -q compile dependency:build-classpath -Dmdep.outputFile=libraries
 	once java -cp "target/classes:$(<libraries)" Charge "$version"
 }

@@ -1,19 +1,18 @@
 #!/usr/bin/env bash
 # Lints the Python, TypeScript and JavaScript files that were added after 946f7a5: ruff
-# and eslint read all of them, mypy and tsc those that are not tests. Older files have
-# their checks in scripts/clients.sh.
+# and eslint read all of them, mypy and tsc those that are not tests. The older files are
+# listed in scripts/lint/older.txt, and have their checks in scripts/clients.sh.
 # Usage: scripts/lint.sh [python|node]
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-old=$(scripts/released.sh --source 946f7a5)/source
 failed=0
 
 # added PATTERN...: the new files, committed or not. dist is generated.
 added() {
 	local file
-	git ls-files --cached --others --exclude-standard -- "$@" | while read -r file; do
-		if [[ -f $file && ! -e $old/$file && $file != */dist/* ]]; then echo "$file"; fi
+	git ls-files --cached --others --exclude-standard -- "$@" | { grep -v -x -F -f scripts/lint/older.txt || true; } | while read -r file; do
+		if [[ -f $file && $file != */dist/* ]]; then echo "$file"; fi
 	done
 }
 without_tests() { grep -v -E '(^|/)(tests?|testdata)/|(^|/)test_[^/]*$|[._]test\.[a-z]+$' || true; }

@@ -5,5 +5,5 @@
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 
-"$root/scripts/migrate/build.sh"
+"$root/tools/migrate/build.sh"
 exec "$root/bin/migrate/migrate" "$@"

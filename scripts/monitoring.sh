@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests the files for Prometheus and Grafana in scripts/monitoring: promtool checks the
+# Tests the files for Prometheus and Grafana in deploy/monitoring: promtool checks the
 # alerts with made-up figures, and then a real Prometheus watches three nodes while two
 # of them are killed. This takes a minute. Prometheus is downloaded from Debian if it is
 # missing.
@@ -25,7 +25,7 @@ if ! command -v prometheus >/dev/null || ! command -v promtool >/dev/null; then
 	(cd "$tree" && apt-get download -qq -o APT::Sandbox::User=root prometheus && dpkg-deb -x prometheus_*.deb . && rm prometheus_*.deb)
 fi
 
-promtool check rules scripts/monitoring/alerts.yaml
-promtool test rules scripts/monitoring/alerts_test.yaml
-go test -tags prometheus ./scripts/monitoring -run 'TestOneOutageIsOnePage$' -count=1 -timeout 120s
+promtool check rules deploy/monitoring/alerts.yaml
+promtool test rules test/monitoring/alerts_test.yaml
+go test -tags prometheus ./test/monitoring -run 'TestOneOutageIsOnePage$' -count=1 -timeout 120s
 echo "monitoring: all ok, $((SECONDS - began)) s"

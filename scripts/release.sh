@@ -35,7 +35,7 @@ trap 'rm -rf "$work"' EXIT
 # toolchain line.
 GOTOOLCHAIN=$(sed -n 's/^toolchain //p' go.mod)
 export GOTOOLCHAIN CGO_ENABLED=0 GOFLAGS="-trimpath -buildvcs=true"
-go build -o "$work/sbom" ./scripts/sbom
+go build -o "$work/sbom" ./tools/sbom
 
 # Collects the licences and notices of all linked modules, because most of them must be
 # distributed with the programs.
@@ -60,8 +60,9 @@ git clone --quiet --no-tags . "$work/source"
 cd "$work/source"
 git update-ref "refs/tags/$version" HEAD
 for_operators=(
-	LICENSE README.md CHANGELOG.md docs deploy/chart deploy/examples deploy/rollout.sh scripts/kubernetes scripts/systemd
-	scripts/monitoring/{alerts.yaml,dashboard.json,prometheus.yml}
+	LICENSE README.md CHANGELOG.md docs deploy/chart deploy/examples deploy/rollout.sh deploy/kubernetes deploy/systemd
+	scripts/{kubernetes,monitoring,systemd} # links, for the paths that released pages name
+	deploy/monitoring/{alerts.yaml,dashboard.json,prometheus.yml}
 	clients/{python,typescript}/README.md 'clients/java/*.md' clients/recipes examples
 )
 in_image=()

@@ -9,8 +9,8 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 case ${1:-}/${2:-} in
 python/) pins=scripts/lint/requirements.txt ;;
 node/) pins=scripts/lint/package.json ;;
-python/rivals) pins=scripts/benchpeers/rivals/requirements.txt ;;
-node/rivals) pins=scripts/benchpeers/rivals/package.json ;;
+python/rivals) pins=tools/bench/peers/rivals/requirements.txt ;;
+node/rivals) pins=tools/bench/peers/rivals/package.json ;;
 *)
 	echo "usage: scripts/tools.sh python|node [rivals]" >&2
 	exit 2

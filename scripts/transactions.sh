@@ -17,7 +17,7 @@ export TXTEST_PROJECT=$project PYTHONDONTWRITEBYTECODE=1
 mkdir "$project/node_modules"
 ln -s "$NODE_PATH"/* "$project/node_modules"
 ln -s "$PWD/clients/typescript" "$project/node_modules/onced"
-cp clients/txtest/testdata/schema.prisma "$project"
+cp test/system/tx/testdata/schema.prisma "$project"
 (cd "$project" && PRISMA_SCHEMA_ENGINE_BINARY=$(type -P true) CHECKPOINT_DISABLE=1 prisma generate --no-hints --schema schema.prisma >/dev/null)
 
 # Java's workers are among the tests of onced-spring. The same classes run on Spring Boot 3.5 and 4.
@@ -27,5 +27,5 @@ classpath() {
 classpath boot3 test-compile
 classpath boot4 compile -Pboot4
 
-go vet -C clients/txtest ./...
-go test -C clients/txtest -count=1 -parallel 2 -timeout 40m . "$@"
+go vet -C test/system/tx ./...
+go test -C test/system/tx -count=1 -parallel 2 -timeout 40m . "$@"

@@ -9,9 +9,9 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
 go build -o "$work/" ./cmd/onced
-releases=$(grep -x '[0-9a-f]\+' scripts/compat/releases.txt)
+releases=$(grep -x '[0-9a-f]\+' test/compat/releases.txt)
 if [ "${SOME:-}" = 1 ]; then releases=$(tail -n 2 <<<"$releases" | head -n 1); fi
 for release in $releases; do
 	folder=$(scripts/released.sh "$release")
-	go run ./scripts/smoke -old "$folder/onced" -new "$work/onced" -writers 8
+	go run ./test/smoke -old "$folder/onced" -new "$work/onced" -writers 8
 done

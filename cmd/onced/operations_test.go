@@ -125,7 +125,7 @@ func TestSystemdUnit(t *testing.T) {
 	if got.code != exitOK || !strings.Contains(got.stdout, "API https://10.0.0.1:4747") || !strings.Contains(got.stdout, "data in /var/lib/onced\n") {
 		t.Errorf("%+v", got)
 	}
-	unit, err := os.ReadFile("../../scripts/systemd/onced.service")
+	unit, err := os.ReadFile("../../deploy/systemd/onced.service")
 	if err != nil {
 		t.Fatal(err)
 	}

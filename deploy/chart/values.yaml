@@ -66,6 +66,6 @@ monitoring:
   # The Secret whose key "token" has an API token that may read all namespaces. With it
   # there is a PodMonitor.
   tokenSecret: ""
-  # For a PrometheusRule: --set-file monitoring.alerts=scripts/monitoring/alerts.yaml
+  # For a PrometheusRule: --set-file monitoring.alerts=deploy/monitoring/alerts.yaml
   alerts: ""
   labels: {} # by which your Prometheus selects both

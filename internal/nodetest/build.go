@@ -74,19 +74,19 @@ var (
 	built   = map[string]string{} // folders that this process has built
 )
 
-// moduleRoot returns the folder of go.mod, in or above the test's.
+// moduleRoot returns the folder of the product's module, in or above the test's.
 func moduleRoot() (string, error) {
 	dir, err := os.Getwd()
 	if err != nil {
 		return "", err
 	}
 	for {
-		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
+		if _, err := os.Stat(filepath.Join(dir, "cmd", "onced")); err == nil {
 			return dir, nil
 		}
 		parent := filepath.Dir(dir)
 		if parent == dir {
-			return "", errors.New("no go.mod in the test's folder or above")
+			return "", errors.New("no cmd/onced in the test's folder or above")
 		}
 		dir = parent
 	}

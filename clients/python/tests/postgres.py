@@ -1,6 +1,6 @@
 """Tests of tx: scripts/postgres.sh python postgres.py
 
-What holds for every adapter is tested in clients/txtest.
+What holds for every adapter is tested in test/system/tx.
 """
 
 import asyncio

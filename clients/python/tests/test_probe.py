@@ -1,4 +1,4 @@
-"""How the Python client handles uncertain keys, with a clients/machine at ONCED_ENDPOINTS."""
+"""How the Python client handles uncertain keys, with a test/clients/machine at ONCED_ENDPOINTS."""
 
 import http.server
 import json

@@ -1,4 +1,4 @@
-// How the TypeScript client handles uncertain keys, with a clients/machine at
+// How the TypeScript client handles uncertain keys, with a test/clients/machine at
 // ONCED_ENDPOINTS.
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";

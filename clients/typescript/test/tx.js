@@ -1,5 +1,5 @@
 // Client.tx with the PostgreSQL at ONCED_TEST_POSTGRES (scripts/postgres.sh).
-// What holds for every adapter is tested in clients/txtest.
+// What holds for every adapter is tested in test/system/tx.
 import assert from "node:assert/strict";
 import test from "node:test";
 import { Failed, NotStarted, Uncertain, Unrecorded } from "../dist/index.js";

@@ -16,7 +16,7 @@ spec:
 {{- end }}
 {{- with .Values.monitoring.alerts }}
 {{- $groups := (fromYaml .).groups }}
-{{- if not $groups }}{{ fail "monitoring.alerts has no groups of rules: use --set-file monitoring.alerts=scripts/monitoring/alerts.yaml" }}{{ end }}
+{{- if not $groups }}{{ fail "monitoring.alerts has no groups of rules: use --set-file monitoring.alerts=deploy/monitoring/alerts.yaml" }}{{ end }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule

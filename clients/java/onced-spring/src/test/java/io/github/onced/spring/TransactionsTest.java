@@ -64,7 +64,7 @@ import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
 
-/** A whole Boot application with JPA, on the PostgreSQL of scripts/postgres.sh. clients/txtest has the races. */
+/** A whole Boot application with JPA, on the PostgreSQL of scripts/postgres.sh. test/system/tx has the races. */
 @Timeout(300)
 class TransactionsTest {
     @RegisterExtension

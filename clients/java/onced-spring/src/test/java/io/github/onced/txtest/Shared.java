@@ -11,7 +11,7 @@ import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
 
-/** For shared_test.go of clients/txtest: calls Tx for each key. The test judges the records. */
+/** For shared_test.go of test/system/tx: calls Tx for each key. The test judges the records. */
 public final class Shared {
     private static final Map<String, Object> VALUES = Map.of(
             "numbers",

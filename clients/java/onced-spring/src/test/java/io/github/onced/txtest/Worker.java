@@ -25,7 +25,7 @@ import java.util.function.Function;
 import javax.sql.DataSource;
 
 /**
- * Makes the calls of Tx that the tests of clients/txtest send, one JSON line each. The steps are in awkward_test.go.
+ * Makes the calls of Tx that the tests of test/system/tx send, one JSON line each. The steps are in awkward_test.go.
  *
  * <p>Usage: Worker ADAPTER ENDPOINT DATABASE_URL
  */

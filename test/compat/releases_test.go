@@ -1,0 +1,76 @@
+// Package compat checks the two promises against each release of releases.txt: its
+// programs keep working, and its data opens. The tests that build a release run only
+// with ONCED_LONG=1. scripts/compat.sh has the checks that need more than Go.
+package compat
+
+import (
+	_ "embed"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/onced/onced/internal/nodetest"
+)
+
+//go:embed releases.txt
+var releaseList string
+
+type release struct {
+	commit  string
+	migrate bool
+	port    int // the block of its fixture, whose data has the nodes' addresses
+}
+
+func all(release) bool           { return true }
+func (r release) rolls() bool    { return !r.migrate }
+func (r release) migrates() bool { return r.migrate }
+
+// since reports whether r has that version or a later one. Every release has "".
+func (r release) since(version string) bool {
+	earlier, _, _ := strings.Cut(releaseList, r.commit)
+	return version == "" || strings.Contains(earlier, "\n# "+version+"\n")
+}
+
+func eachRelease(t *testing.T, wanted func(release) bool, test func(*testing.T, release)) {
+	port := 5810
+	for line := range strings.Lines(releaseList) {
+		words := strings.Fields(line)
+		if len(words) == 0 || words[0][0] == '#' {
+			continue
+		}
+		if r := (release{words[0], len(words) > 1, port}); wanted(r) {
+			t.Run(r.commit, func(t *testing.T) { test(t, r) })
+		}
+		port += 30
+	}
+}
+
+// onced returns the release's program, which lies beside its folder source.
+func (r release) onced(t *testing.T) string {
+	nodetest.OnlyLong(t, "TestStoredCluster")
+	return filepath.Join(strings.TrimSpace(run(t, "../../scripts/released.sh", r.commit)), "onced")
+}
+
+// run returns the output of a program that must succeed.
+func run(t *testing.T, program string, args ...string) string {
+	t.Helper()
+	cmd := exec.Command(program, args...)
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s%s", cmd, err, out, &stderr)
+	}
+	return string(out)
+}
+
+func must[T any](v T, err error) func(*testing.T) T {
+	return func(t *testing.T) T {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return v
+	}
+}

@@ -1,0 +1,164 @@
+package compat
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/internal/nodetest"
+)
+
+var save = flag.Bool("save", false, "keep the killed cluster as the release's fixture; see fixtures.sh")
+
+// observed is what the users of a release were told.
+type observed struct {
+	At       time.Time
+	Shown    object            // by the API
+	Tokens   object            // of the claims, by key
+	Secret   string            // of a credential
+	EffectID string            // of a redriven key, from feature level 3
+	KeptID   string            // the effect id of a released key, from feature level 4
+	Lineage  any               // from 0.2.0
+	Answers  map[string]answer // of the gateway and of exec
+}
+
+// live runs the release, stores something of every kind, and kills it. n1 is killed
+// first, and lacks the later half.
+func (s *site) live() *observed {
+	program := s.release.onced(s.t)
+	seen := &observed{Tokens: object{}}
+	s.start(program, 1, 2, 3)
+	s.makeNamespaces()
+	s.makeRecords(seen)
+	for n := 1; *save && n <= 3; n++ { // takes up to half a minute
+		nodetest.Eventually(s.t, "the node has a snapshot", func() bool {
+			return len(must(filepath.Glob(s.data(n)+"/snapshots/*[0-9]"))(s.t)) > 0
+		})
+	}
+	s.nodes[1].Kill()
+	s.call("POST", "sweep", `{}`) // waits for a leader
+	seen.Answers = s.firstCalls(program)
+	seen.Shown = s.read()
+	seen.Lineage = s.call("GET", "cluster", "")["lineage"]
+	if !s.release.migrate {
+		run(s.t, program, "backup", "save", s.path("backup.onced"), "--endpoints", s.url(s.via), "--token-file", s.path("token"))
+	}
+	s.kill()
+	seen.At = time.Now().UTC()
+	return seen
+}
+
+// check compares every record on each of the nodes, and then goes on using them.
+func (s *site) check(program string, seen *observed, nodes ...int) {
+	s.start(program, nodes...)
+	for _, s.via = range nodes {
+		s.compare(seen.Shown)
+	}
+	s.sameLineage(seen)
+	s.useRecords(seen)
+	s.retries(program, seen.Answers)
+}
+
+// Callers that were given the lineage would refuse a cluster with another.
+func (s *site) sameLineage(seen *observed) {
+	if got := s.call("GET", "cluster", "")["lineage"]; s.release.since("0.2.0") && (got == nil || got != seen.Lineage) {
+		s.t.Errorf("the lineage was %v, and is %v", seen.Lineage, got)
+	}
+}
+
+func (s *site) migrateIfNeeded() {
+	if s.release.migrate {
+		nodetest.OnlyLong(s.t, "TestOldDataIsRecognised")
+		run(s.t, "../../scripts/migrate.sh", s.data(1), s.data(2), s.data(3))
+	}
+}
+
+func (r release) fixture() string { return "testdata/" + r.commit + ".tar.gz" }
+
+// takePorts waits until no other test uses the addresses of the release's fixture.
+func (r release) takePorts(t *testing.T) {
+	lock := nodetest.Address(r.port + 29)
+	nodetest.Eventually(t, lock+" is free", func() bool {
+		l, err := net.Listen("tcp", lock)
+		if err == nil {
+			t.Cleanup(func() { l.Close() })
+		}
+		return err == nil
+	})
+}
+
+// unpack returns a copy of the fixture, with a clock that is set back to its day.
+func (r release) unpack(t *testing.T) (*site, *observed) {
+	r.takePorts(t)
+	s := newSite(t, r, r.port)
+	run(t, "tar", "-xzf", r.fixture(), "-C", s.dir)
+	seen := new(observed)
+	must(0, json.Unmarshal(must(os.ReadFile(s.path("observed.json")))(t), seen))(t)
+	s.write("clock", fmt.Sprint(int64(time.Until(seen.At).Seconds())+2))
+	return s, seen
+}
+
+// withClock returns today's program, built to read the clock of a site. Without it the
+// records of a fixture would expire.
+func withClock(t *testing.T) string {
+	return filepath.Join(nodetest.Build(t, "chaos", "-tags=chaos", "./cmd/onced", "./cmd/onced-chaos"), "onced")
+}
+
+func TestKilledCluster(t *testing.T) {
+	eachRelease(t, all, func(t *testing.T, r release) {
+		port := nodetest.FreeBlock(t)
+		if *save {
+			r.takePorts(t)
+			port = r.port
+		}
+		s := newSite(t, r, port).configure()
+		seen := s.live()
+		if *save {
+			s.write("observed.json", string(must(json.MarshalIndent(seen, "", " "))(t)))
+			run(t, "tar", "-czf", r.fixture(), "--owner=0", "--group=0", "-C", s.dir, ".")
+		}
+		s.migrateIfNeeded()
+		s.check(nodetest.Onced(t), seen, 1, 2, 3)
+	})
+}
+
+func TestStoredCluster(t *testing.T) {
+	eachRelease(t, all, func(t *testing.T, r release) {
+		program := withClock(t)
+		s, seen := r.unpack(t)
+		s.migrateIfNeeded()
+		s.check(program, seen, 1, 2, 3)
+	})
+}
+
+func TestStoredBackup(t *testing.T) {
+	eachRelease(t, release.rolls, func(t *testing.T, r release) {
+		program := withClock(t)
+		s, seen := r.unpack(t)
+		must(0, os.RemoveAll(s.data(1)))(t)
+		run(t, "env", "CHAOS_CLOCK_FILE="+s.path("clock"), program, "backup", "restore", s.path("backup.onced"),
+			"--config", s.path("n1.toml"), "--data-dir", s.data(1))
+		s.start(program, 1)
+		held := must(time.Parse(time.RFC3339, s.call("GET", "namespaces/pay", "")["heldSince"].(string)))(t)
+		if held.Sub(seen.At) > 10*time.Minute {
+			t.Fatalf("the restore ignored the site's clock, so the fixture's records will expire: held since %v", held)
+		}
+		for path, shown := range seen.Shown { // a restore holds each namespace
+			if strings.HasPrefix(path, "namespaces/") && !strings.Contains(path, "/records/") {
+				seen.Shown[path] = object{"policy": shown.(object)["policy"]}
+			}
+		}
+		if seen.EffectID != "" { // and ends all redrives
+			seen.Shown[pay+"records/key-redriven"].(object)["redrivable"] = nil
+		}
+		s.compare(seen.Shown)
+		s.sameLineage(seen)
+		s.retries(program, seen.Answers)
+	})
+}

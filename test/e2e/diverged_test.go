@@ -1,0 +1,59 @@
+package e2e
+
+import (
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/internal/nodetest"
+)
+
+// The fault is a real one of 0.1.0: a node that was restarted sweeps differently.
+func TestRunbookStatesDiffer(t *testing.T) {
+	nodetest.OnlyLong(t, "TestRecoverGoesPastAStateThatDiffers")
+	t.Parallel()
+	folder, err := exec.Command("../../scripts/released.sh", "d58780a").Output()
+	if err != nil {
+		t.Fatalf("build release 0.1.0: %v", err)
+	}
+	s := startSiteWith(t, filepath.Join(strings.TrimSpace(string(folder)), "onced"))
+	s.diverge()
+
+	s.binary = nodetest.Onced(t)
+	page := blocks(t, backupsPage, "A majority has halted")
+	for i := range 3 {
+		s.asRoot(i, page[0])
+	}
+	s.asRoot(0, page[1])
+	s.rebuild(0)
+}
+
+// diverge charges until n2 and n3 have halted under the leader n1.
+func (s *site) diverge() {
+	const ttl = 25 * time.Second
+	reserve := "token=$(onced reserve retried-key -n payments -o json | grep -o '\"token\":\"[0-9]*' | head -1 | tr -dc 0-9)\n"
+	began := time.Now()
+	s.shell(asAdmin + "onced ns set payments --ttl " + ttl.String() + "\n" + reserve + "onced release retried-key -n payments --token $token\n" +
+		"onced ns set payments --ttl 24h --caller header:X-User-Id\n" + reserve + "onced commit retried-key -n payments --token $token")
+	s.proc[0].Signal(syscall.SIGTERM)
+	s.proc[0].Exit()
+	s.startUnit(0)
+	s.awaitReady()
+	s.shell(asAdmin + "onced leader move n1 || onced leader move n1")
+	if took := time.Since(began); took > ttl {
+		s.t.Fatalf("n1 must lead before the released key is due, but that took %v", took)
+	}
+	s.startGateway()
+	s.charge(s.gatewayURL(), 1)
+	time.Sleep(time.Until(began.Add(ttl))) // the ttl is real time
+	nodetest.Eventually(s.t, "n2 and n3 have halted", func() bool {
+		s.shell(asAdmin + "onced sweep --timeout 1s || true")
+		return !s.proc[1].Running() && !s.proc[2].Running()
+	})
+	for _, p := range s.proc[1:3] {
+		s.says(p.Stderr.String(), "the state of this node differs from the leader's")
+	}
+}

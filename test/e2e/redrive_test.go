@@ -1,0 +1,183 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/internal/nodetest"
+)
+
+// Callers pay 10,000 orders through a gateway. The service fails now and then, and the
+// service, the gateway and the leader are each killed three times. Effects are counted in
+// the service's book.
+func TestRedriveUnderKills(t *testing.T) {
+	nodetest.OnlyLong(t, "TestRedrive_Answers in gateway")
+	t.Run("on", func(t *testing.T) { payUnderKills(t, true) })
+	t.Run("off", func(t *testing.T) { payUnderKills(t, false) })
+}
+
+func payUnderKills(t *testing.T, redrive bool) {
+	const orders, callers, kills = 10_000, 64, 9
+	c := startPlainTrio(t)
+	c.policy("payments", `{"lease":"2s","maxLease":"2s"}`) // what a killed gateway's keys wait for
+	base, book := nodetest.FreeBlock(t), filepath.Join(t.TempDir(), "book")
+	startService := func() *nodetest.Process {
+		p := nodetest.StartProgram(t, filepath.Join(nodetest.Build(t, "receiver", "./test/e2e/testdata/receiver"), "receiver"), nodetest.Address(base+10), book)
+		p.Says("listening")
+		return p
+	}
+	startGateway := func() *nodetest.Process {
+		args := []string{
+			"gateway", "--listen", nodetest.Address(base), "--admin-listen", nodetest.Address(base + 1), "--namespace", "payments",
+			"--upstream", "http://" + nodetest.Address(base+10), "--endpoints", strings.Join(c.plan.URLs(), ","),
+		}
+		if redrive {
+			args = append(args, "--redrive-for", "1h", "--effect-header", "X-Effect-Id")
+		}
+		p := nodetest.Start(t, args...)
+		p.Says("gateway on")
+		return p
+	}
+	service, gateway := startService(), startGateway()
+
+	p := &payer{url: "http://" + nodetest.Address(base) + "/pay", http: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: callers}}}
+	defer p.http.CloseIdleConnections()
+	var all sync.WaitGroup
+	defer all.Wait()
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+	defer cancel()
+	name := func(i int) string { return fmt.Sprintf("order-%05d", i) }
+	next, receipts := make(chan int), make([]int, orders)
+	for range callers {
+		all.Go(func() {
+			for i := range next {
+				receipts[i] = p.pay(ctx, name(i))
+			}
+		})
+	}
+	noMore := sync.OnceFunc(func() { close(next) })
+	defer noMore()
+	for i := range orders {
+		next <- i
+		switch every := orders / (kills + 1); {
+		case i == 0 || i%every != 0:
+		case i/every%3 == 0:
+			c.awaitReady(0, 1, 2)
+			leader := c.leader()
+			c.proc[leader].Kill()
+			c.start(leader)
+		case i/every%3 == 1:
+			service.Kill()
+			service = startService()
+		default:
+			gateway.Kill()
+			gateway = startGateway()
+		}
+	}
+	noMore()
+	all.Wait()
+	if ctx.Err() != nil {
+		t.Fatal("the callers are still retrying after 10 minutes")
+	}
+
+	c.awaitReady(0, 1, 2)
+	c.settledState(0, 1, 2)
+	lines, effects := bookLines(t, book), 0
+	status, redrives := paymentRecords(t, c)
+	left, leftPaid := 0, 0
+	for i, receipt := range receipts {
+		paid, status := lines[name(i)], status[name(i)]
+		effects += len(paid)
+		switch {
+		case len(paid) == 1 && status == "committed" && (receipt == paid[0] || receipt == 0 && !redrive):
+		case redrive || len(paid) > 1 || receipt != 0 || status == "committed" || status == "" || status == "released" && len(paid) > 0:
+			t.Fatalf("%s is %q, was paid in the lines %v, and its caller has the receipt %d", name(i), status, paid, receipt)
+		case status != "released":
+			left, leftPaid = left+1, leftPaid+len(paid)
+		}
+	}
+	if redrives+left < orders/100 || !redrive && redrives > 0 {
+		t.Error("the faults did not have their effect")
+	}
+	t.Logf("%d orders, %d effects, none twice; %d redrives; %d keys left for a person, %d of them paid; %d answers were unrecorded",
+		orders, effects, redrives, left, leftPaid, p.unrecorded.Load())
+}
+
+type payer struct {
+	url        string
+	http       *http.Client
+	unrecorded atomic.Int64
+}
+
+// pay retries until it has a recorded receipt. It returns 0 if it is told that the key needs
+// a person.
+func (p *payer) pay(ctx context.Context, order string) (receipt int) {
+	for ; ctx.Err() == nil; pauseFor(250 * time.Millisecond) {
+		req, _ := http.NewRequestWithContext(ctx, http.MethodPost, p.url, strings.NewReader(order))
+		req.Header.Set("Idempotency-Key", order)
+		res, err := p.http.Do(req)
+		if err != nil {
+			continue
+		}
+		text, err := io.ReadAll(res.Body)
+		res.Body.Close()
+		switch {
+		case err != nil:
+		case res.Header.Get("Onced-Outcome") == "unrecorded":
+			p.unrecorded.Add(1)
+		case res.StatusCode == http.StatusCreated:
+			receipt, _ = strconv.Atoi(string(text))
+			return receipt
+		case res.StatusCode == http.StatusConflict && strings.Contains(string(text), "idempotency_uncertain") && res.Header.Get("Retry-After") == "":
+			return 0
+		}
+	}
+	return 0
+}
+
+// bookLines returns the numbers of the lines in which each order was paid.
+func bookLines(t *testing.T, book string) map[string][]int {
+	text, err := os.ReadFile(book)
+	if err != nil {
+		t.Fatal(err)
+	}
+	lines := map[string][]int{}
+	for i, line := range strings.Split(string(text), "\n") {
+		order, _, _ := strings.Cut(line, " ")
+		lines[order] = append(lines[order], i+1)
+	}
+	return lines
+}
+
+func paymentRecords(t *testing.T, c *trio) (status map[string]string, redrives int) {
+	on, err := client.New(client.WithEndpoints(c.plan.URLs()...), client.WithNamespace("payments"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer on.Close()
+	status = map[string]string{}
+	for req := (client.ListRequest{Limit: 1000}); ; {
+		page, err := on.List(t.Context(), req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, r := range page.Records {
+			status[r.Key] = r.Status
+			redrives += int(r.Redrives)
+		}
+		if req.Cursor = page.NextCursor; req.Cursor == "" {
+			return status, redrives
+		}
+	}
+}

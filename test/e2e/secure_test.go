@@ -1,0 +1,262 @@
+package e2e
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/onced/onced/internal/nodetest"
+)
+
+// blocks gives the commands of a section of a document, block by block.
+func blocks(t *testing.T, document, section string) (all []string) {
+	t.Helper()
+	b, err := os.ReadFile(document)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, text, ok := strings.Cut(string(b), "\n## "+section+"\n")
+	if !ok {
+		t.Fatalf("%s has no section %q", document, section)
+	}
+	text, _, _ = strings.Cut(text, "\n## ")
+	for _, m := range regexp.MustCompile("(?ms)^```sh\n(.*?)^```$").FindAllStringSubmatch(text, -1) {
+		all = append(all, m[1])
+	}
+	return all
+}
+
+// machines are hosts that are reached as 10.0.0.1 and so on in the documents, those
+// of another region as 10.1.0.1, each with a folder that scp copies to.
+type machines struct {
+	binary string // the onced of shell; empty: that of this tree
+	t      *testing.T
+	dir    string
+	net    string // begin of their addresses
+	far    string // the same in the other region
+	proc   [3]*nodetest.Process
+	on     map[string]*nodetest.Process // by host, for those who come and go
+}
+
+// All machines listen on the same ports, so each test takes the next net.
+var (
+	firstNet  = rand.Int64N(250 * 15) // other processes begin elsewhere
+	netsGiven atomic.Int64
+)
+
+func newMachines(t *testing.T) *machines {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux has all of 127.0.0.0/8 on its loopback")
+	}
+	n := firstNet + netsGiven.Add(1)
+	some := fmt.Sprintf("127.%d.%d", 1+n/15%250, 10+n%15)
+	m := &machines{t: t, dir: t.TempDir(), net: some + ".", far: some + "9.", on: map[string]*nodetest.Process{}}
+	for i := range 3 {
+		if err := os.Mkdir(m.home(i), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return m
+}
+
+func (m *machines) host(i int) string { return fmt.Sprint(m.net, i+1) }
+func (m *machines) home(i int) string { return filepath.Join(m.dir, m.host(i)) }
+
+// real gives a text of a document with the addresses that the hosts have here, and
+// asPrinted the reverse.
+func (m *machines) real(text string) string {
+	return strings.NewReplacer("10.0.0.", m.net, "10.1.0.", m.far).Replace(text)
+}
+
+func (m *machines) asPrinted(text string) string {
+	return strings.NewReplacer(m.net, "10.0.0.", m.far, "10.1.0.").Replace(text)
+}
+
+// shell types commands of a document at the administrator's machine.
+func (m *machines) shell(commands string) string {
+	m.t.Helper()
+	bin := cmp.Or(m.binary, nodetest.Onced(m.t))
+	cmd := exec.Command("bash", "-e", "-c", `scp() {
+	[ "$1" != -r ] || shift
+	cp -r "${@:1:$#-1}" "`+m.dir+`/${!#/://}"
+}
+`+m.real(commands))
+	cmd.Dir = m.dir
+	cmd.Env = []string{"PATH=" + filepath.Dir(bin) + ":" + os.Getenv("PATH"), "HOME=" + m.dir}
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		m.t.Fatalf("%v\n%s\n%s", err, commands, out)
+	}
+	return string(out)
+}
+
+// start starts node i as the document says, from its own folder.
+func (m *machines) start(i int, command string) {
+	m.t.Helper()
+	args := strings.Fields(strings.ReplaceAll(command, "n1/", fmt.Sprintf("n%d/", i+1)))
+	if args[0] != "onced" || args[1] != "server" {
+		m.t.Fatalf("not the start of a node: %s", command)
+	}
+	args[3] = filepath.Join(m.home(i), args[3])
+	m.proc[i] = nodetest.Start(m.t, args[1:]...)
+}
+
+func (m *machines) awaitReady() {
+	m.t.Helper()
+	for i, p := range m.proc {
+		nodetest.Eventually(m.t, fmt.Sprintf("n%d is ready", i+1), func() bool {
+			if !p.Running() {
+				m.t.Fatalf("n%d has ended with %d", i+1, p.Exit())
+			}
+			return strings.Contains(p.Stdout.String(), "cluster n1,n2,n3 ready")
+		})
+	}
+}
+
+// awaitBackups waits for the backup that each node writes as soon as it is ready.
+func (m *machines) awaitBackups() {
+	m.t.Helper()
+	for _, p := range m.proc {
+		p.Says("msg=backup ")
+	}
+}
+
+const (
+	clusterPage  = "../../docs/cluster.md"
+	backupsPage  = "../../docs/backups.md"
+	securityPage = "../../docs/SECURITY.md"
+)
+
+// startSecure starts a cluster as the first section of cluster.md says, and gives
+// the commands that are for afterwards.
+func startSecure(t *testing.T) (m *machines, then string) {
+	t.Helper()
+	m = newMachines(t)
+	typed := blocks(t, clusterPage, "Start a cluster")
+	if len(typed) < 3 {
+		t.Fatalf("%d blocks of commands", len(typed))
+	}
+	if out := m.shell(typed[0]); !strings.Contains(out, "made onced-cluster for cluster c-") {
+		t.Errorf("init printed %s", out)
+	}
+	for i := range 3 {
+		m.start(i, typed[1])
+	}
+	m.awaitReady()
+	return m, strings.Join(typed[2:], "")
+}
+
+// The first section of cluster.md starts a secure cluster, as it is printed.
+func TestOperationsStartsASecureCluster(t *testing.T) {
+	t.Parallel()
+	m, then := startSecure(t)
+	out := m.shell(then)
+	for _, want := range []string{"3 of 3 votes reachable", "https://" + m.host(2) + ":4747", "reserved  order-0001", `"key":"order-0002"`, `"token":`} {
+		if !strings.Contains(out, want) {
+			t.Errorf("no %q in\n%s", want, out)
+		}
+	}
+	// What links the client, and what speaks HTTP by itself, over TLS too.
+	const env = ". ./onced-cluster/admin/env.sh\n"
+	if out := m.shell(env + strings.Repeat("onced exec --key report-0001 -- sh -c 'echo by $$'\n", 2)); len(out) < 8 || out[:len(out)/2] != out[len(out)/2:] {
+		t.Errorf("exec printed %q", out)
+	}
+	for _, spread := range []string{"any", "leader"} {
+		// The servers' processor time counts in steps of 10 ms, and its first reading can
+		// take all of a short run. Then a longer one follows.
+		var out string
+		for _, length := range []string{"100ms", "1s", "5s"} {
+			out = m.shell(env + "onced bench lifecycle --clients 4 --warmup 0s -o json --for " + length + " --target " + spread)
+			if !strings.Contains(out, `"errors":{}`) || strings.Contains(out, `"serverCpuUs":`) {
+				break
+			}
+		}
+		if !strings.Contains(out, `"errors":{}`) || !strings.Contains(out, `"serverCpuUs":`) {
+			t.Errorf("bench printed %s", out)
+		}
+	}
+	m.refusals(t)
+	m.gateway(t)
+}
+
+// refusals are what callers without a token of the cluster get, and the way out for
+// whoever has lost the admin's.
+func (m *machines) refusals(t *testing.T) {
+	t.Helper()
+	const env = ". ./onced-cluster/admin/env.sh\n"
+	for what, set := range map[string]string{
+		"no token": "unset ONCED_TOKEN", "another token": "ONCED_TOKEN=onced_a_x",
+		"a certificate without a credential": "unset ONCED_TOKEN; onced init --client nobody; export ONCED_CLIENT_CERT=onced-cluster/clients/nobody/client.crt",
+		"a certificate of another cluster":   "unset ONCED_TOKEN; onced init --dir other n1=10.0.0.1; export ONCED_CLIENT_CERT=other/n1/tls/node.crt",
+	} {
+		if out := m.shell(env + set + "\nonced reserve order-0009 2>&1 || echo exit $?"); !strings.Contains(out, "unauthorized") || !strings.Contains(out, "exit 8") {
+			t.Errorf("with %s: %s", what, out)
+		}
+	}
+	out := m.shell("cd 10.0.0.1\n" + blocks(t, securityPage, "Who may call")[0])
+	found := regexp.MustCompile(`onced_a_\S+`).FindString(out)
+	if found == "" {
+		t.Fatalf("no new token for the admin: %s", out)
+	}
+	m.awaitTokens()
+	if out := m.shell(env + "onced token ls 2>&1 || echo exit $?"); !strings.Contains(out, "exit 8") {
+		t.Errorf("the lost token is still good: %s", out)
+	}
+	m.shell("sed -i 's/^export ONCED_TOKEN=.*/export ONCED_TOKEN=" + found + "/' onced-cluster/admin/env.sh\n" + env + "onced token ls")
+}
+
+// awaitTokens returns when n1, which callers ask first, has applied all changes of
+// credentials. A follower may confirm a change before it applies it; token ls waits for that.
+func (m *machines) awaitTokens() {
+	m.t.Helper()
+	m.shell("cd 10.0.0.1; onced token ls --endpoints https://10.0.0.1:4747 --ca-file n1/tls/ca.crt --client-cert n1/tls/node.crt")
+}
+
+// token gives that of the admin.
+func (m *machines) token() string {
+	m.t.Helper()
+	return strings.TrimSpace(m.shell(". ./onced-cluster/admin/env.sh; echo $ONCED_TOKEN"))
+}
+
+// gateway guards a service with the cluster: it hears of a key once. The gateway has
+// a certificate for a token.
+func (m *machines) gateway(t *testing.T) {
+	t.Helper()
+	var heard atomic.Int32
+	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, heard.Add(1)) }))
+	defer service.Close()
+	m.shell(". ./onced-cluster/admin/env.sh; onced init --client gateway-eu; onced token add gateway-eu --role write -n default")
+	m.awaitTokens()
+	at := m.host(0) + ":4780"
+	g := nodetest.Start(t, "gateway", "--listen", at, "--admin-listen", m.host(0)+":4781", "--upstream", service.URL,
+		"--endpoints", "https://"+m.host(0)+":4747", "--ca-file", filepath.Join(m.dir, "onced-cluster/clients/gateway-eu/ca.crt"),
+		"--client-cert", filepath.Join(m.dir, "onced-cluster/clients/gateway-eu/client.crt"))
+	nodetest.Eventually(t, "the gateway runs", func() bool { return strings.Contains(g.Stdout.String(), "gateway on") || !g.Running() })
+	for range 2 {
+		req, err := http.NewRequest(http.MethodPost, "http://"+at+"/orders", strings.NewReader("{}"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.Header.Set("Idempotency-Key", "order-0003")
+		res, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		b, _ := io.ReadAll(res.Body)
+		_ = res.Body.Close()
+		if res.StatusCode != http.StatusOK || string(b) != "1" {
+			t.Errorf("through the gateway: %s %s", res.Status, b)
+		}
+	}
+}

@@ -1,0 +1,173 @@
+package e2e
+
+import (
+	"encoding/csv"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/onced/onced/internal/nodetest"
+)
+
+// site is an installation as the manual has it: three machines with the systemd unit, and
+// a service behind a gateway with a caller rule. Each machine's / is its home folder.
+type site struct {
+	*machines
+	service string
+
+	mu       sync.Mutex
+	ledger   []sentKey // what the service has run
+	sent     []sentKey // what callers will retry
+	imported []sentKey
+}
+
+type sentKey struct{ key, caller string }
+
+const asAdmin = ". ./onced-cluster/admin/env.sh\n"
+
+func startSite(t *testing.T) *site { return startSiteWith(t, nodetest.Onced(t)) }
+
+func startSiteWith(t *testing.T, binary string) *site {
+	s := &site{machines: newMachines(t)}
+	s.binary = binary
+	s.shell(blocks(t, clusterPage, "Start a cluster")[0])
+	for i := range 3 {
+		s.asRoot(i, fmt.Sprintf("mkdir etc && mv n%d /etc/onced\nsystemctl start onced", i+1))
+	}
+	s.awaitReady()
+	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.ledger = append(s.ledger, sentKey{r.Header.Get("Idempotency-Key"), r.Header.Get("X-User-Id")})
+		fmt.Fprintf(w, `{"charge":%d}`, len(s.ledger))
+	}))
+	t.Cleanup(service.Close)
+	s.service = service.URL
+	return s
+}
+
+func (s *site) gatewayURL() string { return "http://" + s.host(0) + ":4780" }
+
+func (s *site) startGateway() {
+	s.shell(asAdmin + "onced ns set payments --caller header:X-User-Id")
+	nodetest.StartProgram(s.t, "bash", "-c", `cd "$0"; `+asAdmin+`exec "$@"`, s.dir, nodetest.Onced(s.t), "gateway", "--namespace", "payments",
+		"--listen", s.host(0)+":4780", "--admin-listen", s.host(0)+":4781", "--upstream", s.service,
+		"--caller", "header:X-User-Id", "--trusted-proxies", "127.0.0.0/8").Says("gateway on")
+}
+
+// paths moves the absolute paths of a text into machine i.
+func (s *site) paths(i int, text string) string {
+	return strings.NewReplacer("/etc/", s.home(i)+"/etc/", "/var/lib", s.home(i)+"/lib", "%S", s.home(i)+"/lib", "/usr/local/bin/onced", s.binary).Replace(text)
+}
+
+// asRoot types commands on machine i. The test stands in for systemctl, and has one user.
+func (s *site) asRoot(i int, commands string) (out string) {
+	s.t.Helper()
+	oneUser := strings.NewReplacer("sudo -u onced ", "", "-o onced -g onced ", "", "chown -R onced:", "test -d")
+	for line := range strings.Lines(commands) {
+		switch strings.TrimSpace(line) {
+		case "systemctl stop onced":
+			s.proc[i].Kill()
+		case "systemctl start onced":
+			s.startUnit(i)
+		default:
+			out += s.shell("cd " + s.home(i) + "\n" + s.paths(i, oneUser.Replace(line)))
+		}
+	}
+	return out
+}
+
+// startUnit starts node i with the command, environment and directories of the unit.
+func (s *site) startUnit(i int) {
+	unit, err := os.ReadFile("../../deploy/systemd/onced.service")
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	values := func(name string) (all []string) {
+		for _, m := range regexp.MustCompile("(?m)^"+name+"=(.*)$").FindAllStringSubmatch(s.paths(i, string(unit)), -1) {
+			all = append(all, strings.Fields(m[1])...)
+		}
+		return all
+	}
+	for _, dir := range values("StateDirectory") {
+		s.asRoot(i, "mkdir -p /var/lib/"+dir)
+	}
+	s.proc[i] = nodetest.StartProgram(s.t, "env", append(values("Environment"), values("ExecStart")...)...)
+}
+
+// post sends a key until the answer is final, and returns its status and body.
+func (s *site) post(to string, k sentKey) (status int, body string) {
+	s.t.Helper()
+	nodetest.Eventually(s.t, "an answer for "+k.key, func() bool {
+		r, _ := http.NewRequest(http.MethodPost, to+"/charges", strings.NewReader("{}"))
+		r.Header.Set("Idempotency-Key", k.key)
+		r.Header.Set("X-User-Id", k.caller)
+		res, err := http.DefaultClient.Do(r)
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		defer res.Body.Close()
+		b, _ := io.ReadAll(res.Body)
+		status, body = res.StatusCode, string(b)
+		return status != http.StatusServiceUnavailable && !strings.Contains(body, "idempotency_in_flight")
+	})
+	return status, body
+}
+
+// charge lets two callers send the same new keys: a short one, base64, and a usual one.
+func (s *site) charge(to string, round int) {
+	s.t.Helper()
+	for _, form := range []string{"%d", "q+/Zx%dw==", "charge-%04d"} {
+		for _, caller := range []string{"alice", "4711"} {
+			k := sentKey{fmt.Sprintf(form, round), caller}
+			s.sent = append(s.sent, k)
+			if status, body := s.post(to, k); status != http.StatusOK {
+				s.t.Fatalf("%v: %d %s", k, status, body)
+			}
+		}
+	}
+}
+
+// export writes the service's ledger, from a row on, to ran.csv.
+func (s *site) export(from int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.imported = slices.Clone(s.ledger[from:])
+	rows := [][]string{{"key", "caller", "verdict", "response"}}
+	for i, k := range s.ledger[from:] {
+		rows = append(rows, []string{k.key, k.caller, "committed", fmt.Sprintf(`{"charge":%d}`, from+i+1)})
+	}
+	var b strings.Builder
+	_ = csv.NewWriter(&b).WriteAll(rows)
+	if err := os.WriteFile(s.dir+"/ran.csv", []byte(b.String()), 0o600); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// retryAll lets every caller retry every key, and counts the ledger. Each gets the answer
+// to its own charge, or a refusal if the key is held or was imported.
+func (s *site) retryAll(held bool) {
+	s.t.Helper()
+	for i, k := range s.sent {
+		status, body := s.post(s.gatewayURL(), k)
+		switch {
+		case body == fmt.Sprintf(`{"charge":%d}`, i+1):
+		case held && strings.Contains(body, "idempotency_held"):
+		case slices.Contains(s.imported, k) && strings.Contains(body, "idempotency_duplicate"): // its credentials are not known
+		default:
+			s.t.Errorf("the retry of %v: %d %s", k, status, body)
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !slices.Equal(s.ledger, s.sent) {
+		s.t.Fatalf("the ledger has\n%v\nand not each of these once:\n%v", s.ledger, s.sent)
+	}
+}

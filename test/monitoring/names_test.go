@@ -1,0 +1,226 @@
+package monitoring_test
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/go-json-experiment/json"
+	"go.yaml.in/yaml/v4"
+
+	"github.com/onced/onced/idem"
+)
+
+type rule struct {
+	Record      string            `yaml:"record,omitempty"`
+	Alert       string            `yaml:"alert"`
+	Expr        string            `yaml:"expr"`
+	Labels      map[string]string `yaml:"labels"`
+	Annotations map[string]string `yaml:"annotations"`
+}
+
+// ruleFile is a rules file of Prometheus.
+type ruleFile struct {
+	Groups []ruleGroup `yaml:"groups"`
+}
+
+type ruleGroup struct {
+	Name  string `yaml:"name"`
+	Rules []rule `yaml:"rules"`
+}
+
+func rules(t *testing.T) (all []rule) {
+	t.Helper()
+	var file ruleFile
+	if err := yaml.Unmarshal([]byte(read(t, "../../deploy/monitoring/alerts.yaml")), &file); err != nil {
+		t.Fatal(err)
+	}
+	for _, g := range file.Groups {
+		all = append(all, g.Rules...)
+	}
+	if len(all) < 10 {
+		t.Fatalf("only %d rules", len(all))
+	}
+	return all
+}
+
+type panel struct {
+	Title   string `json:"title"`
+	Targets []struct {
+		Expr   string `json:"expr"`
+		Legend string `json:"legendFormat"`
+	} `json:"targets"`
+}
+
+func panels(t *testing.T) []panel {
+	t.Helper()
+	var dashboard struct {
+		Panels []panel `json:"panels"`
+	}
+	if err := json.Unmarshal([]byte(read(t, "../../deploy/monitoring/dashboard.json")), &dashboard); err != nil {
+		t.Fatal(err)
+	}
+	if len(dashboard.Panels) < 10 {
+		t.Fatalf("only %d panels", len(dashboard.Panels))
+	}
+	return dashboard.Panels
+}
+
+// Each alert says what it means, and has a link to an explanation that exists.
+func TestEachAlertIsExplained(t *testing.T) {
+	t.Parallel()
+	const page = "https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#"
+	handbook := read(t, "../../docs/OPERATIONS.md")
+	var alerts []string
+	for _, r := range rules(t) {
+		if r.Alert == "" {
+			continue
+		}
+		alerts = append(alerts, r.Alert)
+		if s := r.Labels["severity"]; s != "page" && s != "ticket" {
+			t.Errorf("%s: severity %q", r.Alert, s)
+		}
+		if r.Annotations["summary"] == "" || r.Annotations["description"] == "" {
+			t.Errorf("%s says nothing", r.Alert)
+		}
+		if link := r.Annotations["runbook_url"]; link != page+strings.ToLower(r.Alert) {
+			t.Errorf("%s leads to %s", r.Alert, link)
+		}
+	}
+	explained := regexp.MustCompile(`(?m)^#+ (Onced\w+)$`).FindAllStringSubmatch(handbook, -1)
+	for _, m := range explained {
+		if !slices.Contains(alerts, m[1]) {
+			t.Errorf("there is no alert %s", m[1])
+		}
+		alerts = slices.DeleteFunc(alerts, func(a string) bool { return a == m[1] })
+	}
+	if len(alerts) > 0 {
+		t.Errorf("OPERATIONS.md does not explain %v", alerts)
+	}
+}
+
+// figures are the labels of each metric, with the values that were seen.
+type figures map[string]map[string][]string
+
+func figuresOf(text string) figures {
+	all := figures{}
+	sample := regexp.MustCompile(`(?m)^(\w+)(?:\{(.*)\})? \S+$`)
+	label := regexp.MustCompile(`(\w+)="([^"]*)"`)
+	for _, m := range sample.FindAllStringSubmatch(text, -1) {
+		if all[m[1]] == nil {
+			all[m[1]] = map[string][]string{"job": nil, "instance": nil} // Prometheus adds them
+		}
+		for _, l := range label.FindAllStringSubmatch(m[2], -1) {
+			all[m[1]][l[1]] = append(all[m[1]][l[1]], l[2])
+		}
+	}
+	return all
+}
+
+var (
+	selector = regexp.MustCompile(`\b(onced_\w+)(?:\{([^}]*)\})?`)
+	matcher  = regexp.MustCompile(`(\w+)(=~|!=|!~|=)["']([^"']*)["']`)
+	grouping = regexp.MustCompile(`\b(?:by|on|without|group_left|group_right) \(([^)]*)\)`)
+	recorded = regexp.MustCompile(`\bonced:\w+:\w+`)
+	inLegend = regexp.MustCompile(`\{\{\s*(?:\$labels\.|\.Labels\.)?(\w+)\s*\}\}`)
+)
+
+// missing returns the names in an expression that no node has.
+func (f figures) missing(expr string) (all []string) {
+	labels := map[string]bool{}
+	for _, s := range selector.FindAllStringSubmatch(expr, -1) {
+		have, ok := f[s[1]]
+		if !ok {
+			all = append(all, s[1])
+			continue
+		}
+		for l := range have {
+			labels[l] = true
+		}
+		for _, m := range matcher.FindAllStringSubmatch(s[2], -1) {
+			values, ok := have[m[1]]
+			if !ok {
+				all = append(all, s[1]+" by "+m[1])
+			}
+			for value := range strings.SplitSeq(m[3], "|") {
+				if values != nil && !slices.Contains(values, value) && !slices.Contains(rare, value) {
+					all = append(all, s[1]+" with "+m[1]+" "+value)
+				}
+			}
+		}
+	}
+	if recorded.MatchString(expr) {
+		labels["job"] = true
+	}
+	for _, g := range grouping.FindAllStringSubmatch(expr, -1) {
+		for l := range strings.SplitSeq(g[1], ",") {
+			if l = strings.TrimSpace(l); l != "" && !labels[l] {
+				all = append(all, "label "+l)
+			}
+		}
+	}
+	return all
+}
+
+// rare are outcomes that do not happen in a healthy cluster.
+var rare = []string{
+	string(idem.CodeUnavailable), string(idem.CodeOverloaded), string(idem.CodeDuplicate),
+	string(idem.CodeInFlight), string(idem.CodeUncertain), string(idem.CodeKeyExpired),
+}
+
+// A real node has every metric, label and value that the alerts and the dashboard use.
+// An expression with a wrong name has no result, so its alert would never fire.
+func TestAlertsAndDashboardNameWhatIsThere(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t)
+	c.use()
+	status, text := c.ask(0, "GET", "/metrics", "")
+	if status != 200 {
+		t.Fatal(status, text)
+	}
+	f := figuresOf(text)
+	records := map[string]bool{}
+	for _, r := range rules(t) {
+		if r.Record != "" {
+			records[r.Record] = true
+		}
+	}
+	seen := map[string]bool{}
+	check := func(where, expr string) {
+		for _, m := range f.missing(expr) {
+			t.Errorf("%s: no node has %s", where, m)
+		}
+		for _, name := range recorded.FindAllString(expr, -1) {
+			if !records[name] {
+				t.Errorf("%s: nothing records %s", where, name)
+			}
+		}
+		for _, s := range selector.FindAllStringSubmatch(expr, -1) {
+			seen[s[1]] = true
+		}
+	}
+	for _, r := range rules(t) {
+		check(r.Alert+r.Record, r.Expr)
+		check(r.Alert, r.Annotations["description"])
+	}
+	for _, p := range panels(t) {
+		for _, target := range p.Targets {
+			check(p.Title, target.Expr)
+			for _, l := range inLegend.FindAllStringSubmatch(target.Legend, -1) {
+				if !strings.Contains(target.Expr, l[1]) {
+					t.Errorf("%s: the legend shows %s, and the expression has none", p.Title, l[1])
+				}
+			}
+		}
+	}
+	if len(seen) < 20 {
+		t.Errorf("only %v were looked for", slices.Sorted(maps.Keys(seen)))
+	}
+	for _, bad := range []string{"onced_record", `onced_records{state="a"}`, `onced_records{status="unsure"}`, "sum by (space) (onced_records)"} {
+		if len(f.missing(bad)) == 0 {
+			t.Errorf("nothing is missing in %s", bad)
+		}
+	}
+}

@@ -1,0 +1,319 @@
+//go:build prometheus
+
+package monitoring_test
+
+import (
+	"fmt"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/go-json-experiment/json"
+	"go.yaml.in/yaml/v4"
+
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/nodetest"
+)
+
+// faster is the factor by which all durations in the alerts are shortened, so that the
+// test does not take minutes.
+const faster = 15
+
+var durations = regexp.MustCompile(`\b\d+[smhd]\b`)
+
+// hasten shortens the durations in a text.
+func hasten(t *testing.T, text string) string {
+	t.Helper()
+	return durations.ReplaceAllStringFunc(text, func(s string) string {
+		d, err := time.ParseDuration(strings.Replace(s, "1d", "24h", 1))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return fmt.Sprint((d / faster).Milliseconds(), "ms")
+	})
+}
+
+// prometheus is a real Prometheus with the settings and alerts in this folder.
+type prometheus struct {
+	t   *testing.T
+	url string
+}
+
+// alert is an alert in the API of Prometheus.
+type alert struct {
+	Labels      map[string]string `json:"labels"`
+	Annotations map[string]string `json:"annotations"`
+	State       string            `json:"state"`
+}
+
+// pager receives the alerts and records them.
+type pager struct {
+	*httptest.Server
+	mu    sync.Mutex
+	pages map[string]bool
+}
+
+func newPager(t *testing.T) *pager {
+	p := &pager{pages: map[string]bool{}}
+	p.Server = httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		var alerts []alert
+		if err := json.UnmarshalRead(r.Body, &alerts); err != nil {
+			t.Errorf("an alert cannot be read: %v", err)
+		}
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		for _, a := range alerts {
+			if a.Labels["severity"] == "page" {
+				p.pages[a.Labels["alertname"]] = true
+			}
+		}
+	}))
+	t.Cleanup(p.Close)
+	return p
+}
+
+func (p *pager) told() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Sorted(maps.Keys(p.pages))
+}
+
+func startPrometheus(t *testing.T, c *cluster, pager string) *prometheus {
+	t.Helper()
+	program, err := exec.LookPath("prometheus")
+	if err != nil {
+		t.Fatal("scripts/monitoring.sh gets Prometheus and runs this test: ", err)
+	}
+	dir := t.TempDir()
+	token := struct {
+		Secret string `json:"secret"`
+	}{}
+	add := exec.Command(nodetest.Onced(t), "token", "add", "prometheus", "--role", "read", "-n", "*", "-o", "json")
+	add.Env = append(os.Environ(), "ONCED_ENDPOINTS=https://"+c.address(0), "ONCED_CA_FILE="+c.CAFile, "ONCED_TOKEN="+c.Token)
+	out, err := add.Output()
+	if err == nil {
+		err = json.Unmarshal(out, &token)
+	}
+	if err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	settings := read(t, "../../deploy/monitoring/prometheus.yml")
+	for from, to := range map[string]string{
+		"10.0.0.1:4747": c.address(0), "10.0.0.2:4747": c.address(1), "10.0.0.3:4747": c.address(2),
+		"127.0.0.1:9093": strings.TrimPrefix(pager, "http://"), "job_name: onced": "job_name: payments", "interval: 15s": "interval: 5s",
+		"[alerts.yaml]": "[alerts.yaml, texts.yaml]",
+	} {
+		if !strings.Contains(settings, from) {
+			t.Fatalf("prometheus.yml has no %s", from)
+		}
+		settings = strings.ReplaceAll(settings, from, to)
+	}
+	for name, text := range map[string]string{
+		"prometheus.yml": hasten(t, settings), "alerts.yaml": hasten(t, read(t, "../../deploy/monitoring/alerts.yaml")), "texts.yaml": texts(t),
+		"onced.token": token.Secret, "ca.crt": read(t, c.CAFile),
+	} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	p := &prometheus{t: t, url: "http://" + nodetest.Address(nodetest.FreeBlock(t))}
+	nodetest.StartProgram(t, program, "--config.file", filepath.Join(dir, "prometheus.yml"),
+		"--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", strings.TrimPrefix(p.url, "http://"))
+	nodetest.Eventually(t, "Prometheus has read all three nodes", func() bool {
+		return len(p.query(`up{job="payments"} == 1`)) == 3
+	})
+	return p
+}
+
+// texts makes a copy of the alerts that fires at once, to test their texts.
+func texts(t *testing.T) string {
+	t.Helper()
+	group := ruleGroup{Name: "texts"}
+	for _, r := range rules(t) {
+		if r.Alert != "" {
+			r.Expr = `label_replace(vector(1), "job", "payments", "", "")`
+			r.Labels = map[string]string{"severity": "none"}
+			group.Rules = append(group.Rules, r)
+		}
+	}
+	b, err := yaml.Marshal(ruleFile{[]ruleGroup{group}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(b)
+}
+
+// get calls the API of Prometheus, and reports whether it has answered.
+func (p *prometheus) get(path string, data any) bool {
+	res, err := http.Get(p.url + path)
+	if err != nil {
+		return false
+	}
+	defer res.Body.Close()
+	answer := struct {
+		Error string `json:"error"`
+		Data  any    `json:"data"`
+	}{Data: data}
+	err = json.UnmarshalRead(res.Body, &answer)
+	if res.StatusCode == http.StatusBadRequest {
+		p.t.Errorf("%s: %s", path, answer.Error)
+	}
+	return err == nil && res.StatusCode == http.StatusOK
+}
+
+type series struct {
+	Metric map[string]string `json:"metric"`
+}
+
+func (p *prometheus) query(expr string) []series {
+	var data struct {
+		Result []series `json:"result"`
+	}
+	p.get("/api/v1/query?query="+url.QueryEscape(expr), &data)
+	return data.Result
+}
+
+// alerts returns the firing alerts.
+func (p *prometheus) alerts() []alert {
+	var data struct {
+		Alerts []alert `json:"alerts"`
+	}
+	nodetest.Eventually(p.t, "Prometheus answers", func() bool { return p.get("/api/v1/alerts", &data) })
+	return slices.DeleteFunc(data.Alerts, func(a alert) bool { return a.State != "firing" })
+}
+
+// firing returns the names of all firing alerts.
+func (p *prometheus) firing() (names []string) {
+	for _, a := range p.alerts() {
+		if a.Labels["severity"] != "none" {
+			names = append(names, a.Labels["alertname"]+" of "+a.Labels["job"])
+		}
+	}
+	return names
+}
+
+// becomes waits until exactly these alerts fire, and checks that this stays so for 7
+// more evaluations.
+func (p *prometheus) becomes(want ...string) {
+	p.t.Helper()
+	var got []string
+	nodetest.Eventually(p.t, fmt.Sprintf("%q fires", want), func() bool {
+		got = p.firing()
+		return slices.Equal(got, want)
+	})
+	rounds := map[string]bool{}
+	nodetest.Eventually(p.t, "7 more rounds of the rules", func() bool {
+		var data struct {
+			Groups []struct {
+				LastEvaluation string `json:"lastEvaluation"`
+			} `json:"groups"`
+		}
+		if p.get("/api/v1/rules", &data) && len(data.Groups) > 0 {
+			rounds[data.Groups[0].LastEvaluation] = true
+		}
+		if got = p.firing(); !slices.Equal(got, want) {
+			p.t.Fatalf("%q fires, and then %q", want, got)
+		}
+		return len(rounds) > 7
+	})
+}
+
+// speaks checks the text of each alert when it fires.
+func (p *prometheus) speaks() {
+	p.t.Helper()
+	said := map[string]string{}
+	nodetest.Eventually(p.t, "every alert has said something", func() bool {
+		for _, a := range p.alerts() {
+			said[a.Labels["alertname"]] = a.Annotations["summary"] + "\n" + a.Annotations["description"]
+		}
+		return len(said) == strings.Count(texts(p.t), "alert: ")
+	})
+	for name, text := range said {
+		if regexp.MustCompile(`error|no value|[{}]`).MatchString(text) {
+			p.t.Errorf("%s says: %s", name, text)
+		}
+	}
+	for _, name := range []string{"OncedUncertainBurst", "OncedUncertainOld"} {
+		if !strings.Contains(said[name], " 1 in payments; ") {
+			p.t.Errorf("%s does not say where keys are uncertain: %s", name, said[name])
+		}
+	}
+}
+
+// call makes clients settle new keys through all nodes until the test ends.
+func (c *cluster) call() {
+	over := make(chan struct{})
+	var callers sync.WaitGroup
+	c.t.Cleanup(func() { close(over); callers.Wait() })
+	for i := range c.Procs {
+		callers.Add(1)
+		go func() {
+			defer callers.Done()
+			pace := time.NewTicker(50 * time.Millisecond)
+			defer pace.Stop()
+			for n := 0; ; n++ {
+				select {
+				case <-over:
+					return
+				case <-pace.C:
+				}
+				key := fmt.Sprintf(`{"key":"call-%d-%06d"`, i, n)
+				if status, answer := c.ask(i, "POST", "/v1/namespaces/payments/reserve", key+`}`); status == http.StatusCreated {
+					c.ask(i, "POST", "/v1/namespaces/payments/commit", key+`,"token":`+tokenIn(answer)+`}`)
+				}
+			}
+		}()
+	}
+}
+
+func (c *cluster) leader() int {
+	var status idem.ClusterStatus
+	if err := json.Unmarshal([]byte(c.must(http.StatusOK, "GET", "/v1/cluster", "")), &status); err != nil || status.Leader == nil {
+		c.t.Fatal("no leader: ", err)
+	}
+	return int((*status.Leader)[1] - '1') // in n1 to n3
+}
+
+// The person on call is paged once for each event: for the first lost node, because
+// losing another one would stop all writes, and for the second. The consequences cause
+// no further page. The settings are those that users copy, with TLS and a token.
+func TestOneOutageIsOnePage(t *testing.T) {
+	c := startCluster(t)
+	c.use()
+	pager := newPager(t)
+	p := startPrometheus(t, c, pager.URL)
+	c.call()
+	p.becomes()
+	for _, panel := range panels(t) {
+		for _, target := range panel.Targets {
+			expr := strings.NewReplacer("$job", "payments", "$__rate_interval", "10s").Replace(target.Expr)
+			if !strings.HasSuffix(expr, "> 0") && len(p.query(expr)) == 0 {
+				t.Errorf("the panel %s is empty: %s", panel.Title, expr)
+			}
+		}
+	}
+	p.speaks()
+
+	leader := c.leader()
+	c.Procs[(leader+1)%3].Kill()
+	p.becomes("OncedCanLoseNone of payments")
+	if told := pager.told(); !slices.Equal(told, []string{"OncedCanLoseNone"}) {
+		t.Errorf("one node lost: the pager was told of %q", told)
+	}
+
+	c.Procs[leader].Kill()
+	p.becomes("OncedNoMajority of payments")
+	if told := pager.told(); !slices.Equal(told, []string{"OncedCanLoseNone", "OncedNoMajority"}) {
+		t.Errorf("two nodes lost: the pager was told of %q", told)
+	}
+}

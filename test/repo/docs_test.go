@@ -1,0 +1,384 @@
+package repotest
+
+import (
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/onced/onced/idem"
+)
+
+// The documents are held against the tree: tests that they name exist, links
+// lead somewhere, and tables that can be run are run.
+
+func documents(t *testing.T) []string {
+	t.Helper()
+	docs := slices.Sorted(maps.Keys(textsOf(t, regexp.MustCompile(`\.md$`))))
+	if !slices.Contains(docs, guarantees) {
+		t.Fatalf("documents: %v", docs)
+	}
+	return docs
+}
+
+// prose is a document without its fenced blocks.
+func prose(t *testing.T, file string) string {
+	t.Helper()
+	b, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return regexp.MustCompile("(?ms)^```.*?^```$").ReplaceAllString(string(b), "")
+}
+
+// textsOf gives the files of the tree whose names match, by their paths.
+func textsOf(t *testing.T, names *regexp.Regexp) map[string]string {
+	t.Helper()
+	texts := map[string]string{}
+	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case d.IsDir() && path != "." && (strings.HasPrefix(d.Name(), ".") || path == "bin" || d.Name() == "node_modules"): // what tests build and unpack
+			return fs.SkipDir
+		case d.IsDir() || !names.MatchString(d.Name()):
+			return nil
+		}
+		b, err := os.ReadFile(path)
+		texts[filepath.ToSlash(path)] = string(b)
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return texts
+}
+
+// testsOf gives the names of the tests of the tree, by the files they are in.
+func testsOf(t *testing.T) map[string][]string {
+	t.Helper()
+	declared := regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Benchmark)\w+)\(`)
+	files := map[string][]string{}
+	for path, text := range textsOf(t, regexp.MustCompile(`_test\.go$`)) {
+		for _, m := range declared.FindAllStringSubmatch(text, -1) {
+			files[path] = append(files[path], m[1])
+		}
+	}
+	return files
+}
+
+var (
+	testName   = regexp.MustCompile(`\b(?:Test|Fuzz|Benchmark)[A-Z]\w*`)
+	testInFile = regexp.MustCompile("\\]\\(([^)]*_test\\.go)\\)((?:,? `(?:Test|Fuzz)\\w+`)+)")
+)
+
+func TestDocumentsNameTestsThatExist(t *testing.T) {
+	t.Parallel()
+	files := testsOf(t)
+	var all []string
+	for _, names := range files {
+		all = append(all, names...)
+	}
+	for _, doc := range documents(t) {
+		text := prose(t, doc)
+		for _, name := range testName.FindAllString(text, -1) {
+			// TestM_... stands for any name that begins so.
+			if !slices.Contains(all, name) && !strings.HasSuffix(name, "_") {
+				t.Errorf("%s: there is no %s", doc, name)
+			}
+		}
+		for _, m := range testInFile.FindAllStringSubmatch(text, -1) {
+			file := filepath.ToSlash(filepath.Join(filepath.Dir(doc), m[1]))
+			for _, name := range testName.FindAllString(m[2], -1) {
+				if !slices.Contains(files[file], name) {
+					t.Errorf("%s: there is no %s in %s", doc, name, file)
+				}
+			}
+		}
+	}
+	if promises := testName.FindAllString(prose(t, "docs/testing.md"), -1); len(promises) < 30 {
+		t.Errorf("docs/testing.md names %d tests", len(promises))
+	}
+}
+
+// What stands in for an expensive test in short runs must be there.
+func TestCheaperTestsExist(t *testing.T) {
+	t.Parallel()
+	var all []string
+	for _, names := range testsOf(t) {
+		all = append(all, names...)
+	}
+	seen := 0
+	for path, text := range textsOf(t, regexp.MustCompile(`_test\.go$`)) {
+		for _, m := range regexp.MustCompile(`nodetest\.OnlyLong\(t, "(.*)"\)`).FindAllStringSubmatch(text, -1) {
+			seen++
+			names := testName.FindAllString(m[1], -1)
+			if len(names) == 0 {
+				t.Errorf("%s: %q names no test", path, m[1])
+			}
+			for _, name := range names {
+				if !slices.Contains(all, name) {
+					t.Errorf("%s: there is no %s", path, name)
+				}
+			}
+		}
+	}
+	if seen < 10 {
+		t.Errorf("found %d expensive tests", seen)
+	}
+}
+
+var (
+	link    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
+	heading = regexp.MustCompile(`(?m)^#+ (.+)$`)
+)
+
+// anchorsOf gives the anchors of a document as GitHub makes them.
+func anchorsOf(t *testing.T, file string) (anchors []string) {
+	t.Helper()
+	for _, m := range heading.FindAllStringSubmatch(prose(t, file), -1) {
+		kept := strings.Map(func(r rune) rune {
+			switch {
+			case r == ' ':
+				return '-'
+			case r == '-' || r == '_' || r >= 'a' && r <= 'z' || r >= '0' && r <= '9':
+				return r
+			}
+			return -1
+		}, strings.ToLower(m[1]))
+		anchors = append(anchors, kept)
+	}
+	return anchors
+}
+
+func TestDocumentLinksLeadSomewhere(t *testing.T) {
+	t.Parallel()
+	for _, doc := range documents(t) {
+		for _, m := range link.FindAllStringSubmatch(prose(t, doc), -1) {
+			if strings.HasPrefix(m[1], "https://") {
+				continue
+			}
+			path, anchor, _ := strings.Cut(m[1], "#")
+			target := doc
+			if path != "" {
+				target = filepath.Join(filepath.Dir(doc), path)
+			}
+			if _, err := os.Stat(target); err != nil || filepath.IsAbs(path) || strings.HasPrefix(target, "..") {
+				t.Errorf("%s: %s leads nowhere", doc, m[1])
+				continue
+			}
+			if anchor != "" && !slices.Contains(anchorsOf(t, target), anchor) {
+				t.Errorf("%s: %s has no heading #%s", doc, target, anchor)
+			}
+		}
+	}
+}
+
+// Released programs, alerts and client packages cite these, so they must stay.
+func TestReleasedLinksLeadSomewhere(t *testing.T) {
+	t.Parallel()
+	for page, anchors := range map[string][]string{
+		"OPERATIONS":      {"an-uncertain-key-at-night", "monitoring"},
+		"RELIABILITY":     {"runs", "the-whole-path"},
+		"SIZING":          {"sizes-and-limits"},
+		"client":          {"the-leader-and-batches"},
+		"cluster":         {"upgrade"},
+		"compatibility":   {"what-is-checked"},
+		"gateways":        {"let-the-service-say-it", "onced-exec"},
+		"other-languages": {"writing-to-the-leader"},
+		"redrive":         {"transactions"},
+		"tutorial":        {"from-any-language-three-calls"},
+	} {
+		for _, anchor := range anchors {
+			if !slices.Contains(anchorsOf(t, "docs/"+page+".md"), anchor) {
+				t.Errorf("the page %s has lost its heading #%s", page, anchor)
+			}
+		}
+	}
+}
+
+// Every page can be found from the index of the manual.
+func TestIndexListsEveryPage(t *testing.T) {
+	t.Parallel()
+	index := prose(t, "docs/README.md")
+	for _, doc := range documents(t) {
+		if name, ok := strings.CutPrefix(doc, "docs/"); ok && name != "README.md" && !strings.Contains(index, "]("+name+")") {
+			t.Errorf("docs/README.md does not list %s", name)
+		}
+	}
+}
+
+var (
+	citing  = regexp.MustCompile(`\.(go|md|proto|sh|toml|yaml)$|^Makefile$`)
+	comment = regexp.MustCompile(`(?m)(?:^|\s)//.*`)
+	address = regexp.MustCompile(`https?://\S+`)
+	page    = regexp.MustCompile(`[\w./-]*\w\.md\b`)
+)
+
+// TestCitedPagesAreHere: whoever reads a comment or a document has the pages
+// that it cites. A path begins at the root, beside the file, or in docs.
+func TestCitedPagesAreHere(t *testing.T) {
+	t.Parallel()
+	cited := 0
+	for path, text := range textsOf(t, citing) {
+		if strings.HasSuffix(path, ".go") {
+			text = strings.Join(comment.FindAllString(text, -1), "\n")
+		}
+		for _, name := range page.FindAllString(address.ReplaceAllString(text, ""), -1) {
+			cited++
+			if !slices.ContainsFunc([]string{".", filepath.Dir(path), "docs"}, func(dir string) bool {
+				_, err := os.Stat(filepath.Join(dir, name))
+				return err == nil
+			}) {
+				t.Errorf("%s cites %s, which is not in the repository", path, name)
+			}
+		}
+	}
+	if cited < 100 {
+		t.Errorf("only %d citations found", cited)
+	}
+}
+
+// TestPublicBugsAreListed: a test with the number of a public bug in its name is
+// in the line of that number, and no line names another number's test.
+func TestPublicBugsAreListed(t *testing.T) {
+	t.Parallel()
+	number := regexp.MustCompile(`B[0-9]{2}`)
+	listed := map[string][]string{}
+	for _, row := range table(t, "test/repo/PUBLIC-BUGS.md", "public bugs") {
+		listed[row[0][0]] = codes(row[3])
+	}
+	for _, names := range testsOf(t) {
+		for _, name := range names {
+			if !strings.HasPrefix(name, "TestB") || !number.MatchString(name[4:7]) {
+				continue
+			}
+			for n, tests := range listed {
+				if slices.Contains(tests, name) != slices.Contains(number.FindAllString(name, -1), n) {
+					t.Errorf("test/repo/PUBLIC-BUGS.md: %s and line %s do not fit", name, n)
+				}
+			}
+			if listed[name[4:7]] == nil {
+				t.Errorf("test/repo/PUBLIC-BUGS.md has no line %s for %s", name[4:7], name)
+			}
+		}
+	}
+}
+
+// TestDocumentedMatrix holds the matrix against the one that is asked over HTTP.
+func TestDocumentedMatrix(t *testing.T) {
+	t.Parallel()
+	source, err := os.ReadFile("test/e2e/matrix_test.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var want, got []string
+	for _, m := range regexp.MustCompile(`"([^"]+)",\n\t\t(absent \+ )?"([^"]+)",\n`).FindAllStringSubmatch(string(source), -1) {
+		if m[2] != "" {
+			m[3] = "not_found not_found " + m[3]
+		}
+		want = append(want, m[1]+": "+m[3])
+	}
+	for _, row := range table(t, "docs/SEMANTICS.md", "matrix") {
+		var cells []string
+		for _, cell := range row[1:] {
+			cells = append(cells, strings.ReplaceAll(cell[0], " → ", ">"))
+		}
+		got = append(got, row[0][0]+": "+strings.Join(cells, " "))
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("docs/SEMANTICS.md has\n%s\nand test/e2e/matrix_test.go\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+	}
+}
+
+// TestAPI does what the page says, and TestFirstImport what the other one says.
+func TestAPI(t *testing.T) { readPage(t, "docs/API.md") }
+
+func TestFirstImport(t *testing.T) { readPage(t, "docs/first-import.md") }
+
+// table gives the rows of the table that follows a comment which begins with
+// mark; each cell as the texts in it that are set as code.
+func table(t *testing.T, file, mark string) (rows [][][]string) {
+	t.Helper()
+	_, rest, found := strings.Cut(prose(t, file), "<!-- "+mark)
+	if !found {
+		t.Fatalf("%s has no table %q", file, mark)
+	}
+	code := regexp.MustCompile("`([^`]+)`")
+	lines := strings.Split(rest, "\n")[1:]
+	for _, line := range lines {
+		if !strings.HasPrefix(line, "|") {
+			if line == "" && len(rows) == 0 {
+				continue
+			}
+			break
+		}
+		var row [][]string
+		for _, cell := range strings.Split(strings.Trim(line, "|"), "|") {
+			var texts []string
+			for _, m := range code.FindAllStringSubmatch(cell, -1) {
+				texts = append(texts, m[1])
+			}
+			row = append(row, append(texts, strings.TrimSpace(cell)))
+		}
+		rows = append(rows, row)
+	}
+	if len(rows) < 4 {
+		t.Fatalf("%s: the table %q has %d lines", file, mark, len(rows))
+	}
+	return rows[2:] // behind its head
+}
+
+// codes gives the texts of a cell that are set as code.
+func codes(cell []string) []string { return cell[:len(cell)-1] }
+
+const guarantees = "docs/GUARANTEES.md"
+
+func TestDocumentedNumbers(t *testing.T) {
+	t.Parallel()
+	seen := map[string]string{}
+	for _, row := range table(t, guarantees, "equal numbers") {
+		same := codes(row[0])
+		if len(same) == 0 {
+			t.Fatalf("a row without numbers: %q", row)
+		}
+		for _, text := range same {
+			digest, err := idem.Digest(jsontext.Value(text))
+			first, _ := idem.Digest(jsontext.Value(same[0]))
+			if err != nil || digest != first {
+				t.Errorf("%s is not the same as %s: %v", text, same[0], err)
+			}
+			if other := seen[digest]; other != "" && other != same[0] {
+				t.Errorf("%s is the same as %s, of another row", text, other)
+			}
+			seen[digest] = same[0]
+		}
+	}
+	for _, row := range table(t, guarantees, "refused numbers") {
+		for _, text := range codes(row[0]) {
+			if digest, err := idem.Digest(jsontext.Value(text)); err == nil {
+				t.Errorf("%s is not refused: %s", text, digest)
+			}
+		}
+	}
+}
+
+func TestDocumentedRedaction(t *testing.T) {
+	t.Parallel()
+	for _, row := range table(t, guarantees, "redacted names") {
+		for cell, want := range map[int]int{0: 1, 1: 0} {
+			for _, name := range codes(row[cell]) {
+				_, pointers, err := idem.Redact(jsontext.Value(`{"` + name + `":"x"}`))
+				if err != nil || len(pointers) != want {
+					t.Errorf("%s: %d redacted, want %d: %v", name, len(pointers), want, err)
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,277 @@
+package repotest
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+const module = "github.com/onced/onced"
+
+// arrows is every allowed import between the packages of the module, by their
+// top-level folder, or the folder below internal/ and cmd/. A folder that is not
+// here has no place in the house yet.
+var arrows = map[string][]string{
+	"idem":                   {},
+	"fsm":                    {"idem"},
+	"cluster":                {"idem", "fsm", "internal/events", "internal/pki", "internal/oldrelease"},
+	"httpapi":                {"internal/errcode", "idem", "fsm", "internal/events", "internal/sentkey"},
+	"internal/apicall":       {"idem", "internal/warn", "internal/pki", "internal/textfile"},
+	"client":                 {"idem", "internal/apicall", "internal/pki", "internal/warn"},
+	"gateway":                {"internal/errcode", "client", "idem", "internal/warn", "internal/webhook", "internal/sentkey", "internal/upstream", "internal/pki"},
+	"internal/upstream":      {"internal/pki"},
+	"internal/webhook":       {},
+	"internal/gatewayserver": {"gateway", "client", "idem", "internal/cmdline", "internal/textfile", "internal/webhook", "internal/pki"},
+	"internal/oldrelease":    {},
+	"internal/pki":           {},
+	"internal/textfile":      {},
+	"internal/sentkey":       {"idem"},
+	"internal/outcomefile":   {"idem"},
+	"internal/errcode":       {"idem"},
+	"internal/warn":          {},
+	"internal/backup":        {"idem", "fsm", "cluster"},
+	"internal/netaddr":       {},
+	"internal/cmdline":       {"idem"},
+	"internal/server":        {"idem", "fsm", "cluster", "httpapi", "internal/backup", "internal/build", "internal/cmdline", "internal/netaddr", "internal/pki"},
+	"internal/clusterdir":    {"internal/cmdline", "internal/netaddr", "internal/pki", "internal/textfile"},
+	"internal/localcluster":  {"internal/netaddr", "internal/pki"},
+	"conformance":            {"client", "gateway"},
+	"internal/memnode":       {"idem", "fsm"},
+	"internal/bench":         {"idem", "internal/pki"},
+	"internal/build":         {},
+	"internal/chaos":         {"idem", "internal/pki", "internal/localcluster"},
+	"internal/docblock":      {},
+	"internal/events":        {"idem", "fsm"},
+	"internal/nodetest":      {"internal/localcluster"},
+	"internal/openapitest":   {},
+	"internal/randomlog":     {"fsm"},
+	"cmd/onced":              {"internal/errcode", "idem", "fsm", "cluster", "httpapi", "client", "gateway", "internal/bench", "internal/build", "internal/gatewayserver", "internal/pki", "internal/backup", "internal/netaddr", "internal/cmdline", "internal/server", "internal/clusterdir", "internal/apicall", "internal/localcluster", "internal/textfile", "internal/sentkey", "internal/outcomefile"},
+	"cmd/onced-chaos":        {"internal/build", "internal/chaos", "internal/docblock", "internal/cmdline"},
+	"tools":                  {"internal/errcode", "idem", "client", "fsm", "cluster", "internal/bench", "internal/docblock", "internal/oldrelease", "internal/localcluster"},
+	"test":                   {"idem", "fsm", "cluster", "httpapi", "client", "internal/localcluster"},
+	// What a reader copies: a program of its own that links the client or the
+	// middleware.
+	"examples": {"client", "gateway"},
+	"clients":  {"client", "gateway", "idem", "oncedtest"},
+	// A cluster for the unit tests of other people's programs.
+	"oncedtest": {"client", "fsm", "httpapi", "idem", "internal/memnode"},
+}
+
+// barred is what a folder must not reach, even through others.
+var barred = map[string][]string{
+	"idem":    {"github.com/hashicorp/", "go.etcd.io/", "net", "net/http", "github.com/gorilla/"},
+	"fsm":     {"github.com/hashicorp/", "go.etcd.io/", "net", "net/http", "github.com/gorilla/"},
+	"cluster": {"github.com/gorilla/", module + "/httpapi"},
+	"httpapi": {"github.com/hashicorp/", "go.etcd.io/", module + "/cluster"},
+	"client": {
+		"github.com/hashicorp/", "go.etcd.io/", "github.com/gorilla/", "github.com/prometheus/", "google.golang.org/",
+		module + "/cluster", module + "/httpapi", module + "/fsm",
+	},
+	// The product has no fault injector and no checker of histories.
+	"cmd/onced": {module + "/internal/chaos", "github.com/anishathalye/porcupine"},
+	// The middleware is linked by other people's services, as the client is.
+	"gateway": {
+		"github.com/hashicorp/", "go.etcd.io/", "github.com/gorilla/", "github.com/prometheus/", "google.golang.org/",
+		module + "/cluster", module + "/httpapi", module + "/fsm",
+	},
+}
+
+func golist(t *testing.T, args ...string) []string {
+	t.Helper()
+	return strings.Fields(strings.Join(golistLines(t, args...), " "))
+}
+
+func golistLines(t *testing.T, args ...string) []string {
+	t.Helper()
+	out, err := exec.Command("go", append([]string{"list"}, args...)...).Output()
+	if err != nil {
+		t.Fatalf("go list %v: %v", args, err)
+	}
+	return strings.Split(strings.TrimSpace(string(out)), "\n")
+}
+
+// folder gives the folder of a package of this module that arrows knows.
+func folder(pkg string) string {
+	rest, ok := strings.CutPrefix(pkg, module+"/")
+	if !ok {
+		return ""
+	}
+	parts := strings.Split(rest, "/")
+	if (parts[0] == "internal" || parts[0] == "cmd") && len(parts) > 1 {
+		return parts[0] + "/" + parts[1]
+	}
+	return parts[0]
+}
+
+func TestArrows(t *testing.T) {
+	t.Parallel()
+	imports := map[string][]string{} // of each package that the module needs
+	var own []string
+	for _, line := range golistLines(t, "-deps", "-f", "{{.ImportPath}} {{join .Imports \" \"}}", "./...") {
+		words := strings.Fields(line)
+		imports[words[0]] = words[1:]
+		if folder(words[0]) != "" {
+			own = append(own, words[0])
+		}
+	}
+	for _, pkg := range own {
+		top := folder(pkg)
+		allowed, known := arrows[top]
+		if !known {
+			t.Errorf("%s: no arrow is drawn for the folder %s", pkg, top)
+			continue
+		}
+		for _, imp := range imports[pkg] {
+			if to := folder(imp); to != "" && to != top && !slices.Contains(allowed, to) {
+				t.Errorf("%s imports %s: only %v are allowed", pkg, imp, allowed)
+			}
+		}
+	}
+	for top, bars := range barred {
+		reached := map[string]bool{}
+		var reach func(pkg string)
+		reach = func(pkg string) {
+			if !reached[pkg] {
+				reached[pkg] = true
+				for _, imp := range imports[pkg] {
+					reach(imp)
+				}
+			}
+		}
+		for _, pkg := range own {
+			if pkg == module+"/"+top || strings.HasPrefix(pkg, module+"/"+top+"/") {
+				reach(pkg)
+			}
+		}
+		if len(reached) == 0 {
+			t.Errorf("there is no folder %s", top)
+		}
+		for dep := range reached {
+			for _, bar := range bars {
+				if dep == bar || strings.HasSuffix(bar, "/") && strings.HasPrefix(dep, bar) || strings.HasPrefix(bar, module) && strings.HasPrefix(dep, bar) {
+					t.Errorf("%s reaches %s", top, dep)
+				}
+			}
+		}
+	}
+}
+
+// TestPurity holds idem and fsm free of clocks, randomness, environment, files,
+// logs and network: the same commands must give the same bytes everywhere.
+func TestPurity(t *testing.T) {
+	t.Parallel()
+	for _, dir := range []string{"idem", "fsm"} {
+		files, err := filepath.Glob(filepath.Join(dir, "*.go"))
+		if err != nil || len(files) == 0 {
+			t.Fatalf("no files in %s: %v", dir, err)
+		}
+		for _, file := range files {
+			if strings.HasSuffix(file, "_test.go") {
+				continue
+			}
+			src, err := os.ReadFile(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, bad := range impurities(t, file, src) {
+				t.Errorf("%s", bad)
+			}
+		}
+	}
+}
+
+// TestPurityBarks shows that the check finds what it looks for.
+func TestPurityBarks(t *testing.T) {
+	t.Parallel()
+	for _, src := range []string{
+		"package x\nimport \"time\"\nvar _ = time.Now()",
+		"package x\nimport \"math/rand/v2\"\nvar _ = rand.Int()",
+		"package x\nimport \"os\"\nvar _ = os.Getenv(\"A\")",
+		"package x\nimport clock \"time\"\nvar f = clock.Since",
+		"package x\nimport \"time\"\nfunc f() { go func() {}(); _ = time.Second }",
+	} {
+		if len(impurities(t, "x.go", []byte(src))) == 0 {
+			t.Errorf("nothing found in:\n%s", src)
+		}
+	}
+}
+
+// impurities lists what a pure package must not contain.
+func impurities(t *testing.T, name string, src []byte) (bad []string) {
+	t.Helper()
+	fset := token.NewFileSet()
+	f, err := parser.ParseFile(fset, name, src, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	timeName := ""
+	for _, imp := range f.Imports {
+		path, _ := strconv.Unquote(imp.Path.Value)
+		switch path {
+		case "os", "log", "log/slog", "net", "net/http", "math/rand", "math/rand/v2", "crypto/rand", "os/exec", "syscall", "runtime", "hash/maphash":
+			bad = append(bad, name+": imports "+path)
+		case "time":
+			timeName = "time"
+			if imp.Name != nil {
+				timeName = imp.Name.Name
+			}
+		}
+	}
+	ast.Inspect(f, func(n ast.Node) bool {
+		switch x := n.(type) {
+		case *ast.SelectorExpr:
+			id, ok := x.X.(*ast.Ident)
+			if ok && timeName != "" && id.Name == timeName {
+				switch x.Sel.Name {
+				case "Now", "Since", "Until", "After", "AfterFunc", "NewTimer", "NewTicker", "Tick", "Sleep", "Local", "LoadLocation":
+					bad = append(bad, fset.Position(x.Pos()).String()+": time."+x.Sel.Name)
+				}
+			}
+		case *ast.GoStmt:
+			bad = append(bad, fset.Position(x.Pos()).String()+": starts a goroutine")
+		}
+		return true
+	})
+	return bad
+}
+
+// TestPins guards the versions that work together: raft v1.8.0 needs a
+// go-metrics without the compat package that this raft-boltdb imports, and
+// bbolt before v1.4.3 misses fixes for empty and damaged pages.
+func TestPins(t *testing.T) {
+	t.Parallel()
+	version := func(mod string) string {
+		v := golist(t, "-m", "-f", "{{.Version}}{{if .Replace}} replaced{{end}}", mod)
+		return strings.Join(v, " ")
+	}
+	for mod, want := range map[string]string{
+		"github.com/hashicorp/raft":           "v1.7.3",
+		"github.com/hashicorp/raft-boltdb/v2": "v2.3.1",
+		"github.com/gorilla/mux":              "v1.8.1",
+	} {
+		if got := version(mod); got != want {
+			t.Errorf("%s is %s, pinned to %s", mod, got, want)
+		}
+	}
+	minor := func(v string) (n [3]int) {
+		for i, part := range strings.SplitN(strings.TrimPrefix(v, "v"), ".", 3) {
+			n[i], _ = strconv.Atoi(part)
+		}
+		return n
+	}
+	metrics := minor(version("github.com/hashicorp/go-metrics"))
+	if slices.Compare(metrics[:], []int{0, 7, 0}) >= 0 {
+		t.Errorf("hashicorp/go-metrics is %v: v0.7.0 has no compat package", metrics)
+	}
+	bolt := minor(version("go.etcd.io/bbolt"))
+	if slices.Compare(bolt[:], []int{1, 4, 3}) < 0 {
+		t.Errorf("bbolt is %v: at least v1.4.3", bolt)
+	}
+}

@@ -1,0 +1,302 @@
+// Package scripts_test tests scripts/cluster.sh, and with it the real binary in real
+// processes.
+package scripts_test
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/internal/nodetest"
+)
+
+// sh runs cluster.sh with its own environment.
+type sh struct {
+	t    *testing.T
+	dir  string
+	port int
+	cwd  string
+	env  []string
+}
+
+func newCluster(t *testing.T) *sh {
+	t.Helper()
+	if runtime.GOOS == "windows" {
+		t.Skip("needs bash")
+	}
+	bin := nodetest.Onced(t)
+	dir := filepath.Join(t.TempDir(), "cluster with a space")
+	port := nodetest.FreeBlock(t)
+	c := &sh{t: t, dir: dir, port: port, cwd: t.TempDir(), env: []string{
+		"CLUSTER_DIR=" + dir, "CLUSTER_BIN=" + bin, "CLUSTER_PORT=" + strconv.Itoa(port),
+		"ONCED_DRAIN_DELAY=0s", // the nodes have no callers
+	}}
+	t.Cleanup(func() {
+		if got := c.try("stop"); got.code != 0 {
+			t.Errorf("stop: %+v", got)
+		}
+		if t.Failed() {
+			for _, n := range []string{"n1", "n2", "n3"} {
+				b, _ := os.ReadFile(filepath.Join(dir, n+".log"))
+				t.Logf("%s.log:\n%s", n, b)
+			}
+		}
+	})
+	return c
+}
+
+type ran struct {
+	code           int
+	stdout, stderr string
+}
+
+// try runs a command from a directory outside the project.
+func (c *sh) try(args ...string) ran {
+	c.t.Helper()
+	script, err := filepath.Abs("../../scripts/cluster.sh")
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	cmd := exec.Command(script, args...)
+	cmd.Dir = c.cwd
+	cmd.Env = append(os.Environ(), c.env...)
+	var stdout, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	err = cmd.Run()
+	if _, isExit := err.(*exec.ExitError); err != nil && !isExit {
+		c.t.Fatal(err)
+	}
+	return ran{cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()}
+}
+
+func (c *sh) run(args ...string) string {
+	c.t.Helper()
+	got := c.try(args...)
+	if got.code != 0 {
+		c.t.Fatalf("cluster.sh %s: %+v", strings.Join(args, " "), got)
+	}
+	return got.stdout
+}
+
+// fails checks that the command exits with 1 and prints a text.
+func (c *sh) fails(says string, args ...string) {
+	c.t.Helper()
+	if got := c.try(args...); got.code != 1 || !strings.Contains(got.stderr, says) {
+		c.t.Errorf("cluster.sh %s: %+v, want exit 1 and %q", strings.Join(args, " "), got, says)
+	}
+}
+
+func (c *sh) endpoint(n int) string { return "http://127.0.0.1:" + strconv.Itoa(c.port+10*(n-1)) }
+
+func (c *sh) httpStatus(n int, path string) int {
+	client := &http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+	res, err := client.Get(c.endpoint(n) + path)
+	if err != nil {
+		return 0
+	}
+	defer res.Body.Close()
+	_, _ = io.Copy(io.Discard, res.Body)
+	return res.StatusCode
+}
+
+func (c *sh) pid(n int) int {
+	c.t.Helper()
+	b, err := os.ReadFile(filepath.Join(c.dir, fmt.Sprintf("n%d.pid", n)))
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	pid, err := strconv.Atoi(strings.Fields(string(b))[0])
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return pid
+}
+
+// Runs all commands on one cluster.
+func TestClusterScript(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	want := c.endpoint(1) + "\n" + c.endpoint(2) + "\n" + c.endpoint(3) + "\n"
+	if got := c.run("endpoints"); got != want {
+		t.Errorf("endpoints before start: %s", got)
+	}
+	if got := c.run("status"); strings.Count(got, "stopped") != 3 {
+		t.Errorf("status before start: %s", got)
+	}
+	c.fails("n2 is not running", "kill", "2")
+
+	c.run("start", "--", "--raft-multiplier", "1", "--drain-delay", "10ms")
+	for n := 1; n <= 3; n++ {
+		if got := c.httpStatus(n, "/readyz"); got != 200 {
+			t.Errorf("n%d: /readyz answers %d after start", n, got)
+		}
+	}
+	first := c.pid(1)
+	if got := c.run("start"); !strings.Contains(got, "already running") || c.pid(1) != first {
+		t.Errorf("second start: %s", got)
+	}
+	leader := strings.TrimSuffix(c.run("leader"), "\n")
+	if leader != "1" && leader != "2" && leader != "3" {
+		t.Fatalf("leader printed %q", leader)
+	}
+	if got := c.run("status"); strings.Count(got, "ready") != 3 || strings.Count(got, "leads") != 1 {
+		t.Errorf("status: %s", got)
+	}
+
+	// kill: another node becomes the leader. restart uses the arguments of start.
+	c.run("kill", "n"+leader)
+	second := strings.TrimSuffix(c.run("leader"), "\n")
+	if second == leader {
+		t.Errorf("n%s is killed and leads", leader)
+	}
+	if got := c.try("start"); got.code != 0 || !strings.Contains(got.stdout, "started n"+leader) {
+		t.Errorf("start with one missing: %+v", got)
+	}
+	n, _ := strconv.Atoi(leader)
+	before := c.pid(n)
+	c.run("restart", leader)
+	if c.httpStatus(n, "/healthz") != 200 || c.pid(n) == before {
+		t.Errorf("restart of a running node: process %d, then %d", before, c.pid(n))
+	}
+	if runtime.GOOS == "linux" {
+		args, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", c.pid(n)))
+		if !bytes.Contains(args, []byte("--raft-multiplier\x001\x00")) {
+			t.Errorf("restart forgot the arguments: %q", args)
+		}
+	}
+
+	// pause: the node neither answers nor leads. resume: it does again.
+	paused, _ := strconv.Atoi(second)
+	c.run("pause", second)
+	if third := c.run("leader"); third == second+"\n" {
+		t.Errorf("n%s is paused and leads", second)
+	}
+	if got := c.run("status"); !strings.Contains(got, "paused") {
+		t.Errorf("status: %s", got)
+	}
+	if got := c.httpStatus(paused, "/healthz"); got != 0 {
+		t.Errorf("a paused node answers %d", got)
+	}
+	c.run("resume", "n"+second)
+	nodetest.Eventually(t, "the resumed node is ready", func() bool { return c.httpStatus(paused, "/readyz") == 200 })
+	c.run("pause", second)
+	c.run("restart", second) // even if it is paused
+
+	// Invalid commands change nothing.
+	c.fails("which node", "kill")
+	c.fails("which node", "kill", "4")
+	c.fails("unknown command", "begin")
+	c.fails("come after --", "start", "--x")
+	c.fails("takes no arguments", "stop", "--", "--x")
+	c.fails("n1 runs", "wipe", "1")
+	elsewhere := *c
+	elsewhere.env = append(append([]string(nil), c.env...), "CLUSTER_PORT="+strconv.Itoa(nodetest.FreeBlock(t)))
+	elsewhere.fails("stop them first", "start")
+
+	// stop keeps data and logs, and no process remains.
+	pids := []int{c.pid(1), c.pid(2), c.pid(3)}
+	c.run("stop")
+	for _, pid := range pids {
+		if alive(pid) {
+			t.Errorf("process %d runs after stop", pid)
+		}
+	}
+	for _, f := range []string{"n1", "n2.log", "n3"} {
+		if _, err := os.Stat(filepath.Join(c.dir, f)); err != nil {
+			t.Error(err)
+		}
+	}
+	c.run("stop")
+	c.run("start")
+}
+
+// alive reports whether a process is running. A process that has ended and was not
+// reaped is not.
+func alive(pid int) bool {
+	if syscall.Kill(pid, 0) != nil {
+		return false
+	}
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	return err == nil && !bytes.Contains(b, []byte(") Z "))
+}
+
+// A node with a known id and an empty disk is refused before it answers anything, with
+// an error that says what to do (cluster/DESIGN.md, traps R34 and R35, B09).
+func TestB09_WipedNodeIsRefused(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	c.run("start")
+	c.run("kill", "3")
+	c.run("wipe", "3")
+	if _, err := os.Stat(filepath.Join(c.dir, "n3")); !os.IsNotExist(err) {
+		t.Errorf("wipe left its data: %v", err)
+	}
+	c.fails("n3 was a member of this cluster with other data. Put the old disk back", "restart", "3")
+	c.fails("ended instead of answering /healthz: n3", "restart", "n3")
+	nodetest.Eventually(t, "n1 is ready, also if n3 was the leader", func() bool { return c.httpStatus(1, "/readyz") == 200 })
+}
+
+// If a process id was reused, the new process never gets a signal.
+func TestClusterScriptSparesStrangers(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	stranger := exec.Command("sleep", "60")
+	if err := stranger.Start(); err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- stranger.Wait() }()
+	defer func() {
+		_ = stranger.Process.Kill()
+		<-ended
+	}()
+	if err := os.MkdirAll(c.dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for _, line := range []string{"%d 1\n", "%d\n", "%d \n"} {
+		if err := os.WriteFile(filepath.Join(c.dir, "n1.pid"), fmt.Appendf(nil, line, stranger.Process.Pid), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		c.fails("n1 is not running", "kill", "1")
+		c.fails("n1 is not running", "pause", "1")
+		c.run("stop")
+	}
+	select {
+	case err := <-ended:
+		ended <- err
+		t.Error("a process that is not ours was ended:", err)
+	default:
+	}
+}
+
+// If start fails, it prints the reason from the log.
+func TestClusterScriptStartFails(t *testing.T) {
+	nodetest.OnlyLong(t, "TestListenWaitsForThePort in cmd/onced")
+	t.Parallel()
+	c := newCluster(t)
+	l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(c.port+10)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	c.fails(fmt.Sprintf("--http-addr 127.0.0.1:%d cannot be listened on: address already in use", c.port+10), "start")
+}
+
+// Without a binary, all commands except start fail: none of them builds one.
+func TestClusterScriptBuildsNothing(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	c.env = append(c.env, "CLUSTER_BIN=")
+	c.fails("no binary: run cluster.sh start first", "restart", "1")
+}

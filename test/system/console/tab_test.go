@@ -1,0 +1,186 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/chromedp/cdproto/input"
+	"github.com/chromedp/cdproto/log"
+	"github.com/chromedp/cdproto/network"
+	"github.com/chromedp/cdproto/runtime"
+	"github.com/chromedp/chromedp"
+)
+
+// The tests share one browser. Each test has its own tabs.
+var chromium context.Context
+
+func TestMain(m *testing.M) { os.Exit(run(m)) }
+
+func run(m *testing.M) int {
+	if err := os.Chdir("../../.."); err != nil { // the directory in which onced is built
+		panic(err)
+	}
+	ctx, stop := browser()
+	defer stop()
+	if err := chromedp.Do(ctx); err != nil {
+		fmt.Fprintf(os.Stderr, "chromium does not start: %v\nInstall it: apt-get install chromium\n", err)
+		return 1
+	}
+	chromium = ctx
+	return m.Run()
+}
+
+// tab is a page of the console. The test fails if the page has an error, or calls
+// another host than its node.
+type tab struct {
+	t   testing.TB
+	ctx context.Context
+
+	mu     sync.Mutex
+	asked  []string // all URLs that it has requested
+	faults []string
+}
+
+// open opens a page of the console at node, such as "#/uncertain".
+func open(t testing.TB, node, page string) *tab {
+	t.Helper()
+	ctx, end := chromedp.NewContext(chromium)
+	b := &tab{t: t, ctx: ctx}
+	if err := chromedp.Listen(ctx, b.hear); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		end()
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		for _, fault := range b.faults {
+			t.Errorf("the page complains: %s", fault)
+		}
+		for _, address := range b.asked {
+			if u, err := url.Parse(address); err != nil || u.Scheme != "data" && u.Scheme+"://"+u.Host != node {
+				t.Errorf("the page asks %s", address)
+			}
+		}
+	})
+	b.do(chromedp.Navigate(node + "/" + page))
+	return b
+}
+
+func (b *tab) hear(event any) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	switch e := event.(type) {
+	case *network.EventRequestWillBeSent:
+		b.asked = append(b.asked, e.Request.URL)
+	case *runtime.EventExceptionThrown:
+		b.faults = append(b.faults, e.ExceptionDetails.Text)
+		if x := e.ExceptionDetails.Exception; x != nil {
+			b.faults = append(b.faults, x.Description)
+		}
+	case *runtime.EventConsoleAPICalled:
+		b.faults = append(b.faults, "console."+string(e.Type))
+	case *log.EventEntryAdded:
+		// The browser logs every refused call, however the page handles it.
+		if e.Entry.Level == log.EntryLevelError && e.Entry.Source != log.EntrySourceNetwork {
+			b.faults = append(b.faults, e.Entry.Text)
+		}
+	}
+}
+
+// do runs steps. Each of them waits for the elements that it needs.
+func (b *tab) do(steps ...step) {
+	b.t.Helper()
+	ctx, cancel := context.WithTimeout(b.ctx, 30*time.Second)
+	defer cancel()
+	if err := chromedp.Do(ctx, steps...); err != nil {
+		b.t.Fatalf("%v\nThe page says:\n%s", err, b.text())
+	}
+}
+
+// get returns the value of an expression.
+func get[T any](b *tab, expression string) T {
+	b.t.Helper()
+	ctx, cancel := context.WithTimeout(b.ctx, 30*time.Second)
+	defer cancel()
+	v, err := chromedp.Run(ctx, chromedp.Evaluate[T](expression))
+	if err != nil {
+		b.t.Fatalf("%s: %v", expression, err)
+	}
+	return v
+}
+
+func (b *tab) text() string {
+	ctx, cancel := context.WithTimeout(b.ctx, 5*time.Second)
+	defer cancel()
+	s, _ := chromedp.Run(ctx, chromedp.Evaluate[string](`location.hash + '\n' + document.body.innerText.slice(0, 2000)`))
+	return s
+}
+
+// until waits until an expression is true.
+func (b *tab) until(expression string) {
+	b.t.Helper()
+	for deadline := time.Now().Add(30 * time.Second); !get[bool](b, "Boolean("+expression+")"); {
+		if time.Now().After(deadline) {
+			b.t.Fatalf("not within 30 s: %s\nThe page says:\n%s", expression, b.text())
+		}
+		b.do(chromedp.Sleep(50 * time.Millisecond))
+	}
+}
+
+// shows waits until the page, or the element css, contains the text.
+func (b *tab) shows(css, text string) {
+	b.t.Helper()
+	quoted, _ := json.Marshal(text)
+	b.until(fmt.Sprintf("[...document.querySelectorAll(%q)].some((e) => e.innerText.includes(%s))", css, quoted))
+}
+
+// press presses keys one after the other, as with a keyboard, because the page may
+// handle a key before it becomes text.
+func (b *tab) press(keys ...string) {
+	b.t.Helper()
+	for _, k := range keys {
+		e := input.DispatchKeyEventParams{Type: input.DispatchKeyEventTypeKeyDown, Key: k, Text: k}
+		switch k {
+		case "\t":
+			e.Key, e.Text, e.WindowsVirtualKeyCode = "Tab", "", 9
+		case "\r":
+			e.Key, e.WindowsVirtualKeyCode = "Enter", 13
+		case "Escape":
+			e.Text, e.WindowsVirtualKeyCode = "", 27
+		}
+		_, err := chromedp.Call(b.ctx, input.DispatchKeyEvent, e)
+		if e.Type = input.DispatchKeyEventTypeKeyUp; err == nil {
+			_, err = chromedp.Call(b.ctx, input.DispatchKeyEvent, e)
+		}
+		if err != nil {
+			b.t.Fatal(err)
+		}
+	}
+}
+
+func (b *tab) write(text string) {
+	b.t.Helper()
+	b.press(strings.Split(text, "")...)
+}
+
+// at waits until a page of the console is drawn.
+func (b *tab) at(hash string) {
+	b.t.Helper()
+	b.until(fmt.Sprintf("decodeURIComponent(location.hash).startsWith(%q) && document.querySelector('main').dataset.page === location.hash", hash))
+}
+
+// tokenIs enters a token into the page.
+func (b *tab) tokenIs(token string) {
+	b.t.Helper()
+	b.do(chromedp.WaitVisible(chromedp.CSS("#token")))
+	get[string](b, fmt.Sprintf("document.getElementById('token').value = %q", token))
+	b.press("\r")
+	b.until(`!document.body.classList.contains('stranger')`)
+}

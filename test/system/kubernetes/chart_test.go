@@ -1,0 +1,63 @@
+//go:build linux
+
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func inRepository(script string) (string, error) {
+	cmd := exec.Command("bash", "-c", script)
+	cmd.Dir = repository
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+func TestTheManifestIsNotStale(t *testing.T) {
+	want, err := inRepository("deploy/manifest.sh")
+	if got, _ := os.ReadFile(filepath.Join(repository, "deploy/kubernetes/onced.yaml")); err != nil || string(got) != want {
+		t.Errorf("run: deploy/manifest.sh >deploy/kubernetes/onced.yaml (%v)", err)
+	}
+}
+
+func TestWrongValuesAreNamed(t *testing.T) {
+	for flags, says := range map[string]string{
+		"onced --set image=":                      "image is required: push one with deploy/image.sh",
+		"onced --set replicas=2":                  "at '/replicas': value must be one of 1, 3, 5, 7",
+		"onced --set replicaCount=3":              "'replicaCount' not allowed",
+		"onced --set storage.size=20":             "at '/storage/size'",
+		"onced --set settings.bootstrap=auto":     "'bootstrap' not allowed",
+		"onced --set settings.raft-multiplier=11": "at '/settings/raft-multiplier'",
+		"onced --set backups.upload.enabled=true": "at '/backups/upload/command'",
+		"onced --set podLabels.app=other":         "the label app selects the pods",
+		"onced --set monitoring.alerts=true.yaml": "--set-file",
+		"my.keys": "the release name must",
+	} {
+		if out, err := inRepository("helm template " + strings.Replace(flags+" ", " ", " deploy/chart --set image=onced:1 ", 1)); err == nil || !strings.Contains(out, says) {
+			t.Errorf("%s: want an error with %q:\n%.500s", flags, says, out)
+		}
+	}
+}
+
+func TestValuesReachTheObjects(t *testing.T) {
+	out, err := inRepository(`helm template keys deploy/chart -n pay --set image=onced:1,replicas=7,storage.className=fast,monitoring.tokenSecret=scrape \
+		--set-json 'settings={"snapshot-threshold":2000000,"log-format":"text"}' --set-file monitoring.alerts=deploy/monitoring/alerts.yaml`)
+	if err != nil {
+		t.Fatal(out)
+	}
+	for _, want := range []string{
+		`ONCED_SNAPSHOT_THRESHOLD, value: "2000000"`, `ONCED_LOG_FORMAT, value: "text"`, "$(POD_NAME).keys-nodes.pay.svc:4747", "secretName: keys-6",
+		`storageClassName: "fast"`, "kind: PodMonitor", "alert: OncedBackupsGiveWay", "{{ $labels.",
+	} {
+		if !strings.Contains(out, want) {
+			t.Errorf("%s is missing", want)
+		}
+	}
+	if out, err := inRepository("helm lint --strict deploy/chart --set image=onced:1"); err != nil {
+		t.Error(out)
+	}
+}

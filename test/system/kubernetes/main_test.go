@@ -1,0 +1,184 @@
+//go:build linux
+
+// Package e2e runs the commands of docs/kubernetes.md on the rig. Start it with deploy/test.sh.
+package e2e
+
+import (
+	"context"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/test/system/kubernetes/rig"
+)
+
+// patience is how long any one step may take, on a very busy machine.
+const patience = 10 * time.Minute
+
+const (
+	serviceImage = rig.Registry + "/shop:1"
+	machines     = 6
+)
+
+var long = os.Getenv("ONCED_LONG") == "1"
+
+func TestMain(m *testing.M) {
+	if os.Args[0] == "/shop" {
+		os.Exit(shopMain(os.Args[1:]))
+	}
+	rig.Isolate()
+	os.Exit(m.Run())
+}
+
+var repository, _ = filepath.Abs("../../..")
+
+// kubernetes is the one control plane of all tests.
+var kubernetes = sync.OnceValues(func() (*rig.Cluster, error) {
+	c, err := rig.Start(machines, filepath.Join(repository, "bin/kubernetes-logs"))
+	if err != nil {
+		return nil, err
+	}
+	return c, rig.PushSelf(serviceImage, "shop")
+})
+
+// operator types commands in a folder that looks like a clone.
+type operator struct {
+	*testing.T
+	cluster *rig.Cluster
+	dir     string
+	env     map[string]string
+}
+
+func newOperator(t *testing.T) operator {
+	t.Helper()
+	c, err := kubernetes()
+	if err != nil {
+		t.Fatal(err)
+	}
+	o := operator{t, c, filepath.Join(c.Dir, t.Name()), map[string]string{"IMAGE": rig.Registry + "/onced:1", "SERVICE_IMAGE": serviceImage, "GOPROXY": "off"}}
+	err = os.Mkdir(o.dir, 0o700)
+	for _, name := range []string{"bin", "deploy", "scripts"} {
+		err = errors.Join(err, os.Symlink(filepath.Join(repository, name), filepath.Join(o.dir, name)))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if long {
+			o.run("kubectl delete namespace shop onced --ignore-not-found")
+		}
+	})
+	return o
+}
+
+// step runs a subtest. The later ones are left out if it fails, because they need a healthy cluster.
+func (o operator) step(name string, f func(o operator)) {
+	o.Helper()
+	ok := o.Run(name, func(t *testing.T) {
+		inner := o
+		inner.T = t
+		f(inner)
+	})
+	if !ok {
+		o.FailNow()
+	}
+}
+
+// try runs a script, ends what it leaves in the background, and returns its output.
+func (o operator) try(script string) (string, error) {
+	out, err := os.CreateTemp(o.dir, "output-")
+	if err != nil {
+		return "", err
+	}
+	defer out.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", "trap 'kill $(jobs -p) 2>/dev/null && wait || true' EXIT\n"+script)
+	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = o.dir, os.Environ(), out, out
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	for name, value := range o.env {
+		cmd.Env = append(cmd.Env, name+"="+value)
+	}
+	err = cmd.Run()
+	text, _ := os.ReadFile(out.Name())
+	return string(text), err
+}
+
+// run runs scripts in one shell. They must succeed, and break no rule of Pod Security.
+func (o operator) run(scripts ...string) string {
+	o.Helper()
+	script, began := strings.Join(scripts, "\n"), time.Now()
+	out, err := o.try(script)
+	if err != nil || strings.Contains(out, "violate PodSecurity") {
+		o.fail("%s\n%v:\n%s", script, err, out)
+	}
+	o.Logf("%s\n(%.0f s) %s", script, time.Since(began).Seconds(), out[max(0, len(out)-1500):])
+	return out
+}
+
+func (o operator) fail(format string, args ...any) {
+	o.Helper()
+	state, _ := o.try("kubectl get pods,pvc,pdb -A -o wide; kubectl get events -A --field-selector type=Warning | tail")
+	o.Fatalf(format+"\n%s\nThe logs are in bin/kubernetes-logs.", append(args, state)...)
+}
+
+func (o operator) until(what string, ok func() bool) {
+	o.Helper()
+	for began := time.Now(); !ok(); time.Sleep(100 * time.Millisecond) {
+		if time.Since(began) > patience {
+			o.fail("not within %s: %s", patience, what)
+		}
+	}
+}
+
+func (o operator) write(name, content string) {
+	o.Helper()
+	if err := os.WriteFile(filepath.Join(o.dir, name), []byte(content), 0o600); err != nil {
+		o.Fatal(err)
+	}
+}
+
+func (o operator) nodes() map[string]rig.PodState { return o.cluster.Pods("onced", "onced") }
+
+// untilHealthy waits until the budget allows an eviction among so many nodes.
+func (o operator) untilHealthy(nodes int) {
+	o.Helper()
+	o.until("all nodes are ready", func() bool {
+		pods := o.nodes()
+		for _, p := range pods {
+			if !p.Ready {
+				return false
+			}
+		}
+		return len(pods) == nodes
+	})
+}
+
+// commands returns the sh blocks under a heading of the page.
+func commands(t testing.TB, heading string) (blocks []string) {
+	t.Helper()
+	page, err := os.ReadFile(filepath.Join(repository, "docs/kubernetes.md"))
+	_, section, _ := strings.Cut(string(page), "# "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n##")
+	for _, m := range regexp.MustCompile("(?ms)^```sh\n(.*?)\n```$").FindAllStringSubmatch(section, -1) {
+		blocks = append(blocks, m[1])
+	}
+	if len(blocks) == 0 {
+		t.Fatalf("no commands under %q: %v", heading, err)
+	}
+	return blocks
+}
+
+// connected runs scripts in a shell that reaches the cluster from outside.
+func (o operator) connected(scripts ...string) string {
+	o.Helper()
+	return o.run(append(commands(o, "Connect from your machine"), scripts...)...)
+}

@@ -1,0 +1,278 @@
+//go:build linux
+
+package e2e
+
+import (
+	"crypto/tls"
+	"fmt"
+	"maps"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/onced/onced/test/system/kubernetes/rig"
+)
+
+// TestChart installs the chart, and takes it through the runbooks. Each step leaves three
+// healthy nodes, so -run TestChart/NAME runs any one of them.
+func TestChart(t *testing.T) {
+	o := newOperator(t)
+	install(o)
+	l := startLedger(o)
+	o.run(commands(t, "Call from another namespace")...)
+	s := openShop(o, l, "shop")
+	for _, step := range []struct {
+		name   string
+		always bool
+		run    func(operator, *shop)
+	}{
+		{"upgrade", false, upgrade},
+		{"upgrade while a pod is down", false, upgradeWhileAPodIsDown},
+		{"drained machine", false, drainMachines},
+		{"lost volume", true, loseAVolume},
+		{"rollout of the service", false, rollOutTheService},
+		{"renewed certificates", false, renewCertificates},
+		{"five nodes and back", false, growAndShrink},
+		{"lost majority", false, loseTheMajority},
+		{"all volumes lost", false, loseAllVolumes},
+	} {
+		if long || step.always {
+			o.step(step.name, func(o operator) {
+				step.run(o, s)
+				o.untilHealthy(3)
+			})
+		}
+	}
+}
+
+func install(o operator) {
+	block := commands(o, "Install")[0]
+	if n := strings.Count(block, "\n") + 1; n != 5 {
+		o.Errorf("the install takes %d commands", n)
+	}
+	o.run(block)
+	o.untilHealthy(3)
+	machines := map[string]bool{}
+	client := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}}
+	for name, p := range o.nodes() {
+		machines[p.Machine] = true
+		res, err := client.Get("https://" + p.IP + ":4747/v1/cluster")
+		if err != nil || res.StatusCode != http.StatusUnauthorized {
+			o.Fatalf("%s without a token: %v, %v", name, res, err)
+		}
+		res.Body.Close()
+	}
+	if len(machines) != 3 {
+		o.Errorf("the nodes are on %v", machines)
+	}
+	o.run("helm upgrade onced deploy/chart -n onced --reuse-values --set networkPolicy.enabled=true --set-json 'networkPolicy.callers=[{\"namespaceSelector\":{}}]'")
+}
+
+func allRun(o operator, image string) {
+	o.Helper()
+	for name, p := range o.nodes() {
+		if p.Image != image || !p.Ready {
+			o.Errorf("%s: %+v, want %s", name, p, image)
+		}
+	}
+}
+
+func upgrade(o operator, s *shop) {
+	o.env["IMAGE"] = rig.Registry + "/onced:2"
+	s.unnoticed(o, func() { o.run(commands(o, "Upgrade")...) })
+	allRun(o, o.env["IMAGE"])
+}
+
+func upgradeWhileAPodIsDown(o operator, s *shop) {
+	o.env["IMAGE"] = rig.Registry + "/onced:3"
+	s.unnoticed(o, func() {
+		before := o.nodes()
+		// No machine is free for onced-1, but there is room for the others to come back.
+		o.run(fmt.Sprintf("kubectl cordon $(kubectl get nodes -o name | grep -v -e %s -e %s)", before["onced-0"].Machine, before["onced-2"].Machine), "kubectl -n onced delete pod onced-1")
+		out, err := o.try("export PATIENCE=15\n" + commands(o, "Upgrade")[0])
+		if err == nil || !strings.Contains(out, "gave up waiting for onced-1") {
+			o.fail("the rollout did not wait: %v\n%s", err, out)
+		}
+		for _, name := range []string{"onced-0", "onced-2"} {
+			if o.nodes()[name].UID != before[name].UID {
+				o.Errorf("%s was replaced while onced-1 was down", name)
+			}
+		}
+		o.run("kubectl uncordon $(kubectl get nodes -o name)", "deploy/rollout.sh onced")
+	})
+	allRun(o, o.env["IMAGE"])
+}
+
+// drainMachines drains those of two nodes and of a gateway, all at once.
+func drainMachines(o operator, s *shop) {
+	drained := map[string]bool{o.nodes()["onced-0"].Machine: true, o.nodes()["onced-1"].Machine: true}
+	for _, p := range o.cluster.Pods("shop", "shop") {
+		drained[p.Machine] = true
+		break
+	}
+	script := ""
+	for machine := range drained {
+		script += fmt.Sprintf("MACHINE=%s\n%s &\n", machine, commands(o, "Drain a machine")[0])
+	}
+	s.unnoticed(o, func() {
+		o.run(script + "for job in $(jobs -p); do wait $job; done")
+		o.untilHealthy(3)
+	})
+	for name, p := range o.nodes() {
+		if drained[p.Machine] {
+			o.Errorf("%s is still on %s", name, p.Machine)
+		}
+	}
+	o.run("kubectl uncordon $(kubectl get nodes -o name)")
+}
+
+// loseVolumes takes the data of pods away without a warning, and waits until they have
+// started again on empty volumes.
+func loseVolumes(o operator, pods ...string) {
+	o.Helper()
+	before := o.nodes()
+	o.run("kubectl -n onced delete pvc --wait=false data-"+strings.Join(pods, " data-"), "kubectl -n onced delete pod --grace-period=0 --force "+strings.Join(pods, " "))
+	for _, name := range pods {
+		o.until(name+" starts again", func() bool { p := o.nodes()[name]; return p.UID != before[name].UID && p.Starts > 0 })
+	}
+}
+
+func loseAVolume(o operator, s *shop) {
+	s.unnoticed(o, func() {
+		loseVolumes(o, "onced-2")
+		o.until("onced-2 refuses to start", func() bool { return o.nodes()["onced-2"].ExitCode == 78 })
+		o.run("kubectl -n onced logs onced-2 | grep 'onced node remove onced-2'")
+		o.connected(commands(o, "A lost volume")...)
+	})
+}
+
+// rollOutTheService holds a request in the service until its pod is being stopped.
+func rollOutTheService(o operator, s *shop) {
+	stopPodsDuring := func(order string) error {
+		s.ledger.mu.Lock()
+		s.hold = make(chan struct{})
+		s.ledger.mu.Unlock()
+		response := make(chan error, 1)
+		go func() { response <- s.send(order) }()
+		o.until("the service has the request", func() bool { return s.count(order) == 1 })
+		old := o.run("kubectl -n shop get pods -o name")
+		o.run("kubectl -n shop delete --wait=false " + strings.Join(strings.Fields(old), " "))
+		for pod := range strings.FieldsSeq(old) {
+			o.until("the gateway is stopping", func() bool {
+				out, _ := o.try("kubectl -n shop logs -c gateway " + pod)
+				return strings.Contains(out, "stopping") || strings.Contains(out, "not found")
+			})
+		}
+		close(s.hold)
+		defer o.run("kubectl -n shop wait --for=delete --timeout=5m "+strings.Join(strings.Fields(old), " "), "kubectl -n shop rollout status deployment/shop")
+		return <-response
+	}
+	if err := stopPodsDuring("held-with-a-sidecar"); err != nil {
+		o.Errorf("the request was cut off: %v", err)
+	}
+	o.until("the shop is back", func() bool { return s.send("held-with-a-sidecar") == nil })
+	s.unnoticed(o, func() {
+		o.run("kubectl -n shop rollout restart deployment/shop", "kubectl -n shop rollout status deployment/shop")
+	})
+	if out := o.run("kubectl -n onced exec onced-0 -- onced uncertain -o json"); strings.Contains(out, `"key"`) {
+		o.Errorf("keys are stranded: %s", out)
+	}
+
+	// The control: as an ordinary container, the service is stopped under the request.
+	o.run(`kubectl -n shop get deployment shop -o json | jq '.spec.template.spec |= (.containers += [.initContainers[0] | del(.restartPolicy)] | del(.initContainers))' | kubectl replace -f -`,
+		"kubectl -n shop rollout status deployment/shop")
+	o.until("the old pods are gone", func() bool { return len(o.cluster.Pods("shop", "shop")) == 2 })
+	if err := stopPodsDuring("held-without-a-sidecar"); err == nil {
+		o.Error("the order of the containers makes no difference")
+	}
+	o.run("kubectl -n shop rollout undo deployment/shop", "kubectl -n shop rollout status deployment/shop")
+	o.until("the old pods are gone", func() bool { return len(o.cluster.Pods("shop", "shop")) == 2 })
+}
+
+func renewCertificates(o operator, s *shop) {
+	serial := func(p rig.PodState) string {
+		conn, err := tls.Dial("tcp", p.IP+":4747", &tls.Config{InsecureSkipVerify: true})
+		if err != nil {
+			o.Fatal(err)
+		}
+		defer conn.Close()
+		return conn.ConnectionState().PeerCertificates[0].SerialNumber.String()
+	}
+	pods, old := o.nodes(), map[string]string{}
+	for name, p := range pods {
+		old[name] = serial(p)
+	}
+	s.unnoticed(o, func() {
+		o.run(commands(o, "Renew the certificates")...)
+		for name, p := range pods {
+			o.until(name+" shows a new certificate", func() bool { return serial(p) != old[name] })
+		}
+	})
+	if !maps.EqualFunc(pods, o.nodes(), func(a, b rig.PodState) bool { return a.UID == b.UID && a.Starts == b.Starts }) {
+		o.Errorf("a node was restarted: %v, then %v", pods, o.nodes())
+	}
+}
+
+func growAndShrink(o operator, s *shop) {
+	blocks := commands(o, "From three nodes to five")
+	s.unnoticed(o, func() {
+		o.connected(blocks[0])
+		o.untilHealthy(5)
+		o.connected(blocks[1], "bin/onced node ls | grep '3 of 3 votes'")
+	})
+}
+
+// rebuild runs the runbook for a lost majority, with the section that makes the new cluster.
+func rebuild(o operator, s *shop, section string) {
+	again := commands(o, "Then start again")
+	o.run(commands(o, "A lost majority, or all volumes")...)
+	o.run(commands(o, section)...)
+	o.run(again[0])
+	o.connected(again[1])
+	o.write("ran.csv", s.ran())
+	o.connected(again[2])
+}
+
+func loseTheMajority(o operator, s *shop) {
+	s.during(o, func() {
+		loseVolumes(o, "onced-1", "onced-2")
+		o.until("onced-0 is not ready", func() bool { return !o.nodes()["onced-0"].Ready })
+		if errs := s.place(s.sent()[0]); len(errs) > retries {
+			o.Errorf("nothing is replayed without a majority: %v", errs)
+		}
+		rebuild(o, s, "Recover from the volume that is left")
+	})
+	s.repeatAll(o)
+}
+
+func loseAllVolumes(o operator, s *shop) {
+	o.write("upload.yaml", fmt.Sprintf("backups: {upload: {enabled: true, image: %q, command: [/shop, upload]}}", serviceImage))
+	o.run(commands(o, "Upload backups")...)
+	s.ledger.mu.Lock()
+	o.write("uploaded", string(s.backup))
+	s.ledger.mu.Unlock()
+	o.env["BACKUP"] = "uploaded"
+	forgotten := s.newOrder()
+	if errs := s.place(forgotten); len(errs) > retries {
+		o.Fatal(errs)
+	}
+	s.during(o, func() {
+		o.run("kubectl -n onced delete pvc --wait=false backups-onced-0 backups-onced-1 backups-onced-2")
+		loseVolumes(o, "onced-0", "onced-1", "onced-2")
+		o.until("the pods say what they wait for", func() bool {
+			out, _ := o.try("kubectl -n onced logs onced-0")
+			return strings.Contains(out, "waits for an operator")
+		})
+		o.until("callers are turned away", func() bool { return s.send(s.newOrder()) != nil })
+		if s.send(forgotten) == nil {
+			o.Error("the empty pods serve")
+		}
+		for name, p := range o.nodes() {
+			if p.Starts != 1 || !p.Running || p.Ready {
+				o.Errorf("%s does not wait: %+v", name, p)
+			}
+		}
+		rebuild(o, s, "Or restore a backup")
+	})
+	s.repeatAll(o)
+}

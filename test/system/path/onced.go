@@ -1,0 +1,271 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/localcluster"
+)
+
+// onced is three nodes with TLS and tokens, and a pair of guards of each tier.
+type onced struct {
+	*rig
+	plan *localcluster.Plan
+}
+
+func (o *onced) environment(token string) []string {
+	return []string{"ONCED_ENDPOINTS=" + strings.Join(o.urls("https://", "node"), ","), "ONCED_CA_FILE=" + o.plan.CAFile, "ONCED_TOKEN=" + token}
+}
+
+func (o *onced) admin(ctx context.Context, args ...string) ([]byte, error) {
+	admin := program{dir: o.dir, env: o.environment(o.plan.Token)}
+	return admin.output(ctx, slices.Concat([]string{o.binary}, args, []string{"--timeout", "20s"})...)
+}
+
+// operate repeats an admin's command until it succeeds. A try that failed may have taken
+// effect, so undo comes before each, unless it is nil.
+func (o *onced) operate(ctx context.Context, undo func(context.Context) error, args ...string) (out []byte, err error) {
+	err = await(ctx, "onced "+args[0], func(ctx context.Context) (undone error) {
+		if undo != nil {
+			undone = undo(ctx)
+		}
+		if out, err = o.admin(ctx, args...); err != nil {
+			return errors.Join(undone, err)
+		}
+		return nil
+	})
+	return out, err
+}
+
+func memberAddress(node *program) string {
+	return node.links[0].front + ":" + portOf(node.links[1].front)
+}
+
+func (o *onced) start(ctx context.Context) error {
+	first := o.binaryOf(o.release != "")
+	o.plan = localcluster.NewPlan(filepath.Join(o.dir, "cluster"), 0, 0)
+	for range 3 {
+		p := o.add("node", 2)
+		o.plan.Nodes = append(o.plan.Nodes, localcluster.Node{ID: p.name, HTTP: memberAddress(p)})
+	}
+	if err := o.plan.Secure(first); err != nil {
+		return err
+	}
+	for i, p := range o.tier("node") {
+		p.args = append([]string{first}, o.plan.Args(i, "--http-addr", p.links[0].back, "--peer-addr", p.links[1].back,
+			"--peer-advertise", p.links[1].front, "--snapshot-threshold", "3000")...)
+		p.old = o.release != ""
+		p.ready = answers(o.plan.Client, "https://"+p.links[0].front+"/readyz")
+	}
+	if err := start(ctx, o.tier("node")...); err != nil {
+		return err
+	}
+	for _, tier := range o.guards {
+		if err := o.addGuards(ctx, tier); err != nil {
+			return err
+		}
+	}
+	return start(ctx, o.tier(o.guards...)...)
+}
+
+// addGuards adds a pair of guards, with a namespace and a token of their own.
+func (o *onced) addGuards(ctx context.Context, tier string) error {
+	policy := []string{"ns", "set", tier, "--lease", lease.String(), "--max-lease", lease.String()}
+	switch tier {
+	case "gateway":
+		policy = append(policy, "--caller", "header:X-Customer")
+	case "python", "typescript":
+		policy = append(policy, "--caller", "function")
+	}
+	if _, err := o.operate(ctx, nil, policy...); err != nil {
+		return err
+	}
+	revoke := func(ctx context.Context) error {
+		_, err := o.admin(ctx, "token", "rm", tier)
+		return err
+	}
+	out, err := o.operate(ctx, revoke, "token", "add", tier, "--role", "write", "-n", tier, "-o", "json")
+	if err != nil {
+		return err
+	}
+	var token struct{ Secret string }
+	if err := json.Unmarshal(out, &token); err != nil {
+		return err
+	}
+	env, services := o.environment(token.Secret), filepath.Join(o.source, "test/system/path/services")
+	switch tier {
+	case "python":
+		o.addPair(tier, env, "python3", filepath.Join(services, "service.py"))
+	case "typescript":
+		o.addPair(tier, env, "node", filepath.Join(services, "service.cjs"))
+	case "orm": // one in each language, so that each settles what the other has left
+		o.addServer(tier, env, o.ormPython, filepath.Join(services, "orm.py"))
+		o.addServer(tier, append(env, "NODE_PATH="+o.ormModules), "node", filepath.Join(services, "orm.cjs"))
+		return nil
+	case consumers:
+		return o.addConsumers(ctx, env)
+	default:
+		if err := o.addGateways(env); err != nil {
+			return err
+		}
+	}
+	for _, p := range o.tier(tier) {
+		o.install(p, o.release != "")
+	}
+	return nil
+}
+
+func (o *onced) addGateways(env []string) error {
+	for range 2 {
+		p, admin := o.add("gateway", 1), o.address()
+		p.env, p.ready = env, answers(plainHTTP, "http://"+admin+"/readyz")
+		p.args = []string{
+			o.binary, "gateway", "--config", "gateway.toml", "--listen", p.links[0].back, "--admin-listen", admin,
+			"--endpoints", strings.Join(o.urls("https://", "node"), ","), "--ca-file", o.plan.CAFile,
+		}
+	}
+	services := o.urls("http://", "service")
+	return o.write("gateway.toml", fmt.Sprintf(`upstreams = [%q, %q]
+upstream-ready = '/ready'
+connect-wait = '5s'
+namespace = 'gateway'
+caller = 'header:X-Customer'
+trusted-proxies = ['127.0.0.1']
+[[routes]]
+path = '/plain'
+[[routes]]
+path = '/redriven'
+redrive-for = '18h'
+effect-header = 'X-Effect-Id'
+`, services[0], services[1]))
+}
+
+func (o *onced) leads(ctx context.Context, node *program) bool {
+	header, err := get(ctx, o.plan.Client, "https://"+node.links[0].back+"/healthz")
+	return err == nil && header.Get("Onced-Leader") == node.name
+}
+
+func (*onced) handOver(context.Context, *program) error { return nil } // it does so by itself
+
+// awaitBatches shows that the load makes gateways and middlewares join their calls.
+func (o *onced) awaitBatches(ctx context.Context) error {
+	missing := slices.DeleteFunc(slices.Clone(o.guards), func(tier string) bool { return routesOf[tier][0].callsClient() })
+	return await(ctx, "batches", func(ctx context.Context) error {
+		for _, url := range o.urls("https://", "node") {
+			req, _ := http.NewRequestWithContext(ctx, http.MethodGet, url+"/metrics", nil)
+			req.Header.Set("Authorization", "Bearer "+o.plan.Token)
+			res, err := o.plan.Client.Do(req)
+			if err != nil {
+				return err
+			}
+			metrics, _ := io.ReadAll(res.Body)
+			res.Body.Close()
+			if missing = withoutBatches(missing, string(metrics)); len(missing) == 0 {
+				return nil
+			}
+		}
+		return fmt.Errorf("no node has counted one of %v", missing)
+	})
+}
+
+// withoutBatches returns the namespaces for which a node has counted no batch.
+func withoutBatches(namespaces []string, metrics string) []string {
+	return slices.DeleteFunc(namespaces, func(namespace string) bool {
+		_, count, found := strings.Cut(metrics, `onced_requests_total{namespace="`+namespace+`",operation="batch",outcome="batch"} `)
+		return found && !strings.HasPrefix(count, "0")
+	})
+}
+
+func (o *onced) replace(ctx context.Context, node *program) error {
+	remove := func(ctx context.Context) error {
+		_, err := o.admin(ctx, "node", "remove", node.name)
+		return errors.Join(err, os.RemoveAll(filepath.Join(o.plan.Dir, node.name)))
+	}
+	if _, err := o.operate(ctx, remove, "node", "add", "--dir", o.plan.Dir, node.name+"="+memberAddress(node)); err != nil {
+		return err
+	}
+	if err := start(ctx, node); err != nil {
+		return err
+	}
+	return await(ctx, "the vote of "+node.name, func(ctx context.Context) error {
+		out, err := o.admin(ctx, "node", "ls")
+		if err == nil && !strings.Contains(string(out), "3 of 3 votes") {
+			return errors.New(string(out))
+		}
+		return err
+	}, node)
+}
+
+func (o *onced) states(ctx context.Context, orders []*order) error {
+	for _, tier := range o.guards {
+		states, err := o.statesIn(ctx, tier)
+		if err != nil {
+			return err
+		}
+		for _, each := range orders {
+			if each.Route.Guard == tier {
+				each.State = cmp.Or(states[each.storedKey()], free)
+			}
+		}
+	}
+	return nil
+}
+
+func (o *onced) client(namespace string) (*client.Client, error) {
+	return client.New(client.WithEndpoints(o.urls("https://", "node")...), client.WithCAFile(o.plan.CAFile), client.WithToken(o.plan.Token),
+		client.WithNamespace(namespace), client.WithBudget(patience), client.WithTryTimeout(patience/6))
+}
+
+// statesIn reads a namespace. A key counts as listed only if `onced uncertain` would show it.
+func (o *onced) statesIn(ctx context.Context, namespace string) (map[string]state, error) {
+	c, err := o.client(namespace)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	states := map[string]state{}
+	err = eachRecord(func(cursor string) ([]idem.Record, string, error) {
+		page, err := c.List(ctx, client.ListRequest{Limit: 1000, Cursor: cursor})
+		if err != nil {
+			return nil, "", err
+		}
+		return page.Records, page.NextCursor, nil
+	}, func(r idem.Record) {
+		if r.Status != "released" {
+			states[r.Key] = state(r.Status)
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return states, eachRecord(func(cursor string) ([]idem.Record, string, error) {
+		page, err := c.Uncertain(ctx, client.UncertainRequest{Limit: 1000, Cursor: cursor})
+		if err != nil {
+			return nil, "", err
+		}
+		return page.Records, page.NextCursor, nil
+	}, func(r idem.Record) { states[r.Key] = listed })
+}
+
+func eachRecord(page func(cursor string) ([]idem.Record, string, error), visit func(idem.Record)) error {
+	for cursor := ""; ; {
+		records, next, err := page(cursor)
+		for _, r := range records {
+			visit(r)
+		}
+		if cursor = next; cursor == "" {
+			return err
+		}
+	}
+}

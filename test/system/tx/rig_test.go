@@ -1,0 +1,289 @@
+package txtest
+
+import (
+	"bufio"
+	"database/sql"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/oncedtest"
+)
+
+// adapter is a library that Tx is tested with.
+type adapter struct {
+	name, language string
+	single         bool // the function uses one connection, so nothing can ask the marker once that is cut
+	released       bool // with the client of 0.1.0
+}
+
+var adapters = []adapter{
+	{name: "database/sql", language: "go"},
+	{name: "pgx", language: "go"},
+	{name: "gorm", language: "go"},
+	{name: "psycopg", language: "python", single: true},
+	{name: "psycopg-async", language: "python", single: true},
+	{name: "asyncpg", language: "python", single: true},
+	{name: "django", language: "python"},
+	{name: "sqlalchemy+psycopg", language: "python"},
+	{name: "sqlalchemy+psycopg2", language: "python"},
+	{name: "sqlalchemy-async+asyncpg", language: "python"},
+	{name: "sqlalchemy-async+psycopg", language: "python"},
+	{name: "pg", language: "node"},
+	{name: "drizzle", language: "node"},
+	{name: "knex", language: "node"},
+	{name: "prisma", language: "node"},
+	{name: "jdbc", language: "java"},
+	{name: "spring-jdbc", language: "java"},
+	{name: "jpa-boot4", language: "java"},
+}
+
+func init() {
+	if long {
+		adapters = append(adapters, adapter{name: "jpa-boot3", language: "java"})
+	}
+}
+
+// java returns the command that starts a class among the tests of onced-spring.
+func java(adapter, class string) []string {
+	jars := project + "/boot3"
+	if strings.HasSuffix(adapter, "boot4") {
+		jars = project + "/boot4"
+	}
+	target := root + "/clients/java/onced-spring/target"
+	path := target + "/test-classes:" + target + "/classes:" + string(must(os.ReadFile(jars)))
+	return []string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", path, "io.github.onced.txtest." + class}
+}
+
+func each(t *testing.T, adapters []adapter, test func(*testing.T, adapter)) {
+	for _, a := range adapters {
+		t.Run(strings.ReplaceAll(a.name, "/", "-"), func(t *testing.T) { t.Parallel(); test(t, a) })
+	}
+}
+
+// patience includes the start of a JVM with Hibernate on a busy machine.
+const patience = 10 * time.Minute
+
+func eventually(t *testing.T, what string, holds func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(patience); !holds(); time.Sleep(5 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("waited in vain until %s", what)
+		}
+	}
+}
+
+func receive[T any](t *testing.T, what string, from <-chan T) (v T) {
+	t.Helper()
+	select {
+	case v, ok := <-from:
+		if ok {
+			return v
+		}
+	case <-time.After(patience):
+	}
+	t.Fatalf("waited in vain for %s", what)
+	return v
+}
+
+func output(name string, args ...string) string {
+	cmd := exec.Command(name, args...)
+	cmd.Stderr = os.Stderr
+	return strings.TrimSpace(string(must(cmd.Output())))
+}
+
+var (
+	project   = os.Getenv("TXTEST_PROJECT")
+	root      = must(filepath.Abs("../../.."))
+	databases atomic.Int32
+
+	releasedSource = sync.OnceValue(func() string { return output(root+"/scripts/released.sh", "--source", "d58780a") + "/source" })
+	goWorker       = sync.OnceValue(func() string {
+		output("go", "build", "-o", project+"/worker", "./worker")
+		return project + "/worker"
+	})
+	releasedGoWorker = sync.OnceValue(func() string {
+		output("cp", "go.mod", "go.sum", project)
+		output("go", "mod", "edit", "-replace", "github.com/onced/onced="+releasedSource(), project+"/go.mod")
+		output("go", "build", "-mod=mod", "-modfile", project+"/go.mod", "-tags", "released", "-o", project+"/released", "./worker")
+		return project + "/released"
+	})
+	admin = sync.OnceValue(func() *sql.DB {
+		db := must(sql.Open("pgx", os.Getenv("ONCED_TEST_POSTGRES")))
+		must(db.Exec("DO $$ BEGIN CREATE ROLE tenant; EXCEPTION WHEN duplicate_object THEN END $$"))
+		return db
+	})
+)
+
+// rig is a cluster in memory, and a database of its own behind a proxy that makes faults.
+type rig struct {
+	cluster  *oncedtest.Cluster
+	client   *client.Client
+	endpoint string
+	db       *sql.DB
+	direct   string // the URL of the database
+	url      url.URL
+	proxy    *proxy
+}
+
+func newRig(t *testing.T, bounced bool) *rig {
+	name := fmt.Sprintf("txtest_%d_%d", os.Getpid(), databases.Add(1))
+	must(admin().Exec("CREATE DATABASE " + name))
+	r := &rig{cluster: oncedtest.New(t), url: *must(url.Parse(os.Getenv("ONCED_TEST_POSTGRES")))}
+	r.url.Path, r.url.RawQuery = name, "sslmode=disable"
+	r.direct = r.url.String()
+	r.db, r.client = must(sql.Open("pgx", r.direct)), r.cluster.Client()
+	must(r.db.Exec(string(must(os.ReadFile("testdata/schema.sql")))))
+	node := httptest.NewServer(r.cluster)
+	t.Cleanup(func() {
+		node.Close()
+		r.db.Close()
+		must(admin().Exec("DROP DATABASE " + name + " WITH (FORCE)"))
+	})
+	if bounced {
+		r.url.Host, r.url.RawQuery = startBouncer(t, r.url), "sslmode=disable&application_name=bouncer"
+	}
+	r.endpoint, r.proxy = node.URL, newProxy(t, r.url.Host)
+	r.url.Host = r.proxy.Addr().String()
+	return r
+}
+
+// startBouncer starts PgBouncer in transaction mode, and returns its address.
+func startBouncer(t *testing.T, server url.URL) string {
+	free := must(net.Listen("tcp", "127.0.0.1:0"))
+	address := free.Addr().(*net.TCPAddr)
+	config := fmt.Sprintf(`[databases]
+* = host=%s port=%s user=%s
+[pgbouncer]
+listen_addr = 127.0.0.1
+listen_port = %d
+unix_socket_dir =
+auth_type = any
+pool_mode = transaction
+default_pool_size = 60
+max_client_conn = 500
+server_round_robin = 1
+`, server.Hostname(), server.Port(), server.User.Username(), address.Port)
+	if os.Getuid() == 0 {
+		config += "user = nobody\n"
+	}
+	file := filepath.Join(t.TempDir(), "pgbouncer.ini")
+	must(0, os.WriteFile(file, []byte(config), 0o600))
+	cmd := exec.CommandContext(t.Context(), "pgbouncer", "--quiet", file)
+	free.Close()
+	must(0, cmd.Start())
+	t.Cleanup(func() { _ = cmd.Wait() })
+	eventually(t, "PgBouncer listens", func() bool {
+		conn, err := net.Dial("tcp", address.String())
+		return err == nil && conn.Close() == nil
+	})
+	return address.String()
+}
+
+// receipts returns those in the rows of a key.
+func (r *rig) receipts(key string) (receipts []string) {
+	rows := must(r.db.Query("SELECT receipt FROM orders WHERE key = $1", key))
+	for rows.Next() {
+		receipts = append(receipts, "")
+		must(0, rows.Scan(&receipts[len(receipts)-1]))
+	}
+	return must(receipts, rows.Err())
+}
+
+func (r *rig) status(t *testing.T, key string) string {
+	return must(r.client.Get(t.Context(), client.GetRequest{Key: key})).Status
+}
+
+// waiting counts the transactions that wait for a marker.
+func (r *rig) waiting() int {
+	return number(r.db, "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'")
+}
+
+// outliveLeases lets the leases of the workers end.
+func (r *rig) outliveLeases() { r.cluster.Advance(6 * time.Minute) }
+
+// request asks a worker to call Tx with a function of these steps that returns Receipt.
+type request struct {
+	Key, Receipt, Isolation string
+	Steps                   []string
+}
+
+// response has "ok" as its Result, or the class of the error.
+type response struct {
+	Key, Result, Value, Error string
+	Window                    bool
+}
+
+// worker is a process that calls Tx, for many keys at once.
+type worker struct {
+	cmd     *exec.Cmd
+	in      io.Writer
+	pending sync.Map // chan response, by key
+}
+
+func (r *rig) start(t *testing.T, a adapter) *worker {
+	source, database, program := root, r.url, []string{"node", "testdata/worker.mjs"}
+	if a.released {
+		source = releasedSource()
+	}
+	switch {
+	case a.language == "python":
+		program = []string{"python", "testdata/worker.py"}
+	case a.language == "java":
+		program = java(a.name, "Worker")
+	case a.language == "go" && a.released:
+		program = []string{releasedGoWorker()}
+	case a.language == "go":
+		program = []string{goWorker()}
+		if strings.Contains(database.RawQuery, "bouncer") {
+			database.RawQuery += "&default_query_exec_mode=exec"
+		}
+	}
+	w := &worker{cmd: exec.Command(program[0], slices.Concat(program[1:], []string{a.name, r.endpoint, database.String()})...)}
+	w.cmd.Env = append(os.Environ(), "ONCED_SOURCE="+source, "PYTHONPATH="+source+"/clients/python", "NODE_NO_WARNINGS=1")
+	w.cmd.Stderr, w.in = t.Output(), must(w.cmd.StdinPipe())
+	lines := bufio.NewScanner(must(w.cmd.StdoutPipe()))
+	must(0, w.cmd.Start())
+	t.Cleanup(w.kill)
+	go func() {
+		for lines.Scan() {
+			var told response
+			must(0, json.Unmarshal(lines.Bytes(), &told))
+			if to, ok := w.pending.LoadAndDelete(told.Key); ok {
+				to.(chan response) <- told
+			}
+		}
+		w.pending.Range(func(_, to any) bool { close(to.(chan response)); return true })
+	}()
+	return w
+}
+
+func (w *worker) send(r request) <-chan response {
+	to := make(chan response, 1)
+	w.pending.Store(r.Key, to)
+	must(0, json.NewEncoder(w.in).Encode(r))
+	return to
+}
+
+func (w *worker) call(t *testing.T, r request) response {
+	t.Helper()
+	return receive(t, "a response to "+r.Key, w.send(r))
+}
+
+func (w *worker) kill() {
+	_ = w.cmd.Process.Kill()
+	_ = w.cmd.Wait()
+}
