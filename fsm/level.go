@@ -11,7 +11,7 @@ import (
 // its active level. The log raises that level only when every node knows the next
 // one. Until then nothing new is used, so the previous version can read all data
 // and continue with it. Every version works at every level from 1.
-const Level = 4
+const Level = 5
 
 // ClosedLevel is the highest level that gains no more rules. An existing cluster
 // rises beyond it only if a person asks for that.
