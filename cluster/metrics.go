@@ -38,6 +38,8 @@ func newCollector(n *Node) *collector {
 	add("onced_node_info", "Always 1, labelled with this node's id, as in the peer label of other metrics.", "node")
 	add("onced_voters", "Number of voting nodes.")
 	add("onced_voters_reachable", "Voting nodes that have responded to this node recently, including itself.")
+	add("onced_voters_counted", "Voting nodes that the cluster can rely on, as in onced status: they respond, keep up, and have room for new keys.")
+	add("onced_warning", "1 for each warning that onced status lists for this node; absent without one.", "kind")
 	add("onced_leader_changes_total", "Leader changes seen by this node, including a leader after a time without one.")
 	add("onced_applied_index", "Last log index applied to this node's state machine.")
 	add("onced_leader", "1 if this node is the leader and can commit writes.")
@@ -145,6 +147,15 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		}
 	}
 	gauge("onced_node_info", 1, n.cfg.NodeID)
+	status := n.Status(n.ctx)
+	gauge("onced_voters_counted", float64(status.Counted()))
+	warned := map[string]bool{}
+	for _, w := range status.Warnings {
+		if w.Node == n.cfg.NodeID && !warned[w.Kind] {
+			warned[w.Kind] = true
+			gauge("onced_warning", 1, w.Kind)
+		}
+	}
 	voters, reachable := n.voters()
 	gauge("onced_voters", float64(voters))
 	gauge("onced_voters_reachable", float64(reachable))

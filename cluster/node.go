@@ -52,6 +52,7 @@ type Node struct {
 
 	transferring  chan struct{} // holds a value during a transfer of leadership
 	progressWatch progressWatch
+	warnings      warningBoard
 
 	shortVoters atomic.Value // string: the voters that a majority needs, and whose disks are short
 

@@ -224,6 +224,7 @@ func (n *Node) pong() *peerpb.Pong {
 		NodeId: n.cfg.NodeID, WallUs: int64(fsm.TimeOf(n.cfg.Wall())), Role: n.role(),
 		LeaderId: n.Leader(), Version: n.cfg.Version, Run: n.pulse.number(), Level: n.cfg.level,
 		Joining: n.id.get().Joining, Room: n.room(), CheckpointFormat: n.store.States.CheckpointFormat(),
+		Warnings: n.warnings.all(),
 	}
 	n.fsm.read(func(m *fsm.Machine) {
 		p.AppliedIndex, p.StateHash = m.Index(), m.StateHash()

@@ -115,25 +115,25 @@ func (n *Node) Status(ctx context.Context) idem.ClusterStatus {
 		}
 	}
 	st.Quorum.Needed = st.Quorum.Voters/2 + 1
-	late, able := n.peers.catchingUp(ctx, servers, pongs, newest), st.Quorum.Reachable
+	late := n.peers.catchingUp(ctx, servers, pongs, newest)
 	for i, s := range servers {
 		st.Nodes[i] = n.nodeStatus(s, pongs[i], known[string(s.ID)], newest)
 		if x := &st.Nodes[i]; late[i] {
 			x.CatchingUp, x.Detail = true, cmp.Or(x.Detail, "is catching up, and cannot confirm writes yet")
-			able--
-		} else if pongs[i].GetRoom() == peerpb.Room_ROOM_SHORT {
+		} else if x.NearlyFull {
 			x.Detail = cmp.Or(x.Detail, "its disk is nearly full")
 		}
 		delete(known, string(s.ID))
 	}
 	st.WritesStalled, st.NewKeysRefused = n.progressWatch.stall(), refusesClaims(servers, pongs, n.Leader())
-	st.Quorum.CanLose = max(0, able-st.Quorum.Needed)
+	st.Warnings = warningsOf(pongs)
 	for _, x := range known {
 		if s, ok := outsiderStatus(x); ok {
 			st.Nodes = append(st.Nodes, s)
 		}
 	}
 	slices.SortFunc(st.Nodes, func(a, b idem.NodeStatus) int { return strings.Compare(a.ID, b.ID) })
+	st.CountVoters()
 	st.Upgrade, _ = n.upgrade()
 	return st
 }
@@ -191,6 +191,7 @@ func (n *Node) nodeStatus(s raft.Server, p *peerpb.Pong, known *fsmpb.NodeState,
 	x.Lag = int64(newest - heldBy(p))
 	x.StateHash = fmt.Sprintf("%016x", p.StateHash)
 	x.LastContactMs = 0
+	x.NearlyFull = p.Room == peerpb.Room_ROOM_SHORT
 	if off, ok := n.clock.offset(id); ok && id != n.cfg.NodeID {
 		x.ClockOffsetMs = off.Milliseconds()
 	}

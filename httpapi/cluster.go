@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"fmt"
 	"net"
 	"net/http"
 	"strconv"
@@ -210,39 +209,22 @@ func nodeOf(status *idem.ClusterStatus, id string) (*idem.NodeStatus, *idem.Erro
 	return nil, &idem.Error{Code: idem.CodeNodeNotFound, Detail: "node: there is no " + quoted(id) + "; there are " + strings.Join(ids, ", ")}
 }
 
-// mayLose returns an error if the other nodes have no majority without the node id. A
-// removed node no longer counts as a voter. A stopped one does, and then drained nodes
-// may be stopped, too.
+// mayLose returns an error if the cluster needs the node id, which is to be stopped or
+// removed.
 func mayLose(status *idem.ClusterStatus, id string, removed bool) *idem.Error {
 	lost, err := nodeOf(status, id)
-	if err != nil || !lost.Voter {
+	if err != nil {
 		return err
 	}
-	votes := status.Quorum.Voters
-	if removed {
-		votes--
-	}
-	needed := votes/2 + 1
-	left, missing := 0, ""
-	for _, n := range status.Nodes {
-		switch {
-		case n.ID == id || !n.Voter:
-		case n.Drained && !removed:
-			missing += "; " + n.ID + " is drained"
-		case n.Role == "unreachable":
-			missing += "; " + n.ID + " does not answer"
-		case n.Role == "diskFull":
-			missing += "; the disk of " + n.ID + " is full"
-		case n.CatchingUp:
-			missing += "; " + n.ID + " is still catching up"
-		case !n.Alive():
-			missing += "; " + n.ID + " is " + n.Role
-		default:
-			left++
-		}
-	}
-	if left >= needed {
+	why := status.WhyNeeded(lost, removed)
+	if why == "" {
 		return nil
 	}
-	return &idem.Error{Code: idem.CodeQuorumAtRisk, Detail: fmt.Sprintf("without %s, %d of %d votes would be left, and it takes %d%s", id, left, votes, needed, missing)}
+	if status.Quorum.Reachable < status.Quorum.Needed {
+		why += ". " + NoMajority
+	}
+	return &idem.Error{Code: idem.CodeQuorumAtRisk, Detail: why}
 }
+
+// NoMajority ends the detail of quorum_at_risk if the majority is lost already.
+const NoMajority = "The cluster has no majority, so its members cannot change"

@@ -2767,6 +2767,19 @@ components:
         quorum: {$ref: "#/components/schemas/Quorum"}
         writesStalled: {type: string, description: "Present while this node has waited 5 s or more and no write was decided. It says for how long."}
         newKeysRefused: {type: string, description: "Present while the leader refuses new keys for lack of disk space. It names the nodes."}
+        warnings:
+          type: array
+          description: Faults that do not stop a node yet, and need an operator. Absent if there are none.
+          items:
+            type: object
+            additionalProperties: false
+            required: [node, kind, summary, detail, remedy]
+            properties:
+              node: {type: string}
+              kind: {type: string, description: "Such as backups_fail. It never changes, and is the label of the metric onced_warning."}
+              summary: {type: string}
+              detail: {type: string, description: The cause.}
+              remedy: {type: string, description: What to do.}
         nodes:
           type: array
           items:
@@ -2788,6 +2801,9 @@ components:
               clockOffsetMs: {type: integer}
               drained: {type: boolean, description: "The node does not lead, and callers are sent to other nodes."}
               catchingUp: {type: boolean, description: "The node has a vote, but is too far behind to confirm a write."}
+              nearlyFull: {type: boolean, description: The node's disk has no room for new keys.}
+              notCounted: {type: string, description: Why this voter does not count for canLose.}
+              safeToStop: {type: boolean, description: Whether GET /v1/cluster/maintenance allows the node to be stopped.}
               detail: {type: string, description: What the node is doing or waiting for.}
         upgrade: {$ref: "#/components/schemas/Upgrade"}
     Quorum:

@@ -282,6 +282,8 @@ type ClusterStatus struct {
 	WritesStalled string `json:"writesStalled,omitempty"`
 	// NewKeysRefused is set while the leader refuses new keys for lack of disk space.
 	NewKeysRefused string `json:"newKeysRefused,omitempty"`
+	// Warnings are those of the nodes that answer.
+	Warnings []Warning `json:"warnings,omitempty"`
 }
 
 // Upgrade says which feature level is active, and what the next one waits for. Features
@@ -322,6 +324,10 @@ type NodeStatus struct {
 	Detail        string `json:"detail,omitempty"`  // what it is currently doing
 
 	CatchingUp bool `json:"catchingUp,omitzero"` // it has a vote, but is too far behind to confirm a write
+	NearlyFull bool `json:"nearlyFull,omitzero"` // its disk has no room for new keys
+
+	NotCounted string `json:"notCounted,omitempty"` // why this voter does not count for Quorum.CanLose
+	SafeToStop bool   `json:"safeToStop"`           // the check before a stop passes
 }
 
 // Alive reports whether the node answers and is a working member.

@@ -1324,12 +1324,13 @@ type Pong struct {
 	// The leader's log time when it answered; 0 from others.
 	LogTimeUs int64 `protobuf:"varint,9,opt,name=log_time_us,json=logTimeUs,proto3" json:"log_time_us,omitempty"`
 	// The number of the run since this node was last paused; never 0.
-	Run              uint64 `protobuf:"varint,10,opt,name=run,proto3" json:"run,omitempty"`
-	Level            uint32 `protobuf:"varint,11,opt,name=level,proto3" json:"level,omitempty"`                       // the highest feature level that this node knows
-	Joining          bool   `protobuf:"varint,12,opt,name=joining,proto3" json:"joining,omitempty"`                   // it may have no data yet, and must not get a vote
-	LogIndex         uint64 `protobuf:"varint,13,opt,name=log_index,json=logIndex,proto3" json:"log_index,omitempty"` // where its log ends, at least 1; 0 from earlier versions
-	Room             Room   `protobuf:"varint,14,opt,name=room,proto3,enum=onced.peer.v1.Room" json:"room,omitempty"`
-	CheckpointFormat uint32 `protobuf:"varint,15,opt,name=checkpoint_format,json=checkpointFormat,proto3" json:"checkpoint_format,omitempty"` // in which it takes the files of a state; 0: it needs records
+	Run              uint64     `protobuf:"varint,10,opt,name=run,proto3" json:"run,omitempty"`
+	Level            uint32     `protobuf:"varint,11,opt,name=level,proto3" json:"level,omitempty"`                       // the highest feature level that this node knows
+	Joining          bool       `protobuf:"varint,12,opt,name=joining,proto3" json:"joining,omitempty"`                   // it may have no data yet, and must not get a vote
+	LogIndex         uint64     `protobuf:"varint,13,opt,name=log_index,json=logIndex,proto3" json:"log_index,omitempty"` // where its log ends, at least 1; 0 from earlier versions
+	Room             Room       `protobuf:"varint,14,opt,name=room,proto3,enum=onced.peer.v1.Room" json:"room,omitempty"`
+	CheckpointFormat uint32     `protobuf:"varint,15,opt,name=checkpoint_format,json=checkpointFormat,proto3" json:"checkpoint_format,omitempty"` // in which it takes the files of a state; 0: it needs records
+	Warnings         []*Warning `protobuf:"bytes,30,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1469,6 +1470,82 @@ func (x *Pong) GetCheckpointFormat() uint32 {
 	return 0
 }
 
+func (x *Pong) GetWarnings() []*Warning {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+// Warning is an idem.Warning of the node that sends it.
+type Warning struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Summary       string                 `protobuf:"bytes,2,opt,name=summary,proto3" json:"summary,omitempty"`
+	Detail        string                 `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
+	Remedy        string                 `protobuf:"bytes,4,opt,name=remedy,proto3" json:"remedy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Warning) Reset() {
+	*x = Warning{}
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Warning) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Warning) ProtoMessage() {}
+
+func (x *Warning) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Warning.ProtoReflect.Descriptor instead.
+func (*Warning) Descriptor() ([]byte, []int) {
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *Warning) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Warning) GetSummary() string {
+	if x != nil {
+		return x.Summary
+	}
+	return ""
+}
+
+func (x *Warning) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
+func (x *Warning) GetRemedy() string {
+	if x != nil {
+		return x.Remedy
+	}
+	return ""
+}
+
 var File_cluster_peerpb_peer_proto protoreflect.FileDescriptor
 
 const file_cluster_peerpb_peer_proto_rawDesc = "" +
@@ -1573,7 +1650,7 @@ const file_cluster_peerpb_peer_proto_rawDesc = "" +
 	"\aCLOSING\x10\x04\x12\x0f\n" +
 	"\vSTOOD_STILL\x10\x05\"!\n" +
 	"\aUnknown\x12\x16\n" +
-	"\x06detail\x18\x01 \x01(\tR\x06detail\"\xb0\x03\n" +
+	"\x06detail\x18\x01 \x01(\tR\x06detail\"\xe4\x03\n" +
 	"\x04Pong\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x17\n" +
 	"\awall_us\x18\x02 \x01(\x03R\x06wallUs\x12\x12\n" +
@@ -1591,7 +1668,13 @@ const file_cluster_peerpb_peer_proto_rawDesc = "" +
 	"\ajoining\x18\f \x01(\bR\ajoining\x12\x1b\n" +
 	"\tlog_index\x18\r \x01(\x04R\blogIndex\x12'\n" +
 	"\x04room\x18\x0e \x01(\x0e2\x13.onced.peer.v1.RoomR\x04room\x12+\n" +
-	"\x11checkpoint_format\x18\x0f \x01(\rR\x10checkpointFormat*6\n" +
+	"\x11checkpoint_format\x18\x0f \x01(\rR\x10checkpointFormat\x122\n" +
+	"\bwarnings\x18\x1e \x03(\v2\x16.onced.peer.v1.WarningR\bwarnings\"g\n" +
+	"\aWarning\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
+	"\asummary\x18\x02 \x01(\tR\asummary\x12\x16\n" +
+	"\x06detail\x18\x03 \x01(\tR\x06detail\x12\x16\n" +
+	"\x06remedy\x18\x04 \x01(\tR\x06remedy*6\n" +
 	"\x04Room\x12\x0e\n" +
 	"\n" +
 	"ROOM_AMPLE\x10\x00\x12\x0e\n" +
@@ -1613,7 +1696,7 @@ func file_cluster_peerpb_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_peerpb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_cluster_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_cluster_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_cluster_peerpb_peer_proto_goTypes = []any{
 	(Room)(0),             // 0: onced.peer.v1.Room
 	(Refusal_Reason)(0),   // 1: onced.peer.v1.Refusal.Reason
@@ -1632,9 +1715,10 @@ var file_cluster_peerpb_peer_proto_goTypes = []any{
 	(*Refusal)(nil),       // 14: onced.peer.v1.Refusal
 	(*Unknown)(nil),       // 15: onced.peer.v1.Unknown
 	(*Pong)(nil),          // 16: onced.peer.v1.Pong
-	(*fsmpb.Command)(nil), // 17: onced.fsm.v1.Command
-	(*fsmpb.Node)(nil),    // 18: onced.fsm.v1.Node
-	(*fsmpb.Result)(nil),  // 19: onced.fsm.v1.Result
+	(*Warning)(nil),       // 17: onced.peer.v1.Warning
+	(*fsmpb.Command)(nil), // 18: onced.fsm.v1.Command
+	(*fsmpb.Node)(nil),    // 19: onced.fsm.v1.Node
+	(*fsmpb.Result)(nil),  // 20: onced.fsm.v1.Result
 }
 var file_cluster_peerpb_peer_proto_depIdxs = []int32{
 	2,  // 0: onced.peer.v1.Hello.members:type_name -> onced.peer.v1.Member
@@ -1644,22 +1728,23 @@ var file_cluster_peerpb_peer_proto_depIdxs = []int32{
 	8,  // 4: onced.peer.v1.Request.ping:type_name -> onced.peer.v1.Ping
 	9,  // 5: onced.peer.v1.Request.join:type_name -> onced.peer.v1.Join
 	11, // 6: onced.peer.v1.Request.lead:type_name -> onced.peer.v1.Lead
-	17, // 7: onced.peer.v1.Propose.commands:type_name -> onced.fsm.v1.Command
-	18, // 8: onced.peer.v1.Join.node:type_name -> onced.fsm.v1.Node
+	18, // 7: onced.peer.v1.Propose.commands:type_name -> onced.fsm.v1.Command
+	19, // 8: onced.peer.v1.Join.node:type_name -> onced.fsm.v1.Node
 	2,  // 9: onced.peer.v1.Joined.members:type_name -> onced.peer.v1.Member
 	13, // 10: onced.peer.v1.Response.decision:type_name -> onced.peer.v1.Decision
 	14, // 11: onced.peer.v1.Response.refusal:type_name -> onced.peer.v1.Refusal
 	15, // 12: onced.peer.v1.Response.unknown:type_name -> onced.peer.v1.Unknown
 	16, // 13: onced.peer.v1.Response.pong:type_name -> onced.peer.v1.Pong
 	10, // 14: onced.peer.v1.Response.joined:type_name -> onced.peer.v1.Joined
-	19, // 15: onced.peer.v1.Decision.results:type_name -> onced.fsm.v1.Result
+	20, // 15: onced.peer.v1.Decision.results:type_name -> onced.fsm.v1.Result
 	1,  // 16: onced.peer.v1.Refusal.reason:type_name -> onced.peer.v1.Refusal.Reason
 	0,  // 17: onced.peer.v1.Pong.room:type_name -> onced.peer.v1.Room
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	17, // 18: onced.peer.v1.Pong.warnings:type_name -> onced.peer.v1.Warning
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_cluster_peerpb_peer_proto_init() }
@@ -1687,7 +1772,7 @@ func file_cluster_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_peerpb_peer_proto_rawDesc), len(file_cluster_peerpb_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/httpapi"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
 )
@@ -118,6 +119,8 @@ func (a *app) repeatHint(c called, unknown bool) string {
 		return "the call may have been applied: retry with the same --attempt-id " + c.attemptID
 	case c.verb == "reserve":
 		return "retry, preferably with the same --attempt-id " + c.attemptID
+	case c.verb == "node remove" || c.verb == "node add":
+		return "members change only with a majority: see onced status; if a majority is lost for good, see: onced recover --help"
 	case c.verb == "ns set":
 		return "check the current policy, and set it again if needed: onced ns get " + c.namespace
 	case c.verb == "commit" || c.verb == "fail" || c.verb == "release" || c.verb == "doubt" || c.verb == "extend" || c.verb == "resolve":
@@ -194,6 +197,9 @@ func (a *app) problemHint(p *apicall.Refusal, c called) string {
 	case idem.CodeForbidden:
 		return "use an API token with the required role and namespace; an admin can list them: onced token ls"
 	case idem.CodeQuorumAtRisk:
+		if strings.HasSuffix(p.Problem.Detail, httpapi.NoMajority) {
+			return "bring back the nodes that are unreachable (onced node ls); if their data is lost for good, see: onced recover --help"
+		}
 		return "bring back the nodes that are unreachable or drained (onced node ls), or remove one that is permanently lost: onced node remove NODE"
 	case idem.CodeNodeNotFound, idem.CodeNodeConflict:
 		return "see: onced node ls"

@@ -97,8 +97,9 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reading *readin
 	if err := unmarshalReply(records, &stats); err != nil {
 		return err
 	}
-	fmt.Fprintf(a.stdout, "%s\n\n", headline(&cluster, stats.Held, waiting.Time()))
+	fmt.Fprintf(a.stdout, "%s\n\n", withWarnings(headline(&cluster, stats.Held, waiting.Time()), cluster.Warnings))
 	a.printHealth(&cluster)
+	a.printWarnings(cluster.Warnings)
 	if cluster.Lineage != "" {
 		fmt.Fprintf(a.stdout, "\nLineage: %s\n", cluster.Lineage)
 	}
@@ -172,10 +173,12 @@ func decidesWrites(s *idem.ClusterStatus) bool {
 
 // healthLine returns how the cluster is, and what to do, in a sentence or two.
 func healthLine(s *idem.ClusterStatus) string {
-	var silent, full, todo []string
+	var silent, full, todo, weak []string
 	for _, n := range s.Nodes {
 		switch {
-		case !n.Voter || n.Alive():
+		case !n.Voter || n.WhyNotCounted() == "":
+		case n.Alive():
+			weak = append(weak, n.WhyNotCounted())
 		case n.Role == "diskFull":
 			full = append(full, n.ID)
 		default:
@@ -194,7 +197,7 @@ func healthLine(s *idem.ClusterStatus) string {
 	case s.Leader == nil && s.ClusterID == "" && slices.ContainsFunc(s.Nodes, func(n idem.NodeStatus) bool { return n.Role == "starting" }):
 		return "NOT STARTED: this node has no data. Nothing is granted or replayed.\nTo do: see what it waits for with: onced check ready"
 	case s.Leader == nil && q.Reachable < q.Needed:
-		return fmt.Sprintf("NO MAJORITY: %d of %d nodes answer, %d are needed. Nothing new is granted and nobody runs\ntwice; settled outcomes are still replayed. To do: %s.", q.Reachable, q.Voters, q.Needed, remedy)
+		return fmt.Sprintf("NO MAJORITY: %d of %d nodes answer, %d are needed. Nothing new is granted and nobody runs\ntwice; settled outcomes are still replayed. To do: %s.\nIf their data is lost for good, see: onced recover --help", q.Reachable, q.Voters, q.Needed, remedy)
 	case s.Leader == nil && s.WritesStalled != "":
 		return fmt.Sprintf("NO WRITES: no leader is elected, and %s. Settled outcomes are still replayed.\nTo do: %s.", s.WritesStalled, cmp.Or(remedy, "read the logs of the nodes"))
 	case s.Leader == nil:
@@ -205,6 +208,10 @@ func healthLine(s *idem.ClusterStatus) string {
 		return fmt.Sprintf("NO WRITES: %s leads, but %s. Settled outcomes are still replayed.\nTo do: %s.", *s.Leader, s.WritesStalled, cmp.Or(remedy, "read the log of "+*s.Leader+", and restart it"))
 	case s.NewKeysRefused != "":
 		return fmt.Sprintf("NO NEW KEYS: %s. Commits and replays go on. %s leads.\nTo do: %s.", s.NewKeysRefused, *s.Leader, cmp.Or(remedy, "free disk space"))
+	case len(weak) > 0 && q.CanLose == 0:
+		return fmt.Sprintf("Working, but no other node may be lost: %s. %s leads.", strings.Join(append(weak, todo...), "; "), *s.Leader)
+	case len(weak) > 0:
+		return fmt.Sprintf("Working. %s leads, %d of %d nodes answer, %d more may be lost: %s.", *s.Leader, q.Reachable, q.Voters, q.CanLose, strings.Join(append(weak, todo...), "; "))
 	case len(todo) > 0 && q.CanLose == 0:
 		return fmt.Sprintf("Working, but the next loss stops all writes: %s. %s leads.", remedy, *s.Leader)
 	case len(todo) > 0:

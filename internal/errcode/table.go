@@ -240,7 +240,7 @@ var All = []*Entry{
 		Code: idem.CodeQuorumAtRisk, Exit: ExitConflict,
 		Node:   &NodeResponse{412, "Quorum at risk", "without the node the others would have no majority, and every write would wait", 0},
 		Causes: "Without this node the others would have no quorum. Nothing was changed.",
-		Remedy: "First bring back or remove the nodes that do not respond. onced node ls shows them.",
+		Remedy: "First bring back or remove the nodes that do not respond. onced node ls shows them. If a majority is lost for good, see onced recover.",
 	},
 	{
 		Code: idem.CodeQuotaExceeded, Exit: ExitDenied,

@@ -108,6 +108,13 @@ func (s *Source) Get() *Loaded {
 	return s.now
 }
 
+// Fault returns why the files could not be used when they were last read, or "".
+func (s *Source) Fault() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.fault
+}
+
 func equal(a, b [3][]byte) bool {
 	return bytes.Equal(a[0], b[0]) && bytes.Equal(a[1], b[1]) && bytes.Equal(a[2], b[2])
 }

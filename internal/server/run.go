@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"strings"
+	"time"
 
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/idem"
@@ -91,6 +92,7 @@ func (i *Instance) serve(ctx context.Context, c *Config, certificates *pki.Sourc
 	defer stopWatching()
 	if certificates != nil {
 		go warnOfEnd(watch, certificates, logger)
+		go i.postWarnings(watch, "certificates", func() []idem.Warning { return certificateWarnings(certificates, time.Now()) })
 	}
 	var backups *backup.Schedule
 	if c.backups.Dir != "" {

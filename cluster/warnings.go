@@ -1,0 +1,72 @@
+package cluster
+
+import (
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/onced/onced/cluster/peerpb"
+	"github.com/onced/onced/idem"
+)
+
+// warningBoard has this node's warnings. Their sources post them, so that the reply to a
+// ping never waits for a source's disk.
+type warningBoard struct {
+	mu       sync.Mutex
+	bySource map[string][]idem.Warning
+}
+
+// SetWarnings replaces the warnings that source has given before. They appear in the
+// status of every node, and in this node's metric onced_warning. They change nothing else.
+// Their field Node is ignored.
+func (n *Node) SetWarnings(source string, warnings ...idem.Warning) {
+	b := &n.warnings
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.bySource == nil {
+		b.bySource = map[string][]idem.Warning{}
+	}
+	b.bySource[source] = warnings
+}
+
+// all returns the warnings for a pong.
+func (b *warningBoard) all() []*peerpb.Warning {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	var all []*peerpb.Warning
+	for _, source := range slices.Sorted(maps.Keys(b.bySource)) {
+		for _, w := range b.bySource[source] {
+			all = append(all, &peerpb.Warning{Kind: w.Kind, Summary: validText(w.Summary), Detail: validText(w.Detail), Remedy: validText(w.Remedy)})
+		}
+	}
+	return all
+}
+
+// validText returns s as protobuf demands it. The name of a file need not be UTF-8.
+func validText(s string) string { return string([]rune(s)) }
+
+// warningsOf returns the warnings of the nodes that have replied. Little room follows
+// from a field that nodes of 0.2.0 send too.
+func warningsOf(pongs []*peerpb.Pong) []idem.Warning {
+	var all []idem.Warning
+	for _, p := range pongs {
+		if p.GetRoom() != peerpb.Room_ROOM_AMPLE {
+			all = append(all, littleRoom(p))
+		}
+		for _, w := range p.GetWarnings() {
+			all = append(all, idem.Warning{Node: p.NodeId, Kind: w.Kind, Summary: w.Summary, Detail: w.Detail, Remedy: w.Remedy})
+		}
+	}
+	return all
+}
+
+func littleRoom(p *peerpb.Pong) idem.Warning {
+	detail := "the data disk has less than twice its reserve left"
+	if p.Room == peerpb.Room_ROOM_SHORT {
+		detail = "the data disk has only its reserve left, so this node does not count for new keys"
+	}
+	return idem.Warning{
+		Node: p.NodeId, Kind: "little_room", Summary: "little disk space", Detail: detail,
+		Remedy: "free space on that disk, or enlarge it",
+	}
+}

@@ -1,0 +1,48 @@
+package server
+
+import (
+	"context"
+	"time"
+
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/pki"
+)
+
+// postWarnings keeps the node's warnings of one source up to date, until ctx ends.
+func (i *Instance) postWarnings(ctx context.Context, source string, current func() []idem.Warning) {
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	for {
+		i.node.SetWarnings(source, current()...)
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// expiresSoon is how long before the end of a certificate the status warns. The alert
+// OncedCertificateEnds has the same limit.
+const expiresSoon = 14 * 24 * time.Hour
+
+// certificateWarnings returns what is wrong with the certificates at a time.
+func certificateWarnings(s *pki.Source, now time.Time) []idem.Warning {
+	var warnings []idem.Warning
+	end := s.Get().NotAfter()
+	if fault := s.Fault(); fault != "" {
+		warnings = append(warnings, idem.Warning{
+			Kind: "certificates_unusable", Summary: "unusable certificates",
+			Detail: "the node still uses the previous ones, and would not rejoin after a restart: " + fault,
+			Remedy: "do not restart the node; put back its files or its Secret from the folder of this cluster",
+		})
+	}
+	if end.Sub(now) < expiresSoon {
+		warnings = append(warnings, idem.Warning{
+			Kind: "certificate_expires", Summary: "a certificate expires",
+			Detail: "from " + end.UTC().Format(time.RFC3339) + " on, nobody can connect to the node",
+			Remedy: "run onced init --renew, and copy the new files to the node; no restart is needed",
+		})
+	}
+	return warnings
+}
