@@ -42,6 +42,11 @@ type proposal struct {
 	bytes int
 	fence bool         // strong reads of another node came with the commands
 	state atomic.Int32 // waiting, taken or given up
+
+	basis          fsm.Basis       // of a call that this node took
+	forwarder      string          // the node that forwarded the commands; "": this node took the call
+	forwardedBases []*peerpb.Basis // of forwarded commands
+
 	// waited reports whether the proposal has waited for so long that the callers
 	// of another node, which forwarded it, may have left. nil: there are no such
 	// callers, or it does not matter.
@@ -63,7 +68,7 @@ const (
 )
 
 func newProposal(ctx context.Context, cmds []*fsm.Command) *proposal {
-	p := &proposal{ctx: ctx, cmds: cmds, done: make(chan struct{}, 1)}
+	p := &proposal{ctx: ctx, cmds: cmds, basis: basisIn(ctx), done: make(chan struct{}, 1)}
 	for _, c := range cmds {
 		p.bytes += proto.Size(c) + 4
 	}
@@ -229,6 +234,8 @@ func (n *Node) forwardBatch(ctx context.Context, batch []*proposal) outcome {
 	req := &peerpb.Request{Body: &peerpb.Request_Propose{Propose: &peerpb.Propose{Commands: cmds, Fence: readers, BudgetUs: budget}}}
 	if len(cmds) == 0 {
 		req.Body = &peerpb.Request_Fence{Fence: &peerpb.Fence{BudgetUs: budget}}
+	} else {
+		req.GetPropose().Bases = basesOf(batch)
 	}
 	o := n.forward(ctx, req)
 	if o.fate == committed && len(cmds) > 0 && len(o.decision.Results) != len(cmds) {

@@ -67,6 +67,7 @@ func outcomeOf(resp *peerpb.Response) outcome {
 		d.Results = make([]fsm.Result, len(b.Decision.Results))
 		for i, r := range b.Decision.Results {
 			d.Results[i] = fsm.ResultFromProto(r)
+			d.Results[i].Outdated = slices.Contains(b.Decision.Outdated, uint32(i))
 		}
 		return outcome{fate: committed, decision: d}
 	case *peerpb.Response_Refusal:
@@ -90,14 +91,17 @@ func outcomeOf(resp *peerpb.Response) outcome {
 func (n *Node) servePeer(ctx context.Context, from string, req *peerpb.Request) *peerpb.Response {
 	switch b := req.Body.(type) {
 	case *peerpb.Request_Propose:
-		return n.serveProposal(ctx, b.Propose)
+		return n.serveProposal(ctx, from, b.Propose)
 	case *peerpb.Request_Fence:
-		return n.serveProposal(ctx, &peerpb.Propose{Fence: true, BudgetUs: b.Fence.BudgetUs})
+		return n.serveProposal(ctx, from, &peerpb.Propose{Fence: true, BudgetUs: b.Fence.BudgetUs})
 	case *peerpb.Request_Ping:
 		return &peerpb.Response{Body: &peerpb.Response_Pong{Pong: n.pong()}}
 	case *peerpb.Request_Join:
 		return n.serveJoin(ctx, from, b.Join)
 	case *peerpb.Request_Lead:
+		if err := n.checkMover(basisFromProto(b.Lead.Basis)); err != nil {
+			return refusalOf(peerpb.Refusal_REASON_UNSPECIFIED, err.Error())
+		}
 		if err := n.handOverTo(ctx, b.Lead.To); err != nil {
 			return refusalOf(peerpb.Refusal_REASON_UNSPECIFIED, err.Error())
 		}
@@ -111,14 +115,14 @@ func (n *Node) servePeer(ctx context.Context, from string, req *peerpb.Request) 
 // other node's version may differ. Duplicates are answered from memory, unless
 // strong reads came with them: the memory of a deposed leader may be stale, and
 // only a log entry shows that.
-func (n *Node) serveProposal(ctx context.Context, req *peerpb.Propose) *peerpb.Response {
+func (n *Node) serveProposal(ctx context.Context, from string, req *peerpb.Propose) *peerpb.Response {
 	cmds := req.Commands
 	for _, c := range cmds {
 		if !fsm.KnownOp(c.GetOp()) {
 			return refusalOf(peerpb.Refusal_REASON_UNSPECIFIED, fmt.Sprintf("unknown command %d", c.GetOp()))
 		}
 	}
-	if d := n.localAnswer(cmds, maxDecisionBytes); d != nil && !req.Fence {
+	if d := n.localAnswer(cmds, maxDecisionBytes); d != nil && !req.Fence && !n.anyOutdated(&proposal{cmds: cmds, forwardedBases: req.Bases}) {
 		n.local.Add(uint64(len(cmds)))
 		return &peerpb.Response{Body: &peerpb.Response_Decision{Decision: decisionProto(d)}}
 	}
@@ -128,6 +132,7 @@ func (n *Node) serveProposal(ctx context.Context, req *peerpb.Propose) *peerpb.R
 	n.untilReady(ctx)
 	p := newProposal(ctx, cmds)
 	p.fence = req.Fence
+	p.forwarder, p.forwardedBases = from, req.Bases
 	if slices.ContainsFunc(cmds, fsm.Tokenless) {
 		p.waited = func() bool { return n.pulse.number() != req.Run }
 	}
@@ -175,6 +180,9 @@ func decisionProto(d *fsm.Decision) *peerpb.Decision {
 				rec.Response = nil
 				p.Stripped = append(p.Stripped, uint32(i))
 			}
+		}
+		if d.Results[i].Outdated {
+			p.Outdated = append(p.Outdated, uint32(i))
 		}
 		p.Results = append(p.Results, r)
 	}

@@ -183,7 +183,8 @@ func (n *Node) MoveLeader(ctx context.Context, to string) error {
 	if addr == "" || addr == n.cfg.PeerAdvertise {
 		return refused(n.whyNot().Error())
 	}
-	resp, err := n.net.call(ctx, addr, &peerpb.Request{Body: &peerpb.Request_Lead{Lead: &peerpb.Lead{To: to}}})
+	lead := &peerpb.Lead{To: to, Basis: basisProto(basisIn(ctx), 0)}
+	resp, err := n.net.call(ctx, addr, &peerpb.Request{Body: &peerpb.Request_Lead{Lead: lead}})
 	switch {
 	case err != nil:
 		return refused(err.Error())

@@ -96,7 +96,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	n.task(n.pulse.beat)
 	n.fsm.onApplied = cfg.onApplied
 	n.fsm.known, n.fsm.onLevel = cfg.level, n.levelRose
-	n.batch = newBatcher(n, maxEntryCommands, n.leads, n.commit)
+	n.batch = newBatcher(n, maxEntryCommands, n.leads, n.commitCurrent)
 	n.forwarder = newBatcher(n, maxForwardCommands, func() error { return nil }, n.forwardBatch)
 	n.count = newReplayCounter()
 	n.leader.init(n.seeLeader)

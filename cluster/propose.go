@@ -47,6 +47,9 @@ func (n *Node) ProposeSparingly(ctx context.Context, cmds []*fsm.Command) (*fsm.
 }
 
 func (n *Node) propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration, responses int) (*fsm.Decision, error) {
+	if n.lagsBehindLeader() {
+		return nil, refusedWhileBehind()
+	}
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, defaultBudget+wait)
@@ -69,10 +72,11 @@ func (n *Node) propose(ctx context.Context, cmds []*fsm.Command, wait time.Durat
 	return d, nil
 }
 
-// readForReplays calls read unless this node must not replay: when it has halted, or has
-// not heard log time since its start and so cannot tell what has expired.
+// readForReplays calls read unless this node must not replay: when it has halted, when its
+// state is not current, or when it has not heard log time since its start and so cannot
+// tell what has expired.
 func (n *Node) readForReplays(read func(m *fsm.Machine, now fsm.Time)) {
-	if n.isHalted() {
+	if n.isHalted() || !n.Current() {
 		return
 	}
 	n.fsm.read(func(m *fsm.Machine) {

@@ -23,6 +23,9 @@ const (
 // turn. When it is full, it refuses those that hold more than their share, so that
 // a flood in one namespace does not keep the others out.
 //
+// A forwarded message has the calls of many namespaces, which the follower's own queue
+// has chosen in turn. So each follower has a lane, with room of its own.
+//
 // It also limits the reserves of one key in a batch. If all of them were answered
 // at once, all their callers would ask again at once, and everybody else's next
 // call would wait behind hundreds of theirs.
@@ -74,9 +77,15 @@ func newFairQueue(most int) *fairQueue {
 // so that a queue is limited in bytes, too.
 func (p *proposal) weight() int { return max(1, len(p.cmds), p.bytes/commandBytes) }
 
-// namespace returns the namespace whose share a proposal counts towards: that of
-// its first command.
+// forwardedLane begins the name of a follower's lane. No namespace has such a name.
+const forwardedLane = "node/"
+
+// namespace returns the name of the lane that a proposal waits in. All commands of a call
+// are of one namespace.
 func (p *proposal) namespace() string {
+	if p.forwarder != "" {
+		return forwardedLane + p.forwarder
+	}
 	if len(p.cmds) == 0 {
 		return ""
 	}
@@ -95,24 +104,14 @@ func (p *proposal) reserves() string {
 	return p.cmds[0].Key
 }
 
-// push adds p, or returns false if there is no room. When the queue is full, a
-// namespace may still fill its even share of most. So the queue never holds more
-// than twice most.
+// push adds p, or returns false if there is no room.
 func (q *fairQueue) push(p *proposal) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	name, w := p.namespace(), p.weight()
 	l := q.lanes[name]
-	if q.held+w > q.most {
-		have, lanes := 0, len(q.lanes)
-		if l != nil {
-			have = l.held
-		} else {
-			lanes++
-		}
-		if have+w > q.most/lanes || q.held+w > 2*q.most {
-			return false
-		}
+	if !q.hasRoom(l, p) {
+		return false
 	}
 	if l == nil {
 		l = q.open(name)
@@ -124,6 +123,25 @@ func (q *fairQueue) push(p *proposal) bool {
 	q.held += w
 	q.signal()
 	return true
+}
+
+// hasRoom reports whether p may join its lane l, which is nil if it is empty. When the
+// queue is full, a namespace may still fill its even share of most, while the queue holds
+// less than twice most. A follower may always fill half of most, which is more than the
+// messages that it has under way.
+func (q *fairQueue) hasRoom(l *queueLane, p *proposal) bool {
+	w := p.weight()
+	have, lanes := 0, len(q.lanes)+1
+	if l != nil {
+		have, lanes = l.held, len(q.lanes)
+	}
+	switch {
+	case p.forwarder != "":
+		return have+w <= q.most/2
+	case q.held+w <= q.most:
+		return true
+	}
+	return have+w <= q.most/lanes && q.held+w <= 2*q.most
 }
 
 // open starts the lane of a namespace.

@@ -39,6 +39,9 @@ type Result struct {
 	Detail  string    // a sentence for people; "" if the code says enough
 	Unknown bool      // with CodeUnavailable: an earlier try of the same call may have been applied
 
+	// Outdated, with CodeUnavailable, means that the leader refused the command for its Basis.
+	Outdated bool
+
 	// Record is the record after the command, or nil. It includes the token and the
 	// attemptId: the caller of this package decides who may see them.
 	Record *Record

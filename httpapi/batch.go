@@ -34,7 +34,7 @@ const batchResponses = 12 << 20
 // fit limits the responses that e writes to what a batch may return and to what may
 // still wait to be written, and grows the buffer for them. It returns the number of
 // bytes that it has counted as waiting.
-func (a *batchAnswer) fit(e *encoder, waiting *unwritten) (taken int) {
+func (a *batchAnswer) fit(e *encoder, waiting *budget, namespace string) (taken int) {
 	size := 0
 	for i := range a.results {
 		size += outcomeSize(a.results[i].body)
@@ -42,7 +42,7 @@ func (a *batchAnswer) fit(e *encoder, waiting *unwritten) (taken int) {
 	if e.joined {
 		size = min(size, joinedResponses)
 	}
-	taken = waiting.take(min(size, batchResponses))
+	taken = waiting.take(namespace, min(size, batchResponses))
 	e.bounded, e.room = true, taken
 	e.b = slices.Grow(e.b, taken+len(a.results)<<10)
 	return taken
@@ -84,7 +84,7 @@ func (a *batchAnswer) write(e *encoder) {
 // list is refused as a whole. A malformed item gets its own 400, and the others are
 // still decided. If there is no decision, each item that was proposed gets that error.
 func (c *call) serveBatch() *reply {
-	if c.srv.unwritten.room() == 0 {
+	if c.srv.unwritten.room(c.namespace) == 0 {
 		return c.refuse(overloadedByReaders)
 	}
 	b, err := c.body(false)
@@ -159,6 +159,9 @@ func (c *call) serveBatch() *reply {
 		refused = c.asError(fault)
 	} else if len(d.Results) != len(cmds) {
 		refused = c.fault("node gave %d results to %d commands", len(d.Results), len(cmds))
+	}
+	if refused != nil && refused.Code == idem.CodeUnauthorized { // the token was revoked meanwhile
+		return c.refuse(refused)
 	}
 	for n, i := range decided {
 		switch {

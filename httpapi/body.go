@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/onced/onced/idem"
 )
@@ -23,8 +22,9 @@ type body struct {
 	members []idem.Member
 	items   []idem.Item
 
-	counted   int64 // bytes that it holds of countedIn
-	countedIn *semaphore.Weighted
+	counted    int // bytes that it holds of countedIn
+	countedIn  *budget
+	countedFor string // the namespace
 }
 
 var bodies = sync.Pool{New: func() any { return &body{data: make([]byte, 0, 1024)} }}

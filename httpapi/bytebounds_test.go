@@ -36,7 +36,7 @@ func TestABatchReadsTheResponsesThatItHasRoomFor(t *testing.T) {
 		e.post("commit", fmt.Sprintf(`{"key":%q,"token":%q,"response":%q}`, key, token, response)).ok(200)
 		ops = append(ops, fmt.Sprintf(`{"op":"reserve","key":%q}`, key))
 	}
-	e.srv.unwritten.take(maxUnwritten - 2500)
+	e.srv.unwritten.take("default", maxUnwritten-2500)
 	for i, result := range e.post("batch", `{"operations":[`+strings.Join(ops, ",")+`]}`).ok(200).at("results").([]any) {
 		r := result.(map[string]any)["body"].(map[string]any)["record"].(map[string]any)
 		if (r["response"] == response) != (i == 0) || (r["responseLeftOut"] == true) != (i > 0) || r["responseOmitted"] != nil {
@@ -53,12 +53,14 @@ func TestLargeBodiesShareOneLimit(t *testing.T) {
 	}
 	e.post("reserve", large("large-0001")).ok(201)
 	e.post("reserve", large("large-0001")+"]").problem(400, idem.CodeInvalidRequest)
-	if !e.srv.bodies.TryAcquire(maxBodies) {
+	if e.srv.bodies.take("default", maxBodies) != maxBodies {
 		t.Fatal("a body that was answered still counts")
 	}
 	e.unchanged(func() { e.post("reserve", large("large-0002")).problem(503, idem.CodeOverloaded) })
 	e.post("reserve", `{"key":"small-0001"}`).ok(201)
-	e.srv.bodies.Release(maxBodies)
+	e.namespace("other", `{}`)
+	e.do("POST", "/v1/namespaces/other/reserve", large("large-0002")).ok(201)
+	e.srv.bodies.give("default", maxBodies)
 	e.post("reserve", large("large-0002")).ok(201)
 }
 

@@ -32,6 +32,7 @@ type call struct {
 	timeout        time.Duration   // for the decision, without the wait
 	notAfter       fsm.Time        // log time after which the caller no longer waits; 0: not given
 	redact         *bool           // whether the namespace redacts responses, once looked up
+	responses      []sentResponse  // those that were put into commands
 	joined         string          // the parameter of a batch; "": its items come from one caller
 
 	lines   lines
@@ -48,11 +49,14 @@ type call struct {
 // recorded whether or not its sender is still connected (B48).
 func (c *call) context(wait time.Duration, keep bool) *deadline {
 	ctx, at := c.r.Context(), time.Now().Add(c.timeout+wait)
+	var d *deadline
 	if keep {
-		return newDeadline(context.WithoutCancel(ctx), at)
+		d = newDeadline(context.WithoutCancel(ctx), at)
+	} else {
+		d = newDeadline(ctx, at)
+		d.caller = callerOf(ctx)
 	}
-	d := newDeadline(ctx, at)
-	d.caller = callerOf(ctx)
+	d.basis = c.basis()
 	return d
 }
 
@@ -74,6 +78,9 @@ func (c *call) read(o fsm.ReadOptions, f func(m *fsm.Machine, now fsm.Moment)) (
 	if err != nil {
 		return 0, 0, c.asError(err)
 	}
+	if o.Strong { // the state may be much newer now than the one that admitted the caller
+		return index, at, c.identifyAgain()
+	}
 	return index, at, nil
 }
 
@@ -82,7 +89,7 @@ func (c *call) read(o fsm.ReadOptions, f func(m *fsm.Machine, now fsm.Moment)) (
 func (c *call) decideOne(cmd *fsm.Command) (*single, *reply) {
 	ctx := c.context(0, false)
 	defer ctx.end()
-	d, fault := c.srv.node.Propose(ctx, []*fsm.Command{cmd}, 0)
+	d, fault := c.proposeOne(ctx, cmd, 0)
 	if fault != nil {
 		return nil, c.refuse(c.asError(fault))
 	}
@@ -182,6 +189,7 @@ type deadline struct {
 	parent context.Context
 	at     time.Time
 	caller *caller // ends the context when it disconnects; nil: it does not, or that cannot be checked
+	basis  fsm.Basis
 
 	mu     sync.Mutex
 	real   context.Context // nil until it is needed
@@ -236,6 +244,9 @@ func (d *deadline) Err() error {
 // Value asks the real context once there is one. Package context then recognises its
 // own type and needs no goroutine to watch d.
 func (d *deadline) Value(key any) any {
+	if key == (fsm.BasisKey{}) {
+		return &d.basis
+	}
 	d.mu.Lock()
 	real := d.real
 	d.mu.Unlock()

@@ -199,7 +199,7 @@ func (c *call) freshness() (fsm.ReadOptions, *idem.Error) {
 		switch s {
 		case "strong":
 		case "local":
-			o.Strong = false
+			o.Strong = !c.srv.stateIsCurrent() // an old state may admit a revoked token
 		default:
 			return o, invalid("consistency must be strong or local")
 		}

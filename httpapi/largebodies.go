@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// maxBodies limits the bytes of the large request bodies that a node works on. Each
-	// is in memory several times on its way into the log. Further calls wait.
+	// maxBodies limits the bytes of the large request bodies of a namespace that a node
+	// works on. Each is in memory several times on its way into the log. Further calls wait.
 	maxBodies = 32 << 20
 	// largeBody is how much of a body must have arrived before it counts, so that callers
 	// who only announce one keep nobody waiting.
@@ -26,25 +26,23 @@ var (
 
 // admit waits until the node has room for the whole body of c.
 func (b *body) admit(c *call) error {
-	size := c.r.ContentLength
+	size := int(c.r.ContentLength)
 	if size < 0 {
 		size = MaxBodyBytes
 	}
-	if !c.srv.bodies.TryAcquire(size) {
-		ctx := c.context(0, true)
-		defer ctx.end()
-		if c.srv.bodies.Acquire(ctx, size) != nil {
-			return errNoRoomForBody
-		}
+	ctx := c.context(0, true)
+	defer ctx.end()
+	if !c.srv.bodies.acquire(ctx, c.namespace, size) {
+		return errNoRoomForBody
 	}
-	b.counted, b.countedIn = size, c.srv.bodies
+	b.counted, b.countedIn, b.countedFor = size, c.srv.bodies, c.namespace
 	return nil
 }
 
 // release stops counting b, which may be nil.
 func (b *body) release() {
 	if b != nil && b.counted > 0 {
-		b.countedIn.Release(b.counted)
+		b.countedIn.give(b.countedFor, b.counted)
 		b.counted = 0
 	}
 }

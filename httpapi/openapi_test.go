@@ -207,7 +207,7 @@ func TestOpenAPIAnswersInTrouble(t *testing.T) {
 					if on {
 						e.node.err = &idem.Error{Code: idem.CodeUnavailable}
 					}
-					e.srv.unwritten.bytes.Store(map[bool]int64{true: maxUnwritten}[on]) // otherwise a batch answers 200, with a status for each item
+					e.srv.unwritten.add("default", map[bool]int{true: maxUnwritten, false: -maxUnwritten}[on]) // otherwise a batch answers 200, with a status for each item
 				}},
 			} {
 				e.node.set(func() { trouble.set(true) })

@@ -142,6 +142,7 @@ func (it *item) takeOutcome(c *call, kind string, response jsontext.Value, omitt
 func (it *item) takeResponse(c *call, kind string, response jsontext.Value) *idem.Error {
 	present := response != nil
 	if present {
+		c.responses = append(c.responses, sentResponse{it, kind, response})
 		redact, err := c.redacts()
 		if err != nil {
 			return err
@@ -231,7 +232,7 @@ func (c *call) serveSingle(op string, decode decoder) *reply {
 	}
 	ctx := c.context(it.wait, !tokenless(op))
 	defer ctx.end()
-	d, fault := c.srv.node.Propose(ctx, []*fsm.Command{it.cmd}, it.wait)
+	d, fault := c.proposeOne(ctx, it.cmd, it.wait)
 	if fault != nil {
 		if it.wait > 0 && errors.Is(ctx.Err(), context.Canceled) {
 			c.parked = it.wait // at most: the caller has disconnected, and no decision says how long it waited

@@ -98,7 +98,7 @@ func (c *call) serveRecords() *reply {
 		// The bytes are counted before the page is encoded. Otherwise many concurrent
 		// callers that read slowly could fill the memory first. If there is no room, a
 		// page has one record.
-		room := c.srv.unwritten.take(pageBytes)
+		room := c.srv.unwritten.take(c.namespace, pageBytes)
 		for i, r := range records {
 			page.records = append(page.records, machineView(v, r, now, false))
 			if waits += len(r.Response) + viewBytes; waits >= room && i < len(records)-1 {
@@ -107,7 +107,7 @@ func (c *call) serveRecords() *reply {
 			}
 		}
 		waits = min(waits, room)
-		c.srv.unwritten.give(room - waits)
+		c.srv.unwritten.give(c.namespace, room-waits)
 	})
 	if err != nil {
 		return c.refuse(err)
@@ -128,12 +128,11 @@ func (c *call) list(o fsm.ReadOptions, f func(v *fsm.View, now fsm.Moment)) (uin
 	}
 	ctx := c.context(0, false)
 	defer ctx.end()
-	select {
-	case c.srv.listing <- struct{}{}:
-	case <-ctx.Done():
+	release := c.srv.listers.take(ctx, c.namespace, c.srv.listing)
+	if release == nil {
 		return 0, 0, &idem.Error{Code: idem.CodeOverloaded, Detail: "this node is busy with other listings: retry later"}
 	}
-	defer func() { <-c.srv.listing }()
+	defer release()
 	v := c.srv.node.View()
 	defer v.Release()
 	last := v.Moment()

@@ -152,7 +152,7 @@ func (c *call) send(rep *reply) {
 	e := encoderPool.Get().(*encoder)
 	waits := rep.waits // bytes of this answer that are counted as unwritten
 	defer func() {
-		c.srv.unwritten.give(waits)
+		c.srv.unwritten.give(c.namespace, waits)
 		if cap(e.b) <= largestRoom {
 			*e = encoder{b: e.b[:0]}
 			encoderPool.Put(e)
@@ -160,13 +160,14 @@ func (c *call) send(rep *reply) {
 	}()
 	if b, ok := rep.body.(*batchAnswer); ok {
 		e.joined = c.joined != ""
-		waits = b.fit(e, &c.srv.unwritten)
+		waits = b.fit(e, c.srv.unwritten, c.namespace)
 		c.readResponses(rep, b, waits)
 	}
 	rep, contentType := c.encode(e, rep)
 	if more := len(e.b) - waits; len(e.b) >= largeAnswer {
 		waits += more
-		if c.srv.unwritten.bytes.Add(int64(more)) > maxUnwritten && rep.repeatable(c.r) {
+		withinShare := c.srv.unwritten.add(c.namespace, more)
+		if !withinShare && rep.repeatable(c.r) {
 			*e = encoder{b: e.b[:0]}
 			rep, contentType = c.encode(e, c.refuse(overloadedByReaders))
 		}

@@ -99,15 +99,15 @@ func TestCallersThatDoNotRead(t *testing.T) {
 	t.Parallel()
 	e := newEdge(t)
 	body := e.duplicates()
-	for i := 0; e.srv.unwritten.room() > 0; i++ {
+	for i := 0; e.srv.unwritten.room("large") > 0; i++ {
 		if i == 40 {
 			t.Fatal("40 callers that do not read, and nobody counts")
 		}
-		before := e.srv.unwritten.bytes.Load()
+		before := e.srv.unwritten.used()
 		e.ask("", fmt.Sprintf(body, 100+i))
-		waitFor(t, func() bool { return e.srv.unwritten.bytes.Load() != before })
+		waitFor(t, func() bool { return e.srv.unwritten.used() != before })
 	}
-	if n := e.srv.unwritten.bytes.Load(); n > maxUnwritten+4<<20 {
+	if n := e.srv.unwritten.used(); n > maxUnwritten+4<<20 {
 		t.Errorf("%d bytes wait", n)
 	}
 	e.do("POST", "/v1/namespaces/large/batch", `{"operations":[{"op":"reserve","key":"large-key-0900"}]}`).problem(503, idem.CodeOverloaded).says("slow clients")
@@ -115,6 +115,7 @@ func TestCallersThatDoNotRead(t *testing.T) {
 	e.do("GET", "/v1/namespaces/large/records/large-key-0001", "").problem(503, idem.CodeOverloaded).says("slow clients")
 	e.do("GET", "/v1/namespaces/large/records/large-key-0900", "").problem(404, idem.CodeNotFound)
 	e.do("POST", "/v1/namespaces/large/reserve", `{"key":"large-key-0900"}`).ok(201)
+	e.post("batch", `{"operations":[{"op":"reserve","key":"other-key-0001"}]}`).ok(200) // in another namespace
 }
 
 // A caller that does not read a large answer is disconnected, and its bytes no longer
@@ -130,7 +131,7 @@ func TestCallersThatDoNotReadAreCutOff(t *testing.T) {
 		if _, err := c.Read(make([]byte, 1)); err != nil && !errors.Is(err, io.EOF) {
 			t.Fatal(err)
 		}
-		waitFor(t, func() bool { return e.srv.unwritten.bytes.Load() == 0 })
+		waitFor(t, func() bool { return e.srv.unwritten.used() == 0 })
 		if n, err := io.Copy(io.Discard, c); err == nil && n > 12<<20 {
 			t.Errorf("%s: %d bytes came all the same", name, n)
 		}
@@ -148,13 +149,13 @@ func TestPagesTakeTheirRoomFirst(t *testing.T) {
 	}
 	const all = maxUnwritten - viewBytes
 	for taken, want := range map[int]int{all: 1, all - viewBytes: 2, all - 2*viewBytes: 3, 0: 3} {
-		got := e.srv.unwritten.take(taken)
+		got := e.srv.unwritten.take("default", taken)
 		page := e.do("GET", "/v1/namespaces/default/records", "").ok(200)
 		if n := strings.Count(page.raw, `"key":`); n != want || strings.Contains(page.raw, "nextCursor") != (want < 3) {
 			t.Errorf("%d bytes wait: %d records, not %d: %s", taken, n, want, page.raw)
 		}
-		e.srv.unwritten.give(got)
-		waitFor(t, func() bool { return e.srv.unwritten.bytes.Load() == 0 })
+		e.srv.unwritten.give("default", got)
+		waitFor(t, func() bool { return e.srv.unwritten.used() == 0 })
 	}
 }
 

@@ -16,7 +16,6 @@ import (
 
 	"github.com/gorilla/mux"
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
@@ -119,9 +118,10 @@ type Server struct {
 
 	backupTime time.Duration // for a caller to read a backup
 
-	bodies    *semaphore.Weighted // bytes of large request bodies
-	unwritten unwritten
-	partTime  time.Duration // for a caller to read a part of a large answer
+	listers   namespaceTurns // who waits for listing
+	bodies    *budget        // bytes of large request bodies
+	unwritten *budget        // bytes of large answers that their readers have not taken yet
+	partTime  time.Duration  // for a caller to read a part of a large answer
 }
 
 // New returns the handler of the API. It starts no goroutines and registers its
@@ -131,7 +131,8 @@ func New(o Options) *Server {
 		node: o.Node, lineage: o.Lineage, log: o.Logger, timeout: o.RequestTimeout,
 		newID: o.NewID, version: o.Version, now: o.Now,
 		openAPI: sync.OnceValues(openAPIDocument), bodyTime: bodyTimeout,
-		listing: make(chan struct{}, 1), partTime: partTimeout, bodies: semaphore.NewWeighted(maxBodies),
+		listing: make(chan struct{}, 1), partTime: partTimeout,
+		bodies: newBudget(maxBodies), unwritten: newBudget(maxUnwritten),
 		backup: make(chan struct{}, 1), backupTime: BackupTime,
 		readers: readers{each: map[string]int{}, end: make(chan struct{}), turn: make(chan struct{}, 1)},
 	}

@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"net/http"
-	"sync/atomic"
 	"time"
 
 	"github.com/onced/onced/idem"
@@ -10,8 +9,8 @@ import (
 
 // Limits on what a node keeps in memory for callers that read slowly.
 const (
-	// maxUnwritten limits the bytes of large answers that wait to be written, over all
-	// connections. Beyond it further large answers are refused. Slow readers are
+	// maxUnwritten limits the bytes of large answers that wait to be written, for one
+	// namespace. Beyond it further large answers are refused. Slow readers are
 	// disconnected.
 	maxUnwritten = 32 << 20
 	// largeAnswer is the size from which an answer counts. The kernel takes a smaller
@@ -21,31 +20,6 @@ const (
 	partSize    = 1 << 20
 	partTimeout = 10 * time.Second
 )
-
-// unwritten counts the bytes of large answers that their readers have not taken yet.
-type unwritten struct{ bytes atomic.Int64 }
-
-// room returns how many more bytes may wait.
-func (u *unwritten) room() int { return int(max(0, maxUnwritten-u.bytes.Load())) }
-
-// take reserves up to want bytes for an answer that is still to be encoded, and returns
-// how many it got.
-func (u *unwritten) take(want int) (got int) {
-	for {
-		now := u.bytes.Load()
-		got = int(max(0, min(int64(want), maxUnwritten-now)))
-		if u.bytes.CompareAndSwap(now, now+int64(got)) {
-			return got
-		}
-	}
-}
-
-// give releases n bytes.
-func (u *unwritten) give(n int) {
-	if n != 0 {
-		u.bytes.Add(-int64(n))
-	}
-}
 
 // overloadedByReaders refuses a large answer while too many are unwritten.
 var overloadedByReaders = &idem.Error{

@@ -130,7 +130,7 @@ func (x Refusal_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Refusal_Reason.Descriptor instead.
 func (Refusal_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{12, 0}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{13, 0}
 }
 
 type Member struct {
@@ -672,7 +672,8 @@ type Propose struct {
 	Fence    bool                   `protobuf:"varint,3,opt,name=fence,proto3" json:"fence,omitempty"`                       // strong reads wait for it, so it needs a log entry
 	// The leader's run that the sender heard last. If the leader is in another run by
 	// now, it was paused, and the callers may have left.
-	Run           uint64 `protobuf:"varint,4,opt,name=run,proto3" json:"run,omitempty"`
+	Run           uint64   `protobuf:"varint,4,opt,name=run,proto3" json:"run,omitempty"`
+	Bases         []*Basis `protobuf:"bytes,10,rep,name=bases,proto3" json:"bases,omitempty"` // of the commands, in order; releases up to 0.2.0 send none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -735,6 +736,82 @@ func (x *Propose) GetRun() uint64 {
 	return 0
 }
 
+func (x *Propose) GetBases() []*Basis {
+	if x != nil {
+		return x.Bases
+	}
+	return nil
+}
+
+// Basis is an fsm.Basis: what the sender relied on, from its own state.
+type Basis struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Commands          uint32                 `protobuf:"varint,1,opt,name=commands,proto3" json:"commands,omitempty"` // how many commands it covers
+	Credential        string                 `protobuf:"bytes,2,opt,name=credential,proto3" json:"credential,omitempty"`
+	CredentialVersion uint64                 `protobuf:"varint,3,opt,name=credential_version,json=credentialVersion,proto3" json:"credential_version,omitempty"`
+	Redaction         uint32                 `protobuf:"varint,4,opt,name=redaction,proto3" json:"redaction,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *Basis) Reset() {
+	*x = Basis{}
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Basis) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Basis) ProtoMessage() {}
+
+func (x *Basis) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Basis.ProtoReflect.Descriptor instead.
+func (*Basis) Descriptor() ([]byte, []int) {
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Basis) GetCommands() uint32 {
+	if x != nil {
+		return x.Commands
+	}
+	return 0
+}
+
+func (x *Basis) GetCredential() string {
+	if x != nil {
+		return x.Credential
+	}
+	return ""
+}
+
+func (x *Basis) GetCredentialVersion() uint64 {
+	if x != nil {
+		return x.CredentialVersion
+	}
+	return 0
+}
+
+func (x *Basis) GetRedaction() uint32 {
+	if x != nil {
+		return x.Redaction
+	}
+	return 0
+}
+
 // Fence asks the leader for the index that a linearizable read must wait for.
 type Fence struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -745,7 +822,7 @@ type Fence struct {
 
 func (x *Fence) Reset() {
 	*x = Fence{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[5]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -757,7 +834,7 @@ func (x *Fence) String() string {
 func (*Fence) ProtoMessage() {}
 
 func (x *Fence) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[5]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -770,7 +847,7 @@ func (x *Fence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fence.ProtoReflect.Descriptor instead.
 func (*Fence) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{5}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Fence) GetBudgetUs() int64 {
@@ -788,7 +865,7 @@ type Ping struct {
 
 func (x *Ping) Reset() {
 	*x = Ping{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[6]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -800,7 +877,7 @@ func (x *Ping) String() string {
 func (*Ping) ProtoMessage() {}
 
 func (x *Ping) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[6]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -813,7 +890,7 @@ func (x *Ping) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ping.ProtoReflect.Descriptor instead.
 func (*Ping) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{6}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{7}
 }
 
 // Join asks any node to admit the caller.
@@ -827,7 +904,7 @@ type Join struct {
 
 func (x *Join) Reset() {
 	*x = Join{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[7]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -839,7 +916,7 @@ func (x *Join) String() string {
 func (*Join) ProtoMessage() {}
 
 func (x *Join) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[7]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -852,7 +929,7 @@ func (x *Join) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Join.ProtoReflect.Descriptor instead.
 func (*Join) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{7}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Join) GetNode() *fsmpb.Node {
@@ -883,7 +960,7 @@ type Joined struct {
 
 func (x *Joined) Reset() {
 	*x = Joined{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[8]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -895,7 +972,7 @@ func (x *Joined) String() string {
 func (*Joined) ProtoMessage() {}
 
 func (x *Joined) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[8]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -908,7 +985,7 @@ func (x *Joined) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Joined.ProtoReflect.Descriptor instead.
 func (*Joined) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{8}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Joined) GetRefused() string {
@@ -950,13 +1027,14 @@ func (x *Joined) GetLevel() uint32 {
 type Lead struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	To            string                 `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"`
+	Basis         *Basis                 `protobuf:"bytes,10,opt,name=basis,proto3" json:"basis,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Lead) Reset() {
 	*x = Lead{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[9]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -968,7 +1046,7 @@ func (x *Lead) String() string {
 func (*Lead) ProtoMessage() {}
 
 func (x *Lead) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[9]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -981,7 +1059,7 @@ func (x *Lead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lead.ProtoReflect.Descriptor instead.
 func (*Lead) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{9}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Lead) GetTo() string {
@@ -989,6 +1067,13 @@ func (x *Lead) GetTo() string {
 		return x.To
 	}
 	return ""
+}
+
+func (x *Lead) GetBasis() *Basis {
+	if x != nil {
+		return x.Basis
+	}
+	return nil
 }
 
 type Response struct {
@@ -1008,7 +1093,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[10]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1020,7 +1105,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[10]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1033,7 +1118,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{10}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Response) GetId() uint64 {
@@ -1138,13 +1223,14 @@ type Decision struct {
 	// caller takes it from its own state machine, once that has applied index.
 	Stripped      []uint32 `protobuf:"varint,4,rep,packed,name=stripped,proto3" json:"stripped,omitempty"`
 	LeaseTimeUs   int64    `protobuf:"varint,5,opt,name=lease_time_us,json=leaseTimeUs,proto3" json:"lease_time_us,omitempty"`
+	Outdated      []uint32 `protobuf:"varint,10,rep,packed,name=outdated,proto3" json:"outdated,omitempty"` // results that refuse a command for its basis
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Decision) Reset() {
 	*x = Decision{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[11]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1156,7 +1242,7 @@ func (x *Decision) String() string {
 func (*Decision) ProtoMessage() {}
 
 func (x *Decision) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[11]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1169,7 +1255,7 @@ func (x *Decision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Decision.ProtoReflect.Descriptor instead.
 func (*Decision) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{11}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Decision) GetIndex() uint64 {
@@ -1207,6 +1293,13 @@ func (x *Decision) GetLeaseTimeUs() int64 {
 	return 0
 }
 
+func (x *Decision) GetOutdated() []uint32 {
+	if x != nil {
+		return x.Outdated
+	}
+	return nil
+}
+
 type Refusal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Reason        Refusal_Reason         `protobuf:"varint,1,opt,name=reason,proto3,enum=onced.peer.v1.Refusal_Reason" json:"reason,omitempty"`
@@ -1218,7 +1311,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[12]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1230,7 +1323,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[12]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1243,7 +1336,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{12}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Refusal) GetReason() Refusal_Reason {
@@ -1276,7 +1369,7 @@ type Unknown struct {
 
 func (x *Unknown) Reset() {
 	*x = Unknown{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[13]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1288,7 +1381,7 @@ func (x *Unknown) String() string {
 func (*Unknown) ProtoMessage() {}
 
 func (x *Unknown) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[13]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1301,7 +1394,7 @@ func (x *Unknown) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unknown.ProtoReflect.Descriptor instead.
 func (*Unknown) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{13}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Unknown) GetDetail() string {
@@ -1337,7 +1430,7 @@ type Pong struct {
 
 func (x *Pong) Reset() {
 	*x = Pong{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[14]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1349,7 +1442,7 @@ func (x *Pong) String() string {
 func (*Pong) ProtoMessage() {}
 
 func (x *Pong) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[14]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1362,7 +1455,7 @@ func (x *Pong) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pong.ProtoReflect.Descriptor instead.
 func (*Pong) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{14}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Pong) GetNodeId() string {
@@ -1490,7 +1583,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[15]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1502,7 +1595,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[15]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1515,7 +1608,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{15}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Warning) GetKind() string {
@@ -1601,12 +1694,21 @@ const file_cluster_peerpb_peer_proto_rawDesc = "" +
 	"\x04ping\x18\x04 \x01(\v2\x13.onced.peer.v1.PingH\x00R\x04ping\x12)\n" +
 	"\x04join\x18\x05 \x01(\v2\x13.onced.peer.v1.JoinH\x00R\x04join\x12)\n" +
 	"\x04lead\x18\x06 \x01(\v2\x13.onced.peer.v1.LeadH\x00R\x04leadB\x06\n" +
-	"\x04body\"\x81\x01\n" +
+	"\x04body\"\xad\x01\n" +
 	"\aPropose\x121\n" +
 	"\bcommands\x18\x01 \x03(\v2\x15.onced.fsm.v1.CommandR\bcommands\x12\x1b\n" +
 	"\tbudget_us\x18\x02 \x01(\x03R\bbudgetUs\x12\x14\n" +
 	"\x05fence\x18\x03 \x01(\bR\x05fence\x12\x10\n" +
-	"\x03run\x18\x04 \x01(\x04R\x03run\"$\n" +
+	"\x03run\x18\x04 \x01(\x04R\x03run\x12*\n" +
+	"\x05bases\x18\n" +
+	" \x03(\v2\x14.onced.peer.v1.BasisR\x05bases\"\x90\x01\n" +
+	"\x05Basis\x12\x1a\n" +
+	"\bcommands\x18\x01 \x01(\rR\bcommands\x12\x1e\n" +
+	"\n" +
+	"credential\x18\x02 \x01(\tR\n" +
+	"credential\x12-\n" +
+	"\x12credential_version\x18\x03 \x01(\x04R\x11credentialVersion\x12\x1c\n" +
+	"\tredaction\x18\x04 \x01(\rR\tredaction\"$\n" +
 	"\x05Fence\x12\x1b\n" +
 	"\tbudget_us\x18\x01 \x01(\x03R\bbudgetUs\"\x06\n" +
 	"\x04Ping\"D\n" +
@@ -1619,9 +1721,11 @@ const file_cluster_peerpb_peer_proto_rawDesc = "" +
 	"cluster_id\x18\x02 \x01(\tR\tclusterId\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12/\n" +
 	"\amembers\x18\x04 \x03(\v2\x15.onced.peer.v1.MemberR\amembers\x12\x14\n" +
-	"\x05level\x18\x05 \x01(\rR\x05level\"\x16\n" +
+	"\x05level\x18\x05 \x01(\rR\x05level\"B\n" +
 	"\x04Lead\x12\x0e\n" +
-	"\x02to\x18\x01 \x01(\tR\x02to\"\x9d\x02\n" +
+	"\x02to\x18\x01 \x01(\tR\x02to\x12*\n" +
+	"\x05basis\x18\n" +
+	" \x01(\v2\x14.onced.peer.v1.BasisR\x05basis\"\x9d\x02\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x125\n" +
 	"\bdecision\x18\x02 \x01(\v2\x17.onced.peer.v1.DecisionH\x00R\bdecision\x122\n" +
@@ -1629,13 +1733,15 @@ const file_cluster_peerpb_peer_proto_rawDesc = "" +
 	"\aunknown\x18\x04 \x01(\v2\x16.onced.peer.v1.UnknownH\x00R\aunknown\x12)\n" +
 	"\x04pong\x18\x05 \x01(\v2\x13.onced.peer.v1.PongH\x00R\x04pong\x12/\n" +
 	"\x06joined\x18\x06 \x01(\v2\x15.onced.peer.v1.JoinedH\x00R\x06joinedB\x06\n" +
-	"\x04body\"\xa9\x01\n" +
+	"\x04body\"\xc5\x01\n" +
 	"\bDecision\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x17\n" +
 	"\atime_us\x18\x02 \x01(\x03R\x06timeUs\x12.\n" +
 	"\aresults\x18\x03 \x03(\v2\x14.onced.fsm.v1.ResultR\aresults\x12\x1a\n" +
 	"\bstripped\x18\x04 \x03(\rR\bstripped\x12\"\n" +
-	"\rlease_time_us\x18\x05 \x01(\x03R\vleaseTimeUs\"\xd9\x01\n" +
+	"\rlease_time_us\x18\x05 \x01(\x03R\vleaseTimeUs\x12\x1a\n" +
+	"\boutdated\x18\n" +
+	" \x03(\rR\boutdated\"\xd9\x01\n" +
 	"\aRefusal\x125\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x1d.onced.peer.v1.Refusal.ReasonR\x06reason\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x10\n" +
@@ -1696,7 +1802,7 @@ func file_cluster_peerpb_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_peerpb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_cluster_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_cluster_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_cluster_peerpb_peer_proto_goTypes = []any{
 	(Room)(0),             // 0: onced.peer.v1.Room
 	(Refusal_Reason)(0),   // 1: onced.peer.v1.Refusal.Reason
@@ -1705,46 +1811,49 @@ var file_cluster_peerpb_peer_proto_goTypes = []any{
 	(*HelloReply)(nil),    // 4: onced.peer.v1.HelloReply
 	(*Request)(nil),       // 5: onced.peer.v1.Request
 	(*Propose)(nil),       // 6: onced.peer.v1.Propose
-	(*Fence)(nil),         // 7: onced.peer.v1.Fence
-	(*Ping)(nil),          // 8: onced.peer.v1.Ping
-	(*Join)(nil),          // 9: onced.peer.v1.Join
-	(*Joined)(nil),        // 10: onced.peer.v1.Joined
-	(*Lead)(nil),          // 11: onced.peer.v1.Lead
-	(*Response)(nil),      // 12: onced.peer.v1.Response
-	(*Decision)(nil),      // 13: onced.peer.v1.Decision
-	(*Refusal)(nil),       // 14: onced.peer.v1.Refusal
-	(*Unknown)(nil),       // 15: onced.peer.v1.Unknown
-	(*Pong)(nil),          // 16: onced.peer.v1.Pong
-	(*Warning)(nil),       // 17: onced.peer.v1.Warning
-	(*fsmpb.Command)(nil), // 18: onced.fsm.v1.Command
-	(*fsmpb.Node)(nil),    // 19: onced.fsm.v1.Node
-	(*fsmpb.Result)(nil),  // 20: onced.fsm.v1.Result
+	(*Basis)(nil),         // 7: onced.peer.v1.Basis
+	(*Fence)(nil),         // 8: onced.peer.v1.Fence
+	(*Ping)(nil),          // 9: onced.peer.v1.Ping
+	(*Join)(nil),          // 10: onced.peer.v1.Join
+	(*Joined)(nil),        // 11: onced.peer.v1.Joined
+	(*Lead)(nil),          // 12: onced.peer.v1.Lead
+	(*Response)(nil),      // 13: onced.peer.v1.Response
+	(*Decision)(nil),      // 14: onced.peer.v1.Decision
+	(*Refusal)(nil),       // 15: onced.peer.v1.Refusal
+	(*Unknown)(nil),       // 16: onced.peer.v1.Unknown
+	(*Pong)(nil),          // 17: onced.peer.v1.Pong
+	(*Warning)(nil),       // 18: onced.peer.v1.Warning
+	(*fsmpb.Command)(nil), // 19: onced.fsm.v1.Command
+	(*fsmpb.Node)(nil),    // 20: onced.fsm.v1.Node
+	(*fsmpb.Result)(nil),  // 21: onced.fsm.v1.Result
 }
 var file_cluster_peerpb_peer_proto_depIdxs = []int32{
 	2,  // 0: onced.peer.v1.Hello.members:type_name -> onced.peer.v1.Member
 	2,  // 1: onced.peer.v1.HelloReply.members:type_name -> onced.peer.v1.Member
 	6,  // 2: onced.peer.v1.Request.propose:type_name -> onced.peer.v1.Propose
-	7,  // 3: onced.peer.v1.Request.fence:type_name -> onced.peer.v1.Fence
-	8,  // 4: onced.peer.v1.Request.ping:type_name -> onced.peer.v1.Ping
-	9,  // 5: onced.peer.v1.Request.join:type_name -> onced.peer.v1.Join
-	11, // 6: onced.peer.v1.Request.lead:type_name -> onced.peer.v1.Lead
-	18, // 7: onced.peer.v1.Propose.commands:type_name -> onced.fsm.v1.Command
-	19, // 8: onced.peer.v1.Join.node:type_name -> onced.fsm.v1.Node
-	2,  // 9: onced.peer.v1.Joined.members:type_name -> onced.peer.v1.Member
-	13, // 10: onced.peer.v1.Response.decision:type_name -> onced.peer.v1.Decision
-	14, // 11: onced.peer.v1.Response.refusal:type_name -> onced.peer.v1.Refusal
-	15, // 12: onced.peer.v1.Response.unknown:type_name -> onced.peer.v1.Unknown
-	16, // 13: onced.peer.v1.Response.pong:type_name -> onced.peer.v1.Pong
-	10, // 14: onced.peer.v1.Response.joined:type_name -> onced.peer.v1.Joined
-	20, // 15: onced.peer.v1.Decision.results:type_name -> onced.fsm.v1.Result
-	1,  // 16: onced.peer.v1.Refusal.reason:type_name -> onced.peer.v1.Refusal.Reason
-	0,  // 17: onced.peer.v1.Pong.room:type_name -> onced.peer.v1.Room
-	17, // 18: onced.peer.v1.Pong.warnings:type_name -> onced.peer.v1.Warning
-	19, // [19:19] is the sub-list for method output_type
-	19, // [19:19] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	8,  // 3: onced.peer.v1.Request.fence:type_name -> onced.peer.v1.Fence
+	9,  // 4: onced.peer.v1.Request.ping:type_name -> onced.peer.v1.Ping
+	10, // 5: onced.peer.v1.Request.join:type_name -> onced.peer.v1.Join
+	12, // 6: onced.peer.v1.Request.lead:type_name -> onced.peer.v1.Lead
+	19, // 7: onced.peer.v1.Propose.commands:type_name -> onced.fsm.v1.Command
+	7,  // 8: onced.peer.v1.Propose.bases:type_name -> onced.peer.v1.Basis
+	20, // 9: onced.peer.v1.Join.node:type_name -> onced.fsm.v1.Node
+	2,  // 10: onced.peer.v1.Joined.members:type_name -> onced.peer.v1.Member
+	7,  // 11: onced.peer.v1.Lead.basis:type_name -> onced.peer.v1.Basis
+	14, // 12: onced.peer.v1.Response.decision:type_name -> onced.peer.v1.Decision
+	15, // 13: onced.peer.v1.Response.refusal:type_name -> onced.peer.v1.Refusal
+	16, // 14: onced.peer.v1.Response.unknown:type_name -> onced.peer.v1.Unknown
+	17, // 15: onced.peer.v1.Response.pong:type_name -> onced.peer.v1.Pong
+	11, // 16: onced.peer.v1.Response.joined:type_name -> onced.peer.v1.Joined
+	21, // 17: onced.peer.v1.Decision.results:type_name -> onced.fsm.v1.Result
+	1,  // 18: onced.peer.v1.Refusal.reason:type_name -> onced.peer.v1.Refusal.Reason
+	0,  // 19: onced.peer.v1.Pong.room:type_name -> onced.peer.v1.Room
+	18, // 20: onced.peer.v1.Pong.warnings:type_name -> onced.peer.v1.Warning
+	21, // [21:21] is the sub-list for method output_type
+	21, // [21:21] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_cluster_peerpb_peer_proto_init() }
@@ -1759,7 +1868,7 @@ func file_cluster_peerpb_peer_proto_init() {
 		(*Request_Join)(nil),
 		(*Request_Lead)(nil),
 	}
-	file_cluster_peerpb_peer_proto_msgTypes[10].OneofWrappers = []any{
+	file_cluster_peerpb_peer_proto_msgTypes[11].OneofWrappers = []any{
 		(*Response_Decision)(nil),
 		(*Response_Refusal)(nil),
 		(*Response_Unknown)(nil),
@@ -1772,7 +1881,7 @@ func file_cluster_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_peerpb_peer_proto_rawDesc), len(file_cluster_peerpb_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   16,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
