@@ -37,17 +37,6 @@ trap 'rm -rf "$work"' EXIT
 root=false
 [ "$(id -u)" -eq 0 ] && root=true
 
-need() { # PROGRAM PACKAGE: installs the package if the program is missing and this is root
-	command -v "$1" >/dev/null && return
-	if $root && command -v apt-get >/dev/null; then
-		apt-get update -qq && apt-get install -y -qq "$2" >/dev/null
-	fi
-	command -v "$1" >/dev/null || {
-		echo "chaos: $1 is needed (package $2)" >&2
-		exit 1
-	}
-}
-
 # Only a special build can change its wall clock.
 go build -tags chaos -o "$work/" ./cmd/onced ./cmd/onced-chaos
 # Go leaves the commit out of a program in a linked worktree, and with -buildvcs=false.
@@ -92,12 +81,7 @@ whole_path() { # LENGTH
 }
 
 need_root_tools() {
-	need ip iproute2
-	need nft nftables
-	need nsenter util-linux
-	need mkfs.ext4 e2fsprogs
-	need xfs_io xfsprogs
-	need strace strace
+	scripts/packages.sh install ip=iproute2 nft=nftables nsenter=util-linux mkfs.ext4=e2fsprogs xfs_io=xfsprogs strace=strace
 }
 
 as_root() { # LENGTH of each run, and the smallest numbers of FAULTS and POWER CUTS

@@ -22,13 +22,7 @@ test | serve | pictures) ;;
 	;;
 esac
 
-if ! command -v chromium >/dev/null; then
-	if [ "$(id -u)" -ne 0 ] || ! command -v apt-get >/dev/null; then
-		echo "console.sh: there is no chromium. On Debian: apt-get install chromium" >&2
-		exit 1
-	fi
-	apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq chromium >/dev/null
-fi
+"$(dirname "${BASH_SOURCE[0]}")/packages.sh" install chromium=chromium
 
 module=$(cd "$(dirname "${BASH_SOURCE[0]}")/../test/system/console" && pwd)
 case ${1:-test} in

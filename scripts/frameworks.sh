@@ -61,19 +61,10 @@ node_packages() {
 	npm ci --ignore-scripts --no-audit --no-fund --no-update-notifier --loglevel=error
 }
 
-# Unpacking takes seconds and, unlike installing, starts no servers.
-debian_packages() {
-	local missing
-	[ "$EUID" -ne 0 ] || apt-get update -qq || true # the lists that are there may do
-	missing=$(apt-get install -s --no-install-recommends "$package" | sed -n 's/^Inst \([^ ]*\).*/\1/p')
-	xargs -r apt-get download -qq -o APT::Sandbox::User=root <<<"$missing"
-	find . -maxdepth 1 -name '*.deb' -exec dpkg-deb -x {} . \; -delete
-}
-
 PATH=$PATH:/usr/sbin
 for package in ${DEBIAN:-}; do
 	! command -v "$package" >/dev/null || continue
-	cached debian_packages "$package"
+	dir=$("$root/scripts/packages.sh" unpack "$package")
 	PATH=$PATH:$dir/usr/bin:$dir/usr/sbin
 	export LD_LIBRARY_PATH=${LD_LIBRARY_PATH:+$LD_LIBRARY_PATH:}$dir/usr/lib/$HOSTTYPE-linux-gnu:$dir/lib/$HOSTTYPE-linux-gnu
 done

@@ -10,11 +10,7 @@
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 
-has_tools() { command -v javac >/dev/null && command -v mvn >/dev/null; }
-if ! has_tools && [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null; then
-	apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq default-jdk-headless maven >/dev/null
-fi
-has_tools || { echo "java.sh: a JDK (17 or newer) and Maven are needed" >&2 && exit 1; }
+"$root/scripts/packages.sh" install javac=default-jdk-headless mvn=maven
 export MAVEN_OPTS=${MAVEN_OPTS:--XX:TieredStopAtLevel=1 -XX:+UseSerialGC}
 
 maven() { "$root/scripts/postgres.sh" mvn -B --no-transfer-progress -f "$root/clients/java" "$@"; }

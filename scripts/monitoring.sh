@@ -9,20 +9,8 @@ began=$SECONDS
 
 GOTOOLCHAIN=$(sed -n 's/^toolchain //p' go.mod)
 export GOTOOLCHAIN
-tree=$PWD/bin/test/prometheus
-export PATH=$PATH:$tree/usr/bin
-
-# The package is unpacked next to the other things that tests build. Installing it would
-# start a service and need a dozen more packages.
 if ! command -v prometheus >/dev/null || ! command -v promtool >/dev/null; then
-	command -v apt-get >/dev/null || {
-		echo "monitoring.sh: prometheus and promtool are needed: https://prometheus.io/download" >&2
-		exit 1
-	}
-	if [ "$(id -u)" -eq 0 ]; then apt-get update -qq; fi
-	rm -rf "$tree"
-	mkdir -p "$tree"
-	(cd "$tree" && apt-get download -qq -o APT::Sandbox::User=root prometheus && dpkg-deb -x prometheus_*.deb . && rm prometheus_*.deb)
+	PATH=$PATH:$(scripts/packages.sh unpack prometheus)/usr/bin
 fi
 
 promtool check rules deploy/monitoring/alerts.yaml

@@ -7,10 +7,7 @@ set -eu
 [ -z "${ONCED_TEST_POSTGRES:-}" ] || [ "$1" = --programs ] || exec "$@"
 
 find_initdb() { command -v initdb || find /usr/lib/postgresql -name initdb 2>/dev/null | sort -V | tail -n 1; }
-if [ -z "$(find_initdb)" ] && [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null; then
-	apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq postgresql >/dev/null
-fi
-[ -n "$(find_initdb)" ] || { echo "postgres.sh: initdb is missing: install PostgreSQL's server" >&2 && exit 1; }
+[ -n "$(find_initdb)" ] || "$(dirname "${BASH_SOURCE[0]}")/packages.sh" install initdb=postgresql
 programs=$(dirname "$(find_initdb)")
 if [ "$1" = --programs ]; then echo "$programs" && exit; fi
 
