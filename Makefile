@@ -1,4 +1,4 @@
-# What people type. Nothing here needs more than Go, but for smoke and fuzz (bash),
+# What people type. Nothing here needs more than Go, but for fuzz (bash),
 # mutants and release (bash and git) and generate (protoc 3.21 or newer).
 
 GO ?= go
@@ -16,7 +16,7 @@ BENCH ?= .
 BENCHTIME ?= 0.3s
 COUNT ?= 6
 BENCHED := ./idem ./fsm ./httpapi ./cluster
-BASELINE := scripts/bench-baseline.txt
+BASELINE := bin/bench-baseline.txt
 
 .PHONY: build release test race lint smoke mutants fuzz bench bench-compare bench-baseline generate reference ci
 
@@ -38,7 +38,7 @@ lint:
 	$(GO) tool staticcheck ./...
 
 smoke: ## three processes, the leader killed under load, a rolling restart
-	$(GO) run ./test/smoke
+	$(GO) test ./test/e2e -count=1 -v -run '^(TestKillLeader|TestRollingRestart)$$'
 
 mutants: ## each safeguard taken out, and the test that notices
 	scripts/mutants.sh
@@ -55,9 +55,10 @@ bin/bench.txt:
 
 bench-compare: ## the last bench beside the baseline, where benchstat sees a difference
 	@test -s bin/bench.txt || { echo "nothing to compare yet, run: make bench"; exit 1; }
+	@test -s $(BASELINE) || { echo "no baseline yet: before your change, run make bench-baseline"; exit 1; }
 	$(GO) tool benchstat -ignore cpu $(BASELINE) bin/bench.txt
 
-bench-baseline: bench ## a new baseline, to be committed with the change that moved it
+bench-baseline: bench ## the same, kept as the baseline of this machine
 	cp bin/bench.txt $(BASELINE)
 
 generate: ## fsm/fsmpb and cluster/peerpb from their .proto files, then the reference

@@ -140,7 +140,7 @@ vectors asyncio python clients/python/tests/vectors.py async
 vectors typescript node clients/typescript/test/vectors.js
 finished
 
-serve dev "$tmp/onced" dev -o json
+serve dev "$tmp/onced" dev --raft-multiplier 5 -o json
 ONCED_ENDPOINTS=$(echo "$said" | grep -oE 'http://[0-9.:]+' | paste -sd ,)
 export ONCED_ENDPOINTS
 # Alone, because their bursts would delay the tests that have short leases.

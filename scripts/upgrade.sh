@@ -1,17 +1,10 @@
 #!/usr/bin/env bash
-# Rolls three nodes under load from each release of compat/releases.txt to this version,
-# back, and forward again. Then it raises the feature level (see smoke/upgrade.go).
-# SOME=1 takes only the release before the newest.
+# Rolls three nodes under load from each release of test/compat/releases.txt to this version,
+# back, and forward again. Then it raises the feature level.
+# SOME=1 takes only the newest release.
 set -eu
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
-
-go build -o "$work/" ./cmd/onced
 releases=$(grep -x '[0-9a-f]\+' test/compat/releases.txt)
-if [ "${SOME:-}" = 1 ]; then releases=$(tail -n 2 <<<"$releases" | head -n 1); fi
-for release in $releases; do
-	folder=$(scripts/released.sh "$release")
-	go run ./test/smoke -old "$folder/onced" -new "$work/onced" -writers 8
-done
+if [ "${SOME:-}" = 1 ]; then releases=$(tail -n 1 <<<"$releases"); fi
+ONCED_LONG=1 go test ./test/e2e -count=1 -timeout 30m -v -run '^TestRollingUpgrade$' -upgrade.from "$releases"

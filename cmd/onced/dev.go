@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -32,11 +33,12 @@ import (
 const devReadyTime = 30 * time.Second
 
 type devOptions struct {
-	nodes    int
-	port     int // 0: 4747, or the next free block
-	dataDir  string
-	logLevel string
-	out      output
+	nodes      int
+	port       int // 0: 4747, or the next free block
+	dataDir    string
+	logLevel   string
+	multiplier int
+	out        output
 }
 
 func (a *app) devCommand() *cobra.Command {
@@ -63,6 +65,9 @@ Ctrl-C stops all nodes gracefully. A second Ctrl-C exits at once.`,
 			if cmd.Flags().Changed("port") && (o.port < 1 || localcluster.HTTPPort(o.port, o.nodes)+1 > 65535) {
 				return usagef("--port %d: use 1 to %d", o.port, 65534-netaddr.PortStep*(o.nodes-1))
 			}
+			if err := o.readMultiplier(cmd, a.getenv("ONCED_RAFT_MULTIPLIER")); err != nil {
+				return err
+			}
 			var level slog.Level
 			if err := level.UnmarshalText([]byte(o.logLevel)); err != nil {
 				return usagef("--log-level %s: use debug, info, warn or error", quote(o.logLevel))
@@ -83,8 +88,22 @@ Ctrl-C stops all nodes gracefully. A second Ctrl-C exits at once.`,
 	cmd.Flags().IntVar(&o.port, "port", 0, "HTTP port of the first node (default 4747, or the next free block)")
 	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "data directory (default: in memory)")
 	cmd.Flags().StringVar(&o.logLevel, "log-level", "error", "log level: debug, info, warn or error")
+	cmd.Flags().IntVar(&o.multiplier, "raft-multiplier", 1, "multiplier of the 200 ms Raft timeouts, 1 to 10; raise it on a busy machine (env ONCED_RAFT_MULTIPLIER)")
 	o.out.addFlag(cmd)
 	return cmd
+}
+
+// readMultiplier takes the multiplier from the environment unless the flag is given, and checks it.
+func (o *devOptions) readMultiplier(cmd *cobra.Command, variable string) (err error) {
+	given := strconv.Itoa(o.multiplier)
+	if !cmd.Flags().Changed("raft-multiplier") {
+		given = cmp.Or(variable, given)
+	}
+	o.multiplier, err = strconv.Atoi(given)
+	if err != nil || o.multiplier < 1 || o.multiplier > 10 {
+		return usagef("--raft-multiplier %s: use 1 to 10", quote(given))
+	}
+	return nil
 }
 
 // dev runs all nodes until ctx ends.
@@ -247,7 +266,7 @@ func openBlock(ctx context.Context, block *localcluster.Block, o devOptions, log
 				Listener:      block.Peers[n],
 				HTTPAdvertise: plan.URLs()[n],
 				DataDir:       plan.Nodes[n].Data,
-				Multiplier:    1,
+				Multiplier:    o.multiplier,
 				OnHalt:        onHalt,
 			}
 			instances[n], err = server.Open(ctx, server.Options{

@@ -32,7 +32,7 @@ func startDev(t testing.TB, args ...string) (endpoints []string, stop func() int
 		}
 	})
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
-	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr}
+	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr, environ: []string{nodetest.PatientRaft}}
 	done := make(chan int, 1)
 	go func() { done <- a.run(ctx, append([]string{"dev", "-o", "json"}, args...)...) }()
 	ended := false

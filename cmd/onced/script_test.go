@@ -16,6 +16,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/onced/onced/internal/manual"
 	"github.com/onced/onced/internal/nodetest"
 )
 
@@ -27,6 +28,7 @@ func TestClusterScripts(t *testing.T) {
 		Dir: "testdata/cluster",
 		Setup: func(env *testscript.Env) error {
 			t := env.T().(testing.TB)
+			env.Values["test"] = t
 			endpoints, _ := startDev(t, "--port", strconv.Itoa(freeBlock(t, 3)))
 			env.Setenv("ONCED_ENDPOINTS", strings.Join(endpoints, ","))
 			for i, e := range endpoints {
@@ -79,19 +81,8 @@ func scriptPage(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 2 {
 		ts.Fatalf("usage: page FILE HEADING")
 	}
-	b, err := os.ReadFile(operations)
-	ts.Check(err)
-	_, section, found := strings.Cut(string(b), "\n## "+args[1]+"\n")
-	if !found {
-		ts.Fatalf("no heading %q", args[1])
-	}
-	section, _, _ = strings.Cut(section, "\n## ")
-	var commands strings.Builder
-	for _, block := range strings.Split(section, "\n```sh\n")[1:] {
-		code, _, _ := strings.Cut(block, "\n```\n")
-		commands.WriteString(code + "\n")
-	}
-	ts.Check(os.WriteFile(ts.MkAbs(args[0]), []byte(commands.String()), 0o600))
+	section := manual.Read(ts.Value("test").(testing.TB), operations).Section(args[1])
+	ts.Check(os.WriteFile(ts.MkAbs(args[0]), []byte(strings.Join(section.Commands(), "")), 0o600))
 }
 
 // bench ARG...: exec onced bench ARG..., and again with a longer --for while a busy

@@ -1,6 +1,6 @@
 // Package localcluster runs a cluster on this machine, for onced dev, tests, fault
-// injection and benchmarks: a Plan has its ports and folders, and a Process is one of
-// its programs. A test gets three nodes from package nodetest.
+// injection and benchmarks: a Plan has its ports and folders, a Cluster starts its
+// nodes, and a Process is one program. A test gets three nodes from package nodetest.
 package localcluster
 
 import (
@@ -112,14 +112,21 @@ func (p *Plan) URLs() (urls []string) {
 // Ready returns an error unless all nodes are ready.
 func (p *Plan) Ready() error {
 	for _, url := range p.URLs() {
-		res, err := p.Client.Get(url + "/readyz")
-		if err != nil {
+		if err := p.readyAt(url); err != nil {
 			return err
 		}
-		res.Body.Close()
-		if res.StatusCode != http.StatusOK {
-			return fmt.Errorf("%s is not ready", url)
-		}
+	}
+	return nil
+}
+
+func (p *Plan) readyAt(url string) error {
+	res, err := p.Client.Get(url + "/readyz")
+	if err != nil {
+		return err
+	}
+	res.Body.Close()
+	if res.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s is not ready", url)
 	}
 	return nil
 }

@@ -2,53 +2,68 @@ package nodetest
 
 import (
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/onced/onced/internal/localcluster"
 )
 
-// Cluster is three processes of onced server, with disks. They end with the test. A test
+// Cluster is processes of onced server, with disks. They end with the test. A test
 // that stops no node can use Dev, which is cheaper.
 type Cluster struct {
-	*localcluster.Plan
+	*localcluster.Cluster
 	Procs []*Process
 
-	t     testing.TB
-	flags []string
+	t testing.TB
+}
+
+// NewCluster returns the cluster of a plan, with no node started.
+func NewCluster(t testing.TB, plan *localcluster.Plan, onced string, flags ...string) *Cluster {
+	c := &Cluster{localcluster.NewCluster(plan, onced, flags...), make([]*Process, len(plan.Nodes)), t}
+	c.Patience = longestPatience
+	c.Launch = func(m *localcluster.Member, line []string) (*localcluster.Process, error) {
+		p := start(t, []string{PatientRaft}, line)
+		c.Procs[slices.Index(c.Members, m)] = p
+		return p.Process, nil
+	}
+	return c
 }
 
 // StartCluster starts three nodes with TLS and a token, and returns when all are ready.
 // Each node also gets flags.
-func StartCluster(t testing.TB, flags ...string) *Cluster { return startCluster(t, true, flags) }
+func StartCluster(t testing.TB, flags ...string) *Cluster {
+	return startCluster(t, Onced(t), true, flags)
+}
 
 // StartPlainCluster does the same without TLS and token.
-func StartPlainCluster(t testing.TB, flags ...string) *Cluster { return startCluster(t, false, flags) }
+func StartPlainCluster(t testing.TB, flags ...string) *Cluster {
+	return startCluster(t, Onced(t), false, flags)
+}
 
-func startCluster(t testing.TB, secure bool, flags []string) *Cluster {
+// StartPlainClusterOf is StartPlainCluster with another build of onced.
+func StartPlainClusterOf(t testing.TB, onced string, flags ...string) *Cluster {
+	return startCluster(t, onced, false, flags)
+}
+
+func startCluster(t testing.TB, onced string, secure bool, flags []string) *Cluster {
 	t.Helper()
 	for range 5 {
 		plan, err := localcluster.FreePlan(filepath.Join(t.TempDir(), "cluster"), 3)
 		if err == nil && secure {
-			err = plan.Secure(Onced(t))
+			err = plan.Secure(onced)
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := &Cluster{plan, make([]*Process, 3), t, flags}
-		for i := range c.Procs {
-			c.Start(i)
-		}
-		if err = localcluster.Await(t.Context(), time.Minute, c.Ready, c.Procs...); err == nil {
+		c := NewCluster(t, plan, onced, flags...)
+		err = c.Cluster.Start(t.Context(), c.Members...)
+		if err == nil {
 			return c
 		}
-		busy := false
-		for _, p := range c.Procs {
-			p.Kill()
-			busy = busy || strings.Contains(p.Stderr.String(), "cannot be listened on")
-		}
-		if !busy {
+		c.Kill()
+		portTaken := func(p *Process) bool { return strings.Contains(p.Stderr.String(), "cannot be listened on") }
+		if !slices.ContainsFunc(c.Procs, portTaken) {
 			t.Fatal(err)
 		}
 	}
@@ -56,5 +71,11 @@ func startCluster(t testing.TB, secure bool, flags []string) *Cluster {
 	return nil
 }
 
-// Start starts node i, from 0 to 2, on whatever data it has.
-func (c *Cluster) Start(i int) { c.Procs[i] = Start(c.t, c.Args(i, c.flags...)...) }
+// Start starts node i, counted from 0, on whatever data it has. It does not wait for it.
+func (c *Cluster) Start(i int) *Process {
+	c.t.Helper()
+	if err := c.Begin(c.Members[i]); err != nil {
+		c.t.Fatal(err)
+	}
+	return c.Procs[i]
+}

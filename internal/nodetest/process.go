@@ -3,7 +3,6 @@ package nodetest
 import (
 	"bytes"
 	"context"
-	"os"
 	"os/exec"
 	"strings"
 	"sync"
@@ -22,10 +21,21 @@ type Process struct {
 	t testing.TB
 }
 
-// Start starts onced with these arguments.
+// PatientRaft is the variable that gives a node Raft timeouts of one second, which outlast
+// the pauses of a busy machine. The flag --raft-multiplier has precedence over it.
+const PatientRaft = "ONCED_RAFT_MULTIPLIER=5"
+
+// longestPatience limits a wait for something that a test expects to happen.
+const longestPatience = 3 * time.Minute
+
+// Start starts onced with these arguments. A node gets PatientRaft.
 func Start(t testing.TB, args ...string) *Process {
 	t.Helper()
-	return StartProgram(t, Onced(t), args...)
+	var env []string
+	if len(args) > 0 && (args[0] == "server" || args[0] == "dev") {
+		env = []string{PatientRaft}
+	}
+	return start(t, env, append([]string{Onced(t)}, args...))
 }
 
 // StartProgram starts a program, without the ONCED_ variables of this process. It
@@ -33,13 +43,14 @@ func Start(t testing.TB, args ...string) *Process {
 // last lines.
 func StartProgram(t testing.TB, program string, args ...string) *Process {
 	t.Helper()
-	p, cmd := &Process{t: t}, exec.Command(program, args...)
+	return start(t, nil, append([]string{program}, args...))
+}
+
+func start(t testing.TB, env, line []string) *Process {
+	t.Helper()
+	p, cmd := &Process{t: t}, exec.Command(line[0], line[1:]...)
 	cmd.Stdout, cmd.Stderr = &p.Stdout, &p.Stderr
-	for _, v := range os.Environ() {
-		if !strings.HasPrefix(v, "ONCED_") {
-			cmd.Env = append(cmd.Env, v)
-		}
-	}
+	cmd.Env = append(localcluster.CleanEnvironment(), env...)
 	var err error
 	if p.Process, err = localcluster.Start(cmd); err != nil {
 		t.Fatal(err)
@@ -69,9 +80,9 @@ func (p *Process) Signal(s syscall.Signal) {
 // Exit waits for the end of the process and returns its exit code.
 func (p *Process) Exit() int {
 	p.t.Helper()
-	code, ended := p.Wait(20 * time.Second)
+	code, ended := p.Wait(time.Minute)
 	if !ended {
-		p.t.Fatalf("%s did not end within 20 s", strings.Join(p.Cmd.Args, " "))
+		p.t.Fatalf("%s did not end within a minute", strings.Join(p.Cmd.Args, " "))
 	}
 	return code
 }

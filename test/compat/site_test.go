@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onced/onced/internal/localcluster"
 	"github.com/onced/onced/internal/nodetest"
 )
 
@@ -24,12 +25,13 @@ type site struct {
 	release release
 	dir     string
 	port    int
-	nodes   map[int]*nodetest.Process
+	cluster *nodetest.Cluster
 	via     int // the node that calls go to
 }
 
 func newSite(t *testing.T, r release, port int) *site {
-	return &site{t: t, release: r, dir: t.TempDir(), port: port, nodes: map[int]*nodetest.Process{}}
+	plan := localcluster.NewPlan(t.TempDir(), port, 3)
+	return &site{t: t, release: r, dir: plan.Dir, port: port, cluster: nodetest.NewCluster(t, plan, "")}
 }
 
 func (s *site) path(name string) string { return filepath.Join(s.dir, name) }
@@ -59,9 +61,10 @@ func (s *site) configure() *site {
 }
 
 func (s *site) launch(program string, n int, flags ...string) *nodetest.Process {
-	args := []string{"CHAOS_CLOCK_FILE=" + s.path("clock"), program, "server", "--config", s.data(n) + ".toml", "--data-dir", s.data(n)}
-	s.nodes[n] = nodetest.StartProgram(s.t, "env", append(args, flags...)...)
-	return s.nodes[n]
+	m := s.cluster.Members[n-1]
+	m.Program = []string{"env", "CHAOS_CLOCK_FILE=" + s.path("clock"), program}
+	m.Arguments = append([]string{"server", "--config", s.data(n) + ".toml", "--data-dir", s.data(n)}, flags...)
+	return s.cluster.Start(n - 1)
 }
 
 func (s *site) start(program string, nodes ...int) {
@@ -75,16 +78,12 @@ func (s *site) start(program string, nodes ...int) {
 
 // await waits until a node is ready and knows the admin, and sends calls to it.
 func (s *site) await(n int) {
-	ready(s.t, s.nodes[n], s.url(n)+"/readyz")
-	ready(s.t, s.nodes[n], s.url(n)+"/v1/namespaces")
+	ready(s.t, s.cluster.Procs[n-1], s.url(n)+"/readyz")
+	ready(s.t, s.cluster.Procs[n-1], s.url(n)+"/v1/namespaces")
 	s.via = n
 }
 
-func (s *site) kill() {
-	for _, p := range s.nodes {
-		p.Kill()
-	}
-}
+func (s *site) kill() { s.cluster.Kill() }
 
 func ready(t *testing.T, p *nodetest.Process, url string) {
 	t.Helper()

@@ -41,7 +41,7 @@ func (s *site) live() *observed {
 			return len(must(filepath.Glob(s.data(n)+"/snapshots/*[0-9]"))(s.t)) > 0
 		})
 	}
-	s.nodes[1].Kill()
+	s.cluster.Procs[0].Kill()
 	s.call("POST", "sweep", `{}`) // waits for a leader
 	seen.Answers = s.firstCalls(program)
 	seen.Shown = s.read()

@@ -111,7 +111,9 @@ func TestStrangersInTheDoor(t *testing.T) {
 	nodetest.OnlyLong(t, "TestStrangersKeepNoMemberOut and TestSilentCallersKeepNobodyOut")
 	c := startTrio(t, "--raft-multiplier", "10") // the elections of a busy machine would fill the logs
 	c.stopAll()
-	c.open = 2500
+	for _, m := range c.cluster.Members {
+		m.Program = append([]string{"sh", "-c", `ulimit -n 2500 && exec "$@"`, "sh"}, m.Program...)
+	}
 	c.startAll()
 	c.awaitReady(0, 1, 2)
 	quiet := c.served(t, "default", "quiet", 400)

@@ -14,14 +14,13 @@ import (
 
 // manualNodes are three secure nodes with bootstrap = manual.
 type manualNodes struct {
-	*localcluster.Plan
-	t     *testing.T
-	procs [3]*nodetest.Process
+	*nodetest.Cluster
+	t *testing.T
 }
 
 func (c *manualNodes) start(i int, flags ...string) *nodetest.Process {
-	c.procs[i] = nodetest.Start(c.t, c.Args(i, append(flags, "--bootstrap", "manual", "--backup-dir", "")...)...)
-	return c.procs[i]
+	c.Flags = append(flags, "--bootstrap", "manual", "--backup-dir", "")
+	return c.Start(i)
 }
 
 // expect runs a command against n1 with this token, and checks its exit code and output.
@@ -45,7 +44,7 @@ func TestOnlyAnOperatorFoundsAManualCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	const fails, waits = -1, "waits for an operator"
-	c := &manualNodes{Plan: plan, t: t}
+	c := &manualNodes{nodetest.NewCluster(t, plan, nodetest.Onced(t)), t}
 	c.start(0).Says(waits)
 	c.start(1).Says(waits)
 	c.expect(c.Token, 3, "n3 does not answer", "bootstrap", "--wait", "1ms")
@@ -68,7 +67,7 @@ func TestOnlyAnOperatorFoundsAManualCluster(t *testing.T) {
 	c.expect(c.Token, 0, "", "backup", "save", backup)
 
 	wipe := func(i int) {
-		c.procs[i].Kill()
+		c.Procs[i].Kill()
 		if err := os.RemoveAll(c.Nodes[i].Data); err != nil {
 			t.Fatal(err)
 		}
@@ -79,7 +78,7 @@ func TestOnlyAnOperatorFoundsAManualCluster(t *testing.T) {
 	}
 
 	// All disks are lost. The nodes wait, and a restore may replace what they have written.
-	for i := range c.procs {
+	for i := range c.Procs {
 		wipe(i)
 	}
 	c.start(0).Says(waits)
@@ -87,11 +86,11 @@ func TestOnlyAnOperatorFoundsAManualCluster(t *testing.T) {
 	c.start(2).Says(`knows no key: onced bootstrap"`)
 	restore := []string{"backup", "restore", backup, "--config", filepath.Join(c.Dir, "n1/onced.toml")}
 	c.expect("", 78, "in use", restore...)
-	c.procs[0].Kill()
+	c.Procs[0].Kill()
 	c.start(0, "--offline").Says("offline is set")
 	c.expect("", 0, "would restore", append(restore, "--dry-run")...)
 	c.expect("", 0, "restored as a new cluster", restore...)
-	if c.procs[0].Signal(syscall.SIGTERM); c.procs[0].Exit() != 0 {
+	if c.Procs[0].Signal(syscall.SIGTERM); c.Procs[0].Exit() != 0 {
 		t.Error("an offline node does not stop cleanly")
 	}
 	c.start(0).Says("cluster n1 ready")

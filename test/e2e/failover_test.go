@@ -3,101 +3,12 @@ package e2e
 import (
 	"fmt"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/onced/onced/internal/nodetest"
 )
-
-// TestB41_OneGrantAKey: many clients want the same keys at once, through
-// all nodes, while the leader is killed: one attempt a key is granted, and the
-// others are told so (B42).
-func TestB41_OneGrantAKey(t *testing.T) {
-	nodetest.OnlyLong(t, "TestB41_B42_B61_OneGrantAKey")
-	c := startTrio(t)
-	const clients, keys = 64, 1000
-	key := func(k int) string { return fmt.Sprintf("wanted-by-all-%04d", k) }
-	type grant struct{ attempt, token string }
-	var mu sync.Mutex
-	grants := map[string]map[grant]bool{}
-	losses := map[string]int{}
-	var answered atomic.Int64
-	var seen unsettled
-	var group sync.WaitGroup
-	began := time.Now()
-	for client := range clients {
-		group.Go(func() {
-			ask := func(k int) map[string]any {
-				attempt := fmt.Sprintf("attempt-of-client-%02d-%04d", client, k)
-				return map[string]any{"op": "reserve", "key": key(k), "attemptId": attempt, "request": k, "lease": "10m"}
-			}
-			took := func(k int, m map[string]any, a *answer) {
-				answered.Add(1)
-				mu.Lock()
-				if a.status == 201 {
-					if grants[key(k)] == nil {
-						grants[key(k)] = map[grant]bool{}
-					}
-					grants[key(k)][grant{a.AttemptID, a.Token}] = true
-					if a.AttemptID != m["attemptId"] {
-						t.Errorf("%s was granted as %s", m["attemptId"], a.AttemptID)
-					}
-				} else {
-					losses[fmt.Sprint(a.status, " ", a.says())]++
-				}
-				mu.Unlock()
-				if a.status == 201 && k%2 == 0 { // so that some losers are told the outcome
-					c.until(t, client, "commit", map[string]any{"key": key(k), "token": a.Token, "response": client}, &seen)
-				}
-			}
-			for k := 0; k < keys; {
-				if client%2 == 0 { // alone
-					m := ask(k)
-					took(k, m, c.until(t, client+k, "reserve", without(m, "op"), &seen))
-					k++
-					continue
-				}
-				var items []map[string]any // twenty in a batch
-				for len(items) < 20 && k < keys {
-					items = append(items, ask(k))
-					k++
-				}
-				for i, a := range c.untilAll(t, client+k, items, &seen) {
-					took(k-len(items)+i, items[i], a)
-				}
-			}
-		})
-	}
-	nodetest.Eventually(t, "a third of the calls are answered", func() bool { return answered.Load() > int64(clients*keys/3) })
-	killed := c.leader()
-	c.proc[killed].Kill()
-	c.start(killed) // it comes back into the middle of it
-	group.Wait()
-	t.Logf("%d reserves of %d keys in %v, leader n%d killed; losers %v; on the way %v",
-		clients*keys, keys, time.Since(began).Round(time.Millisecond), killed+1, losses, &seen)
-	for what := range losses {
-		if what != "409 in_flight" && what != "200 replayed" {
-			t.Errorf("a loser was told %s", what)
-		}
-	}
-	c.awaitReady(killed)
-	c.settledState(0, 1, 2)
-	for k := range keys {
-		if len(grants[key(k)]) != 1 {
-			t.Errorf("%s was granted to %v", key(k), grants[key(k)])
-			continue
-		}
-		for g := range grants[key(k)] {
-			r := c.look(k%3, "default", key(k), "local") // all nodes have applied the same
-			if r == nil || r.AttemptID != g.attempt || r.Token != g.token || r.Attempt != 1 {
-				t.Errorf("%s was granted to %v, the record says %s", key(k), g, show(r))
-			}
-		}
-	}
-}
 
 // TestKillLeader: kill -9 of the leader under writing clients, again and
 // again; then a stop and start of all. Nothing that was acknowledged is lost.

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/internal/manual"
 	"github.com/onced/onced/internal/nodetest"
 )
 
@@ -17,23 +18,17 @@ import (
 // against the block that follows them.
 func (m *machines) follow(page string) {
 	m.t.Helper()
-	b, err := os.ReadFile(clusterPage)
-	if err != nil {
-		m.t.Fatal(err)
-	}
-	_, text, ok := strings.Cut(string(b), "\n### "+page+"\n")
-	if !ok {
-		m.t.Fatalf("%s has no page %q", clusterPage, page)
-	}
-	text, _, _ = strings.Cut(text, "\n##")
 	printed := ""
-	for _, block := range regexp.MustCompile("(?ms)^```(sh|text)\n(.*?)^```$").FindAllStringSubmatch(text, -1) {
-		place, commands, elsewhere := strings.Cut(block[2], "\n")
+	for _, block := range manual.Read(m.t, clusterPage).Section(page).Introduction().Blocks() {
+		if block.Info != "sh" && block.Info != "text" {
+			continue
+		}
+		place, commands, elsewhere := strings.Cut(block.Text, "\n")
 		hosts := hostPattern.FindAllString(place, -1)
 		elsewhere = elsewhere && strings.HasPrefix(place, "# on ")
 		switch {
-		case block[1] == "text":
-			if got, want := comparable(m.asPrinted(printed)), comparable(block[2]); got != want {
+		case block.Info == "text":
+			if got, want := comparable(m.asPrinted(printed)), comparable(block.Text); got != want {
 				m.t.Errorf("%s: printed\n%s\nand not\n%s", page, got, want)
 			}
 		case elsewhere && strings.HasPrefix(commands, "onced server "):
@@ -46,7 +41,7 @@ func (m *machines) follow(page string) {
 		case elsewhere:
 			m.shell("cd " + hosts[0] + "\n" + commands)
 		default:
-			printed = m.shell(". ./onced-cluster/admin/env.sh\n" + block[2])
+			printed = m.shell(". ./onced-cluster/admin/env.sh\n" + block.Text)
 		}
 	}
 }

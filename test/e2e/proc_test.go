@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"fmt"
-	"strconv"
 	"syscall"
 	"testing"
 
@@ -19,28 +18,27 @@ func dev(t testing.TB) *nodes {
 // trio is three `onced server` processes with disks.
 type trio struct {
 	*nodes
-	dir  string // with a folder for each
-	plan *localcluster.Plan
-	args []string
-	open int // files that each may have open; 0: as the system says
-	proc [3]*nodetest.Process
+	cluster *nodetest.Cluster
+	dir     string // with a folder for each
+	plan    *localcluster.Plan
+	proc    [3]*nodetest.Process
 }
 
 // startTrio starts three nodes as users do, with what `onced init` has made, and
 // returns when all are ready.
 func startTrio(t testing.TB, args ...string) *trio {
 	t.Helper()
-	return trioOf(t, nodetest.StartCluster(t, args...), args)
+	return trioOf(t, nodetest.StartCluster(t, args...))
 }
 
 // startPlainTrio starts three that speak plaintext and ask for no token.
 func startPlainTrio(t testing.TB) *trio {
 	t.Helper()
-	return trioOf(t, nodetest.StartPlainCluster(t), nil)
+	return trioOf(t, nodetest.StartPlainCluster(t))
 }
 
-func trioOf(t testing.TB, started *nodetest.Cluster, args []string) *trio {
-	c := &trio{nodes: newNodes(t, started.Port), plan: started.Plan, dir: started.Dir, args: args, proc: [3]*nodetest.Process(started.Procs)}
+func trioOf(t testing.TB, started *nodetest.Cluster) *trio {
+	c := &trio{nodes: newNodes(t, started.Port), cluster: started, plan: started.Plan, dir: started.Dir, proc: [3]*nodetest.Process(started.Procs)}
 	if started.CAFile != "" {
 		c.use(c.dir)
 	}
@@ -50,12 +48,7 @@ func trioOf(t testing.TB, started *nodetest.Cluster, args []string) *trio {
 // start starts node i (0 to 2) on whatever data it has.
 func (c *trio) start(i int) *nodetest.Process {
 	c.t.Helper()
-	args := c.plan.Args(i, c.args...)
-	if c.open == 0 {
-		c.proc[i] = nodetest.Start(c.t, args...)
-		return c.proc[i]
-	}
-	c.proc[i] = nodetest.StartProgram(c.t, "sh", append([]string{"-c", `ulimit -n "$0" && exec "$@"`, strconv.Itoa(c.open), nodetest.Onced(c.t)}, args...)...)
+	c.proc[i] = c.cluster.Start(i)
 	return c.proc[i]
 }
 

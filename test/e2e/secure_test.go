@@ -16,25 +16,14 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/onced/onced/internal/manual"
 	"github.com/onced/onced/internal/nodetest"
 )
 
 // blocks gives the commands of a section of a document, block by block.
-func blocks(t *testing.T, document, section string) (all []string) {
+func blocks(t *testing.T, document, section string) []string {
 	t.Helper()
-	b, err := os.ReadFile(document)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, text, ok := strings.Cut(string(b), "\n## "+section+"\n")
-	if !ok {
-		t.Fatalf("%s has no section %q", document, section)
-	}
-	text, _, _ = strings.Cut(text, "\n## ")
-	for _, m := range regexp.MustCompile("(?ms)^```sh\n(.*?)^```$").FindAllStringSubmatch(text, -1) {
-		all = append(all, m[1])
-	}
-	return all
+	return manual.Read(t, document).Section(section).Commands()
 }
 
 // machines are hosts that are reached as 10.0.0.1 and so on in the documents, those

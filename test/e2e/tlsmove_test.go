@@ -76,7 +76,7 @@ func TestFromPlaintextToTLS(t *testing.T) {
 			if code := p.Exit(); code != 0 {
 				t.Fatalf("n%d ended with %d", i+1, code)
 			}
-			c.args = append([]string{"--tls-dir", filepath.Join(c.dir, "tls", fmt.Sprintf("n%d", i+1), "tls")}, more...)
+			c.cluster.Flags = append([]string{"--tls-dir", filepath.Join(c.dir, "tls", fmt.Sprintf("n%d", i+1), "tls")}, more...)
 			now := c.start(i)
 			nodetest.Eventually(t, fmt.Sprintf("n%d is ready", i+1), func() bool {
 				if !now.Running() {

@@ -13,6 +13,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/manual"
 )
 
 // The documents are held against the tree: tests that they name exist, links
@@ -30,11 +31,7 @@ func documents(t *testing.T) []string {
 // prose is a document without its fenced blocks.
 func prose(t *testing.T, file string) string {
 	t.Helper()
-	b, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return regexp.MustCompile("(?ms)^```.*?^```$").ReplaceAllString(string(b), "")
+	return manual.Read(t, file).Prose()
 }
 
 // textsOf gives the files of the tree whose names match, by their paths.
@@ -134,15 +131,12 @@ func TestCheaperTestsExist(t *testing.T) {
 	}
 }
 
-var (
-	link    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
-	heading = regexp.MustCompile(`(?m)^#+ (.+)$`)
-)
+var link = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 
 // anchorsOf gives the anchors of a document as GitHub makes them.
 func anchorsOf(t *testing.T, file string) (anchors []string) {
 	t.Helper()
-	for _, m := range heading.FindAllStringSubmatch(prose(t, file), -1) {
+	for _, heading := range manual.Read(t, file).Headings() {
 		kept := strings.Map(func(r rune) rune {
 			switch {
 			case r == ' ':
@@ -151,7 +145,7 @@ func anchorsOf(t *testing.T, file string) (anchors []string) {
 				return r
 			}
 			return -1
-		}, strings.ToLower(m[1]))
+		}, strings.ToLower(heading))
 		anchors = append(anchors, kept)
 	}
 	return anchors

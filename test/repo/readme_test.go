@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/internal/docblock"
+	"github.com/onced/onced/internal/manual"
 	"github.com/onced/onced/internal/nodetest"
 )
 
@@ -45,44 +46,10 @@ const (
 	endTimeout   = 20 * time.Second
 )
 
-// fence is a fenced block of a Markdown file.
-type fence struct {
-	line int // of the opening fence, from 1
-	end  int // of the closing fence
-	info string
-	text string
-}
-
-func fences(t *testing.T, file string) []fence {
-	t.Helper()
-	b, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	lines := strings.Split(string(b), "\n")
-	var all []fence
-	for i := 0; i < len(lines); i++ {
-		info, ok := strings.CutPrefix(lines[i], "```")
-		if !ok {
-			continue
-		}
-		f := fence{line: i + 1, info: strings.TrimSpace(info)}
-		for i++; i < len(lines) && lines[i] != "```"; i++ {
-			f.text += lines[i] + "\n"
-		}
-		if i == len(lines) {
-			t.Fatalf("%s:%d: the block is not closed", file, f.line)
-		}
-		f.end = i + 1
-		all = append(all, f)
-	}
-	return all
-}
-
 // The README's first commands are those that a new user types.
 func TestREADME(t *testing.T) {
-	blocks := fences(t, readme)
-	if len(blocks) < 2 || blocks[0].text != runCommand+"\n" || blocks[1].text != testCommand+"\n" || blocks[1].end > 24 {
+	blocks := manual.Read(t, readme).Blocks()
+	if len(blocks) < 2 || blocks[0].Text != runCommand+"\n" || blocks[1].Text != testCommand+"\n" || blocks[1].End > 24 {
 		t.Errorf("%s does not begin with %q and %q", readme, runCommand, testCommand)
 	}
 	readPage(t, readme)
@@ -112,17 +79,17 @@ func readPage(t *testing.T, page string) {
 		t.Fatalf("%s: %v\n%s", buildCommand, err, out)
 	}
 	defer endWithUs()()
-	blocks := fences(t, page)
+	blocks := manual.Read(t, page).Blocks()
 	r := &reader{t: t, page: page, ids: newMasker(), docIDs: newMasker()}
 	t.Cleanup(r.close)
 	for i := 0; i < len(blocks); i++ {
 		f := blocks[i]
-		if f.info != "sh" {
-			t.Errorf("%s:%d: a block marked %q is neither a command (sh) nor the output (text) of the one above it", page, f.line, f.info)
+		if f.Info != "sh" {
+			t.Errorf("%s:%d: a block marked %q is neither a command (sh) nor the output (text) of the one above it", page, f.Line, f.Info)
 			continue
 		}
-		var output *fence
-		if i+1 < len(blocks) && blocks[i+1].info == "text" {
+		var output *manual.Block
+		if i+1 < len(blocks) && blocks[i+1].Info == "text" {
 			i++
 			output = &blocks[i]
 		}
@@ -151,20 +118,20 @@ type reader struct {
 }
 
 type update struct {
-	command, output fence
+	command, output manual.Block
 	text            string
 }
 
 // follow executes a block and compares what it prints.
-func (r *reader) follow(f fence, output *fence) {
+func (r *reader) follow(f manual.Block, output *manual.Block) {
 	r.t.Helper()
-	command := strings.TrimSuffix(f.text, "\n")
+	command := strings.TrimSuffix(f.Text, "\n")
 	if command == testCommand {
 		return // this test is part of it
 	}
 	want := ""
 	if output != nil {
-		want = output.text
+		want = output.Text
 	}
 	var got string
 	if command == devCommand || command == runCommand {
@@ -176,17 +143,17 @@ func (r *reader) follow(f fence, output *fence) {
 		if r.second == nil {
 			r.second = newShell(r.t, r.base)
 		}
-		if strings.Contains(f.text, scriptStart) {
+		if strings.Contains(f.Text, scriptStart) {
 			r.first.end(r.t)
 		}
-		got = r.second.run(fmt.Sprintf("%s:%d", r.page, f.line), portsIn(f.text, r.base))
+		got = r.second.run(fmt.Sprintf("%s:%d", r.page, f.Line), portsIn(f.Text, r.base))
 	}
 	got = asSomebody(r.t, portsOut(got, r.base))
 	if output != nil {
 		r.updates = append(r.updates, update{f, *output, got})
 	}
 	if d := difference(r.docIDs.mask(want), r.ids.mask(got)); d != "" {
-		r.t.Errorf("%s:%d: %s\nprinted:\n%s", r.page, f.line, d, got)
+		r.t.Errorf("%s:%d: %s\nprinted:\n%s", r.page, f.Line, d, got)
 	}
 }
 
@@ -241,8 +208,8 @@ func (r *reader) rewrite() {
 	lines := strings.Split(string(b), "\n")
 	for i := len(r.updates) - 1; i >= 0; i-- {
 		u := r.updates[i]
-		rest := append([]string{strings.TrimSuffix(u.text, "\n")}, lines[u.output.end-1:]...)
-		lines = append(lines[:u.output.line:u.output.line], rest...)
+		rest := append([]string{strings.TrimSuffix(u.text, "\n")}, lines[u.output.End-1:]...)
+		lines = append(lines[:u.output.Line:u.output.Line], rest...)
 	}
 	if err := os.WriteFile(r.page, []byte(strings.Join(lines, "\n")), 0o644); err != nil {
 		r.t.Fatal(err)

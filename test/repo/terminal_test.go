@@ -240,7 +240,7 @@ func environment() (env []string) {
 			env = append(env, kv)
 		}
 	}
-	return env
+	return append(env, nodetest.PatientRaft)
 }
 
 // offsets are those of the ports of three nodes, and of a gateway, its admin port

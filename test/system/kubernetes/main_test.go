@@ -9,13 +9,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/onced/onced/internal/manual"
 	"github.com/onced/onced/test/system/kubernetes/rig"
 )
 
@@ -165,14 +165,12 @@ func (o operator) untilHealthy(nodes int) {
 // commands returns the sh blocks under a heading of the page.
 func commands(t testing.TB, heading string) (blocks []string) {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join(repository, "docs/kubernetes.md"))
-	_, section, _ := strings.Cut(string(page), "# "+heading+"\n")
-	section, _, _ = strings.Cut(section, "\n##")
-	for _, m := range regexp.MustCompile("(?ms)^```sh\n(.*?)\n```$").FindAllStringSubmatch(section, -1) {
-		blocks = append(blocks, m[1])
+	page := manual.Read(t, filepath.Join(repository, "docs/kubernetes.md"))
+	for _, block := range page.Section(heading).Introduction().Commands() {
+		blocks = append(blocks, strings.TrimSuffix(block, "\n"))
 	}
 	if len(blocks) == 0 {
-		t.Fatalf("no commands under %q: %v", heading, err)
+		t.Fatalf("no commands under %q", heading)
 	}
 	return blocks
 }

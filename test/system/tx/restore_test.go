@@ -11,13 +11,13 @@ import (
 	"time"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/internal/manual"
 	"github.com/onced/onced/internal/nodetest"
 )
 
 // runbook returns the commands under a heading of docs/backups.md.
-func runbook(heading string) string {
-	_, section, _ := strings.Cut(string(must(os.ReadFile(root+"/docs/backups.md"))), " "+heading+"\n")
-	return regexp.MustCompile("(?s)```sh\n(.*?)```").FindStringSubmatch(section)[1]
+func runbook(t *testing.T, heading string) string {
+	return manual.Read(t, root+"/docs/backups.md").Section(heading).Commands()[0]
 }
 
 // Orders of all languages are placed after the backup. After the restore, the runbook's
@@ -63,7 +63,7 @@ func TestRestoreByTheRunbook(t *testing.T) {
 	shell("rm -r data; onced backup restore before.onced --config onced.toml")
 	serve()
 
-	commands := regexp.MustCompile(`since='.*?'`).ReplaceAllString(strings.ReplaceAll(runbook("Keys with redrive"), "payments", "default"), "since="+since)
+	commands := regexp.MustCompile(`since='.*?'`).ReplaceAllString(strings.ReplaceAll(runbook(t, "Keys with redrive"), "payments", "default"), "since="+since)
 	if out := shell(commands); !strings.Contains(out, "2 markers name no key") || strings.Contains(out, "warning") {
 		t.Errorf("the runbook says:\n%s", out)
 	}

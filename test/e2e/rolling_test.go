@@ -1,0 +1,168 @@
+package e2e
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptrace"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/internal/localcluster"
+	"github.com/onced/onced/internal/nodetest"
+)
+
+// A load balancer's interval must be well below the nodes' delay, also on a busy machine.
+const (
+	balancerInterval = 100 * time.Millisecond
+	drainDelay       = "--drain-delay=2s"
+)
+
+// A restart of one node after the other refuses no request, and loses no commit.
+func TestRollingRestart(t *testing.T) {
+	t.Parallel()
+	c := trioOf(t, nodetest.StartPlainCluster(t, drainDelay))
+	load := startBalancedLoad(t, c.nodes, nodetest.Length(2, 16))
+	for _, m := range c.cluster.Members {
+		load.restart(c.cluster, m, nodetest.Onced(t))
+	}
+	c.verify(t, load.finish())
+}
+
+// balancedLoad is callers behind a load balancer. They retry nothing: each request is sent
+// once, to a node whose last /readyz was 200, and must succeed.
+type balancedLoad struct {
+	t       *testing.T
+	nodes   *nodes
+	ready   [3]atomic.Bool
+	stop    context.CancelFunc
+	running sync.WaitGroup
+
+	mu   sync.Mutex
+	acks []ack
+}
+
+func startBalancedLoad(t *testing.T, n *nodes, callers int) *balancedLoad {
+	ctx, stop := context.WithCancel(t.Context())
+	l := &balancedLoad{t: t, nodes: n, stop: stop}
+	t.Cleanup(func() { l.finish() })
+	for i := range l.ready {
+		l.running.Go(func() { l.watch(ctx, i) })
+	}
+	for caller := range callers {
+		l.running.Go(func() { l.call(ctx, caller) })
+	}
+	l.awaitCommits()
+	return l
+}
+
+// restart restarts a node with the program onced, and returns when commits have gone on.
+func (l *balancedLoad) restart(c *nodetest.Cluster, m *localcluster.Member, onced string) {
+	l.t.Helper()
+	if err := c.Restart(l.t.Context(), m, onced); err != nil {
+		l.t.Fatal(err)
+	}
+	nodetest.Eventually(l.t, "the balancer knows that all nodes are ready", func() bool {
+		return l.ready[0].Load() && l.ready[1].Load() && l.ready[2].Load()
+	})
+	l.awaitCommits()
+}
+
+func (l *balancedLoad) commits() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.acks)
+}
+
+func (l *balancedLoad) awaitCommits() {
+	l.t.Helper()
+	want := l.commits() + nodetest.Length(20, 200)
+	nodetest.Eventually(l.t, "commits go on", func() bool { return l.t.Failed() || l.commits() >= want })
+	if l.t.Failed() {
+		l.t.FailNow()
+	}
+}
+
+// finish stops the callers, and returns the acknowledged commits.
+func (l *balancedLoad) finish() []ack {
+	l.stop()
+	l.running.Wait()
+	return l.acks
+}
+
+func (l *balancedLoad) watch(ctx context.Context, i int) {
+	// A kept connection would not show whether new ones are accepted.
+	probe := &http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+	for tick := time.Tick(balancerInterval); ctx.Err() == nil; <-tick {
+		res, err := probe.Get(l.nodes.url(i) + "/readyz")
+		l.ready[i].Store(err == nil && res.StatusCode == http.StatusOK)
+		if err == nil {
+			res.Body.Close()
+		}
+	}
+}
+
+// call reserves and commits one new key after the other.
+func (l *balancedLoad) call(ctx context.Context, caller int) {
+	client := &http.Client{Transport: &http.Transport{}, Timeout: time.Minute}
+	defer client.CloseIdleConnections()
+	turn := caller
+	// send reports whether the request had this outcome. It sends none once ctx has ended.
+	send := func(op, outcome string, fields map[string]any) (*answer, bool) {
+		for turn++; !l.ready[turn%3].Load() && ctx.Err() == nil; turn++ {
+			breathe()
+		}
+		if ctx.Err() != nil {
+			return nil, false
+		}
+		a := sendOnce(client, l.nodes.url(turn%3)+"/v1/namespaces/default/"+op, toJSON(fields))
+		if a.Outcome != outcome {
+			l.t.Errorf("n%d refused %s %v: %s", turn%3+1, op, fields, a)
+		}
+		return a, a.Outcome == outcome
+	}
+	for k := 0; ; k++ {
+		a := ack{key: fmt.Sprintf("rolling-%03d-%06d", caller, k), request: k, response: fmt.Sprintf("done %d/%d", caller, k)}
+		grant, ok := send("reserve", "reserved", map[string]any{"key": a.key, "attemptId": rand.Text(), "request": k, "lease": "5m"})
+		if !ok {
+			return
+		}
+		a.token = grant.Token
+		_, ok = send("commit", "committed", map[string]any{"key": a.key, "token": a.token, "response": a.response})
+		if !ok {
+			return
+		}
+		l.mu.Lock()
+		l.acks = append(l.acks, a)
+		l.mu.Unlock()
+	}
+}
+
+// sendOnce posts a request that net/http cannot repeat. It fails if that took a second connection.
+func sendOnce(client *http.Client, url, body string) *answer {
+	connections := 0
+	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connections++ }}
+	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(context.Background(), trace), http.MethodPost, url, strings.NewReader(body))
+	if err != nil {
+		return &answer{err: err}
+	}
+	req.GetBody = nil
+	req.Header.Set("Content-Type", "application/json")
+	res, err := client.Do(req)
+	if err != nil {
+		return &answer{err: err}
+	}
+	defer res.Body.Close()
+	if connections > 1 {
+		return &answer{err: fmt.Errorf("it took %d connections", connections)}
+	}
+	a := &answer{status: res.StatusCode, header: res.Header}
+	a.raw, a.err = io.ReadAll(res.Body)
+	a.read()
+	return a
+}

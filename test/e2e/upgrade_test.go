@@ -1,0 +1,131 @@
+package e2e
+
+import (
+	"flag"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/go-json-experiment/json"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/localcluster"
+	"github.com/onced/onced/internal/nodetest"
+)
+
+var upgradeFrom = flag.String("upgrade.from", "5d8e1df", "the releases that TestRollingUpgrade starts from, with spaces between them")
+
+// The nodes change their program one by one under load: up, down, and up again. Then the
+// feature level rises. No node halts, no request is refused, and no commit is lost.
+func TestRollingUpgrade(t *testing.T) {
+	nodetest.OnlyLong(t, "TestRollingRestart and TestLevels")
+	for commit := range strings.FieldsSeq(*upgradeFrom) {
+		t.Run(commit, func(t *testing.T) {
+			folder, err := exec.Command("../../scripts/released.sh", commit).Output()
+			if err != nil {
+				t.Fatalf("scripts/released.sh %s: %v", commit, err)
+			}
+			upgrade(t, filepath.Join(strings.TrimSpace(string(folder)), "onced"), nodetest.Onced(t))
+		})
+	}
+}
+
+func upgrade(t *testing.T, older, newer string) {
+	c := trioOf(t, nodetest.StartPlainClusterOf(t, older, drainDelay))
+	level := c.activeLevel()
+	load := startBalancedLoad(t, c.nodes, 8)
+	for round, program := range []string{newer, older, newer} {
+		for i, m := range c.cluster.Members {
+			load.restart(c.cluster, m, program)
+			c.moveLeadership(load, m, i == 0)
+			if program == newer {
+				c.worksAt(i, level, fmt.Sprint("round-", round))
+			}
+		}
+	}
+	rises := level < fsm.Level
+	if rises {
+		c.must(200, c.do(0, "POST", "/v1/cluster/upgrade", `{"action":"finish","actor":"e2e"}`))
+		for i := range 3 {
+			c.worksAt(i, fsm.Level, "finished")
+		}
+		load.awaitCommits()
+	}
+	acks := load.finish()
+	if rises {
+		c.refusesData(older, newer)
+	}
+	c.verify(t, acks)
+}
+
+// moveLeadership restarts the leader unless that is the changed node. If mustLead, it goes on
+// until that node leads.
+func (c *trio) moveLeadership(load *balancedLoad, changed *localcluster.Member, mustLead bool) {
+	c.t.Helper()
+	for move := range 30 {
+		leader := c.cluster.Members[c.leader()]
+		if leader == changed || move > 0 && !mustLead {
+			load.awaitCommits()
+			return
+		}
+		load.restart(c.cluster, leader, leader.Program[0])
+	}
+	c.t.Fatalf("%s never came to lead", changed.ID)
+}
+
+// worksAt checks that node i follows the rules of a feature level: redriveFor needs level 3,
+// and from level 4 a release keeps the effect id.
+func (c *trio) worksAt(i int, level uint32, step string) {
+	c.t.Helper()
+	key := fmt.Sprintf("level-%s-n%d", step, i+1)
+	var grants [2]idem.Answer
+	for k := range grants {
+		a := c.call(i, "default", "reserve", map[string]any{"key": key, "redriveFor": "10m"})
+		if level < 3 {
+			if c.must(409, a).Code != "upgrade_needed" {
+				c.t.Fatalf("at level %d, n%d responds %s to a reserve with redriveFor", level, i+1, a)
+			}
+			return
+		}
+		if err := json.Unmarshal(c.must(201, a).raw, &grants[k]); err != nil {
+			c.t.Fatal(err)
+		}
+		c.must(200, c.call(i, "default", "release", map[string]any{"key": key, "token": a.Token}))
+	}
+	kept := grants[0].EffectID == grants[1].EffectID
+	if kept != (level >= 4) {
+		c.t.Fatalf("at level %d, n%d grants the effect id %s after a release of %s", level, i+1, grants[1].EffectID, grants[0].EffectID)
+	}
+}
+
+func (c *trio) activeLevel() uint32 {
+	c.t.Helper()
+	var status struct {
+		Upgrade idem.Upgrade `json:"upgrade"`
+	}
+	if err := json.Unmarshal(c.must(200, c.get(0, "/v1/cluster")).raw, &status); err != nil {
+		c.t.Fatal(err)
+	}
+	return status.Upgrade.Active
+}
+
+// refusesData checks that the older program exits with 78 on the data of n1, and starts all again.
+func (c *trio) refusesData(older, newer string) {
+	c.t.Helper()
+	c.settledState(0, 1, 2)
+	copy(c.proc[:], c.cluster.Procs)
+	c.stopAll()
+	first := c.cluster.Members[0]
+	first.Program = []string{older}
+	refused := c.start(0)
+	refused.Says("at feature level")
+	if code := refused.Exit(); code != 78 {
+		c.t.Fatalf("the older program ends with %d on the data", code)
+	}
+	first.Program = []string{newer}
+	c.startAll()
+	c.awaitReady(0, 1, 2)
+}
