@@ -58,6 +58,10 @@ type Config struct {
 	// had; empty: in DataDir. On another disk, it reveals that the data directory
 	// is an old copy.
 	WitnessFile string
+	// BackupDir gets a copy of the witness file; empty: there is none. BackedUp is the
+	// highest log index in the backups of this cluster there.
+	BackupDir string
+	BackedUp  uint64
 
 	// FirstToken is the SHA-256 of a token. If the cluster has no admin, it becomes
 	// the credential FirstCredential, which may do everything. Empty: none is

@@ -177,8 +177,9 @@ func (s Survivor) without(gone []string) (self Member, err error) {
 	case self.ID == "":
 		return self, storage.Refusef("%s is no longer a member of its cluster: recover another node", s.NodeID)
 	case len(others) == 0 && s.Successor != "": // it does not start as it is
+	case len(others) == 0 && slices.Equal(gone, []string{"none"}): // its data is an old copy
 	case len(others) == 0:
-		return self, storage.Refusef("%s is the only member of its cluster and needs no recovery: start it", s.NodeID)
+		return self, storage.Refusef("%s is the only member of its cluster and needs no recovery: start it. If its data is an old copy, give --gone none", s.NodeID)
 	case !slices.Equal(others, gone):
 		return self, storage.Refusef("the other members are %s, and not %s: those that are named must never run again, so name exactly them", strings.Join(others, ","), strings.Join(gone, ","))
 	}

@@ -24,11 +24,12 @@ const witnessFile = "witness.json"
 // that node's vote the others could lose those entries, too, and keys would run
 // again.
 type witness struct {
-	path string // empty: in memory only
+	path  string               // empty: in memory only
+	saved map[string]witnessed // what the file has
+	copy  *witnessCopy         // nil without a backup directory
 
 	mu    sync.Mutex
 	nodes map[string]witnessed
-	saved map[string]witnessed
 }
 
 // witnessed is the highest log index that a disk is known to have had.
@@ -83,15 +84,22 @@ func (w *witness) index(id, instance string) uint64 {
 	return 0
 }
 
-// save writes the file if something has changed. It does not sync: after a power
-// cut, the other nodes still know.
-func (w *witness) save() error {
+// known returns all that the witness knows.
+func (w *witness) known() map[string]witnessed {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.path == "" || maps.Equal(w.nodes, w.saved) {
+	return maps.Clone(w.nodes)
+}
+
+// save writes the file if something has changed. It does not sync: after a power
+// cut, the other nodes still know. It holds no lock while it writes, because the
+// file may be on a disk that hangs. Only one goroutine may call it.
+func (w *witness) save() error {
+	nodes := w.known()
+	if w.path == "" || maps.Equal(nodes, w.saved) {
 		return nil
 	}
-	b, err := json.Marshal(w.nodes, json.Deterministic(true))
+	b, err := json.Marshal(nodes, json.Deterministic(true))
 	if err == nil {
 		err = os.WriteFile(w.path+".new", b, 0o600)
 	}
@@ -99,7 +107,7 @@ func (w *witness) save() error {
 		err = os.Rename(w.path+".new", w.path)
 	}
 	if err == nil {
-		w.saved = maps.Clone(w.nodes)
+		w.saved = nodes
 	}
 	return err
 }
@@ -120,8 +128,13 @@ func (n *Node) openWitness() error {
 	if err := checkSuccessor(self); err != nil {
 		return err
 	}
-	if had := w.index(self.NodeID, self.Instance); self.Initialised && self.Progress < had {
-		return storage.Refusef("%w", wentBack(self.NodeID, had, self.Progress))
+	n.openWitnessCopy(self.Instance)
+	had := w.index(self.NodeID, self.Instance)
+	if len(self.Members) == 1 { // nobody else can have written a backup of this cluster
+		had = max(had, n.cfg.BackedUp)
+	}
+	if self.Initialised && self.Progress < had {
+		return storage.Refusef("%w", &OldCopyError{self.NodeID, had, self.Progress})
 	}
 	return nil
 }
@@ -160,6 +173,7 @@ func (n *Node) askWitnesses(ctx context.Context) error {
 
 // remember keeps the witness file up to date.
 func (n *Node) remember(ctx context.Context) {
+	n.task(n.keepWitnessCopy)
 	failed := false
 	for ended := false; !ended; {
 		ended = beat(ctx, pingEvery) // saves once more at the end
@@ -193,7 +207,8 @@ func (n *Node) progress() uint64 {
 
 // wentBack refuses data that is older than what the node had confirmed.
 func wentBack(id string, had, has uint64) *handshakeRefusal {
-	r := refuseForGood("the data of %s is an old copy: the node had confirmed log entry %d, and the data ends at %d. Keys could run twice with it. Put the newest data back, or let it join anew: onced node remove %[1]s, empty its data directory, onced node add %[1]s=HOST", id, had, has)
+	r := refuseForGood("%v. Put the newest data back, or let it join anew: onced node remove %s, empty its data directory, onced node add %[2]s=HOST. Without a majority of nodes with current data, run onced recover on one that has it",
+		&OldCopyError{id, had, has}, id)
 	r.halt = true
 	return r
 }

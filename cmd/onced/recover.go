@@ -37,7 +37,9 @@ loses no data.
 Without --gone, this only shows what is on the disk. Recover the node with the highest
 term, and among those the one with the highest last entry. Acknowledged writes that
 were only on the lost disks are gone, so every namespace is held, as after
-onced backup restore.`,
+onced backup restore.
+
+Also use it when only an old copy of the data is left, such as a snapshot of the disk.`,
 		Example: `  onced recover --config n1/onced.toml
   onced recover --config n1/onced.toml --gone n2,n3
   onced recover --data-dir /var/lib/onced`,
@@ -53,21 +55,26 @@ onced backup restore.`,
 					return unchanged(err)
 				}
 				a.warnOfDifference(left.DiffersAt)
+				flags.look.WarnOfNewerBackup(left.ClusterID, left.Index, left.Time)
 				return a.showSurvivor(cmd, left)
 			}
 			made, err := r.FromSurvivor(cmdline.List(gone))
 			if err != nil {
 				return unchanged(err)
 			}
-			fmt.Fprintf(a.stdout, "recovered as a new cluster of one (%s): index %d, log time %s. What only %s had is forgotten.\n",
-				made.NodeID, made.Index, idem.Timestamp(made.Time), strings.Join(cmdline.List(gone), " and "))
+			lost := "What only " + strings.Join(cmdline.List(gone), " and ") + " had"
+			if len(flags.look.Outline.Members) == 1 {
+				lost = "Everything decided since"
+			}
+			fmt.Fprintf(a.stdout, "recovered as a new cluster of one (%s): index %d, log time %s. %s is forgotten.\n",
+				made.NodeID, made.Index, idem.Timestamp(made.Time), lost)
 			a.warnOfDifference(made.DiffersAt)
 			a.printOutline(&flags.look)
 			return a.nextSteps(cmd, &flags, made)
 		},
 	}
 	flags.add(cmd, "data-dir")
-	cmd.Flags().StringVar(&gone, "gone", "", "ids of all other members, comma-separated; confirms that their data is destroyed and they never run again")
+	cmd.Flags().StringVar(&gone, "gone", "", "ids of all other members, comma-separated; confirms that their data is destroyed and they never run again; none if the node is alone")
 	return cmd
 }
 
@@ -95,7 +102,9 @@ func (a *app) showSurvivor(cmd *cobra.Command, left cluster.Survivor) error {
 		}
 	}
 	if len(others) == 0 {
-		_, err := fmt.Fprintf(a.stdout, "%s is the only member of cluster %s and needs no recovery: start it\n", left.NodeID, left.ClusterID)
+		_, err := fmt.Fprintf(a.stdout, "%s is the only member of cluster %s and needs no recovery: start it\n"+
+			"But if this data, of log time %s, is an old copy such as a snapshot, later keys would run again. Then: %s --gone none\n",
+			left.NodeID, left.ClusterID, idem.Timestamp(left.Time), again)
 		return err
 	}
 	_, err := fmt.Fprintf(a.stdout, `%s of cluster %s: term %d, last entry %d, log time %s; members %s

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -20,18 +21,22 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 		dryRun bool
 	)
 	cmd := &cobra.Command{
-		Use:   "restore FILE|-",
+		Use:   "restore FILE|DIR|-",
 		Short: "Restore a backup as a new single-node cluster",
 		Long: `Restore a backup into an empty data directory, as a new single-node cluster. The other
 nodes then join with empty data directories. Every node of the former cluster must be
 stopped; the command checks this. Under systemd, run it as user onced with
 --data-dir /var/lib/onced.
 
+Of a directory it restores the newest intact backup, and says which. It looks at the
+files that have .onced in their names.
+
 Writes since the backup are lost, so every namespace is held: outcomes are replayed,
 but unknown keys do not run until you import the keys that ran since and open the
 namespace. The command prints these steps.`,
 		Example: `  onced backup restore payments.onced --config n1/onced.toml --dry-run
   onced backup restore payments.onced --config n1/onced.toml
+  onced backup restore n1/backups --config n1/onced.toml
   onced backup restore payments.onced.gz --data-dir ./n1-data --node-id n1`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -39,14 +44,18 @@ namespace. The command prints these steps.`,
 			if err != nil {
 				return err
 			}
-			file, err := a.openBackupArg(cmd.Context(), args[0])
+			name, err := a.chooseBackup(args[0])
+			if err != nil {
+				return err
+			}
+			file, err := a.openBackupArg(cmd.Context(), name)
 			if err != nil {
 				return err
 			}
 			defer file.Close()
 			from, err := backup.Unpack(file)
 			if err != nil {
-				return &exitError{exitRefused, args[0] + ": " + err.Error(), "nothing was changed"}
+				return &exitError{exitRefused, name + ": " + err.Error(), "nothing was changed"}
 			}
 			self := cluster.Member{ID: c.NodeID, Address: c.PeerAdvertise}
 			if dryRun {
@@ -65,6 +74,22 @@ namespace. The command prints these steps.`,
 	flags.add(cmd, "data-dir", "node-id", "peer-advertise")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "run all checks and show counts and samples, but write nothing")
 	return cmd
+}
+
+// chooseBackup returns the newest backup in a directory, and any other argument as it is.
+func (a *app) chooseBackup(arg string) (string, error) {
+	info, err := os.Stat(arg)
+	if arg == "-" || err != nil || !info.IsDir() {
+		return arg, nil
+	}
+	file, err := backup.Newest(arg, func(path string, why error) {
+		fmt.Fprintf(a.stderr, "warning: skipping %s: %v\n", path, why)
+	})
+	if err != nil {
+		return "", &exitError{exitRefused, err.Error(), "nothing was changed"}
+	}
+	fmt.Fprintf(a.stdout, "the newest intact backup is %s\n", file)
+	return file, nil
 }
 
 // rehearseRestore prints what a restore would do.

@@ -163,7 +163,7 @@ var serverSettings = []setting{
 	{name: "cluster", usage: "all nodes of the cluster, the same on each: n1=host:peerport,n2=host:peerport,... (default: this node alone)"},
 	{name: "learners", usage: "ids in --cluster of non-voting replicas, which serve duplicates"},
 	{name: "join", usage: "join token from onced node add, to join the nodes in --cluster; ignored once this node has joined"},
-	{name: "witness-file", isPath: true, usage: "where this node records each node's progress; on a separate disk, it also detects a rollback of its own data (default: in --data-dir)"},
+	{name: "witness-file", isPath: true, usage: "where this node records each node's progress; on a separate disk, it also detects a rollback of its own data (default: in --data-dir, with a copy in --backup-dir)"},
 	{name: "tls-dir", isPath: true, usage: "directory with node.crt, node.key and ca.crt from onced init; enables TLS on both ports"},
 	{name: "http-tls", value: server.TLSRequired, usage: "TLS for clients: required, or optional to also serve plain HTTP while they migrate"},
 	{name: "peer-tls", value: server.TLSRequired, usage: "TLS between nodes: required, or optional until every node has its --tls-dir"},

@@ -26,13 +26,20 @@ func (s *Schedule) GiveWay(ctx context.Context) {
 	}
 }
 
-// roomToWrite returns an error if a backup must not grow any further.
+// roomToWrite removes old backups if the new one needs their room. It returns an error if
+// the new one must not grow any further.
 func (s *Schedule) roomToWrite() error {
-	s.makeRoom()
+	s.removeWhile(func() bool { return s.crowded() || s.full() })
 	if space, err := s.space(s.Dir); err == nil && (space.Free < leaveFree || space.Tight() && s.besideData()) {
-		return fmt.Errorf("the disk of %s has only %d MB left: free space there, or keep fewer with --backup-keep", s.Dir, space.Free>>20)
+		return fmt.Errorf("the disk of %s has only %d MB left, and no old backup that may be deleted: enlarge it, or set --backup-compression zstd", s.Dir, space.Free>>20)
 	}
 	return nil
+}
+
+// full reports whether the disk has no more room for the backup that is being written.
+func (s *Schedule) full() bool {
+	space, err := s.space(s.Dir)
+	return err == nil && space.Free < leaveFree
 }
 
 // crowded reports whether backups take room that the data will soon need. That is well
@@ -48,23 +55,28 @@ func (s *Schedule) besideData() bool {
 	return syscall.Stat(s.Dir, &backups) == nil && syscall.Stat(s.DataDir, &data) == nil && backups.Dev == data.Dev
 }
 
-// makeRoom removes this cluster's backups while the disk is crowded, the oldest first. It
-// stops before the newest whole one.
-func (s *Schedule) makeRoom() {
-	if !s.crowded() {
+// makeRoom removes old backups while the data needs their room.
+func (s *Schedule) makeRoom() { s.removeWhile(s.crowded) }
+
+// removeWhile removes backups of all clusters while room is needed, the oldest first. Of each
+// cluster it keeps the newest whole one.
+func (s *Schedule) removeWhile(needed func() bool) {
+	if !needed() {
 		return
 	}
 	s.removing.Lock()
 	defer s.removing.Unlock()
-	found, _ := s.there(s.clusterID())
-	if len(found) < 2 {
-		return
-	}
-	kept := slices.IndexFunc(found, s.isWhole)
-	for i := len(found) - 1; kept >= 0 && i > kept && s.crowded(); i-- {
-		if os.Remove(found[i].Path) == nil {
+	found, _ := s.removable()
+	slices.SortStableFunc(found, func(a, b Scheduled) int { return b.At.Compare(a.At) })
+	for i, old := range slices.Backward(found) {
+		if !needed() {
+			return
+		}
+		replaced := slices.ContainsFunc(found[:i], func(b Scheduled) bool { return b.ClusterID == old.ClusterID && s.isWhole(b) })
+		if replaced && os.Remove(old.Path) == nil {
 			s.early.Inc()
-			s.log.Warn("deleted a backup early, because the data needs the space: put --backup-dir on another disk", "file", found[i].Path)
+			s.health.noteRemoval()
+			s.log.Warn("deleted a backup early, because its disk is low on space: enlarge the disk, or lower --backup-keep", "file", old.Path)
 		}
 	}
 }

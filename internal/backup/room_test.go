@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/onced/onced/cluster/storage"
@@ -75,5 +76,41 @@ func TestBackupsOnAnotherDiskStay(t *testing.T) {
 	s.makeRoom()
 	if got := names(t, s.Dir); !slices.Equal(got, made) {
 		t.Errorf("%v are left of %v", got, made)
+	}
+}
+
+// On a disk of their own, old backups go when a new one needs the room, also those of a
+// former cluster.
+func TestBackupsGiveWayToANewOne(t *testing.T) {
+	t.Parallel()
+	s, n := testSchedule(t)
+	s.Keep = 48
+	other := 0
+	smallDisk(t, s, &other)
+	s.DataDir = "/dev"
+	var former []string
+	for _, name := range saveSome(t, s, n, 3) {
+		former = append(former, strings.Replace(name, "c0ffee", "bad0", 1))
+		if err := os.Rename(filepath.Join(s.Dir, name), filepath.Join(s.Dir, former[len(former)-1])); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if warnings := s.Warnings(); len(warnings) > 0 {
+		t.Errorf("with room: %v", warnings)
+	}
+	made := saveSome(t, s, n, 10)
+	if got, want := names(t, s.Dir), slices.Concat(former[2:], made[4:]); !slices.Equal(got, want) {
+		t.Errorf("%v, want %v", got, want)
+	}
+	if warnings := s.Warnings(); len(warnings) != 1 || warnings[0].Kind != "backups_give_way" {
+		t.Errorf("without room: %v", warnings)
+	}
+	other = 1000
+	n.pass()
+	if _, err := s.save(t.Context()); err == nil || !strings.Contains(err.Error(), "enlarge it") {
+		t.Errorf("on a full disk: %v", err)
+	}
+	if got, want := names(t, s.Dir), []string{former[2], made[9]}; !slices.Equal(got, want) {
+		t.Errorf("%v, want the newest of each cluster, %v", got, want)
 	}
 }

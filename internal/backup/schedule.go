@@ -37,6 +37,7 @@ type Plan struct {
 type Node interface {
 	Read(context.Context, fsm.ReadOptions, func(*fsm.Machine, fsm.Moment)) (uint64, fsm.Time, error)
 	View() *fsm.View
+	SaveWitness() error
 }
 
 // Schedule regularly writes a backup into a directory of this node.
@@ -47,6 +48,8 @@ type Schedule struct {
 	last  prometheus.Gauge // log time of the newest backup
 	size  prometheus.Gauge
 	early prometheus.Counter
+
+	health health
 
 	removing sync.Mutex      // guards checked, and the removal of files
 	checked  map[string]bool // whether the files that were read are whole
@@ -61,7 +64,7 @@ func NewSchedule(p Plan, node Node, metrics prometheus.Registerer, log *slog.Log
 	s := &Schedule{
 		Plan: p, node: node, log: log, space: storage.SpaceOf, checked: map[string]bool{},
 		early: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "onced_backups_removed_early_total", Help: "Backups that this node deleted early because the data disk was low on space.",
+			Name: "onced_backups_removed_early_total", Help: "Backups that this node deleted early because their disk was low on space.",
 		}),
 		last: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "onced_backup_last_success_seconds", Help: "Log time of this node's newest verified backup, in Unix seconds; 0 if there is none.",
@@ -110,10 +113,14 @@ func List(dir string) (found []Scheduled, err error) {
 // there returns the backups of a cluster that this schedule may remove, newest first. A
 // file with a suffix that it does not write is somebody else's copy.
 func (s *Schedule) there(clusterID string) ([]Scheduled, error) {
+	found, err := s.removable()
+	return slices.DeleteFunc(found, func(b Scheduled) bool { return b.ClusterID != clusterID }), err
+}
+
+// removable is there for all clusters.
+func (s *Schedule) removable() ([]Scheduled, error) {
 	found, err := List(s.Dir)
-	return slices.DeleteFunc(found, func(b Scheduled) bool {
-		return b.ClusterID != clusterID || b.suffix != "" && b.suffix != s.Compression.Suffix()
-	}), err
+	return slices.DeleteFunc(found, func(b Scheduled) bool { return b.suffix != "" && b.suffix != s.Compression.Suffix() }), err
 }
 
 func (s *Schedule) clusterID() string {
@@ -126,6 +133,7 @@ const backupTimeFormat = "20060102T150405Z"
 
 // Run writes backups until ctx ends. Call it when the node is ready.
 func (s *Schedule) Run(ctx context.Context) {
+	s.health.note(nil)
 	wait := min(s.Every, s.Every-time.Since(s.newest()))
 	for {
 		t := time.NewTimer(wait)
@@ -141,8 +149,12 @@ func (s *Schedule) Run(ctx context.Context) {
 			return
 		case err != nil:
 			wait = s.Every / 10
-			s.log.Error("backup failed; existing backups are kept", "error", err, "again in", wait)
+			if !errors.Is(err, errNoQuorum) { // the status says that in its own words
+				s.health.note(err)
+			}
+			s.log.Error("backup failed", "error", err, "again in", wait)
 		default:
+			s.health.note(nil)
 			s.log.Info("backup", "file", file)
 		}
 	}
@@ -162,6 +174,8 @@ func (s *Schedule) newest() time.Time {
 	return found[0].At
 }
 
+var errNoQuorum = errors.New("no quorum, see onced node ls")
+
 // save writes a backup that includes everything acknowledged before, and then removes
 // old backups.
 func (s *Schedule) save(ctx context.Context) (file string, err error) {
@@ -169,7 +183,7 @@ func (s *Schedule) save(ctx context.Context) (file string, err error) {
 		return "", fmt.Errorf("%w: make it writable for this user, or name another with --backup-dir", err)
 	}
 	if _, _, err := s.node.Read(ctx, fsm.ReadOptions{Strong: true}, func(*fsm.Machine, fsm.Moment) {}); err != nil {
-		return "", fmt.Errorf("no quorum, see onced node ls: %w", err)
+		return "", fmt.Errorf("%w: %w", errNoQuorum, err)
 	}
 	view := s.node.View()
 	defer view.Release()
@@ -179,8 +193,10 @@ func (s *Schedule) save(ctx context.Context) (file string, err error) {
 		if s.through != nil {
 			w = s.through(w)
 		}
-		_, err := view.WriteTo(w)
-		return err
+		if _, err := view.WriteTo(w); err != nil {
+			return err
+		}
+		return s.node.SaveWitness() // before the backup gets its name
 	})
 	if err != nil {
 		return "", err

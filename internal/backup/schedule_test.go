@@ -28,6 +28,8 @@ func (n *machineNode) Read(context.Context, fsm.ReadOptions, func(*fsm.Machine, 
 	return 0, 0, n.err
 }
 
+func (n *machineNode) SaveWitness() error { return nil }
+
 const oneDay = 24 * time.Hour
 
 // pass applies one more entry, a day after the one before.

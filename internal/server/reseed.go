@@ -49,14 +49,20 @@ func (l *Look) Approve(o cluster.Outline) error {
 	return l.Context.Err() // nodes were not asked if it has ended
 }
 
-func (l *Look) warnOfFiles(o cluster.Outline) {
-	c := &l.Config
-	for _, b := range c.scheduledBackups() {
-		if b.ClusterID == o.ClusterID && b.Index > o.Index || b.ClusterID != o.ClusterID && b.At.After(o.Time) {
+// WarnOfNewerBackup warns if a scheduled backup is newer than data of this cluster, index
+// and log time.
+func (l *Look) WarnOfNewerBackup(clusterID string, index uint64, at time.Time) {
+	for _, b := range l.Config.scheduledBackups() {
+		if b.ClusterID == clusterID && b.Index > index || b.ClusterID != clusterID && b.At.After(at) {
 			l.Warn(fmt.Sprintf("there is a newer backup, of %s: %s", idem.Timestamp(b.At), b.Path))
-			break
+			return
 		}
 	}
+}
+
+func (l *Look) warnOfFiles(o cluster.Outline) {
+	c := &l.Config
+	l.WarnOfNewerBackup(o.ClusterID, o.Index, o.Time)
 	if dir := c.dataElsewhere(); dir != "" {
 		l.Warn(fmt.Sprintf("%s has data of %s, which may be newer; see: onced recover --data-dir %s", dir, c.NodeID, cmdline.Quote(dir)))
 	}

@@ -1,0 +1,58 @@
+package backup
+
+import (
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/onced/onced/idem"
+)
+
+// health is how the latest backups went.
+type health struct {
+	mu      sync.Mutex
+	good    time.Time // when the last backup was written, or the schedule began; zero: it has not
+	failure error     // of the last attempt that had a majority
+	gaveWay time.Time // when a backup was last removed early
+}
+
+func (h *health) note(failure error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.failure = failure
+	if failure == nil {
+		h.good = time.Now()
+	}
+}
+
+func (h *health) noteRemoval() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.gaveWay = time.Now()
+}
+
+// Warnings returns what an operator must know about the backups. It reads no disk.
+func (s *Schedule) Warnings() []idem.Warning {
+	h := &s.health
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	recently := 3*s.Every + 15*time.Minute // a large backup takes minutes
+	var warnings []idem.Warning
+	fail := idem.Warning{Kind: "backups_fail", Summary: "backups fail", Remedy: "make sure that " + s.Dir + " is writable, responds, and has room for two backups and 256 MiB"}
+	switch {
+	case h.failure != nil:
+		fail.Detail = h.failure.Error()
+		warnings = append(warnings, fail)
+	case !h.good.IsZero() && time.Since(h.good) > recently:
+		fail.Detail = fmt.Sprintf("none has been finished since %s", h.good.UTC().Format(time.RFC3339))
+		warnings = append(warnings, fail)
+	}
+	if !h.gaveWay.IsZero() && time.Since(h.gaveWay) < recently {
+		warnings = append(warnings, idem.Warning{
+			Kind: "backups_give_way", Summary: "old backups are deleted early",
+			Detail: fmt.Sprintf("the disk of %s has no room for %d backups", s.Dir, s.Keep),
+			Remedy: "enlarge that disk, lower --backup-keep, or set --backup-compression zstd",
+		})
+	}
+	return warnings
+}

@@ -1,0 +1,43 @@
+package server
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/internal/backup"
+)
+
+func TestTheWayOnFromAnOldCopy(t *testing.T) {
+	t.Parallel()
+	c := Config{backups: backup.Plan{Dir: t.TempDir()}}
+	for _, name := range []string{"c0ffee-20261201T000000Z-50.onced", "bad0-20261202T000000Z-900.onced"} {
+		if err := os.WriteFile(filepath.Join(c.backups.Dir, name), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	three := []cluster.Member{{ID: "n1"}, {ID: "n2"}, {ID: "n3"}}
+	running := func(id, clusterID string) cluster.Standing {
+		return cluster.Standing{NodeID: id, ClusterID: clusterID, Started: true, Members: three}
+	}
+	for _, x := range []struct {
+		members []cluster.Member
+		index   uint64
+		others  []cluster.Standing
+		want    string
+	}{
+		{three, 7, []cluster.Standing{running("n2", "c0ffee"), running("n3", "c0ffee")}, "onced node remove n1"},
+		{three, 7, []cluster.Standing{running("n2", "bad0"), running("n3", "c0ffee")}, "on n3: onced recover"},
+		{three, 7, nil, "onced backup restore " + c.backups.Dir + "/c0ffee-20261201T000000Z-50.onced"},
+		{three, 50, nil, "onced recover --gone n2,n3"},
+		{three[:1], 7, nil, "onced backup restore "},
+		{three[:1], 50, nil, "onced recover --gone none"},
+	} {
+		own := cluster.Standing{NodeID: "n1", ClusterID: "c0ffee", Members: x.members}
+		if got := c.wayOn(own, x.index, x.others); !strings.Contains(got, x.want) {
+			t.Errorf("%q, want %q", got, x.want)
+		}
+	}
+}
