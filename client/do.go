@@ -20,8 +20,12 @@ type Call struct {
 	Fingerprint *idem.Fingerprint
 	// Operation is a stable name for the kind of work, such as "payments.charge".
 	Operation string
+	// FormerOperations are the names that Operation had before it was renamed. Their
+	// records count as its own.
+	FormerOperations []string
 	// Request is what the caller wants done. The same key with another Request is
-	// ErrConflict. Only its digest is sent to the cluster.
+	// ErrConflict. Only its digest is sent to the cluster. A struct may gain fields: while
+	// they are zero, it is the same request as before.
 	Request any
 	// RequestHash is a digest that the caller has computed itself. It replaces Request.
 	RequestHash string
@@ -124,12 +128,17 @@ type Outcome[T any] struct {
 // DoOption changes how Do behaves.
 type DoOption func(*doOptions)
 
-type doOptions struct{ failOpen, detached, ownEffectID bool }
+type doOptions struct{ failOpen, detached, ownEffectID, outlastLease bool }
 
 // Detached lets a run continue after ctx has ended. ctx then limits only the claim, and
 // the context of the run has no deadline from ctx. Servers need this: a caller that
 // disconnects must not interrupt the work that it asked for.
 func Detached() DoOption { return func(o *doOptions) { o.detached = true } }
+
+// OutlastLease lets a run continue when its lease ends while the cluster is away, if the
+// grant rules out that another attempt then gets the key. Do keeps trying to renew the
+// lease. The context of the run still ends if the cluster says that the claim is lost.
+func OutlastLease() DoOption { return func(o *doOptions) { o.outlastLease = true } }
 
 // FailOpen executes the run WITHOUT A CLAIM if the cluster cannot decide
 // (ErrUnavailable, ErrOverloaded, ErrInternal).
@@ -189,10 +198,10 @@ func do[T any](ctx context.Context, c *Client, call Call, run func(ctx context.C
 	if o.failOpen && call.RedriveFor != 0 {
 		return out, invalid("FailOpen cannot be used with RedriveFor: a run without a claim has no effect id")
 	}
-	res, err := c.claimRedriven(ctx, &call, o)
+	res, err := c.claimAsRecorded(ctx, &call, &o)
 	if call.Probe != nil && errors.Is(err, ErrUncertain) {
 		if _, unknown := c.findOut(ctx, cmp.Or(problemOf(err).Key, call.Key), call.Probe, call.Wait); unknown == nil {
-			res, err = c.claimRedriven(ctx, &call, o)
+			res, err = c.claimAsRecorded(ctx, &call, &o)
 		}
 	}
 	if err != nil {
@@ -210,6 +219,7 @@ func do[T any](ctx context.Context, c *Client, call Call, run func(ctx context.C
 		return out, c.replay(res.Record, &out.Value)
 	}
 	h := newLeaseKeeper(c, res.Claim, call.Lease)
+	h.outlasts = o.outlastLease && res.Claim.exclusive
 	if err := h.begin(ctx); err != nil {
 		return out, err
 	}

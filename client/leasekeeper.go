@@ -19,6 +19,7 @@ type leaseKeeper struct {
 	want  time.Duration // the lease to ask for; 0: the default of the namespace
 
 	generation uint64 // of the cluster that granted the claim
+	outlasts   bool   // the run goes on if the lease ends in an outage
 
 	first     *time.Timer // starts the renewals; nil before keep
 	renewing  sync.WaitGroup
@@ -158,10 +159,28 @@ func (h *leaseKeeper) renew(ctx context.Context) error {
 		if err != nil && !lostBy(err) && time.Since(until) > lateTry/4 { // the process stood still meanwhile
 			err = h.extendUntil(ctx, time.Now().Add(lateTry), l.length/10)
 		}
+		if err != nil && !lostBy(err) && h.outlasts && ctx.Err() == nil {
+			err = h.extendOverdue(ctx, err)
+		}
 		if ctx.Err() != nil {
 			return nil
 		}
 		if err != nil {
+			return err
+		}
+	}
+}
+
+// overdueTry limits each try to extend a lease that has ended.
+const overdueTry = 3 * time.Second
+
+// extendOverdue tries to extend a lease that has ended because of cause, until the cluster
+// decides or ctx ends.
+func (h *leaseKeeper) extendOverdue(ctx context.Context, cause error) error {
+	h.c.log.Warn("a lease has ended while the cluster is away: its run goes on, because no other attempt can get the key", "cause", cause)
+	for {
+		err := h.extendUntil(ctx, time.Now().Add(overdueTry), time.Second)
+		if err == nil || lostBy(err) || ctx.Err() != nil {
 			return err
 		}
 	}

@@ -84,6 +84,8 @@ type Claim struct {
 	EffectID     string
 	Redrives     uint32
 	RedriveUntil time.Time
+
+	exclusive bool // no other attempt gets the key when the lease ends
 }
 
 // Reserve asks for the right to execute a key. If the error is nil, the caller holds
@@ -278,7 +280,7 @@ func reservation(w *idem.ReserveRequest, status int, b jsontext.Value, sent time
 	}
 	res.Claim = &Claim{
 		Key: ans.Record.Key, Token: ans.Token, AttemptID: ans.AttemptID, Attempt: ans.Attempt,
-		Resumed: ans.Resumed != nil && *ans.Resumed, Lease: lease, Previous: ans.PreviousAttempt,
+		Resumed: ans.Resumed != nil && *ans.Resumed, Lease: lease, Previous: ans.PreviousAttempt, exclusive: ans.Exclusive,
 	}
 	res.Claim.takeEffect(ans)
 	return res, nil

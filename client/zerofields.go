@@ -1,0 +1,162 @@
+package client
+
+import (
+	"cmp"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/subsets"
+)
+
+// zeroFields is the JSON of a request, and the fields of its structs that have their zero value.
+// An earlier version of the program may have lacked those. Entries of maps always count.
+type zeroFields struct {
+	tree   any // objects and arrays as far as they were searched, and jsontext.Value below
+	size   int
+	fields []*zeroField
+}
+
+// zeroField is one field of one type, with the objects in which it is zero.
+type zeroField struct {
+	owner   reflect.Type
+	name    string
+	zero    any
+	objects []map[string]any
+}
+
+func zeroFieldsOf(request any) *zeroFields {
+	z := &zeroFields{}
+	encoded, err := value("Request", request)
+	if err == nil {
+		z.tree, z.size = z.search(reflect.ValueOf(request), encoded), len(encoded)
+	}
+	return z
+}
+
+// hadDigest reports whether the request has this digest without some of its zero fields.
+func (z *zeroFields) hadDigest(digest string) bool {
+	for set := range subsets.Of(len(z.fields), z.size) {
+		if z.digestWithout(set) == digest && digest != "" {
+			return true
+		}
+	}
+	return false
+}
+
+func (z *zeroFields) digestWithout(set []int) string {
+	for _, i := range set {
+		for _, object := range z.fields[i].objects {
+			delete(object, z.fields[i].name)
+		}
+	}
+	encoded, _ := json.Marshal(z.tree, encoding) // it was JSON before
+	for _, i := range set {
+		z.fields[i].restore()
+	}
+	digest, _ := idem.Digest(encoded)
+	return digest
+}
+
+func (f *zeroField) restore() {
+	for _, object := range f.objects {
+		object[f.name] = f.zero
+	}
+}
+
+// search returns the tree of a value that was encoded so, and notes its zero fields.
+func (z *zeroFields) search(v reflect.Value, encoded jsontext.Value) any {
+	if !v.IsValid() || writesItself(v) {
+		return encoded
+	}
+	switch v.Kind() {
+	case reflect.Pointer, reflect.Interface:
+		return z.search(v.Elem(), encoded)
+	case reflect.Slice, reflect.Array:
+		var items []jsontext.Value
+		if json.Unmarshal(encoded, &items) != nil || len(items) != v.Len() || len(items) == 0 {
+			return encoded
+		}
+		array := make([]any, len(items))
+		for i, item := range items {
+			array[i] = z.search(v.Index(i), item)
+		}
+		return array
+	case reflect.Map, reflect.Struct:
+		return z.searchObject(v, encoded)
+	}
+	return encoded
+}
+
+func (z *zeroFields) searchObject(v reflect.Value, encoded jsontext.Value) any {
+	var members map[string]jsontext.Value
+	if json.Unmarshal(encoded, &members) != nil || len(members) == 0 {
+		return encoded
+	}
+	object := make(map[string]any, len(members))
+	for name, member := range members {
+		object[name] = member
+	}
+	sources := memberSources(v)
+	uses := map[string]int{}
+	for _, s := range sources {
+		uses[s.name]++
+	}
+	for _, s := range sources {
+		member, written := members[s.name]
+		if !written || uses[s.name] > 1 { // one embedded field hides another
+			continue
+		}
+		object[s.name] = z.search(s.value, member)
+		if s.owner != nil && s.value.IsZero() {
+			z.note(s, object)
+		}
+	}
+	return object
+}
+
+func (z *zeroFields) note(s memberSource, object map[string]any) {
+	i := slices.IndexFunc(z.fields, func(f *zeroField) bool { return f.owner == s.owner && f.name == s.name })
+	if i < 0 {
+		i = len(z.fields)
+		z.fields = append(z.fields, &zeroField{owner: s.owner, name: s.name, zero: object[s.name]})
+	}
+	z.fields[i].objects = append(z.fields[i].objects, object)
+}
+
+// memberSource is the value that a member of a JSON object comes from.
+type memberSource struct {
+	owner reflect.Type // the struct; nil for the entry of a map
+	name  string
+	value reflect.Value
+}
+
+// memberSources lists the entries of a map, or the fields of a struct and of those that it embeds.
+func memberSources(v reflect.Value) (sources []memberSource) {
+	if v.Kind() == reflect.Map {
+		for key, entry := range v.Seq2() {
+			sources = append(sources, memberSource{name: fmt.Sprint(key), value: entry})
+		}
+		return sources
+	}
+	for i := range v.NumField() {
+		f := v.Type().Field(i)
+		tag := f.Tag.Get("json")
+		name, options, _ := strings.Cut(tag, ",")
+		inner := reflect.Indirect(v.Field(i))
+		inlined := f.Anonymous && name == "" || slices.Contains(strings.Split(options, ","), "inline")
+		switch {
+		case tag == "-":
+		case inlined && (inner.Kind() == reflect.Struct || inner.Kind() == reflect.Map):
+			sources = append(sources, memberSources(inner)...)
+		case f.IsExported():
+			sources = append(sources, memberSource{v.Type(), cmp.Or(strings.Trim(name, "'"), f.Name), v.Field(i)})
+		}
+	}
+	return sources
+}
