@@ -40,6 +40,8 @@ func (m *Machine) Outdated(b Basis, c *Command) string {
 		return "the caller's credential has changed"
 	case m.redactionChanged(b, c.Namespace):
 		return "the namespace's redaction policy has changed"
+	case m.underOtherKey(c):
+		return "the current encryption key has changed"
 	}
 	return ""
 }

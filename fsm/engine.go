@@ -57,6 +57,7 @@ const (
 	kindNode        = 'o' // node id: the node
 	kindAudit       = 'a' // sequence: an audit entry
 	kindCredential  = 'c' // name: the credential
+	kindEncryption  = 'e' // the ids of the encryption keys
 	kindFingerprint = 'f' // namespace, zero byte, fingerprint: the key of its latest claim
 	kindRecord      = 'r' // id: the record without its response
 	kindResponse    = 'b' // namespace, zero byte, end of the ttl, key: the response

@@ -30,7 +30,8 @@ func Tokenless(c *Command) bool {
 	case fsmpb.Op_OP_RESERVE, fsmpb.Op_OP_CANCEL, fsmpb.Op_OP_NAMESPACE_PUT, fsmpb.Op_OP_NAMESPACE_DELETE,
 		fsmpb.Op_OP_LEVEL, fsmpb.Op_OP_TOKEN_PUT, fsmpb.Op_OP_TOKEN_DELETE,
 		fsmpb.Op_OP_NODE_WISH, fsmpb.Op_OP_NODE_JOIN, fsmpb.Op_OP_NODE_DRAIN,
-		fsmpb.Op_OP_NAMESPACE_HOLD, fsmpb.Op_OP_NAMESPACE_OPEN, fsmpb.Op_OP_SETTLE, fsmpb.Op_OP_REDACT:
+		fsmpb.Op_OP_NAMESPACE_HOLD, fsmpb.Op_OP_NAMESPACE_OPEN, fsmpb.Op_OP_SETTLE, fsmpb.Op_OP_REDACT,
+		fsmpb.Op_OP_ENCRYPTION_KEY:
 		return true
 	}
 	return false
@@ -256,6 +257,9 @@ func appendCommand(b []byte, c *Command) ([]byte, error) {
 	b = appendTextField(b, 61, c.Traceparent)
 	b = appendUintField(b, 70, uint64(c.RedriveForUs))
 	b = appendBoolField(b, 71, c.AllAttempts)
+	b = appendFixedField(b, 100, c.EncryptionKey)
+	b = appendUintField(b, 101, uint64(c.ClearSize))
+	b = appendBoolField(b, 102, c.LacksEncryptionKey)
 	if err == nil && !isUTF8(c) {
 		err = errNotUTF8
 	}
@@ -430,6 +434,12 @@ func readRareField(f *fields, c *Command) {
 		c.RedriveForUs = int64(f.varint())
 	case 71:
 		c.AllAttempts = f.bool()
+	case 100:
+		c.EncryptionKey = f.fixed()
+	case 101:
+		c.ClearSize = int64(f.varint())
+	case 102:
+		c.LacksEncryptionKey = f.bool()
 	default:
 		f.unknown()
 	}

@@ -54,7 +54,10 @@ func TestGoldenSnapshot(t *testing.T) {
 	later.must(settle(settlement("order-0000000z", committed, "o1")))
 	later.must(redact("order-0000000a"))
 	kept, _ := releasedAt(t, keptEffectLevel, false)
-	for name, m := range map[string]*Machine{"snapshot_3.bin": rich.m, "snapshot_3_restored.bin": later.m, "snapshot_3_kept_effect.bin": kept.m} {
+	for name, m := range map[string]*Machine{
+		"snapshot_3.bin": rich.m, "snapshot_3_restored.bin": later.m, "snapshot_3_kept_effect.bin": kept.m,
+		"snapshot_3_encrypted.bin": rotatedState(t).m,
+	} {
 		today := snapshotOf(t, m)
 		b := golden(t, name, today)
 		got := restored(t, b)
@@ -72,14 +75,18 @@ func TestGoldenSnapshot(t *testing.T) {
 // everything beside them. New fields in a packed record once moved the fields after
 // them, and every node of a rolling upgrade would have halted.
 func TestGoldenState(t *testing.T) {
-	m := richState(t).m
+	checkGoldenState(t, "state_2.bin", richState(t).m)
+	checkGoldenState(t, "state_2_encrypted.bin", rotatedState(t).m)
+}
+
+func checkGoldenState(t *testing.T, name string, m *Machine) {
 	everything := Span{[]byte{0}, []byte{0xff}}
 	var today []byte
 	m.store.engine.Scan(everything, func(key, value []byte) bool {
 		today = protowire.AppendBytes(protowire.AppendBytes(today, key), value)
 		return true
 	})
-	b := golden(t, "state_2.bin", today)
+	b := golden(t, name, today)
 	if !bytes.Equal(b, today) {
 		t.Error("the state is written otherwise today")
 	}

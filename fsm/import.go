@@ -69,6 +69,7 @@ func (m *Machine) settleUnclaimed(sp *namespaceState, c *Command, s *fsmpb.Settl
 		Op: c.Op, Reason: c.Reason, Actor: c.Actor, Credential: c.Credential,
 		Response: s.Response, HasResponse: s.HasResponse, ResponseOmitted: s.ResponseOmitted,
 		OutcomeDigest: s.OutcomeDigest, Redacted: s.Redacted, ErrorCode: s.ErrorCode,
+		EncryptionKey: s.EncryptionKey, ClearSize: s.ClearSize,
 	}, verdict)
 	n.Unbound = unbound
 	if r == nil {

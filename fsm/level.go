@@ -45,6 +45,7 @@ var features = []feature{
 	}},
 	{2, func(c *Command) bool { return c.Probe != "" || c.Traceparent != "" }},
 	{3, func(c *Command) bool { return c.RedriveForUs != 0 || c.AllAttempts }},
+	{EncryptionLevel, usesEncryption},
 }
 
 // LevelOf returns the level that a command needs.

@@ -51,6 +51,8 @@ type Machine struct {
 	credentials        map[string]*Credential // by name
 	credentialsChanged bool
 	letIn              *Credentials // the same as an immutable set
+
+	encryption encryptionState
 }
 
 // New returns a machine before its first log entry, in an empty engine. It has only
@@ -88,6 +90,7 @@ func Open(e Engine) (*Machine, bool, error) {
 		{kindNode, m.loadNode},
 		{kindAudit, m.loadAudit},
 		{kindCredential, m.loadCredential},
+		{kindEncryption, m.loadEncryption},
 		{kindPending, m.claimOf(kindPending)},
 		{kindLapse, m.claimOf(kindLapse)},
 	} {
@@ -168,6 +171,7 @@ func (m *Machine) save() {
 	if m.credentialsChanged {
 		m.indexCredentials()
 	}
+	m.encryption.save(m.store)
 	m.store.end(m.now, m.meta())
 }
 
@@ -215,6 +219,8 @@ func (m *Machine) apply(c *Command) Result {
 		return m.holdNamespace(c)
 	case fsmpb.Op_OP_SETTLE:
 		return m.settleAll(c)
+	case fsmpb.Op_OP_ENCRYPTION_KEY:
+		return m.useEncryptionKey(c)
 	}
 	return refuse(idem.CodeInvalidRequest, "op: unknown operation")
 }

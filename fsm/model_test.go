@@ -54,6 +54,7 @@ type modelRecord struct {
 	redrives                        uint32
 	effect                          uint64 // the first token with its effect id; 0: none
 	byVerdict                       bool   // released by not_applied
+	encryptionKey                   uint64 // of its response
 }
 
 type model struct {
@@ -66,6 +67,7 @@ type model struct {
 	held    map[string]Time         // since when; 0: not held
 	recs    map[string]*modelRecord // "namespace/key"
 	latest  map[string]string       // "namespace/fingerprint" to key
+	needed  map[uint64]Time         // until when each encryption key is needed
 }
 
 func (d *model) column(ns, key string) byte {
@@ -228,6 +230,9 @@ func (d *model) call(c *Command) string {
 	if lost && (answer == "granted" || row == "cancel") {
 		return "held"
 	}
+	if answer == "granted" && c.LacksEncryptionKey {
+		return "unavailable"
+	}
 	if r == nil {
 		r = &modelRecord{created: d.now}
 		d.recs[id] = r
@@ -271,6 +276,8 @@ func (d *model) call(c *Command) string {
 	case "S":
 		r.lease, r.doubted, r.unbound = 0, false, false
 		r.state, r.out, r.settled, r.exp = 'S', out, d.now, d.now.Add(r.ttl)
+		r.encryptionKey = c.EncryptionKey
+		d.needed[c.EncryptionKey] = max(d.needed[c.EncryptionKey], r.exp)
 		r.gone = r.exp.Add(r.keep)
 	case "R":
 		r.lease, r.doubted, r.unbound = 0, false, c.Unbound
@@ -343,6 +350,7 @@ func (d *model) redact(ns, key string) string {
 	case column == 'U' || column == 'L' || column == 'D':
 		return "uncertain"
 	}
+	d.recs[ns+"/"+key].encryptionKey = 0
 	return "ok"
 }
 
@@ -396,7 +404,7 @@ func TestMachineAgainstModel(t *testing.T) {
 		d := &model{
 			leases: g.lease(),
 			policy: map[string]Policy{}, horizon: map[string]Time{}, held: map[string]Time{},
-			recs: map[string]*modelRecord{}, latest: map[string]string{},
+			recs: map[string]*modelRecord{}, latest: map[string]string{}, needed: map[uint64]Time{},
 		}
 		d.level = rapid.SampledFrom([]uint32{Level, Level, Level, 3}).Draw(rt, "level")
 		g.must(&Command{Op: fsmpb.Op_OP_LEVEL, Level: d.level})
@@ -491,6 +499,10 @@ func TestMachineAgainstModel(t *testing.T) {
 					Unbound:          rapid.Bool().Draw(rt, "unbound"), Sure: rapid.Bool().Draw(rt, "sure"),
 					RedriveForUs: rapid.SampledFrom(windows).Draw(rt, "window"), AllAttempts: rapid.Bool().Draw(rt, "all attempts"),
 				}
+				if d.level >= EncryptionLevel {
+					c.EncryptionKey = rapid.SampledFrom([]uint64{0, keyA, keyB}).Draw(rt, "encryption key")
+					c.LacksEncryptionKey = rapid.IntRange(0, 9).Draw(rt, "keyless") == 9
+				}
 				if c.Op != fsmpb.Op_OP_RESOLVE {
 					c.Verdict = 0
 				}
@@ -542,6 +554,15 @@ func compareModel(rt *rapid.T, d *model, m *Machine) {
 	if m.LastToken() != d.last || m.recordCount() != len(d.recs) {
 		rt.Fatalf("token %d, the model %d; %d records, the model %d", m.LastToken(), d.last, m.recordCount(), len(d.recs))
 	}
+	var needed []EncryptionKey
+	for _, id := range []uint64{keyA, keyB} {
+		if d.needed[id] > d.now {
+			needed = append(needed, EncryptionKey{id, d.needed[id]})
+		}
+	}
+	if got := m.EncryptionKeys(d.now); !slices.Equal(got, needed) {
+		rt.Fatalf("needs the keys %v, the model %v", got, needed)
+	}
 	for ns := range d.policy {
 		if sp, _ := m.Namespace(ns); sp.Horizon != d.horizon[ns] {
 			rt.Fatalf("%s: horizon %d, the model %d", ns, sp.Horizon, d.horizon[ns])
@@ -560,7 +581,7 @@ func compareModel(rt *rapid.T, d *model, m *Machine) {
 		got := modelRecord{
 			state: letter, attempt: r.AttemptID, digest: r.RequestDigest, operation: r.Operation, token: r.Token,
 			claims: r.Attempt, created: r.CreatedAt, lease: r.LeaseEnd,
-			laxLease: r.RerunOnLeaseExpiry, laxExpired: r.RerunOnExpired, gone: r.RetainedUntil,
+			laxLease: r.RerunOnLeaseExpiry, laxExpired: r.RerunOnExpired, gone: r.RetainedUntil, encryptionKey: r.EncryptionKey,
 		}
 		if e := r.Effect; e != nil {
 			got.from, got.until, got.redrives = e.From, e.Until, e.Redrives

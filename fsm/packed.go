@@ -25,6 +25,7 @@ const (
 	flagClaim   // there are fields about the claim
 	flagSource  // there is a probe or a trace
 	flagEffect
+	flagEncrypted // the last free bit
 )
 
 // pack appends r without its response.
@@ -50,6 +51,7 @@ func pack(b []byte, r *Record) packed {
 		{claim, flagClaim},
 		{source, flagSource},
 		{r.Effect != nil, flagEffect},
+		{r.EncryptionKey != 0, flagEncrypted},
 	} {
 		if f.set {
 			flags |= f.bit
@@ -106,6 +108,9 @@ func pack(b []byte, r *Record) packed {
 		b = binary.AppendVarint(packText(b, e.ID), int64(e.From-r.CreatedAt))
 		b = binary.AppendVarint(b, int64(e.Until-r.CreatedAt))
 		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(e.Redrives)), e.Generation)
+	}
+	if r.EncryptionKey != 0 {
+		b = binary.LittleEndian.AppendUint64(b, r.EncryptionKey)
 	}
 	return b
 }
@@ -215,6 +220,9 @@ func unpackInto(r *Record, b packed, namespace, key string) {
 	}
 	if flags&flagEffect != 0 {
 		r.Effect = &Effect{ID: d.string(), From: r.CreatedAt + d.time(), Until: r.CreatedAt + d.time(), Redrives: uint32(d.uint()), Generation: d.uint()}
+	}
+	if flags&flagEncrypted != 0 {
+		r.EncryptionKey = binary.LittleEndian.Uint64(d.take(8))
 	}
 	if len(d.b) > 0 {
 		r.Response = d.b[:len(d.b):len(d.b)]

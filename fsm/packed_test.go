@@ -47,6 +47,7 @@ func anyRecord(rt *rapid.T) *Record {
 	}
 	if b := text("response"); b != "" && r.HasResponse {
 		r.Response, r.ResponseSize, r.ResponseHash = []byte(b), int64(len(b)), hashOf([]byte(b))
+		r.EncryptionKey = rapid.OneOf(rapid.Just(uint64(0)), rapid.Uint64()).Draw(rt, "encryption key")
 	}
 	if flag.Draw(rt, "rare") {
 		r.Replays, r.LastReplayedAt = rapid.Uint64().Draw(rt, "replays"), at("replayed")

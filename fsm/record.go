@@ -60,6 +60,7 @@ type Record struct {
 	ResponseOmitted bool   // too large to keep
 	ResponseSize    int64  // stays when the response is gone
 	ResponseHash    uint64
+	EncryptionKey   uint64 // id of the key that Response is encrypted under, together with Redacted; 0: it is clear
 	Redacted        []string
 	ErrorCode       string
 	OutcomeDigest   string
@@ -160,6 +161,9 @@ func (m *Machine) put(sp *namespaceState, r *Record) {
 	x := m.store.slot(sp.ns.Name, r.Key)
 	x.now, x.removal, x.dirty = r, removalOf(r, m.hashRecord(r)), true
 	m.count(sp, &x.removal, 1)
+	if r.EncryptionKey != 0 && r.ExpiresAt > m.now {
+		m.encryption.need(r.EncryptionKey, r.ExpiresAt)
+	}
 }
 
 // remove removes r, and the pointer of its fingerprint.

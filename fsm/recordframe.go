@@ -85,7 +85,7 @@ func appendRecordFrame(b []byte, r *Record) []byte {
 	if r.Effect != nil {
 		b = appendPart(b, 70, marshalled(effectToProto(r.Effect)))
 	}
-	return b
+	return appendFixedField(b, 100, r.EncryptionKey)
 }
 
 // readRecordFrame parses what appendRecordFrame wrote. It refuses unknown fields.
@@ -221,6 +221,8 @@ func readLaterField(f *fields, r *Record) {
 			f.unknown()
 		}
 		r.Effect = effectFromProto(p)
+	case 100:
+		r.EncryptionKey = f.fixed()
 	default:
 		f.unknown()
 	}
@@ -252,6 +254,7 @@ func recordToProto(p *fsmpb.Record, r *Record) {
 	p.ResponseOmitted = r.ResponseOmitted
 	p.ResponseSize = r.ResponseSize
 	p.ResponseHash = r.ResponseHash
+	p.EncryptionKey = r.EncryptionKey
 	p.Redacted = r.Redacted
 	p.ErrorCode = r.ErrorCode
 	p.OutcomeDigest = r.OutcomeDigest
@@ -312,6 +315,7 @@ func recordFromProto(p *fsmpb.Record) *Record {
 		ResponseOmitted:    p.ResponseOmitted,
 		ResponseSize:       p.ResponseSize,
 		ResponseHash:       p.ResponseHash,
+		EncryptionKey:      p.EncryptionKey,
 		Redacted:           p.Redacted,
 		ErrorCode:          p.ErrorCode,
 		OutcomeDigest:      p.OutcomeDigest,

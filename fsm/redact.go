@@ -27,7 +27,7 @@ func (m *Machine) redact(sp *namespaceState, c *Command) Result {
 	m.take(sp, r)
 	r.Version++
 	r.HasResponse, r.ResponseOmitted = false, true
-	r.Response, r.ResponseSize, r.ResponseHash = nil, 0, 0
+	r.Response, r.ResponseSize, r.ResponseHash, r.EncryptionKey = nil, 0, 0, 0
 	r.Redacted = nil // they are parts of the response
 	m.put(sp, r)
 	m.trail(c, "redact", "")

@@ -129,6 +129,9 @@ func (m *Machine) claim(sp *namespaceState, old *Record, c *Command, key, ended 
 	if m.mayHaveRun(sp.ns, key, old, told) {
 		return refuseHeld(sp.ns, old)
 	}
+	if c.LacksEncryptionKey {
+		return refuseKeyless()
+	}
 	policy := &sp.ns.Policy
 	r := &Record{
 		Namespace: sp.ns.Name, Key: key,

@@ -56,7 +56,7 @@ func (m *Machine) setOutcome(sp *namespaceState, r *Record, c *Command, verdict 
 	r.ErrorCode = c.ErrorCode
 	r.Redacted = c.Redacted
 	switch {
-	case c.ResponseOmitted || c.HasResponse && int64(len(c.Response)) > sp.ns.Policy.MaxResponseBytes:
+	case c.ResponseOmitted || c.HasResponse && clearSize(c) > sp.ns.Policy.MaxResponseBytes:
 		r.ResponseOmitted = true
 		if m.Level() >= barePointersLevel {
 			r.Redacted = nil
@@ -64,6 +64,7 @@ func (m *Machine) setOutcome(sp *namespaceState, r *Record, c *Command, verdict 
 	case c.HasResponse:
 		r.HasResponse, r.Response = true, c.Response
 		r.ResponseSize, r.ResponseHash = int64(len(c.Response)), hashOf(c.Response)
+		r.EncryptionKey = c.EncryptionKey
 	}
 }
 

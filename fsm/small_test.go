@@ -30,7 +30,8 @@ func TestTokenless(t *testing.T) {
 	for name, e := range oneOfEach() {
 		c := e.Commands[0]
 		want := c.Op == fsmpb.Op_OP_RESERVE || c.Op == fsmpb.Op_OP_CANCEL || strings.HasPrefix(name, "namespace") || strings.HasPrefix(name, "token") ||
-			strings.HasPrefix(name, "node") && name != "node_info" || c.Op == fsmpb.Op_OP_LEVEL || name == "settle" || name == "redact"
+			strings.HasPrefix(name, "node") && name != "node_info" || c.Op == fsmpb.Op_OP_LEVEL || c.Op == fsmpb.Op_OP_SETTLE || name == "redact" ||
+			c.Op == fsmpb.Op_OP_ENCRYPTION_KEY
 		if Tokenless(c) != want {
 			t.Error(name)
 		}

@@ -405,7 +405,7 @@ func (x *restorer) readHeader(payload []byte) error {
 	if h.TickIndex != 0 || h.TickHash != 0 {
 		m.ticks = append(m.ticks, tick{h.TickIndex, h.TickHash})
 	}
-	return nil
+	return m.encryption.read(h.Encryption)
 }
 
 func (x *restorer) readNamespace(payload []byte) error {

@@ -473,6 +473,7 @@ var weightedOps = func() (ops []fsmpb.Op) {
 		fsmpb.Op_OP_TOKEN_PUT: 1, fsmpb.Op_OP_TOKEN_DELETE: 1,
 		fsmpb.Op_OP_NODE_WISH: 3, fsmpb.Op_OP_NODE_JOIN: 3, fsmpb.Op_OP_NODE_DRAIN: 1,
 		fsmpb.Op_OP_NAMESPACE_HOLD: 1, fsmpb.Op_OP_NAMESPACE_OPEN: 2, fsmpb.Op_OP_SETTLE: 2, fsmpb.Op_OP_REDACT: 2,
+		fsmpb.Op_OP_ENCRYPTION_KEY: 1,
 	} {
 		ops = append(ops, slices.Repeat([]fsmpb.Op{op}, weight)...)
 	}
@@ -504,6 +505,7 @@ func randomEntry(rnd *rand.Rand, g *rig) *Entry {
 			OutcomeDigest: pick("o1", "o2"), HasResponse: true, Response: []byte(pick("1", "22")),
 			Verdict: fsmpb.Verdict(1 + rnd.IntN(3)), Limit: uint32(rnd.IntN(4)), CorrelationId: pick("", "corr"),
 		}
+		c.EncryptionKey = []uint64{0, keyA, keyB}[rnd.IntN(3)]
 		switch c.Op {
 		case fsmpb.Op_OP_RESERVE:
 			if rnd.IntN(3) == 0 {

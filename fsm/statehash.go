@@ -32,7 +32,7 @@ func (m *Machine) StateHash() uint64 {
 	if m.generation > 0 {
 		b = appendString(appendTime(appendUint(b, m.generation), m.restoredAt), m.restoredFrom)
 	}
-	return hashOf(b)
+	return hashOf(m.encryption.appendHashed(b))
 }
 
 // hashOf returns the XXH64 of b. It is the hash for stored things, responses and
@@ -156,6 +156,9 @@ func appendRecord(b []byte, r *Record) []byte {
 	if e := r.Effect; e != nil { // neither text above has the length 0
 		b = appendTime(appendTime(appendString(append(b, 0), e.ID), e.From), e.Until)
 		b = appendUint(appendUint(b, uint64(e.Redrives)), e.Generation)
+	}
+	if r.EncryptionKey != 0 { // no effect has an id of the length 0
+		b = appendUint(append(b, 0, 0), r.EncryptionKey)
 	}
 	return b
 }

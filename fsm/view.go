@@ -25,6 +25,7 @@ func (m *Machine) View() *View {
 		StateHash: m.StateHash(), AuditSequence: m.audit.last,
 		Level: m.level, LevelHeld: m.levelHeld,
 		Generation: m.generation, RestoredFrom: m.restoredFrom, RestoredAtUs: int64(m.restoredAt),
+		Encryption: m.encryption.proto(),
 	}
 	h.TickIndex, h.TickHash = m.LastTick()
 	return &View{m.store.engine.Freeze(), h, m.names.Copy(), m.recordSum()}

@@ -71,7 +71,7 @@ type replicaSet struct {
 
 func newReplicaSet(t *testing.T, seed uint64) *replicaSet {
 	s := &replicaSet{t: t, dice: rand.New(rand.NewPCG(seed, 2)), commands: randomlog.New(seed), first: fsm.New(fsm.NewMemory())}
-	s.commands.Joins = true
+	s.commands.Joins, s.commands.Encrypts = true, true
 	if seed%4 == 3 { // a cluster whose upgrade is not finished
 		s.commands.Level = 1 + s.dice.Uint32N(fsm.Level)
 	}

@@ -58,6 +58,7 @@ const (
 	Op_OP_NAMESPACE_OPEN   Op = 23
 	Op_OP_SETTLE           Op = 24
 	Op_OP_REDACT           Op = 25
+	Op_OP_ENCRYPTION_KEY   Op = 26
 )
 
 // Enum value maps for Op.
@@ -89,6 +90,7 @@ var (
 		23: "OP_NAMESPACE_OPEN",
 		24: "OP_SETTLE",
 		25: "OP_REDACT",
+		26: "OP_ENCRYPTION_KEY",
 	}
 	Op_value = map[string]int32{
 		"OP_UNSPECIFIED":      0,
@@ -117,6 +119,7 @@ var (
 		"OP_NAMESPACE_OPEN":   23,
 		"OP_SETTLE":           24,
 		"OP_REDACT":           25,
+		"OP_ENCRYPTION_KEY":   26,
 	}
 )
 
@@ -620,9 +623,17 @@ type Command struct {
 	// OP_RESERVE: for how long a retry may be granted the key if it is uncertain.
 	RedriveForUs int64 `protobuf:"varint,70,opt,name=redrive_for_us,json=redriveForUs,proto3" json:"redrive_for_us,omitempty"`
 	// OP_FAIL, OP_RESOLVE: the verdict covers every attempt with the effect's id.
-	AllAttempts   bool `protobuf:"varint,71,opt,name=all_attempts,json=allAttempts,proto3" json:"all_attempts,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	AllAttempts bool `protobuf:"varint,71,opt,name=all_attempts,json=allAttempts,proto3" json:"all_attempts,omitempty"`
+	// The id of the key that response is encrypted under, together with the pointers of
+	// redacted; 0: it is clear. OP_ENCRYPTION_KEY: the key that becomes current.
+	EncryptionKey uint64 `protobuf:"fixed64,100,opt,name=encryption_key,json=encryptionKey,proto3" json:"encryption_key,omitempty"`
+	// The length of an encrypted response in clear.
+	ClearSize int64 `protobuf:"varint,101,opt,name=clear_size,json=clearSize,proto3" json:"clear_size,omitempty"`
+	// OP_RESERVE: the node that took the call could not encrypt a response, so the key is
+	// not granted. Every other result is as usual.
+	LacksEncryptionKey bool `protobuf:"varint,102,opt,name=lacks_encryption_key,json=lacksEncryptionKey,proto3" json:"lacks_encryption_key,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Command) Reset() {
@@ -991,6 +1002,27 @@ func (x *Command) GetAllAttempts() bool {
 	return false
 }
 
+func (x *Command) GetEncryptionKey() uint64 {
+	if x != nil {
+		return x.EncryptionKey
+	}
+	return 0
+}
+
+func (x *Command) GetClearSize() int64 {
+	if x != nil {
+		return x.ClearSize
+	}
+	return 0
+}
+
+func (x *Command) GetLacksEncryptionKey() bool {
+	if x != nil {
+		return x.LacksEncryptionKey
+	}
+	return false
+}
+
 // Settlement is the outcome of one key, as a person reports it. Its fields are
 // those of a Command that commits or fails.
 type Settlement struct {
@@ -1003,6 +1035,8 @@ type Settlement struct {
 	OutcomeDigest   string                 `protobuf:"bytes,6,opt,name=outcome_digest,json=outcomeDigest,proto3" json:"outcome_digest,omitempty"`
 	Redacted        []string               `protobuf:"bytes,7,rep,name=redacted,proto3" json:"redacted,omitempty"`
 	ErrorCode       string                 `protobuf:"bytes,8,opt,name=error_code,json=errorCode,proto3" json:"error_code,omitempty"`
+	EncryptionKey   uint64                 `protobuf:"fixed64,100,opt,name=encryption_key,json=encryptionKey,proto3" json:"encryption_key,omitempty"`
+	ClearSize       int64                  `protobuf:"varint,101,opt,name=clear_size,json=clearSize,proto3" json:"clear_size,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1091,6 +1125,20 @@ func (x *Settlement) GetErrorCode() string {
 		return x.ErrorCode
 	}
 	return ""
+}
+
+func (x *Settlement) GetEncryptionKey() uint64 {
+	if x != nil {
+		return x.EncryptionKey
+	}
+	return 0
+}
+
+func (x *Settlement) GetClearSize() int64 {
+	if x != nil {
+		return x.ClearSize
+	}
+	return 0
 }
 
 // Credential admits callers with one of its secrets, or with a certificate of its
@@ -1898,8 +1946,10 @@ type Record struct {
 	// While pending: the URL that says what became of the attempt.
 	Probe string `protobuf:"bytes,60,opt,name=probe,proto3" json:"probe,omitempty"`
 	// The span in which the latest attempt claimed the key.
-	Traceparent   string  `protobuf:"bytes,61,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
-	Effect        *Effect `protobuf:"bytes,70,opt,name=effect,proto3" json:"effect,omitempty"`
+	Traceparent string  `protobuf:"bytes,61,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
+	Effect      *Effect `protobuf:"bytes,70,opt,name=effect,proto3" json:"effect,omitempty"`
+	// The id of the key that the response is encrypted under; 0: it is clear.
+	EncryptionKey uint64 `protobuf:"fixed64,100,opt,name=encryption_key,json=encryptionKey,proto3" json:"encryption_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2261,6 +2311,13 @@ func (x *Record) GetEffect() *Effect {
 		return x.Effect
 	}
 	return nil
+}
+
+func (x *Record) GetEncryptionKey() uint64 {
+	if x != nil {
+		return x.EncryptionKey
+	}
+	return 0
 }
 
 // Effect is what the attempts of a claim with redrive_for_us share.
@@ -2968,9 +3025,10 @@ type SnapshotHeader struct {
 	LevelHeld bool   `protobuf:"varint,11,opt,name=level_held,json=levelHeld,proto3" json:"level_held,omitempty"`
 	// How often the cluster was restored or recovered, the former ids, and the time of
 	// the first decision since; 0: none yet.
-	Generation    uint64 `protobuf:"varint,15,opt,name=generation,proto3" json:"generation,omitempty"`
-	RestoredFrom  string `protobuf:"bytes,16,opt,name=restored_from,json=restoredFrom,proto3" json:"restored_from,omitempty"` // the ids of the former clusters, newest first
-	RestoredAtUs  int64  `protobuf:"varint,17,opt,name=restored_at_us,json=restoredAtUs,proto3" json:"restored_at_us,omitempty"`
+	Generation    uint64      `protobuf:"varint,15,opt,name=generation,proto3" json:"generation,omitempty"`
+	RestoredFrom  string      `protobuf:"bytes,16,opt,name=restored_from,json=restoredFrom,proto3" json:"restored_from,omitempty"` // the ids of the former clusters, newest first
+	RestoredAtUs  int64       `protobuf:"varint,17,opt,name=restored_at_us,json=restoredAtUs,proto3" json:"restored_at_us,omitempty"`
+	Encryption    *Encryption `protobuf:"bytes,100,opt,name=encryption,proto3" json:"encryption,omitempty"` // absent while encryption is off
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3103,6 +3161,119 @@ func (x *SnapshotHeader) GetRestoredAtUs() int64 {
 	return 0
 }
 
+func (x *SnapshotHeader) GetEncryption() *Encryption {
+	if x != nil {
+		return x.Encryption
+	}
+	return nil
+}
+
+// Encryption says which keys the responses need. It has their ids, never a key.
+type Encryption struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	CurrentKey    uint64                 `protobuf:"fixed64,1,opt,name=current_key,json=currentKey,proto3" json:"current_key,omitempty"`
+	Keys          []*EncryptionKey       `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"` // by id
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Encryption) Reset() {
+	*x = Encryption{}
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Encryption) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Encryption) ProtoMessage() {}
+
+func (x *Encryption) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Encryption.ProtoReflect.Descriptor instead.
+func (*Encryption) Descriptor() ([]byte, []int) {
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *Encryption) GetCurrentKey() uint64 {
+	if x != nil {
+		return x.CurrentKey
+	}
+	return 0
+}
+
+func (x *Encryption) GetKeys() []*EncryptionKey {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+type EncryptionKey struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The latest end of the ttl of its responses; 0: it has none.
+	NeededUntilUs int64 `protobuf:"varint,2,opt,name=needed_until_us,json=neededUntilUs,proto3" json:"needed_until_us,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EncryptionKey) Reset() {
+	*x = EncryptionKey{}
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EncryptionKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EncryptionKey) ProtoMessage() {}
+
+func (x *EncryptionKey) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EncryptionKey.ProtoReflect.Descriptor instead.
+func (*EncryptionKey) Descriptor() ([]byte, []int) {
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *EncryptionKey) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *EncryptionKey) GetNeededUntilUs() int64 {
+	if x != nil {
+		return x.NeededUntilUs
+	}
+	return 0
+}
+
 // SnapshotTrailer is the last frame. It has the number of frames of each kind, and
 // the SHA-256 of all bytes before it.
 type SnapshotTrailer struct {
@@ -3121,7 +3292,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[21]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3133,7 +3304,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[21]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3146,7 +3317,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{21}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SnapshotTrailer) GetNamespaces() uint64 {
@@ -3231,7 +3402,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[22]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3243,7 +3414,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[22]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3256,7 +3427,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{22}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Result) GetOutcome() Outcome {
@@ -3362,7 +3533,7 @@ type Unsettled struct {
 
 func (x *Unsettled) Reset() {
 	*x = Unsettled{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[23]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3374,7 +3545,7 @@ func (x *Unsettled) String() string {
 func (*Unsettled) ProtoMessage() {}
 
 func (x *Unsettled) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[23]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3387,7 +3558,7 @@ func (x *Unsettled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unsettled.ProtoReflect.Descriptor instead.
 func (*Unsettled) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{23}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Unsettled) GetKey() string {
@@ -3431,7 +3602,7 @@ type NamespaceView struct {
 
 func (x *NamespaceView) Reset() {
 	*x = NamespaceView{}
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[24]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3443,7 +3614,7 @@ func (x *NamespaceView) String() string {
 func (*NamespaceView) ProtoMessage() {}
 
 func (x *NamespaceView) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[24]
+	mi := &file_fsm_fsmpb_fsm_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3456,7 +3627,7 @@ func (x *NamespaceView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceView.ProtoReflect.Descriptor instead.
 func (*NamespaceView) Descriptor() ([]byte, []int) {
-	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{24}
+	return file_fsm_fsmpb_fsm_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *NamespaceView) GetName() string {
@@ -3539,7 +3710,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\bcommands\x18\x02 \x03(\v2\x15.onced.fsm.v1.CommandR\bcommands\x12\"\n" +
 	"\rlease_time_us\x18\x03 \x01(\x03R\vleaseTimeUs\x12\x1d\n" +
 	"\n" +
-	"lease_term\x18\x04 \x01(\x04R\tleaseTerm\"\xc7\f\n" +
+	"lease_term\x18\x04 \x01(\x04R\tleaseTerm\"\xbf\r\n" +
 	"\aCommand\x12 \n" +
 	"\x02op\x18\x01 \x01(\x0e2\x10.onced.fsm.v1.OpR\x02op\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x10\n" +
@@ -3598,7 +3769,11 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x05probe\x18< \x01(\tR\x05probe\x12 \n" +
 	"\vtraceparent\x18= \x01(\tR\vtraceparent\x12$\n" +
 	"\x0eredrive_for_us\x18F \x01(\x03R\fredriveForUs\x12!\n" +
-	"\fall_attempts\x18G \x01(\bR\vallAttempts\"\x9b\x02\n" +
+	"\fall_attempts\x18G \x01(\bR\vallAttempts\x12%\n" +
+	"\x0eencryption_key\x18d \x01(\x06R\rencryptionKey\x12\x1d\n" +
+	"\n" +
+	"clear_size\x18e \x01(\x03R\tclearSize\x120\n" +
+	"\x14lacks_encryption_key\x18f \x01(\bR\x12lacksEncryptionKey\"\xe1\x02\n" +
 	"\n" +
 	"Settlement\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12/\n" +
@@ -3609,7 +3784,10 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x0eoutcome_digest\x18\x06 \x01(\tR\routcomeDigest\x12\x1a\n" +
 	"\bredacted\x18\a \x03(\tR\bredacted\x12\x1d\n" +
 	"\n" +
-	"error_code\x18\b \x01(\tR\terrorCode\"\xd6\x01\n" +
+	"error_code\x18\b \x01(\tR\terrorCode\x12%\n" +
+	"\x0eencryption_key\x18d \x01(\x06R\rencryptionKey\x12\x1d\n" +
+	"\n" +
+	"clear_size\x18e \x01(\x03R\tclearSize\"\xd6\x01\n" +
 	"\n" +
 	"Credential\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12&\n" +
@@ -3699,7 +3877,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x05ended\x18\x02 \x01(\tR\x05ended\x12\"\n" +
 	"\rclaimed_at_us\x18\x03 \x01(\x03R\vclaimedAtUs\x12-\n" +
 	"\x13lease_expires_at_us\x18\x04 \x01(\x03R\x10leaseExpiresAtUs\x12%\n" +
-	"\x0ecorrelation_id\x18\x05 \x01(\tR\rcorrelationId\"\x85\r\n" +
+	"\x0ecorrelation_id\x18\x05 \x01(\tR\rcorrelationId\"\xac\r\n" +
 	"\x06Record\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x1c\n" +
@@ -3754,7 +3932,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\rresponse_hash\x18, \x01(\x06R\fresponseHash\x12\x14\n" +
 	"\x05probe\x18< \x01(\tR\x05probe\x12 \n" +
 	"\vtraceparent\x18= \x01(\tR\vtraceparent\x12,\n" +
-	"\x06effect\x18F \x01(\v2\x14.onced.fsm.v1.EffectR\x06effect\"\x88\x01\n" +
+	"\x06effect\x18F \x01(\v2\x14.onced.fsm.v1.EffectR\x06effect\x12%\n" +
+	"\x0eencryption_key\x18d \x01(\x06R\rencryptionKey\"\x88\x01\n" +
 	"\x06Effect\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x17\n" +
 	"\afrom_us\x18\x02 \x01(\x03R\x06fromUs\x12\x19\n" +
@@ -3820,7 +3999,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x04wish\x18\x03 \x01(\x0e2\x16.onced.fsm.v1.NodeWishR\x04wish\x12(\n" +
 	"\x04join\x18\x04 \x01(\v2\x14.onced.fsm.v1.SecretR\x04join\x12\x16\n" +
 	"\x06joined\x18\x05 \x01(\x04R\x06joined\x12\x1a\n" +
-	"\bdraining\x18\x06 \x01(\bR\bdraining\"\xc1\x03\n" +
+	"\bdraining\x18\x06 \x01(\bR\bdraining\"\xfb\x03\n" +
 	"\x0eSnapshotHeader\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x15\n" +
 	"\x06now_us\x18\x02 \x01(\x03R\x05nowUs\x12\x1d\n" +
@@ -3843,7 +4022,18 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"generation\x18\x0f \x01(\x04R\n" +
 	"generation\x12#\n" +
 	"\rrestored_from\x18\x10 \x01(\tR\frestoredFrom\x12$\n" +
-	"\x0erestored_at_us\x18\x11 \x01(\x03R\frestoredAtUs\"\x82\x02\n" +
+	"\x0erestored_at_us\x18\x11 \x01(\x03R\frestoredAtUs\x128\n" +
+	"\n" +
+	"encryption\x18d \x01(\v2\x18.onced.fsm.v1.EncryptionR\n" +
+	"encryption\"^\n" +
+	"\n" +
+	"Encryption\x12\x1f\n" +
+	"\vcurrent_key\x18\x01 \x01(\x06R\n" +
+	"currentKey\x12/\n" +
+	"\x04keys\x18\x02 \x03(\v2\x1b.onced.fsm.v1.EncryptionKeyR\x04keys\"G\n" +
+	"\rEncryptionKey\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x06R\x02id\x12&\n" +
+	"\x0fneeded_until_us\x18\x02 \x01(\x03R\rneededUntilUs\"\x82\x02\n" +
 	"\x0fSnapshotTrailer\x12\x1e\n" +
 	"\n" +
 	"namespaces\x18\x01 \x01(\x04R\n" +
@@ -3885,7 +4075,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\rheld_since_us\x18\v \x01(\x03R\vheldSinceUs\x12\x1f\n" +
 	"\vhold_reason\x18\f \x01(\tR\n" +
 	"holdReason\x12\"\n" +
-	"\rcaller_in_use\x18\r \x01(\bR\vcallerInUse*\xc1\x03\n" +
+	"\rcaller_in_use\x18\r \x01(\bR\vcallerInUse*\xd8\x03\n" +
 	"\x02Op\x12\x12\n" +
 	"\x0eOP_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -3917,7 +4107,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x11OP_NAMESPACE_HOLD\x10\x16\x12\x15\n" +
 	"\x11OP_NAMESPACE_OPEN\x10\x17\x12\r\n" +
 	"\tOP_SETTLE\x10\x18\x12\r\n" +
-	"\tOP_REDACT\x10\x19*\x88\x01\n" +
+	"\tOP_REDACT\x10\x19\x12\x15\n" +
+	"\x11OP_ENCRYPTION_KEY\x10\x1a*\x88\x01\n" +
 	"\x06Status\x12\x16\n" +
 	"\x12STATUS_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eSTATUS_PENDING\x10\x01\x12\x14\n" +
@@ -3977,7 +4168,7 @@ func file_fsm_fsmpb_fsm_proto_rawDescGZIP() []byte {
 }
 
 var file_fsm_fsmpb_fsm_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_fsm_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_fsm_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_fsm_fsmpb_fsm_proto_goTypes = []any{
 	(Op)(0),                    // 0: onced.fsm.v1.Op
 	(Status)(0),                // 1: onced.fsm.v1.Status
@@ -4006,10 +4197,12 @@ var file_fsm_fsmpb_fsm_proto_goTypes = []any{
 	(*AuditEntry)(nil),         // 24: onced.fsm.v1.AuditEntry
 	(*NodeState)(nil),          // 25: onced.fsm.v1.NodeState
 	(*SnapshotHeader)(nil),     // 26: onced.fsm.v1.SnapshotHeader
-	(*SnapshotTrailer)(nil),    // 27: onced.fsm.v1.SnapshotTrailer
-	(*Result)(nil),             // 28: onced.fsm.v1.Result
-	(*Unsettled)(nil),          // 29: onced.fsm.v1.Unsettled
-	(*NamespaceView)(nil),      // 30: onced.fsm.v1.NamespaceView
+	(*Encryption)(nil),         // 27: onced.fsm.v1.Encryption
+	(*EncryptionKey)(nil),      // 28: onced.fsm.v1.EncryptionKey
+	(*SnapshotTrailer)(nil),    // 29: onced.fsm.v1.SnapshotTrailer
+	(*Result)(nil),             // 30: onced.fsm.v1.Result
+	(*Unsettled)(nil),          // 31: onced.fsm.v1.Unsettled
+	(*NamespaceView)(nil),      // 32: onced.fsm.v1.NamespaceView
 }
 var file_fsm_fsmpb_fsm_proto_depIdxs = []int32{
 	7,  // 0: onced.fsm.v1.Entry.commands:type_name -> onced.fsm.v1.Command
@@ -4035,17 +4228,19 @@ var file_fsm_fsmpb_fsm_proto_depIdxs = []int32{
 	13, // 20: onced.fsm.v1.NodeState.node:type_name -> onced.fsm.v1.Node
 	5,  // 21: onced.fsm.v1.NodeState.wish:type_name -> onced.fsm.v1.NodeWish
 	10, // 22: onced.fsm.v1.NodeState.join:type_name -> onced.fsm.v1.Secret
-	3,  // 23: onced.fsm.v1.Result.outcome:type_name -> onced.fsm.v1.Outcome
-	17, // 24: onced.fsm.v1.Result.record:type_name -> onced.fsm.v1.Record
-	30, // 25: onced.fsm.v1.Result.namespace:type_name -> onced.fsm.v1.NamespaceView
-	29, // 26: onced.fsm.v1.Result.unsettled:type_name -> onced.fsm.v1.Unsettled
-	12, // 27: onced.fsm.v1.NamespaceView.policy:type_name -> onced.fsm.v1.Policy
-	21, // 28: onced.fsm.v1.NamespaceView.former_callers:type_name -> onced.fsm.v1.FormerCaller
-	29, // [29:29] is the sub-list for method output_type
-	29, // [29:29] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	27, // 23: onced.fsm.v1.SnapshotHeader.encryption:type_name -> onced.fsm.v1.Encryption
+	28, // 24: onced.fsm.v1.Encryption.keys:type_name -> onced.fsm.v1.EncryptionKey
+	3,  // 25: onced.fsm.v1.Result.outcome:type_name -> onced.fsm.v1.Outcome
+	17, // 26: onced.fsm.v1.Result.record:type_name -> onced.fsm.v1.Record
+	32, // 27: onced.fsm.v1.Result.namespace:type_name -> onced.fsm.v1.NamespaceView
+	31, // 28: onced.fsm.v1.Result.unsettled:type_name -> onced.fsm.v1.Unsettled
+	12, // 29: onced.fsm.v1.NamespaceView.policy:type_name -> onced.fsm.v1.Policy
+	21, // 30: onced.fsm.v1.NamespaceView.former_callers:type_name -> onced.fsm.v1.FormerCaller
+	31, // [31:31] is the sub-list for method output_type
+	31, // [31:31] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_fsm_fsmpb_fsm_proto_init() }
@@ -4060,7 +4255,7 @@ func file_fsm_fsmpb_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_fsmpb_fsm_proto_rawDesc), len(file_fsm_fsmpb_fsm_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   25,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

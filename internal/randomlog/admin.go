@@ -40,6 +40,14 @@ func (g *Generator) level(m *fsm.Machine, c *fsm.Command) {
 	}
 }
 
+var encryptionKeys = []uint64{1, 2, 1 << 63}
+
+func (g *Generator) encryptionKey(_ *fsm.Machine, c *fsm.Command) {
+	if g.Encrypts {
+		c.EncryptionKey, c.Force = pick(g, encryptionKeys...), g.oneIn(4)
+	}
+}
+
 func (g *Generator) credential(m *fsm.Machine, c *fsm.Command) {
 	secret := func(ends int64) *fsmpb.Secret {
 		return &fsmpb.Secret{Sha256: fsm.HashSecret(fmt.Sprint("secret ", g.rnd.IntN(20))), EndsAtUs: ends}

@@ -20,6 +20,9 @@ type Generator struct {
 	Level uint32
 	// Joins lets nodes join. Leave it off in a running cluster, which would wait for them.
 	Joins bool
+	// Encrypts makes encryption keys current. Leave it off in a running cluster, whose nodes
+	// would lack them.
+	Encrypts bool
 
 	rnd    *rand.Rand
 	formed []string // the latest keys that fingerprints or the time have formed
@@ -63,6 +66,7 @@ var operations = []struct {
 	{fsmpb.Op_OP_NODE_WISH, 2, (*Generator).node},
 	{fsmpb.Op_OP_NODE_JOIN, 1, (*Generator).node},
 	{fsmpb.Op_OP_NODE_DRAIN, 1, (*Generator).node},
+	{fsmpb.Op_OP_ENCRYPTION_KEY, 2, (*Generator).encryptionKey},
 }
 
 // Keys are the keys that most commands name. One is the beginning of another.
@@ -151,6 +155,7 @@ func (g *Generator) reserve(m *fsm.Machine, c *fsm.Command) {
 	c.RedriveForUs = rarely(g, 3, 4*g.duration(), 0)
 	c.Holder, c.CredentialDigest = pick(g, "", "worker"), rarely(g, 8, "account", "")
 	c.Probe = rarely(g, 4, "http://127.0.0.1/orders", "")
+	c.LacksEncryptionKey = g.oneIn(20)
 	c.Traceparent = rarely(g, 4, "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", "")
 	if ns, ok := m.Namespace(c.Namespace); ok && g.oneIn(3) {
 		c.CallerEpoch = rarely(g, 8, ns.CallerEpoch+1, ns.CallerEpoch)
@@ -189,6 +194,7 @@ func (g *Generator) settle(m *fsm.Machine, c *fsm.Command) {
 	s := g.outcome()
 	c.Response, c.HasResponse, c.ResponseOmitted = s.Response, s.HasResponse, s.ResponseOmitted
 	c.OutcomeDigest, c.Redacted, c.ErrorCode = s.OutcomeDigest, s.Redacted, s.ErrorCode
+	c.EncryptionKey, c.ClearSize = s.EncryptionKey, s.ClearSize
 	c.TtlUs, c.AllAttempts = rarely(g, 3, g.duration(), 0), g.oneIn(2)
 	if c.Op == fsmpb.Op_OP_RESOLVE {
 		c.Verdict, c.Sure = pick(g, s.Verdict, fsmpb.Verdict_VERDICT_NOT_APPLIED), g.oneIn(2)
@@ -204,6 +210,9 @@ func (g *Generator) outcome() *fsmpb.Settlement {
 	if s.HasResponse {
 		s.Redacted = rarely(g, 3, []string{"/password", ""}, nil)
 		s.Response = bytes.Repeat([]byte{pick[byte](g, '1', '2', '3')}, pick(g, 1, 20, 300, 5000))
+	}
+	if s.HasResponse && g.oneIn(4) {
+		s.EncryptionKey, s.ClearSize, s.Redacted = pick(g, encryptionKeys...), int64(len(s.Response)+1)/2, nil
 	}
 	return s
 }
