@@ -102,6 +102,7 @@ func (a *app) runGateway(cmd *cobra.Command, configFile string) error {
 		return err
 	}
 	logger := newLogger(a.stderr, c.LogLevel, c.LogJSON)
+	c.DroppedLines = a.reportDrops(logger)
 	for _, w := range warnings {
 		logger.Warn(w)
 	}

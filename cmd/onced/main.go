@@ -22,6 +22,7 @@ import (
 	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/build"
 	"github.com/onced/onced/internal/cmdline"
+	"github.com/onced/onced/internal/logqueue"
 )
 
 // app has the input, output and environment of a command, so that tests can supply
@@ -32,18 +33,27 @@ type app struct {
 	stderr  io.Writer
 	environ []string // KEY=VALUE, as os.Environ returns it
 
+	logQueue *logqueue.Queue // behind stderr in a node or a gateway; otherwise nil
+
 	heard        *apicall.Heard // from the answers to this command
 	portPatience time.Duration  // how long to wait for a port that is in use
 	claimed      string         // printed if the answer is lost: what the command holds now, and what to do with it
 }
 
 func main() {
-	if len(os.Args) > 1 && (os.Args[1] == "server" || os.Args[1] == "gateway") {
+	serves := len(os.Args) > 1 && (os.Args[1] == "server" || os.Args[1] == "gateway")
+	if serves {
 		coarseTimers()
 	}
 	a := &app{stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, environ: os.Environ(), portPatience: portPatience}
 	outliveReaders()
-	os.Exit(a.run(untilSignal(), os.Args[1:]...))
+	flush := func() {}
+	if serves {
+		flush = a.queueOutput()
+	}
+	code := a.run(untilSignal(), os.Args[1:]...)
+	flush()
+	os.Exit(code)
 }
 
 // untilSignal returns a context that ends with the first SIGINT or SIGTERM. The second

@@ -51,6 +51,7 @@ state), 71 the disk is unresponsive, 78 refused to start.`,
 				return err
 			}
 			logger := newLogger(a.stderr, c.LogLevel, c.LogJSON)
+			c.DroppedLines = a.reportDrops(logger)
 			for _, w := range warnings {
 				logger.Warn(w)
 			}

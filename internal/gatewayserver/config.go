@@ -31,6 +31,10 @@ type trust struct{ caFile, clientCert string }
 
 // Config is the checked configuration of a gateway.
 type Config struct {
+	// DroppedLines counts the lines that the log has lost; nil: it loses none. It is no
+	// setting: the caller of Serve adds it.
+	DroppedLines func() uint64
+
 	source        Source
 	notes         []string // on settings that have another name now
 	listen, admin string

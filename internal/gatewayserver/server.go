@@ -17,6 +17,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
 )
@@ -59,6 +61,11 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 	}
 	g.admin.guard = g.guard
 	g.admin.registry.MustRegister(unrecordedGauge(cl))
+	if c.DroppedLines != nil {
+		g.admin.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+			Name: "onced_gateway_dropped_log_lines_total", Help: "Lines of the gateway's log that were dropped, because their reader did not keep up.",
+		}, func() float64 { return float64(c.DroppedLines()) }))
+	}
 	if err := g.check(ctx, c.rules); err != nil {
 		return err
 	}

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/backup"
@@ -80,6 +82,11 @@ func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) erro
 	})
 	if err != nil {
 		return err
+	}
+	if c.DroppedLines != nil {
+		i.metrics.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+			Name: "onced_dropped_log_lines_total", Help: "Lines of this node's log output that were dropped, because their reader did not keep up.",
+		}, func() float64 { return float64(c.DroppedLines()) }))
 	}
 	fmt.Fprintf(out, "onced %s: node %s, API %s, other nodes at %s, data in %s\n",
 		build.Read().Version, c.NodeID, c.HTTPAdvertise, c.PeerAdvertise, c.DataDir)

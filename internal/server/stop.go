@@ -20,15 +20,23 @@ const (
 	drainTime    = 3 * time.Second
 	cutTime      = time.Second
 	handOverTime = 3 * time.Second
+	// stopTime ends a stop that hangs, as in a disk. The data is safe, as after a crash.
+	stopTime = time.Minute
 )
+
+var errStopHangs = &cluster.HaltError{ExitCode: cluster.ExitStalled, Err: fmt.Errorf(
+	"the node has not stopped within %v, and its disk may not respond; nothing that it has confirmed is lost", stopTime)}
 
 // stop is the graceful stop of a server: leave, then Close.
 func (i *Instance) stop(delay time.Duration, halted <-chan *cluster.HaltError, logger *slog.Logger) error {
 	logger.Info("stopping: not ready from now on, serving for the drain delay", "delay", delay)
+	hangs := time.After(delay + stopTime)
 	left := make(chan struct{})
 	go func() { defer close(left); i.leave(delay) }()
 	select {
 	case <-left:
+	case <-hangs:
+		return errStopHangs
 	case e := <-halted:
 		return e
 	}
@@ -40,6 +48,8 @@ func (i *Instance) stop(delay time.Duration, halted <-chan *cluster.HaltError, l
 		if err != nil {
 			return fmt.Errorf("stopped, but not cleanly: %v", err)
 		}
+	case <-hangs:
+		return errStopHangs
 	case e := <-halted: // for example, the state cannot be written: then Close never returns
 		return e
 	}
