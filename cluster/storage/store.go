@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
@@ -41,7 +42,7 @@ type Options struct {
 	// when the disk fails or does not answer. It need not return. Required.
 	OnDamage func(error)
 
-	StallAfter time.Duration // how long a write may take; 0: 8 s
+	StallAfter time.Duration // how long the disk may not respond; 0: 8 s
 	StateCache int64         // bytes of the state to cache; 0: the usual size
 
 	WrapLog func(raft.LogStore) raft.LogStore // for tests: a slow or failing log
@@ -54,7 +55,7 @@ type Store struct {
 	Snapshots raft.SnapshotStore
 	States    *States
 
-	Stalls atomic.Int32 // writes that the disk has not answered in time
+	Stalls atomic.Int32 // reads and writes that the disk has not answered in time
 
 	snaps     *liveSnapshots // the same as Snapshots
 	entries   *logStore      // Logs without its cache
@@ -128,8 +129,9 @@ func (s *Store) open(o Options) error {
 	path := filepath.Join(s.dir, LogDir)
 	guard := s.guard(o)
 	failed := func(err error) { o.OnDamage(halting(err)) }
+	disk := guard.watchReads(vfs.Default)
 	s.States = &States{dir: filepath.Join(s.dir, StateDir), options: stateOptions{
-		Cache: o.StateCache, Logger: o.Logger, Failed: failed,
+		FS: disk, Cache: o.StateCache, Logger: o.Logger, Failed: failed,
 		Stalled: func() func() { return guard.watch("write the state") },
 	}}
 	s.snaps.states = s.States
@@ -141,7 +143,7 @@ func (s *Store) open(o Options) error {
 	s.Stable = s.settings
 	_, err = s.settings.Get([]byte(keyTerm))
 	began := err == nil
-	s.log, err = OpenLog(path, LogOptions{Logger: o.Logger, Began: began, Failed: failed})
+	s.log, err = OpenLog(path, LogOptions{FS: disk, Logger: o.Logger, Began: began, Failed: failed})
 	if err != nil {
 		return unopened(path, err)
 	}
