@@ -282,6 +282,7 @@ func (n *Node) appendEntry(ctx context.Context, e *fsm.Entry) outcome {
 	if !ok {
 		return outcome{fate: indeterminate, err: errHalted}
 	}
+	n.progressWatch.decided(f.Index(), 0)
 	// Anchor the clock at the moment when the timestamp was made. Otherwise log
 	// time would lose the time that the entry took.
 	if d.at.Time == stamp {

@@ -45,6 +45,7 @@ func (n *Node) forward(ctx context.Context, req *peerpb.Request) outcome {
 	if p := req.GetPropose(); p != nil {
 		p.Run = link.run.Load()
 	}
+	known := n.fsm.index()
 	resp, err := n.net.call(ctx, addr, req)
 	if err != nil {
 		f := indeterminate
@@ -56,6 +57,7 @@ func (n *Node) forward(ctx context.Context, req *peerpb.Request) outcome {
 	if run := resp.GetRefusal().GetRun(); run != 0 {
 		link.run.Store(run)
 	}
+	n.progressWatch.decided(resp.GetDecision().GetIndex(), known)
 	return outcomeOf(resp)
 }
 
@@ -96,6 +98,8 @@ func (n *Node) servePeer(ctx context.Context, from string, req *peerpb.Request) 
 		return n.serveProposal(ctx, from, &peerpb.Propose{Fence: true, BudgetUs: b.Fence.BudgetUs})
 	case *peerpb.Request_Ping:
 		return &peerpb.Response{Body: &peerpb.Response_Pong{Pong: n.pong()}}
+	case *peerpb.Request_Accuse:
+		return n.verdict(b.Accuse)
 	case *peerpb.Request_Join:
 		return n.serveJoin(ctx, from, b.Join)
 	case *peerpb.Request_Lead:

@@ -238,25 +238,3 @@ func (n *Node) lastSnapshot() (at float64, err error) {
 	ms, err := strconv.ParseUint(list[0].ID[strings.LastIndexByte(list[0].ID, '-')+1:], 10, 64)
 	return float64(ms) / 1000, err
 }
-
-// timedLogStore measures how long the disk takes to store log entries.
-type timedLogStore struct {
-	raft.LogStore
-	took prometheus.Observer
-}
-
-// timed wraps s to measure its writes, if metrics are on.
-func (c *collector) timed(s raft.LogStore) raft.LogStore {
-	if c == nil {
-		return s
-	}
-	return timedLogStore{s, c.writes}
-}
-
-// StoreLogs implements raft.LogStore.
-func (s timedLogStore) StoreLogs(logs []*raft.Log) error {
-	began := time.Now()
-	err := s.LogStore.StoreLogs(logs)
-	s.took.Observe(time.Since(began).Seconds())
-	return err
-}

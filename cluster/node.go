@@ -52,6 +52,10 @@ type Node struct {
 
 	transferring  chan struct{} // holds a value during a transfer of leadership
 	progressWatch progressWatch
+	judge         judge
+	syncs         stopwatch                 // of the log
+	applies       stopwatch                 // of entries
+	lastMark      atomic.Pointer[stateMark] // in the last pong
 	warnings      warningBoard
 
 	shortVoters atomic.Value // string: the voters that a majority needs, and whose disks are short
@@ -158,7 +162,7 @@ func (n *Node) open(ctx context.Context) (err error) {
 		return err
 	}
 	n.net = openNetwork(n.cfg, n.id, n.log, hlog)
-	n.net.stalls = &n.store.Stalls
+	n.net.stalls, n.net.judge = &n.store.Stalls, &n.judge
 	n.peers = newPeerMonitor(n)
 	n.net.serve(n.servePeer)
 	// A start that must be refused is usually refused in this first round.
@@ -219,7 +223,7 @@ func (n *Node) join() error {
 	}
 	var r *raft.Raft
 	err := storage.Recovered(func() (err error) { // raft panics on a hole in the log
-		r, err = raft.NewRaft(n.raftConfig(), n.fsm, parallelLogStore{n.collector.timed(n.store.Logs), n.sendInParallel}, n.store.Stable, n.store.Snapshots, n.net.raftTransport())
+		r, err = raft.NewRaft(n.raftConfig(), timedFSM{n.fsm, &n.applies}, parallelLogStore{timedLogStore{n.store.Logs, n}, n.sendInParallel}, n.store.Stable, n.store.Snapshots, n.net.raftTransport())
 		return err
 	})
 	if err != nil {
@@ -248,6 +252,8 @@ func (n *Node) join() error {
 	n.task(n.purgeState)
 	n.task(n.watchRoom)
 	n.task(n.watchWrites)
+	n.task(n.watchSyncs)
+	n.task(n.paceElections)
 	n.task(n.raiseLevel)
 	n.task(n.flushReplays)
 	n.task(n.readState)
@@ -285,7 +291,6 @@ func (n *Node) raftConfig() *raft.Config {
 // appliedEntry anchors the clock at an entry that was applied live. For a leader's
 // own entries, appendEntry does that.
 func (n *Node) appliedEntry(stamp fsm.Time) {
-	n.progressWatch.decided()
 	if n.caughtUp.Load() && !n.isLeader() {
 		n.clock.applied(stamp, time.Now())
 	}

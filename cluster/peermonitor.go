@@ -226,12 +226,7 @@ func (n *Node) pong() *peerpb.Pong {
 		Joining: n.id.get().Joining, Room: n.room(), CheckpointFormat: n.store.States.CheckpointFormat(),
 		Warnings: n.warnings.all(),
 	}
-	n.fsm.read(func(m *fsm.Machine) {
-		p.AppliedIndex, p.StateHash = m.Index(), m.StateHash()
-		if n.leads() == nil {
-			p.LogTimeUs = int64(n.clock.estimate(m.Now()))
-		}
-	})
+	n.describeState(p)
 	if r := n.raft.Load(); r != nil {
 		p.Term, p.LogIndex = r.CurrentTerm(), max(1, r.LastIndex())
 	}

@@ -43,8 +43,9 @@ type network struct {
 	handler  atomic.Pointer[peerHandler]
 	leadsAt  atomic.Pointer[leadsAt]
 	mustHalt atomic.Pointer[func(why string)] // called when another node has proof that this one must stop
-	stalls   *atomic.Int32                    // writes that the disk has not answered in time; nil: none
+	stalls   *atomic.Int32                    // reads and writes that the disk has not answered in time; nil: none
 	served   chan struct{}                    // holds one token for each request under way
+	judge    *judge                           // nil: no leader is ever dropped
 	news     *commitNotifier
 	names    peerNames
 
@@ -117,7 +118,7 @@ func (n *network) close() {
 	n.tasks.Wait()
 }
 
-// diskStalls reports whether this node's disk has not answered a write in time.
+// diskStalls reports whether this node's disk has not answered in time.
 func (n *network) diskStalls() bool { return n.stalls != nil && n.stalls.Load() > 0 }
 
 // start runs f on a goroutine that close waits for. It returns false if the network
@@ -204,6 +205,10 @@ func (n *network) open(c *trackedConn) {
 		n.linksMu.Lock()
 		n.places[hello.NodeId] = hello.Address
 		n.linksMu.Unlock()
+		// After keep: a drop that comes later closes this connection.
+		if kind == connRaft {
+			reply.Refused = n.judge.refuses(hello.NodeId)
+		}
 	}
 	b, err := appendFrame(nil, reply, maxFrame)
 	if err == nil {

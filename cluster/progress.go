@@ -4,19 +4,24 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/onced/onced/cluster/peerpb"
+	"github.com/onced/onced/fsm"
 )
 
-// Whether the cluster decides writes. A leader that every node can reach proves nothing:
-// heartbeats need no disk, and go on while raft rejects entries. So each node notes since
-// when it has waited for an entry, and asks for an empty one when the log is quiet.
+// Whether this node's writes are decided. A leader that sends heartbeats proves nothing: they
+// need no disk, and go on while raft rejects entries. Neither do entries that arrive: nobody
+// may be able to reach the leader that sends them. So each node notes since when it has waited
+// for a call of its own to be decided through the log, and probes with an empty entry.
 
 const (
 	progressEvery = 500 * time.Millisecond
-	overdueAfter  = 2 * time.Second  // then an empty entry shows whether only one call was unlucky
+	overdueAfter  = time.Second      // then a probe shows whether only one call was unlucky
 	stalledAfter  = defaultBudget    // without a decision for so long, a node is not ready
 	quietAtMost   = 15 * time.Second // then the leader commits an empty entry
 	// stuckAfter is how long a leader may reject writes for a transfer, beyond the two
@@ -27,6 +32,8 @@ const (
 // progressWatch knows for how long a node has waited for a decision.
 type progressWatch struct {
 	waitingSince atomic.Pointer[time.Time] // the first proposal since the last decision; nil: none
+	proof        atomic.Uint64             // the index of the last decision
+	doubted      atomic.Bool               // another voter has asked about the leader
 	inTransfer   atomic.Bool               // raft rejected this node's last entry for a leadership transfer
 }
 
@@ -38,10 +45,18 @@ func (w *progressWatch) expect() {
 	}
 }
 
-// decided notes that the cluster has decided an entry.
-func (w *progressWatch) decided() {
+// doubt asks for a probe.
+func (w *progressWatch) doubt() { w.doubted.Store(true) }
+
+// decided notes that a call of this node was answered as of index. known is the index that
+// this node had applied when it sent the call. An answer that needed no new entry proves
+// nothing: a leader that hangs may still replay from memory.
+func (w *progressWatch) decided(index, known uint64) {
+	if index <= max(known, w.proof.Load()) {
+		return
+	}
+	w.proof.Store(index)
 	w.waitingSince.Store(nil)
-	w.inTransfer.Store(false)
 }
 
 // appended notes the result of an entry that this node has given to raft.
@@ -66,32 +81,88 @@ func (w *progressWatch) stall() string {
 	return fmt.Sprintf("no write has been decided for %v", waited.Round(time.Second))
 }
 
-// watchWrites proposes an empty entry while a decision is overdue, and when the log has
-// been quiet for long. Followers wait longer than the leader, so that one entry serves all;
-// they are needed under a leader that is stuck, or of a version that does not do this.
+// failedProbe is a probe that a leader has not decided.
+type failedProbe struct {
+	to    reign
+	cause error
+}
+
+// watchWrites probes when there is a reason to, and judges the leader by the results. Probes
+// overlap, because an earlier one may wait on a connection that is dead.
 func (n *Node) watchWrites(ctx context.Context) {
-	index, quietSince := n.fsm.index(), time.Now()
+	var probes sync.WaitGroup
+	defer probes.Wait()
+	failures := make(chan failedProbe, 2*stalledAfter/progressEvery)
+	index, quietSince, looked := n.fsm.index(), time.Now(), time.Now()
 	rejections := 0 // counted, not timed: a process that was paused has not been stuck
 	for !beat(ctx, progressEvery) {
 		if now := n.fsm.index(); now != index {
 			index, quietSince, rejections = now, time.Now(), 0
 		}
-		quiet := quietAtMost
-		if !n.isLeader() {
-			quiet += stalledAfter
+		for range len(failures) {
+			f := <-failures
+			n.judge.failed(f.to, f.cause)
 		}
-		if n.progressWatch.waited() > overdueAfter || time.Since(quietSince) > quiet {
-			probe, cancel := context.WithTimeout(ctx, stalledAfter)
-			n.proposeOnce(probe, nil)
-			cancel()
+		passed := min(time.Since(looked), 2*progressEvery) // nor is the leader to blame for a pause
+		looked = time.Now()
+		n.judgeLeader(ctx, passed)
+		if to := n.reign(); n.probeDue(to, time.Since(quietSince)) {
+			n.judge.probing(to)
+			probes.Go(func() { n.probe(ctx, to, failures) })
 		}
 		if rejections++; !n.isLeader() || !n.progressWatch.inTransfer.Load() {
 			rejections = 0
 		}
-		if stuck := time.Duration(rejections) * progressEvery; stuck > 2*n.cfg.electionTimeout()+stuckAfter {
+		if stuck := time.Duration(rejections) * progressEvery; stuck > 2*n.electionTimeout()+stuckAfter {
 			n.halt(&HaltError{ExitCode: ExitStalled, Err: fmt.Errorf(
 				"a leadership transfer is stuck and has blocked all writes for %v, so this node stops and another can lead; nothing is lost: start the node again", stuck)})
 			return
+		}
+	}
+}
+
+// probeDue reports whether this node should probe, when the log has been quiet for so long.
+func (n *Node) probeDue(to reign, quiet time.Duration) bool {
+	doubted := n.progressWatch.doubted.Swap(false)
+	heard, _ := n.peers.last(to.leader)
+	// A leader that was never heard gets the time for one ping.
+	silent := to.leader != "" && (heard.missed || heard.pong == nil && time.Since(n.peers.began) > pingEvery+pingTimeout)
+	switch {
+	case doubted || silent || n.judge.probed || n.progressWatch.waited() > overdueAfter:
+		return true
+	case n.outpacedBy() != nil: // only new entries show that the disk has recovered
+		return quiet > overdueAfter
+	case n.isLeader():
+		return quiet > quietAtMost
+	}
+	return quiet > quietAtMost+stalledAfter // so that the leader's entry serves all
+}
+
+// probe asks for an empty entry. A follower's probe does not queue behind its calls, so that
+// a failure is always the leader's or the link's.
+func (n *Node) probe(ctx context.Context, to reign, failures chan<- failedProbe) {
+	ctx, cancel := context.WithTimeout(ctx, stalledAfter)
+	defer cancel()
+	if to.leader == "" {
+		_, _, changed := n.leader.current()
+		// The next leader is tried at once, so that this node is ready with it.
+		if n.proposeOnce(ctx, nil).fate != committed && n.pause(ctx, progressEvery, changed) && isClosed(changed) {
+			n.proposeOnce(ctx, nil)
+		}
+		return
+	}
+	n.progressWatch.expect()
+	var pinged sync.WaitGroup
+	defer pinged.Wait()
+	servers := n.servers()
+	if i := serverIndex(servers, to.leader); i >= 0 {
+		pinged.Go(func() { n.peers.ping(ctx, servers[i]) }) // for its applied index
+	}
+	o := n.forward(ctx, &peerpb.Request{Body: &peerpb.Request_Fence{Fence: &peerpb.Fence{BudgetUs: fsm.Micros(stalledAfter)}}})
+	if o.fate != committed {
+		select {
+		case failures <- failedProbe{to, o.err}:
+		default:
 		}
 	}
 }

@@ -33,15 +33,17 @@ func TestAnIdleClusterIsHealthy(t *testing.T) {
 	})
 }
 
-// Every node responds and knows the leader, and nobody calls, but the leader stores nothing.
+// Both nodes respond and know the leader, and nobody calls, but the leader stores nothing.
+// It cannot be dropped, because the third node is down.
 func TestAClusterThatDecidesNothingIsNotHealthy(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, c *virtualTrio) {
 		leader := c.nodes[c.lead]
+		c.crash((c.lead + 1) % 3)
 		c.gates[c.lead].shut()
 		time.Sleep(quietAtMost + 3*stalledAfter)
-		for _, n := range c.nodes {
+		for _, n := range c.up() {
 			failed, status := failedChecks(n), n.Status(t.Context())
-			if len(failed) != 1 || failed[0].Name != "writes" || n.Leader() != leader.ID() || !strings.Contains(status.WritesStalled, "no write has been decided for") {
+			if len(failed) == 0 || failed[len(failed)-1].Name != "writes" || n.Leader() != leader.ID() || !strings.Contains(status.WritesStalled, "no write has been decided for") {
 				t.Errorf("%s: failed checks %v, leader %q, status %q", n.ID(), failed, n.Leader(), status.WritesStalled)
 			}
 		}

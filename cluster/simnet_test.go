@@ -21,8 +21,9 @@ type simNet struct {
 	listeners map[string]*simListener
 	cut       map[simLink]bool // from -> to: nothing arrives
 	conns     map[*simConn]bool
-	delay     time.Duration // the longest, for each message
-	dropped   int           // messages that a cut swallowed
+	blocked   map[simLink]bool // from cannot connect to to
+	delay     time.Duration    // the longest, for each message
+	dropped   int              // messages that a cut swallowed
 }
 
 type simLink struct{ from, to string }
@@ -30,7 +31,7 @@ type simLink struct{ from, to string }
 func newSimNet(seed int64) *simNet {
 	return &simNet{
 		rng: rand.New(rand.NewSource(seed)), listeners: map[string]*simListener{},
-		cut: map[simLink]bool{}, conns: map[*simConn]bool{}, delay: 2 * time.Millisecond,
+		cut: map[simLink]bool{}, blocked: map[simLink]bool{}, conns: map[*simConn]bool{}, delay: 2 * time.Millisecond,
 	}
 }
 
@@ -39,6 +40,17 @@ func (n *simNet) setCut(from, to string, cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.cut[simLink{from, to}] = cut
+}
+
+// setBlocked keeps one node from connecting to another, as a firewall does. Connections that
+// the other one opens still work.
+func (n *simNet) setBlocked(from, to string, blocked bool) {
+	n.mu.Lock()
+	n.blocked[simLink{from, to}] = blocked
+	n.mu.Unlock()
+	if blocked {
+		n.reset(from, to)
+	}
 }
 
 // reset breaks all connections between two nodes.
@@ -115,7 +127,10 @@ func (n *simNet) dialFrom(from string) func(context.Context, string) (net.Conn, 
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
-		if n.isCut(from, to) || n.isCut(to, from) {
+		n.mu.Lock()
+		blocked := n.blocked[simLink{from, to}]
+		n.mu.Unlock()
+		if blocked || n.isCut(from, to) || n.isCut(to, from) {
 			<-ctx.Done() // the SYN or SYN-ACK is lost
 			return nil, ctx.Err()
 		}

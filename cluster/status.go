@@ -47,14 +47,18 @@ func (n *Node) Ready() []idem.Check {
 	live, _ := n.clock.isLive()
 	leads := !n.isLeader() || n.leads() == nil
 	stall := n.progressWatch.stall()
+	stuck := n.stuck() // then the state cannot be read
 	checks := []idem.Check{
 		check("running", !n.isHalted() && !n.leaving.Load(), "the node has halted or is stopping"),
 		check("joined", joined, why),
 		check("leader", n.Leader() != "" && leads, noLeader),
 		check("caughtUp", n.keepsUp(), "this node is behind the leader, and cannot confirm writes yet"),
 		check("clock", live, "the leader's time has not been heard since the start"),
-		check("announced", n.isAnnounced(), "this node's address is not in the log yet"),
+		check("announced", stuck != "" || n.isAnnounced(), "this node's address is not in the log yet"),
 		check(checkWrites, stall == "", stall),
+	}
+	if stuck != "" {
+		return slices.Insert(checks, 0, check(checkResponsive, false, "this node "+stuck))
 	}
 	drained := false
 	n.fsm.read(func(m *fsm.Machine) { drained = m.Node(n.cfg.NodeID).GetDraining() })
@@ -176,6 +180,7 @@ func (n *Node) nodeStatus(s raft.Server, p *peerpb.Pong, known *fsmpb.NodeState,
 		ID: id, PeerAddress: string(s.Address), HTTPAddress: info.GetHttpAddress(), Version: info.GetVersion(),
 		Voter: s.Suffrage == raft.Voter, Role: "unreachable", LastContactMs: -1, Lag: -1,
 		Drained: known.GetDraining(), Detail: wishText(known, s.Suffrage == raft.Voter),
+		Sickness: n.sicknessOf(id, p),
 	}
 	if p == nil {
 		if h, ok := n.peers.last(id); ok {

@@ -2643,7 +2643,7 @@ components:
         oldest: {$ref: "#/components/schemas/Time"}
         redrivable: {type: integer, minimum: 1, description: "Those that a retry may still settle."}
     EventKind:
-      enum: [granted, duplicate, conflict, committed, failed, released, cancelled, doubted, uncertain, resolved, redacted, namespace, leader, no_leader, node_lost, node_back]
+      enum: [granted, duplicate, conflict, committed, failed, released, cancelled, doubted, uncertain, resolved, redacted, namespace, leader, no_leader, node_lost, node_back, leader_dropped]
     Event:
       type: object
       additionalProperties: false
@@ -2800,6 +2800,7 @@ components:
               level: {type: integer, description: The highest feature level that the node knows.}
               clockOffsetMs: {type: integer}
               drained: {type: boolean, description: "The node does not lead, and callers are sent to other nodes."}
+              sickness: {type: string, description: "What is wrong with a node that runs, as far as that is known. Such a voter does not count."}
               catchingUp: {type: boolean, description: "The node has a vote, but is too far behind to confirm a write."}
               nearlyFull: {type: boolean, description: The node's disk has no room for new keys.}
               notCounted: {type: string, description: Why this voter does not count for canLose.}

@@ -24,6 +24,8 @@ func (n *NodeStatus) whyNoCommits() string {
 		return n.ID + " does not answer"
 	case n.Role == "diskFull":
 		return "the disk of " + n.ID + " is full"
+	case n.Sickness != "":
+		return n.ID + " " + n.Sickness
 	case n.CatchingUp:
 		return n.ID + " is still catching up"
 	case !n.Alive():

@@ -324,7 +324,10 @@ type NodeStatus struct {
 	Detail        string `json:"detail,omitempty"`  // what it is currently doing
 
 	CatchingUp bool `json:"catchingUp,omitzero"` // it has a vote, but is too far behind to confirm a write
-	NearlyFull bool `json:"nearlyFull,omitzero"` // its disk has no room for new keys
+
+	// Sickness says what is wrong with a node that runs, in words that follow its id.
+	Sickness   string `json:"sickness,omitempty"`
+	NearlyFull bool   `json:"nearlyFull,omitzero"` // its disk has no room for new keys
 
 	NotCounted string `json:"notCounted,omitempty"` // why this voter does not count for Quorum.CanLose
 	SafeToStop bool   `json:"safeToStop"`           // the check before a stop passes

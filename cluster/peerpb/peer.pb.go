@@ -130,7 +130,7 @@ func (x Refusal_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Refusal_Reason.Descriptor instead.
 func (Refusal_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{13, 0}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{15, 0}
 }
 
 type Member struct {
@@ -535,6 +535,7 @@ type Request struct {
 	//	*Request_Ping
 	//	*Request_Join
 	//	*Request_Lead
+	//	*Request_Accuse
 	Body          isRequest_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -629,6 +630,15 @@ func (x *Request) GetLead() *Lead {
 	return nil
 }
 
+func (x *Request) GetAccuse() *Accuse {
+	if x != nil {
+		if x, ok := x.Body.(*Request_Accuse); ok {
+			return x.Accuse
+		}
+	}
+	return nil
+}
+
 type isRequest_Body interface {
 	isRequest_Body()
 }
@@ -653,6 +663,10 @@ type Request_Lead struct {
 	Lead *Lead `protobuf:"bytes,6,opt,name=lead,proto3,oneof"`
 }
 
+type Request_Accuse struct {
+	Accuse *Accuse `protobuf:"bytes,7,opt,name=accuse,proto3,oneof"`
+}
+
 func (*Request_Propose) isRequest_Body() {}
 
 func (*Request_Fence) isRequest_Body() {}
@@ -662,6 +676,8 @@ func (*Request_Ping) isRequest_Body() {}
 func (*Request_Join) isRequest_Body() {}
 
 func (*Request_Lead) isRequest_Body() {}
+
+func (*Request_Accuse) isRequest_Body() {}
 
 // Propose asks the leader to decide commands as one list, in order. A node that
 // does not lead refuses, so there is only one hop.
@@ -1076,6 +1092,112 @@ func (x *Lead) GetBasis() *Basis {
 	return nil
 }
 
+// Accuse asks a voter whether the leader of a term fails it, too.
+type Accuse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Leader        string                 `protobuf:"bytes,1,opt,name=leader,proto3" json:"leader,omitempty"`
+	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Accuse) Reset() {
+	*x = Accuse{}
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Accuse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Accuse) ProtoMessage() {}
+
+func (x *Accuse) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Accuse.ProtoReflect.Descriptor instead.
+func (*Accuse) Descriptor() ([]byte, []int) {
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Accuse) GetLeader() string {
+	if x != nil {
+		return x.Leader
+	}
+	return ""
+}
+
+func (x *Accuse) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+// Verdict answers an Accuse. A node that could not be part of a majority sets nothing.
+type Verdict struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Complains     bool                   `protobuf:"varint,1,opt,name=complains,proto3" json:"complains,omitempty"`                        // its own probes keep failing, or it has dropped that leader
+	DoesWithout   bool                   `protobuf:"varint,2,opt,name=does_without,json=doesWithout,proto3" json:"does_without,omitempty"` // it complains, or no longer follows that leader
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Verdict) Reset() {
+	*x = Verdict{}
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Verdict) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Verdict) ProtoMessage() {}
+
+func (x *Verdict) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
+func (*Verdict) Descriptor() ([]byte, []int) {
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *Verdict) GetComplains() bool {
+	if x != nil {
+		return x.Complains
+	}
+	return false
+}
+
+func (x *Verdict) GetDoesWithout() bool {
+	if x != nil {
+		return x.DoesWithout
+	}
+	return false
+}
+
 type Response struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1086,6 +1208,7 @@ type Response struct {
 	//	*Response_Unknown
 	//	*Response_Pong
 	//	*Response_Joined
+	//	*Response_Verdict
 	Body          isResponse_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1093,7 +1216,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[11]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1105,7 +1228,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[11]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1118,7 +1241,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{11}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Response) GetId() uint64 {
@@ -1180,6 +1303,15 @@ func (x *Response) GetJoined() *Joined {
 	return nil
 }
 
+func (x *Response) GetVerdict() *Verdict {
+	if x != nil {
+		if x, ok := x.Body.(*Response_Verdict); ok {
+			return x.Verdict
+		}
+	}
+	return nil
+}
+
 type isResponse_Body interface {
 	isResponse_Body()
 }
@@ -1204,6 +1336,10 @@ type Response_Joined struct {
 	Joined *Joined `protobuf:"bytes,6,opt,name=joined,proto3,oneof"`
 }
 
+type Response_Verdict struct {
+	Verdict *Verdict `protobuf:"bytes,7,opt,name=verdict,proto3,oneof"`
+}
+
 func (*Response_Decision) isResponse_Body() {}
 
 func (*Response_Refusal) isResponse_Body() {}
@@ -1213,6 +1349,8 @@ func (*Response_Unknown) isResponse_Body() {}
 func (*Response_Pong) isResponse_Body() {}
 
 func (*Response_Joined) isResponse_Body() {}
+
+func (*Response_Verdict) isResponse_Body() {}
 
 type Decision struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -1230,7 +1368,7 @@ type Decision struct {
 
 func (x *Decision) Reset() {
 	*x = Decision{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[12]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1242,7 +1380,7 @@ func (x *Decision) String() string {
 func (*Decision) ProtoMessage() {}
 
 func (x *Decision) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[12]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1255,7 +1393,7 @@ func (x *Decision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Decision.ProtoReflect.Descriptor instead.
 func (*Decision) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{12}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Decision) GetIndex() uint64 {
@@ -1311,7 +1449,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[13]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1323,7 +1461,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[13]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1336,7 +1474,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{13}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Refusal) GetReason() Refusal_Reason {
@@ -1369,7 +1507,7 @@ type Unknown struct {
 
 func (x *Unknown) Reset() {
 	*x = Unknown{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[14]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1381,7 +1519,7 @@ func (x *Unknown) String() string {
 func (*Unknown) ProtoMessage() {}
 
 func (x *Unknown) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[14]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1394,7 +1532,7 @@ func (x *Unknown) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unknown.ProtoReflect.Descriptor instead.
 func (*Unknown) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{14}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Unknown) GetDetail() string {
@@ -1423,6 +1561,9 @@ type Pong struct {
 	LogIndex         uint64     `protobuf:"varint,13,opt,name=log_index,json=logIndex,proto3" json:"log_index,omitempty"` // where its log ends, at least 1; 0 from earlier versions
 	Room             Room       `protobuf:"varint,14,opt,name=room,proto3,enum=onced.peer.v1.Room" json:"room,omitempty"`
 	CheckpointFormat uint32     `protobuf:"varint,15,opt,name=checkpoint_format,json=checkpointFormat,proto3" json:"checkpoint_format,omitempty"` // in which it takes the files of a state; 0: it needs records
+	Stuck            string     `protobuf:"bytes,20,opt,name=stuck,proto3" json:"stuck,omitempty"`                                                // what it is stuck in, in words that follow its id; empty: nothing
+	WaitedUs         int64      `protobuf:"varint,21,opt,name=waited_us,json=waitedUs,proto3" json:"waited_us,omitempty"`                         // for how long none of its calls has been decided; 0: it is not waiting
+	SyncUs           int64      `protobuf:"varint,22,opt,name=sync_us,json=syncUs,proto3" json:"sync_us,omitempty"`                               // the median of its latest syncs; 0: unknown
 	Warnings         []*Warning `protobuf:"bytes,30,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -1430,7 +1571,7 @@ type Pong struct {
 
 func (x *Pong) Reset() {
 	*x = Pong{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[15]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1442,7 +1583,7 @@ func (x *Pong) String() string {
 func (*Pong) ProtoMessage() {}
 
 func (x *Pong) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[15]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1455,7 +1596,7 @@ func (x *Pong) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pong.ProtoReflect.Descriptor instead.
 func (*Pong) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{15}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Pong) GetNodeId() string {
@@ -1563,6 +1704,27 @@ func (x *Pong) GetCheckpointFormat() uint32 {
 	return 0
 }
 
+func (x *Pong) GetStuck() string {
+	if x != nil {
+		return x.Stuck
+	}
+	return ""
+}
+
+func (x *Pong) GetWaitedUs() int64 {
+	if x != nil {
+		return x.WaitedUs
+	}
+	return 0
+}
+
+func (x *Pong) GetSyncUs() int64 {
+	if x != nil {
+		return x.SyncUs
+	}
+	return 0
+}
+
 func (x *Pong) GetWarnings() []*Warning {
 	if x != nil {
 		return x.Warnings
@@ -1583,7 +1745,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[16]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1595,7 +1757,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[16]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1608,7 +1770,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{16}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Warning) GetKind() string {
@@ -1686,14 +1848,15 @@ const file_cluster_peerpb_peer_proto_rawDesc = "" +
 	"\vknown_index\x18\r \x01(\x04R\n" +
 	"knownIndex\x12\x12\n" +
 	"\x04halt\x18\x0e \x01(\bR\x04halt\x12#\n" +
-	"\rrestored_from\x18\x14 \x01(\tR\frestoredFrom\"\x84\x02\n" +
+	"\rrestored_from\x18\x14 \x01(\tR\frestoredFrom\"\xb5\x02\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x122\n" +
 	"\apropose\x18\x02 \x01(\v2\x16.onced.peer.v1.ProposeH\x00R\apropose\x12,\n" +
 	"\x05fence\x18\x03 \x01(\v2\x14.onced.peer.v1.FenceH\x00R\x05fence\x12)\n" +
 	"\x04ping\x18\x04 \x01(\v2\x13.onced.peer.v1.PingH\x00R\x04ping\x12)\n" +
 	"\x04join\x18\x05 \x01(\v2\x13.onced.peer.v1.JoinH\x00R\x04join\x12)\n" +
-	"\x04lead\x18\x06 \x01(\v2\x13.onced.peer.v1.LeadH\x00R\x04leadB\x06\n" +
+	"\x04lead\x18\x06 \x01(\v2\x13.onced.peer.v1.LeadH\x00R\x04lead\x12/\n" +
+	"\x06accuse\x18\a \x01(\v2\x15.onced.peer.v1.AccuseH\x00R\x06accuseB\x06\n" +
 	"\x04body\"\xad\x01\n" +
 	"\aPropose\x121\n" +
 	"\bcommands\x18\x01 \x03(\v2\x15.onced.fsm.v1.CommandR\bcommands\x12\x1b\n" +
@@ -1725,14 +1888,21 @@ const file_cluster_peerpb_peer_proto_rawDesc = "" +
 	"\x04Lead\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\tR\x02to\x12*\n" +
 	"\x05basis\x18\n" +
-	" \x01(\v2\x14.onced.peer.v1.BasisR\x05basis\"\x9d\x02\n" +
+	" \x01(\v2\x14.onced.peer.v1.BasisR\x05basis\"4\n" +
+	"\x06Accuse\x12\x16\n" +
+	"\x06leader\x18\x01 \x01(\tR\x06leader\x12\x12\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\"J\n" +
+	"\aVerdict\x12\x1c\n" +
+	"\tcomplains\x18\x01 \x01(\bR\tcomplains\x12!\n" +
+	"\fdoes_without\x18\x02 \x01(\bR\vdoesWithout\"\xd1\x02\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x125\n" +
 	"\bdecision\x18\x02 \x01(\v2\x17.onced.peer.v1.DecisionH\x00R\bdecision\x122\n" +
 	"\arefusal\x18\x03 \x01(\v2\x16.onced.peer.v1.RefusalH\x00R\arefusal\x122\n" +
 	"\aunknown\x18\x04 \x01(\v2\x16.onced.peer.v1.UnknownH\x00R\aunknown\x12)\n" +
 	"\x04pong\x18\x05 \x01(\v2\x13.onced.peer.v1.PongH\x00R\x04pong\x12/\n" +
-	"\x06joined\x18\x06 \x01(\v2\x15.onced.peer.v1.JoinedH\x00R\x06joinedB\x06\n" +
+	"\x06joined\x18\x06 \x01(\v2\x15.onced.peer.v1.JoinedH\x00R\x06joined\x122\n" +
+	"\averdict\x18\a \x01(\v2\x16.onced.peer.v1.VerdictH\x00R\averdictB\x06\n" +
 	"\x04body\"\xc5\x01\n" +
 	"\bDecision\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x17\n" +
@@ -1756,7 +1926,7 @@ const file_cluster_peerpb_peer_proto_rawDesc = "" +
 	"\aCLOSING\x10\x04\x12\x0f\n" +
 	"\vSTOOD_STILL\x10\x05\"!\n" +
 	"\aUnknown\x12\x16\n" +
-	"\x06detail\x18\x01 \x01(\tR\x06detail\"\xe4\x03\n" +
+	"\x06detail\x18\x01 \x01(\tR\x06detail\"\xb0\x04\n" +
 	"\x04Pong\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x17\n" +
 	"\awall_us\x18\x02 \x01(\x03R\x06wallUs\x12\x12\n" +
@@ -1774,7 +1944,10 @@ const file_cluster_peerpb_peer_proto_rawDesc = "" +
 	"\ajoining\x18\f \x01(\bR\ajoining\x12\x1b\n" +
 	"\tlog_index\x18\r \x01(\x04R\blogIndex\x12'\n" +
 	"\x04room\x18\x0e \x01(\x0e2\x13.onced.peer.v1.RoomR\x04room\x12+\n" +
-	"\x11checkpoint_format\x18\x0f \x01(\rR\x10checkpointFormat\x122\n" +
+	"\x11checkpoint_format\x18\x0f \x01(\rR\x10checkpointFormat\x12\x14\n" +
+	"\x05stuck\x18\x14 \x01(\tR\x05stuck\x12\x1b\n" +
+	"\twaited_us\x18\x15 \x01(\x03R\bwaitedUs\x12\x17\n" +
+	"\async_us\x18\x16 \x01(\x03R\x06syncUs\x122\n" +
 	"\bwarnings\x18\x1e \x03(\v2\x16.onced.peer.v1.WarningR\bwarnings\"g\n" +
 	"\aWarning\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
@@ -1802,7 +1975,7 @@ func file_cluster_peerpb_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_peerpb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_cluster_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_cluster_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_cluster_peerpb_peer_proto_goTypes = []any{
 	(Room)(0),             // 0: onced.peer.v1.Room
 	(Refusal_Reason)(0),   // 1: onced.peer.v1.Refusal.Reason
@@ -1817,15 +1990,17 @@ var file_cluster_peerpb_peer_proto_goTypes = []any{
 	(*Join)(nil),          // 10: onced.peer.v1.Join
 	(*Joined)(nil),        // 11: onced.peer.v1.Joined
 	(*Lead)(nil),          // 12: onced.peer.v1.Lead
-	(*Response)(nil),      // 13: onced.peer.v1.Response
-	(*Decision)(nil),      // 14: onced.peer.v1.Decision
-	(*Refusal)(nil),       // 15: onced.peer.v1.Refusal
-	(*Unknown)(nil),       // 16: onced.peer.v1.Unknown
-	(*Pong)(nil),          // 17: onced.peer.v1.Pong
-	(*Warning)(nil),       // 18: onced.peer.v1.Warning
-	(*fsmpb.Command)(nil), // 19: onced.fsm.v1.Command
-	(*fsmpb.Node)(nil),    // 20: onced.fsm.v1.Node
-	(*fsmpb.Result)(nil),  // 21: onced.fsm.v1.Result
+	(*Accuse)(nil),        // 13: onced.peer.v1.Accuse
+	(*Verdict)(nil),       // 14: onced.peer.v1.Verdict
+	(*Response)(nil),      // 15: onced.peer.v1.Response
+	(*Decision)(nil),      // 16: onced.peer.v1.Decision
+	(*Refusal)(nil),       // 17: onced.peer.v1.Refusal
+	(*Unknown)(nil),       // 18: onced.peer.v1.Unknown
+	(*Pong)(nil),          // 19: onced.peer.v1.Pong
+	(*Warning)(nil),       // 20: onced.peer.v1.Warning
+	(*fsmpb.Command)(nil), // 21: onced.fsm.v1.Command
+	(*fsmpb.Node)(nil),    // 22: onced.fsm.v1.Node
+	(*fsmpb.Result)(nil),  // 23: onced.fsm.v1.Result
 }
 var file_cluster_peerpb_peer_proto_depIdxs = []int32{
 	2,  // 0: onced.peer.v1.Hello.members:type_name -> onced.peer.v1.Member
@@ -1835,25 +2010,27 @@ var file_cluster_peerpb_peer_proto_depIdxs = []int32{
 	9,  // 4: onced.peer.v1.Request.ping:type_name -> onced.peer.v1.Ping
 	10, // 5: onced.peer.v1.Request.join:type_name -> onced.peer.v1.Join
 	12, // 6: onced.peer.v1.Request.lead:type_name -> onced.peer.v1.Lead
-	19, // 7: onced.peer.v1.Propose.commands:type_name -> onced.fsm.v1.Command
-	7,  // 8: onced.peer.v1.Propose.bases:type_name -> onced.peer.v1.Basis
-	20, // 9: onced.peer.v1.Join.node:type_name -> onced.fsm.v1.Node
-	2,  // 10: onced.peer.v1.Joined.members:type_name -> onced.peer.v1.Member
-	7,  // 11: onced.peer.v1.Lead.basis:type_name -> onced.peer.v1.Basis
-	14, // 12: onced.peer.v1.Response.decision:type_name -> onced.peer.v1.Decision
-	15, // 13: onced.peer.v1.Response.refusal:type_name -> onced.peer.v1.Refusal
-	16, // 14: onced.peer.v1.Response.unknown:type_name -> onced.peer.v1.Unknown
-	17, // 15: onced.peer.v1.Response.pong:type_name -> onced.peer.v1.Pong
-	11, // 16: onced.peer.v1.Response.joined:type_name -> onced.peer.v1.Joined
-	21, // 17: onced.peer.v1.Decision.results:type_name -> onced.fsm.v1.Result
-	1,  // 18: onced.peer.v1.Refusal.reason:type_name -> onced.peer.v1.Refusal.Reason
-	0,  // 19: onced.peer.v1.Pong.room:type_name -> onced.peer.v1.Room
-	18, // 20: onced.peer.v1.Pong.warnings:type_name -> onced.peer.v1.Warning
-	21, // [21:21] is the sub-list for method output_type
-	21, // [21:21] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	13, // 7: onced.peer.v1.Request.accuse:type_name -> onced.peer.v1.Accuse
+	21, // 8: onced.peer.v1.Propose.commands:type_name -> onced.fsm.v1.Command
+	7,  // 9: onced.peer.v1.Propose.bases:type_name -> onced.peer.v1.Basis
+	22, // 10: onced.peer.v1.Join.node:type_name -> onced.fsm.v1.Node
+	2,  // 11: onced.peer.v1.Joined.members:type_name -> onced.peer.v1.Member
+	7,  // 12: onced.peer.v1.Lead.basis:type_name -> onced.peer.v1.Basis
+	16, // 13: onced.peer.v1.Response.decision:type_name -> onced.peer.v1.Decision
+	17, // 14: onced.peer.v1.Response.refusal:type_name -> onced.peer.v1.Refusal
+	18, // 15: onced.peer.v1.Response.unknown:type_name -> onced.peer.v1.Unknown
+	19, // 16: onced.peer.v1.Response.pong:type_name -> onced.peer.v1.Pong
+	11, // 17: onced.peer.v1.Response.joined:type_name -> onced.peer.v1.Joined
+	14, // 18: onced.peer.v1.Response.verdict:type_name -> onced.peer.v1.Verdict
+	23, // 19: onced.peer.v1.Decision.results:type_name -> onced.fsm.v1.Result
+	1,  // 20: onced.peer.v1.Refusal.reason:type_name -> onced.peer.v1.Refusal.Reason
+	0,  // 21: onced.peer.v1.Pong.room:type_name -> onced.peer.v1.Room
+	20, // 22: onced.peer.v1.Pong.warnings:type_name -> onced.peer.v1.Warning
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_cluster_peerpb_peer_proto_init() }
@@ -1867,13 +2044,15 @@ func file_cluster_peerpb_peer_proto_init() {
 		(*Request_Ping)(nil),
 		(*Request_Join)(nil),
 		(*Request_Lead)(nil),
+		(*Request_Accuse)(nil),
 	}
-	file_cluster_peerpb_peer_proto_msgTypes[11].OneofWrappers = []any{
+	file_cluster_peerpb_peer_proto_msgTypes[13].OneofWrappers = []any{
 		(*Response_Decision)(nil),
 		(*Response_Refusal)(nil),
 		(*Response_Unknown)(nil),
 		(*Response_Pong)(nil),
 		(*Response_Joined)(nil),
+		(*Response_Verdict)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1881,7 +2060,7 @@ func file_cluster_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_peerpb_peer_proto_rawDesc), len(file_cluster_peerpb_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   17,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -41,7 +41,7 @@ stream resumes on another node from the last event. Missed events are reported.
 
 Key events: granted, duplicate, conflict, committed, failed, released, cancelled,
 doubted, uncertain, resolved, redacted. Cluster events: namespace, leader, no_leader,
-node_lost, node_back.
+leader_dropped, node_lost, node_back.
 
 -o json prints one event per line, in the format of the HTTP API.`,
 		Example: `  onced events

@@ -230,8 +230,8 @@ func (a *app) printHealth(s *idem.ClusterStatus) {
 		if n.Drained {
 			role += ", drained"
 		}
-		if n.Detail != "" {
-			role += ", " + n.Detail
+		if detail := cmp.Or(n.Sickness, n.Detail); detail != "" {
+			role += ", " + detail
 		}
 		lines = append(lines, strings.Join([]string{n.ID, role, ifKnown(n.Lag, ""), heard, orDash(n.Version)}, "\t"))
 	}

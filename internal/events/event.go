@@ -40,12 +40,14 @@ const (
 	NoLeader  Kind = "no_leader"
 	NodeLost  Kind = "node_lost"
 	NodeBack  Kind = "node_back"
+
+	LeaderDropped Kind = "leader_dropped" // it did not serve, or was slow
 )
 
 // Kinds lists all kinds.
 var Kinds = []Kind{
 	Granted, Duplicate, Conflict, Committed, Failed, Released, Cancelled, Doubted, Uncertain, Resolved, Redacted,
-	Namespace, Leader, NoLeader, NodeLost, NodeBack,
+	Namespace, Leader, NoLeader, NodeLost, NodeBack, LeaderDropped,
 }
 
 // ID is the position of an event in the log.

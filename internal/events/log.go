@@ -44,7 +44,7 @@ const (
 
 func (k Kind) notable() bool {
 	switch k {
-	case Conflict, Doubted, Uncertain, Resolved, Namespace, Leader, NoLeader, NodeLost, NodeBack:
+	case Conflict, Doubted, Uncertain, Resolved, Namespace, Leader, NoLeader, NodeLost, NodeBack, LeaderDropped:
 		return true
 	}
 	return false

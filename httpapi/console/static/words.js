@@ -46,6 +46,7 @@ const ofMany = {
 };
 const ofCluster = {
   leader: ['ok', 'A leader was elected'],
+  leader_dropped: ['bad', 'A leader was dropped'],
   no_leader: ['bad', 'No leader'],
   node_lost: ['bad', 'A node does not answer'],
   node_back: ['ok', 'A node answers again'],

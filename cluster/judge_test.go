@@ -1,0 +1,250 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/onced/onced/cluster/peerpb"
+	"github.com/onced/onced/fsm"
+)
+
+func TestALeaderThatNobodyReachesIsDropped(t *testing.T) {
+	for _, size := range []int{3, 5} {
+		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			inWard(t, size, func(t *testing.T, w *ward) {
+				a, b := w.other(1), w.other(2)
+				w.closePort(w.lead)
+				w.grantsWithin(10*time.Second, a, b)
+				w.keepsGranting(2*dropFor, a, b)
+				w.statusNames(a, w.lead, "")
+				w.notReady(w.lead, "leader")
+				if size == 3 { // of five, some need not have had a part in it
+					w.statusNames(a, w.lead, "was dropped as leader: it has decided no call")
+					w.sawDrop(a, w.members[w.lead].ID+" is dropped as leader")
+				}
+			})
+		})
+	}
+}
+
+// Nobody calls, and one follower has never been able to catch up.
+func TestAnIdleClusterDropsItsLeader(t *testing.T) {
+	inWard(t, 3, func(t *testing.T, w *ward) {
+		w.closePort(w.lead)
+		w.crash(w.other(1))
+		w.open(w.other(1))
+		time.Sleep(12 * time.Second)
+		w.grantsWithin(time.Second, w.other(1), w.other(2))
+	})
+}
+
+// The leader answers pings and replays, and only one follower has callers.
+func TestALeaderThatHangsIsDropped(t *testing.T) {
+	inWard(t, 3, func(t *testing.T, w *ward) {
+		w.beds[w.lead].hang.shut()
+		w.grantsWithin(10*time.Second, w.other(1))
+		w.keepsGranting(2*dropFor, w.other(1), w.other(2))
+		w.statusNames(w.other(1), w.lead, "has been applying one log entry")
+		w.notReady(w.lead, checkResponsive)
+	})
+}
+
+// refuseCalls makes a node refuse all that is forwarded to it.
+func refuseCalls(n *Node) {
+	n.net.serve(func(ctx context.Context, from string, req *peerpb.Request) *peerpb.Response {
+		if req.GetPropose() != nil || req.GetFence() != nil {
+			return refusalOf(peerpb.Refusal_OVERLOADED, errOverloaded.Error())
+		}
+		return n.servePeer(ctx, from, req)
+	})
+}
+
+func TestOverloadExcusesALeaderOnlyWhileItApplies(t *testing.T) {
+	inWard(t, 3, func(t *testing.T, w *ward) {
+		refuseCalls(w.nodes[w.lead])
+		w.claim(w.other(1))
+		w.claim(w.other(2))
+		w.keepsGranting(3*busyPatience, w.lead)
+		w.leaderStayed()
+		w.notReady(w.other(1), checkWrites) // although entries arrive
+		w.beds[w.lead].hang.shut()
+		time.Sleep(8 * time.Second)
+		w.grantsWithin(time.Second, w.other(1), w.other(2))
+	})
+}
+
+func TestOneBrokenLinkDropsNoLeader(t *testing.T) {
+	for name, third := range map[string]func(w *ward){
+		"the third node works":   func(*ward) {},
+		"the third node is down": func(w *ward) { w.crash(w.other(2)) },
+		"the third node has a broken link and a full disk": func(w *ward) {
+			w.beds[w.other(2)].full.Store(true)
+			w.block(w.other(2), w.lead)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWard(t, 3, func(t *testing.T, w *ward) {
+				third(w)
+				w.block(w.other(1), w.lead)
+				w.keepsGranting(2*dropFor, w.lead)
+				w.leaderStayed()
+				w.notReady(w.other(1), checkWrites)
+			})
+		})
+	}
+}
+
+func TestStatusNamesAFollowerThatCannotForward(t *testing.T) {
+	inWard(t, 3, func(t *testing.T, w *ward) {
+		w.block(w.other(1), w.lead)
+		w.keepsGranting(2*stalledAfter, w.lead, w.other(2))
+		w.statusNames(w.lead, w.other(1), "has had none of its calls decided")
+	})
+}
+
+func TestTwoOfFiveDropNoLeader(t *testing.T) {
+	inWard(t, 5, func(t *testing.T, w *ward) {
+		w.block(w.other(1), w.lead)
+		w.block(w.other(2), w.lead)
+		w.crash(w.other(3))
+		w.keepsGranting(dropFor, w.lead, w.other(4))
+		w.leaderStayed()
+	})
+}
+
+func TestANodeOfAnEarlierReleaseCountsAsNo(t *testing.T) {
+	inWard(t, 3, func(t *testing.T, w *ward) {
+		for _, n := range w.nodes {
+			n.net.serve(func(ctx context.Context, from string, req *peerpb.Request) *peerpb.Response {
+				if req.GetAccuse() != nil {
+					return refusalOf(peerpb.Refusal_REASON_UNSPECIFIED, "this version does not know the request")
+				}
+				return n.servePeer(ctx, from, req)
+			})
+		}
+		w.closePort(w.lead)
+		w.keepsGranting(dropFor, w.lead)
+		w.leaderStayed()
+		if w.nodes[w.other(1)].judge.complaint.Load() == nil {
+			t.Error("the follower has no complaint, so it has not asked")
+		}
+	})
+}
+
+func TestEquallySlowNodesKeepTheirLeader(t *testing.T) {
+	for name, slow := range map[string]func(b *bed){
+		"syncs of 150 ms": func(b *bed) { b.sync.Store(int64(150 * time.Millisecond)) },
+		"entries of 2 s":  func(b *bed) { b.apply.Store(int64(2 * time.Second)) },
+		"entries of 7 s":  func(b *bed) { b.apply.Store(int64(7 * time.Second)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWard(t, 3, func(t *testing.T, w *ward) {
+				var callers sync.WaitGroup
+				end := time.Now().Add(40 * time.Second)
+				for i := range w.nodes {
+					slow(&w.beds[i])
+					callers.Go(func() {
+						for time.Now().Before(end) {
+							w.claim(i)
+						}
+					})
+				}
+				callers.Wait()
+				w.leaderStayed()
+			})
+		})
+	}
+}
+
+func (w *ward) awaitDrop(i int) *complaint {
+	w.t.Helper()
+	judge := &w.nodes[i].judge
+	before := judge.lastDrop.Load()
+	for end := time.Now().Add(time.Minute); judge.lastDrop.Load() == before; time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(end) {
+			w.t.Fatal("no leader is dropped")
+		}
+	}
+	return judge.lastDrop.Load()
+}
+
+// The leader's port opens just after the drop, and the other follower dies.
+func TestADroppedLeaderIsHeardAgainWhenItIsNeeded(t *testing.T) {
+	inWard(t, 3, func(t *testing.T, w *ward) {
+		a := w.other(1)
+		w.closePort(w.lead)
+		w.awaitDrop(a)
+		w.crash(w.other(2))
+		w.net.setBlocked(w.members[a].Address, w.members[w.lead].Address, false)
+		w.grantsWithin(dropFor/2, a, w.lead)
+	})
+}
+
+// Every node refuses forwarded calls, so no leader is better than the last.
+func TestDropsThatDoNotHelpBecomeRarer(t *testing.T) {
+	inWard(t, 3, func(t *testing.T, w *ward) {
+		for _, n := range w.nodes {
+			refuseCalls(n)
+		}
+		w.claim(w.other(1))
+		time.Sleep(3 * time.Minute)
+		before := w.nodes[0].raft.Load().CurrentTerm()
+		time.Sleep(time.Minute)
+		after := w.nodes[0].raft.Load().CurrentTerm()
+		if before == w.since || after > before+1 {
+			t.Errorf("the term went from %d to %d in three minutes, and to %d in the fourth", w.since, before, after)
+		}
+	})
+}
+
+func TestAReplayFromMemoryIsNoProof(t *testing.T) {
+	inWard(t, 3, func(t *testing.T, w *ward) {
+		settled(t, w.nodes[w.lead], "old")
+		w.agree()
+		n := w.nodes[w.other(1)]
+		o := n.proposeOnce(t.Context(), []*fsm.Command{reserveCmd("old")})
+		if o.fate != committed || n.progressWatch.waited() == 0 {
+			t.Errorf("fate %v, %v; the follower has waited for %v", o.fate, o.err, n.progressWatch.waited())
+		}
+	})
+}
+
+// Clients and lease holders work while one leader after the other loses its port.
+func TestSimulationWithClosedPorts(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newSim(t, 1)
+		s.pace = time.Second
+		s.start()
+		defer s.end()
+		ctx, cancel := context.WithCancel(t.Context())
+		var clients sync.WaitGroup
+		for i := range int64(10) {
+			clients.Go(func() { s.client(ctx, i) })
+		}
+		clients.Go(func() { s.holder(ctx, 0) })
+		for range 3 {
+			time.Sleep(3 * time.Second)
+			sick := s.awaitLeader()
+			for _, x := range s.nodes {
+				s.net.setBlocked(x.id+":1", sick.id+":1", true)
+			}
+			time.Sleep(10 * time.Second)
+			if s.awaitLeader() == sick {
+				t.Errorf("%s still leads", sick.id)
+			}
+			for _, x := range s.nodes {
+				s.net.setBlocked(x.id+":1", sick.id+":1", false)
+			}
+			s.checkLogs()
+		}
+		time.Sleep(5 * time.Second)
+		cancel()
+		clients.Wait()
+		s.check()
+	})
+}
