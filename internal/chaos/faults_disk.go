@@ -207,10 +207,15 @@ func diskReadOnly(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error)
 
 // tamper makes strace change what syncs of n do, until it is stopped.
 func (r *rig) tamper(n *Node, inject string) (t *tampering, err error) {
+	return r.tamperWith(n, syncCalls, inject)
+}
+
+// tamperWith is tamper for other system calls.
+func (r *rig) tamperWith(n *Node, calls, inject string) (t *tampering, err error) {
 	log := filepath.Join(r.dir, n.ID+".strace")
 	_ = os.Remove(log)
 	p, err := startProcess(filepath.Join(r.dir, "strace.log"), nil,
-		"strace", "-f", "-q", "-o", log, "-e", "trace=fdatasync,fsync", "-e", "inject=fdatasync,fsync:"+inject, "-p", fmt.Sprint(n.process().Pid()))
+		"strace", "-f", "-q", "-o", log, "-e", "trace="+calls, "-e", "inject="+calls+":"+inject, "-p", fmt.Sprint(n.process().Pid()))
 	if err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 )
@@ -34,10 +35,14 @@ type netns struct {
 
 const netnsMark = "onced-"
 
+// fabrics numbers the fabrics of this process, which may have several at once.
+var fabrics atomic.Int64
+
 // newNetns creates the namespaces for n nodes, at 10.99.0.1 and up.
 func newNetns(n int) (*netns, error) {
 	removeStale()
-	f := &netns{prefix: netnsMark + strconv.Itoa(os.Getpid()) + "-", nodes: n, cuts: map[pair]bool{}}
+	prefix := fmt.Sprintf("%s%d-%d-", netnsMark, os.Getpid(), fabrics.Add(1))
+	f := &netns{prefix: prefix, nodes: n, cuts: map[pair]bool{}}
 	if err := f.build(); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}

@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -42,6 +43,9 @@ type Node struct {
 	args      []string
 	joined    string // the settings from its invitation; "": it is one of the first members
 
+	usualTimeouts bool   // it runs with raft's default timeouts, not the shortest
+	output        string // where its output goes; "": to Log
+
 	disk      *disk // its own file system; nil: the host's
 	lostBytes int   // of the canary, in its last power cut
 
@@ -77,10 +81,12 @@ func newNodes(binary, dir string, all []*Node, guest *Node) *Nodes {
 		n.Clock = filepath.Join(dir, n.ID+".clock")
 		n.args = localcluster.Node{ID: n.ID, HTTP: n.HTTP, Peer: n.Peer, Data: n.data()}.Args(
 			"--peer-advertise", n.advertise,
-			"--raft-multiplier", "1",
 			"--snapshot-threshold", "3000", "--drain-delay", "300ms",
 			"--bootstrap-token-hash", tokenHash(),
 		)
+		if !n.usualTimeouts {
+			n.args = append(n.args, "--raft-multiplier", "1")
+		}
 		switch {
 		case n.tls != nil:
 			n.args = append(n.args, "--tls-dir", n.tlsDir)
@@ -145,7 +151,7 @@ func (c *Nodes) start(n *Node) error {
 	} else {
 		args = append(args, "--config", n.joined)
 	}
-	p, err := startProcess(n.Log, []string{"CHAOS_CLOCK_FILE=" + n.Clock, "GOTRACEBACK=all"}, args...)
+	p, err := startProcess(cmp.Or(n.output, n.Log), []string{"CHAOS_CLOCK_FILE=" + n.Clock, "GOTRACEBACK=all"}, args...)
 	if err != nil {
 		return err
 	}

@@ -102,6 +102,8 @@ type runner struct {
 	changes [][2]int64 // see rig
 	from    int64      // when the load began, on the history's clock
 	to      int64
+
+	adapt func(all []*Node, f Fabric) error // changes the nodes before their first start; may be nil
 }
 
 // open starts everything. close ends it, also after an error.
@@ -116,6 +118,11 @@ func (r *runner) open(ctx context.Context) (err error) {
 	all, fabric, err := r.build()
 	if err != nil {
 		return err
+	}
+	if r.adapt != nil {
+		if err := r.adapt(all, fabric); err != nil {
+			return err
+		}
 	}
 	all[0].trustedBy(r.caller.http)
 	nodes := newNodes(r.Binary, r.Dir, all[:r.Nodes], all[r.Nodes])

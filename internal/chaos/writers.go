@@ -1,0 +1,118 @@
+package chaos
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/onced/onced/client"
+)
+
+const (
+	writeEvery = 250 * time.Millisecond
+	writeTime  = 5 * time.Second // the default time for a node's decision
+)
+
+// write is one claim of a new key. Times are on the history's clock.
+type write struct {
+	began, ended time.Duration
+	err          error
+}
+
+// writer claims one new key after the other, always by the same way.
+type writer struct {
+	name string
+	node *Node // nil: it uses a client that knows all nodes
+
+	mu     sync.Mutex // guards writes
+	writes []write
+}
+
+func (w *writer) run(ctx context.Context, h *History, claim func() error) {
+	for pause(ctx, writeEvery) == nil {
+		began := time.Duration(h.now())
+		err := claim()
+		w.mu.Lock()
+		w.writes = append(w.writes, write{began, time.Duration(h.now()), err})
+		w.mu.Unlock()
+	}
+}
+
+// since returns the finished writes that began at from or later.
+func (w *writer) since(from time.Duration) []write {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(w.writes), func(x write) bool { return x.began < from })
+}
+
+// succeededSince reports whether a write that began at from or later has succeeded.
+func (w *writer) succeededSince(from time.Duration) bool {
+	return slices.ContainsFunc(w.since(from), func(x write) bool { return x.err == nil })
+}
+
+// longestGap returns the longest time between from and to in which no write succeeded.
+func (w *writer) longestGap(from, to time.Duration) (longest time.Duration) {
+	for _, x := range w.since(from) {
+		if x.err == nil && x.ended <= to {
+			longest, from = max(longest, x.ended-from), x.ended
+		}
+	}
+	return max(longest, to-from)
+}
+
+// startWriters starts a writer for each node, and one with a client.
+func (t *trial) startWriters(ctx context.Context, running *sync.WaitGroup) (writers []*writer, err error) {
+	var urls []string
+	for _, n := range t.rig.nodes.All {
+		urls = append(urls, n.url(""))
+	}
+	if t.sick != nil { // the client prefers its first endpoint
+		i := t.rig.place(t.sick)
+		urls[0], urls[i] = urls[i], urls[0]
+	}
+	transport := t.caller.http.Transport.(*http.Transport).Clone()
+	all, err := client.New(client.WithEndpoints(urls...), client.WithToken(clusterToken),
+		client.WithTransport(transport), client.WithLogger(slog.New(slog.DiscardHandler)))
+	if err != nil {
+		return nil, err
+	}
+	caller := &Caller{history: t.history, http: t.caller.http, timeout: writeTime}
+	for i, n := range t.rig.nodes.All {
+		w, rng := &writer{name: n.ID, node: n}, rand.New(rand.NewPCG(t.Seed, 1<<42+uint64(i)))
+		writers = append(writers, w)
+		running.Go(func() {
+			w.run(ctx, t.history, func() error {
+				o := &Op{Client: t.Clients + i, NS: "orders", Kind: Reserve, Key: newKey(rng, t.Seed, false), Request: "1|place", AttemptID: newAttempt(rng)}
+				return claimAt(ctx, caller, n, o)
+			})
+		})
+	}
+	w, rng := &writer{name: "a client that knows all nodes"}, rand.New(rand.NewPCG(t.Seed, 1<<43))
+	running.Go(func() {
+		defer transport.CloseIdleConnections()
+		defer all.Close()
+		w.run(ctx, t.history, func() error {
+			_, err := all.Reserve(ctx, client.ReserveRequest{Key: newKey(rng, t.Seed, false)})
+			return err
+		})
+	})
+	return append(writers, w), nil
+}
+
+func claimAt(ctx context.Context, c *Caller, n *Node, o *Op) error {
+	err := c.Do(ctx, n, o)
+	switch {
+	case err != nil || o.grants():
+		return err
+	case o.Answer != nil:
+		return fmt.Errorf("%d %s", o.Answer.Status, o.Answer.Says)
+	}
+	return errors.New(cmp.Or(o.Cause, "no response"))
+}
