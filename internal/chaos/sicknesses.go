@@ -187,9 +187,14 @@ func coolCaches(ctx context.Context, t *trial) error {
 		outcomes = append(outcomes, map[string]string{"key": oldKey(i), "verdict": "committed", "response": response.String()})
 	}
 	nodes := t.rig.nodes
-	body := toJSON(map[string]any{"actor": "matrix", "reason": "old keys", "outcomes": outcomes})
-	if err := nodes.send(ctx, http.MethodPost, t.sick, "/v1/namespaces/default/settle", body); err != nil {
-		return err
+	for _, step := range []string{"hold", "settle", "open"} {
+		body := map[string]any{"actor": "matrix", "reason": "old keys"}
+		if step == "settle" {
+			body["outcomes"] = outcomes
+		}
+		if err := nodes.send(ctx, http.MethodPost, t.sick, "/v1/namespaces/default/"+step, toJSON(body)); err != nil {
+			return err
+		}
 	}
 	if _, err := nodes.get(ctx, t.sick, "/v1/namespaces/default/records/"+oldKey(0)); err != nil { // it has applied them
 		return err
