@@ -70,6 +70,10 @@ func (u *run) recordBehind(refusal *idem.Error) (*idem.Record, *idem.Error) {
 			if !sameQuery {
 				return nil, u.otherQuery(rec)
 			}
+			if u.rule.unverified() && u.requestWithDigest(rec.RequestHash) == nil {
+				return nil, u.unacknowledged("the event's id was used with another body", "status", cmp.Or(rec.Verdict, rec.Status), "recordCorrelation", rec.CorrelationID,
+					"next", "one of the two may be forged. If copies of an event differ, list those fields in ignore; if two events share an id, join more fields in the key of a new route (docs/webhooks.md)")
+			}
 			return rec, nil
 		}
 	}

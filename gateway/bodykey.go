@@ -22,7 +22,7 @@ import (
 // another key or mode from its body would run again.
 func (r *Rule) identify(in *incoming) (identity, *idem.Error) {
 	id, e := r.identifyIn(in)
-	if !id.absent || len(in.body) == 0 {
+	if !id.absent && !id.incomplete || len(in.body) == 0 {
 		return id, e
 	}
 	pointers := r.keyPointers()
@@ -46,7 +46,7 @@ func (r *Rule) identify(in *incoming) (identity, *idem.Error) {
 
 // keyPointers returns the places in a body that the rule's keys come from.
 func (r *Rule) keyPointers() (pointers []string) {
-	for _, k := range r.Keys {
+	for _, k := range r.sources {
 		switch k.Kind {
 		case FromBody:
 			pointers = append(pointers, k.Name)

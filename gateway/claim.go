@@ -34,7 +34,7 @@ type claim struct {
 
 	query string // ends the operation of a webhook; see querySuffix
 
-	byID    bool          // a webhook: neither the request nor its credentials are compared
+	byID    bool          // a verified webhook: neither the request nor its credentials are compared
 	respelt *http.Request // the request as the record spells its path; nil: as it was sent
 }
 
@@ -60,13 +60,16 @@ func (g *Guard) claim(in *incoming, rule *Rule, correlation string) (*claim, *id
 		}
 		return nil, nil
 	case e != nil:
+		if rule.unverified() { // its sender reads no response
+			g.warnOnce(rule, "a webhook is refused, because its key is missing or malformed", "cause", e.Detail, "next", "check the route's key against a real delivery")
+		}
 		return nil, e
 	}
 	ns, err := g.namespace(rule)
 	if err != nil {
 		return nil, &idem.Error{Code: idem.CodeUnavailable}
 	}
-	c := &claim{g: g, rule: rule, in: in, ns: ns, id: id, byID: rule.sender != nil, call: client.Call{
+	c := &claim{g: g, rule: rule, in: in, ns: ns, id: id, byID: rule.sender != nil && !rule.unverified(), call: client.Call{
 		TTL: rule.TTL, Lease: rule.Timeout + leaseMargin, ClaimTimeout: claimTimeout, CorrelationID: correlation,
 	}}
 	c.query = rule.querySuffix(in.r.URL.RawQuery)
@@ -84,6 +87,9 @@ func (g *Guard) claim(in *incoming, rule *Rule, correlation string) (*claim, *id
 func (c *claim) compared() any {
 	if c.byID {
 		return map[string]bool{"webhook": true}
+	}
+	if c.rule.unverified() { // the query is in the operation
+		return c.in.withoutQuery().request(c.rule.accountOf(c.in.r), c.rule.Ignore)
 	}
 	return c.in.request(c.rule.accountOf(c.in.r), c.rule.Ignore)
 }
@@ -213,7 +219,7 @@ func (c *claim) name(ctx context.Context, by Caller, shared bool) (n named, refu
 func (c *claim) hash(by Caller, who, key string) string {
 	switch by.Kind {
 	case "":
-		if c.byID {
+		if c.byID || c.rule.unverified() {
 			return ""
 		}
 		if hasPassword(c.in.r) {
@@ -243,15 +249,25 @@ func (c *claim) do(ctx context.Context, on *client.Client, run func(context.Cont
 		ran = true
 		return run(ctx, a)
 	}
-	options := []client.DoOption{client.Detached()}
+	options := []client.DoOption{client.Detached(), client.OutlastLease()}
 	if c.keyIsEffectID() {
 		options = append(options, client.OwnEffectID())
 	}
-	bodiless, own := false, c.call.CredentialHash
+	bodiless, reconciled, own := false, false, c.call.CredentialHash
 	for range 20 {
 		out, err = client.Do(ctx, on, c.call, once, options...)
 		if !ran && len(c.hashes) == 0 && errors.Is(err, client.ErrOtherCredentials) {
 			c.hashes, c.passwordKeys = c.missalted(), nil
+		}
+		if !ran && !reconciled && errors.Is(err, client.ErrConflict) {
+			reconciled = true
+			again, undecided := c.reconcile(ctx, on, err)
+			if undecided != nil {
+				return out, undecided
+			}
+			if again {
+				continue
+			}
 		}
 		switch {
 		case ran:
@@ -268,13 +284,13 @@ func (c *claim) do(ctx context.Context, on *client.Client, run func(context.Cont
 			c.call.CredentialHash, c.hashes = c.hashes[0], c.hashes[1:]
 		case len(c.formerHashes) > 0 && blamesCredentials(err):
 			c.call.CredentialHash, c.formerHashes = c.formerHashes[0], nil
-		case c.byID && errors.Is(err, client.ErrConflict) && c.reconcileQuery(ctx, on, err):
+		case (c.byID || c.rule.unverified()) && errors.Is(err, client.ErrConflict) && c.reconcileQuery(ctx, on, err):
 		case c.rule.Operation == "" && c.respelt == nil && onlyOperationDiffers(err):
 			if err = c.respell(ctx, on, err); err != nil {
 				return out, err
 			}
 		case c.byID && errors.Is(err, client.ErrConflict):
-			c.byID = false // the record may be from before the route had its preset
+			c.byID, reconciled = false, false // the record may be from before the route had its preset
 			c.call.Request = c.compared()
 			if refused := c.address(); refused != nil {
 				return out, refused

@@ -172,10 +172,10 @@ func decodeChunkedBase64(text []byte) (plain []byte) {
 	return plain
 }
 
-// trailersIn returns the trailers of a gRPC response. head has the headers that it began
+// trailersIn returns the trailers of a response. head has the headers that it began
 // with, and final those of its ResponseWriter after the handler has returned.
 func trailersIn(head, final http.Header) http.Header {
-	if rpcProtocolOf(head) == noRPC {
+	if len(head["Trailer"]) == 0 && !hasTrailers(final) {
 		return nil
 	}
 	trailers, announced := http.Header{}, connectionList(head["Trailer"])
@@ -189,11 +189,14 @@ func trailersIn(head, final http.Header) http.Header {
 	return trailers
 }
 
-// keptRPCHeaders is keptHeaders for a gRPC response. Its trailers are kept as headers that a
+// keptWithTrailers is keptHeaders for a whole response. Its trailers are kept as headers that a
 // Trailer header names, because older guards cannot read a record with another field.
-func keptRPCHeaders(head, trailers http.Header, names []string) [][2]string {
-	if names != nil {
+func keptWithTrailers(head, trailers http.Header, names []string) [][2]string {
+	if names != nil && rpcProtocolOf(head) != noRPC {
 		names = append(slices.Clip(names), "Content-Type", "Grpc-Encoding", "Grpc-Status", "Grpc-Message", "Grpc-Status-Details-Bin", "Connect-Content-Encoding")
+	}
+	if len(trailers) == 0 {
+		return keptHeaders(head, names)
 	}
 	head = maps.Clone(head)
 	maps.DeleteFunc(head, func(name string, _ []string) bool { return trailers[name] != nil })

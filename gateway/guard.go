@@ -52,7 +52,8 @@ type Event struct {
 	Duration time.Duration // total
 	Upstream time.Duration // part of Duration that the handler or the upstream took
 	// Unguarded means that a request with a changing method has passed unguarded, although it
-	// has Idempotency-Key or a similar header, such as X-Idempotency-Key.
+	// has Idempotency-Key or a similar header, such as X-Idempotency-Key. Where keys are optional,
+	// such a field in the query or body counts too.
 	Unguarded bool
 	// Omitted means that the response was too large, and is recorded without its body.
 	Omitted bool

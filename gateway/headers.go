@@ -80,7 +80,7 @@ func (r *Rule) refuseTricks(q *http.Request) *idem.Error {
 		return &idem.Error{Code: idem.CodeInvalidRequest, Detail: detail}
 	}
 	var keys []string
-	for _, k := range r.Keys {
+	for _, k := range r.sources {
 		if k.Kind == FromHeader {
 			keys = append(keys, k.Name)
 		}

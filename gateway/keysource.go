@@ -14,19 +14,23 @@ import (
 
 // KeySource is a place where the key of a request may be found.
 type KeySource struct {
-	Kind string // one of FromHeader, FromBody and FromFingerprint
-	Name string // name of the header, JSON pointer into the body, or "trade"
+	Kind string // one of FromHeader, FromBody, FromQuery, FromJoin and FromFingerprint
+	// Name is that of the header or parameter, a JSON pointer into the body, or "trade". For
+	// FromJoin it lists the sources that make up the key, as in "body:/type + body:/id".
+	Name string
 }
 
 // The kinds of a KeySource.
 const (
 	FromHeader      = "header"
 	FromBody        = "body"
+	FromQuery       = "query"
+	FromJoin        = "join"
 	FromFingerprint = "fingerprint"
 )
 
 // UnmarshalText parses a source such as "header:Idempotency-Key",
-// "body:/idempotencyKey" or "fingerprint:trade".
+// "body:/idempotencyKey", "query:id", "join:body:/type + body:/id" or "fingerprint:trade".
 func (k *KeySource) UnmarshalText(b []byte) error {
 	kind, name, _ := strings.Cut(strings.TrimSpace(string(b)), ":")
 	s := KeySource{kind, name}
@@ -51,13 +55,20 @@ func (k KeySource) validate() error {
 		return nil
 	case FromBody:
 		return checkPointer(k.Name)
+	case FromQuery:
+		if k.Name == "" || strings.ContainsAny(k.Name, "?&=+ ") {
+			return fmt.Errorf("%q is not the name of a query parameter, such as id", k.Name)
+		}
+		return nil
+	case FromJoin:
+		return k.validateJoin()
 	case FromFingerprint:
 		if k.Name != "trade" {
 			return fmt.Errorf("fingerprint %q is not known: use fingerprint:trade", k.Name)
 		}
 		return nil
 	}
-	return fmt.Errorf("%q is not a key source: use header:NAME, body:POINTER or fingerprint:trade", k.String())
+	return fmt.Errorf("%q is not a key source: use header:NAME, body:POINTER, query:NAME, join:SOURCE + SOURCE or fingerprint:trade", k.String())
 }
 
 // identity is the key or the fingerprint of a request.
@@ -69,6 +80,7 @@ type identity struct {
 	recoded     bool   // the key was not UTF-8, so it is not known how the service reads it
 	fingerprint *idem.Fingerprint
 	absent      bool // no source has a key, not even a malformed one
+	incomplete  bool // a joined key lacks a part
 	unread      bool // with absent: the body is neither JSON nor a form, so it was not searched
 }
 
@@ -86,6 +98,7 @@ func (r *Rule) identifyIn(in *incoming) (identity, *idem.Error) {
 		key, present, err := source.read(in)
 		switch {
 		case err != nil:
+			id.incomplete = source.Kind == FromJoin && !present
 			return id, err
 		case !present:
 		case id.key != "" && id.key != key:
@@ -141,7 +154,12 @@ func sourceNames(sources []KeySource) string {
 
 // read reads the key from one source.
 func (k KeySource) read(in *incoming) (key string, present bool, err *idem.Error) {
-	if k.Kind == FromHeader {
+	switch k.Kind {
+	case FromJoin:
+		return k.readJoined(in)
+	case FromQuery:
+		return k.readQuery(in.r.URL.RawQuery)
+	case FromHeader:
 		lines := in.r.Header[k.Name]
 		if len(lines) == 1 && !utf8.ValidString(lines[0]) {
 			lines = []string{idem.Latin1(lines[0])}

@@ -152,7 +152,9 @@ func (o *observation) claim() (key string, refused *idem.Error) {
 		return "", refused
 	case claim == nil:
 		o.ev.Would, o.ev.Code = "passed", string(idem.CodeKeyMissing)
-		o.g.overlooked(o.r, o.rule)
+		if !o.g.overlooked(o.r, o.rule) {
+			o.g.overlookedField(o.r, o.rule, in.plainBody(o.rule.MaxRequestBody))
+		}
 		return "", nil
 	}
 	c, err := claim.ns.observations(o.r.Context(), o.g)

@@ -32,7 +32,7 @@ func (r *Rule) completeRedrive() error {
 		return errors.New("redrive-for: name the path whose handler passes the effect id to each of its effects; any other handler would run twice")
 	case slices.ContainsFunc(r.Statuses, func(s StatusRule) bool { return s.Action == Release && (s.Status == 5 || s.Status >= 500) }):
 		return errors.New("redrive-for: a status rule releases the key after a 5xx, so the next attempt would get a new effect id and could run twice: remove that rule")
-	case r.Probe != nil && r.Probe.URL != "" && (h == "Idempotency-Key" || slices.Contains(r.Keys, KeySource{FromHeader, h})):
+	case r.Probe != nil && r.Probe.URL != "" && (h == "Idempotency-Key" || r.readsKeyFrom(h)):
 		return errors.New("effect-header: the probe asks by the caller's key, which the effect id would replace: name another header, such as X-Effect-Id")
 	}
 	return nil

@@ -53,6 +53,9 @@ func (a *answer) write(w http.ResponseWriter, q *http.Request) {
 	compressed := compresses(h)
 	body, length, decoded := a.bodyFor(q)
 	trailers := a.trailers()
+	if decoded {
+		trailers = slices.DeleteFunc(trailers, func(name string) bool { return slices.Contains(ofEncoding, name) })
+	}
 	// Which lines are sent depends on the headers of outer handlers, so h changes only afterwards.
 	lines := slices.DeleteFunc(slices.Clone(a.headers), func(kept [2]string) bool {
 		name := http.CanonicalHeaderKey(kept[0])

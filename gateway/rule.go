@@ -39,10 +39,15 @@ type Rule struct {
 	// last part of the key. "": the key is used as it is.
 	KeyMode   string
 	Operation string // stable name of the operation; "": method and path
+	// FormerOperations are the names that Operation had before. Their records count as its own.
+	FormerOperations []string
 	// Ignore names members of a JSON body that do not count when two requests are
 	// compared. A timestamp, for example, would make every retry a different request.
-	Ignore    []Pattern
-	Namespace string // "": the namespace of the Guard's client
+	Ignore []Pattern
+	// FormerIgnore has the patterns that were removed from Ignore, for the records that were
+	// made with them. Adding a pattern to Ignore needs no such setting.
+	FormerIgnore []Pattern
+	Namespace    string // "": the namespace of the Guard's client
 
 	Statuses       []StatusRule // what a status means, in addition to the defaults
 	SoftFail       []Match      // a 2xx that matches one of them is a failure
@@ -112,10 +117,11 @@ type Rule struct {
 	// same file, or beside it in FILE.key. Both are read again when they change.
 	UpstreamCAFile, UpstreamClientCert string
 
-	sender *webhook.Verifier   // nil without a Webhook
-	shapes [extended + 1]shape // of the path, by syntax
-	pool   *upstream.Pool      // nil without an upstream
-	pace   *pace               // how long the executed requests took
+	sources []KeySource         // Keys, with the parts of joined keys in their place
+	sender  *webhook.Verifier   // nil without a Webhook
+	shapes  [extended + 1]shape // of the path, by syntax
+	pool    *upstream.Pool      // nil without an upstream
+	pace    *pace               // how long the executed requests took
 	// Upgrade allows unguarded requests to change to another protocol, such as
 	// websocket.
 	Upgrade bool
@@ -220,6 +226,7 @@ func (r Rule) complete() (Rule, error) {
 	if k := r.Keys[0]; len(r.Keys) == 1 && k.Kind == FromHeader {
 		r.Keys = []KeySource{{FromHeader, http.CanonicalHeaderKey(k.Name)}}
 	}
+	r.sources = r.plainSources()
 	if r.KeyMode != "" {
 		if err := checkPointer(r.KeyMode); err != nil {
 			return r, fmt.Errorf("key-mode: %w", err)
@@ -231,6 +238,9 @@ func (r Rule) complete() (Rule, error) {
 		}
 	}
 	if err := idem.CheckOperation(r.Operation); err != nil {
+		return r, err
+	}
+	if err := r.checkFormer(); err != nil {
 		return r, err
 	}
 	if r.Namespace != "" {

@@ -63,6 +63,7 @@ func (u *run) run(ctx context.Context, a client.Attempt) (jsontext.Value, error)
 	if u.facts.end == blocked {
 		u.g.warnOnce(u.rule, "two guards in a row claim the same key, so nothing runs: use one guard, or two namespaces", "namespace", u.ns.Namespace())
 	}
+	u.warnRelease(d)
 	if u.rule.RedriveFor > 0 {
 		u.offerRedrive(d)
 	}
@@ -183,7 +184,7 @@ func reportedBy(err error) Action {
 	return 0
 }
 
-// trailers returns the trailers of a gRPC response. A handler that has sealed its response
+// trailers returns the trailers of the response. A handler that has sealed its response
 // has none, and may still be writing to its headers.
 func (u *run) trailers() http.Header {
 	if u.rec.sealed {
@@ -194,12 +195,7 @@ func (u *run) trailers() http.Header {
 
 // record returns the answer as it is stored.
 func (u *run) record() jsontext.Value {
-	var headers [][2]string
-	if rpcProtocolOf(u.rec.sent) == noRPC {
-		headers = keptHeaders(u.rec.sent, u.rule.Headers)
-	} else {
-		headers = keptRPCHeaders(u.rec.sent, u.trailers(), u.rule.Headers)
-	}
+	headers := keptWithTrailers(u.rec.sent, u.trailers(), u.rule.Headers)
 	whole := u.rec.whole() && u.rec.size <= u.rule.keptOf(u.policy.limit)
 	v, hasBody := encode(u.rec.status, headers, u.rec.body.Bytes(), whole, u.policy.limit)
 	if !hasBody && !u.rule.StatusOnly && u.rule.sender == nil { // the sender of a webhook reads only the status

@@ -35,7 +35,7 @@ func keyLikeHeader(q *http.Request, rule *Rule) (found string) {
 }
 
 func (r *Rule) readsKeyFrom(header string) bool {
-	return slices.Contains(r.Keys, KeySource{FromHeader, header})
+	return slices.Contains(r.sources, KeySource{FromHeader, header})
 }
 
 // unguarded reports whether the sender of a request that no rule guards expects a guard.
@@ -43,7 +43,7 @@ func (r *Rule) readsKeyFrom(header string) bool {
 func (g *Guard) unguarded(q *http.Request, rule *Rule) bool {
 	header := keyLikeHeader(q, rule)
 	if header != "" {
-		g.warnStray(q, header, "but no rule guards its method and path")
+		g.warnStray(q, "header "+header, "but no rule guards its method and path")
 	}
 	return header != ""
 }
@@ -53,20 +53,20 @@ func (g *Guard) unguarded(q *http.Request, rule *Rule) bool {
 func (g *Guard) overlooked(q *http.Request, rule *Rule) bool {
 	header := keyLikeHeader(q, rule)
 	if header != "" {
-		g.warnStray(q, header, "but its route reads keys only from "+sourceNames(rule.Keys), "next", "add header:"+header+" to the route's key")
+		g.warnStray(q, "header "+header, "but its route reads keys only from "+sourceNames(rule.Keys), "next", "add header:"+header+" to the route's key")
 	}
 	return header != ""
 }
 
 var apiVersion = regexp.MustCompile(`^/v[0-9]{1,2}$`)
 
-// warnStray warns once for each route and header. Segments with a digit are taken for ids.
-func (g *Guard) warnStray(q *http.Request, header, why string, args ...any) {
+// warnStray warns once for each route and place of a key. Segments with a digit are taken for ids.
+func (g *Guard) warnStray(q *http.Request, place, why string, args ...any) {
 	method, at := strings.ToUpper(q.Method), q.URL.EscapedPath()
 	at = at[:min(len(at), 200)]
 	route := oneOfMany.ReplaceAllStringFunc(at, func(segment string) string { return cmp.Or(apiVersion.FindString(segment), "/*") })
-	if g.strays.First(method, cmp.Or(exactPattern(q), route), header) {
-		g.log.Warn("unguarded request: it has the header "+header+", "+why, append([]any{"method", method, "path", at}, args...)...)
+	if g.strays.First(method, cmp.Or(exactPattern(q), route), place) {
+		g.log.Warn("unguarded request: it has the "+place+", "+why, append([]any{"method", method, "path", at}, args...)...)
 	}
 }
 
@@ -79,14 +79,17 @@ func exactPattern(q *http.Request) string {
 	return q.Pattern
 }
 
-// keyless reports whether the headers alone show that a request has no key and needs
+// keyless reports whether the headers and the query show that a request has no key and needs
 // none. Then its body is not read, however large it is.
 func (r *Rule) keyless(q *http.Request) bool {
 	if !r.KeyOptional || r.sender != nil {
 		return false
 	}
-	for _, k := range r.Keys {
-		if k.Kind != FromHeader || len(q.Header[k.Name]) > 0 {
+	for _, k := range r.sources {
+		if k.Kind != FromHeader && k.Kind != FromQuery {
+			return false
+		}
+		if _, present, refused := k.read(&incoming{r: q}); present || refused != nil {
 			return false
 		}
 	}
@@ -108,6 +111,14 @@ func (g *Guard) passKeyless(w http.ResponseWriter, q *http.Request, r *Rule, nex
 			q.Body = io.NopCloser(bytes.NewReader(in.body))
 		}
 		q.Trailer, q.TransferEncoding = nil, nil
+		ev.Unguarded = ev.Unguarded || g.overlookedField(q, r, in.plainBody(r.MaxRequestBody))
+		next.ServeHTTP(w, q)
+		return
 	}
+	start := &bodyStart{ReadCloser: q.Body}
+	if q.Body != nil && q.Body != http.NoBody {
+		q.Body = start
+	}
+	defer func() { ev.Unguarded = ev.Unguarded || g.overlookedField(q, r, start.bytes()) }()
 	next.ServeHTTP(w, q)
 }

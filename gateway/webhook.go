@@ -21,11 +21,15 @@ import (
 // event that was handled, or that a person has settled.
 type Webhook struct {
 	// Preset is stripe-webhook, github-webhook, shopify-webhook, slack-webhook or
-	// standard-webhook.
+	// standard-webhook. For any other sender it is webhook: then the service must check the
+	// signature and answer a bad one with 401, and deliveries are compared by their bodies.
 	Preset string
 	// Secrets are the endpoint's signing secrets, as the sender shows them. One must match.
 	Secrets []string
 }
+
+// unverified reports whether the rule receives webhooks whose signatures only the service checks.
+func (r *Rule) unverified() bool { return r.sender != nil && r.sender.Unverified }
 
 // completeWebhook checks the webhook of a rule, and fills in the defaults of its preset.
 func (r *Rule) completeWebhook() (err error) {
@@ -38,7 +42,7 @@ func (r *Rule) completeWebhook() (err error) {
 	if r.sender, err = webhook.NewVerifier(r.Webhook.Preset, r.Webhook.Secrets); err != nil {
 		return err
 	}
-	if !r.guards(http.MethodPost) {
+	if !r.guards(http.MethodPost) && (!r.unverified() || len(r.Methods) == 0) {
 		return errors.New("methods: webhooks arrive by POST, which this route does not guard")
 	}
 	if r.Keys == nil {
@@ -53,7 +57,7 @@ func (r *Rule) completeWebhook() (err error) {
 	if r.OnDuplicate == Reject { // the sender would repeat a handled event for days
 		r.OnDuplicate = Replay
 	}
-	r.KeyOptional = r.sender.Handshakes
+	r.KeyOptional = r.sender.Handshakes || r.unverified() && r.KeyOptional
 	r.MaxRequestBody = cmp.Or(r.MaxRequestBody, r.sender.MaxBody)
 	return nil
 }
@@ -66,7 +70,11 @@ func (g *Guard) checkWebhooks(set *ruleset) error {
 		if r.sender == nil || r.Mode == Observe {
 			continue
 		}
-		if other := set.match(r.example(http.MethodPost)); other != nil && other != r {
+		method := http.MethodPost
+		if !r.guards(method) {
+			method = r.Methods[0]
+		}
+		if other := set.match(r.example(method)); other != nil && other != r {
 			remedy := `give it methods = ["*"], or list it later`
 			if r.extended() {
 				remedy = "narrow its path or methods"
@@ -77,7 +85,7 @@ func (g *Guard) checkWebhooks(set *ruleset) error {
 		for j := range set.rules {
 			switch other := &set.rules[j]; {
 			case i == j, other.Mode == Observe, len(other.Methods) == 0, cmp.Or(other.Namespace, g.client.Namespace()) != name:
-			case other.sender != nil && other.sender.Sender == r.sender.Sender:
+			case other.sender != nil && other.sender.Sender == r.sender.Sender && !r.unverified():
 				return &RuleError{j, fmt.Errorf("namespace: route %s has %s too, so only one of them would handle an event that both get: give each its own", r.Name, name)}
 			default: // a route that has moved to a preset must be able to keep its records
 				g.warnOnce(r, "a webhook shares its namespace, so the keys of another route can block its events: give a new endpoint its own", "namespace", name, "other", other.Name)
@@ -116,7 +124,7 @@ func (g *Guard) verify(in *incoming, r *Rule) *idem.Error {
 		return &idem.Error{Code: CodeSignatureInvalid, Detail: err.Error()}
 	}
 	// Text that was cut within a character must not cost the event: no retry would mend it.
-	if r.Keys[0].Kind == FromBody {
+	if r.Keys[0].Kind == FromBody || r.Keys[0].Kind == FromJoin {
 		if _, refused := in.json(); refused != nil {
 			if doc := jsontext.Value(in.body).Clone(); doc.Format(jsontext.AllowInvalidUTF8(true)) == nil {
 				in.doc, in.refused = doc, nil

@@ -84,7 +84,7 @@ func withSuffix(operation, suffix string) string {
 func (c *claim) compareEndpoint(operation string) (samePath, sameQuery bool) {
 	suffix := querySuffixPattern.FindString(operation)
 	plain := strings.TrimSuffix(operation, suffix)
-	samePath = operation == withSuffix(c.rule.operation(c.in.r), suffix) ||
+	samePath = operation == withSuffix(c.rule.operation(c.in.r), suffix) || c.hadOperation(operation, suffix) ||
 		c.rule.Operation == "" && (spells(plain, c.in.r) || spells(plain, withOtherSlash(c.in.r)))
 	return samePath, c.rule.hasSuffix(c.in.r.URL.RawQuery, suffix)
 }
@@ -105,12 +105,15 @@ func (c *claim) reconcileQuery(ctx context.Context, on *client.Client, conflict 
 		return false
 	case sameQuery:
 		c.query, c.call.Operation = suffix, withSuffix(c.rule.operation(c.in.r), suffix)
+		if c.hadOperation(rec.Operation, suffix) {
+			c.call.Operation = rec.Operation
+		}
 		return true
 	}
 	return (rec.Status == "released" || rec.Takeover) && c.unbind(ctx, on, rec)
 }
 
-// unbind lets a delivery claim a key that was released under another query. A release binds
+// unbind lets a delivery claim a key that was released under another query or body. A release binds
 // the key to its operation, so unbind claims it with that operation, runs nothing, and
 // releases it unbound. It reports whether that succeeded.
 func (c *claim) unbind(ctx context.Context, on *client.Client, rec *idem.Record) bool {
@@ -118,7 +121,7 @@ func (c *claim) unbind(ctx context.Context, on *client.Client, rec *idem.Record)
 	call.Operation, call.Request, call.RequestHash = rec.Operation, nil, rec.RequestHash
 	call.RedriveFor, call.Wait, call.ProbeURL = 0, 0, ""
 	_, err := client.Do(ctx, on, call, func(context.Context, client.Attempt) (jsontext.Value, error) {
-		return nil, client.Unbound(errors.New("a delivery with another query takes over"))
+		return nil, client.Unbound(errors.New("another delivery of the event takes over"))
 	}, client.Detached())
 	return reportedBy(err) == Release
 }

@@ -79,6 +79,9 @@ type routeFile struct {
 	MaxBody         *int64               `toml:"max-body"`         // largest body to keep, in bytes (default: what the namespace accepts)
 	MaxRequestBody  *int64               `toml:"max-request-body"` // larger requests get 413, in bytes (default 1 MiB)
 
+	FormerOperations []string          `toml:"former-operations"` // the names that operation had before; their records still count
+	FormerIgnore     []gateway.Pattern `toml:"former-ignore"`     // the fields that were removed from ignore, for the records that were made with them
+
 	Upstreams     []urlText  `toml:"upstreams"`
 	ConnectWait   *pauseText `toml:"connect-wait"`
 	UpstreamIdle  *pauseText `toml:"upstream-idle"`
@@ -184,7 +187,7 @@ type presetText string
 // UnmarshalText reads the name of a preset.
 func (p *presetText) UnmarshalText(b []byte) error {
 	if s := string(b); s != "" && s != "trading-webhook" && webhook.Find(s) == nil {
-		return fmt.Errorf("%q is not a preset: use %s or trading-webhook", b, webhook.Presets())
+		return fmt.Errorf("%q is not a preset: use %s, webhook or trading-webhook", b, webhook.Presets())
 	}
 	*p = presetText(b)
 	return nil
@@ -274,7 +277,7 @@ var gatewayKeys = []string{
 	"upstream", "preserve-host", "namespace", "preset", "secret-file", "methods", "key", "key-required", "key-mode", "ignore", "operation", "status", "soft-fail",
 	"soft-fail-action", "ttl", "on-duplicate", "wait", "upstream-timeout", "record", "headers", "max-body", "max-request-body",
 	"caller", "trusted-proxies", "credentials", "accounts", "upgrade", "upstreams", "connect-wait", "upstream-idle", "upstream-ready", "redrive-for", "effect-header",
-	"query", "ignore-query", "on-omitted",
+	"query", "ignore-query", "on-omitted", "former-operations", "former-ignore",
 	"probe", "probe-status", "probe-final-after", "probe-header-file", "probe-token-file", "ca-file", "client-cert",
 	"lineage", "discovery", "tls-dir", "upstream-ca-file", "upstream-client-cert",
 }
@@ -337,6 +340,8 @@ func (r *routeFile) into(rule *gateway.Rule) {
 	layList(&rule.Methods, r.Methods)
 	layList(&rule.Keys, r.Key)
 	layList(&rule.Ignore, r.Ignore)
+	layList(&rule.FormerIgnore, r.FormerIgnore)
+	layList(&rule.FormerOperations, r.FormerOperations)
 	layList(&rule.Statuses, r.Status)
 	layList(&rule.SoftFail, r.SoftFail)
 	layList(&rule.Headers, r.Headers)

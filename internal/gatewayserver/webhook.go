@@ -24,7 +24,7 @@ func (f *gatewayFile) intoWebhooks(rules []gateway.Rule) error {
 		if err := f.intoWebhook(route, &rules[i]); err != nil {
 			return &gateway.RuleError{Index: i, Err: err}
 		}
-		used = used || rules[i].Webhook != nil
+		used = used || rules[i].Webhook != nil && rules[i].Webhook.Secrets != nil
 	}
 	if f.SecretFile != nil && !used {
 		return errNoSender
@@ -32,15 +32,18 @@ func (f *gatewayFile) intoWebhooks(rules []gateway.Rule) error {
 	return nil
 }
 
-var errNoSender = errors.New("secret-file: no signature is checked without a preset: use one of " + webhook.Presets())
+var errNoSender = errors.New("secret-file: no signature is checked without a preset that knows the sender: use one of " + webhook.Presets())
 
 func (f *gatewayFile) intoWebhook(route *routeFile, rule *gateway.Rule) error {
 	sender := webhook.Find(string(*first(route.Preset, f.Preset, new(presetText))))
 	file := first(route.SecretFile, f.SecretFile)
 	switch {
-	case sender == nil && route.SecretFile != nil:
+	case (sender == nil || sender.Unverified) && route.SecretFile != nil:
 		return errNoSender
 	case sender == nil:
+		return nil
+	case sender.Unverified:
+		rule.Webhook = &gateway.Webhook{Preset: sender.Preset}
 		return nil
 	case file == nil:
 		return fmt.Errorf("secret-file is missing: %s needs a file with the endpoint's signing secret", sender.Preset)

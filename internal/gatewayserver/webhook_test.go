@@ -22,6 +22,9 @@ func TestLoad_Webhooks(t *testing.T) {
 		{"key = ['header:X-Idempotency-Key']\n" + file + route, "a", `[] ["a"]`},
 		{"key = ['body:/id']\n" + route + file, "a", "set for all routes"},
 		{route + file + "key = ['body:/id']", "a", `[body:/id] ["a"]`},
+		{"preset = 'webhook'\nkey = ['join:body:/a + query:b']", "a", `[join:body:/a + query:b] []`},
+		{"preset = 'webhook'\n" + file, "a", "no signature is checked"},
+		{"preset = 'webhook'\nkey = ['join:body:/a + b']", "a", `line 3: join: "b" is not header:NAME`},
 	} {
 		if err := os.WriteFile("s", []byte(c[1]), 0o600); err != nil {
 			t.Fatal(err)

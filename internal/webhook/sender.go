@@ -19,6 +19,8 @@ type Sender struct {
 	MaxBody int64         // size of the largest delivery; 0: not known
 	// Handshakes means that the endpoint also gets requests that are no events, and have no id.
 	Handshakes bool
+	// Unverified means that the sender is not known, and only the service checks its signatures.
+	Unverified bool
 
 	header        string // of the signature, for messages
 	timed         bool   // the time of sending is signed
@@ -79,6 +81,11 @@ var senders = []*Sender{
 	},
 }
 
+// AnySender is the preset for a sender that has none of its own.
+const AnySender = "webhook"
+
+var anySender = &Sender{Preset: AnySender, Memory: 8 * day, Unverified: true}
+
 // tagged returns the items that begin with tag, without it.
 func tagged(tag string, items []string) (values []string) {
 	for _, item := range items {
@@ -91,6 +98,9 @@ func tagged(tag string, items []string) (values []string) {
 
 // Find returns the sender of a preset, or nil.
 func Find(preset string) *Sender {
+	if preset == AnySender {
+		return anySender
+	}
 	for _, s := range senders {
 		if s.Preset == preset {
 			return s
@@ -99,7 +109,7 @@ func Find(preset string) *Sender {
 	return nil
 }
 
-// Presets lists the names of the presets, for messages.
+// Presets lists the presets that check signatures, for messages.
 func Presets() string {
 	var names []string
 	for _, s := range senders {

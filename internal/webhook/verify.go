@@ -26,9 +26,12 @@ type Verifier struct {
 func NewVerifier(preset string, secrets []string) (*Verifier, error) {
 	v := &Verifier{Sender: Find(preset)}
 	if v.Sender == nil {
-		return nil, fmt.Errorf("%q is not a preset: use one of %s", preset, Presets())
+		return nil, fmt.Errorf("%q is not a preset: use one of %s or %s", preset, Presets(), AnySender)
 	}
-	if len(secrets) == 0 {
+	if v.Unverified && len(secrets) > 0 {
+		return nil, fmt.Errorf("the preset %s checks no signature, so it takes no secret: the service must check it", preset)
+	}
+	if len(secrets) == 0 && !v.Unverified {
 		return nil, fmt.Errorf("%s needs the endpoint's signing secret", preset)
 	}
 	for i, secret := range secrets {
@@ -49,6 +52,9 @@ func NewVerifier(preset string, secrets []string) (*Verifier, error) {
 
 // Verify returns why a delivery cannot be believed, or nil. The error quotes nothing of it.
 func (v *Verifier) Verify(h http.Header, body []byte, now time.Time) error {
+	if v.Unverified {
+		return nil
+	}
 	p := v.read(h)
 	if len(p.signatures) == 0 {
 		return fmt.Errorf("there is no signature in the header %s", v.header)
