@@ -14,6 +14,7 @@ import (
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/idem"
 )
 
 // Every described metric is present, with its own name, a good help text and
@@ -43,6 +44,7 @@ func TestMetrics(t *testing.T) {
 			}
 			return nil
 		})
+		n.SetWarnings("test", idem.Warning{Kind: "backups_fail"})
 		c.eventually("every figure", func() error {
 			for name := range n.collector.descs {
 				if testutil.CollectAndCount(n.collector, name) == 0 {

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -72,3 +73,7 @@ func (g *Guard) hop(r *Rule, wait time.Duration) http.RoundTripper {
 // Rule.UpstreamReady, and the last try to connect to it has not failed. A name with
 // several addresses is up if one of them is.
 func (g *Guard) Upstreams() map[string]bool { return g.fleet.Up() }
+
+// CheckUpstreams returns an error unless each rule's service has an instance that passes
+// Rule.UpstreamReady or, without that, accepts a connection. It does not ask the cluster.
+func (g *Guard) CheckUpstreams(ctx context.Context) error { return g.fleet.Reachable(ctx) }

@@ -21,7 +21,8 @@ func (a *app) checkCommand() *cobra.Command {
 
 live checks that the process is running. Restart a node only if this check fails.
 ready checks that the node can serve requests. A node without a quorum is live but
-not ready, and restarting it does not help.`,
+not ready, and restarting it does not help.
+stop checks that the cluster can do without a node, and has the usual exit codes.`,
 		Example: "  onced check ready --endpoints http://127.0.0.1:4747\n  onced check live",
 		Args:    cobra.ArbitraryArgs,
 		RunE:    groupRun,
@@ -29,6 +30,7 @@ not ready, and restarting it does not help.`,
 	cmd.AddCommand(
 		a.checkOneCommand("ready", "/readyz?verbose", "Check that the node can serve requests."),
 		a.checkOneCommand("live", "/healthz", "Check that the process is running."),
+		a.checkStopCommand(),
 	)
 	return cmd
 }

@@ -135,9 +135,21 @@ func (a *gatewayAdmin) notReady(ctx context.Context) string {
 	return ""
 }
 
+// serveHealth says that the gateway runs. With ?upstream it also asks the services, for a
+// gateway in its service's pod. It never asks the cluster.
+func (a *gatewayAdmin) serveHealth(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Query().Has("upstream") {
+		if err := a.guard.CheckUpstreams(r.Context()); err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+	}
+	fmt.Fprintln(w, "ok")
+}
+
 func (a *gatewayAdmin) handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
+	mux.HandleFunc("GET /healthz", a.serveHealth)
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
 		if why := a.notReady(r.Context()); why != "" {
 			http.Error(w, why, http.StatusServiceUnavailable)

@@ -4,6 +4,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -25,6 +26,9 @@ import (
 func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) error {
 	if c.offline {
 		logger.Warn("offline is set: this node serves nothing, and leaves its data to onced backup restore and onced recover")
+		if found := c.scheduledBackups(); len(found) > 0 {
+			logger.Warn("the newest scheduled backup", "file", found[0].Path)
+		}
 		<-ctx.Done()
 		return nil
 	}
@@ -48,6 +52,7 @@ func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) erro
 		return err
 	}
 	defer peers.Close()
+	own, _ := cluster.StandingOf(c.DataDir) // cluster.Open says what is wrong with it
 	halted := make(chan *cluster.HaltError, 1)
 	var manual *cluster.ManualBootstrap
 	if c.manualBootstrap {
@@ -61,6 +66,8 @@ func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) erro
 			JoinToken:         c.joinToken,
 			Manual:            manual,
 			WitnessFile:       c.witnessFile,
+			BackupDir:         c.backups.Dir,
+			BackedUp:          c.newestBackupOf(own.ClusterID).Index,
 			Listener:          peers,
 			PeerAdvertise:     c.PeerAdvertise,
 			HTTPAdvertise:     c.HTTPAdvertise,
@@ -80,6 +87,10 @@ func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) erro
 			return listen(ctx, "--http-addr", c.httpAddr, c.PortPatience, say)
 		},
 	})
+	if old, ok := errors.AsType[*cluster.OldCopyError](err); ok {
+		peers.Close() // another refused node must not wait for this one
+		return c.refuseOldCopy(ctx, certificates, old)
+	}
 	if err != nil {
 		return err
 	}
@@ -105,6 +116,7 @@ func (i *Instance) serve(ctx context.Context, c *Config, certificates *pki.Sourc
 	if c.backups.Dir != "" {
 		backups = backup.NewSchedule(c.backups, i.node, i.metrics, logger)
 		go backups.GiveWay(watch) // also while the node is not ready, as with a full disk
+		go i.postWarnings(watch, "backups", backups.Warnings)
 	}
 	go func() {
 		status, err := i.UntilReady(watch, func(why string) { fmt.Fprintf(out, "not ready yet: %s\n", why) })

@@ -32,6 +32,7 @@ type Fleet struct {
 
 	mu      sync.Mutex // guards all below
 	known   map[targetID]*target
+	pools   []*Pool
 	watched bool
 }
 
@@ -87,7 +88,7 @@ func (f *Fleet) Adopt(pools []*Pool) {
 			t.closeIdle()
 		}
 	}
-	f.known = known
+	f.known, f.pools = known, pools
 }
 
 // Watch starts or ends the work in the background: name look-ups, readiness checks, and

@@ -93,19 +93,24 @@ func (in *instance) watch(ctx context.Context) {
 
 // checkConnect finds out whether an instance that has failed can be reached again.
 func (in *instance) checkConnect(ctx context.Context) {
-	if in.failed.Load() == nil {
-		return
+	if in.failed.Load() != nil && in.connect(ctx) == nil {
+		in.failed.Store(nil)
 	}
+}
+
+// connect opens a connection, and closes it.
+func (in *instance) connect(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTime)
 	defer cancel()
 	u, dial, port := in.target.url, in.dialer.plain, "80"
 	if u.Scheme == "https" {
 		dial, port = in.dialer.secure, "443"
 	}
-	if c, err := dial(ctx, "tcp", net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port))); err == nil {
+	c, err := dial(ctx, "tcp", net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port)))
+	if err == nil {
 		c.Close()
-		in.failed.Store(nil)
 	}
+	return err
 }
 
 // checkReady brings the state up to date.

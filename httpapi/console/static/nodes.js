@@ -3,7 +3,7 @@
 import { me } from './api.js';
 import { count, h, plural, refresh, span, table } from './dom.js';
 import { facts } from './parts.js';
-import { picture } from './watch.js';
+import { picture, warnings } from './watch.js';
 import { tag } from './words.js';
 
 const alive = (n) => ['leader', 'follower', 'learner', 'candidate'].includes(n.role);
@@ -13,11 +13,21 @@ const heard = (n) => {
 };
 const clock = (n) => (alive(n) ? `${n.clockOffsetMs > 0 ? '+' : ''}${n.clockOffsetMs} ms`.replace('-', '−') : '–');
 
-// stopping says what would happen: writes need a majority of the voters.
+// stopping is the node's own check before a stop. A node of 0.2.0 does not tell.
 function stopping(n) {
-  const { reachable, needed } = picture.cluster.quorum;
-  if (!alive(n)) return 'does not answer';
-  return !n.voter || reachable - 1 >= needed ? 'yes' : 'no: writes would stop';
+  if (n.role === 'unreachable') return 'does not answer';
+  if (n.safeToStop === undefined) return '–';
+  return n.safeToStop ? 'yes' : 'no: writes would stop';
+}
+
+const capital = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+
+// warningCard lists each warning with its cause and its remedy.
+export function warningCard() {
+  const all = warnings((w) => `${w.kind} ${w.detail} ${w.remedy}`);
+  if (!all.length) return '';
+  return h('section.card.warnings', h('h2', 'Warnings'),
+    h('ul.plain', all.map((w) => h('li', h('b', capital(w.title)), h('p.dim', `${capital(w.detail)}.`), h('p', `To do: ${w.remedy}.`)))));
 }
 
 export function nodeTable(all) {
@@ -44,7 +54,7 @@ export default async function nodes() {
     return refresh(page,
       h('p.lead', `${reachable} of ${plural(voters, 'voter')} answer, and ${needed} must for anything to be recorded.`,
         ' Before you stop a node, drain it: its callers and its leadership go elsewhere first.'),
-      h('section.card', nodeTable(true)),
+      h('section.card', nodeTable(true)), warningCard(),
       h('section.card', h('h2', 'Cluster'), facts([
         ['Cluster', c.clusterId],
         ['Term', count(c.term)],

@@ -2,7 +2,7 @@
 
 import { local, me, space } from './api.js';
 import { age, count, h, now, plural, refresh, table } from './dom.js';
-import { nodeTable } from './nodes.js';
+import { nodeTable, warningCard } from './nodes.js';
 import { command, dot } from './parts.js';
 import { forPerson, holds, namespaces, picture, redrivable, uncertain } from './watch.js';
 import { quoted, sentence, statuses, to, tone } from './words.js';
@@ -142,13 +142,15 @@ export default async function overview() {
   const page = h('div.stack');
   let oldest = '';
   let asked = 0;
-  let wasHeld = false;
+  let cards = '';
   const draw = () => {
-    if (wasHeld && !holds().length) page.replaceChildren(); // refresh would not give the next card its listeners
-    wasHeld = holds().length > 0;
+    const warned = warningCard();
+    const shown = `${holds().length > 0} ${Boolean(warned)}`;
+    if (shown !== cards) page.replaceChildren(); // refresh would not give the next card its listeners
+    cards = shown;
     if (!picture.stats) refresh(page, h('section.card', h('p.dim', 'No data yet.')), nodes());
-    else if (namespaces().some(([, n]) => total(n))) refresh(page, held(), h('div.pair', waiting(uncertain() && oldest), nodes()), spaces(), lately());
-    else refresh(page, held() || empty(), nodes(), lately());
+    else if (namespaces().some(([, n]) => total(n))) refresh(page, held(), warned, h('div.pair', waiting(uncertain() && oldest), nodes()), spaces(), lately());
+    else refresh(page, warned, held() || empty(), nodes(), lately());
   };
   // The oldest key changes rarely, so it is seldom read.
   const ask = async () => {

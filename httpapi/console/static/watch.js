@@ -90,6 +90,16 @@ export const uncertain = () => namespaces().reduce((sum, [, n]) => sum + forPers
 export const redrivable = () => namespaces().reduce((sum, [, n]) => sum + (n.redrivable ?? 0), 0);
 export const holds = () => picture.stats?.held ?? [];
 
+// warnings joins the warnings that have the same key, and lists the nodes of each.
+export function warnings(key) {
+  const groups = new Map();
+  for (const w of picture.cluster?.warnings ?? []) {
+    if (!groups.has(key(w))) groups.set(key(w), { ...w, nodes: [] });
+    groups.get(key(w)).nodes.push(w.node);
+  }
+  return [...groups.values()].map((w) => ({ ...w, title: `${w.summary} on ${list(w.nodes, 'and')}` }));
+}
+
 // writable: the cluster can record changes now.
 export const writable = () => !picture.gone && Boolean(picture.cluster?.leader);
 
@@ -98,7 +108,7 @@ const list = (ids, word = 'or') => (ids.length < 2 ? ids.join('') : `${ids.slice
 // health describes the cluster's state: a tone, a sentence, and what it means or what to do
 // next.
 export function health() {
-  const nodes = nodesHealth();
+  const nodes = withWarnings(nodesHealth());
   const held = holds().map((hold) => hold.namespace);
   if (!held.length || nodes.tone === 'bad') return nodes;
   const names = list(held.length > 4 ? [...held.slice(0, 3), `${held.length - 3} more`] : held, 'and');
@@ -106,6 +116,13 @@ export function health() {
     tone: 'warn', says: `${names} ${held.length === 1 ? 'is' : 'are'} held: new keys are refused.`,
     means: nodes.tone === 'ok' ? nodes.means : `${nodes.says} ${nodes.means}`,
   };
+}
+
+function withWarnings(state) {
+  const names = warnings((w) => w.kind).map((w) => w.title).join('; ');
+  if (!names || state.tone === 'bad') return state;
+  if (state.tone === 'ok') return { tone: 'warn', says: `Working, with warnings: ${names}.`, means: state.means };
+  return { ...state, means: `${state.means} Warnings: ${names}.` };
 }
 
 function nodesHealth() {
@@ -124,7 +141,7 @@ function nodesHealth() {
   if (reachable < needed) {
     return {
       tone: 'bad', says: `No majority: ${reachable} of ${voters} nodes ${reachable === 1 ? 'answers' : 'answer'}, ${needed} are needed.`,
-      means: `Nothing new is granted here, and nobody runs twice. Settled outcomes are still replayed. ${room}${away.length ? `Bring back ${list(away)}, unless they work without ${picture.node}. ` : ''}`,
+      means: `Nothing new is granted here, and nobody runs twice. Settled outcomes are still replayed. ${room}${away.length ? `Bring back ${list(away)}, unless they work without ${picture.node}. If their data is lost for good, see onced recover. ` : ''}`,
       others: others(),
     };
   }
@@ -140,6 +157,11 @@ function nodesHealth() {
   }
   if (!cluster.leader) return { tone: 'warn', says: 'Electing a leader.', means: 'Calls wait for it; this takes about a second.' };
   const silence = away.length ? `${list(away)} does not answer. ` : '';
+  const weak = cluster.nodes.filter((n) => n.notCounted && n.role !== 'unreachable' && n.role !== 'diskFull').map((n) => n.notCounted).join('; ');
+  if (weak) {
+    const says = canLose ? `Working, but ${weak}.` : `Working, but no other node may be lost: ${weak}.`;
+    return { tone: 'warn', says, means: `${room}${silence}${cluster.leader} leads${canLose ? `, and ${canLose} more may be lost` : ''}.` };
+  }
   if ((room || silence) && !canLose) {
     return { tone: 'warn', says: 'Working, but the next loss stops all writes.', means: `${room}${silence}${cluster.leader} leads.` };
   }

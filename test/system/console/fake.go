@@ -66,7 +66,10 @@ func (f *fake) handler() http.Handler {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { f.answer(w, r, serve) })
 	}
 	route("GET /v1/whoami", func(_ *http.Request, by idem.Identity) any { return by })
-	route("GET /v1/cluster", func(*http.Request, idem.Identity) any { return f.cluster })
+	route("GET /v1/cluster", func(*http.Request, idem.Identity) any {
+		f.cluster.CountVoters()
+		return f.cluster
+	})
 	route("GET /v1/stats", f.stats)
 	route("GET /v1/activity", func(*http.Request, idem.Identity) any {
 		latest := slices.Clone(f.events[max(0, len(f.events)-50):])

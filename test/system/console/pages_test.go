@@ -91,6 +91,8 @@ func TestTheFirstSentence(t *testing.T) {
 	for state, want := range map[string]string{
 		"healthy":     "Healthy. n2 leads, 3 of 3 nodes answer, 1 may be lost.",
 		"electing":    "Electing a leader.",
+		"warnings":    "Working, with warnings: backups fail on n1 and n2; unusable certificates on n3.",
+		"nearly-full": "Working, but no other node may be lost: the disk of n3 is nearly full.",
 		"disk-full":   "Working, but the next loss stops all writes. The disk of n3 is full: free some space. n2 leads.",
 		"no-writes":   "No writes: no write has been decided for 9s.",
 		"no-new-keys": "No new keys: the disk is nearly full on n2.",
@@ -103,6 +105,14 @@ func TestTheFirstSentence(t *testing.T) {
 			open(t, node, "#/").until(`document.getElementById('health').textContent.includes("` + want + `")`)
 		})
 	}
+}
+
+func TestWarningsHaveTheirRemedies(t *testing.T) {
+	t.Parallel()
+	_, node := serve(t, "warnings")
+	b := open(t, node, "#/")
+	b.shows(".warnings", "To do: do not restart the node")
+	b.shows(".warnings", "belongs to node <img")
 }
 
 // TestNothingCanBeRecorded: without a majority the form says so, and keeps the typed

@@ -33,6 +33,8 @@ var pictures = []picture{
 	{"electing", "electing", "#/", nil},
 	{"one-down", "one-down", "#/", nil},
 	{"no-majority", "no-majority", "#/", nil},
+	{"warnings", "warnings", "#/", nil},
+	{"nearly-full", "nearly-full", "#/nodes", nil},
 	{"thousands", "thousands", "#/", nil},
 	{"uncertain", "thousands", "#/uncertain", []step{click(`.groups tbody input`), chromedp.WaitVisible(chromedp.CSS(`.tray b`))}},
 	{"together", "thousands", "#/uncertain", []step{

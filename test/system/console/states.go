@@ -22,6 +22,8 @@ var states = map[string]func() *fake{
 	"one-down":    func() *fake { f := healthy(); f.lose("n3"); return f },
 	"disk-full":   func() *fake { f := healthy(); f.silence("n3", "diskFull"); return f },
 	"no-majority": func() *fake { f := healthy(); f.lose("n2"); f.lose("n3"); f.lead(""); return f },
+	"warnings":    warned,
+	"nearly-full": nearlyFull,
 	"held":        held,
 	"redrive":     redrive,
 	"thousands":   thousands,
@@ -48,6 +50,32 @@ func empty() *fake {
 	return f
 }
 
+// warned has failing backups on two nodes, and certificates that the third cannot use.
+func warned() *fake {
+	f := healthy()
+	for _, id := range []string{"n1", "n2"} {
+		f.cluster.Warnings = append(f.cluster.Warnings, idem.Warning{
+			Node: id, Kind: "backups_fail", Summary: "backups fail", Detail: "mkdir /var/lib/onced-backups: permission denied",
+			Remedy: "make sure that /var/lib/onced-backups is writable, responds, and has room for two backups and 256 MiB",
+		})
+	}
+	f.cluster.Warnings = append(f.cluster.Warnings, idem.Warning{
+		Node: "n3", Kind: "certificates_unusable", Summary: "unusable certificates", Detail: "node.crt belongs to node " + hostile,
+		Remedy: "do not restart the node; put back its files or its Secret from the folder of this cluster",
+	})
+	return f
+}
+
+func nearlyFull() *fake {
+	f := healthy()
+	f.cluster.Nodes[2].NearlyFull, f.cluster.Nodes[2].Detail = true, "its disk is nearly full"
+	f.cluster.Warnings = []idem.Warning{{
+		Node: "n3", Kind: "little_room", Summary: "little disk space", Remedy: "free space on that disk, or enlarge it",
+		Detail: "the data disk has only its reserve left, so this node does not count for new keys",
+	}}
+	return f
+}
+
 func (f *fake) namespace(name string) {
 	text := func(s string) *string { return &s }
 	f.policies[name] = idem.Policy{
@@ -70,7 +98,6 @@ func (f *fake) silence(id, role string) {
 	}
 	q := &f.cluster.Quorum
 	q.Reachable--
-	q.CanLose = max(0, q.Reachable-q.Needed)
 	f.happens(idem.Event{Kind: "node_lost", Detail: id + " does not answer"})
 }
 
@@ -85,7 +112,6 @@ func (f *fake) find(id string) {
 	}
 	q := &f.cluster.Quorum
 	q.Reachable++
-	q.CanLose = max(0, q.Reachable-q.Needed)
 	f.happens(idem.Event{Kind: "node_back", Detail: id + " answers again"})
 }
 
