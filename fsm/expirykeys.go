@@ -22,3 +22,6 @@ func ExpiringLater(end []byte, d time.Duration) ([]byte, bool) {
 func (s Span) Swept() bool {
 	return len(s.From) > 0 && s.From[0] == kindRemoval && bytes.IndexByte(s.From, 0) < len(s.From)-1
 }
+
+// ResponseKeys returns the span that has all responses, and nothing else.
+func ResponseKeys() Span { return all([]byte{kindResponse}) }

@@ -1,6 +1,9 @@
 package fsm
 
-import "fmt"
+import (
+	"fmt"
+	"sync/atomic"
+)
 
 // filter recognises most absent keys without asking the engine. Nearly every
 // reserve is for a new key, and engines are slowest at finding nothing. It is a
@@ -100,6 +103,32 @@ type Filling struct {
 	late []uint64 // hashes of records that were added since; guarded by the machine's lock
 	made *filter
 	size int64 // records in the view
+	read atomic.Int64
+}
+
+// FilteringSource is a Source with filters of its own. A machine uses them until a Fill has
+// made its filter, which is cheaper.
+type FilteringSource interface {
+	// GetUnlikely is Get for a key that is probably absent. Its result is the same.
+	GetUnlikely(key, room []byte) ([]byte, bool)
+}
+
+// HasFilter reports whether the machine recognises new keys without its engine.
+func (m *Machine) HasFilter() bool { return m.store.absent != nil }
+
+// Progress returns how many records Run has read, and of how many. It needs no lock.
+func (f *Filling) Progress() (read, records int64) { return f.read.Load(), f.size }
+
+// TakeLate spares Filled the records that were added while Run worked, which may be
+// millions. The caller must hold the write lock, and call add without it, before Filled.
+func (f *Filling) TakeLate() (add func()) {
+	late := f.late
+	f.late = nil
+	return func() {
+		for _, hash := range late {
+			f.made.add(hash)
+		}
+	}
 }
 
 // Fill starts to read a machine. The caller must hold the machine's write lock for
@@ -125,6 +154,7 @@ func (f *Filling) Run(stop func() bool) (whole bool, err error) {
 		unpackInto(&r, value, ns, string(key))
 		sum += m.hashRecord(&r)
 		n++
+		f.read.Store(int64(n))
 		return n%1000 != 0 || !stop()
 	})
 	if stop() {
@@ -143,9 +173,7 @@ func (f *Filling) Run(stop func() bool) (whole bool, err error) {
 
 // Filled installs the new filter. The caller must hold the write lock.
 func (m *Machine) Filled(f *Filling) {
-	for _, hash := range f.late {
-		f.made.add(hash)
-	}
+	f.TakeLate()()
 	m.store.absent, m.store.filling = f.made, nil
 }
 

@@ -16,7 +16,11 @@ func (m *Machine) fingerprintKey(sp *namespaceState, text string) string {
 			}
 		}
 	}
-	return text + ":" + strconv.FormatInt(int64(m.now/minute), 10)
+	return keyOfMinute(text, m.now)
+}
+
+func keyOfMinute(text string, now Time) string {
+	return text + ":" + strconv.FormatInt(int64(now/minute), 10)
 }
 
 // latestClaim returns the key that a fingerprint points to.

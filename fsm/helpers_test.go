@@ -323,9 +323,10 @@ func audit(tb testing.TB, m *Machine) {
 		tb.Fatal("the running hash is not that of the state")
 	}
 	for name, c := range want {
-		if sp := m.spaces[name]; sp.sum != c.sum || sp.records != c.records || sp.bytes != c.bytes || sp.count != c.count || !maps.Equal(sp.epochs, c.epochs) || !maps.Equal(sp.ends, c.ends) {
+		if sp := m.spaces[name]; sp.sum != c.sum || sp.records != c.records || sp.bytes != c.bytes || sp.count != c.count || !maps.Equal(sp.epochs, c.epochs) {
 			tb.Fatalf("%s: counted %+v, there are %+v", name, sp, c)
 		}
+		auditExpiries(tb, m, name, c.ends.added)
 	}
 	again, ok, err := Open(e)
 	if !ok || err != nil || again.StateHash() != m.StateHash() || again.recordSum() != m.recordSum() {
@@ -335,9 +336,10 @@ func audit(tb testing.TB, m *Machine) {
 		tb.Fatalf("it counts claims as %v, and opened again as %v", m.store.claims, again.store.claims)
 	}
 	for name, sp := range m.spaces {
-		if o := again.spaces[name]; o == nil || o.sum != sp.sum || o.records != sp.records || o.bytes != sp.bytes || o.count != sp.count || !maps.Equal(o.epochs, sp.epochs) || !maps.Equal(o.ends, sp.ends) {
+		if o := again.spaces[name]; o == nil || o.sum != sp.sum || o.records != sp.records || o.bytes != sp.bytes || o.count != sp.count || !maps.Equal(o.epochs, sp.epochs) {
 			tb.Fatalf("%s: opened again it counts %+v and not %+v", name, o, sp)
 		}
+		auditExpiries(tb, again, name, want[name].ends.added)
 	}
 	f := again.Fill()
 	if whole, err := f.Run(func() bool { return false }); !whole || err != nil {

@@ -164,7 +164,7 @@ func (m *Machine) ApplyWithin(index uint64, e *Entry, budget int) []Result {
 // hashes.
 func (m *Machine) save() {
 	for _, sp := range m.touched {
-		sp.save(m.store)
+		sp.save(m.store, m.now)
 	}
 	m.touched = m.touched[:0]
 	clear(m.pointers)
@@ -409,8 +409,7 @@ func (m *Machine) loadEnds(key, value []byte) error {
 		return fmt.Errorf("%w: state: counts of a namespace that is not there", ErrDamaged)
 	}
 	at, _ := readMoment(rest)
-	d := unpacker{value}
-	sp.ends[at] = ends{d.int(), d.int()}
+	sp.ends.load(at, value, m.now)
 	return nil
 }
 

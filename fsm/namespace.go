@@ -3,7 +3,6 @@ package fsm
 import (
 	"encoding/binary"
 	"regexp"
-	"slices"
 	"strconv"
 
 	"github.com/onced/onced/fsm/fsmpb"
@@ -231,17 +230,16 @@ type namespaceState struct {
 	bytes   int64
 	count   [6]int64         // by stored status
 	epochs  map[uint32]int64 // by the caller rule that formed the key
-	ends    map[int64]ends   // outcomes by the minute in which their ttl ends
+	ends    expiries
 
-	touched bool    // the current entry has changed it
-	minutes []int64 // keys of ends that the entry has changed
+	touched bool // the current entry has changed it
+
+	ended   int64  // see endedLeases
+	endedAt uint64 // the index of the entry that counted it
 }
 
-// ends counts the outcomes whose ttl ends in one minute.
-type ends struct{ committed, failed int64 }
-
 func newNamespaceState(ns *Namespace) *namespaceState {
-	return &namespaceState{ns: ns, epochs: map[uint32]int64{}, ends: map[int64]ends{}}
+	return &namespaceState{ns: ns, epochs: map[uint32]int64{}}
 }
 
 func (sp *namespaceState) add(x *removal, n int64) {
@@ -252,24 +250,13 @@ func (sp *namespaceState) add(x *removal, n int64) {
 	if sp.epochs[x.epoch] += n; sp.epochs[x.epoch] == 0 {
 		delete(sp.epochs, x.epoch)
 	}
-	if !isSettled(x.status) {
-		return
+	if isSettled(x.status) {
+		sp.ends.add(x.expires, x.status, n)
 	}
-	at := int64(x.expires / minute)
-	e := sp.ends[at]
-	if x.status == Committed {
-		e.committed += n
-	} else {
-		e.failed += n
-	}
-	if sp.ends[at] = e; e == (ends{}) {
-		delete(sp.ends, at)
-	}
-	sp.minutes = append(sp.minutes, at)
 }
 
 // save stores the counts that an entry has changed.
-func (sp *namespaceState) save(s *store) {
+func (sp *namespaceState) save(s *store, now Time) {
 	name := sp.ns.Name
 	b := binary.LittleEndian.AppendUint64(nil, sp.sum)
 	b = binary.AppendVarint(b, sp.records)
@@ -281,16 +268,8 @@ func (sp *namespaceState) save(s *store) {
 		b = binary.AppendVarint(binary.AppendUvarint(b, uint64(epoch)), n)
 	}
 	s.set(append([]byte{kindSpace}, name...), b)
-	slices.Sort(sp.minutes)
-	for _, at := range slices.Compact(sp.minutes) {
-		key := order{kindExpiring, name}.at(at)
-		if e, ok := sp.ends[at]; ok {
-			s.set(key, binary.AppendVarint(binary.AppendVarint(nil, e.committed), e.failed))
-		} else {
-			s.set(key, nil)
-		}
-	}
-	sp.touched, sp.minutes = false, sp.minutes[:0]
+	sp.ends.save(s, name, now)
+	sp.touched = false
 }
 
 // load parses the counts that save has stored.

@@ -41,22 +41,29 @@ func (c *recent) slot(id []byte) *location { return &c.index[hashOf(id)&uint64(l
 
 // get returns a record, which the caller must not change.
 func (c *recent) get(id []byte) (packed, bool) {
+	b, _, ok := c.lookup(id)
+	return b, ok
+}
+
+// lookup is get, and also reports whether a response follows the record.
+func (c *recent) lookup(id []byte) (b packed, whole, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	at := *c.slot(id)
 	n := at.segment - c.dropped
 	if at.start == 0 || n >= uint32(len(c.segments)) {
-		return nil, false
+		return nil, false, false
 	}
 	d := unpacker{c.segments[n][at.start-1:]}
 	if string(d.take(int(d.uint()))) != string(id) {
-		return nil, false
+		return nil, false, false
 	}
-	b := d.take(int(d.uint()))
+	record, response := int(d.uint()), int(d.uint())
+	b = d.take(record + response)
 	if c.bytes > c.most/2 && int(n) < len(c.segments)/4 { // a record that is in use stays
-		c.add(id, b, nil)
+		c.add(id, b[:record], b[record:])
 	}
-	return b[:len(b):len(b)], true
+	return b[:len(b):len(b)], response > 0, true
 }
 
 // put stores a copy of a record, followed by its response.
@@ -67,7 +74,7 @@ func (c *recent) put(id []byte, record packed, response []byte) {
 }
 
 func (c *recent) add(id []byte, record packed, response []byte) {
-	size := 2*binary.MaxVarintLen32 + len(id) + len(record) + len(response)
+	size := 3*binary.MaxVarintLen32 + len(id) + len(record) + len(response)
 	last := len(c.segments) - 1
 	if last < 0 || cap(c.segments[last])-len(c.segments[last]) < size {
 		c.grow(size)
@@ -76,7 +83,8 @@ func (c *recent) add(id []byte, record packed, response []byte) {
 	b := c.segments[last]
 	*c.slot(id) = location{c.dropped + uint32(last), uint32(len(b)) + 1}
 	b = append(binary.AppendUvarint(b, uint64(len(id))), id...)
-	b = append(binary.AppendUvarint(b, uint64(len(record)+len(response))), record...)
+	b = binary.AppendUvarint(b, uint64(len(record)))
+	b = append(binary.AppendUvarint(b, uint64(len(response))), record...)
 	c.segments[last] = append(b, response...)
 }
 

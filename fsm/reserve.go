@@ -152,7 +152,11 @@ func (m *Machine) claim(sp *namespaceState, old *Record, c *Command, key, ended 
 		if res, full := overQuota(sp, r); full {
 			return res
 		}
-	} else {
+	}
+	if res, no := m.tooManyRunning(sp); no {
+		return res
+	}
+	if old != nil {
 		m.take(sp, old)
 		r.Attempt, r.Version = old.Attempt+1, old.Version+1
 		r.Previous = &PreviousAttempt{

@@ -448,6 +448,9 @@ func (x *restorer) readRecord(payload []byte) error {
 	if !rises(&x.record, appendID(nil, r.Namespace, r.Key)) {
 		return damaged("records out of order")
 	}
+	if x.latest != nil && x.latest.Namespace != r.Namespace {
+		m.spaces[x.latest.Namespace].ends.save(m.store, x.latest.Namespace, m.now) // that frees most of their memory
+	}
 	it := &slot{id: string(x.record), now: r, removal: removalOf(r, m.hashRecord(r))}
 	m.count(sp, &it.removal, 1)
 	m.store.write(it, m.now)

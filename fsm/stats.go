@@ -75,13 +75,10 @@ func (c *Census) count(m *Machine, sp *namespaceState) NamespaceStats {
 		Records: sp.records, Bytes: sp.bytes, Committed: sp.count[Committed], Failed: sp.count[Failed],
 		Released: sp.count[Released], Cancelled: sp.count[Cancelled],
 	}
-	for at, e := range sp.ends {
-		if Time(at+1)*minute <= c.now.Time {
-			st.Committed -= e.committed
-			st.Failed -= e.failed
-			st.Expired += e.committed + e.failed
-		}
-	}
+	expired := sp.ends.endedBy(c.now.Time)
+	st.Committed -= expired.committed
+	st.Failed -= expired.failed
+	st.Expired = expired.committed + expired.failed
 	if pending := sp.count[Pending]; pending > 0 {
 		c.sortUncertain(m, sp.ns, &st)
 		m.countHeld(sp, c.now.Lease, &st)

@@ -68,7 +68,7 @@ func (s *store) read(namespace, key string, whole bool) *Record {
 		// Clipped, because other readers share b.
 		if both, ok := s.engine.Get(responseKey(nil, r), slices.Clip(b)); ok {
 			r.Response = slices.Clip(both[len(b):])
-			s.recent.put(id, both, nil)
+			s.recent.put(id, b, r.Response)
 		}
 	}
 	return r
@@ -84,12 +84,22 @@ func (s *store) load(id []byte) packed {
 	if b, ok := s.recent.get(id); ok {
 		return b
 	}
-	b, ok := s.engine.Get(append([]byte{kindRecord}, id...), nil)
+	b, ok := getRecord(s.engine, id, s.absent != nil)
 	if !ok {
 		return nil
 	}
 	s.recent.put(id, b, nil)
 	return b
+}
+
+// getRecord reads a packed record from an engine. filtered means that the filter for absent
+// keys has passed it. Otherwise it is probably a new key.
+func getRecord(src Source, id []byte, filtered bool) (packed, bool) {
+	key := append([]byte{kindRecord}, id...)
+	if sparing, ok := src.(FilteringSource); ok && !filtered {
+		return sparing.GetUnlikely(key, nil)
+	}
+	return src.Get(key, nil)
 }
 
 // readResponse returns the response of r, or false if it was removed after its ttl.
