@@ -21,6 +21,7 @@ import (
 
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/internal/encryption"
 	"github.com/onced/onced/internal/pki"
 )
 
@@ -53,6 +54,8 @@ type Config struct {
 	// node.
 	TLS          *pki.Source
 	PlaintextToo bool // with TLS: also speak plaintext with nodes that have no certificate yet
+
+	Keyring *encryption.Keyring // the keys for responses; nil: none
 
 	// WitnessFile is where this node remembers how much of the log each node has
 	// had; empty: in DataDir. On another disk, it reveals that the data directory

@@ -106,6 +106,8 @@ func (n *Node) unfitToLead(ctx context.Context, s raft.Server, index uint64) str
 			return "has a full disk"
 		case !votes(pong):
 			return "is " + pong.Role
+		case pong.LacksEncryptionKey && !n.lacksCurrentKey():
+			return "lacks the current encryption key"
 		case reached:
 			return ""
 		default:

@@ -57,6 +57,7 @@ type Node struct {
 	applies       stopwatch                 // of entries
 	lastMark      atomic.Pointer[stateMark] // in the last pong
 	warnings      warningBoard
+	keysNeeded    atomic.Pointer[[]fsm.EncryptionKey] // as watchKeys last saw them
 
 	shortVoters atomic.Value // string: the voters that a majority needs, and whose disks are short
 
@@ -251,6 +252,7 @@ func (n *Node) join() error {
 	n.task(n.boundLog)
 	n.task(n.purgeState)
 	n.task(n.watchRoom)
+	n.task(n.watchKeys)
 	n.task(n.watchWrites)
 	n.task(n.watchSyncs)
 	n.task(n.paceElections)

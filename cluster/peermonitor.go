@@ -224,8 +224,9 @@ func (n *Node) pong() *peerpb.Pong {
 		NodeId: n.cfg.NodeID, WallUs: int64(fsm.TimeOf(n.cfg.Wall())), Role: n.role(),
 		LeaderId: n.Leader(), Version: n.cfg.Version, Run: n.pulse.number(), Level: n.cfg.level,
 		Joining: n.id.get().Joining, Room: n.room(), CheckpointFormat: n.store.States.CheckpointFormat(),
-		Warnings: n.warnings.all(),
 	}
+	n.describeKeys(p)
+	p.Warnings = n.warnings.all()
 	n.describeState(p)
 	if r := n.raft.Load(); r != nil {
 		p.Term, p.LogIndex = r.CurrentTerm(), max(1, r.LastIndex())

@@ -55,6 +55,7 @@ func (n *Node) propose(ctx context.Context, cmds []*fsm.Command, wait time.Durat
 		ctx, cancel = context.WithTimeout(ctx, defaultBudget+wait)
 		defer cancel()
 	}
+	n.withholdClaims(cmds)
 	d := n.localAnswer(cmds, responses)
 	var err error
 	switch {
@@ -189,7 +190,7 @@ func (n *Node) setDeadline(ctx context.Context, cmds []*fsm.Command) error {
 // drained still serves the calls that reach it.
 func (n *Node) whyNot() error {
 	for _, c := range n.Ready() {
-		if !c.OK && c.Name != checkStaying {
+		if !c.OK && c.Name != checkStaying && c.Name != checkEncryptionKey {
 			return errors.New(c.Detail)
 		}
 	}

@@ -47,9 +47,10 @@ type raftFSM struct {
 	machine *fsm.Machine
 	states  *storage.States // keeps the state; used only on raft's goroutine
 
-	credentials atomic.Pointer[fsm.Credentials] // the machine's, for use without the lock
-	reached     atomic.Uint64                   // the machine's index
-	generation  atomic.Uint64                   // the machine's, which no entry changes
+	credentials   atomic.Pointer[fsm.Credentials] // the machine's, for use without the lock
+	reached       atomic.Uint64                   // the machine's index
+	generation    atomic.Uint64                   // the machine's, which no entry changes
+	encryptionKey atomic.Uint64                   // the id of the machine's current one
 
 	events  *events.Log
 	leases  *leaseClock
@@ -114,6 +115,7 @@ func (a *raftFSM) Apply(l *raft.Log) any {
 	hash := a.machine.StateHash()
 	level := a.machine.Level()
 	a.credentials.Store(a.machine.Credentials())
+	a.encryptionKey.Store(a.machine.CurrentEncryptionKey())
 	a.mu.Unlock()
 	a.read(func(m *fsm.Machine) { a.events.Applied(m, l.Index, e, results) })
 	a.observe(e, results, time.Since(began))
@@ -230,6 +232,7 @@ func (a *raftFSM) take(m *fsm.Machine) {
 	a.reached.Store(m.Index())
 	a.credentials.Store(m.Credentials())
 	a.generation.Store(m.Generation())
+	a.encryptionKey.Store(m.CurrentEncryptionKey())
 	a.mu.Unlock()
 	a.setLevel(m.Level())
 	a.leases.restored(m.Moment().Lease)

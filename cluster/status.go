@@ -60,6 +60,7 @@ func (n *Node) Ready() []idem.Check {
 	if stuck != "" {
 		return slices.Insert(checks, 0, check(checkResponsive, false, "this node "+stuck))
 	}
+	checks = append(checks, n.encryptionChecks()...)
 	drained := false
 	n.fsm.read(func(m *fsm.Machine) { drained = m.Node(n.cfg.NodeID).GetDraining() })
 	switch {
@@ -131,6 +132,7 @@ func (n *Node) Status(ctx context.Context) idem.ClusterStatus {
 	}
 	st.WritesStalled, st.NewKeysRefused = n.progressWatch.stall(), refusesClaims(servers, pongs, n.Leader())
 	st.Warnings = warningsOf(pongs)
+	n.addEncryption(&st, pongs)
 	for _, x := range known {
 		if s, ok := outsiderStatus(x); ok {
 			st.Nodes = append(st.Nodes, s)

@@ -8,11 +8,10 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/fsm"
-	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
 )
 
-// A call is admitted, and its responses are redacted, by this node's state. The leader
+// A call is admitted, and its responses are redacted and encrypted, by this node's state. The leader
 // refuses its commands if that state was outdated (fsm.Basis). This node then catches up,
 // and decides again.
 
@@ -47,33 +46,66 @@ func (c *call) basis() (b fsm.Basis) {
 	return b
 }
 
-// propose has cmds decided by send, which must propose them with ctx. If the leader finds
-// them outdated, it renews them and calls send once more.
-func (c *call) propose(ctx *deadline, cmds []*fsm.Command, send func() (*fsm.Decision, error)) (*fsm.Decision, error) {
-	d, fault := send()
-	if fault != nil || !refusedAsOutdated(d) || !c.catchUp(ctx, d.Index) {
-		return d, fault
+// propose has cmds decided by send, which must propose its argument with ctx. It renews the
+// commands that the leader finds outdated, and sends those once more.
+func (c *call) propose(ctx *deadline, cmds []*fsm.Command, send func([]*fsm.Command) (*fsm.Decision, error)) (*fsm.Decision, error) {
+	d, fault := send(cmds)
+	if fault != nil {
+		return nil, fault
 	}
-	if err := c.identifyAgain(); err != nil {
-		return nil, err
+	places := refusedAsOutdated(d)
+	if len(places) == 0 || len(d.Results) != len(cmds) || !c.catchUp(ctx, d.Index) {
+		return d, nil
 	}
-	isImport := cmds[0].Op == fsmpb.Op_OP_SETTLE // it has copies of its responses
-	if isImport || c.retakeResponses() != nil {
+	whole := len(places) == len(cmds) // otherwise an error would hide the results of the others
+	refusal := c.identifyAgain()
+	switch {
+	case refusal != nil && whole:
+		return nil, refusal
+	case refusal != nil || c.retakeResponses() != nil:
 		return d, nil // the caller sends the call again
 	}
 	ctx.basis = c.basis()
-	return send()
+	if whole {
+		return send(cmds)
+	}
+	return resend(d, cmds, places, send), nil
+}
+
+// resend returns d with new results for the commands at some places.
+func resend(d *fsm.Decision, cmds []*fsm.Command, places []int, send func([]*fsm.Command) (*fsm.Decision, error)) *fsm.Decision {
+	var renewed []*fsm.Command
+	for _, i := range places {
+		renewed = append(renewed, cmds[i])
+	}
+	again, fault := send(renewed)
+	if fault != nil || len(again.Results) != len(places) {
+		for _, i := range places {
+			d.Results[i] = fsm.Result{Code: idem.CodeUnavailable, Unknown: true}
+		}
+		return d
+	}
+	for from, to := range places {
+		d.Results[to] = again.Results[from]
+	}
+	again.Results = d.Results
+	return again
 }
 
 // proposeOne is propose for a single command.
 func (c *call) proposeOne(ctx *deadline, cmd *fsm.Command, wait time.Duration) (*fsm.Decision, error) {
-	cmds := []*fsm.Command{cmd}
-	return c.propose(ctx, cmds, func() (*fsm.Decision, error) { return c.srv.node.Propose(ctx, cmds, wait) })
+	return c.propose(ctx, []*fsm.Command{cmd}, func(cmds []*fsm.Command) (*fsm.Decision, error) { return c.srv.node.Propose(ctx, cmds, wait) })
 }
 
-// refusedAsOutdated reports whether all commands were outdated, and none can have been applied.
-func refusedAsOutdated(d *fsm.Decision) bool {
-	return len(d.Results) > 0 && !slices.ContainsFunc(d.Results, func(r fsm.Result) bool { return !r.Outdated || r.Unknown })
+// refusedAsOutdated returns the places of the commands that were outdated, and cannot have
+// been applied.
+func refusedAsOutdated(d *fsm.Decision) (places []int) {
+	for i := range d.Results {
+		if r := &d.Results[i]; r.Outdated && !r.Unknown {
+			places = append(places, i)
+		}
+	}
+	return places
 }
 
 // catchUp reports whether this node reaches index soon.
@@ -114,7 +146,8 @@ func sameAccess(a, b *fsm.Credential) bool {
 	return a.Name == b.Name && a.Role == b.Role && slices.Equal(a.Namespaces, b.Namespaces)
 }
 
-// retakeResponses puts the responses into their commands again, by the present policy.
+// retakeResponses puts the responses into their commands again, by the present policy and
+// encryption key.
 func (c *call) retakeResponses() *idem.Error {
 	sent := c.responses
 	c.responses, c.redact = nil, nil
@@ -124,9 +157,11 @@ func (c *call) retakeResponses() *idem.Error {
 			continue
 		}
 		cmd.Response, cmd.Redacted, cmd.ResponseOmitted = nil, nil, false
+		cmd.EncryptionKey, cmd.ClearSize = 0, 0
 		if err := r.item.takeResponse(c, r.kind, r.json); err != nil {
 			return err
 		}
+		r.item.copyImported()
 	}
 	return nil
 }

@@ -141,8 +141,12 @@ func TestAResponseIsRedactedByTheLeadersPolicy(t *testing.T) {
 			t.Errorf("redact %t: %s", redact, record.raw)
 		}
 	}
+	do("POST", "/hold", `{"reason":"migration"}`).ok(200)
 	switchTo(true)
-	do("POST", "/settle", `{"reason":"migration","actor":"alice","outcomes":[{"key":"order-0009","verdict":"committed","response":{"password":"hunter2"}}]}`).problem(503, idem.CodeUnavailable)
+	do("POST", "/settle", `{"reason":"migration","actor":"alice","outcomes":[{"key":"order-0009","verdict":"committed","response":{"password":"hunter2"}}]}`).ok(200)
+	if record := do("GET", "/records/order-0009", "").ok(200); strings.Contains(record.raw, "hunter2") {
+		t.Errorf("imported: %s", record.raw)
+	}
 }
 
 func TestANodeThatIsNotCurrentAsksTheLeaderForLocalReads(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/encryption"
 )
 
 // call is one request in progress, with what the answer, the log and the metrics need
@@ -32,6 +33,7 @@ type call struct {
 	timeout        time.Duration   // for the decision, without the wait
 	notAfter       fsm.Time        // log time after which the caller no longer waits; 0: not given
 	redact         *bool           // whether the namespace redacts responses, once looked up
+	encryptionKey  encryption.ID   // the current one, looked up with redact; 0: encryption is off
 	responses      []sentResponse  // those that were put into commands
 	joined         string          // the parameter of a batch; "": its items come from one caller
 

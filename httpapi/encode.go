@@ -27,6 +27,7 @@ type encoder struct {
 	bounded bool // leave out outcomes that are larger than room
 	room    int
 	joined  bool // it writes the answer to a joined batch
+	cipher  *cipher
 }
 
 // name begins a member. n is the quoted name followed by a colon.

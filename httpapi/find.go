@@ -54,7 +54,7 @@ func (c *call) serveFind() *reply {
 					if !c.by.Covers(r.Namespace) || i >= len(keys) && !isShared(m, r) {
 						return
 					}
-					if len(r.Response) > smallOutcome { // it is not shown, and there may be one in each namespace
+					if len(r.Response) > 2*smallOutcome { // it is not shown, even if it is encrypted, and there may be one in each namespace
 						bare := *r
 						bare.Response, r = nil, &bare
 					}

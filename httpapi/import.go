@@ -79,7 +79,7 @@ func (c *call) settlement(o *toldOutcome) (*fsmpb.Settlement, *idem.Error) {
 	if err := idem.CheckKey(o.Key); err != nil {
 		return nil, err
 	}
-	it := item{cmd: new(fsm.Command)}
+	it := item{cmd: &fsm.Command{Op: fsmpb.Op_OP_SETTLE, Key: o.Key}}
 	kind, verdict := kindCommitted, fsmpb.Verdict_VERDICT_COMMITTED
 	switch {
 	case o.Verdict == "failed":
@@ -98,8 +98,18 @@ func (c *call) settlement(o *toldOutcome) (*fsmpb.Settlement, *idem.Error) {
 	if err := it.takeResponse(c, kind, o.Response); err != nil {
 		return nil, err
 	}
-	return &fsmpb.Settlement{
-		Key: o.Key, Verdict: verdict, ErrorCode: it.cmd.ErrorCode, OutcomeDigest: it.cmd.OutcomeDigest, Redacted: it.cmd.Redacted,
-		Response: it.cmd.Response, HasResponse: it.cmd.HasResponse, ResponseOmitted: it.cmd.ResponseOmitted,
-	}, nil
+	it.imported = &fsmpb.Settlement{Key: o.Key, Verdict: verdict}
+	it.copyImported()
+	return it.imported, nil
+}
+
+// copyImported copies the outcome in the command to the settlement, if there is one.
+func (it *item) copyImported() {
+	s, cmd := it.imported, it.cmd
+	if s == nil {
+		return
+	}
+	s.ErrorCode, s.OutcomeDigest, s.Redacted = cmd.ErrorCode, cmd.OutcomeDigest, cmd.Redacted
+	s.Response, s.HasResponse, s.ResponseOmitted = cmd.Response, cmd.HasResponse, cmd.ResponseOmitted
+	s.EncryptionKey, s.ClearSize = cmd.EncryptionKey, cmd.ClearSize
 }

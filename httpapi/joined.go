@@ -65,7 +65,7 @@ func (c *call) decideBatch(cmds []*fsm.Command) (*fsm.Decision, error) {
 	keep := c.joined == "" || !slices.ContainsFunc(cmds, fsm.Tokenless)
 	ctx := c.context(0, keep)
 	defer ctx.end()
-	d, fault := c.propose(ctx, cmds, func() (*fsm.Decision, error) { return c.proposeBatch(ctx, cmds) })
+	d, fault := c.propose(ctx, cmds, func(cmds []*fsm.Command) (*fsm.Decision, error) { return c.proposeBatch(ctx, cmds) })
 	if fault == nil || keep || !errors.Is(ctx.Err(), context.Canceled) {
 		return d, fault
 	}

@@ -1612,6 +1612,41 @@ paths:
         "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
+  /v1/cluster/encryption:
+    post:
+      tags: [control]
+      operationId: encryption
+      summary: Turn encryption on, or rotate its key
+      description: |
+        Makes a key current, so that new responses are encrypted with it. `key` is its id, as `GET /v1/cluster` shows it in
+        `encryptionKeys`. Every node must have the key in its key file; with `force`, a majority is enough. Otherwise the
+        call is refused with `node_conflict`, and the detail names the nodes. Encryption cannot be turned off again.
+      parameters:
+        - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
+        - $ref: "#/components/parameters/correlation"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/EncryptionRequest"}
+            example: {key: 96a3e8e28f7fdc6b, actor: ada, reason: yearly rotation}
+      responses:
+        "200":
+          description: The key is current.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Encryption"}
+              example: {currentKey: 96a3e8e28f7fdc6b, keys: [{id: 96a3e8e28f7fdc6b}]}
+        "400": {$ref: "#/components/responses/Problem"}
+        "401": {$ref: "#/components/responses/Problem"}
+        "403": {$ref: "#/components/responses/Problem"}
+        "409": {$ref: "#/components/responses/Problem"}
+        "413": {$ref: "#/components/responses/Problem"}
+        "415": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
+        "500": {$ref: "#/components/responses/Problem"}
+        "503": {$ref: "#/components/responses/Problem"}
   /v1/cluster/nodes:
     post:
       tags: [control]
@@ -2367,8 +2402,9 @@ components:
         verdict: {enum: [committed, failed], description: With status expired.}
         takeover: {type: boolean, description: "With status uncertain: a reserve would take the key over."}
         response: {$ref: "#/components/schemas/AnyJSON", description: "As sent, except for white space between tokens. Kept until the ttl ends."}
-        responseOmitted: {type: boolean, description: The response was too large to keep.}
+        responseOmitted: {type: boolean, description: "The response was too large to keep, or cannot be decrypted."}
         responseLeftOut: {type: boolean, description: "The response is kept, but was too large for this response: read this record alone."}
+        responseUnreadable: {type: string, description: "Why this node cannot decrypt the response. It names the encryption key."}
         redacted: {type: array, items: {type: string}, description: "JSON pointers to what was removed, at most 100 and 4 KiB. If there was more, a last, empty pointer stands for it."}
         errorCode: {type: string}
         attemptId: {$ref: "#/components/schemas/AttemptID"}
@@ -2490,6 +2526,7 @@ components:
         response: {$ref: "#/components/schemas/AnyJSON", description: "Any JSON."}
         responseOmitted: {type: boolean}
         responseLeftOut: {type: boolean, description: "As in Record."}
+        responseUnreadable: {type: string, description: "As in Record."}
         redacted: {type: array, items: {type: string}}
         errorCode: {type: string}
     PolicyPatch:
@@ -2766,7 +2803,8 @@ components:
         term: {type: integer}
         quorum: {$ref: "#/components/schemas/Quorum"}
         writesStalled: {type: string, description: "Present while this node has waited 5 s or more and no write was decided. It says for how long."}
-        newKeysRefused: {type: string, description: "Present while the leader refuses new keys for lack of disk space. It names the nodes."}
+        newKeysRefused: {type: string, description: "Present while the leader refuses new keys for lack of disk space, or no node has the current encryption key. It says which."}
+        encryption: {$ref: "#/components/schemas/Encryption"}
         warnings:
           type: array
           description: Faults that do not stop a node yet, and need an operator. Absent if there are none.
@@ -2803,6 +2841,8 @@ components:
               sickness: {type: string, description: "What is wrong with a node that runs, as far as that is known. Such a voter does not count."}
               catchingUp: {type: boolean, description: "The node has a vote, but is too far behind to confirm a write."}
               nearlyFull: {type: boolean, description: The node's disk has no room for new keys.}
+              encryptionKeys: {type: array, items: {type: string}, description: "The ids of the keys in the node's key file, in order."}
+              lacksEncryptionKey: {type: boolean, description: "The node lacks the current encryption key, so it grants no claim."}
               notCounted: {type: string, description: Why this voter does not count for canLose.}
               safeToStop: {type: boolean, description: Whether GET /v1/cluster/maintenance allows the node to be stopped.}
               detail: {type: string, description: What the node is doing or waiting for.}
@@ -2816,6 +2856,33 @@ components:
         reachable: {type: integer}
         needed: {type: integer}
         canLose: {type: integer}
+    Encryption:
+      type: object
+      additionalProperties: false
+      description: Absent while no key is current and no node has one.
+      required: [keys]
+      properties:
+        currentKey: {type: string, description: The id of the key for new responses. Absent while encryption is off.}
+        keys:
+          type: array
+          description: The keys that are current, that a response needs, or that a node has.
+          items:
+            type: object
+            additionalProperties: false
+            required: [id]
+            properties:
+              id: {type: string}
+              neededUntil: {$ref: "#/components/schemas/Time", description: When its last response expires. Absent if it has none.}
+              missingOn: {type: array, items: {type: string}, description: "The nodes that respond, and do not have it in their key file."}
+    EncryptionRequest:
+      type: object
+      additionalProperties: false
+      required: [key]
+      properties:
+        key: {type: string, pattern: "^[0-9a-fA-F]{16}$", description: "The id of the key, never the key itself."}
+        force: {type: boolean, description: A majority of the voters is enough. Nodes without the key grant no claims.}
+        reason: {type: string, description: For the audit trail.}
+        actor: {type: string, description: For the audit trail.}
     Upgrade:
       type: object
       additionalProperties: false

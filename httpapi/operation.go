@@ -11,6 +11,7 @@ import (
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/encryption"
 )
 
 // input is one operation as it was sent: the body of a call, or an item of a batch,
@@ -34,6 +35,7 @@ type item struct {
 	made        string // attemptId that this node generated
 	key         string
 	correlation string
+	imported    *fsmpb.Settlement // for an outcome of an import, whose fields are copies of those of cmd
 }
 
 // decoder turns an input into a command. It checks everything that can be checked
@@ -138,7 +140,7 @@ func (it *item) takeOutcome(c *call, kind string, response jsontext.Value, omitt
 // takeResponse puts a response into the command. It is redacted if the namespace asks
 // for that, its digest covers all of it, and it is left out if it is larger than any
 // namespace allows. White space between tokens is removed; everything else stays as
-// sent.
+// sent. Last, it is encrypted if encryption is on.
 func (it *item) takeResponse(c *call, kind string, response jsontext.Value) *idem.Error {
 	present := response != nil
 	if present {
@@ -172,6 +174,9 @@ func (it *item) takeResponse(c *call, kind string, response jsontext.Value) *ide
 		return nil
 	}
 	it.cmd.Response = response
+	if c.encryptionKey != 0 {
+		return c.encrypt(it.cmd, kind)
+	}
 	return nil
 }
 
@@ -184,7 +189,10 @@ func (c *call) redacts() (bool, *idem.Error) {
 	}
 	var ns *fsm.Namespace
 	var missing *idem.Error
-	look := func(m *fsm.Machine, _ fsm.Moment) { ns, missing = namespaceError(m, c.namespace) }
+	look := func(m *fsm.Machine, _ fsm.Moment) {
+		ns, missing = namespaceError(m, c.namespace)
+		c.encryptionKey = encryption.ID(m.CurrentEncryptionKey())
+	}
 	if _, _, err := c.read(fsm.ReadOptions{}, look); err != nil {
 		return false, err
 	}

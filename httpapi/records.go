@@ -307,6 +307,14 @@ const smallOutcome = 256
 // writeOutcome writes the response of a settled record, or says that there was no room
 // for it in this answer.
 func writeOutcome(e *encoder, r *fsm.Record) {
+	if isEncrypted(r) {
+		plain, err := e.cipher.decrypt(r)
+		if err != nil {
+			writeUnreadable(e, err)
+			return
+		}
+		r = plain
+	}
 	room := max(e.room, smallOutcome)
 	if read := len(r.Response) > 0 || r.ResponseSize == 0; !e.bounded || read && len(r.Response) <= room {
 		from := len(e.b)
@@ -324,6 +332,17 @@ func writeOutcome(e *encoder, r *fsm.Record) {
 	}
 	e.flag(`"responseOmitted":`, r.ResponseOmitted)
 	e.boolean(`"responseLeftOut":`, true)
+}
+
+// writeUnreadable stands for a response that cannot be decrypted. Released clients know only
+// responseOmitted. In a batch it may be a replay, which is refused when it is asked for alone.
+func writeUnreadable(e *encoder, why error) {
+	if e.bounded {
+		e.boolean(`"responseLeftOut":`, true)
+		return
+	}
+	e.boolean(`"responseOmitted":`, true)
+	e.text(`"responseUnreadable":`, why.Error())
 }
 
 // leaseEnd returns the end of the lease of a pending record, and 0 for any other.

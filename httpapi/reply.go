@@ -46,6 +46,15 @@ func (c *call) answer(it *item, d *fsm.Decision, res *fsm.Result) *reply {
 		return c.refuseItem(it, c.fault("outcome %v without a table row or a record", res.Outcome))
 	}
 	r := res.Record
+	if isEncrypted(r) {
+		plain, err := c.srv.cipher.decrypt(r)
+		switch {
+		case err == nil:
+			r = plain
+		case res.Outcome == fsm.OutcomeReplayed: // a write has been applied, and must not fail
+			return c.refuseReplay(it, d, r, err)
+		}
+	}
 	body := &answer{outcome: ok.name, res: res, view: viewOf(r, d.Moment(), it.holds())}
 	if res.Outcome == fsm.OutcomeReplayed {
 		// A caller that gets a replay is not the holder, so it sees no attemptId, not
@@ -195,6 +204,7 @@ func (c *call) send(rep *reply) {
 // encode writes the body of rep to e. If that fails, it writes the answer that replaces
 // rep.
 func (c *call) encode(e *encoder, rep *reply) (as *reply, contentType []string) {
+	e.cipher = c.srv.cipher
 	switch body := rep.body.(type) {
 	case nil:
 		return rep, nil

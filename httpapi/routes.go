@@ -97,6 +97,7 @@ func (s *Server) table() []*route {
 		{"/v1/cluster", []method{get("cluster", (*call).serveCluster)}},
 		{BootstrapPath, []method{{verb: http.MethodPost, name: "bootstrap", serve: (*call).serveBootstrap}}}, // it checks the role itself
 		{"/v1/cluster/upgrade", manage(http.MethodPost, "upgrade", (*call).serveUpgrade)},
+		{"/v1/cluster/encryption", manage(http.MethodPost, "encryption", (*call).serveEncryption)},
 		{"/v1/cluster/nodes", manage(http.MethodPost, "node_add", (*call).addNode)},
 		{"/v1/cluster/nodes/{node}", manage(http.MethodDelete, "node_remove", (*call).removeNode)},
 		{"/v1/cluster/nodes/{node}/drain", manage(http.MethodPost, "node_drain", (*call).drainNode)},

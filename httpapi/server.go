@@ -19,6 +19,7 @@ import (
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/encryption"
 	"github.com/onced/onced/internal/events"
 )
 
@@ -52,7 +53,8 @@ type Options struct {
 	// Lineage returns the lineage of the cluster, or "" while the node does not know it.
 	// nil: the node is in memory, and has idem.DevLineage.
 	Lineage func() string
-	Events  *events.Log // the events that this node records; nil: none
+	Keyring *encryption.Keyring // the node's encryption keys; nil: none
+	Events  *events.Log         // the events that this node records; nil: none
 	Version string
 	Now     func() time.Time // measures the duration of calls; nil: time.Now
 }
@@ -107,6 +109,7 @@ type Server struct {
 	now      func() time.Time
 	metrics  *metrics
 	access   *access
+	cipher   *cipher
 	router   *mux.Router
 	memo     routeCache
 	routes   []*route
@@ -139,6 +142,7 @@ func New(o Options) *Server {
 	if s.log == nil {
 		s.log = slog.New(slog.DiscardHandler)
 	}
+	s.cipher = &cipher{keys: o.Keyring, log: s.log}
 	if s.lineage == nil {
 		s.lineage = func() string { return idem.DevLineage }
 	}

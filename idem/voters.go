@@ -11,6 +11,9 @@ func (n *NodeStatus) WhyNotCounted() string {
 	if why := n.whyNoCommits(); why != "" {
 		return why
 	}
+	if n.LacksEncryptionKey {
+		return n.ID + " lacks the current encryption key"
+	}
 	if n.NearlyFull {
 		return "the disk of " + n.ID + " is nearly full"
 	}

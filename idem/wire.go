@@ -107,28 +107,32 @@ type Record struct {
 	Response        jsontext.Value `json:"response,omitzero"`
 	ResponseOmitted bool           `json:"responseOmitted,omitzero"`
 	ResponseLeftOut bool           `json:"responseLeftOut,omitzero"` // the response did not fit into the answer to a batch: ask for this key alone
-	Redacted        []string       `json:"redacted,omitempty"`
-	ErrorCode       string         `json:"errorCode,omitempty"`
-	AttemptID       string         `json:"attemptId,omitempty"`
-	Token           string         `json:"token,omitempty"`
-	Attempt         uint32         `json:"attempt"`
-	Version         uint64         `json:"version"`
-	CreatedAt       string         `json:"createdAt"`
-	LeaseExpiresAt  string         `json:"leaseExpiresAt,omitempty"`
-	UncertainSince  string         `json:"uncertainSince,omitempty"`
-	DoubtedAt       string         `json:"doubtedAt,omitempty"` // when the holder reported that it does not know whether its work took effect
-	DoubtReason     string         `json:"doubtReason,omitempty"`
-	TTL             string         `json:"ttl,omitempty"` // while pending: how long the outcome will be replayed
-	SettledAt       string         `json:"settledAt,omitempty"`
-	ExpiresAt       string         `json:"expiresAt,omitempty"`
-	RetainedUntil   string         `json:"retainedUntil,omitempty"`
-	Replays         uint64         `json:"replays"`
-	LastReplayedAt  string         `json:"lastReplayedAt,omitempty"`
-	Holder          string         `json:"holder,omitempty"` // who has claimed it; for callers that may see the token
-	Probe           string         `json:"probe,omitempty"`  // URL to ask what happened to it; for callers that may see the token
-	Resolution      *Resolution    `json:"resolution,omitempty"`
-	CorrelationID   string         `json:"correlationId,omitempty"`
-	Traceparent     string         `json:"traceparent,omitempty"` // the trace span in which it was claimed
+
+	// ResponseUnreadable says why the node cannot decrypt the response. ResponseOmitted is set too.
+	ResponseUnreadable string `json:"responseUnreadable,omitempty"`
+
+	Redacted       []string    `json:"redacted,omitempty"`
+	ErrorCode      string      `json:"errorCode,omitempty"`
+	AttemptID      string      `json:"attemptId,omitempty"`
+	Token          string      `json:"token,omitempty"`
+	Attempt        uint32      `json:"attempt"`
+	Version        uint64      `json:"version"`
+	CreatedAt      string      `json:"createdAt"`
+	LeaseExpiresAt string      `json:"leaseExpiresAt,omitempty"`
+	UncertainSince string      `json:"uncertainSince,omitempty"`
+	DoubtedAt      string      `json:"doubtedAt,omitempty"` // when the holder reported that it does not know whether its work took effect
+	DoubtReason    string      `json:"doubtReason,omitempty"`
+	TTL            string      `json:"ttl,omitempty"` // while pending: how long the outcome will be replayed
+	SettledAt      string      `json:"settledAt,omitempty"`
+	ExpiresAt      string      `json:"expiresAt,omitempty"`
+	RetainedUntil  string      `json:"retainedUntil,omitempty"`
+	Replays        uint64      `json:"replays"`
+	LastReplayedAt string      `json:"lastReplayedAt,omitempty"`
+	Holder         string      `json:"holder,omitempty"` // who has claimed it; for callers that may see the token
+	Probe          string      `json:"probe,omitempty"`  // URL to ask what happened to it; for callers that may see the token
+	Resolution     *Resolution `json:"resolution,omitempty"`
+	CorrelationID  string      `json:"correlationId,omitempty"`
+	Traceparent    string      `json:"traceparent,omitempty"` // the trace span in which it was claimed
 
 	// With redriveFor.
 	EffectID     string `json:"effectId,omitempty"`     // the id to send to the receiver; shown like Token
@@ -280,8 +284,11 @@ type ClusterStatus struct {
 
 	// WritesStalled is set while the node has waited for seconds and no write was decided.
 	WritesStalled string `json:"writesStalled,omitempty"`
-	// NewKeysRefused is set while the leader refuses new keys for lack of disk space.
+	// NewKeysRefused is set while the leader refuses new keys for lack of disk space, or no
+	// node has the current encryption key.
 	NewKeysRefused string `json:"newKeysRefused,omitempty"`
+	// Encryption is nil while no key is current and no node has one.
+	Encryption *Encryption `json:"encryption,omitempty"`
 	// Warnings are those of the nodes that answer.
 	Warnings []Warning `json:"warnings,omitempty"`
 }
@@ -331,6 +338,9 @@ type NodeStatus struct {
 
 	NotCounted string `json:"notCounted,omitempty"` // why this voter does not count for Quorum.CanLose
 	SafeToStop bool   `json:"safeToStop"`           // the check before a stop passes
+
+	EncryptionKeys     []string `json:"encryptionKeys,omitempty"`    // the ids of the keys in its key file, in order
+	LacksEncryptionKey bool     `json:"lacksEncryptionKey,omitzero"` // it lacks the current one, so it grants no claim
 }
 
 // Alive reports whether the node answers and is a working member.

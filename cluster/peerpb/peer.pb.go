@@ -1555,18 +1555,20 @@ type Pong struct {
 	// The leader's log time when it answered; 0 from others.
 	LogTimeUs int64 `protobuf:"varint,9,opt,name=log_time_us,json=logTimeUs,proto3" json:"log_time_us,omitempty"`
 	// The number of the run since this node was last paused; never 0.
-	Run              uint64     `protobuf:"varint,10,opt,name=run,proto3" json:"run,omitempty"`
-	Level            uint32     `protobuf:"varint,11,opt,name=level,proto3" json:"level,omitempty"`                       // the highest feature level that this node knows
-	Joining          bool       `protobuf:"varint,12,opt,name=joining,proto3" json:"joining,omitempty"`                   // it may have no data yet, and must not get a vote
-	LogIndex         uint64     `protobuf:"varint,13,opt,name=log_index,json=logIndex,proto3" json:"log_index,omitempty"` // where its log ends, at least 1; 0 from earlier versions
-	Room             Room       `protobuf:"varint,14,opt,name=room,proto3,enum=onced.peer.v1.Room" json:"room,omitempty"`
-	CheckpointFormat uint32     `protobuf:"varint,15,opt,name=checkpoint_format,json=checkpointFormat,proto3" json:"checkpoint_format,omitempty"` // in which it takes the files of a state; 0: it needs records
-	Stuck            string     `protobuf:"bytes,20,opt,name=stuck,proto3" json:"stuck,omitempty"`                                                // what it is stuck in, in words that follow its id; empty: nothing
-	WaitedUs         int64      `protobuf:"varint,21,opt,name=waited_us,json=waitedUs,proto3" json:"waited_us,omitempty"`                         // for how long none of its calls has been decided; 0: it is not waiting
-	SyncUs           int64      `protobuf:"varint,22,opt,name=sync_us,json=syncUs,proto3" json:"sync_us,omitempty"`                               // the median of its latest syncs; 0: unknown
-	Warnings         []*Warning `protobuf:"bytes,30,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	Run                uint64     `protobuf:"varint,10,opt,name=run,proto3" json:"run,omitempty"`
+	Level              uint32     `protobuf:"varint,11,opt,name=level,proto3" json:"level,omitempty"`                       // the highest feature level that this node knows
+	Joining            bool       `protobuf:"varint,12,opt,name=joining,proto3" json:"joining,omitempty"`                   // it may have no data yet, and must not get a vote
+	LogIndex           uint64     `protobuf:"varint,13,opt,name=log_index,json=logIndex,proto3" json:"log_index,omitempty"` // where its log ends, at least 1; 0 from earlier versions
+	Room               Room       `protobuf:"varint,14,opt,name=room,proto3,enum=onced.peer.v1.Room" json:"room,omitempty"`
+	CheckpointFormat   uint32     `protobuf:"varint,15,opt,name=checkpoint_format,json=checkpointFormat,proto3" json:"checkpoint_format,omitempty"` // in which it takes the files of a state; 0: it needs records
+	Stuck              string     `protobuf:"bytes,20,opt,name=stuck,proto3" json:"stuck,omitempty"`                                                // what it is stuck in, in words that follow its id; empty: nothing
+	WaitedUs           int64      `protobuf:"varint,21,opt,name=waited_us,json=waitedUs,proto3" json:"waited_us,omitempty"`                         // for how long none of its calls has been decided; 0: it is not waiting
+	SyncUs             int64      `protobuf:"varint,22,opt,name=sync_us,json=syncUs,proto3" json:"sync_us,omitempty"`                               // the median of its latest syncs; 0: unknown
+	Warnings           []*Warning `protobuf:"bytes,30,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	EncryptionKeys     []uint64   `protobuf:"fixed64,100,rep,packed,name=encryption_keys,json=encryptionKeys,proto3" json:"encryption_keys,omitempty"`       // the ids of the keys in its key file, in order
+	LacksEncryptionKey bool       `protobuf:"varint,101,opt,name=lacks_encryption_key,json=lacksEncryptionKey,proto3" json:"lacks_encryption_key,omitempty"` // encryption is on, and it cannot encrypt
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Pong) Reset() {
@@ -1730,6 +1732,20 @@ func (x *Pong) GetWarnings() []*Warning {
 		return x.Warnings
 	}
 	return nil
+}
+
+func (x *Pong) GetEncryptionKeys() []uint64 {
+	if x != nil {
+		return x.EncryptionKeys
+	}
+	return nil
+}
+
+func (x *Pong) GetLacksEncryptionKey() bool {
+	if x != nil {
+		return x.LacksEncryptionKey
+	}
+	return false
 }
 
 // Warning is an idem.Warning of the node that sends it.
@@ -1926,7 +1942,7 @@ const file_cluster_peerpb_peer_proto_rawDesc = "" +
 	"\aCLOSING\x10\x04\x12\x0f\n" +
 	"\vSTOOD_STILL\x10\x05\"!\n" +
 	"\aUnknown\x12\x16\n" +
-	"\x06detail\x18\x01 \x01(\tR\x06detail\"\xb0\x04\n" +
+	"\x06detail\x18\x01 \x01(\tR\x06detail\"\x8b\x05\n" +
 	"\x04Pong\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x17\n" +
 	"\awall_us\x18\x02 \x01(\x03R\x06wallUs\x12\x12\n" +
@@ -1948,7 +1964,9 @@ const file_cluster_peerpb_peer_proto_rawDesc = "" +
 	"\x05stuck\x18\x14 \x01(\tR\x05stuck\x12\x1b\n" +
 	"\twaited_us\x18\x15 \x01(\x03R\bwaitedUs\x12\x17\n" +
 	"\async_us\x18\x16 \x01(\x03R\x06syncUs\x122\n" +
-	"\bwarnings\x18\x1e \x03(\v2\x16.onced.peer.v1.WarningR\bwarnings\"g\n" +
+	"\bwarnings\x18\x1e \x03(\v2\x16.onced.peer.v1.WarningR\bwarnings\x12'\n" +
+	"\x0fencryption_keys\x18d \x03(\x06R\x0eencryptionKeys\x120\n" +
+	"\x14lacks_encryption_key\x18e \x01(\bR\x12lacksEncryptionKey\"g\n" +
 	"\aWarning\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\asummary\x18\x02 \x01(\tR\asummary\x12\x16\n" +

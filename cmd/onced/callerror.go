@@ -202,6 +202,9 @@ func (a *app) problemHint(p *apicall.Refusal, c called) string {
 		}
 		return "bring back the nodes that are unreachable or drained (onced node ls), or remove one that is permanently lost: onced node remove NODE"
 	case idem.CodeNodeNotFound, idem.CodeNodeConflict:
+		if c.verb == "encryption" {
+			return "see which keys the nodes have: onced encryption status"
+		}
 		return "see: onced node ls"
 	case idem.CodeCredentialNotFound:
 		return "list them with: onced token ls"

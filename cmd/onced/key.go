@@ -113,6 +113,9 @@ func recordLines(r *idem.Record, now time.Time) []string {
 	if r.ResponseOmitted {
 		response = "(not kept: too large, or dropped)"
 	}
+	if r.ResponseUnreadable != "" {
+		response = "(not shown: " + r.ResponseUnreadable + ")"
+	}
 	add("response", response)
 	add("token", r.Token)
 	lines = append(lines, effectLines(r.EffectID, r.RedriveUntil, r.Redrives)...)

@@ -136,7 +136,7 @@ Start with a local cluster in one process. It prints what to try next:
 		root.AddCommand(cmd)
 	}
 	for _, cmd := range []*cobra.Command{
-		a.cancelCommand(), a.settleCommand(), a.nsCommand(), a.tokenCommand(), a.sweepCommand(), a.nodeCommand(), a.leaderCommand(), a.upgradeCommand(), a.checkCommand(), a.bootstrapCommand(), a.backupCommand(), a.recoverCommand(),
+		a.cancelCommand(), a.settleCommand(), a.nsCommand(), a.tokenCommand(), a.sweepCommand(), a.nodeCommand(), a.leaderCommand(), a.upgradeCommand(), a.encryptionCommand(), a.checkCommand(), a.bootstrapCommand(), a.backupCommand(), a.recoverCommand(),
 	} {
 		cmd.GroupID = "tend"
 		root.AddCommand(cmd)

@@ -103,6 +103,9 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reading *readin
 	if cluster.Lineage != "" {
 		fmt.Fprintf(a.stdout, "\nLineage: %s\n", cluster.Lineage)
 	}
+	if cluster.Encryption != nil {
+		fmt.Fprintf(a.stdout, "\n%s\n", encryptionLine(cluster.Encryption))
+	}
 	fmt.Fprintf(a.stdout, "\n%s\n", uncertainLine(&page, waiting.Time()))
 	a.printRedrivable(&page, page.Total, waiting.Time())
 	if page.Total > 0 {
@@ -206,6 +209,8 @@ func healthLine(s *idem.ClusterStatus) string {
 		return fmt.Sprintf("NO WRITES: %d of %d nodes can store a write, %d are needed. Settled outcomes are still replayed.\nTo do: %s.", q.Reachable, q.Voters, q.Needed, remedy)
 	case s.WritesStalled != "":
 		return fmt.Sprintf("NO WRITES: %s leads, but %s. Settled outcomes are still replayed.\nTo do: %s.", *s.Leader, s.WritesStalled, cmp.Or(remedy, "read the log of "+*s.Leader+", and restart it"))
+	case s.NewKeysRefused != "" && noNodeEncrypts(s):
+		return fmt.Sprintf("NO NEW KEYS: %s. No duplicate runs again. %s leads.\nTo do: put that key into the key files. If it is lost, add a new one, and run: onced encryption activate", s.NewKeysRefused, *s.Leader)
 	case s.NewKeysRefused != "":
 		return fmt.Sprintf("NO NEW KEYS: %s. Commits and replays go on. %s leads.\nTo do: %s.", s.NewKeysRefused, *s.Leader, cmp.Or(remedy, "free disk space"))
 	case len(weak) > 0 && q.CanLose == 0:

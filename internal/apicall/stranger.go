@@ -61,6 +61,7 @@ var shapes = []struct{ call, members string }{
 	{"GET /v1/stats", "namespaces"},
 	{"GET /v1/cluster", "nodes quorum"},
 	{"POST /v1/cluster/upgrade", "active possible"},
+	{"POST /v1/cluster/encryption", "currentKey keys"},
 	{"POST /v1/cluster/nodes", "peerAddress endsAt"},
 }
 

@@ -77,6 +77,7 @@ var All = []*Entry{
 		Guard: &GuardResponse{409, "Duplicate request"},
 		Causes: "The key is settled, but its response is not replayed. The namespace has onDuplicate: reject; " +
 			"or the key was imported, so that its owner is unknown and no caller with credentials gets its response; " +
+			"or the node cannot decrypt the response, and the detail names the encryption key; " +
 			"or the response was too large to keep and the route has on-omitted = \"refuse\".",
 		Remedy: "Do not run again. The record's status says how the first attempt ended. Get the result from the service that did the work.",
 	},
@@ -233,7 +234,7 @@ var All = []*Entry{
 		Code: idem.CodeNodeConflict, Exit: ExitConflict,
 		Node: &NodeResponse{409, "Nodes conflict", "the change conflicts with the other nodes", 0},
 		Causes: "The change conflicts with the state of the nodes. " +
-			"The id or the address is taken, the node is being removed, or it cannot become the leader now. The detail says which.",
+			"The id or the address is taken, the node is being removed, it cannot become the leader now, or a node lacks the encryption key that is to become current. The detail says which.",
 		Remedy: "List the nodes with onced node ls. An id is free again after onced node remove ID.",
 	},
 	{

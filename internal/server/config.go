@@ -34,6 +34,7 @@ type Config struct {
 	manualBootstrap   bool   // empty nodes wait for onced bootstrap
 	offline           bool   // Run opens nothing, and only waits
 	witnessFile       string
+	keyFile           string // "": the node has no encryption keys
 	tlsDir            string // "": no TLS
 	httpPlaintext     bool   // callers without TLS are served too
 	peerPlaintext     bool
@@ -94,6 +95,9 @@ func ParseConfig(values map[string]string) (Config, error) {
 		return c, refusef("--drain-delay %s: use a duration from 0s to 1m", strconv.Quote(values["drain-delay"]))
 	}
 	if err := c.setBackups(values); err != nil {
+		return c, err
+	}
+	if err := c.setKeyFile(values["encryption-key-file"]); err != nil {
 		return c, err
 	}
 	switch level := values["log-level"]; level {

@@ -71,6 +71,7 @@ func Open(ctx context.Context, c Options) (*Instance, error) {
 	api := httpapi.New(httpapi.Options{
 		Node:           going,
 		Lineage:        node.Lineage,
+		Keyring:        c.Cluster.Keyring,
 		Credentials:    credentials,
 		Peer:           func(r *http.Request) string { return holderOf(c.Cluster.TLS, r) },
 		Logger:         c.Logger,

@@ -36,6 +36,10 @@ func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) erro
 	if err != nil {
 		return err
 	}
+	keyring, err := c.Keyring()
+	if err != nil {
+		return err
+	}
 	if err := c.lookBeforeStart(ctx, certificates, logger); err != nil {
 		return err
 	}
@@ -72,6 +76,7 @@ func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) erro
 			PeerAdvertise:     c.PeerAdvertise,
 			HTTPAdvertise:     c.HTTPAdvertise,
 			TLS:               certificates,
+			Keyring:           keyring,
 			PlaintextToo:      c.peerPlaintext,
 			Multiplier:        c.multiplier,
 			SnapshotThreshold: c.snapshotThreshold,
@@ -101,6 +106,11 @@ func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) erro
 	}
 	fmt.Fprintf(out, "onced %s: node %s, API %s, other nodes at %s, data in %s\n",
 		build.Read().Version, c.NodeID, c.HTTPAdvertise, c.PeerAdvertise, c.DataDir)
+	if keyring != nil {
+		reloading, stop := context.WithCancel(ctx)
+		defer stop()
+		go reloadKeys(reloading, keyring, logger)
+	}
 	return i.serve(ctx, &c, certificates, halted, out, logger)
 }
 

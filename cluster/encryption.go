@@ -1,0 +1,202 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/onced/onced/cluster/peerpb"
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/encryption"
+)
+
+// Responses are encrypted and decrypted in package httpapi. This file has what a node tells
+// others about its keys, and what it does without the current one (docs/encryption.md).
+
+// checkEncryptionKey is the check that fails while this node lacks the current key.
+const checkEncryptionKey = "encryptionKey"
+
+const watchKeysEvery = 500 * time.Millisecond
+
+// lacksCurrentKey reports whether encryption is on, and this node cannot encrypt.
+func (n *Node) lacksCurrentKey() bool {
+	current := encryption.ID(n.fsm.encryptionKey.Load())
+	return current != 0 && !n.cfg.Keyring.Has(current)
+}
+
+// encryptionChecks returns the checks of readiness that encryption adds.
+func (n *Node) encryptionChecks() []idem.Check {
+	current := encryption.ID(n.fsm.encryptionKey.Load())
+	switch {
+	case current == 0:
+		return nil
+	case n.cfg.Keyring.Has(current):
+		return []idem.Check{{Name: checkEncryptionKey, OK: true}}
+	}
+	return []idem.Check{{Name: checkEncryptionKey, Detail: "this node lacks the current encryption key " + current.String() + ": " + n.howToAddKey()}}
+}
+
+// withholdClaims keeps the log from granting keys through a node that could not record
+// their responses. The node must not refuse reserves itself: a caller that fails open would
+// run a duplicate, and only the log knows for certain which calls are duplicates.
+func (n *Node) withholdClaims(cmds []*fsm.Command) {
+	if !n.lacksCurrentKey() {
+		return
+	}
+	for _, c := range cmds {
+		c.LacksEncryptionKey = c.Op == fsmpb.Op_OP_RESERVE
+	}
+}
+
+// watchKeys keeps the warnings up to date. A leader without the current key hands over,
+// because clients prefer the leader.
+func (n *Node) watchKeys(ctx context.Context) {
+	for lacked := false; !beat(ctx, watchKeysEvery); {
+		_, needed := n.neededKeys()
+		n.keysNeeded.Store(&needed)
+		n.postKeyWarnings()
+		lacks := n.lacksCurrentKey()
+		switch {
+		case lacks && !lacked:
+			n.log.Error("this node lacks the current encryption key, so it grants no claim and records no response", "key_id", encryption.ID(n.fsm.encryptionKey.Load()).String())
+		case lacked && !lacks:
+			n.log.Info("this node has the current encryption key again")
+		}
+		lacked = lacks
+		if lacks && n.leads() == nil {
+			n.yieldToKeyHolder(ctx)
+		}
+	}
+}
+
+func (n *Node) yieldToKeyHolder(ctx context.Context) {
+	current := n.fsm.encryptionKey.Load()
+	holders := slices.DeleteFunc(n.responsive(n.staying(n.servers())), func(s raft.Server) bool {
+		h, _ := n.peers.last(string(s.ID))
+		return !slices.Contains(h.pong.GetEncryptionKeys(), current)
+	})
+	if len(holders) == 0 {
+		return
+	}
+	if err := n.transferTo(ctx, holders); err != nil {
+		n.log.Warn("leadership could not be handed to a node with the current encryption key", "error", err)
+	}
+}
+
+// neededKeys returns the current key, and all keys that are current or needed.
+func (n *Node) neededKeys() (current encryption.ID, needed []fsm.EncryptionKey) {
+	n.fsm.read(func(m *fsm.Machine) {
+		current, needed = encryption.ID(m.CurrentEncryptionKey()), m.EncryptionKeys(n.clock.estimate(m.Now()))
+	})
+	return current, needed
+}
+
+// describeKeys adds this node's keys to a pong. It does not wait for the state, which may hang.
+func (n *Node) describeKeys(p *peerpb.Pong) {
+	n.postKeyWarnings() // so that a status right after a change has no old warning
+	p.LacksEncryptionKey = n.lacksCurrentKey()
+	for _, id := range n.cfg.Keyring.InFile() {
+		p.EncryptionKeys = append(p.EncryptionKeys, uint64(id))
+	}
+}
+
+func (n *Node) postKeyWarnings() {
+	if n.cfg.Keyring != nil || n.fsm.encryptionKey.Load() != 0 {
+		n.SetWarnings("encryption", n.keyWarnings()...)
+	}
+}
+
+func (n *Node) keyWarnings() (warnings []idem.Warning) {
+	ring := n.cfg.Keyring
+	fault := ring.Fault()
+	if fault != nil {
+		warnings = append(warnings, idem.Warning{
+			Kind: "encryption_key_file_unusable", Summary: "unusable encryption key file",
+			Detail: "the node still has its keys, and would not start again: " + fault.Error(),
+			Remedy: "do not restart the node; repair the file, or copy it from another node",
+		})
+	}
+	current := encryption.ID(n.fsm.encryptionKey.Load())
+	var needed []fsm.EncryptionKey
+	if last := n.keysNeeded.Load(); last != nil {
+		needed = *last
+	}
+	if current == 0 && n.caughtUp.Load() {
+		warnings = append(warnings, idem.Warning{
+			Kind: "encryption_off", Summary: "encryption is off",
+			Detail: "the node has a key file, but no key is current, so responses are stored in clear",
+			Remedy: "run onced encryption activate",
+		})
+	}
+	for _, k := range needed {
+		id := encryption.ID(k.ID)
+		missing := idem.Warning{Kind: "encryption_key_missing", Summary: "an encryption key is missing", Remedy: n.howToAddKey()}
+		switch {
+		case !ring.Has(id) && id == current:
+			missing.Detail = "without the current key " + id.String() + " the node grants no claim, and records no response"
+		case !ring.Has(id):
+			missing.Detail = "without the key " + id.String() + " the node cannot replay responses that last until " + idem.Timestamp(k.NeededUntil.Std())
+		case fault == nil && !slices.Contains(ring.InFile(), id):
+			missing.Detail = "the key " + id.String() + " is still needed, but is no longer in the key file, so a restart would lose it"
+		default:
+			continue
+		}
+		warnings = append(warnings, missing)
+	}
+	return warnings
+}
+
+func (n *Node) howToAddKey() string {
+	if n.cfg.Keyring == nil {
+		return "restart the node with the setting encryption-key-file"
+	}
+	return "add that key to the node's key file; no restart is needed"
+}
+
+// addEncryption completes a status. pongs has the reply of each of its nodes, or nil.
+func (n *Node) addEncryption(st *idem.ClusterStatus, pongs []*peerpb.Pong) {
+	current, keys := n.neededKeys()
+	able := false // whether any node can encrypt
+	for i, p := range pongs {
+		x := &st.Nodes[i]
+		x.LacksEncryptionKey = p.GetLacksEncryptionKey()
+		able = able || p != nil && !p.LacksEncryptionKey
+		for _, id := range p.GetEncryptionKeys() {
+			x.EncryptionKeys = append(x.EncryptionKeys, encryption.ID(id).String())
+			if !slices.ContainsFunc(keys, func(k fsm.EncryptionKey) bool { return k.ID == id }) {
+				keys = append(keys, fsm.EncryptionKey{ID: id})
+			}
+		}
+	}
+	if len(keys) == 0 {
+		return
+	}
+	st.Encryption = &idem.Encryption{}
+	if current != 0 {
+		st.Encryption.CurrentKey = current.String()
+	}
+	if current != 0 && !able {
+		st.NewKeysRefused = "no node has the current encryption key " + current.String()
+	}
+	for _, k := range keys {
+		st.Encryption.Keys = append(st.Encryption.Keys, keyStatus(k, pongs))
+	}
+}
+
+func keyStatus(k fsm.EncryptionKey, pongs []*peerpb.Pong) idem.EncryptionKey {
+	s := idem.EncryptionKey{ID: encryption.ID(k.ID).String()}
+	if k.NeededUntil != 0 {
+		s.NeededUntil = idem.Timestamp(k.NeededUntil.Std())
+	}
+	for _, p := range pongs {
+		if p != nil && !slices.Contains(p.EncryptionKeys, k.ID) {
+			s.MissingOn = append(s.MissingOn, p.NodeId)
+		}
+	}
+	slices.Sort(s.MissingOn)
+	return s
+}

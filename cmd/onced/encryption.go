@@ -1,0 +1,263 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
+	"github.com/onced/onced/internal/encryption"
+)
+
+func (a *app) encryptionCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "encryption",
+		Short: "Encrypt stored responses, and rotate the key",
+		Long: `Nodes encrypt responses with a key from the file in their setting encryption-key-file.
+Add a key to that file on every node, and activate it. That turns encryption on, or
+rotates. Keep an old key in the file for as long as the status says that it is needed.`,
+		Example: "  (umask 077; onced encryption keygen >> encryption.keys)\n  onced encryption activate\n  onced encryption status",
+		Args:    cobra.ArbitraryArgs,
+		RunE:    groupRun,
+	}
+	cmd.AddCommand(a.keygenCommand(), a.activateCommand(), a.encryptionStatusCommand())
+	return cmd
+}
+
+func (a *app) keygenCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "keygen",
+		Short:   "Print a new random key, as a line for the key file",
+		Example: "  (umask 077; onced encryption keygen >> encryption.keys)",
+		Args:    cobra.NoArgs,
+		RunE: func(*cobra.Command, []string) error {
+			// The file that it is appended to may end in a comment without a line break.
+			_, err := fmt.Fprint(a.stdout, "\n", encryption.NewKey().Line(time.Now()))
+			return err
+		},
+	}
+}
+
+func (a *app) encryptionStatusCommand() *cobra.Command {
+	var client apiClient
+	cmd := &cobra.Command{
+		Use:     "status",
+		Short:   "Show the current key, until when each key is needed, and which nodes lack it",
+		Example: "  onced encryption status",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			status, err := a.clusterForKeys(cmd.Context(), &client)
+			if err != nil {
+				return a.callError(err, called{verb: "encryption"}, client.out)
+			}
+			if err := a.printEncryption(status.Encryption, client.out.json); err != nil || client.out.json {
+				return err
+			}
+			if !decidesWrites(status) {
+				fmt.Fprintln(a.stdout, "\nThe cluster decides no writes, so this may be outdated: remove no key now.")
+			}
+			for _, n := range status.Nodes {
+				if n.Role == "unreachable" {
+					fmt.Fprintf(a.stdout, "\n%s does not respond, so its keys are not known.\n", n.ID)
+				}
+			}
+			return nil
+		},
+	}
+	client.addFlags(cmd)
+	return cmd
+}
+
+// clusterForKeys returns the status of the cluster. A node that is behind would call a key
+// unneeded that is not, so a strong read comes first if that is possible.
+func (a *app) clusterForKeys(ctx context.Context, client *apiClient) (*idem.ClusterStatus, error) {
+	client, r, err := a.whoKnowsALeader(ctx, client)
+	if err != nil {
+		return nil, err
+	}
+	status := new(idem.ClusterStatus)
+	if err := unmarshalReply(r, status); err != nil || !decidesWrites(status) {
+		return status, err
+	}
+	one := *client
+	one.endpointList, _, _ = strings.Cut(client.endpointList, ",")
+	if _, err := one.do(ctx, a, "GET", "/v1/namespaces?limit=1", nil, 0); err != nil {
+		return nil, err
+	}
+	if r, err = one.do(ctx, a, "GET", "/v1/cluster", nil, 0); err != nil {
+		return nil, err
+	}
+	status = new(idem.ClusterStatus)
+	return status, unmarshalReply(r, status)
+}
+
+// activation is the body of POST /v1/cluster/encryption.
+type activation struct {
+	Key    string `json:"key"`
+	Force  bool   `json:"force,omitzero"`
+	Reason string `json:"reason,omitzero"`
+	Actor  string `json:"actor,omitzero"`
+}
+
+// activateEvery is the pause between two tries, while the nodes have not read a new key.
+const activateEvery = 250 * time.Millisecond
+
+func (a *app) activateCommand() *cobra.Command {
+	var client apiClient
+	var body activation
+	var wait time.Duration
+	cmd := &cobra.Command{
+		Use:   "activate [KEY_ID]",
+		Short: "Make a key current: turn encryption on, or rotate",
+		Long: `Makes a key current, so that new responses are encrypted with it. Without an id, that is
+the last key in the nodes' key files. Every node must have the key. Stored responses keep
+their keys, and encryption cannot be turned off again.`,
+		Example: "  onced encryption activate\n  onced encryption activate 96a3e8e28f7fdc6b --reason \"yearly rotation\"",
+		Args:    cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 1 {
+				id, err := encryption.ParseID(args[0]) // a key that is given by mistake is not sent
+				if err != nil {
+					return usagef("KEY_ID %v", err)
+				}
+				body.Key = id.String()
+			}
+			state, err := a.activateWithin(cmd.Context(), &client, body, wait)
+			if err != nil {
+				return a.callError(err, called{verb: "encryption"}, client.out)
+			}
+			return a.printEncryption(state, client.out.json)
+		},
+	}
+	cmd.Flags().SortFlags = false
+	cmd.Flags().BoolVar(&body.Force, "force", false, "a majority of the voters is enough; nodes without the key grant no claims")
+	cmd.Flags().DurationVar(&wait, "wait", 3*time.Second, "how long to wait until the nodes have read the key")
+	cmd.Flags().StringVar(&body.Reason, "reason", "", "reason, for the audit trail")
+	cmd.Flags().StringVar(&body.Actor, "actor", "", "your name, for the audit trail")
+	client.addFlags(cmd)
+	return cmd
+}
+
+// activateWithin tries again while a node may still have to read its key file.
+func (a *app) activateWithin(ctx context.Context, client *apiClient, body activation, wait time.Duration) (*idem.Encryption, error) {
+	for until := time.Now().Add(wait); ; {
+		state, err := a.activate(ctx, client, body)
+		if !isKeyConflict(err) || time.Now().After(until) {
+			return state, err
+		}
+		select {
+		case <-time.After(activateEvery):
+		case <-ctx.Done():
+			return nil, err
+		}
+	}
+}
+
+func (a *app) activate(ctx context.Context, client *apiClient, body activation) (*idem.Encryption, error) {
+	if body.Key == "" {
+		status, err := a.clusterForKeys(ctx, client)
+		if err != nil {
+			return nil, err
+		}
+		if body.Key, err = newestKey(status); err != nil {
+			return nil, err
+		}
+	}
+	sent, err := marshalBody(body)
+	if err != nil {
+		return nil, err
+	}
+	r, err := client.do(ctx, a, "POST", "/v1/cluster/encryption", sent, 0)
+	if err != nil {
+		return nil, err
+	}
+	state := new(idem.Encryption)
+	return state, unmarshalReply(r, state)
+}
+
+// isKeyConflict reports whether the key files of the nodes keep a key from being activated.
+func isKeyConflict(err error) bool {
+	if p, ok := errors.AsType[*apicall.Refusal](err); ok {
+		return p.Problem.Code == idem.CodeNodeConflict
+	}
+	e, ok := errors.AsType[*exitError](err)
+	return ok && e.code == exitConflict
+}
+
+// newestKey returns the last key of the key files, if that is new. Otherwise an operator
+// whose new key has not arrived would believe that it is in use.
+func newestKey(s *idem.ClusterStatus) (string, error) {
+	if s.Encryption == nil {
+		return "", &exitError{
+			exitConflict, "no node has an encryption key",
+			"make one with onced encryption keygen, and name its file in the setting encryption-key-file of every node",
+		}
+	}
+	var last []string
+	for _, k := range s.Encryption.Keys {
+		if k.ID != s.Encryption.CurrentKey && k.NeededUntil == "" && isLastKey(k.ID, s.Nodes) {
+			last = append(last, k.ID)
+		}
+	}
+	switch len(last) {
+	case 0:
+		return "", &exitError{
+			exitConflict, "no key file ends with a new key, so nothing was changed",
+			"add a key at the end of each file, or name one by its id; see: onced encryption status",
+		}
+	case 1:
+		return last[0], nil
+	}
+	return "", &exitError{exitConflict, "the key files end with different keys: " + strings.Join(last, ", "), "give every node the same file"}
+}
+
+// isLastKey reports whether a key is the last one in each key file that has it.
+func isLastKey(id string, nodes []idem.NodeStatus) bool {
+	return !slices.ContainsFunc(nodes, func(n idem.NodeStatus) bool {
+		i := slices.Index(n.EncryptionKeys, id)
+		return i >= 0 && i < len(n.EncryptionKeys)-1
+	})
+}
+
+// noNodeEncrypts reports whether every node that responds lacks the current key.
+func noNodeEncrypts(s *idem.ClusterStatus) bool {
+	return !slices.ContainsFunc(s.Nodes, func(n idem.NodeStatus) bool { return n.Lag >= 0 && !n.LacksEncryptionKey })
+}
+
+func encryptionLine(e *idem.Encryption) string {
+	if e.CurrentKey == "" {
+		return "Encryption is off: responses are stored in clear."
+	}
+	return "Encryption is on, with key " + e.CurrentKey + "."
+}
+
+func (a *app) printEncryption(e *idem.Encryption, asJSON bool) error {
+	if e == nil {
+		e = &idem.Encryption{}
+	}
+	if asJSON {
+		return a.printJSON(e)
+	}
+	if _, err := fmt.Fprintln(a.stdout, encryptionLine(e)); err != nil || len(e.Keys) == 0 {
+		return err
+	}
+	lines := []string{"KEY\tSTATE\tMISSING ON"}
+	for _, k := range e.Keys {
+		state := "not needed"
+		switch {
+		case k.ID == e.CurrentKey:
+			state = "current"
+		case k.NeededUntil != "":
+			state = "needed until " + k.NeededUntil
+		}
+		lines = append(lines, k.ID+"\t"+state+"\t"+orDash(strings.Join(k.MissingOn, ", ")))
+	}
+	fmt.Fprintln(a.stdout)
+	return listing(a.stdout, lines...)
+}

@@ -1,0 +1,95 @@
+package httpapi
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/encryption"
+)
+
+// A response is encrypted when it is put into a command, and decrypted when it is shown
+// (docs/encryption.md). Nothing between sees it in clear.
+
+// encrypt replaces the response in cmd, and its redacted pointers, by their ciphertext.
+// Without the key the call is unavailable, and never invalid: after that, clients would
+// commit without the response.
+func (c *call) encrypt(cmd *fsm.Command, kind string) *idem.Error {
+	key, ok := c.srv.cipher.keys.Key(c.encryptionKey)
+	if !ok {
+		return &idem.Error{
+			Code: idem.CodeUnavailable, Applied: idem.AppliedNo,
+			Detail: "node " + c.srv.node.ID() + " lacks the current encryption key " + c.encryptionKey.String() + ", so it records no response: send the call to another node",
+		}
+	}
+	binding := encryption.Binding{
+		Namespace: c.namespace, Key: cmd.Key, Failed: kind == kindFailed,
+		Token: cmd.Token, Imported: cmd.Op == fsmpb.Op_OP_SETTLE, OutcomeDigest: cmd.OutcomeDigest,
+	}
+	cmd.EncryptionKey, cmd.ClearSize = uint64(key.ID()), int64(len(cmd.Response))
+	cmd.Response = key.Encrypt(binding, encryption.Content{Response: cmd.Response, Redacted: cmd.Redacted})
+	cmd.Redacted = nil
+	return nil
+}
+
+// logDamageEvery limits the log lines about damaged ciphertexts, which callers can repeat.
+const logDamageEvery = time.Second
+
+// cipher has the keys of a node.
+type cipher struct {
+	keys     *encryption.Keyring
+	log      *slog.Logger
+	loggedAt atomic.Int64 // Unix nanoseconds
+}
+
+// isEncrypted reports whether r was read with a response that must be decrypted.
+func isEncrypted(r *fsm.Record) bool { return r.EncryptionKey != 0 && len(r.Response) > 0 }
+
+// decrypt returns a copy of the encrypted r, as if its response had been stored in clear.
+// The error may be shown to the caller.
+func (x *cipher) decrypt(r *fsm.Record) (*fsm.Record, error) {
+	id := encryption.ID(r.EncryptionKey)
+	key, ok := x.keys.Key(id)
+	if !ok {
+		return nil, errors.New("this node lacks the encryption key " + id.String())
+	}
+	binding := encryption.Binding{Namespace: r.Namespace, Key: r.Key, Failed: r.Status == fsm.Failed, Token: r.Token, OutcomeDigest: r.OutcomeDigest}
+	content, err := key.Decrypt(binding, r.Response)
+	if err != nil && r.Resolution != nil { // a record does not say whether it was resolved or imported
+		binding.Token, binding.Imported = 0, true
+		content, err = key.Decrypt(binding, r.Response)
+	}
+	if err != nil {
+		x.logDamage(r)
+		return nil, fmt.Errorf("the response does not open with its encryption key %s: %w", id, err)
+	}
+	plain := *r
+	plain.Response, plain.Redacted = content.Response, content.Redacted
+	plain.EncryptionKey, plain.ResponseSize = 0, int64(len(content.Response))
+	return &plain, nil
+}
+
+func (x *cipher) logDamage(r *fsm.Record) {
+	last, now := x.loggedAt.Load(), time.Now().UnixNano()
+	if time.Duration(now-last).Abs() >= logDamageEvery && x.loggedAt.CompareAndSwap(last, now) {
+		x.log.Error("a stored response is damaged, and is not replayed", "namespace", r.Namespace,
+			"key_hash", keyHash(r.Key), "key_id", encryption.ID(r.EncryptionKey).String())
+	}
+}
+
+// refuseReplay answers a duplicate whose response cannot be decrypted. It must not be
+// unavailable: a caller that fails open would run the work again.
+func (c *call) refuseReplay(it *item, d *fsm.Decision, r *fsm.Record, why error) *reply {
+	verdict := statusNames[r.Status]
+	rep := c.refused(it, d, &fsm.Result{
+		Code: idem.CodeDuplicate, Record: r,
+		Detail: "the key has an outcome (" + verdict + "), but its response cannot be replayed: " + why.Error(),
+	})
+	rep.body.(*problem).verdict = verdict
+	return rep
+}

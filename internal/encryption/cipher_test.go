@@ -1,0 +1,105 @@
+package encryption
+
+import (
+	"bytes"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"reflect"
+	"testing"
+)
+
+// The bytes 0 to 31.
+const (
+	knownKey = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8="
+	knownHex = "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f"
+	knownID  = "96a3e8e28f7fdc6b"
+)
+
+var (
+	outcome = Binding{Namespace: "shop", Key: "order-0001", Token: 7, OutcomeDigest: "digest"}
+	card    = Content{Response: []byte(`{"card":"4242"}`), Redacted: []string{"/password"}}
+)
+
+// The id and the ciphertext were computed with Python's hmac and cryptography. They are a
+// stored format, and must never change.
+func TestKnownCiphertext(t *testing.T) {
+	key, _ := parseKey(knownKey)
+	stored, _ := hex.DecodeString("016465666768696a6b6c6d6e6f707172737475767778797a7b7c7d7e7f80818283" +
+		"f5f8d04344bdc9ff2e9b48697dae56ec3f59fe8e1bb3878c3f9fd0c5cdf6082d1501ff0ba33d5aadca56")
+	got, err := key.Decrypt(outcome, stored)
+	if key.ID().String() != knownID || err != nil || !reflect.DeepEqual(got, card) {
+		t.Errorf("key %s gives %q, %v", key.ID(), got, err)
+	}
+}
+
+func TestNoTwoCiphertextsShareAKey(t *testing.T) {
+	key := NewKey()
+	a, b := key.Encrypt(outcome, card), key.Encrypt(outcome, card)
+	if bytes.Equal(a[headerSize:headerSize+16], b[headerSize:headerSize+16]) {
+		t.Error("the same response is encrypted alike twice")
+	}
+}
+
+func TestAChangedOrMovedCiphertextDoesNotOpen(t *testing.T) {
+	key := NewKey()
+	stored := key.Encrypt(outcome, card)
+	refused := func(what string, k Key, b Binding, ciphertext []byte) {
+		t.Helper()
+		if got, err := k.Decrypt(b, ciphertext); !errors.Is(err, ErrDamaged) || got.Response != nil {
+			t.Errorf("%s: %q, %v", what, got, err)
+		}
+	}
+	for i := range stored {
+		for bit := range 8 {
+			changed := bytes.Clone(stored)
+			changed[i] ^= 1 << bit
+			refused(fmt.Sprintf("bit %d of byte %d", bit, i), key, outcome, changed)
+		}
+		refused(fmt.Sprint("cut at ", i), key, outcome, stored[:i])
+	}
+	refused("longer", key, outcome, append(bytes.Clone(stored), 0))
+	refused("another key", NewKey(), outcome, stored)
+	for what, move := range map[string]func(*Binding){
+		"namespace": func(b *Binding) { b.Namespace = "shoq" },
+		"key":       func(b *Binding) { b.Key = "order-0002" },
+		"border":    func(b *Binding) { b.Namespace, b.Key = "shopo", "rder-0001" },
+		"verdict":   func(b *Binding) { b.Failed = true },
+		"token":     func(b *Binding) { b.Token++ },
+		"import":    func(b *Binding) { b.Imported = true },
+		"digest":    func(b *Binding) { b.OutcomeDigest = "other" },
+	} {
+		moved := outcome
+		move(&moved)
+		refused(what, key, moved, stored)
+	}
+	if got, err := key.Decrypt(outcome, stored); err != nil || !reflect.DeepEqual(got, card) {
+		t.Errorf("unchanged: %q, %v", got, err)
+	}
+}
+
+func FuzzCiphertext(f *testing.F) {
+	f.Add([]byte(`{"a":1}`), "/a")
+	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 0x0f, 1}, "")
+	key, _ := parseKey(knownKey)
+	f.Fuzz(func(t *testing.T, data []byte, pointer string) {
+		_, _ = parseContent(data)
+		if _, err := key.Decrypt(outcome, data); err == nil {
+			t.Errorf("%x opens", data)
+		}
+		want := Content{Response: data, Redacted: []string{pointer, ""}}
+		got, err := key.Decrypt(outcome, key.Encrypt(outcome, want))
+		if err != nil || !bytes.Equal(got.Response, data) || !reflect.DeepEqual(got.Redacted, want.Redacted) {
+			t.Errorf("%q, %v", got, err)
+		}
+	})
+}
+
+func BenchmarkEncryptAndDecrypt(b *testing.B) {
+	key, content := NewKey(), Content{Response: make([]byte, 256)}
+	for b.Loop() {
+		if _, err := key.Decrypt(outcome, key.Encrypt(outcome, content)); err != nil {
+			b.Fatal(err)
+		}
+	}
+}

@@ -1,0 +1,125 @@
+package encryption
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestKeyFilesAsPeopleSaveThem(t *testing.T) {
+	second := NewKey()
+	clean := knownKey + "\n" + second.Line(time.Time{})
+	utf16 := "\xff\xfe" + strings.Join(strings.Split(clean, ""), "\x00") + "\x00"
+	for name, text := range map[string]string{
+		"clean":            clean,
+		"no final newline": strings.TrimSpace(clean),
+		"CRLF":             strings.ReplaceAll(clean, "\n", "\r\n"),
+		"CR":               strings.ReplaceAll(clean, "\n", "\r"),
+		"byte order mark":  "\ufeff" + clean,
+		"joined files":     "\ufeff" + strings.ReplaceAll(clean, "\n", "\r\n\ufeff") + "\x1a",
+		"UTF-16":           utf16,
+		"comments":         "# keys of the shop\n\n  # Schl\xfcssel\n" + strings.ReplaceAll(clean, "\n", "#old\n\n"),
+		"blanks":           "\t " + strings.ReplaceAll(clean, "\n", "\u00a0 \n "),
+		"hexadecimal":      strings.Replace(clean, knownKey, strings.ToUpper(knownHex), 1),
+		"twice":            clean + knownHex,
+	} {
+		keys, err := Parse([]byte(text))
+		if got, want := fmt.Sprint(keys), fmt.Sprintf("[%s %s]", knownID, second.ID()); got != want || err != nil {
+			t.Errorf("%s: %s, %v", name, got, err)
+		}
+	}
+}
+
+func TestABadKeyIsNamedByItsLineAlone(t *testing.T) {
+	bad := []string{knownKey + knownKey, knownKey + " " + knownKey, `"` + knownKey + `"`, "key=" + knownKey, knownHex + "00", knownKey[:9] + "!" + knownKey[10:]}
+	for _, key := range []string{knownKey, knownHex} {
+		for cut := 8; cut < len(key); cut++ {
+			bad = append(bad, key[:cut])
+		}
+	}
+	for _, line := range bad {
+		keys, err := Parse([]byte("# keys\r\n" + knownKey + "\r\n" + line + "\r\n"))
+		if keys != nil || err == nil || !strings.HasPrefix(err.Error(), "line 3 ") || strings.Contains(err.Error(), line[:8]) {
+			t.Errorf("%s: %v, %v", line, keys, err)
+		}
+	}
+}
+
+func TestLimitsOfAKeyFile(t *testing.T) {
+	var text []byte
+	for range maxKeys {
+		text = append(text, NewKey().Line(time.Time{})...)
+	}
+	if keys, err := Parse(text); len(keys) != maxKeys {
+		t.Errorf("%d keys, %v", len(keys), err)
+	}
+	for want, text := range map[string]string{"more than 256 keys": string(text) + knownKey, "more than 256 KiB": strings.Repeat("\n", maxFileBytes+1)} {
+		if _, err := Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v, want %s", err, want)
+		}
+	}
+	if _, err := Open(t.TempDir()); err == nil || !strings.Contains(err.Error(), "not a regular file") {
+		t.Errorf("a folder: %v", err)
+	}
+}
+
+func TestAKeyIsNeverPrinted(t *testing.T) {
+	key, _ := parseKey(knownKey)
+	if got := fmt.Sprintf("%v %+v %#v %x %s", key, key, key, key, key); got != strings.TrimSpace(strings.Repeat(knownID+" ", 5)) {
+		t.Error(got)
+	}
+	if _, err := ParseID(knownHex); err == nil || strings.Contains(err.Error(), knownHex[:8]) {
+		t.Errorf("a key in place of its id: %v", err)
+	}
+}
+
+func TestARunningNodeForgetsNoKey(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "keys")
+	write := func(text string) {
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	a, b := NewKey(), NewKey()
+	write(a.Line(time.Time{}))
+	ring, err := Open(file)
+	if err != nil || ring.Has(b.ID()) {
+		t.Fatal(err)
+	}
+	for _, step := range []struct {
+		text   string
+		inFile []ID
+		broken bool
+	}{{b.Line(time.Time{}), []ID{b.ID()}, false}, {"damaged", nil, true}, {"", nil, false}} {
+		write(step.text)
+		ring.Reload()
+		if !ring.Has(a.ID()) || !ring.Has(b.ID()) || !slices.Equal(ring.InFile(), step.inFile) || (ring.Fault() != nil) != step.broken {
+			t.Errorf("the file has %v, and the fault is %v; want %+v", ring.InFile(), ring.Fault(), step)
+		}
+	}
+}
+
+func FuzzKeyFile(f *testing.F) {
+	f.Add([]byte(knownKey + " # a\r\n\n" + knownHex))
+	f.Add([]byte("\xff\xfe#\x00\n\x00a\x00"))
+	f.Fuzz(func(t *testing.T, text []byte) {
+		keys, err := Parse(text)
+		if err != nil {
+			if keys != nil || len(err.Error()) > 140 {
+				t.Errorf("%v, %v", keys, err)
+			}
+			return
+		}
+		var written []byte
+		for _, k := range keys {
+			written = append(written, k.Line(time.Time{})...)
+		}
+		if again, err := Parse(written); err != nil || fmt.Sprint(again) != fmt.Sprint(keys) {
+			t.Errorf("%v is read again as %v, %v", keys, again, err)
+		}
+	})
+}
