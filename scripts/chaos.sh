@@ -13,6 +13,9 @@
 #                                namespaces, disks, 25 power cuts, damage, limits and
 #                                clocks; and starts on 1,000 damaged copies of the data
 #   scripts/chaos.sh brief       the same kinds of faults in a third of the time
+#   scripts/chaos.sh matrix      about ten minutes: one node stays sick, in every way, and
+#                                writes must go on; as root; PARALLEL (6) cells at once
+#   scripts/chaos.sh matrix-ci   a minute: three of those cells, chosen by the seed
 #   scripts/chaos.sh path        six minutes of faults in every tier, from the callers to
 #                                a ledger in PostgreSQL; Linux; --help lists its flags;
 #                                GUARDS=gateway,python,typescript,orm,java chooses tiers
@@ -20,7 +23,7 @@
 #   scripts/chaos.sh path-ci     the tests of path, a broken guard, and a shorter run
 #   scripts/chaos.sh long        two hours: four parts of 30 minutes, two of them path;
 #                                PART=links, machine (as root) or path runs only one
-#   scripts/chaos.sh soak        ci and path repeatedly, for SOAK_MINUTES (60)
+#   scripts/chaos.sh soak        ci, matrix and path repeatedly, for SOAK_MINUTES (60)
 #
 # SEED=N sets the first seed; the default is random. DAMAGES is the number of damaged
 # copies in ci. WRITE=1 makes successful runs write their rows into
@@ -92,6 +95,14 @@ as_root() { # LENGTH of each run, and the smallest numbers of FAULTS and POWER C
 	run power "$1" power mixed "$3"
 }
 
+matrix() { # FLAG...
+	need_root_tools
+	need unshare util-linux
+	echo "=== matrix: one node stays sick, seed $seed"
+	proof "$work/onced-chaos" matrix --seed "$seed" --parallel "${PARALLEL:-6}" "$@"
+	faults=$((faults + $(figure faults)))
+}
+
 set -o pipefail
 began=$SECONDS
 case $mode in
@@ -116,6 +127,11 @@ brief)
 	run commands 20s commands mixed 3
 	if $root; then as_root 20s 5 8; else echo "=== network namespaces, disks, limits and clocks: skipped, they need root"; fi
 	;;
+matrix)
+	$root || { echo "chaos: the matrix needs root" >&2 && exit 2; }
+	if [ "${WRITE:-}" = 1 ]; then matrix --update-doc docs/RELIABILITY.md#matrix; else matrix; fi
+	;;
+matrix-ci) if $root; then matrix --sample 3; else echo "=== matrix: skipped, it needs root"; fi ;;
 long)
 	for part in ${PART:-machine links path path}; do
 		case $part in
@@ -139,6 +155,7 @@ soak)
 		run operate 5m operate mixed 0
 		run commands 5m commands mixed 0
 		if $root; then as_root 5m 0 0; fi
+		if $root; then matrix; fi
 		if [ "$(uname)" = Linux ]; then whole_path 10m; fi
 		damage 5000
 	done

@@ -54,8 +54,8 @@ func (n *nodes) letIn(i int, name, role string, namespaces ...string) string {
 	return made.Secret
 }
 
-// A token that is removed while it is in use is refused by every node that has
-// applied the removal, and by all soon; none of it is left in any file or answer.
+// A token that is removed while it is in use claims nothing afterwards, at any
+// node; none of it is left in any file or answer.
 func TestRevokedUnderLoad(t *testing.T) {
 	c := guardedTrio(t)
 	token := c.letIn(1, "gateway", "write", "payments")
@@ -76,6 +76,7 @@ func TestRevokedUnderLoad(t *testing.T) {
 				case a.status == 201 && since != 0:
 					last[caller] = max(last[caller], began.Sub(time.Unix(0, since)))
 				case a.status == 201, a.status == 401 && since == 0:
+				case a.status == 503: // the node did not catch up in time
 				case a.status != 401:
 					t.Errorf("caller %d: %v", caller, a)
 				}
@@ -96,8 +97,7 @@ func TestRevokedUnderLoad(t *testing.T) {
 	for _, d := range last {
 		longest = max(longest, d)
 	}
-	t.Logf("the last call that was let in began %v after the removal was answered", longest)
-	if longest > time.Second {
+	if longest > 0 {
 		t.Errorf("let in %v after the removal", longest)
 	}
 
