@@ -31,6 +31,8 @@ type stateOptions struct {
 	// Stalled is called when writes wait for the disk, and the function that it
 	// returns when they continue; nil: not needed.
 	Stalled func() (over func())
+
+	borrowed *borrowedRoom // shared with the log; may be nil
 }
 
 // pebbleFormat is the format of the log's and the state's files. pebble raises the
@@ -51,7 +53,10 @@ type diskState struct {
 	files  *files
 	failed func(error)
 	pacer  pacer
+	cache  *blockCache
+	levels levelSizes
 
+	backlog   purgeBacklog
 	tableEnds atomic.Pointer[[][]byte] // sorted keys at which new tables end; see endOfTable
 
 	writeMu sync.RWMutex // guards buffer, and orders the writes of a purge and of the state machine
@@ -68,7 +73,7 @@ type diskState struct {
 // at once is an error.
 func openDiskState(dir string, o stateOptions) (*diskState, error) {
 	s := &diskState{files: &files{FS: o.FS, dir: dir, log: o.Logger, failed: o.Failed}, failed: o.Failed, users: 1, views: map[*frozen]chan struct{}{}}
-	s.files.pacer = &s.pacer
+	s.files.pacer, s.files.compactions.borrowed = &s.pacer, o.borrowed
 	if o.FS == nil {
 		s.files.FS = vfs.Default
 	}
@@ -76,16 +81,16 @@ func openDiskState(dir string, o stateOptions) (*diskState, error) {
 	if cache == 0 {
 		cache = 64 << 20
 	}
+	s.cache = newBlockCache(cache, sizeOf(dir))
+	defer s.cache.Unref() // pebble holds its own reference
 	options := &pebble.Options{
 		FS:                          s.files,
 		ReadOnly:                    o.ReadOnly,
-		CacheSize:                   cache,
+		Cache:                       s.cache.Cache,
 		DisableWAL:                  true,
 		MemTableSize:                uint64(min(memtable, cache/2)),
 		MemTableStopWritesThreshold: 4,
-		L0CompactionThreshold:       32, // 16 flushes: keys are random, so each compaction rewrites the whole next level
 		L0StopWritesThreshold:       1000,
-		LBaseMaxBytes:               256 << 20, // about as much as those flushes
 		FormatMajorVersion:          pebbleFormat,
 		Logger:                      logger{"state", o.Logger, o.Failed},
 		EventListener:               events("state", s.files, o.Stalled),
@@ -93,9 +98,11 @@ func openDiskState(dir string, o stateOptions) (*diskState, error) {
 	// Swept keys are random, so pebble would rewrite up to 40 MB for each MB of their
 	// tombstones. Scans start behind those, and Compact gives the room back.
 	options.Experimental.TombstoneDenseCompactionThreshold = -1
-	// A purge rewrites whole tables, so those that it meets must be small.
 	options.Experimental.SpanPolicyFunc = s.endOfTable
-	options.TargetFileSizes[1], options.TargetFileSizes[2] = 1<<20, 8<<20
+	options.Experimental.CompactionScheduler = &s.files.compactions
+	disk, _ := s.files.GetDiskUsage(s.files.PathDir(dir)) // dir may not exist yet
+	s.levels = levelSizesFor(disk.TotalBytes)
+	s.levels.applyTo(options)
 	if o.ReadOnly {
 		options.EventListener.DataCorruption = func(pebble.DataCorruptionInfo) {} // the read returns it
 	}
@@ -269,6 +276,7 @@ func (s *diskState) write(cleared ...fsm.Span) {
 		s.must(b.DeleteRange(span.From, span.To, nil))
 		if !span.Swept() {
 			s.must(b.Set(purgeKey(span), span.To, nil))
+			s.backlog.add(span)
 		}
 	}
 	s.must(s.buffer.moveTo(b))

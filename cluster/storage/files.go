@@ -17,8 +17,8 @@ func noSpace(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EFBIG)
 }
 
-// files is the file system for pebble's database in dir. Its writes wait for room.
-// Otherwise pebble would retry at once and for ever, or fail for good.
+// files is the file system for pebble's database in dir. Its writes wait for room,
+// except those of compactions. Otherwise pebble would retry at once and for ever, or fail for good.
 type files struct {
 	vfs.FS
 	dir    string
@@ -28,6 +28,8 @@ type files struct {
 	ending atomic.Bool // the database is closing: writes no longer wait, and errors are only returned
 
 	retries atomic.Uint64 // of flushes and compactions
+
+	compactions compactions
 }
 
 const (
@@ -35,18 +37,23 @@ const (
 	// It is enough to write out what is in memory and begin another file. So the
 	// disk cannot become full in the middle, where the database could not continue.
 	writeRoom = 48 << 20
-	// What makes room may go on down to here: ticks, sweeps, marks and purges.
+	// What makes room may go on down to here: see passFullDisk, and also marks and purges.
 	upkeepRoom = 20 << 20
 	// Deletions free space, and need little.
 	deleteRoom = 4 << 20
 )
 
-// room returns an error if the disk has less than need bytes free.
+// room returns an error if the disk has less than need bytes free. What compactions have
+// borrowed counts as free.
 func (fs *files) room(need uint64) error {
-	if u, err := fs.GetDiskUsage(fs.dir); err == nil && u.AvailBytes < need {
-		return fmt.Errorf("%w (%d bytes are free, %d are needed to go on)", syscall.ENOSPC, u.AvailBytes, need)
+	u, err := fs.GetDiskUsage(fs.dir)
+	if err != nil || u.AvailBytes >= need {
+		return nil
 	}
-	return nil
+	if u.AvailBytes >= deleteRoom && u.AvailBytes+fs.compactions.borrowed.soonFree() >= need {
+		return nil
+	}
+	return fmt.Errorf("%w (%d bytes are free, %d are needed to go on)", syscall.ENOSPC, u.AvailBytes, need)
 }
 
 // FreeBytes returns the free bytes of the disk that holds dir.
@@ -67,6 +74,9 @@ func (fs *files) Create(name string, c vfs.DiskWriteCategory) (f vfs.File, err e
 			return nil, err
 		}
 	}
+	if c == compactionCategory {
+		return fs.createOutput(name)
+	}
 	if err = fs.patiently(func() (err error) { f, err = fs.FS.Create(name, c); return err }); err != nil {
 		return f, err
 	}
@@ -77,6 +87,20 @@ func (fs *files) Create(name string, c vfs.DiskWriteCategory) (f vfs.File, err e
 		return newTableFile(&file{&pacedFile{f, fs.pacer, time.Now()}, fs}), nil
 	}
 	return &file{f, fs}, nil
+}
+
+// createOutput creates a table of a compaction.
+func (fs *files) createOutput(name string) (vfs.File, error) {
+	f, err := fs.FS.Create(name, compactionCategory)
+	switch {
+	case noSpace(err):
+		return nil, fs.compactions.giveUp()
+	case err != nil:
+		return nil, err
+	case fs.pacer != nil:
+		f = &pacedFile{f, fs.pacer, time.Now()}
+	}
+	return newTableFile(compactionOutput{f, fs}), nil
 }
 
 // ReuseForWrite implements vfs.FS, for write-ahead logs.
@@ -111,6 +135,8 @@ func (fs *files) patiently(f func() error) error {
 func (fs *files) failedInBackground(what string, err error) {
 	switch {
 	case fs.ending.Load():
+	case errors.Is(err, errCompactionGaveUp):
+		fs.log.Warn("the disk is too full to compact the " + what + ": trying again later")
 	case noSpace(err) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE):
 		if fs.retries.Add(1)%100 == 1 {
 			fs.log.Error("the "+what+" cannot be written, retrying", "error", err)

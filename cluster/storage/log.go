@@ -25,6 +25,8 @@ type LogOptions struct {
 	// Failed is called when the log cannot be used any more, because of damage or a
 	// failing disk. It ends the node and does not return. Required.
 	Failed func(error)
+
+	borrowed *borrowedRoom // shared with the state; may be nil
 }
 
 // logBlocks is the size of the block cache. It serves followers that are far
@@ -58,6 +60,7 @@ func OpenLog(dir string, o LogOptions) (*Log, error) {
 		l.broken.CompareAndSwap(nil, &err)
 		o.Failed(err)
 	}}
+	l.files.compactions.borrowed = o.borrowed
 	if o.FS == nil {
 		l.files.FS = vfs.Default
 	}
@@ -128,6 +131,7 @@ func (l *Log) open(o LogOptions, readOnly bool) error {
 		Logger:                      logger{"log", o.Logger, l.files.failed},
 		EventListener:               events("log", l.files, nil),
 	}
+	options.Experimental.CompactionScheduler = &l.files.compactions
 	options.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
 	err := caught(func() (err error) {
 		l.db, err = pebble.Open(l.files.dir, options)
@@ -255,7 +259,7 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 		return l.append(entries, deleteRoom)
 	}
 	err := l.append(entries, writeRoom)
-	if noSpace(err) && onlyUpkeep(entries) {
+	if noSpace(err) && passFullDisk(entries) {
 		return l.append(entries, upkeepRoom)
 	}
 	return err

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	logOnDisk   = 512 << 20 // the most that a log keeps, but for a transfer
+	logOnDisk   = 512 << 20 // the most that a log keeps, but for a transfer or KeepLog
 	logInMemory = 64 << 20
 	logStep     = 64 << 10 // the precision of logSizes
 	entryExtra  = 128      // what an entry takes beside its data, at most

@@ -25,7 +25,9 @@ const (
 	// tableEndsAfter is longer than a flushed table waits for its compaction, so no purge
 	// meets the table that follows. Each namespace may get one more table in that time.
 	tableEndsAfter = 10 * time.Minute
-	mostTableEnds  = 64 // limits the additional tables of one flush
+	// mostTableEnds limits the additional tables of one flush. With 500, pebble would compact
+	// all flushed tables.
+	mostTableEnds = 256
 )
 
 var purgeNotes = fsm.Span{From: []byte{kindPurge}, To: []byte{kindPurge + 1}}
@@ -42,6 +44,7 @@ func (s *States) Purge(ctx context.Context) error {
 func (s *States) PurgeDue() (due bool) {
 	err := s.onDisk(func(d *diskState) error {
 		scan(d, d.db, purgeNotes, func(_, _ []byte) bool { due = true; return false })
+		d.backlog.found(due)
 		return nil
 	})
 	return due || err != nil
@@ -53,31 +56,34 @@ func (s *States) Compact(ctx context.Context) error {
 	return s.onDisk(func(d *diskState) error { return d.compact(ctx) })
 }
 
-// onDisk calls f with the present state, unless that is in memory. A snapshot may replace
-// the state meanwhile.
+// onDisk calls f with the present state, unless that is in memory.
 func (s *States) onDisk(f func(*diskState) error) error {
-	s.mu.Lock()
-	d, ok := s.engine.(*diskState)
-	if ok {
-		d.mu.Lock()
-		d.users++
-		d.mu.Unlock()
-		defer func() { _ = d.leave() }()
+	e, done := s.use()
+	defer done()
+	if e == nil {
+		return pebble.ErrClosed
 	}
-	s.mu.Unlock()
+	d, ok := e.(*diskState)
 	if !ok {
 		return nil
 	}
 	return oneLine(caught(func() error { return f(d) }))
 }
 
-func (s *diskState) purge(ctx context.Context) error {
-	var spans []fsm.Span
+// notedSpans returns the first spans that wait for a purge.
+func (s *diskState) notedSpans() (spans []fsm.Span) {
 	scan(s, s.db, purgeNotes, func(key, to []byte) bool {
 		spans = append(spans, fsm.Span{From: bytes.Clone(key[1:]), To: bytes.Clone(to)})
 		return len(spans) < purgeAtOnce
 	})
+	return spans
+}
+
+func (s *diskState) purge(ctx context.Context) error {
+	s.backlog.begin()
+	spans := s.notedSpans()
 	if len(spans) == 0 {
+		s.backlog.end()
 		return nil
 	}
 	if err := s.awaitViews(ctx); err != nil {
@@ -88,29 +94,38 @@ func (s *diskState) purge(ctx context.Context) error {
 	for _, span := range spans {
 		s.clearAgain(span)
 	}
+	// From then on pebble drops the tables that lie within a span, even if no compaction fits.
+	if err := s.Flush(); err != nil {
+		return err
+	}
 	for _, span := range spans {
 		if err := s.rewrite(ctx, span); err != nil {
 			return err
 		}
 		s.purged(span)
 	}
+	if len(spans) < purgeAtOnce {
+		s.backlog.end()
+	}
 	return nil
 }
 
-// endTablesAfter makes new tables end a little after each span of expired responses. A
-// flush would otherwise put the deletion into one table with all recent changes, and to
-// compact that table is to rewrite the whole state.
+// endTablesAfter makes new tables end around what is cleared. A flush would otherwise put a
+// deletion into one table with all recent changes, and to compact that table is to rewrite the
+// whole state. If there are too many spans, neighbours share a table, but never with records.
 func (s *diskState) endTablesAfter(spans []fsm.Span) {
-	var ends [][]byte
-	for _, span := range spans {
-		if end, ok := fsm.ExpiringLater(span.To, tableEndsAfter); ok && len(ends) < mostTableEnds {
+	responses := fsm.ResponseKeys()
+	ends := [][]byte{responses.From, responses.To}
+	step := 1 + (len(spans)-1)/mostTableEnds
+	for i := step - 1; i < len(spans); i += step {
+		if end, expired := fsm.ExpiringLater(spans[i].To, tableEndsAfter); expired {
 			ends = append(ends, end)
+		} else if len(spans) <= mostTableEnds/2 {
+			ends = append(ends, spans[i].From, spans[i].To)
 		}
 	}
-	if len(ends) > 0 {
-		slices.SortFunc(ends, bytes.Compare)
-		s.tableEnds.Store(&ends)
-	}
+	slices.SortFunc(ends, bytes.Compare)
+	s.tableEnds.Store(&ends)
 }
 
 // endOfTable is a pebble.SpanPolicyFunc: it says where a table that begins with first ends.
@@ -166,7 +181,23 @@ func (s *diskState) rewrite(ctx context.Context, span fsm.Span) error {
 		return err
 	}
 	s.drain()
-	return s.db.Compact(ctx, span.From, span.To, false)
+	ctx, stop := s.files.compactions.untilGivenUp(ctx)
+	defer stop()
+	err := s.db.Compact(ctx, span.From, span.To, false)
+	if err != nil && ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+// compactStep returns how many bytes of the lowest level compact takes at a time. Each step
+// may flush, and compact the levels above.
+func (s *diskState) compactStep() uint64 {
+	step := uint64(s.levels.base / 2)
+	if disk, err := s.files.GetDiskUsage(s.files.dir); err == nil {
+		step = min(step, disk.AvailBytes/8)
+	}
+	return step
 }
 
 // compact goes by the files of the lowest level. All at once would need room for a second
@@ -181,8 +212,11 @@ func (s *diskState) compact(ctx context.Context) error {
 		return err
 	}
 	from := []byte{0}
+	var size uint64
 	for _, table := range levels[len(levels)-1] {
-		if to := table.Largest.UserKey; bytes.Compare(from, to) < 0 {
+		size += table.Size
+		if to := table.Largest.UserKey; size >= s.compactStep() && bytes.Compare(from, to) < 0 {
+			size = 0
 			if err := s.rewrite(ctx, fsm.Span{From: from, To: to}); err != nil {
 				return err
 			}

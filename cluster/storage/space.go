@@ -2,6 +2,7 @@ package storage
 
 import (
 	"math"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
@@ -11,7 +12,10 @@ import (
 )
 
 // Space is the size of a disk, and how much of it is free, in bytes.
-type Space struct{ Free, Total uint64 }
+type Space struct {
+	Free, Total uint64
+	Compaction  uint64 // what the state's largest compaction would need now; 0: not measured
+}
 
 // SpaceOf returns the space of the disk that holds dir.
 func SpaceOf(dir string) (Space, error) {
@@ -21,7 +25,10 @@ func SpaceOf(dir string) (Space, error) {
 
 // Reserve returns the room that new claims must leave. It is for the outcomes of the
 // claims that are under way, and for the work that gives room back.
-func (s Space) Reserve() uint64 { return min(max(s.Total/20, 2*writeRoom), 1<<30) }
+func (s Space) Reserve() uint64 {
+	usual := min(max(s.Total/20, 2*writeRoom), 1<<30)
+	return max(usual, s.Compaction+compactionFloor+memtable) // more only while compactions are behind
+}
 
 // Short reports whether only the reserve is left.
 func (s Space) Short() bool { return s.Free < s.Reserve() }
@@ -34,28 +41,47 @@ func (s Space) Tight() bool { return s.Free < 2*s.Reserve() }
 func (s *Store) Space() Space {
 	if s.dir != "" {
 		if space, err := SpaceOf(s.dir); err == nil {
+			space.Free += uint64(s.borrowed.bytes.Load())
+			space.Compaction = s.compaction.Load()
 			return space
 		}
 	}
 	return Space{Free: math.MaxInt64, Total: math.MaxInt64}
 }
 
-// onlyUpkeep reports whether entries do no more than elect a leader, let time pass and
-// sweep. A full disk must take those, or it would stay full.
-func onlyUpkeep(entries []*raft.Log) bool {
+// Full reports whether the log is about to refuse all entries but those that pass a full disk.
+func (s Space) Full() bool { return s.Free < writeRoom+deleteRoom }
+
+// PassesFullDisk reports whether a full disk takes the command. It must take what gives room
+// back, or it would stay full, and the little that a node needs to become ready.
+func PassesFullDisk(c *fsm.Command) bool {
+	switch c.GetOp() {
+	case fsmpb.Op_OP_TICK, fsmpb.Op_OP_SWEEP, fsmpb.Op_OP_NODE_INFO, fsmpb.Op_OP_NAMESPACE_PUT, fsmpb.Op_OP_TOKEN_DELETE:
+		return true
+	}
+	return deletes(c)
+}
+
+func deletes(c *fsm.Command) bool {
+	return c.GetOp() == fsmpb.Op_OP_NAMESPACE_DELETE || c.GetOp() == fsmpb.Op_OP_REDACT
+}
+
+// passFullDisk reports whether a full disk takes entries. A follower cannot take one without
+// those before it. So a deletion brings along all others. The rest, which come all the time,
+// bring along one: that which was under way when the disks became full.
+func passFullDisk(entries []*raft.Log) bool {
+	others := 0
 	for _, l := range entries {
 		if l.Type == raft.LogNoop && len(l.Data) == 0 {
 			continue
 		}
 		e, err := fsm.DecodeEntry(l.Data)
-		if err != nil {
-			return false
-		}
-		for _, c := range e.Commands {
-			if c.Op != fsmpb.Op_OP_TICK && c.Op != fsmpb.Op_OP_SWEEP {
-				return false
-			}
+		switch {
+		case err != nil || slices.ContainsFunc(e.Commands, func(c *fsm.Command) bool { return !PassesFullDisk(c) }):
+			others++
+		case slices.ContainsFunc(e.Commands, deletes):
+			return true
 		}
 	}
-	return true
+	return others == 0 || others == 1 && len(entries) > 1
 }

@@ -29,6 +29,9 @@ type States struct {
 	engine  engine
 	mu      sync.Mutex // held to replace engine, and to read it beside raft's goroutine
 
+	wrap func(fsm.Engine) fsm.Engine // of a state in memory; may be nil
+
+	helpers   atomic.Int32 // of ReadAhead
 	scratches atomic.Int64
 	received  atomic.Pointer[receivedState] // until it is installed
 	refused   atomic.Bool                   // a checkpoint was refused, and nothing was installed since
@@ -49,6 +52,35 @@ func (memoryState) Flush() error       { return nil }
 func (memoryState) Close() error       { return nil }
 func (memoryState) Remove(gone func()) { gone() }
 
+func (s *States) inMemory() engine {
+	if s.wrap != nil {
+		return memoryState{s.wrap(fsm.NewMemory())}
+	}
+	return memoryState{fsm.NewMemory()}
+}
+
+// WrapState makes each state of the node pass through wrap, which may simulate a disk. If the
+// result has a method Bytes() uint64, that is the size of the state.
+func (m *Memory) WrapState(wrap func(fsm.Engine) fsm.Engine) { m.states.wrap = wrap }
+
+// use returns the present state, which stays open until done is called, or nil if it is
+// closed. A snapshot may replace it meanwhile.
+func (s *States) use() (e engine, done func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	d, ok := s.engine.(*diskState)
+	if !ok {
+		return s.engine, func() {}
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.closed {
+		return nil, func() {}
+	}
+	d.users++
+	return d, func() { _ = d.leave() }
+}
+
 // Open returns the state machine of the complete state, or a new one. The state
 // must not be older than the newest snapshot: raft's log continues from there, the
 // entries in between would be missing, and keys would be granted twice. A damaged
@@ -57,7 +89,7 @@ func (memoryState) Remove(gone func()) { gone() }
 func (s *States) Open(snapshot uint64) (*fsm.Machine, error) {
 	if s.dir == "" {
 		if s.engine == nil {
-			s.engine = memoryState{fsm.NewMemory()}
+			s.engine = s.inMemory()
 		}
 		return openMachine(s.engine)
 	}
@@ -202,7 +234,7 @@ func (s *States) Install(r io.Reader, take func(*fsm.Machine)) error {
 		}
 	}
 	number := 0
-	next := engine(memoryState{fsm.NewMemory()})
+	next := s.inMemory()
 	if s.dir != "" {
 		var err error
 		if number, err = s.nextNumber(); err != nil {

@@ -61,6 +61,10 @@ type Store struct {
 	entries   *logStore      // Logs without its cache
 	beforeGap uint64         // the entry before the last gap that Open found in the log; 0: none
 
+	keptFrom   atomic.Uint64 // see KeepLog; 0: nothing is kept
+	compaction atomic.Uint64 // see MeasureCompaction
+	borrowed   borrowedRoom
+
 	dir      string
 	settings *stableStore
 	log      *Log
@@ -100,7 +104,7 @@ func Open(o Options) (*Store, error) {
 		}
 		s := &Store{Stable: m.Stable, snaps: &liveSnapshots{SnapshotStore: m.Snapshots}, States: m.states}
 		s.Snapshots = s.snaps
-		s.entries = &logStore{inner: o.WrapLog(m.Logs), guard: s.guard(o)}
+		s.entries = &logStore{inner: o.WrapLog(m.Logs), guard: s.guard(o), deletable: s.unkept}
 		s.Logs, s.snaps.sizes = s.entries, &s.entries.sizes
 		return s, nil
 	}
@@ -120,6 +124,7 @@ func Open(o Options) (*Store, error) {
 }
 
 func (s *Store) open(o Options) error {
+	removeLeftovers(filepath.Join(s.dir, StateDir), o.Logger)
 	snaps, err := openSnapshots(s.dir, o.RaftLogger)
 	if err != nil {
 		return err
@@ -131,7 +136,7 @@ func (s *Store) open(o Options) error {
 	failed := func(err error) { o.OnDamage(halting(err)) }
 	disk := guard.watchReads(vfs.Default)
 	s.States = &States{dir: filepath.Join(s.dir, StateDir), options: stateOptions{
-		FS: disk, Cache: o.StateCache, Logger: o.Logger, Failed: failed,
+		FS: disk, Cache: o.StateCache, borrowed: &s.borrowed, Logger: o.Logger, Failed: failed,
 		Stalled: func() func() { return guard.watch("write the state") },
 	}}
 	s.snaps.states = s.States
@@ -143,7 +148,7 @@ func (s *Store) open(o Options) error {
 	s.Stable = s.settings
 	_, err = s.settings.Get([]byte(keyTerm))
 	began := err == nil
-	s.log, err = OpenLog(path, LogOptions{FS: disk, Logger: o.Logger, Began: began, Failed: failed})
+	s.log, err = OpenLog(path, LogOptions{FS: disk, Logger: o.Logger, Began: began, borrowed: &s.borrowed, Failed: failed})
 	if err != nil {
 		return unopened(path, err)
 	}
@@ -314,10 +319,12 @@ func (s *Store) deletable() (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
+	last, _ := s.unkept()
+	last = min(last, s.snaps.needed())
 	if len(snaps) < 2 {
-		return s.snaps.needed(), nil
+		return last, nil
 	}
-	return min(s.snaps.needed(), snaps[1].Index), nil
+	return min(last, snaps[1].Index), nil
 }
 
 // OpenState opens this node's state machine. If a snapshot was received but not yet
