@@ -43,7 +43,9 @@ func (t *trial) judgeAvailability(ctx context.Context, writers []*writer, before
 	healthy := slices.DeleteFunc(slices.Clone(writers), func(w *writer) bool { return w.node != nil && w.node == t.sick })
 	for _, w := range healthy {
 		gap, wrong := judgeWrites(w, from, t.now(), grace)
-		t.result.LongestGap = max(t.result.LongestGap, gap)
+		if gap > t.result.LongestGap {
+			t.result.LongestGap, t.result.slowest = gap, w.name
+		}
 		if wrong != "" {
 			t.result.wrong("through %s, %s", w.name, wrong)
 		}
@@ -126,7 +128,7 @@ func firstFastWrites(writes []write, limit time.Duration) (at time.Duration, fou
 // judgeReadiness checks that the healthy nodes are ready, and that a node through which
 // nothing can be written is not.
 func (t *trial) judgeReadiness(ctx context.Context, writers []*writer) {
-	if err := t.rig.nodes.awaitReady(ctx, steadyFor, t.healthy()...); err != nil {
+	if err := t.rig.nodes.awaitReady(ctx, recoverTime, t.healthy()...); err != nil {
 		t.result.wrong("%v", err)
 	}
 	if t.sick == nil {

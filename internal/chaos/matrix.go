@@ -110,6 +110,8 @@ type CellResult struct {
 	LongestGap time.Duration // without a write, through any healthy node or the client
 	Notes      []string      // the proof that the sickness had an effect, and what else was seen
 	Wrong      []string      // why the cell fails
+
+	slowest string // the writer that had LongestGap
 }
 
 func (r *CellResult) note(format string, args ...any) {
@@ -126,7 +128,7 @@ func (r *CellResult) String() string {
 	if len(r.Wrong) > 0 {
 		word = "FAILS"
 	}
-	line := fmt.Sprintf("%-5s %-32s %4.1f s without a write; %s", word, r.Name(), r.LongestGap.Seconds(), strings.Join(r.Notes, "; "))
+	line := fmt.Sprintf("%-5s %-32s %4.1f s without a write (%s); %s", word, r.Name(), r.LongestGap.Seconds(), r.slowest, strings.Join(r.Notes, "; "))
 	return strings.Join(append([]string{line}, r.Wrong...), "\n      wrong: ")
 }
 

@@ -62,6 +62,7 @@ type Nodes struct {
 	folder  string // made by onced init, and extended by onced node add
 	members string // the first members, for --cluster
 	http    *http.Client
+	rest    time.Duration // after each look at a node that is not ready
 }
 
 // newNodes returns nodes that are not started. The fabric has set their addresses.
@@ -72,6 +73,9 @@ func newNodes(binary, dir string, all []*Node, guest *Node) *Nodes {
 	}
 	c := &Nodes{
 		All: all, Guest: guest, binary: binary, folder: filepath.Join(dir, "cluster"), members: strings.Join(members, ","), http: freshClient(),
+	}
+	if all[0].usualTimeouts { // several such clusters share the processors
+		c.http.Timeout, c.rest = 10*time.Second, 200*time.Millisecond
 	}
 	for _, n := range c.machines() {
 		if n.Dir == "" {
@@ -242,7 +246,10 @@ func (c *Nodes) awaitReady(ctx context.Context, within time.Duration, nodes ...*
 				return false, fmt.Errorf("%s ended instead of getting ready: %s", n.ID, n.lastWords())
 			}
 			_, err := c.get(ctx, n, "/readyz")
-			return err == nil, nil
+			if err != nil {
+				return false, pause(ctx, c.rest)
+			}
+			return true, nil
 		})
 		if errors.Is(err, context.DeadlineExceeded) {
 			_, why := c.get(context.WithoutCancel(ctx), n, "/readyz")

@@ -94,7 +94,7 @@ func (t *trial) startWriters(ctx context.Context, running *sync.WaitGroup) (writ
 			})
 		})
 	}
-	w, rng := &writer{name: "a client that knows all nodes"}, rand.New(rand.NewPCG(t.Seed, 1<<43))
+	w, rng := &writer{name: "the client"}, rand.New(rand.NewPCG(t.Seed, 1<<43))
 	running.Go(func() {
 		defer transport.CloseIdleConnections()
 		defer all.Close()
