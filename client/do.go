@@ -182,6 +182,7 @@ func FailOpen() DoOption { return func(o *doOptions) { o.failOpen = true } }
 // If the program uses OpenTelemetry, each call is one span. The span of a replay links
 // to the span that did the work.
 func Do[T any](ctx context.Context, c *Client, call Call, run func(ctx context.Context, a Attempt) (T, error), opts ...DoOption) (Outcome[T], error) {
+	c.warnInsideTx(ctx, call.Operation)
 	ctx, span := c.startSpan(ctx, &call)
 	defer span.End()
 	out, err := do(ctx, c, call, run, opts)

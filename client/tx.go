@@ -39,9 +39,11 @@ func TxIn[T, H any](ctx context.Context, c *Client, db Database[H], call Call, r
 	call.RedriveFor = cmp.Or(call.RedriveFor, 24*time.Hour)
 	var first T
 	var done *marker // committed, by this attempt or another
-	raw, err := Do(ctx, c, call, func(ctx context.Context, a Attempt) (_ any, err error) {
-		t := &transaction[H]{db: db, id: a.EffectID, namespace: c.namespace, key: a.Key}
+	raw, err := Do(outsideTx(ctx), c, call, func(ctx context.Context, a Attempt) (_ any, err error) {
+		t := &transaction[H]{db: db, id: a.EffectID, namespace: c.namespace, key: a.Key, redrive: a.Redrives > 0}
 		done, err = t.do(ctx, func(tx H) (_ any, err error) {
+			ctx, leave := insideTx(ctx)
+			defer leave()
 			if first, err = run(ctx, tx); err != nil {
 				return nil, err
 			}

@@ -18,7 +18,8 @@ type Database[H any] interface {
 	Check() error
 	// Transact calls run in a new transaction, never in a savepoint of another. It
 	// rolls back and returns the error if run fails. Otherwise it commits, and returns
-	// nil only if PostgreSQL has confirmed that. tx must refuse queries afterwards.
+	// nil only if PostgreSQL has confirmed that, and without a warning if the library
+	// shows those. tx must refuse queries afterwards.
 	Transact(ctx context.Context, run func(tx H, query Query) error) error
 }
 
@@ -43,18 +44,27 @@ func firstText(row scanner) (*string, error) {
 
 // adapter is a Database made of a function.
 type adapter[H any] struct {
-	unusable error
+	check    func() error // may be nil
 	transact func(context.Context, func(H, Query) error) error
 }
 
-func (a adapter[H]) Check() error { return a.unusable }
+func (a adapter[H]) Check() error {
+	if a.check == nil {
+		return nil
+	}
+	return a.check()
+}
 
 func (a adapter[H]) Transact(ctx context.Context, run func(H, Query) error) error {
 	return a.transact(ctx, run)
 }
 
 func unusable[H any](name, why string) Database[H] {
-	return adapter[H]{unusable: fmt.Errorf("the %s adapter of Tx cannot use this database: %s", name, why)}
+	return adapter[H]{check: func() error { return cannotUse(name, why) }}
+}
+
+func cannotUse(name, why string) error {
+	return fmt.Errorf("the %s adapter of Tx cannot use this database: %s", name, why)
 }
 
 const inTransaction = "it is inside a transaction, which could still roll back"
@@ -64,8 +74,17 @@ func SQL(db *sql.DB, opts *sql.TxOptions) Database[*sql.Tx] {
 	if db == nil {
 		return unusable[*sql.Tx]("database/sql", "it is nil")
 	}
-	return adapter[*sql.Tx]{transact: func(ctx context.Context, run func(*sql.Tx, Query) error) error {
-		tx, err := db.BeginTx(ctx, opts)
+	return adapter[*sql.Tx]{check: func() error { return checkPostgres(db) }, transact: func(ctx context.Context, run func(*sql.Tx, Query) error) error {
+		watch, err := watchSQL(ctx, db)
+		if err != nil {
+			return err
+		}
+		defer watch.close()
+		begin := db.BeginTx
+		if watch.conn != nil {
+			begin = watch.conn.BeginTx
+		}
+		tx, err := begin(ctx, opts)
 		if err != nil {
 			return err
 		}
@@ -75,7 +94,10 @@ func SQL(db *sql.DB, opts *sql.TxOptions) Database[*sql.Tx] {
 		}); err != nil {
 			return err
 		}
-		return tx.Commit()
+		if err := watch.start(); err != nil {
+			return err
+		}
+		return watch.result(tx.Commit())
 	}}
 }
 
@@ -113,7 +135,9 @@ func Pgx[H pgxTx[Row], Row scanner, Options any](db pgxBeginner[H, Options], opt
 		}); err != nil {
 			return err
 		}
-		return tx.Commit(ctx)
+		var watch commitWatch
+		watch.trace(tx)
+		return watch.result(tx.Commit(ctx))
 	}}}
 }
 
@@ -130,7 +154,7 @@ func (a pgxAdapter[H]) Check() error {
 	}
 	if wire, ok := getter(conn.MethodByName("PgConn")); ok {
 		if state, ok := wire.Interface().(interface{ TxStatus() byte }); ok && state.TxStatus() != 'I' {
-			return unusable[H]("pgx", inTransaction).Check()
+			return cannotUse("pgx", inTransaction)
 		}
 	}
 	return nil
@@ -167,9 +191,15 @@ func Gorm[H gormDB[H]](db H, opts *sql.TxOptions) Database[H] {
 		return unusable[H]("GORM", inTransaction)
 	}
 	return adapter[H]{transact: func(ctx context.Context, run func(H, Query) error) error {
-		return db.WithContext(ctx).Transaction(func(tx H) error {
+		session := db.WithContext(ctx)
+		watch, err := watchGorm(ctx, session)
+		if err != nil {
+			return err
+		}
+		defer watch.close()
+		return watch.result(session.Transaction(func(tx H) error {
 			own := tx.WithContext(ctx) // without the errors that the function adds to tx
-			return run(tx, func(ctx context.Context, statement string, args ...any) (*string, error) {
+			err := run(tx, func(ctx context.Context, statement string, args ...any) (*string, error) {
 				rows, err := own.WithContext(ctx).Raw(numberedParameter.ReplaceAllString(statement, "?"), args...).Rows()
 				if err != nil {
 					return nil, err
@@ -181,20 +211,30 @@ func Gorm[H gormDB[H]](db H, opts *sql.TxOptions) Database[H] {
 				text, err := firstText(rows)
 				return text, errors.Join(err, rows.Close())
 			})
-		}, opts)
+			if err != nil {
+				return err
+			}
+			return watch.start()
+		}, opts))
 	}}
 }
 
 // gormInTransaction makes the test by which GORM's Transaction becomes a savepoint.
 func gormInTransaction(db any) bool {
+	pool := gormPool(db)
+	return pool.IsValid() && !pool.IsZero() && pool.Elem().MethodByName("Commit").IsValid()
+}
+
+// gormPool returns the field through which a *gorm.DB sends its statements.
+func gormPool(db any) reflect.Value {
 	v := reflect.ValueOf(db)
 	for _, name := range []string{"Statement", "ConnPool"} {
 		if v = reflect.Indirect(v); v.Kind() != reflect.Struct {
-			return false
+			return reflect.Value{}
 		}
 		v = v.FieldByName(name)
 	}
-	return v.IsValid() && !v.IsZero() && v.Elem().MethodByName("Commit").IsValid()
+	return v
 }
 
 func isNil(db any) bool {

@@ -10,23 +10,6 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-// The statements of a transaction. The Python and TypeScript clients send the same.
-const (
-	// The savepoint comes first, so that a connection in autocommit writes no marker.
-	sqlSavepoint = "SAVEPOINT onced_effect"
-	sqlUndo      = "ROLLBACK TO SAVEPOINT onced_effect"
-	// The INSERT waits for a concurrent attempt. It returns the role and the search
-	// path under which this table is found, and the id of the transaction.
-	sqlMark = "INSERT INTO onced_effects (effect_id, outcome) VALUES ($1, NULLIF($2, '')) ON CONFLICT DO NOTHING RETURNING json_build_array(current_setting('role'), " +
-		"(SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = to_regclass('onced_effects')) || ', ' || current_setting('search_path'), txid_current()::text)::text"
-	// These two store the outcome under those settings, and then restore the
-	// function's own, which its deferred triggers need.
-	sqlSwitch  = "SELECT json_build_array(current_setting('role'), current_setting('search_path'), set_config('role', $1, true), set_config('search_path', $2, true))::text WHERE txid_current()::text = $3"
-	sqlStore   = "UPDATE onced_effects SET outcome = $1 WHERE effect_id = $2 AND outcome IS NULL RETURNING set_config('role', $3, true) || set_config('search_path', $4, true)"
-	sqlRevisit = "SELECT set_config('role', $1, true) || set_config('search_path', $2, true) || set_config('lock_timeout', '5s', true)"
-	sqlRead    = "SELECT coalesce(outcome, '') FROM onced_effects WHERE effect_id = $1"
-)
-
 const (
 	mostBegins = 10
 	// afterwards limits each step after the function has failed. These steps go on when
@@ -37,7 +20,9 @@ const (
 var (
 	errEnded    = errors.New("the function of Tx ended the transaction itself, so a part of its work may be committed: leave COMMIT and ROLLBACK to Tx")
 	errMarked   = errors.New("another attempt has committed the marker")
+	errHidden   = errors.New("it is in another schema or hidden from this role")
 	errRollBack = errors.New("nothing to commit")
+	errUnlogged = errors.New("onced_effects is unlogged, so a crash of PostgreSQL would lose its markers: run ALTER TABLE onced_effects SET LOGGED")
 )
 
 // marker is the column outcome of onced_effects. All clients write the same form. The
@@ -77,6 +62,7 @@ func (m *marker) result() (v any, err error) {
 type transaction[H any] struct {
 	db                 Database[H]
 	id, namespace, key string
+	redrive            bool // an earlier attempt may have written the marker into another table
 
 	began   []string // the result of sqlMark; nil until the marker is inserted
 	written *marker  // the outcome that this attempt has tried to commit
@@ -106,6 +92,9 @@ func (t *transaction[H]) do(ctx context.Context, run func(H) (any, error)) (*mar
 		return nil, err
 	case t.began == nil && sqlState(err) == "42P01":
 		return nil, NotStarted(fmt.Errorf("create the table onced_effects, as in docs/transactions.md: %w", err))
+	case t.began == nil && sqlState(err) == "42P10":
+		return nil, NotStarted(fmt.Errorf("effect_id alone must be unique in onced_effects, or a retry runs the work again: run "+
+			"CREATE UNIQUE INDEX ON onced_effects (effect_id), or move the rows of a partitioned table into a plain one: %w", err))
 	case t.began == nil, t.undone && failed == nil:
 		return nil, NotStarted(err)
 	}
@@ -144,36 +133,78 @@ func (t *transaction[H]) decide(ctx context.Context, cause error, failed *failur
 
 // mark begins a transaction and inserts the marker. If one is committed already, it
 // returns its outcome. Otherwise it calls then, and commits unless that fails.
-func (t *transaction[H]) mark(ctx context.Context, outcome string, then func(H, Query) error) (found *string, err error) {
+func (t *transaction[H]) mark(ctx context.Context, outcome string, then func(H, Query) error) (*string, error) {
 	for begins := 1; ; begins++ {
-		inserted := false
-		err = t.db.Transact(ctx, func(tx H, query Query) (err error) {
-			if t.began == nil {
-				_, err = query(ctx, sqlSavepoint)
-			} else {
-				_, err = query(ctx, sqlRevisit, t.began[0], t.began[1])
-			}
+		var inserted, marked bool
+		var found *string
+		err := t.db.Transact(ctx, func(tx H, query Query) (err error) {
+			inserted, err = t.insert(ctx, query, outcome)
 			if err != nil {
 				return err
 			}
-			began, err := list(query(ctx, sqlMark, t.id, outcome))
-			if err != nil {
+			if inserted {
+				return then(tx, query)
+			}
+			marked = true
+			found, err = query(ctx, sqlRead, t.id)
+			switch {
+			case err != nil:
 				return err
+			case found == nil:
+				return errHidden
+			case *found == "":
+				return errRollBack
 			}
-			if inserted = began != nil; !inserted {
-				found, err = query(ctx, sqlRead, t.id)
-				return errors.Join(errMarked, err)
-			}
-			if t.began == nil {
-				t.began = began
-			}
-			return then(tx, query)
+			return nil
 		})
-		// With 40001 here, the other attempt has committed after our snapshot.
-		if inserted || sqlState(err) != "40001" || begins == mostBegins {
-			return found, err
+		if err == nil && ctx.Err() != nil { // the driver may have cancelled the wait for a standby
+			err = fmt.Errorf("the context has ended during COMMIT: %w", context.Cause(ctx))
 		}
+		switch {
+		case err == nil, found != nil && *found == "":
+			return found, nil
+		case !inserted && sqlState(err) == "40001" && begins < mostBegins:
+			continue // the other attempt has committed after our snapshot
+		case marked:
+			return nil, fmt.Errorf("%w, and its outcome is not confirmed: %w", errMarked, err)
+		}
+		return nil, err
 	}
+}
+
+// insert sends the first statements of a transaction. It reports false if another
+// transaction has inserted the marker.
+func (t *transaction[H]) insert(ctx context.Context, query Query, outcome string) (inserted bool, err error) {
+	if t.began == nil {
+		_, err = query(ctx, sqlSavepoint)
+	} else {
+		_, err = query(ctx, sqlRevisit, t.began[0], t.began[1])
+	}
+	if err == nil && t.redrive {
+		err = t.searchOtherTables(ctx, query)
+	}
+	if err != nil {
+		return false, err
+	}
+	began, err := list(query(ctx, sqlMark, t.id, outcome))
+	switch {
+	case err != nil || began == nil:
+		return false, err
+	case began[3] == "u":
+		return false, errUnlogged
+	case t.began == nil:
+		t.began = began
+	}
+	return true, nil
+}
+
+func (t *transaction[H]) searchOtherTables(ctx context.Context, query Query) error {
+	others, err := query(ctx, sqlOtherTables, t.id)
+	if err != nil || others == nil {
+		return err
+	}
+	_, err = query(ctx, sqlSearch)
+	return err
 }
 
 // store writes the function's result into the marker.

@@ -118,6 +118,7 @@ func (s *Caller) try(ctx context.Context, p *pacer, r *Request, t *attemptLog, a
 			return s.leaveUnexpected(e, t, p, err)
 		}
 		s.keep(p)
+		s.Token.accepted(a.token)
 		s.learn(e, a)
 		if !t.reads {
 			s.follow(e, a.Header)
@@ -128,7 +129,7 @@ func (s *Caller) try(ctx context.Context, p *pacer, r *Request, t *attemptLog, a
 	if final {
 		s.keep(p)
 		if problem.Code == idem.CodeUnauthorized && s.Token.refused(a.token, s.Log) {
-			t.last, t.cause = problem, cause // the token file has a newer one
+			t.last, t.cause = problem, cause // there is another token to try
 			return false, problem
 		}
 		if cause != nil {

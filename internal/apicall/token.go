@@ -15,7 +15,9 @@ const tokenEvery = 5 * time.Second
 // BadTokenFile is logged when the file of a token can no longer be used.
 const BadTokenFile = "the token file cannot be used, so the previous API token stays in use"
 
-// Token is the token that calls send. It is fixed, or comes from a file.
+// Token is the token that calls send. It is fixed, or comes from a file. A new token in
+// the file may be half written, so the old one is kept until the new one is accepted, or
+// the old one is refused.
 type Token struct {
 	path string // "": the token is fixed
 
@@ -23,6 +25,10 @@ type Token struct {
 	text string
 	read time.Time
 	bad  bool // the last read failed
+
+	candidate string // what the file has, if that is not text
+	paused    bool   // the candidate was refused, and is tried again after the next read
+	reported  bool   // that was logged
 }
 
 // FixedToken returns the token text. "" means no token.
@@ -45,29 +51,67 @@ func (t *Token) get(log *slog.Logger) string {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if now := time.Now(); now.Sub(t.read) >= tokenEvery {
-		t.read = now
-		text, err := readToken(t.path)
-		if err == nil {
-			t.text = text
-		} else if !t.bad {
-			log.Warn(BadTokenFile, "file", t.path, "cause", err.Error())
-		}
-		t.bad = err != nil
+	if time.Since(t.read) >= tokenEvery {
+		t.reload(log)
+		t.paused = false
+	}
+	return t.next()
+}
+
+func (t *Token) next() string {
+	if t.candidate != "" && !t.paused {
+		return t.candidate
 	}
 	return t.text
 }
 
-// refused reports whether the file has a different token from the one that a node has
-// refused, so that the call can be repeated.
+func (t *Token) reload(log *slog.Logger) {
+	t.read = time.Now()
+	saved, err := readToken(t.path)
+	if err != nil && !t.bad {
+		log.Warn(BadTokenFile, "file", t.path, "cause", err.Error())
+	}
+	t.bad = err != nil
+	if t.bad || saved == t.candidate {
+		return
+	}
+	t.candidate, t.paused, t.reported = saved, false, false
+	if saved == t.text {
+		t.candidate = ""
+	}
+}
+
+// accepted notes that a node has authenticated a call with the token sent.
+func (t *Token) accepted(sent string) {
+	if t.path == "" {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if sent == t.candidate {
+		t.text, t.candidate = sent, ""
+	}
+}
+
+// refused notes that a node has refused the token sent. It reports whether there is
+// another one, so that the call can be repeated.
 func (t *Token) refused(sent string, log *slog.Logger) bool {
 	if t.path == "" {
 		return false
 	}
 	t.mu.Lock()
-	t.read = time.Time{}
-	t.mu.Unlock()
-	return t.get(log) != sent
+	defer t.mu.Unlock()
+	t.reload(log)
+	switch {
+	case sent == t.candidate:
+		if !t.reported {
+			log.Warn(BadTokenFile, "file", t.path, "cause", "the cluster refuses the token in it")
+		}
+		t.paused, t.reported = true, true
+	case sent == t.text && t.candidate != "":
+		t.text, t.candidate = t.candidate, ""
+	}
+	return t.next() != sent
 }
 
 func readToken(path string) (string, error) {

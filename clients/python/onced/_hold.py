@@ -27,6 +27,7 @@ from ._nodes import Nodes, Tracked, read, record_of
 from ._outbox import Outbox, is_temporary
 from ._probe import Probe
 from ._results import OMITTED, Result, replay, result_of, warn_of_redaction
+from ._signals import from_signal
 from ._values import Duration, one_line, seconds, window, written
 from .errors import Conflict, Error, Failed, NotStarted, Refused, Uncertain, Unrecorded, refused
 
@@ -486,8 +487,9 @@ class Hold:
         except Refused as e:
             self.kept = is_temporary(e) and cluster.outbox.keep(op, body, result, self._generation, e.retry_after)
             raise
-        except (KeyboardInterrupt, SystemExit, asyncio.CancelledError):  # the last at the end of an event loop
-            self.kept = cluster.outbox.keep(op, body, result, self._generation, 0.0)
+        except BaseException as e:  # a cancellation comes at the end of an event loop
+            if isinstance(e, (KeyboardInterrupt, SystemExit, asyncio.CancelledError)) or from_signal(e):
+                self.kept = cluster.outbox.keep(op, body, result, self._generation, 0.0)
             raise
         cluster.outbox.forget(self.attempt.key, self.attempt.token)
         return whole

@@ -17,6 +17,7 @@ from typing import Any, Awaitable, Callable
 
 from ._http import Answer, NeverSent, Unreadable
 from ._lineage import WrongCluster
+from ._signals import raise_if_from_signal
 from ._slots import Slots
 
 #: Connections to one node, by lane. Further tries wait in a queue.
@@ -183,9 +184,12 @@ class _Lane:
             finally:
                 self._slots.give_back()
         except _FAILURES as e:
+            raise_if_from_signal(e)
             self._dissolve(batch, e)
-        except Exception:  # such as a bad token file: each try meets it again by itself
-            self._dissolve(batch)
+        except Exception:
+            if self._world.blocking:  # it may be meant for the sender, as from a signal handler
+                raise
+            self._dissolve(batch)  # each try meets it again by itself
         finally:
             if flight:
                 self._land(flight)

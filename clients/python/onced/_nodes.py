@@ -23,7 +23,9 @@ from ._leader import ASK_TIMEOUT, Leader
 from ._lineage import HEADER, Lineage, WrongCluster
 from ._log import warn_once
 from ._proofs import PROOF_TIMEOUT, Proofs
+from ._signals import raise_if_from_signal
 from ._slots import NoSlot
+from ._token import Token
 from ._values import json_bytes
 from ._version import __version__
 from .errors import Refused, refused
@@ -168,7 +170,7 @@ class _Failures:
 class Nodes:
     """Calls a cluster through any of its nodes."""
 
-    def __init__(self, endpoints: Sequence[str], namespace: str, token: Callable[[bool], Optional[str]], transport: Any, world: Any,
+    def __init__(self, endpoints: Sequence[str], namespace: str, token: Token, transport: Any, world: Any,
                  try_timeout: float, discovery: bool = False, lineage: Optional[str] = None, join: bool = True) -> None:
         self._given = list(dict.fromkeys(parse_endpoint(e) for e in endpoints))
         self._endpoints = self._given  # and the discovered ones; the list is replaced and never changed
@@ -189,7 +191,7 @@ class Nodes:
         self._lineage, self._join = Lineage(lineage), join
         self._links: Dict[Tuple[int, Any, str], Optional[Link]] = {}  # by process, loop and node
         self.generation = 0
-        if token(False):
+        if token.get():
             for base in self._endpoints:
                 if exposes(base):
                     raise ValueError(f"the token is not sent to {base}, where everybody on the way could read it: use https, or no token")
@@ -204,7 +206,7 @@ class Nodes:
         nodes, place = self._route(leader), 0
         failed = _Failures(nodes)
         while True:
-            node, answered, token = nodes[place], False, self._token(False)
+            node, answered = nodes[place], False
             one = self._try(method, op, body, version, deadline, wait_until)
             try:
                 answer = await self._send(node, one)
@@ -216,15 +218,14 @@ class Nodes:
                 problem, retry_after = _problem(node, answer)
                 if problem.code not in _UNDECIDED:
                     self._decided(node, answer, writes, leader)
-                    # The token's file may contain a new one.
-                    if problem.code != "unauthorized" or self._token(True) == token:
-                        raise problem
+                    raise problem
                 failed.problem, failed.cause, answered = problem, None, bool(answer.headers.get("Onced-Node"))
                 failed.unknown = failed.unknown or problem.applied != "no"
                 until = one.headers.get("Onced-Deadline")
                 if until is None or (answer.headers.get("Onced-Time") or "") <= until:  # otherwise our idea of log time was wrong
                     failed.later[node] = time.monotonic() + retry_after
             except (NeverSent, OSError, asyncio.TimeoutError, Unreadable, WrongCluster) as e:
+                raise_if_from_signal(e)
                 failed.note(e, len(self._endpoints))
             except BaseException as e:
                 left = not isinstance(e, (Exception, GeneratorExit))  # cancelled or interrupted
@@ -330,7 +331,7 @@ class Nodes:
         }
         if one.data:
             headers["Content-Type"] = "application/json"
-        token = self._token(False)
+        token = self._token.get()
         if token:
             headers["Authorization"] = "Bearer " + token
         request = (one.method, node, one.path, headers, one.body(), one.ends + one.wait)
@@ -343,6 +344,8 @@ class Nodes:
         self._lineage.check(node, answer.headers.get(HEADER))
         self._hear(node, answer.headers)
         self._log_time.hear(answer.headers.get("Onced-Time"), answer.sent, one.wait > 0)
+        if one.path.startswith("/v1/") and self._token.should_resend(token, answer.status):  # /healthz takes any token
+            return await self._exchange(node, one)
         return answer
 
     def _hear(self, node: str, headers: Mapping[str, str]) -> None:
@@ -430,7 +433,7 @@ class Nodes:
 
     async def _members(self, node: str, tag: str) -> None:
         try:
-            token, answer = self._token(False), await self._ask(node, "/v1/cluster", _LEARN_TIMEOUT)
+            token, answer = self._token.get(), await self._ask(node, "/v1/cluster", _LEARN_TIMEOUT)
             told = {neighbour(node, member.get("httpAddress")): member.get("id") for member in json.loads(answer.body)["nodes"]}
         except (*_NO_RESPONSE, LookupError, TypeError, AttributeError) as e:
             log.debug("%s does not tell of the other nodes: %s", node, str(e) or type(e).__name__)

@@ -65,6 +65,11 @@ class Outbox:
         self._cluster = cluster
         self._reset()
 
+    def __del__(self) -> None:
+        """Nothing refers to the outbox of an AsyncOnced once its loop has ended."""
+        if self._kept:
+            self.give_up("the client was dropped without close()")
+
     def _reset(self) -> None:
         self._pid, self._lock = os.getpid(), threading.RLock()
         self._kept: dict[tuple[str, str], _Outcome] = {}

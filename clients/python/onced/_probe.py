@@ -15,6 +15,7 @@ from ._given import check_client
 from ._http import Http, Trust
 from ._nodes import Nodes
 from ._results import result_of
+from ._signals import raise_if_from_signal
 from ._values import Duration, one_line, seconds
 from .errors import Error, Refused, Uncertain, refused
 
@@ -116,6 +117,7 @@ class Probe:
         try:
             found = dict(await self._question(by.world, {**record, **self._asked}, time.monotonic() + patience) or {})
         except Exception as e:
+            raise_if_from_signal(e)
             raise Uncertain(f"{key}: the service does not say what became of it: {str(e) or type(e).__name__}", key=key) from e
         why = self._doubts(found, record, age)
         if why:

@@ -11,29 +11,26 @@ import contextlib
 import json
 from typing import Any, AsyncContextManager, Awaitable, Callable, Dict, Iterator, List, Optional, Union
 
+from . import _tx_statements as sql
 from ._hold import Call, Cluster, attempt, error_code
 from ._lazy import is_lazy
 from ._log import log
 from ._results import OMITTED, Result, not_replayable, result_of
 from ._tags import decode
 from ._tx_fence import Fence, Run, using
+from ._tx_http import keeping_status
+from ._tx_warnings import refusing_warnings
 from ._values import json_bytes, member_text
 from .errors import Error, Failed, NotStarted, Uncertain
 
 TABLE = "CREATE TABLE onced_effects (effect_id text PRIMARY KEY, outcome text, created_at timestamptz NOT NULL DEFAULT now())"
 
-# The statements are the same in all languages. client/txmarker.go explains them.
-_SAVEPOINT = "SAVEPOINT onced_effect"
-_UNDO = "ROLLBACK TO SAVEPOINT onced_effect"
-_MARK = ("INSERT INTO onced_effects (effect_id, outcome) VALUES ($1, NULLIF($2, '')) ON CONFLICT DO NOTHING RETURNING json_build_array(current_setting('role'), "
-         "(SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = to_regclass('onced_effects')) || ', ' || current_setting('search_path'), txid_current()::text)::text")
-_SWITCH = ("SELECT json_build_array(current_setting('role'), current_setting('search_path'), set_config('role', $1, true), set_config('search_path', $2, true))::text "
-           "WHERE txid_current()::text = $3")
-_STORE = "UPDATE onced_effects SET outcome = $1 WHERE effect_id = $2 AND outcome IS NULL RETURNING set_config('role', $3, true) || set_config('search_path', $4, true)"
-_REVISIT = "SELECT set_config('role', $1, true) || set_config('search_path', $2, true) || set_config('lock_timeout', '5s', true)"
-_READ = "SELECT coalesce(outcome, '') FROM onced_effects WHERE effect_id = $1"
-
-_SERIALIZATION_FAILURE, _UNDEFINED_TABLE = "40001", "42P01"
+_REMEDIES = {  # by SQLSTATE
+    "42P01": f". Create the table: {TABLE}",
+    "42P10": ". effect_id alone must be unique in onced_effects, or a retry runs the work again: run "
+             "CREATE UNIQUE INDEX ON onced_effects (effect_id), or move the rows of a partitioned table into a plain one",
+}
+_SERIALIZATION_FAILURE = "40001"
 _SAVEPOINT_GONE = ("25P01", "3B001")  # no transaction, or another one
 _LEVELS = ("read committed", "repeatable read", "serializable")
 _MOST_BEGINS = 10
@@ -74,6 +71,11 @@ class Database(abc.ABC):
         """Sends the changes that the library still holds in memory."""
         return None
 
+    def driver(self) -> Any:
+        """Returns the connection of psycopg or asyncpg on which the open transaction runs, so that tx
+        sees a warning at COMMIT."""
+        return None
+
 
 def isolated(choose: Callable[..., Database], isolation: Optional[str]) -> Callable[..., Database]:
     """Returns choose, for transactions with an isolation level."""
@@ -97,6 +99,8 @@ async def transact(cluster: Cluster, call: Call, db: Database, function: Callabl
             if isinstance(doubt.__cause__, _Ended):  # each retry would find the same marker
                 doubt.args, doubt.redrive_until = (f"{call.key}: {doubt.__cause__}",), None
             raise
+        except NotStarted as error:
+            raise keeping_status(error) from error.__cause__
     if value is _NOT_KEPT:
         raise not_replayable(call.key)
     return value
@@ -130,7 +134,7 @@ class _Transaction:
 
     def __init__(self, cluster: Cluster, call: Call, db: Database, run: Run, function: Callable[[], Awaitable[Any]]) -> None:
         self._cluster, self._call, self._db, self._run, self._function = cluster, call, db, run, function
-        self._began: List[str] = []  # the result of _MARK, once the marker is inserted
+        self._began: List[str] = []  # the result of MARK, once the marker is inserted
         self._own: Dict[str, Outcome] = {}  # the outcome that this attempt has tried to commit, by its text
         self._marked = False  # another attempt has committed the marker
         self._undone = False  # the function's writes are certainly gone
@@ -157,38 +161,63 @@ class _Transaction:
                 return await self._decide(e)
             if self._marked:
                 raise
-            remedy = f". Create the table: {TABLE}" if _sqlstate(e) == _UNDEFINED_TABLE else ""
+            remedy = _REMEDIES.get(_sqlstate(e), "")
             raise NotStarted(f"the marker could not be written: {e}{remedy}") from e
         return self._parse(next(iter(self._own)) if found is None else found)
 
     async def _mark(self, outcome: str, then: Callable[[], Awaitable[None]]) -> Optional[str]:
         """Begins a transaction and inserts the marker. If one is committed already, it returns its
         outcome. Otherwise it calls then, and commits unless that raises."""
-        db, effect_id, begins = self._db, str(attempt().effect_id), 0
+        db, begins = self._db, 0
         while True:
             begins += 1
-            inserted = False
+            inserted, found = False, None
             if self._began and db.in_transaction():
                 raise ConnectionError("the transaction could not be rolled back")
             try:
-                async with db.transaction():
-                    if db.isolation:
-                        await db.query(f"SET TRANSACTION ISOLATION LEVEL {db.isolation}")
-                    await (db.query(_REVISIT, *self._began[:2]) if self._began else db.query(_SAVEPOINT))
-                    began = await db.query(_MARK, effect_id, outcome)
-                    if began is None:
-                        self._marked = True
-                        found = await db.query(_READ, effect_id)
-                        if found is None:
-                            raise RuntimeError("the marker exists, but this role cannot read it")
-                        return found
-                    inserted, self._began = True, self._began or json.loads(began)
-                    await then()
-                return None
+                with contextlib.ExitStack() as commit:
+                    async with db.transaction():
+                        inserted = await self._insert(outcome)
+                        if inserted:
+                            await then()
+                        else:
+                            found = await self._read()
+                            if not found:
+                                raise _RollBack
+                        commit.enter_context(refusing_warnings(db.driver()))
+                return found
             except Exception as e:
+                if found == "":
+                    return found
                 # With a serialization failure here, the other attempt has committed after our snapshot.
                 if inserted or _sqlstate(e) != _SERIALIZATION_FAILURE or begins == _MOST_BEGINS:
                     raise
+
+    async def _insert(self, outcome: str) -> bool:
+        """Sends the first statements of a transaction. Returns False if another transaction has
+        inserted the marker."""
+        db, effect_id = self._db, str(attempt().effect_id)
+        if db.isolation:
+            await db.query(f"SET TRANSACTION ISOLATION LEVEL {db.isolation}")
+        await (db.query(sql.REVISIT, *self._began[:2]) if self._began else db.query(sql.SAVEPOINT))
+        if attempt().redrives and await db.query(sql.OTHER_TABLES, effect_id):
+            await db.query(sql.SEARCH)
+        row = await db.query(sql.MARK, effect_id, outcome)
+        if row is None:
+            return False
+        began = json.loads(row)
+        if began[3] == "u":
+            raise RuntimeError("onced_effects is unlogged, so a crash of PostgreSQL would lose its markers: run ALTER TABLE onced_effects SET LOGGED")
+        self._began = self._began or began
+        return True
+
+    async def _read(self) -> str:
+        """Returns the outcome in the marker. It counts only once this transaction has committed."""
+        self._marked = True
+        found = await self._db.query(sql.READ, str(attempt().effect_id))
+        if found is None:
+            raise RuntimeError("another attempt has committed the marker, but it is in another schema or hidden from this role")
+        return found
 
     async def _work(self) -> None:
         """Runs the function, and writes its result into the marker."""
@@ -203,15 +232,15 @@ class _Transaction:
                 await db.flush()
                 result = result_of(value, self._call.operation, self._call.converted)
             text = self._prepare(result, verdict="committed", **result.members)
-            was = await db.query(_SWITCH, *self._began)
-            if was is None or await db.query(_STORE, text, str(attempt().effect_id), *json.loads(was)[:2]) is None:
+            was = await db.query(sql.SWITCH, *self._began[:3])
+            if was is None or await db.query(sql.STORE, text, str(attempt().effect_id), *json.loads(was)[:2]) is None:
                 self._ended = True
                 raise RuntimeError("the marker is not in the transaction any more")
         except Exception:
             if waits:
                 await run.drain()
             try:
-                await db.query(_UNDO)
+                await db.query(sql.UNDO)
                 self._undone = True
             except Exception as e:
                 self._ended = self._ended or _sqlstate(e) in _SAVEPOINT_GONE

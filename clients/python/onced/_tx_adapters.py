@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import inspect
 import re
 import weakref
@@ -135,6 +136,9 @@ class Psycopg(Database):
             await cursor.execute(with_percent(statement), values)
             return first_text(cursor.description and await cursor.fetchone())
 
+    def driver(self) -> Any:
+        return self.connection
+
     async def close(self) -> None:
         if self._blocking:
             with self.connection.lock:  # another thread may be in a query
@@ -191,6 +195,9 @@ class Asyncpg(Database):
 
     async def query(self, statement: str, *values: str) -> Optional[str]:
         return first_text(await self._raw.fetchrow(statement, *values))
+
+    def driver(self) -> Any:
+        return self._raw
 
     async def close(self) -> None:
         self._raw.terminate()
@@ -265,6 +272,17 @@ class SQLAlchemy(Database):
         ):
             event.listen(target, name, listener)
             stack.callback(event.remove, target, name, listener)
+        self._session.connection = functools.partial(self._connection, self._session.connection)
+        stack.callback(delattr, self._session, "connection")
+
+    def _connection(self, get: Callable[..., Any], bind_arguments: Any = None, execution_options: Any = None, **more: Any) -> Any:
+        """Takes the place of Session.connection, which ignores its options once the marker has taken the connection."""
+        connection = get(bind_arguments, **more)
+        options = dict(execution_options or {})
+        level = options.pop("isolation_level", None)
+        if level and level.replace("_", " ").upper() != connection.get_isolation_level():
+            raise RuntimeError(f"the transaction has begun, so its level cannot become {level}: pass isolation to tx")
+        return connection.execution_options(**options) if options else connection
 
     def _before_commit(self, session: Any) -> None:
         if self._committing:
@@ -302,6 +320,9 @@ class SQLAlchemy(Database):
     async def flush(self) -> None:
         await self._call(self._session.flush)
         self._worked = True
+
+    def driver(self) -> Any:
+        return self._wire.connection.driver_connection
 
     async def close(self) -> None:
         await self._call(self._session.invalidate)

@@ -83,6 +83,11 @@ def using(fence: Fence) -> Iterator[Run]:
         fence.run = None
 
 
+def inside_tx() -> bool:
+    """Reports whether the calling code belongs to a function of tx that is running."""
+    return any(run.open for run in _runs.get())
+
+
 def _task() -> Optional[asyncio.Task[Any]]:
     try:
         return asyncio.current_task()

@@ -14,6 +14,9 @@ A replay runs no dependency of the route, so ``who`` must verify the caller itse
 The first POST, PUT, PATCH or DELETE with an Idempotency-Key is run, and every repetition gets
 the same answer. It continues if its caller disconnects. Its answer is sent only when it is complete
 and recorded, so do not include paths with streams in ``paths``.
+
+A dependency of FastAPI ends after the response, unless it has ``scope="function"``. It may commit
+then, so on its routes the key is recorded only when the application has returned.
 """
 
 from __future__ import annotations
@@ -24,8 +27,9 @@ import inspect
 import sys
 from typing import Any, Awaitable, Callable, Dict, Iterable, List, MutableMapping, Optional, Tuple, Union
 
+from ._guard.dependencies import ends_after_response
 from ._guard.environ import cut
-from ._guard.messages import named
+from ._guard.messages import GUARD, TTL, named
 from .client import AsyncOnced
 from .errors import Refused, _note
 from .web import Guard, Headers, Request, Response
@@ -34,6 +38,7 @@ Message = MutableMapping[str, Any]
 
 #: with these, a part of an answer would not pass through the guard
 _BYPASSES = ("http.response.pathsend", "http.response.zerocopysend", "http.response.trailers")
+_PATIENCE = 0.25  # seconds that a complete response waits for the dependencies, which end after the background tasks
 
 
 class Idempotent:
@@ -73,7 +78,7 @@ class Idempotent:
         try:
             # If the caller disconnects, the run still continues until its outcome is recorded.
             served = self._guard.serve(request, who, run.answer, prefix=prefix, changes=run.changes, checks=run.checks)
-            await _give(await self._guard.world.finish(served), send)
+            await run.give(await self._guard.world.finish(served))
         finally:
             run.sent.set()
         await run.ended()
@@ -118,14 +123,18 @@ class _Run:
         self._body = bytearray()
         self._whole = asyncio.Event()
         self._task: Any = None
+        self._own_scope = scope
+        self._error_page = False  # the response is made of an exception, or reports one
+        self._ends_later = False  # the effect is not durable before the application has returned
+        self._given = False
 
     async def answer(self) -> Response:
         """Returns the answer as soon as it is complete. The caller does not wait for what
-        the application does after that, such as a background task."""
+        the application does after that, such as a background task, unless a dependency is open."""
         kept = [line for line in _decoded(self._scope["headers"]) if line[0] not in self.changes]
         own = {"headers": _encoded([*kept, *self.changes.items()]),
                "extensions": {name: value for name, value in (self._scope.get("extensions") or {}).items() if name not in _BYPASSES}}
-        scope = {**self._scope, **own}
+        scope = self._own_scope = {**self._scope, **own}
         self._task = asyncio.ensure_future(self._start(scope))
         whole = asyncio.ensure_future(self._whole.wait())
         try:
@@ -140,7 +149,35 @@ class _Run:
             task, self._task = self._task, None
             task.result()  # raises what the application raised
             raise RuntimeError("the application ended without a complete response")
-        return self._head._replace(body=bytes(self._body[:self._head.length()]))
+        response = self._head._replace(body=bytes(self._body[:self._head.length()]))
+        if self._ends_later:
+            await self._returned(response)
+        return response
+
+    async def _returned(self, response: Response) -> None:
+        """Waits until the application has returned. If that takes long, the caller gets the response before it is recorded."""
+        task, self._task = self._task, None
+        try:
+            await asyncio.wait({task}, timeout=_PATIENCE)
+            if not task.done():
+                early = response.without(GUARD, TTL, "Idempotent-Replayed", "Onced-Outcome")
+                early.headers.extend([("Idempotent-Replayed", "false"), ("Onced-Outcome", "unrecorded")])
+                with contextlib.suppress(Exception):  # the caller may be gone, which says nothing about the effect
+                    await self.give(early)
+                self.sent.set()
+                await asyncio.wait({task})
+        except asyncio.CancelledError:
+            task.cancel()  # the claim is lost
+            await asyncio.wait({task})
+        try:
+            task.result()
+        except Exception as e:  # wrapped, so that it passes neither for a verdict nor for a response
+            raise RuntimeError("the application failed after its response, so a dependency may not have committed") from e
+
+    async def give(self, response: Response) -> None:
+        if not self._given:
+            self._given = True
+            await _give(response, self._outer_send)
 
     async def _start(self, scope: Message) -> None:
         for check in self.checks:  # other handlers may have blocked the loop since the claim
@@ -165,6 +202,8 @@ class _Run:
         if message["type"] == "http.response.start":
             _note(sys.exc_info()[1])  # an error page is sent while its exception is handled
             self._head = Response(message["status"], _decoded(message.get("headers", ())), b"")
+            self._error_page = message["status"] >= 500 or sys.exc_info()[1] is not None
+            self._ends_later = not self._error_page and ends_after_response(self._own_scope)
         elif message["type"] != "http.response.body":
             await self._outer_send(message)  # such as early hints
             return
@@ -176,4 +215,5 @@ class _Run:
         length = self._head.length()
         if ended or length is not None and len(self._body) >= length:
             self._whole.set()
-            await self.sent.wait()
+            if self._error_page:  # Starlette raises the exception again, and the guard must first see who caught it
+                await self.sent.wait()

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import functools
 import inspect
-import time
 from typing import TYPE_CHECKING, Any, Awaitable, Callable, Dict, Iterable, Optional, Sequence, TypeVar, Union, overload
 
 from ._arguments import Key, key_of, name_of, request_of, stored_key_of
 from ._given import default_endpoints, endpoints_of, env
 from ._hold import Call, Cluster, Hold
 from ._http import Http, Trust
-from ._log import warn_once
 from ._models import converter
 from ._nodes import Nodes
+from ._open_transactions import warn_inside_transaction, watching_connections
 from ._probe import Probe
 from ._results import replay, result_of
+from ._token import Token
 from ._tx import Database, isolated, transact
 from ._tx_adapters import chooser, is_connection
 from ._values import Duration, seconds, window
@@ -26,46 +26,6 @@ if TYPE_CHECKING:
     from ._decorators import AsyncConverted, AsyncRecorded, Awaiting, Blocking, Converted, Recorded
 
 T = TypeVar("T")
-
-_TOKEN_EVERY = 5.0  # seconds between reads of the token's file
-
-
-def _token_in(text: Optional[str], source: str) -> Optional[str]:
-    """Returns the token without the white space around it. A line break inside would end its header."""
-    token = text.lstrip("\ufeff").strip() if text else ""
-    if not (token.isascii() and token.isprintable()):
-        raise ValueError(f"{source} has a character that tokens do not have: an API token is one line of printable ASCII")
-    return token or None
-
-
-class _Token:
-    """The token that calls send: fixed, or from a file."""
-
-    def __init__(self, text: Optional[str], path: Optional[str]) -> None:
-        self._text, self._path, self._read = _token_in(text, "the token"), path, 0.0
-        if path:
-            self._text = None
-            self(True)
-
-    def __call__(self, now: bool) -> Optional[str]:
-        """Returns the token. now forces the file to be read again."""
-        if self._path and (now or time.monotonic() - self._read >= _TOKEN_EVERY):
-            self._read = time.monotonic()
-            try:
-                with open(self._path, "rb") as file:
-                    saved = file.read()
-                text = saved.decode("utf-16" if saved[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig", "replace")
-                token = _token_in(text, f"the token's file {self._path}")
-                if not token:
-                    raise ValueError(f"the token's file {self._path} is empty")
-                if " " in token and self._text not in (None, token):
-                    raise ValueError(f"the token's file {self._path} has a space, which tokens do not have")
-                self._text = token
-            except (OSError, ValueError) as e:
-                if self._text is None:
-                    raise
-                warn_once("the previous API token stays in use: %s", str(e))  # somebody may be replacing the file
-        return self._text
 
 
 class _Client:
@@ -101,7 +61,7 @@ class _Client:
             token, token_file = env("ONCED_TOKEN"), env("ONCED_TOKEN_FILE")
         world = self._world()
         self._transport = transport or Http(world, Trust(ca_file or env("ONCED_CA_FILE"), certificate or env("ONCED_CLIENT_CERT")))
-        show = _Token(token, None if token else token_file)
+        show = Token(token, None if token else token_file)
         asked = Nodes(nodes, namespace, show, self._transport, world, try_timeout, discovery and transport is None,
                       (lineage or "").strip() or env("ONCED_LINEAGE"), batch)
         self._cluster = Cluster(asked, world, budget, settle_timeout)
@@ -202,7 +162,8 @@ class _Client:
             def call(args: Sequence[Any], kwargs: Dict[str, Any], work: Callable[[], Awaitable[Any]]) -> Any:
                 this = usual.of(asked(*args, **kwargs), name(*args, **kwargs))
                 if database is None:
-                    return self._cluster.once(this, work)
+                    warn_inside_transaction(this.operation)
+                    return self._cluster.once(this, watching_connections(this.operation, (*args, *kwargs.values()), work))
                 db = database(*args, **kwargs)
                 if request is None:
                     this.request = {argument: value for argument, value in this.request.items() if not is_connection(value, db)}
@@ -435,6 +396,7 @@ class _Claimed:
         self.response = None if self._hold else replay(record)
 
     async def _commit(self, response: Any) -> None:
+        warn_inside_transaction(self._call.operation or "claim")
         self.response = await self._cluster.world.finish(self._held().commit(response))
 
     async def _end(self, error: Optional[BaseException]) -> None:

@@ -25,7 +25,6 @@ from typing import TYPE_CHECKING, Any, AsyncIterator, Callable, Dict, Iterator, 
 from asgiref.sync import async_to_sync
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured, RequestDataTooBig
-from django.db import transaction
 from django.http import HttpResponse, RawPostDataException, UnreadablePostError
 from django.urls import Resolver404, resolve
 from django.utils.module_loading import import_string
@@ -33,8 +32,8 @@ from django.utils.module_loading import import_string
 from ._guard import environ
 from ._guard.messages import GUARD, named
 from ._nodes import nodes_of
-from ._tx import Database, isolated
-from ._tx_adapters import first_text, with_percent
+from ._tx import isolated
+from ._tx_django import Django
 from ._world import run
 from .client import Key, Onced
 from .errors import Refused, _note
@@ -225,35 +224,7 @@ def tx(client: Onced, *, key: Key, using: Optional[str] = None, returns: None = 
 
 def tx(client: Onced, *, key: Key, using: Optional[str] = None, **options: Any) -> Any:
     """Like ``Onced.tx``, for the PostgreSQL database with the alias ``using``. It refuses to
-    run inside ``atomic``, so test it with a TransactionTestCase."""
+    run inside ``atomic``, so test it with a TransactionTestCase. It refuses a write on another alias."""
     if not isinstance(client, Onced):
         raise TypeError("client: Django's transactions need an Onced")
-    return client._decorator(isolated(lambda *_, **__: _Database(using), options.pop("isolation", None)), key=key, **options)
-
-
-class _Database(Database):
-    """The connection of this thread. Django lets no other thread use it, so it needs no fence, and
-    nothing can fail between the marker and COMMIT."""
-
-    name = "Django"
-
-    def __init__(self, using: Optional[str]) -> None:
-        super().__init__(transaction.get_connection(using))
-        if self.connection.vendor != "postgresql":
-            raise ImproperlyConfigured(f"tx needs PostgreSQL, and Django's database {self.connection.alias!r} is {self.connection.vendor}")
-
-    def in_transaction(self) -> bool:
-        return not self.connection.get_autocommit()
-
-    @contextlib.asynccontextmanager
-    async def transaction(self) -> AsyncIterator[None]:
-        with transaction.atomic(self.connection.alias, durable=True):
-            yield
-
-    async def query(self, statement: str, *values: str) -> Optional[str]:
-        with self.connection.cursor() as cursor:
-            cursor.execute(with_percent(statement), values)
-            return first_text(cursor.description and cursor.fetchone())
-
-    async def close(self) -> None:
-        self.connection.close()
+    return client._decorator(isolated(lambda *_, **__: Django(using), options.pop("isolation", None)), key=key, **options)

@@ -10,8 +10,8 @@ import onced.celery
 import oncedtest
 from onced import AsyncOnced, Onced, Probe
 from onced._http import Answer, NeverSent
+from onced._token import Token
 from onced._values import written
-from onced.client import _Token
 from onced.web import Guard
 
 A, B = "http://127.0.0.1:22001", "http://127.0.0.1:22002"
@@ -70,7 +70,7 @@ class Settings(unittest.TestCase):
         for encoding in "utf-8", "utf-16-le", "utf-16-be":
             with tempfile.NamedTemporaryFile(buffering=0) as file:
                 file.write("\ufeffsecret\r\n".encode(encoding))
-                self.assertEqual(_Token(None, file.name)(False), "secret")
+                self.assertEqual(Token(None, file.name).get(), "secret")
 
     def request(self, **options):
         transport = Refusing()
@@ -87,12 +87,12 @@ class Settings(unittest.TestCase):
     def test_a_token_file_that_goes_bad_leaves_the_token(self):
         with tempfile.NamedTemporaryFile(buffering=0) as file:
             file.write(b"secret\n")
-            token = _Token(None, file.name)
+            token = Token(None, file.name)
             for cause, damage in {"has a space": lambda: os.pwrite(file.fileno(), b"Bearer other", 0), "has a character": lambda: file.write(b"\xff"),
                                   "is empty": lambda: file.truncate(0), "No such file": file.close}.items():
                 damage()
                 with self.assertLogs("onced") as logged:
-                    self.assertEqual([token(True), token(True)], ["secret", "secret"])
+                    self.assertEqual([(token.should_resend("secret", 401), token.get()) for _ in range(2)], [(False, "secret")] * 2)
                 [line] = logged.output
                 for part in "previous API token", file.name, cause:
                     self.assertIn(part, line)

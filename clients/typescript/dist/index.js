@@ -18,9 +18,10 @@ import { Nodes } from "./nodes.js";
 import { env, merged, now } from "./platform.js";
 import { askOnce } from "./probe.js";
 import { checkWork, resultOf } from "./result.js";
-import { tokenIn, tokenOf } from "./token.js";
+import { TokenFile, tokenOf } from "./token.js";
 import { Transaction } from "./tx.js";
 import { adapt } from "./txadapters.js";
+import { warnInsideTx } from "./txnested.js";
 import { warnings } from "./warnings.js";
 export { Conflict, Expired, Failed, InFlight, NotReplayable, NotStarted, OncedError, Refused, Unavailable, Uncertain, Unrecorded } from "./errors.js";
 export { keyOf } from "./keys.js";
@@ -37,7 +38,7 @@ export class Client {
         const file = text ? undefined : options.tokenFile ?? (given ? undefined : env("ONCED_TOKEN_FILE"));
         const { namespace, tryTimeout, discovery, lineage, traceparent } = options;
         this.cluster = new Cluster(new Nodes({
-            endpoints: nodes, namespace: namespace ?? "default", token: file ? tokenIn(file, warn) : text ? () => text : undefined, ...networkOf(options),
+            endpoints: nodes, namespace: namespace ?? "default", token: file ? new TokenFile(file, warn) : text ? { get: () => text } : undefined, ...networkOf(options),
             tryTimeout: tryTimeout ?? 5000, discovery: discovery ?? true, lineage: lineage?.trim() || env("ONCED_LINEAGE"), traceparent,
         }), options.budget ?? 10_000, options.settleTimeout ?? 30_000, warn);
         if (namespace === "")
@@ -59,6 +60,7 @@ export class Client {
      */
     async once(call, run) {
         checkWork(run);
+        warnInsideTx(call?.operation, this.cluster.warn);
         return await this.cluster.once(call, run);
     }
     async tx(db, call, run) {

@@ -1,4 +1,5 @@
 import { NodeResponse } from "./protocol.js";
+import type { Token } from "./token.js";
 import { Transport } from "./transport.js";
 /** A decoded 2xx answer of a node. */
 export interface Answer extends Pick<NodeResponse, "status" | "text" | "sent"> {
@@ -26,8 +27,7 @@ export interface Request {
 export interface Settings {
     endpoints: string[];
     namespace: string;
-    /** Returns the API token, if there is one. With `anew` its file is read again. */
-    token?: (anew: boolean) => string | undefined | Promise<string | undefined>;
+    token?: Token;
     transport: Transport;
     /** Reports whether concurrent tries are joined. */
     batches: () => boolean;

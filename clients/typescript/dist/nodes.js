@@ -77,13 +77,14 @@ export class Nodes {
         while (node && !signal?.aborted) {
             let message;
             try {
-                const token = this.settings.token && (await this.settings.token(false));
+                const token = this.settings.token && (await this.settings.token.get());
                 message = this.tryOf(request, token, failures?.rounds ?? 0);
                 const response = await this.connectionsTo(node).exchange(message), { status, head } = response;
                 if (status >= 200 && status < 300) {
                     if (response.body === undefined)
                         throw new Unreadable("the response is not JSON");
                     const result = accept(response);
+                    this.settings.token?.accepted?.(token);
                     this.decided(node, head, writes, leader);
                     this.discovery.refresh(node, head.members);
                     return result;
@@ -93,8 +94,7 @@ export class Nodes {
                     this.decided(node, head, writes, leader);
                     if (status === 409)
                         this.discovery.refresh(node, head.members);
-                    // The token's file may contain a new one.
-                    if (problem.code !== "unauthorized" || (await this.settings.token?.(true)) === token)
+                    if (problem.code !== "unauthorized" || !(await this.settings.token?.refused?.(token)))
                         throw problem;
                 }
                 if (!head.node)
@@ -210,7 +210,7 @@ export class Nodes {
         return { leads: status === 200 && head.node !== "" && head.node === head.leader, took: now() - sent };
     }
     async ask(node, path, limit) {
-        const token = await this.settings.token?.(false);
+        const token = await this.settings.token?.get();
         return this.connectionsTo(node).exchange({ op: path, method: "GET", token, parked: 0, limit, deadline: now() + limit });
     }
 }

@@ -4,18 +4,18 @@ import { replay, warnRounded } from "./hold.js";
 import { Verbatim, memberText } from "./jsontext.js";
 import { finished, resultOf } from "./result.js";
 import { untag } from "./tags.js";
+import { insideTx } from "./txnested.js";
+import { MARK, OTHER_TABLES, READ, REVISIT, SAVEPOINT, SEARCH, STORE, SWITCH, UNDO } from "./txstatements.js";
 import { messageOf } from "./warnings.js";
-// The statements are the same in all languages. client/txmarker.go explains them.
-const SAVEPOINT = "SAVEPOINT onced_effect";
-const UNDO = "ROLLBACK TO SAVEPOINT onced_effect";
-const MARK = "INSERT INTO onced_effects (effect_id, outcome) VALUES ($1, NULLIF($2, '')) ON CONFLICT DO NOTHING RETURNING json_build_array(current_setting('role'), "
-    + "(SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = to_regclass('onced_effects')) || ', ' || current_setting('search_path'), txid_current()::text)::text";
-const SWITCH = "SELECT json_build_array(current_setting('role'), current_setting('search_path'), set_config('role', $1, true), set_config('search_path', $2, true))::text WHERE txid_current()::text = $3";
-const STORE = "UPDATE onced_effects SET outcome = $1 WHERE effect_id = $2 AND outcome IS NULL RETURNING set_config('role', $3, true) || set_config('search_path', $4, true)";
-const REVISIT = "SELECT set_config('role', $1, true) || set_config('search_path', $2, true) || set_config('lock_timeout', '5s', true)";
-const READ = "SELECT coalesce(outcome, '') FROM onced_effects WHERE effect_id = $1";
 const TABLE = "CREATE TABLE onced_effects (effect_id text PRIMARY KEY, outcome text, created_at timestamptz NOT NULL DEFAULT now())";
-const SERIALIZATION_FAILURE = "40001", UNDEFINED_TABLE = "42P01";
+/** By SQLSTATE. */
+const REMEDIES = {
+    "42P01": `; run ${TABLE}`,
+    "42P10": "; effect_id alone must be unique in onced_effects, or a retry runs the work again: run "
+        + "CREATE UNIQUE INDEX ON onced_effects (effect_id), or move the rows of a partitioned table into a plain one",
+};
+const UNLOGGED = "onced_effects is unlogged, so a crash of PostgreSQL would lose its markers: run ALTER TABLE onced_effects SET LOGGED";
+const SERIALIZATION_FAILURE = "40001";
 const SAVEPOINT_GONE = ["25P01", "3B001"]; // no transaction, or another one
 const MOST_BEGINS = 10;
 const ROLL_BACK = new Error("nothing to commit");
@@ -27,7 +27,12 @@ class Ended extends Error {
 }
 const membersOf = ({ json }) => (json === undefined ? { responseOmitted: true } : { response: json });
 const sqlState = (error) => error?.code;
-const notStarted = (cause, remedy = "") => cause instanceof NotStarted ? cause : new NotStarted(`nothing was committed: ${messageOf(cause)}${remedy}`, { cause });
+const notStarted = (cause, remedy = "") => cause instanceof NotStarted ? cause : Object.assign(new NotStarted(`nothing was committed: ${messageOf(cause)}${remedy}`, { cause }), statusOf(cause));
+/** Returns the fields by which Express and Koa respond to an error of http-errors, so that a 404 does not become a 500. */
+function statusOf(error) {
+    const { status, statusCode, expose, headers } = Object(error);
+    return typeof expose === "boolean" && typeof status === "number" && status === statusCode ? { status, statusCode, headers } : {};
+}
 /** One attempt at a transaction. */
 export class Transaction {
     constructor(db, hold, namespace, run, isolation) {
@@ -78,7 +83,7 @@ export class Transaction {
         catch (e) {
             if (this.began)
                 return this.decide(e);
-            throw this.marked ? e : notStarted(e, sqlState(e) === UNDEFINED_TABLE ? `; run ${TABLE}` : "");
+            throw this.marked ? e : notStarted(e, REMEDIES[String(sqlState(e))]);
         }
     }
     /**
@@ -90,21 +95,20 @@ export class Transaction {
             let inserted = false, found;
             try {
                 await this.db.transact(async (tx) => {
-                    await (this.began ? tx.query(REVISIT, ...this.began.slice(0, 2)) : tx.query(SAVEPOINT));
-                    const began = await tx.query(MARK, this.id, outcome);
-                    if (began === undefined) {
-                        this.marked = true;
-                        found = await tx.query(READ, this.id);
-                        throw new Error("the marker exists, but this role cannot read it");
-                    }
-                    inserted = true;
-                    this.began ??= JSON.parse(began);
-                    await then?.(tx);
+                    inserted = await this.insert(tx, outcome);
+                    if (inserted)
+                        return then?.(tx);
+                    this.marked = true;
+                    found = await tx.query(READ, this.id);
+                    if (found === undefined)
+                        throw new Error("another attempt has committed the marker, but it is in another schema or hidden from this role");
+                    if (found === "")
+                        throw ROLL_BACK;
                 }, this.isolation);
-                return undefined;
+                return found;
             }
             catch (e) {
-                if (found !== undefined)
+                if (found === "")
                     return found;
                 // With a serialization failure here, the other attempt has committed after our snapshot.
                 if (inserted || sqlState(e) !== SERIALIZATION_FAILURE || begins === MOST_BEGINS)
@@ -112,14 +116,28 @@ export class Transaction {
             }
         }
     }
+    /** Sends the first statements of a transaction. Returns false if another transaction has inserted the marker. */
+    async insert(tx, outcome) {
+        await (this.began ? tx.query(REVISIT, ...this.began.slice(0, 2)) : tx.query(SAVEPOINT));
+        if (this.hold.attempt.redrives && (await tx.query(OTHER_TABLES, this.id)) !== undefined)
+            await tx.query(SEARCH);
+        const marked = await tx.query(MARK, this.id, outcome);
+        if (marked === undefined)
+            return false;
+        const began = JSON.parse(marked);
+        if (began[3] === "u")
+            throw new Error(UNLOGGED);
+        this.began ??= began;
+        return true;
+    }
     /** Runs the function, and writes its result into the marker. */
     async work(tx) {
         const { attempt, warn } = this.hold;
         try {
             attempt.signal.throwIfAborted();
-            const own = await tx.lend(async (handle) => resultOf(await finished(await this.run(handle, attempt)), warn));
+            const own = await tx.lend(async (handle) => resultOf(await finished(await insideTx(() => this.run(handle, attempt))), warn));
             const text = this.prepare(own, { verdict: "committed", ...membersOf(own) });
-            const was = await tx.query(SWITCH, ...(this.began ?? []));
+            const was = await tx.query(SWITCH, ...(this.began ?? []).slice(0, 3));
             this.ended = was === undefined || (await tx.query(STORE, text, this.id, ...JSON.parse(was).slice(0, 2))) === undefined;
             if (this.ended)
                 throw new Error("the marker is not in the transaction any more");

@@ -1,5 +1,5 @@
 import { Gate } from "./txgate.js";
-import { fromPool, nodePostgres } from "./txpg.js";
+import { WARNED, fromPool, nodePostgres } from "./txpg.js";
 const LEVELS = { "read committed": "ReadCommitted", "repeatable read": "RepeatableRead", serializable: "Serializable" };
 const IN_TRANSACTION = "it is a transaction, which could still roll back";
 const has = (value, name) => value?.[name] !== undefined;
@@ -59,8 +59,8 @@ function prisma(db) {
         refuse("Prisma", `it needs PostgreSQL, and this is ${db._activeProvider}`);
     return {
         async transact(run, isolation) {
-            const gate = new Gate();
-            let own, txid;
+            const gate = new Gate(), cancelled = cancelledWaits(db._engineConfig?.adapter?.externalPool);
+            let own, txid, before = 0;
             const $allOperations = ({ args, query, __internalParams }) => {
                 if (__internalParams?.transaction?.kind === "batch")
                     throw new Error(MOVED);
@@ -70,12 +70,39 @@ function prisma(db) {
                 const query = (statement, ...values) => firstText(tx, (own = statement), ...values);
                 await run({ query, lend: (use) => gate.during(() => use(tx)) });
                 txid = await query("SELECT txid_current()::text");
+                before = cancelled.count;
             }, { isolationLevel: isolation && LEVELS[isolation], timeout: NO_TIMEOUT });
+            if (cancelled.count !== before)
+                throw new Error(WARNED);
             // Prisma does not tell whether COMMIT has rolled back.
             if ((await firstText(db, "SELECT txid_status($1::text::bigint)", String(txid))) !== "committed")
                 throw new Error("PostgreSQL has not confirmed the COMMIT");
         },
     };
+}
+const watchedPools = new WeakMap();
+/**
+ * Counts the cancelled waits for a standby on all connections of a pool, because Prisma shows neither warnings nor
+ * the connection of a transaction. A pool that Prisma's adapter has made for itself is out of reach.
+ */
+function cancelledWaits(pool) {
+    if (!isPool(pool))
+        return { count: 0 };
+    const known = watchedPools.get(pool);
+    if (known)
+        return known;
+    const cancelled = { count: 0 }, watched = new WeakSet();
+    pool.on("acquire", (client) => {
+        if (watched.has(client))
+            return;
+        watched.add(client);
+        client.on("notice", ({ routine }) => {
+            if (routine === "SyncRepWaitForLSN")
+                cancelled.count++;
+        });
+    });
+    watchedPools.set(pool, cancelled);
+    return cancelled;
 }
 async function firstText(db, statement, ...values) {
     try {

@@ -25,3 +25,5 @@ export interface Source {
 }
 export declare const fromPool: (pool: Pool<Connection>) => Source;
 export declare function nodePostgres(source: Source): Database<unknown>;
+/** Such a COMMIT succeeds, although the standby may lack the transaction. */
+export declare const WARNED = "PostgreSQL has warned at COMMIT, as it does when a wait for a synchronous standby is cancelled";

@@ -9,13 +9,29 @@ export function nodePostgres(source) {
                     query: async (statement, ...values) => Object.values((await client.query(statement, values)).rows[0] ?? {})[0],
                     lend: (use) => new Loan(client).lend(use, source, end),
                 });
-                const { command } = (await client.query("COMMIT"));
-                if (command === "ROLLBACK")
-                    throw new Error("PostgreSQL rolled back at COMMIT, because a statement had failed");
+                await commit(client);
             });
             return end;
         },
     };
+}
+/** Such a COMMIT succeeds, although the standby may lack the transaction. */
+export const WARNED = "PostgreSQL has warned at COMMIT, as it does when a wait for a synchronous standby is cancelled";
+async function commit(client) {
+    const notices = client;
+    let warned = false;
+    const warn = () => { warned = true; };
+    notices.on("notice", warn);
+    try {
+        const { command } = (await client.query("COMMIT"));
+        if (command === "ROLLBACK")
+            throw new Error("PostgreSQL rolled back at COMMIT, because a statement had failed");
+        if (warned)
+            throw new Error(WARNED);
+    }
+    finally {
+        notices.off("notice", warn);
+    }
 }
 async function connected(source, use) {
     const client = await source.acquire();

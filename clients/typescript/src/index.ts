@@ -18,9 +18,10 @@ import { Nodes } from "./nodes.js";
 import { Fetch, env, merged, now } from "./platform.js";
 import { askOnce } from "./probe.js";
 import { Concrete, Recorded, checkWork, resultOf } from "./result.js";
-import { tokenIn, tokenOf } from "./token.js";
+import { TokenFile, tokenOf } from "./token.js";
 import { Database, Isolation, Transaction } from "./tx.js";
 import { Orm, TransactionOf, adapt } from "./txadapters.js";
+import { warnInsideTx } from "./txnested.js";
 import type { Connection, Pool } from "./txpg.js";
 import type { Attempt, Call as CallOf, KeyRecord, Probe as ProbeOf } from "./types.js";
 import { warnings } from "./warnings.js";
@@ -144,7 +145,7 @@ export class Client {
     const file = text ? undefined : options.tokenFile ?? (given ? undefined : env("ONCED_TOKEN_FILE"));
     const { namespace, tryTimeout, discovery, lineage, traceparent } = options;
     this.cluster = new Cluster(new Nodes({
-      endpoints: nodes, namespace: namespace ?? "default", token: file ? tokenIn(file, warn) : text ? () => text : undefined, ...networkOf(options),
+      endpoints: nodes, namespace: namespace ?? "default", token: file ? new TokenFile(file, warn) : text ? { get: () => text } : undefined, ...networkOf(options),
       tryTimeout: tryTimeout ?? 5000, discovery: discovery ?? true, lineage: lineage?.trim() || env("ONCED_LINEAGE"), traceparent,
     }), options.budget ?? 10_000, options.settleTimeout ?? 30_000, warn);
     if (namespace === "") this.cluster.warn('the namespace is empty, so every call is refused: name one, or leave the option out for "default"');
@@ -165,6 +166,7 @@ export class Client {
    */
   async once<T>(call: Call, run: (attempt: Attempt) => T | Promise<T>): Promise<T> {
     checkWork(run);
+    warnInsideTx(call?.operation, this.cluster.warn);
     return await this.cluster.once(call, run);
   }
 

@@ -7,6 +7,7 @@ import type { Try } from "./lane.js";
 import { Health, Leader } from "./leader.js";
 import { now, sleep } from "./platform.js";
 import { Head, NodeResponse, Protocol, WrongCluster } from "./protocol.js";
+import type { Token } from "./token.js";
 import { BadFile, NotSent, Transport } from "./transport.js";
 
 const SHORTEST_TRY = 250; // ms; a try gets at least this, unless the call has less left
@@ -50,8 +51,7 @@ export interface Request {
 export interface Settings {
   endpoints: string[];
   namespace: string;
-  /** Returns the API token, if there is one. With `anew` its file is read again. */
-  token?: (anew: boolean) => string | undefined | Promise<string | undefined>;
+  token?: Token;
   transport: Transport;
   /** Reports whether concurrent tries are joined. */
   batches: () => boolean;
@@ -125,12 +125,13 @@ export class Nodes {
     while (node && !signal?.aborted) {
       let message: Try | undefined;
       try {
-        const token = this.settings.token && (await this.settings.token(false));
+        const token = this.settings.token && (await this.settings.token.get());
         message = this.tryOf(request, token, failures?.rounds ?? 0);
         const response = await this.connectionsTo(node).exchange(message), { status, head } = response;
         if (status >= 200 && status < 300) {
           if (response.body === undefined) throw new Unreadable("the response is not JSON");
           const result = accept(response);
+          this.settings.token?.accepted?.(token);
           this.decided(node, head, writes, leader);
           this.discovery.refresh(node, head.members);
           return result;
@@ -139,8 +140,7 @@ export class Nodes {
         if (!UNDECIDED.includes(problem.code)) {
           this.decided(node, head, writes, leader);
           if (status === 409) this.discovery.refresh(node, head.members);
-          // The token's file may contain a new one.
-          if (problem.code !== "unauthorized" || (await this.settings.token?.(true)) === token) throw problem;
+          if (problem.code !== "unauthorized" || !(await this.settings.token?.refused?.(token))) throw problem;
         }
         if (!head.node) this.leader.shun(node);
         failures ??= new Failures();
@@ -248,7 +248,7 @@ export class Nodes {
   }
 
   private async ask(node: string, path: string, limit: number): Promise<NodeResponse> {
-    const token = await this.settings.token?.(false);
+    const token = await this.settings.token?.get();
     return this.connectionsTo(node).exchange({ op: path, method: "GET", token, parked: 0, limit, deadline: now() + limit });
   }
 }

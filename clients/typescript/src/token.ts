@@ -12,26 +12,85 @@ export function tokenOf(text: string): string {
   return token;
 }
 
-/** Returns a function that reads the token every few seconds, and with `anew` at once. Concurrent calls share one read. */
-export function tokenIn(file: string, warn: Warn): (anew: boolean) => string | undefined | Promise<string | undefined> {
-  let text: string | undefined, readAt = -Infinity, reading: Promise<string | undefined> | undefined;
-  async function read(): Promise<string | undefined> {
-    const { readFile } = await node("fs/promises");
+/** The token that calls send. */
+export interface Token {
+  get(): string | undefined | Promise<string | undefined>;
+  accepted?(sent: string | undefined): void;
+  /** Reports whether there is another token, so that the call can be repeated. */
+  refused?(sent: string | undefined): Promise<boolean>;
+}
+
+/**
+ * Reads the token every few seconds. A new one may be half written, so the old one is kept until the new one is
+ * accepted, or the old one is refused.
+ */
+export class TokenFile implements Token {
+  private current?: string;
+  private candidate?: string; // what the file has, if that is another token
+  private paused = false; // the candidate was refused, and is tried again after the next read
+  private readAt = -Infinity;
+  private reading?: Promise<void>;
+
+  constructor(private readonly file: string, private readonly warn: Warn) {}
+
+  get(): string | undefined | Promise<string | undefined> {
+    if (now() - this.readAt <= REREAD) return this.next();
+    this.paused = false;
+    return this.reload().then(() => this.next());
+  }
+
+  accepted(sent: string | undefined): void {
+    // A batch has the token of its last call, so a paused candidate may not have been sent.
+    if (sent && sent === this.candidate && !this.paused) this.promote();
+  }
+
+  async refused(sent: string | undefined): Promise<boolean> {
+    await this.reload();
+    if (this.candidate && sent === this.candidate) {
+      this.paused = true;
+      this.warn(`the previous API token stays in use: the cluster refuses the new one in ${this.file}`);
+    } else if (this.candidate && sent === this.current) {
+      this.promote();
+    }
+    return this.next() !== sent;
+  }
+
+  private next(): string | undefined {
+    return this.candidate && !this.paused ? this.candidate : this.current;
+  }
+
+  private promote(): void {
+    this.current = this.candidate;
+    this.candidate = undefined;
+  }
+
+  /** Concurrent calls share one read. */
+  private reload(): Promise<void> {
+    return (this.reading ??= this.read().finally(() => (this.reading = undefined)));
+  }
+
+  private async read(): Promise<void> {
+    const { readFile } = await node("fs/promises"), { file } = this;
     try {
       const bytes: Uint8Array = await readFile(file);
       const encoding = bytes[0] === 0xff ? "utf-16le" : bytes[0] === 0xfe ? "utf-16be" : "utf-8"; // by the byte order mark
       const token = tokenOf(new TextDecoder(encoding).decode(bytes));
-      if (token.includes(" ") && text && text !== token) throw new TypeError("it has a space, which tokens do not have");
-      if (token) text = token;
-      else warn(`the token's file ${file} is empty, so ${text ? "the previous API token stays in use" : "calls have no API token"}`);
+      if (token.includes(" ") && this.current && this.current !== token) throw new TypeError("it has a space, which tokens do not have");
+      if (token) this.take(token);
+      else this.warn(`the token's file ${file} is empty, so ${this.current ? "the previous API token stays in use" : "calls have no API token"}`);
     } catch (e) {
       // If the file cannot be read, for example because it is being replaced, use the previous token.
       const fault = new BadFile(`the token's file ${file}`, e);
-      if (text === undefined) throw fault;
-      warn(`the previous API token stays in use: ${fault.message}`);
+      if (this.current === undefined) throw fault;
+      this.warn(`the previous API token stays in use: ${fault.message}`);
     }
-    readAt = now();
-    return text;
+    this.readAt = now();
   }
-  return (anew) => (anew || now() - readAt > REREAD ? (reading ??= read().finally(() => (reading = undefined))) : text);
+
+  private take(saved: string): void {
+    if (saved === this.candidate) return;
+    this.current ??= saved;
+    this.candidate = saved === this.current ? undefined : saved;
+    this.paused = false;
+  }
 }

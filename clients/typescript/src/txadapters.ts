@@ -1,7 +1,7 @@
 // The adapters of `tx`. They recognise a library by its objects, and import none.
 import type { Database, Isolation } from "./tx.js";
 import { Gate } from "./txgate.js";
-import { Connection, Pool, fromPool, nodePostgres } from "./txpg.js";
+import { Connection, Pool, WARNED, fromPool, nodePostgres } from "./txpg.js";
 
 /** What the function of `tx` gets for a PrismaClient, a Drizzle database or a Knex instance. */
 export type TransactionOf<D> =
@@ -14,6 +14,7 @@ export type Orm = { $transaction: unknown } | { transaction: unknown };
 
 interface Prisma {
   _activeProvider?: string;
+  _engineConfig?: { adapter?: { externalPool?: unknown } };
   $extends(extension: object): Prisma;
   $transaction(run: (tx: Prisma) => Promise<void>, options: object): Promise<void>;
   $queryRawUnsafe(statement: string, ...values: string[]): PromiseLike<Record<string, string>[]>;
@@ -90,8 +91,8 @@ function prisma(db: Prisma): Database<unknown> {
   if (!/^postgres/.test(db._activeProvider ?? "postgresql")) refuse("Prisma", `it needs PostgreSQL, and this is ${db._activeProvider}`);
   return {
     async transact(run, isolation) {
-      const gate = new Gate();
-      let own: string | undefined, txid: string | undefined;
+      const gate = new Gate(), cancelled = cancelledWaits(db._engineConfig?.adapter?.externalPool);
+      let own: string | undefined, txid: string | undefined, before = 0;
       const $allOperations = ({ args, query, __internalParams }: PrismaOperation): PromiseLike<unknown> => {
         if (__internalParams?.transaction?.kind === "batch") throw new Error(MOVED);
         return Array.isArray(args) && args[0] === own ? query(args) : gate.pass(() => query(args));
@@ -100,11 +101,39 @@ function prisma(db: Prisma): Database<unknown> {
         const query = (statement: string, ...values: string[]): Promise<string | undefined> => firstText(tx, (own = statement), ...values);
         await run({ query, lend: (use) => gate.during(() => use(tx)) });
         txid = await query("SELECT txid_current()::text");
+        before = cancelled.count;
       }, { isolationLevel: isolation && LEVELS[isolation], timeout: NO_TIMEOUT });
+      if (cancelled.count !== before) throw new Error(WARNED);
       // Prisma does not tell whether COMMIT has rolled back.
       if ((await firstText(db, "SELECT txid_status($1::text::bigint)", String(txid))) !== "committed") throw new Error("PostgreSQL has not confirmed the COMMIT");
     },
   };
+}
+
+interface Emitter<E extends string, T> {
+  on(event: E, listener: (value: T) => void): unknown;
+}
+
+const watchedPools = new WeakMap<object, { count: number }>();
+
+/**
+ * Counts the cancelled waits for a standby on all connections of a pool, because Prisma shows neither warnings nor
+ * the connection of a transaction. A pool that Prisma's adapter has made for itself is out of reach.
+ */
+function cancelledWaits(pool: unknown): { count: number } {
+  if (!isPool(pool)) return { count: 0 };
+  const known = watchedPools.get(pool);
+  if (known) return known;
+  const cancelled = { count: 0 }, watched = new WeakSet<object>();
+  (pool as unknown as Emitter<"acquire", Emitter<"notice", { routine?: string }>>).on("acquire", (client) => {
+    if (watched.has(client)) return;
+    watched.add(client);
+    client.on("notice", ({ routine }) => {
+      if (routine === "SyncRepWaitForLSN") cancelled.count++;
+    });
+  });
+  watchedPools.set(pool, cancelled);
+  return cancelled;
 }
 
 async function firstText(db: Prisma, statement: string, ...values: string[]): Promise<string | undefined> {

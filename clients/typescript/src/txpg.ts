@@ -37,12 +37,28 @@ export function nodePostgres(source: Source): Database<unknown> {
           query: async (statement, ...values) => Object.values((await client.query(statement, values)).rows[0] ?? {})[0] as string | undefined,
           lend: (use) => new Loan(client).lend(use, source, end),
         });
-        const { command } = (await client.query("COMMIT")) as { command?: string };
-        if (command === "ROLLBACK") throw new Error("PostgreSQL rolled back at COMMIT, because a statement had failed");
+        await commit(client);
       });
       return end;
     },
   };
+}
+
+/** Such a COMMIT succeeds, although the standby may lack the transaction. */
+export const WARNED = "PostgreSQL has warned at COMMIT, as it does when a wait for a synchronous standby is cancelled";
+
+async function commit(client: Connection): Promise<void> {
+  const notices = client as unknown as Record<"on" | "off", (event: "notice", listener: () => void) => unknown>;
+  let warned = false;
+  const warn = (): void => { warned = true; };
+  notices.on("notice", warn);
+  try {
+    const { command } = (await client.query("COMMIT")) as { command?: string };
+    if (command === "ROLLBACK") throw new Error("PostgreSQL rolled back at COMMIT, because a statement had failed");
+    if (warned) throw new Error(WARNED);
+  } finally {
+    notices.off("notice", warn);
+  }
 }
 
 async function connected(source: Source, use: (client: Connection) => Promise<void>): Promise<void> {

@@ -24,6 +24,7 @@ const result_js_1 = require("./result.js");
 const token_js_1 = require("./token.js");
 const tx_js_1 = require("./tx.js");
 const txadapters_js_1 = require("./txadapters.js");
+const txnested_js_1 = require("./txnested.js");
 const warnings_js_1 = require("./warnings.js");
 var errors_js_2 = require("./errors.js");
 Object.defineProperty(exports, "Conflict", { enumerable: true, get: function () { return errors_js_2.Conflict; } });
@@ -54,7 +55,7 @@ class Client {
         const file = text ? undefined : options.tokenFile ?? (given ? undefined : (0, platform_js_1.env)("ONCED_TOKEN_FILE"));
         const { namespace, tryTimeout, discovery, lineage, traceparent } = options;
         this.cluster = new cluster_js_1.Cluster(new nodes_js_1.Nodes({
-            endpoints: nodes, namespace: namespace ?? "default", token: file ? (0, token_js_1.tokenIn)(file, warn) : text ? () => text : undefined, ...(0, network_js_1.networkOf)(options),
+            endpoints: nodes, namespace: namespace ?? "default", token: file ? new token_js_1.TokenFile(file, warn) : text ? { get: () => text } : undefined, ...(0, network_js_1.networkOf)(options),
             tryTimeout: tryTimeout ?? 5000, discovery: discovery ?? true, lineage: lineage?.trim() || (0, platform_js_1.env)("ONCED_LINEAGE"), traceparent,
         }), options.budget ?? 10_000, options.settleTimeout ?? 30_000, warn);
         if (namespace === "")
@@ -76,6 +77,7 @@ class Client {
      */
     async once(call, run) {
         (0, result_js_1.checkWork)(run);
+        (0, txnested_js_1.warnInsideTx)(call?.operation, this.cluster.warn);
         return await this.cluster.once(call, run);
     }
     async tx(db, call, run) {

@@ -1,7 +1,7 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
+exports.TokenFile = void 0;
 exports.tokenOf = tokenOf;
-exports.tokenIn = tokenIn;
 // The API token, as a text or in a file.
 const platform_js_1 = require("./platform.js");
 const transport_js_1 = require("./transport.js");
@@ -13,31 +13,78 @@ function tokenOf(text) {
         throw new TypeError("the token has a character that tokens do not have: an API token is one line of printable ASCII");
     return token;
 }
-/** Returns a function that reads the token every few seconds, and with `anew` at once. Concurrent calls share one read. */
-function tokenIn(file, warn) {
-    let text, readAt = -Infinity, reading;
-    async function read() {
-        const { readFile } = await (0, platform_js_1.node)("fs/promises");
+/**
+ * Reads the token every few seconds. A new one may be half written, so the old one is kept until the new one is
+ * accepted, or the old one is refused.
+ */
+class TokenFile {
+    constructor(file, warn) {
+        this.file = file;
+        this.warn = warn;
+        this.paused = false; // the candidate was refused, and is tried again after the next read
+        this.readAt = -Infinity;
+    }
+    get() {
+        if ((0, platform_js_1.now)() - this.readAt <= REREAD)
+            return this.next();
+        this.paused = false;
+        return this.reload().then(() => this.next());
+    }
+    accepted(sent) {
+        // A batch has the token of its last call, so a paused candidate may not have been sent.
+        if (sent && sent === this.candidate && !this.paused)
+            this.promote();
+    }
+    async refused(sent) {
+        await this.reload();
+        if (this.candidate && sent === this.candidate) {
+            this.paused = true;
+            this.warn(`the previous API token stays in use: the cluster refuses the new one in ${this.file}`);
+        }
+        else if (this.candidate && sent === this.current) {
+            this.promote();
+        }
+        return this.next() !== sent;
+    }
+    next() {
+        return this.candidate && !this.paused ? this.candidate : this.current;
+    }
+    promote() {
+        this.current = this.candidate;
+        this.candidate = undefined;
+    }
+    /** Concurrent calls share one read. */
+    reload() {
+        return (this.reading ??= this.read().finally(() => (this.reading = undefined)));
+    }
+    async read() {
+        const { readFile } = await (0, platform_js_1.node)("fs/promises"), { file } = this;
         try {
             const bytes = await readFile(file);
             const encoding = bytes[0] === 0xff ? "utf-16le" : bytes[0] === 0xfe ? "utf-16be" : "utf-8"; // by the byte order mark
             const token = tokenOf(new TextDecoder(encoding).decode(bytes));
-            if (token.includes(" ") && text && text !== token)
+            if (token.includes(" ") && this.current && this.current !== token)
                 throw new TypeError("it has a space, which tokens do not have");
             if (token)
-                text = token;
+                this.take(token);
             else
-                warn(`the token's file ${file} is empty, so ${text ? "the previous API token stays in use" : "calls have no API token"}`);
+                this.warn(`the token's file ${file} is empty, so ${this.current ? "the previous API token stays in use" : "calls have no API token"}`);
         }
         catch (e) {
             // If the file cannot be read, for example because it is being replaced, use the previous token.
             const fault = new transport_js_1.BadFile(`the token's file ${file}`, e);
-            if (text === undefined)
+            if (this.current === undefined)
                 throw fault;
-            warn(`the previous API token stays in use: ${fault.message}`);
+            this.warn(`the previous API token stays in use: ${fault.message}`);
         }
-        readAt = (0, platform_js_1.now)();
-        return text;
+        this.readAt = (0, platform_js_1.now)();
     }
-    return (anew) => (anew || (0, platform_js_1.now)() - readAt > REREAD ? (reading ??= read().finally(() => (reading = undefined))) : text);
+    take(saved) {
+        if (saved === this.candidate)
+            return;
+        this.current ??= saved;
+        this.candidate = saved === this.current ? undefined : saved;
+        this.paused = false;
+    }
 }
+exports.TokenFile = TokenFile;

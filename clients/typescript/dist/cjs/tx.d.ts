@@ -6,7 +6,8 @@ export type Isolation = "read committed" | "repeatable read" | "serializable";
 export interface Database<H> {
     /**
      * Calls `run` in a new transaction, never in a savepoint of another. Rolls back and throws the
-     * error if `run` throws. Otherwise it commits, and throws unless PostgreSQL has confirmed that.
+     * error if `run` throws. Otherwise it commits, and throws unless PostgreSQL has confirmed that,
+     * and without a warning if the library shows those.
      */
     transact(run: (tx: OpenTransaction<H>) => Promise<void>, isolation?: Isolation): Promise<void>;
 }
@@ -43,6 +44,8 @@ export declare class Transaction<H> {
      * outcome. Otherwise it calls `then`, and commits unless that throws.
      */
     private mark;
+    /** Sends the first statements of a transaction. Returns false if another transaction has inserted the marker. */
+    private insert;
     /** Runs the function, and writes its result into the marker. */
     private work;
     /** Settles after an error, in a new transaction, by what the marker says. */

@@ -7,18 +7,18 @@ const hold_js_1 = require("./hold.js");
 const jsontext_js_1 = require("./jsontext.js");
 const result_js_1 = require("./result.js");
 const tags_js_1 = require("./tags.js");
+const txnested_js_1 = require("./txnested.js");
+const txstatements_js_1 = require("./txstatements.js");
 const warnings_js_1 = require("./warnings.js");
-// The statements are the same in all languages. client/txmarker.go explains them.
-const SAVEPOINT = "SAVEPOINT onced_effect";
-const UNDO = "ROLLBACK TO SAVEPOINT onced_effect";
-const MARK = "INSERT INTO onced_effects (effect_id, outcome) VALUES ($1, NULLIF($2, '')) ON CONFLICT DO NOTHING RETURNING json_build_array(current_setting('role'), "
-    + "(SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = to_regclass('onced_effects')) || ', ' || current_setting('search_path'), txid_current()::text)::text";
-const SWITCH = "SELECT json_build_array(current_setting('role'), current_setting('search_path'), set_config('role', $1, true), set_config('search_path', $2, true))::text WHERE txid_current()::text = $3";
-const STORE = "UPDATE onced_effects SET outcome = $1 WHERE effect_id = $2 AND outcome IS NULL RETURNING set_config('role', $3, true) || set_config('search_path', $4, true)";
-const REVISIT = "SELECT set_config('role', $1, true) || set_config('search_path', $2, true) || set_config('lock_timeout', '5s', true)";
-const READ = "SELECT coalesce(outcome, '') FROM onced_effects WHERE effect_id = $1";
 const TABLE = "CREATE TABLE onced_effects (effect_id text PRIMARY KEY, outcome text, created_at timestamptz NOT NULL DEFAULT now())";
-const SERIALIZATION_FAILURE = "40001", UNDEFINED_TABLE = "42P01";
+/** By SQLSTATE. */
+const REMEDIES = {
+    "42P01": `; run ${TABLE}`,
+    "42P10": "; effect_id alone must be unique in onced_effects, or a retry runs the work again: run "
+        + "CREATE UNIQUE INDEX ON onced_effects (effect_id), or move the rows of a partitioned table into a plain one",
+};
+const UNLOGGED = "onced_effects is unlogged, so a crash of PostgreSQL would lose its markers: run ALTER TABLE onced_effects SET LOGGED";
+const SERIALIZATION_FAILURE = "40001";
 const SAVEPOINT_GONE = ["25P01", "3B001"]; // no transaction, or another one
 const MOST_BEGINS = 10;
 const ROLL_BACK = new Error("nothing to commit");
@@ -30,7 +30,12 @@ class Ended extends Error {
 }
 const membersOf = ({ json }) => (json === undefined ? { responseOmitted: true } : { response: json });
 const sqlState = (error) => error?.code;
-const notStarted = (cause, remedy = "") => cause instanceof errors_js_1.NotStarted ? cause : new errors_js_1.NotStarted(`nothing was committed: ${(0, warnings_js_1.messageOf)(cause)}${remedy}`, { cause });
+const notStarted = (cause, remedy = "") => cause instanceof errors_js_1.NotStarted ? cause : Object.assign(new errors_js_1.NotStarted(`nothing was committed: ${(0, warnings_js_1.messageOf)(cause)}${remedy}`, { cause }), statusOf(cause));
+/** Returns the fields by which Express and Koa respond to an error of http-errors, so that a 404 does not become a 500. */
+function statusOf(error) {
+    const { status, statusCode, expose, headers } = Object(error);
+    return typeof expose === "boolean" && typeof status === "number" && status === statusCode ? { status, statusCode, headers } : {};
+}
 /** One attempt at a transaction. */
 class Transaction {
     constructor(db, hold, namespace, run, isolation) {
@@ -81,7 +86,7 @@ class Transaction {
         catch (e) {
             if (this.began)
                 return this.decide(e);
-            throw this.marked ? e : notStarted(e, sqlState(e) === UNDEFINED_TABLE ? `; run ${TABLE}` : "");
+            throw this.marked ? e : notStarted(e, REMEDIES[String(sqlState(e))]);
         }
     }
     /**
@@ -93,21 +98,20 @@ class Transaction {
             let inserted = false, found;
             try {
                 await this.db.transact(async (tx) => {
-                    await (this.began ? tx.query(REVISIT, ...this.began.slice(0, 2)) : tx.query(SAVEPOINT));
-                    const began = await tx.query(MARK, this.id, outcome);
-                    if (began === undefined) {
-                        this.marked = true;
-                        found = await tx.query(READ, this.id);
-                        throw new Error("the marker exists, but this role cannot read it");
-                    }
-                    inserted = true;
-                    this.began ??= JSON.parse(began);
-                    await then?.(tx);
+                    inserted = await this.insert(tx, outcome);
+                    if (inserted)
+                        return then?.(tx);
+                    this.marked = true;
+                    found = await tx.query(txstatements_js_1.READ, this.id);
+                    if (found === undefined)
+                        throw new Error("another attempt has committed the marker, but it is in another schema or hidden from this role");
+                    if (found === "")
+                        throw ROLL_BACK;
                 }, this.isolation);
-                return undefined;
+                return found;
             }
             catch (e) {
-                if (found !== undefined)
+                if (found === "")
                     return found;
                 // With a serialization failure here, the other attempt has committed after our snapshot.
                 if (inserted || sqlState(e) !== SERIALIZATION_FAILURE || begins === MOST_BEGINS)
@@ -115,20 +119,34 @@ class Transaction {
             }
         }
     }
+    /** Sends the first statements of a transaction. Returns false if another transaction has inserted the marker. */
+    async insert(tx, outcome) {
+        await (this.began ? tx.query(txstatements_js_1.REVISIT, ...this.began.slice(0, 2)) : tx.query(txstatements_js_1.SAVEPOINT));
+        if (this.hold.attempt.redrives && (await tx.query(txstatements_js_1.OTHER_TABLES, this.id)) !== undefined)
+            await tx.query(txstatements_js_1.SEARCH);
+        const marked = await tx.query(txstatements_js_1.MARK, this.id, outcome);
+        if (marked === undefined)
+            return false;
+        const began = JSON.parse(marked);
+        if (began[3] === "u")
+            throw new Error(UNLOGGED);
+        this.began ??= began;
+        return true;
+    }
     /** Runs the function, and writes its result into the marker. */
     async work(tx) {
         const { attempt, warn } = this.hold;
         try {
             attempt.signal.throwIfAborted();
-            const own = await tx.lend(async (handle) => (0, result_js_1.resultOf)(await (0, result_js_1.finished)(await this.run(handle, attempt)), warn));
+            const own = await tx.lend(async (handle) => (0, result_js_1.resultOf)(await (0, result_js_1.finished)(await (0, txnested_js_1.insideTx)(() => this.run(handle, attempt))), warn));
             const text = this.prepare(own, { verdict: "committed", ...membersOf(own) });
-            const was = await tx.query(SWITCH, ...(this.began ?? []));
-            this.ended = was === undefined || (await tx.query(STORE, text, this.id, ...JSON.parse(was).slice(0, 2))) === undefined;
+            const was = await tx.query(txstatements_js_1.SWITCH, ...(this.began ?? []).slice(0, 3));
+            this.ended = was === undefined || (await tx.query(txstatements_js_1.STORE, text, this.id, ...JSON.parse(was).slice(0, 2))) === undefined;
             if (this.ended)
                 throw new Error("the marker is not in the transaction any more");
         }
         catch (e) {
-            await tx.query(UNDO).then(() => (this.undone = true), (fault) => (this.ended ||= SAVEPOINT_GONE.includes(sqlState(fault))));
+            await tx.query(txstatements_js_1.UNDO).then(() => (this.undone = true), (fault) => (this.ended ||= SAVEPOINT_GONE.includes(sqlState(fault))));
             throw e;
         }
     }

@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.fromPool = void 0;
+exports.WARNED = exports.fromPool = void 0;
 exports.nodePostgres = nodePostgres;
 const txgate_js_1 = require("./txgate.js");
 const fromPool = (pool) => ({ acquire: () => pool.connect(), release: (client, broken) => client.release(broken) });
@@ -14,13 +14,29 @@ function nodePostgres(source) {
                     query: async (statement, ...values) => Object.values((await client.query(statement, values)).rows[0] ?? {})[0],
                     lend: (use) => new Loan(client).lend(use, source, end),
                 });
-                const { command } = (await client.query("COMMIT"));
-                if (command === "ROLLBACK")
-                    throw new Error("PostgreSQL rolled back at COMMIT, because a statement had failed");
+                await commit(client);
             });
             return end;
         },
     };
+}
+/** Such a COMMIT succeeds, although the standby may lack the transaction. */
+exports.WARNED = "PostgreSQL has warned at COMMIT, as it does when a wait for a synchronous standby is cancelled";
+async function commit(client) {
+    const notices = client;
+    let warned = false;
+    const warn = () => { warned = true; };
+    notices.on("notice", warn);
+    try {
+        const { command } = (await client.query("COMMIT"));
+        if (command === "ROLLBACK")
+            throw new Error("PostgreSQL rolled back at COMMIT, because a statement had failed");
+        if (warned)
+            throw new Error(exports.WARNED);
+    }
+    finally {
+        notices.off("notice", warn);
+    }
 }
 async function connected(source, use) {
     const client = await source.acquire();

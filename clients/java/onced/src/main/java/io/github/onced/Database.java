@@ -29,7 +29,7 @@ public interface Database {
 
     /**
      * Runs the body in a new transaction, never in a savepoint of another. If the body throws, it rolls back and throws
-     * the same. Otherwise it commits, and throws unless PostgreSQL has confirmed that.
+     * the same. Otherwise it commits, and throws unless PostgreSQL has confirmed that without a warning.
      */
     void transact(Body body) throws Exception;
 }

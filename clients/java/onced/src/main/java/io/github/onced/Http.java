@@ -10,22 +10,18 @@ import java.net.http.HttpResponse;
 import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
-import java.util.List;
 import java.util.Map;
-import java.util.Objects;
 import java.util.concurrent.Flow;
 import javax.net.ssl.SSLContext;
 
 /** The transport over the JDK's HttpClient, with the client's credentials. */
 final class Http implements Transport {
-    private final Watched<String> token;
+    private final Token token;
     private final Watched<SSLContext> tls;
     private HttpClient client;
 
     Http(String fixedToken, Path tokenFile, Tls files, Log log) {
-        token = tokenFile == null
-                ? new Watched<>(List.of(), none -> fixedToken, log)
-                : new Watched<>(List.of(tokenFile), texts -> checkToken(texts.get(0), tokenFile.toString()), log);
+        token = new Token(fixedToken, tokenFile, log, System::nanoTime);
         tls = new Watched<>(files.files(), files::context, log);
         client(); // now, so that no call spends its time on loading classes
     }
@@ -52,12 +48,13 @@ final class Http implements Transport {
 
     @Override
     public Reply send(String url, Map<String, String> headers, String body) throws IOException, InterruptedException {
-        String shown = token.get(false);
-        Reply reply = send(url, headers, body, shown);
-        if (reply.status() == 401 && !Objects.equals(shown, token.get(true))) {
-            return send(url, headers, body, token.get(false));
+        while (true) {
+            String shown = token.get();
+            Reply reply = send(url, headers, body, shown);
+            if (url.endsWith("/healthz") || !token.shouldResend(shown, reply.status())) { // that takes any token
+                return reply;
+            }
         }
-        return reply;
     }
 
     private Reply send(String url, Map<String, String> headers, String body, String shown)

@@ -2,6 +2,7 @@ package io.github.onced;
 
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.sql.SQLWarning;
 import javax.sql.DataSource;
 
 /** Runs each transaction on a connection of its own. */
@@ -20,7 +21,12 @@ record JdbcDatabase(DataSource dataSource, int isolation) implements Database {
             }
             try {
                 body.run(connection, () -> {});
+                connection.clearWarnings();
                 connection.commit();
+                SQLWarning warning = connection.getWarnings();
+                if (warning != null) { // as when a wait for a synchronous standby is cancelled
+                    throw new SQLException("PostgreSQL has warned at COMMIT: " + warning.getMessage(), warning);
+                }
             } catch (Exception | Error e) {
                 try {
                     connection.rollback();

@@ -1,34 +1,35 @@
 package io.github.onced;
 
+import static io.github.onced.TxStatements.MARK;
+import static io.github.onced.TxStatements.OTHER_TABLES;
+import static io.github.onced.TxStatements.READ;
+import static io.github.onced.TxStatements.REVISIT;
+import static io.github.onced.TxStatements.SAVEPOINT;
+import static io.github.onced.TxStatements.SEARCH;
+import static io.github.onced.TxStatements.STORE;
+import static io.github.onced.TxStatements.SWITCH;
+import static io.github.onced.TxStatements.UNDO;
+
 import java.lang.reflect.Type;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.util.List;
+import java.util.Map;
 
 /** One attempt of {@link Tx}. The marker's primary key is the effect id, so only one of all attempts can commit. */
 final class TxAttempt {
-    // The statements are the same in all languages. client/txmarker.go explains them.
-    private static final String SAVEPOINT = "SAVEPOINT onced_effect";
-    private static final String UNDO = "ROLLBACK TO SAVEPOINT onced_effect";
-    private static final String MARK = "INSERT INTO onced_effects (effect_id, outcome) VALUES (?, NULLIF(?, '')) "
-            + "ON CONFLICT DO NOTHING RETURNING json_build_array(current_setting('role'), "
-            + "(SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = to_regclass('onced_effects')) "
-            + "|| ', ' || current_setting('search_path'), txid_current()::text)::text";
-    private static final String SWITCH = "SELECT json_build_array(current_setting('role'), "
-            + "current_setting('search_path'), set_config('role', ?, true), set_config('search_path', ?, true))::text "
-            + "WHERE txid_current()::text = ?";
-    private static final String STORE = "UPDATE onced_effects SET outcome = ? WHERE effect_id = ? AND outcome IS NULL "
-            + "RETURNING set_config('role', ?, true) || set_config('search_path', ?, true)";
-    private static final String REVISIT = "SELECT set_config('role', ?, true) || set_config('search_path', ?, true) "
-            + "|| set_config('lock_timeout', '5s', true)";
-    private static final String READ = "SELECT coalesce(outcome, '') FROM onced_effects WHERE effect_id = ?";
-
     private static final String TABLE = "CREATE TABLE onced_effects (effect_id text PRIMARY KEY, outcome text, "
             + "created_at timestamptz NOT NULL DEFAULT now())";
     private static final String SERIALIZATION_FAILURE = "40001";
-    private static final String UNDEFINED_TABLE = "42P01";
+    private static final Map<String, String> REMEDIES = Map.of( // by SQLSTATE
+            "42P01",
+            ". Create the table: " + TABLE,
+            "42P10",
+            ". effect_id alone must be unique in onced_effects, or a retry runs the work again: "
+                    + "run CREATE UNIQUE INDEX ON onced_effects (effect_id), "
+                    + "or move the rows of a partitioned table into a plain one");
     private static final List<String> SAVEPOINT_GONE = List.of("25P01", "3B001"); // no transaction, or another one
     private static final int MOST_BEGINS = 10;
     private static final Database.Body COMMIT = (connection, flush) -> {};
@@ -38,10 +39,11 @@ final class TxAttempt {
     private final Database database;
     private final String key;
     private final String id;
+    private final boolean redrive;
 
     private List<String> began; // the result of MARK, once the marker is inserted
     private TxMarker written; // the outcome that this attempt has tried to commit
-    private String found; // the outcome in a committed marker
+    private String found; // the outcome that the current transaction has read from a marker
     private boolean inserted; // the current transaction has inserted the marker
     private boolean marked; // another transaction has committed the marker
     private boolean undone; // the work's writes are certainly gone
@@ -69,6 +71,7 @@ final class TxAttempt {
         this.database = database;
         key = attempt.key();
         id = attempt.effectId();
+        redrive = attempt.redrives() > 0;
     }
 
     /** Returns the result in the committed marker. An exception other than Failed and NotStarted is a doubt. */
@@ -130,7 +133,7 @@ final class TxAttempt {
     /** Settles after an error, in a new transaction, by what the marker says. */
     private TxMarker decide(Exception cause) throws Exception {
         if (began == null) {
-            String remedy = state(cause).equals(UNDEFINED_TABLE) ? ". Create the table: " + TABLE : "";
+            String remedy = REMEDIES.getOrDefault(state(cause), "");
             throw marked ? cause : new NotStarted("the marker could not be written: " + cause + remedy, cause);
         }
         if (ended) {
@@ -180,26 +183,35 @@ final class TxAttempt {
     private TxMarker mark(String outcome, Database.Body then) throws Exception {
         for (int begins = 1; ; begins++) {
             inserted = false;
+            found = null;
             try {
                 database.transact((connection, flush) -> {
                     insert(connection, outcome);
-                    then.run(connection, flush);
-                });
-                return written;
-            } catch (Exception e) {
-                if (found != null) {
-                    boolean own = written != null && found.equals(written.text());
-                    TxMarker marker = own ? written : TxMarker.parse(found, onced.results);
-                    if (marker == null) {
-                        throw new Ended(null);
+                    if (inserted) {
+                        then.run(connection, flush);
+                    } else {
+                        read(connection);
                     }
-                    return marker;
+                });
+            } catch (Exception e) {
+                if ("".equals(found)) {
+                    throw new Ended(null);
                 }
                 // With a serialization failure here, the other attempt has committed after our snapshot.
                 if (inserted || !state(e).equals(SERIALIZATION_FAILURE) || begins == MOST_BEGINS) {
                     throw e;
                 }
+                continue;
             }
+            boolean own = inserted || written != null && found.equals(written.text());
+            if (own) {
+                return written;
+            }
+            TxMarker marker = TxMarker.parse(found, onced.results);
+            if (marker == null) {
+                throw new Ended(null);
+            }
+            return marker;
         }
     }
 
@@ -213,15 +225,34 @@ final class TxAttempt {
         } else {
             query(connection, REVISIT, began.get(0), began.get(1));
         }
-        String settings = query(connection, MARK, id, outcome);
-        if (settings == null) {
-            marked = true;
-            found = query(connection, READ, id);
-            throw new SQLException("the marker exists, but this role cannot read it");
+        if (redrive && query(connection, OTHER_TABLES, id) != null) {
+            query(connection, SEARCH);
+        }
+        String row = query(connection, MARK, id, outcome);
+        if (row == null) {
+            return;
+        }
+        List<String> settings = TxMarker.strings(row);
+        if (settings.get(3).equals("u")) {
+            throw new SQLException("onced_effects is unlogged, so a crash of PostgreSQL would lose its markers: "
+                    + "run ALTER TABLE onced_effects SET LOGGED");
         }
         inserted = true;
         if (began == null) {
-            began = TxMarker.strings(settings);
+            began = settings;
+        }
+    }
+
+    /** Reads the marker that another transaction has inserted. It counts only once this one has committed. */
+    private void read(Connection connection) throws Exception {
+        marked = true;
+        found = query(connection, READ, id);
+        if (found == null) {
+            throw new SQLException(
+                    "another attempt has committed the marker, but it is in another schema or hidden from this role");
+        }
+        if (found.isEmpty()) {
+            throw new RollBack();
         }
     }
 

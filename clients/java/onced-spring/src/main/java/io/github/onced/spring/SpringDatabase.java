@@ -4,6 +4,7 @@ import io.github.onced.Database;
 import java.lang.reflect.Method;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.sql.SQLWarning;
 import java.sql.Statement;
 import javax.sql.DataSource;
 import org.springframework.beans.BeanWrapper;
@@ -178,6 +179,7 @@ public final class SpringDatabase implements Database {
                 public void beforeCompletion() {
                     try (Statement statement = connection.createStatement()) {
                         statement.execute("SELECT 1");
+                        connection.clearWarnings();
                     } catch (SQLException e) {
                         aborted = e;
                     }
@@ -188,6 +190,19 @@ public final class SpringDatabase implements Database {
         @Override
         public void beforeCompletion() {
             ending = true;
+        }
+
+        /** A COMMIT whose wait for a synchronous standby is cancelled succeeds, with a warning. */
+        @Override
+        public void afterCommit() {
+            try {
+                SQLWarning warning = connection.isClosed() ? null : connection.getWarnings();
+                if (warning != null) {
+                    aborted = new SQLException("PostgreSQL has warned at COMMIT: " + warning.getMessage(), warning);
+                }
+            } catch (SQLException e) {
+                aborted = e;
+            }
         }
     }
 }

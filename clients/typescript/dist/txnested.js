@@ -1,0 +1,22 @@
+// Sees a call of `once` inside the function of `tx`.
+import { node } from "./platform.js";
+let storage;
+let loading; // only by the first tx, because it slows all promises in older versions of Node
+/** Calls the function of `tx`. A runtime without AsyncLocalStorage gives no warning. */
+export async function insideTx(use) {
+    await (loading ??= node("async_hooks").then(({ AsyncLocalStorage }) => (storage = new AsyncLocalStorage())).catch(() => undefined));
+    const state = { open: true };
+    try {
+        return await (storage ? storage.run(state, async () => await use()) : use());
+    }
+    finally {
+        state.open = false;
+    }
+}
+/** It does not refuse, because the work may have no effect in the database. */
+export function warnInsideTx(operation, warn) {
+    if (!storage?.getStore()?.open)
+        return;
+    warn(`${operation || "once"} was called inside the transaction of tx, so its key is committed even if its rows are rolled back: `
+        + "write those rows without once, or call it outside");
+}
