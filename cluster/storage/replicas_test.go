@@ -58,6 +58,9 @@ type replica struct {
 	engine  fsm.Engine
 	fs      vfs.FS       // nil: the engine is in memory
 	filling *fsm.Filling // began some entries ago
+
+	readsAhead bool
+	planned    []fsm.ColdRead // for the last entry; they are done again beside the next
 }
 
 type replicaSet struct {
@@ -78,6 +81,7 @@ func newReplicaSet(t *testing.T, seed uint64) *replicaSet {
 	s.others = []*replica{
 		{name: "on pebble", fs: vfs.NewMem(), disturb: func(*replica) {}},
 		{name: "on pebble with crashes and purges", fs: vfs.NewMem(), disturb: s.crashOrPurge},
+		{name: "on pebble without a filter, reading ahead", fs: vfs.NewMem(), readsAhead: true, disturb: s.forgetOrCompact},
 		{name: "restarted before every entry", disturb: s.open},
 		{name: "from snapshots", disturb: s.installSnapshot},
 	}
@@ -113,7 +117,7 @@ func (s *replicaSet) run(entries int) randomlog.Coverage {
 			}
 		}
 		for _, r := range s.others {
-			s.compareResults(r, e, s.applyNext(r.m), want)
+			s.compareResults(r, e, s.applyTo(r, e), want)
 			r.disturb(r)
 			s.compareReads(r)
 		}
@@ -128,6 +132,32 @@ func (s *replicaSet) run(entries int) randomlog.Coverage {
 		}
 	}
 	return accepted
+}
+
+// applyTo applies the next entry, which is e. Reads ahead may come late, or beside any entry.
+func (s *replicaSet) applyTo(r *replica, e *fsm.Entry) []fsm.Result {
+	if !r.readsAhead {
+		return s.applyNext(r.m)
+	}
+	states, late := &States{engine: r.engine.(*diskState)}, r.planned
+	r.planned = r.m.ColdReadsOfEntry(e, 1<<20)
+	states.ReadAheadOfEntry(r.planned)
+	var beside sync.WaitGroup
+	defer beside.Wait()
+	beside.Go(func() { states.ReadAhead(late) })
+	return s.applyNext(r.m)
+}
+
+// forgetOrCompact empties the memory of r, and moves its records to the lowest level. There
+// only the filters of the tables tell a new key from an old one.
+func (s *replicaSet) forgetOrCompact(r *replica) {
+	switch roll := s.dice.IntN(100); {
+	case roll < 3:
+		s.must(r.engine.(*diskState).compact(s.t.Context()))
+		fallthrough
+	case roll < 30:
+		s.open(r)
+	}
 }
 
 func (s *replicaSet) applyNext(m *fsm.Machine) []fsm.Result {
