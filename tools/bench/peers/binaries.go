@@ -1,4 +1,4 @@
-package main
+package peers
 
 import (
 	"fmt"
@@ -11,7 +11,7 @@ import (
 // binaries has the paths of the servers.
 type binaries struct{ onced, etcd, valkey string }
 
-// The targets are set against these versions. An older etcd is much slower, and would flatter onced.
+// The oldest versions that are compared. An older etcd is much slower, and would flatter onced.
 const (
 	etcdVersion   = "3.7"
 	valkeyVersion = "9.1"

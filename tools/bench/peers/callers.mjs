@@ -1,7 +1,8 @@
 // The benchmark's callers in TypeScript. languages.go describes the argument and the output.
 import { randomUUID } from "node:crypto";
 import { createRequire } from "node:module";
-import { onced } from "../../../clients/typescript/dist/index.js";
+
+const { onced } = await import(`${process.env.CLIENT_TREE}/clients/typescript/dist/index.js`);
 
 /** @type {{guard?: "onced" | "powertools", redis?: string, callers: number, replayed: number, padding: string, phases: number[]}} */
 const job = JSON.parse(process.argv[2]);

@@ -1,4 +1,4 @@
-package main
+package peers
 
 import (
 	"context"
@@ -14,14 +14,18 @@ import (
 
 	"github.com/onced/onced/internal/bench"
 	"github.com/onced/onced/internal/localcluster"
+	"github.com/onced/onced/tools/bench/host"
 )
 
 // echoClients is the number of clients of the echo server.
 const echoClients = 64
 
-// serveEcho runs a net/http server that returns each body, until the process is
+// EchoCommand is the argument with which this program calls ServeEcho.
+const EchoCommand = "echo-server"
+
+// ServeEcho runs a net/http server that returns each body, until the process is
 // stopped.
-func serveEcho() error {
+func ServeEcho() error {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return err
@@ -39,7 +43,7 @@ func echo(ctx context.Context, dir string, each time.Duration) (limit, error) {
 	if err != nil {
 		return limit{}, err
 	}
-	server, err := launch(dir, "echo", nil, self, "echo-server")
+	server, err := launch(dir, "echo", nil, self, EchoCommand)
 	if err != nil {
 		return limit{}, err
 	}
@@ -75,7 +79,7 @@ func echo(ctx context.Context, dir string, each time.Duration) (limit, error) {
 	}
 	got, err := bench.Load{
 		Clients: echoClients, For: each, Warmup: each / 4, Start: start,
-		CPU: func() (time.Duration, error) { return treeCPU([]int{server.Pid()}) },
+		CPU: func() (time.Duration, error) { return host.TreeCPU([]int{server.Pid()}) },
 	}.Run(ctx, nil)
 	if err != nil {
 		return limit{}, err

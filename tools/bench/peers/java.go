@@ -1,4 +1,4 @@
-package main
+package peers
 
 import (
 	"context"
@@ -24,8 +24,9 @@ type jvm struct {
 
 // begin builds the Java client, and the callers into dir.
 func (l *jvm) begin(ctx context.Context, dir string) error {
+	module := filepath.Join(l.clients, "clients/java/onced")
 	list := filepath.Join(dir, "classpath")
-	_, err := runIn(ctx, l.path("clients/java/onced"), "mvn", "-B", "-q", "compile", "dependency:build-classpath", "-DincludeScope=runtime", "-Dmdep.outputFile="+list)
+	_, err := runIn(ctx, module, "mvn", "-B", "-q", "compile", "dependency:build-classpath", "-DincludeScope=runtime", "-Dmdep.outputFile="+list)
 	if err != nil {
 		return err
 	}
@@ -33,7 +34,7 @@ func (l *jvm) begin(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	l.built = dir + ":" + l.path("clients/java/onced/target/classes") + ":" + string(jars)
+	l.built = dir + ":" + filepath.Join(module, "target/classes") + ":" + string(jars)
 	_, err = runIn(ctx, dir, "javac", "-Xlint:all", "-cp", l.built, "-d", dir, l.path("tools/bench/peers/Callers.java"))
 	return err
 }

@@ -1,4 +1,4 @@
-package main
+package peers
 
 import (
 	"cmp"
@@ -39,12 +39,8 @@ func (l *language) begin(ctx context.Context, dir string) (err error) {
 	case l.guard != byOnced:
 		return l.install(ctx)
 	case l.kind == golang:
-		module := l.root
-		if l.release != nil {
-			module = l.release.source
-		}
 		l.built = filepath.Join(dir, "callers")
-		_, err = runIn(ctx, module, "go", "build", "-buildvcs=false", "-o", l.built, l.path("tools/bench/peers/gocallers/main.go"))
+		_, err = runIn(ctx, l.clients, "go", "build", "-buildvcs=false", "-o", l.built, l.path("tools/bench/peers/gocallers/main.go"))
 	default:
 		_, err = exec.LookPath(l.interpreter())
 	}

@@ -1,14 +1,17 @@
-package main
+package peers
 
 import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/onced/onced/tools/bench/host"
 )
 
 // figure is the result of one measurement. Processor times are in microseconds per
 // operation.
 type figure struct {
+	Part         string  `json:"part"`
 	System       string  `json:"system"`
 	Work         work    `json:"work"`
 	Clients      int     `json:"clients"`
@@ -26,6 +29,8 @@ type figure struct {
 	Errors  map[string]int64 `json:"errors,omitempty"`
 }
 
+func (f figure) row() row { return row{f.System, f.Work, f.Clients} }
+
 // sample has the machine's counters at one moment.
 type sample struct {
 	at           time.Time
@@ -36,7 +41,7 @@ type sample struct {
 // meter takes a sample at the start and at the end of the measurement.
 type meter struct {
 	pids    []int
-	disk    *device // nil: it does not count flushes
+	disk    *host.Device // nil: it does not count flushes
 	samples []sample
 }
 
@@ -48,20 +53,20 @@ func (m *meter) mark() error {
 
 func (m *meter) sample() (s sample, err error) {
 	s.at = time.Now()
-	if s.server, err = treeCPU(m.pids); err != nil {
+	if s.server, err = host.TreeCPU(m.pids); err != nil {
 		return s, err
 	}
-	if s.busy, err = busy(); err != nil {
+	if s.busy, err = host.Busy(); err != nil {
 		return s, err
 	}
 	if m.disk != nil {
-		s.flushes, err = m.disk.flushes()
+		s.flushes, err = m.disk.Flushes()
 	}
 	return s, err
 }
 
 // measure runs one workload on a system.
-func measure(ctx context.Context, s system, w work, clients int, t timing, disk *device, cores int) (figure, error) {
+func measure(ctx context.Context, s system, w work, clients int, t timing, disk *host.Device, cores int) (figure, error) {
 	m := &meter{pids: s.pids(), disk: disk}
 	got, err := s.run(ctx, job{timing: t, work: w, callers: clients, mark: m.mark})
 	if err != nil {
@@ -90,22 +95,6 @@ func (m *meter) fill(f *figure, operations float64, cores int) error {
 		f.Flushes = float64(to.flushes-from.flushes) / operations
 	}
 	return nil
-}
-
-// settle waits, for at most limit, until processes have finished the work that a load left
-// them. Otherwise a compaction would slow down the system that is measured next.
-func settle(pids []int, limit time.Duration) error {
-	const window, idleTicks = 100 * time.Millisecond, 2
-	before, err := readStats(pids)
-	for end := time.Now().Add(limit); err == nil && time.Now().Before(end); {
-		time.Sleep(window)
-		var now stat
-		if now, err = readStats(pids); now.own-before.own <= idleTicks {
-			break
-		}
-		before = now
-	}
-	return err
 }
 
 // timing is the duration of one measurement.

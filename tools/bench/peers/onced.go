@@ -1,4 +1,4 @@
-package main
+package peers
 
 import (
 	"context"
@@ -9,8 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
-	"time"
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/internal/bench"
@@ -20,45 +18,61 @@ import (
 
 // onced is a cluster of three nodes with the real binary, called by the Go client.
 type onced struct {
-	bin    string   // an absolute path
-	args   []string // additional arguments for each node
-	secure bool     // with TLS and tokens
-	nodes  []*localcluster.Process
-	plan   *localcluster.Plan
-	trust  *pki.Source
-	token  string // of the callers
+	bin       string   // an absolute path
+	args      []string // additional arguments for each node
+	secure    bool     // with TLS and tokens
+	encrypted bool     // responses are encrypted
+	cluster   *localcluster.Cluster
+	trust     *pki.Source
+	token     string // of the callers
 }
 
-func (o *onced) begin(ctx context.Context, dir string) (err error) {
-	if o.plan, err = localcluster.FreePlan(filepath.Join(dir, "cluster"), 3); err != nil {
+func (o *onced) begin(ctx context.Context, dir string) error {
+	plan, err := localcluster.FreePlan(filepath.Join(dir, "cluster"), 3)
+	if err == nil && o.secure {
+		err = plan.Secure(o.bin)
+	}
+	if err != nil {
 		return err
 	}
-	if o.secure {
-		if err := o.plan.Secure(o.bin); err != nil {
-			return err
-		}
+	o.cluster = localcluster.NewCluster(plan, o.bin, o.args...)
+	if o.encrypted {
+		return o.startEncrypted(ctx, dir)
 	}
-	for i, n := range o.plan.Nodes {
-		p, err := launch(dir, n.ID, nil, o.bin, o.plan.Args(i, o.args...)...)
-		if err != nil {
-			return err
-		}
-		o.nodes = append(o.nodes, p)
-	}
-	if err := localcluster.Await(ctx, 30*time.Second, o.plan.Ready, o.nodes...); err != nil || !o.secure {
+	if err := o.cluster.Start(ctx, o.cluster.Members...); err != nil || !o.secure {
 		return err
 	}
-	if o.trust, err = pki.Open(pki.Files{CA: o.plan.CAFile}, nil, nil); err != nil {
+	if o.trust, err = pki.Open(pki.Files{CA: plan.CAFile}, nil, nil); err != nil {
 		return err
 	}
-	return await(ctx, "the token", o.nodes, o.addToken)
+	return await(ctx, "the token", nil, o.addToken)
+}
+
+// startEncrypted starts the nodes with a new key, and makes that the current one.
+func (o *onced) startEncrypted(ctx context.Context, dir string) error {
+	key, err := runIn(ctx, dir, o.bin, "encryption", "keygen")
+	if err != nil {
+		return err
+	}
+	file := filepath.Join(dir, "keys")
+	if err := os.WriteFile(file, []byte(key+"\n"), 0o600); err != nil {
+		return err
+	}
+	o.cluster.Flags = append(slices.Clone(o.args), "--encryption-key-file", file)
+	if err := o.cluster.Start(ctx, o.cluster.Members...); err != nil {
+		return err
+	}
+	return await(ctx, "encryption", nil, func(ctx context.Context) error {
+		_, err := runIn(ctx, dir, o.bin, "encryption", "activate", "--endpoints", strings.Join(o.cluster.URLs(), ","))
+		return err
+	})
 }
 
 // addToken creates the kind of credential that a service has.
 func (o *onced) addToken(ctx context.Context) error {
 	cmd := exec.CommandContext(ctx, o.bin, "token", "add", "bench", "--role", "write", "-n", "default", "-o", "json",
-		"--endpoints", strings.Join(o.plan.URLs(), ","), "--ca-file", o.plan.CAFile)
-	cmd.Env, cmd.Stderr = []string{"ONCED_TOKEN=" + o.plan.Token}, os.Stderr
+		"--endpoints", strings.Join(o.cluster.URLs(), ","), "--ca-file", o.cluster.CAFile)
+	cmd.Env, cmd.Stderr = []string{"ONCED_TOKEN=" + o.cluster.Token}, os.Stderr
 	said, err := cmd.Output()
 	if err != nil {
 		return fmt.Errorf("onced token add: %w", err)
@@ -69,15 +83,27 @@ func (o *onced) addToken(ctx context.Context) error {
 	return err
 }
 
-func (o *onced) end() { localcluster.Stop(syscall.SIGTERM, o.nodes...) }
+func (o *onced) end() {
+	if o.cluster != nil {
+		o.cluster.Kill()
+	}
+}
 
-func (o *onced) pids() []int { return pidsOf(o.nodes) }
+func (o *onced) pids() (pids []int) {
+	for _, m := range o.cluster.Members {
+		pids = append(pids, m.Pid())
+	}
+	return pids
+}
 
 func (o *onced) facts() facts {
 	said, _ := output(o.bin, "version")
 	f := facts{nameOnced, version(said, "onced "), "three nodes, its defaults"}
 	if o.secure {
 		f.Name, f.Settings = nameOncedTLS, "three nodes as `onced init` sets them up; a token with the role `write`"
+	}
+	if o.encrypted {
+		f.Name, f.Settings = nameEncrypted, "three nodes that encrypt responses"
 	}
 	if len(o.args) > 0 {
 		f.Settings += ", and `" + strings.Join(o.args, " ") + "`"
@@ -87,7 +113,7 @@ func (o *onced) facts() facts {
 
 // endpoints returns all nodes with the leader last, so that a client has to find it.
 func (o *onced) endpoints(ctx context.Context) ([]string, error) {
-	urls, err := bench.Leader(ctx, o.trust, o.plan.Token, o.plan.URLs())
+	urls, err := bench.Leader(ctx, o.trust, o.cluster.Token, o.cluster.URLs())
 	slices.Reverse(urls)
 	return urls, err
 }
@@ -99,7 +125,7 @@ func (o *onced) run(ctx context.Context, j job) (*bench.Result, error) {
 	}
 	opts := []client.Option{client.WithEndpoints(urls...)}
 	if o.secure {
-		opts = append(opts, client.WithCAFile(o.plan.CAFile), client.WithToken(o.token))
+		opts = append(opts, client.WithCAFile(o.cluster.CAFile), client.WithToken(o.token))
 	}
 	return runCallers(ctx, j, j.work == guardApart, func() (calls, error) {
 		c, err := client.New(opts...)

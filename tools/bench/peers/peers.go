@@ -1,4 +1,6 @@
-package main
+// Package peers compares onced with etcd, Valkey, PostgreSQL and nginx, or with another build of
+// onced. It measures them alternately in the same run, and prints the ratios.
+package peers
 
 import (
 	"cmp"
@@ -15,37 +17,34 @@ import (
 	"time"
 
 	"github.com/onced/onced/internal/docblock"
+	"github.com/onced/onced/tools/bench/host"
+	"github.com/onced/onced/tools/bench/setup"
+	"github.com/onced/onced/tools/bench/table"
 )
 
 // comparison is a run of the plan's parts, one after the other.
 type comparison struct {
-	options
+	options setup.Options
+	binaries
 	report
-	dir  string
-	disk *device // nil: it does not count flushes
+	disk *host.Device // nil: it does not count flushes
 }
 
-// peers measures the chosen parts. Each is published when it ends. One that fails does not stop
-// the others.
-func peers(ctx context.Context, o options) ([]target, error) {
-	dir, fsName, err := workDir()
-	if err != nil {
-		return nil, err
+// Run measures those of the parts that are its own. Each is published when it ends. One that
+// fails does not stop the others.
+func Run(ctx context.Context, o setup.Options, parts []string) error {
+	parts = slices.DeleteFunc(Parts(), func(part string) bool { return !slices.Contains(parts, part) })
+	if len(parts) == 0 {
+		return nil
 	}
-	defer os.RemoveAll(dir)
-	c := &comparison{options: o, dir: dir, report: report{
-		Date: time.Now().UTC().Format("2006-01-02"), Commit: o.commit, Rounds: o.rounds,
-		Seconds: o.timing.measured.Seconds(), Warmup: o.timing.warmup.Seconds(),
-	}}
-	c.disk, c.Flushes = findDisk(dir)
-	c.Machine = thisMachine(fsName, "no device that is known")
-	if c.disk != nil {
-		c.Machine.Device = c.disk.name
+	c, err := newComparison(o, parts)
+	if err != nil {
+		return err
 	}
 	var failed []error
-	for _, part := range append(partNames(), partFloor) {
-		if !slices.Contains(o.parts, part) || ctx.Err() != nil {
-			continue
+	for _, part := range parts {
+		if ctx.Err() != nil {
+			break
 		}
 		before, began := len(c.Figures), time.Now()
 		err := c.measurePart(ctx, part)
@@ -61,8 +60,39 @@ func peers(ctx context.Context, o options) ([]target, error) {
 		fmt.Fprintf(os.Stderr, "%s took %s\n", part, time.Since(began).Round(time.Second))
 	}
 	failed = append(failed, ctx.Err(), c.publish("machine"))
-	fmt.Fprintf(os.Stderr, "raw figures: %s\n", c.json)
-	return c.report.targets(), errors.Join(failed...)
+	fmt.Fprintf(os.Stderr, "raw figures: %s\n", c.options.JSON)
+	return errors.Join(failed...)
+}
+
+func newComparison(o setup.Options, parts []string) (*comparison, error) {
+	chosen, err := choose(o)
+	if err != nil {
+		return nil, err
+	}
+	needed := chosen.needed(parts...)
+	if len(needed) == 0 && !slices.Contains(parts, partFloor) {
+		return nil, errors.New("no row matches the parts, --systems and --callers together")
+	}
+	c := &comparison{options: o, binaries: binaries{o.Onced, o.Etcd, o.Valkey}, report: report{
+		choice: chosen, Date: time.Now().UTC().Format(time.DateOnly), Commit: o.Commit, Machine: o.Machine,
+		Rounds: cmp.Or(o.Rounds, 5), Seconds: chosen.timing.measured.Seconds(), Warmup: chosen.timing.warmup.Seconds(),
+		Flushes: "Flushes are those that the device completed, by /proc/diskstats.",
+	}}
+	if c.disk, err = host.CountingDevice(o.Dir); err != nil {
+		c.Flushes = "Flushes are not counted: " + err.Error() + "."
+	}
+	return c, c.findPeers(needed)
+}
+
+// newSystems returns all systems by name, with their twins if another build is named.
+func (c *comparison) newSystems(root string) map[string]system {
+	systems := newSystems(root, root, c.binaries, c.options.OncedArgs)
+	if other := c.options.Against; other != "" {
+		for name, twin := range newSystems(root, clientsBeside(other, root), binaries{onced: other}, c.options.OncedArgs) {
+			systems[name+twinSuffix] = twin
+		}
+	}
+	return systems
 }
 
 // measurePart runs all rounds of a part. Its systems start with fresh data and run to its end, but
@@ -75,9 +105,9 @@ func (c *comparison) measurePart(ctx context.Context, part string) error {
 	if err != nil {
 		return err
 	}
-	dir := filepath.Join(c.dir, part)
+	dir := filepath.Join(c.options.Dir, part)
 	defer os.RemoveAll(dir)
-	systems := newSystems(root, c.binaries, strings.Fields(c.oncedArgs))
+	systems := c.newSystems(root)
 	for _, name := range c.needed(part) {
 		at := filepath.Join(dir, name)
 		if err := os.MkdirAll(at, 0o755); err != nil {
@@ -87,7 +117,11 @@ func (c *comparison) measurePart(ctx context.Context, part string) error {
 		if err := systems[name].begin(ctx, at); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
-		if f := systems[name].facts(); !slices.Contains(c.Systems, f) {
+		f := systems[name].facts()
+		if strings.HasSuffix(name, twinSuffix) {
+			f.Name += twinSuffix
+		}
+		if !slices.Contains(c.Systems, f) {
 			fmt.Fprintf(os.Stderr, "started %s %s\n", name, f.Version)
 			c.Systems = append(c.Systems, f)
 		}
@@ -102,7 +136,7 @@ func (c *comparison) measurePart(ctx context.Context, part string) error {
 
 func (c *comparison) measureFloor(ctx context.Context) error {
 	for range c.Rounds {
-		limits, err := floors(ctx, c.dir, c.floorFor)
+		limits, err := floors(ctx, c.options.Dir, c.floorFor)
 		if err != nil {
 			return err
 		}
@@ -111,37 +145,24 @@ func (c *comparison) measureFloor(ctx context.Context) error {
 	return nil
 }
 
-// findDisk returns the device under dir if it counts flushes, and a text that explains
-// how, or why not.
-func findDisk(dir string) (*device, string) {
-	d, err := deviceOf(dir)
-	if err == nil {
-		err = d.countsFlushes(dir)
-	}
-	if err != nil {
-		return nil, "Flushes are not counted: " + err.Error() + "."
-	}
-	return &d, "Flushes are those that the device completed, by /proc/diskstats."
-}
-
 // round measures everything in a part once.
 func (c *comparison) round(ctx context.Context, part string, round int, systems map[string]system) error {
 	fmt.Fprintf(os.Stderr, "%s, round %d of %d\n", part, round+1, c.Rounds)
 	for _, s := range c.steps(part) {
 		for _, t := range s.turnsOf(c.systems, round) {
-			stop, err := startProfile(c.profiles, row{t.system, t.work, s.clients})
+			stop, err := startProfile(c.options.Profiles, row{t.system, t.work, s.clients})
 			if err != nil {
 				return err
 			}
 			f, err := measure(ctx, systems[t.system], t.work, s.clients, c.timing, c.disk, c.Machine.Cores)
-			err = cmp.Or(err, stop(), settle(systems[storeOf(t.system)].pids(), c.timing.measured))
+			err = cmp.Or(err, stop(), host.Settle(systems[storeOf(t.system)].pids(), c.timing.measured))
 			if err != nil {
 				return fmt.Errorf("%s, %s at %d clients: %w", t.system, t.work, s.clients, err)
 			}
-			f.System, f.Round = t.system, round
+			f.Part, f.System, f.Round = part, t.system, round
 			c.Figures = append(c.Figures, f)
 			fmt.Fprintf(os.Stderr, "  %-32s %4d callers  %-21s %9s/s  p50 %7.2f ms  server %6.1f µs  client %6.1f µs  other %2.0f %%\n",
-				t.work, s.clients, t.system, thousands(f.OpsPerSecond), f.P50, f.ServerCPU, f.ClientCPU, 100*f.OtherCPU)
+				t.work, s.clients, t.system, table.Whole(f.OpsPerSecond), f.P50, f.ServerCPU, f.ClientCPU, 100*f.OtherCPU)
 		}
 	}
 	return nil
@@ -176,7 +197,7 @@ type tables struct {
 
 func (r *report) blocks() (blocks []tables) {
 	all := true
-	for _, part := range partNames() {
+	for _, part := range planParts() {
 		figures, whole := r.figuresOf(part)
 		all = all && whole
 		if len(figures) > 0 {
@@ -195,25 +216,22 @@ func (c *comparison) publish(name string) error {
 	if err != nil {
 		return err
 	}
-	if c.json == "" {
+	if c.options.JSON == "" {
 		file, err := os.CreateTemp("", "onced-bench-peers-*.json")
 		if err != nil {
 			return err
 		}
 		file.Close()
-		c.json = file.Name()
+		c.options.JSON = file.Name()
 	}
-	err = os.WriteFile(c.json, append(raw, '\n'), 0o644)
+	err = os.WriteFile(c.options.JSON, append(raw, '\n'), 0o644)
 	for _, b := range c.blocks() {
 		if b.name != name {
 			continue
 		}
-		fmt.Println(b.body)
-		if c.document != "" && b.whole {
-			err = errors.Join(err, docblock.Bench.Write(c.document, b.name, b.body))
-			if name == summarized && c.readme != "" {
-				err = errors.Join(err, docblock.Bench.Write(c.readme, summaryBlock, c.summary()))
-			}
+		err = errors.Join(err, c.options.Publish(name, b.body, b.whole))
+		if name == summarized && b.whole && c.options.Document != "" && c.options.Readme != "" {
+			err = errors.Join(err, docblock.Bench.Write(c.options.Readme, summaryBlock, c.summary()))
 		}
 	}
 	return err

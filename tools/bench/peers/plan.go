@@ -1,26 +1,28 @@
-package main
+package peers
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // The names of the systems, as in --systems.
 const (
-	nameOnced    = "onced"
-	nameEtcd     = "etcd"
-	nameReplicas = "valkey-replicas"
-	nameValkey   = "valkey"
-	namePostgres = "postgres"
-	nameOncedTLS = "onced-tls"
-	nameEtcdTLS  = "etcd-tls"
-	nameGateway  = "gateway"
-	nameNginx    = "nginx"
+	nameOnced     = "onced"
+	nameEtcd      = "etcd"
+	nameReplicas  = "valkey-replicas"
+	nameValkey    = "valkey"
+	namePostgres  = "postgres"
+	nameOncedTLS  = "onced-tls"
+	nameEncrypted = "onced-encrypted"
+	nameEtcdTLS   = "etcd-tls"
+	nameGateway   = "gateway"
+	nameNginx     = "nginx"
 
 	nameGo         = "go"
 	namePython     = "python"
 	nameTypeScript = "typescript"
 
 	nameJava             = "java"
-	nameReleased         = "onced-" + lastRelease
-	nameGoReleased       = "go-" + lastRelease
 	namePythonPowertools = "python-powertools"
 	namePythonRedis      = "python-redis"
 	nameNodePowertools   = "typescript-powertools"
@@ -30,53 +32,48 @@ const (
 	nameExpressRedis     = "express-redis"
 )
 
-// lastRelease is the release against which one caller must get no slower.
-const lastRelease = "d58780a"
-
 // systemNames is in the order in which the systems start. From nameJava on, they first
 // build or install something.
 var systemNames = []string{
-	nameOnced, nameEtcd, nameValkey, nameReplicas, namePostgres, nameOncedTLS, nameEtcdTLS, nameGateway, nameNginx, nameGo, namePython, nameTypeScript,
-	nameJava, nameReleased, nameGoReleased, namePythonPowertools, namePythonRedis, nameNodePowertools, nameFastAPI, nameFastAPIRedis, nameExpress, nameExpressRedis,
+	nameOnced, nameEtcd, nameValkey, nameReplicas, namePostgres, nameOncedTLS, nameEncrypted, nameEtcdTLS, nameGateway, nameNginx, nameGo, namePython, nameTypeScript,
+	nameJava, namePythonPowertools, namePythonRedis, nameNodePowertools, nameFastAPI, nameFastAPIRedis, nameExpress, nameExpressRedis,
 }
 
 // storeOf returns the system that keeps the keys of the named one. That may be the same.
 func storeOf(name string) string {
+	if ours, twin := strings.CutSuffix(name, twinSuffix); twin {
+		return storeOf(ours) + twinSuffix
+	}
 	switch name {
 	case nameGateway, nameGo, nameJava, namePython, nameTypeScript, nameFastAPI, nameExpress:
 		return nameOnced
 	case namePythonPowertools, namePythonRedis, nameNodePowertools, nameFastAPIRedis, nameExpressRedis:
 		return nameValkey
-	case nameGoReleased:
-		return nameReleased
 	}
 	return name
 }
 
-// newSystems returns all systems by name. root is the repository's folder.
-func newSystems(root string, bin binaries, args []string) map[string]system {
+// newSystems returns all systems by name. root is the repository's folder, and clients that of
+// the tree whose clients call onced.
+func newSystems(root, clients string, bin binaries, args []string) map[string]system {
 	cluster, store := &onced{bin: bin.onced, args: args}, &valkey{bin: bin.valkey}
-	old := &released{root: root}
 	in := func(kind toolchain, name, guard, settings string) script {
-		return script{name: name, settings: settings, kind: kind, guard: guard, root: root, cluster: cluster, store: store}
+		return script{name: name, settings: settings, kind: kind, guard: guard, root: root, clients: clients, cluster: cluster, store: store}
 	}
-	oldClient := in(golang, nameGoReleased, byOnced, "the same, built with the client of the release, on its nodes")
-	oldClient.cluster, oldClient.release = &old.onced, old
 	return map[string]system{
-		nameOnced:    cluster,
-		nameEtcd:     &etcd{bin: bin.etcd},
-		nameValkey:   store,
-		nameReplicas: &valkey{bin: bin.valkey, replicas: 2},
-		namePostgres: &postgres{},
-		nameOncedTLS: &onced{bin: bin.onced, args: args, secure: true},
-		nameEtcdTLS:  &etcd{bin: bin.etcd, secure: true},
-		nameGateway:  &gateway{cluster: cluster},
-		nameNginx:    &nginx{},
-		nameReleased: old,
+		nameOnced:     cluster,
+		nameEtcd:      &etcd{bin: bin.etcd},
+		nameValkey:    store,
+		nameReplicas:  &valkey{bin: bin.valkey, replicas: 2},
+		namePostgres:  &postgres{},
+		nameOncedTLS:  &onced{bin: bin.onced, args: args, secure: true},
+		nameEtcdTLS:   &etcd{bin: bin.etcd, secure: true},
+		nameGateway:   &gateway{cluster: cluster},
+		nameNginx:     &nginx{},
+		nameEncrypted: &onced{bin: bin.onced, args: args, encrypted: true},
 
 		nameGo:               &language{in(golang, nameGo, byOnced, "`client.Do` in a process of its own")},
 		nameJava:             &jvm{language: language{in(java, nameJava, byOnced, "one JVM for all rounds, a thread for each caller; 100 times the first warm-up, for its compiler")}},
-		nameGoReleased:       &language{oldClient},
 		namePython:           &language{in(python, namePython, byOnced, "one process; `Onced` for one caller or threads, else `AsyncOnced`")},
 		nameTypeScript:       &language{in(node, nameTypeScript, byOnced, "one process of Node.js; four times the warm-up, for its compiler")},
 		namePythonPowertools: &language{in(python, namePythonPowertools, byPowertools, "`idempotent_function` on Valkey")},
@@ -102,12 +99,13 @@ type turn struct {
 	work   work
 }
 
-// plan is what one round of each part measures. The parts with targets come first.
-var plan = []step{
+// plan is what one round of each part measures.
+type plan []step
+
+var besidePeers = plan{
 	{"guard", 1, []turn{{nameOnced, guard}, {nameEtcd, guard}, {nameReplicas, guard}, {nameValkey, guard}, {namePostgres, guard}}},
 	{"guard", 64, []turn{{nameEtcd, guard}, {nameOnced, guard}, {nameReplicas, guardJoined}, {nameReplicas, guard}, {nameValkey, guardJoined}, {nameValkey, guard}, {namePostgres, guard}}},
 	{"guard", 256, []turn{{nameEtcd, guard}, {nameOnced, guard}, {nameReplicas, guardJoined}, {nameReplicas, guard}, {nameValkey, guardJoined}, {nameValkey, guard}}},
-	{"release", 1, []turn{{nameGo, guard}, {nameGoReleased, guard}}},
 	{"languages", 1, []turn{{namePython, guard}, {namePythonPowertools, guard}, {nameTypeScript, guard}, {nameNodePowertools, guard}}},
 	{"languages", 16, []turn{{namePython, guardThreads}, {namePythonPowertools, guardThreads}}},
 	{"languages", 64, []turn{{namePython, guard}, {namePythonRedis, guard}, {nameTypeScript, guard}, {nameNodePowertools, guard}}},
@@ -115,17 +113,24 @@ var plan = []step{
 	{"languages", 32, []turn{{nameFastAPI, firstRequest}, {nameFastAPIRedis, firstRequest}, {nameExpress, firstRequest}, {nameExpressRedis, firstRequest}}},
 	{"java", 64, []turn{{nameJava, guard}, {nameGo, guard}}},
 	{"replay", 64, []turn{{nameOnced, replay}, {nameEtcd, replay}, {nameValkey, replayJoined}, {nameValkey, replay}}},
+	{"gateway", 1, []turn{{nameGateway, firstRequest}, {nameGateway, replay}, {nameNginx, firstRequest}}},
 	{"gateway", 64, []turn{{nameGateway, firstRequest}, {nameGateway, replay}, {nameNginx, firstRequest}}},
 	{"apart", 64, []turn{{nameOnced, guardApart}, {nameEtcd, guardApart}}},
-	{"tls", 64, []turn{{nameOncedTLS, guard}, {nameEtcdTLS, guard}}},
+	{"tls", 64, []turn{{nameOncedTLS, guard}, {nameEtcdTLS, guard}, {nameOnced, guard}}},
+	{"tls", 64, []turn{{nameOncedTLS, replay}, {nameOnced, replay}}},
+	{"encryption", 64, []turn{{nameEncrypted, guard}, {nameOnced, guard}}},
+	{"encryption", 64, []turn{{nameEncrypted, replay}, {nameOnced, replay}}},
 }
 
 // partFloor measures no system, but the machine's own limits.
 const partFloor = "floor"
 
-// partNames returns the parts of the plan, in its order.
-func partNames() (names []string) {
-	for _, s := range plan {
+// Parts returns the names of all parts.
+func Parts() []string { return append(planParts(), partFloor) }
+
+// planParts returns the parts of the plan, in its order.
+func planParts() (names []string) {
+	for _, s := range besidePeers {
 		names = append(names, s.part)
 	}
 	return slices.Compact(names)

@@ -1,4 +1,4 @@
-package main
+package peers
 
 import (
 	"context"
@@ -27,9 +27,7 @@ func launch(dir, name string, owner *syscall.Credential, path string, args ...st
 
 // cleanEnvironment leaves out the variables that would change a program's defaults.
 func cleanEnvironment() []string {
-	return slices.DeleteFunc(os.Environ(), func(v string) bool {
-		return strings.HasPrefix(v, "ONCED_") || strings.HasPrefix(v, "ETCD_")
-	})
+	return slices.DeleteFunc(localcluster.CleanEnvironment(), func(v string) bool { return strings.HasPrefix(v, "ETCD_") })
 }
 
 // await calls ready until it returns nil. It gives up if a process has
@@ -60,4 +58,10 @@ func runIn(ctx context.Context, dir, name string, args ...string) (string, error
 		return "", fmt.Errorf("%s: %w %s", strings.Join(cmd.Args, " "), err, said)
 	}
 	return strings.TrimSpace(string(said)), nil
+}
+
+// output returns what a command prints, without the last newline.
+func output(name string, args ...string) (string, error) {
+	b, err := exec.Command(name, args...).Output()
+	return strings.TrimSpace(string(b)), err
 }

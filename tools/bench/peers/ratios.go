@@ -1,4 +1,4 @@
-package main
+package peers
 
 import "slices"
 
@@ -17,7 +17,6 @@ type ratio struct {
 	part, what string
 	of         func(figure) float64
 	ours, peer row
-	goal       goal // zero unless the ratio is a target
 }
 
 func rate(f figure) float64      { return f.OpsPerSecond }
@@ -26,38 +25,41 @@ func serverCPU(f figure) float64 { return f.ServerCPU }
 func clientCPU(f figure) float64 { return f.ClientCPU }
 
 var ratios = []ratio{
-	{"guard", "rate, one caller, against etcd " + etcdVersion, rate, row{nameOnced, guard, 1}, row{nameEtcd, guard, 1}, goal{}},
-	{"guard", "rate, one caller, against Valkey with two replicas", rate, row{nameOnced, guard, 1}, row{nameReplicas, guard, 1}, goal{}},
-	{"guard", "rate, one caller, against one Valkey node", rate, row{nameOnced, guard, 1}, row{nameValkey, guard, 1}, goal{}},
-	{"guard", "rate, one caller, against PostgreSQL", rate, row{nameOnced, guard, 1}, row{namePostgres, guard, 1}, goal{}},
-	{"guard", "rate, 64 callers, against etcd " + etcdVersion, rate, row{nameOnced, guard, 64}, row{nameEtcd, guard, 64}, atLeast(3.3, 4.5)},
-	{"guard", "rate, 64 callers, against Valkey with two replicas", rate, row{nameOnced, guard, 64}, row{nameReplicas, guard, 64}, atLeast(1.4, 2)},
-	{"guard", "rate, 64 callers, against Valkey with two replicas, joined", rate, row{nameOnced, guard, 64}, row{nameReplicas, guardJoined, 64}, atLeast(0.75, 1)},
-	{"guard", "rate, 64 callers, against one Valkey node", rate, row{nameOnced, guard, 64}, row{nameValkey, guard, 64}, goal{}},
-	{"guard", "rate, 64 callers, against one Valkey node, joined", rate, row{nameOnced, guard, 64}, row{nameValkey, guardJoined, 64}, goal{}},
-	{"guard", "rate, 64 callers, against PostgreSQL", rate, row{nameOnced, guard, 64}, row{namePostgres, guard, 64}, goal{}},
-	{"guard", "rate, 256 callers, against etcd " + etcdVersion, rate, row{nameOnced, guard, 256}, row{nameEtcd, guard, 256}, atLeast(3.3, 4.5)},
-	{"guard", "rate, 256 callers, against Valkey with two replicas", rate, row{nameOnced, guard, 256}, row{nameReplicas, guard, 256}, goal{}},
-	{"guard", "rate, 256 callers, against Valkey with two replicas, joined", rate, row{nameOnced, guard, 256}, row{nameReplicas, guardJoined, 256}, goal{}},
-	{"guard", "rate, 256 callers, against one Valkey node", rate, row{nameOnced, guard, 256}, row{nameValkey, guard, 256}, goal{}},
-	{"guard", "rate, 256 callers, against one Valkey node, joined", rate, row{nameOnced, guard, 256}, row{nameValkey, guardJoined, 256}, goal{}},
-	{"release", "p50 of one caller, against " + lastRelease, latency, row{nameGo, guard, 1}, row{nameGoReleased, guard, 1}, atMost(1, 0)},
-	{"languages", "TypeScript's CPU, 64 callers, against Powertools", clientCPU, row{nameTypeScript, guard, 64}, row{nameNodePowertools, guard, 64}, atMost(3, 1)},
-	{"languages", "TypeScript's CPU for a replay, against Powertools", clientCPU, row{nameTypeScript, replay, 64}, row{nameNodePowertools, replay, 64}, atMost(1.3, 0.7)},
-	{"languages", "TypeScript's CPU, one caller, against Powertools", clientCPU, row{nameTypeScript, guard, 1}, row{nameNodePowertools, guard, 1}, atMost(4, 2)},
-	{"languages", "Python's CPU, one thread, against Powertools", clientCPU, row{namePython, guard, 1}, row{namePythonPowertools, guard, 1}, atMost(2, 1)},
-	{"languages", "Python's CPU, 16 threads, against Powertools", clientCPU, row{namePython, guardThreads, 16}, row{namePythonPowertools, guardThreads, 16}, atMost(1.4, 0.8)},
-	{"languages", "asyncio's CPU, 64 callers, against redis-py", clientCPU, row{namePython, guard, 64}, row{namePythonRedis, guard, 64}, atMost(1.5, 1)},
-	{"languages", "Express's CPU, against a Redis middleware", serverCPU, row{nameExpress, firstRequest, 32}, row{nameExpressRedis, firstRequest, 32}, atMost(4.5, 2.5)},
-	{"languages", "FastAPI's CPU, against a Redis middleware", serverCPU, row{nameFastAPI, firstRequest, 32}, row{nameFastAPIRedis, firstRequest, 32}, atMost(2, 1.3)},
-	{"java", "Java's rate, 64 callers, against Go", rate, row{nameJava, guard, 64}, row{nameGo, guard, 64}, atLeast(0.5, 0)},
-	{"replay", "replays a second, against etcd's linearizable get", rate, row{nameOnced, replay, 64}, row{nameEtcd, replay, 64}, goal{}},
-	{"replay", "replays a second, against one Valkey node", rate, row{nameOnced, replay, 64}, row{nameValkey, replay, 64}, goal{}},
-	{"replay", "replays a second, against one Valkey node, joined", rate, row{nameOnced, replay, 64}, row{nameValkey, replayJoined, 64}, goal{}},
-	{"gateway", "gateway's CPU for a first request, against nginx", serverCPU, row{nameGateway, firstRequest, 64}, row{nameNginx, firstRequest, 64}, atMost(8, 5)},
-	{"gateway", "gateway's CPU for a replay, against nginx", serverCPU, row{nameGateway, replay, 64}, row{nameNginx, firstRequest, 64}, atMost(3.5, 2)},
-	{"apart", "operations a second, against etcd", rate, row{nameOnced, guardApart, 64}, row{nameEtcd, guardApart, 64}, goal{}},
-	{"tls", "operations a second, against etcd with TLS", rate, row{nameOncedTLS, guard, 64}, row{nameEtcdTLS, guard, 64}, goal{}},
+	{"guard", "rate, one caller, against etcd " + etcdVersion, rate, row{nameOnced, guard, 1}, row{nameEtcd, guard, 1}},
+	{"guard", "rate, one caller, against Valkey with two replicas", rate, row{nameOnced, guard, 1}, row{nameReplicas, guard, 1}},
+	{"guard", "rate, one caller, against one Valkey node", rate, row{nameOnced, guard, 1}, row{nameValkey, guard, 1}},
+	{"guard", "rate, one caller, against PostgreSQL", rate, row{nameOnced, guard, 1}, row{namePostgres, guard, 1}},
+	{"guard", "rate, 64 callers, against etcd " + etcdVersion, rate, row{nameOnced, guard, 64}, row{nameEtcd, guard, 64}},
+	{"guard", "rate, 64 callers, against Valkey with two replicas", rate, row{nameOnced, guard, 64}, row{nameReplicas, guard, 64}},
+	{"guard", "rate, 64 callers, against Valkey with two replicas, joined", rate, row{nameOnced, guard, 64}, row{nameReplicas, guardJoined, 64}},
+	{"guard", "rate, 64 callers, against one Valkey node", rate, row{nameOnced, guard, 64}, row{nameValkey, guard, 64}},
+	{"guard", "rate, 64 callers, against one Valkey node, joined", rate, row{nameOnced, guard, 64}, row{nameValkey, guardJoined, 64}},
+	{"guard", "rate, 64 callers, against PostgreSQL", rate, row{nameOnced, guard, 64}, row{namePostgres, guard, 64}},
+	{"guard", "rate, 256 callers, against etcd " + etcdVersion, rate, row{nameOnced, guard, 256}, row{nameEtcd, guard, 256}},
+	{"guard", "rate, 256 callers, against Valkey with two replicas", rate, row{nameOnced, guard, 256}, row{nameReplicas, guard, 256}},
+	{"guard", "rate, 256 callers, against Valkey with two replicas, joined", rate, row{nameOnced, guard, 256}, row{nameReplicas, guardJoined, 256}},
+	{"guard", "rate, 256 callers, against one Valkey node", rate, row{nameOnced, guard, 256}, row{nameValkey, guard, 256}},
+	{"guard", "rate, 256 callers, against one Valkey node, joined", rate, row{nameOnced, guard, 256}, row{nameValkey, guardJoined, 256}},
+	{"languages", "TypeScript's CPU, 64 callers, against Powertools", clientCPU, row{nameTypeScript, guard, 64}, row{nameNodePowertools, guard, 64}},
+	{"languages", "TypeScript's CPU for a replay, against Powertools", clientCPU, row{nameTypeScript, replay, 64}, row{nameNodePowertools, replay, 64}},
+	{"languages", "TypeScript's CPU, one caller, against Powertools", clientCPU, row{nameTypeScript, guard, 1}, row{nameNodePowertools, guard, 1}},
+	{"languages", "Python's CPU, one thread, against Powertools", clientCPU, row{namePython, guard, 1}, row{namePythonPowertools, guard, 1}},
+	{"languages", "Python's CPU, 16 threads, against Powertools", clientCPU, row{namePython, guardThreads, 16}, row{namePythonPowertools, guardThreads, 16}},
+	{"languages", "asyncio's CPU, 64 callers, against redis-py", clientCPU, row{namePython, guard, 64}, row{namePythonRedis, guard, 64}},
+	{"languages", "Express's CPU, against a Redis middleware", serverCPU, row{nameExpress, firstRequest, 32}, row{nameExpressRedis, firstRequest, 32}},
+	{"languages", "FastAPI's CPU, against a Redis middleware", serverCPU, row{nameFastAPI, firstRequest, 32}, row{nameFastAPIRedis, firstRequest, 32}},
+	{"java", "Java's rate, 64 callers, against Go", rate, row{nameJava, guard, 64}, row{nameGo, guard, 64}},
+	{"replay", "replays a second, against etcd's linearizable get", rate, row{nameOnced, replay, 64}, row{nameEtcd, replay, 64}},
+	{"replay", "replays a second, against one Valkey node", rate, row{nameOnced, replay, 64}, row{nameValkey, replay, 64}},
+	{"replay", "replays a second, against one Valkey node, joined", rate, row{nameOnced, replay, 64}, row{nameValkey, replayJoined, 64}},
+	{"gateway", "gateway's CPU for a first request, against nginx", serverCPU, row{nameGateway, firstRequest, 64}, row{nameNginx, firstRequest, 64}},
+	{"gateway", "gateway's CPU for a replay, against nginx", serverCPU, row{nameGateway, replay, 64}, row{nameNginx, firstRequest, 64}},
+	{"apart", "operations a second, against etcd", rate, row{nameOnced, guardApart, 64}, row{nameEtcd, guardApart, 64}},
+	{"tls", "operations a second, against etcd with TLS", rate, row{nameOncedTLS, guard, 64}, row{nameEtcdTLS, guard, 64}},
+	{"tls", "server CPU of an operation, against no TLS and no token", serverCPU, row{nameOncedTLS, guard, 64}, row{nameOnced, guard, 64}},
+	{"tls", "server CPU of a replay, against no TLS and no token", serverCPU, row{nameOncedTLS, replay, 64}, row{nameOnced, replay, 64}},
+	{"encryption", "operations a second, against no encryption", rate, row{nameEncrypted, guard, 64}, row{nameOnced, guard, 64}},
+	{"encryption", "replays a second, against no encryption", rate, row{nameEncrypted, replay, 64}, row{nameOnced, replay, 64}},
 }
 
 // values returns the ratio of each round that has measured it, in rising order. A round in which
@@ -70,12 +72,4 @@ func (t ratio) values(rounds []results) (values []float64) {
 	}
 	slices.Sort(values)
 	return values
-}
-
-// median returns the median of one or more values. For an even number of values it is
-// the mean of the middle two.
-func median(values []float64) float64 {
-	s := slices.Sorted(slices.Values(values))
-	n := len(s)
-	return (s[(n-1)/2] + s[n/2]) / 2
 }

@@ -1,4 +1,4 @@
-package main
+package peers
 
 import (
 	"context"
@@ -42,11 +42,11 @@ type script struct {
 	kind           toolchain
 	guard          string
 	root           string // of the repository
+	clients        string // the tree with the clients of onced
 	cluster        *onced
 	store          *valkey
-	release        *released // whose client it uses; nil: that of root
-	packages       string    // the folder with the packages of rivals/, if it needs them
-	built          string    // its binary, or its class path
+	packages       string // the folder with the packages of rivals/, if it needs them
+	built          string // its binary, or its class path
 }
 
 // install gets the packages that are pinned in rivals/.
@@ -71,7 +71,7 @@ func (s *script) path(name string) string { return filepath.Join(s.root, name) }
 // invocation returns the command line and the additional environment that run the named script
 // with job, as JSON.
 func (s *script) invocation(ctx context.Context, name string, job any) (line, env []string, err error) {
-	env = []string{"PYTHONPATH=" + s.path("clients/python"), "NODE_PATH=" + filepath.Join(s.packages, "node_modules")}
+	env = []string{"CLIENT_TREE=" + s.clients, "PYTHONPATH=" + filepath.Join(s.clients, "clients/python"), "NODE_PATH=" + filepath.Join(s.packages, "node_modules")}
 	if s.guard == byOnced {
 		urls, err := s.cluster.endpoints(ctx)
 		if err != nil {

@@ -1,8 +1,9 @@
 // The benchmark's Express service: POST /orders returns its body, behind onced's guard or a Redis middleware.
 import { createHash } from "node:crypto";
 import { createRequire } from "node:module";
-import { idempotent } from "../../../clients/typescript/dist/express.js";
-import { onced } from "../../../clients/typescript/dist/index.js";
+
+const { idempotent } = await import(`${process.env.CLIENT_TREE}/clients/typescript/dist/express.js`);
+const { onced } = await import(`${process.env.CLIENT_TREE}/clients/typescript/dist/index.js`);
 
 /** @type {{guard: "onced" | "redis", redis: string, port: number}} */
 const job = JSON.parse(process.argv[2]);

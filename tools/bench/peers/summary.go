@@ -1,9 +1,11 @@
-package main
+package peers
 
 import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/onced/onced/tools/bench/table"
 )
 
 // The part of which the README has a summary, and the name of that block.
@@ -11,8 +13,7 @@ const summarized, summaryBlock = "guard", "speed"
 
 // summary returns the README's table: the rates of the clusters, and onced's multiple of each.
 func (r *report) summary() string {
-	var b strings.Builder
-	b.WriteString("| system | 1 caller | 64 callers | 256 callers |\n|---|--:|--:|--:|\n")
+	t := table.New("system", "1 caller:", "64 callers:", "256 callers:")
 	for _, line := range []struct {
 		turn
 		label string // %s is the version
@@ -28,23 +29,20 @@ func (r *report) summary() string {
 		if i := slices.IndexFunc(r.Systems, func(f facts) bool { return f.Name == line.system }); i >= 0 {
 			version = strings.TrimPrefix(r.Systems[i].Version, "v")
 		}
-		fmt.Fprintf(&b, "| %s |", fmt.Sprintf(line.label, version))
-		for _, callers := range []int{1, 64, 256} {
-			fmt.Fprintf(&b, " %s |", r.summaryCell(row{line.system, line.work, callers}))
-		}
-		b.WriteString("\n")
+		cell := func(callers int) string { return r.summaryCell(row{line.system, line.work, callers}) }
+		t.Add(fmt.Sprintf(line.label, version), cell(1), cell(64), cell(256))
 	}
-	return b.String()
+	return t.String()
 }
 
 func (r *report) summaryCell(of row) string {
-	m, rounds := r.medianOf(of.system, of.work, of.clients)
-	multiples := ratio{of: rate, ours: row{nameOnced, guard, of.clients}, peer: of}.values(r.rounds())
+	m, rounds := r.medianOf(summarized, of)
+	multiples := ratio{of: rate, ours: row{nameOnced, guard, of.clients}, peer: of}.values(r.rounds(summarized))
 	switch {
 	case rounds == 0:
 		return "–"
 	case of.system == nameOnced || len(multiples) == 0:
-		return thousands(m.OpsPerSecond)
+		return table.Whole(m.OpsPerSecond)
 	}
-	return fmt.Sprintf("%s (%.2f x)", thousands(m.OpsPerSecond), median(multiples))
+	return fmt.Sprintf("%s (%.2f x)", table.Whole(m.OpsPerSecond), table.Median(multiples))
 }

@@ -1,4 +1,4 @@
-package main
+package scale
 
 import (
 	"context"
@@ -169,6 +169,6 @@ type silent struct{}
 func (silent) Infof(string, ...any)  {}
 func (silent) Errorf(string, ...any) {}
 func (silent) Fatalf(format string, args ...any) {
-	fmt.Fprintf(os.Stderr, "benchscale: "+format+"\n", args...)
+	fmt.Fprintf(os.Stderr, "bench: "+format+"\n", args...)
 	os.Exit(1)
 }

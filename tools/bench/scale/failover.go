@@ -1,4 +1,4 @@
-package main
+package scale
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/onced/onced/internal/bench"
 	"github.com/onced/onced/internal/localcluster"
+	"github.com/onced/onced/tools/bench/table"
 )
 
 // electionTimeout is raft's election timeout with the smallest multiplier that a node
@@ -35,8 +36,8 @@ func (r *runner) failover(ctx context.Context) error {
 		gaps = append(gaps, float64(gap)/float64(electionTimeout))
 	}
 	note := fmt.Sprintf("of an election timeout of %s, %d times; calls that began after the kill, at the two that are left", electionTimeout, r.failovers)
-	worst := quantile(gaps, 1)
-	r.table.add("kill -9 of the leader to the next success, median", median(gaps), times, note)
+	worst := table.Quantile(gaps, 1)
+	r.table.add("kill -9 of the leader to the next success, median", table.Median(gaps), times, note)
 	r.table.add("worst", worst, times, number(worst*ms(electionTimeout), milliseconds))
 
 	var handGaps, calm []float64
@@ -50,24 +51,24 @@ func (r *runner) failover(ctx context.Context) error {
 		handGaps, calm = append(handGaps, ms(h.gap)), append(calm, ms(h.calm))
 		operations, refused = operations+h.operations, refused+h.refused
 	}
-	worst = quantile(handGaps, 1)
-	r.table.add("hand-over under load: longest time without a success, median", median(handGaps), milliseconds,
+	worst = table.Quantile(handGaps, 1)
+	r.table.add("hand-over under load: longest time without a success, median", table.Median(handGaps), milliseconds,
 		fmt.Sprintf("SIGTERM of the leader, %d times, %d clients; worst %s; without one: %s",
-			r.handovers, handOverClients, number(worst, milliseconds), number(median(calm), milliseconds)))
-	r.table.add("operations refused in it", float64(refused), count, fmt.Sprintf("of %s operations, each request sent once, to a node whose last /readyz was 200", number(float64(operations), count)))
+			r.handovers, handOverClients, number(worst, milliseconds), number(table.Median(calm), milliseconds)))
+	r.table.add("operations refused in it", float64(refused), whole, fmt.Sprintf("of %s operations, each request sent once, to a node whose last /readyz was 200", number(float64(operations), whole)))
 	return r.drop(c)
 }
 
 // killLeader returns the time from a kill -9 of the leader until the first later call
 // succeeds. When it returns, all nodes are running again.
 func killLeader(ctx context.Context, c *cluster) (time.Duration, error) {
-	leader, others, err := c.leader(ctx)
+	leader, others, err := c.Leader(ctx)
 	if err != nil {
 		return 0, err
 	}
 	ops := make([]bench.Op, len(others))
 	for i, n := range others {
-		start, err := (&bench.Onced{Endpoints: []string{n.url}}).Start("reserve")
+		start, err := (&bench.Onced{Endpoints: []string{n.URL}}).Start("reserve")
 		if err != nil {
 			return 0, err
 		}
@@ -100,7 +101,7 @@ func killLeader(ctx context.Context, c *cluster) (time.Duration, error) {
 	case <-callCtx.Done():
 		return 0, errors.Join(callCtx.Err(), errNothing)
 	}
-	return gap, c.start(ctx, leader)
+	return gap, c.Start(ctx, leader)
 }
 
 const (
@@ -118,45 +119,37 @@ type handOver struct {
 // node whose last /readyz was 200, as behind a load balancer. When it returns, all
 // nodes are running again.
 func (r *runner) handOver(ctx context.Context, c *cluster) (h handOver, err error) {
-	leader, _, err := c.leader(ctx)
+	leader, _, err := c.Leader(ctx)
 	if err != nil {
 		return h, err
 	}
 	watchCtx, endWatch := context.WithCancel(ctx)
 	defer endWatch()
-	ready := make([]atomic.Bool, len(c.nodes))
+	ready := make([]atomic.Bool, len(c.Members))
 	var watching sync.WaitGroup
-	for i, n := range c.nodes {
+	for i, n := range c.Members {
 		ready[i].Store(true)
 		watching.Go(func() {
 			for pause(watchCtx, lookEvery) == nil {
-				_, err := ask(watchCtx, "GET", n.url+"/readyz", "")
+				_, err := ask(watchCtx, "GET", n.URL+"/readyz", "")
 				ready[i].Store(err == nil)
 			}
 		})
 	}
-	k := &calls{}
-	load := bench.Load{Clients: handOverClients, For: time.Hour, Start: k.record(readyOnly(c.urls(), ready))}
-	loadCtx, endLoad := context.WithCancel(ctx)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		_, _ = load.Run(loadCtx, nil)
-	}()
-	warm := time.Now()
-	err = pause(ctx, 500*time.Millisecond)
-	calmFrom := time.Now()
-	if err == nil {
-		err = pause(ctx, r.besideSettle)
-	}
-	left := time.Now()
-	if err == nil {
+	var warm, calmFrom, left, ended time.Time
+	load := bench.Load{Clients: handOverClients, Start: readyOnly(c.urls(), ready)}
+	k, err := during(ctx, load, func(ctx context.Context) error {
+		warm = time.Now()
+		calmFrom = warm.Add(500 * time.Millisecond)
+		if err := pause(ctx, time.Until(calmFrom)+r.besideSettle); err != nil {
+			return err
+		}
+		left = time.Now()
 		localcluster.Stop(syscall.SIGTERM, leader.Process)
-		err = pause(ctx, 500*time.Millisecond)
-	}
-	ended := time.Now()
-	endLoad()
-	<-done
+		err := pause(ctx, 500*time.Millisecond)
+		ended = time.Now()
+		return err
+	})
 	endWatch()
 	watching.Wait()
 	if err != nil {
@@ -172,7 +165,7 @@ func (r *runner) handOver(ctx context.Context, c *cluster) (h handOver, err erro
 			h.refused++
 		}
 	}
-	return h, c.start(ctx, leader)
+	return h, c.Start(ctx, leader)
 }
 
 // readyOnly returns the calls of clients that use the ready nodes in turn.

@@ -1,9 +1,11 @@
-package main
+package scale
 
 import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/onced/onced/tools/bench/table"
 )
 
 // smallSize is the size that larger ones are compared with.
@@ -38,7 +40,7 @@ func (r *runner) growth(ctx context.Context) error {
 		r.say("growth: guarded operations over %s records: %.0f a second, p99 %.1f ms", sized(size), res.OpsPerSecond, res.LatencyMs.P99)
 		return nil
 	}
-	for range r.rounds {
+	for range r.Rounds {
 		small, err := r.newFilled(ctx, smallSize)
 		if err != nil {
 			return err
@@ -55,7 +57,7 @@ func (r *runner) growth(ctx context.Context) error {
 			}
 		}
 	}
-	rate, tail := median(rates[smallSize]), median(tails[smallSize])
+	rate, tail := table.Median(rates[smallSize]), table.Median(tails[smallSize])
 	r.table.add("guarded operations over 10k records", rate, perSecond, "three nodes, 64 clients at the leader; the sizes in turn")
 	r.table.add("p99 of it", tail, milliseconds, "")
 	for _, g := range r.grown {
@@ -65,7 +67,7 @@ func (r *runner) growth(ctx context.Context) error {
 		if g.size <= smallSize {
 			continue
 		}
-		now, nowTail := median(rates[g.size]), median(tails[g.size])
+		now, nowTail := table.Median(rates[g.size]), table.Median(tails[g.size])
 		r.table.add(fmt.Sprintf("guarded operations over %s against 10k", sized(g.size)), now/rate, times, number(now, perSecond))
 		r.table.add(fmt.Sprintf("p99 over %s against 10k", sized(g.size)), nowTail/tail, times, number(nowTail, milliseconds))
 	}
@@ -88,18 +90,18 @@ func (r *runner) newFilled(ctx context.Context, size int) (*cluster, error) {
 // that of the whole process, including the mapped part of its log.
 func (r *runner) room(ctx context.Context, g *grown) error {
 	var all, state, log []float64
-	for _, n := range g.c.nodes {
-		m, err := scrape(ctx, n.url)
+	for _, n := range g.c.Members {
+		m, err := scrape(ctx, n.URL)
 		if err != nil {
 			return err
 		}
-		all = append(all, m["process_resident_memory_bytes"]/1e6)
-		state, log = append(state, m["onced_state_bytes"]/1e6), append(log, m["onced_log_bytes"]/1e6)
+		all = append(all, m.sum("process_resident_memory_bytes")/1e6)
+		state, log = append(state, m.sum("onced_state_bytes")/1e6), append(log, m.sum("onced_log_bytes")/1e6)
 	}
-	r.table.add("disk of a node at "+sized(g.size), median(state)+median(log), megabytes,
-		fmt.Sprintf("the state %s, the log %s", number(median(state), megabytes), number(median(log), megabytes)))
-	r.table.add("memory of a node at "+sized(g.size), quantile(all, 1), megabytes,
-		fmt.Sprintf("the process, all of it, after the load; the most of three, the least is %s", number(quantile(all, 0), megabytes)))
+	r.table.add("disk of a node at "+sized(g.size), table.Median(state)+table.Median(log), megabytes,
+		fmt.Sprintf("the state %s, the log %s", number(table.Median(state), megabytes), number(table.Median(log), megabytes)))
+	r.table.add("memory of a node at "+sized(g.size), table.Quantile(all, 1), megabytes,
+		fmt.Sprintf("the process, all of it, after the load; the most of three, the least is %s", number(table.Quantile(all, 0), megabytes)))
 	return nil
 }
 
@@ -110,7 +112,7 @@ func (r *runner) grownRestarts(ctx context.Context) error {
 		if err := r.snapshots(ctx, g); err != nil {
 			return err
 		}
-		_, others, err := g.c.leader(ctx)
+		_, others, err := g.c.Leader(ctx)
 		if err != nil {
 			return err
 		}
@@ -123,7 +125,7 @@ func (r *runner) grownRestarts(ctx context.Context) error {
 			r.say("growth: restart at %s: %.2f s", sized(g.size), took.Seconds())
 			all = append(all, took.Seconds())
 		}
-		r.table.add(fmt.Sprintf("restart at %s, kill -9 to ready", sized(g.size)), median(all), seconds,
+		r.table.add(fmt.Sprintf("restart at %s, kill -9 to ready", sized(g.size)), table.Median(all), seconds,
 			fmt.Sprintf("median of %d", len(all)))
 		if err := r.drop(g.c); err != nil {
 			return err
@@ -137,7 +139,7 @@ func (r *runner) grownRestarts(ctx context.Context) error {
 func restart(ctx context.Context, c *cluster, n *node) (time.Duration, error) {
 	began := time.Now()
 	n.Kill()
-	if err := c.start(ctx, n); err != nil {
+	if err := c.Start(ctx, n); err != nil {
 		return 0, err
 	}
 	return time.Since(began), nil

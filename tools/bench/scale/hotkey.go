@@ -1,10 +1,11 @@
-package main
+package scale
 
 import (
 	"context"
 	"fmt"
 
 	"github.com/onced/onced/internal/bench"
+	"github.com/onced/onced/tools/bench/table"
 )
 
 // stormers is the number of clients that reserve the same key at the same time.
@@ -18,7 +19,7 @@ func (r *runner) hotKey(ctx context.Context) error {
 		return err
 	}
 	var tails, rates []float64
-	for range r.rounds {
+	for range r.Rounds {
 		o := &bench.Onced{Endpoints: c.urls(), Spread: bench.SpreadAny}
 		start, err := o.Start("lifecycle")
 		if err != nil {
@@ -39,7 +40,7 @@ func (r *runner) hotKey(ctx context.Context) error {
 		rates = append(rates, beside.OpsPerSecond/alone.OpsPerSecond)
 		r.say("hotkey: p99 %.1f ms alone, %.1f ms beside a storm of %d", alone.LatencyMs.P99, beside.LatencyMs.P99, stormers)
 	}
-	r.table.add(fmt.Sprintf("%d clients storm one key: p99 of guarded operations on other keys", stormers), median(tails), times,
-		fmt.Sprintf("%d clients over all nodes, with the storm against without; %s of the rate", clients, number(median(rates), times)))
+	r.table.add(fmt.Sprintf("%d clients storm one key: p99 of guarded operations on other keys", stormers), table.Median(tails), times,
+		fmt.Sprintf("%d clients over all nodes, with the storm against without; %s of the rate", clients, number(table.Median(rates), times)))
 	return r.drop(c)
 }

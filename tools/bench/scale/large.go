@@ -1,4 +1,4 @@
-package main
+package scale
 
 import (
 	"bytes"
@@ -15,6 +15,7 @@ import (
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/internal/localcluster"
+	"github.com/onced/onced/tools/bench/host"
 )
 
 // largeNode measures one node with very many records under the default policy.
@@ -23,8 +24,8 @@ func (r *runner) largeNode(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	n, length := c.nodes[0], r.turn/2
-	if err := c.start(ctx, n); err != nil {
+	n, length := c.Members[0], r.turn/2
+	if err := c.Start(ctx, n); err != nil {
 		return err
 	}
 	unfiltered, err := c.takeTurn(ctx, newKeys, 0, lasting(length))
@@ -33,18 +34,18 @@ func (r *runner) largeNode(ctx context.Context) error {
 	}
 	began := time.Now()
 	n.Kill()
-	if err := errors.Join(os.Remove(n.Log), c.start(ctx, n)); err != nil {
+	if err := errors.Join(os.Remove(n.Log), c.Start(ctx, n)); err != nil {
 		return err
 	}
 	ready := time.Since(began)
 	r.say("large: ready after %.1f s; the node fills its filter", ready.Seconds())
-	if err := n.filterFull(ctx); err != nil {
+	if err := awaitFilter(ctx, n); err != nil {
 		return err
 	}
 	filled := time.Since(began)
 	r.say("large: the filter is full")
 	var k rounds
-	for range r.rounds {
+	for range r.Rounds {
 		young, err := r.youngTurn(ctx, c, length)
 		if err != nil {
 			return err
@@ -62,11 +63,11 @@ func (r *runner) largeNode(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("duplicates, which are replayed for a day after the data was made: %w", err)
 	}
-	records, state := duplicates.last.sum("onced_records"), duplicates.last["onced_state_bytes"]
-	r.table.add("records", records, count, "on one node, under the default policy, all with their responses")
+	records, state := duplicates.last.sum("onced_records"), duplicates.last.sum("onced_state_bytes")
+	r.table.add("records", records, whole, "on one node, under the default policy, all with their responses")
 	k.report(&r.table)
 	r.table.add("duplicates of old keys", duplicates.rate(), perSecond, "drawn from all records; p99 "+number(duplicates.p99(), milliseconds))
-	r.table.add("state on the disk", state/1e6, megabytes, fmt.Sprintf("%.0f bytes a record; the log has %s", state/records, number(duplicates.last["onced_log_bytes"]/1e6, megabytes)))
+	r.table.add("state on the disk", state/1e6, megabytes, fmt.Sprintf("%.0f bytes a record; the log has %s", state/records, number(duplicates.last.sum("onced_log_bytes")/1e6, megabytes)))
 	r.table.add("restart, kill -9 to ready", ready.Seconds(), seconds, "once, after load")
 	r.table.add("kill -9 until the filter is full", filled.Seconds(), seconds, "once, without load")
 	r.table.add("guarded operations while it fills", unfiltered.rate(), perSecond, "once; p99 "+number(unfiltered.p99(), milliseconds))
@@ -76,7 +77,7 @@ func (r *runner) largeNode(ctx context.Context) error {
 // keptLarge returns the large node, with the data of an earlier run with the same -keep if
 // there is any. Each run adds its records to them.
 func (r *runner) keptLarge(ctx context.Context) (*cluster, error) {
-	dir, err := filepath.Abs(filepath.Join(cmp.Or(r.keep, r.dir), "large-"+sized(r.large)))
+	dir, err := filepath.Abs(filepath.Join(cmp.Or(r.Keep, r.Dir), "large-"+sized(r.large)))
 	if err != nil {
 		return nil, err
 	}
@@ -84,29 +85,29 @@ func (r *runner) keptLarge(ctx context.Context) (*cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := c.nodes[0]
+	n := c.Members[0]
 	if b, err := os.ReadFile(dir + ".json"); err == nil {
 		err = json.Unmarshal(b, &n.Node) // its data names its port
-		n.url, n.args = "http://"+n.HTTP, n.Args("--cluster", n.ID+"="+n.Peer)
+		n.URL, n.Arguments = "http://"+n.HTTP, n.Args("--cluster", n.ID+"="+n.Peer)
 		return c, err
 	}
-	if err := errors.Join(os.RemoveAll(dir), n.create(time.Now())); err != nil {
+	if err := errors.Join(os.RemoveAll(dir), createNode(n, time.Now())); err != nil {
 		return nil, err
 	}
 	if err := bulk(r.large).load(ctx, n, r.say); err != nil {
 		return nil, err
 	}
-	if err := n.grow(ctx, r.large/100*3); err != nil {
+	if err := growNode(ctx, n, r.large/100*3); err != nil {
 		return nil, err
 	}
 	b, err := json.Marshal(n.Node)
 	return c, errors.Join(err, os.WriteFile(dir+".json", b, 0o600))
 }
 
-// grow adds records in the usual way. They fill the upper levels of the state, so that
+// growNode adds records in the usual way. They fill the upper levels of the state, so that
 // compactions are due as they are on a node that has run for long.
-func (n *node) grow(ctx context.Context, records int) error {
-	return n.change(ctx, func(w *writer, _ *storage.States) (err error) {
+func growNode(ctx context.Context, n *node, records int) error {
+	return changeNode(ctx, n, func(w *writer, _ *storage.States) (err error) {
 		for ; records > 0 && err == nil; records -= entrySize {
 			err = errors.Join(w.commit(time.Now(), min(records, entrySize), freshOperation), ctx.Err())
 		}
@@ -114,8 +115,8 @@ func (n *node) grow(ctx context.Context, records int) error {
 	})
 }
 
-// filterFull waits until the node has read all its records.
-func (n *node) filterFull(ctx context.Context) error {
+// awaitFilter waits until the node has read all its records.
+func awaitFilter(ctx context.Context, n *node) error {
 	return localcluster.Await(ctx, 3*startTime, func() error {
 		log, err := os.ReadFile(n.Log)
 		if err == nil && !bytes.Contains(log, []byte("the filter for new keys is full")) {
@@ -128,17 +129,12 @@ func (n *node) filterFull(ctx context.Context) error {
 // reportMemory adds the most memory that any node has had since its start.
 func (r *runner) reportMemory(c *cluster) error {
 	var most float64
-	for _, n := range c.nodes {
-		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.Pid()))
+	for _, n := range c.Members {
+		_, peak, err := host.Memory(n.Pid())
 		if err != nil {
-			return err
-		}
-		var kB float64
-		_, line, _ := bytes.Cut(status, []byte("VmHWM:"))
-		if _, err := fmt.Sscan(string(line), &kB); err != nil {
 			return fmt.Errorf("the memory of %s: %w", n.ID, err)
 		}
-		most = max(most, kB*1024/1e6)
+		most = max(most, peak/1e6)
 	}
 	r.table.add("memory of a node", most, megabytes, "the peak of the whole process")
 	return nil

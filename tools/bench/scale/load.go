@@ -1,6 +1,7 @@
-package main
+package scale
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,16 +18,18 @@ const (
 	fillers    = 8   // clients that fill
 	fillBatch  = 500 // records in a batch: all of them fit into a leader's queue of 4,096 commands
 	besideRate = 200 // operations per second of a background load
+
+	untilEnded = 24 * time.Hour // the length of a load that ends with its context
 )
 
 // fill commits n records in a namespace, with batches at the leader.
 func (r *runner) fill(ctx context.Context, c *cluster, namespace string, n int) error {
-	leader, _, err := c.leader(ctx)
+	leader, _, err := c.Leader(ctx)
 	if err != nil {
 		return err
 	}
 	begun := time.Now()
-	err = r.saturate(ctx, c, func() error { return fillAt(ctx, leader.url, namespace, n) })
+	err = r.saturate(ctx, c, func() error { return fillAt(ctx, leader.URL, namespace, n) })
 	if err == nil {
 		took := time.Since(begun)
 		r.say("filled %s records in %.1f s, %.0f a second", sized(n), took.Seconds(), float64(n)/took.Seconds())
@@ -35,50 +38,49 @@ func (r *runner) fill(ctx context.Context, c *cluster, namespace string, n int) 
 }
 
 func fillAt(ctx context.Context, url, namespace string, n int) error {
-	fillCtx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
 	start, err := (&bench.Onced{Endpoints: []string{url}, Namespace: namespace, Spread: bench.SpreadLeader, BatchSize: fillBatch}).Start("batch")
 	if err != nil {
 		return err
 	}
-	var left, errs atomic.Int64
-	left.Store(int64(n))
-	var running sync.WaitGroup
-	failed := make([]error, fillers)
-	for i := range fillers {
-		op, err := start(i)
-		if err != nil {
-			return err
-		}
-		running.Go(func() {
-			for left.Add(-fillBatch) > -fillBatch {
-				done, err := op(fillCtx)
-				left.Add(int64(fillBatch - done))
-				if err == nil {
-					continue
-				}
-				if errs.Add(1) > fillErrors {
-					failed[i] = err
-					cancel()
-				}
-				if pause(fillCtx, 200*time.Millisecond) != nil {
-					return
-				}
+	var taken, filled, failures atomic.Int64
+	fill := func(client int) (bench.Op, error) {
+		commit, err := start(client)
+		return func(ctx context.Context) (int, error) {
+			if taken.Add(fillBatch) >= int64(n+fillBatch) {
+				taken.Add(-fillBatch) // this client may still have to replace a failed batch
+				return 0, pause(ctx, 20*time.Millisecond)
 			}
-			left.Add(fillBatch) // not needed; another client may have to replace a failed batch
-		})
+			done, err := commit(ctx)
+			taken.Add(int64(done - fillBatch))
+			switch {
+			case filled.Add(int64(done)) >= int64(n):
+				end(errFilled)
+			case err != nil && failures.Add(1) > fillErrors:
+				end(err)
+			case err != nil:
+				_ = pause(ctx, 200*time.Millisecond)
+			}
+			return done, err
+		}, err
 	}
-	running.Wait()
-	return errors.Join(append(failed, ctx.Err())...)
+	_, err = bench.Load{Clients: fillers, For: untilEnded, Start: fill}.Run(ctx, nil)
+	if errors.Is(context.Cause(ctx), errFilled) {
+		return nil
+	}
+	return cmp.Or(context.Cause(ctx), err)
 }
+
+var errFilled = errors.New("all records are committed")
 
 // w1 measures guarded operations at the leader.
 func (r *runner) w1(ctx context.Context, c *cluster) (*bench.Result, error) {
-	leader, _, err := c.leader(ctx)
+	leader, _, err := c.Leader(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return r.full(ctx, c, "lifecycle", &bench.Onced{Endpoints: []string{leader.url}, Spread: bench.SpreadLeader}, r.plan.w1)
+	return r.full(ctx, c, "lifecycle", &bench.Onced{Endpoints: []string{leader.URL}, Spread: bench.SpreadLeader}, r.plan.w1)
 }
 
 // w2 measures duplicates of committed keys, with clients spread over all nodes.
@@ -132,12 +134,25 @@ func (k *calls) record(start func(int) (bench.Op, error)) func(int) (bench.Op, e
 			began := time.Now()
 			n, err := op(ctx)
 			took := time.Since(began)
+			if ctx.Err() != nil {
+				return n, err // the end of the load has cut it off
+			}
 			k.mu.Lock()
 			k.all = append(k.all, call{began, took, err})
 			k.mu.Unlock()
 			return n, err
 		}, nil
 	}
+}
+
+// firstFailure returns an error if any call has failed.
+func (k *calls) firstFailure() error {
+	for _, c := range k.all {
+		if c.err != nil {
+			return fmt.Errorf("a call failed: %w", c.err)
+		}
+	}
+	return nil
 }
 
 // span is a period of time.
@@ -171,22 +186,35 @@ func (r *runner) beside(ctx context.Context, c *cluster, do func(ctx context.Con
 	if err != nil {
 		return nil, err
 	}
+	return during(ctx, bench.Load{Clients: clients, Rate: besideRate, Start: start}, do)
+}
+
+// during runs a load for as long as do runs, and returns its calls.
+func during(ctx context.Context, load bench.Load, do func(context.Context) error) (*calls, error) {
 	k := &calls{}
+	load.For, load.Start = untilEnded, k.record(load.Start)
 	loadCtx, endLoad := context.WithCancel(ctx)
-	defer endLoad()
-	done := make(chan error, 1)
-	go func() {
-		_, err := bench.Load{Clients: clients, Rate: besideRate, For: time.Hour, Start: k.record(start)}.Run(loadCtx, nil)
-		done <- err
-	}()
-	err = do(ctx)
+	var running sync.WaitGroup
+	var notStarted error
+	running.Go(func() {
+		got, err := load.Run(loadCtx, nil)
+		if got == nil {
+			notStarted = err
+		}
+	})
+	err := do(ctx)
 	endLoad()
-	<-done // it ends with its context
-	return k, err
+	running.Wait()
+	return k, errors.Join(err, notStarted)
+}
+
+// always gives all clients the same operation.
+func always(op bench.Op) func(int) (bench.Op, error) {
+	return func(int) (bench.Op, error) { return op, nil }
 }
 
 // createNamespace creates a namespace. policy is JSON.
 func createNamespace(ctx context.Context, c *cluster, name, policy string) error {
-	_, err := ask(ctx, http.MethodPut, c.nodes[0].url+"/v1/namespaces/"+name, policy)
+	_, err := ask(ctx, http.MethodPut, c.Members[0].URL+"/v1/namespaces/"+name, policy)
 	return err
 }

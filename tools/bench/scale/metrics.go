@@ -1,4 +1,4 @@
-package main
+package scale
 
 import (
 	"context"
@@ -8,42 +8,34 @@ import (
 	"math"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
+
+	dto "github.com/prometheus/client_model/go"
+	"github.com/prometheus/common/expfmt"
+	"github.com/prometheus/common/model"
 )
 
-// metrics are the metrics of a node at one moment, by name and labels in the format of
-// Prometheus.
-type metrics map[string]float64
+// metrics are the metrics of a node at one moment, by name.
+type metrics map[string]*dto.MetricFamily
 
-// parseMetrics parses the text format of Prometheus, without timestamps and exemplars.
 func parseMetrics(text string) (metrics, error) {
-	m := metrics{}
-	for line := range strings.Lines(text) {
-		line = strings.TrimSpace(line)
-		if line == "" || line[0] == '#' {
-			continue
-		}
-		at := strings.LastIndexByte(line, ' ')
-		if at < 0 {
-			return nil, fmt.Errorf("metrics: no value in %q", line)
-		}
-		v, err := strconv.ParseFloat(line[at+1:], 64)
-		if err != nil {
-			return nil, fmt.Errorf("metrics: %q: %w", line, err)
-		}
-		m[line[:at]] = v
-	}
-	return m, nil
+	parser := expfmt.NewTextParser(model.UTF8Validation)
+	return parser.TextToMetricFamilies(strings.NewReader(text))
 }
 
-// sum returns the sum of all series with that name.
-func (m metrics) sum(name string) (sum float64) {
-	for series, v := range m {
-		if base, _, _ := strings.Cut(series, "{"); base == name {
-			sum += v
-		}
+// where returns the series of a metric that have a label with this value.
+func (m metrics) where(name, label, value string) []*dto.Metric {
+	matches := func(l *dto.LabelPair) bool { return l.GetName() == label && l.GetValue() == value }
+	return slices.DeleteFunc(slices.Clone(m[name].GetMetric()), func(s *dto.Metric) bool { return !slices.ContainsFunc(s.Label, matches) })
+}
+
+// sum returns the sum of all series of a gauge or a counter.
+func (m metrics) sum(name string) float64 { return sumOf(m[name].GetMetric()) }
+
+func sumOf(series []*dto.Metric) (sum float64) {
+	for _, s := range series {
+		sum += s.GetGauge().GetValue() + s.GetCounter().GetValue()
 	}
 	return sum
 }
@@ -54,13 +46,9 @@ type applied map[float64]float64
 
 func (m metrics) applied(entry string) applied {
 	a := applied{}
-	for series, v := range m {
-		var bound string
-		if n, _ := fmt.Sscanf(series, `onced_apply_duration_seconds_bucket{entry="`+entry+`",le=%q}`, &bound); n == 1 {
-			le, err := strconv.ParseFloat(bound, 64)
-			if err == nil {
-				a[le] = v
-			}
+	for _, s := range m.where("onced_apply_duration_seconds", "entry", entry) {
+		for _, bucket := range s.GetHistogram().GetBucket() {
+			a[bucket.GetUpperBound()] = float64(bucket.GetCumulativeCount())
 		}
 	}
 	return a

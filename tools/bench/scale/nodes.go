@@ -1,4 +1,4 @@
-package main
+package scale
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/internal/localcluster"
+	"github.com/onced/onced/tools/bench/table"
 )
 
 // compareNodes measures guarded operations and duplicates on clusters with different numbers of nodes,
@@ -21,7 +22,7 @@ func (r *runner) compareNodes(ctx context.Context) error {
 	}
 	type kind struct{ rates, middles, tails []float64 }
 	w1, w2 := make([]kind, len(all)), make([]kind, len(all))
-	for range r.rounds {
+	for range r.Rounds {
 		for i, c := range all {
 			name := nodeCount(r.nodes[i])
 			res, err := r.w1(ctx, c)
@@ -43,8 +44,8 @@ func (r *runner) compareNodes(ctx context.Context) error {
 			kind  kind
 			where string
 		}{{"guarded operations", w1[i], "at the leader"}, {"duplicates", w2[i], "spread over all nodes"}} {
-			r.table.add(fmt.Sprintf("%s on %s", k.what, nodeCount(n)), median(k.kind.rates), perSecond, fmt.Sprintf("64 clients %s; p50 %s, p99 %s",
-				k.where, number(median(k.kind.middles), milliseconds), number(median(k.kind.tails), milliseconds)))
+			r.table.add(fmt.Sprintf("%s on %s", k.what, nodeCount(n)), table.Median(k.kind.rates), perSecond, fmt.Sprintf("64 clients %s; p50 %s, p99 %s",
+				k.where, number(table.Median(k.kind.middles), milliseconds), number(table.Median(k.kind.tails), milliseconds)))
 		}
 	}
 	for i, c := range all {
@@ -73,30 +74,30 @@ func nodeCount(n int) string {
 // catchUp kills a node, commits as many records as in the first size, and reports how
 // long the node takes from its start until it has applied them all.
 func (r *runner) catchUp(ctx context.Context, c *cluster) error {
-	leader, others, err := c.leader(ctx)
+	leader, others, err := c.Leader(ctx)
 	if err != nil {
 		return err
 	}
 	behind := others[0]
-	before, err := leader.applied(ctx)
+	before, err := appliedIndex(ctx, leader)
 	if err != nil {
 		return err
 	}
 	r.say("nodes: one is killed while %s records are committed", sized(r.sweepSize()))
 	behind.Kill()
-	if err := fillAt(ctx, leader.url, "default", r.sweepSize()); err != nil {
+	if err := fillAt(ctx, leader.URL, "default", r.sweepSize()); err != nil {
 		return err
 	}
-	want, err := leader.applied(ctx)
+	want, err := appliedIndex(ctx, leader)
 	if err != nil {
 		return err
 	}
 	began := time.Now()
-	if err := c.launch(behind); err != nil {
+	if err := c.Begin(behind); err != nil {
 		return err
 	}
 	err = localcluster.Await(ctx, startTime, func() error {
-		at, err := behind.applied(ctx)
+		at, err := appliedIndex(ctx, behind)
 		if err == nil && at < want {
 			_ = pause(ctx, 20*time.Millisecond) // each request costs the node time
 			err = fmt.Errorf("it has applied %.0f of %.0f", at, want)
@@ -109,6 +110,6 @@ func (r *runner) catchUp(ctx context.Context, c *cluster) error {
 	took := time.Since(began)
 	r.say("nodes: it caught up in %.2f s", took.Seconds())
 	r.table.add(fmt.Sprintf("catch-up of a node that missed %s records", sized(r.sweepSize())), took.Seconds(), seconds,
-		fmt.Sprintf("%s, from its start; %s log entries, by batches; the others idle", nodeCount(len(c.nodes)), number(want-before, count)))
-	return behind.ready(ctx)
+		fmt.Sprintf("%s, from its start; %s log entries, by batches; the others idle", nodeCount(len(c.Members)), number(want-before, whole)))
+	return c.AwaitReady(ctx, behind)
 }

@@ -1,4 +1,4 @@
-package main
+package scale
 
 import (
 	"context"
@@ -94,8 +94,8 @@ func (w *writer) commit(at time.Time, keys int, next func(i int) operation) erro
 	return w.apply(at, entry...)
 }
 
-// create gives a node the data of an empty cluster of its own that began at that time.
-func (n *node) create(at time.Time) error {
+// createNode gives a node the data of an empty cluster of its own that began at that time.
+func createNode(n *node, at time.Time) error {
 	empty := writer{m: fsm.New(fsm.NewMemory())}
 	if err := empty.apply(at, &fsm.Command{Op: fsmpb.Op_OP_INIT, ClusterId: seedCluster}); err != nil {
 		return err
@@ -108,8 +108,8 @@ func (n *node) create(at time.Time) error {
 	return err
 }
 
-// change lets f change the state of a node that has not run yet, and begins its log anew.
-func (n *node) change(ctx context.Context, f func(*writer, *storage.States) error) (err error) {
+// changeNode lets f change the state of a node that has not run yet, and begins its log anew.
+func changeNode(ctx context.Context, n *node, f func(*writer, *storage.States) error) (err error) {
 	if err := storage.ForgetLog(n.Data); err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package main
+package scale
 
 import (
 	"bufio"
@@ -30,9 +30,9 @@ const seedCluster = "5eed" // id of the cluster that the backup is of
 // newSeeded starts three nodes that hold n committed records: the first from a backup,
 // the others join it with empty data.
 func (r *runner) newSeeded(ctx context.Context, n int) (*cluster, error) {
-	backup := filepath.Join(r.dir, "seed.onced")
+	backup := filepath.Join(r.Dir, "seed.onced")
 	began := time.Now()
-	size, err := writeSeed(ctx, filepath.Join(r.dir, "seed"), backup, n, 0)
+	size, err := writeSeed(ctx, filepath.Join(r.Dir, "seed"), backup, n)
 	if err != nil {
 		return nil, err
 	}
@@ -42,16 +42,16 @@ func (r *runner) newSeeded(ctx context.Context, n int) (*cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	first := c.nodes[0]
+	first := c.Members[0]
 	began = time.Now()
 	if err := c.restore(ctx, backup); err != nil {
 		return nil, err
 	}
 	r.table.add("restore of a backup of "+sized(n), time.Since(began).Seconds(), seconds, "onced backup restore; the file has "+number(float64(size)/1e6, megabytes))
-	if err := c.start(ctx, first); err != nil {
+	if err := c.Start(ctx, first); err != nil {
 		return nil, err
 	}
-	for _, other := range c.nodes[1:] {
+	for _, other := range c.Members[1:] {
 		began = time.Now()
 		if err := c.join(ctx, other); err != nil {
 			return nil, err
@@ -65,25 +65,25 @@ func (r *runner) newSeeded(ctx context.Context, n int) (*cluster, error) {
 // restore makes the first node a cluster of its own, and removes the backup, because the
 // disk is needed.
 func (c *cluster) restore(ctx context.Context, backup string) error {
-	first := c.nodes[0]
-	first.args = first.Args("--cluster", first.ID+"="+first.Peer)
+	first := c.Members[0]
+	first.Arguments = first.Args("--cluster", first.ID+"="+first.Peer)
 	err := c.run(ctx, "backup", "restore", backup, "--no-hold", seedCluster, "--data-dir", first.Data, "--node-id", first.ID, "--peer-advertise", first.Peer)
 	return errors.Join(err, os.Remove(backup))
 }
 
 // join adds a node with empty data, and returns when it has its vote.
 func (c *cluster) join(ctx context.Context, n *node) error {
-	at := strings.TrimPrefix(n.url, "http://") + n.Peer[strings.LastIndexByte(n.Peer, ':'):]
-	folders := filepath.Join(c.dir, "folders")
-	if err := c.run(ctx, "node", "add", "--endpoints", c.nodes[0].url, "--dir", folders, n.ID+"="+at); err != nil {
+	at := strings.TrimPrefix(n.URL, "http://") + n.Peer[strings.LastIndexByte(n.Peer, ':'):]
+	folders := filepath.Join(c.Dir, "folders")
+	if err := c.run(ctx, "node", "add", "--endpoints", c.Members[0].URL, "--dir", folders, n.ID+"="+at); err != nil {
 		return err
 	}
-	n.args = []string{"server", "--config", filepath.Join(folders, n.ID, "onced.toml"), "--data-dir", n.Data}
-	if err := c.start(ctx, n); err != nil {
+	n.Arguments = []string{"server", "--config", filepath.Join(folders, n.ID, "onced.toml"), "--data-dir", n.Data}
+	if err := c.Start(ctx, n); err != nil {
 		return err
 	}
 	return localcluster.Await(ctx, startTime, func() error {
-		b, err := ask(ctx, "GET", n.url+"/v1/cluster", "")
+		b, err := ask(ctx, "GET", n.URL+"/v1/cluster", "")
 		if err == nil && (strings.Contains(string(b), `"learner"`) || strings.Contains(string(b), `"invited"`)) {
 			err = errors.New("it has no vote yet")
 		}
@@ -100,9 +100,8 @@ func (c *cluster) run(ctx context.Context, args ...string) error {
 }
 
 // writeSeed writes a backup of a cluster in which n keys of 40 bytes were committed
-// with responses of 64, and gives its size. dir is for its state meanwhile. With a ttl
-// they are in shortNamespace, and are removed when it ends.
-func writeSeed(ctx context.Context, dir, file string, n int, ttl time.Duration) (size int64, err error) {
+// with responses of 64, and gives its size. dir is for its state meanwhile.
+func writeSeed(ctx context.Context, dir, file string, n int) (size int64, err error) {
 	defer os.RemoveAll(dir)
 	damage := make(chan error, 1)
 	s, err := openOffline(dir, func(err error) { damage <- err; select {} })
@@ -118,14 +117,6 @@ func writeSeed(ctx context.Context, dir, file string, n int, ttl time.Duration) 
 		return m.Apply(m.Index()+1, &fsm.Entry{TimeUs: int64(fsm.TimeOf(time.Now())), Commands: commands})
 	}
 	apply(&fsm.Command{Op: fsmpb.Op_OP_INIT, ClusterId: seedCluster})
-	namespace := fsm.DefaultNamespace
-	if ttl > 0 {
-		namespace = shortNamespace
-		policy := &fsmpb.PolicyPatch{TtlUs: new(fsm.Micros(ttl)), RetentionUs: new(int64(0))}
-		if r := apply(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: namespace, Policy: policy})[0]; r.Code != "" {
-			return 0, fmt.Errorf("%s: %s", r.Code, r.Detail)
-		}
-	}
 	const batch = 256
 	for done := 0; done < n; done += batch {
 		select {
@@ -137,7 +128,7 @@ func writeSeed(ctx context.Context, dir, file string, n int, ttl time.Duration) 
 		}
 		reserves, commits := make([]*fsm.Command, min(batch, n-done)), make([]*fsm.Command, min(batch, n-done))
 		for i := range reserves {
-			reserves[i] = seedReserve(namespace, done+i)
+			reserves[i] = seedReserve(done + i)
 		}
 		for i, r := range apply(reserves...) {
 			commits[i] = seedCommit(reserves[i], r.Record.Token)
@@ -162,10 +153,10 @@ func openOffline(dir string, onDamage func(error)) (*storage.Store, error) {
 	})
 }
 
-func seedReserve(namespace string, n int) *fsm.Command {
+func seedReserve(n int) *fsm.Command {
 	digest := fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, n)))
 	return &fsm.Command{
-		Op: fsmpb.Op_OP_RESERVE, Namespace: namespace, Key: digest[:40], AttemptId: digest[32:], RequestDigest: "sha256-" + digest,
+		Op: fsmpb.Op_OP_RESERVE, Namespace: fsm.DefaultNamespace, Key: digest[:40], AttemptId: digest[32:], RequestDigest: "sha256-" + digest,
 	}
 }
 

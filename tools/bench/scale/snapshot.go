@@ -1,4 +1,4 @@
-package main
+package scale
 
 import (
 	"bufio"
@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/onced/onced/tools/bench/table"
 )
 
 // snapshotOften makes a node take a snapshot at each of raft's checks, every 15 to 30
@@ -21,9 +23,9 @@ const snapshotOften = "64"
 func (r *runner) snapshots(ctx context.Context, g *grown) error {
 	c := g.c
 	r.say("growth: snapshots at %s", sized(g.size))
-	c.stop()
-	c.more = append(c.more, "--snapshot-threshold", snapshotOften)
-	if err := c.start(ctx, c.nodes...); err != nil {
+	c.Kill()
+	c.Flags = append(c.Flags, "--snapshot-threshold", snapshotOften)
+	if err := c.Start(ctx, c.Members...); err != nil {
 		return err
 	}
 	before, err := c.applied(ctx, "other") // the log after the snapshot, read at the start
@@ -37,7 +39,7 @@ func (r *runner) snapshots(ctx context.Context, g *grown) error {
 	}
 	var written []float64
 	var spans []span
-	for _, n := range c.nodes {
+	for _, n := range c.Members {
 		w, err := snapshotWrites(filepath.Join(n.Data, "snapshots"), since)
 		if err != nil {
 			return err
@@ -53,10 +55,10 @@ func (r *runner) snapshots(ctx context.Context, g *grown) error {
 		r.say("growth: no snapshot was written meanwhile")
 		return nil
 	}
-	slowest := quantile(written, 1)
+	slowest := table.Quantile(written, 1)
 	what := fmt.Sprintf("writing a snapshot of %s, synced", sized(g.size))
 	note := fmt.Sprintf("median of %d on three nodes, some at the same time; worst %s", len(written), number(slowest, seconds))
-	r.table.add(what, median(written), seconds, note)
+	r.table.add(what, table.Median(written), seconds, note)
 	during, beside, failed := k.split(spans)
 	if failed > 0 {
 		r.say("growth: %d calls failed beside snapshots", failed)
@@ -78,8 +80,8 @@ func (r *runner) snapshots(ctx context.Context, g *grown) error {
 // node's start.
 func (c *cluster) applied(ctx context.Context, entry string) (applied, error) {
 	all := applied{}
-	for _, n := range c.nodes {
-		m, err := scrape(ctx, n.url)
+	for _, n := range c.Members {
+		m, err := scrape(ctx, n.URL)
 		if err != nil {
 			return nil, err
 		}
@@ -92,15 +94,15 @@ func (c *cluster) applied(ctx context.Context, entry string) (applied, error) {
 // were than the slow calls without it, and how much slower the slowest call was than a
 // typical one.
 func (r *runner) stall(what string, during, beside []time.Duration) {
-	with, without := ms(quantile(during, 0.99)), ms(quantile(beside, 0.99))
+	with, without := ms(table.Quantile(during, 0.99)), ms(table.Quantile(beside, 0.99))
 	// A baseline that is far slower than the event was disturbed, and the difference says nothing.
 	if without <= 2*with {
 		r.table.add(what+": p99 of guarded operations added", max(0, with-without), milliseconds,
 			fmt.Sprintf("%s instead of %s; %d a second over all nodes, %d beside it", number(with, milliseconds), number(without, milliseconds), besideRate, len(during)))
 	}
-	worst, usual := ms(quantile(during, 1)), ms(median(beside))
+	worst, usual := ms(table.Quantile(during, 1)), ms(table.Median(beside))
 	r.table.add(what+": worst guarded operation, less a usual one", max(0, worst-usual), milliseconds,
-		fmt.Sprintf("%s; usual %s, worst without %s", number(worst, milliseconds), number(usual, milliseconds), number(ms(quantile(beside, 1)), milliseconds)))
+		fmt.Sprintf("%s; usual %s, worst without %s", number(worst, milliseconds), number(usual, milliseconds), number(ms(table.Quantile(beside, 1)), milliseconds)))
 }
 
 // snapshotWrites returns, in seconds, how long each later snapshot of a node took. raft

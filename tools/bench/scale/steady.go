@@ -1,4 +1,4 @@
-package main
+package scale
 
 import (
 	"context"
@@ -15,28 +15,25 @@ import (
 // They do so during the young cluster's turns too, so it must be well below a half.
 const dueShare = 0.35
 
-// steadyReport is the result of a run with -steady.
-type steadyReport struct {
-	Table  string    `json:"table"`
-	Ratios []float64 `json:"ratios"` // of the rate to a young cluster's, for each round
-}
+// noBackups keeps a node that has joined from writing its first backup during a measurement.
+const noBackups = "--backup-dir="
 
 // steadyState measures three nodes that remove as many records as they add. Each of their
 // turns lasts until they have removed all that is due, and have as many records as before.
-func (r *runner) steadyState(ctx context.Context) (*steadyReport, error) {
+func (r *runner) steadyState(ctx context.Context) error {
 	trial, err := r.young(ctx, 3, r.turn/4)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	due := dueShare * trial.rate()
 	size := r.turning + int(2*due*r.turn.Seconds()) // it dips by what became due during a pause
 	c, err := r.newTurning(ctx, size, due)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	fewest := float64(size)
 	restored := func(took time.Duration, m metrics) (bool, error) {
-		records, lag := m.sum("onced_records"), m["onced_sweep_lag_seconds"]
+		records, lag := m.sum("onced_records"), m.sum("onced_sweep_lag_seconds")
 		if fewest = min(fewest, records); took > 30*r.turn {
 			return false, fmt.Errorf("no steady state after %s: %.0f records of %d, and the sweeps are %.0f s behind", took.Round(time.Second), records, size, lag)
 		}
@@ -45,35 +42,35 @@ func (r *runner) steadyState(ctx context.Context) (*steadyReport, error) {
 	r.say("steady: warming up")
 	first, err := c.takeTurn(ctx, newKeys, 0, restored)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	fewest = float64(size)
 	var k rounds
-	for range r.rounds {
+	for range r.Rounds {
 		young, err := r.youngTurn(ctx, c, r.turn)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		old, err := c.takeTurn(ctx, newKeys, 0, restored)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		k.add(r, old, young)
 	}
 	last, added := k.old[len(k.old)-1].last, float64(together(k.old).operations)
 	removed := added - (last.sum("onced_records") - first.last.sum("onced_records"))
 	k.report(&r.table)
-	r.table.add("records", float64(size), count, "at the end of each turn; never fewer than "+number(fewest, count))
-	r.table.add("added in all turns", added, count, "")
-	r.table.add("removed in them", removed, count, fmt.Sprintf("at the end the sweeps are %.1f s behind", last["onced_sweep_lag_seconds"]))
-	r.table.add("state of a node on the disk", last["onced_state_bytes"]/1e6, megabytes, "before the first turn: "+number(first.last["onced_state_bytes"]/1e6, megabytes))
+	r.table.add("records", float64(size), whole, "at the end of each turn; never fewer than "+number(fewest, whole))
+	r.table.add("added in all turns", added, whole, "")
+	r.table.add("removed in them", removed, whole, fmt.Sprintf("at the end the sweeps are %.1f s behind", last.sum("onced_sweep_lag_seconds")))
+	r.table.add("state of a node on the disk", last.sum("onced_state_bytes")/1e6, megabytes, "before the first turn: "+number(first.last.sum("onced_state_bytes")/1e6, megabytes))
 	if err := r.reportMemory(c); err != nil {
-		return nil, err
+		return err
 	}
 	if fewest < float64(r.turning) || added-removed > together(k.old).rate() { // the last look of a turn comes a little late
-		err = fmt.Errorf("that was no steady state of %d records:\n%s", r.turning, r.table.markdown(r.setting()))
+		return fmt.Errorf("that was no steady state of %d records", r.turning)
 	}
-	return &steadyReport{r.table.markdown(r.setting()), k.ratios()}, err
+	return nil
 }
 
 // newTurning starts three nodes with size records, of which so many become due each second.
@@ -82,20 +79,20 @@ func (r *runner) newTurning(ctx context.Context, size int, due float64) (*cluste
 	if err != nil {
 		return nil, err
 	}
-	first := c.nodes[0]
-	first.args = first.Args("--cluster", first.ID+"="+first.Peer)
+	first := c.Members[0]
+	first.Arguments = first.Args("--cluster", first.ID+"="+first.Peer)
 	ttl := time.Duration(float64(size) / due * float64(time.Second))
-	r.say("steady: %s records with a ttl of %s", number(float64(size), count), ttl.Round(time.Second))
+	r.say("steady: %s records with a ttl of %s", number(float64(size), whole), ttl.Round(time.Second))
 	from := time.Now().Add(-ttl * 4 / 3)
-	if err := first.create(from); err != nil {
+	if err := createNode(first, from); err != nil {
 		return nil, err
 	}
-	err = first.change(ctx, func(w *writer, s *storage.States) error { return turnOver(ctx, w, s, from, ttl, due) })
+	err = changeNode(ctx, first, func(w *writer, s *storage.States) error { return turnOver(ctx, w, s, from, ttl, due) })
 	if err == nil {
 		r.say("steady: the other nodes join")
-		err = c.start(ctx, first)
+		err = c.Start(ctx, first)
 	}
-	for _, n := range c.nodes[1:] {
+	for _, n := range c.Members[1:] {
 		if err == nil {
 			err = c.join(ctx, n)
 		}

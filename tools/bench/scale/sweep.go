@@ -1,10 +1,9 @@
-package main
+package scale
 
 import (
 	"context"
 	"fmt"
 	"math"
-	"strings"
 	"time"
 
 	"github.com/onced/onced/internal/localcluster"
@@ -39,7 +38,7 @@ func (r *runner) fillSweep(ctx context.Context) error {
 	if took := time.Since(began); took > r.ttl {
 		r.say("sweep: filling took %s, so that some have expired before the stop", took.Round(time.Second))
 	}
-	c.stop()
+	c.Kill()
 	return nil
 }
 
@@ -54,7 +53,7 @@ func (r *runner) sweep(ctx context.Context) error {
 		}
 	}
 	r.say("sweep: %s expire at once, and are removed", size)
-	if err := c.start(ctx, c.nodes...); err != nil {
+	if err := c.Start(ctx, c.Members...); err != nil {
 		return err
 	}
 	swept := span{from: time.Now()}
@@ -62,7 +61,7 @@ func (r *runner) sweep(ctx context.Context) error {
 		return err
 	}
 	k, err := r.beside(ctx, c, func(ctx context.Context) error {
-		err := localcluster.Await(ctx, startTime, func() error { return nothingLeft(ctx, c) }, c.nodes...)
+		err := localcluster.Await(ctx, startTime, func() error { return nothingLeft(ctx, c) }, c.Members...)
 		swept.to = time.Now()
 		if err != nil {
 			return err
@@ -94,7 +93,7 @@ func (r *runner) failed(calls int) {
 
 // nothingLeft returns an error while there are records.
 func nothingLeft(ctx context.Context, c *cluster) error {
-	m, err := scrape(ctx, c.nodes[0].url)
+	m, err := scrape(ctx, c.Members[0].URL)
 	if left := m.shortRecords(); left > 0 {
 		err = fmt.Errorf("%.0f records are left", left)
 	}
@@ -104,11 +103,6 @@ func nothingLeft(ctx context.Context, c *cluster) error {
 	return err
 }
 
-func (m metrics) shortRecords() (records float64) {
-	for series, n := range m {
-		if strings.HasPrefix(series, `onced_records{namespace="`+shortNamespace+`"`) {
-			records += n
-		}
-	}
-	return records
+func (m metrics) shortRecords() float64 {
+	return sumOf(m.where("onced_records", "namespace", shortNamespace))
 }

@@ -1,11 +1,11 @@
-package main
+package scale
 
 import (
 	"fmt"
-	"math"
 	"slices"
-	"strings"
 	"time"
+
+	"github.com/onced/onced/tools/bench/table"
 )
 
 // unit is the unit of a figure.
@@ -18,7 +18,7 @@ const (
 	megabytes    unit = "MB"
 	perSecond    unit = "/s"
 	times        unit = "x"
-	count        unit = ""
+	whole        unit = ""
 )
 
 // figure is a line of the table.
@@ -31,68 +31,47 @@ type figure struct {
 
 // number returns v with three significant digits and its unit.
 func number(v float64, u unit) string {
-	var s string
-	switch magnitude := math.Abs(v); {
-	case u == count:
-		s = fmt.Sprintf("%.0f", v)
-	case magnitude >= 100:
-		s = grouped(fmt.Sprintf("%.0f", v))
-	case magnitude >= 10:
-		s = fmt.Sprintf("%.1f", v)
-	case magnitude >= 1:
-		s = fmt.Sprintf("%.2f", v)
-	default:
-		s = fmt.Sprintf("%.3g", v)
-	}
 	switch u {
-	case count:
-		return grouped(s)
+	case whole:
+		return table.Whole(v)
 	case times, perSecond:
-		return s + string(u)
+		return table.Number(v) + string(u)
 	}
-	return s + " " + string(u)
+	return table.Number(v) + " " + string(u)
 }
 
-// grouped adds commas to a whole number.
-func grouped(s string) string {
-	for i := len(s) - 3; i > 0 && s[i-1] != '-'; i -= 3 {
-		s = s[:i] + "," + s[i:]
+// figures are the lines of a table, in the order in which they were added.
+type figures []figure
+
+func (all *figures) add(what string, value float64, u unit, note string) {
+	*all = append(*all, figure{what: what, value: value, unit: u, note: note})
+}
+
+func (all figures) markdown() string {
+	t := table.New("figure", "measured:", "note")
+	for _, f := range all {
+		t.Add(f.what, number(f.value, f.unit), f.note)
 	}
-	return s
+	return t.String()
 }
 
-// table has the figures in the order in which they were added.
-type table struct{ figures []figure }
-
-func (t *table) add(what string, value float64, u unit, note string) {
-	t.figures = append(t.figures, figure{what: what, value: value, unit: u, note: note})
-}
-
-// markdown returns the table, below a paragraph that describes the machine and the run.
-func (t *table) markdown(setting string) string {
-	var b strings.Builder
-	b.WriteString(setting)
-	b.WriteString("\n\n| figure | measured | note |\n|---|---:|---|\n")
-	for _, f := range t.figures {
-		fmt.Fprintf(&b, "| %s | %s | %s |\n", f.what, number(f.value, f.unit), f.note)
+// against returns the table with the figures of another build. A figure's name may repeat.
+func (all figures) against(others figures) string {
+	others = slices.Clone(others)
+	t := table.New("figure", "this build:", "the other:", "ratio:")
+	for _, f := range all {
+		theirs, ratio := "–", "–"
+		at := slices.IndexFunc(others, func(other figure) bool { return other.what == f.what })
+		if at >= 0 {
+			theirs = number(others[at].value, f.unit)
+			if others[at].value != 0 {
+				ratio = number(f.value/others[at].value, times)
+			}
+			others = slices.Delete(others, at, at+1)
+		}
+		t.Add(f.what, number(f.value, f.unit), theirs, ratio)
 	}
-	return b.String()
-}
-
-// median returns the median, for an even number of values the lower of the middle two,
-// or 0 without values. It sorts the values.
-func median[T float64 | time.Duration](values []T) T {
-	return quantile(values, 0.5)
-}
-
-// quantile returns the smallest value that a fraction q of the values does not exceed,
-// or the lowest for 0. It sorts the values.
-func quantile[T float64 | time.Duration](values []T, q float64) T {
-	if len(values) == 0 {
-		return 0
-	}
-	slices.Sort(values)
-	return values[max(0, int(math.Ceil(q*float64(len(values))))-1)]
+	return t.String()
 }
 
 func ms(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }

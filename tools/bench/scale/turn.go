@@ -1,16 +1,15 @@
-package main
+package scale
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/internal/bench"
+	"github.com/onced/onced/tools/bench/table"
 )
 
 // turn is what callers that share a Go client got from a cluster.
@@ -23,7 +22,7 @@ type turn struct {
 }
 
 func (t turn) rate() float64 { return float64(t.operations) / t.took.Seconds() }
-func (t turn) p99() float64  { return ms(quantile(t.latencies, 0.99)) }
+func (t turn) p99() float64  { return ms(table.Quantile(t.latencies, 0.99)) }
 
 // work is what a caller repeats.
 type work func(context.Context, *client.Client) error
@@ -58,76 +57,64 @@ func (c *cluster) takeTurn(ctx context.Context, do work, warmup time.Duration, o
 		return t, err
 	}
 	defer shared.Close()
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
-	var (
-		callers         sync.WaitGroup
-		counting, ended atomic.Bool
-		done            atomic.Int64
-		latencies       [clients][]time.Duration
-	)
-	answered, first := context.WithCancel(ctx)
-	defer first()
-	for i := range clients {
-		callers.Go(func() {
-			for n := 0; !ended.Load(); n++ {
-				began, counted := time.Now(), counting.Load()
-				if err := do(ctx, shared); err != nil {
-					fail(err)
-					return
-				}
-				if done.Add(1); counted {
-					latencies[i] = append(latencies[i], time.Since(began))
-				} else if n == 0 {
-					first()
-				}
-			}
-		})
-	}
-	<-answered.Done()
-	if err = pause(ctx, warmup); err == nil {
-		counting.Store(true)
-		t, err = c.watch(ctx, &done, over)
-	}
-	ended.Store(true)
-	callers.Wait()
-	t.latencies = slices.Concat(latencies[:]...)
-	if ctx.Err() != nil {
-		return t, context.Cause(ctx)
-	}
-	return t, err
-}
-
-// watch counts operations until the turn is over.
-func (c *cluster) watch(ctx context.Context, done *atomic.Int64, over ending) (t turn, err error) {
-	used, err := c.processor(ctx)
-	began, before := time.Now(), done.Load()
-	for ends := false; !ends && err == nil; {
-		if err = pause(ctx, 250*time.Millisecond); err == nil {
-			t.last, err = scrape(ctx, c.nodes[0].url)
-		}
-		if t.took, t.operations = time.Since(began), done.Load()-before; err == nil {
-			ends, err = over(t.took, t.last)
-		}
-	}
-	if err != nil {
+	if err := do(ctx, shared); err != nil {
 		return t, err
+	}
+	var measured span
+	call := func(ctx context.Context) (int, error) { return 1, do(ctx, shared) }
+	k, err := during(ctx, bench.Load{Clients: clients, Start: always(call)}, func(ctx context.Context) (err error) {
+		if err := pause(ctx, warmup); err != nil {
+			return err
+		}
+		t, measured, err = c.watch(ctx, over)
+		return err
+	})
+	if err := errors.Join(err, k.firstFailure()); err != nil {
+		return t, err
+	}
+	for _, call := range k.all {
+		ended := call.began.Add(call.took)
+		if ended.After(measured.from) && ended.Before(measured.to) {
+			t.operations++
+			t.latencies = append(t.latencies, call.took)
+		}
 	}
 	if t.operations == 0 {
 		return t, errNothing
 	}
+	return t, nil
+}
+
+// watch waits until the turn is over, and returns what the nodes say of it, and its time.
+func (c *cluster) watch(ctx context.Context, over ending) (t turn, measured span, err error) {
+	used, err := c.processor(ctx)
+	measured.from = time.Now()
+	for ends := false; !ends && err == nil; {
+		err = pause(ctx, 250*time.Millisecond)
+		if err == nil {
+			t.last, err = scrape(ctx, c.Members[0].URL)
+		}
+		measured.to = time.Now()
+		t.took = measured.to.Sub(measured.from)
+		if err == nil {
+			ends, err = over(t.took, t.last)
+		}
+	}
+	if err != nil {
+		return t, measured, err
+	}
 	t.processor, err = c.processor(ctx)
 	t.processor -= used
-	return t, err
+	return t, measured, err
 }
 
 func (c *cluster) processor(ctx context.Context) (seconds float64, err error) {
-	for _, n := range c.nodes {
-		m, err := scrape(ctx, n.url)
+	for _, n := range c.Members {
+		m, err := scrape(ctx, n.URL)
 		if err != nil {
 			return 0, err
 		}
-		seconds += m["process_cpu_seconds_total"]
+		seconds += m.sum("process_cpu_seconds_total")
 	}
 	return seconds, nil
 }
@@ -138,7 +125,7 @@ func (r *runner) youngTurn(ctx context.Context, old *cluster, length time.Durati
 	if err := old.signal(syscall.SIGSTOP); err != nil {
 		return turn{}, err
 	}
-	t, err := r.young(ctx, len(old.nodes), length)
+	t, err := r.young(ctx, len(old.Members), length)
 	return t, errors.Join(err, old.signal(syscall.SIGCONT))
 }
 
@@ -152,7 +139,7 @@ func (r *runner) young(ctx context.Context, nodes int, length time.Duration) (tu
 }
 
 func (c *cluster) signal(s syscall.Signal) (err error) {
-	for _, n := range c.nodes {
+	for _, n := range c.Members {
 		err = errors.Join(err, n.Signal(s))
 	}
 	return err
@@ -178,7 +165,7 @@ func medianOf(turns []turn, figure func(turn) float64) float64 {
 	for _, t := range turns {
 		all = append(all, figure(t))
 	}
-	return median(all)
+	return table.Median(all)
 }
 
 func together(turns []turn) (all turn) {
@@ -189,11 +176,11 @@ func together(turns []turn) (all turn) {
 }
 
 // report adds the figures of both clusters to a table.
-func (k *rounds) report(to *table) {
+func (k *rounds) report(to *figures) {
 	old, young, ratios := together(k.old), together(k.young), k.ratios()
 	each := func(t turn) float64 { return 1e6 * t.processor / float64(t.operations) }
 	to.add("guarded operations", medianOf(k.old, turn.rate), perSecond, "young: "+number(medianOf(k.young, turn.rate), perSecond))
-	to.add("against a young cluster", median(ratios), times, fmt.Sprintf("rounds: %.2f to %.2f", slices.Min(ratios), slices.Max(ratios)))
+	to.add("against a young cluster", table.Median(ratios), times, "rounds: "+table.Range(ratios))
 	to.add("the same over all rounds", old.rate()/young.rate(), times, "compactions come in bursts, which a median may miss")
 	to.add("p99", medianOf(k.old, turn.p99), milliseconds, "young: "+number(medianOf(k.young, turn.p99), milliseconds))
 	to.add("processor time of an operation", each(old), microseconds, "of all nodes; young: "+number(each(young), microseconds))

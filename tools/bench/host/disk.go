@@ -1,13 +1,13 @@
-package main
+package host
 
 import (
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"syscall"
+
+	"github.com/prometheus/procfs/blockdevice"
 )
 
 // fileSystems maps the numbers that statfs returns to names.
@@ -36,61 +36,63 @@ func nameFileSystem(dir string, magic int64) (string, error) {
 	return fmt.Sprintf("file system %#x", magic), nil
 }
 
-// device is the block device under a directory, with its name in /proc/diskstats.
-type device struct{ name string }
+// Device is the block device under a directory, with its name in /proc/diskstats.
+type Device struct{ Name string }
 
 var errNoDevice = errors.New("the file system is on no block device of its own")
 
 // deviceOf returns the device of dir. For a partition it is the whole disk, because
 // only that counts flushes.
-func deviceOf(dir string) (device, error) {
+func deviceOf(dir string) (Device, error) {
 	info, err := os.Stat(dir)
 	if err != nil {
-		return device{}, err
+		return Device{}, err
 	}
 	dev := info.Sys().(*syscall.Stat_t).Dev
 	major, minor := dev>>8&0xfff, dev&0xff|dev>>12&0xfff00
 	path, err := filepath.EvalSymlinks(fmt.Sprintf("/sys/dev/block/%d:%d", major, minor))
 	if err != nil {
-		return device{}, errNoDevice
+		return Device{}, errNoDevice
 	}
 	if _, err := os.Stat(filepath.Join(path, "partition")); err == nil {
 		path = filepath.Dir(path)
 	}
-	return device{filepath.Base(path)}, nil
+	return Device{filepath.Base(path)}, nil
 }
 
-// flushes returns how many flush requests the device has completed.
-func (d device) flushes() (uint64, error) {
-	b, err := os.ReadFile("/proc/diskstats")
+// Flushes returns how many flush requests the device has completed.
+func (d Device) Flushes() (uint64, error) {
+	devices, err := blockdevice.NewDefaultFS()
 	if err != nil {
 		return 0, err
 	}
-	return flushesIn(string(b), d.name)
+	all, err := devices.ProcDiskstats()
+	for _, stats := range all {
+		if stats.DeviceName == d.Name {
+			return stats.FlushRequestsCompleted, nil
+		}
+	}
+	return 0, errors.Join(err, fmt.Errorf("/proc/diskstats has no %s", d.Name))
 }
 
-// flushesIn returns field 19 (completed flush requests; since Linux 5.5) of a device's
-// line.
-func flushesIn(diskstats, name string) (uint64, error) {
-	for line := range strings.Lines(diskstats) {
-		f := strings.Fields(line)
-		if len(f) < 3 || f[2] != name {
-			continue
-		}
-		if len(f) < 20 {
-			return 0, fmt.Errorf("the kernel does not count flushes of %s", name)
-		}
-		return strconv.ParseUint(f[18], 10, 64)
+// CountingDevice returns the device under dir, or an error if it does not count flushes.
+func CountingDevice(dir string) (*Device, error) {
+	d, err := deviceOf(dir)
+	if err == nil {
+		err = d.countsFlushes(dir)
 	}
-	return 0, fmt.Errorf("/proc/diskstats has no %s", name)
+	if err != nil {
+		return nil, err
+	}
+	return &d, nil
 }
 
 // countsFlushes writes and syncs a few times in dir, and returns an error if the
 // device's counter does not change. Some devices have no volatile cache and are never
 // flushed.
-func (d device) countsFlushes(dir string) error {
+func (d Device) countsFlushes(dir string) error {
 	const syncs = 20
-	before, err := d.flushes()
+	before, err := d.Flushes()
 	if err != nil {
 		return err
 	}
@@ -108,12 +110,12 @@ func (d device) countsFlushes(dir string) error {
 			return err
 		}
 	}
-	after, err := d.flushes()
+	after, err := d.Flushes()
 	if err != nil {
 		return err
 	}
 	if after-before < syncs {
-		return fmt.Errorf("%d syncs were %d flushes of %s: the device does not count them", syncs, after-before, d.name)
+		return fmt.Errorf("%d syncs were %d flushes of %s: the device does not count them", syncs, after-before, d.Name)
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package main
+package scale
 
 import (
 	"bytes"
@@ -9,7 +9,7 @@ import (
 // The measures of one panel.
 const left, width, height, gap = 60, 700, 130, 45
 
-var colours = [nodes]string{"#0072b2", "#d55e00", "#009e73"}
+var colours = [ageNodes]string{"#0072b2", "#d55e00", "#009e73"}
 
 // plot draws disk, memory and p99 above each other, as SVG.
 func plot(samples []sample) []byte {
@@ -19,8 +19,8 @@ func plot(samples []sample) []byte {
 	const bottom = 3 * (gap + height)
 	line(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="13">`, left+width+30, bottom+30)
 	line(`<title>Disk, memory and p99 during the ageing run</title><rect width="100%%" height="100%%" fill="#fff"/>`)
-	disk, memory, p99 := figures(samples)
-	for row, f := range []figure{disk, memory, p99} {
+	disk, memory, p99 := curvesOf(samples)
+	for row, f := range []curves{disk, memory, p99} {
 		top := gap + row*(gap+height)
 		step := math.Pow(10, math.Floor(math.Log10(max(f.most(), 1))))
 		most := math.Ceil(max(f.most(), 1)/step) * step
@@ -43,7 +43,7 @@ func plot(samples []sample) []byte {
 	}
 	line(`<text x="%.0f" y="%d">n%d is away</text>`, x(len(samples)/2), gap-10, away+1)
 	for i, colour := range colours {
-		line(`<text x="%d" y="%d" fill="%s" font-weight="bold">n%d</text>`, left+width-30*(nodes-i), gap-10, colour, i+1)
+		line(`<text x="%d" y="%d" fill="%s" font-weight="bold">n%d</text>`, left+width-30*(ageNodes-i), gap-10, colour, i+1)
 	}
 	for q := range 5 {
 		line(`<text x="%.0f" y="%d" text-anchor="middle">%d s</text>`, x(len(samples)*q/4), bottom+20, len(samples)*q/4)

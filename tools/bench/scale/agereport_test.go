@@ -1,4 +1,4 @@
-package main
+package scale
 
 import (
 	"fmt"
@@ -12,10 +12,10 @@ func TestJudge(t *testing.T) {
 		"the memory of n3 is not flat":  func(s []sample) { s[3].memory[2] = 0 },
 		"a node took 1200 MB of memory": func(s []sample) { s[2].memory[0] = 1200 },
 	} {
-		even := sample{disk: [nodes]float64{100, 100, 100}, memory: [nodes]float64{400, 400, 400}}
+		even := sample{disk: [ageNodes]float64{100, 100, 100}, memory: [ageNodes]float64{400, 400, 400}}
 		samples := []sample{even, even, even, even}
 		change(samples)
-		if _, err := judge(samples); fmt.Sprint(err) != want {
+		if err := judge(samples, new(figures)); fmt.Sprint(err) != want {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	}

@@ -1,4 +1,4 @@
-package main
+package scale
 
 import (
 	"errors"
@@ -6,10 +6,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
-	"github.com/onced/onced/internal/docblock"
+	"github.com/onced/onced/tools/bench/setup"
 )
 
 func TestParseMetrics(t *testing.T) {
@@ -19,38 +20,21 @@ func TestParseMetrics(t *testing.T) {
 onced_records{namespace="a b",status="committed"} 7
 onced_records{namespace="default",status="expired"} 3
 onced_records_other 100
+# TYPE onced_term gauge
 onced_term 2
+# TYPE go_memstats_alloc_bytes gauge
 go_memstats_alloc_bytes 1.114592e+06
 `)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if m["onced_term"] != 2 || m["go_memstats_alloc_bytes"] != 1114592 || m.sum("onced_records") != 10 {
+	if m.sum("onced_term") != 2 || m.sum("go_memstats_alloc_bytes") != 1114592 || m.sum("onced_records") != 10 {
 		t.Errorf("%v", m)
 	}
-	for _, bad := range []string{"word", "onced_term two"} {
+	for _, bad := range []string{"word\n", "onced_term two\n"} {
 		if _, err := parseMetrics(bad); err == nil {
 			t.Errorf("%q was read", bad)
 		}
-	}
-}
-
-func TestMarkdown(t *testing.T) {
-	t.Parallel()
-	var all table
-	all.add("guarded operation", 12345.6, perSecond, "a note")
-	all.add("gap", 2.111, times, "")
-	all.add("rate", 0.5, times, "")
-	want := `Where.
-
-| figure | measured | note |
-|---|---:|---|
-| guarded operation | 12,346/s | a note |
-| gap | 2.11x |  |
-| rate | 0.5x |  |
-`
-	if got := all.markdown("Where."); got != want {
-		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
 
@@ -61,8 +45,8 @@ func TestNumber(t *testing.T) {
 		u    unit
 		want string
 	}{
-		{1234567, count, "1,234,567"},
-		{0, count, "0"},
+		{1234567, whole, "1,234,567"},
+		{0, whole, "0"},
 		{999.6, milliseconds, "1,000 ms"},
 		{12.34, milliseconds, "12.3 ms"},
 		{0.01234, seconds, "0.0123 s"},
@@ -75,26 +59,6 @@ func TestNumber(t *testing.T) {
 	for n, want := range map[int]string{10_000: "10k", 1_000_000: "1M", 2_500_000: "2.5M", 1234: "1234"} {
 		if got := sized(n); got != want {
 			t.Errorf("%d: %s, want %s", n, got, want)
-		}
-	}
-}
-
-func TestQuantile(t *testing.T) {
-	t.Parallel()
-	of := func() []float64 { return []float64{5, 1, 4, 2, 3} }
-	if median(of()) != 3 || quantile(of(), 1) != 5 || quantile(of(), 0.2) != 1 || quantile(of(), 0) != 1 || quantile(of(), 0.81) != 5 || median([]float64{2, 1}) != 1 || median([]float64(nil)) != 0 {
-		t.Error("wrong quantiles")
-	}
-}
-
-func TestNumbers(t *testing.T) {
-	t.Parallel()
-	if got, err := numbers("1, 3,5", 1, 9); err != nil || !slices.Equal(got, []int{1, 3, 5}) {
-		t.Errorf("%v, %v", got, err)
-	}
-	for _, bad := range []string{"", "0", "10", "3,1", "3,3", "x"} {
-		if got, err := numbers(bad, 1, 9); err == nil {
-			t.Errorf("%q gave %v", bad, got)
 		}
 	}
 }
@@ -161,16 +125,9 @@ time=2026-11-30T22:18:34.908Z level=INFO msg="snapshot complete up to" node=n1 c
 	}
 }
 
-// TestDocument checks that the table in docs/BENCHMARKS.md was not changed by hand.
-func TestDocument(t *testing.T) {
-	t.Parallel()
-	if names, err := docblock.Bench.Check("../../../docs/BENCHMARKS.md"); err != nil || !slices.Contains(names, "scale") || !slices.Contains(names, "large") {
-		t.Errorf("blocks %v: %v", names, err)
-	}
-}
-
 func TestApplied(t *testing.T) {
-	m, err := parseMetrics(`onced_apply_duration_seconds_bucket{entry="sweep",le="0.001"} 90
+	m, err := parseMetrics(`# TYPE onced_apply_duration_seconds histogram
+onced_apply_duration_seconds_bucket{entry="sweep",le="0.001"} 90
 onced_apply_duration_seconds_bucket{entry="sweep",le="0.005"} 99
 onced_apply_duration_seconds_bucket{entry="sweep",le="+Inf"} 100
 onced_apply_duration_seconds_bucket{entry="other",le="0.001"} 7
@@ -194,13 +151,23 @@ onced_apply_duration_seconds_bucket{entry="other",le="0.001"} 7
 }
 
 func TestSweepSize(t *testing.T) {
-	for list, want := range map[string]int{"1000000,5000000": 1_000_000, "10000,1000000": 1_000_000, "10000": 10_000, "2000000,5000000": 2_000_000} {
-		var p plan
-		if err := p.set(list, "3", "", nil); err != nil {
-			t.Fatal(err)
-		}
+	for want, records := range map[int][]int{1_000_000: {10_000, 1_000_000, 5_000_000}, 10_000: {10_000}, 2_000_000: {2_000_000, 5_000_000}} {
+		p := planOf(setup.Options{Records: records})
 		if got := p.sweepSize(); got != want {
-			t.Errorf("%s: %d", list, got)
+			t.Errorf("%v: %d", records, got)
 		}
+	}
+}
+
+func TestFiguresAgainstAnotherBuild(t *testing.T) {
+	var ours, theirs figures
+	ours.add("worst", 3, seconds, "")
+	ours.add("only here", 1, whole, "")
+	ours.add("worst", 8, seconds, "")
+	theirs.add("worst", 6, seconds, "")
+	theirs.add("worst", 2, seconds, "")
+	const want = "| worst | 3 s | 6 s | 0.5x |\n| only here | 1 | – | – |\n| worst | 8 s | 2 s | 4x |\n"
+	if got := ours.against(theirs); !strings.HasSuffix(got, want) {
+		t.Error(got)
 	}
 }

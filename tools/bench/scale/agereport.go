@@ -1,10 +1,11 @@
-package main
+package scale
 
 import (
 	"errors"
 	"fmt"
 	"math"
 	"slices"
+	"time"
 )
 
 const (
@@ -14,21 +15,22 @@ const (
 
 // sample is one second of the run.
 type sample struct {
-	disk, memory [nodes]float64 // MB
-	p99          float64        // ms
+	at           time.Time
+	disk, memory [ageNodes]float64 // MB
+	p99          float64           // ms
 }
 
-// figure is one quantity over time, with a line for each node, or one for all.
-type figure struct {
+// curves are one quantity over time, with a line for each node, or one for all.
+type curves struct {
 	name, unit string
 	lines      [][]float64
 }
 
-func figures(samples []sample) (disk, memory, p99 figure) {
-	disk, memory = figure{"disk", "MB", make([][]float64, nodes)}, figure{"memory", "MB", make([][]float64, nodes)}
-	p99 = figure{"p99 of each second", "ms", make([][]float64, 1)}
+func curvesOf(samples []sample) (disk, memory, p99 curves) {
+	disk, memory = curves{"disk", "MB", make([][]float64, ageNodes)}, curves{"memory", "MB", make([][]float64, ageNodes)}
+	p99 = curves{"p99 of each second", "ms", make([][]float64, 1)}
 	for _, s := range samples {
-		for i := range nodes {
+		for i := range ageNodes {
 			disk.lines[i], memory.lines[i] = append(disk.lines[i], s.disk[i]), append(memory.lines[i], s.memory[i])
 		}
 		p99.lines[0] = append(p99.lines[0], s.p99)
@@ -36,7 +38,7 @@ func figures(samples []sample) (disk, memory, p99 figure) {
 	return disk, memory, p99
 }
 
-func (f figure) most() float64 { return slices.Max(slices.Concat(f.lines...)) }
+func (f curves) most() float64 { return slices.Max(slices.Concat(f.lines...)) }
 
 // quarter returns the mean of the nth quarter of a line.
 func quarter(line []float64, n int) (mean float64) {
@@ -47,15 +49,15 @@ func quarter(line []float64, n int) (mean float64) {
 	return mean
 }
 
-// judge returns the table of the run, and an error for each figure that is not flat.
-func judge(samples []sample) (table string, err error) {
-	table = "| figure | mean of the second quarter | of the last | change | most |\n|---|---:|---:|---:|---:|\n"
-	disk, memory, _ := figures(samples)
-	for _, f := range []figure{disk, memory} {
+// judge adds the figures of the run to a table, and returns an error for each that is not flat.
+func judge(samples []sample, to *figures) (err error) {
+	disk, memory, _ := curvesOf(samples)
+	for _, f := range []curves{disk, memory} {
 		for i, line := range f.lines {
 			second, last := quarter(line, 2), quarter(line, 4)
 			change := last/second - 1
-			table += fmt.Sprintf("| %s of n%d | %.0f MB | %.0f MB | %+.1f %% | %.0f MB |\n", f.name, i+1, second, last, 100*change, slices.Max(line))
+			note := fmt.Sprintf("mean of the last quarter; %+.1f %% against the second; at most %s", 100*change, number(slices.Max(line), megabytes))
+			to.add(fmt.Sprintf("%s of n%d", f.name, i+1), last, megabytes, note)
 			if !(math.Abs(change) <= flatWithin) {
 				err = errors.Join(err, fmt.Errorf("the %s of n%d is not flat", f.name, i+1))
 			}
@@ -64,5 +66,5 @@ func judge(samples []sample) (table string, err error) {
 	if memory.most() >= mostMemory {
 		err = errors.Join(err, fmt.Errorf("a node took %.0f MB of memory", memory.most()))
 	}
-	return table, err
+	return err
 }

@@ -1,0 +1,64 @@
+package host
+
+import (
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestTreeCPU(t *testing.T) {
+	before, err := TreeCPU([]int{os.Getpid()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	// A reaped child also counts.
+	if err := exec.Command("sh", "-c", "i=0; while [ $i -lt 60000 ]; do i=$((i+1)); done").Run(); err != nil {
+		t.Fatal(err)
+	}
+	after, err := TreeCPU([]int{os.Getpid()})
+	if err != nil || after <= before {
+		t.Errorf("%v, then %v: %v", before, after, err)
+	}
+	if _, err := TreeCPU([]int{-1}); err == nil {
+		t.Error("a process that is not there has a time")
+	}
+}
+
+// TestTreeCPUNeverFalls reads the times while children end and are reaped. Each must
+// count once, before and after.
+func TestTreeCPUNeverFalls(t *testing.T) {
+	const child = "i=0; while [ $i -lt 20000 ]; do i=$((i+1)); done"
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for range 40 {
+			_ = exec.Command("sh", "-c", child).Run()
+		}
+	}()
+	last := time.Duration(0)
+	for {
+		now, err := TreeCPU([]int{os.Getpid()})
+		if err != nil || now < last {
+			t.Fatalf("%v after %v: %v", now, last, err)
+		}
+		last = now
+		select {
+		case <-done:
+			return
+		default:
+		}
+	}
+}
+
+func TestMemoryIsNoDisk(t *testing.T) {
+	if _, err := nameFileSystem("/x", 0x01021994); err == nil || !strings.Contains(err.Error(), "TMPDIR") {
+		t.Errorf("tmpfs: %v", err)
+	}
+	for magic, want := range map[int64]string{0xEF53: "ext4", 1: "file system 0x1"} {
+		if got, err := nameFileSystem("/x", magic); err != nil || got != want {
+			t.Errorf("%#x: %q, %v", magic, got, err)
+		}
+	}
+}

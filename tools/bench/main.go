@@ -1,0 +1,114 @@
+// Command bench measures onced on this machine: beside its peers or another build, and by its
+// size. scripts/bench.sh runs it, and docs/BENCHMARKS.md has the method. It needs Linux.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/onced/onced/tools/bench/host"
+	"github.com/onced/onced/tools/bench/peers"
+	"github.com/onced/onced/tools/bench/scale"
+	"github.com/onced/onced/tools/bench/setup"
+)
+
+const usage = `usage: scripts/bench.sh PART... [FLAGS]
+
+  peers     these parts, in 15 minutes: %s
+            They need etcd 3.7 and Valkey 9.1 or newer, and Debian's postgresql, nginx,
+            python3-venv, nodejs, npm, default-jdk and maven.
+  scale     these parts, in 35 minutes and 60 GB: %s
+  steady    three nodes that remove as many records as they add; 4 minutes
+  large     one node with 100 million records; 20 minutes and 40 GB
+  age       three nodes whose data turns over twenty times; 5 minutes
+
+To compare any part with a release: --against "$(scripts/released.sh COMMIT)/onced".
+All data goes to TMPDIR, which must be on a disk.
+
+`
+
+// groups are names for several parts, or other names for one.
+var groups = map[string][]string{
+	"peers":   peers.Parts(),
+	"scale":   scale.Together,
+	"targets": append(peers.Parts(), "steady"),
+	"secure":  {"tls"},
+}
+
+func main() {
+	log.SetFlags(0)
+	log.SetPrefix("bench: ")
+	if err := run(os.Args[1:]); err != nil && !errors.Is(err, flag.ErrHelp) {
+		log.Fatal(err)
+	}
+}
+
+func run(args []string) error {
+	if slices.Equal(args, []string{peers.EchoCommand}) {
+		return peers.ServeEcho()
+	}
+	o, parts, err := parse(args)
+	if err != nil {
+		return err
+	}
+	// The second signal ends the program at once, and with it the servers.
+	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer cancel()
+	context.AfterFunc(ctx, cancel)
+	if o.Dir, err = os.MkdirTemp("", "onced-bench-"); err != nil {
+		return err
+	}
+	defer os.RemoveAll(o.Dir)
+	if err := os.Chmod(o.Dir, 0o711); err != nil { // PostgreSQL runs as another user
+		return err
+	}
+	if o.Machine, err = host.Describe(o.Dir); err != nil {
+		return err
+	}
+	return errors.Join(peers.Run(ctx, o, parts), scale.Run(ctx, o, parts))
+}
+
+// parse returns the options, and the parts that are to be measured.
+func parse(args []string) (o setup.Options, parts []string, err error) {
+	flags := o.Flags()
+	flags.Usage = func() {
+		fmt.Fprintf(flags.Output(), usage, strings.Join(peers.Parts(), ", "), strings.Join(scale.Together, ", "))
+		flags.PrintDefaults()
+	}
+	firstFlag := slices.IndexFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "-") })
+	if firstFlag < 0 {
+		firstFlag = len(args)
+	}
+	if err := flags.Parse(args[firstFlag:]); err != nil {
+		return o, nil, err
+	}
+	named := slices.Concat(args[:firstFlag], flags.Args())
+	if o.Only != nil {
+		named = o.Only
+	}
+	known := slices.Concat(peers.Parts(), scale.Parts())
+	for _, name := range named {
+		switch {
+		case groups[name] != nil:
+			parts = append(parts, groups[name]...)
+		case slices.Contains(known, name):
+			parts = append(parts, name)
+		default:
+			return o, nil, fmt.Errorf("no part is named %q; they are %s", name, strings.Join(known, ", "))
+		}
+	}
+	if len(parts) == 0 {
+		flags.Usage()
+		return o, nil, errors.New("name a part")
+	}
+	err = o.Complete()
+	return o, parts, err
+}

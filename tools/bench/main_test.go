@@ -1,0 +1,55 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/onced/onced/internal/docblock"
+	"github.com/onced/onced/tools/bench/peers"
+)
+
+func TestArguments(t *testing.T) {
+	for args, want := range map[string]string{
+		"guard steady --rounds 2":     "[guard steady] [] 2",
+		"--quick secure":              "[tls] [] 1",
+		"peers --only replay,gateway": "[replay gateway] [] 0",
+		"nodes --nodes 1,3,5":         "[nodes] [1 3 5] 0",
+		"nodes --nodes 3,1":           "not a rising list",
+		"nodes --nodes 10":            "from 1 to 9",
+		"guard --rounds -1":           "cannot be negative",
+		"size":                        `no part is named "size"`,
+	} {
+		o, parts, err := parse(strings.Fields(args))
+		got := fmt.Sprint(parts, o.Nodes, o.Rounds)
+		if err != nil {
+			got = err.Error()
+		}
+		if !strings.Contains(got, want) {
+			t.Errorf("%s: %s, want %s", args, got, want)
+		}
+	}
+}
+
+func TestOnlyWholeRunsOfThisBuildAreWritten(t *testing.T) {
+	for flags, want := range map[string]string{"": "page.md", "--quick": "", "--against other": "", "--profiles folder": ""} {
+		o, _, err := parse(strings.Fields("guard --document page.md " + flags))
+		if err != nil || o.Document != want {
+			t.Errorf("%s: the document is %q, %v", flags, o.Document, err)
+		}
+	}
+}
+
+// A table in the document was neither changed by hand, nor is it missing.
+func TestTheTablesAreTheCommands(t *testing.T) {
+	names, err := docblock.Bench.Check("../../docs/BENCHMARKS.md")
+	if err != nil {
+		t.Error(err)
+	}
+	for _, name := range append(peers.Parts(), "machine", "scale", "steady", "large", "age") {
+		if !slices.Contains(names, name) {
+			t.Errorf("no place for %s", name)
+		}
+	}
+}

@@ -1,0 +1,76 @@
+// Package scale measures onced with different numbers of records and nodes, over time, and
+// during failures. It starts real processes with their data on a disk.
+package scale
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/onced/onced/tools/bench/setup"
+)
+
+// Together are the parts that share the table scale.
+var Together = []string{"sweep", "growth", "nodes", "hotkey", "failover"}
+
+// alone are the parts that have a table of their own, with their rounds.
+var alone = map[string]struct {
+	measure func(*runner, context.Context) error
+	rounds  int
+}{
+	"steady": {(*runner).steadyState, 5},
+	"large":  {(*runner).largeNode, 5},
+	"age":    {(*runner).age, 1},
+}
+
+// Parts returns the names of all parts.
+func Parts() []string { return slices.Concat(Together, slices.Sorted(maps.Keys(alone))) }
+
+// Run measures those of the parts that are its own, and publishes their tables.
+func Run(ctx context.Context, o setup.Options, parts []string) (err error) {
+	chosen := slices.DeleteFunc(slices.Clone(Together), func(name string) bool { return !slices.Contains(parts, name) })
+	if len(chosen) > 0 {
+		together := func(r *runner, ctx context.Context) error { return r.all(ctx, chosen) }
+		err = publish(ctx, o, "scale", len(chosen) == len(Together), 3, together)
+	}
+	for _, name := range parts {
+		part, known := alone[name]
+		if known && ctx.Err() == nil {
+			err = errors.Join(err, publish(ctx, o, name, true, part.rounds, part.measure))
+		}
+	}
+	return err
+}
+
+// publish measures one table, with --against once for each build.
+func publish(ctx context.Context, o setup.Options, name string, whole bool, rounds int, measure func(*runner, context.Context) error) error {
+	began := time.Now()
+	o.Rounds = cmp.Or(o.Rounds, rounds)
+	ours, err := measureBuild(ctx, o, o.Onced, measure)
+	body := ours.markdown()
+	if err == nil && o.Against != "" {
+		var theirs figures
+		theirs, err = measureBuild(ctx, o, o.Against, measure)
+		body = ours.against(theirs)
+	}
+	setting := fmt.Sprintf("Measured %s at `%s`, in %s: %s. Callers and nodes share this machine; default settings "+
+		"unless a line says otherwise; key 40 bytes, response 64. Medians of %d.\n\n",
+		began.UTC().Format(time.DateOnly), o.Commit, time.Since(began).Round(time.Second), o.Machine, o.Rounds)
+	if err != nil {
+		err = fmt.Errorf("the part %s failed: %w", name, err)
+	}
+	return errors.Join(err, o.Publish(name, setting+body, whole && err == nil))
+}
+
+// measureBuild returns the figures of one binary. In every case it ends all its processes.
+func measureBuild(ctx context.Context, o setup.Options, onced string, measure func(*runner, context.Context) error) (figures, error) {
+	o.Onced = onced
+	r := &runner{Options: o, plan: planOf(o), began: time.Now()}
+	defer r.end()
+	err := measure(r, ctx)
+	return r.table, err
+}

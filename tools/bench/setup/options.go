@@ -1,0 +1,119 @@
+// Package setup has what all parts of the benchmark are told: the command line, and the machine.
+package setup
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/onced/onced/internal/docblock"
+	"github.com/onced/onced/tools/bench/host"
+)
+
+// Options say what is measured, and where the figures go. A zero leaves the choice to each part.
+type Options struct {
+	Onced, Against string // absolute paths; Against may be ""
+	OncedArgs      []string
+	Etcd, Valkey   string
+	Commit         string
+
+	Only, Systems  []string
+	Callers        int
+	Records, Nodes []int
+
+	Quick       bool
+	Rounds      int
+	For, Warmup time.Duration
+
+	Profiles, Keep, Disks  string // folders
+	Document, Readme, JSON string // files
+
+	Dir     string // for all data of the run
+	Machine host.Machine
+}
+
+// Flags returns the flags that set the options.
+func (o *Options) Flags() *flag.FlagSet {
+	f := flag.NewFlagSet("bench", flag.ContinueOnError)
+	f.StringVar(&o.Onced, "onced", "bin/onced", "the `binary` that is measured")
+	f.StringVar(&o.Against, "against", "", "compare with this `binary` of onced instead of the peers, and with the clients in the folder source beside it")
+	f.Func("onced-args", "more `arguments` for each node", func(s string) error {
+		o.OncedArgs = strings.Fields(s)
+		return nil
+	})
+	f.StringVar(&o.Etcd, "etcd", "etcd", "the `binary` of etcd")
+	f.StringVar(&o.Valkey, "valkey", "valkey-server", "the `binary` of Valkey")
+	f.StringVar(&o.Commit, "commit", "unknown", "the `commit` that is measured")
+	f.Func("only", "these `parts`, instead of those named before the flags", names(&o.Only))
+	f.Func("systems", "only these `systems`, named as in the tables", names(&o.Systems))
+	f.IntVar(&o.Callers, "callers", 0, "only the rows with so many callers")
+	f.Func("records", "rising `numbers` of records for growth; one number for steady and large", numbers(&o.Records, 1_000, 2_000_000_000))
+	f.Func("nodes", "rising `numbers` of nodes for the part nodes", numbers(&o.Nodes, 1, 9))
+	f.BoolVar(&o.Quick, "quick", false, "a trial: one short round with few records")
+	f.IntVar(&o.Rounds, "rounds", 0, "rounds of each measurement")
+	f.DurationVar(&o.For, "for", 0, "length of each measurement beside the peers (default 2s)")
+	f.DurationVar(&o.Warmup, "warmup", 0, "warm-up before each (default 500ms)")
+	f.StringVar(&o.Profiles, "profiles", "", "a `folder` for a CPU profile of the Go callers of each row")
+	f.StringVar(&o.Keep, "keep", "", "a `folder` that keeps the data of the part large for a day's later runs")
+	f.StringVar(&o.Disks, "disks", "", "the `folder` with the small disks n1, n2 and n3 of the part age")
+	f.StringVar(&o.Document, "document", "", "the `page` that gets each whole table, except with --quick, --against or --profiles")
+	f.StringVar(&o.Readme, "readme", "", "the `page` that then gets a summary of the part guard")
+	f.StringVar(&o.JSON, "o", "", "the `file` for the raw figures beside the peers (default: a new one in TMPDIR)")
+	return f
+}
+
+// Complete checks the options after the flags were parsed, and sets those that follow from them.
+func (o *Options) Complete() (err error) {
+	if o.Rounds < 0 || o.For < 0 || o.Warmup < 0 {
+		return errors.New("--rounds, --for and --warmup cannot be negative")
+	}
+	if o.Quick && o.Rounds == 0 {
+		o.Rounds = 1
+	}
+	if o.Quick || o.Against != "" || o.Profiles != "" {
+		o.Document = ""
+	}
+	if o.Against != "" {
+		if o.Against, err = filepath.Abs(o.Against); err != nil {
+			return err
+		}
+	}
+	o.Onced, err = filepath.Abs(o.Onced)
+	return err
+}
+
+// Publish prints a table. If it is whole, it also replaces the block with that name in the document.
+func (o *Options) Publish(name, body string, whole bool) error {
+	fmt.Println(body)
+	if o.Document == "" || !whole {
+		return nil
+	}
+	return docblock.Bench.Write(o.Document, name, body)
+}
+
+func names(into *[]string) func(string) error {
+	return func(list string) error {
+		*into = strings.Split(list, ",")
+		return nil
+	}
+}
+
+// numbers parses a list of rising numbers between least and most.
+func numbers(into *[]int, least, most int) func(string) error {
+	return func(list string) error {
+		var all []int
+		for word := range strings.SplitSeq(list, ",") {
+			n, err := strconv.Atoi(strings.TrimSpace(word))
+			if err != nil || n < least || n > most || len(all) > 0 && n <= all[len(all)-1] {
+				return fmt.Errorf("not a rising list of numbers from %d to %d", least, most)
+			}
+			all = append(all, n)
+		}
+		*into = all
+		return nil
+	}
+}

@@ -1,0 +1,37 @@
+package table
+
+import "testing"
+
+func TestTable(t *testing.T) {
+	table := New("figure", "measured:")
+	if got := table.String(); got != "" {
+		t.Errorf("without rows: %q", got)
+	}
+	table.Add("rate", 12345.6)
+	table.Add("callers", 64)
+	if got, want := table.String(), "| figure | measured |\n|---|--:|\n| rate | 12,346 |\n| callers | 64 |\n"; got != want {
+		t.Errorf("got\n%swant\n%s", got, want)
+	}
+}
+
+func TestNumber(t *testing.T) {
+	for v, want := range map[float64]string{
+		0: "0", 0.01234: "0.0123", 0.25: "0.25", 1.5: "1.5", 12.34: "12.3", 99.96: "100", 123.4: "123", 999.6: "1,000", 1234567: "1,234,567", -1234: "-1,234", -123: "-123",
+	} {
+		if got := Number(v); got != want {
+			t.Errorf("%v: %s, want %s", v, got, want)
+		}
+	}
+}
+
+func TestStatistics(t *testing.T) {
+	values := []float64{5, 1, 4, 2, 3}
+	for q, want := range map[float64]float64{0: 1, 0.2: 1, 0.5: 3, 0.81: 5, 1: 5} {
+		if got := Quantile(values, q); got != want {
+			t.Errorf("the quantile %v is %v, want %v", q, got, want)
+		}
+	}
+	if Median(values) != 3 || Median([]float64{2, 1}) != 1.5 || Median([]float64(nil)) != 0 {
+		t.Error("wrong medians")
+	}
+}
