@@ -18,7 +18,7 @@ const (
 	redialAtMost = 30 * time.Second // raft counts one failure for each redial
 )
 
-var errStalledDisk = errors.New("disk write stalled: this node stops acting as leader")
+var errStalledDisk = errors.New("the disk does not respond: this node stops acting as leader")
 
 // unreachableError means that a raft connection could not be opened. Nothing of the
 // call was sent.
@@ -90,6 +90,7 @@ func (t safeTransport) appendPart(id raft.ServerID, target raft.ServerAddress, a
 	began := time.Now()
 	for {
 		if t.n.diskStalls() {
+			t.n.silencedAt.Store(new(time.Now()))
 			return errStalledDisk
 		}
 		err := pastStale(func() error { return t.NetworkTransport.AppendEntries(id, target, args, resp) })

@@ -14,7 +14,7 @@ import (
 // leader's lease never change, and lease time depends on none of them (leaseClock).
 
 const (
-	maxElectionSteps = 4
+	maxElectionSteps = 3 // enough for the slowest syncs under which a leader keeps its lease
 	stableFor        = 10 * time.Second
 )
 

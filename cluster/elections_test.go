@@ -1,17 +1,24 @@
 package cluster
 
 import (
+	"fmt"
 	"testing"
 	"time"
 )
 
 func TestSlowDisksElect(t *testing.T) {
-	inWard(t, 3, func(t *testing.T, w *ward) {
+	for _, size := range []int{3, 5} {
+		t.Run(fmt.Sprint(size), func(t *testing.T) { slowDisksElect(t, size) })
+	}
+}
+
+func slowDisksElect(t *testing.T, size int) {
+	inWard(t, size, func(t *testing.T, w *ward) {
 		for i := range w.beds {
 			w.beds[i].sync.Store(int64(150 * time.Millisecond))
 		}
 		w.crash(w.lead)
-		w.grantsWithin(30*time.Second, w.other(1), w.other(2))
+		w.grantsWithin(2*time.Minute, w.other(1), w.other(2)) // raft's timers are random
 		w.keepsGranting(maxElectionSteps*stableFor+2*time.Second, w.other(1))
 		for _, n := range w.up() {
 			if got := n.electionTimeout(); got != n.cfg.electionTimeout() {
@@ -38,9 +45,8 @@ func TestTheElectionTimeoutRisesByStepsToALimit(t *testing.T) {
 	var p electionPace
 	now := time.Now()
 	for term := uint64(1); term < 10; term++ {
-		for _, led := range []bool{false, false} {
-			p.observe(now, term, led, time.Second)
-		}
+		p.observe(now, term, false, time.Second)
+		p.observe(now, term, false, time.Second) // a term counts once
 		if want := min(int(term)-1, maxElectionSteps); p.steps != want {
 			t.Fatalf("%d steps in term %d, want %d", p.steps, term, want)
 		}

@@ -117,7 +117,14 @@ func (e *evidence) weigh(passed time.Duration, index uint64, patience time.Durat
 	if e.still < patience && e.failing < max(busyPatience, patience) {
 		return ""
 	}
-	return fmt.Sprintf("it has decided no call for %v (%v)", e.failing.Round(time.Second), cmp.Or(e.cause, errNoAnswer))
+	how := "does not respond"
+	switch {
+	case errors.Is(e.cause, errNotSent):
+		how = "accepts no connection"
+	case errors.Is(e.cause, errOverloaded), errors.Is(e.cause, errNotReady), errors.Is(e.cause, errNotLeader):
+		how = "refuses calls"
+	}
+	return fmt.Sprintf("it %s, and has decided no call for %v", how, e.failing.Round(time.Second))
 }
 
 // judgeLeader drops a leader that serves no majority, and ends a drop that is of no more use.
@@ -219,7 +226,7 @@ func (n *Node) drop(c *complaint, agreed []string) {
 	j.doublings = min(j.doublings+1, maxDoublings)
 	n.net.hangUp(c.leader)
 	by := strings.Join(agreed, ", ")
-	n.log.Warn("dropping the leader, so that another is elected", "leader", c.leader, "term", c.term, "reason", c.why, "agreed", by)
+	n.log.Warn("dropping the leader, so that another is elected", "leader", c.leader, "term", c.term, "reason", c.why, "agreed", by, "error", cmp.Or(j.cause, errNoAnswer))
 	n.see(events.LeaderDropped, c.leader+" is dropped as leader by "+by+": "+c.why)
 }
 

@@ -23,7 +23,7 @@ func TestALeaderThatNobodyReachesIsDropped(t *testing.T) {
 				w.statusNames(a, w.lead, "")
 				w.notReady(w.lead, "leader")
 				if size == 3 { // of five, some need not have had a part in it
-					w.statusNames(a, w.lead, "was dropped as leader: it has decided no call")
+					w.statusNames(a, w.lead, "was dropped as leader: it accepts no connection")
 					w.sawDrop(a, w.members[w.lead].ID+" is dropped as leader")
 				}
 			})

@@ -152,6 +152,7 @@ func (n *Node) lead(ctx context.Context) {
 				stop = n.establish(ctx)
 			} else {
 				n.log.Info("this node no longer leads")
+				n.explainDeposal()
 			}
 		case <-ctx.Done():
 			return

@@ -49,6 +49,8 @@ type network struct {
 	news     *commitNotifier
 	names    peerNames
 
+	silencedAt atomic.Pointer[time.Time] // when this leader last kept silent because of its disk
+
 	ctx    context.Context // ends when the network closes
 	cancel context.CancelFunc
 	tasks  sync.WaitGroup // grows only through start

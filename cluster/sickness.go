@@ -6,6 +6,7 @@ import (
 
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/internal/events"
 )
 
 // What is wrong with a node that runs, as far as that is known. Each description follows the
@@ -16,7 +17,7 @@ const checkResponsive = "responsive"
 
 // sickSync is the sync time at which a node can no longer be relied on for a majority: it
 // answers heartbeats only between its syncs.
-const sickSync = 250 * time.Millisecond
+const sickSync = 200 * time.Millisecond
 
 // stuck says what this node is stuck in, or returns "". It takes no lock that a disk can hold.
 func (n *Node) stuck() string {
@@ -39,7 +40,7 @@ func (n *Node) sicknessOf(id string, p *peerpb.Pong) string {
 		if dropped != nil && dropped.leader == id && heard.at.Before(dropped.at) {
 			return "was dropped as leader: " + dropped.why
 		}
-		return ""
+		return heard.pong.GetStuck() // the last that was heard of it
 	}
 	waited, sync := fsm.Duration(p.WaitedUs), fsm.Duration(p.SyncUs)
 	switch {
@@ -51,6 +52,17 @@ func (n *Node) sicknessOf(id string, p *peerpb.Pong) string {
 		return fmt.Sprintf("has a slow disk: a sync takes %v", sync.Round(10*time.Millisecond))
 	}
 	return ""
+}
+
+// explainDeposal says why this node has lost its leadership, if its own disk is the reason.
+func (n *Node) explainDeposal() {
+	silenced := n.net.silencedAt.Load()
+	if silenced == nil || time.Since(*silenced) > n.cfg.electionTimeout() {
+		return
+	}
+	const why = "its disk did not respond in time"
+	n.log.Warn("this node has given up leadership", "reason", why)
+	n.see(events.LeaderDropped, n.cfg.NodeID+" has given up leadership: "+why)
 }
 
 // stateMark is a state's hash at an index.

@@ -33,6 +33,14 @@ func TestASlowLeaderHandsOver(t *testing.T) {
 	}
 }
 
+func TestALeaderSaysThatItsDiskSilencedIt(t *testing.T) {
+	inWard(t, 3, func(t *testing.T, w *ward) {
+		w.nodes[w.lead].store.Stalls.Add(1)
+		time.Sleep(2 * time.Second)
+		w.sawDrop(w.lead, "its disk did not respond in time")
+	})
+}
+
 // Every write would still wait for a slow disk.
 func TestASlowLeaderStaysWithoutAFasterMajority(t *testing.T) {
 	for name, third := range map[string]func(w *ward){
