@@ -12,7 +12,7 @@ cat <<'HEAD'
 #   onced init --host onced onced-0=onced-0.onced-nodes onced-1=onced-1.onced-nodes onced-2=onced-2.onced-nodes
 #   for i in 0 1 2; do kubectl create secret generic onced-$i --from-file=onced-cluster/onced-$i --from-file=onced-cluster/onced-$i/tls; done
 #   kubectl apply -f onced.yaml
-#   until kubectl exec onced-0 -- onced bootstrap; do sleep 2; done
+#   until kubectl exec onced-0 -- onced bootstrap; do echo 'waiting for all three pods'; sleep 2; done
 #
 # Callers in this namespace use onced-cluster/admin/ca.crt, an API token, and the endpoints
 # https://onced-0.onced-nodes:4747,https://onced-1.onced-nodes:4747,https://onced-2.onced-nodes:4747

@@ -25,6 +25,8 @@ export GOTOOLCHAIN CGO_ENABLED=0 PATH=$tools/bin:$PATH:/usr/sbin
 # The tests have no network, and their steps have time limits, so what they build is compiled here first.
 if [ "${ONCED_LONG:-}" = 1 ]; then
 	scripts/released.sh d58780a >/dev/null
+	scripts/released.sh 5d8e1df >/dev/null
+	command -v prometheus >/dev/null || PATH=$PATH:$(scripts/packages.sh unpack prometheus)/usr/bin
 else
 	ARCHS=$(go env GOARCH)
 	export ARCHS
@@ -34,4 +36,4 @@ go vet -C deploy ./...
 go vet -C test/system ./kubernetes/...
 rm -rf bin/kubernetes-logs
 go test -C deploy -count 1 ./...
-go test -C test/system -count 1 -timeout 90m ./kubernetes/... "$@"
+go test -C test/system -count 1 -timeout 150m ./kubernetes/... "$@"

@@ -15,5 +15,12 @@ fi
 
 promtool check rules deploy/monitoring/alerts.yaml
 promtool test rules test/monitoring/alerts_test.yaml
+# The same cases, with the labels that the Prometheus Operator and the chart's PodMonitor add.
+mkdir -p bin/test
+sed -E '/series: .*instance="[a-z]"/ {
+	/namespace=/! s/job=/namespace="onced",&/
+	s/instance=("[a-z]")/&,pod=\1,container="onced",endpoint="http"/
+}' test/monitoring/alerts_test.yaml >bin/test/alerts_operator_test.yaml
+promtool test rules bin/test/alerts_operator_test.yaml
 go test -tags prometheus ./test/monitoring -run 'TestOneOutageIsOnePage$' -count=1 -timeout 120s
 echo "monitoring: all ok, $((SECONDS - began)) s"

@@ -3,6 +3,10 @@ image: ""
 imagePullPolicy: IfNotPresent
 imagePullSecrets: [] # such as [{name: registry}]
 
+# The name of the pods, Services and Secrets, in place of the release's. Give the same to
+# onced init --kubernetes NAMESPACE/NAME. It cannot be changed later.
+fullnameOverride: ""
+
 # 1, 3, 5 or 7. Each pod needs the Secret of its name, from onced init --secrets. On a
 # running cluster, change it only as docs/kubernetes.md says.
 replicas: 3
@@ -11,14 +15,15 @@ resources:
   requests: {cpu: 500m, memory: 1Gi}
   limits: {memory: 2Gi}
 
-# The data volume of each pod. Kubernetes does not let you change this later.
+# The data volume of each pod. Change a size only as docs/kubernetes.md says.
 storage:
   size: 20Gi
   className: "" # the default class
 
 backups:
-  # Each node writes a backup every hour, and keeps 48. With this they have a volume of
-  # their own; without it they share the data's. This cannot be changed later either.
+  # Each node writes a backup every hour, and keeps up to 48. With this they have a volume
+  # of their own, by which a node also notices that its data is an old snapshot. It cannot
+  # be turned on or off later.
   volume:
     enabled: true
     size: 50Gi
@@ -39,6 +44,9 @@ settings: {}
 
 # No two pods share a machine. Turn it off only to try onced on a single machine.
 onePodPerMachine: true
+affinity: {} # in addition to that
+# Empty: spread over zones where possible. A constraint without a labelSelector gets that of the nodes.
+topologySpreadConstraints: []
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
@@ -51,6 +59,17 @@ podSecurityContext:
   fsGroup: 65532
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
+
+# The nodes never call the Kubernetes API, and get no token for it.
+serviceAccount:
+  create: false
+  name: "" # empty: the name of the release if it is created, or else the namespace's default
+  annotations: {}
+
+# Added to the nodes' container and pod.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
 
 # The nodes tell callers their pods' full names, which work in every namespace. With
 # false they tell the names in their Secrets.

@@ -46,7 +46,8 @@ spec:
             - --listen=:4780
             - --admin-listen=:4781
             - --upstream=http://127.0.0.1:8080
-            - --connect-wait=10s # while the service starts or restarts
+            - --connect-wait=10s # while the service restarts
+            # - --upstream-ready=/ready # the service's own check; without it, a service that accepts connections is ready
             - --endpoints=https://onced-0.onced-nodes.onced.svc:4747,https://onced-1.onced-nodes.onced.svc:4747,https://onced-2.onced-nodes.onced.svc:4747
             - --ca-file=/etc/onced/ca.crt
             - --token-file=/etc/onced/token
@@ -54,9 +55,10 @@ spec:
           env: [{name: ONCED_LINEAGE, valueFrom: {secretKeyRef: {name: onced, key: lineage}}}]
           ports: [{name: gateway, containerPort: 4780}, {name: admin, containerPort: 4781}]
           # A new pod waits until it reaches the cluster. Later it stays ready without
-          # it, so that callers get replays or a clear 503.
+          # it, so that callers get replays or a clear 503. It is never ready without
+          # its service, which the kubelet cannot probe on loopback.
           startupProbe: {httpGet: {path: /readyz, port: admin}, periodSeconds: 2, timeoutSeconds: 3, failureThreshold: 150}
-          readinessProbe: {httpGet: {path: /healthz, port: admin}, periodSeconds: 2, timeoutSeconds: 3}
+          readinessProbe: {httpGet: {path: "/healthz?upstream", port: admin}, periodSeconds: 2, timeoutSeconds: 3}
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts: [{name: onced, mountPath: /etc/onced, readOnly: true}]
       volumes: [{name: onced, secret: {secretName: onced, defaultMode: 0440}}]

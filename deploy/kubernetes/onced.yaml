@@ -5,7 +5,7 @@
 #   onced init --host onced onced-0=onced-0.onced-nodes onced-1=onced-1.onced-nodes onced-2=onced-2.onced-nodes
 #   for i in 0 1 2; do kubectl create secret generic onced-$i --from-file=onced-cluster/onced-$i --from-file=onced-cluster/onced-$i/tls; done
 #   kubectl apply -f onced.yaml
-#   until kubectl exec onced-0 -- onced bootstrap; do sleep 2; done
+#   until kubectl exec onced-0 -- onced bootstrap; do echo 'waiting for all three pods'; sleep 2; done
 #
 # Callers in this namespace use onced-cluster/admin/ca.crt, an API token, and the endpoints
 # https://onced-0.onced-nodes:4747,https://onced-1.onced-nodes:4747,https://onced-2.onced-nodes:4747
@@ -31,7 +31,8 @@ spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector: {app: "onced"}
-  ports: [{name: http, port: 4747}, {name: nodes, port: 4748}]
+  # Without appProtocol, a service mesh would take the port named http for plain HTTP.
+  ports: [{name: http, port: 4747, appProtocol: https}, {name: nodes, port: 4748, appProtocol: tcp}]
 ---
 # One address for the nodes that are ready. Without a majority it has none.
 apiVersion: v1
@@ -39,7 +40,7 @@ kind: Service
 metadata: {name: "onced", labels: {app: "onced"}}
 spec:
   selector: {app: "onced"}
-  ports: [{name: http, port: 4747}]
+  ports: [{name: http, port: 4747, appProtocol: https}]
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -56,6 +57,8 @@ spec:
     metadata:
       labels:
         app: onced
+      annotations:
+        kubectl.kubernetes.io/default-container: onced
     spec:
       enableServiceLinks: false # its ONCED_ variables would be taken as settings
       automountServiceAccountToken: false
@@ -71,7 +74,10 @@ spec:
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
-            - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: "onced"}}}
+          - labelSelector:
+              matchLabels:
+                app: onced
+            topologyKey: kubernetes.io/hostname
       topologySpreadConstraints:
         - {maxSkew: 1, topologyKey: topology.kubernetes.io/zone, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {app: "onced"}}}
       containers:

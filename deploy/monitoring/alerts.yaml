@@ -10,18 +10,19 @@ groups:
       # 1 if any node that can be scraped knows a leader.
       - record: onced:leader_known:max
         expr: max by (job) (onced_leader_known)
-      # How many more nodes may be lost; negative without a majority.
+      # How many more nodes may be lost; negative without a majority. Nodes of 0.2.0 only
+      # say how many respond.
       - record: onced:can_lose:max
-        expr: max by (job) (onced_voters_reachable - floor(onced_voters / 2) - 1)
+        expr: max by (job) ((onced_voters_counted or onced_voters_reachable) - floor(onced_voters / 2) - 1)
       # For how long no node has seen a write decided, although each waits for one.
       - record: onced:write_wait_seconds:min
         expr: min by (job) (onced_write_wait_seconds)
 
       # A job that had nodes within the last day and still has targets, but no node of
-      # which knows a leader.
+      # which knows a leader. Pods need no targets: one that is Pending has no address.
       - alert: OncedNoMajority
         expr: >-
-          count by (job) (last_over_time(onced_node_info[1d])) and on (job) up
+          count by (job) (last_over_time(onced_node_info[1d]) and on (job) up or last_over_time(onced_node_info{pod!=""}[1d]))
           unless on (job) onced:leader_known:max == 1
         for: 30s
         labels: {severity: page}
@@ -29,7 +30,7 @@ groups:
           summary: "onced {{ $labels.job }}: no majority, nothing new may run"
           description: >-
             No node that answers knows a leader. Callers get 503, and nobody runs anything twice; recorded outcomes are still
-            replayed. See who is missing with "onced node ls", and bring one of them back.
+            replayed. See who is missing with "onced node ls", and bring one of them back. If no node runs, their logs say why.
           runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncednomajority
 
       # Nodes probe an idle cluster themselves. A leader that comes and goes counts as one.
@@ -51,8 +52,8 @@ groups:
         annotations:
           summary: "onced {{ $labels.job }}: works, but the next lost node stops all writes"
           description: >-
-            So many nodes do not answer the others that the rest is only just a majority. "onced node ls" names them: bring one
-            back now.
+            So many nodes are down, behind or nearly full that the rest is only just a majority. "onced status" names them: repair
+            one now.
           runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedcanlosenone
 
       - alert: OncedRefusing
@@ -97,7 +98,7 @@ groups:
 
       - alert: OncedDiskFull
         expr: >-
-          min by (job) (onced_disk_free_bytes < 2e9 or onced_disk_free_bytes
+          min by (job) (onced_disk_free_bytes < 2e9 or onced_disk_free_bytes < 2 * onced_disk_reserve_bytes or onced_disk_free_bytes
           and predict_linear(onced_disk_free_bytes[6h], 4 * 3600) < 2e9 and onced_disk_free_bytes offset 1h)
         for: 2m
         labels: {severity: page}
@@ -119,17 +120,19 @@ groups:
             {{ .Value }} in {{ .Labels.namespace }};{{ end }} "onced uncertain" lists them.
           runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#onceduncertainold
 
-      # Silent while OncedCanLoseNone or OncedNoMajority reports the same node.
+      # Silent while OncedCanLoseNone or OncedNoMajority reports the same node. A node that
+      # is no target, such as a Pending pod, is missed only by the others.
       - alert: OncedNodeDown
         expr: >-
-          last_over_time(onced_node_info[1d]) and on (job, instance) up
+          (max by (job, instance, node) (last_over_time(onced_node_info[1d])) and on (job, instance) up
           unless on (job, instance) onced_ready == 1
+          or on (job) max by (job) (onced_voters) > max by (job) (onced_voters_reachable))
           and on (job) onced:can_lose:max > 0
           unless on (job) onced:write_wait_seconds:min > 5
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "onced {{ $labels.job }}: {{ $labels.node }} is down or not ready"
+          summary: "onced {{ $labels.job }}: {{ or $labels.node \"a node\" }} is down or not ready"
           description: >-
             It has ended, has halted, is drained, or does not let Prometheus in. The others go on, and may still lose
             another. "onced check ready" says what is wrong, and if it has ended, the last line of its log.
@@ -138,8 +141,8 @@ groups:
       # It does not have what another node had a minute ago.
       - alert: OncedNodeBehind
         expr: >-
-          (max by (job) (onced_applied_index offset 1m) - on (job) group_right () onced_applied_index > 0)
-          * on (job, instance) group_left (node) onced_node_info
+          max by (job, instance, node) ((max by (job) (onced_applied_index offset 1m) - on (job) group_right () onced_applied_index > 0)
+          * on (job, instance) group_left (node) onced_node_info)
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -199,9 +202,12 @@ groups:
             too small.
           runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedquotanear
 
-      # Three times --backup-every. If you change that, change this too.
+      # Three times --backup-every. If you change that, change this too. Silent while
+      # OncedBackupsFail tells.
       - alert: OncedNoBackup
-        expr: time() - min by (job) (onced_backup_last_success_seconds) > 3 * 3600 and on (job) onced:leader_known:max == 1
+        expr: >-
+          time() - min by (job) (onced_backup_last_success_seconds) > 3 * 3600 and on (job) onced:leader_known:max == 1
+          unless on (job) onced_warning{kind="backups_fail"}
         for: 15m
         labels: {severity: ticket}
         annotations:
@@ -211,14 +217,23 @@ groups:
             node it is.
           runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncednobackup
 
+      - alert: OncedBackupsFail
+        expr: count by (job) (onced_warning{kind="backups_fail"}) and on (job) onced:leader_known:max == 1
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "onced {{ $labels.job }}: backups fail"
+          description: >-
+            The newest backup of a node grows older. "onced status" names the node, the cause and what to do.
+          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedbackupsfail
+
       - alert: OncedBackupsGiveWay
         expr: max by (job) (increase(onced_backups_removed_early_total[3h])) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "onced {{ $labels.job }}: a node removes backups early, to leave room for its data"
+          summary: "onced {{ $labels.job }}: a node removes backups early, because their disk is low on space"
           description: >-
-            It keeps fewer than --backup-keep. Give the backups another disk. onced_backups_removed_early_total shows which node
-            it is.
+            It keeps fewer than --backup-keep. Give the backups a larger disk, or keep fewer. "onced status" names the node.
           runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedbackupsgiveway
 
       - alert: OncedCertificateEnds
@@ -231,6 +246,28 @@ groups:
             After that no node and no caller can open a connection to its node. Make new ones with "onced init --renew" and copy
             them to the nodes; no restart is needed.
           runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedcertificateends
+
+      - alert: OncedCertificatesUnusable
+        expr: count by (job) (onced_warning{kind="certificates_unusable"})
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "onced {{ $labels.job }}: a node cannot use the certificates on its disk"
+          description: >-
+            It runs with those that it has loaded, and would not rejoin after a restart. Restart no node. "onced status" says what
+            is wrong with the files.
+          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedcertificatesunusable
+
+      # Every warning of onced status that has no alert of its own.
+      - alert: OncedWarning
+        expr: count by (job, kind) (onced_warning{kind!~"backups_fail|backups_give_way|certificate_expires|certificates_unusable|little_room"})
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "onced {{ $labels.job }}: a node warns of {{ $labels.kind }}"
+          description: >-
+            "onced status" names the node, the cause and what to do.
+          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedwarning
 
       # A node with a wrong clock is wrong for all others.
       - alert: OncedClockOff

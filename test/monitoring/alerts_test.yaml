@@ -260,6 +260,59 @@ tests:
           - {labels: 'ALERTS{alertname="OncedCertificateEnds",alertstate="firing",job="one",severity="ticket"}', value: 1}
           - {labels: 'ALERTS{alertname="OncedClockOff",alertstate="firing",job="one",peer="n2",severity="ticket"}', value: 1}
 
+  - name: all pods are Pending, and so no targets; another job was removed from the settings
+    interval: 15s
+    input_series:
+      - {series: 'up{job="onced/onced",instance="onced-0",pod="onced-0"}', values: '1x100 stale'}
+      - {series: 'onced_node_info{job="onced/onced",instance="onced-0",pod="onced-0",node="onced-0"}', values: '1x100 stale'}
+      - {series: 'onced_leader_known{job="onced/onced",instance="onced-0",pod="onced-0"}', values: '1x100 stale'}
+      - {series: 'onced_node_info{job="former",instance="10.0.0.1:4747",node="n1"}', values: '1x100 stale'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 27m
+        exp_samples: [{labels: 'ALERTS{alertname="OncedNoMajority",alertstate="firing",job="onced/onced",severity="page"}', value: 1}]
+
+  - name: one of five is no target
+    interval: 15s
+    input_series:
+      - *up1
+      - *info1
+      - *ready1
+      - *known1
+      - {series: 'onced_voters{job="pay",instance="a"}', values: '5x400'}
+      - {series: 'onced_voters_reachable{job="pay",instance="a"}', values: '5x40 4x400'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 1h
+        exp_samples: [{labels: 'ALERTS{alertname="OncedNodeDown",alertstate="firing",job="pay",severity="ticket"}', value: 1}]
+
+  - name: all respond, but one does not count, and each warning has one alert
+    interval: 15s
+    input_series:
+      - *up1
+      - *info1
+      - *ready1
+      - *known1
+      - *voters1
+      - *reachable1
+      - {series: 'onced_voters_counted{job="pay",instance="a"}', values: '2x400'}
+      - {series: 'onced_disk_free_bytes{job="pay",instance="a"}', values: '2100000000x400'}
+      - {series: 'onced_disk_reserve_bytes{job="pay",instance="a"}', values: '1073741824x400'}
+      - {series: 'onced_backup_last_success_seconds{job="pay",instance="a"}', values: '-8500x400'}
+      - {series: 'onced_warning{job="pay",instance="a",kind="little_room"}', values: '1x400'}
+      - {series: 'onced_warning{job="pay",instance="a",kind="backups_fail"}', values: '1x400'}
+      - {series: 'onced_warning{job="pay",instance="a",kind="certificates_unusable"}', values: '1x400'}
+      - {series: 'onced_warning{job="pay",instance="a",kind="of_a_later_version"}', values: '1x400'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 1h
+        exp_samples:
+          - {labels: 'ALERTS{alertname="OncedCanLoseNone",alertstate="firing",job="pay",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="OncedDiskFull",alertstate="firing",job="pay",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="OncedBackupsFail",alertstate="firing",job="pay",severity="ticket"}', value: 1}
+          - {labels: 'ALERTS{alertname="OncedCertificatesUnusable",alertstate="firing",job="pay",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="OncedWarning",alertstate="firing",job="pay",kind="of_a_later_version",severity="ticket"}', value: 1}
+
   - name: OncedNotWatched
     interval: 15s
     input_series:

@@ -110,7 +110,7 @@ func figuresOf(text string) figures {
 	label := regexp.MustCompile(`(\w+)="([^"]*)"`)
 	for _, m := range sample.FindAllStringSubmatch(text, -1) {
 		if all[m[1]] == nil {
-			all[m[1]] = map[string][]string{"job": nil, "instance": nil} // Prometheus adds them
+			all[m[1]] = map[string][]string{"job": nil, "instance": nil, "pod": nil} // Prometheus adds them
 		}
 		for _, l := range label.FindAllStringSubmatch(m[2], -1) {
 			all[m[1]][l[1]] = append(all[m[1]][l[1]], l[2])
@@ -170,6 +170,16 @@ var rare = []string{
 	string(idem.CodeInFlight), string(idem.CodeUncertain), string(idem.CodeKeyExpired),
 }
 
+// warningKinds returns the kinds of warnings in the source of a node.
+func warningKinds(t *testing.T) (kinds []string) {
+	for _, file := range []string{"cluster", "internal/backup", "internal/server"} {
+		for _, m := range regexp.MustCompile(`Kind: "(\w+)"`).FindAllStringSubmatch(read(t, "../../"+file+"/warnings.go"), -1) {
+			kinds = append(kinds, m[1])
+		}
+	}
+	return kinds
+}
+
 // A real node has every metric, label and value that the alerts and the dashboard use.
 // An expression with a wrong name has no result, so its alert would never fire.
 func TestAlertsAndDashboardNameWhatIsThere(t *testing.T) {
@@ -180,7 +190,8 @@ func TestAlertsAndDashboardNameWhatIsThere(t *testing.T) {
 	if status != 200 {
 		t.Fatal(status, text)
 	}
-	f := figuresOf(text)
+	f := figuresOf(text + "onced_warning{kind=\"backups_fail\"} 1\n") // a healthy node has none
+	f["onced_warning"]["kind"] = warningKinds(t)
 	records := map[string]bool{}
 	for _, r := range rules(t) {
 		if r.Record != "" {

@@ -1,9 +1,10 @@
 {{/* The name of everything. onced init --kubernetes NAMESPACE/RELEASE makes the same names. */}}
 {{- define "onced.name" -}}
-{{- if not (regexMatch "^[a-z]([a-z0-9-]{0,43}[a-z0-9])?$" .Release.Name) -}}
-{{- fail "the release name must have up to 45 of a-z 0-9 -, and begin with a letter" -}}
+{{- $name := .Values.fullnameOverride | default .Release.Name -}}
+{{- if not (regexMatch "^[a-z]([a-z0-9-]{0,43}[a-z0-9])?$" $name) -}}
+{{- fail "the release name must have up to 45 of a-z 0-9 -, and begin with a letter; or set fullnameOverride" -}}
 {{- end -}}
-{{- .Release.Name -}}
+{{- $name -}}
 {{- end -}}
 
 {{- define "onced.image" -}}
@@ -12,12 +13,12 @@
 
 {{/* What follows a pod's name in its host name. */}}
 {{- define "onced.domain" -}}
-{{- .Release.Name }}-nodes{{ if .Values.advertiseFullNames }}.{{ .Release.Namespace }}.svc{{ end -}}
+{{- include "onced.name" . }}-nodes{{ if .Values.advertiseFullNames }}.{{ .Release.Namespace }}.svc{{ end -}}
 {{- end -}}
 
 {{- define "onced.endpoints" -}}
 {{- range $i := until (int .Values.replicas) -}}
-{{- if $i }},{{ end }}https://{{ $.Release.Name }}-{{ $i }}.{{ include "onced.domain" $ }}:4747
+{{- if $i }},{{ end }}https://{{ include "onced.name" $ }}-{{ $i }}.{{ include "onced.domain" $ }}:4747
 {{- end -}}
 {{- end -}}
 
@@ -35,6 +36,23 @@ securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
 {{ $field }}: {{ toJson . }}
 {{- end }}
 {{- end }}
+{{- end -}}
+
+{{/* Empty: the namespace's default. After --reuse-values, values of later charts are missing. */}}
+{{- define "onced.serviceAccount" -}}
+{{- with .Values.serviceAccount }}{{ .name | default (ternary (include "onced.name" $) "" (not (not .create))) }}{{ end -}}
+{{- end -}}
+
+{{/* The operator's affinity, with the rule of onePodPerMachine. */}}
+{{- define "onced.affinity" -}}
+{{- $affinity := deepCopy (.Values.affinity | default dict) -}}
+{{- if .Values.onePodPerMachine -}}
+{{- $field := "requiredDuringSchedulingIgnoredDuringExecution" -}}
+{{- $apart := $affinity.podAntiAffinity | default dict -}}
+{{- $rule := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (dict "app" (include "onced.name" .))) -}}
+{{- $_ := set $affinity "podAntiAffinity" (set $apart $field (append (get $apart $field | default list) $rule)) -}}
+{{- end -}}
+{{- with $affinity }}{{ toYaml . }}{{ end -}}
 {{- end -}}
 
 {{- define "onced.claim" -}}

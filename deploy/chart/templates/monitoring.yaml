@@ -13,6 +13,10 @@ spec:
       interval: 15s
       authorization: {credentials: {name: {{ quote . }}, key: token}}
       tlsConfig: {serverName: localhost, ca: {secret: {name: {{ $name }}-0, key: ca.crt}}} # each node's certificate has this name
+      relabelings: # a pod keeps its name, but not its address
+        - {action: replace, sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance}
+      metricRelabelings: # the Operator's label namespace displaces onced's own, which the alerts need
+        - {action: replace, sourceLabels: [exported_namespace], regex: (.+), targetLabel: namespace}
 {{- end }}
 {{- with .Values.monitoring.alerts }}
 {{- $groups := (fromYaml .).groups }}

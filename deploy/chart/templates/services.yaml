@@ -7,7 +7,8 @@ spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector: {app: {{ quote $name }}}
-  ports: [{name: http, port: 4747}, {name: nodes, port: 4748}]
+  # Without appProtocol, a service mesh would take the port named http for plain HTTP.
+  ports: [{name: http, port: 4747, appProtocol: https}, {name: nodes, port: 4748, appProtocol: tcp}]
 ---
 # One address for the nodes that are ready. Without a majority it has none.
 apiVersion: v1
@@ -15,4 +16,4 @@ kind: Service
 metadata: {name: {{ quote $name }}, labels: {app: {{ quote $name }}}}
 spec:
   selector: {app: {{ quote $name }}}
-  ports: [{name: http, port: 4747}]
+  ports: [{name: http, port: 4747, appProtocol: https}]

@@ -16,20 +16,22 @@ spec:
   template:
     metadata:
       labels: {{- toYaml (merge (dict "app" $name) (.Values.podLabels | default dict)) | nindent 8 }}
-      {{- with .Values.podAnnotations }}
-      annotations: {{- toYaml . | nindent 8 }}
-      {{- end }}
+      annotations: {{- toYaml (merge (dict) (.Values.podAnnotations | default dict) (dict "kubectl.kubernetes.io/default-container" "onced")) | nindent 8 }}
     spec:
       {{- include "onced.pod" . | nindent 6 }}
       terminationGracePeriodSeconds: 30 # the drain delay and up to 8 s
-      {{- if .Values.onePodPerMachine }}
-      affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: {{ $app }}}}}
+      {{- with include "onced.serviceAccount" . }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
+      {{- with include "onced.affinity" . }}
+      affinity: {{- nindent 8 . }}
       {{- end }}
       topologySpreadConstraints:
+        {{- range .Values.topologySpreadConstraints }}
+        - {{ ternary . (merge (dict "labelSelector" (dict "matchLabels" (dict "app" $name))) .) (hasKey . "labelSelector") | toJson }}
+        {{- else }}
         - {maxSkew: 1, topologyKey: topology.kubernetes.io/zone, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {app: {{ $app }}}}}
+        {{- end }}
       containers:
         - name: onced
           image: {{ include "onced.image" . }}
@@ -53,12 +55,18 @@ spec:
             - {name: ONCED_ENDPOINTS, value: "https://127.0.0.1:4747"}
             - {name: ONCED_CA_FILE, value: /etc/onced/$(POD_NAME)/ca.crt}
             - {name: ONCED_CLIENT_CERT, value: /etc/onced/$(POD_NAME)/node.crt}
+            {{- range .Values.extraEnv }}
+            - {{ toJson . }}
+            {{- end }}
           # There is no livenessProbe: a node that cannot continue exits itself, and a
           # node without a majority must not be stopped.
           readinessProbe: {httpGet: {path: /readyz, port: http, scheme: HTTPS}, periodSeconds: 2, timeoutSeconds: 3, failureThreshold: 1}
           resources: {{- toYaml .Values.resources | nindent 12 }}
           securityContext: {{ include "onced.containerSecurity" . }}
           volumeMounts:
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
             - {name: data, mountPath: /var/lib/onced}
             {{- if .Values.backups.volume.enabled }}
             - {name: backups, mountPath: /var/lib/onced-backups}
@@ -69,6 +77,9 @@ spec:
       volumes: # a StatefulSet has one list for all pods; each Secret gives the same rights
         {{- range $pods }}
         - {name: {{ $name }}-{{ . }}, secret: {secretName: {{ $name }}-{{ . }}, defaultMode: 0440{{ if ge . (int (min 3 $.Values.replicas)) }}, optional: true{{ end }}}}
+        {{- end }}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
         {{- end }}
   volumeClaimTemplates:
     - metadata: {name: data}

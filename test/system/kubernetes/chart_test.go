@@ -6,8 +6,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/onced/onced/internal/manual"
 )
 
 func inRepository(script string) (string, error) {
@@ -35,7 +38,8 @@ func TestWrongValuesAreNamed(t *testing.T) {
 		"onced --set backups.upload.enabled=true": "at '/backups/upload/command'",
 		"onced --set podLabels.app=other":         "the label app selects the pods",
 		"onced --set monitoring.alerts=true.yaml": "--set-file",
-		"my.keys": "the release name must",
+		"onced --set fullnameOverride=My.keys":    "at '/fullnameOverride'",
+		"my.keys":                                 "the release name must",
 	} {
 		if out, err := inRepository("helm template " + strings.Replace(flags+" ", " ", " deploy/chart --set image=onced:1 ", 1)); err == nil || !strings.Contains(out, says) {
 			t.Errorf("%s: want an error with %q:\n%.500s", flags, says, out)
@@ -59,5 +63,50 @@ func TestValuesReachTheObjects(t *testing.T) {
 	}
 	if out, err := inRepository("helm lint --strict deploy/chart --set image=onced:1"); err != nil {
 		t.Error(out)
+	}
+}
+
+func TestTheUsualValues(t *testing.T) {
+	out, err := inRepository(`helm template my.keys deploy/chart -n pay --set image=onced:1,fullnameOverride=keys,serviceAccount.create=true,backups.upload.enabled=true,backups.upload.image=x,backups.upload.command={x} \
+		--set-json 'affinity={"podAntiAffinity":{"requiredDuringSchedulingIgnoredDuringExecution":[{"topologyKey":"rack"}]}}' \
+		--set-json 'topologySpreadConstraints=[{"maxSkew":2}]' --set-json 'extraEnv=[{"name":"TZ","value":"UTC"}]' \
+		--set-json 'extraVolumes=[{"name":"more","emptyDir":{}}]' --set-json 'extraVolumeMounts=[{"name":"more","mountPath":"/more"}]'`)
+	if err != nil || strings.Contains(out, "my.keys") {
+		t.Fatal(out)
+	}
+	for _, want := range []string{
+		"https://keys-2.keys-nodes.pay.svc:4747", "kind: ServiceAccount", `serviceAccountName: "keys"`, "topologyKey: rack", "topologyKey: kubernetes.io/hostname",
+		`{"labelSelector":{"matchLabels":{"app":"keys"}},"maxSkew":2}`, `"name":"TZ"`, `"emptyDir":{}`, `"mountPath":"/more"`,
+		"default-container: onced", "port: 4747, appProtocol: https",
+	} {
+		if !strings.Contains(out, want) {
+			t.Errorf("%s is missing", want)
+		}
+	}
+	// helm upgrade --reuse-values leaves out the values that a release did not have.
+	missing := "fullnameOverride=null,affinity=null,topologySpreadConstraints=null,serviceAccount=null,extraEnv=null,extraVolumes=null,extraVolumeMounts=null"
+	if out, err := inRepository("helm template onced deploy/chart --set image=onced:1," + missing); err != nil {
+		t.Error(out)
+	}
+}
+
+// A command that waits has a time limit, or says again and again what it waits for.
+func TestNoCommandWaitsInSilence(t *testing.T) {
+	waits := regexp.MustCompile(`^until |kubectl .*\b(delete (pod|pvc|node|namespace|statefulset)|wait|drain|rollout status) `)
+	ends := regexp.MustCompile(`--timeout|--wait=false|--force|echo 'waiting for `)
+	seen := 0
+	for _, block := range manual.Read(t, filepath.Join(repository, "docs/kubernetes.md")).Commands() {
+		for line := range strings.Lines(block) {
+			if !waits.MatchString(line) {
+				continue
+			}
+			seen++
+			if !ends.MatchString(line) {
+				t.Errorf("this may wait for ever: %s", line)
+			}
+		}
+	}
+	if seen < 10 {
+		t.Errorf("only %d commands wait", seen)
 	}
 }

@@ -63,7 +63,7 @@ func newOperator(t *testing.T) operator {
 		t.Fatal(err)
 	}
 	o := operator{t, c, filepath.Join(c.Dir, t.Name()), map[string]string{"IMAGE": rig.Registry + "/onced:1", "SERVICE_IMAGE": serviceImage, "GOPROXY": "off"}}
-	err = os.Mkdir(o.dir, 0o700)
+	err = os.MkdirAll(o.dir, 0o700)
 	for _, name := range []string{"bin", "deploy", "scripts"} {
 		err = errors.Join(err, os.Symlink(filepath.Join(repository, name), filepath.Join(o.dir, name)))
 	}
@@ -128,6 +128,13 @@ func (o operator) fail(format string, args ...any) {
 	o.Helper()
 	state, _ := o.try("kubectl get pods,pvc,pdb -A -o wide; kubectl get events -A --field-selector type=Warning | tail")
 	o.Fatalf(format+"\n%s\nThe logs are in bin/kubernetes-logs.", append(args, state)...)
+}
+
+func (o operator) must(err error) {
+	o.Helper()
+	if err != nil {
+		o.Fatal(err)
+	}
 }
 
 func (o operator) until(what string, ok func() bool) {

@@ -12,7 +12,7 @@ import (
 	"github.com/onced/onced/test/system/kubernetes/rig"
 )
 
-const released = "bin/released/d58780a" // 0.1.0
+var releases = map[string]string{"0.1.0": "bin/released/d58780a", "0.2.0": "bin/released/5d8e1df"}
 
 // installManifest types the first commands in the head of a manifest, with the onced in
 // the folder bin, and starts the shop beside it.
@@ -35,18 +35,37 @@ kubectl -n onced rollout status deployment/shop`)
 	return openShop(o, l, "onced")
 }
 
-// installRelease starts nodes and gateways of 0.1.0 from its manifest.
-func installRelease(t *testing.T) (operator, *shop) {
+// pushRelease pushes the image of a release.
+func pushRelease(t *testing.T, version string) (o operator, image string) {
 	if !long {
 		t.Skip("only with ONCED_LONG=1")
 	}
-	o, image := newOperator(t), rig.Registry+"/onced:0.1.0"
-	o.run("go run -C deploy ./image -push " + image + " $PWD/" + released + "/onced")
-	return o, installManifest(o, released+"/source/scripts/kubernetes/onced.yaml", released, image)
+	o, image = newOperator(t), rig.Registry+"/onced:"+version
+	o.run("go run -C deploy ./image -push " + image + " $PWD/" + releases[version] + "/onced")
+	return o, image
+}
+
+// installRelease starts nodes and gateways of a release from its manifest.
+func installRelease(t *testing.T, version string) (operator, *shop) {
+	o, image := pushRelease(t, version)
+	return o, installManifest(o, releases[version]+"/source/scripts/kubernetes/onced.yaml", releases[version], image)
+}
+
+func TestTheReleasedChartUpgradesInPlace(t *testing.T) {
+	o, image := pushRelease(t, "0.2.0")
+	released := releases["0.2.0"]
+	o.env["IMAGE"] = image
+	o.run(strings.NewReplacer("deploy/image.sh $IMAGE", "", "bin/onced", released+"/onced", "deploy/chart", released+"/source/deploy/chart").Replace(commands(t, "Install")[0]))
+	o.untilHealthy(3)
+	l := startLedger(o)
+	o.run(commands(t, "Call from another namespace")...)
+	s := openShop(o, l, "shop")
+	upgrade(o, s)
+	s.repeatAll(o)
 }
 
 func TestFromTheReleasedManifestToTheChart(t *testing.T) {
-	o, s := installRelease(t)
+	o, s := installRelease(t, "0.1.0")
 	s.unnoticed(o, func() { o.run(commands(t, "From the manifest of 0.1.0")...) })
 	allRun(o, o.env["IMAGE"])
 	s.repeatAll(o)
@@ -60,12 +79,16 @@ func TestFromTheReleasedManifestToTheChart(t *testing.T) {
 }
 
 func TestTheManifestAppliesOverTheReleasedOne(t *testing.T) {
-	o, s := installRelease(t)
-	s.unnoticed(o, func() {
-		o.run("deploy/image.sh $IMAGE", `sed "s|onced:dev|$IMAGE|" deploy/kubernetes/onced.yaml | kubectl -n onced apply -f -`, "deploy/rollout.sh onced")
-	})
-	allRun(o, o.env["IMAGE"])
-	s.repeatAll(o)
+	for version := range releases {
+		t.Run(version, func(t *testing.T) {
+			o, s := installRelease(t, version)
+			s.unnoticed(o, func() {
+				o.run("deploy/image.sh $IMAGE", `sed "s|onced:dev|$IMAGE|" deploy/kubernetes/onced.yaml | kubectl -n onced apply -f -`, "deploy/rollout.sh onced")
+			})
+			allRun(o, o.env["IMAGE"])
+			s.repeatAll(o)
+		})
+	}
 }
 
 func TestTheHeadOfTheManifest(t *testing.T) {

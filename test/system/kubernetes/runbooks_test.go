@@ -14,32 +14,49 @@ import (
 )
 
 // TestChart installs the chart, and takes it through the runbooks. Each step leaves three
-// healthy nodes, so -run TestChart/NAME runs any one of them.
+// healthy nodes, so -run TestChart/NAME runs any one of them. Only "data volumes lost" needs
+// another before it, which leaves a backup that has the API tokens: "backup volume outgrown".
 func TestChart(t *testing.T) {
 	o := newOperator(t)
 	install(o)
 	l := startLedger(o)
 	o.run(commands(t, "Call from another namespace")...)
 	s := openShop(o, l, "shop")
+	if long {
+		startMonitoring(o)
+	}
 	for _, step := range []struct {
 		name   string
 		always bool
 		run    func(operator, *shop)
 	}{
+		{"quota", false, fillAQuota},
 		{"upgrade", false, upgrade},
 		{"upgrade while a pod is down", false, upgradeWhileAPodIsDown},
+		{"rollout beside a full node", false, rollOutBesideAFullNode},
+		{"rollout of a repair", false, rollOutARepair},
+		{"pods vanish", false, podsVanish},
 		{"drained machine", false, drainMachines},
 		{"lost volume", true, loseAVolume},
 		{"rollout of the service", false, rollOutTheService},
 		{"renewed certificates", false, renewCertificates},
 		{"five nodes and back", false, growAndShrink},
+		{"backup volume outgrown", false, outgrowTheBackupVolume},
+		{"dead machine", false, loseAMachine},
 		{"lost majority", false, loseTheMajority},
+		{"two snapshots", false, twoSnapshots},
+		{"three snapshots", false, threeSnapshots},
+		{"data volumes lost", false, loseAllDataVolumes},
 		{"all volumes lost", false, loseAllVolumes},
+		{"from nothing", false, startFromNothing},
 	} {
 		if long || step.always {
 			o.step(step.name, func(o operator) {
 				step.run(o, s)
 				o.untilHealthy(3)
+				if long {
+					noRuleFails(o)
+				}
 			})
 		}
 	}
@@ -222,11 +239,18 @@ func growAndShrink(o operator, s *shop) {
 	})
 }
 
-// rebuild runs the runbook for a lost majority, with the section that makes the new cluster.
-func rebuild(o operator, s *shop, section string) {
+const (
+	recoverSection = "Recover from the volume that is left"
+	restoreSection = "Or restore a backup"
+)
+
+// rebuild runs the runbook for a lost majority, with the blocks that make the new cluster.
+func rebuild(o operator, s *shop, blocks ...string) {
 	again := commands(o, "Then start again")
 	o.run(commands(o, "A lost majority, or all volumes")...)
-	o.run(commands(o, section)...)
+	for _, block := range blocks {
+		o.run(block)
+	}
 	o.run(again[0])
 	o.connected(again[1])
 	o.write("ran.csv", s.ran())
@@ -240,7 +264,9 @@ func loseTheMajority(o operator, s *shop) {
 		if errs := s.place(s.sent()[0]); len(errs) > retries {
 			o.Errorf("nothing is replayed without a majority: %v", errs)
 		}
-		rebuild(o, s, "Recover from the volume that is left")
+		o.says("kubectl -n onced exec onced-0 -- onced status", "onced recover")
+		o.says("kubectl -n onced exec onced-0 -- onced node remove onced-1", "onced recover")
+		rebuild(o, s, commands(o, recoverSection)...)
 	})
 	s.repeatAll(o)
 }
@@ -272,7 +298,8 @@ func loseAllVolumes(o operator, s *shop) {
 				o.Errorf("%s does not wait: %+v", name, p)
 			}
 		}
-		rebuild(o, s, "Or restore a backup")
+		page := commands(o, restoreSection)
+		rebuild(o, s, page[1], page[3])
 	})
 	s.repeatAll(o)
 }

@@ -31,12 +31,13 @@ type Cluster struct {
 	mu    sync.Mutex
 	pods  map[string]*pod // by uid
 	count int             // of pods ever started
+	dead  map[string]bool // the machines that KillMachine has ended
 }
 
 // Start starts a cluster with so many machines, m1, m2 and so on, in three zones. It
 // writes all logs to the folder logs, and points kubectl and helm at the cluster.
 func Start(machines int, logs string) (*Cluster, error) {
-	c := &Cluster{Dir: os.Getenv(scratchVariable), logs: logs, pods: map[string]*pod{}, api: newAPIClient()}
+	c := &Cluster{Dir: os.Getenv(scratchVariable), logs: logs, pods: map[string]*pod{}, dead: map[string]bool{}, api: newAPIClient()}
 	if c.Dir == "" {
 		return nil, errors.New("rig: call Isolate first")
 	}
@@ -49,13 +50,13 @@ func Start(machines int, logs string) (*Cluster, error) {
 		return nil, err
 	}
 	c.log = log.New(own, "", log.Ltime|log.Lmicroseconds)
-	for _, step := range []func() error{c.configure, c.startControlPlane, c.serveRegistry, c.serveStreams, c.serveDNS} {
+	for _, step := range []func() error{c.configure, c.startControlPlane, c.serveRegistry, c.serveStreams, c.serveDNS, c.addStorageClass} {
 		if err := step(); err != nil {
 			return nil, err
 		}
 	}
 	for i := range machines {
-		if err := c.addMachine(fmt.Sprintf("m%d", i+1), fmt.Sprintf("zone-%d", i%3)); err != nil {
+		if err := c.AddMachine(fmt.Sprintf("m%d", i+1), fmt.Sprintf("zone-%d", i%3)); err != nil {
 			return nil, err
 		}
 	}
@@ -120,7 +121,7 @@ func (c *Cluster) startControlPlane() error {
 	}
 	return errors.Join(
 		c.daemon(`kube-controller-manager --kubeconfig kubeconfig --leader-elect=false --secure-port 0 --flex-volume-plugin-dir flex --pvclaimbinder-sync-period 2s
-			--controllers statefulset,deployment,replicaset,job,cronjob,endpointslice,disruption,persistentvolume-binder,pvc-protection,garbagecollector,namespace`),
+			--controllers statefulset,deployment,replicaset,job,cronjob,endpointslice,disruption,persistentvolume-binder,pvc-protection,garbagecollector,podgc,namespace`),
 		c.daemon(`kube-scheduler --kubeconfig kubeconfig --leader-elect=false --secure-port 0`),
 		// The zeros keep it from changing settings that the whole machine shares.
 		c.daemon(`kube-proxy --kubeconfig kubeconfig --proxy-mode nftables --hostname-override m1 --oom-score-adj 0
@@ -145,7 +146,8 @@ func (c *Cluster) daemon(line string) error {
 	return nil
 }
 
-func (c *Cluster) addMachine(name, zone string) error {
+// AddMachine adds a machine to a zone.
+func (c *Cluster) AddMachine(name, zone string) error {
 	room := object{"cpu": "8", "memory": "32Gi", "pods": "100"}
 	return c.api.call("POST", "/api/v1/nodes", object{
 		"metadata": object{"name": name, "labels": object{"kubernetes.io/hostname": name, "topology.kubernetes.io/zone": zone}},

@@ -60,6 +60,7 @@ type container struct {
 	done    chan struct{}      // closed when it will not run again
 
 	// The pod's mutex guards these.
+	process        *os.Process // the latest
 	running, ready bool
 	starts         int
 	exitCode       int
@@ -161,7 +162,7 @@ func (c *container) runOnce(stopping context.Context) {
 	}
 	defer context.AfterFunc(stopping, func() { _ = cmd.Process.Signal(syscall.SIGTERM) })()
 	defer context.AfterFunc(p.killed, func() { _ = cmd.Process.Kill() })()
-	p.change(func() { c.running, c.starts = true, c.starts+1 })
+	p.change(func() { c.process, c.running, c.starts = cmd.Process, true, c.starts+1 })
 	alive, exited := context.WithCancel(context.Background())
 	go c.watchReadiness(alive)
 	_ = cmd.Wait()

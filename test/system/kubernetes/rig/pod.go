@@ -39,6 +39,7 @@ type pod struct {
 
 	mu    sync.Mutex
 	phase string
+	lost  bool // its machine is dead, and reports nothing
 }
 
 func (p *pod) String() string { return p.Metadata.Namespace + "/" + p.Metadata.Name }
@@ -54,7 +55,7 @@ func (c *Cluster) seePod(o podObject, gone bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p := c.pods[o.Metadata.UID]
-	if p == nil && o.Spec.NodeName != "" && !gone {
+	if p == nil && o.Spec.NodeName != "" && !gone && !c.dead[o.Spec.NodeName] {
 		p = c.newPod(o)
 		c.pods[o.Metadata.UID] = p
 		go p.report()
@@ -103,8 +104,12 @@ func (p *pod) run() {
 		p.runContainers()
 	}
 	<-p.deleted.Done()
+	if p.isLost() {
+		log.Printf("%s is lost with its machine: %v", p, p.disconnect())
+		return
+	}
 	err = errors.Join(
-		shell(fmt.Sprintf("ip link delete pod%d; umount --lazy %s", p.number, p.network())),
+		p.disconnect(),
 		p.cluster.api.call("DELETE", p.inNamespace("pods/"+p.Metadata.Name), object{"gracePeriodSeconds": 0, "preconditions": object{"uid": p.Metadata.UID}}, nil),
 	)
 	log.Printf("%s is gone: %v", p, err)
@@ -124,6 +129,10 @@ link set eth0 up
 route add default via %[4]s dev eth0 onlink
 END
 ip link set pod%[2]d up; ip route add %[3]s/32 dev pod%[2]d src %[4]s`, p.network(), p.number, p.ip, HostIP)))
+}
+
+func (p *pod) disconnect() error {
+	return shell(fmt.Sprintf("ip link delete pod%d; umount --lazy %s", p.number, p.network()))
 }
 
 func (p *pod) prepare() error {

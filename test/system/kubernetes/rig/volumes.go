@@ -10,33 +10,6 @@ import (
 	"path/filepath"
 )
 
-type claim struct {
-	Metadata metadata
-	Spec     struct {
-		AccessModes []string
-		Resources   struct{ Requests object }
-		VolumeName  string
-	}
-}
-
-// provision makes a volume for each new claim. Like a network disk, it can follow its pod
-// to another machine.
-func (c *Cluster) provision(cl claim, deleted bool) {
-	if deleted || cl.Spec.VolumeName != "" {
-		return
-	}
-	m := cl.Metadata
-	err := c.api.call("POST", "/api/v1/persistentvolumes", object{
-		"metadata": object{"name": "volume-" + m.UID},
-		"spec": object{
-			"capacity": cl.Spec.Resources.Requests, "accessModes": cl.Spec.AccessModes,
-			"csi":      object{"driver": "rig", "volumeHandle": m.UID},
-			"claimRef": object{"name": m.Name, "namespace": m.Namespace, "uid": m.UID},
-		},
-	}, nil)
-	c.log.Printf("volume for %s/%s: %v", m.Namespace, m.Name, err)
-}
-
 type volume struct {
 	Name                  string
 	PersistentVolumeClaim *struct{ ClaimName string }
@@ -60,7 +33,7 @@ func (p *pod) mountVolumes() (map[string]string, error) {
 		case v.PersistentVolumeClaim != nil:
 			var cl claim
 			if err = p.cluster.api.call("GET", p.inNamespace("persistentvolumeclaims/"+v.PersistentVolumeClaim.ClaimName), nil, &cl); err == nil {
-				dir = filepath.Join(p.cluster.Dir, "volumes", cl.Metadata.UID)
+				dir = p.cluster.diskOf(cl)
 				err = shell(fmt.Sprintf("mkdir -p %s/lost+found; chgrp -R %d %[1]s; chmod -R g+rwX %[1]s; chmod g+s %[1]s", dir, p.Spec.SecurityContext.FSGroup))
 			}
 		case v.EmptyDir != nil:
