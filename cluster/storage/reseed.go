@@ -93,7 +93,7 @@ func HoldsNothing(dir string) error {
 		switch e.Name() {
 		case lockFile, draftDir, "lost+found":
 		default:
-			return Refusef("data directory %s is not empty, it holds %s: move the directory aside, or name an empty one", dir, e.Name())
+			return Refusef("data directory %s is not empty, it holds %s: move its content aside, or name an empty one", dir, e.Name())
 		}
 	}
 	return nil
