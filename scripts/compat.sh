@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Checks that programs written against a release keep working. It compares the exports of
 # the Go, Python and TypeScript packages. Then it runs the released clients and today's,
-# against the released server and today's. Java keeps the API of test/compat/java-api.txt,
-# and shares its records with the released clients.
-# SOME=1 takes only the oldest release and the newest two.
+# against the released server and today's: those for Go and Java from 0.2.0 on. Java keeps
+# the API of test/compat/java-api.txt, and shares its records with the released clients.
+# SOME=1 takes only the oldest release and the newest.
 # The tests in test/compat cover data, flags, routes, metrics and the gateway.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -59,6 +59,19 @@ typescript_calls() {
 	node calls.mjs
 }
 
+go_calls() {
+	local program=$work/calls-go${1//\//-}
+	[ -x "$program" ] || go build -C "$1" -ldflags=-s -o "$program" "$root/test/compat/testdata/calls.go"
+	"$program"
+}
+
+# The program is compiled against the release, and runs with the classes of either version.
+java_calls() {
+	local classes=$classpath
+	if [ "$1" = "$released" ]; then classes=$released_classes; fi
+	java -XX:TieredStopAtLevel=1 -cp "$work/java-$release:$classes" Calls "python-$RUN" | tail -n +2
+}
+
 # both_versions CALLS: the two clients give the same answers, and each replays what the
 # other recorded.
 both_versions() {
@@ -83,20 +96,24 @@ java_and_released_clients() {
 
 check "Java API" "$root/test/compat/java-api.sh"
 releases=$(grep -x '[0-9a-f]\+' test/compat/releases.txt)
-if [ "${SOME:-}" = 1 ]; then releases=$(head -n 1 <<<"$releases" && tail -n 2 <<<"$releases"); fi
+if [ "${SOME:-}" = 1 ]; then releases=$(head -n 1 <<<"$releases" && tail -n 1 <<<"$releases"); fi
 for release in $releases; do
 	folder=$(scripts/released.sh "$release")
 	released=$folder/source
 	check "$release: Go exports" go_exports
 	check "$release: Python exports" "$python" "$root/test/compat/exports.py" {"$released","$root"}/clients/python
 	check "$release: TypeScript exports" typescript_exports
+	languages=(python typescript)
+	if [ -d "$released/clients/java" ]; then
+		languages+=(go java)
+		released_classes=$("$released/scripts/java.sh" classpath)
+		javac -encoding UTF-8 -cp "$released_classes" -d "$work/java-$release" test/compat/testdata/Calls.java
+	fi
 	serve "$work/onced"
-	check "$release: both Python clients, today's server" both_versions python_calls
-	check "$release: both TypeScript clients, today's server" both_versions typescript_calls
+	for language in "${languages[@]}"; do check "$release: both $language clients, today's server" both_versions "${language}_calls"; done
 	if [ "$release" = "${releases##*$'\n'}" ]; then check "$release: Java beside its clients, today's server" java_and_released_clients; fi
 	serve "$folder/onced"
-	check "$release: both Python clients, its server" both_versions python_calls
-	check "$release: both TypeScript clients, its server" both_versions typescript_calls
+	for language in "${languages[@]}"; do check "$release: both $language clients, its server" both_versions "${language}_calls"; done
 	check "$release: Java beside its clients, its server" java_and_released_clients
 done
 exit "$failed"

@@ -1,0 +1,16 @@
+# The lane clients of .ci/run: the clients and guards of all languages, and the programs of
+# earlier releases.
+
+step "runtimes" scripts/packages.sh install curl=curl python3=python3-venv node=nodejs npm=npm
+step "lint" scripts/lint.sh
+step "clients" env KEYS="$(length 2000 10000)" scripts/clients.sh
+step "transactions" env ONCED_LONG="$(length 0 1)" scripts/transactions.sh
+step "java" env ONCED_LONG="$(length 0 1)" scripts/java.sh
+step "spring kafka" env ONCED_LONG="$(length 0 1)" scripts/spring-kafka.sh
+step "conformance" scripts/conformance.sh
+step "compatibility" env SOME="$(length 1 0)" scripts/compat.sh
+step "installs" scripts/installs.sh
+if $soak; then
+	step "all pairs of guards" env ONCED_LONG=1 scripts/conformance.sh
+	step "oldest frameworks" env SET=oldest sh -c 'scripts/clients.sh && scripts/conformance.sh guards'
+fi

@@ -1,0 +1,42 @@
+# The lane faults of .ci/run: mutants, the model, the simulation, and faults on real processes.
+
+# Seeds change with the commits, and so does the share of the mutants that is
+# built. That all of them still apply is checked every time.
+turn=$(git rev-list --count HEAD 2>/dev/null || echo 0)
+
+# The machine beside its model, by two processes. The soak has five million operations.
+model() {
+	local half halves=() bad=0
+	go test -c -o "$work/model" ./fsm
+	for half in 1 2; do
+		(cd fsm && "$work/model" -test.run 'TestMachineAgainstModel$' -test.v -test.timeout 15m -rapid.seed=$((2 * turn + half)) -rapid.checks="$(length 3000 130000)" >"$work/model$half" 2>&1) &
+		halves+=($!)
+	done
+	for half in "${halves[@]}"; do wait "$half" || bad=1; done
+	grep -h -E 'FAIL|panic|rapid|operations of the machine' "$work/model1" "$work/model2" | cut -c 1-400
+	return "$bad"
+}
+
+# Forty minutes with a fault every quarter of a minute, or thirty hours; then faults
+# close together.
+simulation() {
+	simulate "$(length 10m 450m)" 3s $((100 + turn))
+	simulate "$(length 3m 15m)" 1s $((50 + turn))
+}
+
+simulate() { # LENGTH PACE FIRST: four seeds
+	GOGC=400 go test ./cluster -run 'TestSimulation$' -v -timeout 30m \
+		-sim.seeds 4 -sim.for "$1" -sim.pace "$2" -sim.first "$3" >"$work/simulation" 2>&1 || {
+		grep -v -E '^=== ' "$work/simulation" | cut -c 1-300 | tail -n 120
+		return 1
+	}
+	grep -E 'simulated|^ok' "$work/simulation"
+}
+
+step "runtimes" scripts/packages.sh install curl=curl python3=python3-venv node=nodejs npm=npm
+step "mutants" env PART="$(length $((turn % 32))/32 0/1)" scripts/mutants.sh
+step "model" model
+step "simulation" simulation
+step "chaos" env DAMAGES="$(length 100 1000)" scripts/chaos.sh "$(length brief ci)"
+step "sick nodes" scripts/chaos.sh "$(length matrix-ci matrix)"
+step "whole path" scripts/chaos.sh path-ci
