@@ -17,9 +17,10 @@ import time
 import weakref
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, Awaitable, Callable, Coroutine, Dict, Iterator, Optional, Tuple
+from typing import Any, Awaitable, Callable, Coroutine, Dict, Iterator, Optional, Sequence, Tuple
 
 from . import _keys, _lazy, canonical
+from ._former import Defaulted
 from ._http import Answer, Unreadable
 from ._lease import GONE, Lease
 from ._log import log, warn_once
@@ -71,6 +72,8 @@ class Call:
     own_id: bool = False  # if the cluster gives no effect id, the caller has something else to send
     converted: bool = False  # the result goes through a function that expects what a replay has
     former_request: Optional[Callable[[], Any]] = None  # the request as older clients saw it
+    former_operations: Sequence[str] = ()
+    parameters: Optional[Any] = None  # of the function, if the request is its arguments by name
 
     def of(self, request: Any, key: str) -> Call:
         """Returns a copy for one call of a function. dataclasses.replace takes much longer."""
@@ -213,11 +216,15 @@ class Cluster:
     async def _negotiate(self, call: Call, reserve: Dict[str, Any], deadline: float, wait_until: float) -> Tuple[Dict[str, Any], float]:
         """Reserves. After a refusal that another form of the call avoids, it changes reserve
         and asks again, once for each kind."""
-        spent = False
+        spent = reconciled = False
         while True:
             try:
                 return await self._reserve(reserve, deadline, wait_until)
             except Conflict as e:
+                if not reconciled:
+                    reconciled = True
+                    if await self._adopt_record(call, reserve, e):
+                        continue
                 former = None if only_operation_differs(e) else _former_digest(call)
                 if former in (None, reserve["requestHash"]):
                     raise
@@ -236,6 +243,26 @@ class Cluster:
                     del reserve["redriveFor"]
                 else:
                     raise
+
+    async def _adopt_record(self, call: Call, reserve: Dict[str, Any], conflict: Conflict) -> bool:
+        """Gives reserve the operation and digest of the record, if that is of the same call before a
+        deploy. Returns whether it has changed."""
+        defaulted = Defaulted(call.request, call.parameters)
+        if not defaulted and not call.former_operations:
+            return False
+        try:
+            record = await self.get(call.key)
+        except Refused as e:
+            if not is_temporary(e):
+                return False
+            e.applied = "no"
+            raise  # a Conflict would tell the caller not to retry
+        before = reserve["operation"], reserve["requestHash"]
+        if record.get("operation", "") in call.former_operations:
+            reserve["operation"] = record.get("operation", "")
+        if not only_operation_differs(conflict) and defaulted.had_digest(record.get("requestHash")):
+            reserve["requestHash"] = record["requestHash"]
+        return before != (reserve["operation"], reserve["requestHash"])
 
     async def _reserve(self, reserve: Dict[str, Any], deadline: float, wait_until: float) -> Tuple[Dict[str, Any], float]:
         def accept(answer: Answer) -> Tuple[Dict[str, Any], float]:

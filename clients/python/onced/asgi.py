@@ -29,6 +29,7 @@ from typing import Any, Awaitable, Callable, Dict, Iterable, List, MutableMappin
 
 from ._guard.dependencies import ends_after_response
 from ._guard.environ import cut
+from ._guard.escapes import note_asgi
 from ._guard.messages import GUARD, TTL, named
 from .client import AsyncOnced
 from .errors import Refused, _note
@@ -55,7 +56,8 @@ class Idempotent:
             return await self._app(scope, receive, send)  # type: ignore[no-any-return]
         headers, prefix = _decoded(scope["headers"]), scope.get("root_path") or getattr(self._app, "root_path", "") or ""
         if not self._guard.guards(scope["method"], scope["path"], bool(self._guard.key_header.lines(headers)), prefix=prefix, headers=lambda: headers):
-            return await self._app(scope, receive, send)  # type: ignore[no-any-return]
+            search = self._guard.search(scope["method"], scope["path"], scope.get("query_string", b""), prefix=prefix)
+            return await self._app(scope, search.receiver(receive) if search else receive, send)  # type: ignore[no-any-return]
         try:
             body = await self._read(receive, dict(headers).get("Content-Length", ""))
         except Refused as e:
@@ -201,6 +203,7 @@ class _Run:
         ended = False
         if message["type"] == "http.response.start":
             _note(sys.exc_info()[1])  # an error page is sent while its exception is handled
+            note_asgi(sys.exc_info()[1], self._own_scope)
             self._head = Response(message["status"], _decoded(message.get("headers", ())), b"")
             self._error_page = message["status"] >= 500 or sys.exc_info()[1] is not None
             self._ends_later = not self._error_page and ends_after_response(self._own_scope)

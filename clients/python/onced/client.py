@@ -11,6 +11,7 @@ from ._given import default_endpoints, endpoints_of, env
 from ._hold import Call, Cluster, Hold
 from ._http import Http, Trust
 from ._models import converter
+from ._namesakes import warn_of_namesake
 from ._nodes import Nodes
 from ._open_transactions import warn_inside_transaction, watching_connections
 from ._probe import Probe
@@ -69,34 +70,42 @@ class _Client:
     @overload
     def once(self: Blocking, *, key: Key, returns: Callable[..., T], operation: Optional[str] = None,
              request: Optional[Callable[..., Any]] = None, ttl: Optional[Duration] = None, lease: Optional[Duration] = None,
-             wait: Optional[Duration] = None, probe: Optional[Probe] = None, redrive_for: Optional[Duration] = None) -> Converted[T]: ...
+             wait: Optional[Duration] = None, probe: Optional[Probe] = None, redrive_for: Optional[Duration] = None,
+             former_operations: Sequence[str] = ()) -> Converted[T]: ...
 
     @overload
     def once(self: Blocking, *, key: Key, returns: None = None, operation: Optional[str] = None,
              request: Optional[Callable[..., Any]] = None, ttl: Optional[Duration] = None, lease: Optional[Duration] = None,
-             wait: Optional[Duration] = None, probe: Optional[Probe] = None, redrive_for: Optional[Duration] = None) -> Recorded: ...
+             wait: Optional[Duration] = None, probe: Optional[Probe] = None, redrive_for: Optional[Duration] = None,
+             former_operations: Sequence[str] = ()) -> Recorded: ...
 
     @overload
     def once(self: Awaiting, *, key: Key, returns: Callable[..., T], operation: Optional[str] = None,
              request: Optional[Callable[..., Any]] = None, ttl: Optional[Duration] = None, lease: Optional[Duration] = None,
-             wait: Optional[Duration] = None, probe: Optional[Probe] = None, redrive_for: Optional[Duration] = None) -> AsyncConverted[T]: ...
+             wait: Optional[Duration] = None, probe: Optional[Probe] = None, redrive_for: Optional[Duration] = None,
+             former_operations: Sequence[str] = ()) -> AsyncConverted[T]: ...
 
     @overload
     def once(self: Awaiting, *, key: Key, returns: None = None, operation: Optional[str] = None,
              request: Optional[Callable[..., Any]] = None, ttl: Optional[Duration] = None, lease: Optional[Duration] = None,
-             wait: Optional[Duration] = None, probe: Optional[Probe] = None, redrive_for: Optional[Duration] = None) -> AsyncRecorded: ...
+             wait: Optional[Duration] = None, probe: Optional[Probe] = None, redrive_for: Optional[Duration] = None,
+             former_operations: Sequence[str] = ()) -> AsyncRecorded: ...
 
     def once(self, *, key: Key, operation: Optional[str] = None, request: Optional[Callable[..., Any]] = None,
              returns: Optional[Callable[[Any], Any]] = None, ttl: Optional[Duration] = None, lease: Optional[Duration] = None,
-             wait: Optional[Duration] = None, probe: Optional[Probe] = None, redrive_for: Optional[Duration] = None) -> Any:
+             wait: Optional[Duration] = None, probe: Optional[Probe] = None, redrive_for: Optional[Duration] = None,
+             former_operations: Sequence[str] = ()) -> Any:
         """Makes a function run once for each key. Every other call gets what it returned.
 
         key: identifies the call: a template such as ``"charge:{order_id}"``, or a function of the
             arguments. If the API would refuse the key, it is stored as ``stored_key(key)``.
         operation: the kind of work. Default: the name of the function.
+        former_operations: the names that the operation had before it was renamed. Their records
+            count as its own.
         request: a function of the arguments that returns what the caller wants done. The same key
             with another request is a Conflict. Default: the arguments by name, without ``self``, so
-            that the same call in another language is the same request.
+            that the same call in another language is the same request. A new parameter or field does not
+            change the request while it has its default.
         returns: a pydantic model, or a function that converts the recorded result. Without it,
             dataclasses and models come back as dicts.
         ttl: how long the outcome is replayed.
@@ -114,7 +123,7 @@ class _Client:
         known, and the work does not run again.
         """
         return self._decorator(None, key=key, operation=operation, request=request, returns=returns, ttl=ttl, lease=lease, wait=wait,
-                               probe=probe, redrive_for=redrive_for)
+                               probe=probe, redrive_for=redrive_for, former_operations=former_operations)
 
     @overload
     def tx(self: Blocking, conn: Any, *, key: Key, returns: Callable[..., T], **options: Any) -> Converted[T]: ...
@@ -147,7 +156,7 @@ class _Client:
     def _decorator(self, database: Optional[Callable[..., Database]], *, key: Key, operation: Optional[str] = None,
                    request: Optional[Callable[..., Any]] = None, returns: Optional[Callable[[Any], Any]] = None, ttl: Optional[Duration] = None,
                    lease: Optional[Duration] = None, wait: Optional[Duration] = None, probe: Optional[Probe] = None,
-                   redrive_for: Optional[Duration] = None) -> Any:
+                   redrive_for: Optional[Duration] = None, former_operations: Sequence[str] = ()) -> Any:
         if redrive_for is not None:
             window(redrive_for)
         elif database:
@@ -157,7 +166,10 @@ class _Client:
             self._check(function)
             name, asked = stored_key_of(function, key), request_of(function, request)
             usual = Call("", name_of(function) if operation is None else operation, None, ttl, lease, wait,
-                         probe=probe, redrive_for=redrive_for, converted=returns is not None)
+                         probe=probe, redrive_for=redrive_for, converted=returns is not None, former_operations=_names(former_operations),
+                         parameters=None if request else inspect.signature(function).parameters)
+            if operation is None:
+                warn_of_namesake(self._cluster.nodes.namespace, usual.operation, function, key)
 
             def call(args: Sequence[Any], kwargs: Dict[str, Any], work: Callable[[], Awaitable[Any]]) -> Any:
                 this = usual.of(asked(*args, **kwargs), name(*args, **kwargs))
@@ -196,7 +208,7 @@ class Onced(_Client):
 
     def claim(self, key: str, *, request: Any = None, operation: str = "", ttl: Optional[Duration] = None,
               lease: Optional[Duration] = None, wait: Optional[Duration] = None, probe: Optional[Probe] = None,
-              redrive_for: Optional[Duration] = None) -> "Claim":
+              redrive_for: Optional[Duration] = None, former_operations: Sequence[str] = ()) -> "Claim":
         """Claims a key for code that is not a function::
 
             with client.claim("charge:7", request=order) as claim:
@@ -207,7 +219,8 @@ class Onced(_Client):
         The arguments are those of ``once``. ``probe`` is asked only before the block. If the
         block ends without a known outcome, the next caller asks.
         """
-        return Claim(self._cluster, Call(key, operation, request, ttl, lease, wait, probe=probe, redrive_for=redrive_for))
+        return Claim(self._cluster, Call(key, operation, request, ttl, lease, wait, probe=probe, redrive_for=redrive_for,
+                                         former_operations=_names(former_operations)))
 
     def commit(self, key: str, token: str, response: Any = None) -> None:
         """Records that the work of an uncertain attempt was done."""
@@ -285,7 +298,7 @@ class AsyncOnced(_Client):
 
     def claim(self, key: str, *, request: Any = None, operation: str = "", ttl: Optional[Duration] = None,
               lease: Optional[Duration] = None, wait: Optional[Duration] = None, probe: Optional[Probe] = None,
-              redrive_for: Optional[Duration] = None) -> "AsyncClaim":
+              redrive_for: Optional[Duration] = None, former_operations: Sequence[str] = ()) -> "AsyncClaim":
         """Claims a key for code that is not a function::
 
             async with client.claim("charge:7", request=order) as claim:
@@ -296,7 +309,8 @@ class AsyncOnced(_Client):
         The arguments are those of ``once``. ``probe`` is asked only before the block. If the
         block ends without a known outcome, the next caller asks.
         """
-        return AsyncClaim(self._cluster, Call(key, operation, request, ttl, lease, wait, probe=probe, redrive_for=redrive_for))
+        return AsyncClaim(self._cluster, Call(key, operation, request, ttl, lease, wait, probe=probe, redrive_for=redrive_for,
+                                              former_operations=_names(former_operations)))
 
     async def commit(self, key: str, token: str, response: Any = None) -> None:
         """Records that the work of an uncertain attempt was done."""
@@ -448,6 +462,10 @@ def _members(verdict: str, response: Any, code: Optional[str], sure: bool, all_a
         if "response" not in members:
             raise TypeError("the response is too large, or JSON has no form for it")
     return members
+
+
+def _names(names: Sequence[str]) -> Sequence[str]:
+    return (names,) if isinstance(names, str) else tuple(names)
 
 
 def _settled(error: BaseException) -> None:

@@ -30,7 +30,9 @@ from django.urls import Resolver404, resolve
 from django.utils.module_loading import import_string
 
 from ._guard import environ
+from ._guard.escapes import note_escape
 from ._guard.messages import GUARD, named
+from ._guard.stray import MOST_SEARCHED
 from ._nodes import nodes_of
 from ._tx import isolated
 from ._tx_django import Django
@@ -71,6 +73,9 @@ class Idempotent:
         meta, prefix = request.META, request.path.removesuffix(request.path_info) if request.path.endswith(request.path_info) else ""
         prefix = prefix or meta.get("SCRIPT_NAME", "")
         if not self._guard.guards(request.method, request.path, self._guard.key_header.variable in meta, prefix=prefix, headers=lambda: environ.headers_of(meta)):
+            search = self._guard.search(request.method, request.path, meta.get("QUERY_STRING", "").encode("latin-1", "replace"), prefix=prefix)
+            if search:
+                search.feed(_small_body(request))
             return self._get_response(request)
         try:
             body = _body(request, self._guard.max_body)
@@ -108,6 +113,15 @@ class Idempotent:
 
     def process_exception(self, request: Any, exception: BaseException) -> None:
         _note(exception)
+        note_escape(exception, getattr(request.resolver_match, "func", None))
+
+
+def _small_body(request: Any) -> bytes:
+    """Returns the body if it is short and no upload. Django keeps it for the view."""
+    with contextlib.suppress(Exception):  # the view meets the same error
+        if (environ.length_of(request.META) or 0) in range(1, MOST_SEARCHED) and not request.content_type.startswith("multipart/"):
+            return bytes(request.body)
+    return b""
 
 
 def _body(request: Any, limit: int) -> bytes:

@@ -17,8 +17,9 @@ from typing import Any, Awaitable, Callable, Dict, List, NamedTuple, Optional, S
 from urllib.parse import unquote
 
 from ._given import check_client
-from ._guard import answers, thrown
+from ._guard import answers, stray, thrown
 from ._guard.digest import digested, formerly_digested
+from ._guard.escapes import Escaped
 from ._guard.key_header import KeyHeader
 from ._guard.messages import GUARD, KEY, OMITTED, OVERRIDES, RECORD, TTL, Headers, Request, Response, correlation_of, header_name
 from ._guard.naming import identity_of, names_of, sent_keys
@@ -111,6 +112,17 @@ class Guard:
                 self._routes.warn(method.upper(), path, name, f"if it is the key, set key_header={name[:100]!r}" if covered else "see paths and methods")
         return False
 
+    def search(self, method: str, path: str, query: bytes, *, prefix: str = "") -> Optional[stray.Search]:
+        """Is for a request that is not guarded. If that is for lack of a key, it warns of one in the
+        query, and returns what does the same for the body."""
+        if self._key_required or method.upper() not in CHANGING or not self._routes.cover(method, path, prefix):
+            return None
+        remedy = f"if it is the key, send it in the header {self.key_header.name}"
+        name = stray.field_in(query)
+        if name:
+            self._routes.warn(method.upper(), path, name, remedy, "query parameter")
+        return stray.Search(lambda field: self._routes.warn(method.upper(), path, field, remedy, "field"))
+
     def refuse(self, error: Error, headers: Optional[Headers] = None) -> Response:
         """Returns the answer for a request with these headers that is not run."""
         return problem(error, self._namespace, correlation_of(headers or ()))
@@ -150,6 +162,8 @@ class Guard:
                 response = problem(verdict, self._namespace, correlation, 502)
             else:
                 verdict = _judge(claim, sent, response, prefix, thrown.escaped(noted))
+                if noted:
+                    verdict = _unless_escaped(verdict, noted, response.status)
         except BaseException as e:
             if hold.settled and isinstance(e, (NotStarted, Uncertain)):  # from confirm
                 return self._not_run(e, sent, correlation)
@@ -303,6 +317,16 @@ def _judge(claim: _Claim, request: Request, response: Response, prefix: str, sai
     if 200 <= status < (300 if attempt.redrives else 400):
         return Result({"response": claim.recorded(response)}, None)
     return Exception(f"the answer was {status}")
+
+
+def _unless_escaped(verdict: Union[BaseException, Result], noted: List[BaseException], status: int) -> Union[BaseException, Result]:
+    """Keeps an error that left the handler from releasing or failing the key by its status."""
+    error = next((e for e in noted if isinstance(e, Escaped)), None)
+    if error is None or not isinstance(verdict, (NotStarted, Failed)) or thrown.escaped(noted):
+        return verdict
+    warn_once("%s left a handler and became a %d. The work may have run, so its key is uncertain. If this error is a refusal, catch it in the handler, "
+              "and raise NotStarted, Failed or the framework's HTTP error", str(error), status)
+    return error
 
 
 def _ttl(header: str) -> Optional[float]:

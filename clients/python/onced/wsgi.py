@@ -23,8 +23,10 @@ from typing import Any, Callable, Dict, Iterable, Iterator, Optional, Union
 from urllib.parse import quote
 
 from ._guard.environ import headers_of, read, replace, sent_path
+from ._guard.escapes import watch_flask
 from ._guard.messages import named
 from ._guard.routes import PATH_SAFE
+from ._guard.stray import SearchedInput
 from ._log import log
 from ._world import run
 from .client import Onced
@@ -40,6 +42,7 @@ class Idempotent:
         if not isinstance(client, Onced):
             raise TypeError("client: a WSGI application needs an Onced")
         self._app, self._guard = app, Guard(client, caller, **rules)
+        watch_flask(app)
         with contextlib.suppress(KeyError, RuntimeError):  # there is no Flask, or one without signals
             sys.modules["flask"].got_request_exception.connect(_note_flask)
 
@@ -47,6 +50,9 @@ class Idempotent:
         prefix = environ.get("SCRIPT_NAME", "")
         method, path = environ["REQUEST_METHOD"], prefix + environ.get("PATH_INFO", "")
         if not self._guard.guards(method, path, self._guard.key_header.variable in environ, prefix=prefix, headers=lambda: headers_of(environ)):
+            search = self._guard.search(method, path, environ.get("QUERY_STRING", "").encode("latin-1", "replace"), prefix=prefix)
+            if search and "wsgi.input" in environ:
+                environ["wsgi.input"] = SearchedInput(environ["wsgi.input"], search)
             return self._app(environ, start_response)  # type: ignore[no-any-return]
         app = _Run(self._app)
         try:

@@ -326,7 +326,7 @@ class Cluster:
         record = self._records.get(body["key"])
         if record is None or not record.attempt:
             raise _Refusal("idempotency_not_found")
-        shown = dict(self._shown(body["key"], record), version=1)
+        shown = dict(self._shown(body["key"], record), version=1, requestHash=record.identity[0])
         if shown["status"] == "uncertain":
             shown["token"] = record.token
             if record.effect:

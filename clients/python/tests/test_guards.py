@@ -2,6 +2,8 @@
 
 import asyncio
 import contextlib
+import functools
+import inspect
 import io
 import json
 import random
@@ -30,6 +32,7 @@ from onced.django import Idempotent
 from onced.web import Guard, Request, Response
 from starlette.concurrency import run_in_threadpool
 from starlette.middleware.base import BaseHTTPMiddleware
+from werkzeug.middleware.proxy_fix import ProxyFix
 from werkzeug.test import create_environ
 
 KEY = "order-0001"
@@ -104,6 +107,43 @@ class Case(unittest.TestCase):
         for post in by_fastapi, by_flask, by_django:
             self.setUp()
             yield post
+
+
+class EscapedErrors(Case):
+    def test_only_one_that_passed_through_the_handler_is_a_doubt(self):
+        class Refusal(Exception):
+            pass
+
+        def refuse():
+            raise Refusal
+
+        def afterwards():
+            yield
+            refuse()
+
+        def signed_in(view):
+            return functools.wraps(view)(lambda: refuse() or view())
+
+        def by_fastapi(handler, *dependencies):
+            app = fastapi.FastAPI(exception_handlers={Refusal: lambda *_: fastapi.Response(status_code=401)})
+            app.post("/pay", dependencies=dependencies)(handler)
+            return self.post_asgi(app)
+
+        def by_flask(handler):
+            app = flask.Flask("shop")
+            app.post("/pay")(handler)
+            app.errorhandler(Refusal)(lambda _: ("", 401))
+            app.wsgi_app = onced.wsgi.Idempotent(ProxyFix(app.wsgi_app), client=self.client, caller="none")
+            return app.test_client().post("/pay", headers=self.headers)
+
+        scoped = "scope" in inspect.signature(fastapi.Depends).parameters
+        for post, want in (
+            (lambda: by_fastapi(refuse), "uncertain"), (lambda: by_fastapi(lambda: "paid", fastapi.Depends(refuse)), "released"),
+            (lambda: by_flask(refuse), "uncertain"), (lambda: by_flask(signed_in(lambda: "paid")), "released"),
+            *[(lambda: by_fastapi(lambda: "paid", fastapi.Depends(afterwards, scope="function")), "uncertain")] * scoped,
+        ):
+            self.setUp()
+            self.assertEqual((post().status_code, self.status()), (401, want))
 
 
 class Verdicts(Case):

@@ -3,6 +3,7 @@ import { Backlog, isTemporary } from "./backlog.js";
 import { digest } from "./canonical.js";
 import { ms, written } from "./duration.js";
 import { Conflict, NotStarted, Refused, Uncertain, refused } from "./errors.js";
+import { formerForms } from "./former.js";
 import { Hold, mayBeRounded, replay, warnRedacted, warnRounded } from "./hold.js";
 import { Verbatim, memberText } from "./jsontext.js";
 import { API_KEY, KEY_REMEDY } from "./keys.js";
@@ -178,6 +179,8 @@ export class Cluster {
                     reserve.attemptId = await randomId();
                 }
                 else if (e instanceof Conflict) {
+                    if (await this.adoptRecord(call, reserve))
+                        continue;
                     // Records of earlier versions have a digest in which every container is {}.
                     const former = await digest(call.formerRequest ? await call.formerRequest() : call.request).catch(() => reserve.requestHash);
                     if (former === reserve.requestHash)
@@ -196,6 +199,25 @@ export class Cluster {
                 }
             }
         }
+    }
+    /** Gives the reserve the operation and digest of the record, if that is of the same call before a deploy. Reports whether it has changed. */
+    async adoptRecord(call, reserve) {
+        const hadDigest = await formerForms(call.request), formers = [call.formerOperations ?? []].flat();
+        if (!hadDigest && !formers.length)
+            return false;
+        const record = await this.get(call.key).catch((e) => {
+            if (isTemporary(e))
+                throw Object.assign(e, { applied: "no" }); // a Conflict would tell the caller not to retry
+        });
+        if (!record)
+            return false;
+        const renamed = record.operation !== reserve.operation && formers.includes(String(record.operation));
+        const extended = record.requestHash !== reserve.requestHash && Boolean(await hadDigest?.(record.requestHash));
+        if (renamed)
+            reserve.operation = record.operation;
+        if (extended)
+            reserve.requestHash = record.requestHash;
+        return renamed || extended;
     }
     reserve(reserve, deadline, waitUntil, signal) {
         const send = () => this.nodes.call({ op: "reserve", body: reserve, deadline, waitUntil, signal }, (answer) => granted(reserve, answer));

@@ -13,7 +13,8 @@
 import { NotStarted } from "./errors.js";
 import { Guard } from "./guard/guard.js";
 import { Held, fieldsOf, setFields } from "./guard/held.js";
-import { headerName, withOuter } from "./guard/message.js";
+import { isHttpError, watchErrors } from "./guard/layers.js";
+import { hasBody, headerName, withOuter, without } from "./guard/message.js";
 import { bodyLost, bodyOf, keepBody } from "./guard/nodebody.js";
 import { merged, nodeBuffer } from "./platform.js";
 export { attemptOf } from "./guard/run.js";
@@ -24,9 +25,14 @@ export function idempotent(client, rules) {
     return (request, response, next) => {
         const [path, query = ""] = request.originalUrl.split(/\?([^]*)/);
         const head = { method: request.method, path, query, headers: rawFields(request).map(([name, value]) => [headerName(name), value]) };
-        // A key that only earlier middleware has set is refused as missing, rather than passed unguarded.
-        if (passed.has(request) || !(guard.guards(request.method, request.headers[keyHeader] !== undefined) || guard.covers(head)))
+        if (passed.has(request))
             return next();
+        // A key that only earlier middleware has set is refused as missing, rather than passed unguarded.
+        if (!guard.guards(request.method, request.headers[keyHeader] !== undefined) && !guard.covers(head)) {
+            if (guard.guards(request.method, true))
+                response.once("close", () => guard.search(head, request.body)); // when its parser has run
+            return next();
+        }
         if (rules.redriveFor !== undefined && !request.route && !request.baseUrl) {
             return next(new TypeError("onced: redriveFor would run every handler again: use it on the routes that pass the effect id on, as in app.post(path, idempotent(...), handler)"));
         }
@@ -76,12 +82,16 @@ function asDictionary(object) {
     delete table[FIRST];
     delete table[SECOND];
 }
-function send(response, { status, headers, body }) {
+function send(response, { status, headers, body, trailers }) {
     const outer = fieldsOf(response);
     response.statusCode = status;
     for (const [name] of outer)
         if (name === "Content-Length" || name === "Content-Encoding")
             response.removeHeader(name);
+    if (trailers?.length && hasBody(status) && response.useChunkedEncodingByDefault) {
+        response.addTrailers(headers.filter(([name]) => trailers.includes(name)));
+        headers = [...without(headers, trailers), ["Trailer", trailers.join(", ")]];
+    }
     setFields(response, withOuter(outer, headers));
     response.end(nodeBuffer()?.from(body) ?? body);
 }
@@ -105,7 +115,12 @@ function setRequestHeader(request, name, value) {
 const watched = new WeakMap(); // the methods for which a route ends with noteError
 function noteError(error, request, _response, next) {
     request[WATCH]?.failed(error);
+    noteEscape(error, request);
     next(error);
+}
+function noteEscape(error, request) {
+    if (!isHttpError(error))
+        request[WATCH]?.escaped(error);
 }
 /**
  * Tells the run of a hang-up, and of errors that leave the handler. Express shows errors only to
@@ -117,7 +132,16 @@ function watch(run, held, request, response) {
     else
         response.once("close", () => run.hungUp());
     const { route } = request;
-    request[WATCH] = { failed: (error) => (held.begun ? held.fail(error) : (run.thrown = error)) };
+    const outer = request[WATCH]; // of another guard
+    request[WATCH] = {
+        failed: (error) => (held.begun ? held.fail(error) : (run.thrown = error)),
+        escaped(error) {
+            if (!held.begun)
+                run.noteEscape(error);
+            outer?.escaped(error);
+        },
+    };
+    watchErrors(request.app, noteEscape);
     Object.defineProperty(request, "route", ROUTE).route = route;
 }
 const ROUTE = {

@@ -13,6 +13,7 @@ import { configuredEndpoints } from "./endpoints.js";
 import { Failed, NotStarted } from "./errors.js";
 import { Hold } from "./hold.js";
 import { EMPTY_PART, keyOf } from "./keys.js";
+import { warnOfNamesake } from "./namesakes.js";
 import { networkOf } from "./network.js";
 import { Nodes } from "./nodes.js";
 import { env, merged, now } from "./platform.js";
@@ -80,6 +81,8 @@ export class Client {
         if (how.redriveFor !== undefined)
             throw new TypeError("a wrapped function cannot read its effectId: use redriveFor with once");
         const operation = how.operation ?? run.name;
+        if (how.operation === undefined)
+            warnOfNamesake(this.cluster.nodes.namespace, run, this.cluster.warn);
         const call = async (self, args) => {
             checkWork(run);
             const [only] = args;

@@ -14,8 +14,10 @@ function isData(value, depth) {
 export const requestDigestAtOnce = (request) => (isData(request, 0) ? digestAtOnce(request) : undefined);
 /** Returns the digest of a request in which containers count by their content. */
 export async function requestDigest(request, warn) {
-    if (isData(request, 0))
-        return digest(request);
+    return digest(isData(request, 0) ? request : await contentOf(request, warn));
+}
+/** Returns what counts of a request, as JSON. `seen` gets each instance of a class, with the object that stands for it. */
+export function contentOf(request, warn, seen) {
     async function content(value, depth) {
         const explicit = hasToJSON(value);
         if (hasToJSON(value))
@@ -71,7 +73,10 @@ export async function requestDigest(request, warn) {
         if (!explicit && hidesContent(value)) {
             warn(`the request has a ${className(value)} whose content cannot all be read, so different requests may count as the same: give it a toJSON method`);
         }
-        return Object.fromEntries(await pairs(Object.entries(value)));
+        const members = Object.fromEntries(await pairs(Object.entries(value)));
+        if (seen && Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype))
+            seen(value, members);
+        return members;
     }
-    return digest(await content(request, 0));
+    return content(request, 0);
 }

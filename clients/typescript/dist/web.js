@@ -17,6 +17,7 @@ import { Guard } from "./guard/guard.js";
 import { declaredLength, hasBody, header, headerName, withOuter, without } from "./guard/message.js";
 import { cutBody, tooLarge } from "./guard/problem.js";
 import { FOR_THE_GUARD } from "./guard/record.js";
+import { MOST_SEARCHED } from "./guard/stray.js";
 export { Guard } from "./guard/guard.js";
 export { headerName } from "./guard/message.js";
 export { attemptOf } from "./guard/run.js";
@@ -35,8 +36,11 @@ export function idempotent(client, rules, handler) {
         if (!header(headers, "Host"))
             headers.push(["Host", url.host]);
         const head = { method: request.method, path: url.pathname, query: url.search.slice(1), host: url.host, headers };
-        if (!guard.covers(head))
+        if (!guard.covers(head)) {
+            if (guard.guards(head.method, true))
+                void beginningOf(request).then((body) => guard.search(head, body));
             return handler(request, ...more);
+        }
         let first, answer, thrown;
         const handle = (run) => withChanges(request, run, async (changed) => {
             running.set(request, headers);
@@ -45,6 +49,8 @@ export function idempotent(client, rules, handler) {
             try {
                 first = await handler(changed, ...more);
                 run.thrown = hono?.error;
+                if (run.thrown && !isHttpException(run.thrown))
+                    run.noteEscape(run.thrown);
             }
             catch (e) {
                 first = answerIn(e);
@@ -62,6 +68,19 @@ export function idempotent(client, rules, handler) {
         const own = without(answer.headers, [...FOR_THE_GUARD, ...served.first.map(([name]) => name)]);
         return response({ ...answer, headers: [...own, ...served.first] }, first.statusText);
     };
+}
+/** Reports whether an error is Hono's HTTPException, or another that Hono takes for a response. */
+const isHttpException = (error) => typeof error.getResponse === "function";
+/** Returns the beginning of a body if it can be read, and leaves all of it to the handler. */
+async function beginningOf(request) {
+    try {
+        const copy = request.clone().body, body = await read(copy, MOST_SEARCHED);
+        copy?.cancel().catch(() => undefined);
+        return body;
+    }
+    catch {
+        return undefined;
+    }
 }
 const fieldsOf = (headers) => Array.from(headers, ([name, value]) => [headerName(name), value]);
 const response = ({ status, headers, body }, statusText) => new Response(hasBody(status) ? body : null, { status, statusText, headers: new Headers(headers) });

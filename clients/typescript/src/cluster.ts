@@ -3,6 +3,7 @@ import { Backlog, Outcome, isTemporary } from "./backlog.js";
 import { digest } from "./canonical.js";
 import { ms, written } from "./duration.js";
 import { Conflict, NotStarted, Refused, Uncertain, refused } from "./errors.js";
+import { formerForms } from "./former.js";
 import { Hold, mayBeRounded, replay, warnRedacted, warnRounded } from "./hold.js";
 import { Verbatim, memberText } from "./jsontext.js";
 import { API_KEY, KEY_REMEDY } from "./keys.js";
@@ -192,6 +193,7 @@ export class Cluster {
           // this attemptId, so the call can start again with a new one.
           reserve.attemptId = await randomId();
         } else if (e instanceof Conflict) {
+          if (await this.adoptRecord(call, reserve)) continue;
           // Records of earlier versions have a digest in which every container is {}.
           const former = await digest(call.formerRequest ? await call.formerRequest() : call.request).catch(() => reserve.requestHash);
           if (former === reserve.requestHash) throw e;
@@ -207,6 +209,21 @@ export class Cluster {
         }
       }
     }
+  }
+
+  /** Gives the reserve the operation and digest of the record, if that is of the same call before a deploy. Reports whether it has changed. */
+  private async adoptRecord(call: Claim, reserve: Record<string, unknown>): Promise<boolean> {
+    const hadDigest = await formerForms(call.request), formers = [call.formerOperations ?? []].flat();
+    if (!hadDigest && !formers.length) return false;
+    const record = await this.get(call.key).catch((e) => {
+      if (isTemporary(e)) throw Object.assign(e, { applied: "no" }); // a Conflict would tell the caller not to retry
+    });
+    if (!record) return false;
+    const renamed = record.operation !== reserve.operation && formers.includes(String(record.operation));
+    const extended = record.requestHash !== reserve.requestHash && Boolean(await hadDigest?.(record.requestHash));
+    if (renamed) reserve.operation = record.operation;
+    if (extended) reserve.requestHash = record.requestHash;
+    return renamed || extended;
   }
 
   private reserve(reserve: Record<string, unknown>, deadline: number, waitUntil: number, signal?: AbortSignal): Promise<Answer> {

@@ -13,7 +13,8 @@
 import { NotStarted } from "./errors.js";
 import { Guard, Served } from "./guard/guard.js";
 import { Held, NodeResponse, fieldsOf, setFields } from "./guard/held.js";
-import { Fields, Incoming, Outgoing, headerName, withOuter } from "./guard/message.js";
+import { Application, isHttpError, watchErrors } from "./guard/layers.js";
+import { Fields, Incoming, Outgoing, hasBody, headerName, withOuter, without } from "./guard/message.js";
 import { NodeRequest, bodyLost, bodyOf, keepBody } from "./guard/nodebody.js";
 import type { Rules } from "./guard/rules.js";
 import type { Run } from "./guard/run.js";
@@ -35,7 +36,8 @@ interface ExpressRequest extends NodeRequest {
   rawHeaders: string[];
   headersDistinct?: Record<string, string[]>;
   route?: Route;
-  [WATCH]?: { route?: Route; failed: Next };
+  app?: Application;
+  [WATCH]?: { route?: Route; failed: Next; escaped: Next };
 }
 
 /** Returns the middleware. The rules are those of "onced/web". */
@@ -44,8 +46,12 @@ export function idempotent<R = any>(client: Client, rules: Rules<R>): (request: 
   return (request: ExpressRequest, response, next) => {
     const [path, query = ""] = request.originalUrl.split(/\?([^]*)/);
     const head = { method: request.method, path, query, headers: rawFields(request).map(([name, value]): Fields[0] => [headerName(name), value]) };
+    if (passed.has(request)) return next();
     // A key that only earlier middleware has set is refused as missing, rather than passed unguarded.
-    if (passed.has(request) || !(guard.guards(request.method, request.headers[keyHeader] !== undefined) || guard.covers(head))) return next();
+    if (!guard.guards(request.method, request.headers[keyHeader] !== undefined) && !guard.covers(head)) {
+      if (guard.guards(request.method, true)) response.once("close", () => guard.search(head, request.body)); // when its parser has run
+      return next();
+    }
     if (rules.redriveFor !== undefined && !request.route && !request.baseUrl) {
       return next(new TypeError("onced: redriveFor would run every handler again: use it on the routes that pass the effect id on, as in app.post(path, idempotent(...), handler)"));
     }
@@ -93,10 +99,14 @@ function asDictionary(object: object): void {
   delete table[SECOND];
 }
 
-function send(response: NodeResponse, { status, headers, body }: Outgoing): void {
+function send(response: NodeResponse, { status, headers, body, trailers }: Outgoing): void {
   const outer = fieldsOf(response);
   response.statusCode = status;
   for (const [name] of outer) if (name === "Content-Length" || name === "Content-Encoding") response.removeHeader(name);
+  if (trailers?.length && hasBody(status) && response.useChunkedEncodingByDefault) {
+    response.addTrailers(headers.filter(([name]) => trailers.includes(name)));
+    headers = [...without(headers, trailers), ["Trailer", trailers.join(", ")]];
+  }
   setFields(response, withOuter(outer, headers));
   response.end(nodeBuffer()?.from(body) ?? body);
 }
@@ -122,7 +132,12 @@ const watched = new WeakMap<Route, string[]>(); // the methods for which a route
 
 function noteError(error: unknown, request: ExpressRequest, _response: unknown, next: Next): void {
   request[WATCH]?.failed(error);
+  noteEscape(error, request);
   next(error);
+}
+
+function noteEscape(error: unknown, request: Pick<ExpressRequest, typeof WATCH>): void {
+  if (!isHttpError(error)) request[WATCH]?.escaped(error);
 }
 
 /**
@@ -133,7 +148,15 @@ function watch(run: Run, held: Held, request: ExpressRequest, response: NodeResp
   if (response.destroyed) run.hungUp();
   else response.once("close", () => run.hungUp());
   const { route } = request;
-  request[WATCH] = { failed: (error) => (held.begun ? held.fail(error) : (run.thrown = error)) };
+  const outer = request[WATCH]; // of another guard
+  request[WATCH] = {
+    failed: (error) => (held.begun ? held.fail(error) : (run.thrown = error)),
+    escaped(error) {
+      if (!held.begun) run.noteEscape(error);
+      outer?.escaped(error);
+    },
+  };
+  watchErrors(request.app, noteEscape);
   Object.defineProperty(request, "route", ROUTE).route = route;
 }
 

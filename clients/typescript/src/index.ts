@@ -13,6 +13,7 @@ import { configuredEndpoints } from "./endpoints.js";
 import { Failed, NotStarted, OncedError } from "./errors.js";
 import { Hold } from "./hold.js";
 import { EMPTY_PART, keyOf } from "./keys.js";
+import { warnOfNamesake } from "./namesakes.js";
 import { networkOf } from "./network.js";
 import { Nodes } from "./nodes.js";
 import { Fetch, env, merged, now } from "./platform.js";
@@ -203,6 +204,7 @@ export class Client {
   wrap<A extends unknown[], R>(run: (...args: A) => R | Promise<R>, how: Wrapping<A>): (...args: A) => Promise<R> {
     if ((how as Pick<Call, "redriveFor">).redriveFor !== undefined) throw new TypeError("a wrapped function cannot read its effectId: use redriveFor with once");
     const operation = how.operation ?? run.name;
+    if (how.operation === undefined) warnOfNamesake(this.cluster.nodes.namespace, run, this.cluster.warn);
     const call = async (self: unknown, args: A): Promise<R> => {
       checkWork(run);
       const [only] = args;

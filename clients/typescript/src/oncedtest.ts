@@ -292,7 +292,7 @@ export class Cluster {
     if (!record?.attempt) throw new Refusal("idempotency_not_found");
     const shown = this.shown(key), token = shown.status === "uncertain" ? record.token : undefined;
     const effect = token ? record.effect : undefined, redrivable = (effect && this.now + record.leaseLeft(this.now) < effect.until) || undefined;
-    return { ...shown, version: 1, token, effectId: effect?.id, redrivable, doubtedAt: record.state === "doubted" ? "some time ago" : undefined };
+    return { ...shown, requestHash: record.request, version: 1, token, effectId: effect?.id, redrivable, doubtedAt: record.state === "doubted" ? "some time ago" : undefined };
   }
 
   private shown(key: string): Record<string, unknown> {

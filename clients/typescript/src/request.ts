@@ -1,7 +1,7 @@
 import { byName, fromLatin1, utf8 } from "./bytes.js";
 import { MAX_DEPTH, canonical, digest, digestAtOnce } from "./canonical.js";
 import { sha256 } from "./platform.js";
-import { Pairs, bytesTag, className, entry, hasToJSON, hidesContent, kindOf, tag } from "./tags.js";
+import { Members, Pairs, bytesTag, className, entry, hasToJSON, hidesContent, kindOf, tag } from "./tags.js";
 import type { Warn } from "./warnings.js";
 
 const sorted = (items: unknown[]): unknown[] => byName(items.map((item) => [fromLatin1(utf8(canonical(item))), item])).map(([, item]) => item);
@@ -18,7 +18,11 @@ export const requestDigestAtOnce = (request: unknown): string | undefined => (is
 
 /** Returns the digest of a request in which containers count by their content. */
 export async function requestDigest(request: unknown, warn: Warn): Promise<string> {
-  if (isData(request, 0)) return digest(request);
+  return digest(isData(request, 0) ? request : await contentOf(request, warn));
+}
+
+/** Returns what counts of a request, as JSON. `seen` gets each instance of a class, with the object that stands for it. */
+export function contentOf(request: unknown, warn: Warn, seen?: (instance: object, members: Members) => void): Promise<unknown> {
   async function content(value: unknown, depth: number): Promise<unknown> {
     const explicit = hasToJSON(value);
     if (hasToJSON(value)) value = value.toJSON();
@@ -67,7 +71,9 @@ export async function requestDigest(request: unknown, warn: Warn): Promise<strin
     if (!explicit && hidesContent(value)) {
       warn(`the request has a ${className(value)} whose content cannot all be read, so different requests may count as the same: give it a toJSON method`);
     }
-    return Object.fromEntries(await pairs(Object.entries(value)));
+    const members = Object.fromEntries(await pairs(Object.entries(value)));
+    if (seen && Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype)) seen(value, members);
+    return members;
   }
-  return digest(await content(request, 0));
+  return content(request, 0);
 }

@@ -19,6 +19,7 @@ import { cutBody, tooLarge } from "./guard/problem.js";
 import { FOR_THE_GUARD } from "./guard/record.js";
 import type { Rules } from "./guard/rules.js";
 import type { Run } from "./guard/run.js";
+import { MOST_SEARCHED } from "./guard/stray.js";
 import type { Client } from "./index.js";
 
 export { Guard } from "./guard/guard.js";
@@ -51,7 +52,10 @@ export function idempotent<R extends Request, A extends unknown[]>(
     const url = new URL(request.url), headers = running.get(request) ?? fieldsOf(request.headers), hono = more.find(isHono);
     if (!header(headers, "Host")) headers.push(["Host", url.host]);
     const head = { method: request.method, path: url.pathname, query: url.search.slice(1), host: url.host, headers };
-    if (!guard.covers(head)) return handler(request, ...more);
+    if (!guard.covers(head)) {
+      if (guard.guards(head.method, true)) void beginningOf(request).then((body) => guard.search(head, body));
+      return handler(request, ...more);
+    }
     let first!: Response, answer!: Outgoing, thrown: unknown;
     const handle = (run: Run): Promise<Outgoing> => withChanges(request, run, async (changed) => {
       running.set(request, headers);
@@ -59,6 +63,7 @@ export function idempotent<R extends Request, A extends unknown[]>(
       try {
         first = await handler(changed, ...more);
         run.thrown = hono?.error;
+        if (run.thrown && !isHttpException(run.thrown)) run.noteEscape(run.thrown);
       } catch (e) {
         first = answerIn(e);
         thrown = e;
@@ -72,6 +77,20 @@ export function idempotent<R extends Request, A extends unknown[]>(
     const own = without(answer.headers, [...FOR_THE_GUARD, ...served.first.map(([name]) => name)]);
     return response({ ...answer, headers: [...own, ...served.first] }, first.statusText);
   };
+}
+
+/** Reports whether an error is Hono's HTTPException, or another that Hono takes for a response. */
+const isHttpException = (error: unknown): boolean => typeof (error as { getResponse?: unknown }).getResponse === "function";
+
+/** Returns the beginning of a body if it can be read, and leaves all of it to the handler. */
+async function beginningOf(request: Request): Promise<Uint8Array | undefined> {
+  try {
+    const copy = request.clone().body, body = await read(copy, MOST_SEARCHED);
+    copy?.cancel().catch(() => undefined);
+    return body;
+  } catch {
+    return undefined;
+  }
 }
 
 const fieldsOf = (headers: Headers): Fields => Array.from(headers, ([name, value]) => [headerName(name), value]);

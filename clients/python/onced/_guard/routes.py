@@ -75,14 +75,14 @@ class Routes:
         spellings = {s for p in readings(path, prefix) for s in (p.lower(), posixpath.normpath(p.lower()))}
         return any(m.strip().upper() in self._methods for m in methods) and (self._folded.cover(spellings) or self._slashed.cover(spellings))
 
-    def warn(self, method: str, path: str, header: str, remedy: str) -> None:
+    def warn(self, method: str, path: str, header: str, remedy: str, kind: str = "header") -> None:
         """Tells once for each route and header that a key has no effect."""
         # A segment with a digit is taken for an id, unless it is a version.
         route = "/".join("*" if re.search(r"[\d@]", s) and not re.fullmatch(r"v\d{1,2}", s) else s for s in path[:200].split("/"))
         cause = f"{method} {route} {header[:100]}"
         if cause not in self._warned and len(self._warned) < _MOST_WARNINGS:
             self._warned.add(cause)
-            log.warning("onced: %s %r has the header %s and is not guarded, so a retry runs again: %s%s", method, path[:200], header[:100], remedy,
+            log.warning("onced: %s %r has the %s %s and is not guarded, so a retry runs again: %s%s", method, path[:200], kind, header[:100], remedy,
                         ". Further routes are not reported" if len(self._warned) >= _MOST_WARNINGS else "")
 
 

@@ -69,6 +69,8 @@ export declare class Cluster {
     private take;
     /** Reserves, and amends the reserve once for each refusal that another form of it can avoid. */
     private negotiate;
+    /** Gives the reserve the operation and digest of the record, if that is of the same call before a deploy. Reports whether it has changed. */
+    private adoptRecord;
     private reserve;
     private whileInFlight;
     /** Returns the record of a key. */

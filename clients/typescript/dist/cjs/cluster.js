@@ -6,6 +6,7 @@ const backlog_js_1 = require("./backlog.js");
 const canonical_js_1 = require("./canonical.js");
 const duration_js_1 = require("./duration.js");
 const errors_js_1 = require("./errors.js");
+const former_js_1 = require("./former.js");
 const hold_js_1 = require("./hold.js");
 const jsontext_js_1 = require("./jsontext.js");
 const keys_js_1 = require("./keys.js");
@@ -181,6 +182,8 @@ class Cluster {
                     reserve.attemptId = await (0, platform_js_1.randomId)();
                 }
                 else if (e instanceof errors_js_1.Conflict) {
+                    if (await this.adoptRecord(call, reserve))
+                        continue;
                     // Records of earlier versions have a digest in which every container is {}.
                     const former = await (0, canonical_js_1.digest)(call.formerRequest ? await call.formerRequest() : call.request).catch(() => reserve.requestHash);
                     if (former === reserve.requestHash)
@@ -199,6 +202,25 @@ class Cluster {
                 }
             }
         }
+    }
+    /** Gives the reserve the operation and digest of the record, if that is of the same call before a deploy. Reports whether it has changed. */
+    async adoptRecord(call, reserve) {
+        const hadDigest = await (0, former_js_1.formerForms)(call.request), formers = [call.formerOperations ?? []].flat();
+        if (!hadDigest && !formers.length)
+            return false;
+        const record = await this.get(call.key).catch((e) => {
+            if ((0, backlog_js_1.isTemporary)(e))
+                throw Object.assign(e, { applied: "no" }); // a Conflict would tell the caller not to retry
+        });
+        if (!record)
+            return false;
+        const renamed = record.operation !== reserve.operation && formers.includes(String(record.operation));
+        const extended = record.requestHash !== reserve.requestHash && Boolean(await hadDigest?.(record.requestHash));
+        if (renamed)
+            reserve.operation = record.operation;
+        if (extended)
+            reserve.requestHash = record.requestHash;
+        return renamed || extended;
     }
     reserve(reserve, deadline, waitUntil, signal) {
         const send = () => this.nodes.call({ op: "reserve", body: reserve, deadline, waitUntil, signal }, (answer) => granted(reserve, answer));

@@ -17,6 +17,7 @@ exports.idempotent = idempotent;
 const errors_js_1 = require("./errors.js");
 const guard_js_1 = require("./guard/guard.js");
 const held_js_1 = require("./guard/held.js");
+const layers_js_1 = require("./guard/layers.js");
 const message_js_1 = require("./guard/message.js");
 const nodebody_js_1 = require("./guard/nodebody.js");
 const platform_js_1 = require("./platform.js");
@@ -29,9 +30,14 @@ function idempotent(client, rules) {
     return (request, response, next) => {
         const [path, query = ""] = request.originalUrl.split(/\?([^]*)/);
         const head = { method: request.method, path, query, headers: rawFields(request).map(([name, value]) => [(0, message_js_1.headerName)(name), value]) };
-        // A key that only earlier middleware has set is refused as missing, rather than passed unguarded.
-        if (passed.has(request) || !(guard.guards(request.method, request.headers[keyHeader] !== undefined) || guard.covers(head)))
+        if (passed.has(request))
             return next();
+        // A key that only earlier middleware has set is refused as missing, rather than passed unguarded.
+        if (!guard.guards(request.method, request.headers[keyHeader] !== undefined) && !guard.covers(head)) {
+            if (guard.guards(request.method, true))
+                response.once("close", () => guard.search(head, request.body)); // when its parser has run
+            return next();
+        }
         if (rules.redriveFor !== undefined && !request.route && !request.baseUrl) {
             return next(new TypeError("onced: redriveFor would run every handler again: use it on the routes that pass the effect id on, as in app.post(path, idempotent(...), handler)"));
         }
@@ -81,12 +87,16 @@ function asDictionary(object) {
     delete table[FIRST];
     delete table[SECOND];
 }
-function send(response, { status, headers, body }) {
+function send(response, { status, headers, body, trailers }) {
     const outer = (0, held_js_1.fieldsOf)(response);
     response.statusCode = status;
     for (const [name] of outer)
         if (name === "Content-Length" || name === "Content-Encoding")
             response.removeHeader(name);
+    if (trailers?.length && (0, message_js_1.hasBody)(status) && response.useChunkedEncodingByDefault) {
+        response.addTrailers(headers.filter(([name]) => trailers.includes(name)));
+        headers = [...(0, message_js_1.without)(headers, trailers), ["Trailer", trailers.join(", ")]];
+    }
     (0, held_js_1.setFields)(response, (0, message_js_1.withOuter)(outer, headers));
     response.end((0, platform_js_1.nodeBuffer)()?.from(body) ?? body);
 }
@@ -110,7 +120,12 @@ function setRequestHeader(request, name, value) {
 const watched = new WeakMap(); // the methods for which a route ends with noteError
 function noteError(error, request, _response, next) {
     request[WATCH]?.failed(error);
+    noteEscape(error, request);
     next(error);
+}
+function noteEscape(error, request) {
+    if (!(0, layers_js_1.isHttpError)(error))
+        request[WATCH]?.escaped(error);
 }
 /**
  * Tells the run of a hang-up, and of errors that leave the handler. Express shows errors only to
@@ -122,7 +137,16 @@ function watch(run, held, request, response) {
     else
         response.once("close", () => run.hungUp());
     const { route } = request;
-    request[WATCH] = { failed: (error) => (held.begun ? held.fail(error) : (run.thrown = error)) };
+    const outer = request[WATCH]; // of another guard
+    request[WATCH] = {
+        failed: (error) => (held.begun ? held.fail(error) : (run.thrown = error)),
+        escaped(error) {
+            if (!held.begun)
+                run.noteEscape(error);
+            outer?.escaped(error);
+        },
+    };
+    (0, layers_js_1.watchErrors)(request.app, noteEscape);
     Object.defineProperty(request, "route", ROUTE).route = route;
 }
 const ROUTE = {

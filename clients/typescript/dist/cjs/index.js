@@ -16,6 +16,7 @@ const endpoints_js_1 = require("./endpoints.js");
 const errors_js_1 = require("./errors.js");
 const hold_js_1 = require("./hold.js");
 const keys_js_1 = require("./keys.js");
+const namesakes_js_1 = require("./namesakes.js");
 const network_js_1 = require("./network.js");
 const nodes_js_1 = require("./nodes.js");
 const platform_js_1 = require("./platform.js");
@@ -97,6 +98,8 @@ class Client {
         if (how.redriveFor !== undefined)
             throw new TypeError("a wrapped function cannot read its effectId: use redriveFor with once");
         const operation = how.operation ?? run.name;
+        if (how.operation === undefined)
+            (0, namesakes_js_1.warnOfNamesake)(this.cluster.nodes.namespace, run, this.cluster.warn);
         const call = async (self, args) => {
             (0, result_js_1.checkWork)(run);
             const [only] = args;

@@ -2,6 +2,7 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.requestDigestAtOnce = void 0;
 exports.requestDigest = requestDigest;
+exports.contentOf = contentOf;
 const bytes_js_1 = require("./bytes.js");
 const canonical_js_1 = require("./canonical.js");
 const platform_js_1 = require("./platform.js");
@@ -19,8 +20,10 @@ const requestDigestAtOnce = (request) => (isData(request, 0) ? (0, canonical_js_
 exports.requestDigestAtOnce = requestDigestAtOnce;
 /** Returns the digest of a request in which containers count by their content. */
 async function requestDigest(request, warn) {
-    if (isData(request, 0))
-        return (0, canonical_js_1.digest)(request);
+    return (0, canonical_js_1.digest)(isData(request, 0) ? request : await contentOf(request, warn));
+}
+/** Returns what counts of a request, as JSON. `seen` gets each instance of a class, with the object that stands for it. */
+function contentOf(request, warn, seen) {
     async function content(value, depth) {
         const explicit = (0, tags_js_1.hasToJSON)(value);
         if ((0, tags_js_1.hasToJSON)(value))
@@ -76,7 +79,10 @@ async function requestDigest(request, warn) {
         if (!explicit && (0, tags_js_1.hidesContent)(value)) {
             warn(`the request has a ${(0, tags_js_1.className)(value)} whose content cannot all be read, so different requests may count as the same: give it a toJSON method`);
         }
-        return Object.fromEntries(await pairs(Object.entries(value)));
+        const members = Object.fromEntries(await pairs(Object.entries(value)));
+        if (seen && Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype))
+            seen(value, members);
+        return members;
     }
-    return (0, canonical_js_1.digest)(await content(request, 0));
+    return content(request, 0);
 }

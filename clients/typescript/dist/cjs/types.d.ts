@@ -6,6 +6,8 @@ export interface Call<C = ProbingClient> {
     key: string;
     /** The kind of work. */
     operation?: string;
+    /** The names that `operation` had before it was renamed. Their records count as its own. */
+    formerOperations?: readonly string[];
     /**
      * What the caller wants done. The same key with another request is a Conflict. Only its
      * digest is sent.

@@ -21,6 +21,7 @@ const guard_js_1 = require("./guard/guard.js");
 const message_js_1 = require("./guard/message.js");
 const problem_js_1 = require("./guard/problem.js");
 const record_js_1 = require("./guard/record.js");
+const stray_js_1 = require("./guard/stray.js");
 var guard_js_2 = require("./guard/guard.js");
 Object.defineProperty(exports, "Guard", { enumerable: true, get: function () { return guard_js_2.Guard; } });
 var message_js_2 = require("./guard/message.js");
@@ -43,8 +44,11 @@ function idempotent(client, rules, handler) {
         if (!(0, message_js_1.header)(headers, "Host"))
             headers.push(["Host", url.host]);
         const head = { method: request.method, path: url.pathname, query: url.search.slice(1), host: url.host, headers };
-        if (!guard.covers(head))
+        if (!guard.covers(head)) {
+            if (guard.guards(head.method, true))
+                void beginningOf(request).then((body) => guard.search(head, body));
             return handler(request, ...more);
+        }
         let first, answer, thrown;
         const handle = (run) => withChanges(request, run, async (changed) => {
             running.set(request, headers);
@@ -53,6 +57,8 @@ function idempotent(client, rules, handler) {
             try {
                 first = await handler(changed, ...more);
                 run.thrown = hono?.error;
+                if (run.thrown && !isHttpException(run.thrown))
+                    run.noteEscape(run.thrown);
             }
             catch (e) {
                 first = answerIn(e);
@@ -70,6 +76,19 @@ function idempotent(client, rules, handler) {
         const own = (0, message_js_1.without)(answer.headers, [...record_js_1.FOR_THE_GUARD, ...served.first.map(([name]) => name)]);
         return response({ ...answer, headers: [...own, ...served.first] }, first.statusText);
     };
+}
+/** Reports whether an error is Hono's HTTPException, or another that Hono takes for a response. */
+const isHttpException = (error) => typeof error.getResponse === "function";
+/** Returns the beginning of a body if it can be read, and leaves all of it to the handler. */
+async function beginningOf(request) {
+    try {
+        const copy = request.clone().body, body = await read(copy, stray_js_1.MOST_SEARCHED);
+        copy?.cancel().catch(() => undefined);
+        return body;
+    }
+    catch {
+        return undefined;
+    }
 }
 const fieldsOf = (headers) => Array.from(headers, ([name, value]) => [(0, message_js_1.headerName)(name), value]);
 const response = ({ status, headers, body }, statusText) => new Response((0, message_js_1.hasBody)(status) ? body : null, { status, statusText, headers: new Headers(headers) });

@@ -12,7 +12,8 @@ import { OMITTED, replay } from "./record.js";
 import { checkRules, effectHeaderOf, keyHeaderOf, methodsOf, replacesKey } from "./rules.js";
 import { Run, runOf } from "./run.js";
 import { addressOf, identityOf, sentKeys } from "./sender.js";
-import { warnIfKeyed } from "./unguarded.js";
+import { fieldInBody, fieldInText } from "./stray.js";
+import { warnIfKeyed, warnUnguarded } from "./unguarded.js";
 const DECIDED = 3000; // ms for a claim, and for recording an answer
 const LEASE = "40s";
 const RECORD = "Onced-Record";
@@ -53,6 +54,15 @@ export class Guard {
             this.warn(`${method} ${request.path.slice(0, 200)} overrides its method, has no key, and is not guarded: add ${method} to methods`, `override ${method}`);
         warnIfKeyed(request, this.keyHeader, this.guards(method, true), this.warn);
         return false;
+    }
+    /** Warns of a key in the query or body of a request that has passed for lack of one. `body` is text, bytes or parsed. */
+    search(request, body) {
+        const remedy = `if it is the key, send it in the header ${this.keyHeader}`;
+        const parameter = fieldInText(request.query), field = fieldInBody(body);
+        if (parameter)
+            warnUnguarded(request, `query parameter ${parameter}`, remedy, this.warn);
+        if (field)
+            warnUnguarded(request, `field ${field}`, remedy, this.warn);
     }
     /** Returns the answer for the refusal of a request with these headers. Any other error is thrown on. */
     refuse(error, headers = []) {

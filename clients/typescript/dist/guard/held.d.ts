@@ -3,11 +3,14 @@ type Method = (...args: unknown[]) => unknown;
 declare const HELD: unique symbol;
 declare const SETTERS: readonly ["setHeader", "appendHeader", "removeHeader"];
 /** What is used of Node's ServerResponse. */
-export interface NodeResponse extends Record<"write" | "end" | "writeHead" | "flushHeaders" | (typeof SETTERS)[number], Method> {
+export interface NodeResponse extends Record<"write" | "end" | "writeHead" | "flushHeaders" | "addTrailers" | (typeof SETTERS)[number], Method> {
     /** The innermost guard that holds it. */
     [HELD]?: Held;
     statusCode: number;
     statusMessage: string;
+    readonly useChunkedEncodingByDefault?: boolean;
+    /** The lines that addTrailers has made. */
+    readonly _trailer?: string;
     readonly destroyed: boolean;
     readonly socket: {
         destroy: Method;

@@ -1,6 +1,6 @@
 import { concat, utf8 } from "../bytes.js";
 import { nodeBuffer, override } from "../platform.js";
-import { declaredLength, headerName, lines } from "./message.js";
+import { declaredLength, headerName, lines, without } from "./message.js";
 import { FOR_THE_GUARD } from "./record.js";
 const HELD = Symbol();
 const SETTERS = ["setHeader", "appendHeader", "removeHeader"];
@@ -11,6 +11,10 @@ export function fieldsOf(response) {
             fields.push([headerName(name), String(line)]);
     }
     return fields;
+}
+/** Node has no getter for trailers. Replacing addTrailers would cost time in every response. */
+function trailersOf({ _trailer: text }) {
+    return text ? Array.from(text.matchAll(/^([^:]+): (.*)\r$/gm), ([, name, value]) => [headerName(name), value]) : undefined;
 }
 export function setFields(response, fields) {
     for (const [name] of fields) {
@@ -161,7 +165,8 @@ export class Held {
         const { status, headers } = this.head;
         this.body = concat(this.parts.splice(0)).subarray(0, declaredLength(headers));
         this.keepOpen();
-        this.resolve({ status, headers, body: this.body });
+        const last = declaredLength(headers) === undefined ? trailersOf(this.response) : undefined, trailers = last && [...new Set(last.map(([name]) => name))];
+        this.resolve(last && trailers ? { status, headers: [...without(headers, trailers), ...last], body: this.body, trailers } : { status, headers, body: this.body });
     }
     /** After an error, Express closes the connection of an answer that looks sent. That must wait until it is. */
     keepOpen() {

@@ -30,9 +30,11 @@ export function record(answer, limit) {
 /** Reports whether a recorded response lacks its body. */
 export const lacksBody = (recorded) => !("body" in recorded || "bodyBase64" in recorded);
 /** Yields the forms of an answer, the preferred one first. */
-function* forms({ status, headers, body }, limit) {
+function* forms({ status, headers, body, trailers }, limit) {
     const perConnection = header(headers, "Connection").split(",").map((name) => headerName(name.trim()));
     const kept = byName(without(headers, [...NEVER_KEPT, ...perConnection]));
+    if (trailers?.length)
+        kept.push(["Trailer", trailers.join(", ")]);
     const head = { status, headersBase64: kept.map(([name, value]) => grouped(latin1(`${name}: ${value}`))) };
     if (body.length <= limit)
         yield { status, headersBase64: head.headersBase64, bodyBase64: grouped(body) };
@@ -57,8 +59,9 @@ export function replay(settled, text) {
     const valid = headers.filter(([name, value]) => HEADER_NAME.test(name) && /^[\t -~\x80-\xff]*$/.test(value));
     const kept = without(valid.map(([name, value]) => [headerName(name), value]), NEVER_KEPT);
     kept.push(["Idempotent-Replayed", "true"]);
+    const trailers = header(valid, "Trailer").split(", ").filter((name) => header(kept, name));
     if (body)
-        return { status, headers: kept, body };
+        return trailers.length ? { status, headers: kept, body, trailers } : { status, headers: kept, body };
     return { status, headers: [...without(kept, ["Content-Encoding"]), [OMITTED, "true"]], body: new Uint8Array() };
 }
 /** Tells an answer from a body that happens to have a member `status`. */

@@ -18,6 +18,8 @@ export declare class Run {
     readonly changes: Map<string, string | undefined>;
     /** An error that left the handler, and that the framework made an answer of. */
     thrown?: unknown;
+    /** An error that left the handler, and that is not one of the framework's HTTP errors. */
+    private escaped?;
     /** Set by an inner guard that ran nothing, because this one holds its record. */
     blocksInner: boolean;
     /** The response was too large, and is recorded without its body. */
@@ -25,6 +27,8 @@ export declare class Run {
     constructor(guard: object, cluster: Cluster, hold: Hold, policy: Policy, request: Incoming);
     /** Lets attemptOf and inner guards find this run by the framework's request. */
     attach(request: unknown): void;
+    /** Notes an error that left the handler and is not one of the framework's HTTP errors. Its status may be that of another service, after the effect. */
+    noteEscape(error: unknown): void;
     /** Says that the caller has gone, and the answer may never end. */
     hungUp(): void;
     /** Records what an answer stands for, and returns the headers that say so. */

@@ -30,6 +30,11 @@ export class Run {
         if (typeof request === "object" && request !== null)
             runs().set(request, this);
     }
+    /** Notes an error that left the handler and is not one of the framework's HTTP errors. Its status may be that of another service, after the effect. */
+    noteEscape(error) {
+        if (!isVerdict(error))
+            this.escaped ??= error;
+    }
     /** Says that the caller has gone, and the answer may never end. */
     hungUp() {
         if (!this.policy.reruns)
@@ -86,6 +91,12 @@ export class Run {
             return thrown instanceof Failed && refusal ? new Failed(thrown.code, recorded, { allAttempts: thrown.allAttempts }) : thrown;
         if (hasBody(status) && this.request.method !== "HEAD" && body.length < (declaredLength(headers) ?? 0))
             return new Error("the answer ended before its Content-Length");
+        if (this.escaped !== undefined && (refusal || isSlashRedirect(this.request, answer))) {
+            const name = this.escaped.constructor?.name ?? "an error";
+            this.cluster.warn(`${name} left a handler and became a ${status}. The work may have run, so its key is uncertain. If this error is a refusal, `
+                + "catch it in the handler, and throw NotStarted, Failed or the framework's HTTP error (in Express, one of http-errors)");
+            return new Error(`the answer was ${status}, after ${name}`);
+        }
         if ([401, 403, 407, 425, 429].includes(status) || isSlashRedirect(this.request, answer))
             return new NotStarted(`the answer was ${status}`, { unbound: status < 425 });
         if (refusal && status !== 408 && status !== 409)

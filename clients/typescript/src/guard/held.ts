@@ -1,6 +1,6 @@
 import { concat, utf8 } from "../bytes.js";
 import { nodeBuffer, override } from "../platform.js";
-import { Fields, Outgoing, declaredLength, headerName, lines } from "./message.js";
+import { Fields, Outgoing, declaredLength, headerName, lines, without } from "./message.js";
 import { FOR_THE_GUARD } from "./record.js";
 
 type Method = (...args: unknown[]) => unknown;
@@ -9,11 +9,14 @@ const HELD = Symbol();
 const SETTERS = ["setHeader", "appendHeader", "removeHeader"] as const;
 
 /** What is used of Node's ServerResponse. */
-export interface NodeResponse extends Record<"write" | "end" | "writeHead" | "flushHeaders" | (typeof SETTERS)[number], Method> {
+export interface NodeResponse extends Record<"write" | "end" | "writeHead" | "flushHeaders" | "addTrailers" | (typeof SETTERS)[number], Method> {
   /** The innermost guard that holds it. */
   [HELD]?: Held;
   statusCode: number;
   statusMessage: string;
+  readonly useChunkedEncodingByDefault?: boolean;
+  /** The lines that addTrailers has made. */
+  readonly _trailer?: string;
   readonly destroyed: boolean;
   readonly socket: { destroy: Method } | null;
   getHeaders(): Record<string, unknown>;
@@ -27,6 +30,11 @@ export function fieldsOf(response: NodeResponse): Fields {
     for (const line of Array.isArray(value) ? value : [value]) fields.push([headerName(name), String(line)]);
   }
   return fields;
+}
+
+/** Node has no getter for trailers. Replacing addTrailers would cost time in every response. */
+function trailersOf({ _trailer: text }: NodeResponse): Fields | undefined {
+  return text ? Array.from(text.matchAll(/^([^:]+): (.*)\r$/gm), ([, name, value]) => [headerName(name), value]) : undefined;
 }
 
 export function setFields(response: NodeResponse, fields: Fields): void {
@@ -178,7 +186,8 @@ export class Held {
     const { status, headers } = this.head;
     this.body = concat(this.parts.splice(0)).subarray(0, declaredLength(headers));
     this.keepOpen();
-    this.resolve({ status, headers, body: this.body });
+    const last = declaredLength(headers) === undefined ? trailersOf(this.response) : undefined, trailers = last && [...new Set(last.map(([name]) => name))];
+    this.resolve(last && trailers ? { status, headers: [...without(headers, trailers), ...last], body: this.body, trailers } : { status, headers, body: this.body });
   }
 
   /** After an error, Express closes the connection of an answer that looks sent. That must wait until it is. */

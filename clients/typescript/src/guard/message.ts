@@ -22,6 +22,8 @@ export interface Outgoing {
   status: number;
   headers: Fields;
   body: Uint8Array;
+  /** The names of the headers that are sent after the body, where the framework can. */
+  trailers?: string[];
 }
 
 export const CORRELATION = "X-Correlation-Id";

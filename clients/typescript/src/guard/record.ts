@@ -35,9 +35,10 @@ export function record(answer: Outgoing, limit: number): Members {
 export const lacksBody = (recorded: Members): boolean => !("body" in recorded || "bodyBase64" in recorded);
 
 /** Yields the forms of an answer, the preferred one first. */
-function* forms({ status, headers, body }: Outgoing, limit: number): Generator<Members> {
+function* forms({ status, headers, body, trailers }: Outgoing, limit: number): Generator<Members> {
   const perConnection = header(headers, "Connection").split(",").map((name) => headerName(name.trim()));
   const kept = byName(without(headers, [...NEVER_KEPT, ...perConnection]));
+  if (trailers?.length) kept.push(["Trailer", trailers.join(", ")]);
   const head = { status, headersBase64: kept.map(([name, value]) => grouped(latin1(`${name}: ${value}`))) };
   if (body.length <= limit) yield { status, headersBase64: head.headersBase64, bodyBase64: grouped(body) };
   const texts = kept.map(([name, value]) => [name, asUtf8(value)]);
@@ -60,7 +61,8 @@ export function replay(settled: KeyRecord, text: () => string): Outgoing | undef
   const valid = headers.filter(([name, value]) => HEADER_NAME.test(name) && /^[\t -~\x80-\xff]*$/.test(value));
   const kept = without(valid.map(([name, value]) => [headerName(name), value]), NEVER_KEPT);
   kept.push(["Idempotent-Replayed", "true"]);
-  if (body) return { status, headers: kept, body };
+  const trailers = header(valid, "Trailer").split(", ").filter((name) => header(kept, name));
+  if (body) return trailers.length ? { status, headers: kept, body, trailers } : { status, headers: kept, body };
   return { status, headers: [...without(kept, ["Content-Encoding"]), [OMITTED, "true"]], body: new Uint8Array() };
 }
 

@@ -24,6 +24,8 @@ export class Run {
   readonly changes = new Map<string, string | undefined>();
   /** An error that left the handler, and that the framework made an answer of. */
   thrown?: unknown;
+  /** An error that left the handler, and that is not one of the framework's HTTP errors. */
+  private escaped?: unknown;
   /** Set by an inner guard that ran nothing, because this one holds its record. */
   blocksInner = false;
   /** The response was too large, and is recorded without its body. */
@@ -34,6 +36,11 @@ export class Run {
   /** Lets attemptOf and inner guards find this run by the framework's request. */
   attach(request: unknown): void {
     if (typeof request === "object" && request !== null) runs().set(request, this);
+  }
+
+  /** Notes an error that left the handler and is not one of the framework's HTTP errors. Its status may be that of another service, after the effect. */
+  noteEscape(error: unknown): void {
+    if (!isVerdict(error)) this.escaped ??= error;
   }
 
   /** Says that the caller has gone, and the answer may never end. */
@@ -90,6 +97,12 @@ export class Run {
     // An error handler that answers with a success may have done the work in another way.
     if (isVerdict(thrown) && !success) return thrown instanceof Failed && refusal ? new Failed(thrown.code, recorded, { allAttempts: thrown.allAttempts }) : thrown;
     if (hasBody(status) && this.request.method !== "HEAD" && body.length < (declaredLength(headers) ?? 0)) return new Error("the answer ended before its Content-Length");
+    if (this.escaped !== undefined && (refusal || isSlashRedirect(this.request, answer))) {
+      const name = (this.escaped as object).constructor?.name ?? "an error";
+      this.cluster.warn(`${name} left a handler and became a ${status}. The work may have run, so its key is uncertain. If this error is a refusal, `
+        + "catch it in the handler, and throw NotStarted, Failed or the framework's HTTP error (in Express, one of http-errors)");
+      return new Error(`the answer was ${status}, after ${name}`);
+    }
     if ([401, 403, 407, 425, 429].includes(status) || isSlashRedirect(this.request, answer)) return new NotStarted(`the answer was ${status}`, { unbound: status < 425 });
     if (refusal && status !== 408 && status !== 409) return new Failed(`http_${status}`, recorded, { allAttempts: header(headers, "Idempotent-Replayed") === "true" });
     // In a redrive, a redirect says nothing about the earlier attempts.

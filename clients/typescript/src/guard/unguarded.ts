@@ -11,8 +11,14 @@ export function warnIfKeyed({ method, path, headers }: Omit<Incoming, "body">, k
   if (SAFE.includes(method.toUpperCase())) return;
   for (const [name] of headers) {
     if (name !== keyHeader && !KEY_LIKE.test(name.toLowerCase().replace(/[-_.]/g, ""))) continue;
-    const route = path.split("/").map((segment) => (/\d/.test(segment) && !/^v\d+$/.test(segment) ? "*" : segment)).join("/"), shown = name.slice(0, 100);
+    const shown = name.slice(0, 100);
     const remedy = methodGuarded ? `the key is read from ${keyHeader}; to use this header, set keyHeader: "${shown}"` : `add ${method} to methods`;
-    warn(`${method} ${path.slice(0, 200)} has the header ${shown} and is not guarded, so a retry runs again: ${remedy}`, `${method} ${shown} ${route}`);
+    warnUnguarded({ method, path }, `header ${shown}`, remedy, warn);
   }
+}
+
+/** Warns once for each route and place of a key. A segment with a digit is taken for an id, unless it is a version. */
+export function warnUnguarded({ method, path }: Pick<Incoming, "method" | "path">, place: string, remedy: string, warn: Warn): void {
+  const route = path.split("/").map((segment) => (/\d/.test(segment) && !/^v\d+$/.test(segment) ? "*" : segment)).join("/");
+  warn(`${method} ${path.slice(0, 200)} has the ${place} and is not guarded, so a retry runs again: ${remedy}`, `${method} ${place} ${route}`);
 }

@@ -24,6 +24,8 @@ export declare class Guard<R> {
     guards(method: string, keyed: boolean): boolean;
     /** Like guards, but it also reads method overrides, and warns if a key has no effect. */
     covers(request: Omit<Incoming, "body">): boolean;
+    /** Warns of a key in the query or body of a request that has passed for lack of one. `body` is text, bytes or parsed. */
+    search(request: Omit<Incoming, "body">, body: unknown): void;
     /** Returns the answer for the refusal of a request with these headers. Any other error is thrown on. */
     refuse(error: unknown, headers?: Fields): {
         answer: Outgoing;

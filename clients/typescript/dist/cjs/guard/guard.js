@@ -15,6 +15,7 @@ const record_js_1 = require("./record.js");
 const rules_js_1 = require("./rules.js");
 const run_js_1 = require("./run.js");
 const sender_js_1 = require("./sender.js");
+const stray_js_1 = require("./stray.js");
 const unguarded_js_1 = require("./unguarded.js");
 const DECIDED = 3000; // ms for a claim, and for recording an answer
 const LEASE = "40s";
@@ -56,6 +57,15 @@ class Guard {
             this.warn(`${method} ${request.path.slice(0, 200)} overrides its method, has no key, and is not guarded: add ${method} to methods`, `override ${method}`);
         (0, unguarded_js_1.warnIfKeyed)(request, this.keyHeader, this.guards(method, true), this.warn);
         return false;
+    }
+    /** Warns of a key in the query or body of a request that has passed for lack of one. `body` is text, bytes or parsed. */
+    search(request, body) {
+        const remedy = `if it is the key, send it in the header ${this.keyHeader}`;
+        const parameter = (0, stray_js_1.fieldInText)(request.query), field = (0, stray_js_1.fieldInBody)(body);
+        if (parameter)
+            (0, unguarded_js_1.warnUnguarded)(request, `query parameter ${parameter}`, remedy, this.warn);
+        if (field)
+            (0, unguarded_js_1.warnUnguarded)(request, `field ${field}`, remedy, this.warn);
     }
     /** Returns the answer for the refusal of a request with these headers. Any other error is thrown on. */
     refuse(error, headers = []) {

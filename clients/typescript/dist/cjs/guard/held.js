@@ -17,6 +17,10 @@ function fieldsOf(response) {
     }
     return fields;
 }
+/** Node has no getter for trailers. Replacing addTrailers would cost time in every response. */
+function trailersOf({ _trailer: text }) {
+    return text ? Array.from(text.matchAll(/^([^:]+): (.*)\r$/gm), ([, name, value]) => [(0, message_js_1.headerName)(name), value]) : undefined;
+}
 function setFields(response, fields) {
     for (const [name] of fields) {
         const values = (0, message_js_1.lines)(fields, name);
@@ -166,7 +170,8 @@ class Held {
         const { status, headers } = this.head;
         this.body = (0, bytes_js_1.concat)(this.parts.splice(0)).subarray(0, (0, message_js_1.declaredLength)(headers));
         this.keepOpen();
-        this.resolve({ status, headers, body: this.body });
+        const last = (0, message_js_1.declaredLength)(headers) === undefined ? trailersOf(this.response) : undefined, trailers = last && [...new Set(last.map(([name]) => name))];
+        this.resolve(last && trailers ? { status, headers: [...(0, message_js_1.without)(headers, trailers), ...last], body: this.body, trailers } : { status, headers, body: this.body });
     }
     /** After an error, Express closes the connection of an answer that looks sent. That must wait until it is. */
     keepOpen() {

@@ -17,6 +17,8 @@ export interface Outgoing {
     status: number;
     headers: Fields;
     body: Uint8Array;
+    /** The names of the headers that are sent after the body, where the framework can. */
+    trailers?: string[];
 }
 export declare const CORRELATION = "X-Correlation-Id";
 export declare const HEADER_NAME: RegExp;

@@ -36,9 +36,11 @@ function record(answer, limit) {
 const lacksBody = (recorded) => !("body" in recorded || "bodyBase64" in recorded);
 exports.lacksBody = lacksBody;
 /** Yields the forms of an answer, the preferred one first. */
-function* forms({ status, headers, body }, limit) {
+function* forms({ status, headers, body, trailers }, limit) {
     const perConnection = (0, message_js_1.header)(headers, "Connection").split(",").map((name) => (0, message_js_1.headerName)(name.trim()));
     const kept = (0, bytes_js_1.byName)((0, message_js_1.without)(headers, [...NEVER_KEPT, ...perConnection]));
+    if (trailers?.length)
+        kept.push(["Trailer", trailers.join(", ")]);
     const head = { status, headersBase64: kept.map(([name, value]) => (0, bytes_js_1.grouped)((0, bytes_js_1.latin1)(`${name}: ${value}`))) };
     if (body.length <= limit)
         yield { status, headersBase64: head.headersBase64, bodyBase64: (0, bytes_js_1.grouped)(body) };
@@ -63,8 +65,9 @@ function replay(settled, text) {
     const valid = headers.filter(([name, value]) => message_js_1.HEADER_NAME.test(name) && /^[\t -~\x80-\xff]*$/.test(value));
     const kept = (0, message_js_1.without)(valid.map(([name, value]) => [(0, message_js_1.headerName)(name), value]), NEVER_KEPT);
     kept.push(["Idempotent-Replayed", "true"]);
+    const trailers = (0, message_js_1.header)(valid, "Trailer").split(", ").filter((name) => (0, message_js_1.header)(kept, name));
     if (body)
-        return { status, headers: kept, body };
+        return trailers.length ? { status, headers: kept, body, trailers } : { status, headers: kept, body };
     return { status, headers: [...(0, message_js_1.without)(kept, ["Content-Encoding"]), [exports.OMITTED, "true"]], body: new Uint8Array() };
 }
 /** Tells an answer from a body that happens to have a member `status`. */

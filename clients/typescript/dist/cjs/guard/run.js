@@ -35,6 +35,11 @@ class Run {
         if (typeof request === "object" && request !== null)
             runs().set(request, this);
     }
+    /** Notes an error that left the handler and is not one of the framework's HTTP errors. Its status may be that of another service, after the effect. */
+    noteEscape(error) {
+        if (!(0, errors_js_1.isVerdict)(error))
+            this.escaped ??= error;
+    }
     /** Says that the caller has gone, and the answer may never end. */
     hungUp() {
         if (!this.policy.reruns)
@@ -91,6 +96,12 @@ class Run {
             return thrown instanceof errors_js_1.Failed && refusal ? new errors_js_1.Failed(thrown.code, recorded, { allAttempts: thrown.allAttempts }) : thrown;
         if ((0, message_js_1.hasBody)(status) && this.request.method !== "HEAD" && body.length < ((0, message_js_1.declaredLength)(headers) ?? 0))
             return new Error("the answer ended before its Content-Length");
+        if (this.escaped !== undefined && (refusal || (0, operation_js_1.isSlashRedirect)(this.request, answer))) {
+            const name = this.escaped.constructor?.name ?? "an error";
+            this.cluster.warn(`${name} left a handler and became a ${status}. The work may have run, so its key is uncertain. If this error is a refusal, `
+                + "catch it in the handler, and throw NotStarted, Failed or the framework's HTTP error (in Express, one of http-errors)");
+            return new Error(`the answer was ${status}, after ${name}`);
+        }
         if ([401, 403, 407, 425, 429].includes(status) || (0, operation_js_1.isSlashRedirect)(this.request, answer))
             return new errors_js_1.NotStarted(`the answer was ${status}`, { unbound: status < 425 });
         if (refusal && status !== 408 && status !== 409)

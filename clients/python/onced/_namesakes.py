@@ -1,0 +1,45 @@
+"""Warns of functions that get the same operation from their names, and so can replay each other."""
+
+from __future__ import annotations
+
+import functools
+import inspect
+from typing import Any
+
+from ._log import warn_once
+
+_MOST = 10_000  # operations that are remembered
+_MOST_EACH = 100  # functions with one operation
+
+#: by namespace and operation: where each function is defined, and the text that all its keys begin with
+_functions: dict[tuple[str, str], set[tuple[str, str]]] = {}
+
+
+def warn_of_namesake(namespace: str, operation: str, function: Any, key: Any) -> None:
+    """Notes a function with a default operation. It warns if another has the same, unless their keys must differ."""
+    if len(_functions) >= _MOST:
+        _functions.clear()
+    known = _functions.setdefault((namespace, operation), set())
+    place, prefix = _place_of(function), key.partition("{")[0] if isinstance(key, str) else ""
+    if (place, prefix) in known or len(known) >= _MOST_EACH:
+        return
+    for other, other_prefix in sorted(known):
+        if other != place and (prefix.startswith(other_prefix) or other_prefix.startswith(prefix)):
+            warn_once("%s and %s both have the operation %r. With the same key and arguments, one is skipped and gets the other's result. Give a new "
+                      "function its own key prefix. If their keys never meet, set operation= and former_operations=[%r]", other, place, operation, operation)
+            break
+    known.add((place, prefix))
+
+
+def _place_of(function: Any) -> str:
+    while isinstance(function, functools.partial):
+        function = function.func
+    owner = getattr(function, "__self__", None)
+    function = inspect.unwrap(function)
+    code = getattr(function, "__code__", None)
+    name = getattr(function, "__qualname__", type(function).__qualname__)
+    if code is None:
+        return f"{getattr(function, '__module__', None)}.{name}"
+    if owner is not None and not isinstance(owner, type):  # two classes may inherit one method
+        name = f"{type(owner).__qualname__}.{function.__name__}"
+    return f"{name} ({code.co_filename}:{code.co_firstlineno})"

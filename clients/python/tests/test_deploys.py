@@ -1,0 +1,122 @@
+"""Other work never passes for a duplicate, and the same work stays the same after a deploy."""
+
+import contextlib
+import dataclasses
+import unittest
+from typing import Dict, List, Optional
+from unittest import mock
+
+import oncedtest
+import pydantic
+from onced import Conflict, NotStarted, Unavailable, Uncertain, attempt
+
+
+@dataclasses.dataclass
+class Line:
+    sku: str
+    gift: bool = False
+    notes: List[str] = dataclasses.field(default_factory=list)
+
+
+class Order(pydantic.BaseModel):
+    coupon: Optional[str] = None
+    amount: int
+    limit: Optional[int] = 100
+    lines: List[Line]
+    tags: Dict[str, Optional[str]] = {}
+
+
+def order(**changes):
+    return Order(**{"amount": 10, "lines": [Line("a"), Line("b")], **changes})
+
+
+class Deploys(unittest.TestCase):
+    def test_new_defaults(self):
+        for name, changed, same in (
+            ("unchanged", lambda f: f("7001", order()), True),
+            ("defaults that are passed", lambda f: f("7001", order(limit=100), currency="eur"), True),
+            ("another amount", lambda f: f("7001", order(amount=11)), False),
+            ("another currency", lambda f: f("7001", order(), currency="usd"), False),
+            ("None for another default", lambda f: f("7001", order(limit=None)), False),
+            ("0 for False", lambda f: f("7001", order(), urgent=0), False),
+            ("one gift", lambda f: f("7001", order(lines=[Line("a"), Line("b", True)])), False),
+            ("None in a dict", lambda f: f("7001", order(tags={"vip": None})), False),
+            ("None in the keywords", lambda f: f("7001", order(), more=None), False),
+        ):
+            for first in None, NotStarted, TimeoutError:
+                with self.subTest(name, first=first):
+                    self.retry(changed, same, first)
+
+    def retry(self, changed, same, first):
+        cluster, effects = oncedtest.Cluster(), []
+        client = cluster.client()
+
+        @client.once(key="charge:{id}", operation="charge", redrive_for="1h")
+        def before(id, order):
+            effects.append(attempt().effect_id)
+            if first:
+                raise first()
+            return "receipt"
+
+        @client.once(key="charge:{id}", operation="pay", former_operations=["charge"], redrive_for="1h")
+        def now(id, order, *, currency="eur", urgent=False, **more):
+            effects.append(attempt().effect_id)
+            return "receipt"
+
+        with contextlib.suppress(NotStarted, Uncertain):
+            before("7001", {"amount": 10, "lines": [{"sku": "a", "notes": []}, {"sku": "b", "notes": []}], "tags": {}})
+        client.close()
+        cluster.advance("1m")
+        for _ in range(2):
+            if same:
+                self.assertEqual(changed(now), "receipt")
+            else:
+                self.assertRaises(Conflict, changed, now)
+        self.assertEqual(effects, effects[:1] * (2 if same and first else 1))
+
+    def test_any_three_of_seventeen_fields(self):
+        names, client = [f"f{i}" for i in range(17)], oncedtest.Cluster().client()
+        wide = dataclasses.make_dataclass("Wide", [(name, Optional[int], None) for name in names])
+        with client.claim("order-7001", request=dict.fromkeys(names[3:])) as claim:
+            claim.commit("receipt")
+        with client.claim("order-7001", request=wide()) as claim:
+            self.assertEqual(claim.response, "receipt")
+
+    def test_a_rename_needs_the_former_name(self):
+        client = oncedtest.Cluster().client()
+        client.once(key="charge:{id}", operation="charge")(lambda id: "receipt")("7001")
+        self.assertRaises(Conflict, client.once(key="charge:{id}", operation="char", former_operations="charged")(lambda id: self.fail()), "7001")
+        self.assertEqual(client.once(key="charge:{id}", operation="pay", former_operations="charge")(lambda id: self.fail())("7001"), "receipt")
+
+    def test_a_record_that_cannot_be_read_is_no_conflict(self):
+        cluster = oncedtest.Cluster()
+        client, answer = cluster.client(budget=0.2), cluster.answer
+        cluster.client().once(key="charge:{id}", operation="charge")(lambda id: 1)("7001")
+        away = 503, {"status": 503, "code": "idempotency_unavailable", "applied": "no"}
+        with mock.patch.object(cluster, "answer", lambda method, path, body: away if "/records/" in path else answer(method, path, body)):
+            self.assertRaises(Unavailable, client.once(key="charge:{id}", operation="charge")(lambda id, currency="eur": self.fail()), "7001")
+
+
+class Namesakes(unittest.TestCase):
+    def test_two_functions_with_one_name(self):
+        def billing():
+            def handle(id): ...
+            return handle
+
+        def mail():
+            def handle(id): ...
+            return handle
+
+        for number, (second, options, warnings) in enumerate((
+            (billing, {}, 0), (mail, {"key": "mail:{id}"}, 0), (mail, {"operation": "mail"}, 0), (mail, {}, 1), (mail, {"key": lambda id: id}, 1),
+        )):
+            client = oncedtest.Cluster().client(namespace=f"namesakes-{number}")
+            with mock.patch("onced._namesakes.warn_once") as warn:
+                client.once(key="event:{id}")(billing())
+                for _ in range(2):
+                    client.once(**{"key": "event:{id}", **options})(second())
+            self.assertEqual(warn.call_count, warnings, options)
+
+
+if __name__ == "__main__":
+    unittest.main()

@@ -1,0 +1,47 @@
+// Express shows an error only to the layers after the one that threw it, and the first of them may respond.
+
+type Next = (error?: unknown) => void;
+type ErrorHandler = (this: unknown, error: unknown, request: object, response: unknown, next: Next) => unknown;
+
+interface Router {
+  stack?: object[];
+}
+
+/** What is used of an application of Express 4 or 5. */
+export interface Application {
+  parent?: Application;
+  _router?: Router;
+  router?: Router;
+  use?(handler: ErrorHandler): unknown;
+}
+
+const watched = new WeakSet<object>(); // applications, and the prototypes of their layers
+
+/**
+ * Calls `see` with each error of the application before any error handler gets it. Layers are not
+ * inserted, because that would shift the position of the requests that are under way.
+ */
+export function watchErrors(app: Application | undefined, see: (error: unknown, request: object) => void): void {
+  if (!app || watched.has(app)) return;
+  watched.add(app);
+  if (app.parent) return watchErrors(app.parent, see);
+  app.use?.((error, request, _response, next) => { // for the default error handler, which is no layer
+    see(error, request);
+    next(error);
+  });
+  const layer = (app._router ?? app.router)?.stack?.[0], shared = layer && Object.getPrototypeOf(layer);
+  const name = ["handleError", "handle_error"].find((method) => typeof shared?.[method] === "function");
+  if (!name || watched.has(shared)) return;
+  watched.add(shared);
+  const handle: ErrorHandler = shared[name];
+  shared[name] = function (this: unknown, error: unknown, request: object, response: unknown, next: Next): unknown {
+    see(error, request);
+    return handle.call(this, error, request, response, next);
+  };
+}
+
+/** Reports whether an error was made by http-errors, as those of Express and its body parsers are. A status alone may be another service's. */
+export function isHttpError(error: unknown): boolean {
+  const { expose, status, statusCode } = Object(error) as Record<string, unknown>;
+  return typeof expose === "boolean" && typeof statusCode === "number" && status === statusCode;
+}
