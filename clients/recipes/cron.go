@@ -9,9 +9,16 @@ import (
 
 // Nightly runs a job once a night, although cron starts it on every machine. The others
 // wait for it and get its result.
-func Nightly(ctx context.Context, c *client.Client, night time.Time, job func(context.Context) (string, error)) (report string, err error) {
+func (name Named) Nightly(ctx context.Context, c *client.Client, night time.Time, job func(context.Context) (string, error)) (report string, err error) {
+	if err := name.check("job"); err != nil {
+		return "", err
+	}
+	key, err := name.key("nightly", "job", night.Format(time.DateOnly))
+	if err != nil {
+		return "", err
+	}
 	call := client.Call{
-		Key:       "nightly:" + night.Format(time.DateOnly),
+		Key:       key,
 		Operation: "nightly",
 		Request:   map[string]string{"date": night.Format(time.DateOnly)},
 		Lease:     5 * time.Minute, // if the machine dies, the others notice it after this time
@@ -22,4 +29,9 @@ func Nightly(ctx context.Context, c *client.Client, night time.Time, job func(co
 		return out.Value, nil // the report is empty if it was not kept
 	}
 	return out.Value, err
+}
+
+// Nightly is Named.Nightly without a name. New programs should give theirs one.
+func Nightly(ctx context.Context, c *client.Client, night time.Time, job func(context.Context) (string, error)) (report string, err error) {
+	return Named("").Nightly(ctx, c, night, job)
 }

@@ -4,6 +4,8 @@ It is written for version 2 of the package mcp."""
 from __future__ import annotations
 
 import asyncio
+import logging
+import re
 from collections.abc import Awaitable, Callable
 
 from mcp.server.mcpserver import MCPServer
@@ -20,13 +22,21 @@ CONFLICT = "A refund of another amount was already requested for this order. Do 
 UNKNOWN = "The refund may or may not have been made ({code}). Do not try again, with any arguments. Tell the user that support has to check it."
 
 
-def refund_server(client: AsyncOnced, pay_back: Callable[[str, int], Awaitable[str]]) -> MCPServer:
-    """pay_back makes the refund, and returns its receipt."""
+def refund_server(client: AsyncOnced, pay_back: Callable[[str, int], Awaitable[str]], name: str = "") -> MCPServer:
+    """pay_back makes the refund, and returns its receipt.
+
+    name: is part of the keys, so that no other tool passes for this one. Never add or change the
+        name of one that has run: its keys would change, and its work could run again.
+    """
+    if not re.fullmatch(r"[A-Za-z0-9._-]*", name):
+        raise ValueError("a name may have only letters, digits and . _ -")
+    if not name:
+        logging.getLogger(__name__).warning("this tool has no name: it skips what another without a name has done. Give each new one a name, but none that has run")
     server = MCPServer("shop")
     running: set[asyncio.Task[str]] = set()  # the event loop does not keep tasks alive
 
     # The key comes from the order. A key that the model makes up would be new at each try.
-    @client.once(key="refund:{order_id}", operation="refund", wait="30s")
+    @client.once(key=f"tool:{name}:{{order_id}}" if name else "refund:{order_id}", operation="refund", wait="30s")
     async def once(order_id: str, cents: int) -> str:
         return await pay_back(order_id, cents)
 

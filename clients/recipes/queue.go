@@ -3,7 +3,6 @@ package recipes
 import (
 	"context"
 	"log/slog"
-	"regexp"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -33,15 +32,12 @@ type Consumer struct {
 	ToPeople func(Message, error)
 }
 
-var (
-	consumerName = regexp.MustCompile(`^[\w.-]*$`)
-	warnOfNoName sync.Once
-)
+var warnOfNoName sync.Once
 
 // Consume reports whether to acknowledge the message.
 func (c Consumer) Consume(ctx context.Context, m Message) (ack bool) {
 	key, err := client.KeyOf("consumer", c.Name, m.ID)
-	if !consumerName.MatchString(c.Name) {
+	if !validName.MatchString(c.Name) {
 		slog.Error("a consumer's name may have only letters, digits and . _ -", "name", c.Name)
 		return false
 	}

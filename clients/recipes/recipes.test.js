@@ -19,6 +19,24 @@ beforeEach(() => {
 });
 const broke = async () => { throw new Error("broke"); };
 
+// It comes first, because a recipe warns only once.
+test("two functions never pass for each other", async (t) => {
+  const event = () => new Request("http://127.0.0.1", { method: "POST", headers: { "Webhook-Id": "7001" } });
+  const warn = t.mock.method(console, "warn", () => undefined);
+  for (const [recipe, ...keys] of [
+    [(f, name) => nightly(client, "2026-12-26", f, { name }), "nightly:2026-12-26", "job:a:2026-12-26"],
+    [(f, name) => webhook(client, f, undefined, { name })(event()), "event:7001", "webhook:a:7001"],
+    [(f, name) => fulfil(client, "7001", { pay: f }, { name }), "fulfil:7001", "step:pay:7001", "workflow:a:7001", "workflow-step:a:pay:7001"],
+    [(f, name) => importRows(client, "june.csv", [{ id: "7" }], f, { name }), "june.csv:7", "import:a:june.csv:7"],
+  ]) {
+    const ran = [], before = warn.mock.callCount();
+    for (const name of ["", "a", "b", "a"]) await recipe(async () => void ran.push(name), name);
+    assert.deepEqual([ran, warn.mock.callCount() - before], [["", "a", "b"], 1]);
+    assert.deepEqual(keys.map((key) => cluster.status(key)), keys.map(() => "committed"));
+    await assert.rejects(async () => recipe(broke, "a:b"), /name/);
+  }
+});
+
 test("transaction", async (t) => {
   const pool = new pg.Pool({ connectionString: process.env.ONCED_TEST_POSTGRES ?? assert.fail("no database"), max: 1, idleTimeoutMillis: 0 });
   t.after(() => pool.end());

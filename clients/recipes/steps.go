@@ -16,8 +16,11 @@ type Step struct {
 // Fulfil does the steps of an order in turn, each once. If the program dies between two
 // steps, a retry within 24 hours does the rest. A step that is itself uncertain stops
 // the order until its key is resolved.
-func Fulfil(ctx context.Context, c *client.Client, order string, steps []Step) error {
-	key, err := client.KeyOf("fulfil", order)
+func (name Named) Fulfil(ctx context.Context, c *client.Client, order string, steps []Step) error {
+	if err := name.check("workflow"); err != nil {
+		return err
+	}
+	key, err := name.key("fulfil", "workflow", order)
 	if err != nil {
 		return err
 	}
@@ -25,7 +28,7 @@ func Fulfil(ctx context.Context, c *client.Client, order string, steps []Step) e
 	// A retry runs this function again, so it must have no effect of its own.
 	_, err = client.Do(ctx, c, call, func(ctx context.Context, _ client.Attempt) (bool, error) {
 		for _, step := range steps {
-			err := doStep(ctx, c, order, step)
+			err := name.doStep(ctx, c, order, step)
 			if failure, ok := err.(*client.FailedError); ok { // it is recorded, so every attempt would meet it
 				return false, client.AllAttempts(client.Failed(failure.Code, err))
 			}
@@ -38,8 +41,13 @@ func Fulfil(ctx context.Context, c *client.Client, order string, steps []Step) e
 	return err
 }
 
-func doStep(ctx context.Context, c *client.Client, order string, step Step) error {
-	key, err := client.KeyOf("step", step.Name, order)
+// Fulfil is Named.Fulfil without a name. New programs should give theirs one.
+func Fulfil(ctx context.Context, c *client.Client, order string, steps []Step) error {
+	return Named("").Fulfil(ctx, c, order, steps)
+}
+
+func (name Named) doStep(ctx context.Context, c *client.Client, order string, step Step) error {
+	key, err := name.key("step", "workflow-step", step.Name, order)
 	if err != nil {
 		return err
 	}

@@ -64,6 +64,21 @@ class Recipes(unittest.TestCase):
         self.assertEqual([self.cluster.status(key) for key in ("consumer:billing:0", "message:0")], ["committed"] * 2)
         self.assertRaises(ValueError, consumer, self.client, self.fail, self.fail, "a:b")
 
+    def test_two_functions_never_pass_for_each_other(self):
+        for recipe, keys in (
+            (lambda f, name: nightly(self.client, f, name)("2026-12-26"), ["nightly:2026-12-26", "job:a:2026-12-26"]),
+            (lambda f, name: webhook(self.client, f, name=name)("7001", "{}"), ["event:7001", "webhook:a:7001"]),
+            (lambda f, name: fulfilment(self.client, {"pay": f}, name)("7001"), ["fulfil:7001", "step:pay:7001", "workflow:a:7001", "workflow-step:a:pay:7001"]),
+            (lambda f, name: import_rows(self.client, "june.csv", [{"id": 7}], f, name), ["june.csv:7", "import:a:june.csv:7"]),
+        ):
+            functions = {name: mock.Mock(return_value=None) for name in ("", "a", "b")}
+            with self.assertLogs(level="WARNING") as logs:
+                for name in "", "a", "b", "a":
+                    recipe(functions[name], name)
+            self.assertEqual(([f.call_count for f in functions.values()], len(logs.output)), ([1, 1, 1], 1))
+            self.assertEqual({self.cluster.status(key) for key in keys}, {"committed"})
+            self.assertRaises(ValueError, recipe, self.fail, "a:b")
+
     def test_a_message_is_delivered_again_while_it_can_be_redriven(self):
         ids, people, got = [], mock.Mock(), []
         consume = consumer(self.client, lambda _: ids.append(attempt().effect_id) or 1 / 0, people, "billing", redrive_for="1h")

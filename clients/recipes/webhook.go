@@ -12,14 +12,18 @@ import (
 
 // Webhook receives events whose sender repeats them until it gets a 2xx. The id of an
 // event is its key. Verify the sender's signature before this handler.
-func Webhook(c *client.Client, handle func(event []byte) error) http.Handler {
+// It panics if the name is not valid.
+func (name Named) Webhook(c *client.Client, handle func(event []byte) error) http.Handler {
+	if err := name.check("webhook"); err != nil {
+		panic(err)
+	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		event, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 1<<20))
 		if err != nil {
 			http.Error(w, "the event could not be read", http.StatusBadRequest)
 			return
 		}
-		key, err := client.KeyOf("event", r.Header.Get("Webhook-Id"))
+		key, err := name.key("event", "webhook", r.Header.Get("Webhook-Id"))
 		if err != nil {
 			http.Error(w, "the event has no usable Webhook-Id", http.StatusBadRequest)
 			return
@@ -38,4 +42,9 @@ func Webhook(c *client.Client, handle func(event []byte) error) http.Handler {
 		}
 		http.Error(w, "not now", http.StatusServiceUnavailable) // the sender will try again
 	})
+}
+
+// Webhook is Named.Webhook without a name. New programs should give theirs one.
+func Webhook(c *client.Client, handle func(event []byte) error) http.Handler {
+	return Named("").Webhook(c, handle)
 }
