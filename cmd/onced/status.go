@@ -116,13 +116,15 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reading *readin
 
 // whoKnowsALeader returns the cluster's state from a node that knows a leader, and a
 // client that asks that node first. A node that is cut off believes that the others are
-// lost, so its answer counts only if no node knows a leader.
+// lost, and one that cannot reach its leader that nothing is decided. So their answers count
+// only if no node knows better.
 func (a *app) whoKnowsALeader(ctx context.Context, client *apiClient) (*apiClient, *apicall.Answer, error) {
 	endpoints, err := client.endpoints(a)
 	if err != nil {
 		return client, nil, err
 	}
-	var cutOff *apicall.Answer
+	var cutOff, stalled *apicall.Answer
+	var stalledAt *apiClient
 	for range endpoints {
 		ask := *client
 		ask.endpointList = endpoints[0]
@@ -135,12 +137,17 @@ func (a *app) whoKnowsALeader(ctx context.Context, client *apiClient) (*apiClien
 		switch {
 		case fault != nil:
 			err = fault
-		case status.Leader != nil:
+		case decidesWrites(&status):
 			return &ask, r, nil
+		case status.Leader != nil && stalled == nil:
+			stalled, stalledAt = r, &ask
 		case cutOff == nil:
 			cutOff = r
 		}
 		endpoints = append(endpoints[1:], endpoints[0])
+	}
+	if stalled != nil {
+		return stalledAt, stalled, nil
 	}
 	if cutOff != nil {
 		err = nil

@@ -34,8 +34,12 @@ func TestStatusBelievesWhoKnowsALeader(t *testing.T) {
 		strings.NewReplacer("ROLE1", "candidate", "ROLE2", "unreachable").Replace(nodes))
 	well := newStatusNode(t, `{"leader":"n2","quorum":{"voters":3,"reachable":2,"needed":2,"canLose":0},`+
 		strings.NewReplacer("ROLE1", "unreachable", "ROLE2", "follower").Replace(nodes))
+	stalled := newStatusNode(t, `{"leader":"n2","writesStalled":"no write has been decided for 9s","quorum":{"voters":3,"reachable":2,"needed":2,"canLose":0},`+
+		strings.NewReplacer("ROLE1", "unreachable", "ROLE2", "follower").Replace(nodes))
 	dead := deadEndpoint(t)
 	for endpoints, want := range map[string]string{
+		stalled + "," + well:             "Working, ",
+		cutOff + "," + stalled:           "NO WRITES: n2 leads, but no write has been decided for 9s.",
 		cutOff + "," + dead + "," + well: "Working, but the next loss stops all writes: bring back n1. n2 leads.\n",
 		cutOff + "," + dead:              "NO MAJORITY: 1 of 3 nodes answer, 2 are needed.",
 	} {
