@@ -82,7 +82,10 @@ func inWard(t *testing.T, size int, f func(t *testing.T, w *ward)) {
 		defer func() {
 			for i := range w.beds {
 				w.beds[i].hang.open()
+				w.beds[i].apply.Store(0)
+				w.beds[i].sync.Store(0)
 			}
+			time.Sleep(10 * time.Second) // raft never answers for an entry that still waits to be applied at its end
 			w.close()
 			time.Sleep(time.Minute) // messages and raft's timers end
 		}()
