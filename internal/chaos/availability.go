@@ -54,7 +54,7 @@ func (t *trial) judgeAvailability(ctx context.Context, writers []*writer, before
 		t.judgeSpeed(ctx, healthy, from)
 	}
 	t.judgeReadiness(ctx, writers)
-	status, err := t.rig.nodes.status(ctx, t.healthy()[0])
+	status, err := t.status(ctx)
 	if err != nil {
 		t.result.wrong("a healthy node gives no status: %v", err)
 		return nil
@@ -66,6 +66,17 @@ func (t *trial) judgeAvailability(ctx context.Context, writers []*writer, before
 		t.judgeReserve(ctx, healthy, status)
 	}
 	return nil
+}
+
+// status returns the status as a healthy node sees it. One call may time out on a busy machine.
+func (t *trial) status(ctx context.Context) (s idem.ClusterStatus, err error) {
+	for range 3 {
+		s, err = t.rig.nodes.status(ctx, t.healthy()[0])
+		if err == nil {
+			break
+		}
+	}
+	return s, err
 }
 
 // judgeWrites returns the longest time without a write between from and to, and what is

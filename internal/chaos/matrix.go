@@ -268,7 +268,7 @@ func (t *trial) underLoad(ctx context.Context) error {
 	}
 	t.from = t.history.now()
 	_ = pause(ctx, time.Second) // the sickness meets open connections
-	before, err := t.rig.nodes.status(ctx, t.healthy()[0])
+	before, err := t.status(ctx)
 	if err != nil {
 		return err
 	}
