@@ -9,6 +9,7 @@ import (
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/internal/encryption"
 )
 
 // Outline describes what a Reseed is about to do.
@@ -24,6 +25,9 @@ type Outline struct {
 	Index       uint64
 	Time        time.Time
 	Credentials []string // their names
+
+	EncryptionKey encryption.ID   // the current one; 0: encryption is off
+	NeededKeys    []encryption.ID // by the new cluster
 
 	Continues time.Time // log time of the new cluster
 	Ended     int64     // records whose retention ends between Time and Continues
@@ -49,6 +53,10 @@ func (r Reseed) approve(m *fsm.Machine, o *Outline) error {
 	}
 	for _, c := range m.Credentials().List() {
 		o.Credentials = append(o.Credentials, c.Name)
+	}
+	o.EncryptionKey = encryption.ID(m.CurrentEncryptionKey())
+	for _, k := range m.EncryptionKeys(fsm.TimeOf(o.Continues)) {
+		o.NeededKeys = append(o.NeededKeys, encryption.ID(k.ID))
 	}
 	if r.Approver == nil {
 		return nil

@@ -111,7 +111,11 @@ for release in $releases; do
 	fi
 	serve "$work/onced"
 	for language in "${languages[@]}"; do check "$release: both $language clients, today's server" both_versions "${language}_calls"; done
-	if [ "$release" = "${releases##*$'\n'}" ]; then check "$release: Java beside its clients, today's server" java_and_released_clients; fi
+	if [ "$release" = "${releases##*$'\n'}" ]; then
+		check "$release: Java beside its clients, today's server" java_and_released_clients
+		serve_encrypted "$work/onced"
+		for language in "${languages[@]}"; do check "$release: both $language clients, encrypted responses" both_versions "${language}_calls"; done
+	fi
 	serve "$folder/onced"
 	for language in "${languages[@]}"; do check "$release: both $language clients, its server" both_versions "${language}_calls"; done
 	check "$release: Java beside its clients, its server" java_and_released_clients

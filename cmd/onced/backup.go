@@ -150,6 +150,9 @@ func (a *app) backupInspectCommand() *cobra.Command {
 				return a.printJSON(info)
 			}
 			fmt.Fprintf(a.stdout, "cluster %s, feature level %d\n%v\n", info.ClusterID, info.Level, info)
+			if len(info.EncryptionKeys) > 0 {
+				fmt.Fprintln(a.stdout, "encryption keys:", strings.Join(info.EncryptionKeys, ", "))
+			}
 			return a.printBackupCounts(info)
 		},
 	}

@@ -14,7 +14,7 @@ import (
 // initFlags are the flags of onced init.
 type initFlags struct {
 	dir, client, kubernetes string
-	renew, secrets          bool
+	renew, secrets, encrypt bool
 	hosts                   []string
 	replicas                int
 }
@@ -47,6 +47,7 @@ nodes' directories as Secrets; apply them again after --renew or onced node add.
 	}
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringVar(&flags.dir, "dir", "onced-cluster", "output directory; created if it is missing")
+	cmd.Flags().BoolVar(&flags.encrypt, "encrypt", false, "also make a key that encrypts stored responses (see onced encryption)")
 	cmd.Flags().BoolVar(&flags.renew, "renew", false, "renew the certificates of all nodes and clients in --dir")
 	cmd.Flags().StringVar(&flags.client, "client", "", "issue a client certificate for this NAME")
 	cmd.Flags().StringSliceVar(&flags.hosts, "host", nil, hostUsage)
@@ -70,6 +71,8 @@ func (a *app) runInit(cmd *cobra.Command, flags initFlags, args []string) (err e
 		hosts = append(hosts, release.Hosts()...)
 	}
 	switch {
+	case flags.encrypt && (flags.secrets || flags.renew || flags.client != ""):
+		return usagef("--encrypt is for a new cluster; for one that exists, see: onced encryption --help")
 	case flags.secrets && (len(args) > 0 || len(hosts) > 0 || flags.renew || flags.client != ""):
 		return usagef("--secrets prints the nodes that are in --dir already, and goes with no other flag")
 	case cmd.Flag("replicas").Changed && (!pods || flags.renew):
@@ -91,38 +94,45 @@ func (a *app) runInit(cmd *cobra.Command, flags initFlags, args []string) (err e
 	case flags.client != "":
 		return a.initClient(f, flags.client)
 	case pods:
-		return a.initRelease(f, release, flags.replicas, hosts)
+		return a.initRelease(f, release, flags.replicas, hosts, flags.encrypt)
 	}
 	nodes, err := clusterdir.ParsePlaces(args)
 	if err != nil {
 		return err
 	}
-	return a.initCluster(f, nodes, hosts)
+	return a.initCluster(f, nodes, hosts, flags.encrypt)
 }
 
-func (a *app) initRelease(f clusterdir.Folder, r clusterdir.Release, replicas int, hosts []string) error {
+func (a *app) initRelease(f clusterdir.Folder, r clusterdir.Release, replicas int, hosts []string, encrypt bool) error {
 	nodes, err := r.Places(replicas)
 	if err != nil {
 		return err
 	}
 	token := httpapi.NewSecret(fsm.RoleAdmin)
-	made, err := f.Create(nodes, hosts, token, hashText(token))
+	made, err := f.Create(nodes, hosts, token, hashText(token), encrypt)
 	if err != nil {
 		return err
+	}
+	var helmFlag, makeSecret string
+	if encrypt {
+		helmFlag, makeSecret = keySecret(f, r)
 	}
 	_, err = fmt.Fprintf(a.stdout, `made %s for cluster %s, certificates good until %s
   keep it safe: it has the admin's token, and signs the certificates of this cluster
 next:
-  helm install %s deploy/chart -n %s --create-namespace --set replicas=%d --set image=IMAGE
-  onced init --secrets --dir %s | kubectl apply -f -
-  kubectl -n %[5]s exec %[8]s -- onced bootstrap
-`, f, made.Cluster, made.End.Format("2006-01-02"), r.Name, r.Namespace, replicas, f.Shell(), nodes[0].ID)
+  helm install %s deploy/chart -n %s --create-namespace --set replicas=%d%s --set image=IMAGE
+%s  onced init --secrets --dir %s | kubectl apply -f -
+  kubectl -n %[5]s exec %[10]s -- onced bootstrap
+`, f, made.Cluster, made.End.Format("2006-01-02"), r.Name, r.Namespace, replicas, helmFlag, makeSecret, f.Shell(), nodes[0].ID)
+	if encrypt {
+		a.printEncryptStepsOnKubernetes(f, r, nodes[0].ID)
+	}
 	return err
 }
 
-func (a *app) initCluster(f clusterdir.Folder, nodes []clusterdir.Place, hosts []string) error {
+func (a *app) initCluster(f clusterdir.Folder, nodes []clusterdir.Place, hosts []string, encrypt bool) error {
 	token := httpapi.NewSecret(fsm.RoleAdmin)
-	made, err := f.Create(nodes, hosts, token, hashText(token))
+	made, err := f.Create(nodes, hosts, token, hashText(token), encrypt)
 	if err != nil {
 		return err
 	}
@@ -137,6 +147,9 @@ func (a *app) initCluster(f clusterdir.Folder, nodes []clusterdir.Place, hosts [
   %-*s  for you, with the admin's token: . %s/admin/env.sh, then: onced node ls
   %-*s  signs certificates of this cluster: keep it off the servers
 `, f, made.Cluster, made.End.Format("2006-01-02"), width, list, nodes[0].ID, width, "admin/", f.Shell(), width, "ca/")
+	if encrypt {
+		a.printEncryptSteps(f)
+	}
 	return err
 }
 

@@ -185,6 +185,7 @@ func (a *app) addNode(cmd *cobra.Command, client *apiClient, f clusterdir.Folder
 	if err != nil {
 		return err
 	}
+	a.warnOfMissingKeys(f, p, status.Encryption)
 	if client.out.json {
 		return a.printReply(r)
 	}

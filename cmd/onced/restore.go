@@ -140,4 +140,5 @@ func (a *app) printOutline(look *server.Look) {
 	if len(o.Credentials) > 0 {
 		fmt.Fprintf(a.stdout, "Tokens are as they were then: %s. One that was removed or rotated since WORKS AGAIN; check with: onced token ls\n", shortList(o.Credentials))
 	}
+	a.printRestoredEncryption(look)
 }

@@ -113,6 +113,9 @@ directory are not checked.`,
 			if _, err := c.Certificates(nil); err != nil {
 				return err
 			}
+			if _, err := c.Keyring(); err != nil {
+				return err
+			}
 			_, err = fmt.Fprintf(a.stdout, "ok: node %s, API %s, other nodes at %s, data in %s\n", c.NodeID, c.HTTPAdvertise, c.PeerAdvertise, c.DataDir)
 			return err
 		},

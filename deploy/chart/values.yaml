@@ -66,6 +66,10 @@ serviceAccount:
   name: "" # empty: the name of the release if it is created, or else the namespace's default
   annotations: {}
 
+# The name of a Secret whose entry encryption.keys has the keys for stored responses
+# (docs/encryption.md). Empty: they are stored in clear.
+encryptionSecret: ""
+
 # Added to the nodes' container and pod.
 extraEnv: []
 extraVolumes: []

@@ -25,6 +25,8 @@ type Info struct {
 	Bytes      int64        `json:"bytes"`
 	Records    int64        `json:"records"`
 	Namespaces []*Namespace `json:"namespaces"`
+
+	EncryptionKeys []string `json:"encryptionKeys,omitempty"` // the ids of the current key, and of those that its responses need
 }
 
 // Namespace counts records by their status at the time of the backup.
@@ -69,6 +71,9 @@ func Read(r io.Reader) (*Info, error) {
 	}
 	m := s.Machine()
 	info := &Info{ClusterID: m.ClusterID(), Index: m.Index(), Time: idem.Timestamp(m.Now().Std()), Level: m.Level()}
+	for _, k := range m.EncryptionKeys(m.Now()) {
+		info.EncryptionKeys = append(info.EncryptionKeys, fmt.Sprintf("%016x", k.ID))
+	}
 	for {
 		r, err := s.Next()
 		if errors.Is(err, io.EOF) {

@@ -243,6 +243,7 @@ func (o *Op) take(status int, header http.Header, body []byte, err error) {
 		}
 		a.Verdict = p.Verdict
 		a.Record = see(p.Record, nil)
+		a.noteUnreadable(p.Record)
 	case o.Kind == Get:
 		r := new(idem.Record)
 		if err := json.Unmarshal(body, r); err != nil {
@@ -250,6 +251,7 @@ func (o *Op) take(status int, header http.Header, body []byte, err error) {
 			return
 		}
 		a.Says, a.Record = "ok", see(r, body)
+		a.noteUnreadable(r)
 	default:
 		if err := a.read(body); err != nil {
 			o.Fate, o.Cause = Unknown, err.Error()
@@ -292,6 +294,7 @@ func (a *Answer) read(body []byte) error {
 		return err
 	}
 	a.Record = see(r, raw.Record)
+	a.noteUnreadable(r)
 	if a.Says == "reserved" { // holders read these beside the record
 		a.Record.EffectID, a.Record.Until, a.Record.Redrives = raw.EffectID, parseTime(raw.RedriveUntil), raw.Redrives
 	}

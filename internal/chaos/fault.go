@@ -32,6 +32,7 @@ const (
 	clocks            // a binary built with the tag chaos
 	cgroups           // writable control groups
 	certificates      // nodes that speak TLS
+	keyFiles          // nodes that have a file for encryption keys
 )
 
 // injured is an active fault.
@@ -58,6 +59,8 @@ type rig struct {
 	dir     string // of the run
 
 	changes [][2]int64 // when members joined and left, on the history's clock
+	keyless [][2]int64 // when a node lacked its encryption keys
+	keys    []byte     // the text of the key files
 }
 
 // victim picks the node for a fault: in three of five cases the leader.
@@ -83,7 +86,7 @@ func between(rng *rand.Rand, lo, hi time.Duration) time.Duration {
 
 // Faults returns all faults, in the order of the documents.
 func Faults() []*Fault {
-	return slices.Concat(processFaults, linkFaults, networkFaults, diskFaults, damageFaults, limitFaults, clockFaults, operateFaults, commandFaults)
+	return slices.Concat(processFaults, linkFaults, networkFaults, diskFaults, damageFaults, limitFaults, clockFaults, operateFaults, encryptionFaults, commandFaults)
 }
 
 // FaultNames returns the names of all faults.
@@ -111,7 +114,7 @@ var faultSets = map[string]func(*Fault) bool{
 	"limit":    func(f *Fault) bool { return slices.Contains(limitFaults, f) },
 	"clock":    func(f *Fault) bool { return f.Needs == clocks },
 	"operate": func(f *Fault) bool {
-		return slices.Contains(operateFaults, f) || slices.Contains([]string{"rolling", "wipe"}, f.Name)
+		return slices.Contains(operateFaults, f) || f.Needs == keyFiles || slices.Contains([]string{"rolling", "wipe"}, f.Name)
 	},
 }
 

@@ -28,6 +28,7 @@ var bites = map[string]string{
 	"bitflip": "TestDamage", "truncate": "TestDamage", "wipe": "TestDamage",
 	"fds": "TestNoDescriptorsLeft", "cpu": "TestLittleCPU", "memory": "TestLittleMemory",
 	"join": "TestOperateFaults", "joinkill": "TestOperateFaults", "removeleader": "TestOperateFaults", "olddata": "TestOperateFaults", "renew": "TestOperateFaults",
+	"encrypt": "TestEncryptionFaults", "keyless": "TestEncryptionFaults",
 	"commands-dead": "TestCommandFaults", "commands-paused": "TestCommandFaults", "commands-behind": "TestCommandFaults", "commands-full": "TestAFullDiskTakesNothing",
 	"clockahead": "TestTheClockFileMovesTheWall", "clockbehind": "TestTheClockFileMovesTheWall", "clockrestart": "TestTheClockFileMovesTheWall",
 }

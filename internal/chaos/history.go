@@ -248,6 +248,8 @@ type Answer struct {
 	Verdict   string `json:"verdict,omitempty"`
 	Local     bool   `json:"local,omitempty"` // may come from the node's memory
 
+	Unreadable bool `json:"unreadable,omitzero"` // the node could not decrypt the response
+
 	Record *Seen `json:"record,omitempty"`
 }
 

@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"errors"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -23,9 +24,20 @@ func TestCommandFaults(t *testing.T) {
 	injectEach(t, faults)
 }
 
+func TestEncryptionFaults(t *testing.T) {
+	nodetest.OnlyLong(t, "TestANodeWithoutItsEncryptionKey")
+	injectEach(t, append(encryptionFaults, encryptionFaults...))
+}
+
 func injectEach(t *testing.T, faults []*Fault) {
 	t.Parallel()
 	l := newLab(t, 3, nil)
+	if has(faults, keyFiles) {
+		l.nodes.killAll()
+		if err := errors.Join(l.rig.giveKeyFiles(), l.nodes.startAll(t.Context())); err != nil {
+			t.Fatal(err)
+		}
+	}
 	l.writing(func() {
 		for _, f := range faults {
 			l.moreAcks(20)

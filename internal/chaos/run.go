@@ -100,7 +100,8 @@ type runner struct {
 	hashes  *hashes
 	closers []func() error
 	changes [][2]int64 // see rig
-	from    int64      // when the load began, on the history's clock
+	keyless [][2]int64
+	from    int64 // when the load began, on the history's clock
 	to      int64
 
 	adapt func(all []*Node, f Fabric) error // changes the nodes before their first start; may be nil
@@ -130,6 +131,11 @@ func (r *runner) open(ctx context.Context) (err error) {
 		f.enter(nodes.http)
 	}
 	r.rig = &rig{nodes: nodes, fabric: fabric, history: r.history, dir: r.Dir}
+	if has(r.Faults, keyFiles) {
+		if err := r.rig.giveKeyFiles(); err != nil {
+			return err
+		}
+	}
 	exchange, err := r.startLedger(ctx)
 	if err != nil {
 		return err
@@ -246,7 +252,7 @@ func (r *runner) work(ctx context.Context) {
 	}
 	r.from = r.history.now()
 	r.report.Faults = m.run(ctx, r.For, r.AtLeast)
-	r.changes = r.rig.changes
+	r.changes, r.keyless = r.rig.changes, r.rig.keyless
 	// Calls that are under way after the last fault may still get an answer.
 	_ = pause(ctx, time.Second)
 	r.to = r.history.now()
@@ -307,6 +313,9 @@ func (r *runner) judge(ctx context.Context) {
 	}
 	f := Check(ctx, r.history.Ops(), fills, Limits{Within: r.CheckWithin, Progress: r.Progress})
 	r.report.take(f)
+	if err := checkUnreadable(r.history.Ops(), r.keyless); err != nil {
+		r.report.wrong("%v", err)
+	}
 	r.report.Fills = len(fills)
 	r.report.CheckSeconds = time.Since(began).Seconds()
 	r.report.LongestGapMs = r.history.longestGap(r.from, r.to).Milliseconds()

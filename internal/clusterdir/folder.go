@@ -25,6 +25,7 @@ import (
 //	admin/         env.sh, which has the token of the first admin, and ca.crt
 //	clients/NAME/  client.crt, client.key and ca.crt
 //	removed/       former folders of nodes that were added again
+//	encryption.keys  if responses are encrypted; each node's folder has a copy
 type Folder string
 
 const (
@@ -45,8 +46,8 @@ type Made struct {
 }
 
 // Create makes all folders of a new cluster, or none. hosts are more names of the
-// nodes, for their certificates. token is the first admin's.
-func (f Folder) Create(nodes []Place, hosts []string, token, tokenHash string) (m Made, err error) {
+// nodes, for their certificates. token is the first admin's. encrypt adds a key file.
+func (f Folder) Create(nodes []Place, hosts []string, token, tokenHash string, encrypt bool) (m Made, err error) {
 	if _, err := os.Lstat(string(f)); err == nil {
 		return m, &Error{Exists, fmt.Sprintf("%s already exists, and was not changed", f), "use another --dir, or renew its certificates with: onced init --renew"}
 	}
@@ -65,6 +66,9 @@ func (f Folder) Create(nodes []Place, hosts []string, token, tokenHash string) (
 		"ca/ca.crt": caPair.Cert, "ca/ca.key": caPair.Key,
 		"admin/ca.crt": caPair.Cert, "admin/env.sh": []byte(f.env(nodes, token)),
 	}
+	if encrypt {
+		files[KeyFile] = newKeyFile(now)
+	}
 	for _, n := range nodes {
 		pair, err := ca.Issue(pki.Node, n.ID, n.hosts(hosts), now)
 		if err != nil {
@@ -80,6 +84,7 @@ func (f Folder) Create(nodes []Place, hosts []string, token, tokenHash string) (
 bootstrap-token-hash = %q
 `, tokenHash)))
 		files[n.ID+"/tls/node.crt"], files[n.ID+"/tls/node.key"], files[n.ID+"/tls/ca.crt"] = pair.Cert, pair.Key, caPair.Cert
+		n.giveKeys(files, n.ID+"/", files[KeyFile])
 	}
 	if err := write(fresh, files); err != nil {
 		return m, err

@@ -12,7 +12,7 @@ func TestSharedHosts(t *testing.T) {
 	for _, nodes := range [][]string{{"n1=10.0.0.1"}, {"n1=a.example.com", "n2=b.example.com"}} {
 		places, _ := ParsePlaces(nodes)
 		f := Folder(filepath.Join(t.TempDir(), "c"))
-		if _, err := f.Create(places, want, "token", "hash"); err != nil {
+		if _, err := f.Create(places, want, "token", "hash", false); err != nil {
 			t.Fatal(err)
 		}
 		if got := f.SharedHosts(nil); !slices.Equal(got, want) {

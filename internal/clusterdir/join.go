@@ -42,6 +42,11 @@ func (f Folder) AddNode(p Place, j Join, invite func() error) (former string, er
 		more += fmt.Sprintf("bootstrap-token-hash = %q\n", j.AdminHash)
 	}
 	files["onced.toml"] = []byte(p.settings(append(j.Members, p.ID+"="+p.At(p.Peer)), more))
+	keys, err := f.keyFile()
+	if err != nil {
+		return "", err
+	}
+	p.giveKeys(files, "", keys)
 	fresh := filepath.Join(string(f), p.ID) + ".new"
 	defer func() {
 		_ = os.RemoveAll(fresh)

@@ -19,7 +19,7 @@ func TestSecretsHoldTheNodesOfARelease(t *testing.T) {
 	}
 	places, _ := r.Places(3)
 	f := Folder(filepath.Join(t.TempDir(), "cluster"))
-	if _, err := f.Create(places, r.Hosts(), "the-admin-token", "hash"); err != nil {
+	if _, err := f.Create(places, r.Hosts(), "the-admin-token", "hash", true); err != nil {
 		t.Fatal(err)
 	}
 	later, _ := ParsePlace("keys-3=keys-3.keys-nodes.123.svc")

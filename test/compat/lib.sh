@@ -21,6 +21,22 @@ serve() {
 	export ONCED_ENDPOINTS
 }
 
+# serve_encrypted PROGRAM: runs one node at $PORT that encrypts its responses.
+serve_encrypted() {
+	stop_server
+	local port=${PORT:-5780}
+	"$1" encryption keygen >"$work/encryption.keys"
+	"$1" server --data-dir "$(mktemp -d "$work/data.XXXXXX")" --encryption-key-file "$work/encryption.keys" \
+		--http-addr "127.0.0.1:$port" --peer-addr "127.0.0.1:$((port + 1))" >"$work/dev.log" 2>&1 &
+	server=$!
+	export ONCED_ENDPOINTS=http://127.0.0.1:$port
+	until "$1" check ready >/dev/null 2>&1; do
+		kill -0 "$server" 2>/dev/null || { cat "$work/dev.log" >&2 && exit 1; }
+		sleep 0.05
+	done
+	"$1" encryption activate >/dev/null
+}
+
 stop_server() {
 	if [ -n "$server" ] && kill "$server" 2>/dev/null; then wait "$server" || true; fi
 	server=

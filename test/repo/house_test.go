@@ -49,7 +49,7 @@ var arrows = map[string][]string{
 	"internal/memnode":       {"idem", "fsm"},
 	"internal/bench":         {"idem", "internal/pki"},
 	"internal/build":         {},
-	"internal/chaos":         {"idem", "client", "internal/pki", "internal/localcluster"},
+	"internal/chaos":         {"idem", "client", "internal/pki", "internal/localcluster", "internal/encryption"},
 	"internal/docblock":      {},
 	"internal/events":        {"idem", "fsm"},
 	"internal/nodetest":      {"internal/localcluster"},

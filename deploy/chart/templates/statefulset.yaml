@@ -45,6 +45,9 @@ spec:
             - {name: ONCED_BACKUP_DIR, value: {{ ternary "/var/lib/onced-backups" "/var/lib/onced/backups" .Values.backups.volume.enabled }}}
             - {name: ONCED_BOOTSTRAP, value: manual} # pods that have lost their volumes must not start an empty cluster
             - {name: ONCED_DRAIN_DELAY, value: 5s} # until no Service sends callers to this node
+            {{- if .Values.encryptionSecret }}
+            - {name: ONCED_ENCRYPTION_KEY_FILE, value: /etc/onced-encryption/encryption.keys}
+            {{- end }}
             {{- if .Values.advertiseFullNames }}
             - {name: ONCED_HTTP_ADVERTISE, value: "$(POD_NAME).{{ include "onced.domain" . }}:4747"}
             {{- end }}
@@ -68,6 +71,9 @@ spec:
             - {{ toJson . }}
             {{- end }}
             - {name: data, mountPath: /var/lib/onced}
+            {{- if .Values.encryptionSecret }}
+            - {name: encryption, mountPath: /etc/onced-encryption, readOnly: true}
+            {{- end }}
             {{- if .Values.backups.volume.enabled }}
             - {name: backups, mountPath: /var/lib/onced-backups}
             {{- end }}
@@ -77,6 +83,9 @@ spec:
       volumes: # a StatefulSet has one list for all pods; each Secret gives the same rights
         {{- range $pods }}
         - {name: {{ $name }}-{{ . }}, secret: {secretName: {{ $name }}-{{ . }}, defaultMode: 0440{{ if ge . (int (min 3 $.Values.replicas)) }}, optional: true{{ end }}}}
+        {{- end }}
+        {{- with .Values.encryptionSecret }}
+        - {name: encryption, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
         {{- end }}
         {{- range .Values.extraVolumes }}
         - {{ toJson . }}

@@ -38,6 +38,7 @@ const story = (r, events) => h('section.card', h('h2', 'History'),
 
 // response is hidden until asked for: somebody may be looking over the user's shoulder.
 function response(r) {
+  if (r.responseUnreadable) return h('p.dim', `There is a response, but ${r.responseUnreadable}.`);
   if (r.responseOmitted) return h('p.dim', 'There was a response. It was too large to store, or it was redacted.');
   if (r.response === undefined) return h('p.dim', 'No response was recorded with it.');
   const place = h('div');

@@ -45,6 +45,13 @@ export function nodeTable(all) {
     more([h('td.wide', stopping(n)), h('td.wide', n.version || '–'), h('td.mono.wide', n.httpAddress || '–')]))));
 }
 
+// encryption names the current key, and the older ones that responses still need.
+function encryption({ currentKey, keys }) {
+  if (!currentKey) return 'off: responses are stored in clear';
+  const older = keys.filter((k) => k.id !== currentKey && k.neededUntil).map((k) => `; key ${k.id} is needed until ${k.neededUntil}`);
+  return `on, with key ${currentKey}${older.join('')}`;
+}
+
 export default async function nodes() {
   const page = h('div.stack');
   const draw = () => {
@@ -60,6 +67,7 @@ export default async function nodes() {
         ['Term', count(c.term)],
         ['Log index', picture.stats && count(picture.stats.appliedIndex)],
         ['Feature level', c.upgrade && `${c.upgrade.active}${c.upgrade.detail ? `: ${c.upgrade.detail}` : ''}`],
+        ['Encryption', c.encryption && encryption(c.encryption)],
         ['You are', me.credentials ? `${me.name}, ${me.role}` : 'not asked for a token: this cluster has no credentials'],
       ])));
   };

@@ -153,7 +153,11 @@ function nodesHealth() {
     return { tone: 'bad', says: `No writes: ${cluster.writesStalled}.`, means: `Settled outcomes are still replayed. ${room || todo}`, others: others() };
   }
   if (cluster.leader && cluster.newKeysRefused) {
-    return { tone: 'bad', says: `No new keys: ${cluster.newKeysRefused}.`, means: 'Commits and replays go on. Free some disk space.' };
+    const keyless = cluster.nodes.every((n) => n.lag < 0 || n.lacksEncryptionKey);
+    const means = keyless
+      ? 'No duplicate runs again. Put that key into the key files. If it is lost, add a new one, and run: onced encryption activate'
+      : 'Commits and replays go on. Free some disk space.';
+    return { tone: 'bad', says: `No new keys: ${cluster.newKeysRefused}.`, means };
   }
   if (!cluster.leader) return { tone: 'warn', says: 'Electing a leader.', means: 'Calls wait for it; this takes about a second.' };
   const silence = away.length ? `${list(away)} does not answer. ` : '';

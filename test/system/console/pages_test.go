@@ -96,6 +96,7 @@ func TestTheFirstSentence(t *testing.T) {
 		"disk-full":   "Working, but the next loss stops all writes. The disk of n3 is full: free some space. n2 leads.",
 		"no-writes":   "No writes: no write has been decided for 9s.",
 		"no-new-keys": "No new keys: the disk is nearly full on n2.",
+		"keyless":     "No new keys: no node has the current encryption key 5d0c41e7a9b3f862. No duplicate runs again.",
 		"one-down":    "Working, but the next loss stops all writes.",
 		"no-majority": "No majority: 1 of 3 nodes answers, 2 are needed.",
 	} {
@@ -113,6 +114,12 @@ func TestWarningsHaveTheirRemedies(t *testing.T) {
 	b := open(t, node, "#/")
 	b.shows(".warnings", "To do: do not restart the node")
 	b.shows(".warnings", "belongs to node <img")
+}
+
+func TestTheNodesPageShowsEncryption(t *testing.T) {
+	t.Parallel()
+	_, node := serve(t, "keyless")
+	open(t, node, "#/nodes").shows("dl", "on, with key 5d0c41e7a9b3f862; key 96a3e8e28f7fdc6b is needed until")
 }
 
 // TestNothingCanBeRecorded: without a majority the form says so, and keeps the typed

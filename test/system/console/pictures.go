@@ -35,6 +35,7 @@ var pictures = []picture{
 	{"no-majority", "no-majority", "#/", nil},
 	{"warnings", "warnings", "#/", nil},
 	{"nearly-full", "nearly-full", "#/nodes", nil},
+	{"keyless", "keyless", "#/nodes", nil},
 	{"thousands", "thousands", "#/", nil},
 	{"uncertain", "thousands", "#/uncertain", []step{click(`.groups tbody input`), chromedp.WaitVisible(chromedp.CSS(`.tray b`))}},
 	{"together", "thousands", "#/uncertain", []step{

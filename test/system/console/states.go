@@ -23,6 +23,7 @@ var states = map[string]func() *fake{
 	"disk-full":   func() *fake { f := healthy(); f.silence("n3", "diskFull"); return f },
 	"no-majority": func() *fake { f := healthy(); f.lose("n2"); f.lose("n3"); f.lead(""); return f },
 	"warnings":    warned,
+	"keyless":     keyless,
 	"nearly-full": nearlyFull,
 	"held":        held,
 	"redrive":     redrive,
@@ -63,6 +64,23 @@ func warned() *fake {
 		Node: "n3", Kind: "certificates_unusable", Summary: "unusable certificates", Detail: "node.crt belongs to node " + hostile,
 		Remedy: "do not restart the node; put back its files or its Secret from the folder of this cluster",
 	})
+	return f
+}
+
+// keyless has rotated its encryption key, and no node has the new one.
+func keyless() *fake {
+	const old, current = "96a3e8e28f7fdc6b", "5d0c41e7a9b3f862"
+	f := healthy()
+	f.cluster.Encryption = &idem.Encryption{CurrentKey: current, Keys: []idem.EncryptionKey{{ID: current}, {ID: old, NeededUntil: ago(-time.Hour)}}}
+	f.cluster.NewKeysRefused = "no node has the current encryption key " + current
+	for i := range f.cluster.Nodes {
+		f.cluster.Nodes[i].LacksEncryptionKey = true
+		f.cluster.Warnings = append(f.cluster.Warnings, idem.Warning{
+			Node: f.cluster.Nodes[i].ID, Kind: "encryption_key_missing", Summary: "an encryption key is missing",
+			Detail: "without the current key " + current + " the node grants no claim, and records no response",
+			Remedy: "add that key to the node's key file; no restart is needed",
+		})
+	}
 	return f
 }
 

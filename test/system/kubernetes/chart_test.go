@@ -48,7 +48,7 @@ func TestWrongValuesAreNamed(t *testing.T) {
 }
 
 func TestValuesReachTheObjects(t *testing.T) {
-	out, err := inRepository(`helm template keys deploy/chart -n pay --set image=onced:1,replicas=7,storage.className=fast,monitoring.tokenSecret=scrape \
+	out, err := inRepository(`helm template keys deploy/chart -n pay --set image=onced:1,replicas=7,storage.className=fast,monitoring.tokenSecret=scrape,encryptionSecret=vault \
 		--set-json 'settings={"snapshot-threshold":2000000,"log-format":"text"}' --set-file monitoring.alerts=deploy/monitoring/alerts.yaml`)
 	if err != nil {
 		t.Fatal(out)
@@ -56,6 +56,7 @@ func TestValuesReachTheObjects(t *testing.T) {
 	for _, want := range []string{
 		`ONCED_SNAPSHOT_THRESHOLD, value: "2000000"`, `ONCED_LOG_FORMAT, value: "text"`, "$(POD_NAME).keys-nodes.pay.svc:4747", "secretName: keys-6",
 		`storageClassName: "fast"`, "kind: PodMonitor", "alert: OncedBackupsGiveWay", "{{ $labels.",
+		`secretName: "vault"`, "ONCED_ENCRYPTION_KEY_FILE, value: /etc/onced-encryption/encryption.keys", "mountPath: /etc/onced-encryption,",
 	} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%s is missing", want)

@@ -49,6 +49,7 @@ func TestChart(t *testing.T) {
 		{"data volumes lost", false, loseAllDataVolumes},
 		{"all volumes lost", false, loseAllVolumes},
 		{"from nothing", false, startFromNothing},
+		{"encryption", false, encryptAndRotate},
 	} {
 		if long || step.always {
 			o.step(step.name, func(o operator) {

@@ -1,0 +1,21 @@
+//go:build linux
+
+package e2e
+
+import (
+	"path/filepath"
+	"strings"
+
+	"github.com/onced/onced/internal/manual"
+)
+
+func encryptAndRotate(o operator, s *shop) {
+	page := manual.Read(o, filepath.Join(repository, "docs/encryption.md"))
+	for _, block := range page.Section("On Kubernetes").Commands() {
+		s.unnoticed(o, func() { o.run(block) })
+	}
+	out := o.run("kubectl -n onced exec onced-1 -- onced encryption status")
+	if !strings.Contains(out, "Encryption is on") || !strings.Contains(out, "needed until") {
+		o.Errorf("after a rotation: %s", out)
+	}
+}
