@@ -46,6 +46,9 @@ func (t safeTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress
 			if sent > 0 && reply.Term <= args.Term {
 				break // raft's next call meets the failure
 			}
+			if err == nil {
+				err = t.afterRefusal(id, args, &reply)
+			}
 			*resp = reply
 			return err
 		}
@@ -264,6 +267,8 @@ const (
 type commitNotifier struct {
 	wake  chan struct{} // holds a value while there may be something to send
 	later *time.Timer   // calls look
+
+	refused sync.Map // of followers: see afterRefusal
 
 	mu     sync.Mutex
 	seen   map[raft.ServerID]*followerLog

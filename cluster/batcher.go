@@ -103,6 +103,9 @@ func (b *batcher) submit(ctx context.Context, p *proposal) outcome {
 	if err := b.node.admitLevel(p.cmds); err != nil {
 		return outcome{fate: rejected, err: err}
 	}
+	if b.node.overtakes(p) {
+		return b.sendAlone(p)
+	}
 	if !b.queue.push(p) {
 		return outcome{fate: rejected, err: errOverloaded}
 	}

@@ -74,6 +74,10 @@ type Config struct {
 	Multiplier        int    // 1 to 10, times the base timeouts of raft; 0: 2
 	SnapshotThreshold uint64 // log entries between snapshots; 0: 32,768
 
+	// MemoryLimit is how many bytes the process may use; 0: any number. With too few for its
+	// records, a node that has started is not ready until its filter for new keys is full.
+	MemoryLimit int64
+
 	Version string
 	Logger  *slog.Logger          // nil: discard
 	Metrics prometheus.Registerer // nil: none
@@ -96,6 +100,8 @@ type Config struct {
 
 	diskRoom func() bool          // for tests: whether the disk has room for writes; nil: the disk is asked
 	space    func() storage.Space // for tests; nil: the disk is asked
+
+	littleMemory bool // for tests: the filters of the tables do not fit
 
 	diskStall time.Duration // for tests that delay the log for longer; 0: the usual time
 

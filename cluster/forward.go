@@ -208,6 +208,7 @@ func (n *Node) refill(ctx context.Context, o outcome) outcome {
 		}
 		whole := n.applied(ctx, d.Index)
 		if whole {
+			n.ReadAhead(func(m *fsm.Machine) []fsm.ColdRead { return m.ColdReadsOfRecord(r.Record.Namespace, r.Record.Key) })
 			n.fsm.read(func(m *fsm.Machine) { r.Record, whole = m.WithResponse(r.Record) })
 		}
 		if !whole {

@@ -61,6 +61,7 @@ func newCollector(n *Node) *collector {
 	add("onced_claims_refused_for_room", "1 if this node is the leader and rejects new keys because disks are nearly full.")
 	add("onced_snapshot_timestamp_seconds", "Time of this node's newest snapshot, in Unix seconds; 0 if there is none.")
 	add("onced_sweep_lag_seconds", "How long the oldest record that is due for deletion has waited for a sweep; 0 if there is none.")
+	add("onced_erase_lag_seconds", "How long the oldest expired or redacted response has waited to be erased from the state's files, at most since the start; 0 if there is none.")
 	add("onced_peer_clock_offset_seconds", "How far a peer's wall clock is ahead of this node's.", "peer")
 	add("onced_records", "Records by namespace and status, excluding expired ones. lapsed: the lease has expired, and the next caller takes over. redrivable: a retry may still settle it. uncertain: it needs an operator. Beyond 1,000 namespaces, the smallest are grouped as _other.", "namespace", "status")
 	add("onced_namespaces_held", "Held namespaces: they reject new keys until an operator opens them, after a restore or an import.")
@@ -113,6 +114,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		census = fsm.NewCensus(fsm.Moment{Time: now, Lease: n.leases.read()})
 	})
 	for more := true; more; {
+		n.ReadAhead(census.ColdReads)
 		n.fsm.read(func(m *fsm.Machine) { more = census.Step(m) })
 	}
 	for name, s := range census.Largest(fsm.NamespacesApart) {
@@ -178,6 +180,8 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	logBytes, stateBytes := n.Sizes()
 	gauge("onced_log_bytes", float64(logBytes))
 	gauge("onced_state_bytes", float64(stateBytes))
+	unerased, _ := n.store.States.PurgeBacklog()
+	gauge("onced_erase_lag_seconds", unerased.Seconds())
 	if free, err := n.freeBytes(); err == nil {
 		gauge("onced_disk_free_bytes", free)
 	}

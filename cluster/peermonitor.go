@@ -238,7 +238,7 @@ func (n *Node) diskRoom() bool {
 	if n.cfg.diskRoom != nil {
 		return n.cfg.diskRoom()
 	}
-	return n.store.HasRoom()
+	return n.store.HasRoom() && !n.space().Full()
 }
 
 // votes reports whether the node that sent p can confirm entries.

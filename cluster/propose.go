@@ -94,6 +94,7 @@ func (n *Node) localAnswer(cmds []*fsm.Command, responses int) (d *fsm.Decision)
 	if len(cmds) == 0 {
 		return nil
 	}
+	n.readAheadOf(cmds, responses) // also for the log, if that must decide
 	for _, c := range cmds {
 		if c.Op != fsmpb.Op_OP_RESERVE {
 			return nil
@@ -120,7 +121,7 @@ func (n *Node) localAnswer(cmds []*fsm.Command, responses int) (d *fsm.Decision)
 // allows.
 func (n *Node) proposeEntries(ctx context.Context, cmds []*fsm.Command, responses int) (*fsm.Decision, error) {
 	if err := n.setDeadline(ctx, cmds); err != nil {
-		return nil, unavailable(rejected, err)
+		return nil, unavailable(rejected, n.blameFullDisks(err))
 	}
 	all := &fsm.Decision{}
 	for len(cmds) > 0 {
@@ -249,7 +250,7 @@ func (n *Node) retry(ctx context.Context, cmds []*fsm.Command, responses int) (*
 	if errors.Is(cause, errNoLeader) || errors.Is(cause, errStarting) {
 		cause = n.whyNot()
 	}
-	return nil, unavailable(f, cause)
+	return nil, unavailable(f, n.blameFullDisks(cause))
 }
 
 // pause waits before another try, for d or until the leader changes. It reports

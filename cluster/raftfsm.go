@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -45,7 +44,7 @@ type raftFSM struct {
 
 	mu      sync.RWMutex // guards the pointer machine and the state behind it
 	machine *fsm.Machine
-	states  *storage.States // keeps the state; used only on raft's goroutine
+	states  *storage.States // keeps the state
 
 	credentials   atomic.Pointer[fsm.Credentials] // the machine's, for use without the lock
 	reached       atomic.Uint64                   // the machine's index
@@ -100,6 +99,7 @@ func (a *raftFSM) Apply(l *raft.Log) any {
 	}
 	began := time.Now()
 	e.LeaseTimeUs = leaseTimeOf(e, l.Term)
+	a.readAheadOf(l.Index, e)
 	a.mu.Lock()
 	// The state may already include this entry: after a start raft replays its log,
 	// and a snapshot may be newer than its index.
@@ -311,43 +311,3 @@ func (w *indexWatch) wait(done <-chan struct{}, index uint64) bool {
 // index returns the machine's index without its lock, so that callers may hold that
 // lock. Taking a read lock twice deadlocks if a writer waits in between.
 func (a *raftFSM) index() uint64 { return a.reached.Load() }
-
-// readEvery is how often readState checks whether the filter for absent keys has
-// become stale, because most of its keys were removed.
-const readEvery = time.Minute
-
-// readLogged is the number of records from which readState says when it is done.
-const readLogged = 100_000
-
-// readState reads the whole state in the background, after the start and whenever
-// the filter for absent keys has become stale. It rebuilds the filter and checks
-// the state against its hash.
-func (n *Node) readState(ctx context.Context) {
-	for stale := true; ctx.Err() == nil; stale = n.filterIsStale() {
-		if stale {
-			n.fsm.mu.Lock()
-			m := n.fsm.machine
-			f, records, began := m.Fill(), m.RecordCount(), time.Now()
-			n.fsm.mu.Unlock()
-			whole, err := f.Run(func() bool { return ctx.Err() != nil })
-			if err != nil {
-				n.fsm.stop(n.store.States.Damaged(err))
-				return
-			}
-			if whole {
-				n.fsm.mu.Lock()
-				m.Filled(f)
-				n.fsm.mu.Unlock()
-			}
-			if whole && records >= readLogged {
-				n.log.Info("the filter for new keys is full", "records", records, "took", time.Since(began).Round(time.Millisecond))
-			}
-		}
-		sleep(ctx, readEvery)
-	}
-}
-
-func (n *Node) filterIsStale() (stale bool) {
-	n.fsm.read(func(m *fsm.Machine) { stale = m.FilterIsStale() })
-	return stale
-}

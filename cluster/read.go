@@ -80,5 +80,5 @@ func (n *Node) fence(ctx context.Context) (uint64, fsm.Time, error) {
 	if errors.Is(cause, errNoLeader) || errors.Is(cause, errStarting) {
 		cause = n.whyNot()
 	}
-	return 0, 0, unavailable(rejected, cause) // a read changes nothing, so it was certainly not applied
+	return 0, 0, unavailable(rejected, n.blameFullDisks(cause)) // a read changes nothing, so it was certainly not applied
 }

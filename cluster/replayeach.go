@@ -7,6 +7,7 @@ import "github.com/onced/onced/fsm"
 // Records may lack their responses, as with ProposeSparingly.
 func (n *Node) ReplayEach(cmds []*fsm.Command) (d *fsm.Decision, answered []int) {
 	d = &fsm.Decision{Local: true}
+	n.readAheadOf(cmds, fewResponses)
 	n.readForReplays(func(m *fsm.Machine, now fsm.Time) {
 		d.Index, d.Time, d.Lease = m.Index(), now, m.Moment().Lease
 		responses := fewResponses

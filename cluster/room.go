@@ -144,6 +144,7 @@ func (n *Node) shortOfRoom() string {
 
 // commitWithoutClaims is commit while the disks of the nodes in short are nearly full.
 // All earlier entries are applied, so the state says which commands would add records.
+// Once they are full, it refuses all that they would not take.
 func (n *Node) commitWithoutClaims(ctx context.Context, term uint64, batch []*proposal, short string) outcome {
 	cmds := commandsOf(batch)
 	d := &fsm.Decision{Results: make([]fsm.Result, len(cmds))}
@@ -153,10 +154,14 @@ func (n *Node) commitWithoutClaims(ctx context.Context, term uint64, batch []*pr
 		Code: idem.CodeUnavailable, RetryAfter: retryAfter,
 		Detail: "the disk is nearly full on " + short + ": new keys are refused until records expire or room is made; commits and replays go on",
 	}
+	full := n.fullDisks()
+	if full != "" {
+		refusal.Detail = fullDiskText(full)
+	}
 	n.fsm.read(func(m *fsm.Machine) {
 		d.Index, d.Time, d.Lease = m.Index(), n.clock.estimate(m.Now()), m.Moment().Lease
 		for i, c := range cmds {
-			if m.NeedsRoom(c, d.Time) {
+			if full != "" && !storage.PassesFullDisk(c) || m.NeedsRoom(c, d.Time) {
 				d.Results[i] = refusal
 			} else {
 				e.Commands, places = append(e.Commands, c), append(places, i)

@@ -103,8 +103,12 @@ type simNode struct {
 	disk  *memory
 	crash *crashStore
 	log   *simLog
+	state *simDisk
 	off   atomic.Int64 // the error of its wall clock, in nanoseconds
 	node  *Node        // nil while it is down
+
+	littleMemory bool   // Config.littleMemory
+	witnessFile  string // Config.WitnessFile
 
 	threshold uint64                        // entries between its snapshots; 0: 200
 	space     atomic.Pointer[storage.Space] // of its disk; nil: plenty
@@ -152,7 +156,7 @@ func (s *sim) open(x *simNode) {
 		HTTPAdvertise: "http://" + x.id, Multiplier: 1, SnapshotThreshold: cmp.Or(x.threshold, 200), snapshotEvery: 5 * time.Second,
 		OnHalt: func(e *HaltError) { s.t.Errorf("%s halted: %v", x.id, e) },
 		Wall:   func() time.Time { return time.Now().Add(time.Duration(x.off.Load())) },
-		memory: x.disk, dial: s.net.dialFrom(x.id + ":1"), wrapLogs: s.wrapLogs,
+		memory: x.disk, dial: s.net.dialFrom(x.id + ":1"), wrapLogs: s.wrapLogs, littleMemory: x.littleMemory, WitnessFile: x.witnessFile,
 		space: func() storage.Space { return *cmp.Or(x.space.Load(), &storage.Space{Free: 1 << 40, Total: 1 << 40}) },
 		onApplied: func(index, hash uint64) {
 			s.applied(x.id, index, hash)
@@ -365,6 +369,7 @@ func (s *sim) down(x *simNode, graceful bool) {
 func (s *sim) up(x *simNode) {
 	x.crash.dead.Store(false)
 	x.log.reopen()
+	x.state.cached.Clear()
 	s.open(x)
 }
 
@@ -375,7 +380,8 @@ func (s *sim) start() {
 		log := newSimLog(s.t, s.rng.Uint64())
 		crash := &crashStore{LogStore: log, StableStore: disk.store.Stable, SnapshotStore: disk.store.Snapshots}
 		crash.left.Store(-1)
-		x := &simNode{id: fmt.Sprintf("n%d", i+1), disk: disk, crash: crash, log: log}
+		x := &simNode{id: fmt.Sprintf("n%d", i+1), disk: disk, crash: crash, log: log, state: newSimDisk()}
+		disk.store.WrapState(x.state.wrap)
 		disk.store.Logs, disk.store.Stable, disk.store.Snapshots = crash, crash, crash
 		s.nodes = append(s.nodes, x)
 	}

@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"hash/fnv"
 	"slices"
@@ -43,6 +44,7 @@ func (n *Node) Ready() []idem.Check {
 		if s := n.peers.silent(); s != "" {
 			noLeader += ": " + s
 		}
+		noLeader = n.blameFullDisks(errors.New(noLeader)).Error()
 	}
 	live, _ := n.clock.isLive()
 	leads := !n.isLeader() || n.leads() == nil
@@ -61,6 +63,8 @@ func (n *Node) Ready() []idem.Check {
 		return slices.Insert(checks, 0, check(checkResponsive, false, "this node "+stuck))
 	}
 	checks = append(checks, n.encryptionChecks()...)
+	filling := n.awaitedFilter()
+	checks = append(checks, check(checkFilter, filling == "", filling))
 	drained := false
 	n.fsm.read(func(m *fsm.Machine) { drained = m.Node(n.cfg.NodeID).GetDraining() })
 	switch {

@@ -85,9 +85,12 @@ func (n *Node) sweep(ctx context.Context) {
 		}
 		p := newSweepPace(time.Now())
 		for p.matched = n.writes.Load(); n.due() && n.leads() == nil && ctx.Err() == nil; {
-			began, since := time.Now(), min(n.writes.Load()-p.matched, fsm.MaxSweep)
+			since := min(n.writes.Load()-p.matched, fsm.MaxSweep)
 			p.matched += since
-			o := n.proposeOnce(ctx, []*fsm.Command{{Op: fsmpb.Op_OP_SWEEP, Limit: p.size(since)}})
+			sweep := []*fsm.Command{{Op: fsmpb.Op_OP_SWEEP, Limit: p.size(since)}}
+			n.readAheadOf(sweep, 0)
+			began := time.Now()
+			o := n.proposeOnce(ctx, sweep)
 			if o.fate != committed || !o.decision.Results[0].More {
 				break // the rest is tried again next time
 			}

@@ -12,14 +12,14 @@ import (
 const (
 	boundLogEvery = 500 * time.Millisecond
 	purgeEvery    = 2 * time.Second
-	purgeRests    = 9                // pause after a purge, as a multiple of its duration, while there is room
-	purgeLeast    = 30 * time.Second // the shortest such pause, because each purge flushes the state
-	compactLeast  = 10_000           // swept records that are worth a compaction
+	compactLeast  = 10_000 // swept records that are worth a compaction
 )
 
 // boundLog keeps the log within its bytes.
 func (n *Node) boundLog(ctx context.Context) {
 	for !beat(ctx, boundLogEvery) {
+		n.store.MeasureCompaction()
+		n.store.KeepLog(n.heldByOthers(), n.fsm.now().Time, n.space())
 		var unmarked error // raft has logged it
 		err := n.store.BoundLog(n.space(), func() { unmarked = await(ctx, n.raft.Load().Snapshot()) })
 		if err != nil {
@@ -31,9 +31,25 @@ func (n *Node) boundLog(ctx context.Context) {
 	}
 }
 
+// heldByOthers returns, for each other member, an entry that it certainly has, or 0. The
+// witness remembers that across a restart of this node.
+func (n *Node) heldByOthers() (held []uint64) {
+	instances := n.id.get().Instances
+	for _, s := range n.peers.others() {
+		id := string(s.ID)
+		index := n.witness.index(id, instances[id])
+		if h, heard := n.peers.last(id); heard && h.pong.LogIndex > 0 {
+			index = min(index, h.pong.LogIndex) // after a snapshot its state is ahead of its log
+		}
+		held = append(held, index)
+	}
+	return held
+}
+
 // purgeState removes from the state's files what the state machine has deleted.
 func (n *Node) purgeState(ctx context.Context) {
-	var rested time.Time
+	var pace purgePace
+	states := n.store.States
 	var most int64 // records since the last compaction
 	// Nobody knows what was swept before the start.
 	compact := n.space().Short()
@@ -46,16 +62,15 @@ func (n *Node) purgeState(ctx context.Context) {
 		})
 		most = max(most, records)
 		began, tight := time.Now(), n.space().Tight()
-		if began.Before(rested) && !tight {
-			continue
-		}
 		var err error
-		if n.store.States.PurgeDue() {
-			err = n.store.States.Purge(ctx)
-			rested = time.Now().Add(min(max(purgeRests*time.Since(began), purgeLeast), time.Minute))
+		due := states.PurgeDue()
+		_, requested := states.PurgeBacklog()
+		if allowed := pace.allows(began, states.Written(), requested); due && (allowed || tight) {
+			err = states.Purge(ctx)
+			pace.purged(began, time.Now(), states.Written(), states.FlushCost())
 		}
 		if compact = compact || worthCompacting(most, records, tight); compact && err == nil && (tight || !backlog) {
-			if err = n.store.States.Compact(ctx); err == nil {
+			if err = states.Compact(ctx); err == nil {
 				most, compact = records, false
 			}
 		}

@@ -1,0 +1,293 @@
+package cluster
+
+import (
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/onced/onced/cluster/storage"
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/idem"
+)
+
+// proposeAll decides commands that must not be refused.
+func proposeAll(t *testing.T, n *Node, cmds ...*fsm.Command) []fsm.Result {
+	t.Helper()
+	d, err := n.Propose(t.Context(), cmds, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, r := range d.Results {
+		if r.Code != "" {
+			t.Fatalf("%v: %s %s", cmds[i].Op, r.Code, r.Detail)
+		}
+	}
+	return d.Results
+}
+
+func oldKeys(from, to int) (cmds []*fsm.Command) {
+	for i := from; i < to; i++ {
+		cmds = append(cmds, reserveCmd(fmt.Sprintf("old-key-%06d", i)))
+	}
+	return cmds
+}
+
+func (s *sim) restartAll() {
+	for _, x := range s.nodes {
+		s.down(x, true)
+		s.up(x)
+		s.until(x.id+" is ready", x.isReady)
+	}
+}
+
+func TestOldDuplicatesDoNotStopNewKeys(t *testing.T) {
+	t.Parallel()
+	calmSim(t, func(t *testing.T, s *sim) {
+		var commits []*fsm.Command
+		for _, r := range proposeAll(t, s.awaitLeader().node, oldKeys(0, 900)...) {
+			c := commitCmd(r.Record.Key, r.Record.Token)
+			c.Response, c.HasResponse = []byte(`{"id":1}`), true
+			commits = append(commits, c)
+		}
+		proposeAll(t, s.awaitLeader().node, commits...)
+		time.Sleep(time.Second)
+		s.restartAll()
+		s.awaitLeader()
+		const read = 20 * time.Millisecond
+		for _, x := range s.nodes {
+			x.state.delay.Store(int64(read))
+			x.state.locked.Store(0)
+		}
+		leader, others := s.leader()
+		for name, duplicates := range map[string]func(){
+			"replayed by the leader": func() { leader.node.ReplayEach(oldKeys(0, 300)) },
+			"replayed by a follower": func() { proposeAll(t, others[0].node, oldKeys(300, 600)...) },
+			"decided by the log":     func() { proposeAll(t, others[1].node, append(oldKeys(600, 900), reserveCmd("new-key-0"))...) },
+		} {
+			var storm sync.WaitGroup
+			storm.Go(duplicates)
+			for i := range 60 { // also while every node counts the replays
+				began := time.Now()
+				settled(t, leader.node, fmt.Sprintf("new-%x-%d", name, i))
+				if took := time.Since(began); took > 3*read {
+					t.Fatalf("beside duplicates that are %s, a new key took %v", name, took)
+				}
+				time.Sleep(50 * time.Millisecond)
+			}
+			storm.Wait()
+		}
+		for _, x := range s.nodes {
+			if n := x.state.locked.Load(); n > 0 {
+				t.Errorf("%s has waited for its disk %d times with the lock", x.id, n)
+			}
+		}
+	})
+}
+
+func TestTheLogIsKeptForAnAbsentMember(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		meanwhile func(s *sim, away *simNode)
+		snapshot  bool
+	}{
+		"a short absence": {func(*sim, *simNode) {}, false},
+		"beyond a restart of the others": {func(s *sim, away *simNode) {
+			for _, x := range s.nodes {
+				if x != away {
+					s.down(x, true)
+					s.up(x)
+					s.awaitLeader()
+				}
+			}
+		}, false},
+		"a small state": {func(s *sim, _ *simNode) {
+			for _, x := range s.nodes {
+				x.state.bytes.Store(1 << 20)
+			}
+		}, true},
+		"a tight disk": {func(s *sim, _ *simNode) {
+			for _, x := range s.nodes {
+				x.space.Store(&storage.Space{Free: 1500 << 20, Total: 1 << 40})
+			}
+		}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			calmSim(t, func(t *testing.T, s *sim) {
+				for _, x := range s.nodes {
+					s.down(x, true)
+					x.threshold, x.witnessFile = 20, filepath.Join(t.TempDir(), witnessFile)
+					x.state.bytes.Store(1 << 30)
+					s.up(x)
+					s.until(x.id+" is ready", x.isReady)
+				}
+				time.Sleep(2 * pingEvery)
+				_, others := s.leader()
+				away := others[0]
+				had := away.last()
+				s.down(away, false)
+				write := func() {
+					for range 100 {
+						s.awaitLeader().tick()
+						time.Sleep(200 * time.Millisecond)
+					}
+				}
+				write()
+				c.meanwhile(s, away)
+				write()
+				var views atomic.Int32
+				for _, x := range s.nodes {
+					if n := x.node; n != nil {
+						n.store.ServeSnapshots(func() *fsm.View { views.Add(1); return n.View() })
+					}
+				}
+				s.up(away)
+				s.until("it has caught up", away.isReady)
+				if sent := views.Load() > 0; sent != c.snapshot {
+					t.Errorf("it was sent the state: %v", sent)
+				}
+				s.leaveBehind(had + 100)
+			})
+		})
+	}
+}
+
+// setFree gives the disk of a node so many bytes.
+func (x *simNode) setFree(bytes uint64) {
+	x.space.Store(&storage.Space{Free: bytes, Total: 1 << 30})
+	x.log.disk.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: bytes, TotalBytes: 1 << 30})
+}
+
+func TestANamespaceIsDeletedOnFullDisks(t *testing.T) {
+	t.Parallel()
+	for _, full := range []string{"all nodes", "the followers"} {
+		t.Run(full, func(t *testing.T) {
+			t.Parallel()
+			calmSim(t, func(t *testing.T, s *sim) {
+				leader, others := s.leader()
+				proposeAll(t, leader.node, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "reports"})
+				claims := proposeAll(t, leader.node, oldKeys(0, 2)...)
+				commit := func(i int) *fsm.Command { return commitCmd(claims[i].Record.Key, claims[i].Record.Token) }
+				time.Sleep(time.Second)
+				for _, x := range s.nodes {
+					if x != leader || full == "all nodes" {
+						x.setFree(30 << 20)
+					}
+				}
+				_, _ = leader.node.Propose(t.Context(), []*fsm.Command{commit(0)}, 0) // before anybody knows
+				time.Sleep(2 * pingEvery)
+				for _, x := range s.nodes {
+					if text := whyRefused(t, x.node, commit(1)); !strings.Contains(text, "the disk is full on") {
+						t.Errorf("a commit at %s: %s", x.id, text)
+					}
+				}
+				proposeAll(t, others[0].node, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "reports", Force: true})
+				if s.awaitLeader() != leader {
+					t.Error("the leader has changed")
+				}
+
+				for _, x := range s.nodes {
+					x.setFree(10 << 20) // too little even for an election
+				}
+				time.Sleep(time.Minute)
+				for _, x := range s.nodes {
+					if text := whyRefused(t, x.node, reserveCmd("new-key-1")); !strings.Contains(text, "the disk is full on") || strings.Contains(text, "leader") {
+						t.Errorf("a new key at %s: %s", x.id, text)
+					}
+				}
+				for _, x := range s.nodes {
+					x.setFree(500 << 20)
+				}
+				time.Sleep(time.Minute)
+				proposeAll(t, s.awaitLeader().node, commit(1), reserveCmd("new-key-1"))
+			})
+		})
+	}
+}
+
+// whyRefused returns why a command is not decided.
+func whyRefused(t *testing.T, n *Node, c *fsm.Command) string {
+	d, err := n.Propose(t.Context(), []*fsm.Command{c}, 0)
+	if err != nil {
+		return err.Error()
+	}
+	return d.Results[0].Detail
+}
+
+func TestANodeWithLittleMemoryWaitsForItsFilter(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		records, limit int64
+		fit            bool
+	}{{1000, 1 << 20, true}, {100e6, 800 << 20, true}, {1400e6, 4 << 30, false}, {1400e6, 8 << 30, true}, {1400e6, 0, true}} {
+		if got := tableFiltersFit(c.records, c.limit); got != c.fit {
+			t.Errorf("%d records in %d bytes: %v", c.records, c.limit, got)
+		}
+	}
+	calmSim(t, func(t *testing.T, s *sim) {
+		proposeAll(t, s.awaitLeader().node, oldKeys(0, 10)...)
+		time.Sleep(time.Second)
+		for _, x := range s.nodes {
+			s.down(x, true)
+			x.littleMemory = true
+			x.state.views.Store(make(chan struct{}))
+			s.up(x)
+			s.until(x.id+" has caught up", x.node.isAnnounced)
+			s.until(x.id+" has caught up", x.node.keepsUp)
+		}
+		time.Sleep(5 * time.Second)
+		leader, others := s.leader()
+		if !leader.isReady() {
+			t.Errorf("the leader waits: %v", leader.node.Ready())
+		}
+		for _, x := range others {
+			failed := slices.DeleteFunc(x.node.Ready(), func(c idem.Check) bool { return c.OK })
+			if len(failed) != 1 || !strings.Contains(failed[0].Detail, "0 of 10 records") {
+				t.Errorf("%s: %v", x.id, failed)
+			}
+		}
+		settled(t, others[0].node, "new-key-1")
+		for _, x := range s.nodes {
+			close(x.state.views.Load().(chan struct{}))
+			s.until(x.id+" is ready", x.isReady)
+		}
+	})
+}
+
+// A day of purges, each of which writes 21 MB.
+func TestPurgesArePacedByWhatTheyWrite(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		requested     bool
+		besides       uint64 // bytes a second
+		least, atMost uint64 // GB that purges write
+	}{"expiry": {false, 0, 9, 10}, "redactions": {true, 0, 9, 10}, "a busy node": {false, 1e6, 28, 32}} {
+		var pace purgePace
+		var written, purged uint64
+		began := time.Now()
+		for now := began; now.Sub(began) < 24*time.Hour; now = now.Add(time.Second) {
+			written += c.besides
+			if pace.allows(now, written, c.requested) {
+				written, purged = written+20e6, purged+21e6
+				pace.purged(now, now, written, 1e6)
+			}
+		}
+		if gb := purged / 1e9; gb < c.least || gb > c.atMost {
+			t.Errorf("%s: %d GB a day", name, gb)
+		}
+	}
+	var pace purgePace
+	now := time.Now()
+	pace.purged(now, now, 100e6, 0)
+	if later := now.Add(time.Minute); pace.allows(later, 100e6, false) || !pace.allows(later, 100e6, true) {
+		t.Error("after a large purge, a single redaction must go first, and nothing else")
+	}
+}

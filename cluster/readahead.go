@@ -1,0 +1,30 @@
+package cluster
+
+import "github.com/onced/onced/fsm"
+
+// ReadAhead does the reads that plan returns without the state machine's lock, so that what
+// follows finds its records in a cache. plan is called with the read lock.
+func (n *Node) ReadAhead(plan func(*fsm.Machine) []fsm.ColdRead) {
+	var reads []fsm.ColdRead
+	n.fsm.read(func(m *fsm.Machine) { reads = plan(m) })
+	n.fsm.states.ReadAhead(reads)
+}
+
+// readAheadOf reads ahead for commands, before they are replayed or proposed. On a leader
+// that spares the entry the wait, and with it the other callers.
+func (n *Node) readAheadOf(cmds []*fsm.Command, responseBytes int) {
+	if !n.isHalted() {
+		n.ReadAhead(func(m *fsm.Machine) []fsm.ColdRead { return m.ColdReads(cmds, responseBytes) })
+	}
+}
+
+// readAheadOf reads ahead for the entry that is applied next. Later entries wait for that,
+// but only for a fraction of the reads, and replays and queries go on.
+func (a *raftFSM) readAheadOf(index uint64, e *fsm.Entry) {
+	if index <= a.index() {
+		return
+	}
+	var reads []fsm.ColdRead
+	a.read(func(m *fsm.Machine) { reads = m.ColdReadsOfEntry(e, maxDecisionBytes) })
+	a.states.ReadAheadOfEntry(reads)
+}
