@@ -51,7 +51,7 @@ func newGatewayAdmin() *gatewayAdmin {
 			Name: "onced_gateway_upstream_seconds", Help: "Upstream latency of guarded requests.", Buckets: buckets,
 		}, []string{"route"}),
 		unguarded: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "onced_gateway_unguarded_total", Help: "Mutating requests that passed unguarded although they have Idempotency-Key or a similar header.",
+			Name: "onced_gateway_unguarded_total", Help: "Mutating requests that passed unguarded although they have Idempotency-Key, or a similar header or field.",
 		}, []string{"route"}),
 		proxied: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "onced_gateway_proxied_total", Help: "Guarded requests whose response came through a proxy behind the gateway. If that proxy retries, a request can run twice.",
