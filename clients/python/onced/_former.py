@@ -21,12 +21,12 @@ _Default = Callable[[], Any]
 class Defaulted:
     """A request as it is digested, and its parameters and fields that have their default."""
 
-    def __init__(self, request: Any, parameters: Mapping[str, inspect.Parameter] | None) -> None:
-        """parameters: those of the function, if the request is its arguments by name."""
+    def __init__(self, request: Any, function: Callable[..., Any] | None) -> None:
+        """function: is given if the request is its arguments by name."""
         self._content = canonical._content(request, "request")
         self._places: dict[tuple[type | None, str], list[tuple[dict[str, Any], Any]]] = {}  # by class and name
         self._search(request, self._content)
-        for name, parameter in (parameters or {}).items():
+        for name, parameter in inspect.signature(function).parameters.items() if function is not None else ():
             if name in request and parameter.kind is not parameter.VAR_KEYWORD:
                 self._note(None, name, request[name], _parameter_default(parameter), self._content)
 

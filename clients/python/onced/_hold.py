@@ -73,7 +73,7 @@ class Call:
     converted: bool = False  # the result goes through a function that expects what a replay has
     former_request: Optional[Callable[[], Any]] = None  # the request as older clients saw it
     former_operations: Sequence[str] = ()
-    parameters: Optional[Any] = None  # of the function, if the request is its arguments by name
+    function: Optional[Callable[..., Any]] = None  # set if the request is its arguments by name
 
     def of(self, request: Any, key: str) -> Call:
         """Returns a copy for one call of a function. dataclasses.replace takes much longer."""
@@ -247,7 +247,7 @@ class Cluster:
     async def _adopt_record(self, call: Call, reserve: Dict[str, Any], conflict: Conflict) -> bool:
         """Gives reserve the operation and digest of the record, if that is of the same call before a
         deploy. Returns whether it has changed."""
-        defaulted = Defaulted(call.request, call.parameters)
+        defaulted = Defaulted(call.request, call.function)
         if not defaulted and not call.former_operations:
             return False
         try:

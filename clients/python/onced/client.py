@@ -167,7 +167,7 @@ class _Client:
             name, asked = stored_key_of(function, key), request_of(function, request)
             usual = Call("", name_of(function) if operation is None else operation, None, ttl, lease, wait,
                          probe=probe, redrive_for=redrive_for, converted=returns is not None, former_operations=_names(former_operations),
-                         parameters=None if request else inspect.signature(function).parameters)
+                         function=None if request else function)
             if operation is None:
                 warn_of_namesake(self._cluster.nodes.namespace, usual.operation, function, key)
 
