@@ -27,7 +27,7 @@ export function warningCard() {
   const all = warnings((w) => `${w.kind} ${w.detail} ${w.remedy}`);
   if (!all.length) return '';
   return h('section.card.warnings', h('h2', 'Warnings'),
-    h('ul.plain', all.map((w) => h('li', h('b', capital(w.title)), h('p.dim', `${capital(w.detail)}.`), h('p', `To do: ${w.remedy}.`)))));
+    h('ul.plain', all.map((w) => h('li', h('b', capital(w.title)), h('p.dim', `Cause: ${w.detail}.`), h('p', `To do: ${w.remedy}.`)))));
 }
 
 export function nodeTable(all) {
