@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/onced/onced/fsm"
@@ -15,8 +16,8 @@ import (
 // its length is not known in advance: a server must send it while it is written.
 const BackupPath = "/v1/cluster/backup"
 
-// BackupTime is how long a caller may take to read a backup. Until it is done, the node
-// keeps the old versions of everything that changes.
+// BackupTime is how long a backup may make no progress. Until it ends, the node keeps the old
+// versions of everything that changes.
 const BackupTime = 30 * time.Minute
 
 // serveBackup sends the whole state, including everything that was acknowledged before
@@ -43,13 +44,14 @@ func (c *call) serveBackup() *reply {
 	if c.r.Method == http.MethodHead {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(c.r.Context(), c.srv.backupTime)
-	defer cancel()
-	end, _ := ctx.Deadline()
 	conn := http.NewResponseController(c.w)
-	_ = conn.Flush()               // without headers, an early failure would look like a dead node
-	_ = conn.SetWriteDeadline(end) // every connection supports deadlines
-	size, err := view.WriteTo(&calmly{ctx, c.w, time.Now()})
+	_ = conn.Flush() // without headers, an early failure would look like a dead node
+	ctx, stop := c.watchBackup(conn)
+	size, err := view.WriteTo(&calmly{ctx, patientWriter{c.w, conn, c.srv.backupTime}, time.Now()})
+	if err != nil && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	stop()
 	if err != nil {
 		c.srv.log.Warn("a backup was interrupted and is incomplete", "error", err, "bytes", size,
 			"credential", c.credential(), "remote", c.r.RemoteAddr, "correlation_id", c.correlation)
@@ -58,6 +60,54 @@ func (c *call) serveBackup() *reply {
 	c.srv.log.Info("a backup was sent", "index", view.Index(), "bytes", size,
 		"credential", c.credential(), "remote", c.r.RemoteAddr, "correlation_id", c.correlation)
 	return nil
+}
+
+// crowdedNode is a Node whose disk may need the room that a backup keeps.
+type crowdedNode interface {
+	// BackupMustEnd returns why, or nil.
+	BackupMustEnd() error
+}
+
+// watchBackup returns a context that ends when the backup must, until stop is called. From
+// then on, a write that waits for the caller is interrupted.
+func (c *call) watchBackup(conn *http.ResponseController) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancelCause(c.r.Context())
+	done := make(chan struct{})
+	var watching sync.WaitGroup
+	if node, ok := c.srv.node.(crowdedNode); ok {
+		watching.Go(func() {
+			for look := time.Tick(time.Second); ; {
+				select {
+				case <-done:
+					return
+				case <-look:
+				}
+				if err := node.BackupMustEnd(); err != nil {
+					cancel(err)
+				}
+				if ctx.Err() != nil {
+					_ = conn.SetWriteDeadline(time.Now())
+				}
+			}
+		})
+	}
+	return ctx, func() {
+		close(done)
+		watching.Wait()
+		cancel(nil)
+	}
+}
+
+// patientWriter gives each write the same time, however long all of them take.
+type patientWriter struct {
+	to   io.Writer
+	conn *http.ResponseController
+	each time.Duration
+}
+
+func (w patientWriter) Write(b []byte) (int, error) {
+	_ = w.conn.SetWriteDeadline(time.Now().Add(w.each)) // every connection supports deadlines
+	return w.to.Write(b)
 }
 
 // calmly is a writer that stops when ctx ends. Before each write it sleeps three times

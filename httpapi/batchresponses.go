@@ -33,6 +33,12 @@ func (c *call) readResponses(rep *reply, a *batchAnswer, room int) {
 		}
 	}
 	if len(lacking) > 0 {
+		c.readAhead(func(m *fsm.Machine) (reads []fsm.ColdRead) {
+			for _, r := range lacking {
+				reads = append(reads, m.ColdReadsOfRecord((*r).Namespace, (*r).Key)...)
+			}
+			return reads
+		})
 		_, _, _ = c.read(fsm.ReadOptions{MinIndex: rep.index}, func(m *fsm.Machine, _ fsm.Moment) {
 			for _, r := range lacking {
 				*r, _ = m.WithResponse(*r)

@@ -49,6 +49,7 @@ func (c *call) serveFind() *reply {
 	index, at, err := c.read(o, func(*fsm.Machine, fsm.Moment) {})
 	for i, key := range slices.Concat(keys, shared) {
 		for after, more := "", true; more && err == nil; {
+			c.readAhead(func(m *fsm.Machine) []fsm.ColdRead { return m.ColdReadsOfFind(after, key) })
 			index, at, err = c.read(fsm.ReadOptions{MinIndex: index}, func(m *fsm.Machine, now fsm.Moment) {
 				after, more = m.Find(after, key, func(r *fsm.Record) {
 					if !c.by.Covers(r.Namespace) || i >= len(keys) && !isShared(m, r) {

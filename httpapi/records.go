@@ -33,6 +33,7 @@ func (c *call) serveRecord() *reply {
 	var rec *fsm.Record
 	var view recordView
 	var missing *idem.Error
+	c.readRecordAhead()
 	index, at, err := c.read(o, func(m *fsm.Machine, now fsm.Moment) {
 		if _, missing = namespaceError(m, c.namespace); missing != nil {
 			return

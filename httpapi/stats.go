@@ -53,6 +53,7 @@ func (c *call) serveStats() *reply {
 		body.StateHash = fmt.Sprintf("%016x", m.StateHash())
 	})
 	for more := true; more && err == nil; {
+		c.readAhead(census.ColdReads)
 		_, _, err = c.read(fsm.ReadOptions{}, func(m *fsm.Machine, _ fsm.Moment) { more = census.Step(m) })
 	}
 	if err != nil {

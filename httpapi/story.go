@@ -21,6 +21,7 @@ func (c *call) serveStory() *reply {
 	var rec *fsm.Record
 	var moment fsm.Moment
 	var missing *idem.Error
+	c.readRecordAhead()
 	index, at, err := c.read(o, func(m *fsm.Machine, now fsm.Moment) {
 		if _, missing = namespaceError(m, c.namespace); missing != nil {
 			return

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -88,12 +89,12 @@ func (a *app) saveBackup(ctx context.Context, client *apiClient, name string, c 
 		defer f.Close()
 		stream = f
 	}
-	body, err := client.open(ctx, a, httpapi.BackupPath, httpapi.BackupTime)
+	body, err := client.open(ctx, a, httpapi.BackupPath, 0)
 	if err != nil {
 		return a.callError(err, called{verb: "backup"}, client.out)
 	}
 	defer body.Close()
-	from := &watchedReader{from: body}
+	from := &watchedReader{from: body, patience: httpapi.BackupTime}
 	var info *backup.Info
 	if stream != nil {
 		left = "the output is not a valid backup: discard it"
@@ -102,7 +103,7 @@ func (a *app) saveBackup(ctx context.Context, client *apiClient, name string, c 
 		info, err = backup.Write(path, c, ctx.Err, func(w io.Writer) error { _, err := io.Copy(w, from); return err })
 	}
 	switch {
-	case errors.Is(from.err, io.ErrUnexpectedEOF):
+	case errors.Is(from.err, io.ErrUnexpectedEOF), errors.Is(from.err, errSilent):
 		return failed(`the backup was cut off; for the cause, search the nodes' logs for "a backup was interrupted"`, from.err)
 	case err != nil:
 		return failed("backup verification failed", err)
@@ -114,14 +115,23 @@ func (a *app) saveBackup(ctx context.Context, client *apiClient, name string, c 
 	return err
 }
 
-// watchedReader keeps the last error of a download, to tell it from damaged content.
+var errSilent = errors.New("the node has stopped sending")
+
+// watchedReader keeps the last error of a download, to tell it from damaged content. It ends a
+// download that makes no progress, and no other.
 type watchedReader struct {
-	from io.Reader
-	err  error
+	from     io.ReadCloser
+	patience time.Duration // of one read
+	err      error
 }
 
 func (r *watchedReader) Read(p []byte) (n int, err error) {
-	if n, err = r.from.Read(p); err != nil {
+	giveUp := time.AfterFunc(r.patience, func() { _ = r.from.Close() })
+	n, err = r.from.Read(p)
+	if !giveUp.Stop() {
+		err = errSilent
+	}
+	if err != nil {
 		r.err = err
 	}
 	return n, err

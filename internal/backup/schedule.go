@@ -38,6 +38,7 @@ type Node interface {
 	Read(context.Context, fsm.ReadOptions, func(*fsm.Machine, fsm.Moment)) (uint64, fsm.Time, error)
 	View() *fsm.View
 	SaveWitness() error
+	BackupMustEnd() error
 }
 
 // Schedule regularly writes a backup into a directory of this node.
@@ -131,6 +132,10 @@ func (s *Schedule) clusterID() string {
 
 const backupTimeFormat = "20060102T150405Z"
 
+// pauseShare makes the pause after a backup at least a quarter of its duration. Nothing is
+// erased while a backup is written.
+const pauseShare = 4
+
 // Run writes backups until ctx ends. Call it when the node is ready.
 func (s *Schedule) Run(ctx context.Context) {
 	s.health.note(nil)
@@ -143,12 +148,15 @@ func (s *Schedule) Run(ctx context.Context) {
 			t.Stop()
 			return
 		}
-		wait = s.Every
-		switch file, err := s.save(ctx); {
+		began := time.Now()
+		file, err := s.save(ctx)
+		took := time.Since(began)
+		wait = max(s.Every, took/pauseShare)
+		switch {
 		case ctx.Err() != nil:
 			return
 		case err != nil:
-			wait = s.Every / 10
+			wait = max(s.Every/10, took/pauseShare)
 			if !errors.Is(err, errNoQuorum) { // the status says that in its own words
 				s.health.note(err)
 			}
@@ -156,6 +164,7 @@ func (s *Schedule) Run(ctx context.Context) {
 		default:
 			s.health.note(nil)
 			s.log.Info("backup", "file", file)
+			s.noteDuration(took, wait)
 		}
 	}
 }
@@ -186,14 +195,16 @@ func (s *Schedule) save(ctx context.Context) (file string, err error) {
 		return "", fmt.Errorf("%w: %w", errNoQuorum, err)
 	}
 	view := s.node.View()
-	defer view.Release()
+	release := sync.OnceFunc(view.Release)
+	defer release()
 	file = filepath.Join(s.Dir, view.BackupName()+s.Compression.Suffix())
 	s.removeParts(view.ClusterID())
 	info, err := Write(file, s.Compression, s.pause(ctx), func(w io.Writer) error {
 		if s.through != nil {
 			w = s.through(w)
 		}
-		if _, err := view.WriteTo(w); err != nil {
+		defer release() // the verification does not need it, and erasing waits for it
+		if _, err := view.WriteTo(&yielding{to: w, mustEnd: s.node.BackupMustEnd}); err != nil {
 			return err
 		}
 		return s.node.SaveWitness() // before the backup gets its name
@@ -204,6 +215,23 @@ func (s *Schedule) save(ctx context.Context) (file string, err error) {
 	s.last.Set(float64(view.Moment().Time.Std().Unix()))
 	s.size.Set(float64(info.Bytes))
 	return file, s.removeOld(view.ClusterID(), file)
+}
+
+// yielding is a writer that fails when the node needs the room that the backup keeps.
+type yielding struct {
+	to      io.Writer
+	mustEnd func() error
+	asked   time.Time
+}
+
+func (w *yielding) Write(b []byte) (int, error) {
+	if time.Since(w.asked) >= time.Second {
+		w.asked = time.Now()
+		if err := w.mustEnd(); err != nil {
+			return 0, err
+		}
+	}
+	return w.to.Write(b)
 }
 
 // removeOld removes the oldest scheduled backups of this cluster, so that s.Keep are

@@ -30,6 +30,8 @@ func (n *machineNode) Read(context.Context, fsm.ReadOptions, func(*fsm.Machine, 
 
 func (n *machineNode) SaveWitness() error { return nil }
 
+func (n *machineNode) BackupMustEnd() error { return nil }
+
 const oneDay = 24 * time.Hour
 
 // pass applies one more entry, a day after the one before.

@@ -14,6 +14,8 @@ type health struct {
 	good    time.Time // when the last backup was written, or the schedule began; zero: it has not
 	failure error     // of the last attempt that had a majority
 	gaveWay time.Time // when a backup was last removed early
+
+	took time.Duration // the last backup that was written
 }
 
 func (h *health) note(failure error) {
@@ -31,12 +33,22 @@ func (h *health) noteRemoval() {
 	h.gaveWay = time.Now()
 }
 
+// noteDuration says so if a backup took longer than the interval.
+func (s *Schedule) noteDuration(took, pause time.Duration) {
+	s.health.mu.Lock()
+	s.health.took = took
+	s.health.mu.Unlock()
+	if took > s.Every {
+		s.log.Warn("a backup takes longer than --backup-every: the next begins after a pause", "took", took.Round(time.Second), "pause", pause.Round(time.Second))
+	}
+}
+
 // Warnings returns what an operator must know about the backups. It reads no disk.
 func (s *Schedule) Warnings() []idem.Warning {
 	h := &s.health
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	recently := 3*s.Every + 15*time.Minute // a large backup takes minutes
+	recently := 3*s.Every + max(15*time.Minute, 2*h.took) // a large backup takes hours
 	var warnings []idem.Warning
 	fail := idem.Warning{Kind: "backups_fail", Summary: "backups fail", Remedy: "make sure that " + s.Dir + " is writable, responds, and has room for two backups and 256 MiB"}
 	switch {

@@ -254,7 +254,7 @@ var All = []*Entry{
 		Code: idem.CodeOverloaded, Exit: ExitUnavailable,
 		Node:   &NodeResponse{503, "Overloaded", "too many requests are waiting: nothing was changed, retry after Retry-After", time.Second},
 		Guard:  &GuardResponse{503, "Overloaded"},
-		Causes: "The node or the guard has too many requests waiting, or too little memory or disk for more. Nothing was changed.",
+		Causes: "The node or the guard has too many requests waiting, or too little memory or disk for more. Or a namespace has too many running claims for its maxBytes. Nothing was changed.",
 		Remedy: "Repeat the request after Retry-After. " +
 			"If it lasts, check onced status, then use fewer concurrent callers, batches, or a faster disk.",
 	},
@@ -262,7 +262,7 @@ var All = []*Entry{
 		Code: idem.CodeTooManyRequests, Exit: ExitUnavailable,
 		Node:   &NodeResponse{429, "Too many requests", "the node is at its limit for requests of this kind: try another node, or retry after Retry-After", 10 * time.Second},
 		Causes: "The node is at its limit for requests of this kind. It sends one backup at a time, and a limited number of event streams.",
-		Remedy: "Try another node with --endpoints, or retry later. A backup takes at most 30 minutes.",
+		Remedy: "Try another node with --endpoints, or retry later.",
 	},
 	{
 		Code: idem.CodeUpgradeNeeded, Exit: ExitConflict,

@@ -54,6 +54,7 @@ func Open(ctx context.Context, c Options) (*Instance, error) {
 	c.Cluster.Metrics = registry
 	c.Cluster.Version = build.Read().Version
 	c.Cluster.Logger = c.Logger
+	c.Cluster.MemoryLimit = allowedMemory()
 	node, err := cluster.Open(ctx, c.Cluster)
 	if err != nil {
 		return nil, err

@@ -33,6 +33,15 @@ func limitMemory(ctx context.Context) {
 	}
 }
 
+// allowedMemory returns the limit that the process must keep to, or 0 if it is not known.
+func allowedMemory() int64 {
+	if os.Getenv("GOMEMLIMIT") != "" {
+		return debug.SetMemoryLimit(-1)
+	}
+	container, _ := memlimit.ApplyFallback(memlimit.FromCgroup, memlimit.FromSystem)() // 0 if neither tells
+	return int64(container - container/5)
+}
+
 // keepRoom raises the memory limit when there is more live data. The filter for absent
 // keys grows with the records, and nodes that run in memory keep all records there. A
 // node that has no room for garbage does nothing but collect it.

@@ -1,0 +1,100 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/onced/onced/cluster/storage"
+	"github.com/onced/onced/fsm"
+)
+
+// largeNode counts its open views.
+type largeNode struct {
+	*machineNode
+	views   atomic.Int32
+	mustEnd error
+}
+
+type countingEngine struct {
+	fsm.Engine
+	views *atomic.Int32
+}
+
+type countedView struct {
+	fsm.Frozen
+	views *atomic.Int32
+}
+
+func (e countingEngine) Freeze() fsm.Frozen {
+	e.views.Add(1)
+	return countedView{e.Engine.Freeze(), e.views}
+}
+
+func (v countedView) Release() { v.views.Add(-1) }
+
+func (n *largeNode) BackupMustEnd() error { return n.mustEnd }
+
+func largeSchedule(t *testing.T) (*Schedule, *largeNode) {
+	s, small := testSchedule(t)
+	n := &largeNode{machineNode: small}
+	n.Machine = fsm.New(countingEngine{fsm.NewMemory(), &n.views})
+	n.pass()
+	s.node = n
+	return s, n
+}
+
+func TestABackupIsVerifiedWithoutItsView(t *testing.T) {
+	t.Parallel()
+	s, n := largeSchedule(t)
+	var views []int32 // at each look at the disk: before writes, and before the reads that verify
+	space := s.space
+	s.space = func(dir string) (storage.Space, error) {
+		views = append(views, n.views.Load())
+		return space(dir)
+	}
+	if _, err := s.save(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if views[0] != 1 || views[len(views)-1] != 0 || n.views.Load() != 0 {
+		t.Errorf("open views: %v, and %d afterwards", views, n.views.Load())
+	}
+}
+
+func TestABackupEndsWhenTheDataNeedsItsRoom(t *testing.T) {
+	t.Parallel()
+	s, n := largeSchedule(t)
+	n.mustEnd = errors.New("the disk is tight")
+	if _, err := s.save(t.Context()); !errors.Is(err, n.mustEnd) || len(names(t, s.Dir)) > 0 || n.views.Load() != 0 {
+		t.Errorf("%v; it has left %v and %d views", err, names(t, s.Dir), n.views.Load())
+	}
+}
+
+func TestLongBackupsLeavePauses(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := largeSchedule(t)
+		var said bytes.Buffer
+		s.log, s.Every = slog.New(slog.NewTextHandler(&said, nil)), time.Minute
+		var begun []time.Time
+		ctx, stop := context.WithCancel(t.Context())
+		s.through = func(w io.Writer) io.Writer {
+			if begun = append(begun, time.Now()); len(begun) == 2 {
+				stop()
+			}
+			time.Sleep(time.Hour) // and three more of rest
+			return w
+		}
+		s.Run(ctx)
+		if apart := begun[1].Sub(begun[0]); apart != 5*time.Hour || !strings.Contains(said.String(), "longer than --backup-every") {
+			t.Errorf("backups of four hours began %v apart:\n%s", apart, &said)
+		}
+	})
+}
