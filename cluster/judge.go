@@ -28,6 +28,7 @@ const (
 	busyPatience = 2 * defaultBudget
 	// Each drop that has not helped doubles the patience, so many times at most.
 	maxDoublings = 5
+	forgetDrops  = 10 * time.Minute
 	// slowHere is how long a sync or an entry takes on a node that is no better than its leader.
 	slowHere = time.Second
 	// dropFor is how long a drop lasts at most. It allows for an election on slow disks.
@@ -55,7 +56,8 @@ type judge struct {
 
 	evidence
 	proof     uint64 // progressWatch.proof at the last look
-	doublings int    // drops since the last decided call
+	led       bool   // this node led at the last look
+	doublings int    // drops since another leader last decided a call
 }
 
 // evidence is about the probes that were sent to a leader since the last decided call.
@@ -133,9 +135,12 @@ func (n *Node) judgeLeader(ctx context.Context, passed time.Duration) {
 	now, proof := n.reign(), n.progressWatch.proof.Load()
 	served := proof != j.proof
 	j.proof = proof
-	if served {
+	// A leader's own entries do not show that it serves the others.
+	leads, last := n.isLeader(), j.lastDrop.Load()
+	if served && !leads && !j.led || last != nil && time.Since(last.at) > forgetDrops {
 		j.doublings = 0
 	}
+	j.led = leads
 	slow := max(n.syncs.running(), n.applies.running()) > slowHere
 	if served || slow || now != j.reign {
 		j.evidence = evidence{reign: now}

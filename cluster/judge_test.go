@@ -191,12 +191,16 @@ func TestDropsThatDoNotHelpBecomeRarer(t *testing.T) {
 			refuseCalls(n)
 		}
 		w.claim(w.other(1))
-		time.Sleep(3 * time.Minute)
-		before := w.nodes[0].raft.Load().CurrentTerm()
-		time.Sleep(time.Minute)
-		after := w.nodes[0].raft.Load().CurrentTerm()
-		if before == w.since || after > before+1 {
-			t.Errorf("the term went from %d to %d in three minutes, and to %d in the fourth", w.since, before, after)
+		w.awaitDrop(w.other(1))
+		term := w.nodes[0].raft.Load().CurrentTerm
+		began := time.Now()
+		for seen, since := term(), began; time.Since(since) < 2*dropFor; time.Sleep(time.Second) {
+			if now := term(); now != seen {
+				seen, since = now, time.Now()
+			}
+			if time.Since(began) > 5*time.Minute {
+				t.Fatalf("no leader has stayed for %v up to term %d", 2*dropFor, seen)
+			}
 		}
 	})
 }
