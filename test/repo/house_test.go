@@ -52,13 +52,14 @@ var arrows = map[string][]string{
 	"internal/chaos":         {"idem", "client", "internal/pki", "internal/localcluster", "internal/encryption"},
 	"internal/docblock":      {},
 	"internal/events":        {"idem", "fsm"},
+	"internal/manual":        {},
 	"internal/nodetest":      {"internal/localcluster"},
 	"internal/openapitest":   {},
 	"internal/randomlog":     {"fsm"},
 	"cmd/onced":              {"internal/errcode", "idem", "fsm", "cluster", "httpapi", "client", "gateway", "internal/bench", "internal/build", "internal/gatewayserver", "internal/pki", "internal/backup", "internal/netaddr", "internal/cmdline", "internal/server", "internal/clusterdir", "internal/apicall", "internal/localcluster", "internal/textfile", "internal/sentkey", "internal/logqueue", "internal/outcomefile", "internal/encryption"},
 	"cmd/onced-chaos":        {"internal/build", "internal/chaos", "internal/docblock", "internal/cmdline"},
-	"tools":                  {"internal/errcode", "idem", "client", "fsm", "cluster", "internal/bench", "internal/docblock", "internal/oldrelease", "internal/localcluster"},
-	"test":                   {"idem", "fsm", "cluster", "httpapi", "client", "internal/localcluster"},
+	"tools":                  {"internal/errcode", "idem", "client", "fsm", "cluster", "internal/docblock", "internal/oldrelease", "internal/localcluster"},
+	"test":                   {"idem", "fsm", "cluster", "httpapi", "client", "oncedtest", "internal/localcluster"},
 	// What a reader copies: a program of its own that links the client or the
 	// middleware.
 	"examples": {"client", "gateway"},
