@@ -8,6 +8,7 @@
 #   scripts/conformance.sh proxies          the settings in examples/proxies; Envoy's if it is on PATH
 #   scripts/conformance.sh upstreams        the gateway in front of gunicorn, and of Envoy
 #   scripts/conformance.sh outage           all nodes stop for 35 s while requests run
+#   scripts/conformance.sh deploys          a function gains an optional field, three times under load
 #
 # GUARDS="flask hono" chooses services, ONCED_BIN a binary, and SET=oldest the oldest
 # frameworks. ONCED_LONG=1 adds all pairs and the slow controls, and makes the outage last
@@ -15,8 +16,8 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 case ${1:-guards} in
-guards | released | controls | proxies | upstreams | outage) ;;
-*) echo "usage: scripts/conformance.sh [guards|released|controls|proxies|upstreams|outage] [FLAG...]" >&2 && exit 2 ;;
+guards | released | controls | proxies | upstreams | outage | deploys) ;;
+*) echo "usage: scripts/conformance.sh [guards|released|controls|proxies|upstreams|outage|deploys] [FLAG...]" >&2 && exit 2 ;;
 esac
 [ -n "${ONCED_FRAMEWORKS:-}" ] || exec scripts/frameworks.sh "${SET:-current}" scripts/conformance.sh "$@"
 
@@ -74,6 +75,7 @@ guards() {
 		[[ $name != gateway && $name != go ]] || flags+=(--extras "$name")
 		! has_release "$name" || flags+=(--release "$(service release "$name")")
 		[ "$name" = next ] || flags+=(--release "$(service 0.1.0 "$name" | sed 's/=/@0.1.0=/')")
+		[ "$name" = next ] || flags+=(--release "$(service 0.2.0 "$name" | sed 's/=/@0.2.0=/')")
 		[ "$name" != next ] || (cd "$work/current/next" && node ../../node_modules/.bin/next build >"$work/next.log" 2>&1) || { cat "$work/next.log" && return 1; }
 	done
 	suite "${flags[@]}" --sdk "stripe-python=python '$work/current/python/stripe_charges.py'" --sdk "stripe-node=node '$work/current/stripe-charges.mjs'" "$@"
@@ -112,6 +114,21 @@ outage() {
 	python conformance/outage.py "$seconds" "$work/current/onced" "${commands[@]}"
 }
 
+# The first version of each service has the client of 0.2.0.
+deploys() {
+	local version source command commands=()
+	for version in 0.2.0 current; do
+		source=$PWD
+		[ "$version" = current ] || source=$(scripts/released.sh 5d8e1df)/source
+		cp "$services"/deploys/payments.* "$work/$version"
+		go build -C "$source" -ldflags=-s -o "$work/$version/payments" "$services/deploys/main.go"
+	done
+	for command in 'go=./payments' 'python=PYTHONPATH=python python payments.py' 'typescript=node payments.mjs'; do
+		commands+=("${command%%=*}" "cd '$work/0.2.0' && ${command#*=}" "cd '$work/current' && ${command#*=}")
+	done
+	python conformance/deploys.py "$endpoint" "${commands[@]}"
+}
+
 # Next's bundler follows no link out of its folder.
 cp -al "$NODE_PATH" "$work" 2>/dev/null || cp -a "$NODE_PATH" "$work"
 [ -n "${ONCED_BIN:-}" ] || go build -ldflags=-s -o "$work/onced" ./cmd/onced
@@ -120,6 +137,8 @@ old=$(scripts/released.sh "$release")
 stage release "$old/source" "$old/onced"
 old=$(scripts/released.sh d58780a)
 stage 0.1.0 "$old/source" "$old/onced"
+old=$(scripts/released.sh 5d8e1df)
+stage 0.2.0 "$old/source" "$old/onced"
 ln -s "$work/node_modules/express4" "$work/release/node_modules/express"
 
 port=$(cd conformance && python -c 'from harness.process import free_port; print(free_port())')
@@ -137,5 +156,6 @@ else
 	proxies
 	upstreams
 	outage
+	deploys
 	echo "conformance: all ok, $SECONDS s"
 fi

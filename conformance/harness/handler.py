@@ -53,6 +53,8 @@ class Handler:
         self._files, self._lock = files, threading.Lock()
 
     def __call__(self, request: Request) -> Answer:
+        if request.path.startswith("/v1/customers/"):  # as Stripe's API, which fails with the status that is asked for
+            return as_json({"error": {"message": "refused"}}, int(request.path.rpartition("/")[2]))
         report = json.loads(request.body)
         run = Run(list(report["headers"].items()), base64.b64decode(report.get("body") or ""), report.get("attempt"), report.get("effectId"))
         script = self.scripts.get(run.header("X-Trial") or "") or Script()

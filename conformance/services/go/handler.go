@@ -58,7 +58,7 @@ func (h handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Add(header[0], header[1])
 	}
 	switch p.Do {
-	case "raise":
+	case "raise", "sdk-error", "mapped-error": // net/http has no error handlers
 		panic("the handler broke")
 	case "not-started":
 		setAction(r.Context(), gateway.Release)

@@ -1,13 +1,14 @@
 // The service with the Express middleware: before the body parsers, or after them with the argument "parsed".
 import { pipeline } from "node:stream/promises";
 import express from "express";
+import httpError from "http-errors";
 import { idempotent } from "onced/express";
 import { client, outerHeaders, rules, run } from "./handler.mjs";
 
 async function handle(request, response) {
   const { body, headers } = request;
   const plan = await run(request, headers, Buffer.isBuffer(body) ? body : request.is("json") ? JSON.stringify(body ?? null) : "");
-  if (plan.do === "throw") throw Object.assign(new Error("refused"), { status: plan.status });
+  if (plan.do === "throw") throw httpError(plan.status);
   response.status(plan.status);
   for (const [name, value] of plan.headers) response.append(name, value);
   if (plan.do === "file") response.sendFile(plan.file, { dotfiles: "allow" });
@@ -33,4 +34,5 @@ express()
     next();
   })
   .use(process.env.PREFIX || "/", shop)
+  .use((error, _request, response, next) => (error.mapped ? response.sendStatus(error.mapped) : next(error)))
   .listen(Number(process.env.PORT), "127.0.0.1");

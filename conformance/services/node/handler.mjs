@@ -24,6 +24,12 @@ export const outerHeaders = (origin) => ({ "X-Frame-Options": "DENY", ...(origin
 const tell = async (path, report) => (await fetch(process.env.RUNNER + path, { method: "POST", body: JSON.stringify(report) })).json();
 const notStarted = () => Promise.reject(new NotStarted());
 
+/** Calls Stripe's SDK, for which the runner fails with the status. */
+async function callSdk(status) {
+  const { default: Stripe } = await import(/* webpackIgnore: true */ "stripe"), { hostname, port } = new URL(process.env.RUNNER);
+  await new Stripe("sk_test_1", { host: hostname, port, protocol: "http", maxNetworkRetries: 0 }).customers.retrieve(String(status));
+}
+
 function attemptOf(request) {
   try {
     return web.attemptOf(request);
@@ -37,6 +43,8 @@ export async function run(request, headers, sent) {
   const attempt = attemptOf(request);
   const plan = await tell("/run", { headers, body: Buffer.from(sent).toString("base64"), attempt: attempt?.number, effectId: attempt?.effectId });
   if (plan.do === "raise") throw new Error("the handler broke");
+  if (plan.do === "sdk-error") await callSdk(plan.status);
+  if (plan.do === "mapped-error") throw Object.assign(new Error("another service refused"), { mapped: plan.status });
   if (plan.do === "failed") throw new Failed("declined", { error: "declined" });
   if (plan.do === "not-started") await notStarted();
   if (plan.do === "caught") await notStarted().catch(() => {});

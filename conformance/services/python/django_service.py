@@ -8,8 +8,9 @@ from django.core.exceptions import PermissionDenied
 from django.core.wsgi import get_wsgi_application
 from django.http import FileResponse, Http404, HttpResponse, StreamingHttpResponse
 from django.urls import path
+from django.utils.deprecation import MiddlewareMixin
 from django.utils.module_loading import import_string
-from handler import METHODS, NAMESPACE, Run, outer_headers, rules
+from handler import METHODS, NAMESPACE, Mapped, Run, outer_headers, rules
 
 
 def handle(request: Any, rest: str) -> Any:
@@ -43,9 +44,14 @@ def outer(get_response: Any) -> Any:
     return serve
 
 
+class ErrorPages(MiddlewareMixin):
+    def process_exception(self, request: Any, error: Exception) -> Any:
+        return HttpResponse(status=error.args[0]) if isinstance(error, Mapped) else None
+
+
 settings.configure(
     ROOT_URLCONF=__name__, ALLOWED_HOSTS=["*"], SECRET_KEY="of a test",
-    MIDDLEWARE=[__name__ + ".outer", "onced.django.Idempotent"],
+    MIDDLEWARE=[__name__ + ".outer", __name__ + ".ErrorPages", "onced.django.Idempotent"],
     REST_FRAMEWORK={"UNAUTHENTICATED_USER": None, "DEFAULT_AUTHENTICATION_CLASSES": []},
     ONCED={"client": {"namespace": NAMESPACE}, **rules(lambda request: request.headers.get("X-User"))},
 )

@@ -6,7 +6,7 @@ from typing import Any
 from fastapi import FastAPI, HTTPException, Request, Response
 from fastapi.concurrency import run_in_threadpool
 from fastapi.responses import FileResponse, StreamingResponse
-from handler import METHODS, NAMESPACE, Run, outer_headers, rules
+from handler import METHODS, NAMESPACE, Mapped, Run, outer_headers, rules
 from onced import AsyncOnced
 from onced.asgi import Idempotent
 from starlette.background import BackgroundTask
@@ -39,7 +39,7 @@ def outer(app: Any) -> Any:
     return serve
 
 
-app = shop = FastAPI()
+app = shop = FastAPI(exception_handlers={Mapped: lambda _, error: Response(status_code=error.args[0])})
 shop.add_middleware(Idempotent, client=AsyncOnced(namespace=NAMESPACE), **rules(lambda request: request.headers.get("X-User")))
 shop.add_middleware(outer)
 for path in "/bare/{rest:path}", "/guarded/{rest:path}", "/starred/{rest:path}", "/orders/{id}/pay":

@@ -3,7 +3,7 @@
 from typing import Any
 
 from flask import Flask, Response, abort, request, send_file
-from handler import METHODS, NAMESPACE, Run, outer_headers, rules
+from handler import METHODS, NAMESPACE, Mapped, Run, outer_headers, rules
 from onced import Onced
 from onced.wsgi import Idempotent
 
@@ -26,6 +26,7 @@ def app(environ: dict[str, Any], start_response: Any) -> Any:
 
 
 shop = Flask(__name__)
+shop.register_error_handler(Mapped, lambda error: ("", error.args[0]))
 shop.wsgi_app = Idempotent(shop.wsgi_app, client=Onced(namespace=NAMESPACE), **rules(lambda environ: environ.get("HTTP_X_USER")))
 for path in "/bare/<path:rest>", "/guarded/<path:rest>", "/starred/<path:rest>", "/orders/<rest>/pay":
     shop.add_url_rule(path, view_func=handle, methods=METHODS)

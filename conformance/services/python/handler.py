@@ -48,6 +48,18 @@ def not_started() -> None:
     raise onced.NotStarted()
 
 
+class Mapped(Exception):
+    """The error of another service. The application's error handler responds with its argument as the status."""
+
+
+def call_sdk(status: int) -> None:
+    """Calls Stripe's SDK, for which the runner fails with the status."""
+    import stripe  # it takes long, and few checks need it
+
+    stripe.api_base, stripe.max_network_retries = os.environ["RUNNER"], 0
+    stripe.Customer.retrieve(str(status), api_key="sk_test_1")
+
+
 class Run:
     """Reports a run to the runner, and raises if that is what the runner asks for."""
 
@@ -61,6 +73,10 @@ class Run:
         self.streams, self.goes_on = self.do in ("stream", "raise-midway"), self.do in ("after", "raise-after")
         if self.do == "raise":
             raise RuntimeError("the handler broke")
+        if self.do == "sdk-error":
+            call_sdk(self.status)
+        if self.do == "mapped-error":
+            raise Mapped(self.status)
         if self.do == "failed":
             raise onced.Failed("declined", {"error": "declined"})
         if self.do == "not-started":
