@@ -113,10 +113,14 @@ directory are not checked.`,
 			if _, err := c.Certificates(nil); err != nil {
 				return err
 			}
-			if _, err := c.Keyring(); err != nil {
+			keyring, err := c.Keyring()
+			if err != nil {
 				return err
 			}
 			_, err = fmt.Fprintf(a.stdout, "ok: node %s, API %s, other nodes at %s, data in %s\n", c.NodeID, c.HTTPAdvertise, c.PeerAdvertise, c.DataDir)
+			if keyring != nil && err == nil {
+				_, err = fmt.Fprintln(a.stdout, "encryption keys:", keyring.InFile())
+			}
 			return err
 		},
 	}
