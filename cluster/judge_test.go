@@ -179,6 +179,7 @@ func TestADroppedLeaderIsHeardAgainWhenItIsNeeded(t *testing.T) {
 		w.closePort(w.lead)
 		w.awaitDrop(a)
 		w.crash(w.other(2))
+		w.nodes[w.lead].proposeOnce(contextFor(time.Second), nil) // with the longer log, only it can be elected
 		w.net.setBlocked(w.members[a].Address, w.members[w.lead].Address, false)
 		w.grantsWithin(dropFor/2, a, w.lead)
 	})
