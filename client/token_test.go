@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -112,6 +113,45 @@ func TestATokenFileThatGoesBadIsLogged(t *testing.T) {
 			sent := w.calls("reserve")[i].header.Get("Authorization")
 			if sent != "Bearer "+step.sent || strings.Count(logged.String(), "previous API token") != step.warnings || strings.Contains(logged.String(), "s3cret") {
 				t.Errorf("%+v: sent %q, and logged %s", step, sent, &logged)
+			}
+		}
+	})
+}
+
+// The file is written in place, and read when it has only a part of the new token.
+func TestATokenStaysUntilItsSuccessorIsAccepted(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		_, w := newWire()
+		file := filepath.Join(t.TempDir(), "token")
+		succeeds(t, os.WriteFile(file, []byte("old"), 0o600))
+		c, err := client.New(client.WithTransport(w), client.WithoutDiscovery(), client.WithTokenFile(file), client.WithEndpoints("https://n1"))
+		succeeds(t, err)
+		defer c.Close()
+		for _, step := range []struct{ saved, valid, want string }{
+			{"n", "old new", "n old old"},
+			{"ne", "old new", "ne old old"},
+			{"new", "old", "new old old"},
+			{"new", "old new", "new new"},
+			{"new", "old", "new new"},
+			{"th", "", "th new th th"},
+		} {
+			var tried []string
+			w.fate = func(s sent, _ int) fate {
+				token := strings.TrimPrefix(s.header.Get("Authorization"), "Bearer ")
+				tried = append(tried, token)
+				if slices.Contains(strings.Fields(step.valid), token) {
+					return fate{}
+				}
+				return fate{status: 401, body: `{"type":"x","title":"Unauthorized","status":401,"code":"unauthorized"}`}
+			}
+			succeeds(t, os.WriteFile(file, []byte(step.saved), 0o600))
+			time.Sleep(time.Minute)
+			for range 2 {
+				_, _ = c.Cancel(t.Context(), client.CancelRequest{Key: key, Reason: "a test"})
+			}
+			if got := strings.Join(tried, " "); got != step.want {
+				t.Errorf("%+v: sent %s", step, got)
 			}
 		}
 	})

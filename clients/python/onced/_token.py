@@ -47,7 +47,7 @@ class Token:
         if not self._path:
             return False
         if status != 401:
-            if sent == self._tokens.candidate and status < 500 and status != 429:
+            if sent == self._tokens.candidate and status // 100 == 2:
                 self._tokens = _Tokens(sent)
             return False
         self._reload(self._path)

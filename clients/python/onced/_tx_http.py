@@ -19,7 +19,7 @@ def keeping_status(error: NotStarted) -> BaseException:
     cause = error.__cause__
     if cause is None or not any(isinstance(cause, getattr(sys.modules.get(module), name, ())) for module, name in _HTTP_ERRORS):
         return error
-    kind = type(cause) if isinstance(cause, NotStarted) else _also_not_started(type(cause))
+    kind = type(cause) if isinstance(cause, NotStarted) else _also_not_started(type(cause))  # type: ignore[arg-type]
     both = kind.__new__(kind)
     both.args = cause.args
     vars(both).update({**vars(error), **vars(cause)})

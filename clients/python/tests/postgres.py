@@ -14,23 +14,48 @@ import secrets
 import sys
 import unittest
 from decimal import Decimal
+from unittest import mock
 
-import django.db
+import django.db.models
+import django.test
+import fastapi.testclient
+import flask
 import onced.django
 import oncedtest
 import psycopg
 from django.conf import settings
+from django.core.exceptions import PermissionDenied
+from django.http import Http404
+from django.urls import clear_url_caches, path
 from onced import Failed, NotReplayable, NotStarted, Uncertain, _tx
 
 sys.path.append(str(pathlib.Path(__file__).parents[2] / "recipes"))
 orders = importlib.import_module("transaction").orders
 
-URL, SCHEMA = os.environ["ONCED_TEST_POSTGRES"], "python_" + secrets.token_hex(4)
-OPTIONS = {**psycopg.conninfo.conninfo_to_dict(URL), "options": f"-c search_path={SCHEMA}"}
+# A database of its own, because a redrive writes to the markers of all schemas.
+URL, DATABASE = os.environ["ONCED_TEST_POSTGRES"], "python_" + secrets.token_hex(4)
+OPTIONS = {**psycopg.conninfo.conninfo_to_dict(URL), "dbname": DATABASE}
 INSERT = "INSERT INTO orders (key, receipt) VALUES (%s, %s)"
-settings.configure(DATABASES={"default": {}, "shop": {"ENGINE": "django.db.backends.postgresql", "NAME": OPTIONS["dbname"], "OPTIONS": OPTIONS}})
+ALIAS = {"ENGINE": "django.db.backends.postgresql", "NAME": DATABASE, "OPTIONS": OPTIONS}
+settings.configure(DATABASES={"default": {}, "shop": ALIAS, "ledger": dict(ALIAS)}, SECRET_KEY="of a test", ALLOWED_HOSTS=["*"], ROOT_URLCONF=__name__,
+                   INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes"])
 django.setup()
 logging.disable()
+urlpatterns = []
+
+
+class Entry(django.db.models.Model):
+    key = django.db.models.TextField(primary_key=True)
+
+    class Meta:
+        app_label, db_table = "ledger", "orders"
+
+
+class Router:
+    def db_for_read(self, model, **hints):
+        return "ledger"
+
+    db_for_write = db_for_read
 
 
 def query(statement, *values):
@@ -40,11 +65,14 @@ def query(statement, *values):
 
 
 def setUpModule():
-    query(f"CREATE SCHEMA {SCHEMA}; {_tx.TABLE}; CREATE TABLE orders (key text, amount int, receipt text)")  # nothing here is unique
+    with psycopg.connect(URL, autocommit=True) as conn:
+        conn.execute(f"CREATE DATABASE {DATABASE}")
+    query(f"{_tx.TABLE}; CREATE TABLE orders (key text, amount int, receipt text)")  # nothing here is unique
 
 
 def tearDownModule():
-    query(f"DROP SCHEMA {SCHEMA} CASCADE")
+    with psycopg.connect(URL, autocommit=True) as conn:
+        conn.execute(f"DROP DATABASE {DATABASE} WITH (FORCE)")
 
 
 class Driver:
@@ -150,6 +178,21 @@ class Psycopg(Driver, unittest.TestCase):
     def undo(self, sql):
         raise psycopg.Rollback
 
+    def test_once_inside_is_warned_of(self):
+        credit = self.client.once(key="credit-0001", operation="credit")(lambda: 1)
+        with mock.patch("onced._open_transactions.warn_once") as warn:
+            self.place(lambda sql: credit())
+            credit()
+        self.assertEqual([call.args[1:3] for call in warn.call_args_list], [("credit", "the transaction of tx")])
+
+    def test_flask_and_fastapi_respond_to_their_own_exceptions(self):
+        shop, api = flask.Flask("shop"), fastapi.FastAPI()
+        shop.post("/")(lambda: self.place(lambda sql: flask.abort(404, "no such basket")))
+        api.post("/")(lambda: self.place(mock.Mock(side_effect=fastapi.HTTPException(404, "no such basket"))))
+        for web in shop.test_client(), fastapi.testclient.TestClient(api):
+            response = web.post("/")
+            self.assertEqual((response.status_code, "no such basket" in response.text, self.state()), (404, True, ("released", 0)))
+
     def test_the_recipe(self):
         with psycopg.connect(**OPTIONS, autocommit=True) as conn:
             self.assertEqual([orders(self.client, conn)(7, 10) for _ in range(2)], ["receipt of 7"] * 2)
@@ -191,6 +234,62 @@ class Django(Driver, unittest.TestCase):
 
         self.assertRaises(Failed, self.place, decline)
         self.assertEqual(self.state(), ("failed", 0))
+
+    @django.test.override_settings(DATABASE_ROUTERS=[Router()])
+    def test_a_write_on_another_alias_is_refused(self):
+        def raw(statement):
+            return lambda: django.db.connections["ledger"].cursor().execute(statement)
+
+        def quietly():
+            with contextlib.suppress(Exception):
+                create()
+
+        def read():
+            with django.db.transaction.atomic("ledger"):
+                list(Entry.objects.select_for_update().filter(key="update; delete"))
+            raw("/* insert into */ WITH updated AS (SELECT 'delete' AS \"update\") TABLE updated")()
+
+        def create():
+            Entry.objects.create(key=entry)
+
+        self.addCleanup(django.db.connections["ledger"].close)
+        entry = secrets.token_hex(8)
+        insert = f"INSERT INTO orders (key) VALUES ('{entry}')"
+        for write in (create, quietly, Entry.objects.all().delete, lambda: Entry.objects.update(key=entry), raw("TRUNCATE orders"), raw(f"SELECT 1; {insert}"),
+                      raw(f"WITH new AS ({insert} RETURNING 1) TABLE new"), raw(psycopg.sql.SQL(insert))):
+            self.assertRaisesRegex(NotStarted, "the database 'ledger'", self.place, lambda sql, write=write: write())
+        self.assertEqual((self.state(), Entry.objects.filter(key=entry).count()), (("released", 0), 0))
+        inner = onced.django.tx(self.client, key="inner-0001", using="ledger")(create)
+        self.place(lambda sql: (read(), inner(), django.db.transaction.on_commit(create, "shop")) and None)
+        self.assertEqual((self.state(), Entry.objects.filter(key=entry).count()), (("committed", 1), 2))
+
+    def test_a_view_keeps_the_status_of_its_exception(self):
+        from rest_framework import decorators, exceptions
+
+        for error, status in (Http404("gone"), 404), (PermissionDenied(), 403), (exceptions.ValidationError({"amount": "too low"}), 400), (KeyError(), 500):
+            def view(request, error=error):
+                self.place(mock.Mock(side_effect=error))
+
+            urlpatterns[:] = [path("", decorators.api_view(["POST"])(view) if status == 400 else view)]
+            clear_url_caches()
+            self.assertEqual((django.test.Client(raise_request_exception=False).post("/").status_code, self.state()), (status, ("released", 0)))
+            with self.assertRaises(NotStarted) as told:
+                view(None)
+            self.assertEqual((told.exception.__cause__, told.exception.key), (error, self.key))
+
+    def test_once_inside_atomic_is_warned_of(self):
+        def warnings():
+            with mock.patch("onced._open_transactions.warn_once") as warn:
+                self.client.once(key=secrets.token_hex(8))(lambda: 1)()
+                with self.client.claim(secrets.token_hex(8)) as claim:
+                    claim.commit()
+            return warn.call_count
+
+        with contextlib.closing(django.db.connections["shop"]), django.db.transaction.atomic("shop"):
+            self.assertEqual(warnings(), 2)
+            django.db.connections["shop"].atomic_blocks[-1]._from_testcase = True
+            self.assertEqual(warnings(), 0)
+        self.assertEqual(warnings(), 0)
 
 
 if __name__ == "__main__":

@@ -5,6 +5,7 @@ import concurrent.futures
 import json
 import logging
 import secrets
+import signal
 import subprocess
 import sys
 import threading
@@ -276,6 +277,42 @@ class Threads(unittest.TestCase):
         self.assertEqual([call.result() for call in others], keys[1:])
         self.client.close()
         self.assertEqual(self.client.get(keys[0])["status"], "released")
+
+    def test_the_exception_of_a_signal_reaches_the_sender(self):
+        """Signals reach only the main thread, so the handler is called as Python would call it."""
+        for error in RuntimeError("time limit"), TimeoutError("time limit"):
+            def handler(number, frame, error=error):
+                raise error
+
+            async def ring(op, request, handler=handler):
+                if op.startswith("batch"):
+                    self.wire.instead = None
+                    handler(signal.SIGALRM, sys._getframe())
+                return await self.wire.send(*request)
+
+            self.setUp()
+            keys = new_keys(3)
+            first, *others = self.join(keys, ring)
+            self.assertIs(first.exception(), error)
+            self.assertEqual([call.result() for call in others], keys[1:])
+
+    def test_a_signal_stops_a_single_call_and_loses_no_outcome(self):
+        async def ring(op, request):
+            if op == at:
+                self.wire.instead = None
+                signal.raise_signal(signal.SIGALRM)
+            return await self.wire.send(*request)
+
+        def handler(*_):
+            raise TimeoutError("time limit")
+
+        self.addCleanup(signal.signal, signal.SIGALRM, signal.signal(signal.SIGALRM, handler))
+        for at, runs in ("reserve", 0), ("commit", 1):
+            [key], work, self.wire.instead = new_keys(1), mock.Mock(return_value=at), ring
+            self.assertRaisesRegex(TimeoutError, "time limit", self.client.once(key=key, operation="work")(work))
+            self.client.close()
+            self.assertEqual(work.call_count, runs)
+        self.assertEqual(self.client.get(key)["status"], "committed")
 
 
 if __name__ == "__main__":

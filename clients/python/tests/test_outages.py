@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import gc
 import json
 import logging
 import subprocess
@@ -153,6 +154,16 @@ class KeptOutcomes(Case):
         program = f"import oncedtest; c = oncedtest.Cluster(); c.client(settle_timeout=0).once(key='{KEY}')(lambda: setattr(c, 'down', True))()"
         ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=PATIENCE)
         self.assertRegex(ended.stderr, f"the program ended before 1 outcomes .* {KEY}")
+
+    def test_a_client_that_is_collected_names_what_is_left(self):
+        async def job():
+            with contextlib.suppress(Unrecorded):
+                await self.cluster.async_client(settle_timeout=0.02).once(key=KEY)(lambda: setattr(self.cluster, "down", True))()
+
+        with self.assertLogs("onced", "ERROR") as logged:
+            asyncio.run(job())
+            gc.collect()
+        self.assertRegex("".join(logged.output), rf"dropped without close\(\) before 1 outcomes .* {KEY} \(committed\)")
 
     def test_an_outcome_outlives_its_event_loop(self):
         client = self.cluster.async_client(settle_timeout=0.02)

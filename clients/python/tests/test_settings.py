@@ -1,5 +1,6 @@
 """Endpoints, clients, durations and token files as people write them."""
 
+import contextlib
 import os
 import ssl
 import tempfile
@@ -96,6 +97,34 @@ class Settings(unittest.TestCase):
                 [line] = logged.output
                 for part in "previous API token", file.name, cause:
                     self.assertIn(part, line)
+
+    @mock.patch("onced._token._EVERY", 3600)
+    def test_a_token_stays_until_its_successor_is_accepted(self):
+        class Node(oncedtest.Cluster):
+            async def send(self, method, base, path, headers, *more):
+                sent.append(headers["Authorization"].removeprefix("Bearer "))
+                if sent[-1] not in valid:
+                    return Answer(401, {}, b'{"status":401,"code":"unauthorized"}', 0.0)
+                return await super().send(method, base, path, headers, *more)
+
+        with tempfile.NamedTemporaryFile(buffering=0) as file:
+            file.write(b"old")
+            sent, valid = [], ["old"]
+            client = Onced(A, transport=Node(), token_file=file.name)
+            replay = client.once(key="order-0001")(lambda: 1)
+            replay()
+            for saved, valid, want in (  # noqa: B007
+                ("n", ["old", "new"], ["n", "old", "old"]), ("ne", ["old", "new"], ["ne", "old", "old"]),
+                ("new", ["old"], ["new", "old", "old"]), ("new", ["old", "new"], ["new", "new"]),
+                ("new", ["old"], ["new", "new"]), ("th", [], ["th", "new", "th", "th"]),
+            ):
+                sent = []
+                file.truncate(os.pwrite(file.fileno(), saved.encode(), 0))
+                client._cluster.nodes._token._read_at -= 3600
+                for _ in range(2):
+                    with contextlib.suppress(onced.Refused):
+                        replay()
+                self.assertEqual(sent, want, saved)
 
     def test_a_file_that_cannot_be_used_is_named(self):
         with tempfile.NamedTemporaryFile(buffering=0) as file:

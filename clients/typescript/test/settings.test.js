@@ -82,6 +82,28 @@ test("a token file that goes bad leaves the token, with a warning", async (t) =>
   assert.deepEqual([...sent], ["Bearer secret"]);
 });
 
+test("a token stays until its successor is accepted", async (t) => {
+  const dir = await mkdtemp(`${tmpdir()}/onced-`), tokenFile = `${dir}/token`, cluster = new Cluster();
+  t.after(() => rm(dir, { recursive: true }));
+  warnings(t);
+  await cluster.client().once({ key: "order-0001" }, () => 1);
+  let now = performance.now(), sent, valid;
+  t.mock.method(performance, "now", () => now);
+  const client = onced("https://onced.test", { tokenFile, discovery: false, fetch: async (url, init) => {
+    sent.push(init.headers.Authorization.replace("Bearer ", ""));
+    return valid.includes(sent.at(-1)) ? cluster.fetch(url, init) : new Response('{"status":401,"code":"unauthorized"}', { status: 401 });
+  } });
+  for (const [saved, accepted, want] of [
+    ["old", ["old"], "old old"], ["n", ["old", "new"], "n old old"], ["ne", ["old", "new"], "ne old old"], ["new", ["old"], "new old old"],
+    ["new", ["old", "new"], "new new"], ["new", ["old"], "new new"], ["th", [], "th new th th"],
+  ]) {
+    await writeFile(tokenFile, saved);
+    [now, sent, valid] = [now + 60_000, [], accepted];
+    for (let i = 0; i < 2; i++) await client.once({ key: "order-0001" }, never).catch(() => undefined);
+    assert.equal(sent.join(" "), want);
+  }
+});
+
 /** Returns a fetch for an in-memory cluster that notes the values of a header. */
 function noting(name, sent, cluster = new Cluster()) {
   return (url, init) => {

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import test from "node:test";
 import { Failed, NotStarted, Uncertain, Unrecorded } from "../dist/index.js";
 import { Cluster } from "../dist/oncedtest.js";
-import { gate, load, never, newKey } from "./support.js";
+import { gate, load, never, newKey, warnings } from "./support.js";
 
 const pg = load("pg"), connectionString = process.env.ONCED_TEST_POSTGRES ?? assert.fail("run this under scripts/postgres.sh");
 const insert = async (db, key) => (await db.query("INSERT INTO orders (key) VALUES ($1) RETURNING id", [key])).rows[0].id;
@@ -126,4 +126,27 @@ test("a COMMIT that rolls back commits no key", async (t) => {
   });
   await assert.rejects(client.tx(pool, { key }, (db) => insert(db, key)), { name: "NotStarted", message: /rolled back at COMMIT/ });
   assert.deepEqual([cluster.status(key), await ids(pool, key)], ["released", []]);
+});
+
+test("once inside the function is warned of, once for each operation", async (t) => {
+  const { pool, client, key } = await setUp(t), said = warnings(t), returned = gate();
+  const once = (operation) => client.once({ key: newKey(), operation }, () => 1);
+  let later;
+  await client.tx(pool, { key }, async (db) => {
+    await insert(db, key);
+    await Promise.all([once("credit"), once("credit"), client.tx(pool, { key: newKey(), operation: "inner" }, () => 1)]);
+    later = returned.then(() => once("mail"));
+  });
+  returned.open();
+  await later;
+  assert.equal(said.length, 1);
+  assert.match(said[0], /credit was called inside the transaction/);
+});
+
+test("an error of http-errors keeps its status, and that of an SDK does not", async (t) => {
+  const { pool, client, key } = await setUp(t);
+  for (const [error, status] of [[load("http-errors")(404), 404], [Object.assign(new Error("of an SDK"), { status: 429, statusCode: 429 }), undefined]]) {
+    const told = await client.tx(pool, { key }, () => Promise.reject(error)).catch((e) => e);
+    assert.deepEqual([told.name, told.cause, told.status], ["NotStarted", error, status]);
+  }
 });

@@ -95,9 +95,11 @@ func awkwardTable(t *testing.T, a adapter, r *rig) {
 	}
 	r.judge(t, w, awkward{name: "serialization failure", result: "NotStarted"}, r.writeSkew(t, w, "order-800000"))
 	r.judge(t, w, awkward{name: "waits for a serializable attempt", result: "Unrecorded", rows: 1}, r.overtake(t, w, r.start(t, a), "order-800001"))
-	if n := number(r.db, `SELECT count(*) FROM tenant.onced_effects WHERE outcome IS DISTINCT FROM '{"namespace": null, "copy": true}'`); n != 0 {
+	if n := number(r.db, "SELECT count(*) FROM tenant.onced_effects WHERE outcome IS DISTINCT FROM $1", copied); n != 0 {
 		t.Errorf("the tenant's table has %d markers", n)
 	}
+	r.meetsMarkersOfOtherSchemas(t, w)
+	r.refusesUnsafeTables(t, w)
 }
 
 // judge checks the first call, and then a retry whose function is plain.

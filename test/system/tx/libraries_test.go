@@ -2,12 +2,14 @@ package txtest
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"os"
 	"os/exec"
 	"strings"
 	"testing"
 
+	_ "github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"gorm.io/driver/postgres"
@@ -15,6 +17,7 @@ import (
 	"gorm.io/gorm/utils/tests"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/internal/nodetest"
 	"github.com/onced/onced/oncedtest"
 )
 
@@ -32,6 +35,7 @@ func TestUnusableDatabasesAreRefusedBeforeTheClaim(t *testing.T) {
 	const inside = " adapter of Tx cannot use this database: it is inside a transaction"
 	ctx, url := t.Context(), os.Getenv("ONCED_TEST_POSTGRES")
 	refused(t, client.SQL(nil, nil), "database/sql")
+	refused(t, client.SQL(must(sql.Open("mysql", "shop@tcp("+nodetest.Address(nodetest.FreePorts(t, 1))+")/shop")), nil), "needs PostgreSQL")
 	refused(t, client.Pgx((*pgxpool.Pool)(nil), pgx.TxOptions{}), "pgx")
 	refused(t, client.Gorm((*gorm.DB)(nil), nil), "GORM")
 	refused(t, client.Gorm(must(gorm.Open(tests.DummyDialector{})), nil), "needs PostgreSQL")

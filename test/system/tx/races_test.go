@@ -33,16 +33,20 @@ func TestThroughPgBouncer(t *testing.T) {
 	})
 }
 
-// In each language, the client of 0.1.0 finishes what a new one of the next language began, and the reverse.
+// In each language, each released client finishes what a new one of the next language began, and the reverse.
 func TestRacesWithReleasedClients(t *testing.T) {
 	for old, today := range map[adapter]adapter{
 		{name: "database/sql", language: "go"}:              {name: "sqlalchemy+psycopg", language: "python"},
 		{name: "psycopg", language: "python", single: true}: {name: "prisma", language: "node"},
 		{name: "pg", language: "node"}:                      {name: "pgx", language: "go"},
 	} {
-		old.released = true
-		t.Run(old.language+" first", func(t *testing.T) { t.Parallel(); races(t, newRig(t, false), old, today) })
-		t.Run(old.language+" second", func(t *testing.T) { t.Parallel(); races(t, newRig(t, false), today, old) })
+		for _, release := range []string{release010, release020} {
+			old := old
+			old.release = release
+			name := old.language + " of " + release
+			t.Run(name+" first", func(t *testing.T) { t.Parallel(); races(t, newRig(t, false), old, today) })
+			t.Run(name+" second", func(t *testing.T) { t.Parallel(); races(t, newRig(t, false), today, old) })
+		}
 	}
 }
 
@@ -82,7 +86,7 @@ func races(t *testing.T, r *rig, first, second adapter) {
 		for _, race := range all {
 			r.strike(t, race, round)
 		}
-		for race, told := range r.collect(t, all, round, !first.single && !first.released, !first.released || first.language == "node") {
+		for race, told := range r.collect(t, all, round, !first.single && first.release != release010, first.release != release010 || first.language == "node") {
 			writers[r.settle(t, race, append(told, other.call(t, race.again())))]++
 		}
 	}

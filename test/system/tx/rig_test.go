@@ -26,8 +26,9 @@ import (
 // adapter is a library that Tx is tested with.
 type adapter struct {
 	name, language string
-	single         bool // the function uses one connection, so nothing can ask the marker once that is cut
-	released       bool // with the client of 0.1.0
+	single         bool   // the function uses one connection, so nothing can ask the marker once that is cut
+	release        string // the commit of a released client; "" for today's
+	impatient      bool   // its calls, or the driver's queries, time out after 2 seconds
 }
 
 var adapters = []adapter{
@@ -110,23 +111,35 @@ var (
 	root      = must(filepath.Abs("../../.."))
 	databases atomic.Int32
 
-	releasedSource = sync.OnceValue(func() string { return output(root+"/scripts/released.sh", "--source", "d58780a") + "/source" })
-	goWorker       = sync.OnceValue(func() string {
+	goWorker = sync.OnceValue(func() string {
 		output("go", "build", "-o", project+"/worker", "./worker")
 		return project + "/worker"
 	})
-	releasedGoWorker = sync.OnceValue(func() string {
-		output("cp", "go.mod", "go.sum", project)
-		output("go", "mod", "edit", "-replace", "github.com/onced/onced="+releasedSource(), project+"/go.mod")
-		output("go", "build", "-mod=mod", "-modfile", project+"/go.mod", "-tags", "released", "-o", project+"/released", "./worker")
-		return project + "/released"
-	})
+	releasedGoWorkers = map[string]func() string{
+		release010: sync.OnceValue(func() string { return buildReleasedWorker(release010, "released") }),
+		release020: sync.OnceValue(func() string { return buildReleasedWorker(release020, "") }),
+	}
 	admin = sync.OnceValue(func() *sql.DB {
 		db := must(sql.Open("pgx", os.Getenv("ONCED_TEST_POSTGRES")))
 		must(db.Exec("DO $$ BEGIN CREATE ROLE tenant; EXCEPTION WHEN duplicate_object THEN END $$"))
 		return db
 	})
 )
+
+const release010, release020 = "d58780a", "5d8e1df"
+
+func releasedSource(commit string) string {
+	return output(root+"/scripts/released.sh", "--source", commit) + "/source"
+}
+
+func buildReleasedWorker(commit, tags string) string {
+	program := project + "/" + commit
+	output("cp", "../go.mod", program+".mod")
+	output("cp", "../go.sum", program+".sum")
+	output("go", "mod", "edit", "-replace", "github.com/onced/onced="+releasedSource(commit), program+".mod")
+	output("go", "build", "-mod=mod", "-modfile", program+".mod", "-tags", tags, "-o", program, "./worker")
+	return program
+}
 
 // rig is a cluster in memory, and a database of its own behind a proxy that makes faults.
 type rig struct {
@@ -142,7 +155,13 @@ type rig struct {
 func newRig(t *testing.T, bounced bool) *rig {
 	name := fmt.Sprintf("txtest_%d_%d", os.Getpid(), databases.Add(1))
 	must(admin().Exec("CREATE DATABASE " + name))
-	r := &rig{cluster: oncedtest.New(t), url: *must(url.Parse(os.Getenv("ONCED_TEST_POSTGRES")))}
+	t.Cleanup(func() { must(admin().Exec("DROP DATABASE " + name + " WITH (FORCE)")) })
+	return newRigIn(t, os.Getenv("ONCED_TEST_POSTGRES"), name, bounced)
+}
+
+// newRigIn uses an empty database of a server.
+func newRigIn(t *testing.T, server, name string, bounced bool) *rig {
+	r := &rig{cluster: oncedtest.New(t), url: *must(url.Parse(server))}
 	r.url.Path, r.url.RawQuery = name, "sslmode=disable"
 	r.direct = r.url.String()
 	r.db, r.client = must(sql.Open("pgx", r.direct)), r.cluster.Client()
@@ -151,7 +170,6 @@ func newRig(t *testing.T, bounced bool) *rig {
 	t.Cleanup(func() {
 		node.Close()
 		r.db.Close()
-		must(admin().Exec("DROP DATABASE " + name + " WITH (FORCE)"))
 	})
 	if bounced {
 		r.url.Host, r.url.RawQuery = startBouncer(t, r.url), "sslmode=disable&application_name=bouncer"
@@ -236,16 +254,16 @@ type worker struct {
 
 func (r *rig) start(t *testing.T, a adapter) *worker {
 	source, database, program := root, r.url, []string{"node", "testdata/worker.mjs"}
-	if a.released {
-		source = releasedSource()
+	if a.release != "" {
+		source = releasedSource(a.release)
 	}
 	switch {
 	case a.language == "python":
 		program = []string{"python", "testdata/worker.py"}
 	case a.language == "java":
 		program = java(a.name, "Worker")
-	case a.language == "go" && a.released:
-		program = []string{releasedGoWorker()}
+	case a.language == "go" && a.release != "":
+		program = []string{releasedGoWorkers[a.release]()}
 	case a.language == "go":
 		program = []string{goWorker()}
 		if strings.Contains(database.RawQuery, "bouncer") {
@@ -254,6 +272,9 @@ func (r *rig) start(t *testing.T, a adapter) *worker {
 	}
 	w := &worker{cmd: exec.Command(program[0], slices.Concat(program[1:], []string{a.name, r.endpoint, database.String()})...)}
 	w.cmd.Env = append(os.Environ(), "ONCED_SOURCE="+source, "PYTHONPATH="+source+"/clients/python", "NODE_NO_WARNINGS=1")
+	if a.impatient {
+		w.cmd.Env = append(w.cmd.Env, "TXTEST_IMPATIENT=1")
+	}
 	w.cmd.Stderr, w.in = t.Output(), must(w.cmd.StdinPipe())
 	lines := bufio.NewScanner(must(w.cmd.StdoutPipe()))
 	must(0, w.cmd.Start())

@@ -102,3 +102,26 @@ test("an adapter of one's own", async () => {
   await client.tx(own, { key }, async (conn) => void (await conn.query("INSERT INTO orders (key) VALUES ($1)", [key])));
   assert.deepEqual([cluster.status(key), await count(key)], ["committed", 1]);
 });
+
+test("Prisma gets no receipt from its own open transaction", async () => {
+  // After a query_timeout Prisma's ROLLBACK times out too, and the connection goes back to its pool inside the transaction.
+  const key = randomUUID(), single = new pg.Pool({ connectionString, max: 1 });
+  let stalled = false, stalls = true;
+  single.on("connect", (connection) => {
+    const send = connection.query.bind(connection) as (...args: unknown[]) => Promise<unknown>;
+    const query = async (config: string | { text: string }, ...more: unknown[]) => {
+      const statement = typeof config === "string" ? config : config.text;
+      if (stalled && statement.startsWith("ROLLBACK")) throw new Error("Query read timeout");
+      const result = await send(config, ...more);
+      stalled = stalls && statement.startsWith("UPDATE onced_effects");
+      if (!stalled) return result;
+      stalls = false;
+      throw new Error("Query read timeout");
+    };
+    Object.assign(connection, { query: (config: string, ...more: unknown[]) => (typeof more.at(-1) === "function" ? send : query)(config, ...more) });
+  });
+  const own = new PrismaClient({ adapter: new PrismaPg(single), transactionOptions: { maxWait: 60_000 } });
+  const receipt = await client.tx(own, { key }, async (tx) => (await tx.order.create({ data: { key, receipt: "receipt" } })).receipt);
+  await single.end();
+  assert.deepEqual([stalls, receipt, await count(key)], [false, "receipt", 1]);
+});

@@ -1,6 +1,6 @@
 // For shared_test.go: calls tx for each key. The test judges the records.
 import { createRequire } from "node:module";
-import { Failed, NotReplayable, Unrecorded, onced } from "../../typescript/dist/index.js";
+import { Failed, NotReplayable, Unrecorded, onced } from "../../../../clients/typescript/dist/index.js";
 
 const { Pool } = createRequire(import.meta.url)("pg"), [endpoint, ...keys] = process.argv.slice(2);
 const client = onced(endpoint, { discovery: false }), pool = new Pool({ connectionString: process.env.ONCED_TEST_POSTGRES, options: "-c search_path=gotx" });

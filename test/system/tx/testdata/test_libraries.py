@@ -2,10 +2,12 @@
 
 import asyncio
 import contextlib
+import inspect
 import logging
 import os
 import secrets
 import unittest
+from unittest import mock
 
 import asyncpg
 import oncedtest
@@ -138,6 +140,50 @@ class Libraries(unittest.IsolatedAsyncioTestCase):
             event.listen(session, "after_begin", lambda _session, _transaction, conn: conn.execute(text("SELECT set_config('app.tenant', '7', true)")))
             self.assertEqual(self.client.tx(session, key=self.key, isolation="serializable")(level)(), "serializable")
             self.assertEqual(level(), "read committed")
+
+    async def test_the_function_chooses_a_schema_with_options(self):
+        def place(session):
+            session.connection(execution_options={"schema_translate_map": {None: "ann"}, "isolation_level": "READ COMMITTED"})
+            session.add(Order(key=self.key))
+
+        async def place_async(session):
+            await session.connection(execution_options={"schema_translate_map": {None: "ann"}})
+            session.add(Order(key=self.key))
+
+        with orm.Session(engine) as session:
+            session.execute(text("CREATE SCHEMA ann; CREATE TABLE ann.orders (id serial, key text)"))
+            session.commit()
+            self.client.tx(lambda session: session, key=self.key)(place)(session)
+            async with AsyncSession(create_async_engine(ALCHEMY_URL)) as other:
+                await self.async_client.tx(lambda session: session, key="another-key")(place_async)(other)
+            await other.bind.dispose()
+            self.assertEqual((self.state(), session.scalar(text("SELECT count(*) FROM ann.orders"))), (("committed", 0), 2))
+            session.rollback()
+            self.key = secrets.token_hex(8)
+            stricter = lambda: session.connection(execution_options={"isolation_level": "SERIALIZABLE"})  # noqa: E731
+            self.assertRaisesRegex(NotStarted, "pass isolation to tx", self.place, session, stricter)
+            self.place(session)  # the options have ended with their transaction
+        self.assertEqual(self.state(), ("committed", 1))
+
+    async def test_once_warns_if_it_leaves_its_connection_in_a_transaction(self):
+        async def run(conn, then):
+            async def work(conn):
+                for step in lambda: conn.execute(text("SELECT 1") if hasattr(conn, "get_bind") or hasattr(conn, "engine") else "BEGIN"), then:
+                    if inspect.isawaitable(result := step()):
+                        await result
+
+            with mock.patch("onced._open_transactions.warn_once") as warn:
+                await self.async_client.once(key=secrets.token_hex(8), request=lambda conn: None)(work)(conn)
+            return warn.call_count
+
+        session, pool = AsyncSession(create_async_engine(ALCHEMY_URL)), await asyncpg.create_pool(URL, min_size=1, max_size=1)
+        for conn in orm.Session(engine), engine.connect(), session, psycopg.connect(URL), await psycopg.AsyncConnection.connect(URL), await pool.acquire():
+            commit = getattr(conn, "commit", lambda conn=conn: conn.execute("COMMIT"))
+            self.assertEqual((await run(conn, lambda: None), await run(conn, commit)), (1, 0), conn)
+            if inspect.isawaitable(closed := conn.close()):
+                await closed
+        pool.terminate()
+        await session.bind.dispose()
 
     async def test_a_commit_that_rolls_back(self):
         """Code outside the function shares the connection, and fails just before COMMIT."""

@@ -9,7 +9,7 @@ import mcp
 import onced
 import oncedtest
 
-sys.path.append(str(pathlib.Path(__file__).parents[2] / "recipes"))
+sys.path.append(str(pathlib.Path(__file__).parents[4] / "clients" / "recipes"))
 from mcp_tool import refund_server  # noqa: E402
 
 

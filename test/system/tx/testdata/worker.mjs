@@ -7,7 +7,7 @@ import { createInterface } from "node:readline";
 const load = createRequire(import.meta.url), [adapter, endpoint, connectionString] = process.argv.slice(2);
 const { Failed, onced } = await import(`${process.env.ONCED_SOURCE}/clients/typescript/dist/index.js`);
 const client = onced(endpoint, { discovery: false, budget: 60_000 });
-const pool = () => new (load("pg").Pool)({ connectionString, max: 40 }).on("error", () => undefined);
+const pool = () => new (load("pg").Pool)({ connectionString, max: 40, query_timeout: process.env.TXTEST_IMPATIENT && 2000 }).on("error", () => undefined);
 
 const library = {
   pg: () => ({

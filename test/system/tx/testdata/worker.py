@@ -8,6 +8,7 @@ import concurrent.futures
 import contextlib
 import json
 import logging
+import os
 import sys
 import threading
 import uuid
@@ -199,14 +200,16 @@ idle, printing = [], threading.Lock()  # a retry gets the connection of the call
 
 async def serve(request):
     try:
-        db = idle.pop()
+        while not (db := idle.pop()).usable():  # its server may have gone
+            pass
     except IndexError:
         db = {"psycopg": Psycopg, "asyncpg": Asyncpg, "sqlalchemy": SQLAlchemy, "django": Django}[LIBRARY.partition("-")[0]]()
         await db.open()
     function, key = Function(db, request), request["Key"]
     tx = db.tx(key=key, operation="place", request=lambda: key, lease="5m", **{"isolation": request["Isolation"]} if request["Isolation"] else {})
     try:
-        told = {"Result": "ok", "Value": await done(tx((lambda: finish(function.run())) if BLOCKING else function.run)())}
+        call = tx((lambda: finish(function.run())) if BLOCKING else function.run)()
+        told = {"Result": "ok", "Value": await done(asyncio.wait_for(call, 2) if "TXTEST_IMPATIENT" in os.environ else call)}
     except Exception as e:
         told = {"Result": type(e).__name__, "Error": f"{e} ({e.__cause__!r})", "Window": bool(getattr(e, "redrive_until", None))}
     await function.join()

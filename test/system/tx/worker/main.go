@@ -119,7 +119,13 @@ func step(tx library, text string, later *func()) error {
 func serve(c *client.Client, place place, r request) response {
 	later := func() {}
 	call := client.Call{Key: r.Key, Operation: "place", Request: r.Key, Lease: 5 * time.Minute}
-	out, err := place(context.Background(), c, call, r, func(tx library) (string, error) {
+	ctx := context.Background()
+	if os.Getenv("TXTEST_IMPATIENT") != "" {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, 2*time.Second)
+		defer cancel()
+	}
+	out, err := place(ctx, c, call, r, func(tx library) (string, error) {
 		for _, text := range r.Steps {
 			if err := step(tx, text, &later); err != nil {
 				return "", err

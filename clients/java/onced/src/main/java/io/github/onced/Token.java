@@ -46,7 +46,7 @@ final class Token {
         }
         String newest = saved.get(status == 401);
         if (status != 401) {
-            if (newest.equals(sent) && status < 500 && status != 429) {
+            if (newest.equals(sent) && status / 100 == 2) {
                 current = sent;
             }
             return false;

@@ -179,7 +179,7 @@ public final class Worker {
                 .discovery(false)
                 .budget(Duration.ofMinutes(1))
                 .build();
-        DataSource pool = pool(args[2], "");
+        DataSource pool = pool(args[2], System.getenv("TXTEST_IMPATIENT") == null ? "" : "&socketTimeout=2");
         Function<Request, String> place =
                 args[0].equals("jdbc") ? jdbc(onced, pool) : SpringWorker.start(onced, pool, args[0].startsWith("jpa"));
         BufferedReader lines = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));

@@ -1,0 +1,77 @@
+package txtest
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"log/slog"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/oncedtest"
+)
+
+// A deferred trigger shows the settings of COMMIT, and warns as a cancelled wait does.
+func TestCommitIsDurableAndSurvivesAWarning(t *testing.T) {
+	r := newRig(t, false)
+	must(r.db.Exec(`CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+		UPDATE orders SET receipt = current_setting('synchronous_commit'); RAISE WARNING 'noted'; RETURN NULL; END $$;
+		CREATE CONSTRAINT TRIGGER note AFTER INSERT ON orders INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION note()`))
+	out, err := client.Tx(t.Context(), r.client, r.db, callOf("order-000001"), func(_ context.Context, tx *sql.Tx) (int, error) {
+		_, err := tx.Exec("SET LOCAL synchronous_commit = off; INSERT INTO orders (key) VALUES ('order-000001')")
+		return 7, err
+	})
+	if rows := strings.Join(r.receipts("order-000001"), " "); err != nil || out.Value != 7 || out.Replayed || rows != "local" {
+		t.Errorf("%+v, %v, and the rows are %q", out, err, rows)
+	}
+}
+
+func TestDoInsideTxIsWarnedOf(t *testing.T) {
+	var logged strings.Builder
+	db, c := empty(t), oncedtest.New(t).Client(client.WithLogger(slog.New(slog.NewTextHandler(&logged, nil))))
+	do := func(ctx context.Context, key, operation string) {
+		must(client.Do(ctx, c, client.Call{Key: key, Operation: operation}, func(context.Context, client.Attempt) (int, error) { return 1, nil }))
+	}
+	var kept context.Context
+	must(client.Tx(t.Context(), c, db, client.Call{Key: "order-0001"}, func(ctx context.Context, _ *sql.Tx) (int, error) {
+		kept = context.WithoutCancel(ctx)
+		do(ctx, "credit-0001", "credit")
+		do(ctx, "credit-0002", "credit")
+		must(client.Tx(ctx, c, db, client.Call{Key: "order-0002", Operation: "inner"}, func(context.Context, *sql.Tx) (int, error) { return 1, nil }))
+		return 1, nil
+	}))
+	do(kept, "mail-0001", "mail")
+	if strings.Count(logged.String(), "inside the transaction") != 1 || !strings.Contains(logged.String(), "operation=credit") {
+		t.Errorf("the log has:\n%s", &logged)
+	}
+}
+
+// wrapped hides its driver, as a connector for tracing does.
+type wrapped struct{ driver.Connector }
+
+func (w wrapped) Driver() driver.Driver          { return w }
+func (wrapped) Open(string) (driver.Conn, error) { return nil, errors.ErrUnsupported }
+
+func TestAWrappedDriverIsAskedForItsProduct(t *testing.T) {
+	must(empty(t).Exec("CREATE FUNCTION version() RETURNS text LANGUAGE sql AS $$ SELECT '10.11.6-MariaDB' $$"))
+	open := func(path string) *sql.DB {
+		config := must(pgx.ParseConfig(os.Getenv("ONCED_TEST_POSTGRES")))
+		config.RuntimeParams["search_path"] = path
+		db := sql.OpenDB(wrapped{stdlib.GetConnector(*config)})
+		t.Cleanup(func() { db.Close() })
+		return db
+	}
+	// A server that is slow to respond passes, so this asks until it has responded.
+	other := client.SQL(open("gotx, pg_catalog"), nil)
+	eventually(t, "the call is refused", func() bool {
+		_, err := client.TxIn(t.Context(), oncedtest.New(t).Client(), other, callOf("order-0001"), func(context.Context, *sql.Tx) (int, error) { return 0, nil })
+		return errors.Is(err, client.ErrInvalid) && strings.Contains(err.Error(), "MariaDB")
+	})
+	must(client.Tx(t.Context(), oncedtest.New(t).Client(), open("gotx"), callOf("order-0001"), func(context.Context, *sql.Tx) (int, error) { return 0, nil }))
+}

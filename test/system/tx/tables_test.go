@@ -1,0 +1,196 @@
+package txtest
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/client"
+)
+
+// copied is the outcome of a marker's copy.
+const copied = `{"namespace": null, "copy": true}`
+
+func callOf(key string) client.Call {
+	return client.Call{Key: key, Operation: "place", Request: key, RedriveFor: 24 * time.Hour}
+}
+
+// doubt makes a key uncertain, as an attempt does that dies, and returns its effect id.
+func (r *rig) doubt(t *testing.T, key string) (id string) {
+	_, err := client.Do(t.Context(), r.client, callOf(key), func(_ context.Context, a client.Attempt) (any, error) {
+		id = a.EffectID
+		return nil, errors.New("died")
+	})
+	if !errors.Is(err, client.ErrUncertain) {
+		t.Fatal(err)
+	}
+	r.outliveLeases()
+	return id
+}
+
+type executor interface {
+	Exec(string, ...any) (sql.Result, error)
+}
+
+// markAsReleased inserts a marker as the clients up to 0.2.0 do, and reports whether they would run the work.
+func markAsReleased(db executor, schema, id, outcome string) bool {
+	inserted := must(db.Exec("INSERT INTO "+schema+".onced_effects (effect_id, outcome) VALUES ($1, NULLIF($2, '')) ON CONFLICT DO NOTHING", id, outcome))
+	return must(inserted.RowsAffected()) == 1
+}
+
+// The marker of the first attempt goes to the tenant's table, and the worker's connections lead to another.
+func (r *rig) meetsMarkersOfOtherSchemas(t *testing.T, w *worker) {
+	const placed = `{"verdict":"committed","response":"first"}`
+	for i, row := range []struct {
+		name, outcome string
+		end           func(*sql.Tx) error // nil: the first attempt has committed before the retry
+		result, value string
+	}{
+		{"committed", placed, nil, "ok", "first"},
+		{"failed", `{"namespace":"default","key":"k","verdict":"failed","errorCode":"declined"}`, nil, "Failed", ""},
+		{"without an outcome", "", nil, "Uncertain", ""},
+		{"only a copy is left", copied, nil, "Uncertain", ""},
+		{"about to commit", placed, (*sql.Tx).Commit, "ok", "first"},
+		{"about to roll back", placed, (*sql.Tx).Rollback, "ok", "retry"},
+	} {
+		retry := request{Key: fmt.Sprint("order-70000", i), Receipt: "retry", Steps: []string{"insert"}}
+		first := must(r.db.Begin())
+		markAsReleased(first, "tenant", r.doubt(t, retry.Key), row.outcome)
+		if row.end == nil {
+			must(0, first.Commit())
+		}
+		told := w.send(retry)
+		if row.end != nil {
+			eventually(t, "the retry waits", func() bool { return len(told) > 0 || r.waiting() == 1 })
+			must(0, row.end(first))
+		}
+		got, rows := receive(t, "the retry", told), r.receipts(retry.Key)
+		if got.Result != row.result || got.Value != row.value || len(rows) != strings.Count(row.value, "retry") {
+			t.Errorf("a marker in another schema, %s: %+v with the rows %q", row.name, got, rows)
+		}
+	}
+	for result, steps := range map[string][]string{"ok": {"insert"}, "Failed": {"insert", "fail"}} {
+		key := fmt.Sprint("order-71000", len(steps))
+		id := r.doubt(t, key)
+		got := w.call(t, request{Key: key, Receipt: "retry", Steps: steps})
+		if got.Result != result || markAsReleased(r.db, "tenant", id, "") {
+			t.Errorf("after %+v, a paused first attempt still runs in another schema", got)
+		}
+	}
+}
+
+// It replaces the table, so it comes last.
+func (r *rig) refusesUnsafeTables(t *testing.T, w *worker) {
+	const columns = " onced_effects (effect_id text, outcome text, created_at timestamptz NOT NULL DEFAULT now(), "
+	for i, row := range []struct{ table, remedy string }{
+		{"CREATE TABLE" + columns + "id serial PRIMARY KEY)", "CREATE UNIQUE INDEX"},
+		{"CREATE TABLE" + columns + "PRIMARY KEY (effect_id, created_at)) PARTITION BY RANGE (created_at); CREATE TABLE rest PARTITION OF onced_effects DEFAULT", "partitioned"},
+		{"CREATE UNLOGGED TABLE" + columns + "PRIMARY KEY (effect_id))", "SET LOGGED"},
+		{"CREATE TABLE" + columns + "id serial PRIMARY KEY); CREATE UNIQUE INDEX ON onced_effects (effect_id)", ""},
+		{"CREATE TABLE" + columns + "PRIMARY KEY (effect_id)) PARTITION BY HASH (effect_id); CREATE TABLE rest PARTITION OF onced_effects FOR VALUES WITH (MODULUS 1, REMAINDER 0)", ""},
+	} {
+		must(r.db.Exec("DROP TABLE onced_effects; " + row.table))
+		got := w.call(t, request{Key: fmt.Sprint("order-72000", i), Receipt: "first", Steps: []string{"insert"}})
+		result, rows := "NotStarted", 0
+		if row.remedy == "" {
+			result, rows = "ok", 1
+		}
+		if got.Result != result || !strings.Contains(got.Error, row.remedy) || len(r.receipts(got.Key)) != rows {
+			t.Errorf("%s: %+v with the rows %q", row.table, got, r.receipts(got.Key))
+		}
+	}
+}
+
+// The search is one statement, so what it does with roles is tested in one language.
+func TestAllClientsSearchAlike(t *testing.T) {
+	var first []string
+	for _, file := range []string{
+		"client/txstatements.go", "clients/python/onced/_tx_statements.py", "clients/typescript/src/txstatements.ts",
+		"clients/java/onced/src/main/java/io/github/onced/TxStatements.java",
+	} {
+		words := strings.Fields(regexp.MustCompile(`(?s)DO \$\$.*END \$\$`).FindString(string(must(os.ReadFile(root + "/" + file)))))
+		if first == nil {
+			first = words
+		}
+		if len(words) == 0 || !slices.Equal(words, first) {
+			t.Errorf("%s has another statement", file)
+		}
+	}
+}
+
+func TestWhichTablesARedriveSearches(t *testing.T) {
+	r := newRig(t, false)
+	login := r.url.Path + "_login"
+	must(r.db.Exec("CREATE ROLE " + login + " LOGIN NOINHERIT IN ROLE tenant; GRANT ALL ON onced_effects, orders, orders_id_seq TO " + login))
+	t.Cleanup(func() { must(r.db.Exec("DROP OWNED BY " + login + "; DROP ROLE " + login)) })
+	address := must(url.Parse(r.direct))
+	address.User = url.User(login)
+	db := must(sql.Open("pgx", address.String()))
+	defer db.Close()
+
+	const odd = `"Bob's; ""shop"""`
+	for i, row := range []struct {
+		name, setUp string
+		marked      string // the schema in which the first attempt has committed
+		want        string // the value, or a part of the error
+	}{
+		{"a table that only another login can write", "", "", login},
+		{"a table of a role that the login must set", "GRANT ALL ON tenant.onced_effects TO tenant", "tenant", "first"},
+		{"the work keeps the login's own role", "", "", login},
+		{"a name that needs quotes", "ALTER SCHEMA tenant RENAME TO " + odd, odd, "first"},
+		{"a view of another schema's table", "DROP TABLE onced_effects; CREATE VIEW onced_effects AS TABLE " + odd + ".onced_effects; GRANT ALL ON onced_effects TO " + login, "", login},
+		{"a table without a key", "CREATE SCHEMA old; CREATE TABLE old.onced_effects (LIKE onced_effects); GRANT ALL ON SCHEMA old TO tenant; GRANT ALL ON old.onced_effects TO tenant", "", "old.onced_effects may have the marker"},
+	} {
+		key := fmt.Sprint("order-00000", i)
+		must(r.db.Exec(row.setUp + ";"))
+		id := r.doubt(t, key)
+		if row.marked != "" {
+			markAsReleased(r.db, row.marked, id, `{"verdict":"committed","response":"first"}`)
+		}
+		out, err := client.Tx(t.Context(), r.client, db, callOf(key), func(_ context.Context, tx *sql.Tx) (user string, err error) {
+			err = tx.QueryRow("SELECT current_user").Scan(&user)
+			return user, err
+		})
+		if out.Value != row.want && (!errors.Is(err, client.ErrUncertain) || !strings.Contains(err.Error(), row.want)) {
+			t.Errorf("%s: %q, %v", row.name, out.Value, err)
+		}
+	}
+}
+
+// Each would hold its own table's marker and wait for the other's, if they did not take turns.
+func TestRedrivesInTwoSchemasRunOnce(t *testing.T) {
+	r := newRig(t, false)
+	tenant := must(sql.Open("pgx", r.direct+"&search_path=tenant,public"))
+	defer tenant.Close()
+	const key = "order-000001"
+	r.doubt(t, key)
+	gate := must(r.db.Begin())
+	must(gate.Exec("LOCK onced_effects, tenant.onced_effects"))
+	errs := make(chan error, 2)
+	for i, db := range []*sql.DB{r.db, tenant} {
+		call := callOf(key)
+		call.Lease = 5 * time.Minute
+		r.outliveLeases()
+		go func() {
+			_, err := client.Tx(t.Context(), r.client, db, call, func(_ context.Context, tx *sql.Tx) (any, error) {
+				_, err := tx.Exec("INSERT INTO orders (key, receipt) VALUES ($1, '')", key)
+				return nil, err
+			})
+			errs <- err
+		}()
+		eventually(t, "the redrive waits", func() bool { return r.waiting() == i+1 })
+	}
+	must(0, gate.Commit())
+	err := errors.Join(receive(t, "a redrive", errs), receive(t, "a redrive", errs))
+	if strings.Contains(fmt.Sprint(err), "deadlock") || r.status(t, key) != "committed" || len(r.receipts(key)) != 1 {
+		t.Errorf("the key is %s with the rows %q: %v", r.status(t, key), r.receipts(key), err)
+	}
+}
