@@ -1,11 +1,13 @@
 package io.github.onced;
 
 import java.time.Duration;
+import java.util.Arrays;
+import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.regex.Pattern;
+import java.util.function.Consumer;
 
 /**
  * Describes work that is to run once. It is immutable: each method returns a changed copy.
@@ -15,8 +17,6 @@ import java.util.regex.Pattern;
  * }</pre>
  */
 public final class Call {
-    private static final Pattern OPERATION = Pattern.compile("[ -~]{0,128}");
-
     /**
      * One delivery of a message. Within it a key stands for one piece of work, so a second call with the key is refused
      * with the code "key_used_twice", unless the first one has thrown. As a replay, its work would be skipped unseen.
@@ -39,8 +39,8 @@ public final class Call {
     }
 
     final String key;
-    final String operation;
-    final Object request;
+    final Identity identity;
+    final boolean transactional;
     final Duration ttl;
     final Duration lease;
     final Duration wait;
@@ -49,16 +49,16 @@ public final class Call {
 
     private Call(
             String key,
-            String operation,
-            Object request,
+            Identity identity,
+            boolean transactional,
             Duration ttl,
             Duration lease,
             Duration wait,
             Duration redriveFor,
             Delivery delivery) {
         this.key = key;
-        this.operation = operation;
-        this.request = request;
+        this.identity = identity;
+        this.transactional = transactional;
         this.ttl = ttl;
         this.lease = lease;
         this.wait = wait;
@@ -73,7 +73,7 @@ public final class Call {
      * @throws IllegalArgumentException if a part is null, empty, or an object's default text
      */
     public static Call key(Object... parts) {
-        return new Call(Keys.of(parts), null, null, null, null, Duration.ZERO, null, null);
+        return new Call(Keys.of(parts), new Identity(), false, null, null, Duration.ZERO, null, null);
     }
 
     /** Returns the key as it is stored. */
@@ -83,31 +83,67 @@ public final class Call {
 
     /** Names the kind of work, such as "payments.charge". The same key with another operation is a {@link Conflict}. */
     public Call operation(String operation) {
-        if (operation == null || !OPERATION.matcher(operation).matches()) {
+        checkOperation(operation);
+        return with(next -> next.operation = operation);
+    }
+
+    /** Names what the operation was called before, so that a retry still finds those records. "" stands for none. */
+    public Call formerOperations(String... operations) {
+        Arrays.stream(operations).forEach(Call::checkOperation);
+        return with(next -> next.formerOperations = List.of(operations));
+    }
+
+    private static void checkOperation(String operation) {
+        if (operation == null || !Operations.fits(operation)) {
             throw new IllegalArgumentException(
                     "an operation has at most 128 printable ASCII characters, unlike " + operation);
         }
-        return new Call(key, operation, request, ttl, lease, wait, redriveFor, delivery);
     }
 
-    /** Says what the caller wants done. The same key with another request is a {@link Conflict}. */
+    /**
+     * Says what the caller wants done. The same key with another request is a {@link Conflict}. A field that a class has
+     * gained makes no difference while it has its default.
+     */
     public Call request(Object request) {
-        return new Call(key, operation, request, ttl, lease, wait, redriveFor, delivery);
+        return with(next -> next.request = request);
+    }
+
+    /** Adds a form that this request had in an earlier version of the program, so that a retry still finds its record. */
+    public Call formerRequest(Object request) {
+        return with(next -> next.formerRequests = Identity.plus(next.formerRequests, request));
+    }
+
+    Call with(Consumer<Identity> change) {
+        Identity next = identity.copy();
+        change.accept(next);
+        return new Call(key, next, transactional, ttl, lease, wait, redriveFor, delivery);
+    }
+
+    /** Returns the call for a copy of a message whose key another copy has. */
+    Call withCopyKey() {
+        Identity next = identity.copy();
+        next.copyKey = null;
+        return new Call(identity.copyKey, next, transactional, ttl, lease, wait, redriveFor, delivery);
+    }
+
+    /** Says that the work runs in a transaction of its own. */
+    Call inTransaction() {
+        return new Call(key, identity, true, ttl, lease, wait, redriveFor, delivery);
     }
 
     /** Sets how long the outcome is replayed. The default is set in the namespace. */
     public Call ttl(Duration ttl) {
-        return new Call(key, operation, request, atLeast(1, "ttl", ttl), lease, wait, redriveFor, delivery);
+        return new Call(key, identity, transactional, atLeast(1, "ttl", ttl), lease, wait, redriveFor, delivery);
     }
 
     /** Sets how long the key stays claimed if this program dies. The default is set in the namespace. */
     public Call lease(Duration lease) {
-        return new Call(key, operation, request, ttl, atLeast(1, "lease", lease), wait, redriveFor, delivery);
+        return new Call(key, identity, transactional, ttl, atLeast(1, "lease", lease), wait, redriveFor, delivery);
     }
 
     /** Sets how long to wait for the outcome if another call is doing the work. By default it is {@link InFlight} at once. */
     public Call waitFor(Duration wait) {
-        return new Call(key, operation, request, ttl, lease, atLeast(0, "waitFor", wait), redriveFor, delivery);
+        return new Call(key, identity, transactional, ttl, lease, atLeast(0, "waitFor", wait), redriveFor, delivery);
     }
 
     /**
@@ -116,13 +152,13 @@ public final class Call {
      * Otherwise the effect can happen twice.
      */
     public Call redriveFor(Duration window) {
-        return new Call(key, operation, request, ttl, lease, wait, atLeast(1000, "redriveFor", window), delivery);
+        return new Call(key, identity, transactional, ttl, lease, wait, atLeast(1000, "redriveFor", window), delivery);
     }
 
     /** Makes this a call of that delivery. {@code KafkaCall} does so for a record. */
     public Call within(Delivery delivery) {
         Objects.requireNonNull(delivery, "the delivery is null");
-        return new Call(key, operation, request, ttl, lease, wait, redriveFor, delivery);
+        return new Call(key, identity, transactional, ttl, lease, wait, redriveFor, delivery);
     }
 
     static Duration atLeast(long millis, String name, Duration d) {

@@ -23,11 +23,13 @@ final class Claim {
 
     private final Cluster cluster;
     private final Loop loop;
-    private final Call call;
     private final ObjectNode fields = Json.object();
     private final Loop.Caller caller = new Loop.Caller();
     private final Set<String> amended = new HashSet<>();
     private final long waitUntil;
+    private final Operations operations;
+    private final String digest;
+    private Call call;
     private String attemptId;
     private String body;
 
@@ -36,15 +38,31 @@ final class Claim {
         this.cluster = cluster;
         this.loop = cluster.loop;
         this.call = call;
-        fields.put("key", call.key).put("holder", HOLDER).put("requestHash", Digest.of(call.request, codec));
-        if (call.operation != null) {
-            fields.put("operation", call.operation);
+        digest = Digest.of(call.identity.request, codec);
+        operations = new Operations(call.identity, cluster.log);
+        fields.put("key", call.key).put("holder", HOLDER);
+        describe(operations.current(), digest);
+        if (call.identity.source != null) {
+            fields.put("correlationId", call.identity.source.id());
         }
         put(fields, "ttl", call.ttl);
         put(fields, "lease", call.lease);
         put(fields, "redriveFor", call.redriveFor);
         newAttempt();
         waitUntil = loop.now() + call.wait.toMillis();
+    }
+
+    private void describe(String operation, String requestHash) {
+        fields.put("requestHash", requestHash);
+        if (operation.isEmpty()) {
+            fields.remove("operation");
+        } else {
+            fields.put("operation", operation);
+        }
+    }
+
+    String operation() {
+        return operations.current();
     }
 
     static ObjectNode put(ObjectNode body, String field, Duration d) {
@@ -128,6 +146,8 @@ final class Claim {
             reserve();
         } else if (fields.has("redriveFor") && cannotRedrive(error)) {
             withoutRedrive();
+        } else if (error instanceof Conflict conflict && amended.add(code + call.key)) {
+            lookAgain(conflict);
         } else if (code.equals("idempotency_uncertain")) {
             result.completeExceptionally(new Uncertain(call.key, null, null, error));
         } else {
@@ -136,6 +156,48 @@ final class Claim {
             }
             result.completeExceptionally(error);
         }
+    }
+
+    /** Reads the record after a conflict, and reserves once more if it is this call's in a former form. */
+    private void lookAgain(Conflict conflict) {
+        Identity identity = call.identity;
+        CompletableFuture.supplyAsync(() -> new SecondLook(identity, operations, digest), loop.pool)
+                .thenCompose(look -> {
+                    if (!look.hasChance()) {
+                        throw conflict;
+                    }
+                    return loop.call(() -> cluster.read(call.key))
+                            .thenAcceptAsync(record -> follow(look.at(record), record, conflict), loop.pool);
+                })
+                .exceptionally(thrown -> {
+                    Throwable error = Loop.unwrap(thrown);
+                    loop.run(() -> result.completeExceptionally(error instanceof Unavailable ? error : conflict));
+                    return null;
+                });
+    }
+
+    private void follow(SecondLook.Finding finding, JsonNode record, Conflict conflict) {
+        if (finding == SecondLook.Finding.CONFLICT) {
+            throw conflict;
+        }
+        if (finding == SecondLook.Finding.PROBABLY_OWN) {
+            cluster.log.warn(
+                    "a call of \"" + operation() + "\" has met a record that does not say which kind of work it is for,"
+                            + " and takes it for its own. If other work shares such keys, check that both were done",
+                    call.key);
+        }
+        loop.run(() -> {
+            if (finding == SecondLook.Finding.ANOTHER_COPY) {
+                call = call.withCopyKey();
+                fields.put("key", call.key);
+            } else {
+                describe(
+                        record.path("operation").asText(),
+                        record.path("requestHash").asText());
+            }
+            newAttempt();
+            reserve();
+        });
     }
 
     private static boolean cannotRedrive(Throwable error) {

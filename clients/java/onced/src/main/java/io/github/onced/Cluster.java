@@ -55,6 +55,19 @@ final class Cluster {
                 .send();
     }
 
+    /** Reads the record of a key. */
+    CompletableFuture<JsonNode> read(String key) {
+        long deadline = loop.now() + settings.budget();
+        return nodes.call(
+                        "records/" + key,
+                        key,
+                        null,
+                        deadline,
+                        response -> response.text("key").equals(key))
+                .send()
+                .thenApply(Response::body);
+    }
+
     /** Reads the namespace, for a call with this key. */
     CompletableFuture<Response> namespace(String key, long deadline, boolean oneRound) {
         return nodes.call("", key, null, deadline, response -> response.body().has("policy"))

@@ -11,6 +11,11 @@ public interface Codec {
     /** Returns the value as JSON. */
     String encode(Object value) throws Exception;
 
+    /** The same for a result whose declared type is known. Its type arguments say which items need a type id. */
+    default String encode(Object value, Type type) throws Exception {
+        return encode(value);
+    }
+
     /** Returns the value of the type that the JSON stands for. */
     Object decode(String json, Type type) throws Exception;
 

@@ -3,8 +3,11 @@ package io.github.onced;
 import com.fasterxml.jackson.annotation.JsonAutoDetect.Visibility;
 import com.fasterxml.jackson.annotation.PropertyAccessor;
 import com.fasterxml.jackson.core.io.NumberOutput;
+import com.fasterxml.jackson.databind.BeanDescription;
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
+import com.fasterxml.jackson.databind.json.JsonMapper;
+import com.fasterxml.jackson.databind.module.SimpleModule;
 import java.io.IOException;
 import java.math.BigDecimal;
 import java.math.MathContext;
@@ -25,20 +28,37 @@ import java.util.Set;
  */
 final class Digest {
     private static final int MAX_DEPTH = 64;
-    private static final ObjectMapper MAPPER = JacksonCodec.builder()
-            .visibility(PropertyAccessor.FIELD, Visibility.ANY)
-            .addModule(JacksonCodec.writers("content", Digest::writerOf))
+    private static final ObjectMapper MAPPER = builder()
+            .addModule(new SimpleModule("onced-blind-spots").setSerializerModifier(new BlindSpots()))
             .build();
 
     private Digest() {}
 
+    static JsonMapper.Builder builder() {
+        return JacksonCodec.builder()
+                .visibility(PropertyAccessor.FIELD, Visibility.ANY)
+                .addModule(JacksonCodec.writers("content", Digest::writerOf));
+    }
+
+    static BeanDescription describe(Class<?> type) {
+        return MAPPER.getSerializationConfig().introspect(MAPPER.constructType(type));
+    }
+
     /** The codec writes what the own mapper cannot, such as a message of Protocol Buffers. */
     static String of(Object request, Codec codec) {
         try {
-            return "sha256-" + sha256(utf8(canonical(tree(request, codec))));
+            return of(bytes(tree(request, codec)));
         } catch (StackOverflowError e) {
             throw new IllegalArgumentException("the request contains itself");
         }
+    }
+
+    static String of(byte[] canonical) {
+        return "sha256-" + sha256(canonical);
+    }
+
+    static byte[] bytes(JsonNode request) {
+        return utf8(canonical(request));
     }
 
     private static JsonNode tree(Object request, Codec codec) {
@@ -67,7 +87,8 @@ final class Digest {
         if (Set.class.isAssignableFrom(type)) {
             return (value, out) -> {
                 List<JsonNode> items = new ArrayList<>();
-                ((Set<?>) value).forEach(item -> items.add(MAPPER.valueToTree(item)));
+                ObjectMapper mapper = out.getCodec() instanceof ObjectMapper own ? own : MAPPER;
+                ((Set<?>) value).forEach(item -> items.add(mapper.valueToTree(item)));
                 items.sort(Comparator.comparing(item -> utf8(canonical(item)), Arrays::compareUnsigned));
                 out.writeTree(Tags.tag("set", Json.NODES.arrayNode().addAll(items)));
             };

@@ -92,6 +92,19 @@ record JacksonCodec(ObjectMapper mapper) implements Codec {
     }
 
     @Override
+    public String encode(Object value, Type type) throws IOException {
+        JavaType declared = mapper.constructType(type);
+        if (!declared.hasGenericTypes() || !declared.getRawClass().isInstance(value)) {
+            return encode(value);
+        }
+        // With the declared class alone, the fields of a subclass would be left out.
+        JavaType exact = declared.isContainerType()
+                ? declared
+                : mapper.getTypeFactory().constructSpecializedType(declared, value.getClass(), true);
+        return mapper.writer().forType(exact).writeValueAsString(value);
+    }
+
+    @Override
     public Object decode(String json, Type type) throws IOException {
         return mapper.readValue(json, mapper.constructType(type));
     }

@@ -42,6 +42,7 @@ public final class Onced implements AutoCloseable {
     private final Codec codec;
     private final Executor executor;
     private final AtomicInteger calls = new AtomicInteger();
+    private final Counts counts = new Counts();
     private final AtomicBoolean closed = new AtomicBoolean();
 
     Onced(Loop loop, Log log, Transport transport, Settings settings, Codec codec, Executor executor) {
@@ -143,9 +144,13 @@ public final class Onced implements AutoCloseable {
         Objects.requireNonNull(call, "the call is null");
         Objects.requireNonNull(work, "the work is null");
         Lazy.check(Objects.requireNonNull(type, "the result's type is null").type());
-        Run run = new Run(loop, results, call, new Claim(cluster, call, codec), type.type(), work);
+        Claim claim = new Claim(cluster, call, codec);
+        Run run = new Run(loop, results, call, claim, type.type(), work);
         if (call.delivery != null) {
             call.delivery.admit(call.key, run.outcome);
+        }
+        if (!call.transactional && OpenTransactions.any()) {
+            warnOfTransaction(claim.operation(), work);
         }
         calls.incrementAndGet();
         if (closed.get()) {
@@ -154,7 +159,16 @@ public final class Onced implements AutoCloseable {
             run.outcome.completeExceptionally(refusal);
             throw refusal;
         }
+        run.outcome.whenComplete((value, error) -> counts.add(run.wasGranted(), error));
         return run;
+    }
+
+    private void warnOfTransaction(String operation, Work<?> work) {
+        String name = operation.isEmpty()
+                ? "a call in " + work.getClass().getNestHost().getName()
+                : "the operation \"" + operation + "\"";
+        cluster.log.warn(name + " runs inside an open transaction. Its key is committed at once, so rows that it writes"
+                + " there are lost at a rollback, and no retry writes them: call it outside, or use Tx for it");
     }
 
     /**
@@ -201,17 +215,9 @@ public final class Onced implements AutoCloseable {
 
     /** Returns the record of a key, if it has one. The key is in the form of {@link Call#storedKey}. */
     public Optional<KeyRecord> get(String key) {
-        String path = "records/" + Keys.stored(key);
+        String stored = Keys.stored(key);
         try {
-            JsonNode record = await(() -> cluster.nodes
-                            .call(
-                                    path,
-                                    key,
-                                    null,
-                                    loop.now() + cluster.settings.budget(),
-                                    response -> response.text("key").equals(key))
-                            .send())
-                    .body();
+            JsonNode record = await(() -> cluster.read(stored));
             return Optional.of(new KeyRecord(
                     key, record.path("status").asText(), record.path("attempt").asInt(), record.toString()));
         } catch (Refused e) {
@@ -234,6 +240,14 @@ public final class Onced implements AutoCloseable {
     /** Returns how many outcomes wait in memory for the cluster to come back. */
     public int unrecorded() {
         return cluster.backlog.size();
+    }
+
+    /**
+     * Returns how many guarded calls have ended in each way: "executed", "replayed", or the error in snake case, such as
+     * "in_flight". The names are always the same.
+     */
+    public Map<String, Long> counts() {
+        return counts.snapshot();
     }
 
     /**
@@ -284,6 +298,7 @@ public final class Onced implements AutoCloseable {
         private boolean batching = true;
         private int maxConnections = 48;
         private Executor executor;
+        private boolean inMemory;
 
         Builder(Map<String, String> environment) {
             this.environment = environment;
@@ -399,12 +414,25 @@ public final class Onced implements AutoCloseable {
         }
 
         /**
+         * Sets whether the client keeps its keys in its own memory, and calls no cluster. <b>This is only for tests</b>:
+         * another client, or a restart, runs the work again.
+         */
+        public Builder inMemory(boolean on) {
+            inMemory = on;
+            return this;
+        }
+
+        /**
          * Returns the client. It makes no call yet.
          *
          * @throws IllegalArgumentException if a setting, a variable or a file cannot be used
          */
         public Onced build() {
             Log log = new Log();
+            if (inMemory) {
+                log.warn("the keys are in memory, which is only for tests: another process runs the same work again");
+                return new Onced(new Loop(), log, new Memory(), memorySettings(), codec, executor);
+            }
             boolean given = token != null || tokenFile != null;
             String text = given ? token : variable("ONCED_TOKEN");
             text = text == null || text.isEmpty()
@@ -414,6 +442,17 @@ public final class Onced implements AutoCloseable {
             Settings settings = settings(text != null || file != null);
             Tls tls = Tls.of(file(caFile, "ONCED_CA_FILE"), file(clientCertificate, "ONCED_CLIENT_CERT"));
             return new Onced(new Loop(), log, new Http(text, file, tls, log), settings, codec, executor);
+        }
+
+        private Settings memorySettings() {
+            return new Builder(Map.of())
+                    .endpoints(Memory.ENDPOINT)
+                    .namespace(namespace)
+                    .tryTimeout(Duration.ofMinutes(1)) // a debugger may stop all threads
+                    .budget(Duration.ofMinutes(1))
+                    .discovery(false)
+                    .batching(false)
+                    .settings(false);
         }
 
         Settings settings(boolean hasToken) {

@@ -4,6 +4,7 @@ import com.fasterxml.jackson.databind.JsonNode;
 import java.lang.reflect.Array;
 import java.lang.reflect.Field;
 import java.lang.reflect.Modifier;
+import java.lang.reflect.ParameterizedType;
 import java.lang.reflect.Type;
 import java.util.Collection;
 import java.util.List;
@@ -46,6 +47,9 @@ final class Results {
         if (finished != null && Lazy.isLazy(finished.getClass())) {
             throw new Lazy.Refusal(finished.getClass());
         }
+        if (finished != null) {
+            Kotlin.refuseResult(finished.getClass());
+        }
         if (finished != value && !Lazy.isFuture(Lazy.raw(type))) {
             log.warn("a future is replayed as its value, because the result's type is " + type.getTypeName());
         }
@@ -67,7 +71,7 @@ final class Results {
 
     /** Encodes a value, and warns if a replay as this type will differ. */
     Encoded encode(Object value, Type type) {
-        Encoded encoded = encode(value);
+        Encoded encoded = write(value, type);
         if (encoded.json() != null && value != null) {
             String what = "a result of type " + type.getTypeName();
             try {
@@ -86,8 +90,12 @@ final class Results {
 
     /** Encodes a value whose reader is not known. One that has no JSON is recorded as omitted: the work was done. */
     Encoded encode(Object value) {
+        return write(value, Object.class);
+    }
+
+    private Encoded write(Object value, Type type) {
         try {
-            String json = value == null ? "null" : codec.encode(value);
+            String json = value == null || Kotlin.isUnit(value.getClass()) ? "null" : json(value, type);
             if (codec != JacksonCodec.STANDARD || json.contains(Tags.MARK)) {
                 json = Tags.escape(Json.read(json)).toString(); // which also shows that it is one JSON value
             }
@@ -102,12 +110,26 @@ final class Results {
         }
     }
 
+    private String json(Object value, Type type) throws Exception {
+        if (type instanceof ParameterizedType) {
+            try {
+                return codec.encode(value, type);
+            } catch (Exception notOfThatType) { // an unchecked cast can put anything into a list
+                return codec.encode(value);
+            }
+        }
+        return codec.encode(value);
+    }
+
     Object decode(String key, String json, Type type) {
         if (Lazy.isFuture(Lazy.raw(type))) {
             return CompletableFuture.completedFuture(decode(key, json, Lazy.recorded(type)));
         }
         if (type == void.class || type == Void.class) {
             return null;
+        }
+        if (Kotlin.isUnit(Lazy.raw(type))) {
+            return Kotlin.unit(Lazy.raw(type));
         }
         if (json == null) {
             throw new NotReplayable(key, "its result was not kept", null);

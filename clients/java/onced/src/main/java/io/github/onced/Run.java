@@ -89,6 +89,11 @@ final class Run {
         start();
     }
 
+    /** Returns whether the call got its key, once it has ended. */
+    boolean wasGranted() {
+        return hold != null;
+    }
+
     /** Cancels the call unless its work has started. */
     void leave(Throwable why) {
         if (phase.compareAndSet(Phase.CLAIMING, Phase.LEFT)) {
@@ -199,7 +204,7 @@ final class Run {
             if (error != null) {
                 throw error;
             }
-            outcome.complete(result.replayed() ? results.decode(call.key, result.json(), type) : result.value());
+            outcome.complete(result.replayed() ? results.decode(hold.key(), result.json(), type) : result.value());
         });
     }
 
@@ -222,7 +227,7 @@ final class Run {
             }
             boolean replayed = own.replayed() || response != null && response.replayed();
             Failed told =
-                    new Failed(call.key, own.code(), response, own.getCause(), own.allAttempts, replayed, results);
+                    new Failed(hold.key(), own.code(), response, own.getCause(), own.allAttempts, replayed, results);
             end(() -> hold.fail(told));
         } else {
             step(

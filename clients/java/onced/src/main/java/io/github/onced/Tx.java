@@ -76,9 +76,9 @@ public final class Tx {
         database.check();
         try {
             return (T) onced.once(
-                    call.redriveFor == null ? call.redriveFor(WINDOW) : call,
+                    (call.redriveFor == null ? call.redriveFor(WINDOW) : call).inTransaction(),
                     ResultType.ofType(type.type()),
-                    attempt -> new TxAttempt(onced, database, attempt).run(work, type.type()));
+                    attempt -> new TxAttempt(onced, database, attempt).run(OpenTransactions.seen(work), type.type()));
         } catch (Uncertain doubt) {
             // Each retry would find the same marker.
             throw doubt.getCause() instanceof TxAttempt.Ended ? doubt.withoutRedrive() : doubt;

@@ -1,0 +1,60 @@
+package io.github.onced;
+
+import java.nio.charset.StandardCharsets;
+import java.util.Set;
+import java.util.function.Predicate;
+
+/** What a framework such as onced-spring tells the client about a call. Applications do not need it. */
+public final class Integration {
+    private Integration() {}
+
+    /** Names the kind of work unless {@link Call#operation} does. The client extends it where it is ambiguous. */
+    public static Call defaultOperation(Call call, String name) {
+        return call.with(identity -> identity.defaultOperation = name);
+    }
+
+    /** Returns a default operation as it is recorded without a variant. Two names may have the same. */
+    public static String recorded(String defaultOperation) {
+        return Operations.shortened(defaultOperation);
+    }
+
+    /** Adds a name to the default operation if the work is ambiguous. Records with and without it are the call's own. */
+    public static Call variant(Call call, String name, boolean ambiguous) {
+        Identity.Variant variant = new Identity.Variant(name, ambiguous);
+        return call.with(identity -> identity.variants = Identity.plus(identity.variants, variant));
+    }
+
+    /**
+     * Lets the classes of a value extend the default operation, where the request does not tell them from others.
+     *
+     * @param declared the classes that the receiver names, or null if they are not known. Any other is ambiguous
+     * @param alternatives whether the declared classes can stand in each other's place
+     */
+    public static Call classes(Call call, Object value, Set<Class<?>> declared, boolean alternatives) {
+        return call.with(identity -> identity.classes = new RequestClasses(value, declared, alternatives));
+    }
+
+    /**
+     * Names the message that the call is for, as the record's correlation id. The same message is the same request,
+     * however the program reads it by now.
+     *
+     * @param inKey whether the key names the message too
+     * @param repeats tells, after a conflict, whether the message with another id has the same content. It is asked only
+     *     while the call keeps the request that it has now
+     */
+    public static Call source(Call call, String id, boolean inKey, Predicate<String> repeats) {
+        String text = Operations.fits(id) ? id : Digest.sha256(id.getBytes(StandardCharsets.UTF_8));
+        return call.with(identity -> identity.source = new Identity.Source(text, inKey, identity.request, repeats));
+    }
+
+    /**
+     * Says that the call is for one of several copies of a message, each with work of its own. The first to come gets
+     * the call's key. A later one gets the key of {@code own}, or a {@link Conflict} if that is null.
+     */
+    public static Call copy(Call call, String name, Call own) {
+        return call.with(identity -> {
+            identity.copy = name;
+            identity.copyKey = own == null ? null : own.key;
+        });
+    }
+}

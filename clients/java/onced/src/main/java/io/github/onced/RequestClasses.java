@@ -1,0 +1,85 @@
+package io.github.onced;
+
+import java.util.ArrayList;
+import java.util.Collection;
+import java.util.Collections;
+import java.util.Comparator;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+
+/**
+ * Finds the classes in a value that its digest does not tell from others, such as Capture(id, amount) and Refund(id,
+ * amount). It looks into collections, and not into objects. {@link Integration#classes} explains the components.
+ */
+record RequestClasses(Object value, Set<Class<?>> declared, boolean alternatives) {
+    private static final int DEEPEST = 8;
+
+    /** Returns the names of the classes that others could stand in for, or null if there are none. */
+    Identity.Variant variant(Object request) {
+        boolean digested = value == request;
+        if (value == null || digested && Shape.of(value.getClass()).typed()) {
+            return null; // Jackson writes a type id at the root, and not for the items of a collection
+        }
+        List<Class<?>> found = new ArrayList<>();
+        collect(value, found, 0);
+        if (found.isEmpty()) {
+            return null;
+        }
+        boolean ambiguous = found.stream().distinct().anyMatch(type -> isAmbiguous(type, digested));
+        List<String> names = found.stream().map(Class::getName).toList();
+        return new Identity.Variant("[" + String.join(",", names) + "]", ambiguous);
+    }
+
+    private void collect(Object item, List<Class<?>> found, int depth) {
+        if (item == null || depth > DEEPEST) {
+            return;
+        }
+        if (item instanceof Optional<?> optional) {
+            collect(optional.orElse(null), found, depth + 1);
+        } else if (item instanceof Object[] array) {
+            for (Object inner : array) {
+                collect(inner, found, depth + 1);
+            }
+        } else if (item instanceof Map<?, ?> map) {
+            collect(map.values(), found, depth + 1);
+        } else if (item instanceof Collection<?> items) {
+            int first = found.size();
+            items.forEach(inner -> collect(inner, found, depth + 1));
+            if (!(items instanceof List)) { // its order may differ at a retry
+                found.subList(first, found.size()).sort(Comparator.comparing(Class::getName));
+            }
+        } else if (Shape.of(item.getClass()).isObject()) {
+            Class<?> type = item.getClass();
+            if (isUndeclared(type) || !rivalsOf(type).isEmpty()) {
+                found.add(type);
+            }
+        }
+    }
+
+    private boolean isAmbiguous(Class<?> type, boolean digested) {
+        return isUndeclared(type)
+                || rivalsOf(type).stream().anyMatch(rival -> !digested || Shape.lookAlike(type, rival));
+    }
+
+    /** The subclasses of a sealed type count as declared with it, because they are all known. */
+    private boolean isUndeclared(Class<?> type) {
+        return declared != null
+                && !declared.contains(type)
+                && Collections.disjoint(declared, Shape.of(type).sealedSupertypes());
+    }
+
+    private List<Class<?>> rivalsOf(Class<?> type) {
+        List<Class<?>> siblings = Shape.of(type).siblings();
+        if (!alternatives) {
+            return siblings;
+        }
+        List<Class<?>> rivals = new ArrayList<>(siblings);
+        for (Class<?> other : declared) {
+            rivals.addAll(Shape.leavesOf(other));
+        }
+        rivals.removeIf(other -> other == type || !Shape.of(other).isObject());
+        return rivals;
+    }
+}

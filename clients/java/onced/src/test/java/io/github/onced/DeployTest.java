@@ -1,0 +1,267 @@
+package io.github.onced;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import com.fasterxml.jackson.annotation.JsonAnyGetter;
+import com.fasterxml.jackson.annotation.JsonInclude;
+import com.fasterxml.jackson.annotation.JsonProperty;
+import io.github.onced.test.DevCluster;
+import java.io.IOException;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.extension.RegisterExtension;
+
+/** The same work stays the same after a deploy, and other work never passes for it. */
+@Timeout(300)
+class DeployTest {
+    @RegisterExtension
+    static final DevCluster cluster = DevCluster.start();
+
+    final Rig rig = new Rig(Rig.patient(cluster.builder()));
+
+    @AfterEach
+    void close() {
+        rig.close();
+    }
+
+    /** Returns "replayed" or "conflict". The second call must not run. */
+    String second(Call first, Call second) {
+        rig.onced.once(first, String.class, attempt -> "replayed");
+        try {
+            return rig.onced.once(second, String.class, attempt -> "ran twice");
+        } catch (Conflict e) {
+            return "conflict";
+        }
+    }
+
+    String after(Object first, Object second) {
+        Call call = Rig.call();
+        return second(call.request(first), call.request(second));
+    }
+
+    record V1(String id, int cents, String note) {}
+
+    record V2(String id, String coupon, int cents, String note) {}
+
+    record V3(String id, String coupon, int cents, String note, boolean gift, List<String> tags, Optional<V1> next) {}
+
+    static V3 v3(String coupon, int cents, boolean gift) {
+        return new V3("a", coupon, cents, null, gift, List.of(), Optional.empty());
+    }
+
+    @Test
+    void fieldsOfSeveralDeploysMakeNoDifferenceWhileTheyHaveTheirDefault() {
+        V1 first = new V1("a", 5, null);
+        assertEquals("replayed", after(first, new V2("a", null, 5, null)));
+        assertEquals("replayed", after(first, v3(null, 5, false)));
+        assertEquals("replayed", after(new V2("a", null, 5, null), v3(null, 5, false)));
+        assertEquals("replayed", after(new V2("a", "x", 5, null), v3("x", 5, false)));
+        assertEquals("conflict", after(first, v3(null, 6, false)));
+        assertEquals("conflict", after(first, v3(null, 0, false)));
+        assertEquals("conflict", after(first, v3("x", 5, false)));
+        assertEquals("conflict", after(first, v3(null, 5, true)));
+        assertEquals("conflict", after(new V1("a", 5, "noted"), v3(null, 5, false)));
+    }
+
+    @Test
+    void soItIsInsideCollections() {
+        V1 a = new V1("a", 1, null);
+        V1 b = new V1("b", 2, "n");
+        V2 newA = new V2("a", null, 1, null);
+        V2 newB = new V2("b", null, 2, "n");
+        assertEquals("replayed", after(Map.of("all", List.of(a, b)), Map.of("all", List.of(newA, newB))));
+        assertEquals("replayed", after(Set.of(a, b), Set.of(newA, newB)));
+    }
+
+    static class Bean {
+        public int cents = 5;
+        public String currency = "EUR";
+        public boolean capture = true;
+    }
+
+    record Normal(int cents, String currency) {
+        Normal {
+            currency = currency == null ? "EUR" : currency;
+        }
+    }
+
+    static class Sparse {
+        public int cents = 5;
+
+        @JsonInclude(JsonInclude.Include.NON_DEFAULT)
+        public boolean capture = true;
+    }
+
+    @Test
+    void theDefaultIsWhatTheClassMakesOfAMissingField() {
+        Map<String, Object> before = Map.of("cents", 5);
+        assertEquals("replayed", after(before, new Bean()));
+        assertEquals("replayed", after(before, new Normal(5, null)));
+        assertEquals("conflict", after(before, new Normal(5, "USD")));
+        Bean uncaptured = new Bean();
+        uncaptured.capture = false;
+        assertEquals("conflict", after(before, uncaptured));
+        Sparse leftOut = new Sparse();
+        leftOut.capture = false;
+        assertEquals("conflict", after(leftOut, new Sparse()));
+    }
+
+    static class Open {
+        public int cents = 5;
+        private final Map<String, Object> more = new HashMap<>();
+
+        @JsonAnyGetter
+        Map<String, Object> more() {
+            return more;
+        }
+    }
+
+    @Test
+    void theEntryOfAMapIsNeverLeftOut() {
+        assertEquals("conflict", after(Map.of(), Collections.singletonMap("limit", null)));
+        Open cleared = new Open();
+        cleared.more.put("limit", null);
+        assertEquals("conflict", after(new Open(), cleared));
+    }
+
+    @Test
+    void anUncertainKeyIsRedrivenWithItsEffectId() {
+        Call call = Rig.call().redriveFor(Duration.ofHours(1)).waitFor(Rig.PATIENCE);
+        List<String> ids = new ArrayList<>();
+        assertThrows(
+                Uncertain.class,
+                () -> rig.onced.once(call.request(new V1("a", 5, null)), Void.class, attempt -> {
+                    ids.add(attempt.effectId());
+                    throw new IOException("timeout");
+                }));
+        rig.onced
+                .onceAsync(
+                        call.request(v3(null, 5, false)),
+                        Boolean.class,
+                        attempt -> CompletableFuture.completedFuture(ids.add(attempt.effectId())))
+                .join();
+        assertEquals(List.of(ids.get(0), ids.get(0)), ids);
+    }
+
+    record Wide(
+            int cents,
+            Long a,
+            Long b,
+            Long c,
+            Long d,
+            Long e,
+            Long f,
+            Long g,
+            Long h,
+            Long i,
+            Long j,
+            Long k,
+            Long l) {}
+
+    record Wider(Wide wide, V3 order, V2 other, Bean bean, Normal normal, V1 last, Open open) {}
+
+    @Test
+    void theSearchIsBoundedAndAsksTheClusterOnce() {
+        Wide wide = new Wide(1, null, null, null, null, null, null, null, null, null, null, null, null);
+        Wider wider = new Wider(wide, v3(null, 0, false), new V2(null, null, 0, null), new Bean(), null, null, null);
+        assertEquals("conflict", after("other", wider)); // it has 2^30 forms
+        assertEquals(2, rig.count("reserve"));
+        assertEquals(
+                1, rig.sent.stream().filter(r -> r.url().contains("/records/")).count());
+    }
+
+    @Test
+    void aRecordThatCannotBeReadIsNoConflict() {
+        try (Rig brief = new Rig(cluster.builder().budget(Duration.ofSeconds(2)))) {
+            Call call = Rig.call();
+            rig.onced.once(call.request(new V1("a", 5, null)), String.class, attempt -> "first");
+            brief.network = request -> request.url().contains("/records/") ? Rig.reply(503, "") : request.pass();
+            assertThrows(
+                    Unavailable.class,
+                    () -> brief.onced.once(call.request(v3(null, 5, false)), String.class, attempt -> "second"));
+        }
+    }
+
+    @Test
+    void formerNamesAndFormsCombineWithNewFields() {
+        Call call = Rig.call();
+        Call old = call.operation("charge").request(new V1("a", 5, null));
+        Call renamed = call.operation("pay").request(v3(null, 5, false));
+        assertEquals("conflict", second(old, renamed));
+        assertEquals("replayed", second(old, renamed.formerOperations("bill", "charge")));
+        assertEquals("conflict", second(old, renamed.formerOperations("charge").request(v3(null, 6, false))));
+        assertEquals("replayed", second(old, old.request("new form").formerRequest(v3(null, 5, false))));
+        Call unnamed = Rig.call();
+        assertEquals("replayed", second(unnamed, unnamed.operation("pay").formerOperations("")));
+    }
+
+    sealed interface Command {}
+
+    record Capture(String id, int cents) implements Command {}
+
+    record Refund(String id, int cents) implements Command {}
+
+    record Reversal(String id, int cents, String reason) implements Command {}
+
+    record Hold(String account) implements Command {}
+
+    @Test
+    void aClassWithTheSameFieldsIsOtherWork() {
+        Capture capture = new Capture("a", 5);
+        assertEquals("replayed", after(capture, capture));
+        assertEquals("conflict", after(capture, new Refund("a", 5)));
+        assertEquals("conflict", after(capture, new Reversal("a", 5, null)));
+        assertEquals("conflict", after(Map.of("do", List.of(capture)), Map.of("do", List.of(new Refund("a", 5)))));
+        assertEquals(List.of(), rig.logged);
+    }
+
+    /** A map has the digest and the operation that 0.2.0 gives to a record. */
+    @Test
+    void recordsAreSharedWithReleasedClients() {
+        Map<String, Object> released = Map.of("id", "a", "cents", 5);
+        assertEquals("replayed", after(new Hold("x"), Map.of("account", "x")));
+        assertFalse(rig.told("takes it for its own"));
+        assertEquals("replayed", after(released, new Capture("a", 5)));
+        assertTrue(rig.told("takes it for its own"));
+        assertEquals("conflict", after(released, new Reversal("a", 5, null)));
+    }
+
+    @Test
+    void aLongOperationIsHashed() {
+        Call call = Integration.defaultOperation(Rig.call(), "x".repeat(200));
+        Call first = Integration.variant(call, "(int)", true);
+        assertEquals("conflict", second(first, Integration.variant(call, "(long)", true)));
+        assertEquals("replayed", second(first, Integration.variant(call, "(int)", false)));
+    }
+
+    record Transfer(
+            int cents,
+
+            @JsonProperty(access = JsonProperty.Access.WRITE_ONLY)
+            String iban) {}
+
+    record Batch(List<Command> commands) {}
+
+    @Test
+    void whatTheDigestCannotSeeIsSaid() {
+        rig.onced.once(Rig.call().request(new Transfer(5, "DE1")), Void.class, attempt -> null);
+        assertTrue(rig.told("write-only fields [iban]"), rig.logged.toString());
+        rig.onced.once(Rig.call().request(new Batch(List.of())), Void.class, attempt -> null);
+        assertTrue(rig.told("Batch.commands"), rig.logged.toString());
+        rig.onced.once(Rig.call().operation("book").request(new Refund("a", 5)), Void.class, attempt -> null);
+        assertTrue(rig.told("\"book\" does not tell"), rig.logged.toString());
+    }
+}
