@@ -3,6 +3,7 @@
 # Boot 3.5, and the same classes on Boot 4. Then it runs examples/spring-kafka.
 # The run that kills consumers and the leader has 600 messages, and Boot 4 gets only the tests of
 # annotated listeners. With ONCED_LONG=1 it has 5,000, and both versions get all tests.
+# The database of the consumer that is deployed again is then away for a minute, not for moments.
 # Usage: scripts/spring-kafka.sh [3.5 | 4 | example]...     TESTS=ProofIT picks tests
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -55,6 +56,7 @@ example() {
 	set +m
 	said '^ledger: booked p-3, 3 EUR; the ledger has 2 rows'
 	said '^operator: p-2 of the group ledger: failed'
+	said '^receipts: the mail server is down'
 	printf 'p-1 12.50\np-4 4\n' >&3
 	said '^ledger: booked p-4, 4 EUR; the ledger has 3 rows'
 	said '^receipts: sent one for p-4'
@@ -78,10 +80,10 @@ example() {
 for part; do
 	began=$SECONDS
 	case $part in
-	3.5) tests ErrorHandlerIT,ListenersIT,ProofIT ;;
+	3.5) tests ErrorHandlerIT,ListenersIT,ProofIT,DeployIT ;;
 	4)
 		[ -d clients/java/onced-spring/target/classes ] || maven compile
-		tests "ListenersIT$([ "${ONCED_LONG:-}" != 1 ] || echo ,ErrorHandlerIT,ProofIT)" -Pboot4
+		tests "ListenersIT$([ "${ONCED_LONG:-}" != 1 ] || echo ,ErrorHandlerIT,ProofIT,DeployIT)" -Pboot4
 		;;
 	example) example ;;
 	*) echo "usage: scripts/spring-kafka.sh [3.5 | 4 | example]..." >&2 && exit 2 ;;

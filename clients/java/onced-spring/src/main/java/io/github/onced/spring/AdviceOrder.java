@@ -23,22 +23,31 @@ final class AdviceOrder implements BeanPostProcessor {
 
     private final Set<String> warned = ConcurrentHashMap.newKeySet(); // a prototype comes here again and again
 
-    /** Adds the advisor right before that of transactions, or else last. */
+    /** Adds the advisor right before that of transactions, or else last. Its gate goes to the very end. */
     static void insert(Advised proxy, OnceAdvisor once) {
-        if (proxy.indexOf((Advisor) once) >= 0) { // one object under two names
-            return;
-        }
         Advisor[] chain = proxy.getAdvisors();
         int at = 0;
         while (at < chain.length && !is(chain[at], "TransactionInterceptor")) {
             at++;
         }
         proxy.addAdvisor(at, once);
+        proxy.addAdvisor(once.gate);
+    }
+
+    /** A later post-processor may have appended advice. */
+    static void keepGatesLast(Advised proxy) {
+        for (Advisor advisor : proxy.getAdvisors()) {
+            if (advisor.getAdvice() == Entry.GATE) {
+                proxy.removeAdvisor(advisor);
+                proxy.addAdvisor(advisor);
+            }
+        }
     }
 
     @Override
     public Object postProcessAfterInitialization(Object bean, String name) {
         if (bean instanceof Advised proxy) {
+            keepGatesLast(proxy);
             List<Advisor> chain = List.of(proxy.getAdvisors());
             for (int i = 0; i < chain.size(); i++) {
                 if (chain.get(i) instanceof OnceAdvisor once) {
@@ -50,21 +59,16 @@ final class AdviceOrder implements BeanPostProcessor {
     }
 
     private void check(Advised proxy, OnceAdvisor once, Advisor inner) {
-        if (is(inner, "Retry") && once.hasAnnotation("Retryable")) {
-            throw OnceAdvisor.misuse(
-                    once.method,
-                    "@Retryable would repeat the method under one claim: "
-                            + "give retries a lower order than transactions");
-        }
         if (!(inner instanceof PointcutAdvisor advisor)
                 || inner instanceof OnceAdvisor
+                || inner.getAdvice() == Entry.GATE
                 || !once.isIn(advisor.getPointcut())) {
             return;
         }
         if (is(inner, "MethodValidationInterceptor") || isSecurity(inner)) {
             // These run outside as well. Or a replay would be unchecked, and a refusal would leave the key uncertain.
             proxy.addAdvisor(proxy.indexOf((Advisor) once), new DefaultPointcutAdvisor(once, inner.getAdvice()));
-        } else if (Stream.of("TransactionInterceptor", "ExceptionTranslationInterceptor", "Retry")
+        } else if (Stream.of("TransactionInterceptor", "ExceptionTranslationInterceptor")
                 .noneMatch(name -> is(inner, name))) {
             String name = inner instanceof AspectJPrecedenceInformation aspect
                     ? "the aspect '" + aspect.getAspectName() + "'"

@@ -1,11 +1,14 @@
 package io.github.onced.spring;
 
 import io.github.onced.Call;
+import io.github.onced.Integration;
 import java.lang.reflect.Method;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
+import java.util.Optional;
+import java.util.Set;
 import java.util.function.BiFunction;
 import java.util.function.UnaryOperator;
 import org.springframework.beans.factory.config.ConfigurableBeanFactory;
@@ -27,11 +30,12 @@ import org.springframework.expression.spel.standard.SpelExpressionParser;
 /** Makes the {@link Call} of a {@link Once} method from its arguments. */
 final class CallTemplate {
     private static final ParameterNameDiscoverer NAMES = new DefaultParameterNameDiscoverer();
-    private static final int LONGEST_OPERATION = 128;
 
+    final String recordedOperation; // null if the method names its own
     private final ConfigurableBeanFactory beans;
     private final Method method;
     private final String defaultOperation;
+    private final Set<Class<?>> declared;
     private final SpelExpression key;
     private final SpelExpression request; // null for the arguments
     private final List<UnaryOperator<Call>> options = new ArrayList<>();
@@ -39,24 +43,27 @@ final class CallTemplate {
     CallTemplate(ConfigurableBeanFactory beans, Class<?> type, Method method, Once once) {
         this.beans = beans;
         this.method = method;
-        defaultOperation = operationOf(type, method);
+        // With the method's name alone, one bean's handle(event) would be replayed for another's.
+        defaultOperation = type.getName() + "." + method.getName();
+        recordedOperation = once.operation().isEmpty() ? Integration.recorded(defaultOperation) : null;
+        declared = Parameters.classesOf(method, type);
         key = parse(once.key());
         request = once.request().isEmpty() ? null : parse(once.request());
         if (!once.operation().isEmpty()) {
             String operation = beans.resolveEmbeddedValue(once.operation());
             options.add(call -> call.operation(operation));
         }
+        if (once.formerOperations().length > 0) {
+            String[] former = Arrays.stream(once.formerOperations())
+                    .map(beans::resolveEmbeddedValue)
+                    .toArray(String[]::new);
+            options.add(call -> call.formerOperations(former));
+        }
         duration("ttl", once.ttl(), Call::ttl);
         duration("lease", once.lease(), Call::lease);
         duration("waitFor", once.waitFor(), Call::waitFor);
         duration("redriveFor", once.redriveFor(), Call::redriveFor);
         withOptions(Call.key("checked-at-the-start"));
-    }
-
-    /** With the method's name alone, one bean's handle(event) would be replayed for another's, which would never run. */
-    private static String operationOf(Class<?> type, Method method) {
-        String name = (type.getName() + "." + method.getName()).replaceAll("[^ -~]", "?");
-        return name.substring(Math.max(0, name.length() - LONGEST_OPERATION));
     }
 
     private SpelExpression parse(String expression) {
@@ -92,23 +99,43 @@ final class CallTemplate {
         options.add(call -> setter.apply(call, duration));
     }
 
-    Call callFor(Object[] arguments) {
+    Call callFor(Object[] arguments, UnaryOperator<Call> variants) {
         MethodBasedEvaluationContext context = new MethodBasedEvaluationContext(null, method, arguments, NAMES);
         context.setBeanResolver(new BeanFactoryResolver(beans));
         try {
             Object id = key.getValue(context);
-            Call call;
             if (id instanceof Call whole) {
-                call = whole;
-            } else {
-                checkOperands(key.getAST(), new ExpressionState(context));
-                call = keyOf(key.getAST(), id).operation(defaultOperation).request(Arrays.asList(arguments));
+                return withOptions(request == null ? whole : whole.request(request.getValue(context)));
             }
-            return withOptions(request == null ? call : call.request(request.getValue(context)));
+            checkOperands(key.getAST(), new ExpressionState(context));
+            Call call = variants.apply(Integration.defaultOperation(keyOf(key.getAST(), id), defaultOperation));
+            if (request == null) {
+                return withOptions(withArguments(call, Arrays.asList(arguments)));
+            }
+            Object named = request.getValue(context);
+            boolean isArgument = Arrays.stream(arguments).anyMatch(argument -> argument == named);
+            return withOptions(Integration.classes(call.request(named), named, isArgument ? declared : null, false));
         } catch (EvaluationException | IllegalArgumentException e) {
             throw new IllegalArgumentException(
                     OnceAdvisor.name(method) + ": " + e.getMessage() + "; nothing was run", e);
         }
+    }
+
+    /** The last arguments may be new parameters. Only those can be left out, or the others would change places. */
+    private Call withArguments(Call call, List<Object> arguments) {
+        Call result = Integration.classes(call.request(arguments), arguments, declared, false);
+        Class<?>[] types = method.getParameterTypes();
+        for (int last = arguments.size() - 1; last >= 0 && isAbsent(arguments.get(last), types[last]); last--) {
+            result = result.formerRequest(arguments.subList(0, last));
+        }
+        return result;
+    }
+
+    private static boolean isAbsent(Object argument, Class<?> type) {
+        if (type.isPrimitive()) {
+            return argument.equals(false) || argument instanceof Number number && number.doubleValue() == 0;
+        }
+        return argument == null || argument.equals(Optional.empty());
     }
 
     /** Without this, all orders that lack an id would share the key "order:null". */

@@ -32,10 +32,25 @@ public @interface Once {
     String request() default "";
 
     /**
-     * The kind of work. The default is the full name of the bean's class, a dot and the method's name. Set the former
-     * value here when you rename or move one of them.
+     * The kind of work. The default is the full name of the bean's class, a dot and the method's name. It is extended
+     * for overloads, for several beans of one class, and for arguments that only their class tells apart.
      */
     String operation() default "";
+
+    /** What the operation was before you renamed it, the class or the method. A retry still finds those records. */
+    String[] formerOperations() default {};
+
+    /**
+     * The exceptions that mean {@link io.github.onced.Failed}, with their subclasses. The first caller gets the exception
+     * itself. Later ones get Failed, whose code is the simple name of its class.
+     */
+    Class<? extends Exception>[] failedFor() default {};
+
+    /**
+     * The exceptions that mean {@link io.github.onced.NotStarted}, with their subclasses. The caller gets the exception
+     * itself, and the next call runs the method. So name only those after which it has certainly had no effect.
+     */
+    Class<? extends Exception>[] notStartedFor() default {};
 
     /** See {@link io.github.onced.Call#ttl}. */
     String ttl() default "";

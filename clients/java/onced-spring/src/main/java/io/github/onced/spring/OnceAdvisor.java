@@ -2,14 +2,15 @@ package io.github.onced.spring;
 
 import io.github.onced.Call;
 import io.github.onced.Onced;
+import io.github.onced.OncedException;
 import io.github.onced.ResultType;
 import io.github.onced.Tx;
 import java.lang.reflect.Method;
 import java.lang.reflect.ParameterizedType;
 import java.lang.reflect.Type;
 import java.lang.reflect.TypeVariable;
-import java.lang.reflect.UndeclaredThrowableException;
 import java.util.Arrays;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.Future;
 import java.util.function.Supplier;
@@ -17,14 +18,17 @@ import java.util.stream.Stream;
 import org.aopalliance.aop.Advice;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
+import org.springframework.aop.Advisor;
 import org.springframework.aop.Pointcut;
 import org.springframework.aop.PointcutAdvisor;
 import org.springframework.aop.support.AopUtils;
+import org.springframework.aop.support.DefaultPointcutAdvisor;
 import org.springframework.aop.support.StaticMethodMatcherPointcut;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.core.GenericTypeResolver;
 import org.springframework.core.KotlinDetector;
 import org.springframework.core.ResolvableType;
+import org.springframework.core.annotation.MergedAnnotation;
 import org.springframework.core.annotation.MergedAnnotations;
 import org.springframework.core.annotation.MergedAnnotations.SearchStrategy;
 import org.springframework.util.ClassUtils;
@@ -32,23 +36,41 @@ import org.springframework.util.function.SingletonSupplier;
 
 /** Guards one {@link Once} method of a class. */
 final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutAdvisor, MethodInterceptor {
-    private static final boolean HAS_TRANSACTIONS = has("org.springframework.transaction.TransactionManager");
+    static final boolean HAS_TRANSACTIONS = has("org.springframework.transaction.TransactionManager");
 
+    final String bean;
     final Method method;
-    private final Class<?> type;
+    final Class<?> type;
+    final Advisor gate = new DefaultPointcutAdvisor(this, Entry.GATE);
+    private final String name;
+    private final Namesakes namesakes;
+    private final Verdicts verdicts;
     private final ResultType<Object> result;
     private final CallTemplate calls;
     private final Supplier<Onced> onced;
     private final Supplier<Tx> tx; // null without tx = true
 
-    OnceAdvisor(ConfigurableListableBeanFactory beans, Class<?> type, Method method, Once once) {
+    OnceAdvisor(
+            ConfigurableListableBeanFactory beans,
+            Namesakes namesakes,
+            String bean,
+            Class<?> type,
+            Method method,
+            Once once) {
+        this.namesakes = namesakes;
+        this.bean = bean;
+        name = name(method);
         this.method = method;
         this.type = type;
         try {
             result = ResultType.ofType(resultType());
             calls = new CallTemplate(beans, type, method, once);
+            verdicts = new Verdicts(once);
         } catch (RuntimeException e) {
             throw misuse(method, e);
+        }
+        if (listensBeforeCommit() && !hasAnnotation("Async")) {
+            throw misuse(method, "in the phase BEFORE_COMMIT the transaction can still roll back: use AFTER_COMMIT");
         }
         if (once.tx() && !has("org.springframework.jdbc.datasource.ConnectionHolder")) {
             throw misuse(method, "tx = true needs spring-jdbc, which the starters for JDBC and JPA have");
@@ -63,6 +85,11 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
     private Type resultType() {
         if (KotlinDetector.isSuspendingFunction(method)) {
             throw new IllegalArgumentException("a suspending function returns before its work is done");
+        }
+        if (KotlinResult.isReturnedBy(method)) {
+            throw new IllegalArgumentException(
+                    "a failed kotlin.Result would be replayed as a success:"
+                            + " return the value and name the exception in failedFor, or return a sealed class with @JsonTypeInfo");
         }
         if (isOpen(ResolvableType.forMethodReturnType(method, type))) {
             throw new IllegalArgumentException("a replay cannot know what " + method.getGenericReturnType() + " is");
@@ -90,7 +117,19 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
         return ClassUtils.isPresent(className, Once.class.getClassLoader());
     }
 
-    boolean hasAnnotation(String simpleName) {
+    private boolean listensBeforeCommit() {
+        MergedAnnotation<?> listener = MergedAnnotations.from(method, SearchStrategy.TYPE_HIERARCHY)
+                .get("org.springframework.transaction.event.TransactionalEventListener");
+        return listener.isPresent()
+                && listener.getValue("phase").orElseThrow().toString().equals("BEFORE_COMMIT");
+    }
+
+    /** Returns the default operation as it is recorded without a variant, or null if the method names its own. */
+    String recordedOperation() {
+        return calls.recordedOperation;
+    }
+
+    private boolean hasAnnotation(String simpleName) {
         return Stream.of(method, type)
                 .flatMap(element -> MergedAnnotations.from(element, SearchStrategy.TYPE_HIERARCHY).stream())
                 .anyMatch(annotation -> annotation.getType().getSimpleName().equals(simpleName));
@@ -117,23 +156,32 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
     }
 
     @Override
-    public Object invoke(MethodInvocation invocation) {
-        if (HAS_TRANSACTIONS) {
-            OpenTransaction.refuse(name(method));
+    public Object invoke(MethodInvocation invocation) throws Throwable {
+        if (!HAS_TRANSACTIONS) {
+            return guard(invocation);
         }
-        Call call = calls.callFor(invocation.getArguments());
-        return tx == null
-                ? onced.get().once(call, result, attempt -> proceed(invocation))
-                : tx.get().once(call, result, connection -> proceed(invocation));
+        OpenTransaction.refuse(name);
+        Runnable resume = OpenTransaction.suspendFinished();
+        try {
+            return guard(invocation);
+        } finally {
+            resume.run();
+        }
     }
 
-    private static Object proceed(MethodInvocation invocation) throws Exception {
+    private Object guard(MethodInvocation invocation) throws Throwable {
+        Call call = calls.callFor(invocation.getArguments(), namesakes.variantsOf(this));
+        Entry entry = new Entry(name, verdicts, tx != null);
         try {
-            return invocation.proceed();
-        } catch (Exception | Error e) {
-            throw e;
-        } catch (Throwable other) {
-            throw new UndeclaredThrowableException(other);
+            return tx == null
+                    ? onced.get().once(call, result, attempt -> entry.run(invocation))
+                    : tx.get().once(call, result, connection -> entry.run(invocation));
+        } catch (OncedException e) {
+            Throwable told = entry.forCaller(e);
+            if (told != e && entry.hasReturned() && isFuture(method.getReturnType())) {
+                return CompletableFuture.failedFuture(told); // as the method has reported it
+            }
+            throw told;
         }
     }
 

@@ -7,6 +7,7 @@ import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import org.springframework.aop.framework.Advised;
 import org.springframework.aop.framework.AopInfrastructureBean;
@@ -29,11 +30,16 @@ import org.springframework.util.ReflectionUtils;
 /** Puts a proxy before each {@link Once} method, and stops the application if it cannot. */
 final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSingleton, Ordered {
     private final ConfigurableListableBeanFactory beans;
-    private final Map<Class<?>, List<OnceAdvisor>> advisors = new ConcurrentHashMap<>();
-    private final Map<String, List<OnceAdvisor>> guarded = new ConcurrentHashMap<>(); // by the name of the bean
+    private final Namesakes namesakes;
+    private final Map<Class<?>, Map<Method, Once>> methods = new ConcurrentHashMap<>();
+    private final Map<Bean, List<OnceAdvisor>> advisors = new ConcurrentHashMap<>();
+    private volatile boolean started;
+
+    private record Bean(String name, Class<?> type) {}
 
     OncePostProcessor(ConfigurableListableBeanFactory beans) {
         this.beans = beans;
+        namesakes = new Namesakes(beans);
     }
 
     /** Before those that keep the bean that they see, as for {@code @KafkaListener} and {@code @Scheduled}. */
@@ -57,10 +63,17 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
                 });
             }
         }
-        List<OnceAdvisor> own = advisorsOf(type);
-        if (own.isEmpty()) {
+        if (annotated(type).isEmpty()) {
             return bean;
         }
+        if (bean instanceof Advised proxy
+                && Arrays.stream(proxy.getAdvisors()).anyMatch(OnceAdvisor.class::isInstance)) {
+            if (!namesakes.has(name)) { // one object under two names
+                namesakes.add(name, List.of());
+            }
+            return bean;
+        }
+        List<OnceAdvisor> own = advisors.computeIfAbsent(new Bean(name, type), this::advisorsOf);
         for (OnceAdvisor advisor : own) {
             String why = whyUnreachable(bean, type, advisor.method);
             if (why == null && isCallback(name, type, advisor.method)) {
@@ -70,14 +83,16 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
                 throw OnceAdvisor.misuse(advisor.method, why + ", so its calls would not be guarded");
             }
         }
-        guarded.put(name, own);
+        if (namesakes.add(name, own) && started) { // a lazy bean's first call may come when Spring gives out no beans
+            own.forEach(OnceAdvisor::prepare);
+        }
         if (bean instanceof Advised proxy) {
             own.forEach(advisor -> AdviceOrder.insert(proxy, advisor));
             return bean;
         }
         ProxyFactory factory = new ProxyFactory(bean);
         factory.setProxyTargetClass(true);
-        own.forEach(factory::addAdvisor);
+        own.forEach(advisor -> AdviceOrder.insert(factory, advisor));
         return factory.getProxy(beans.getBeanClassLoader());
     }
 
@@ -85,16 +100,14 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
         return ClassUtils.getUserClass(AopProxyUtils.ultimateTargetClass(bean));
     }
 
-    private List<OnceAdvisor> advisorsOf(Class<?> type) {
-        return advisors.computeIfAbsent(
-                type,
-                unused -> annotated(type).entrySet().stream()
-                        .map(entry -> advisor(type, entry.getKey(), entry.getValue()))
-                        .toList());
+    private List<OnceAdvisor> advisorsOf(Bean bean) {
+        return annotated(bean.type()).entrySet().stream()
+                .map(entry -> advisor(bean.name(), bean.type(), entry.getKey(), entry.getValue()))
+                .toList();
     }
 
-    private OnceAdvisor advisor(Class<?> type, Method method, Once once) {
-        OnceAdvisor advisor = new OnceAdvisor(beans, type, method, once);
+    private OnceAdvisor advisor(String name, Class<?> type, Method method, Once once) {
+        OnceAdvisor advisor = new OnceAdvisor(beans, namesakes, name, type, method, once);
         SelfCalls.caller(type, called -> advisor.matches(called, type)).ifPresent(caller -> {
             throw OnceAdvisor.misuse(
                     method,
@@ -118,7 +131,11 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
                 || AnnotatedElementUtils.isAnnotated(method, "jakarta.annotation.PreDestroy");
     }
 
-    private static Map<Method, Once> annotated(Class<?> type) {
+    private Map<Method, Once> annotated(Class<?> type) {
+        return methods.computeIfAbsent(type, OncePostProcessor::findAnnotated);
+    }
+
+    private static Map<Method, Once> findAnnotated(Class<?> type) {
         MethodIntrospector.MetadataLookup<Once> lookup =
                 method -> AnnotatedElementUtils.findMergedAnnotation(method, Once.class);
         return AnnotationUtils.isCandidateClass(type, Once.class)
@@ -151,18 +168,22 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
     public void afterSingletonsInstantiated() {
         for (String name : beans.getSingletonNames()) {
             Object bean = beans.getSingleton(name);
-            if (bean == null || guarded.containsKey(name) || bean instanceof AopInfrastructureBean) {
+            if (bean instanceof Advised proxy && namesakes.has(name)) {
+                AdviceOrder.keepGatesLast(proxy);
+            }
+            if (bean == null || namesakes.has(name) || bean instanceof AopInfrastructureBean) {
                 continue;
             }
-            List<OnceAdvisor> own = advisorsOf(classOf(bean));
+            Set<Method> own = annotated(classOf(bean)).keySet();
             if (!own.isEmpty() && !isMock(bean)) {
                 throw OnceAdvisor.misuse(
-                        own.get(0).method,
+                        own.iterator().next(),
                         "the bean '" + name + "' has no proxy. It was registered as an instance, or a "
                                 + "BeanPostProcessor needs it and has to inject it with @Lazy");
             }
         }
-        List.copyOf(guarded.values()).forEach(own -> own.forEach(OnceAdvisor::prepare));
+        started = true;
+        namesakes.all().forEach(OnceAdvisor::prepare);
     }
 
     /** Tests register the mocks of {@code @MockitoBean} as instances. */

@@ -3,19 +3,29 @@ package io.github.onced.spring;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import io.github.onced.Codec;
 import io.github.onced.Onced;
+import io.micrometer.core.instrument.binder.MeterBinder;
+import java.lang.reflect.Type;
 import org.springframework.beans.factory.BeanFactory;
+import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplication;
 import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Configuration;
+import org.springframework.context.annotation.Import;
 import org.springframework.context.annotation.Role;
 import org.springframework.core.env.Environment;
 import org.springframework.util.ClassUtils;
+import org.springframework.web.servlet.HandlerExceptionResolver;
+import tools.jackson.databind.JavaType;
 import tools.jackson.databind.json.JsonMapper;
 
 /** Creates the client from the properties under "onced", and makes {@link Once} work. */
 @AutoConfiguration
+@Import(HealthRegistrar.class)
 public class OncedAutoConfiguration {
     @Bean
     @ConditionalOnMissingBean
@@ -36,15 +46,56 @@ public class OncedAutoConfiguration {
     }
 
     /** A class of its own, which is loaded only if Jackson 3 is there. */
-    private static final class Jackson3 {
+    private record Jackson3(JsonMapper mapper) implements Codec {
         static Codec codec(BeanFactory beans) {
             JsonMapper mapper = beans.getBeanProvider(JsonMapper.class).getIfAvailable();
-            return mapper == null
-                    ? null
-                    : Codec.of(
-                            mapper::writeValueAsString,
-                            (json, type) -> mapper.readValue(json, mapper.constructType(type)));
+            return mapper == null ? null : new Jackson3(mapper);
         }
+
+        @Override
+        public String encode(Object value) {
+            return mapper.writeValueAsString(value);
+        }
+
+        @Override
+        public String encode(Object value, Type type) {
+            JavaType declared = mapper.constructType(type);
+            // With the declared class alone, the fields of a subclass would be left out.
+            JavaType exact = declared.isContainerType()
+                    ? declared
+                    : mapper.getTypeFactory().constructSpecializedType(declared, value.getClass(), true);
+            return mapper.writer().forType(exact).writeValueAsString(value);
+        }
+
+        @Override
+        public Object decode(String json, Type type) {
+            return mapper.readValue(json, mapper.constructType(type));
+        }
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(MeterBinder.class)
+    static class WithMicrometer {
+        @Bean
+        Metrics oncedMeterBinder(ListableBeanFactory beans) {
+            return new Metrics(beans);
+        }
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(HandlerExceptionResolver.class)
+    @ConditionalOnWebApplication(type = ConditionalOnWebApplication.Type.SERVLET)
+    static class WithMvc {
+        @Bean
+        Problems oncedProblemResolver() {
+            return new Problems();
+        }
+    }
+
+    @Bean
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    static ClosingLast oncedClosingLast() {
+        return new ClosingLast();
     }
 
     @Bean

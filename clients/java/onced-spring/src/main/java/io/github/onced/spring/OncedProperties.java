@@ -29,6 +29,8 @@ record OncedProperties(
         Boolean discovery,
         Boolean batching,
         Integer maxConnections,
+        Boolean inMemory,
+        Boolean healthRequired,
         Map<String, String> kafka) {
 
     /** Refuses an unknown name, except in the environment, which also has the variables of nodes and gateways. */
@@ -54,6 +56,7 @@ record OncedProperties(
         set(discovery, builder::discovery);
         set(batching, builder::batching);
         set(maxConnections, builder::maxConnections);
+        set(inMemory, builder::inMemory);
         return builder;
     }
 

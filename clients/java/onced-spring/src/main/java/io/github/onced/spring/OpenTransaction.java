@@ -1,13 +1,59 @@
 package io.github.onced.spring;
 
+import java.util.HashMap;
+import java.util.Map;
+import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
-/** Refuses a guarded call inside a transaction. It is loaded only if the application has spring-tx. */
+/** Keeps a guarded call out of its thread's transaction. It is loaded only if the application has spring-tx. */
 final class OpenTransaction {
     private OpenTransaction() {}
 
+    /** During afterCompletion, where a @TransactionalEventListener runs, Spring still calls the transaction active. */
+    private static boolean hasFinished() {
+        return TransactionSynchronizationManager.isActualTransactionActive()
+                && !TransactionSynchronizationManager.isSynchronizationActive();
+    }
+
+    /** Takes a finished transaction off the thread, since writes that join it never commit. The result puts it back. */
+    static Runnable suspendFinished() {
+        if (!hasFinished()) {
+            return () -> {};
+        }
+        Map<Object, Object> resources = new HashMap<>(TransactionSynchronizationManager.getResourceMap());
+        String name = TransactionSynchronizationManager.getCurrentTransactionName();
+        boolean readOnly = TransactionSynchronizationManager.isCurrentTransactionReadOnly();
+        Integer isolation = TransactionSynchronizationManager.getCurrentTransactionIsolationLevel();
+        resources.keySet().forEach(TransactionSynchronizationManager::unbindResourceIfPossible);
+        TransactionSynchronizationManager.clear();
+        return () -> {
+            resources.forEach((key, resource) -> {
+                TransactionSynchronizationManager.unbindResourceIfPossible(key);
+                TransactionSynchronizationManager.bindResource(key, resource);
+            });
+            TransactionSynchronizationManager.setCurrentTransactionName(name);
+            TransactionSynchronizationManager.setCurrentTransactionReadOnly(readOnly);
+            TransactionSynchronizationManager.setCurrentTransactionIsolationLevel(isolation);
+            TransactionSynchronizationManager.setActualTransactionActive(true);
+        };
+    }
+
+    /** Runs the action if the thread has a transaction, and that ends without a commit. */
+    static void unlessCommitted(Runnable action) {
+        if (TransactionSynchronizationManager.isSynchronizationActive()) {
+            TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+                @Override
+                public void afterCompletion(int status) {
+                    if (status != STATUS_COMMITTED) {
+                        action.run();
+                    }
+                }
+            });
+        }
+    }
+
     static void refuse(String what) {
-        if (TransactionSynchronizationManager.isActualTransactionActive()) {
+        if (TransactionSynchronizationManager.isActualTransactionActive() && !hasFinished()) {
             String name = TransactionSynchronizationManager.getCurrentTransactionName();
             throw new IllegalStateException(what + " was called inside " + (name == null ? "a" : "the") + " transaction"
                     + (name == null ? "" : " of " + name)

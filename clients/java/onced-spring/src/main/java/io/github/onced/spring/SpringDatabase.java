@@ -114,6 +114,15 @@ public final class SpringDatabase implements Database {
 
     @Override
     public void transact(Body body) throws Exception {
+        Runnable resume = OpenTransaction.suspendFinished();
+        try {
+            inNewTransaction(body);
+        } finally {
+            resume.run();
+        }
+    }
+
+    private void inNewTransaction(Body body) throws Exception {
         TransactionStatus status = manager.getTransaction(definition);
         Watch watch;
         try {

@@ -1,6 +1,8 @@
 package io.github.onced.spring;
 
 import io.github.onced.test.DevCluster;
+import java.nio.file.Path;
+import java.util.ArrayList;
 import java.util.List;
 import org.springframework.boot.WebApplicationType;
 import org.springframework.boot.builder.SpringApplicationBuilder;
@@ -22,6 +24,15 @@ final class Apps {
 
     static SpringApplicationBuilder of(DevCluster cluster, Class<?>... beans) {
         return of(String.join(",", cluster.endpoints()), beans);
+    }
+
+    /** Returns the command that runs a class in a JVM of its own. */
+    static ProcessBuilder java(String classPath, String... classAndArguments) {
+        String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
+        List<String> command =
+                new ArrayList<>(List.of(java, "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", classPath));
+        command.addAll(List.of(classAndArguments));
+        return new ProcessBuilder(command).redirectErrorStream(true);
     }
 
     /** Returns the status of a key, or "none". */

@@ -17,7 +17,6 @@ import jakarta.validation.constraints.Positive;
 import java.io.File;
 import java.io.IOException;
 import java.math.BigDecimal;
-import java.nio.file.Path;
 import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Arrays;
@@ -472,21 +471,15 @@ class OnceTest {
     }
 
     @Test
-    void itNeedsNeitherTransactionsNorJackson3() throws Exception {
+    void itNeedsNoOptionalLibrary() throws Exception {
         String path = Arrays.stream(System.getProperty("java.class.path").split(File.pathSeparator))
                 .filter(jar ->
                         !jar.matches(".*(spring-(tx|jdbc|orm|data|retry|kafka|security)|tools.jackson|aspectj|mockito|"
+                                + "micrometer-core|spring-web|tomcat|actuator|spring-boot-(health|micrometer|servlet|web)|kotlin|"
                                 + "spring-boot-(jdbc|jpa|sql|data|hibernate|jackson|transaction|persistence|kafka)).*"))
                 .collect(Collectors.joining(File.pathSeparator));
-        String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
-        Process process = new ProcessBuilder(
-                        java,
-                        "-XX:TieredStopAtLevel=1",
-                        "-cp",
-                        path,
-                        Bare.class.getName(),
-                        cluster.endpoints().get(0))
-                .redirectErrorStream(true)
+        Process process = Apps.java(
+                        path, Bare.class.getName(), cluster.endpoints().get(0))
                 .start();
         assertThat(new String(process.getInputStream().readAllBytes())).endsWith("true");
     }

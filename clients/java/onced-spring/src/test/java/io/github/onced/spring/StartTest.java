@@ -5,6 +5,7 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.junit.jupiter.params.provider.Arguments.arguments;
 
 import io.github.onced.Onced;
+import io.github.onced.Uncertain;
 import io.github.onced.test.DevCluster;
 import jakarta.annotation.PostConstruct;
 import java.lang.reflect.Proxy;
@@ -33,9 +34,10 @@ import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.retry.annotation.EnableRetry;
 import org.springframework.retry.annotation.Retryable;
 import org.springframework.transaction.PlatformTransactionManager;
-import org.springframework.transaction.annotation.EnableTransactionManagement;
 import org.springframework.transaction.annotation.Propagation;
 import org.springframework.transaction.annotation.Transactional;
+import org.springframework.transaction.event.TransactionPhase;
+import org.springframework.transaction.event.TransactionalEventListener;
 import reactor.core.publisher.Flux;
 import reactor.core.publisher.Mono;
 
@@ -290,12 +292,19 @@ class StartTest {
         }
     }
 
-    @EnableRetry
-    @EnableTransactionManagement(order = 0)
-    static class RetriesInside {
+    static class BeforeCommit {
         @Once(key = "#id")
-        @Retryable
-        @Transactional
+        @TransactionalEventListener(phase = TransactionPhase.BEFORE_COMMIT)
+        public void pay(String id) {}
+    }
+
+    static class BothVerdicts {
+        @Once(key = "#id", failedFor = IllegalStateException.class, notStartedFor = IllegalStateException.class)
+        public void pay(String id) {}
+    }
+
+    static class OwnError {
+        @Once(key = "#id", notStartedFor = Uncertain.class)
         public void pay(String id) {}
     }
 
@@ -379,7 +388,9 @@ class StartTest {
                 arguments(ReadOnly.class, "read-only"),
                 arguments(Leaves.class, "propagation"),
                 arguments(FutureInTx.class, "outside the transaction"),
-                arguments(RetriesInside.class, "under one claim"),
+                arguments(BeforeCommit.class, "use AFTER_COMMIT"),
+                arguments(BothVerdicts.class, "remove it from one"),
+                arguments(OwnError.class, "remove Uncertain"),
                 arguments(Hidden.class, "only the methods of its interfaces"),
                 arguments(Library.class, "a library implements"),
                 arguments(NeedsEarly.class, "'good' has no proxy"));

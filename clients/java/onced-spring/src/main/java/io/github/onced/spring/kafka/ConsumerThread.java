@@ -1,7 +1,11 @@
 package io.github.onced.spring.kafka;
 
 import io.github.onced.Call;
+import io.github.onced.Integration;
+import java.util.List;
 import java.util.Optional;
+import java.util.Set;
+import java.util.stream.Collectors;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.springframework.context.ApplicationEventPublisher;
 import org.springframework.kafka.event.ConsumerStartingEvent;
@@ -50,7 +54,10 @@ final class ConsumerThread {
 
     private final AbstractMessageListenerContainer<?, ?> container;
     private final String group;
-    private final Optional<String> unsupported;
+    private final ErrorHandler handler;
+    private boolean guarded;
+    private Set<Class<?>> declared; // null if the listener has no annotated methods
+    private boolean severalMethods;
     private String lastKey;
     private ConsumerRecord<?, ?> inHand;
     private Call.Delivery delivery;
@@ -58,7 +65,20 @@ final class ConsumerThread {
     private ConsumerThread(AbstractMessageListenerContainer<?, ?> container) {
         this.container = container;
         this.group = container.getGroupId();
-        this.unsupported = Containers.unsupported(container);
+        this.handler = ErrorHandler.behind(container.getCommonErrorHandler());
+    }
+
+    /** Looks at the container only now, so that a listener without guarded calls is left alone. */
+    private void guard() {
+        Containers.unsupported(container).ifPresent(why -> {
+            throw new Unsupported(why);
+        });
+        List<Set<Class<?>>> methods = Containers.declaredClasses(container);
+        declared =
+                methods.isEmpty() ? null : methods.stream().flatMap(Set::stream).collect(Collectors.toSet());
+        severalMethods = methods.size() > 1;
+        handler.guard();
+        guarded = true;
     }
 
     static Optional<ConsumerThread> current() {
@@ -77,8 +97,8 @@ final class ConsumerThread {
             throw new IllegalStateException("KafkaCall works only in the thread that Spring Kafka calls a listener in:"
                     + " elsewhere the group is unknown, and the offset is committed whatever becomes of the call");
         }
-        if (thread.unsupported.isPresent()) {
-            throw new Unsupported(thread.unsupported.get());
+        if (!thread.guarded) {
+            thread.guard();
         }
         return thread;
     }
@@ -90,6 +110,15 @@ final class ConsumerThread {
 
     String group() {
         return group;
+    }
+
+    DeadLetters deadLetters() {
+        return handler.deadLetters();
+    }
+
+    /** Lets the value's class count where the listener may get another class with the same fields. */
+    Call withClassOf(Object value, Call call) {
+        return Integration.classes(call, value, declared, severalMethods);
     }
 
     /** Returns the call as one of this delivery. A record that is fetched again is another object. */

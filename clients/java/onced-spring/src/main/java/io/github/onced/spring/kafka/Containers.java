@@ -1,6 +1,7 @@
 package io.github.onced.spring.kafka;
 
 import io.github.onced.spring.Once;
+import io.github.onced.spring.Parameters;
 import java.lang.reflect.Method;
 import java.util.ArrayList;
 import java.util.Arrays;
@@ -9,6 +10,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Properties;
+import java.util.Set;
 import org.apache.kafka.clients.consumer.ConsumerConfig;
 import org.springframework.aop.support.AopUtils;
 import org.springframework.core.annotation.AnnotatedElementUtils;
@@ -67,6 +69,30 @@ final class Containers {
                 }
             }
         }
+    }
+
+    /** Returns whether the listener has {@link Once}, or its code shows that it uses {@link KafkaCall}. */
+    static boolean usesKafkaCall(AbstractMessageListenerContainer<?, ?> container) {
+        for (Object listener : listeners(container)) {
+            List<HandlerMethod> handlers = handlers(listener);
+            if (handlers.isEmpty() && new ListenerCode(listener).usesKafkaCall()) {
+                return true;
+            }
+            for (HandlerMethod handler : handlers) {
+                if (new ListenerCode(handler.getBean()).usesKafkaCall(handler.getMethod())) {
+                    return true;
+                }
+            }
+        }
+        return false;
+    }
+
+    /** Returns, for each method of an annotated listener, the classes that its parameters name. */
+    static List<Set<Class<?>>> declaredClasses(AbstractMessageListenerContainer<?, ?> container) {
+        return listeners(container).stream()
+                .flatMap(listener -> handlers(listener).stream())
+                .map(handler -> Parameters.classesOf(handler.getMethod(), AopUtils.getTargetClass(handler.getBean())))
+                .toList();
     }
 
     private static Optional<String> misuse(Object listener, Method method, Once once) {

@@ -2,6 +2,7 @@ package io.github.onced.spring.kafka;
 
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -32,6 +33,7 @@ import org.springframework.kafka.listener.AbstractMessageListenerContainer;
  * because the application may have no serializer for what its deserializer made, or the deserializer has failed.
  */
 final class DeadLetters {
+    static final String GROUP = "onced-group";
     private static final Log LOG = LogFactory.getLog(OncedErrorHandling.class);
     private static final Duration TIMEOUT = Duration.ofSeconds(15);
     private static final int MAX_DETAIL = 1000;
@@ -58,9 +60,11 @@ final class DeadLetters {
     }
 
     String topicFor(TopicPartition source) {
-        return topicPattern
-                .replace("{topic}", source.topic())
-                .replace("{group}", String.valueOf(container.getGroupId()));
+        return topicFor(source.topic(), String.valueOf(container.getGroupId()));
+    }
+
+    String topicFor(String topic, String group) {
+        return topicPattern.replace("{topic}", topic).replace("{group}", group);
     }
 
     /** The future succeeds once all in-sync replicas have the copy. */
@@ -74,6 +78,28 @@ final class DeadLetters {
                 throw e;
             }
         });
+    }
+
+    /** Returns whether the broker still has both records, and their values have the same bytes. */
+    boolean haveSameValue(Origin one, Origin other) {
+        try {
+            return thread.submit(() -> Arrays.equals(valueAt(one), valueAt(other)))
+                    .get();
+        } catch (ExecutionException e) {
+            LOG.warn(one + " could not be compared with " + other + ", which has the same key: " + e.getCause());
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
+        }
+        return false;
+    }
+
+    private byte[] valueAt(Origin position) {
+        ConsumerRecord<byte[], byte[]> record =
+                read(new TopicPartition(position.topic(), position.partition()), position.offset());
+        if (record.timestamp() != position.timestamp()) {
+            throw new IllegalStateException("the topic has another record there now");
+        }
+        return record.value();
     }
 
     /** Closes the clients after what is under way. The next dead letter opens them again. */
@@ -108,7 +134,7 @@ final class DeadLetters {
         set(headers, "onced-key", reason.key());
         set(headers, "onced-cause", reason.cause());
         set(headers, "onced-detail", detail.substring(0, Math.min(detail.length(), MAX_DETAIL)));
-        set(headers, "onced-group", container.getGroupId());
+        set(headers, GROUP, container.getGroupId());
         if (writer == null) {
             writer = new KafkaProducer<>(
                     connection(Map.of(

@@ -4,6 +4,7 @@ import io.github.onced.Failed;
 import io.github.onced.OncedException;
 import io.github.onced.Refused;
 import io.github.onced.Uncertain;
+import io.github.onced.spring.Verdicts;
 import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.Method;
 import java.lang.reflect.Proxy;
@@ -51,6 +52,7 @@ final class ErrorHandler implements InvocationHandler {
     private final DefaultErrorHandler recovering = new DefaultErrorHandler(this::recover);
     private final DeadLetters deadLetters;
     private final Holds holds;
+    private volatile Boolean guarded; // null until the container has its listener, and somebody asks
 
     private ErrorHandler(
             AbstractMessageListenerContainer<?, ?> container, String deadLetterTopic, Duration retryNotStartedFor) {
@@ -70,6 +72,30 @@ final class ErrorHandler implements InvocationHandler {
                 CommonErrorHandler.class.getClassLoader(),
                 new Class<?>[] {CommonErrorHandler.class},
                 new ErrorHandler(container, deadLetterTopic, retryNotStartedFor));
+    }
+
+    /** The handler must be ours. */
+    static ErrorHandler behind(CommonErrorHandler handler) {
+        return (ErrorHandler) Proxy.getInvocationHandler(handler);
+    }
+
+    /** From now on no record is skipped, whatever its error. */
+    synchronized void guard() {
+        guarded = true;
+    }
+
+    private boolean isGuarded() {
+        if (guarded == null) {
+            boolean uses = Containers.usesKafkaCall(container);
+            synchronized (this) {
+                guarded = uses || Boolean.TRUE.equals(guarded);
+            }
+        }
+        return guarded;
+    }
+
+    DeadLetters deadLetters() {
+        return deadLetters;
     }
 
     static boolean isOurs(CommonErrorHandler handler) {
@@ -106,7 +132,7 @@ final class ErrorHandler implements InvocationHandler {
         ConsumerThread.current().ifPresent(ConsumerThread::endDelivery);
         Exception thrown = (Exception) args[0];
         Consumer<?, ?> consumer = (Consumer<?, ?>) args[2];
-        Optional<OncedException> error = outermost(thrown, OncedException.class);
+        Optional<OncedException> error = Verdicts.behind(thrown);
         Optional<ConsumerThread.Unsupported> refusal = outermost(thrown, ConsumerThread.Unsupported.class);
         if (refusal.isPresent()) {
             throw stop(refusal.get().getMessage(), thrown, records, consumer);
@@ -145,12 +171,12 @@ final class ErrorHandler implements InvocationHandler {
         return null;
     }
 
-    /** Returns the handler for errors that are not onced's. A listener that cannot be guarded keeps Spring's. */
+    /** Returns the handler for errors that are not onced's. A listener that is not guarded keeps Spring's. */
     private CommonErrorHandler others() {
         if (theirs != null) {
             return theirs;
         }
-        return Containers.unsupported(container).isPresent() ? springs : recovering;
+        return isGuarded() && Containers.unsupported(container).isEmpty() ? recovering : springs;
     }
 
     /** Returns whether the record's offset may be committed. Otherwise its partition is paused. */
@@ -202,7 +228,7 @@ final class ErrorHandler implements InvocationHandler {
     private void futureFailed(ConsumerRecord<?, ?> record, RuntimeException thrown) {
         TopicPartition partition = new TopicPartition(record.topic(), record.partition());
         LOG.error("the future for " + partition + "@" + record.offset() + " has failed", thrown);
-        outermost(thrown, OncedException.class).ifPresent(error -> {
+        Verdicts.behind(thrown).ifPresent(error -> {
             Containers.unsupported(container).ifPresent(LOG::error);
             deadLetters.send(partition, record.offset(), reason(error));
         });
@@ -243,7 +269,6 @@ final class ErrorHandler implements InvocationHandler {
         first.forEach(consumer::seek);
     }
 
-    /** An inner error of onced is that of a nested call, which the outer one has already taken into account. */
     private static <T> Optional<T> outermost(Throwable thrown, Class<T> type) {
         return Stream.iterate(thrown, t -> t != null, Throwable::getCause)
                 .limit(100) // causes can form a circle

@@ -1,10 +1,14 @@
 package io.github.onced.spring.kafka;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import io.github.onced.Call;
+import io.github.onced.Integration;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
+import org.apache.kafka.common.header.Header;
 
 /**
  * Makes the call for a record. Its key has the listener's consumer group and the topic, so each group handles the record
@@ -18,6 +22,8 @@ import org.apache.kafka.clients.consumer.ConsumerRecord;
  * }</pre>
  */
 public final class KafkaCall {
+    private static final String SOURCE = "kafka:";
+
     KafkaCall() {}
 
     /**
@@ -28,16 +34,11 @@ public final class KafkaCall {
         ConsumerThread thread = ConsumerThread.forGuardedCall();
         Origin origin = Origin.of(record);
         // The timestamp tells the records of a recreated topic from those that had their offsets before.
-        return thread.remember(
-                record,
-                Call.key(
-                                "kafka-at",
-                                thread.group(),
-                                origin.topic(),
-                                origin.partition(),
-                                origin.offset(),
-                                origin.timestamp())
-                        .request(record.value()));
+        List<Object> parts = List.of(
+                "kafka-at", thread.group(), origin.topic(), origin.partition(), origin.offset(), origin.timestamp());
+        // A dead letter that is published again has the same key, but somebody may have edited its value.
+        boolean original = record.headers().lastHeader(Origin.HEADER) == null;
+        return thread.remember(record, callOf(thread, record, parts, original));
     }
 
     /**
@@ -50,6 +51,36 @@ public final class KafkaCall {
         List<Object> parts = new ArrayList<>(
                 Arrays.asList("kafka", thread.group(), Origin.of(record).topic(), id));
         parts.addAll(Arrays.asList(more));
-        return thread.remember(record, Call.key(parts.toArray()).request(record.value()));
+        return thread.remember(record, thread.withClassOf(record.value(), callOf(thread, record, parts, false)));
+    }
+
+    private static Call callOf(ConsumerThread thread, ConsumerRecord<?, ?> record, List<Object> parts, boolean inKey) {
+        Origin position = Origin.at(record);
+        DeadLetters deadLetters = thread.deadLetters();
+        Call call = Integration.source(
+                Call.key(parts.toArray()).request(record.value()),
+                SOURCE + position,
+                inKey,
+                earlier -> repeats(position, earlier, deadLetters));
+        String topic = Origin.of(record).topic();
+        Header header = record.headers().lastHeader(DeadLetters.GROUP);
+        String failed = header == null || header.value() == null ? null : new String(header.value(), UTF_8);
+        if (failed == null || failed.equals(thread.group()) || topic.equals(record.topic())) {
+            return call;
+        }
+        // The letters of all groups have one key. The first keeps it, because an older reader may have used it.
+        Call own = record.topic().equals(deadLetters.topicFor(topic, failed))
+                ? Call.key("kafka-letter", failed, call.storedKey())
+                : null;
+        return Integration.copy(call, failed, own);
+    }
+
+    /** A message that was sent twice has the same bytes, even if the listener reads more of them by now. */
+    private static boolean repeats(Origin position, String source, DeadLetters broker) {
+        return source.startsWith(SOURCE)
+                && Origin.parse(source.substring(SOURCE.length()))
+                        .filter(earlier -> earlier.topic().equals(position.topic()))
+                        .filter(earlier -> broker.haveSameValue(earlier, position))
+                        .isPresent();
     }
 }

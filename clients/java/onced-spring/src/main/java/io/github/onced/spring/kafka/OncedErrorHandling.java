@@ -10,7 +10,8 @@ import org.springframework.kafka.listener.AbstractMessageListenerContainer;
  * dead-letter topic, and waits until it is there.
  *
  * <p>Spring Boot makes this bean from the properties {@code onced.kafka.*}, and installs it in the containers of all
- * factories and in all containers that are beans.
+ * factories and in all containers that are beans. There it takes only onced's own errors, unless the listener has
+ * {@code @Once} or uses {@link KafkaCall}.
  *
  * @param deadLetterTopic the name of the dead-letter topic, in which {@code {topic}} and {@code {group}} are replaced.
  *     Null means {@code {topic}-dlt}
@@ -41,6 +42,12 @@ public record OncedErrorHandling(String deadLetterTopic, Duration retryNotStarte
      *     or this version of Spring Kafka lacks something that the handler needs
      */
     public void install(AbstractMessageListenerContainer<?, ?> container) {
+        offer(container);
+        ErrorHandler.behind(container.getCommonErrorHandler()).guard();
+    }
+
+    /** Like {@link #install}, but errors that are not onced's stay Spring's unless the listener is guarded. */
+    void offer(AbstractMessageListenerContainer<?, ?> container) {
         if (container.isRunning()) {
             throw new IllegalStateException("the container " + container.getListenerId()
                     + " is running: install onced's error handler before it starts");

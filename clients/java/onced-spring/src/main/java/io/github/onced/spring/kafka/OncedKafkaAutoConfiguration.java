@@ -95,7 +95,7 @@ public final class OncedKafkaAutoConfiguration {
 
         private void install(MessageListenerContainer any) {
             if (any instanceof AbstractMessageListenerContainer<?, ?> container && !container.isRunning()) {
-                beans.getBean(OncedErrorHandling.class).install(container);
+                beans.getBean(OncedErrorHandling.class).offer(container);
             }
         }
 

@@ -1,6 +1,7 @@
 package io.github.onced.spring.kafka;
 
 import java.nio.charset.StandardCharsets;
+import java.util.Optional;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
@@ -14,14 +15,25 @@ record Origin(String topic, int partition, long offset, long timestamp) {
     static Origin of(ConsumerRecord<?, ?> record) {
         Header header = record.headers().lastHeader(HEADER);
         if (header == null) {
-            return new Origin(record.topic(), record.partition(), record.offset(), record.timestamp());
+            return at(record);
         }
-        Matcher m = FORM.matcher(header.value() == null ? "" : new String(header.value(), StandardCharsets.UTF_8));
+        return parse(header.value() == null ? "" : new String(header.value(), StandardCharsets.UTF_8))
+                .orElseThrow(() -> new IllegalArgumentException(
+                        "the header " + HEADER + " must be TOPIC:PARTITION:OFFSET:TIMESTAMP"));
+    }
+
+    /** Returns where this very record is, whatever its headers say. */
+    static Origin at(ConsumerRecord<?, ?> record) {
+        return new Origin(record.topic(), record.partition(), record.offset(), record.timestamp());
+    }
+
+    static Optional<Origin> parse(String text) {
+        Matcher m = FORM.matcher(text);
         if (!m.matches()) {
-            throw new IllegalArgumentException("the header " + HEADER + " must be TOPIC:PARTITION:OFFSET:TIMESTAMP");
+            return Optional.empty();
         }
-        return new Origin(
-                m.group(1), Integer.parseInt(m.group(2)), Long.parseLong(m.group(3)), Long.parseLong(m.group(4)));
+        return Optional.of(new Origin(
+                m.group(1), Integer.parseInt(m.group(2)), Long.parseLong(m.group(3)), Long.parseLong(m.group(4))));
     }
 
     @Override

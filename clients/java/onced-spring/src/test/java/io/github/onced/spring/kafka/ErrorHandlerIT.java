@@ -14,9 +14,6 @@ import io.github.onced.Failed;
 import io.github.onced.NotStarted;
 import io.github.onced.Onced;
 import java.io.IOException;
-import java.net.InetAddress;
-import java.net.ServerSocket;
-import java.net.Socket;
 import java.net.URI;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -25,10 +22,8 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Random;
-import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
-import java.util.concurrent.FutureTask;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
@@ -226,9 +221,9 @@ class ErrorHandlerIT {
 
     @Test
     void waitsThroughAnOutageBeforeAndAfterTheWork() throws Exception {
-        try (Relay relay = new Relay();
+        try (Relay relay = new Relay(URI.create(Parts.ENDPOINTS.split(",")[0]));
                 Onced onced = Onced.builder()
-                        .endpoints(relay.url())
+                        .endpoints("http://127.0.0.1:" + relay.port())
                         .discovery(false)
                         .budget(Duration.ofSeconds(2))
                         .settleTimeout(Duration.ofSeconds(1))
@@ -627,51 +622,5 @@ class ErrorHandlerIT {
         }
         var running = start(container(this::guarded));
         assertThatThrownBy(() -> handling.install(running)).hasMessageContaining("is running");
-    }
-
-    /** Passes connections on to the first node while it is open. */
-    private static final class Relay implements AutoCloseable {
-        private final ServerSocket server = new ServerSocket(0, 50, InetAddress.getByName("127.0.0.1"));
-        private final List<Socket> sockets = new CopyOnWriteArrayList<>();
-        volatile boolean open;
-
-        Relay() throws IOException {
-            URI node = URI.create(Parts.ENDPOINTS.split(",")[0]);
-            background(() -> {
-                while (true) {
-                    Socket in = server.accept();
-                    sockets.add(in);
-                    if (!open) {
-                        in.close();
-                        continue;
-                    }
-                    Socket out = new Socket(node.getHost(), node.getPort());
-                    sockets.add(out);
-                    background(() -> in.getInputStream().transferTo(out.getOutputStream()));
-                    background(() -> out.getInputStream().transferTo(in.getOutputStream()));
-                }
-            });
-        }
-
-        private static void background(Callable<?> work) {
-            new Thread(new FutureTask<>(work)).start();
-        }
-
-        String url() {
-            return "http://127.0.0.1:" + server.getLocalPort();
-        }
-
-        void cut() throws IOException {
-            open = false;
-            for (Socket socket : sockets) {
-                socket.close();
-            }
-        }
-
-        @Override
-        public void close() throws IOException {
-            server.close();
-            cut();
-        }
     }
 }

@@ -11,6 +11,7 @@ import io.github.onced.Call;
 import io.github.onced.Failed;
 import io.github.onced.Onced;
 import io.github.onced.spring.Once;
+import java.net.ConnectException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
@@ -18,6 +19,8 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.stream.Stream;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.serialization.Deserializer;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.Arguments;
@@ -27,6 +30,7 @@ import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Import;
 import org.springframework.kafka.annotation.KafkaHandler;
 import org.springframework.kafka.annotation.KafkaListener;
 import org.springframework.kafka.annotation.RetryableTopic;
@@ -98,6 +102,146 @@ class ListenersIT {
             later.stop();
             assertThat(EFFECTS).contains("kafka:" + group + "-later:" + topic + ":id");
         }
+    }
+
+    record Captured(String id) {}
+
+    record Refunded(String id) {}
+
+    /** Reads "capture" and "refund" as events with the same fields. */
+    public static class Events implements Deserializer<Object> {
+        public Events() {}
+
+        @Override
+        public Object deserialize(String from, byte[] value) {
+            return value[0] == 'c' ? new Captured("p-1") : new Refunded("p-1");
+        }
+    }
+
+    @KafkaListener(topics = "${topic}", groupId = "${topic}-handlers")
+    static class TwoHandlers {
+        @KafkaHandler
+        @Once(key = "@kafkaCall.of(#record, #event.id())")
+        public void book(Captured event, ConsumerRecord<?, ?> record) {
+            EFFECTS.add("booked");
+        }
+
+        @KafkaHandler
+        @Once(key = "@kafkaCall.of(#record, #event.id())")
+        public void reverse(Refunded event, ConsumerRecord<?, ?> record) {
+            EFFECTS.add("reversed");
+        }
+    }
+
+    @Import(TwoHandlers.class)
+    static class AnyEvent {
+        @Autowired
+        Onced onced;
+
+        @KafkaListener(topics = "${topic}", groupId = "${topic}-any")
+        public void on(ConsumerRecord<String, Object> record) {
+            onced.once(KafkaCall.of(record, "p-1"), Boolean.class, attempt -> EFFECTS.add("" + record.value()));
+        }
+    }
+
+    @Test
+    void anEventOfAnotherClassIsNoDuplicate() throws Exception {
+        send(topic, 0, "capture", "capture", "refund");
+        try (var application =
+                run(AnyEvent.class, "--spring.kafka.consumer.value-deserializer=" + Events.class.getName())) {
+            awaitCommitted(topic + "-handlers", 3);
+            awaitCommitted(topic + "-any", 3);
+            assertThat(application.isRunning()).isTrue();
+        }
+        assertThat(EFFECTS).containsExactlyInAnyOrder("booked", "Captured[id=p-1]");
+        assertThat(deadLetters()).containsExactly("refund idempotency_key_conflict", "refund idempotency_key_conflict");
+    }
+
+    private List<String> deadLetters() {
+        return Parts.read(topic + "-dlt").stream()
+                .map(letter -> Parts.text(letter) + " " + header(letter, "onced-cause"))
+                .toList();
+    }
+
+    static class Tickets {
+        @KafkaListener(topics = "${topic}", groupId = "${topic}-ledger")
+        @Once(key = KEY, failedFor = NumberFormatException.class)
+        public void book(ConsumerRecord<String, String> record) {
+            Integer.parseInt(record.value());
+        }
+
+        @KafkaListener(topics = "${topic}", groupId = "${topic}-bank")
+        @Once(key = KEY, notStartedFor = ConnectException.class)
+        public void pay(ConsumerRecord<String, String> record) throws ConnectException {
+            throw new ConnectException();
+        }
+
+        @KafkaListener(topics = "${topic}-dlt")
+        @Once(key = "@kafkaCall.of(#letter)")
+        public void ticket(ConsumerRecord<String, String> letter) {
+            EFFECTS.add(header(letter, "onced-cause"));
+        }
+    }
+
+    @Test
+    void ownExceptionsAreVerdictsAndEachGroupsLetterIsReadOnce() throws Exception {
+        send(topic, 0, "twelve");
+        try (var application = run(Tickets.class, "--onced.kafka.retry-not-started-for=0s")) {
+            awaitCommitted(group, 2);
+            assertThat(EFFECTS).containsExactlyInAnyOrder("failed", "not_started");
+
+            var letters = Parts.read(topic + "-dlt");
+            for (var letter : letters) { // a crash can leave two copies
+                send(List.of(new ProducerRecord<>(letter.topic(), 0, letter.key(), letter.value(), letter.headers())));
+            }
+            awaitCommitted(group, 4);
+            assertThat(EFFECTS).hasSize(2);
+            String released = "kafka-at:" + group + ":" + header(letters.get(0), "onced-origin");
+            assertThat(application.getBean(Onced.class).get(released)).isPresent();
+        }
+    }
+
+    interface Books {
+        void enter(ConsumerRecord<String, String> record);
+    }
+
+    static class GuardedBooks implements Books {
+        @Override
+        @Once(key = KEY)
+        public void enter(ConsumerRecord<String, String> record) {}
+    }
+
+    /** Both fail before any guarded call. Spring tries a ClassCastException only once. */
+    @Import(GuardedBooks.class)
+    static class Mixed {
+        @Autowired
+        Books books;
+
+        @KafkaListener(topics = "${topic}", groupId = "${topic}-old")
+        public void unguarded(String value) {
+            throw value.equals("a") ? new ClassCastException() : new Failed("declined");
+        }
+
+        @KafkaListener(topics = "${topic}", groupId = "${topic}-new")
+        public void guarded(ConsumerRecord<String, String> record) {
+            if (record.value().equals("a")) {
+                throw new ClassCastException();
+            }
+            books.enter(record);
+        }
+    }
+
+    @Test
+    void otherErrorsStaySpringsUnlessTheListenerIsGuarded() throws Exception {
+        send(topic, 0, "a", "b");
+        try (var application = run(Mixed.class)) {
+            awaitCommitted(topic + "-old", 2);
+            awaitCommitted(topic + "-new", 2);
+            assertThat(application.isRunning()).isTrue();
+        }
+        assertThat(Parts.read(topic + "-dlt"))
+                .extracting(letter -> Parts.text(letter) + " " + header(letter, "onced-group"))
+                .containsExactlyInAnyOrder("a " + topic + "-new", "b " + topic + "-old");
     }
 
     static class FutureWithItsOwnKey {
