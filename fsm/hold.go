@@ -115,7 +115,7 @@ func refuseHeld(ns *Namespace, r *Record) Result {
 		why = " (" + ns.HoldReason + ")"
 	}
 	return refuseWith(idem.CodeHeld, "the namespace is held since "+idem.Timestamp(ns.HeldSince.Std())+why+
-		": this key may have run before, and this cluster cannot tell. Look at what the work did; an admin records it with onced settle, or lets all keys in again with onced ns open", r)
+		": this key may have run before, and this cluster cannot tell. Look at what the work did; an admin records it with onced import, or lets all keys in again with onced ns open", r)
 }
 
 const (

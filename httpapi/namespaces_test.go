@@ -116,7 +116,7 @@ func TestHoldSettleOpen(t *testing.T) {
 		t.Errorf("%s %v", g.raw, g.header)
 	}
 	e.unchanged(func() {
-		g := e.post("reserve", `{"key":"order-0001"}`).problem(409, idem.CodeHeld).says("the first import").says("onced settle")
+		g := e.post("reserve", `{"key":"order-0001"}`).problem(409, idem.CodeHeld).says("the first import").says("onced import")
 		if g.at("retryable") != false || g.at("safeNewKey") != false {
 			t.Errorf("%s", g.raw)
 		}

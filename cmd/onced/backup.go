@@ -257,7 +257,7 @@ func (a *app) backupDiffCommand() *cobra.Command {
 cluster. NEW may also be the data directory of a stopped node, which shows what ran
 since the backup as far as that node knows.
 
-Keys are listed in their stored form, which onced settle --stored accepts.`,
+Keys are listed in their stored form, which onced import --stored accepts.`,
 		Example: `  onced backup diff monday.onced tuesday.onced
   onced backup diff payments.onced /var/lib/onced -o json`,
 		Args: cobra.ExactArgs(2),

@@ -9,7 +9,7 @@ import (
 func TestAliases(t *testing.T) {
 	t.Parallel()
 	for alias, command := range map[string]string{
-		"import":       "settle",
+		"settle":       "import",
 		"key list":     "key ls",
 		"node list":    "node ls",
 		"node rm":      "node remove",
@@ -36,7 +36,7 @@ func TestHelpHasTheUsualWords(t *testing.T) {
 	for _, tc := range []struct{ parent, command, word string }{
 		{"", "token", "revoke"},
 		{"token", "rm", "revoke"},
-		{"", "settle", "import"},
+		{"", "import", "settle"},
 		{"", "node", "replace"},
 		{"", "uncertain", "operator"},
 		{"", "backup", "restore"},

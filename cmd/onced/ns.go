@@ -429,7 +429,7 @@ run: reserving it fails with idempotency_held. Outcomes are still replayed, and 
 can still settle their keys. UUIDv7 keys created at least birthLead after the hold
 began are still granted.
 
-Hold a namespace while you import keys from another system (onced settle). A restored
+Hold a namespace while you import keys from another system (onced import). A restored
 or recovered cluster starts with all namespaces held.`,
 		"the keys of last week are imported")
 }
@@ -439,7 +439,7 @@ func (a *app) nsOpenCommand() *cobra.Command {
 		`Open a held namespace.
 
 DANGER: from now on, unknown keys are granted. First import the keys that ran before
-the hold (onced settle), and make sure that no holder from before a restore is still
+the hold (onced import), and make sure that no holder from before a restore is still
 running. A key that was not imported runs again when it is retried.`,
 		"all outcomes are in")
 }

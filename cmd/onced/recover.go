@@ -203,7 +203,7 @@ func (a *app) nextSteps(cmd *cobra.Command, flags *reseedFlags, made cluster.New
 			"find what ran since:\tthe charges and orders from "+since+" on, by their key or correlation id",
 			// -n is there even for the default namespace. Users with several namespaces
 			// must see to which one the outcomes go when they paste this line.
-			"import them, for each namespace:\tonced settle -n "+made.Held[0]+" --from ran.csv",
+			"import them, for each namespace:\tonced import -n "+made.Held[0]+" --from ran.csv",
 			"open each namespace:\tonced ns open "+made.Held[0]+" --reason 'all that ran is settled'",
 		)
 	}

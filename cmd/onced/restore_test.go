@@ -111,7 +111,7 @@ func TestTheStepsAfterARestoreFitTheData(t *testing.T) {
 		t.Fatal(err)
 	}
 	after := saved(&fsm.Command{Op: fsmpb.Op_OP_RESERVE, Namespace: "payments", Key: "order-0001", RequestDigest: "sha256-0", AttemptId: "attempt-000000000001"})
-	runCommand(t, nil, after, "backup", "restore", "-", "--data-dir", dir, "--backup-dir", "").endsWith(t, exitOK, "--backup-dir ''", "onced settle -n payments ", "onced ns open payments ")
+	runCommand(t, nil, after, "backup", "restore", "-", "--data-dir", dir, "--backup-dir", "").endsWith(t, exitOK, "--backup-dir ''", "onced import -n payments ", "onced ns open payments ")
 	runCommand(t, nil, "", "backup", "diff", file, dir).endsWith(t, exitOK, "order-0001")
 }
 

@@ -37,16 +37,16 @@ func (a *app) settleCommand() *cobra.Command {
 		stored, dryRun                 bool
 	)
 	cmd := &cobra.Command{
-		Use:     "settle --from FILE",
-		Aliases: []string{"import"},
-		Short:   "Import existing keys from a file (alias: import)",
+		Use:     "import --from FILE",
+		Aliases: []string{"settle"},
+		Short:   "Import existing keys from a file (alias: settle)",
 		Long: `Import the outcomes of keys that ran without this cluster: in a previous system, or
 after the backup that it was restored from. The namespace must be held, so that no
 key is reserved during the import:
 
   onced ns hold payments --reason 'importing keys'
-  onced settle -n payments --from ran.csv --dry-run
-  onced settle -n payments --from ran.csv
+  onced import -n payments --from ran.csv --dry-run
+  onced import -n payments --from ran.csv
   onced ns open payments --reason 'import finished'
 
 The file is a table with a header row (such as CSV), JSON lines or a JSON array. A row
@@ -65,7 +65,7 @@ is in flight, is reported and left unchanged (exit code 5). It is safe to import
 again, also after an interruption.
 
 To settle an uncertain key, use onced resolve instead.`,
-		Example: "  onced settle --from ran.csv\n  redis-export | onced settle -n payments --from -",
+		Example: "  onced import --from ran.csv\n  redis-export | onced import -n payments --from -",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			in := a.stdin
@@ -86,7 +86,7 @@ To settle an uncertain key, use onced resolve instead.`,
 				return usagef("--from: %v", err)
 			}
 			if reason == "" {
-				reason = "onced settle --from " + from
+				reason = "onced import --from " + from
 			}
 			t := &telling{app: a, client: &client, namespace: namespace, reason: reason, actor: actor, total: idem.ToldAnswer{Refused: []idem.ToldError{}}}
 			t.stored, t.DryRun, t.verdicts, t.warned = stored, dryRun, map[string]string{}, map[string]bool{}

@@ -170,7 +170,7 @@ func headline(s *idem.ClusterStatus, held []httpapi.Hold, now time.Time) string 
 	if first.Reason != "" {
 		text += ": " + quote(first.Reason)
 	}
-	text += fmt.Sprintf("\n  import the keys that ran: onced settle -n %s --from FILE; then: onced ns open %[1]s --reason WHY", first.Namespace)
+	text += fmt.Sprintf("\n  import the keys that ran: onced import -n %s --from FILE; then: onced ns open %[1]s --reason WHY", first.Namespace)
 	if !decidesWrites(s) {
 		return health + "\n" + text
 	}

@@ -63,10 +63,11 @@ func (n names) commandLine(t *testing.T, program string, command ...string) name
 	return n
 }
 
-// accepts reports whether a command or flag exists, though the help may hide it.
+// accepts reports whether a command or flag exists, though the help may hide it or list it as an alias.
 func accepts(program, name string) bool {
 	command, _, _ := strings.Cut(" "+name, " -")
-	usage := regexp.MustCompile(`(?m)^  ` + filepath.Base(program) + command + `( |$)`)
+	alias := `^Aliases:\n  .*, ` + command[strings.LastIndex(command, " ")+1:] + `(,|$)`
+	usage := regexp.MustCompile(`(?m)^  ` + filepath.Base(program) + command + `( |$)|` + alias)
 	if out, _ := exec.Command(program, strings.Fields(command+" --help")...).CombinedOutput(); !usage.Match(out) {
 		return false
 	}

@@ -99,7 +99,7 @@ func TestRestoreFromABackup(t *testing.T) {
 	move(t, c.data(0), aside)
 	config := filepath.Join(c.dir, "n1", "onced.toml")
 	c.does([]string{"backup", "diff", c.backup, aside}, "after-0001", "committed")
-	c.does([]string{"backup", "restore", c.backup, "--config", config}, "restored as a new cluster of one (n1): index ", "UUIDv7 keys from before now", "1  start it:", "onced server --config "+config, "onced settle -n default --from ran.csv")
+	c.does([]string{"backup", "restore", c.backup, "--config", config}, "restored as a new cluster of one (n1): index ", "UUIDv7 keys from before now", "1  start it:", "onced server --config "+config, "onced import -n default --from ran.csv")
 	c.alone()
 	if a := c.do(0, "POST", "/v1/namespaces/default/commit", `{"key":"after-0001","token":"`+c.after+`"}`); a.status < 400 {
 		t.Errorf("a holder from after the backup: %s", a)

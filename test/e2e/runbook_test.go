@@ -93,11 +93,11 @@ func TestRunbookFirstImport(t *testing.T) {
 	printed("bin/onced ns hold payments")
 	s.startGateway()
 	s.export(0)
-	printed("ran | bin/onced settle -n payments --from -\n")
+	printed("ran | bin/onced import -n payments --from -\n")
 	s.charge(s.service, 2)
 	s.retryAll(true)
 	s.export(0)
-	printed("ran | bin/onced settle -n payments --from -\n")
+	printed("ran | bin/onced import -n payments --from -\n")
 	printed("bin/onced ns open payments")
 	s.finish()
 }

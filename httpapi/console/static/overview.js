@@ -54,7 +54,7 @@ function held() {
       h('span.dim', ' for ', age(hold.since, 'since'), hold.reason && `: ${hold.reason}`))),
     all.length > mostHolds && h('li.dim', `and ${count(all.length - mostHolds)} more`)),
     h('p.more', 'Known outcomes are replayed. Import every key that ran without this cluster’s knowledge: ',
-      h('code', `onced settle -n ${name} --from FILE`)),
+      h('code', `onced import -n ${name} --from FILE`)),
     h('p', 'Only then open it: ', h('code', `onced ns open ${name} --reason WHY`)));
 }
 

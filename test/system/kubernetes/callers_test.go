@@ -185,7 +185,7 @@ func (s *shop) repeatAll(o operator) {
 				case s.count(order) > 1 || s.count(order) == 0 && !failed:
 					o.Errorf("%s has %d effects", order, s.count(order))
 				case failed && s.count(order) == 1 && strings.Contains(errs[retries].Error(), "idempotency_duplicate"):
-					// onced settle has recorded its verdict, and no response.
+					// onced import has recorded its verdict, and no response.
 				case failed && unsettled.MatchString(errs[retries].Error()):
 					waiting.Add(1)
 				case failed:

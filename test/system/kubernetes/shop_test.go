@@ -95,7 +95,7 @@ func (l *ledger) count(order string) int {
 	return l.effects[order]
 }
 
-// ran returns the table of all effects, for onced settle.
+// ran returns the table of all effects, for onced import.
 func (l *ledger) ran() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
