@@ -63,7 +63,7 @@ for_operators=(
 	LICENSE README.md CHANGELOG.md docs deploy/chart deploy/examples deploy/rollout.sh deploy/kubernetes deploy/systemd
 	scripts/{kubernetes,monitoring,systemd} # links, for the paths that released pages name
 	deploy/monitoring/{alerts.yaml,dashboard.json,prometheus.yml}
-	clients/{python,typescript}/README.md 'clients/java/*.md' clients/recipes examples
+	clients/README.md clients/{python,typescript}/README.md 'clients/java/*.md' clients/recipes examples
 )
 in_image=()
 for platform; do

@@ -99,8 +99,8 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 			}
 		}
 	}
-	if promises := testName.FindAllString(prose(t, "docs/testing.md"), -1); len(promises) < 30 {
-		t.Errorf("docs/testing.md names %d tests", len(promises))
+	if promises := testName.FindAllString(prose(t, "docs/internals/testing.md"), -1); len(promises) < 30 {
+		t.Errorf("docs/internals/testing.md names %d tests", len(promises))
 	}
 }
 
@@ -182,11 +182,15 @@ func TestReleasedLinksLeadSomewhere(t *testing.T) {
 		"RELIABILITY":     {"runs", "the-whole-path"},
 		"SIZING":          {"sizes-and-limits"},
 		"client":          {"the-leader-and-batches"},
+		"client-details":  {"python", "typescript"},
 		"cluster":         {"upgrade"},
 		"compatibility":   {"what-is-checked"},
 		"gateways":        {"let-the-service-say-it", "onced-exec"},
+		"guards":          {"what-every-guard-does"},
 		"other-languages": {"writing-to-the-leader"},
+		"probes":          {"probes-ask-the-service-what-happened"},
 		"redrive":         {"transactions"},
+		"transactions":    {"transactions"},
 		"tutorial":        {"from-any-language-three-calls"},
 	} {
 		for _, anchor := range anchors {
