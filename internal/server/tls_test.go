@@ -54,5 +54,12 @@ func TestACertificateComesWithItsChain(t *testing.T) {
 		if err == nil && !s.Get().NotAfter().Equal(now.AddDate(0, 0, 10)) {
 			t.Errorf("%s: it ends %s, and not with its issuer", what, s.Get().NotAfter())
 		}
+		if err != nil {
+			continue
+		}
+		soon, earlier := certificateWarnings(s, now), certificateWarnings(s, now.AddDate(0, 0, -5))
+		if len(soon) != 1 || soon[0].Kind != "certificate_expires" || len(earlier) != 0 {
+			t.Errorf("%s: warnings 10 days before its end: %v; 15 days before: %v", what, soon, earlier)
+		}
 	}
 }
