@@ -12,6 +12,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/stdlib"
+	"gorm.io/driver/postgres"
+	"gorm.io/gorm"
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/oncedtest"
@@ -29,6 +31,24 @@ func TestCommitIsDurableAndSurvivesAWarning(t *testing.T) {
 	})
 	if rows := strings.Join(r.receipts("order-000001"), " "); err != nil || out.Value != 7 || out.Replayed || rows != "local" {
 		t.Errorf("%+v, %v, and the rows are %q", out, err, rows)
+	}
+}
+
+func TestGormWithPreparedStatementsSeesAWarning(t *testing.T) {
+	r := newRig(t, false)
+	db := must(gorm.Open(postgres.Open(r.direct), &gorm.Config{PrepareStmt: true}))
+	defer must(db.DB()).Close()
+	place := func(key string) error {
+		_, err := client.TxIn(t.Context(), r.client, client.Gorm(db, nil), callOf(key), func(_ context.Context, tx *gorm.DB) (any, error) {
+			return nil, tx.Exec("INSERT INTO orders (key, receipt) VALUES (?, '')", key).Error
+		})
+		return err
+	}
+	must(0, place("order-000001"))
+	must(r.db.Exec(`CREATE FUNCTION warn() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE WARNING 'at each COMMIT'; RETURN NULL; END $$;
+		CREATE CONSTRAINT TRIGGER warn AFTER UPDATE ON onced_effects INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION warn()`))
+	if err := place("order-000002"); !errors.Is(err, client.ErrUncertain) || len(r.receipts("order-000002")) != 1 {
+		t.Errorf("%v, with the rows %q", err, r.receipts("order-000002"))
 	}
 }
 
