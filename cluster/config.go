@@ -98,6 +98,8 @@ type Config struct {
 
 	stateCache int64 // for tests with many nodes in a process: bytes; 0: the usual size
 
+	hasDescriptor func() bool // for tests: whether a file can be opened; nil: the system is asked
+
 	diskRoom func() bool          // for tests: whether the disk has room for writes; nil: the disk is asked
 	space    func() storage.Space // for tests; nil: the disk is asked
 

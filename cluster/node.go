@@ -60,6 +60,8 @@ type Node struct {
 	warnings      warningBoard
 	keysNeeded    atomic.Pointer[[]fsm.EncryptionKey] // as watchKeys last saw them
 
+	outOfDescriptors atomic.Bool
+
 	shortVoters atomic.Value // string: the voters that a majority needs, and whose disks are short
 
 	entries   atomic.Uint64 // log entries proposed here
@@ -256,6 +258,7 @@ func (n *Node) join() error {
 	n.task(n.watchKeys)
 	n.task(n.watchWrites)
 	n.task(n.watchSyncs)
+	n.task(n.watchDescriptors)
 	n.task(n.paceElections)
 	n.task(n.raiseLevel)
 	n.task(n.flushReplays)

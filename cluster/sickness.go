@@ -27,6 +27,8 @@ func (n *Node) stuck() string {
 		return fmt.Sprintf("has waited %v for its disk to store a log entry", syncing.Round(time.Second))
 	case applying >= stalledAfter:
 		return fmt.Sprintf("has been applying one log entry for %v: its disk may not respond", applying.Round(time.Second))
+	case n.outOfDescriptors.Load():
+		return noDescriptors
 	}
 	return ""
 }
