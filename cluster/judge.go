@@ -146,6 +146,9 @@ func (n *Node) judgeLeader(ctx context.Context, passed time.Duration) {
 		j.evidence = evidence{reign: now}
 	}
 	heard, _ := n.peers.last(now.leader)
+	if heard.pong.GetAppliedIndex() > j.index && n.sharesBacklog(heard.pong) {
+		j.failing = 0
+	}
 	patience := (basePatience + 2*n.cfg.electionTimeout()) << j.doublings
 	why := j.weigh(passed, heard.pong.GetAppliedIndex(), patience)
 	var own *complaint
@@ -164,6 +167,12 @@ func (n *Node) judgeLeader(ctx context.Context, passed time.Duration) {
 			n.drop(own, agreed)
 		}
 	}
+}
+
+// sharesBacklog reports whether a leader that has sent p must still apply earlier entries
+// before it may decide, and this node would have to as well.
+func (n *Node) sharesBacklog(p *peerpb.Pong) bool {
+	return p.GetLogTimeUs() == 0 && n.fsm.index() < n.raft.Load().CommitIndex()
 }
 
 // canElect reports whether this node could be part of a majority without its leader.

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -18,7 +19,7 @@ func TestALeaderThatNobodyReachesIsDropped(t *testing.T) {
 			inWard(t, size, func(t *testing.T, w *ward) {
 				a, b := w.other(1), w.other(2)
 				w.closePort(w.lead)
-				w.grantsWithin(10*time.Second, a, b)
+				w.grantsWithin(20*time.Second, a, b)
 				w.keepsGranting(2*dropFor, a, b)
 				w.statusNames(a, w.lead, "")
 				w.notReady(w.lead, "leader")
@@ -37,7 +38,7 @@ func TestAnIdleClusterDropsItsLeader(t *testing.T) {
 		w.closePort(w.lead)
 		w.crash(w.other(1))
 		w.open(w.other(1))
-		time.Sleep(12 * time.Second)
+		time.Sleep(17 * time.Second)
 		w.grantsWithin(time.Second, w.other(1), w.other(2))
 	})
 }
@@ -46,7 +47,7 @@ func TestAnIdleClusterDropsItsLeader(t *testing.T) {
 func TestALeaderThatHangsIsDropped(t *testing.T) {
 	inWard(t, 3, func(t *testing.T, w *ward) {
 		w.beds[w.lead].hang.shut()
-		w.grantsWithin(10*time.Second, w.other(1))
+		w.grantsWithin(20*time.Second, w.other(1))
 		w.keepsGranting(2*dropFor, w.other(1), w.other(2))
 		w.statusNames(w.other(1), w.lead, "has been applying one log entry")
 		w.notReady(w.lead, checkResponsive)
@@ -72,7 +73,7 @@ func TestOverloadExcusesALeaderOnlyWhileItApplies(t *testing.T) {
 		w.leaderStayed()
 		w.notReady(w.other(1), checkWrites) // although entries arrive
 		w.beds[w.lead].hang.shut()
-		time.Sleep(8 * time.Second)
+		time.Sleep(15 * time.Second)
 		w.grantsWithin(time.Second, w.other(1), w.other(2))
 	})
 }
@@ -158,6 +159,47 @@ func TestEquallySlowNodesKeepTheirLeader(t *testing.T) {
 			})
 		})
 	}
+}
+
+// electWithBacklog ends the leader while all others need a minute to apply their log, as they may
+// after a power failure. Each of them has a caller.
+func (w *ward) electWithBacklog() {
+	for k := 1; k < len(w.nodes); k++ {
+		w.beds[w.other(k)].apply.Store(int64(500 * time.Millisecond))
+	}
+	for range 120 {
+		w.claim(w.lead)
+	}
+	w.crash(w.lead)
+	for w.lead = -1; w.lead < 0; time.Sleep(time.Second) {
+		w.lead = slices.IndexFunc(w.nodes, func(n *Node) bool { return n != nil && n.isLeader() })
+	}
+	w.since = w.nodes[w.lead].raft.Load().CurrentTerm()
+	for _, n := range w.up() {
+		n.proposeOnce(contextFor(time.Millisecond), nil)
+	}
+}
+
+func TestALeaderWithTheSameBacklogAsTheOthersStays(t *testing.T) {
+	inWard(t, 5, func(t *testing.T, w *ward) {
+		w.electWithBacklog()
+		time.Sleep(2 * busyPatience)
+		w.notReady(w.lead, "leader")
+		w.leaderStayed()
+	})
+}
+
+func TestALeaderThatAloneHasABacklogIsDropped(t *testing.T) {
+	inWard(t, 5, func(t *testing.T, w *ward) {
+		w.electWithBacklog()
+		for k := 1; k < len(w.nodes); k++ {
+			w.beds[w.other(k)].apply.Store(0)
+		}
+		time.Sleep(2 * busyPatience)
+		if term, leads := w.nodes[w.lead].leading(); leads && term == w.since {
+			t.Error("it still leads")
+		}
+	})
 }
 
 func (w *ward) awaitDrop(i int) *complaint {

@@ -125,6 +125,9 @@ func (w *ward) claim(i int) (time.Duration, bool) {
 	began, c := time.Now(), reserveCmd("")
 	c.Key = c.AttemptId
 	d, err := w.nodes[i].Propose(context.Background(), []*fsm.Command{c}, 0)
+	if err != nil {
+		time.Sleep(10 * time.Millisecond) // a refusal may take no time, and a loop of them would stop the clock
+	}
 	return time.Since(began), err == nil && d.Results[0].Outcome == fsm.OutcomeReserved
 }
 
