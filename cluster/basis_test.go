@@ -5,8 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
@@ -30,12 +33,16 @@ func rotated(t *testing.T, n *Node) (old, current fsm.Basis) {
 	return fsm.Basis{Credential: "alice", CredentialVersion: made.Index}, fsm.Basis{Credential: "alice", CredentialVersion: replaced.Index}
 }
 
-func TestTheLeaderRefusesAnOutdatedBasis(t *testing.T) {
-	t.Parallel()
-	c := newTrio(t, 3, "", nil)
-	leader, follower := c.nodes[c.leader()], c.nodes[c.follower()]
+func withBasis(t *testing.T, b fsm.Basis) context.Context {
+	return context.WithValue(within(t), fsm.BasisKey{}, &b)
+}
+
+func TestTheLeaderRefusesAnOutdatedBasis(t *testing.T) { inWard(t, 3, leaderRefusesAnOutdatedBasis) }
+
+func leaderRefusesAnOutdatedBasis(t *testing.T, w *ward) {
+	leader, follower := w.nodes[w.lead], w.nodes[w.other(1)]
 	old, current := rotated(t, leader)
-	on := func(b fsm.Basis) context.Context { return context.WithValue(within(t), fsm.BasisKey{}, &b) }
+	on := func(b fsm.Basis) context.Context { return withBasis(t, b) }
 	for _, n := range []*Node{leader, follower} {
 		key := "order-at-" + n.ID()
 		for _, b := range []fsm.Basis{old, {Credential: "revoked", CredentialVersion: 1}, {Redaction: fsm.RedactionOff}} {
@@ -57,6 +64,56 @@ func TestTheLeaderRefusesAnOutdatedBasis(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "credential has changed") {
 		t.Errorf("moving the leader with the old token: %v", err)
 	}
+}
+
+// A node is elected before it has applied a revocation, and so admits the old token.
+func TestANewLeaderIsNotMovedByARevokedToken(t *testing.T) {
+	for name, asked := range map[string]int{"at the leader": 1, "through a follower": 2} {
+		t.Run(name, func(t *testing.T) {
+			inWard(t, 3, func(t *testing.T, w *ward) {
+				leader, late := w.nodes[w.lead], w.members[w.other(1)]
+				_, made := decide(t, leader, grantCmd("alice", "first", 0))
+				w.agree()
+				w.beds[w.other(1)].hang.shut()
+				w.claim(w.lead)
+				decide(t, leader, grantCmd("alice", "second", made.Index))
+				transfer := leader.raft.Load().LeadershipTransferToServer(raft.ServerID(late.ID), raft.ServerAddress(late.Address))
+				if err := transfer.Error(); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(time.Second)
+				time.AfterFunc(time.Second, w.beds[w.other(1)].hang.open)
+				old := fsm.Basis{Credential: "alice", CredentialVersion: made.Index}
+				err := w.nodes[w.other(asked)].MoveLeader(withBasis(t, old), "")
+				if err == nil || !strings.Contains(err.Error(), "credential has changed") {
+					t.Errorf("moving the leader with the old token: %v", err)
+				}
+			})
+		})
+	}
+}
+
+func TestAWaitingCallGetsNoResponseAfterItsTokenWasRevoked(t *testing.T) {
+	inWard(t, 3, func(t *testing.T, w *ward) {
+		leader := w.nodes[w.lead]
+		_, made := decide(t, leader, grantCmd("alice", "first", 0))
+		claim, _ := decide(t, leader, reserveCmd("order"))
+		w.agree()
+		var waiting sync.WaitGroup
+		for _, n := range w.nodes {
+			ctx := withBasis(t, fsm.Basis{Credential: "alice", CredentialVersion: made.Index})
+			waiting.Go(func() {
+				d, err := n.Propose(ctx, []*fsm.Command{reserveCmd("order")}, 5*time.Second)
+				if err != nil || !d.Results[0].Outdated {
+					t.Errorf("at %s: %+v, %v", n.ID(), d, err)
+				}
+			})
+		}
+		time.Sleep(time.Second)
+		decide(t, leader, grantCmd("alice", "second", made.Index))
+		decide(t, leader, commitCmd("order", claim.Record.Token))
+		waiting.Wait()
+	})
 }
 
 func TestOnlyTheOutdatedCommandsOfAMessageAreRefused(t *testing.T) {

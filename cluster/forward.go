@@ -103,10 +103,7 @@ func (n *Node) servePeer(ctx context.Context, from string, req *peerpb.Request) 
 	case *peerpb.Request_Join:
 		return n.serveJoin(ctx, from, b.Join)
 	case *peerpb.Request_Lead:
-		if err := n.checkMover(basisFromProto(b.Lead.Basis)); err != nil {
-			return refusalOf(peerpb.Refusal_REASON_UNSPECIFIED, err.Error())
-		}
-		if err := n.handOverTo(ctx, b.Lead.To); err != nil {
+		if err := n.handOverTo(ctx, b.Lead.To, basisFromProto(b.Lead.Basis)); err != nil {
 			return refusalOf(peerpb.Refusal_REASON_UNSPECIFIED, err.Error())
 		}
 		return &peerpb.Response{Body: &peerpb.Response_Pong{Pong: n.pong()}}

@@ -175,7 +175,7 @@ func (n *Node) MoveLeader(ctx context.Context, to string) error {
 		return &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo, Detail: why}
 	}
 	if n.isLeader() {
-		if err := n.handOverTo(ctx, to); err != nil {
+		if err := n.handOverTo(ctx, to, basisIn(ctx)); err != nil {
 			return refused(err.Error())
 		}
 		n.awaitLeader(ctx, was, to)
@@ -213,10 +213,14 @@ func (n *Node) awaitLeader(ctx context.Context, was, to string) {
 	}
 }
 
-// handOverTo is MoveLeader on the leader.
-func (n *Node) handOverTo(ctx context.Context, to string) error {
+// handOverTo is MoveLeader on the leader, for a call that was admitted on a basis.
+func (n *Node) handOverTo(ctx context.Context, to string, basis fsm.Basis) error {
 	ctx, cancel := context.WithTimeout(ctx, memberStep) // another node's request has no deadline
 	defer cancel()
+	n.untilReady(ctx) // a new leader may not have applied a revocation yet
+	if err := n.checkMover(basis); err != nil {
+		return err
+	}
 	others := n.otherVoters(n.servers())
 	switch i := serverIndex(others, to); {
 	case !n.isLeader():

@@ -73,10 +73,11 @@ func (n *Node) Drain() { n.drainOnce.Do(func() { close(n.draining) }) }
 
 func (n *Node) isDraining() bool { return isClosed(n.draining) }
 
-// redecide asks again: memory first, then the log.
+// redecide asks again: memory first, then the log. The caller's token may have been revoked
+// while it waited.
 func (n *Node) redecide(ctx context.Context, c *fsm.Command) (*fsm.Decision, error) {
 	cmds := []*fsm.Command{c}
-	if d := n.localAnswer(cmds, allResponses); d != nil {
+	if d := n.localAnswer(cmds, allResponses); d != nil && !n.anyOutdated(&proposal{cmds: cmds, basis: basisIn(ctx)}) {
 		n.local.Add(1)
 		return d, nil
 	}

@@ -92,9 +92,16 @@ func resend(d *fsm.Decision, cmds []*fsm.Command, places []int, send func([]*fsm
 	return again
 }
 
-// proposeOne is propose for a single command.
+// proposeOne is propose for a single command. A renewed one gets only the rest of its wait.
 func (c *call) proposeOne(ctx *deadline, cmd *fsm.Command, wait time.Duration) (*fsm.Decision, error) {
-	return c.propose(ctx, []*fsm.Command{cmd}, func(cmds []*fsm.Command) (*fsm.Decision, error) { return c.srv.node.Propose(ctx, cmds, wait) })
+	sent := false
+	return c.propose(ctx, []*fsm.Command{cmd}, func(cmds []*fsm.Command) (*fsm.Decision, error) {
+		if sent {
+			wait = max(0, time.Until(ctx.at)-c.timeout)
+		}
+		sent = true
+		return c.srv.node.Propose(ctx, cmds, wait)
+	})
 }
 
 // refusedAsOutdated returns the places of the commands that were outdated, and cannot have

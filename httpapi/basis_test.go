@@ -116,6 +116,20 @@ func TestACallIsDecidedAgainAfterItsCredentialChanged(t *testing.T) {
 	}
 }
 
+// Otherwise the second wait would outlast the call's deadline, and end with 503.
+func TestACallThatIsDecidedAgainWaitsNoLongerInAll(t *testing.T) {
+	t.Parallel()
+	e, n, root := followerEdge(t)
+	alice := e.token(root, "alice", "write", "a")
+	n.before(func() { e.do("POST", "/v1/tokens/alice/rotate", "", bearing(root)...).ok(200) })
+	e.do("POST", "/v1/namespaces/a/reserve", `{"key":"order-0001","wait":"60s"}`, bearing(alice)...).ok(201)
+	var wait time.Duration
+	n.set(func() { wait = n.waits[len(n.waits)-1] })
+	if wait <= 0 || wait >= MaxWait {
+		t.Errorf("the second try may wait for %v", wait)
+	}
+}
+
 func TestAResponseIsRedactedByTheLeadersPolicy(t *testing.T) {
 	t.Parallel()
 	e, n, root := followerEdge(t)
