@@ -187,15 +187,23 @@ func (n *Node) setDeadline(ctx context.Context, cmds []*fsm.Command) error {
 	return nil
 }
 
-// whyNot says why nothing can be decided now. It skips checkStaying: a node that is
-// drained still serves the calls that reach it.
+// whyNot says why nothing can be decided now.
 func (n *Node) whyNot() error {
+	if err := n.WhyNotServing(); err != nil {
+		return err
+	}
+	return errNoLeader
+}
+
+// WhyNotServing returns the first check of Ready that keeps this node from serving, or nil. A
+// node that is drained, or lacks the current encryption key, still serves the calls that reach it.
+func (n *Node) WhyNotServing() error {
 	for _, c := range n.Ready() {
 		if !c.OK && c.Name != checkStaying && c.Name != checkEncryptionKey {
 			return errors.New(c.Detail)
 		}
 	}
-	return errNoLeader
+	return nil
 }
 
 // proposeWithRetry decides commands that fit into one entry. It tries again until

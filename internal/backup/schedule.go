@@ -136,7 +136,7 @@ const backupTimeFormat = "20060102T150405Z"
 // erased while a backup is written.
 const pauseShare = 4
 
-// Run writes backups until ctx ends. Call it when the node is ready.
+// Run writes backups until ctx ends. Call it once the node serves.
 func (s *Schedule) Run(ctx context.Context) {
 	s.health.note(nil)
 	wait := min(s.Every, s.Every-time.Since(s.newest()))

@@ -122,11 +122,11 @@ func (i *Instance) serve(ctx context.Context, c *Config, certificates *pki.Sourc
 		go warnOfEnd(watch, certificates, logger)
 		go i.postWarnings(watch, "certificates", func() []idem.Warning { return certificateWarnings(certificates, time.Now()) })
 	}
-	var backups *backup.Schedule
 	if c.backups.Dir != "" {
-		backups = backup.NewSchedule(c.backups, i.node, i.metrics, logger)
+		backups := backup.NewSchedule(c.backups, i.node, i.metrics, logger)
 		go backups.GiveWay(watch) // also while the node is not ready, as with a full disk
 		go i.postWarnings(watch, "backups", backups.Warnings)
+		go i.runBackups(watch, backups)
 	}
 	go func() {
 		status, err := i.UntilReady(watch, func(why string) { fmt.Fprintf(out, "not ready yet: %s\n", why) })
@@ -134,9 +134,6 @@ func (i *Instance) serve(ctx context.Context, c *Config, certificates *pki.Sourc
 			return
 		}
 		fmt.Fprintln(out, ReadyLine(status))
-		if backups != nil {
-			backups.Run(watch)
-		}
 	}()
 
 	select {
@@ -149,6 +146,21 @@ func (i *Instance) serve(ctx context.Context, c *Config, certificates *pki.Sourc
 	}
 	stopWatching()
 	return i.stop(c.drainDelay, halted, logger)
+}
+
+// runBackups starts the schedule once the node serves. It does not wait until the node is
+// ready: without its encryption key, or drained, a node may not be for a long time.
+func (i *Instance) runBackups(ctx context.Context, backups *backup.Schedule) {
+	poll := time.NewTicker(10 * time.Millisecond)
+	defer poll.Stop()
+	for i.node.WhyNotServing() != nil {
+		select {
+		case <-poll.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+	backups.Run(ctx)
 }
 
 // ReadyLine returns what people want to know when the cluster is ready.

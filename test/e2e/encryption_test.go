@@ -16,6 +16,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/backup"
 	"github.com/onced/onced/internal/localcluster"
 	"github.com/onced/onced/internal/manual"
 	"github.com/onced/onced/internal/nodetest"
@@ -218,8 +219,14 @@ func TestABackupRestoresWithAndWithoutItsKey(t *testing.T) {
 	c.typed("Encryption is OFF", "backup", "restore", before, "--config", settings, "--dry-run")
 	c.writeKeys("", 0)
 	c.typed("LACK the keys "+idOf(c.keys), "backup", "restore", after, "--config", settings)
+	scheduled, first := filepath.Join(c.dir, "scheduled"), c.cluster.Members[0]
+	first.Arguments = append(first.Arguments, "--backup-dir", scheduled, "--backup-every", "10s")
 	c.start(0)
 	c.awaitKeyless(0)
+	nodetest.Eventually(t, "a node without the key writes its backups", func() bool {
+		found, _ := backup.List(scheduled)
+		return len(found) > 0
+	})
 	c.typed("NO NEW KEYS: no node has the current encryption key", "status")
 	lost := c.keys
 	c.keys = ""
