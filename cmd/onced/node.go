@@ -71,8 +71,11 @@ func (a *app) printNodes(s idem.ClusterStatus) {
 		if !n.Voter && role == "unreachable" {
 			role += " (no vote)"
 		}
-		if n.Detail != "" {
+		switch {
+		case n.Detail != "":
 			notes = append(notes, n.ID+" "+n.Detail)
+		case n.Alive() && n.WhyNotCounted() != "": // its row looks healthy
+			notes = append(notes, n.WhyNotCounted())
 		}
 		lines = append(lines, strings.Join([]string{
 			n.ID, role, orDash(n.HTTPAddress), orDash(n.PeerAddress), fmt.Sprint(n.AppliedIndex),

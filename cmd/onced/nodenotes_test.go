@@ -1,0 +1,24 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/onced/onced/idem"
+)
+
+// After a 503, commands tell their user to look for the cause in onced node ls.
+func TestNodeListSaysWhyARespondingNodeDoesNotCount(t *testing.T) {
+	t.Parallel()
+	var out strings.Builder
+	a := &app{stdout: &out}
+	a.printNodes(idem.ClusterStatus{Leader: new("n1"), Nodes: []idem.NodeStatus{
+		{ID: "n1", Role: "leader", Voter: true},
+		{ID: "n2", Role: "follower", Voter: true, LacksEncryptionKey: true},
+		{ID: "n3", Role: "follower", Voter: true, NearlyFull: true},
+		{ID: "n4", Role: "unreachable", Voter: true},
+	}})
+	if want := " more\nn2 lacks the current encryption key\nthe disk of n3 is nearly full\n"; !strings.HasSuffix(out.String(), want) {
+		t.Errorf("it prints\n%s", &out)
+	}
+}
