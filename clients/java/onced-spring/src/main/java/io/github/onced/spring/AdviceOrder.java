@@ -37,9 +37,9 @@ final class AdviceOrder implements BeanPostProcessor {
     /** A later post-processor may have appended advice. */
     static void keepGatesLast(Advised proxy) {
         for (Advisor advisor : proxy.getAdvisors()) {
-            if (advisor.getAdvice() == Entry.GATE) {
-                proxy.removeAdvisor(advisor);
-                proxy.addAdvisor(advisor);
+            if (advisor instanceof OnceAdvisor once) {
+                proxy.removeAdvisor(once.gate);
+                proxy.addAdvisor(once.gate);
             }
         }
     }

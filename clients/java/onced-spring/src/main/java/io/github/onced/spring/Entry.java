@@ -17,8 +17,10 @@ final class Entry {
     private static final String ATTRIBUTE = Entry.class.getName();
 
     /** The innermost advice. Clones of an invocation share its attributes, in whichever thread they proceed. */
-    static final MethodInterceptor GATE =
-            invocation -> ((Entry) ((ProxyMethodInvocation) invocation).getUserAttribute(ATTRIBUTE)).enter(invocation);
+    static final MethodInterceptor GATE = invocation -> {
+        Entry entry = (Entry) ((ProxyMethodInvocation) invocation).getUserAttribute(ATTRIBUTE);
+        return entry.enter(Chain.fork(invocation));
+    };
 
     /** An Error, because advice for retries would wait and try again after an exception. No caller gets it. */
     private static final class Barred extends Error {

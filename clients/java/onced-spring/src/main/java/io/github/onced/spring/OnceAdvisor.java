@@ -63,6 +63,7 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
         this.method = method;
         this.type = type;
         try {
+            Chain.prepare();
             result = ResultType.ofType(resultType());
             calls = new CallTemplate(beans, type, method, once);
             verdicts = new Verdicts(once);
@@ -157,13 +158,14 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
 
     @Override
     public Object invoke(MethodInvocation invocation) throws Throwable {
+        MethodInvocation rest = Chain.fork(invocation);
         if (!HAS_TRANSACTIONS) {
-            return guard(invocation);
+            return guard(rest);
         }
         OpenTransaction.refuse(name);
         Runnable resume = OpenTransaction.suspendFinished();
         try {
-            return guard(invocation);
+            return guard(rest);
         } finally {
             resume.run();
         }

@@ -45,6 +45,8 @@ import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.aop.Advisor;
 import org.springframework.aop.ProxyMethodInvocation;
 import org.springframework.aop.framework.Advised;
+import org.springframework.aop.framework.ProxyFactory;
+import org.springframework.aop.support.DefaultBeanFactoryPointcutAdvisor;
 import org.springframework.aop.support.DefaultPointcutAdvisor;
 import org.springframework.aop.support.NameMatchMethodPointcutAdvisor;
 import org.springframework.aop.support.annotation.AnnotationMatchingPointcut;
@@ -198,7 +200,12 @@ class EntriesTest {
     @EnableRetry(order = -10)
     @EnableCaching(order = -10)
     @EnableAsync(proxyTargetClass = true)
-    static class Outside {}
+    static class Outside {
+        @Bean
+        static Advisor custom() {
+            return customAdvisor(-10);
+        }
+    }
 
     /** Spring puts @Async before all other advice, so here its interceptor is an advisor like any other. */
     @EnableRetry(order = 10)
@@ -215,10 +222,15 @@ class EntriesTest {
 
         @Bean
         static Advisor custom() {
-            var advisor = new NameMatchMethodPointcutAdvisor((MethodInterceptor) call -> custom.invoke(call));
-            advisor.setMappedName("custom");
-            return advisor;
+            return customAdvisor(10);
         }
+    }
+
+    static Advisor customAdvisor(int order) {
+        var advisor = new NameMatchMethodPointcutAdvisor((MethodInterceptor) call -> custom.invoke(call));
+        advisor.setMappedName("custom");
+        advisor.setOrder(order);
+        return advisor;
     }
 
     @BeforeAll
@@ -272,6 +284,11 @@ class EntriesTest {
         }
     }
 
+    /** A try that claims the key again may come before the cluster has heard of the doubt. */
+    static void assertDoubt(String outcome, String place) {
+        assertThat(outcome).isIn(place.equals("inside") ? List.of("Uncertain") : List.of("Uncertain", "InFlight"));
+    }
+
     @Test
     void theAdviceIsWhereTheTestsSay() {
         apps.forEach((place, app) -> {
@@ -303,7 +320,7 @@ class EntriesTest {
     @ParameterizedTest
     @MethodSource("all")
     void aTimeoutIsNeverRepeated(String method, String place) throws Exception {
-        assertThat(call(method, place, new IOException("timeout"))).isEqualTo("Uncertain");
+        assertDoubt(call(method, place, new IOException("timeout")), place);
         assertThat(call(method, place)).isIn("Uncertain", "InFlight");
         assertThat(entries).hasValue(1);
     }
@@ -347,8 +364,7 @@ class EntriesTest {
     @ParameterizedTest
     @ValueSource(strings = {"inside", "outside"})
     void aTimeoutInTheSecondEntryEndsTheRetries(String place) throws Exception {
-        assertThat(call("springRetry", place, new NotStarted(), new IOException()))
-                .isEqualTo("Uncertain");
+        assertDoubt(call("springRetry", place, new NotStarted(), new IOException()), place);
         assertThat(entries).hasValue(2);
     }
 
@@ -384,6 +400,47 @@ class EntriesTest {
         } catch (Throwable e) {
             return null;
         }
+    }
+
+    /** A retry as people write it, without a clone of the invocation. */
+    static Object loop(MethodInvocation call) throws Throwable {
+        for (int tries = 1; ; tries++) {
+            try {
+                return call.proceed();
+            } catch (Exception e) {
+                if (tries == 3) {
+                    throw e;
+                }
+            }
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"inside", "outside"})
+    void aLoopOverOneInvocationDoesNotRepeatATimeout(String place) throws Exception {
+        custom = EntriesTest::loop;
+        assertDoubt(call("custom", place, new IOException("timeout")), place);
+        assertThat(entries).hasValue(1);
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"inside", "outside"})
+    void aLoopOverOneInvocationHasItsLastTryRecorded(String place) throws Exception {
+        custom = EntriesTest::loop;
+        assertThat(call("custom", place, new Down(), new Down())).isEqualTo("entry 3");
+        assertThat(call("custom", place)).isEqualTo("entry 3");
+    }
+
+    @Test
+    void theAdviceOfAnUnguardedBeanIsNotCreatedEarly() {
+        DefaultBeanFactoryPointcutAdvisor advisor = new DefaultBeanFactoryPointcutAdvisor();
+        advisor.setAdviceBeanName("adviceThatDoesNotExistYet");
+        advisor.setBeanFactory(apps.get("inside").getBeanFactory());
+        ProxyFactory factory = new ProxyFactory((Runnable) () -> {});
+        factory.addAdvisor(advisor);
+        Object bean = factory.getProxy();
+        assertThat(new AdviceOrder().postProcessAfterInitialization(bean, "unguarded"))
+                .isSameAs(bean);
     }
 
     @Test
