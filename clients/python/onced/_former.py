@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from . import _models, canonical
+from ._tags import MARK
 
 _MOST = 1024  # digests: all subsets of 10 fields, or any 3 of 17
 _LEAST = 16  # however large the request is
@@ -55,8 +56,8 @@ class Defaulted:
             for item, item_content in zip(value, content):
                 self._search(item, item_content)
         elif isinstance(content, dict) and isinstance(value, Mapping):
-            for name, item in value.items():
-                self._search(item, content.get(name))
+            for item, item_content in _values(value, content):
+                self._search(item, item_content)
         elif isinstance(content, dict):
             for attribute, alias, default in _fields(value):
                 name = attribute if attribute in content else alias
@@ -71,6 +72,18 @@ class Defaulted:
             return
         if usual:
             self._places.setdefault((owner, name), []).append((place, place[name]))
+
+
+def _values(mapping: Mapping[Any, Any], content: dict[str, Any]) -> Iterator[tuple[Any, Any]]:
+    """Yields each value of a mapping with its content."""
+    if all(isinstance(key, str) for key in mapping):
+        yield from ((item, content.get(key)) for key, item in mapping.items())
+    elif content.get(MARK) == "map":
+        entries = (next(iter(entry.items())) if isinstance(entry, dict) else entry for entry in content["value"])
+        by_key = {canonical.canonical(key): item for key, item in entries}
+        yield from ((item, by_key.get(canonical.canonical(canonical._content(key, "request")))) for key, item in mapping.items())
+    elif len(mapping) == len(content):  # a model has written the keys as text, in their order
+        yield from zip(mapping.values(), content.values())
 
 
 def _parameter_default(parameter: inspect.Parameter) -> _Default:

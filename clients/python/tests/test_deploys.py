@@ -82,6 +82,20 @@ class Deploys(unittest.TestCase):
         with client.claim("order-7001", request=wide()) as claim:
             self.assertEqual(claim.response, "receipt")
 
+    def test_values_of_a_dict_whose_keys_are_not_text(self):
+        cart = pydantic.create_model("Cart", lines=(Dict[int, Line], ...))
+        for before, now in (
+            ({10: {"sku": "a"}, 2: {"sku": "b"}}, lambda line: {2: line, 10: Line("a")}),
+            ({"lines": {"10": {"sku": "a"}, "2": {"sku": "b"}}}, lambda line: cart(lines={2: line, 10: Line("a")})),
+        ):
+            client = oncedtest.Cluster().client()
+            with client.claim("order-7001", request=before) as claim:
+                claim.commit("receipt")
+            with client.claim("order-7001", request=now(Line("b"))) as claim:
+                self.assertEqual(claim.response, "receipt")
+            with self.assertRaises(Conflict), client.claim("order-7001", request=now(Line("b", True))):
+                self.fail("it ran")
+
     def test_a_rename_needs_the_former_name(self):
         client = oncedtest.Cluster().client()
         client.once(key="charge:{id}", operation="charge")(lambda id: "receipt")("7001")
