@@ -2,9 +2,11 @@
 // What holds for every adapter is tested in test/system/tx.
 import assert from "node:assert/strict";
 import test from "node:test";
+import { idempotent } from "../dist/express.js";
 import { Failed, NotStarted, Uncertain, Unrecorded } from "../dist/index.js";
 import { Cluster } from "../dist/oncedtest.js";
-import { gate, load, never, newKey, warnings } from "./support.js";
+import { idempotent as guarded } from "../dist/web.js";
+import { gate, listen, load, never, newKey, request, warnings } from "./support.js";
 
 const pg = load("pg"), connectionString = process.env.ONCED_TEST_POSTGRES ?? assert.fail("run this under scripts/postgres.sh");
 const insert = async (db, key) => (await db.query("INSERT INTO orders (key) VALUES ($1) RETURNING id", [key])).rows[0].id;
@@ -148,5 +150,17 @@ test("an error of http-errors keeps its status, and that of an SDK does not", as
   for (const [error, status] of [[load("http-errors")(404), 404], [Object.assign(new Error("of an SDK"), { status: 429, statusCode: 429 }), undefined]]) {
     const told = await client.tx(pool, { key }, () => Promise.reject(error)).catch((e) => e);
     assert.deepEqual([told.name, told.cause, told.status], ["NotStarted", error, status]);
+  }
+});
+
+test("a framework's error that leaves the function settles a guard's key by its status", async (t) => {
+  const { pool, client, cluster } = await setUp(t), { Hono } = load("hono"), { HTTPException } = load("hono/http-exception");
+  const refuse = (error) => client.tx(pool, { key: newKey() }, () => Promise.reject(error));
+  const express = load("express")().set("env", "test"), post = await listen(t, express);
+  express.post("/pay", idempotent(client, { caller: "none" }), (_request, _response, next) => void refuse(load("http-errors")(404)).catch(next));
+  const guard = guarded(client, { caller: "none" }, () => refuse(new HTTPException(404))), hono = new Hono().post("/pay", (c) => guard(c.req.raw, c));
+  for (const send of [post, (key) => hono.fetch(request(key))]) {
+    const key = newKey();
+    assert.deepEqual([(await send(key)).status, cluster.status(key)], [404, "failed"]);
   }
 });

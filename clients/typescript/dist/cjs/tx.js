@@ -31,10 +31,12 @@ class Ended extends Error {
 const membersOf = ({ json }) => (json === undefined ? { responseOmitted: true } : { response: json });
 const sqlState = (error) => error?.code;
 const notStarted = (cause, remedy = "") => cause instanceof errors_js_1.NotStarted ? cause : Object.assign(new errors_js_1.NotStarted(`nothing was committed: ${(0, warnings_js_1.messageOf)(cause)}${remedy}`, { cause }), statusOf(cause));
-/** Returns the fields by which Express and Koa respond to an error of http-errors, so that a 404 does not become a 500. */
+/** Returns the fields by which frameworks and guards know an error of http-errors or Hono, so that a 404 does not become a 500 or a doubt. */
 function statusOf(error) {
-    const { status, statusCode, expose, headers } = Object(error);
-    return typeof expose === "boolean" && typeof status === "number" && status === statusCode ? { status, statusCode, headers } : {};
+    const { status, statusCode, expose, headers, res, getResponse } = Object(error);
+    if (typeof getResponse === "function")
+        return { status, res, getResponse: getResponse.bind(error) };
+    return typeof expose === "boolean" && typeof status === "number" && status === statusCode ? { status, statusCode, expose: false, headers } : {};
 }
 /** One attempt at a transaction. */
 class Transaction {
