@@ -29,7 +29,7 @@ from typing import Any, Awaitable, Callable, Dict, Iterable, List, MutableMappin
 
 from ._guard.dependencies import ends_after_response
 from ._guard.environ import cut
-from ._guard.escapes import note_asgi
+from ._guard.escapes import note_asgi, watched_scope
 from ._guard.messages import GUARD, TTL, named
 from .client import AsyncOnced
 from .errors import Refused, _note
@@ -136,7 +136,7 @@ class _Run:
         kept = [line for line in _decoded(self._scope["headers"]) if line[0] not in self.changes]
         own = {"headers": _encoded([*kept, *self.changes.items()]),
                "extensions": {name: value for name, value in (self._scope.get("extensions") or {}).items() if name not in _BYPASSES}}
-        scope = self._own_scope = {**self._scope, **own}
+        scope = self._own_scope = watched_scope({**self._scope, **own})
         self._task = asyncio.ensure_future(self._start(scope))
         whole = asyncio.ensure_future(self._whole.wait())
         try:

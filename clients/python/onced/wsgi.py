@@ -15,10 +15,8 @@ the same answer. A replay does not reach the application, so ``who`` must verify
 
 from __future__ import annotations
 
-import contextlib
 import http.client
 import io
-import sys
 from typing import Any, Callable, Dict, Iterable, Iterator, Optional, Union
 from urllib.parse import quote
 
@@ -30,7 +28,7 @@ from ._guard.stray import SearchedInput
 from ._log import log
 from ._world import run
 from .client import Onced
-from .errors import Refused, _note
+from .errors import Refused
 from .web import Guard, Request, Response, header_name
 
 
@@ -43,8 +41,6 @@ class Idempotent:
             raise TypeError("client: a WSGI application needs an Onced")
         self._app, self._guard = app, Guard(client, caller, **rules)
         watch_flask(app)
-        with contextlib.suppress(KeyError, RuntimeError):  # there is no Flask, or one without signals
-            sys.modules["flask"].got_request_exception.connect(_note_flask)
 
     def __call__(self, environ: Dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         prefix = environ.get("SCRIPT_NAME", "")
@@ -82,10 +78,6 @@ class Idempotent:
         except BaseException:
             app.close()
             raise
-
-
-def _note_flask(_: Any, exception: BaseException, **__: Any) -> None:
-    _note(exception)
 
 
 class _Run:

@@ -8,6 +8,7 @@ import io
 import json
 import random
 import secrets
+import sys
 import types
 import unittest
 from unittest import mock
@@ -122,7 +123,11 @@ class EscapedErrors(Case):
             refuse()
 
         def signed_in(view):
-            return functools.wraps(view)(lambda: refuse() or view())
+            @functools.wraps(view)
+            def wrapper():
+                refuse()
+                return view()
+            return wrapper
 
         def by_fastapi(handler, *dependencies):
             app = fastapi.FastAPI(exception_handlers={Refusal: lambda *_: fastapi.Response(status_code=401)})
@@ -144,6 +149,98 @@ class EscapedErrors(Case):
         ):
             self.setUp()
             self.assertEqual((post().status_code, self.status()), (401, want))
+
+    def test_errors_around_the_handler(self):
+        class Limited(Exception):
+            pass
+
+        def limit(*_, **__):
+            raise Limited
+
+        def notifying(view):
+            @functools.wraps(view)
+            def wrapper(*args, **kwargs):
+                response = view(*args, **kwargs)
+                limit()
+                return response
+            return wrapper
+
+        def translating(view):
+            @functools.wraps(view)
+            def wrapper(*args, **kwargs):
+                with contextlib.suppress(ConnectionError):
+                    return view(*args, **kwargs)
+                raise Limited
+            return wrapper
+
+        def retrying(view):
+            @functools.wraps(view)
+            def wrapper(*args, **kwargs):
+                for tries in range(2):
+                    if tries:
+                        limit()
+                    with contextlib.suppress(ConnectionError):
+                        return view(*args, **kwargs)
+            return wrapper
+
+        def throttled(view):
+            @functools.wraps(view)
+            def wrapper(*args, **kwargs):
+                try:
+                    int("a token")
+                except ValueError:
+                    raise Limited from None
+                return view(*args, **kwargs)
+            return wrapper
+
+        def pay():
+            charges.append(1)
+            return "paid"
+
+        def cut_off():
+            pay()
+            raise ConnectionError
+
+        class Receipt(dict):
+            items = keys = limit  # as an object that an SDK loads lazily
+
+        def by_fastapi(handler, middleware=False):
+            app = fastapi.FastAPI(exception_handlers={Limited: lambda *_: fastapi.Response(status_code=429)})
+            app.post("/pay")(handler)
+            if middleware:
+                app.middleware("http")(lambda request, call_next: call_next(request))
+            return self.post_asgi(app)
+
+        def by_flask(handler, around=lambda app: app, before=None, after=None):
+            app = flask.Flask("shop")
+            app.logger.disabled = True
+            app.post("/pay")(handler)
+            app.errorhandler(Exception)(lambda _: ("", 429))
+            app.before_request(before or (lambda: None))
+            app.after_request(lambda response: after() if after and response.status_code == 200 else response)
+            app.wsgi_app = onced.wsgi.Idempotent(around(app.wsgi_app), client=self.client, caller="none")
+            return app.test_client().post("/pay", headers=self.headers)
+
+        cases = {"a lazy result": (lambda: by_fastapi(lambda: pay() and Receipt()), "uncertain"),
+                 "before_request": (lambda: by_flask(pay, before=limit), "released")}
+        for post in by_fastapi, by_flask:
+            for name, handler, want in (
+                ("after", notifying(pay), "uncertain"), ("translated", translating(cut_off), "uncertain"), ("retried", retrying(cut_off), "uncertain"),
+                ("before", throttled(pay), "released"), ("before, inside another", notifying(throttled(pay)), "released"),
+                ("after, inside another", translating(notifying(pay)), "uncertain"),
+            ):
+                cases[f"{name}, {post.__name__}"] = functools.partial(post, handler), want
+        if "starlette._exception_handler" in sys.modules:
+            cases["behind BaseHTTPMiddleware"] = lambda: by_fastapi(lambda: pay() and limit(), middleware=True), "uncertain"
+            cases["before, behind BaseHTTPMiddleware"] = lambda: by_fastapi(throttled(pay), middleware=True), "released"
+        if flask.signals.request_started.__module__.startswith("blinker"):
+            cases["after_request"] = lambda: by_flask(pay, after=limit), "uncertain"
+            cases["a function as middleware"] = lambda: by_flask(lambda: pay() and limit(), lambda app: lambda *args: app(*args)), "uncertain"
+        for name, (post, want) in cases.items():
+            with self.subTest(name):
+                self.setUp()
+                charges = []
+                self.assertEqual((post().status_code, self.status(), len(charges)), (429, want, int(want == "uncertain")))
 
 
 class Verdicts(Case):

@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 import onced
 
 VERSION = int(os.environ["VERSION"])
-OPTIONAL = [("coupon", Any, dataclasses.field(default=None)), ("notes", Any, dataclasses.field(default_factory=list))]
+OPTIONAL: list[tuple[str, Any, Any]] = [("coupon", Any, dataclasses.field(default=None)), ("notes", Any, dataclasses.field(default_factory=list))]
 Order = dataclasses.make_dataclass("Order", ["id", "amount", *OPTIONAL[:VERSION]])
 
 

@@ -3,12 +3,12 @@ of that response does not say whether the work ran: an SDK may fail with 429 aft
 
 from __future__ import annotations
 
-import inspect
+import contextlib
 import sys
-import traceback
 from typing import Any
 
-from ..errors import Failed, NotStarted, _verdicts
+from ..errors import Failed, NotStarted, _note, _verdicts
+from .entry import raised_before
 from .thrown import _DISPATCHERS
 
 #: the errors with which a handler chooses its response
@@ -29,16 +29,8 @@ def note_escape(error: BaseException, handler: Any) -> None:
         return
     if any(f"{kind.__module__}.{kind.__name__}" in _HTTP_ERRORS for kind in type(error).__mro__):
         return
-    if _after_start(error, handler):
+    if not raised_before(error, handler):
         _verdicts.get([]).append(Escaped(type(error).__name__))
-
-
-def _after_start(error: BaseException, handler: Any) -> bool:
-    """An error of a decorator or dependency, as of authentication, has not passed through the handler.
-    One that a dependency raises afterwards has passed through its exit."""
-    code = getattr(inspect.unwrap(handler), "__code__", None)
-    frames = (frame for frame, _ in traceback.walk_tb(error.__traceback__))
-    return code is None or any(frame.f_code is code or frame.f_code.co_name in ("__exit__", "__aexit__") for frame in frames)
 
 
 def note_asgi(error: BaseException | None, scope: Any) -> None:
@@ -47,20 +39,66 @@ def note_asgi(error: BaseException | None, scope: Any) -> None:
         note_escape(error, scope.get("endpoint"))
 
 
+def watched_scope(scope: dict[str, Any]) -> dict[str, Any]:
+    """Returns the scope for an application. A BaseHTTPMiddleware sends the response from another task, where the error cannot be seen."""
+    return _Scope(scope) if "starlette._exception_handler" in sys.modules else scope
+
+
+class _Scope(dict[str, Any]):
+    """Starlette keeps its error handlers in the scope, since 0.28."""
+
+    def __setitem__(self, name: str, value: Any) -> None:
+        if name == "starlette.exception_handlers":
+            by_class, *others = value
+            value = (_Handlers(by_class, self), *others)
+        super().__setitem__(name, value)
+
+
+class _Handlers(dict[Any, Any]):
+    """Notes the error for which a handler is looked up."""
+
+    def __init__(self, handlers: dict[Any, Any], scope: _Scope) -> None:
+        super().__init__(handlers)
+        self._scope = scope
+
+    def __getitem__(self, kind: Any) -> Any:
+        note_asgi(sys.exc_info()[1], self._scope)
+        return super().__getitem__(kind)
+
+
 def watch_flask(app: Any) -> None:
-    """Watches the Flask application behind a WSGI application, if there is one. No signal of Flask
-    shows the errors that have an error handler."""
+    """Watches the Flask applications behind a WSGI application. Before 2.3, Flask may lack signals,
+    and then only one is found, behind middleware that shows it."""
     for _ in range(8):  # layers of middleware
         app = getattr(app, "__self__", app)
-        if hasattr(app, "handle_user_exception"):
+        if hasattr(app, "handle_user_exception") and "flask" in sys.modules:
+            _watch(app)
             break
         app = getattr(app, "app", None) or getattr(app, "wsgi_app", None)
-    flask, handle = sys.modules.get("flask"), getattr(app, "handle_user_exception", None)
-    if flask is None or handle is None:
+    with contextlib.suppress(KeyError, RuntimeError):  # there is no Flask, or one without signals
+        sys.modules["flask"].request_started.connect(_watch_if_guarded)
+        sys.modules["flask"].got_request_exception.connect(_note_unhandled)
+
+
+def _watch_if_guarded(app: Any, **_: Any) -> None:
+    if _verdicts.get(None) is not None:
+        _watch(app)
+
+
+def _watch(app: Any) -> None:
+    """No signal shows the errors that have an error handler. An extension may since have put its own method in front."""
+    handle = app.handle_user_exception
+    if getattr(handle, "__module__", None) == __name__:
         return
 
     def noting(error: Exception) -> Any:
-        note_escape(error, app.view_functions.get(flask.request.endpoint))
+        note_escape(error, app.view_functions.get(sys.modules["flask"].request.endpoint))
         return handle(error)
 
     app.handle_user_exception = noting
+
+
+def _note_unhandled(app: Any, exception: BaseException, **_: Any) -> None:
+    """Also gets the errors of after_request."""
+    _note(exception)
+    note_escape(exception, app.view_functions.get(sys.modules["flask"].request.endpoint))
