@@ -223,7 +223,7 @@ func answerHandshake(self identity, kind byte, h *peerpb.Hello, now time.Time, v
 	reply := &peerpb.HelloReply{
 		ClusterId: self.ClusterID, NodeId: self.NodeID, Instance: self.Instance, Initialised: self.Initialised,
 		Members: memberPBs(self.Members), WallUs: now.UnixMicro(), Version: version, Level: self.Knows,
-		Joined: self.Joined, RestoredFrom: self.RestoredFrom,
+		Joined: self.Joined, RestoredFrom: self.RestoredFrom, Progress: self.Progress,
 	}
 	if h.HighestLevel == 0 {
 		reply.Level = self.announcedLevel()

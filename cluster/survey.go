@@ -22,6 +22,7 @@ type Standing struct {
 	Members   []Member // as far as it knows
 	Ancestors []string // the clusters that this one was restored or recovered from, newest first
 	Former    []Member // of the newest ancestor; only the directory that was restored or recovered has them
+	Progress  uint64   // the last log entry of a node that answers; 0: it does not say
 	Refused   string   // why a node answers but tells nothing; then only NodeID is set
 }
 
@@ -53,7 +54,7 @@ func Survey(ctx context.Context, asker string, certificates *pki.Source, nodes [
 			case r.NodeId == "":
 				found[i] = Standing{NodeID: m.ID, Refused: r.Refused}
 			default:
-				found[i] = Standing{NodeID: r.NodeId, ClusterID: r.ClusterId, Started: r.Initialised, Members: members(r.Members), Ancestors: strings.Fields(r.RestoredFrom)}
+				found[i] = Standing{NodeID: r.NodeId, ClusterID: r.ClusterId, Started: r.Initialised, Members: members(r.Members), Ancestors: strings.Fields(r.RestoredFrom), Progress: r.Progress}
 			}
 		})
 	}

@@ -130,7 +130,9 @@ func (n *Node) openWitness() error {
 	}
 	n.openWitnessCopy(self.Instance)
 	had := w.index(self.NodeID, self.Instance)
-	if len(self.Members) == 1 { // nobody else can have written a backup of this cluster
+	// Nobody else can have written a backup of this cluster. A node that joins a single one
+	// also knows of one member only, but that is the other.
+	if len(self.Members) == 1 && self.Joined == 0 {
 		had = max(had, n.cfg.BackedUp)
 	}
 	if self.Initialised && self.Progress < had {
@@ -183,6 +185,7 @@ func (n *Node) remember(ctx context.Context) {
 			n.log.Warn("cannot write the witness file: if all nodes restart, an old copy of a node's data may go unnoticed", "error", err)
 		}
 		failed = err != nil
+		n.SetWarnings("witness", witnessWarnings(n.witness.path, err)...)
 	}
 }
 

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/go-json-experiment/json"
+
+	"github.com/onced/onced/idem"
 )
 
 // witnessCopy is a copy of the witness file beside the backups. When a data directory goes
@@ -100,6 +102,7 @@ func (n *Node) keepWitnessCopy(ctx context.Context) {
 				n.log.Warn("cannot write the copy of the witness file: if all nodes go back to old copies of their data, that may go unnoticed", "error", err)
 			}
 			failed = err != nil
+			n.SetWarnings("witness copy", witnessWarnings(n.witness.copy.path, err)...)
 		}
 	}()
 	<-ctx.Done()
@@ -107,6 +110,18 @@ func (n *Node) keepWitnessCopy(ctx context.Context) {
 	case <-done:
 	case <-time.After(time.Second):
 	}
+}
+
+// witnessWarnings returns the warning for a witness file that could not be written, if err is set.
+func witnessWarnings(path string, err error) []idem.Warning {
+	if err == nil {
+		return nil
+	}
+	return []idem.Warning{{
+		Kind: "witness_fails", Summary: "old data would go unnoticed",
+		Detail: "the node cannot note how far its log has got, so it might start on a snapshot of its data: " + err.Error(),
+		Remedy: "make sure that " + filepath.Dir(path) + " is writable and has room",
+	}}
 }
 
 // OldCopyError is why a node refuses data that ends before what it had confirmed.

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 )
 
 // Only this very node's progress counts: neither another node's in the same directory, nor
@@ -48,5 +49,64 @@ func TestTheBackupDirectoryKnowsAnOldCopy(t *testing.T) {
 	}
 	if _, old := errors.AsType[*OldCopyError](run("another", 1000)); !old {
 		t.Error("a single node was not refused beside a newer backup, as 0.2.0 leaves it")
+	}
+}
+
+// A node that joins a single one knows only that member at first. They may share a backup directory.
+func TestAJoiningNodeIsNotComparedWithBackups(t *testing.T) {
+	t.Parallel()
+	n := &Node{
+		cfg: Config{BackedUp: 1000},
+		id:  &identityStore{current: identity{NodeID: "n2", Initialised: true, Joining: true, Joined: 1001, Members: []Member{{ID: "n1"}}}},
+	}
+	if err := n.openWitness(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestAWitnessThatCannotBeWrittenIsAWarning(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]func(dir string) Config{
+		"copy": func(dir string) Config { return Config{BackupDir: dir} },
+		"file": func(dir string) Config { return Config{WitnessFile: filepath.Join(dir, "witness.json")} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			dir := filepath.Join(t.TempDir(), "backups")
+			if err := os.WriteFile(dir, nil, 0o600); err != nil { // not even root can write below a file
+				t.Fatal(err)
+			}
+			l, err := net.Listen("tcp", "127.0.0.1:0")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer l.Close()
+			cfg := c(dir)
+			cfg.NodeID, cfg.DataDir, cfg.Listener = "n1", t.TempDir(), l
+			cfg.OnHalt = func(e *HaltError) { t.Error(e) }
+			n, err := Open(t.Context(), cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer n.Close(t.Context())
+			await := func(want bool) {
+				t.Helper()
+				for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+					warned := false
+					for _, w := range n.warnings.all() {
+						warned = warned || w.Kind == "witness_fails"
+					}
+					if warned == want {
+						return
+					}
+				}
+				t.Fatalf("warnings: %v, want witness_fails: %t", n.warnings.all(), want)
+			}
+			await(true)
+			if err := errors.Join(os.Remove(dir), os.MkdirAll(dir, 0o700)); err != nil {
+				t.Fatal(err)
+			}
+			await(false)
+		})
 	}
 }

@@ -386,6 +386,7 @@ type HelloReply struct {
 	// old copy.
 	Halt          bool   `protobuf:"varint,14,opt,name=halt,proto3" json:"halt,omitempty"`
 	RestoredFrom  string `protobuf:"bytes,20,opt,name=restored_from,json=restoredFrom,proto3" json:"restored_from,omitempty"` // as in Hello
+	Progress      uint64 `protobuf:"varint,21,opt,name=progress,proto3" json:"progress,omitempty"`                            // the last log entry that this node has; 0 up to version 0.2.0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -523,6 +524,13 @@ func (x *HelloReply) GetRestoredFrom() string {
 		return x.RestoredFrom
 	}
 	return ""
+}
+
+func (x *HelloReply) GetProgress() uint64 {
+	if x != nil {
+		return x.Progress
+	}
+	return 0
 }
 
 type Request struct {
@@ -1844,7 +1852,7 @@ const file_cluster_peerpb_peer_proto_rawDesc = "" +
 	"\vknown_index\x18\r \x01(\x04R\n" +
 	"knownIndex\x12#\n" +
 	"\rrestored_from\x18\x14 \x01(\tR\frestoredFrom\x12#\n" +
-	"\rhighest_level\x18\x1e \x01(\rR\fhighestLevel\"\xc5\x03\n" +
+	"\rhighest_level\x18\x1e \x01(\rR\fhighestLevel\"\xe1\x03\n" +
 	"\n" +
 	"HelloReply\x12\x18\n" +
 	"\arefused\x18\x01 \x01(\tR\arefused\x12\x1d\n" +
@@ -1864,7 +1872,8 @@ const file_cluster_peerpb_peer_proto_rawDesc = "" +
 	"\vknown_index\x18\r \x01(\x04R\n" +
 	"knownIndex\x12\x12\n" +
 	"\x04halt\x18\x0e \x01(\bR\x04halt\x12#\n" +
-	"\rrestored_from\x18\x14 \x01(\tR\frestoredFrom\"\xb5\x02\n" +
+	"\rrestored_from\x18\x14 \x01(\tR\frestoredFrom\x12\x1a\n" +
+	"\bprogress\x18\x15 \x01(\x04R\bprogress\"\xb5\x02\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x122\n" +
 	"\apropose\x18\x02 \x01(\v2\x16.onced.peer.v1.ProposeH\x00R\apropose\x12,\n" +

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -28,20 +29,27 @@ func (c *Config) newestBackupOf(clusterID string) backup.Scheduled {
 func (c *Config) refuseOldCopy(ctx context.Context, certificates *pki.Source, old *cluster.OldCopyError) error {
 	own, _ := cluster.StandingOf(c.DataDir)
 	others := c.survey(ctx, certificates, slices.Concat(own.Members, c.Members))
-	return &ConfigError{old.Error(), c.wayOn(own, old.Has, others)}
+	return &ConfigError{old.Error(), c.wayOn(own, old, others)}
 }
 
-// wayOn returns what to do with a node whose log ends at index, and is an old copy. It is
-// the first of these that applies, because each loses more than the one before: join a
-// current majority, recover a current node, restore a newer backup, recover this data.
+// wayOn returns what to do with a node whose data is an old copy. It is the first of these
+// that applies, because each loses more than the one before: join a current majority, recover
+// a node with newer data, restore a newer backup, recover this data.
 //
-// A node that responds has passed the same check, so it counts as current.
-func (c *Config) wayOn(own cluster.Standing, index uint64, others []cluster.Standing) string {
+// A node that responds need not be current. It may have been down for long, or be an old
+// copy too, with a backup directory that could not tell.
+func (c *Config) wayOn(own cluster.Standing, old *cluster.OldCopyError, others []cluster.Standing) string {
 	members := own.Members
-	var current []string
+	var running []string
+	var best cluster.Standing
 	for _, s := range others {
-		if s.Started && s.ClusterID == own.ClusterID {
-			current, members = append(current, s.NodeID), s.Members
+		if !s.Started || s.ClusterID != own.ClusterID {
+			continue
+		}
+		running = append(running, s.NodeID)
+		s.Progress = cmp.Or(s.Progress, old.Had) // an earlier version does not say
+		if s.Progress > best.Progress {
+			best, members = s, s.Members
 		}
 	}
 	voters, left := 0, 0
@@ -49,32 +57,40 @@ func (c *Config) wayOn(own cluster.Standing, index uint64, others []cluster.Stan
 		if !m.Learner {
 			voters++
 		}
-		if !m.Learner && slices.Contains(current, m.ID) {
+		if !m.Learner && slices.Contains(running, m.ID) {
 			left++
 		}
 	}
-	join := fmt.Sprintf("onced node remove %s, empty its data directory, onced node add %[1]s=HOST", own.NodeID)
+	names := strings.Join(running, ", ")
+	majority, current := left > voters/2, best.Progress >= old.Had
 	switch {
-	case left > voters/2:
-		return fmt.Sprintf("a majority runs (%s), and nothing is lost. Let this node join again: %s", strings.Join(current, ", "), join)
-	case len(current) > 0:
-		return fmt.Sprintf("current data is on %s, which is no majority. Start the other nodes that have current data. If that makes no majority, stop all nodes, and on %s: onced recover",
-			strings.Join(current, ", "), current[0])
+	case majority && current:
+		// A majority of old copies writes new entries, so its index proves nothing.
+		return fmt.Sprintf("a majority runs (%s). If its data was not put back too, nothing is lost. Let this node join again: onced node remove %s, empty its data directory, onced node add %[2]s=HOST"+
+			"\n  if it was, keys can run twice now: stop all nodes, and start only this one: it then says what to do", names, own.NodeID)
+	case current:
+		return fmt.Sprintf("current data is on %s, which is no majority. Start the other nodes that have current data. If that makes no majority, stop all nodes, and on %[1]s: onced recover", best.NodeID)
 	}
-	gone := "none"
-	last := "recover from this data: onced recover" + c.Flags + " --gone "
-	if ids := otherIDs(own); len(ids) > 0 {
-		gone = strings.Join(ids, ",")
-	}
-	last += gone
-	if b := c.newestBackupOf(own.ClusterID); b.Index > index {
+
+	gone := cmp.Or(strings.Join(otherIDs(own), ","), "none")
+	where, last := "on ONE of them ", "recover from this data: onced recover"+c.Flags+" --gone "+gone
+	switch b := c.newestBackupOf(own.ClusterID); {
+	case best.Progress > old.Has && best.Progress >= b.Index:
+		where, last = "on "+best.NodeID+": ", "onced recover"
+	case b.Index > old.Has:
 		last = "empty the data directory, and restore the newer backup: onced backup restore " + cmdline.Quote(b.Path) + c.Flags
 	}
-	const held = "\n  the namespaces are then held, until you have imported what ran since"
-	if gone == "none" {
-		return "if the newest data is lost, " + last + held
+	last += "\n  the namespaces are then held, until you have imported what ran since"
+	behind := fmt.Sprintf("the nodes that respond (%s) lack entries too: the newest ends at %d", names, best.Progress)
+	switch {
+	case majority:
+		return behind + ". They are a majority, so keys can run twice now\n  stop all nodes at once, and " + where + last
+	case len(running) > 0:
+		return behind + ". If others have current data, start them, and this node again\n  if none has, stop all nodes, and " + where + last
+	case gone == "none":
+		return "if the newest data is lost, " + last
 	}
-	return "no other node responds. If some have current data, start them, and this node again: it then says what to do\n  if none has, stop all nodes, and on ONE of them " + last + held
+	return "no other node responds. If some have current data, start them, and this node again: it then says what to do\n  if none has, stop all nodes, and " + where + last
 }
 
 func otherIDs(own cluster.Standing) []string {

@@ -22,6 +22,11 @@ func TestTheWayOnFromAnOldCopy(t *testing.T) {
 	running := func(id, clusterID string) cluster.Standing {
 		return cluster.Standing{NodeID: id, ClusterID: clusterID, Started: true, Members: three}
 	}
+	at := func(id string, progress uint64) cluster.Standing {
+		s := running(id, "c0ffee")
+		s.Progress = progress
+		return s
+	}
 	for _, x := range []struct {
 		members []cluster.Member
 		index   uint64
@@ -30,13 +35,20 @@ func TestTheWayOnFromAnOldCopy(t *testing.T) {
 	}{
 		{three, 7, []cluster.Standing{running("n2", "c0ffee"), running("n3", "c0ffee")}, "onced node remove n1"},
 		{three, 7, []cluster.Standing{running("n2", "bad0"), running("n3", "c0ffee")}, "on n3: onced recover"},
+		{three, 7, []cluster.Standing{at("n2", 5), at("n3", 100)}, "onced node remove n1"},
+		{three, 7, []cluster.Standing{at("n2", 20), at("n3", 5)}, "keys can run twice now\n  stop all nodes at once"},
+		{three, 7, []cluster.Standing{at("n2", 60), at("n3", 70)}, "on n3: onced recover"},
+		{three, 7, []cluster.Standing{at("n3", 100)}, "current data is on n3"},
+		{three, 7, []cluster.Standing{at("n3", 99)}, "on n3: onced recover"},
+		{three, 7, []cluster.Standing{at("n3", 20)}, "onced backup restore "},
+		{three, 60, []cluster.Standing{at("n3", 55)}, "onced recover --gone n2,n3"},
 		{three, 7, nil, "onced backup restore " + c.backups.Dir + "/c0ffee-20261201T000000Z-50.onced"},
 		{three, 50, nil, "onced recover --gone n2,n3"},
 		{three[:1], 7, nil, "onced backup restore "},
 		{three[:1], 50, nil, "onced recover --gone none"},
 	} {
 		own := cluster.Standing{NodeID: "n1", ClusterID: "c0ffee", Members: x.members}
-		if got := c.wayOn(own, x.index, x.others); !strings.Contains(got, x.want) {
+		if got := c.wayOn(own, &cluster.OldCopyError{Had: 100, Has: x.index}, x.others); !strings.Contains(got, x.want) {
 			t.Errorf("%q, want %q", got, x.want)
 		}
 	}

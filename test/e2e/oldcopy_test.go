@@ -195,7 +195,7 @@ func TestStatusNamesWarnings(t *testing.T) {
 		return os.WriteFile(backups, nil, 0o600) == nil
 	})
 	move(t, key, key+".aside")
-	says("Working, with warnings: backups fail on n2; unusable certificates on n3. ", "1 may be lost", "not a directory", "To do: do not restart the node")
+	says("Working, with warnings: backups fail on n2; old data would go unnoticed on n2; unusable certificates on n3. ", "1 may be lost", "not a directory", "To do: do not restart the node")
 	move(t, backups, backups+".aside")
 	move(t, key+".aside", key)
 	says("Healthy.")
