@@ -14,7 +14,10 @@ import { listen, load, never, newKey, request, warnings } from "./support.js";
 async function sdk(t, status) {
   const api = http.createServer((_, response) => Object.assign(response, { statusCode: status }).end('{"error": {"message": "no"}}')).listen(0, "127.0.0.1");
   await once(api, "listening");
-  t.after(() => api.close().closeAllConnections());
+  t.after(() => {
+    api.close();
+    api.closeAllConnections();
+  });
   const stripe = new (load("stripe"))("sk_test_1", { host: "127.0.0.1", port: api.address().port, protocol: "http", maxNetworkRetries: 0 });
   return () => stripe.customers.retrieve("cus_1");
 }
