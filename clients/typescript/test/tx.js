@@ -159,6 +159,7 @@ test("a framework's error that leaves the function settles a guard's key by its 
   const express = load("express")().set("env", "test"), post = await listen(t, express);
   express.post("/pay", idempotent(client, { caller: "none" }), (_request, _response, next) => void refuse(load("http-errors")(404)).catch(next));
   const guard = guarded(client, { caller: "none" }, () => refuse(new HTTPException(404))), hono = new Hono().post("/pay", (c) => guard(c.req.raw, c));
+  hono.onError((error) => error.getResponse()); // the default of Hono 4.0 goes by the class
   for (const send of [post, (key) => hono.fetch(request(key))]) {
     const key = newKey();
     assert.deepEqual([(await send(key)).status, cluster.status(key)], [404, "failed"]);
