@@ -307,4 +307,9 @@ func TestAKeyBecomesCurrentOnlyIfTheNodesHaveIt(t *testing.T) {
 			}
 		}
 	})
+	has.HTTPAddress, has.PeerAddress, has.Role = "http://127.0.0.1:4757", "127.0.0.1:4758", "follower"
+	e.node.set(func() { e.node.others = []idem.NodeStatus{has} })
+	if g := e.do("POST", path, `{"key":"`+id+`","force":true}`).ok(200); !strings.Contains(g.raw, `"currentKey":"`+id+`"`) {
+		t.Errorf("the key has not become current: %s", g.raw)
+	}
 }

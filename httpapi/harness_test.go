@@ -22,6 +22,7 @@ import (
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/httpapi/plainhttp"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/encryption"
 	"github.com/onced/onced/internal/nodetest"
 	"github.com/onced/onced/internal/openapitest"
 )
@@ -210,6 +211,12 @@ func (n *fakeNode) Status(context.Context) idem.ClusterStatus {
 		Upgrade: n.upgrade,
 		Nodes:   []idem.NodeStatus{{ID: "n1", HTTPAddress: "http://127.0.0.1:4747", PeerAddress: "127.0.0.1:4748", Role: "leader", Voter: true}},
 	}
+	n.set(func() {
+		if current := n.machine.CurrentEncryptionKey(); current != 0 {
+			id := encryption.ID(current).String()
+			s.Encryption = &idem.Encryption{CurrentKey: id, Keys: []idem.EncryptionKey{{ID: id}}}
+		}
+	})
 	s.Nodes = append(s.Nodes, n.others...)
 	if leader == "" {
 		s.Leader, s.Nodes = nil, nil
