@@ -81,7 +81,7 @@ func keyless(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 		}
 	}
 	n, leads := r.victim(ctx, rng)
-	caller, err := r.newFailOpenCaller(n, rng)
+	caller, err := r.newFailOpenCaller(n)
 	if err != nil {
 		return nil, err
 	}
@@ -122,12 +122,12 @@ type failOpenCaller struct {
 	runs   int
 }
 
-func (r *rig) newFailOpenCaller(n *Node, rng *rand.Rand) (*failOpenCaller, error) {
+func (r *rig) newFailOpenCaller(n *Node) (*failOpenCaller, error) {
 	c, err := client.New(
 		client.WithEndpoints(n.url("")), client.WithoutDiscovery(), client.WithToken(clusterToken), client.WithNamespace("default"),
 		client.WithTransport(r.nodes.http.Transport), client.WithLogger(slog.New(slog.DiscardHandler)),
 	)
-	return &failOpenCaller{client: c, key: fmt.Sprint("fail-open-", rng.Uint64())}, err
+	return &failOpenCaller{client: c, key: fmt.Sprint("fail-open-", r.history.now())}, err
 }
 
 func (f *failOpenCaller) call(ctx context.Context) error {

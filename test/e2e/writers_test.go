@@ -31,32 +31,6 @@ func (n *nodes) until(t testing.TB, i int, op string, m map[string]any, seen *un
 	}
 }
 
-// untilAll is until for a batch: it is sent again as it was until every item is
-// decided. It gives the last answer to each.
-func (n *nodes) untilAll(t testing.TB, i int, items []map[string]any, seen *unsettled) []*answer {
-	deadline := time.Now().Add(60 * time.Second)
-	for ; ; i++ {
-		all := n.call(i%3, "default", "batch", map[string]any{"operations": items}, "Onced-Timeout", patience(i))
-		decided := seen.decided(t, all, "a batch") // a busy machine may decide none of it in time
-		if decided && all.status != 200 {
-			t.Errorf("a batch was answered %s", all)
-			return nil
-		}
-		answers := all.results(n.t)
-		for k, a := range answers {
-			decided = seen.decided(t, a, toJSON(items[k])) && decided
-		}
-		if decided && len(answers) == len(items) {
-			return answers
-		}
-		if time.Now().After(deadline) {
-			t.Errorf("no decision within 60 s: %s", all)
-			return nil
-		}
-		breathe()
-	}
-}
-
 // patience is how long a call may take: some callers are so short of it that a
 // change of leader leaves them without a decision.
 func patience(i int) string {
