@@ -17,11 +17,11 @@ model() {
 	return "$bad"
 }
 
-# Forty minutes with a fault every quarter of a minute, or thirty hours; then faults
+# A quarter of an hour with a fault every quarter of a minute, or thirty hours; then faults
 # close together.
 simulation() {
-	simulate "$(length 10m 450m)" 3s $((100 + turn))
-	simulate "$(length 3m 15m)" 1s $((50 + turn))
+	simulate "$(length 4m 450m)" 3s $((100 + turn))
+	simulate "$(length 90s 15m)" 1s $((50 + turn))
 }
 
 simulate() { # LENGTH PACE FIRST: four seeds

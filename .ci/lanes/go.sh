@@ -52,7 +52,7 @@ long_tests() {
 		[ -f "$work/test.log" ] || { echo "the step test must run first" >&2 && return 1; }
 		wanted="^($(skipped "$work/test.log" | grep -v -x -F -f .ci/slow | paste -s -d '|'))\$"
 	fi
-	reported "$work/long.log" env ONCED_LONG=1 go test -p 1 -v -timeout "$(length 25m 60m)" -run "$wanted" ./...
+	reported "$work/long.log" env ONCED_LONG=1 SOME="$(length 1 0)" go test -p 1 -v -timeout "$(length 25m 60m)" -run "$wanted" ./...
 	left=$(skipped "$work/long.log")
 	if [ -n "$left" ] && [ "$EUID" -eq 0 ]; then
 		echo "skipped without a reason in .ci/skips:"

@@ -5,8 +5,10 @@ package compat
 
 import (
 	_ "embed"
+	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -32,17 +34,23 @@ func (r release) since(version string) bool {
 	return version == "" || strings.Contains(earlier, "\n# "+version+"\n")
 }
 
+// eachRelease runs a test for the wanted releases. SOME=1 leaves out all between the oldest two
+// and the newest, as CI does when it builds them.
 func eachRelease(t *testing.T, wanted func(release) bool, test func(*testing.T, release)) {
-	port := 5810
+	var listed []release
 	for line := range strings.Lines(releaseList) {
 		words := strings.Fields(line)
-		if len(words) == 0 || words[0][0] == '#' {
-			continue
+		if len(words) > 0 && words[0][0] != '#' {
+			listed = append(listed, release{words[0], len(words) > 1, 5810 + 30*len(listed)})
 		}
-		if r := (release{words[0], len(words) > 1, port}); wanted(r) {
+	}
+	if os.Getenv("SOME") == "1" {
+		listed = slices.Delete(listed, 2, len(listed)-1)
+	}
+	for _, r := range listed {
+		if wanted(r) {
 			t.Run(r.commit, func(t *testing.T) { test(t, r) })
 		}
-		port += 30
 	}
 }
 
