@@ -8,6 +8,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
 )
 
@@ -48,16 +49,25 @@ func (c *call) basis() (b fsm.Basis) {
 
 // propose has cmds decided by send, which must propose its argument with ctx. It renews the
 // commands that the leader finds outdated, and sends those once more.
+//
+// A batch that was applied in part is not sent again. Its response has one index and one time,
+// which would be wrong for one of the parts. An import reports neither for its outcomes.
 func (c *call) propose(ctx *deadline, cmds []*fsm.Command, send func([]*fsm.Command) (*fsm.Decision, error)) (*fsm.Decision, error) {
 	d, fault := send(cmds)
 	if fault != nil {
 		return nil, fault
 	}
 	places := refusedAsOutdated(d)
-	if len(places) == 0 || len(d.Results) != len(cmds) || !c.catchUp(ctx, d.Index) {
+	if len(places) == 0 || len(d.Results) != len(cmds) {
 		return d, nil
 	}
 	whole := len(places) == len(cmds) // otherwise an error would hide the results of the others
+	if !whole && cmds[0].Op != fsmpb.Op_OP_SETTLE {
+		return d, nil
+	}
+	if !c.catchUp(ctx, d.Index) {
+		return d, nil
+	}
 	refusal := c.identifyAgain()
 	switch {
 	case refusal != nil && whole:

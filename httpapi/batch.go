@@ -166,6 +166,7 @@ func (c *call) serveBatch() *reply {
 	for n, i := range decided {
 		switch {
 		case refused != nil && refused.Code == idem.CodeUpgradeNeeded && c.joined != "", // one of the calls needs it
+			refused == nil && d.Results[n].Outdated && !d.Results[n].Unknown && c.joined != "",
 			refused == nil && d.Results[n].Code == idem.CodeInFlight && items[i].wait > 0:
 			results[i] = againAlone
 		case refused != nil:

@@ -75,7 +75,7 @@ var storers = map[string]func(e *edge, key string) func() *got{
 		return func() *got { return e.post("resolve", body) }
 	},
 	"batch": func(e *edge, key string) func() *got {
-		body := `{"operations":[{"op":"reserve","key":"beside-` + key + `"},{"op":"commit",` + settling(key, e.reserve(key, "attempt-0000000001")) + "}]}"
+		body := `{"operations":[{"op":"commit",` + settling(key, e.reserve(key, "attempt-0000000001")) + "}]}"
 		return func() *got { return e.post("batch", body) }
 	},
 	"import": importing,
@@ -163,6 +163,24 @@ func TestAResponseIsEncryptedAgainWhenTheKeyHasChanged(t *testing.T) {
 				t.Errorf("%s replays %s", name, replay.raw)
 			}
 		}
+	}
+}
+
+// A batch has one index and one time, so it must not be decided in two entries.
+func TestABatchUnderAnOldKeyStaysOneEntry(t *testing.T) {
+	t.Parallel()
+	key := encryption.NewKey()
+	for query, second := range map[string]string{"": `{"status":503,`, "?joined=all": `{"status":307,"body":{"again":"alone"}}`} {
+		n := &leaderBehind{follower{fakeNode: newFakeNode()}}
+		e := newEdge(t, func(o *Options) { o.Node, o.Keyring = n, keyringOf(t, key) })
+		e.node = n.fakeNode
+		commit := settling("order-0001", e.reserve("order-0001", "attempt-0000000001"))
+		n.before(func() { e.useKey(key) })
+		g := e.post("batch"+query, `{"operations":[{"op":"reserve","key":"order-0002"},{"op":"commit",`+commit+"}]}").ok(200)
+		if !strings.Contains(g.raw, `[{"status":201,`) || !strings.Contains(g.raw, second) || e.stored("order-0001").Settled() {
+			t.Errorf("batch%s: %s", query, g.raw)
+		}
+		e.post("commit", "{"+commit+"}").ok(200)
 	}
 }
 
