@@ -15,7 +15,12 @@ import (
 // metric reads one figure without labels from node i.
 func (n *nodes) metric(i int, name string) float64 {
 	n.t.Helper()
-	a := n.must(200, n.get(i, "/metrics"))
+	return n.figure(i, n.must(200, n.get(i, "/metrics")), name)
+}
+
+// figure finds one figure without labels in the metrics that node i has sent.
+func (n *nodes) figure(i int, a *answer, name string) float64 {
+	n.t.Helper()
 	for line := range strings.Lines(string(a.raw)) {
 		if v, ok := strings.CutPrefix(strings.TrimSpace(line), name+" "); ok {
 			f, err := strconv.ParseFloat(v, 64)
@@ -35,9 +40,10 @@ type costs struct{ entries, forwarded, local float64 }
 func (n *nodes) costs() (c costs) {
 	n.t.Helper()
 	for i := range 3 {
-		c.entries += n.metric(i, "onced_log_entries_total")
-		c.forwarded += n.metric(i, "onced_forwarded_total")
-		c.local += n.metric(i, "onced_local_answers_total")
+		metrics := n.must(200, n.get(i, "/metrics"))
+		c.entries += n.figure(i, metrics, "onced_log_entries_total")
+		c.forwarded += n.figure(i, metrics, "onced_forwarded_total")
+		c.local += n.figure(i, metrics, "onced_local_answers_total")
 	}
 	return c
 }

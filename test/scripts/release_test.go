@@ -35,9 +35,9 @@ func TestRelease(t *testing.T) {
 		return string(out)
 	}
 
-	in(".", "./release.sh v0.0.1-test "+platform)
+	in(".", "../../scripts/release.sh v0.0.1-test "+platform)
 	// The same commit, the same bytes.
-	in(".", "umask 077; OUT="+second+" TZ=Asia/Tokyo ./release.sh v0.0.1-test "+platform)
+	in(".", "umask 077; OUT="+second+" TZ=Asia/Tokyo ../../scripts/release.sh v0.0.1-test "+platform)
 	in(second, "cmp checksums.txt $OUT/checksums.txt")
 
 	in(first, "sha256sum --check --strict checksums.txt")
