@@ -166,7 +166,7 @@ func (n *Node) addEncryption(st *idem.ClusterStatus, pongs []*peerpb.Pong) {
 		x.LacksEncryptionKey = p.GetLacksEncryptionKey()
 		able = able || p != nil && !p.LacksEncryptionKey
 		for _, id := range p.GetEncryptionKeys() {
-			x.EncryptionKeys = append(x.EncryptionKeys, encryption.ID(id).String())
+			x.EncryptionKeys = x.EncryptionKeys.With(encryption.ID(id).String())
 			if !slices.ContainsFunc(keys, func(k fsm.EncryptionKey) bool { return k.ID == id }) {
 				keys = append(keys, fsm.EncryptionKey{ID: id})
 			}

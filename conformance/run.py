@@ -82,7 +82,7 @@ def parse() -> argparse.Namespace:
 
 def with_release(release: Guard, version: str) -> list[Check]:
     """A release without a version is older than some of the extras."""
-    checks = pairs.with_release(release) + (extras.with_release(release) if release.extras and version else [])
+    checks = pairs.with_release(release) + (extras.with_release(release, version) if release.extras and version else [])
     return [replace(one, name=f"{version} {one.name}".lstrip()) for one in checks]
 
 

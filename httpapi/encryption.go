@@ -77,7 +77,7 @@ func mayActivate(status *idem.ClusterStatus, cmd *fsm.Command) *idem.Error {
 	var without []string
 	voters := 0 // that have it
 	for _, n := range status.Nodes {
-		has := slices.Contains(n.EncryptionKeys, id)
+		has := slices.Contains(n.EncryptionKeys.List(), id)
 		switch {
 		case has && n.Voter:
 			voters++

@@ -292,7 +292,7 @@ func TestAnImportedCiphertextBelongsToItsNamespaceAndKey(t *testing.T) {
 func TestAKeyBecomesCurrentOnlyIfTheNodesHaveIt(t *testing.T) {
 	t.Parallel()
 	const id = "96a3e8e28f7fdc6b"
-	has, lacks := idem.NodeStatus{ID: "has", Voter: true, EncryptionKeys: []string{id}}, idem.NodeStatus{ID: "lacks", Voter: true}
+	has, lacks := idem.NodeStatus{ID: "has", Voter: true, EncryptionKeys: id}, idem.NodeStatus{ID: "lacks", Voter: true}
 	down, invited := idem.NodeStatus{ID: "down", Voter: true, Role: "unreachable"}, idem.NodeStatus{ID: "new", Role: "invited"}
 	learner := func(n idem.NodeStatus) idem.NodeStatus { n.Voter = false; return n }
 	for _, c := range []struct {

@@ -1,5 +1,32 @@
 package idem
 
+import (
+	"strings"
+
+	"github.com/go-json-experiment/json"
+)
+
+// KeyIDs is a list of the ids of encryption keys, with spaces between them. Unlike a slice, it
+// lets programs compare a NodeStatus with ==. In JSON it is an array.
+type KeyIDs string
+
+// List returns the ids.
+func (k KeyIDs) List() []string { return strings.Fields(string(k)) }
+
+// With returns the list with another id at its end.
+func (k KeyIDs) With(id string) KeyIDs { return KeyIDs(strings.Join(append(k.List(), id), " ")) }
+
+// MarshalJSON writes the ids as an array.
+func (k KeyIDs) MarshalJSON() ([]byte, error) { return json.Marshal(k.List()) }
+
+// UnmarshalJSON reads an array of ids.
+func (k *KeyIDs) UnmarshalJSON(data []byte) error {
+	var ids []string
+	err := json.Unmarshal(data, &ids)
+	*k = KeyIDs(strings.Join(ids, " "))
+	return err
+}
+
 // Encryption says which keys the stored responses need. It names keys by their ids.
 type Encryption struct {
 	CurrentKey string          `json:"currentKey,omitempty"` // "": encryption is off

@@ -339,8 +339,8 @@ type NodeStatus struct {
 	NotCounted string `json:"notCounted,omitempty"` // why this voter does not count for Quorum.CanLose
 	SafeToStop bool   `json:"safeToStop"`           // the check before a stop passes
 
-	EncryptionKeys     []string `json:"encryptionKeys,omitempty"`    // the ids of the keys in its key file, in order
-	LacksEncryptionKey bool     `json:"lacksEncryptionKey,omitzero"` // it lacks the current one, so it grants no claim
+	EncryptionKeys     KeyIDs `json:"encryptionKeys,omitempty"`    // the ids of the keys in its key file, in order
+	LacksEncryptionKey bool   `json:"lacksEncryptionKey,omitzero"` // it lacks the current one, so it grants no claim
 }
 
 // Alive reports whether the node answers and is a working member.

@@ -97,7 +97,7 @@ as_root() { # LENGTH of each run, and the smallest numbers of FAULTS and POWER C
 
 matrix() { # FLAG...
 	need_root_tools
-	need unshare util-linux
+	scripts/packages.sh install unshare=util-linux
 	echo "=== matrix: one node stays sick, seed $seed"
 	proof "$work/onced-chaos" matrix --seed "$seed" --parallel "${PARALLEL:-6}" "$@"
 	faults=$((faults + $(figure faults)))

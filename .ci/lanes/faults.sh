@@ -38,5 +38,5 @@ step "mutants" env PART="$(length $((turn % 32))/32 0/1)" scripts/mutants.sh
 step "model" model
 step "simulation" simulation
 step "chaos" env DAMAGES="$(length 100 1000)" scripts/chaos.sh "$(length brief ci)"
-step "sick nodes" scripts/chaos.sh "$(length matrix-ci matrix)"
+if $soak; then step "sick nodes" scripts/chaos.sh matrix; fi
 step "whole path" scripts/chaos.sh path-ci

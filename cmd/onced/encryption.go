@@ -220,8 +220,8 @@ func newestKey(s *idem.ClusterStatus) (string, error) {
 // isLastKey reports whether a key is the last one in each key file that has it.
 func isLastKey(id string, nodes []idem.NodeStatus) bool {
 	return !slices.ContainsFunc(nodes, func(n idem.NodeStatus) bool {
-		i := slices.Index(n.EncryptionKeys, id)
-		return i >= 0 && i < len(n.EncryptionKeys)-1
+		i := slices.Index(n.EncryptionKeys.List(), id)
+		return i >= 0 && i < len(n.EncryptionKeys.List())-1
 	})
 }
 

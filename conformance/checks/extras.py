@@ -134,7 +134,8 @@ def upload_that_stops(t: Trial) -> None:
 
 
 #: For records that these features write: the set-up, the request, what the handler does, and the
-#: error that a retry gets after an upgrade and after a downgrade. None stands for a replay.
+#: error that a retry gets after an upgrade from 0.1.0 and after a downgrade to it. None stands for a
+#: replay, which every retry gets beside later releases.
 ACROSS_VERSIONS: dict[str, tuple[str, Callable[[Trial], Row], Plan, Any, Any]] = {
     "a signed request": ("guessed", lambda t: signed("north"), Plan(), None, (422, "idempotency_other_credentials")),
     "a webhook": ("webhook", delivery, Plan(), None, None),
@@ -144,9 +145,9 @@ ACROSS_VERSIONS: dict[str, tuple[str, Callable[[Trial], Row], Plan, Any, Any]] =
 }
 
 
-def with_release(release: Guard) -> list[Check]:
+def with_release(release: Guard, version: str) -> list[Check]:
     checks = [
-        Check("release", f"{step}: {name}", across_versions, (release, step == "upgrade", request, plan, error), setup)
+        Check("release", f"{step}: {name}", across_versions, (release, step == "upgrade", request, plan, error if version == "0.1.0" else None), setup)
         for name, (setup, request, plan, *errors) in ACROSS_VERSIONS.items()
         for step, error in zip(("upgrade", "downgrade"), errors)
     ]
