@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -79,7 +80,7 @@ func (l *language) run(ctx context.Context, j job) (*bench.Result, error) {
 		}
 	}
 	out.Close()
-	if err := cmp.Or(cmd.Wait(), err); err != nil {
+	if err := errors.Join(cmd.Wait(), err); err != nil {
 		return nil, fmt.Errorf("its program: %w", cmp.Or(ctx.Err(), err))
 	}
 	return last.result(), nil

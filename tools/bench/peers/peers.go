@@ -155,7 +155,7 @@ func (c *comparison) round(ctx context.Context, part string, round int, systems 
 				return err
 			}
 			f, err := measure(ctx, systems[t.system], t.work, s.clients, c.timing, c.disk, c.Machine.Cores)
-			err = cmp.Or(err, stop(), host.Settle(systems[storeOf(t.system)].pids(), c.timing.measured))
+			err = errors.Join(err, stop(), host.Settle(systems[storeOf(t.system)].pids(), c.timing.measured))
 			if err != nil {
 				return fmt.Errorf("%s, %s at %d clients: %w", t.system, t.work, s.clients, err)
 			}
