@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Rolls three nodes under load from each release of test/compat/releases.txt to this version,
 # back, and forward again. Then it raises the feature level.
-# SOME=1 takes only the newest release.
+# SOME=1 takes only the newest release before today's version.
 set -eu
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-releases=$(grep -x '[0-9a-f]\+' test/compat/releases.txt)
+releases=$(test/compat/releases.sh)
 if [ "${SOME:-}" = 1 ]; then releases=$(tail -n 1 <<<"$releases"); fi
 ONCED_LONG=1 go test ./test/e2e -count=1 -timeout 30m -v -run '^TestRollingUpgrade$' -upgrade.from "$releases"

@@ -9,7 +9,7 @@ import (
 // A cluster of 0.2.0 is upgraded, turns encryption on and rotates. The release's gateway and
 // exec, and with them its Go client, notice nothing.
 func TestReleasedProgramsWithEncryption(t *testing.T) {
-	eachRelease(t, func(r release) bool { return r.since("0.2.0") }, func(t *testing.T, r release) {
+	eachRelease(t, func(r release) bool { return r.since("0.2.0") && !r.since("0.3.0") }, func(t *testing.T, r release) {
 		released, today := r.onced(t), nodetest.Onced(t)
 		s := newSite(t, r, nodetest.FreeBlock(t)).configure()
 		s.start(released, 1, 2, 3)

@@ -95,6 +95,15 @@ func (s *site) makeRecords(seen *observed) {
 	seen.KeptID = kept["effectId"].(string)
 	s.settle("release", "key-kept-effect", kept["token"], "")
 	finish("commit", "key-omitted-secret", `,"response":{"password":"x","text":"`+strings.Repeat("x ", 2000)+`"}`)
+	if level < 5 {
+		return
+	}
+	activate := []string{"encryption", "activate", "--wait", "1m", "--endpoints", s.url(s.via), "--token-file", s.path("token")}
+	run(s.t, s.release.onced(s.t), activate...)
+	finish("commit", "key-first-key", payOutcome)
+	s.addKey()
+	run(s.t, s.release.onced(s.t), activate...)
+	finish("fail", "key-second-key", `,"errorCode":"declined","response":{"why":"funds"}`)
 }
 
 // read returns all that the API shows of the stored data, by path.
@@ -171,7 +180,11 @@ func (s *site) useRecords(seen *observed) {
 		}
 		return got
 	}
-	for _, key := range []string{"key-committed", "key-no-response", "key-too-large", "key-failed", "key-resolved"} {
+	settled := []string{"key-committed", "key-no-response", "key-too-large", "key-failed", "key-resolved"}
+	if s.release.since("0.3.0") {
+		settled = append(settled, "key-first-key", "key-second-key")
+	}
+	for _, key := range settled {
 		response := seen.Shown[pay+"records/"+key].(object)["response"]
 		for _, line := range lost(key, object{"record": object{"response": response}}, expect(key, "replayed")) {
 			s.t.Error(line)

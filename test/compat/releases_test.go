@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/onced/onced/internal/build"
 	"github.com/onced/onced/internal/nodetest"
 )
 
@@ -34,8 +35,8 @@ func (r release) since(version string) bool {
 	return version == "" || strings.Contains(earlier, "\n# "+version+"\n")
 }
 
-// eachRelease runs a test for the wanted releases. SOME=1 leaves out all between the oldest two
-// and the newest, as CI does when it builds them.
+// eachRelease runs a test for the wanted releases. SOME=1 takes only the oldest two, and the
+// newest before today's version, as CI does when it builds them.
 func eachRelease(t *testing.T, wanted func(release) bool, test func(*testing.T, release)) {
 	var listed []release
 	for line := range strings.Lines(releaseList) {
@@ -45,6 +46,7 @@ func eachRelease(t *testing.T, wanted func(release) bool, test func(*testing.T, 
 		}
 	}
 	if os.Getenv("SOME") == "1" {
+		listed = slices.DeleteFunc(listed, func(r release) bool { return r.since(strings.TrimPrefix(build.Release, "v")) })
 		listed = slices.Delete(listed, 2, len(listed)-1)
 	}
 	for _, r := range listed {

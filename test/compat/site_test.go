@@ -53,11 +53,23 @@ func (s *site) configure() *site {
 		} else {
 			text += fmt.Sprintf("bootstrap-token-hash = \"%x\"\n", sha256.Sum256([]byte(adminToken)))
 		}
+		if s.release.since("0.3.0") {
+			text += "encryption-key-file = \"keys\"\n"
+		}
 		s.write(fmt.Sprintf("n%d.toml", n), text)
+	}
+	if s.release.since("0.3.0") {
+		s.addKey()
 	}
 	s.write("token", adminToken+"\n")
 	s.write("gateway.toml", gatewayConfig(s.release))
 	return s
+}
+
+// addKey adds a line to the file of encryption keys.
+func (s *site) addKey() {
+	keys, _ := os.ReadFile(s.path("keys")) // the first key makes the file
+	s.write("keys", string(keys)+run(s.t, s.release.onced(s.t), "encryption", "keygen"))
 }
 
 func (s *site) launch(program string, n int, flags ...string) *nodetest.Process {

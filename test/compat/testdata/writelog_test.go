@@ -53,6 +53,9 @@ func TestWriteLog(t *testing.T) {
 	if Level >= 4 {
 		write(4, entryOfLevel4(t))
 	}
+	if Level >= 5 {
+		write(5, entryOfLevel5(t))
+	}
 	if err := os.WriteFile(os.Getenv("LOG_FILE"), out, 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -112,6 +115,35 @@ func entryOfLevel4(t *testing.T) func(*rand.Rand, *rig) *Entry {
 			text = fmt.Sprintf(`op: OP_COMMIT token: %d outcome_digest: "o" response_omitted: true redacted: "/password"`, r.Token)
 		}
 		return entryOf(t, g, key, text)
+	}
+}
+
+// entryOfLevel5 runs more claims than a quota admits, and commits some of them under keys that
+// rotate. The log rises to that level when it has enough claims of level 4.
+func entryOfLevel5(t *testing.T) func(*rand.Rand, *rig) *Entry {
+	return func(rnd *rand.Rand, g *rig) *Entry {
+		g.pass(time.Duration(rnd.Int64N(int64(100 * time.Millisecond))))
+		index := g.m.Index()
+		key := fmt.Sprint("order-", rnd.Uint64N(index+1), "-0")
+		r, _ := g.m.Record("default", key)
+		var text string
+		switch {
+		case index == 0 || index == 250:
+			text = fmt.Sprint("op: OP_LEVEL level: ", 4+index/250)
+		case index == 1:
+			text = "op: OP_NAMESPACE_PUT policy {max_bytes: 5000000 max_response_bytes: 8192}"
+		case index%60 == 0:
+			text = fmt.Sprint("op: OP_ENCRYPTION_KEY encryption_key: ", 1+rnd.IntN(3))
+		default:
+			text = fmt.Sprintf(`op: OP_COMMIT token: %d outcome_digest: "o" has_response: true response: "0123456789" clear_size: 4 encryption_key: %d`,
+				r.Token, rnd.IntN(4))
+		}
+		e := entryOf(t, g, key, text)
+		for i := range 6 {
+			reserve := fmt.Sprintf(`op: OP_RESERVE attempt_id: "a" lease_us: 15000000 lacks_encryption_key: %t`, rnd.IntN(50) == 0)
+			e.Commands = append(e.Commands, entryOf(t, g, fmt.Sprint("order-", index, "-", i), reserve).Commands...)
+		}
+		return e
 	}
 }
 
