@@ -125,14 +125,14 @@ func entryOfLevel5(t *testing.T) func(*rand.Rand, *rig) *Entry {
 		g.pass(time.Duration(rnd.Int64N(int64(100 * time.Millisecond))))
 		index := g.m.Index()
 		key := fmt.Sprint("order-", rnd.Uint64N(index+1), "-0")
-		r, _ := g.m.Record("default", key)
+		r, known := g.m.Record("default", key)
 		var text string
 		switch {
 		case index == 0 || index == 250:
 			text = fmt.Sprint("op: OP_LEVEL level: ", 4+index/250)
 		case index == 1:
 			text = "op: OP_NAMESPACE_PUT policy {max_bytes: 5000000 max_response_bytes: 8192}"
-		case index%60 == 0:
+		case index%60 == 0 || !known:
 			text = fmt.Sprint("op: OP_ENCRYPTION_KEY encryption_key: ", 1+rnd.IntN(3))
 		default:
 			text = fmt.Sprintf(`op: OP_COMMIT token: %d outcome_digest: "o" has_response: true response: "0123456789" clear_size: 4 encryption_key: %d`,
