@@ -42,6 +42,21 @@ func (b bulk) operation(n int) operation {
 	return operationIn(n, uint64(n-from)*step, step)
 }
 
+// expired reports whether the response of record n has expired. Under the default policy that
+// holds for seven records in eight.
+func (b bulk) expired(n int) bool { return n < int(b)/8*7 }
+
+// age returns how long ago record n was made. No response expires in the next twelve hours,
+// and no record is removed.
+func (b bulk) age(n int) time.Duration {
+	const day = 24 * time.Hour
+	later := 1 - float64(n)/float64(b) // the share of the records that are newer
+	if b.expired(n) {
+		return day + time.Duration(later*float64(6*day))
+	}
+	return time.Duration(later * float64(4*day))
+}
+
 // load adds the records to the state of a new node.
 func (b bulk) load(ctx context.Context, n *node, say func(string, ...any)) (err error) {
 	dir := filepath.Join(n.Data, storage.StateDir, "1")
@@ -59,12 +74,16 @@ func (b bulk) load(ctx context.Context, n *node, say func(string, ...any)) (err 
 	if err != nil {
 		return err
 	}
-	w, made := writer{m: m}, 0
+	w, made, now := writer{m: m}, 0, time.Now()
 	for layer, end := range b.layers() {
 		l.tableBytes = 32 << 20 >> layer
 		for made < end && l.err == nil && ctx.Err() == nil {
 			size := min(entrySize, end-made)
-			l.ok(w.commit(time.Now(), size, func(i int) operation { return b.operation(made + i) }))
+			if b.expired(made) && !b.expired(made+size) {
+				size = 1 // an entry has records of one age
+			}
+			l.expired = b.expired(made)
+			l.ok(w.commit(now.Add(-b.age(made)), size, func(i int) operation { return b.operation(made + i) }))
 			if made += size; made%5_000_000 < size {
 				say("large: made %s of %s records", sized(made-made%5_000_000), sized(int(b)))
 			}
@@ -81,6 +100,7 @@ type loader struct {
 	options    sstable.WriterOptions
 	tableBytes uint64
 	tables     [256]*sstable.Writer // by the first byte of their keys
+	expired    bool                 // a node would have removed the responses that come now
 	err        error                // the first
 }
 
@@ -119,10 +139,18 @@ func (l *loader) Scan(span fsm.Span, visit func(key, value []byte) bool) {
 }
 
 func (l *loader) Commit(changes []fsm.Change, cleared ...fsm.Span) {
+	for _, span := range cleared {
+		if span.From[0] != 'b' { // expired responses were never written
+			l.ok(l.db.DeleteRange(span.From, span.To, pebble.NoSync))
+		}
+	}
 	for _, c := range changes {
 		switch {
-		case c.Value == nil || len(cleared) > 0:
+		case c.Value == nil && inBulk(c.Key):
 			l.ok(errors.New("records that are made in bulk cannot be deleted meanwhile"))
+		case c.Value == nil:
+			l.ok(l.db.Delete(c.Key, pebble.NoSync))
+		case c.Key[0] == 'b' && l.expired:
 		case inBulk(c.Key):
 			l.add(c)
 		default:

@@ -18,6 +18,7 @@ type plan struct {
 	nodes   []int
 	turning int // records of the steady state
 	large   int // records of the large node
+	tended  int // records of the cluster under maintenance
 
 	turn         time.Duration // of a young cluster beside those two
 	warmup       time.Duration // before each
@@ -32,12 +33,12 @@ type plan struct {
 
 var (
 	fullPlan = plan{
-		records: []int{1_000_000, 20_000_000}, nodes: []int{1, 3, 5}, turning: 2_000_000, large: 100_000_000,
+		records: []int{1_000_000, 20_000_000}, nodes: []int{1, 3, 5}, turning: 2_000_000, large: 150_000_000, tended: 20_000_000,
 		warmup: 2 * time.Second, w1: 10 * time.Second, w2: 5 * time.Second, ttl: 3 * time.Minute,
 		steady: 50 * time.Second, restarts: 3, failovers: 10, handovers: 5, besideSettle: 5 * time.Second, turn: 10 * time.Second,
 	}
 	quickPlan = plan{
-		records: []int{10_000, 100_000}, nodes: []int{1, 3, 5}, turning: leastPrepared, large: leastPrepared,
+		records: []int{10_000, 100_000}, nodes: []int{1, 3, 5}, turning: leastPrepared, large: leastPrepared, tended: 5 * leastPrepared,
 		warmup: 500 * time.Millisecond, w1: time.Second, w2: time.Second, ttl: 15 * time.Second,
 		steady: 32 * time.Second, restarts: 1, failovers: 2, handovers: 1, besideSettle: time.Second, turn: 2 * time.Second,
 	}
@@ -71,7 +72,7 @@ func planOf(o setup.Options) plan {
 	}
 	if o.Records != nil {
 		most := max(leastPrepared, slices.Max(o.Records))
-		p.records, p.turning, p.large = o.Records, most, most
+		p.records, p.turning, p.large, p.tended = o.Records, most, most, most
 	}
 	if o.Nodes != nil {
 		p.nodes = o.Nodes

@@ -44,7 +44,7 @@ func (r *runner) newSeeded(ctx context.Context, n int) (*cluster, error) {
 	}
 	first := c.Members[0]
 	began = time.Now()
-	if err := c.restore(ctx, backup); err != nil {
+	if err := c.restore(ctx, backup, "--no-hold", seedCluster); err != nil {
 		return nil, err
 	}
 	r.table.add("restore of a backup of "+sized(n), time.Since(began).Seconds(), seconds, "onced backup restore; the file has "+number(float64(size)/1e6, megabytes))
@@ -64,21 +64,23 @@ func (r *runner) newSeeded(ctx context.Context, n int) (*cluster, error) {
 
 // restore makes the first node a cluster of its own, and removes the backup, because the
 // disk is needed.
-func (c *cluster) restore(ctx context.Context, backup string) error {
+func (c *cluster) restore(ctx context.Context, backup string, flags ...string) error {
 	first := c.Members[0]
 	first.Arguments = first.Args("--cluster", first.ID+"="+first.Peer)
-	err := c.run(ctx, "backup", "restore", backup, "--no-hold", seedCluster, "--data-dir", first.Data, "--node-id", first.ID, "--peer-advertise", first.Peer)
+	args := []string{"backup", "restore", backup, "--data-dir", first.Data, "--node-id", first.ID, "--peer-advertise", first.Peer}
+	err := c.run(ctx, append(args, flags...)...)
 	return errors.Join(err, os.Remove(backup))
 }
 
 // join adds a node with empty data, and returns when it has its vote.
-func (c *cluster) join(ctx context.Context, n *node) error {
+func (c *cluster) join(ctx context.Context, n *node, flags ...string) error {
 	at := strings.TrimPrefix(n.URL, "http://") + n.Peer[strings.LastIndexByte(n.Peer, ':'):]
 	folders := filepath.Join(c.Dir, "folders")
 	if err := c.run(ctx, "node", "add", "--endpoints", c.Members[0].URL, "--dir", folders, n.ID+"="+at); err != nil {
 		return err
 	}
 	n.Arguments = []string{"server", "--config", filepath.Join(folders, n.ID, "onced.toml"), "--data-dir", n.Data}
+	n.Arguments = append(n.Arguments, flags...)
 	if err := c.Start(ctx, n); err != nil {
 		return err
 	}

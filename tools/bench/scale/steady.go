@@ -75,43 +75,58 @@ func (r *runner) steadyState(ctx context.Context) error {
 
 // newTurning starts three nodes with size records, of which so many become due each second.
 func (r *runner) newTurning(ctx context.Context, size int, due float64) (*cluster, error) {
+	c, err := r.beginTurning(ctx, history{rate: due, ttl: lifetime(size, due)})
+	r.say("steady: the other nodes join")
+	for i := 1; i < 3 && err == nil; i++ {
+		err = c.join(ctx, c.Members[i])
+	}
+	return c, err
+}
+
+// lifetime returns for how long records are kept, if there are so many at that rate.
+func lifetime(size int, rate float64) time.Duration {
+	return time.Duration(float64(size) / rate * float64(time.Second))
+}
+
+// history is what a cluster has been doing for longer than it keeps a record.
+type history struct {
+	rate           float64 // operations a second
+	ttl, retention time.Duration
+}
+
+// beginTurning lays out three nodes, and starts the first with the state that h leaves.
+func (r *runner) beginTurning(ctx context.Context, h history) (*cluster, error) {
 	c, err := r.layOut(3, noBackups)
 	if err != nil {
 		return nil, err
 	}
 	first := c.Members[0]
 	first.Arguments = first.Args("--cluster", first.ID+"="+first.Peer)
-	ttl := time.Duration(float64(size) / due * float64(time.Second))
-	r.say("steady: %s records with a ttl of %s", number(float64(size), whole), ttl.Round(time.Second))
-	from := time.Now().Add(-ttl * 4 / 3)
+	kept := h.ttl + h.retention
+	r.say("making %s records that are kept for %s", number(h.rate*kept.Seconds(), whole), kept.Round(time.Second))
+	from := time.Now().Add(-kept - h.ttl/3)
 	if err := createNode(first, from); err != nil {
 		return nil, err
 	}
-	err = changeNode(ctx, first, func(w *writer, s *storage.States) error { return turnOver(ctx, w, s, from, ttl, due) })
-	if err == nil {
-		r.say("steady: the other nodes join")
-		err = c.Start(ctx, first)
+	err = changeNode(ctx, first, func(w *writer, s *storage.States) error { return h.write(ctx, w, s, from) })
+	if err != nil {
+		return nil, err
 	}
-	for _, n := range c.Members[1:] {
-		if err == nil {
-			err = c.join(ctx, n)
-		}
-	}
-	return c, err
+	return c, c.Start(ctx, first)
 }
 
-// turnOver gives a state the history from a time in the past until now: so many operations
-// a second, with the sweeps and purges of a node.
-func turnOver(ctx context.Context, w *writer, s *storage.States, from time.Time, ttl time.Duration, rate float64) error {
-	policy := &fsmpb.PolicyPatch{TtlUs: new(fsm.Micros(ttl)), RetentionUs: new(int64(0))}
+// write gives a state the history from a time in the past until now, with the sweeps and
+// purges of a node.
+func (h history) write(ctx context.Context, w *writer, s *storage.States, from time.Time) error {
+	policy := &fsmpb.PolicyPatch{TtlUs: new(fsm.Micros(h.ttl)), RetentionUs: new(fsm.Micros(h.retention))}
 	err := w.apply(from, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: fsm.DefaultNamespace, Policy: policy})
-	step, purged := time.Duration(entrySize/rate*float64(time.Second)), from
+	step, purged := time.Duration(entrySize/h.rate*float64(time.Second)), from
 	for at, n := from, 0; err == nil && time.Since(at) > 0; at, n = at.Add(step), n+1 {
 		err = errors.Join(w.commit(at, entrySize, freshOperation), ctx.Err())
 		if err == nil && n%8 == 0 {
 			err = w.apply(at, &fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: fsm.MaxSweep})
 		}
-		if err == nil && at.Sub(purged) >= time.Minute {
+		if err == nil && at.Sub(purged) >= h.ttl/10 {
 			purged, err = at, s.Purge(ctx)
 		}
 	}

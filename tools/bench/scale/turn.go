@@ -52,17 +52,8 @@ func lasting(d time.Duration) ending {
 // takeTurn saturates c. The turn begins when the first call has succeeded and warmup has
 // passed. It fails if a call does.
 func (c *cluster) takeTurn(ctx context.Context, do work, warmup time.Duration, over ending) (t turn, err error) {
-	shared, err := client.New(client.WithEndpoints(c.urls()...))
-	if err != nil {
-		return t, err
-	}
-	defer shared.Close()
-	if err := do(ctx, shared); err != nil {
-		return t, err
-	}
 	var measured span
-	call := func(ctx context.Context) (int, error) { return 1, do(ctx, shared) }
-	k, err := during(ctx, bench.Load{Clients: clients, Start: always(call)}, func(ctx context.Context) (err error) {
+	k, err := c.beside(ctx, bench.Load{Clients: clients}, do, func(ctx context.Context) (err error) {
 		if err := pause(ctx, warmup); err != nil {
 			return err
 		}
@@ -72,6 +63,27 @@ func (c *cluster) takeTurn(ctx context.Context, do work, warmup time.Duration, o
 	if err := errors.Join(err, k.firstFailure()); err != nil {
 		return t, err
 	}
+	err = t.count(k, measured)
+	return t, err
+}
+
+// beside lets callers that share a Go client repeat their work while meanwhile runs. That begins
+// when the first call has succeeded.
+func (c *cluster) beside(ctx context.Context, load bench.Load, do work, meanwhile func(context.Context) error) (*calls, error) {
+	shared, err := client.New(client.WithEndpoints(c.urls()...))
+	if err != nil {
+		return &calls{}, err
+	}
+	defer shared.Close()
+	if err := do(ctx, shared); err != nil {
+		return &calls{}, err
+	}
+	load.Start = always(func(ctx context.Context) (int, error) { return 1, do(ctx, shared) })
+	return during(ctx, load, meanwhile)
+}
+
+// count adds the calls that ended in the measured time.
+func (t *turn) count(k *calls, measured span) error {
 	for _, call := range k.all {
 		ended := call.began.Add(call.took)
 		if ended.After(measured.from) && ended.Before(measured.to) {
@@ -80,9 +92,9 @@ func (c *cluster) takeTurn(ctx context.Context, do work, warmup time.Duration, o
 		}
 	}
 	if t.operations == 0 {
-		return t, errNothing
+		return errNothing
 	}
-	return t, nil
+	return nil
 }
 
 // watch waits until the turn is over, and returns what the nodes say of it, and its time.
