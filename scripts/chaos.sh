@@ -16,6 +16,8 @@
 #   scripts/chaos.sh matrix      about ten minutes: one node stays sick, in every way, and
 #                                writes must go on; as root; PARALLEL (6) cells at once
 #   scripts/chaos.sh matrix-ci   a minute: three of those cells, chosen by the seed
+#   scripts/chaos.sh matrix-compare  four minutes: a sick leader in onced and in etcd, in
+#                                one table; as root; ETCD names the program, or PATH has it
 #   scripts/chaos.sh path        six minutes of faults in every tier, from the callers to
 #                                a ledger in PostgreSQL; Linux; --help lists its flags;
 #                                GUARDS=gateway,python,typescript,orm,java chooses tiers
@@ -132,6 +134,14 @@ matrix)
 	if [ "${WRITE:-}" = 1 ]; then matrix --update-doc docs/RELIABILITY.md#matrix; else matrix; fi
 	;;
 matrix-ci) if $root; then matrix --sample 3; else echo "=== matrix: skipped, it needs root"; fi ;;
+matrix-compare)
+	$root || { echo "chaos: the comparison needs root" >&2 && exit 2; }
+	need_root_tools
+	etcd=${ETCD:-$(scripts/etcd.sh)}
+	if [ "${WRITE:-}" = 1 ]; then set -- "$@" --update-doc docs/RELIABILITY.md#matrix-compare; fi
+	proof "$work/onced-chaos" compare --etcd "$etcd" "${@:2}"
+	faults=$(figure faults)
+	;;
 long)
 	for part in ${PART:-machine links path path}; do
 		case $part in

@@ -175,16 +175,21 @@ const oldKeys = 200
 
 func oldKey(i int) string { return fmt.Sprintf("old-key-%04d", i%oldKeys) }
 
+// oldResponse returns about a page of text that does not compress well.
+func oldResponse() string {
+	var response strings.Builder
+	for response.Len() < 4000 {
+		response.WriteString(strings.ToLower(rand.Text()))
+	}
+	return response.String()
+}
+
 // coolCaches stores responses and restarts the sick node, which must then read them from
 // its disk, as a node with a large state does.
 func coolCaches(ctx context.Context, t *trial) error {
 	var outcomes []map[string]string
 	for i := range oldKeys {
-		var response strings.Builder
-		for response.Len() < 4000 {
-			response.WriteString(strings.ToLower(rand.Text()))
-		}
-		outcomes = append(outcomes, map[string]string{"key": oldKey(i), "verdict": "committed", "response": response.String()})
+		outcomes = append(outcomes, map[string]string{"key": oldKey(i), "verdict": "committed", "response": oldResponse()})
 	}
 	nodes := t.rig.nodes
 	for _, step := range []string{"hold", "settle", "open"} {
@@ -251,6 +256,10 @@ func fullDisk(_ context.Context, t *trial) (cure, error) {
 // firewall treats packets to a port, in the sick node's own network namespace. hook is
 // input for connections to the node, and output for those that it opens.
 func firewall(hook string, port int, action string) injector {
+	return firewallRule(hook, fmt.Sprintf("tcp dport %d %s", port, action))
+}
+
+func firewallRule(hook, rule string) injector {
 	return func(_ context.Context, t *trial) (cure, error) {
 		nft := func(script string) (string, error) {
 			out, err := exec.Command("ip", "netns", "exec", t.net.namespace(t.rig.place(t.sick)), "nft", script).CombinedOutput()
@@ -259,7 +268,7 @@ func firewall(hook string, port int, action string) injector {
 			}
 			return string(out), nil
 		}
-		_, err := nft(fmt.Sprintf("add table ip sick; add chain ip sick c { type filter hook %s priority 0; }; add rule ip sick c tcp dport %d %s", hook, port, action))
+		_, err := nft(fmt.Sprintf("add table ip sick; add chain ip sick c { type filter hook %s priority 0; }; add rule ip sick c %s", hook, rule))
 		return func() (string, error) {
 			rules, err := nft("list table ip sick")
 			if err != nil {

@@ -37,12 +37,17 @@ type writer struct {
 
 func (w *writer) run(ctx context.Context, h *History, claim func() error) {
 	for pause(ctx, writeEvery) == nil {
-		began := time.Duration(h.now())
-		err := claim()
-		w.mu.Lock()
-		w.writes = append(w.writes, write{began, time.Duration(h.now()), err})
-		w.mu.Unlock()
+		w.record(h, claim)
 	}
+}
+
+// record makes one write. The writes are kept in the order of their ends.
+func (w *writer) record(h *History, claim func() error) {
+	began := time.Duration(h.now())
+	err := claim()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.writes = append(w.writes, write{began, time.Duration(h.now()), err})
 }
 
 // since returns the finished writes that began at from or later.

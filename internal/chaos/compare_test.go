@@ -1,0 +1,45 @@
+package chaos
+
+import (
+	"errors"
+	"testing"
+	"time"
+)
+
+func TestTheFiguresOfTheComparison(t *testing.T) {
+	t.Parallel()
+	const never = time.Hour
+	// recovering has four writes a second, in the order of their ends. Until at, each ends
+	// with err after 2 s.
+	recovering := func(at time.Duration, err error) *writer {
+		w := &writer{}
+		for now := time.Duration(0); now <= watchFor; now += writeEvery {
+			began := now - 2*time.Second
+			if began >= 0 && began < at {
+				w.writes = append(w.writes, write{began, now, err})
+			}
+			if now >= at {
+				w.writes = append(w.writes, write{now, now, nil})
+			}
+		}
+		return w
+	}
+	refused := errors.New("503")
+	ports, reads, syncs := comparedSicknesses[0], comparedSicknesses[1], comparedSicknesses[2]
+	for _, c := range []struct {
+		sickness comparedSickness
+		writer   *writer
+		want     string
+	}{
+		{ports, recovering(4*time.Second, refused), "4.0 s"},
+		{ports, recovering(never, refused), "not within 60 s"},
+		{reads, &writer{}, "not within 60 s"},
+		{syncs, recovering(9*time.Second, nil), "9.0 s"},
+		{syncs, recovering(never, nil), "not within 60 s"},
+	} {
+		got := figures([]time.Duration{c.sickness.measure(c.writer, 0, watchFor)})
+		if got != c.want {
+			t.Errorf("the leader %s: %s, want %s", c.sickness.about, got, c.want)
+		}
+	}
+}
