@@ -11,8 +11,8 @@
 #   scripts/conformance.sh deploys          a function gains an optional field, three times under load
 #
 # GUARDS="flask hono" chooses services, ONCED_BIN a binary, and SET=oldest the oldest
-# frameworks. ONCED_LONG=1 adds all pairs, 0.1.0 and the slow controls, and makes the outage last
-# three minutes.
+# frameworks. ONCED_LONG=1 adds all pairs, the releases before 0.2.0 and the slow controls, and
+# makes the outage last three minutes.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 case ${1:-guards} in
@@ -73,7 +73,7 @@ guards() {
 		flags+=("$(service current "$name")")
 		[ "$name" != gateway ] || flags+=(--proxy gateway)
 		[[ $name != gateway && $name != go ]] || flags+=(--extras "$name")
-		! has_release "$name" || flags+=(--release "$(service release "$name")")
+		if [ -n "${ONCED_LONG:-}" ] && has_release "$name"; then flags+=(--release "$(service release "$name")"); fi
 		[[ $name = next || -z ${ONCED_LONG:-} ]] || flags+=(--release "$(service 0.1.0 "$name" | sed 's/=/@0.1.0=/')")
 		[ "$name" = next ] || flags+=(--release "$(service 0.2.0 "$name" | sed 's/=/@0.2.0=/')")
 		[ "$name" != next ] || (cd "$work/current/next" && node ../../node_modules/.bin/next build >"$work/next.log" 2>&1) || { cat "$work/next.log" && return 1; }

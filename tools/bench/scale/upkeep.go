@@ -73,6 +73,9 @@ func (r *runner) absence(ctx context.Context, c *cluster, staying, leaving *mete
 	if err := pause(ctx, r.turn); err != nil {
 		return err
 	}
+	if err := c.leadAt(ctx, c.Members[0]); err != nil {
+		return err
+	}
 	term, err := c.term(ctx)
 	if err != nil {
 		return err
@@ -93,12 +96,20 @@ func (r *runner) absence(ctx context.Context, c *cluster, staying, leaving *mete
 	}
 	log, sent := float64(staying.sent.Load()-logBefore), float64(leaving.sent.Load()-sentBefore)
 	r.table.add("a node that was away for "+away.String()+" counts again", time.Since(began).Seconds(), seconds, "from its start, under load")
-	r.table.add("bytes sent to it, against the follower that stayed", sent/log, times, number(sent/1e6, megabytes)+", from its end until then")
 	after, err := c.term(ctx)
-	if err == nil && after != term {
-		err = errors.New("the leader has changed, so the bytes cannot be compared")
+	if after == term { // a follower that leads is sent nothing
+		r.table.add("bytes sent to it, against the follower that stayed", sent/log, times, number(sent/1e6, megabytes)+", from its end until then")
 	}
+	r.table.add("elections meanwhile", after-term, whole, "")
 	return err
+}
+
+func (c *cluster) leadAt(ctx context.Context, n *node) error {
+	leader, _, err := c.Leader(ctx)
+	if err != nil || leader == n {
+		return err
+	}
+	return c.run(ctx, "leader", "move", n.ID, "--endpoints", leader.URL)
 }
 
 func (r *runner) rollingRestart(ctx context.Context, c *cluster) error {
