@@ -91,13 +91,13 @@ examples() {
 	wheel=$(echo "$tmp"/wheel/*.whl)
 	mkdir -p "$dir/node_modules"
 	ln -s "$PWD/clients/typescript" "$dir/node_modules/onced"
-	of_readme Go >"$dir/charge.go"
-	of_readme Python >"$dir/charge.py"
-	of_readme JavaScript >"$dir/charge.mjs"
-	of_readme 'Java**' >"$dir/Charge.java"
-	sed -n '/^```python$/,/^```$/{/^```$/q;/^```/!p}' clients/python/README.md >"$dir/page.py"
-	sed -n '/^```js$/,/^```$/{/^```$/q;/^```/!p}' clients/typescript/README.md >"$dir/page.mjs"
-	sed -n '/^```java$/,/^```$/{/^```$/q;/^```/!p}' clients/java/README.md >"$dir/Page.java"
+	scripts/example.sh README.md Go >"$dir/charge.go"
+	scripts/example.sh README.md Python >"$dir/charge.py"
+	scripts/example.sh README.md JavaScript >"$dir/charge.mjs"
+	scripts/example.sh README.md Java >"$dir/Charge.java"
+	scripts/example.sh clients/python/README.md python >"$dir/page.py"
+	scripts/example.sh clients/typescript/README.md js >"$dir/page.mjs"
+	scripts/example.sh clients/java/README.md java >"$dir/Page.java"
 	{
 		PYTHONPATH=$wheel python "$dir/charge.py"
 		node "$dir/charge.mjs"
@@ -122,10 +122,6 @@ examples() {
 		Receipt[order=order-7002, charged=10.50]
 	SAID
 }
-
-# of_readme LANGUAGE: prints the indented lines after the one that begins with
-# **LANGUAGE**.
-of_readme() { awk -v mark="**$1" 'index($0, mark) == 1 { on = 1; next } on && /^[^ ]/ { exit } on { print substr($0, 5) }' README.md; }
 
 go_tests() {
 	go test ./client -run TestVectors -timeout 100s

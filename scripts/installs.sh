@@ -102,10 +102,7 @@ chart_and_checksums() {
 }
 
 # of_java_page LANGUAGE N: prints the Nth such block under the heading Install.
-of_java_page() {
-	git -C "$work/clone" show HEAD:clients/java/README.md | awk -v fence="\`\`\`$1" -v wanted="$2" '/^## / { install = $0 == "## Install" }
-		/^```$/ { on = 0 } on { print } install && $0 == fence && ++n == wanted { on = 1 }' | grep .
-}
+of_java_page() { "$root/scripts/example.sh" "$work/clone/clients/java/README.md#Install" "$@"; }
 
 # maven_install N: runs the page's Nth block of commands, and builds a project with the page's
 # dependency. Maven gets a repository of its own, which borrows what others have published.
