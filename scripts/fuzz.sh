@@ -16,7 +16,7 @@ time_was_up() {
 	[ "$(echo "$1" | grep -A 1 -- '^--- FAIL: Fuzz' | tail -n 1 | tr -d ' ')" = contextdeadlineexceeded ]
 }
 
-for package in $(git grep -l '^func Fuzz' -- '*_test.go' | sed 's|^|./|; s|/[^/]*$||' | sort -u); do
+for package in $(grep -rl --include='*_test.go' --exclude-dir={bin,node_modules} '^func Fuzz' . | sed 's|/[^/]*$||' | sort -u); do
 	for target in $(go test -list '^Fuzz' "$package" | grep '^Fuzz' || true); do
 		if [ $# -gt 0 ]; then
 			case " $* " in *" $target "*) ;; *) continue ;; esac

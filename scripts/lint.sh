@@ -6,6 +6,11 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
+if ! git ls-files --error-unmatch scripts/lint.sh >/dev/null 2>&1; then
+	echo "lint: Git lists the files to check: run this in a clone of onced" >&2
+	exit 1
+fi
+
 failed=0
 
 # added PATTERN...: the new files, committed or not. dist is generated.

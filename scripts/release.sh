@@ -9,6 +9,10 @@
 set -eu
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
+if ! git ls-files --error-unmatch scripts/release.sh >/dev/null 2>&1; then
+	echo "release: it is built from the last commit: run this in a clone of onced" >&2
+	exit 1
+fi
 current=$(git show HEAD:internal/build/info.go | sed -n 's/^const Release = "\(.*\)"$/\1/p')
 [ $# -gt 0 ] || set -- "$current"
 version=$1
