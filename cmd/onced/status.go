@@ -219,7 +219,11 @@ func healthLine(s *idem.ClusterStatus) string {
 	case s.NewKeysRefused != "" && noNodeEncrypts(s):
 		return fmt.Sprintf("NO NEW KEYS: %s. No duplicate runs again. %s leads.\nTo do: put that key into the key files. If it is lost, add a new one, and run: onced encryption activate", s.NewKeysRefused, *s.Leader)
 	case s.NewKeysRefused != "":
-		return fmt.Sprintf("NO NEW KEYS: %s. Commits and replays go on. %s leads.\nTo do: %s.", s.NewKeysRefused, *s.Leader, cmp.Or(remedy, "free disk space"))
+		remedy = "free space on each disk that is nearly full"
+		if len(silent) > 0 {
+			remedy += "; bring back " + strings.Join(silent, " or ")
+		}
+		return fmt.Sprintf("NO NEW KEYS: %s. Commits and replays go on. %s leads.\nTo do: %s.", s.NewKeysRefused, *s.Leader, remedy)
 	case len(weak) > 0 && q.CanLose == 0:
 		return fmt.Sprintf("Working, but no other node may be lost: %s. %s leads.", strings.Join(append(weak, todo...), "; "), *s.Leader)
 	case len(weak) > 0:

@@ -64,6 +64,10 @@ func TestHealthInOneSentence(t *testing.T) {
 		"NO NEW KEYS: the disk is nearly full on n2.": {
 			Leader: &leader, Quorum: idem.Quorum{Voters: 3, Reachable: 3, Needed: 2, CanLose: 1}, NewKeysRefused: "the disk is nearly full on n2",
 		},
+		"NO NEW KEYS: the disk is nearly full on n1, n2. Commits and replays go on. n2 leads.\nTo do: free space on each disk that is nearly full; bring back n3.": {
+			Leader: &leader, Quorum: idem.Quorum{Voters: 3, Reachable: 2, Needed: 2}, NewKeysRefused: "the disk is nearly full on n1, n2",
+			Nodes: []idem.NodeStatus{{ID: "n3", Voter: true, Role: "unreachable"}},
+		},
 		"Electing a leader.":                  {Quorum: idem.Quorum{Voters: 3, Reachable: 2, Needed: 2}},
 		"NOT STARTED: this node has no data.": {Quorum: idem.Quorum{Voters: 1, Reachable: 1, Needed: 1}, Nodes: []idem.NodeStatus{{ID: "n1", Role: "starting", Voter: true}}},
 		"Working. n2 leads, 4 of 5 nodes answer, 1 more may be lost: bring back n5.": {
