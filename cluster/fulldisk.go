@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"strings"
@@ -55,6 +56,19 @@ func (n *Node) blameFullDisks(cause error) error {
 		return errors.New(fullDiskText(full))
 	}
 	return cause
+}
+
+// yieldWhenFull hands over if a majority can store entries without this leader, whose disk is
+// full. They may have too little room for new claims, but they can commit the open ones.
+func (n *Node) yieldWhenFull(ctx context.Context) {
+	servers := n.servers()
+	able := n.responsive(servers)
+	if len(able) <= voters(servers)/2 {
+		return
+	}
+	if err := n.transferTo(ctx, n.staying(able)); err != nil {
+		n.log.Warn("leadership could not be handed to a node whose disk is not full", "error", err)
+	}
 }
 
 // overtakes reports whether p gets an entry or a message of its own. The batch that is under

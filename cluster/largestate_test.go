@@ -166,6 +166,25 @@ func (x *simNode) setFree(bytes uint64) {
 	x.log.disk.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: bytes, TotalBytes: 1 << 30})
 }
 
+func TestAFullLeaderHandsOverToNodesThatCanCommit(t *testing.T) {
+	t.Parallel()
+	for name, free := range map[string]uint64{"only their reserve": 70 << 20, "less than twice their reserve": 150 << 20} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			calmSim(t, func(t *testing.T, s *sim) {
+				leader, others := s.leader()
+				claim := proposeAll(t, leader.node, reserveCmd("open-key-1"))[0].Record
+				leader.setFree(30 << 20)
+				for _, x := range others {
+					x.setFree(free)
+				}
+				time.Sleep(10 * time.Second)
+				proposeAll(t, others[0].node, commitCmd(claim.Key, claim.Token))
+			})
+		})
+	}
+}
+
 func TestANamespaceIsDeletedOnFullDisks(t *testing.T) {
 	t.Parallel()
 	for _, full := range []string{"all nodes", "the followers"} {

@@ -50,7 +50,9 @@ func (n *Node) roomWanted() bool {
 // watchRoom notes whether a majority has room. If it has, a leader that runs short hands
 // over: one small disk must not stop the cluster.
 func (n *Node) watchRoom(ctx context.Context) {
+	var stuck snapshotWatch
 	for was := false; !beat(ctx, roomEvery); {
+		n.SetWarnings("snapshot", stuck.warnings(n.store.States.SnapshotLackedRoom(), n.fsm.reached.Load())...)
 		space := n.space()
 		switch {
 		case space.Short() && !was:
@@ -64,7 +66,31 @@ func (n *Node) watchRoom(ctx context.Context) {
 		if space.Tight() && len(short) == 0 && n.leads() == nil {
 			n.yieldTo(ctx, ample)
 		}
+		if !n.diskRoom() && n.leads() == nil {
+			n.yieldWhenFull(ctx)
+		}
 	}
+}
+
+// snapshotWatch knows whether this node cannot catch up, because the leader's snapshot does
+// not fit. Between two tries its disk may look as if it had room.
+type snapshotWatch struct {
+	stuck bool
+	index uint64 // the last entry that was applied then
+}
+
+// warnings returns one from a try that lacked room until the node has got further.
+func (w *snapshotWatch) warnings(lackedRoom bool, index uint64) []idem.Warning {
+	w.stuck = lackedRoom || w.stuck && index == w.index
+	w.index = index
+	if !w.stuck {
+		return nil
+	}
+	return []idem.Warning{{
+		Kind: "snapshot_lacks_room", Summary: "no room to catch up",
+		Detail: "the node needs a snapshot from the leader, which does not fit beside its own state",
+		Remedy: "free space on that disk or enlarge it, to three times the size of the state",
+	}}
 }
 
 // countRoom returns the voters that are short of room, if there is no majority without

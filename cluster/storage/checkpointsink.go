@@ -46,7 +46,9 @@ type checkpointSink struct {
 // Write implements raft.SnapshotSink.
 func (k *checkpointSink) Write(b []byte) (int, error) {
 	if k.to != nil {
-		return k.to.Write(b)
+		n, err := k.to.Write(b)
+		k.states.noteNoRoom(err)
+		return n, err
 	}
 	switch k.head = append(k.head, b...); {
 	case bytes.HasPrefix(k.head, []byte(checkpointMagic)):
@@ -87,6 +89,7 @@ func (k *checkpointSink) Close() error {
 		got, err = k.states.receive(k.dir, k.index)
 	}
 	if err != nil {
+		k.states.noteNoRoom(err)
 		k.states.refused.Store(true)
 		return errors.Join(fmt.Errorf("the files of the sender's state are refused: %w", oneLine(err)), os.RemoveAll(k.dir), k.Cancel())
 	}

@@ -84,11 +84,21 @@ func (s *liveSnapshots) open(id string) (meta *raft.SnapshotMeta, r io.ReadClose
 	case string(head[:n]) == keptMark:
 		return meta, r, true, r.Close()
 	}
-	return meta, &rest{io.MultiReader(bytes.NewReader(head[:n]), r), r}, false, nil
+	discard := func() error { return s.discard(id) }
+	return meta, &rest{io.MultiReader(bytes.NewReader(head[:n]), r), r, discard}, false, nil
 }
 
-// rest is a reader whose first bytes were already read.
+// discard removes a snapshot from the disk.
+func (s *liveSnapshots) discard(id string) error {
+	if files, ok := s.SnapshotStore.(*snapshotFiles); ok {
+		return files.discard(id)
+	}
+	return nil
+}
+
+// rest is a stored snapshot whose first bytes were already read.
 type rest struct {
 	io.Reader
 	io.Closer
+	discard func() error // removes the snapshot
 }

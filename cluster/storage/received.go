@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"io"
 	"os"
 	"path/filepath"
 
@@ -33,6 +34,31 @@ func (s *Store) replaceReceived() {
 		files.logger.Warn("a received snapshot stays on the disk", "error", err)
 	}
 }
+
+// dropUnfitting removes the snapshot in r if raft has just received it, and err says that there
+// was no room to install it. The leader is told so, and sends another. This one would only keep
+// the disk full, and the node from starting.
+func (s *States) dropUnfitting(r io.Reader, err error) error {
+	wrapper, fromRaft := r.(raft.ReadCloserWrapper)
+	if !fromRaft || !noSpace(err) {
+		return nil
+	}
+	s.noteNoRoom(err)
+	if stored, ok := wrapper.WrappedReadCloser().(*rest); ok {
+		return stored.discard()
+	}
+	return nil
+}
+
+func (s *States) noteNoRoom(err error) {
+	if noSpace(err) {
+		s.noRoom.Store(true)
+	}
+}
+
+// SnapshotLackedRoom reports whether a snapshot from another node has not fitted on the disk
+// since the last call.
+func (s *States) SnapshotLackedRoom() bool { return s.noRoom.Swap(false) }
 
 // mark flushes the state, and writes a mark with the index, term and members of at.
 func (s *Store) mark(at *raft.SnapshotMeta) error {

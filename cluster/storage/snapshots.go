@@ -249,7 +249,13 @@ func (s *checksumSink) Cancel() error {
 		return nil
 	}
 	s.over = true
-	return errors.Join(s.state.Close(), s.SnapshotSink.Cancel())
+	return errors.Join(s.state.Close(), s.removeParts())
+}
+
+// removeParts cancels raft's sink. That keeps its file if the last bytes cannot be written,
+// which is the case on a full disk.
+func (s *checksumSink) removeParts() error {
+	return errors.Join(s.SnapshotSink.Cancel(), os.RemoveAll(s.path+oldSnapshotParts))
 }
 
 // Close writes the checksum and finishes the snapshot. After an error the snapshot
@@ -260,18 +266,18 @@ func (s *checksumSink) Close() error {
 	}
 	s.over = true
 	if err := s.state.Close(); err != nil {
-		return errors.Join(err, s.SnapshotSink.Cancel())
+		return errors.Join(err, s.removeParts())
 	}
 	s.doc.CRC = s.sum.Sum(nil)
 	var meta bytes.Buffer
 	if err := json.NewEncoder(&meta).Encode(&s.doc); err != nil { // the same encoding as raft's
-		return errors.Join(err, s.SnapshotSink.Cancel())
+		return errors.Join(err, s.removeParts())
 	}
 	if err := writeMetaSum(s.path+oldSnapshotParts, metaChecksum(meta.Bytes())); err != nil {
-		return errors.Join(fmt.Errorf("storage: snapshot %s gets no checksum: %w", s.SnapshotSink.ID(), err), s.SnapshotSink.Cancel())
+		return errors.Join(fmt.Errorf("storage: snapshot %s gets no checksum: %w", s.SnapshotSink.ID(), err), s.removeParts())
 	}
 	if err := s.SnapshotSink.Close(); err != nil {
-		return err
+		return errors.Join(err, s.removeParts())
 	}
 	// raft will compact its log up to this snapshot, so a start must be able to use
 	// it.

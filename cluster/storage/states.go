@@ -35,6 +35,7 @@ type States struct {
 	scratches atomic.Int64
 	received  atomic.Pointer[receivedState] // until it is installed
 	refused   atomic.Bool                   // a checkpoint was refused, and nothing was installed since
+	noRoom    atomic.Bool                   // see SnapshotLackedRoom
 }
 
 // engine is an fsm.Engine that can be flushed and removed.
@@ -253,7 +254,7 @@ func (s *States) Install(r io.Reader, take func(*fsm.Machine)) error {
 	}
 	if err != nil {
 		s.remove(next, number)
-		return err
+		return errors.Join(err, s.dropUnfitting(r, err))
 	}
 	s.replace(next, number, m, take)
 	return nil

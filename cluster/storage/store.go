@@ -356,7 +356,11 @@ func (s *Store) openState() (*fsm.Machine, error) {
 	}
 	m, err := s.States.Open(0)
 	if err == nil && m.Index() < list[0].Index {
-		if err = s.States.Install(r, func(sent *fsm.Machine) { m = sent }); err != nil {
+		err = s.States.Install(r, func(sent *fsm.Machine) { m = sent })
+		if noSpace(err) {
+			return nil, Refusef("the disk of %s has no room to install a snapshot of %d MB (%w). Nothing is damaged: free space on that disk, or enlarge it", s.dir, list[0].Size/1e6, err)
+		}
+		if err != nil {
 			return nil, damagedState(s.dir, err)
 		}
 	}
