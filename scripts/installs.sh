@@ -102,7 +102,7 @@ chart_and_checksums() {
 }
 
 # of_java_page LANGUAGE N: prints the Nth such block under the heading Install.
-of_java_page() { "$root/scripts/example.sh" "$work/clone/clients/java/README.md#Install" "$@"; }
+of_java_page() { (cd "$work/clone" && scripts/example.sh 'clients/java/README.md#Install' "$@"); }
 
 # maven_install N: runs the page's Nth block of commands, and builds a project with the page's
 # dependency. Maven gets a repository of its own, which borrows what others have published.
