@@ -87,6 +87,7 @@ func openDiskState(dir string, o stateOptions) (*diskState, error) {
 		FS:                          s.files,
 		ReadOnly:                    o.ReadOnly,
 		Cache:                       s.cache.Cache,
+		MaxOpenFiles:                usualTables + MoreTables(FileLimit()),
 		DisableWAL:                  true,
 		MemTableSize:                uint64(min(memtable, cache/2)),
 		MemTableStopWritesThreshold: 4,

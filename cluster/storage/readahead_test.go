@@ -128,7 +128,7 @@ func TestTheCacheGrowsForAWhile(t *testing.T) {
 	done := (&States{engine: d}).CacheTableFilters(4<<20/FilterBytes, true)
 	during := cached()
 	done()
-	if after := cached(); before > 2<<20 || during < 4<<20 || during > 6<<20 || after > 2<<20 {
+	if after := cached(); before > 2<<20 || during < 4<<20 || during > 6<<20 || after <= 2<<20 || after > 3<<20 {
 		t.Errorf("the cache has %d bytes, then %d, and then %d", before, during, after)
 	}
 }

@@ -19,6 +19,10 @@ const (
 	FilterBytes = 2
 	// filterShare is how many times as large as its filters a table is, at least.
 	filterShare = 40
+	// keptShare is the part of that memory which stays in the cache afterwards, for the filters
+	// of the upper levels and the indexes. Each read of an old record needs them. Without room
+	// they push out what was read ahead, which is then read again under the machine's lock.
+	keptShare = 4
 )
 
 // blockCache is a cache that can grow for a while. pebble's has a fixed size, so the part
@@ -52,8 +56,9 @@ func (c *blockCache) growBy(bytes int64) {
 	c.release = c.Reserve(int(c.spare - min(bytes, c.spare)))
 }
 
-// CacheTableFilters makes room for the filters of so many records until done is called. If
-// the memory does not allow that, the filters of the largest tables are not used.
+// CacheTableFilters makes room for the filters of so many records, and keeps a part of it
+// after done is called. If the memory does not allow that, the filters of the largest tables
+// are not used.
 func (s *States) CacheTableFilters(records int64, allowed bool) (done func()) {
 	e, leave := s.use()
 	d, ok := e.(*diskState)
@@ -61,11 +66,13 @@ func (s *States) CacheTableFilters(records int64, allowed bool) (done func()) {
 		return leave
 	}
 	d.cache.small.Store(!allowed)
+	var room int64
 	if allowed {
-		d.cache.growBy(FilterBytes * records)
+		room = FilterBytes * records
 	}
+	d.cache.growBy(room)
 	return func() {
-		d.cache.growBy(0)
+		d.cache.growBy(room / keptShare)
 		leave()
 	}
 }

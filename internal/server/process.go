@@ -7,10 +7,11 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
+
+	"github.com/onced/onced/cluster/storage"
 )
 
 // TuneProcess sets up the Go runtime for a process that runs nodes, until ctx ends.
@@ -87,10 +88,6 @@ const ownFiles = 2048
 // node, because the storage engine ends the process if it cannot open a file. If few
 // files are allowed, callers get a quarter of them. 0 means no limit.
 func mostCallers() int {
-	var l syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil {
-		return 0
-	}
-	files := int(min(uint64(l.Cur), 1<<30))
-	return max(files-ownFiles, files/4)
+	files := storage.FileLimit()
+	return max(files-ownFiles-storage.MoreTables(files), files/4)
 }

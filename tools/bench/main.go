@@ -27,7 +27,8 @@ const usage = `usage: scripts/bench.sh PART... [FLAGS]
             python3-venv, nodejs, npm, default-jdk and maven.
   scale     these parts, in 35 minutes and 60 GB: %s
   steady    three nodes that remove as many records as they add; 4 minutes
-  large     one node with 150 million records; 90 minutes and 40 GB
+  large     one node with 150 million records; an hour and 40 GB
+  backup    a backup of that node into a pipe; with --keep another hour
   upkeep    three nodes with 20 million records: an absence, a rolling restart, a backup
             and a restore; 30 minutes and 25 GB
   age       three nodes whose data turns over twenty times; 5 minutes

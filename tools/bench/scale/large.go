@@ -77,10 +77,6 @@ func (r *runner) largeNode(ctx context.Context) error {
 	r.table.add("new keys beside old duplicates, against without", table.Median(stormy), times, "rounds: "+table.Range(stormy))
 	r.table.add("those duplicates", medianOf(storms, turn.rate), perSecond,
 		fmt.Sprintf("%d callers; p99 %s", stormCallers, number(medianOf(storms, turn.p99), milliseconds)))
-	r.say("large: a backup is saved, after these figures:\n%s", r.table.markdown())
-	if err := r.pipeBackup(ctx, c); err != nil {
-		return err
-	}
 	return r.reportMemory(c)
 }
 
@@ -153,17 +149,28 @@ func (b bulk) repeat(ctx context.Context, c *client.Client) error {
 	return errors.Join(fmt.Errorf("the expired record %d was not refused", n), err)
 }
 
-// pipeBackup runs `onced backup save - | onced backup verify -`.
-func (r *runner) pipeBackup(ctx context.Context, c *cluster) error {
+// largeBackup runs `onced backup save - | onced backup verify -` at the large node.
+func (r *runner) largeBackup(ctx context.Context) error {
+	c, err := r.keptLarge(ctx)
+	if err != nil {
+		return err
+	}
+	n := c.Members[0]
+	if err := errors.Join(os.RemoveAll(filepath.Join(c.Dir, n.ID+".log")), c.Start(ctx, n)); err != nil {
+		return err
+	}
+	if err := awaitFilter(ctx, n); err != nil {
+		return err
+	}
 	const line = `"$0" backup save - --endpoints "$1" | "$0" backup verify -`
 	began := time.Now()
-	out, err := exec.CommandContext(ctx, "bash", "-o", "pipefail", "-c", line, c.onced, c.Members[0].URL).CombinedOutput()
+	out, err := exec.CommandContext(ctx, "bash", "-o", "pipefail", "-c", line, c.onced, n.URL).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("the backup: %w\n%s", err, out)
 	}
 	r.say("large: %s", bytes.TrimSpace(out))
 	r.table.add("a backup into a pipe that verifies it", time.Since(began).Seconds(), seconds, "once, without load")
-	return nil
+	return r.reportMemory(c)
 }
 
 // keptLarge returns the large node, with the data of an earlier run with the same -keep if

@@ -24,6 +24,7 @@ var alone = map[string]struct {
 }{
 	"steady": {(*runner).steadyState, 5},
 	"large":  {(*runner).largeNode, 5},
+	"backup": {(*runner).largeBackup, 1},
 	"upkeep": {(*runner).upkeep, 1},
 	"age":    {(*runner).age, 1},
 }
