@@ -21,10 +21,8 @@ const (
 	readLogged = 100_000
 	// fillingToldEvery is how often a first filling logs its progress. deploy/rollout.sh reads it.
 	fillingToldEvery = 10 * time.Second
-	// fillingPiece is how long it works between two pauses, and busyEntries how many log entries
-	// must have come since the last piece for it to pause.
+	// fillingPiece is how long it works between two pauses.
 	fillingPiece = 100 * time.Millisecond
-	busyEntries  = 2
 
 	// otherMemory is what a node needs beside its filters.
 	otherMemory = 256 << 20
@@ -37,24 +35,23 @@ const (
 // fillingWatch has the first filling after a start while it runs.
 type fillingWatch struct{ atomic.Pointer[fsm.Filling] }
 
-// fillingPace lets a first filling leave the processor and the disk to callers. While their
-// entries keep coming, it pauses for as long as it has worked.
+// fillingPace lets a first filling leave the processor and the disk to callers. While they
+// keep the node busy, it pauses for as long as it has worked.
 type fillingPace struct {
 	began time.Time // of the present piece of work
-	index uint64    // the last log entry that was applied then
 }
 
 // pause returns for how long the filling waits before it goes on.
-func (p *fillingPace) pause(now time.Time, index uint64) time.Duration {
+func (p *fillingPace) pause(now time.Time, busy bool) time.Duration {
 	worked := now.Sub(p.began)
 	if worked < fillingPiece {
 		return 0
 	}
 	var pause time.Duration
-	if index-p.index >= busyEntries {
+	if busy {
 		pause = min(worked, 2*fillingPiece)
 	}
-	p.began, p.index = now.Add(pause), index
+	p.began = now.Add(pause)
 	return pause
 }
 
@@ -102,10 +99,10 @@ func (n *Node) fillFilter(ctx context.Context) error {
 		n.filling.Store(f)
 		defer n.filling.Store(nil)
 		defer n.SetWarnings(checkFilter)
-		told, pace := began, fillingPace{began: began, index: n.fsm.reached.Load()}
+		told, pace := began, fillingPace{began}
 		stop = func() bool {
 			if n.mayCacheFilters(records) { // otherwise the callers wait for the filling
-				sleep(ctx, pace.pause(time.Now(), n.fsm.reached.Load()))
+				sleep(ctx, pace.pause(time.Now(), n.Busy()))
 			}
 			if time.Since(told) >= fillingToldEvery {
 				told = time.Now()

@@ -5,23 +5,23 @@ import (
 	"time"
 )
 
-func TestAFillingPausesOnlyWhileEntriesCome(t *testing.T) {
+func TestAFillingPausesOnlyOnABusyNode(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(1, 0)
-	pace := fillingPace{began: now, index: 7}
+	pace := fillingPace{now}
 	for i, step := range []struct {
 		worked time.Duration
-		index  uint64
+		busy   bool
 		want   time.Duration
 	}{
-		{fillingPiece / 2, 50, 0},
-		{fillingPiece / 2, 60, fillingPiece},
-		{fillingPiece, 70, fillingPiece},
-		{fillingPiece, 71, 0},
-		{time.Minute, 90, 2 * fillingPiece},
+		{fillingPiece / 2, true, 0},
+		{fillingPiece / 2, true, fillingPiece},
+		{fillingPiece, true, fillingPiece},
+		{fillingPiece, false, 0},
+		{time.Minute, true, 2 * fillingPiece},
 	} {
 		now = now.Add(step.worked)
-		got := pace.pause(now, step.index)
+		got := pace.pause(now, step.busy)
 		if got != step.want {
 			t.Errorf("step %d: a pause of %s, want %s", i, got, step.want)
 		}

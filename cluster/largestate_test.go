@@ -48,24 +48,29 @@ func (s *sim) restartAll() {
 	}
 }
 
+// keepOldKeys commits so many keys, and leaves them on disks that need some time for a read.
+func (s *sim) keepOldKeys(keys int, read time.Duration) {
+	var commits []*fsm.Command
+	for _, r := range proposeAll(s.t, s.awaitLeader().node, oldKeys(0, keys)...) {
+		c := commitCmd(r.Record.Key, r.Record.Token)
+		c.Response, c.HasResponse = []byte(`{"id":1}`), true
+		commits = append(commits, c)
+	}
+	proposeAll(s.t, s.awaitLeader().node, commits...)
+	time.Sleep(time.Second)
+	s.restartAll()
+	s.awaitLeader()
+	for _, x := range s.nodes {
+		x.state.delay.Store(int64(read))
+		x.state.locked.Store(0)
+	}
+}
+
 func TestOldDuplicatesDoNotStopNewKeys(t *testing.T) {
 	t.Parallel()
 	calmSim(t, func(t *testing.T, s *sim) {
-		var commits []*fsm.Command
-		for _, r := range proposeAll(t, s.awaitLeader().node, oldKeys(0, 900)...) {
-			c := commitCmd(r.Record.Key, r.Record.Token)
-			c.Response, c.HasResponse = []byte(`{"id":1}`), true
-			commits = append(commits, c)
-		}
-		proposeAll(t, s.awaitLeader().node, commits...)
-		time.Sleep(time.Second)
-		s.restartAll()
-		s.awaitLeader()
 		const read = 20 * time.Millisecond
-		for _, x := range s.nodes {
-			x.state.delay.Store(int64(read))
-			x.state.locked.Store(0)
-		}
+		s.keepOldKeys(900, read)
 		leader, others := s.leader()
 		for name, duplicates := range map[string]func(){
 			"replayed by the leader": func() { leader.node.ReplayEach(oldKeys(0, 300)) },

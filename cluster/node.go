@@ -53,6 +53,7 @@ type Node struct {
 	transferring  chan struct{} // holds a value during a transfer of leadership
 	progressWatch progressWatch
 	filling       fillingWatch
+	oldPace       oldPace
 	judge         judge
 	syncs         stopwatch                 // of the log
 	applies       stopwatch                 // of entries

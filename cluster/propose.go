@@ -56,7 +56,9 @@ func (n *Node) propose(ctx context.Context, cmds []*fsm.Command, wait time.Durat
 		defer cancel()
 	}
 	n.withholdClaims(cmds)
-	d := n.localAnswer(cmds, responses)
+	old := n.readAheadOf(cmds, responses)
+	d := n.replayAll(cmds, responses)
+	n.restAfterOld(ctx, old)
 	var err error
 	switch {
 	case d != nil:
@@ -90,11 +92,16 @@ func (n *Node) readForReplays(read func(m *fsm.Machine, now fsm.Time)) {
 // localAnswer answers a list from this node's memory, if all of its commands are
 // duplicates whose answer can never change (docs/SEMANTICS.md, section 7). It
 // returns nil if the log must decide.
-func (n *Node) localAnswer(cmds []*fsm.Command, responses int) (d *fsm.Decision) {
+func (n *Node) localAnswer(cmds []*fsm.Command, responses int) *fsm.Decision {
+	n.readAheadOf(cmds, responses) // also for the log, if that must decide
+	return n.replayAll(cmds, responses)
+}
+
+// replayAll is localAnswer for commands that were read ahead.
+func (n *Node) replayAll(cmds []*fsm.Command, responses int) (d *fsm.Decision) {
 	if len(cmds) == 0 {
 		return nil
 	}
-	n.readAheadOf(cmds, responses) // also for the log, if that must decide
 	for _, c := range cmds {
 		if c.Op != fsmpb.Op_OP_RESERVE {
 			return nil

@@ -51,6 +51,7 @@ type raftFSM struct {
 	generation    atomic.Uint64                   // the machine's, which no entry changes
 	encryptionKey atomic.Uint64                   // the id of the machine's current one
 
+	busy    busyMeter
 	events  *events.Log
 	leases  *leaseClock
 	keys    *waiters
@@ -137,6 +138,7 @@ func (a *raftFSM) Apply(l *raft.Log) any {
 		}
 		if r := &results[i]; r.Changed && r.Record != nil {
 			a.keys.wake(r.Record.Namespace, r.Record.Key)
+			a.busy.changes.Add(1)
 		}
 	}
 	if members {

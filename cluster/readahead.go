@@ -1,6 +1,11 @@
 package cluster
 
-import "github.com/onced/onced/fsm"
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/onced/onced/fsm"
+)
 
 // ReadAhead does the reads that plan returns without the state machine's lock, so that what
 // follows finds its records in a cache. plan is called with the read lock.
@@ -12,10 +17,22 @@ func (n *Node) ReadAhead(plan func(*fsm.Machine) []fsm.ColdRead) {
 
 // readAheadOf reads ahead for commands, before they are replayed or proposed. On a leader
 // that spares the entry the wait, and with it the other callers.
-func (n *Node) readAheadOf(cmds []*fsm.Command, responseBytes int) {
-	if !n.isHalted() {
-		n.ReadAhead(func(m *fsm.Machine) []fsm.ColdRead { return m.ColdReads(cmds, responseBytes) })
+func (n *Node) readAheadOf(cmds []*fsm.Command, responseBytes int) oldReads {
+	if n.isHalted() {
+		return oldReads{}
 	}
+	var found *atomic.Int64
+	var began time.Time
+	n.ReadAhead(func(m *fsm.Machine) (reads []fsm.ColdRead) {
+		if reads, found = m.CountedColdReads(cmds, responseBytes); found != nil {
+			began = time.Now()
+		}
+		return reads
+	})
+	if found == nil || !areOldDuplicates(cmds, int(found.Load())) {
+		return oldReads{}
+	}
+	return oldReads{began, time.Now(), int(found.Load())}
 }
 
 // readAheadOf reads ahead for the entry that is applied next. Later entries wait for that,

@@ -7,7 +7,7 @@ import "github.com/onced/onced/fsm"
 // Records may lack their responses, as with ProposeSparingly.
 func (n *Node) ReplayEach(cmds []*fsm.Command) (d *fsm.Decision, answered []int) {
 	d = &fsm.Decision{Local: true}
-	n.readAheadOf(cmds, fewResponses)
+	old := n.readAheadOf(cmds, fewResponses)
 	n.readForReplays(func(m *fsm.Machine, now fsm.Time) {
 		d.Index, d.Time, d.Lease = m.Index(), now, m.Moment().Lease
 		responses := fewResponses
@@ -20,6 +20,7 @@ func (n *Node) ReplayEach(cmds []*fsm.Command) (d *fsm.Decision, answered []int)
 			}
 		}
 	})
+	n.restAfterOld(n.ctx, old)
 	n.local.Add(uint64(len(answered)))
 	n.count.served(d)
 	return d, answered

@@ -9,8 +9,8 @@ import (
 
 // Old records are on the disk, and whoever reads one with the machine's lock makes
 // everybody wait for that disk. So a caller first asks the machine what it would read,
-// releases the lock, and does those reads. They keep nothing: only the caches of the engine
-// change. So no result can depend on them, and they may be wrong, late or left out.
+// releases the lock, and does those reads. They keep nothing that an entry uses: only the caches
+// of the engine change. So no result can depend on them, and they may be wrong, late or left out.
 
 // ColdRead reads something that is not in the machine's memory, and drops it. It returns the
 // reads that follow from what it found. It needs no lock, and may run beside others.
@@ -19,11 +19,18 @@ type ColdRead func(Source) []ColdRead
 // ColdReads returns the reads for deciding commands, and for at most so many bytes of their
 // responses. Like the other methods of this file, it does not read the engine itself.
 func (m *Machine) ColdReads(cmds []*Command, responseBytes int) []ColdRead {
+	reads, _ := m.CountedColdReads(cmds, responseBytes)
+	return reads
+}
+
+// CountedColdReads is ColdReads. The reads add the records that they find to found, which is nil
+// if there are no reads.
+func (m *Machine) CountedColdReads(cmds []*Command, responseBytes int) (reads []ColdRead, found *atomic.Int64) {
 	p := coldPlan{m: m, responseBytes: responseBytes}
 	for _, c := range cmds {
 		p.command(c)
 	}
-	return p.reads
+	return p.reads, p.found
 }
 
 // ColdReadsOfEntry is ColdReads with what the passing of time makes an entry read.
@@ -81,6 +88,7 @@ type coldPlan struct {
 
 	reads     []ColdRead
 	responses *atomic.Int64 // what is left of responseBytes; nil until a read needs it
+	found     *atomic.Int64 // records; nil until there is a read
 }
 
 func budgetOf(n int) *atomic.Int64 {
@@ -119,7 +127,13 @@ func (p *coldPlan) command(c *Command) {
 
 // reader returns what the reads of records need to know once the lock is released.
 func (p *coldPlan) reader(withResponse bool) coldReader {
-	r := coldReader{filtered: p.m.HasFilter(), now: p.now()}
+	if p.found == nil {
+		p.found = new(atomic.Int64)
+	}
+	r := coldReader{now: p.now(), found: p.found}
+	if !p.m.HasFilter() {
+		r.unfound = &p.m.store.unfound
+	}
 	if withResponse {
 		if p.responses == nil {
 			p.responses = budgetOf(p.responseBytes)
@@ -141,6 +155,7 @@ func (p *coldPlan) record(namespace, key string, withResponse bool) {
 	}
 	b, whole, cached := s.recent.lookup(id)
 	switch {
+	case !cached && s.absent == nil && s.unfound.has(id):
 	case !cached:
 		p.reads = append(p.reads, p.reader(withResponse).record(namespace, key))
 	case withResponse && !whole && binary.LittleEndian.Uint16(b)&flagHasResponse != 0:
@@ -226,17 +241,23 @@ func (p *coldPlan) claims(span Span, left *atomic.Int64) {
 
 // coldReader makes the reads of records.
 type coldReader struct {
-	filtered  bool // see getRecord
+	unfound   *probablyNew // nil: the machine's filter has passed the key; see getRecord
+	found     *atomic.Int64
 	now       Time
 	responses *atomic.Int64 // bytes that may still be read; nil: no response is needed
 }
 
 func (c coldReader) record(namespace, key string) ColdRead {
 	return func(src Source) []ColdRead {
-		b, ok := getRecord(src, appendID(nil, namespace, key), c.filtered)
+		id := appendID(nil, namespace, key)
+		b, ok := getRecord(src, id, c.unfound == nil)
 		if !ok {
+			if c.unfound != nil {
+				c.unfound.add(id)
+			}
 			return nil
 		}
+		c.found.Add(1)
 		r := unpack(b, namespace, key)
 		if r.Fingerprint != "" {
 			src.Get(appendID([]byte{kindFingerprint}, namespace, r.Fingerprint), nil)

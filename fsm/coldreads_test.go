@@ -153,3 +153,44 @@ func TestNothingIsReadAheadOfWhatIsInMemory(t *testing.T) {
 		t.Errorf("%d reads", len(reads))
 	}
 }
+
+// countedDisk counts the searches for records.
+type countedDisk struct {
+	Engine
+	searches int
+}
+
+func (e *countedDisk) Get(key, room []byte) ([]byte, bool) {
+	if key[0] == kindRecord {
+		e.searches++
+	}
+	return e.Engine.Get(key, room)
+}
+
+func TestWithoutTheFilterANewKeyIsSearchedTwice(t *testing.T) {
+	t.Parallel()
+	g, disk := coldRig(t)
+	counted := &countedDisk{Engine: disk.Engine}
+	disk.Engine = counted
+	claim := reserve("new-key-1", "a")
+	disk.readAhead(g.m.ColdReads([]*Command{claim}, math.MaxInt))
+	g.m.Replay(claim, g.now)
+	disk.readAhead(g.m.ColdReadsOfEntry(&Entry{Commands: []*Command{claim}}, math.MaxInt))
+	token := g.must(claim).Record.Token
+	if counted.searches != 2 {
+		t.Errorf("%d searches", counted.searches)
+	}
+	g.must(commit(claim.Key, token, aHash))
+	if _, ok := g.m.Replay(reserve(claim.Key, "b"), g.now); !ok {
+		t.Error("its duplicate needs the log")
+	}
+}
+
+func TestAKeyThatPassesForNewIsNotGrantedAgain(t *testing.T) {
+	t.Parallel()
+	g, _ := coldRig(t)
+	g.m.store.unfound.add(appendID(nil, "default", "order-0001"))
+	if r := g.must(reserve("order-0001", "b")); r.Outcome != OutcomeReplayed {
+		t.Errorf("the outcome is %v", r.Outcome)
+	}
+}

@@ -274,6 +274,9 @@ func (m *Machine) ReplayWithin(c *Command, now Time, budget *int) (Result, bool)
 	if c.CallerEpoch != 0 && c.CallerEpoch != sp.ns.CallerEpoch {
 		return Result{}, false
 	}
+	if m.store.isProbablyNew(c.Namespace, c.Key) {
+		return Result{}, false
+	}
 	r := m.store.read(c.Namespace, c.Key, false)
 	if r == nil || !r.Settled() || r.RerunOnExpired || now >= r.ExpiresAt || differs(r, c) != "" {
 		return Result{}, false

@@ -11,14 +11,15 @@ import (
 // store reads the machine's records from its engine. It buffers the changes of one
 // entry, and then writes them together in one batch.
 //
-// recent, fresh, absent, tidied and firsts differ between replicas, because a restart changes
-// them. They may save work, but no hashed state and no result may depend on them.
+// recent, fresh, absent, unfound, tidied and firsts differ between replicas, because a restart
+// changes them. They may save work, but no hashed state and no result may depend on them.
 type store struct {
 	engine  Engine
 	recent  *recent
 	fresh   map[string]*Record // by id: some new claims, which are not in recent; most are settled at once
 	absent  *filter            // nil until it knows all records
 	filling *Filling
+	unfound probablyNew // while absent is nil
 
 	slots   map[string]*slot  // by id: the records that the entry has used; nil: removed unread
 	used    []*slot           // those that are not nil, in order

@@ -47,7 +47,7 @@ func (c *call) serveBackup() *reply {
 	conn := http.NewResponseController(c.w)
 	_ = conn.Flush() // without headers, an early failure would look like a dead node
 	ctx, stop := c.watchBackup(conn)
-	size, err := view.WriteTo(&calmly{ctx, patientWriter{c.w, conn, c.srv.backupTime}, time.Now()})
+	size, err := view.WriteTo(&calmly{ctx, c.srv.node, patientWriter{c.w, conn, c.srv.backupTime}, time.Now()})
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
@@ -110,17 +110,22 @@ func (w patientWriter) Write(b []byte) (int, error) {
 	return w.to.Write(b)
 }
 
-// calmly is a writer that stops when ctx ends. Before each write it sleeps three times
-// as long as the data took to produce, so that a backup leaves the processor to other
-// calls.
+// busyNode is a Node that knows whether callers need its processors.
+type busyNode interface{ Busy() bool }
+
+// calmly is a writer that stops when ctx ends. While the node is busy, it sleeps before each
+// write three times as long as the data took to produce.
 type calmly struct {
 	ctx  context.Context
+	node Node
 	to   io.Writer
 	last time.Time // when the last piece was written
 }
 
 func (w *calmly) Write(b []byte) (int, error) {
-	time.Sleep(3 * time.Since(w.last))
+	if node, knows := w.node.(busyNode); !knows || node.Busy() {
+		time.Sleep(3 * time.Since(w.last))
+	}
 	defer func() { w.last = time.Now() }()
 	if err := w.ctx.Err(); err != nil {
 		return 0, err

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"errors"
+	"io"
 	"net/http"
 	"sync/atomic"
 	"testing"
@@ -16,7 +17,10 @@ type largeNode struct {
 	Node
 	readsAhead atomic.Int32
 	crowded    atomic.Bool
+	busy       bool
 }
+
+func (n *largeNode) Busy() bool { return n.busy }
 
 func (n *largeNode) ReadAhead(func(*fsm.Machine) []fsm.ColdRead) { n.readsAhead.Add(1) }
 
@@ -89,4 +93,18 @@ func TestABackupEndsOnlyWithoutProgressOrRoom(t *testing.T) {
 			t.Errorf("on a tight disk the backup went on for %v", time.Since(began))
 		}
 	})
+}
+
+func TestABackupRestsOnlyOnABusyNode(t *testing.T) {
+	t.Parallel()
+	for busy, want := range map[bool]time.Duration{false: time.Second, true: 4 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			w := &calmly{t.Context(), &largeNode{busy: busy}, io.Discard, began}
+			time.Sleep(time.Second)
+			if _, err := w.Write([]byte("records")); err != nil || time.Since(began) != want {
+				t.Errorf("busy %t: a second's work took %v, want %v: %v", busy, time.Since(began), want, err)
+			}
+		})
+	}
 }

@@ -80,7 +80,8 @@ func TestABackupEndsWhenTheDataNeedsItsRoom(t *testing.T) {
 func TestLongBackupsLeavePauses(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s, _ := largeSchedule(t)
+		s, n := largeSchedule(t)
+		n.busy = true
 		var said bytes.Buffer
 		s.log, s.Every = slog.New(slog.NewTextHandler(&said, nil)), time.Minute
 		var begun []time.Time
@@ -95,6 +96,21 @@ func TestLongBackupsLeavePauses(t *testing.T) {
 		s.Run(ctx)
 		if apart := begun[1].Sub(begun[0]); apart != 5*time.Hour || !strings.Contains(said.String(), "longer than --backup-every") {
 			t.Errorf("backups of four hours began %v apart:\n%s", apart, &said)
+		}
+	})
+}
+
+func TestABackupOfAQuietNodeDoesNotRest(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := largeSchedule(t)
+		s.through = func(w io.Writer) io.Writer {
+			time.Sleep(time.Hour)
+			return w
+		}
+		began := time.Now()
+		if _, err := s.save(t.Context()); err != nil || time.Since(began) != time.Hour {
+			t.Errorf("an hour's work took %v: %v", time.Since(began), err)
 		}
 	})
 }

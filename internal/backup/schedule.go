@@ -39,6 +39,7 @@ type Node interface {
 	View() *fsm.View
 	SaveWitness() error
 	BackupMustEnd() error
+	Busy() bool
 }
 
 // Schedule regularly writes a backup into a directory of this node.
@@ -260,19 +261,19 @@ func (s *Schedule) removeParts(clusterID string) {
 }
 
 // pause returns a function that makes a backup sleep three times as long as it has
-// worked, so that callers hardly notice it. The function returns an error, which stops
-// the backup, when ctx ends or the disk is almost full.
+// worked while the node is busy, so that callers hardly notice it. The function returns an
+// error, which stops the backup, when ctx ends or the disk is almost full.
 func (s *Schedule) pause(ctx context.Context) func() error {
 	began := time.Now()
 	return func() error {
 		if err := s.roomToWrite(); err != nil {
 			return err
 		}
-		t := time.NewTimer(3 * time.Since(began))
-		defer t.Stop()
-		select {
-		case <-t.C:
-		case <-ctx.Done():
+		if s.node.Busy() {
+			select {
+			case <-time.After(3 * time.Since(began)):
+			case <-ctx.Done():
+			}
 		}
 		began = time.Now()
 		return ctx.Err()

@@ -21,7 +21,8 @@ import (
 // machineNode is as much of a node as backups need.
 type machineNode struct {
 	*fsm.Machine
-	err error
+	err  error
+	busy bool
 }
 
 func (n *machineNode) Read(context.Context, fsm.ReadOptions, func(*fsm.Machine, fsm.Moment)) (uint64, fsm.Time, error) {
@@ -31,6 +32,8 @@ func (n *machineNode) Read(context.Context, fsm.ReadOptions, func(*fsm.Machine, 
 func (n *machineNode) SaveWitness() error { return nil }
 
 func (n *machineNode) BackupMustEnd() error { return nil }
+
+func (n *machineNode) Busy() bool { return n.busy }
 
 const oneDay = 24 * time.Hour
 
