@@ -55,6 +55,12 @@ func (p *fillingPace) pause(now time.Time, busy bool) time.Duration {
 	return pause
 }
 
+// fillingYields reports whether callers gain from a pause. They do not if they wait for the
+// filling, or for this node to catch up, which is several times faster with the filter.
+func (n *Node) fillingYields(records int64) bool {
+	return n.mayCacheFilters(records) && n.keepsUp() && n.Busy()
+}
+
 // tableFiltersFit reports whether the memory allows the filters of the tables beside the
 // node's own, which is being filled. Without them each new key costs a disk read.
 func tableFiltersFit(records, memoryLimit int64) bool {
@@ -101,8 +107,8 @@ func (n *Node) fillFilter(ctx context.Context) error {
 		defer n.SetWarnings(checkFilter)
 		told, pace := began, fillingPace{began}
 		stop = func() bool {
-			if n.mayCacheFilters(records) { // otherwise the callers wait for the filling
-				sleep(ctx, pace.pause(time.Now(), n.Busy()))
+			if pause := pace.pause(time.Now(), n.fillingYields(records)); pause > 0 {
+				sleep(ctx, pause)
 			}
 			if time.Since(told) >= fillingToldEvery {
 				told = time.Now()

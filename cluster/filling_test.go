@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -27,4 +28,24 @@ func TestAFillingPausesOnlyOnABusyNode(t *testing.T) {
 		}
 		now = now.Add(got)
 	}
+}
+
+func TestAFillingDoesNotYieldOnANodeThatIsBehind(t *testing.T) {
+	t.Parallel()
+	calmSim(t, func(t *testing.T, s *sim) {
+		_, others := s.leader()
+		n := others[0].node
+		if n.fillingYields(1) {
+			t.Error("it yields on a quiet node")
+		}
+		defer s.keepBusy(n)()
+		if !n.fillingYields(1) {
+			t.Error("it does not yield on a busy node")
+		}
+		synctest.Wait()
+		n.behind.Store(true)
+		if n.fillingYields(1) {
+			t.Error("it yields on a node that is behind")
+		}
+	})
 }
