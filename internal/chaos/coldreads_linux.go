@@ -4,13 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/onced/onced/internal/localcluster"
 )
 
 // Reads that hang in the block device. Unlike strace, this also stops a program that reads
@@ -24,19 +25,7 @@ func dropPageCache(n *Node, dir string) error {
 	if err := pageOut(n.process().Pid(), dir); err != nil {
 		return err
 	}
-	return filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || entry.IsDir() {
-			return err
-		}
-		f, err := os.Open(path)
-		if errors.Is(err, fs.ErrNotExist) { // the node has just removed it
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		return errors.Join(unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED), f.Close())
-	})
+	return localcluster.DropCache(dir)
 }
 
 // pageOut evicts what a process has mapped of the files in dir. Fadvise skips such pages.

@@ -47,7 +47,7 @@ func TestTheTablesAreTheCommands(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	for _, name := range append(peers.Parts(), "machine", "scale", "steady", "large", "age") {
+	for _, name := range append(peers.Parts(), "machine", "steady", "large", "upkeep", "age") {
 		if !slices.Contains(names, name) {
 			t.Errorf("no place for %s", name)
 		}

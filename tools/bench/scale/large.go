@@ -77,6 +77,9 @@ func (r *runner) largeNode(ctx context.Context) error {
 	r.table.add("new keys beside old duplicates, against without", table.Median(stormy), times, "rounds: "+table.Range(stormy))
 	r.table.add("those duplicates", medianOf(storms, turn.rate), perSecond,
 		fmt.Sprintf("%d callers; p99 %s", stormCallers, number(medianOf(storms, turn.p99), milliseconds)))
+	if err := r.backUpIntoPipe(ctx, c); err != nil {
+		return err
+	}
 	return r.reportMemory(c)
 }
 
@@ -97,7 +100,7 @@ func (r *runner) restartUnderLoad(ctx context.Context, c *cluster) (start coldSt
 			return err
 		}
 		n.Kill()
-		if err := errors.Join(os.Remove(n.Log), host.DropCache(n.Data)); err != nil {
+		if err := errors.Join(os.Remove(n.Log), localcluster.DropCache(n.Data)); err != nil {
 			return err
 		}
 		start.killed = time.Now()
@@ -119,7 +122,7 @@ func (r *runner) restartUnderLoad(ctx context.Context, c *cluster) (start coldSt
 
 // storm measures new keys beside duplicates of records that are not in the system's cache.
 func (r *runner) storm(ctx context.Context, c *cluster) (fresh, duplicates turn, err error) {
-	if err := host.DropCache(c.Members[0].Data); err != nil {
+	if err := localcluster.DropCache(c.Members[0].Data); err != nil {
 		return fresh, duplicates, err
 	}
 	var measured span
@@ -149,28 +152,18 @@ func (b bulk) repeat(ctx context.Context, c *client.Client) error {
 	return errors.Join(fmt.Errorf("the expired record %d was not refused", n), err)
 }
 
-// largeBackup runs `onced backup save - | onced backup verify -` at the large node.
-func (r *runner) largeBackup(ctx context.Context) error {
-	c, err := r.keptLarge(ctx)
-	if err != nil {
-		return err
-	}
-	n := c.Members[0]
-	if err := errors.Join(os.RemoveAll(filepath.Join(c.Dir, n.ID+".log")), c.Start(ctx, n)); err != nil {
-		return err
-	}
-	if err := awaitFilter(ctx, n); err != nil {
-		return err
-	}
+// backUpIntoPipe runs `onced backup save - | onced backup verify -`.
+func (r *runner) backUpIntoPipe(ctx context.Context, c *cluster) error {
+	r.say("large: a backup is saved, after these figures:\n%s", r.table.markdown())
 	const line = `"$0" backup save - --endpoints "$1" | "$0" backup verify -`
 	began := time.Now()
-	out, err := exec.CommandContext(ctx, "bash", "-o", "pipefail", "-c", line, c.onced, n.URL).CombinedOutput()
+	out, err := exec.CommandContext(ctx, "bash", "-o", "pipefail", "-c", line, c.onced, c.Members[0].URL).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("the backup: %w\n%s", err, out)
 	}
 	r.say("large: %s", bytes.TrimSpace(out))
 	r.table.add("a backup into a pipe that verifies it", time.Since(began).Seconds(), seconds, "once, without load")
-	return r.reportMemory(c)
+	return nil
 }
 
 // keptLarge returns the large node, with the data of an earlier run with the same -keep if

@@ -14,7 +14,7 @@ import (
 	"github.com/onced/onced/tools/bench/setup"
 )
 
-// Together are the parts that share the table scale.
+// Together are the parts that share the table scale, which is printed and not published.
 var Together = []string{"sweep", "growth", "nodes", "hotkey", "failover"}
 
 // alone are the parts that have a table of their own, with their rounds.
@@ -24,7 +24,6 @@ var alone = map[string]struct {
 }{
 	"steady": {(*runner).steadyState, 5},
 	"large":  {(*runner).largeNode, 5},
-	"backup": {(*runner).largeBackup, 1},
 	"upkeep": {(*runner).upkeep, 1},
 	"age":    {(*runner).age, 1},
 }
@@ -37,7 +36,7 @@ func Run(ctx context.Context, o setup.Options, parts []string) (err error) {
 	chosen := slices.DeleteFunc(slices.Clone(Together), func(name string) bool { return !slices.Contains(parts, name) })
 	if len(chosen) > 0 {
 		together := func(r *runner, ctx context.Context) error { return r.all(ctx, chosen) }
-		err = publish(ctx, o, "scale", len(chosen) == len(Together), 3, together)
+		err = publish(ctx, o, "scale", false, 3, together)
 	}
 	for _, name := range parts {
 		part, known := alone[name]
