@@ -77,7 +77,8 @@ while read -r patch; do
 	[ $((seen % ${part#*/})) -eq "${part%/*}" ] || continue
 	total=$((total + 1))
 	since=$SECONDS
-	if ! go test -overlay "$tmp/overlay" -vet=off -ldflags='-s -w' -c -o "$tmp/test" "$package" >"$log" 2>&1; then
+	# Most of the time goes into compiling, so the package is not optimised.
+	if ! go test -overlay "$tmp/overlay" -vet=off -gcflags='-N -l -dwarf=false' -ldflags='-s -w' -c -o "$tmp/test" "$package" >"$log" 2>&1; then
 		echo "$name: DOES NOT BUILD. Make $patch fit the code as it is now."
 		tail -n 5 "$log"
 		continue
