@@ -66,6 +66,13 @@ func (f *filter) add(hash uint64) {
 	}
 }
 
+// addAll is faster than adding between other work, because the processor overlaps its cache misses.
+func (f *filter) addAll(hashes []uint64) {
+	for _, hash := range hashes {
+		f.add(hash)
+	}
+}
+
 // has reports whether hash was added. It may also return true for a hash that was
 // not.
 func (f *filter) has(hash uint64) bool {
@@ -124,11 +131,7 @@ func (f *Filling) Progress() (read, records int64) { return f.read.Load(), f.siz
 func (f *Filling) TakeLate() (add func()) {
 	late := f.late
 	f.late = nil
-	return func() {
-		for _, hash := range late {
-			f.made.add(hash)
-		}
-	}
+	return func() { f.made.addAll(late) }
 }
 
 // Fill starts to read a machine. The caller must hold the machine's write lock for
@@ -147,16 +150,23 @@ func (f *Filling) Run(stop func() bool) (whole bool, err error) {
 	var sum uint64
 	var m Machine // only for its scratch buffer
 	var r Record
+	var hashes []uint64 // not in the filter yet
 	n := 0
 	f.view.state.Scan(all([]byte{kindRecord}), func(id, value []byte) bool {
-		f.made.add(hashOf(id[1:]))
+		hashes = append(hashes, hashOf(id[1:]))
 		ns, key := splitID(id[1:])
 		unpackInto(&r, value, ns, string(key))
 		sum += m.hashRecord(&r)
 		n++
 		f.read.Store(int64(n))
-		return n%1000 != 0 || !stop()
+		if n%1000 != 0 {
+			return true
+		}
+		f.made.addAll(hashes)
+		hashes = hashes[:0]
+		return !stop()
 	})
+	f.made.addAll(hashes)
 	if stop() {
 		return false, nil
 	}

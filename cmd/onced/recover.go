@@ -93,6 +93,7 @@ func (a *app) showSurvivor(cmd *cobra.Command, left cluster.Survivor) error {
 			others = append(others, m.ID)
 		}
 	}
+	slices.Sort(others)
 	again := strings.Replace(serverCommand(cmd, cmd.Flag("config").Value.String()), "onced server", "onced recover", 1)
 	if left.Successor != "" {
 		fmt.Fprintf(a.stdout, "Cluster %s has replaced this one. Recover only if that was a mistake, and stop it permanently first.\n", left.Successor)

@@ -100,5 +100,6 @@ func otherIDs(own cluster.Standing) []string {
 			ids = append(ids, m.ID)
 		}
 	}
+	slices.Sort(ids) // the members are in the order in which they joined
 	return ids
 }

@@ -44,6 +44,7 @@ func TestTheWayOnFromAnOldCopy(t *testing.T) {
 		{three, 60, []cluster.Standing{at("n3", 55)}, "onced recover --gone n2,n3"},
 		{three, 7, nil, "onced backup restore " + c.backups.Dir + "/c0ffee-20261201T000000Z-50.onced"},
 		{three, 50, nil, "onced recover --gone n2,n3"},
+		{[]cluster.Member{three[0], three[2], three[1]}, 50, nil, "onced recover --gone n2,n3"},
 		{three[:1], 7, nil, "onced backup restore "},
 		{three[:1], 50, nil, "onced recover --gone none"},
 	} {
