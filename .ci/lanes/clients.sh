@@ -6,11 +6,12 @@ step "lint" scripts/lint.sh
 step "clients" env KEYS="$(length 2000 10000)" scripts/clients.sh
 step "transactions" env ONCED_LONG="$(length 0 1)" scripts/transactions.sh
 step "java" env ONCED_LONG="$(length 0 1)" scripts/java.sh
-step "spring kafka" env ONCED_LONG="$(length 0 1)" scripts/spring-kafka.sh
+step "spring kafka" env ONCED_LONG="$(length 0 1)" scripts/spring-kafka.sh 3.5 4
 step "conformance" scripts/conformance.sh
 step "compatibility" env SOME="$(length 1 0)" scripts/compat.sh
 step "installs" scripts/installs.sh
 if $soak; then
+	step "kafka example" scripts/spring-kafka.sh example
 	step "all pairs of guards" env ONCED_LONG=1 scripts/conformance.sh
 	step "oldest frameworks" env SET=oldest sh -c 'scripts/clients.sh && scripts/conformance.sh guards'
 fi

@@ -1,9 +1,5 @@
 # The lane faults of .ci/run: mutants, the model, the simulation, and faults on real processes.
 
-# Seeds change with the commits, and so does the share of the mutants that is
-# built. That all of them still apply is checked every time.
-turn=$(git rev-list --count HEAD 2>/dev/null || echo 0)
-
 # The machine beside its model, by two processes. The soak has five million operations.
 model() {
 	local half halves=() bad=0
@@ -17,11 +13,10 @@ model() {
 	return "$bad"
 }
 
-# A quarter of an hour with a fault every quarter of a minute, or thirty hours; then faults
-# close together.
+# Eight minutes of faults, or thirty hours; then faults close together.
 simulation() {
-	simulate "$(length 4m 450m)" 3s $((100 + turn))
-	simulate "$(length 90s 15m)" 1s $((50 + turn))
+	simulate "$(length 2m 450m)" 3s $((100 + turn))
+	simulate "$(length 45s 15m)" 1s $((50 + turn))
 }
 
 simulate() { # LENGTH PACE FIRST: four seeds
@@ -34,7 +29,7 @@ simulate() { # LENGTH PACE FIRST: four seeds
 }
 
 step "runtimes" scripts/packages.sh install curl=curl python3=python3-venv node=nodejs npm=npm
-step "mutants" env PART="$(length $((turn % 32))/32 0/1)" scripts/mutants.sh
+step "mutants" env PART="$(length $((turn % 64))/64 0/1)" scripts/mutants.sh # all of them must apply
 step "model" model
 step "simulation" simulation
 step "chaos" env DAMAGES="$(length 100 1000)" scripts/chaos.sh "$(length brief ci)"

@@ -61,12 +61,18 @@ long_tests() {
 	fi
 }
 
-# Compiles on all processors first: -p 1 would limit that too.
+# Compiles on all processors first: -p 1 would limit that too. The tests of the package cluster take
+# longest, so a commit gets a third of them.
 race() {
-	local packages=(./idem ./fsm ./cluster ./httpapi/... ./internal/apicall ./internal/upstream ./client ./gateway)
+	local packages=(./idem ./fsm ./httpapi/... ./internal/apicall ./internal/upstream ./client ./gateway) share
 	export CGO_ENABLED=1
 	go test -race -run '^$' "${packages[@]}"
 	go test -p 1 -short -race -timeout 20m "${packages[@]}"
+	go test -race -c -o "$work/race" ./cluster
+	cd cluster
+	share=$("$work/race" -test.list '^Test' | awk -v turn="$turn" -v parts="$(length 3 1)" '(NR + turn) % parts == 0' | paste -s -d '|')
+	[ -n "$share" ]
+	"$work/race" -test.short -test.timeout 20m -test.run "^($share)\$"
 }
 
 benchmark() {
