@@ -33,12 +33,13 @@ func TestAFillingPausesOnlyOnABusyNode(t *testing.T) {
 func TestAFillingDoesNotYieldOnANodeThatIsBehind(t *testing.T) {
 	t.Parallel()
 	calmSim(t, func(t *testing.T, s *sim) {
-		_, others := s.leader()
+		leader, others := s.leader()
 		n := others[0].node
 		if n.fillingYields(1) {
 			t.Error("it yields on a quiet node")
 		}
-		defer s.keepBusy(n)()
+		defer s.keepBusy(leader.node)()
+		s.until("the follower is busy", n.Busy)
 		if !n.fillingYields(1) {
 			t.Error("it does not yield on a busy node")
 		}
