@@ -48,8 +48,8 @@ func TestChart(t *testing.T) {
 		{"three snapshots", false, threeSnapshots},
 		{"data volumes lost", false, loseAllDataVolumes},
 		{"all volumes lost", false, loseAllVolumes},
-		{"from nothing", false, startFromNothing},
 		{"encryption", false, encryptAndRotate},
+		{"from nothing", false, startFromNothing}, // last, because the shop does not know the new cluster
 	} {
 		if long || step.always {
 			o.step(step.name, func(o operator) {
