@@ -27,9 +27,9 @@ const usage = `usage: scripts/bench.sh PART... [FLAGS]
             python3-venv, nodejs, npm, default-jdk and maven.
   scale     these parts, in 35 minutes and 60 GB: %s
   steady    three nodes that remove as many records as they add; 4 minutes
-  large     one node with 150 million records, and its backup; an hour and 40 GB
+  large     one node with 150 million records, and its backup; 90 minutes and 40 GB
   upkeep    three nodes with 20 million records: an absence, a rolling restart, a backup
-            and a restore; 45 minutes and 25 GB
+            and a restore; an hour and 25 GB
   age       three nodes whose data turns over twenty times; 5 minutes
 
 To compare any part with a release: --against "$(scripts/released.sh COMMIT)/onced".
