@@ -93,7 +93,7 @@ func TestTheUsualValues(t *testing.T) {
 
 // A command that waits has a time limit, or says again and again what it waits for.
 func TestNoCommandWaitsInSilence(t *testing.T) {
-	waits := regexp.MustCompile(`^until |kubectl .*\b(delete (pod|pvc|node|namespace|statefulset)|wait|drain|rollout status) `)
+	waits := regexp.MustCompile(`^(until|while) |kubectl .*\b(delete (pod|pvc|node|namespace|statefulset)|wait|drain|rollout status) `)
 	ends := regexp.MustCompile(`--timeout|--wait=false|--force|echo 'waiting for `)
 	seen := 0
 	for _, block := range manual.Read(t, filepath.Join(repository, "docs/kubernetes.md")).Commands() {
@@ -104,6 +104,10 @@ func TestNoCommandWaitsInSilence(t *testing.T) {
 			seen++
 			if !ends.MatchString(line) {
 				t.Errorf("this may wait for ever: %s", line)
+			}
+			// kubectl can miss the deletion of a pod whose name comes back at once, as in a StatefulSet.
+			if strings.Contains(line, "delete pod") && strings.Contains(line, "--timeout") {
+				t.Errorf("this may time out although the pod is gone: %s", line)
 			}
 		}
 	}
