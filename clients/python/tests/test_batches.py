@@ -120,7 +120,7 @@ class Tasks(unittest.IsolatedAsyncioTestCase):
 
         async def lose(op, request):
             answer = await self.wire.send(*request)
-            if op.startswith("batch") and (kind := self.wire.batches()[-1][0]["op"]) not in lost:
+            if op.startswith("batch") and (kind := json.loads(request[4])["operations"][0]["op"]) not in lost:
                 lost.add(kind)
                 raise ConnectionError
             return answer
