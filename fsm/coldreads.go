@@ -9,8 +9,8 @@ import (
 
 // Old records are on the disk, and whoever reads one with the machine's lock makes
 // everybody wait for that disk. So a caller first asks the machine what it would read,
-// releases the lock, and does those reads. They keep nothing that an entry uses: only the caches
-// of the engine change. So no result can depend on them, and they may be wrong, late or left out.
+// releases the lock, and does those reads. They change only the engine's caches and the hints of
+// probablyNew. So no result can depend on them, and they may be wrong, late or left out.
 
 // ColdRead reads something that is not in the machine's memory, and drops it. It returns the
 // reads that follow from what it found. It needs no lock, and may run beside others.

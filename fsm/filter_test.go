@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"testing"
 )
@@ -32,6 +33,34 @@ func TestTheFilterOfALargeStateHasFewLayers(t *testing.T) {
 	for i := range f.keys {
 		if !f.has(added.Uint64()) {
 			t.Fatalf("key %d is called absent", i)
+		}
+	}
+}
+
+// A filling adds hashes by the thousand, so the counts lie around that.
+func TestAFilledFilterKnowsEveryKey(t *testing.T) {
+	t.Parallel()
+	for _, records := range []int{1, 999, 1000, 1001, 2500} {
+		g := newRig(t)
+		for i := range records {
+			g.must(reserve(fmt.Sprintf("order-%04d", i), "a"))
+		}
+		again, _, err := Open(g.m.store.engine)
+		if err != nil {
+			t.Fatal(err)
+		}
+		f := again.Fill()
+		if whole, err := f.Run(func() bool { return false }); !whole || err != nil {
+			t.Fatalf("%d records: whole %t: %v", records, whole, err)
+		}
+		again.Filled(f)
+		if !again.HasFilter() {
+			t.Fatalf("%d records: it has no filter", records)
+		}
+		for i := range records {
+			if again.store.load(appendID(nil, "default", fmt.Sprintf("order-%04d", i))) == nil {
+				t.Fatalf("%d records: key %d is called absent", records, i)
+			}
 		}
 	}
 }

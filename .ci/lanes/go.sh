@@ -70,7 +70,7 @@ race() {
 	go test -p 1 -short -race -timeout 20m "${packages[@]}"
 	go test -race -c -o "$work/race" ./cluster
 	cd cluster
-	share=$("$work/race" -test.list '^Test' | awk -v turn="$turn" -v parts="$(length 3 1)" '(NR + turn) % parts == 0' | paste -s -d '|')
+	share=$("$work/race" -test.list '^(Test|Fuzz)' | awk -v turn="$turn" -v parts="$(length 3 1)" '(NR + turn) % parts == 0' | paste -s -d '|')
 	[ -n "$share" ]
 	"$work/race" -test.short -test.timeout 20m -test.run "^($share)\$"
 }
