@@ -25,7 +25,8 @@ type shop struct {
 	client *http.Client
 
 	mu     sync.Mutex
-	orders []string // all that were ever sent
+	placed int      // numbers the orders
+	orders []string // those that callers repeat
 }
 
 func openShop(o operator, l *ledger, namespace string) *shop {
@@ -40,8 +41,17 @@ func openShop(o operator, l *ledger, namespace string) *shop {
 func (s *shop) newOrder() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.orders = append(s.orders, fmt.Sprintf("order-%06d", len(s.orders)))
+	s.orders = append(s.orders, fmt.Sprintf("order-%06d", s.placed))
+	s.placed++
 	return s.orders[len(s.orders)-1]
+}
+
+// forgetOrders lets callers repeat only later orders. After a restore, earlier ones may have no
+// response, or wait for an operator.
+func (s *shop) forgetOrders() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.orders = nil
 }
 
 func (s *shop) sent() []string {
