@@ -136,6 +136,8 @@ func outgrowTheBackupVolume(o operator, s *shop) {
 	const leaveFree = 256 << 20
 	s.unnoticed(o, func() {
 		o.run(change+"2s", "deploy/rollout.sh onced")
+		// Backups grow under traffic, so the room of one or two would not hold the next.
+		o.until("onced-1 has ten backups", func() bool { return o.disk("backups-onced-1").Count("[0-9a-f]*.onced") >= 10 })
 		o.alerts("OncedBackupsGiveWay", func() { o.must(o.disk("backups-onced-1").Leave(leaveFree)) })
 		o.says(firstLineOfStatus, "old backups are deleted early on onced-1")
 		o.until("backups go on", func() bool {

@@ -107,6 +107,12 @@ func (d Disk) Leave(free int64) error {
 	return shell(fmt.Sprintf("mount -o remount,size=%d %s", used+free, d.dir))
 }
 
+// Count returns the number of files at the top of the volume that match a pattern.
+func (d Disk) Count(pattern string) int {
+	found, _ := filepath.Glob(filepath.Join(d.dir, pattern))
+	return len(found)
+}
+
 // Snapshot copies the volume at one instant, as after a power cut. For that it freezes the pod.
 func (d Disk) Snapshot(podName string) error {
 	p := d.cluster.podNamed(d.claim.Metadata.Namespace, podName)
