@@ -268,9 +268,10 @@ func (n *Node) appendEntry(ctx context.Context, e *fsm.Entry) outcome {
 	n.entries.Add(1)
 	n.commands.Add(uint64(len(e.Commands)))
 	n.writes.Add(mostRecords(e.Commands))
+	term := r.CurrentTerm()
 	f := r.Apply(data, enqueueTimeout)
 	err = await(ctx, f)
-	n.progressWatch.appended(err)
+	n.progressWatch.appended(term, err)
 	if err != nil {
 		n.progressWatch.expect()
 		if ctx.Err() != nil {

@@ -167,3 +167,20 @@ func TestALeaderThatIsStuckInATransferEndsItself(t *testing.T) {
 		time.Sleep(redialAtMost) // raft's transfer ends
 	})
 }
+
+// A node has handed over, and leads again. None of its entries has had a result since.
+func TestATransferOfAnEarlierTermEndsNoLeader(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, c *virtualTrio) {
+		leader := c.nodes[c.lead]
+		time.Sleep(time.Minute) // the entries of the start are over
+		if _, err := leader.newIndex(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		leader.progressWatch.appended(leader.raft.Load().CurrentTerm()-1, raft.ErrLeadershipTransferInProgress)
+		select {
+		case h := <-c.halts:
+			t.Errorf("exit code %d: %v", h.ExitCode, h)
+		case <-time.After(quietAtMost):
+		}
+	})
+}

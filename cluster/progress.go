@@ -34,7 +34,7 @@ type progressWatch struct {
 	waitingSince atomic.Pointer[time.Time] // the first proposal since the last decision; nil: none
 	proof        atomic.Uint64             // the index of the last decision
 	doubted      atomic.Bool               // another voter has asked about the leader
-	inTransfer   atomic.Bool               // raft rejected this node's last entry for a leadership transfer
+	rejectedIn   atomic.Uint64             // the term in which raft rejected this node's last entry for a transfer, or 0
 }
 
 // expect notes that a decision is due.
@@ -59,9 +59,19 @@ func (w *progressWatch) decided(index, known uint64) {
 	w.waitingSince.Store(nil)
 }
 
-// appended notes the result of an entry that this node has given to raft.
-func (w *progressWatch) appended(err error) {
-	w.inTransfer.Store(errors.Is(err, raft.ErrLeadershipTransferInProgress))
+// appended notes the result of an entry that this node has given to raft in term.
+func (w *progressWatch) appended(term uint64, err error) {
+	if errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+		w.rejectedIn.Store(term)
+	} else {
+		w.rejectedIn.Store(0)
+	}
+}
+
+// rejectsForTransfer reports whether this node leads, and raft has rejected its last entry for
+// a transfer. An earlier term does not count: beside full disks, no later entry may get a result.
+func (n *Node) rejectsForTransfer() bool {
+	return n.isLeader() && n.progressWatch.rejectedIn.Load() == n.raft.Load().CurrentTerm()
 }
 
 // waited returns for how long a decision has been due, or 0.
@@ -110,7 +120,7 @@ func (n *Node) watchWrites(ctx context.Context) {
 			n.judge.probing(to)
 			probes.Go(func() { n.probe(ctx, to, failures) })
 		}
-		if rejections++; !n.isLeader() || !n.progressWatch.inTransfer.Load() {
+		if rejections++; !n.rejectsForTransfer() {
 			rejections = 0
 		}
 		if stuck := time.Duration(rejections) * progressEvery; stuck > 2*n.electionTimeout()+stuckAfter {
