@@ -59,6 +59,11 @@ func TestB19_HalfABackupIsNone(t *testing.T) {
 	if got := save("-"); got.code != exitOK || got.stdout != string(whole) || !strings.Contains(got.stderr, "saved: index 4") {
 		t.Errorf("to standard output: exit %d, %d of %d bytes, %s", got.code, len(got.stdout), len(whole), got.stderr)
 	}
+	if _, err := os.Stat("/dev/full"); err == nil {
+		if got := save("/dev/full"); got.code != exitInternal || !strings.Contains(got.stderr, "no room for the backup") {
+			t.Errorf("to a full disk: %+v", got)
+		}
+	}
 	changed := bytes.Clone(whole)
 	changed[len(changed)/2] ^= 1
 	for what, half := range map[string][]byte{

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -75,7 +76,10 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reading *readin
 		limit = "1"
 	}
 	waiting, err := reading.get(ctx, a, client, "/v1/uncertain", queryOf("limit", limit))
-	if err != nil {
+	// A node that is behind lists no keys. An operator needs the state of the nodes most of all then.
+	unlisted, refused := errors.AsType[*apicall.Refusal](err)
+	withoutKeys := refused && unlisted.Problem.Code == idem.CodeUnavailable && !client.out.json
+	if err != nil && !withoutKeys {
 		return a.callError(err, c, client.out)
 	}
 	records, err := client.do(ctx, a, "GET", "/v1/stats", nil, 0)
@@ -89,15 +93,11 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reading *readin
 			Stats     jsontext.Value `json:"stats"`
 		}{nodes.Body, waiting.Body, records.Body})
 	}
-	var page uncertainPage
-	if err := unmarshalReply(waiting, &page); err != nil {
-		return err
-	}
 	var stats nodeStats
 	if err := unmarshalReply(records, &stats); err != nil {
 		return err
 	}
-	fmt.Fprintf(a.stdout, "%s\n\n", withWarnings(headline(&cluster, stats.Held, waiting.Time()), cluster.Warnings))
+	fmt.Fprintf(a.stdout, "%s\n\n", withWarnings(headline(&cluster, stats.Held, records.Time()), cluster.Warnings))
 	a.printHealth(&cluster)
 	a.printWarnings(cluster.Warnings)
 	if cluster.Lineage != "" {
@@ -106,12 +106,26 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reading *readin
 	if cluster.Encryption != nil {
 		fmt.Fprintf(a.stdout, "\n%s\n", encryptionLine(cluster.Encryption))
 	}
+	if withoutKeys {
+		fmt.Fprintf(a.stdout, "\nThe uncertain keys cannot be listed, and the counts below may be old: %s\n", unlisted.Problem.Detail)
+	} else if err := a.printWaiting(waiting); err != nil {
+		return err
+	}
+	return a.printStats(&stats)
+}
+
+// printWaiting prints the summary of a page of uncertain keys.
+func (a *app) printWaiting(waiting *apicall.Answer) error {
+	var page uncertainPage
+	if err := unmarshalReply(waiting, &page); err != nil {
+		return err
+	}
 	fmt.Fprintf(a.stdout, "\n%s\n", uncertainLine(&page, waiting.Time()))
 	a.printRedrivable(&page, page.Total, waiting.Time())
 	if page.Total > 0 {
 		fmt.Fprintln(a.stdout, "  list them: onced uncertain")
 	}
-	return a.printStats(&stats)
+	return nil
 }
 
 // whoKnowsALeader returns the cluster's state from a node that knows a leader, and a
@@ -201,13 +215,20 @@ func healthLine(s *idem.ClusterStatus) string {
 	if len(full) > 0 {
 		todo = append(todo, "free space on the full disk of "+strings.Join(full, " and "))
 	}
-	remedy := strings.Join(todo, ", or ")
 	q := s.Quorum
+	remedy := strings.Join(todo, ", or ")
+	if q.Needed-q.Reachable > 1 {
+		remedy = strings.Join(todo, ", and ")
+	}
+	able := "answer"
+	if len(full) > 0 {
+		able = "can store a write"
+	}
 	switch {
 	case s.Leader == nil && s.ClusterID == "" && slices.ContainsFunc(s.Nodes, func(n idem.NodeStatus) bool { return n.Role == "starting" }):
 		return "NOT STARTED: this node has no data. Nothing is granted or replayed.\nTo do: see what it waits for with: onced check ready"
 	case s.Leader == nil && q.Reachable < q.Needed:
-		return fmt.Sprintf("NO MAJORITY: %d of %d nodes answer, %d are needed. Nothing new is granted and nobody runs\ntwice; settled outcomes are still replayed. To do: %s.\nIf their data is lost for good, see: onced recover --help", q.Reachable, q.Voters, q.Needed, remedy)
+		return fmt.Sprintf("NO MAJORITY: %d of %d nodes %s, %d are needed. Nothing new is granted and nobody runs\ntwice; settled outcomes are still replayed. To do: %s.\nIf their data is lost for good, see: onced recover --help", q.Reachable, q.Voters, able, q.Needed, remedy)
 	case s.Leader == nil && s.WritesStalled != "":
 		return fmt.Sprintf("NO WRITES: no leader is elected, and %s. Settled outcomes are still replayed.\nTo do: %s.", s.WritesStalled, cmp.Or(remedy, "read the logs of the nodes"))
 	case s.Leader == nil:

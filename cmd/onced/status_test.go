@@ -52,6 +52,45 @@ func TestStatusBelievesWhoKnowsALeader(t *testing.T) {
 	}
 }
 
+func TestStatusShowsTheNodesWhenNoKeysCanBeListed(t *testing.T) {
+	t.Parallel()
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/v1/cluster":
+			_, _ = io.WriteString(w, `{"leader":"n2","quorum":{"voters":3,"reachable":1,"needed":2},"nodes":[`+
+				`{"id":"n1","role":"diskFull","voter":true},{"id":"n2","role":"leader","voter":true},{"id":"n3","role":"unreachable","voter":true}]}`)
+		case "/v1/stats":
+			_, _ = io.WriteString(w, `{"namespaces":{"default":{}}}`)
+		default:
+			w.Header().Set("Content-Type", "application/problem+json")
+			w.WriteHeader(http.StatusServiceUnavailable)
+			_, _ = io.WriteString(w, `{"status":503,"code":"idempotency_unavailable","detail":"the disk is full on n1","applied":"no"}`)
+		}
+	}))
+	t.Cleanup(node.Close)
+	got := runCommand(t, nil, "", "status", "--endpoints", node.URL)
+	for _, want := range []string{"NO WRITES: 1 of 3", "bring back n3", "cannot be listed, and the counts below may be old: the disk is full on n1"} {
+		if got.code != exitOK || !strings.Contains(got.stdout, want) {
+			t.Errorf("%+v, want %s", got, want)
+		}
+	}
+	if got := runCommand(t, nil, "", "status", "-o", "json", "--endpoints", node.URL); got.code != exitUnavailable {
+		t.Errorf("a program could take that for no uncertain keys: %+v", got)
+	}
+}
+
+func TestStatusCountsAFullNodeBesideTwoDeadOnes(t *testing.T) {
+	t.Parallel()
+	got := healthLine(&idem.ClusterStatus{Quorum: idem.Quorum{Voters: 3, Needed: 2}, Nodes: []idem.NodeStatus{
+		{ID: "n1", Voter: true, Role: "diskFull"}, {ID: "n2", Voter: true, Role: "unreachable"}, {ID: "n3", Voter: true, Role: "unreachable"},
+	}})
+	for _, want := range []string{"0 of 3 nodes can store a write", "bring back n2 or n3, and free space on the full disk of n1."} {
+		if !strings.Contains(got, want) {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}
+
 func TestHealthInOneSentence(t *testing.T) {
 	t.Parallel()
 	leader := "n2"
