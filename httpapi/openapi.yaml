@@ -1830,7 +1830,7 @@ paths:
           in: query
           allowEmptyValue: true
           description: List each check.
-          schema: {type: [string, boolean], enum: ["", "true", "false", true, false]}
+          schema: {type: boolean}
       responses:
         "200":
           description: Ready.
@@ -2074,7 +2074,7 @@ components:
             callerEpoch: 1
   schemas:
     AnyJSON:
-      type: [object, array, string, number, boolean, "null"]
+      description: Any JSON value, including null.
     Key:
       type: string
       pattern: "^[A-Za-z0-9._:-]{8,256}$"
@@ -2144,7 +2144,7 @@ components:
         key: {$ref: "#/components/schemas/Key"}
         idempotencyKey: {$ref: "#/components/schemas/Key"}
         fingerprint: {$ref: "#/components/schemas/FingerprintOrNull"}
-        operation: {type: [string, "null"], maxLength: 128, default: ""}
+        operation: {type: [string, "null"], maxLength: 128, description: Empty by default.}
         request: {$ref: "#/components/schemas/AnyJSON", description: "Any JSON. Only its hash is stored. Not allowed with requestHash."}
         requestHash: {type: [string, "null"], minLength: 1, maxLength: 128}
         attemptId: {$ref: "#/components/schemas/AttemptIDOrNull"}
@@ -2349,7 +2349,7 @@ components:
             required: [status, body]
             properties:
               status: {type: integer}
-              replayed: {const: true, description: "With joined: stands for the header Idempotent-Replayed."}
+              replayed: {type: boolean, description: "With joined: stands for the header Idempotent-Replayed."}
               body:
                 anyOf:
                   - $ref: "#/components/schemas/Answer"
@@ -2376,7 +2376,7 @@ components:
         effectId: {type: string, pattern: "^[0-9a-f]{32}$", description: "With redriveFor: the id to send to the receiver. Only for those who may see the token."}
         redriveUntil: {$ref: "#/components/schemas/Time", description: The end of the window for redrives.}
         redrives: {type: integer, minimum: 1, description: Earlier attempts with this effectId.}
-        exclusive: {const: true, description: "In a grant: no reserve is granted the key when this lease runs out, whatever the policy becomes. If it is absent, assume that a takeover is possible."}
+        exclusive: {type: boolean, description: "In a grant: no reserve is granted the key when this lease runs out, whatever the policy becomes. If it is absent, assume that a takeover is possible."}
     PreviousAttempt:
       type: object
       additionalProperties: false
@@ -2593,7 +2593,7 @@ components:
       type: object
       additionalProperties: false
       properties:
-        limit: {type: [integer, "null"], minimum: 1, maximum: 10000, default: 1000}
+        limit: {type: [integer, "null"], minimum: 1, maximum: 10000, description: 1000 by default.}
     SweepAnswer:
       type: object
       additionalProperties: false

@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # Installs the pinned tools of scripts/lint that read Python or TypeScript, once, and
 # prints their folder. It needs python3 with venv, or node with npm.
-# With "rivals", it installs what the benchmark compares the clients with instead.
-# Usage: scripts/tools.sh python|node [rivals]
+# With "rivals", it installs what the benchmark compares the clients with instead, and with
+# "generators" what makes clients from the OpenAPI file.
+# Usage: scripts/tools.sh python|node [rivals|generators]
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -11,8 +12,10 @@ python/) pins=scripts/lint/requirements.txt ;;
 node/) pins=scripts/lint/package.json ;;
 python/rivals) pins=tools/bench/peers/rivals/requirements.txt ;;
 node/rivals) pins=tools/bench/peers/rivals/package.json ;;
+python/generators) pins=test/generators/requirements.txt ;;
+node/generators) pins=test/generators/package.json ;;
 *)
-	echo "usage: scripts/tools.sh python|node [rivals]" >&2
+	echo "usage: scripts/tools.sh python|node [rivals|generators]" >&2
 	exit 2
 	;;
 esac
