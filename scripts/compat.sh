@@ -3,7 +3,7 @@
 # the Go, Python and TypeScript packages. Then it runs the released clients and today's,
 # against the released server and today's: those for Go and Java from 0.2.0 on. Java keeps
 # the API of test/compat/java-api.txt, and shares its records with the released clients.
-# SOME=1 takes only the oldest release, and the newest before today's version.
+# SOME=1 takes only the oldest release, and the newest.
 # The tests in test/compat cover data, flags, routes, metrics and the gateway.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -50,26 +50,27 @@ typescript_exports() {
 	"$modules/.bin/tsc" -p recipes --noEmit --skipLibCheck
 }
 
-python_calls() { PYTHONPATH=$1/clients/python "$python" "$root/test/compat/testdata/calls.py"; }
+# Each of these runs a program of test/compat/testdata with the client of a tree: TREE [PROGRAM].
+python_calls() { PYTHONPATH=$1/clients/python "$python" "$root/test/compat/testdata/${2:-calls}.py"; }
 
 typescript_calls() {
 	mkdir -p node_modules
 	ln -sfn "$1/clients/typescript" node_modules/onced
-	cp "$root/test/compat/testdata/calls.mjs" .
-	node calls.mjs
+	cp "$root/test/compat/testdata/${2:-calls}.mjs" .
+	node "${2:-calls}.mjs"
 }
 
 go_calls() {
-	local program=$work/calls-go${1//\//-}
-	[ -x "$program" ] || go build -C "$1" -ldflags=-s -o "$program" "$root/test/compat/testdata/calls.go"
+	local program=$work/${2:-calls}-go${1//\//-}
+	[ -x "$program" ] || go build -C "$1" -ldflags=-s -o "$program" "$root/test/compat/testdata/${2:-calls}.go"
 	"$program"
 }
 
 # The program is compiled against the release, and runs with the classes of either version.
 java_calls() {
-	local classes=$classpath
+	local classes=$classpath program=${2:-calls}
 	if [ "$1" = "$released" ]; then classes=$released_classes; fi
-	java -XX:TieredStopAtLevel=1 -cp "$work/java-$release:$classes" Calls "python-$RUN" | tail -n +2
+	java -XX:TieredStopAtLevel=1 -cp "$work/java-$release:$classes" "${program^}" "python-$RUN" | sed '/^# /d'
 }
 
 # both_versions CALLS: the two clients give the same answers, and each replays what the
@@ -81,6 +82,17 @@ both_versions() {
 	grep -v -x ran first >replayed
 	RUN=$1-a "$1" "$root" | diff replayed -
 	RUN=$1-b "$1" "$released" | diff replayed -
+}
+
+# across_a_deploy CALLS: a changed function replays what the other version's client recorded
+# before the change.
+across_a_deploy() {
+	{
+		RUN=$1-c DEPLOY=before "$1" "$released" deploy
+		RUN=$1-c DEPLOY=after "$1" "$root" deploy
+		RUN=$1-d DEPLOY=before "$1" "$root" deploy
+		RUN=$1-d DEPLOY=after "$1" "$released" deploy
+	} | diff <(printf '%s\n' ran 10 10 conflict ran 10 10 conflict) -
 }
 
 # Java replays what the release's clients recorded, and they replay what it recorded.
@@ -112,6 +124,8 @@ for release in $releases; do
 	serve "$work/onced"
 	for language in "${languages[@]}"; do check "$release: both $language clients, today's server" both_versions "${language}_calls"; done
 	if [ "$release" = "${releases##*$'\n'}" ]; then
+		javac -encoding UTF-8 -cp "$released_classes" -d "$work/java-$release" test/compat/testdata/Deploy.java
+		for language in "${languages[@]}"; do check "$release: both $language clients, a changed function" across_a_deploy "${language}_calls"; done
 		check "$release: Java beside its clients, today's server" java_and_released_clients
 		serve_encrypted "$work/onced"
 		for language in "${languages[@]}"; do check "$release: both $language clients, encrypted responses" both_versions "${language}_calls"; done

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Rolls three nodes under load from each release of test/compat/releases.txt to this version,
 # back, and forward again. Then it raises the feature level.
-# SOME=1 takes only the newest release before today's version.
+# SOME=1 takes only the newest release.
 set -eu
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 

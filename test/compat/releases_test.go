@@ -12,7 +12,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/onced/onced/internal/build"
 	"github.com/onced/onced/internal/nodetest"
 )
 
@@ -36,7 +35,7 @@ func (r release) since(version string) bool {
 }
 
 // eachRelease runs a test for the wanted releases. SOME=1 takes only the oldest two, and the
-// newest before today's version, as CI does when it builds them.
+// newest, as CI does when it builds them.
 func eachRelease(t *testing.T, wanted func(release) bool, test func(*testing.T, release)) {
 	var listed []release
 	for line := range strings.Lines(releaseList) {
@@ -46,7 +45,6 @@ func eachRelease(t *testing.T, wanted func(release) bool, test func(*testing.T, 
 		}
 	}
 	if os.Getenv("SOME") == "1" {
-		listed = slices.DeleteFunc(listed, func(r release) bool { return r.since(strings.TrimPrefix(build.Release, "v")) })
 		listed = slices.Delete(listed, 2, len(listed)-1)
 	}
 	for _, r := range listed {
