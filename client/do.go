@@ -25,8 +25,12 @@ type Call struct {
 	FormerOperations []string
 	// Request is what the caller wants done. The same key with another Request is
 	// ErrConflict. Only its digest is sent to the cluster. A struct may gain fields: while
-	// they are zero, it is the same request as before.
+	// they are zero, it is the same request as before. List them in AddedFields.
 	Request any
+	// AddedFields are the fields that the structs in Request have gained, by their names in
+	// JSON or in Go. A record may lack only these. nil: it may lack any zero field, which
+	// causes a warning. An empty list: it may lack none.
+	AddedFields []string
 	// RequestHash is a digest that the caller has computed itself. It replaces Request.
 	RequestHash string
 	// TTL is how long the outcome is replayed. 0: the default of the namespace.

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/onced/onced/idem"
 )
@@ -17,7 +19,7 @@ func (c *Client) claimAsRecorded(ctx context.Context, call *Call, o *doOptions) 
 	if !errors.Is(conflict, ErrConflict) {
 		return res, conflict
 	}
-	request := zeroFieldsOf(call.Request)
+	request := zeroFieldsOf(call.Request, call.AddedFields)
 	if len(request.fields) == 0 && len(call.FormerOperations) == 0 {
 		return nil, conflict
 	}
@@ -30,13 +32,26 @@ func (c *Client) claimAsRecorded(ctx context.Context, call *Call, o *doOptions) 
 		return nil, conflict
 	case rec.Operation != call.Operation && !slices.Contains(call.FormerOperations, rec.Operation):
 		return nil, conflict
-	case request.hadDigest(rec.RequestHash):
+	}
+	if missing := request.missingFrom(rec.RequestHash); missing != nil {
+		c.warnFormerForm(call, missing)
 		call.Request, call.RequestHash = nil, rec.RequestHash
-	case rec.Operation == call.Operation:
+	} else if rec.Operation == call.Operation {
 		return nil, conflict
 	}
 	call.Operation = rec.Operation
 	return c.claimRedriven(ctx, call, *o)
+}
+
+// warnFormerForm warns that a request is taken for one that lacks these fields, unless the program
+// has named them. The record may just as well be that of another kind of request.
+func (c *Client) warnFormerForm(call *Call, missing []string) {
+	if call.AddedFields != nil {
+		return
+	}
+	c.warnOnce("a request is taken for a retry of one that lacked some of its fields, although that may have been other work: "+
+		"list them in Call.AddedFields if a deploy has added them, or set it to []string{} to get a conflict",
+		"operation", call.Operation, "type", fmt.Sprintf("%T", call.Request), "fields", strings.Join(missing, ", "))
 }
 
 // conflicting reads the record that a call conflicts with.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"sync"
 	"time"
 
@@ -248,17 +247,4 @@ func (h *leaseKeeper) doubt(reason string, patience time.Duration) {
 	case <-said:
 	case <-over.C:
 	}
-}
-
-// whyUncertain returns the reason for people. It does not contain the text of err,
-// which may include something that must not be in a record.
-func whyUncertain(err error) string {
-	timeout, ok := errors.AsType[net.Error](err)
-	switch {
-	case errors.Is(err, context.DeadlineExceeded), ok && timeout.Timeout():
-		return "the run timed out and does not know whether it took effect"
-	case errors.Is(err, context.Canceled):
-		return "the run was interrupted and does not know whether it took effect"
-	}
-	return "the run failed and does not know whether it took effect"
 }

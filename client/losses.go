@@ -6,12 +6,9 @@ import (
 	"fmt"
 	"math"
 	"reflect"
-	"regexp"
-	"strconv"
 	"strings"
 
 	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // losses is what JSON does not keep of a value.
@@ -121,60 +118,24 @@ func (l *losses) compareItems(at string, a, b reflect.Value) {
 func (l *losses) fields(at string, t reflect.Type, own bool, visit func(at string, i int)) {
 	for i := range t.NumField() {
 		f := t.Field(i)
-		embeds := f.Anonymous && (f.Type.Kind() == reflect.Struct || f.Type.Kind() == reflect.Pointer)
 		switch {
 		case f.Tag.Get("json") == "-", f.Name == "_", f.Type.Size() == 0, f.Type.PkgPath() == "sync":
-		case f.IsExported(), embeds && !own:
+		case f.IsExported(), isEmbedded(f) && !own:
 			visit(at+"."+f.Name, i)
-		case !own && !strings.HasPrefix(t.Field(0).Type.PkgPath(), "google.golang.org/protobuf/"):
+		case !own && !isProtobuf(t):
 			l.add(at+"."+f.Name, "is not exported")
 		}
 	}
 }
 
-// hidden finds the parts of a request that are not in its JSON, and so not in its digest.
-func (l *losses) hidden(at string, v reflect.Value) {
-	if !v.IsValid() || l.count > 0 || l.visited(v) {
-		return
-	}
-	if writesItself(v) {
-		if masks(v) {
-			l.add(at, "writes only a part of itself")
-		}
-		return
-	}
-	switch v.Kind() {
-	case reflect.Pointer, reflect.Interface:
-		l.hidden(at, v.Elem())
-	case reflect.Struct:
-		l.fields(at, v.Type(), false, func(at string, i int) { l.hidden(at, v.Field(i)) })
-	case reflect.Slice, reflect.Array, reflect.Map:
-		if v.Type().Elem().Kind() >= reflect.Array { // numbers hide nothing
-			for _, item := range v.Seq2() {
-				l.hidden(at+"[]", item)
-			}
-		}
-	}
+func isEmbedded(f reflect.StructField) bool {
+	return f.Anonymous && (f.Type.Kind() == reflect.Struct || f.Type.Kind() == reflect.Pointer)
 }
 
-// masks reports whether the method by which a value writes itself ignores its content: a
-// secret that is written as stars, or a struct that has the method of an embedded field.
-func masks(v reflect.Value) bool {
-	switch v.Kind() {
-	case reflect.String:
-		b, _ := json.Marshal(v.Interface(), encoding)
-		return string(b) != strconv.Quote(v.String()) && maskText.Match(b)
-	case reflect.Struct:
-		for i := range v.NumField() {
-			if v.NumField() > 1 && v.Type().Field(i).Anonymous && writesItself(v.Field(i)) && sameJSON(v, v.Field(i)) {
-				return true
-			}
-		}
-	}
-	return false
+// isProtobuf reports whether a struct with fields is a message, whose private fields hold no data.
+func isProtobuf(t reflect.Type) bool {
+	return strings.HasPrefix(t.Field(0).Type.PkgPath(), "google.golang.org/protobuf/")
 }
-
-var maskText = regexp.MustCompile(`(?i)\*\*|xxx|••|redacted|hidden|masked|secret|^""$`)
 
 // writesItself reports whether the type of v has a method that makes its JSON.
 func writesItself(v reflect.Value) bool {
@@ -192,17 +153,4 @@ func sameJSON(a, b reflect.Value) bool {
 	x, _ := json.Marshal(a.Interface(), encoding)
 	y, _ := json.Marshal(b.Interface(), encoding)
 	return bytes.Equal(x, y)
-}
-
-// warnHidden warns of a request that could be taken for another one. Its digest stays,
-// because what is hidden may well change between two tries.
-func (c *Client) warnHidden(request any) {
-	if _, raw := request.(jsontext.Value); raw {
-		return
-	}
-	var l losses
-	if l.hidden("request", reflect.ValueOf(request)); l.count > 0 {
-		c.warnOnce("a part of a request is not compared, so a request that differs only there gets the first one's outcome: export it, write it in MarshalJSON, or tag it `json:\"-\"`",
-			"part", fmt.Sprintf("%T: %s", request, l.first))
-	}
 }

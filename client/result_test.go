@@ -142,7 +142,7 @@ func TestRequest_HiddenParts(t *testing.T) {
 		{[]any{nil, time.Now(), big.NewInt(7), []byte("a"), json.RawMessage("1"), &struct {
 			mu sync.Mutex
 			A  int
-			B  opaque `json:"-"`
+			B  opaque `json:"-" onced:"nowarn"`
 		}{mu: sync.Mutex{}}}, 0},
 	} {
 		by, log := loggingClient(t)

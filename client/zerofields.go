@@ -20,6 +20,7 @@ type zeroFields struct {
 	tree   any // objects and arrays as far as they were searched, and jsontext.Value below
 	size   int
 	fields []*zeroField
+	added  []string // the only fields that count; nil: all
 }
 
 // zeroField is one field of one type, with the objects in which it is zero.
@@ -30,8 +31,11 @@ type zeroField struct {
 	objects []map[string]any
 }
 
-func zeroFieldsOf(request any) *zeroFields {
-	z := &zeroFields{}
+func zeroFieldsOf(request any, added []string) *zeroFields {
+	z := &zeroFields{added: added}
+	if added != nil && len(added) == 0 {
+		return z
+	}
 	encoded, err := value("Request", request)
 	if err == nil {
 		z.tree, z.size = z.search(reflect.ValueOf(request), encoded), len(encoded)
@@ -39,14 +43,19 @@ func zeroFieldsOf(request any) *zeroFields {
 	return z
 }
 
-// hadDigest reports whether the request has this digest without some of its zero fields.
-func (z *zeroFields) hadDigest(digest string) bool {
+// missingFrom returns the names of the zero fields without which the request has this digest, or nil.
+func (z *zeroFields) missingFrom(digest string) (names []string) {
 	for set := range subsets.Of(len(z.fields), z.size) {
-		if z.digestWithout(set) == digest && digest != "" {
-			return true
+		if z.digestWithout(set) != digest || digest == "" {
+			continue
 		}
+		for _, i := range set {
+			names = append(names, z.fields[i].name)
+		}
+		slices.Sort(names)
+		return slices.Compact(names)
 	}
-	return false
+	return nil
 }
 
 func (z *zeroFields) digestWithout(set []int) string {
@@ -113,11 +122,15 @@ func (z *zeroFields) searchObject(v reflect.Value, encoded jsontext.Value) any {
 			continue
 		}
 		object[s.name] = z.search(s.value, member)
-		if s.owner != nil && s.value.IsZero() {
+		if s.owner != nil && s.value.IsZero() && z.mayBeAdded(s) {
 			z.note(s, object)
 		}
 	}
 	return object
+}
+
+func (z *zeroFields) mayBeAdded(s memberSource) bool {
+	return z.added == nil || slices.Contains(z.added, s.name) || slices.Contains(z.added, s.field)
 }
 
 func (z *zeroFields) note(s memberSource, object map[string]any) {
@@ -132,7 +145,8 @@ func (z *zeroFields) note(s memberSource, object map[string]any) {
 // memberSource is the value that a member of a JSON object comes from.
 type memberSource struct {
 	owner reflect.Type // the struct; nil for the entry of a map
-	name  string
+	name  string       // in JSON
+	field string       // the name in Go
 	value reflect.Value
 }
 
@@ -146,17 +160,22 @@ func memberSources(v reflect.Value) (sources []memberSource) {
 	}
 	for i := range v.NumField() {
 		f := v.Type().Field(i)
-		tag := f.Tag.Get("json")
-		name, options, _ := strings.Cut(tag, ",")
+		name, inlined := jsonName(f)
 		inner := reflect.Indirect(v.Field(i))
-		inlined := f.Anonymous && name == "" || slices.Contains(strings.Split(options, ","), "inline")
 		switch {
-		case tag == "-":
+		case f.Tag.Get("json") == "-":
 		case inlined && (inner.Kind() == reflect.Struct || inner.Kind() == reflect.Map):
 			sources = append(sources, memberSources(inner)...)
 		case f.IsExported():
-			sources = append(sources, memberSource{v.Type(), cmp.Or(strings.Trim(name, "'"), f.Name), v.Field(i)})
+			sources = append(sources, memberSource{v.Type(), name, f.Name, v.Field(i)})
 		}
 	}
 	return sources
+}
+
+// jsonName returns the name of a field in JSON. inlined means that its own fields take its place.
+func jsonName(f reflect.StructField) (name string, inlined bool) {
+	name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
+	inlined = f.Anonymous && name == "" || slices.Contains(strings.Split(options, ","), "inline")
+	return cmp.Or(strings.Trim(name, "'"), f.Name), inlined
 }

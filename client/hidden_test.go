@@ -1,0 +1,120 @@
+package client_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/oncedtest"
+)
+
+type (
+	quietPayout struct {
+		Cents   int
+		Account string `json:"-"`
+	}
+	// shortPayout writes itself without its account, and starredPayout with only the end of it.
+	shortPayout struct {
+		Cents   int
+		Account string
+	}
+	starredPayout shortPayout
+	wholePayout   struct {
+		Cents   *int
+		Account string
+		Note    string `onced:"nowarn"`
+	}
+	identified struct{ ID string }
+	shadowing  struct {
+		identified
+		ID string
+	}
+	lockedPayout struct {
+		sync.Mutex
+		Cents int
+	}
+	chain struct {
+		Next *chain
+		Load any
+	}
+)
+
+func (p shortPayout) MarshalJSON() ([]byte, error) { return json.Marshal(p.Cents) }
+
+func (p starredPayout) MarshalJSON() ([]byte, error) {
+	return json.Marshal(fmt.Sprint(p.Cents, "****", p.Account[max(0, len(p.Account)-2):]))
+}
+
+func (p *wholePayout) MarshalJSON() ([]byte, error) {
+	return json.Marshal(fmt.Sprint(*p.Cents, strings.ToUpper(p.Account)))
+}
+
+func (p *lockedPayout) MarshalJSON() ([]byte, error) {
+	p.Lock()
+	defer p.Unlock()
+	return json.Marshal(p.Cents)
+}
+
+func TestRequest_WarningNamesTheHiddenField(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		request any
+		part    string
+	}{
+		{quietPayout{5, "de01"}, "request.Account has the tag"},
+		{map[string][]*quietPayout{"a": {nil, {5, "de01"}}}, "request[][].Account has the tag"},
+		{[]shortPayout{{Cents: 5}, {5, "de01"}}, "request[].Account is left out"},
+		{starredPayout{5, "de01"}, "request.Account is left out or masked"},
+		{shadowing{identified{"de01"}, "b"}, "request.ID has the JSON name of another field"},
+		{chain{Next: &chain{Load: halfOpen{}}}, "request.Next.Load.cents is not exported"},
+		{chain{Next: &chain{Load: 1}}, ""},
+		{[]*quietPayout{nil}, ""},
+		{wholePayout{new(5), "de01", "why"}, ""},
+		{&lockedPayout{Cents: 5}, ""},
+		{struct {
+			Cents int
+			Trace string          `json:"-" onced:"nowarn"`
+			Ctx   context.Context `json:"-"`
+			Done  func()          `json:"-"`
+			tries int             `onced:"nowarn"`
+		}{tries: 1}, ""},
+	} {
+		by, log := loggingClient(t)
+		for range 2 {
+			if _, err := returning(t, by, c.request, 1); err != nil {
+				t.Fatalf("%T: %v", c.request, err)
+			}
+		}
+		text := log.String()
+		if strings.Count(text, "\n") != min(1, len(c.part)) || !strings.Contains(text, c.part) || strings.Contains(text, "de01") {
+			t.Errorf("%T: logged %q, want %q", c.request, text, c.part)
+		}
+	}
+}
+
+func TestDo_ReasonOfADoubt(t *testing.T) {
+	t.Parallel()
+	secret := &fs.PathError{Op: "open", Path: "card-4242", Err: fs.ErrPermission}
+	for want, cause := range map[string]error{
+		"*errors.errorString": errors.New("card-4242"),
+		"*fs.PathError":       fmt.Errorf("charge: %w", errors.Join(secret, errors.New("and more"))),
+		"timeout":             fmt.Errorf("card-4242: %w", context.DeadlineExceeded),
+		"context.Canceled":    context.Canceled,
+	} {
+		c := oncedtest.New(t).Client()
+		client.Do(t.Context(), c, client.Call{Key: "order-0001"}, func(context.Context, client.Attempt) (int, error) { return 0, cause })
+		if err := c.Flush(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		rec, err := c.Get(t.Context(), client.GetRequest{Key: "order-0001"})
+		if err != nil || !strings.Contains(rec.DoubtReason, want) || strings.Contains(rec.DoubtReason, "4242") {
+			t.Errorf("want %s: %+v, %v", want, rec, err)
+		}
+	}
+}

@@ -1,0 +1,140 @@
+package client_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/oncedtest"
+)
+
+type (
+	capture struct {
+		Payment string
+		Cents   int
+	}
+	refund struct {
+		Payment string
+		Cents   int
+		Reason  string `json:"why"`
+	}
+	void     capture
+	transfer struct {
+		capture
+		Fee   *int
+		Lines []basketLine
+	}
+)
+
+func TestDo_AddedFields(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		added    []string
+		want     error
+		warnings int
+	}{
+		{nil, nil, 1},
+		{[]string{"why"}, nil, 0},
+		{[]string{"Other", "Reason"}, nil, 0},
+		{[]string{"Cents"}, client.ErrConflict, 0},
+		{[]string{}, client.ErrConflict, 0},
+	} {
+		by, log := loggingClient(t)
+		runs := 0
+		run := func(context.Context, client.Attempt) (int, error) { runs++; return runs, nil }
+		for _, key := range []string{"payment-1", "payment-2"} {
+			client.Do(t.Context(), by, client.Call{Key: key, Operation: "apply", Request: capture{key, 10}}, run)
+			call := client.Call{Key: key, Operation: "apply", Request: refund{key, 10, ""}, AddedFields: c.added}
+			if _, err := client.Do(t.Context(), by, call, run); !errors.Is(err, c.want) {
+				t.Errorf("%#v: %v, want %v", c.added, err, c.want)
+			}
+		}
+		text := log.String()
+		if runs != 2 || strings.Count(text, "\n") != c.warnings || strings.Count(text, "operation=apply type=client_test.refund fields=why") != c.warnings {
+			t.Errorf("%#v: %d runs, logged %q", c.added, runs, text)
+		}
+	}
+}
+
+// randomCommand draws from few values, so that many pairs differ only in their type or in one field.
+func randomCommand(r *rand.Rand) any {
+	text := func() string { return []string{"", "a"}[r.IntN(2)] }
+	base := capture{"7001", r.IntN(2)}
+	commands := []any{
+		base,
+		void(base),
+		refund{base.Payment, base.Cents, text()},
+		transfer{base, []*int{nil, new(0)}[r.IntN(2)], []basketLine{{text(), r.IntN(2) == 0}}},
+		map[string]any{"Payment": base.Payment, "Cents": base.Cents, "why": []any{nil, ""}[r.IntN(2)]},
+		halfOpen{"7001", base.Cents},
+		quietPayout{1, "de" + text()},
+		shortPayout{1, "de" + text()},
+		starredPayout{1, text() + "de01"},
+		shadowing{identified{text()}, "b"},
+	}
+	return commands[r.IntN(len(commands))]
+}
+
+// Two different requests with one key: the second gets a conflict or a warning. The one exception
+// is in "What a guard cannot see": values of different types that have the same JSON.
+func TestDo_OtherWorkNeverPassesInSilence(t *testing.T) {
+	t.Parallel()
+	r := rand.New(rand.NewPCG(67, 1))
+	cluster := oncedtest.New(t)
+	outcomes := []error{nil, client.NotStarted(errors.New("closed")), errors.New("lost")} // committed, released, redrivable
+	seen := map[string]int{}
+	for i := range 900 {
+		first, second := randomCommand(r), randomCommand(r)
+		added := [][]string{nil, {}}[r.IntN(2)]
+		var log strings.Builder
+		by := cluster.Client(client.WithLogger(slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))))
+		runs := 0
+		do := func(request any, outcome error) error {
+			call := client.Call{Key: fmt.Sprintf("pair-%04d", i), Operation: "apply", Request: request, AddedFields: added, RedriveFor: time.Hour}
+			_, err := client.Do(t.Context(), by, call, func(context.Context, client.Attempt) (int, error) { runs++; return 1, outcome })
+			return err
+		}
+		do(first, outcomes[i%3])
+		if err := by.Flush(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		cluster.Advance(time.Minute)
+		err := do(second, nil)
+		switch same := reflect.DeepEqual(first, second); {
+		case !same && errors.Is(err, client.ErrConflict) && runs == 1:
+			seen["conflict"]++
+		case err != nil:
+			t.Fatalf("%#v, then %#v: %v after %d runs", first, second, err, runs)
+		case same:
+			seen["retry"]++
+		case strings.Contains(log.String(), "is not compared"):
+			seen["hidden"]++
+		case added == nil && strings.Contains(log.String(), "AddedFields"):
+			seen["former form"]++
+		case reflect.TypeOf(first) != reflect.TypeOf(second) && reflect.DeepEqual(asJSON(first), asJSON(second)):
+			seen["only the type"]++
+		default:
+			t.Fatalf("%#v passes for %#v in silence", second, first)
+		}
+		if err := do(first, nil); err != nil || runs != min(2, 1+i%3) {
+			t.Fatalf("the retry of %#v: %v after %d runs", first, err, runs)
+		}
+	}
+	if len(seen) != 5 {
+		t.Errorf("not every kind of pair was drawn: %v", seen)
+	}
+}
+
+func asJSON(v any) (tree any) {
+	b, _ := json.Marshal(v)
+	json.Unmarshal(b, &tree)
+	return tree
+}
