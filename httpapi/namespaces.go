@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"net/http"
 	"strings"
 	"time"
@@ -104,7 +105,36 @@ func (c *call) putNamespace() *reply {
 	if cmd.Policy, err = policyPatch(&p); err != nil {
 		return c.refuse(err)
 	}
+	if p.Preset != nil {
+		var level uint32
+		if _, _, err := c.read(fsm.ReadOptions{}, func(m *fsm.Machine, _ fsm.Moment) { level = m.Level() }); err != nil {
+			return c.refuse(err)
+		}
+		spellOutPreset(cmd.Policy, level)
+	}
 	return c.changeNamespace(cmd)
+}
+
+// spellOutPreset replaces the preset of a patch with its values. In the log a preset also removes
+// the caller rule, which would let one customer get another's response.
+func spellOutPreset(patch *fsmpb.PolicyPatch, level uint32) {
+	p, _ := fsm.Preset(patch.GetPreset()) // policyPatch has checked the name
+	patch.Preset = nil
+	patch.TtlUs = cmp.Or(patch.TtlUs, new(fsm.Micros(p.TTL)))
+	patch.RetentionUs = cmp.Or(patch.RetentionUs, new(fsm.Micros(p.Retention)))
+	patch.LeaseUs = cmp.Or(patch.LeaseUs, new(fsm.Micros(p.Lease)))
+	patch.MaxLeaseUs = cmp.Or(patch.MaxLeaseUs, new(fsm.Micros(p.MaxLease)))
+	patch.FingerprintWindowUs = cmp.Or(patch.FingerprintWindowUs, new(fsm.Micros(p.FingerprintWindow)))
+	patch.RerunOnLeaseExpiry = cmp.Or(patch.RerunOnLeaseExpiry, &p.RerunOnLeaseExpiry)
+	patch.RerunOnExpired = cmp.Or(patch.RerunOnExpired, &p.RerunOnExpired)
+	patch.RejectDuplicates = cmp.Or(patch.RejectDuplicates, &p.RejectDuplicates)
+	patch.Redact = cmp.Or(patch.Redact, &p.Redact)
+	patch.MaxResponseBytes = cmp.Or(patch.MaxResponseBytes, &p.MaxResponseBytes)
+	patch.MaxRecords = cmp.Or(patch.MaxRecords, &p.MaxRecords)
+	patch.MaxBytes = cmp.Or(patch.MaxBytes, &p.MaxBytes)
+	if level > 1 { // level 1 refuses the field, and knows no other value
+		patch.BirthLeadUs = cmp.Or(patch.BirthLeadUs, new(fsm.Micros(p.BirthLead)))
+	}
 }
 
 // deleteNamespace deletes a namespace; its name can never be used again. With force its

@@ -4,6 +4,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/go-json-experiment/json"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
 )
 
@@ -162,5 +166,33 @@ func TestHoldSettleOpen(t *testing.T) {
 	}
 	if got := strings.Join(deeds, " "); got != "namespace.hold settle namespace.open" {
 		t.Errorf("audited: %s", got)
+	}
+}
+
+func TestPresetKeepsTheCallerRule(t *testing.T) {
+	t.Parallel()
+	e := newEdge(t)
+	patch := &fsmpb.PolicyPatch{Preset: new("strict")}
+	if spellOutPreset(patch, 1); fsm.LevelOf(&fsm.Command{Policy: patch}) != 1 {
+		t.Error("a cluster at level 1 would refuse a preset")
+	}
+	if _, err := e.node.Propose(t.Context(), []*fsm.Command{{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level}}, 0); err != nil {
+		t.Fatal(err)
+	}
+	const changed = `{"caller":"header:X-User","ttl":"1h","retention":"1h","lease":"1s","maxLease":"2s","onLeaseExpiry":"rerun","onExpired":"rerun",
+		"onDuplicate":"reject","redact":false,"maxResponseBytes":1,"maxRecords":1,"maxBytes":1,"fingerprintWindow":"1s","birthLead":"1m"}`
+	for _, preset := range []string{"strict", "gateway"} {
+		path := "/v1/namespaces/" + preset
+		e.do("PUT", path, changed).ok(201)
+		got := e.do("PUT", path, `{"preset":"`+preset+`"}`).ok(200)
+		policy, _ := fsm.Preset(preset)
+		policy.Caller = "header:X-User"
+		want, _ := json.Marshal(namespaceView(&fsm.Namespace{Policy: policy}, fsm.Level).Policy)
+		if !strings.Contains(got.raw, string(want)) || got.at("callerEpoch") != 1.0 {
+			t.Errorf("got %s, want %s", got.raw, want)
+		}
+		if got = e.do("PUT", path, `{"preset":"strict","caller":""}`).ok(200); got.str("policy", "caller") != "" {
+			t.Errorf("a call that names caller does not change it: %s", got.raw)
+		}
 	}
 }

@@ -273,7 +273,7 @@ func policyNumber(name, usage string, member func(*idem.Policy) **int64) policyF
 }
 
 var policyFlags = []policyFlag{
-	policyText("preset", "reset the policy to strict or gateway, then apply the other flags", func(p *idem.Policy) **string { return &p.Preset }, "strict", "gateway"),
+	policyText("preset", "reset the policy, except for the caller rule, to strict or gateway; then apply the other flags", func(p *idem.Policy) **string { return &p.Preset }, "strict", "gateway"),
 	policyText("ttl", "how long an outcome is replayed after it is settled, such as 24h", func(p *idem.Policy) **string { return &p.TTL }),
 	policyText("retention", "how long the verdict is kept after the ttl", func(p *idem.Policy) **string { return &p.Retention }),
 	policyText("lease", "default lease of a reserve", func(p *idem.Policy) **string { return &p.Lease }),
@@ -307,7 +307,8 @@ func (a *app) nsSetCommand() *cobra.Command {
 		Use:   "set NAME",
 		Short: "Create a namespace, or update its policy",
 		Long: `Create a namespace, or update its policy. Without --preset, settings that you do not
-name keep their values. --preset resets them to the preset's values.
+name keep their values. --preset resets them to the preset's values, except for the
+caller rule: only --caller changes that.
 
 The update applies only if the policy has not changed since the command read it, so
 concurrent updates cannot overwrite each other (exit code 5).
@@ -330,13 +331,10 @@ unless a double run is harmless.`,
 			if err != nil {
 				return err
 			}
-			body, err := marshalBody(p)
-			if err != nil {
-				return err
-			}
 			c := called{verb: "ns set", namespace: name}
 			did := "changed"
-			if !cmd.Flags().Changed("expected-version") {
+			pinned := cmd.Flags().Changed("expected-version")
+			if !pinned || p.Preset != nil {
 				r, err := client.do(cmd.Context(), a, "GET", namespacePath(name), nil, 0)
 				switch problem, _ := errors.AsType[*apicall.Refusal](err); {
 				case err == nil:
@@ -344,11 +342,20 @@ unless a double run is harmless.`,
 					if err := unmarshalReply(r, &ns); err != nil {
 						return err
 					}
-					expected = ns.Version
+					if !pinned {
+						expected = ns.Version
+					}
+					if p.Preset != nil && p.Caller == nil {
+						p.Caller = ns.Policy.Caller // nodes up to 0.3.0 would remove it
+					}
 				case problem != nil && problem.Problem.Code == idem.CodeNamespaceNotFound:
 				default:
 					return a.callError(err, c, client.out)
 				}
+			}
+			body, err := marshalBody(p)
+			if err != nil {
+				return err
 			}
 			client.ifMatch = expected
 			r, err := client.do(cmd.Context(), a, "PUT", namespacePath(name), body, 0)
