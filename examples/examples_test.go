@@ -41,6 +41,9 @@ func TestExamples(t *testing.T) {
 	t.Parallel()
 	onced, built := nodetest.Onced(t), nodetest.Build(t, "examples", "./examples/...")
 	endpoint := "http://" + nodetest.Address(nodetest.Dev(t))
+	if out, err := exec.Command(onced, "ns", "set", "shop", "--endpoints", endpoint).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
 
 	t.Run("once", func(t *testing.T) {
 		t.Parallel()
@@ -128,6 +131,9 @@ func TestExamples(t *testing.T) {
 			p.Signal(syscall.SIGTERM)
 			if code := p.Exit(); code != 0 {
 				t.Errorf("SIGTERM: exit %d", code)
+			}
+			if log := p.Stderr.String(); strings.Contains(log, "no namespace is set") {
+				t.Error(log)
 			}
 		})
 	}

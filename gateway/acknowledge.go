@@ -24,6 +24,15 @@ func deliveryAction(status int) Action {
 	return Uncertain
 }
 
+// statusForSender returns the status of a guard's own error. An unknown sender gets 503 for what it
+// should deliver again, because some take every 4xx as final, as Amazon SNS does. r may be nil.
+func (r *Rule) statusForSender(status int, e *idem.Error) int {
+	if r != nil && r.unverified() && status/100 == 4 && (status == http.StatusConflict || retryable(e)) {
+		return http.StatusServiceUnavailable
+	}
+	return status
+}
+
 // withhold replaces an answer of the service that would mislead the sender.
 func (u *run) withhold(outcome string) {
 	status := u.rec.status
@@ -72,7 +81,7 @@ func (u *run) recordBehind(refusal *idem.Error) (*idem.Record, *idem.Error) {
 			}
 			if u.rule.unverified() && u.requestWithDigest(rec.RequestHash) == nil {
 				return nil, u.unacknowledged("the event's id was used with another body", "status", cmp.Or(rec.Verdict, rec.Status), "recordCorrelation", rec.CorrelationID,
-					"next", "one of the two may be forged. If copies of an event differ, list those fields in ignore; if two events share an id, join more fields in the key of a new route (docs/webhooks.md)")
+					"next", u.otherBodyAdvice())
 			}
 			return rec, nil
 		}

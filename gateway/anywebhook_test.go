@@ -110,12 +110,10 @@ func TestAnyWebhook_NoEventIsLost(t *testing.T) {
 		f.is(f.post("/hook", "", adyenGenuine), 200, "")
 		shop.ran(t, 1)
 
-		for body, again := range map[string]int{adyenForged: 503, adyenGenuine: 409} {
+		for body, code := range map[string]string{adyenForged: notAcknowledged, adyenGenuine: "idempotency_uncertain"} {
 			f, _ = guard(newCluster(t), shop.adyen, adyenRule())
 			f.is(f.post("/hook", "", body, "Status", "400"), 400, "")
-			if g := f.post("/hook", "", adyenGenuine); g.status != again {
-				t.Errorf("after a 400, the event gets %d, want %d", g.status, again)
-			}
+			f.is(f.post("/hook", "", adyenGenuine), 503, code)
 			resolve := client.ResolveRequest{Key: adyenRecord, Token: f.record(t, adyenRecord).Token, Verdict: "not_applied", Actor: "ann", Reason: "looked", Sure: true}
 			if _, err := f.client(t).Resolve(t.Context(), resolve); err != nil {
 				t.Fatal(err)

@@ -46,13 +46,16 @@ func (n *namespace) agree(ctx context.Context, p *policy, r *Rule) (*policy, err
 		would.callers.now = r.Caller
 		p = &would
 	case r.Upstream == nil:
+		if n.leftShared(p, own) {
+			break
+		}
 		var err error
-		if p, err = n.offer(ctx, p, own); err != nil {
+		if p, err = n.inTurn(ctx, p, own, n.offer); err != nil {
 			return nil, err
 		}
 	default:
 		var err error
-		if p, err = n.propose(ctx, p, own); err != nil {
+		if p, err = n.inTurn(ctx, p, own, n.propose); err != nil {
 			return nil, err
 		}
 	}
@@ -80,6 +83,34 @@ func (n *namespace) agree(ctx context.Context, p *policy, r *Rule) (*policy, err
 	return p, nil
 }
 
+// inTurn lets one request at a time ask the cluster to store a rule, and the others use its result.
+// Otherwise a slow cluster would get such a call from each of them.
+func (n *namespace) inTurn(ctx context.Context, p *policy, own string, store func(context.Context, *policy, string) (*policy, error)) (*policy, error) {
+	select {
+	case n.agreeing <- struct{}{}:
+		defer func() { <-n.agreeing }()
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+	n.mu.Lock()
+	if n.known != nil && n.known.version > p.version {
+		p = n.known
+	}
+	n.mu.Unlock()
+	if p.callers.now.Kind != "" || p.callers.unknown != nil {
+		return p, nil
+	}
+	return store(ctx, p, own)
+}
+
+// leftShared reports whether offer has decided not to store a middleware's rule.
+func (n *namespace) leftShared(p *policy, own string) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	epoch, decided := n.shared[own]
+	return decided && epoch == p.callers.epoch
+}
+
 // callerUnder returns how the rule identifies callers under a policy. A middleware keeps
 // its own way where the namespace has none.
 func (r *Rule) callerUnder(p *policy) Caller {
@@ -93,10 +124,7 @@ func (r *Rule) callerUnder(p *policy) Caller {
 // may serve by the empty rule. A gateway would stop at "function", and would show
 // answers to all callers at "none".
 func (n *namespace) offer(ctx context.Context, p *policy, own string) (*policy, error) {
-	n.mu.Lock()
-	epoch, decided := n.shared[own]
-	n.mu.Unlock()
-	if decided && epoch == p.callers.epoch {
+	if n.leftShared(p, own) {
 		return p, nil
 	}
 	ns, err := n.GetNamespace(ctx) // callerInUse changes without a new version

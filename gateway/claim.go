@@ -36,6 +36,12 @@ type claim struct {
 
 	byID    bool          // a verified webhook: neither the request nor its credentials are compared
 	respelt *http.Request // the request as the record spells its path; nil: as it was sent
+
+	ownCorrelation bool // X-Correlation-Id supplies the key or the caller, and reaches the service as it was sent
+
+	bounded bool // it may be refused if too many claims wait for the cluster
+	waits   bool // it counts among those
+	shed    bool // it was refused so
 }
 
 // mostFormerKeys is how many former keys the cluster accepts.
@@ -99,6 +105,12 @@ func (c *claim) compared() any {
 // depend on.
 func (c *claim) address() *idem.Error {
 	ctx, began := c.in.r.Context(), time.Now()
+	counted := c.waits // do may have entered already
+	if !counted {
+		if refused := c.enter(); refused != nil {
+			return refused
+		}
+	}
 	p, err := c.ns.policy(ctx, c.g.alive.Go) // within claimTimeout
 	if err == nil {
 		if c.rule.Caller.Kind != "" || p.callers.now.Kind != "" || len(p.callers.formers) > 0 { // otherwise nobody is asked
@@ -107,6 +119,9 @@ func (c *claim) address() *idem.Error {
 			defer cancel()
 		}
 		p, err = c.ns.agree(ctx, p, c.rule)
+	}
+	if !counted {
+		c.leave()
 	}
 	if err != nil {
 		if c.in.r.Context().Err() == nil {
@@ -163,6 +178,7 @@ func (c *claim) address() *idem.Error {
 		c.hashes = append(c.hashes, c.hash(n.by, n.who, c.id.other))
 	}
 	c.hashes = append(c.hashes, c.formerHashes...)
+	c.hideCaller(all)
 	if c.call.Wait > 0 && c.outerMark(c.names()...) != "" {
 		c.call.Wait = 0 // it would wait for itself
 	}
@@ -243,10 +259,15 @@ var errUpgradeNeeded error = &idem.Error{Code: idem.CodeUpgradeNeeded}
 // the call if the namespace's caller rule has changed, or if the record may be that of
 // the same request in another form. An outcome from before a change of the rule is shown
 // to the caller who could see it then.
-func (c *claim) do(ctx context.Context, on *client.Client, run func(context.Context, client.Attempt) (jsontext.Value, error)) (out client.Outcome[jsontext.Value], err error) {
+func (c *claim) do(ctx context.Context, on *client.Client, run runFunc) (out client.Outcome[jsontext.Value], err error) {
+	if refused := c.enter(); refused != nil {
+		return out, refused
+	}
+	defer c.leave()
 	ran := false
 	once := func(ctx context.Context, a client.Attempt) (jsontext.Value, error) {
 		ran = true
+		c.leave()
 		return run(ctx, a)
 	}
 	options := []client.DoOption{client.Detached(), client.OutlastLease()}
@@ -255,7 +276,7 @@ func (c *claim) do(ctx context.Context, on *client.Client, run func(context.Cont
 	}
 	bodiless, reconciled, own := false, false, c.call.CredentialHash
 	for range 20 {
-		out, err = client.Do(ctx, on, c.call, once, options...)
+		out, err = c.ask(ctx, on, once, options)
 		if !ran && len(c.hashes) == 0 && errors.Is(err, client.ErrOtherCredentials) {
 			c.hashes, c.passwordKeys = c.missalted(), nil
 		}

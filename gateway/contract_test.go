@@ -31,6 +31,10 @@ func (l *logged) Write(b []byte) (int, error) {
 	return l.text.Write(b)
 }
 
+func (l *logged) logger() *slog.Logger {
+	return slog.New(slog.NewTextHandler(l, &slog.HandlerOptions{Level: slog.LevelWarn}))
+}
+
 func (l *logged) has(t testing.TB, times int, words string) {
 	t.Helper()
 	l.mu.Lock()
@@ -51,7 +55,7 @@ func (n *cluster) logging(t testing.TB, rules ...gateway.Rule) (*front, *logged)
 	}
 	f.guard, err = gateway.New(gateway.Config{
 		Client: n.client(t), Rules: rules, Observe: func(e gateway.Event) { f.events <- e },
-		Logger: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		Logger: log.logger(),
 	})
 	if err != nil {
 		t.Fatal(err)

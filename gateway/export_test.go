@@ -1,6 +1,30 @@
 package gateway
 
-import "context"
+import (
+	"context"
+	"net/http"
+)
 
 // Search looks for uncertain keys once, as a running Probe does from time to time.
 func (g *Guard) Search(ctx context.Context) error { return g.prober.search(ctx) }
+
+// LimitWaiting sets how many claims may wait for the cluster, and how large their bodies may be.
+func (g *Guard) LimitWaiting(count, bytes int) { g.waiting.most, g.waiting.mostBytes = count, bytes }
+
+// Waiting returns how many claims wait for the cluster.
+func (g *Guard) Waiting() int {
+	g.waiting.mu.Lock()
+	defer g.waiting.mu.Unlock()
+	return g.waiting.count
+}
+
+// Occupy counts as a claim that waits for the cluster, until leave is called.
+func (g *Guard) Occupy() (leave func()) {
+	g.waiting.enter(0)
+	return func() { g.waiting.leave(0) }
+}
+
+// AsGateway is Proxy with a handler in place of the upstream.
+func (g *Guard) AsGateway(service http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { g.serve(w, r, service, service, false) })
+}

@@ -60,6 +60,9 @@ type Event struct {
 	// Proxied means that the response to a guarded request came through a proxy behind the
 	// gateway, which may repeat requests.
 	Proxied bool
+	// Shed means that a gateway has refused the request at once, because too many others were
+	// waiting for the cluster.
+	Shed bool
 }
 
 // Guard guards requests according to its rules. It is safe for concurrent use.
@@ -81,6 +84,9 @@ type Guard struct {
 
 	strays   warn.Once // routes of unguarded requests
 	mistakes warn.Once // faults of the set-up
+
+	untrusted atomic.Bool // the warning about a proxy that is not trusted was logged
+	waiting   waitingClaims
 
 	prober   prober
 	fleet    *upstream.Fleet
@@ -121,6 +127,7 @@ func New(cfg Config) (*Guard, error) {
 	if g.log == nil {
 		g.log = warn.Default()
 	}
+	g.waiting = waitingClaims{most: mostWaiting, mostBytes: mostWaitingBytes, log: g.log}
 	g.fleet, g.stopping = upstream.NewFleet(g.log), newStopping()
 	if g.observe == nil {
 		g.observe = func(Event) {}
@@ -152,6 +159,7 @@ func (g *Guard) SetRules(rules []Rule) error {
 		return err
 	}
 	set.warnHidden(g.log)
+	g.warnOperations(set)
 	for i := range set.rules {
 		g.warnRedrive(&set.rules[i], set.rules[i].Caller)
 	}
@@ -228,7 +236,7 @@ func (g *Guard) namespace(r *Rule) (*namespace, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &namespace{Client: c, log: g.log, shared: map[string]uint32{}}
+	n := &namespace{Client: c, log: g.log, shared: map[string]uint32{}, agreeing: make(chan struct{}, 1)}
 	g.namespaces[name] = n
 	return n, nil
 }

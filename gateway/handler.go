@@ -122,6 +122,9 @@ func (u *run) handed(ctx context.Context) *http.Request {
 		delete(r.Header, name)
 	}
 	delete(r.Header, guardHeader)
+	if !u.ownCorrelation {
+		r.Header.Set(correlationHeader, u.call.CorrelationID)
+	}
 	u.rule.sendEffect(r.Header, &u.handling.attempt)
 	passSpan(ctx, r.Header)
 	r.Trailer, r.TransferEncoding = nil, nil

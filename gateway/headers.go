@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"context"
-	"crypto/rand"
 	"net/http"
 	"slices"
 	"strings"
@@ -121,23 +120,6 @@ func (r *Rule) overridden(q *http.Request) string {
 // X-User-Id and X_User_Id into the same variable.
 func sameHeader(a, b string) bool {
 	return strings.EqualFold(strings.ReplaceAll(a, "_", "-"), strings.ReplaceAll(b, "_", "-"))
-}
-
-const correlationHeader = "X-Correlation-Id"
-
-// correlate returns the request with its correlation id, which is the caller's or a new
-// one. It is sent to the upstream and to the caller, and it is in the record and in the
-// log.
-func correlate(w http.ResponseWriter, r *http.Request) (*http.Request, string) {
-	id := r.Header.Get(correlationHeader)
-	if len(r.Header[correlationHeader]) != 1 || idem.CheckCorrelationID(id) != nil {
-		id = rand.Text()
-		r = r.WithContext(r.Context()) // a copy: in a middleware the request belongs to the caller
-		r.Header = r.Header.Clone()
-		r.Header.Set(correlationHeader, id)
-	}
-	w.Header().Set(correlationHeader, id)
-	return r, id
 }
 
 var traceContext propagation.TraceContext

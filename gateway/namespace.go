@@ -36,6 +36,8 @@ type namespace struct {
 	told   uint32            // epoch of the caller rules that were logged last
 	shared map[string]uint32 // for a middleware's caller rule: the epoch in which it may not be stored
 
+	agreeing chan struct{} // full while a request asks the cluster to take its caller rule
+
 	observing     sync.Mutex     // guards all below, and is held while the cluster is asked
 	observed      *client.Client // see observations; nil: not created yet
 	observedTried time.Time

@@ -45,7 +45,8 @@ type observation struct {
 	failed   error // why there is no answer
 	panicked bool
 
-	ev Event
+	correlation string
+	ev          Event
 }
 
 type observationKey struct{}
@@ -80,6 +81,7 @@ func (g *Guard) pass(w http.ResponseWriter, r *http.Request, rule *Rule, next ht
 		return
 	}
 	o.r = r.Clone(context.WithoutCancel(r.Context()))
+	o.correlation = w.Header().Get(correlationHeader)
 	o.r.Body = http.NoBody // the service reads the real body
 	o.answer = &answerTap{ResponseWriter: w}
 	if rule.searches(r) {
@@ -124,7 +126,7 @@ func (o *observation) observe(refused *idem.Error) {
 	o.g.observe(o.ev)
 	if line, ok := observedLines[o.ev.Would]; ok {
 		o.g.sample.log(o.g.log, line, "rule", o.rule.Name, "key", digest(key), "code", o.ev.Code, "answered", o.ev.Status,
-			"correlation", o.r.Header.Get(correlationHeader))
+			"correlation", o.correlation)
 	}
 }
 
@@ -146,7 +148,7 @@ func (o *observation) claim() (key string, refused *idem.Error) {
 		o.ev.Would = "passed"
 		return "", nil
 	}
-	claim, refused := o.g.claim(in, o.rule, o.r.Header.Get(correlationHeader))
+	claim, refused := o.g.claim(in, o.rule, o.correlation)
 	switch {
 	case refused != nil:
 		return "", refused
@@ -166,6 +168,7 @@ func (o *observation) claim() (key string, refused *idem.Error) {
 		return claim.id.key, refused
 	}
 	call := &claim.call
+	o.correlation = call.CorrelationID
 	call.CallerEpoch = 0 // it belongs to the original namespace, not to that of the observations
 	out, err := claim.do(o.r.Context(), c, o.run)
 	failed, _ := errors.AsType[*client.FailedError](err)

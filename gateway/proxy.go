@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httputil"
+	"slices"
 	"sync"
 
 	"github.com/onced/onced/idem"
@@ -40,7 +41,7 @@ func (g *Guard) Proxy() http.Handler {
 	g.fleet.Watch(true)
 	proxy := &httputil.ReverseProxy{
 		Transport:      balancer{g},
-		Rewrite:        rewrite,
+		Rewrite:        g.rewrite,
 		BufferPool:     &copyBuffers{},
 		ModifyResponse: g.modifyResponse,
 		ErrorLog:       log.New(io.Discard, "", 0),
@@ -154,8 +155,9 @@ func received(out *http.Request) *http.Request {
 }
 
 // rewrite turns a caller's request into that for the upstream.
-func rewrite(p *httputil.ProxyRequest) {
+func (g *Guard) rewrite(p *httputil.ProxyRequest) {
 	ruleOf(p.In).direct(p)
+	g.warnUntrusted(p)
 	for name := range p.Out.Header {
 		if len(name) > len("Onced-") && name[:len("Onced-")] == "Onced-" {
 			delete(p.Out.Header, name)
@@ -187,5 +189,18 @@ func (r *Rule) direct(p *httputil.ProxyRequest) {
 		if lines := p.In.Header[name]; lines != nil && r.trusts(p.In.RemoteAddr) {
 			p.Out.Header[name] = lines
 		}
+	}
+}
+
+// warnUntrusted logs once that the service does not get what a proxy in front has forwarded.
+func (g *Guard) warnUntrusted(p *httputil.ProxyRequest) {
+	for _, name := range forwarded {
+		lines := p.In.Header[name]
+		if lines == nil || slices.Equal(lines, p.Out.Header[name]) || g.untrusted.Swap(true) {
+			continue
+		}
+		from, _, _ := net.SplitHostPort(p.In.RemoteAddr)
+		g.log.Warn("a forwarded header is not passed on, because its sender is not in trusted-proxies: the service sees another scheme or host than the caller used",
+			"header", name, "from", from, "next", "if that address is your proxy, add it to trusted-proxies; if it is a client, nothing needs to change")
 	}
 }

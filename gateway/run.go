@@ -138,7 +138,7 @@ func (u *run) settlement(d decision) (jsontext.Value, error) {
 		}
 		return nil, err
 	}
-	return nil, u.reason(d)
+	return nil, doubt{u.reason(d), u.doubtReason(d)}
 }
 
 // release marks err so that client.Do releases the key.
@@ -228,23 +228,6 @@ func (u *run) give(w http.ResponseWriter, ev *Event, outcome string, refuse func
 	}
 	ev.Status = u.rec.status
 	u.rec.finish()
-}
-
-// warnDoubt logs one line for each key that stays uncertain.
-func (u *run) warnDoubt(namespace string) {
-	cause := u.cause
-	if u.thrown != nil {
-		cause = fmt.Errorf("the handler panicked: %v", u.thrown)
-	}
-	if u.redrivable {
-		u.g.log.Info("a key is uncertain, and its caller's retry can settle it", "rule", u.rule.Name, "namespace", namespace,
-			"key", digest(u.key), "correlation", u.call.CorrelationID, "cause", cause, "until", u.handling.attempt.RedriveUntil)
-		return
-	}
-	u.g.log.Warn("a key is uncertain: its request may have had its effect, and will not run again until the key is resolved",
-		"rule", u.rule.Name, "namespace", namespace, "key", digest(u.key), "correlation", u.call.CorrelationID, "cause", cause,
-		"next", "onced uncertain -n "+namespace+" -o json shows the key with this correlationId; "+
-			"onced key get shows its details; check its outcome in the service, then record it with onced resolve")
 }
 
 // ttlHeader is the header with which a service sets how long its answer is replayed.

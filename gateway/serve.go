@@ -34,9 +34,10 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 		g.untouched(w, withoutUpgrade(r, rule, true), rule, next)
 		return
 	}
-	r, correlation := correlate(w, withoutUpgrade(r, rule, middleware))
+	r = withoutUpgrade(r, rule, middleware)
+	correlation := correlate(w, r, rule)
 	if rule != nil && rule.Mode == Observe && (set.observes || clean(r.URL.EscapedPath())) {
-		g.pass(w, r, rule, next)
+		g.pass(w, withCorrelation(r, rule, correlation), rule, next)
 		return
 	}
 	ev := Event{Outcome: "refused"}
@@ -48,11 +49,12 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 		if status == 0 {
 			status = responseFor(e.Code).Status
 		}
+		status = rule.statusForSender(status, e)
 		ev.Code, ev.Status = string(e.Code), status
 		if !middleware {
 			g.allowPage(w.Header(), r, rule)
 		}
-		writeProblem(w, status, e, correlation)
+		writeProblem(w, status, e, w.Header().Get(correlationHeader))
 	}
 	if r.Method == "PRI" { // an HTTP/2 preface on an HTTP/1.1 connection
 		refuse(0, &idem.Error{Code: idem.CodeInvalidRequest, Detail: "HTTP/2 without TLS is not supported"})
@@ -68,7 +70,7 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 	}
 	if rule == nil {
 		ev.Outcome, ev.Unguarded = "passed", g.unguarded(r, rule)
-		unmatched.ServeHTTP(w, r)
+		unmatched.ServeHTTP(w, withCorrelation(r, rule, correlation))
 		return
 	}
 	ev.Rule = rule.Name
@@ -78,6 +80,7 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 	}
 	if !rule.takes(r) {
 		ev.Outcome, ev.Unguarded = "passed", g.unguarded(r, rule)
+		r = withCorrelation(r, rule, correlation)
 		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), ruleKey{}, rule)))
 		return
 	}
@@ -104,18 +107,21 @@ func (g *Guard) serveGuarded(w http.ResponseWriter, r *http.Request, rule *Rule,
 		w.WriteHeader(http.StatusOK)
 		return
 	}
-	claim, e := g.claim(in, rule, r.Header.Get(correlationHeader))
+	claim, e := g.claim(in, rule, w.Header().Get(correlationHeader))
 	if claim == nil && e == nil {
 		g.passKeyless(w, r, rule, next, in, ev)
 		return
 	}
 	if e == nil {
+		claim.bounded = !middleware
 		e = claim.address()
+		ev.Shed = claim.shed
 	}
 	if e != nil {
 		refuse(0, e)
 		return
 	}
+	w.Header()[correlationHeader][0] = claim.call.CorrelationID // address may have replaced it
 	run := &run{claim: claim, next: next, settled: make(chan bool, 2)}
 	kept := rule.keptOf(run.policy.limit)
 	capture := kept
@@ -227,6 +233,13 @@ func (u *run) conclude(w http.ResponseWriter, ev *Event, settled bool, err error
 // decline answers the caller of a request that got neither the claim nor an outcome.
 func (u *run) decline(w http.ResponseWriter, ev *Event, err error, refuse func(int, *idem.Error)) {
 	e := refusalOf(err)
+	if ev.Shed = u.shed; u.shed {
+		refuse(0, e)
+		return
+	}
+	if e.Code == idem.CodeKeyConflict && !onlyOperationDiffers(err) {
+		u.warnIgnored()
+	}
 	if u.rule.sender != nil {
 		var rec *idem.Record
 		if rec, e = u.recordBehind(e); rec != nil {

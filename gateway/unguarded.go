@@ -100,6 +100,7 @@ func (r *Rule) keyless(q *http.Request) bool {
 // has not been read.
 func (g *Guard) passKeyless(w http.ResponseWriter, q *http.Request, r *Rule, next http.Handler, in *incoming, ev *Event) {
 	ev.Outcome, ev.Code, ev.Unguarded = "passed", string(idem.CodeKeyMissing), g.overlooked(q, r)
+	q = withCorrelation(q, r, w.Header().Get(correlationHeader))
 	q = q.WithContext(context.WithValue(q.Context(), ruleKey{}, r))
 	if r.RedriveFor > 0 { // its handler relies on the header
 		q.Header = q.Header.Clone()

@@ -21,8 +21,9 @@ import (
 // event that was handled, or that a person has settled.
 type Webhook struct {
 	// Preset is stripe-webhook, github-webhook, shopify-webhook, slack-webhook or
-	// standard-webhook. For any other sender it is webhook: then the service must check the
-	// signature and answer a bad one with 401, and deliveries are compared by their bodies.
+	// standard-webhook. For another sender it is webhook: then each delivery must have one event
+	// with an id of its own, the service must check the signature and answer a bad one with 401,
+	// and deliveries are compared by their bodies.
 	Preset string
 	// Secrets are the endpoint's signing secrets, as the sender shows them. One must match.
 	Secrets []string

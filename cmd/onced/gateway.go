@@ -24,8 +24,8 @@ var gatewaySettings = []setting{
 	{name: "lineage", usage: "refuse any cluster but the one with this lineage, as onced status shows it; any turns the check off (default: the first that responds)"},
 	{name: "discovery", usage: "true (default: also use the addresses that the nodes advertise), or false: use only --endpoints, as behind a load balancer"},
 	{name: "batching", usage: "true (default: concurrent requests share their calls to the cluster), or false: each call goes alone"},
-	{name: "namespace", usage: "namespace of the keys (default: default)"},
-	{name: "preset", usage: "stripe-webhook, github-webhook, shopify-webhook, slack-webhook or standard-webhook: the signatures and event ids of that sender; webhook: any other sender, whose signature the service checks; trading-webhook: the keys, soft failures and duplicates of a trading gateway"},
+	{name: "namespace", usage: "namespace of the keys; give each service its own, made by onced ns set (default: default, with a warning)"},
+	{name: "preset", usage: "stripe-webhook, github-webhook, shopify-webhook, slack-webhook or standard-webhook: the signatures and event ids of that sender; webhook: another sender with one event in each delivery, whose signature the service checks; trading-webhook: the keys, soft failures and duplicates of a trading gateway"},
 	{name: "secret-file", usage: "file with the signing secrets for a sender's --preset, one a line; read again on SIGHUP"},
 	{name: "ignore-query", usage: "query parameters that may differ between the deliveries of a webhook, comma-separated; any other difference means another endpoint"},
 	{name: "mode", usage: "enforce (default), or observe: every request passes, and the gateway counts and logs what it would have replayed or rejected"},
@@ -73,10 +73,10 @@ The flags configure one route. For several, give --config a TOML file with [[rou
 SIGHUP reloads that file; if it is invalid, the error is logged and the old routes
 stay. On SIGTERM, /readyz returns 503 for --drain-delay, then unguarded streams are
 closed, other requests get the time that their routes allow, and it exits 0.`,
-		Example: `  onced gateway --upstream http://127.0.0.1:8080
+		Example: `  onced gateway --upstream http://127.0.0.1:8080 --namespace shop
   onced gateway --upstream http://127.0.0.1:8080 --preset trading-webhook --namespace trading
   onced gateway --upstream http://127.0.0.1:8080 --preset stripe-webhook --secret-file stripe.secret --namespace stripe
-  onced gateway --upstream http://127.0.0.1:8080 --key header:Idempotency-Key,body:/id --on-duplicate wait
+  onced gateway --upstream http://127.0.0.1:8080 --key header:Idempotency-Key,body:/id --on-duplicate wait --namespace shop
   onced gateway --config gateway.toml`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -46,6 +46,7 @@ spec:
             - --listen=:4780
             - --admin-listen=:4781
             - --upstream=http://127.0.0.1:8080
+            - --namespace=default # give each further service its own, with onced ns set; moving one that has served runs its retries again
             - --connect-wait=10s # while the service restarts
             # - --upstream-ready=/ready # the service's own check; without it, a service that accepts connections is ready
             - --endpoints=https://onced-0.onced-nodes.onced.svc:4747,https://onced-1.onced-nodes.onced.svc:4747,https://onced-2.onced-nodes.onced.svc:4747

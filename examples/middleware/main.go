@@ -2,6 +2,7 @@
 // same Idempotency-Key get the same answer, and the order is placed once.
 //
 //	onced dev
+//	onced ns set shop
 //	go run ./examples/middleware
 //	curl -i http://127.0.0.1:8080/orders -H 'Idempotency-Key: middleware-0001' -d '{"amount":10}'
 //
@@ -33,7 +34,7 @@ func main() {
 	plain := flag.Bool("plain", false, "serve without the middleware")
 	flag.Parse()
 
-	options := []client.Option{client.WithEnvironment()}
+	options := []client.Option{client.WithEnvironment(), client.WithNamespace("shop")}
 	if *endpoints != "" {
 		options = append(options, client.WithEndpoints(strings.Split(*endpoints, ",")...))
 	}

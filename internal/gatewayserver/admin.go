@@ -31,6 +31,7 @@ type gatewayAdmin struct {
 	unguarded *prometheus.CounterVec
 	proxied   *prometheus.CounterVec
 	omitted   *prometheus.CounterVec
+	shed      *prometheus.CounterVec
 	reloads   *prometheus.CounterVec
 }
 
@@ -59,11 +60,14 @@ func newGatewayAdmin() *gatewayAdmin {
 		omitted: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "onced_gateway_omitted_total", Help: "Responses that were too large, and are recorded without their body.",
 		}, []string{"route"}),
+		shed: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "onced_gateway_shed_total", Help: "Requests that got 503 at once, because too many others were waiting for the cluster.",
+		}, []string{"route"}),
 		reloads: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "onced_gateway_reloads_total", Help: "Configuration reloads by result: ok or refused.",
 		}, []string{"result"}),
 	}
-	a.registry.MustRegister(a.requests, a.observed, a.inside, a.upstream, a.reloads, a.unguarded, a.omitted, a.proxied, instanceGauge{a},
+	a.registry.MustRegister(a.requests, a.observed, a.inside, a.upstream, a.reloads, a.unguarded, a.omitted, a.proxied, a.shed, instanceGauge{a},
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return a
 }
@@ -100,6 +104,9 @@ func (a *gatewayAdmin) observe(e gateway.Event) {
 	}
 	if e.Proxied {
 		a.proxied.WithLabelValues(e.Rule).Inc()
+	}
+	if e.Shed {
+		a.shed.WithLabelValues(e.Rule).Inc()
 	}
 	if e.Omitted {
 		a.omitted.WithLabelValues(e.Rule).Inc()

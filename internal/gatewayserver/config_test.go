@@ -91,9 +91,10 @@ func TestAdmin_Metrics(t *testing.T) {
 	a.observe(gateway.Event{Rule: "/*", Outcome: "passed", Unguarded: true})
 	a.observe(gateway.Event{Rule: "/*", Outcome: "passed"})
 	a.observe(gateway.Event{Rule: "/*", Outcome: "committed", Omitted: true})
+	a.observe(gateway.Event{Rule: "/*", Outcome: "refused", Shed: true})
 	w := httptest.NewRecorder()
 	a.handler().ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
-	for _, line := range []string{`onced_gateway_unguarded_total{route="/*"} 1`, `onced_gateway_omitted_total{route="/*"} 1`, `onced_gateway_upstream_up{upstream="http://a.example"} 1`} {
+	for _, line := range []string{`onced_gateway_shed_total{route="/*"} 1`, `onced_gateway_unguarded_total{route="/*"} 1`, `onced_gateway_omitted_total{route="/*"} 1`, `onced_gateway_upstream_up{upstream="http://a.example"} 1`} {
 		if !strings.Contains(w.Body.String(), line) {
 			t.Errorf("%s is missing", line)
 		}

@@ -4,7 +4,6 @@ package gatewayserver
 
 import (
 	"context"
-	"crypto/rand"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -32,6 +31,8 @@ type gatewayProcess struct {
 	client *client.Client
 	guard  *gateway.Guard
 	admin  *gatewayAdmin
+
+	unnamed string // the routes without a namespace that were last warned of
 }
 
 // Serve runs the gateway until ctx ends, and then stops it gracefully. It calls started
@@ -69,6 +70,7 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 	if err := g.check(ctx, c.rules); err != nil {
 		return err
 	}
+	g.warnUnnamed(c.rules)
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP)
 	defer signal.Stop(hangups)
@@ -142,9 +144,6 @@ func (g *gatewayProcess) handler() http.Handler {
 		if g.admin.going.Load() {
 			w.Header().Set("Connection", "close")
 		}
-		if r.Header["X-Correlation-Id"] == nil { // the guard would have to copy the request for this
-			r.Header["X-Correlation-Id"] = []string{rand.Text()}
-		}
 		proxy.ServeHTTP(w, r)
 	})
 }
@@ -191,6 +190,7 @@ func (g *gatewayProcess) reload(ctx context.Context, old *Config) {
 		return
 	}
 	g.admin.reloads.WithLabelValues("ok").Inc()
+	g.warnUnnamed(c.rules)
 	if c.listen != old.listen || c.admin != old.admin || c.tlsDir != old.tlsDir || c.tokenFile != old.tokenFile || c.probeToken != old.probeToken || c.trust != old.trust || c.batching != old.batching ||
 		c.lineage != old.lineage || c.discovery != old.discovery || c.drainDelay != old.drainDelay || c.LogLevel != old.LogLevel || c.LogJSON != old.LogJSON || fmt.Sprint(c.endpoints) != fmt.Sprint(old.endpoints) {
 		g.logger.Warn("listen, admin-listen, tls-dir, endpoints, lineage, discovery, batching, token-file, probe-token-file, ca-file, client-cert, drain-delay, log-level and log-format change only at a restart")

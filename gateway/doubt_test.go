@@ -1,0 +1,133 @@
+package gateway_test
+
+import (
+	"io"
+	"io/fs"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/idem"
+)
+
+// doubted returns the record of a key once its holder's doubt is in it.
+func (f *front) doubted(key string) (rec *idem.Record) {
+	f.t.Helper()
+	eventually(f.t, key+" is doubted", func() bool {
+		rec = f.record(f.t, key)
+		return rec != nil && rec.DoubtReason != ""
+	})
+	return rec
+}
+
+func (f *front) reasonHas(key, words string) {
+	f.t.Helper()
+	if reason := f.doubted(key).DoubtReason; !strings.Contains(reason, words) || strings.Contains(reason, "4242") {
+		f.t.Errorf("the reason is %q, want %q", reason, words)
+	}
+}
+
+func TestDoubt_ReasonNamesWhatCameBack(t *testing.T) {
+	t.Parallel()
+	service := func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/panic":
+			panic(&fs.PathError{Path: "card 4242", Err: fs.ErrClosed})
+		case "/cut":
+			panic(http.ErrAbortHandler)
+		case "/slow":
+			io.Copy(io.Discard, r.Body)
+			<-r.Context().Done()
+		default:
+			http.Error(w, "card 4242", 507)
+		}
+	}
+	f, _ := asMiddleware(t)(newCluster(t), service, gateway.Rule{})
+	f.post("/pay", "order-0001", "{}")
+	f.reasonHas("order-0001", "status 507")
+	f.post("/panic", "order-0002", "{}")
+	f.reasonHas("order-0002", "panicked with *fs.PathError")
+
+	f, _ = asProxy(t)(newCluster(t), service, gateway.Rule{})
+	f.post("/pay", "order-0001", "{}")
+	f.reasonHas("order-0001", "status 507")
+	f.post("/cut", "order-0002", "{}")
+	f.reasonHas("order-0002", "no complete response")
+
+	f, _ = asProxy(t)(newCluster(t), service, gateway.Rule{Timeout: 200 * time.Millisecond})
+	f.postUntilSent("/slow", "order-0001", "{}")
+	f.reasonHas("order-0001", "timeout")
+}
+
+func TestDoubt_OrdinaryConflictNamesTheSetting(t *testing.T) {
+	bothGuards(t, func(t *testing.T, guard guarding) {
+		var shop till
+		f, log := guard(newCluster(t), shop.asked, gateway.Rule{})
+		f.is(f.post("/pay", "order-0001", "{}", "Status", "500"), 500, "")
+		log.has(t, 0, "409=fail")
+		f.is(f.post("/pay", "order-0002", "{}", "Status", "409"), 409, "")
+		log.has(t, 1, `without effect, and never to a repeat of a request that has run or is running, set status = [\"409=fail\"]`)
+
+		f, log = guard(newCluster(t), shop.asked, gateway.Rule{Statuses: []gateway.StatusRule{{Status: 409, Action: gateway.Uncertain}}})
+		f.is(f.post("/pay", "order-0002", "{}", "Status", "409"), 409, "")
+		log.has(t, 1, "a key is uncertain")
+		log.has(t, 0, "409=fail")
+	})
+}
+
+func TestCorrelation_FromTheRequestID(t *testing.T) {
+	const request, correlation = "X-Request-Id", "X-Correlation-Id"
+	keyIn := func(header string) gateway.Rule {
+		return gateway.Rule{Keys: []gateway.KeySource{{Kind: "header", Name: header}}}
+	}
+	bothGuards(t, func(t *testing.T, guard guarding) {
+		for name, c := range map[string]struct {
+			rule        gateway.Rule
+			caller      string // the namespace's rule
+			headers     []string
+			stored      string
+			want, shown string // the id, or "" for a new one; what the service sees, if not the id
+		}{
+			"request id":   {headers: []string{request, "nginx-1"}, want: "nginx-1"},
+			"both":         {headers: []string{request, "nginx-1", correlation, "mine-1"}, want: "mine-1"},
+			"one is bad":   {headers: []string{request, "nginx-1", correlation, "é"}, want: "nginx-1"},
+			"too long":     {headers: []string{request, strings.Repeat("nginx", 60)}},
+			"the key":      {rule: keyIn("x-request-id"), headers: []string{request, "order-0001"}},
+			"also the key": {rule: keyIn(correlation), headers: []string{request, "nginx-1", correlation, "order-0001"}, want: "nginx-1", shown: "order-0001"},
+			"the caller": {
+				rule: gateway.Rule{TrustedProxies: loopback}, caller: "header:x-request-id",
+				headers: []string{request, "nginx-alice"}, stored: idem.StoredKey("order-0001", "nginx-alice"),
+			},
+		} {
+			seen := make(chan string, 1)
+			n := newCluster(t)
+			n.policy(t, "default", `{"caller":"`+c.caller+`"}`)
+			f, _ := guard(n, func(_ http.ResponseWriter, r *http.Request) { seen <- r.Header.Get(correlation) }, c.rule)
+			id := f.is(f.post("/pay", "order-0001", "{}", c.headers...), 200, "").header.Get(correlation)
+			if c.want != "" && id != c.want || c.want == "" && (id == "" || strings.Contains(id, "nginx") || id == "order-0001") {
+				t.Errorf("%s: the id is %q", name, id)
+			}
+			if c.stored == "" {
+				c.stored = "order-0001"
+			}
+			if c.shown == "" {
+				c.shown = id
+			}
+			if shown, rec := <-seen, f.record(t, c.stored); shown != c.shown || rec.CorrelationID != id {
+				t.Errorf("%s: the caller got %q, the service %q, and the record has %q", name, id, shown, rec.CorrelationID)
+			}
+		}
+	})
+}
+
+// A new correlation id must not stand in for a missing key, or each retry would run.
+func TestCorrelation_IsNeverTheKey(t *testing.T) {
+	bothGuards(t, func(t *testing.T, guard guarding) {
+		var shop till
+		f, _ := guard(newCluster(t), shop.ring, gateway.Rule{Keys: []gateway.KeySource{{Kind: "header", Name: "X-Correlation-Id"}}})
+		f.is(f.post("/pay", "", "{}"), 400, "idempotency_key_missing")
+		shop.ran(t, 0)
+	})
+}
