@@ -1054,7 +1054,7 @@ paths:
       tags: [control]
       operationId: namespace_put
       summary: Create a namespace, or change parts of its policy
-      description: The preset is applied first, then the other fields. Absent fields stay as they are. A new namespace starts with the preset strict.
+      description: The preset is applied first, then the other fields. Absent fields stay as they are, and a preset never changes caller. A new namespace starts with the preset strict.
       parameters:
         - $ref: "#/components/parameters/ifMatch"
         - $ref: "#/components/parameters/timeout"
