@@ -1407,7 +1407,7 @@ paths:
         "503": {$ref: "#/components/responses/Problem"}
   /v1/tokens/{name}/rotate:
     parameters:
-      - $ref: "#/components/parameters/credential"
+      - $ref: "#/components/parameters/credentialName"
     post:
       tags: [control]
       operationId: token_rotate
@@ -1439,7 +1439,7 @@ paths:
         "503": {$ref: "#/components/responses/Problem"}
   /v1/tokens/{name}:
     parameters:
-      - $ref: "#/components/parameters/credential"
+      - $ref: "#/components/parameters/credentialName"
     delete:
       tags: [control]
       operationId: token_delete
@@ -1925,7 +1925,7 @@ components:
       description: Name of the namespace. It is unescaped exactly once.
       schema: {type: string, pattern: "^[a-z0-9][a-z0-9._-]{0,62}$"}
       example: default
-    credential:
+    credentialName:
       name: name
       in: path
       required: true

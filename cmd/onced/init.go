@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,6 +16,7 @@ import (
 type initFlags struct {
 	dir, client, kubernetes string
 	renew, secrets, encrypt bool
+	newCA                   bool
 	hosts                   []string
 	replicas                int
 }
@@ -31,7 +33,8 @@ reach the node. The default ports are 4747 (HTTP) and the next one (peers).
 The directory ca/ holds the certificate authority: back it up, and keep it off the
 servers. Certificates expire after a year. --renew issues new ones for all nodes and
 clients, and --client issues one for a new client. Copy new certificates over the old
-ones: they are loaded within seconds, without a restart.
+ones: they are loaded within seconds, without a restart. --new-ca replaces the authority.
+Your own CA can sign instead. Both are described in docs/SECURITY.md.
 
 For the Helm chart, give --kubernetes instead of nodes. --secrets prints the
 nodes' directories as Secrets; apply them again after --renew or onced node add.`,
@@ -49,6 +52,7 @@ nodes' directories as Secrets; apply them again after --renew or onced node add.
 	cmd.Flags().StringVar(&flags.dir, "dir", "onced-cluster", "output directory; created if it is missing")
 	cmd.Flags().BoolVar(&flags.encrypt, "encrypt", false, "also make a key that encrypts stored responses (see onced encryption)")
 	cmd.Flags().BoolVar(&flags.renew, "renew", false, "renew the certificates of all nodes and clients in --dir")
+	cmd.Flags().BoolVar(&flags.newCA, "new-ca", false, "replace the certificate authority in --dir by a new one for the same cluster")
 	cmd.Flags().StringVar(&flags.client, "client", "", "issue a client certificate for this NAME")
 	cmd.Flags().StringSliceVar(&flags.hosts, "host", nil, hostUsage)
 	cmd.Flags().StringVar(&flags.kubernetes, "kubernetes", "", "NAMESPACE[/RELEASE] of the Helm chart: the nodes are its pods; with --renew, add their names to the certificates")
@@ -71,6 +75,8 @@ func (a *app) runInit(cmd *cobra.Command, flags initFlags, args []string) (err e
 		hosts = append(hosts, release.Hosts()...)
 	}
 	switch {
+	case flags.newCA && (len(args) > 0 || len(hosts) > 0 || flags.renew || flags.client != "" || flags.secrets || flags.encrypt):
+		return usagef("--new-ca goes with no other flag than --dir: all must trust the new authority before it signs")
 	case flags.encrypt && (flags.secrets || flags.renew || flags.client != ""):
 		return usagef("--encrypt is for a new cluster; for one that exists, see: onced encryption --help")
 	case flags.secrets && (len(args) > 0 || len(hosts) > 0 || flags.renew || flags.client != ""):
@@ -89,6 +95,8 @@ func (a *app) runInit(cmd *cobra.Command, flags initFlags, args []string) (err e
 			_, err = fmt.Fprint(a.stdout, secrets)
 		}
 		return err
+	case flags.newCA:
+		return a.initAuthority(f)
 	case flags.renew:
 		return a.initRenew(f, hosts)
 	case flags.client != "":
@@ -164,6 +172,18 @@ func (a *app) initClient(f clusterdir.Folder, name string) error {
   it needs no token, and may do what the credential of its name may:
   onced token add %[3]s --role write -n default
 `, dir, name, name)
+	return err
+}
+
+func (a *app) initAuthority(f clusterdir.Folder) error {
+	former, err := f.NewAuthority()
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(a.stdout, `made a new authority in %s; the former one is in %s
+  nobody trusts it yet: add its ca.crt to that of every caller and node, and only then run: onced init --renew
+  see "Replace the CA" in docs/SECURITY.md
+`, filepath.Join(string(f), "ca"), former)
 	return err
 }
 

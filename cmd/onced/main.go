@@ -44,6 +44,8 @@ func main() {
 	serves := len(os.Args) > 1 && (os.Args[1] == "server" || os.Args[1] == "gateway")
 	if serves {
 		coarseTimers()
+		// Hooks send SIGHUP after they have renewed a certificate, which is read without one.
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
 	}
 	a := &app{stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, environ: os.Environ(), portPatience: portPatience}
 	outliveReaders()

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/url"
@@ -115,6 +114,9 @@ to the new machine and start the node there. It catches up first, then becomes a
 voter. With --learner it never votes: use that for a remote replica, which serves
 duplicates locally and does not slow down writes.
 
+The certificate is made only if the authority in --dir has signed those of the running
+nodes. Otherwise the command says which certificate your own CA must issue.
+
 To replace a node, add the new one and remove the old one, in either order. An id
 can be reused once its node is removed.`,
 		Example: `  onced node add n4=10.0.0.4
@@ -138,7 +140,7 @@ can be reused once its node is removed.`,
 	}
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringVar(&dir, "dir", "onced-cluster", "output directory of onced init; the node's directory is created in it")
-	cmd.Flags().StringVar(&ca, "ca", "", "directory with ca.crt and ca.key, if the cluster has TLS (default: ca in --dir)")
+	cmd.Flags().StringVar(&ca, "ca", "", "directory with ca.crt and ca.key, if onced signs the certificates (default: ca in --dir)")
 	cmd.Flags().BoolVar(&learner, "learner", false, "add a non-voting replica")
 	cmd.Flags().StringSliceVar(&hosts, "host", nil, hostUsage)
 	client.addFlags(cmd)
@@ -162,16 +164,16 @@ func (a *app) addNode(cmd *cobra.Command, client *apiClient, f clusterdir.Folder
 		}
 	}
 	token := httpapi.NewJoinToken()
-	endpoints, err := client.endpoints(a)
+	round, err := client.round(a)
 	if err != nil {
 		return err
 	}
 	join := clusterdir.Join{Members: members, Token: token, Hosts: hosts}
-	var shared []string
-	if strings.HasPrefix(endpoints[0], "https://") {
-		shared = f.SharedHosts(members)
-		join.Hosts = append(join.Hosts, shared...)
-		join.CA = cmp.Or(ca, filepath.Join(string(f), "ca"))
+	var certificate string
+	if strings.HasPrefix(round.Endpoints[0], "https://") {
+		if certificate, err = a.chooseIssuer(&join, shownByNodes(cmd.Context(), round, status.Nodes), f, ca, p); err != nil {
+			return err
+		}
 	} else if client.token != "" { // callers need credentials, as at the other nodes
 		join.AdminHash = hashText(client.token)
 	}
@@ -190,20 +192,19 @@ func (a *app) addNode(cmd *cobra.Command, client *apiClient, f clusterdir.Folder
 	}
 	a.warnOfMissingKeys(f, p, status.Encryption)
 	if client.out.json {
+		if join.Roots != nil {
+			fmt.Fprintf(a.stderr, "made %s\n%s", filepath.Join(string(f), p.ID), certificate)
+		}
 		return a.printReply(r)
 	}
 	if former != "" {
 		former = "; the former one is in " + former
 	}
-	names := ""
-	if len(shared) > 0 {
-		names = "\n  its certificate has the names that the others share: " + strings.Join(shared, ", ")
-	}
 	next := fmt.Sprintf("copy it to %s within an hour, and there: onced server --config %s/onced.toml", p.Host, p.ID)
 	if p.IsPod() {
 		next = fmt.Sprintf("apply its Secret: onced init --secrets --dir %s | kubectl apply -f -\n  within an hour, start the pod %s, or delete it if it exists", f.Shell(), p.ID)
 	}
-	_, err = fmt.Fprintf(a.stdout, "made %s%s%s\n  %s\n  then watch it join: onced node ls\n", filepath.Join(string(f), p.ID), former, names, next)
+	_, err = fmt.Fprintf(a.stdout, "made %s%s\n%s  %s\n  then watch it join: onced node ls\n", filepath.Join(string(f), p.ID), former, certificate, next)
 	return err
 }
 

@@ -28,8 +28,9 @@ environment overrides the file.
 On SIGTERM or SIGINT the node shuts down gracefully. /readyz returns 503 for
 --drain-delay while it keeps serving, so that load balancers move away. Then it
 finishes running requests, transfers leadership and exits 0. A second signal exits
-at once. Exit codes: 70 halted (corrupt data, an unknown log entry or diverged
-state), 71 the disk is unresponsive, 78 refused to start.`,
+at once. SIGHUP does nothing: new certificates and encryption keys are read without it.
+Exit codes: 70 halted (corrupt data, an unknown log entry or diverged state), 71 the
+disk is unresponsive, 78 refused to start.`,
 		Example: `  onced server --data-dir ./data
 
   # three nodes on one machine, each in its own terminal

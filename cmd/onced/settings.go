@@ -172,7 +172,7 @@ var serverSettings = []setting{
 	{name: "join", usage: "join token from onced node add, to join the nodes in --cluster; ignored once this node has joined"},
 	{name: "witness-file", isPath: true, usage: "where this node records each node's progress; on a separate disk, it also detects a rollback of its own data (default: in --data-dir, with a copy in --backup-dir)"},
 	{name: "encryption-key-file", isPath: true, usage: "file with the keys that encrypt stored responses, the same on all nodes; read again when it changes (see onced encryption)"},
-	{name: "tls-dir", isPath: true, usage: "directory with node.crt, node.key and ca.crt from onced init; enables TLS on both ports"},
+	{name: "tls-dir", isPath: true, usage: "directory with ca.crt, and tls.crt and tls.key (or node.crt and node.key from onced init); enables TLS on both ports"},
 	{name: "http-tls", value: server.TLSRequired, usage: "TLS for clients: required, or optional to also serve plain HTTP while they migrate"},
 	{name: "peer-tls", value: server.TLSRequired, usage: "TLS between nodes: required, or optional until every node has its --tls-dir"},
 	{name: "raft-multiplier", value: "2", usage: "multiplier of the 200 ms Raft timeouts, 1 to 10; raise it for slow networks"},

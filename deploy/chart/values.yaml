@@ -66,6 +66,14 @@ serviceAccount:
   name: "" # empty: the name of the release if it is created, or else the namespace's default
   annotations: {}
 
+# For certificates from your own CA, as cert-manager delivers them (docs/kubernetes.md). With
+# -tls, the pod onced-0 takes tls.crt, tls.key and ca.crt from the Secret onced-0-tls.
+# Empty: it takes those that onced init has signed.
+tlsSecretSuffix: ""
+# With that, the name of a Secret whose ca.crt all pods trust instead. For an issuer that
+# delivers no ca.crt, and to trust two roots while the CA is replaced.
+tlsCASecret: ""
+
 # The name of a Secret whose entry encryption.keys has the keys for stored responses
 # (docs/encryption.md). Empty: they are stored in clear.
 encryptionSecret: ""

@@ -236,15 +236,16 @@ groups:
             It keeps fewer than --backup-keep. Give the backups a larger disk, or keep fewer. "onced status" names the node.
           runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedbackupsgiveway
 
+      # The node warns by the certificate's lifetime, which may be an hour or a year.
       - alert: OncedCertificateEnds
-        expr: min by (job) (onced_certificate_expires_seconds) < 14 * 86400
-        for: 15m
+        expr: min by (job) (onced_certificate_expires_seconds and on (job, instance) onced_warning{kind="certificate_expires"})
+        for: 5m
         labels: {severity: ticket}
         annotations:
           summary: "onced {{ $labels.job }}: a certificate ends in {{ $value | humanizeDuration }}"
           description: >-
-            After that no node and no caller can open a connection to its node. Make new ones with "onced init --renew" and copy
-            them to the nodes; no restart is needed.
+            After that no node and no caller can open a connection to its node. Make new ones with "onced init --renew", or find
+            out why your own CA has not renewed it. No restart is needed.
           runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedcertificateends
 
       - alert: OncedCertificatesUnusable

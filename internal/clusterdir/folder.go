@@ -24,7 +24,7 @@ import (
 //	n1/ n2/ ...    onced.toml, and tls/ with node.crt, node.key and ca.crt
 //	admin/         env.sh, which has the token of the first admin, and ca.crt
 //	clients/NAME/  client.crt, client.key and ca.crt
-//	removed/       former folders of nodes that were added again
+//	removed/       former folders of nodes that were added again, and of the authority
 //	encryption.keys  if responses are encrypted; each node's folder has a copy
 type Folder string
 

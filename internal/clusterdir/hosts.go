@@ -22,7 +22,7 @@ func (f Folder) SharedHosts(members []string) (shared []string) {
 	first := true
 	for _, e := range entries {
 		dir := filepath.Join(string(f), e.Name())
-		cert, _ := os.ReadFile(filepath.Join(dir, "tls", "node.crt"))
+		cert, _ := os.ReadFile(pki.NodeFiles(filepath.Join(dir, "tls")).Cert)
 		hosts := pki.HostsIn(cert)
 		if len(hosts) == 0 {
 			continue
@@ -36,6 +36,10 @@ func (f Folder) SharedHosts(members []string) (shared []string) {
 			members = append(members, settings.Cluster...)
 		}
 	}
+	return withoutOwnHosts(shared, members)
+}
+
+func withoutOwnHosts(shared, members []string) []string {
 	own := Place{}.hosts(nil)
 	for _, m := range members {
 		_, address, _ := strings.Cut(m, "=")

@@ -14,7 +14,8 @@ import (
 type Join struct {
 	Members   []string // the other nodes, as ID=HOST:PEERPORT
 	Token     string
-	CA        string   // folder with ca.crt and ca.key; "": the cluster has no TLS
+	CA        string   // folder with ca.crt and ca.key; "": onced does not sign
+	Roots     []byte   // without CA: ca.crt of a node whose certificate another issues; nil: the cluster has no TLS
 	Hosts     []string // more names for the node's certificate
 	AdminHash string   // without TLS: makes the node ask callers for credentials
 }
@@ -34,6 +35,9 @@ func (f Folder) AddNode(p Place, j Join, invite func() error) (former string, er
 			return "", failed(err)
 		}
 		files["tls/node.crt"], files["tls/node.key"], files["tls/ca.crt"] = pair.Cert, pair.Key, caCert
+		more = "tls-dir = \"tls\"\n" + more
+	} else if j.Roots != nil {
+		files["tls/ca.crt"] = j.Roots
 		more = "tls-dir = \"tls\"\n" + more
 	} else if !netaddr.IsLoopback(p.Host) {
 		more = "insecure = true\n" + more

@@ -91,6 +91,17 @@ func (f Folder) Secrets() (string, error) {
 	return all.String(), nil
 }
 
+// secretFiles returns what the Secret of a node has. A certificate that onced has not signed
+// comes in a Secret of its own.
+func secretFiles(dir string) []string {
+	for _, file := range []string{"tls/node.crt", "tls/node.key"} {
+		if _, err := os.Lstat(filepath.Join(dir, file)); err == nil {
+			return []string{"onced.toml", "tls/ca.crt", "tls/node.crt", "tls/node.key"}
+		}
+	}
+	return []string{"onced.toml"}
+}
+
 func secretOf(dir string) (string, error) {
 	name := filepath.Base(dir)
 	if !secretPattern.MatchString(name) {
@@ -100,7 +111,7 @@ func secretOf(dir string) (string, error) {
 		Advertise string `toml:"http-advertise"`
 	}
 	data := ""
-	for _, file := range []string{"onced.toml", "tls/ca.crt", "tls/node.crt", "tls/node.key"} {
+	for _, file := range secretFiles(dir) {
 		content, err := textfile.Read(filepath.Join(dir, file))
 		if err == nil && file == "onced.toml" {
 			err = toml.Unmarshal(content, &settings)

@@ -79,3 +79,15 @@ func TestBadReleasesAreRefused(t *testing.T) {
 		t.Error("an empty folder has Secrets")
 	}
 }
+
+func TestTheSecretOfAPodWithAnIssuedCertificate(t *testing.T) {
+	t.Parallel()
+	f := Folder(filepath.Join(t.TempDir(), "c"))
+	places, _ := Release{"keys", "pay"}.Places(1)
+	if _, err := f.AddNode(places[0], Join{Roots: []byte("root")}, func() error { return nil }); err != nil {
+		t.Fatal(err)
+	}
+	if text, err := f.Secrets(); err != nil || !strings.Contains(text, "onced.toml: ") || strings.Contains(text, ".crt") {
+		t.Errorf("%v: %s", err, text)
+	}
+}

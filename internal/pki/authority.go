@@ -24,6 +24,8 @@ const (
 	authorityLife = 10 * 365 * 24 * time.Hour
 	// clockSlack lets hosts whose clocks are slow use a new certificate.
 	clockSlack = 24 * time.Hour
+	// authorityPrefix and the cluster are the common name of an authority.
+	authorityPrefix = "onced cluster "
 )
 
 // Pair is a certificate and its private key, each in PEM.
@@ -43,7 +45,7 @@ func NewAuthority(cluster string, now time.Time) (*Authority, Pair, error) {
 		return nil, Pair{}, err
 	}
 	t := template(now, authorityLife)
-	t.Subject = pkix.Name{CommonName: "onced cluster " + cluster}
+	t.Subject = pkix.Name{CommonName: authorityPrefix + cluster}
 	t.URIs = []*url.URL{{Scheme: "onced", Host: cluster}}
 	t.IsCA, t.MaxPathLenZero = true, true
 	t.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
@@ -110,15 +112,34 @@ func (a *Authority) Renew(p Pair, more []string, now time.Time) (Pair, error) {
 	return a.Issue(name.Kind, name.ID, hosts, now)
 }
 
+// HasSigned reports whether c is a certificate of a's cluster that a has issued.
+func (a *Authority) HasSigned(c *x509.Certificate) bool {
+	name, _ := NameIn(c)
+	return name.Cluster == a.Cluster && c.CheckSignatureFrom(a.cert) == nil
+}
+
 // HostsIn returns the names and addresses of the first certificate in PEM text.
 func HostsIn(text []byte) []string {
+	if c := firstIn(text); c != nil {
+		return HostsOf(c)
+	}
+	return nil
+}
+
+// HostsOf returns the names and addresses of a certificate.
+func HostsOf(c *x509.Certificate) []string {
+	hosts := slices.Clone(c.DNSNames)
+	for _, ip := range c.IPAddresses {
+		hosts = append(hosts, ip.String())
+	}
+	return hosts
+}
+
+// firstIn returns the first certificate in PEM text, or nil.
+func firstIn(text []byte) *x509.Certificate {
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if c, err := x509.ParseCertificate(block.Bytes); err == nil {
-			hosts := c.DNSNames
-			for _, ip := range c.IPAddresses {
-				hosts = append(hosts, ip.String())
-			}
-			return hosts
+			return c
 		}
 	}
 	return nil

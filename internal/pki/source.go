@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -31,11 +30,12 @@ const lookEvery = time.Second
 // anew, so new files are used after a moment, without a restart. If new files
 // cannot be used, that is logged, and the former certificates stay in use.
 type Source struct {
-	files Files
-	check func(*Loaded) error
-	log   *slog.Logger
+	locate func() Files
+	check  func(*Loaded) error
+	log    *slog.Logger
 
 	mu     sync.Mutex // guards all below
+	files  Files
 	looked time.Time
 	seen   [3][]byte // the latest cert, key and CA that were checked
 	fault  string    // why those cannot be used
@@ -49,7 +49,9 @@ type Loaded struct {
 	Roots *x509.CertPool      // nil: those of the system
 	Name  Name                // the name in Cert; zero: it has no name of a cluster
 
-	end time.Time
+	CertFile string
+
+	expiry expiry
 }
 
 // Open reads the files for the first time, and returns an error if they cannot be
@@ -58,10 +60,14 @@ func Open(files Files, check func(*Loaded) error, log *slog.Logger) (*Source, er
 	if files.Cert != "" && files.Key == "" {
 		files.Key = keyOf(files.Cert)
 	}
+	return open(func() Files { return files }, check, log)
+}
+
+func open(locate func() Files, check func(*Loaded) error, log *slog.Logger) (*Source, error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	s := &Source{files: files, check: check, log: log}
+	s := &Source{locate: locate, check: check, log: log}
 	var err error
 	if s.seen, err = s.read(); err == nil {
 		s.now, err = s.judge(s.seen)
@@ -131,22 +137,29 @@ func (f Files) String() string {
 }
 
 func (s *Source) read() (found [3][]byte, err error) {
+	s.files = s.locate()
 	for i, name := range []string{s.files.Cert, s.files.Key, s.files.CA} {
 		if name == "" {
 			continue
 		}
-		if found[i], err = os.ReadFile(name); err != nil {
+		if found[i], err = readPEM(name); err != nil {
 			return found, err
 		}
-		// Joined files have a byte order mark in the middle, or no line break between them.
-		found[i] = []byte(strings.NewReplacer("\ufeff", "", "----------BEGIN", "-----\n-----BEGIN").Replace(string(found[i])))
 	}
 	return found, nil
 }
 
+// Joined files have a byte order mark in the middle, or no line break between them.
+var seams = strings.NewReplacer("\ufeff", "", "----------BEGIN", "-----\n-----BEGIN")
+
+func readPEM(name string) ([]byte, error) {
+	text, err := os.ReadFile(name)
+	return []byte(seams.Replace(string(text))), err
+}
+
 // judge parses the files, or returns why they cannot be used.
 func (s *Source) judge(found [3][]byte) (*Loaded, error) {
-	l := &Loaded{}
+	l := &Loaded{CertFile: s.files.Cert}
 	if s.files.CA != "" {
 		l.Roots = x509.NewCertPool()
 		if !l.Roots.AppendCertsFromPEM(found[2]) {
@@ -163,7 +176,7 @@ func (s *Source) judge(found [3][]byte) (*Loaded, error) {
 			return nil, fmt.Errorf("%s: %w", s.files.Cert, err)
 		}
 		l.Name, _ = NameIn(c.Leaf)
-		l.end = l.lastDay()
+		l.expiry = l.latestExpiry()
 	}
 	if s.check != nil {
 		if err := s.check(l); err != nil {
@@ -183,24 +196,4 @@ func keyPair(cert, key []byte) (*tls.Certificate, error) {
 		return nil, errors.New("the private key belongs to another certificate: copy all files of this certificate again; in a chain it must come first")
 	}
 	return nil, errors.New(strings.TrimPrefix(err.Error(), "tls: "))
-}
-
-// NotAfter returns when this certificate expires, or an authority that it depends on. It
-// is zero if there is no certificate.
-func (l *Loaded) NotAfter() time.Time { return l.end }
-
-// lastDay returns the end of the trusted chain that lasts longest, or else of the
-// certificate itself.
-func (l *Loaded) lastDay() (end time.Time) {
-	chains, err := l.verify(l.Chain, x509.ExtKeyUsageAny, time.Now())
-	if err != nil {
-		return l.Chain[0].NotAfter
-	}
-	for _, chain := range chains {
-		first := slices.MinFunc(chain, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
-		if first.NotAfter.After(end) {
-			end = first.NotAfter
-		}
-	}
-	return end
 }

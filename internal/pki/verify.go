@@ -30,14 +30,15 @@ func (l *Loaded) Verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now t
 		return Name{}, fmt.Errorf("this machine's clock says %s, and the certificate of %s is valid only from %s: set the clock",
 			now.Format(day), holder, leaf.NotBefore.Format(day))
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired && now.After(leaf.NotAfter):
-		return Name{}, fmt.Errorf("the certificate of %s expired on %s: renew it with \"onced init --renew\" and copy it there; no restart is needed",
-			holder, leaf.NotAfter.Format(day))
+		return Name{}, fmt.Errorf("the certificate of %s expired on %s: %s", holder, leaf.NotAfter.Format(day), HowToRenew(leaf))
+	case errors.As(err, &invalid) && invalid.Reason == x509.IncompatibleUsage:
+		return Name{}, fmt.Errorf("the certificate of %s has the wrong extended key usage: a node needs both serverAuth and clientAuth", holder)
 	case errors.As(err, &x509.UnknownAuthorityError{}):
 		return Name{}, fmt.Errorf("the certificate of %s is not signed by a trusted authority", holder)
 	case err != nil:
 		return Name{}, fmt.Errorf("the certificate of %s: %w", holder, err)
 	case !named:
-		return Name{}, errors.New("the certificate does not name a node or a client of a cluster")
+		return Name{}, errors.New("the certificate does not name a node or a client of a cluster: it needs one URI onced://CLUSTER/node/ID or onced://CLUSTER/client/NAME")
 	}
 	return name, nil
 }

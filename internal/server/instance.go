@@ -114,7 +114,7 @@ func (c *Options) warnOfAccess(hasAdmin bool) {
 	case hasAdmin && !c.credentials:
 		c.Logger.Warn("this cluster has API tokens, but this node does not check them: set bootstrap-token-hash, as on the other nodes")
 	case !hasAdmin && c.credentials && c.Cluster.FirstToken == nil && c.Cluster.JoinToken == "":
-		c.Logger.Warn("authentication is on, but this node knows of no admin: if the cluster has none, create one with this node's certificate: onced token add NAME --role admin -n '*' --client-cert node.crt")
+		c.Logger.Warn("authentication is on, but this node knows of no admin: if the cluster has none, create one with this node's certificate: onced token add NAME --role admin -n '*' --client-cert FILE, where FILE is its node.crt or tls.crt")
 	}
 }
 

@@ -3,7 +3,9 @@ package server
 import (
 	"context"
 	"crypto/x509"
+	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"net/http"
 	"path/filepath"
@@ -46,41 +48,52 @@ func (c *Config) Certificates(logger *slog.Logger) (*pki.Source, error) {
 		return nil, nil
 	}
 	cluster := ""
-	s, err := pki.Open(pki.Files{
-		Cert: filepath.Join(c.tlsDir, "node.crt"), Key: filepath.Join(c.tlsDir, "node.key"), CA: filepath.Join(c.tlsDir, "ca.crt"),
-	}, func(l *pki.Loaded) error {
+	s, err := pki.OpenNode(c.tlsDir, func(l *pki.Loaded) error {
 		// The other nodes will check the same.
 		name, err := l.Verify(l.Chain, x509.ExtKeyUsageClientAuth, time.Now())
+		if err == nil {
+			_, err = l.Verify(l.Chain, x509.ExtKeyUsageServerAuth, time.Now())
+		}
+		file := filepath.Base(l.CertFile)
 		switch {
 		case err != nil:
 			return err
 		case name.Kind != pki.Node || name.ID != c.NodeID:
-			return fmt.Errorf("node.crt belongs to %s %s, but this node is %s: copy this node's own directory", name.Kind, name.ID, c.NodeID)
+			return fmt.Errorf("%s belongs to %s %s, but this node is %s: copy this node's own directory", file, name.Kind, name.ID, c.NodeID)
 		case cluster != "" && name.Cluster != cluster:
-			return fmt.Errorf("node.crt belongs to cluster %s, but this node is in %s", name.Cluster, cluster)
+			return fmt.Errorf("%s belongs to cluster %s, but this node is in %s", file, name.Cluster, cluster)
 		}
 		cluster = name.Cluster
 		return nil
 	}, logger)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, &ConfigError{
+			fmt.Sprintf("--tls-dir %s: %v", c.tlsDir, err),
+			fmt.Sprintf("the directory needs ca.crt, and either tls.crt and tls.key or node.crt and node.key, with the URI onced://CLUSTER/node/%s", c.NodeID),
+		}
+	}
 	if err != nil {
 		return nil, refusef("--tls-dir %s: %v", c.tlsDir, err)
 	}
 	return s, nil
 }
 
-// endsSoon is how long before the end of a certificate the daily warnings begin.
-const endsSoon = 30 * 24 * time.Hour
-
-// warnOfEnd logs a warning each day if the certificate ends soon, until ctx ends.
+// warnOfEnd logs a warning when the certificate becomes overdue, and then each day, until
+// ctx ends.
 func warnOfEnd(ctx context.Context, s *pki.Source, logger *slog.Logger) {
-	daily := time.NewTicker(24 * time.Hour)
-	defer daily.Stop()
+	tick := time.NewTicker(time.Minute)
+	defer tick.Stop()
+	var warned time.Time
 	for {
-		if end := s.Get().NotAfter(); time.Until(end) < endsSoon {
-			logger.Warn("this node's certificate expires soon: renew it with \"onced init --renew\" and copy it here; no restart is needed", "ends", end)
+		switch l := s.Get(); {
+		case !l.Overdue(time.Now()):
+			warned = time.Time{}
+		case time.Since(warned) >= 24*time.Hour:
+			warned = time.Now()
+			logger.Warn("this node's certificate expires soon: "+pki.HowToRenew(l.Chain[0]), "ends", l.NotAfter())
 		}
 		select {
-		case <-daily.C:
+		case <-tick.C:
 		case <-ctx.Done():
 			return
 		}

@@ -57,9 +57,9 @@ func TestACertificateComesWithItsChain(t *testing.T) {
 		if err != nil {
 			continue
 		}
-		soon, earlier := certificateWarnings(s, now), certificateWarnings(s, now.AddDate(0, 0, -5))
-		if len(soon) != 1 || soon[0].Kind != "certificate_expires" || len(earlier) != 0 {
-			t.Errorf("%s: warnings 10 days before its end: %v; 15 days before: %v", what, soon, earlier)
+		soon, earlier := certificateWarnings(s, now.AddDate(0, 0, 9)), certificateWarnings(s, now)
+		if len(soon) != 1 || soon[0].Kind != "certificate_expires" || strings.Contains(soon[0].Remedy, "onced init") || len(earlier) != 0 {
+			t.Errorf("%s: warnings a day before its end: %v; when it is new: %v", what, soon, earlier)
 		}
 	}
 }

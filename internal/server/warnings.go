@@ -22,26 +22,22 @@ func (i *Instance) postWarnings(ctx context.Context, source string, current func
 	}
 }
 
-// expiresSoon is how long before the end of a certificate the status warns. The alert
-// OncedCertificateEnds has the same limit.
-const expiresSoon = 14 * 24 * time.Hour
-
 // certificateWarnings returns what is wrong with the certificates at a time.
 func certificateWarnings(s *pki.Source, now time.Time) []idem.Warning {
 	var warnings []idem.Warning
-	end := s.Get().NotAfter()
+	l := s.Get()
 	if fault := s.Fault(); fault != "" {
 		warnings = append(warnings, idem.Warning{
 			Kind: "certificates_unusable", Summary: "unusable certificates",
 			Detail: "the node still uses the previous ones, and would not rejoin after a restart: " + fault,
-			Remedy: "do not restart the node; put back its files or its Secret from the folder of this cluster",
+			Remedy: "do not restart the node; put back its files or its Secret, as issued for this cluster",
 		})
 	}
-	if end.Sub(now) < expiresSoon {
+	if l.Overdue(now) {
 		warnings = append(warnings, idem.Warning{
 			Kind: "certificate_expires", Summary: "a certificate expires",
-			Detail: "from " + end.UTC().Format(time.RFC3339) + " on, nobody can connect to the node",
-			Remedy: "run onced init --renew, and copy the new files to the node; no restart is needed",
+			Detail: "from " + l.NotAfter().UTC().Format(time.RFC3339) + " on, nobody can connect to the node",
+			Remedy: pki.HowToRenew(l.Chain[0]),
 		})
 	}
 	return warnings

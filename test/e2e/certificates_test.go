@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -45,7 +46,7 @@ func (m *machines) load() (end func()) {
 	var calls atomic.Int64
 	var callers sync.WaitGroup
 	stop := make(chan struct{})
-	token := m.token()
+	token, round := m.token(), rand.Text()
 	for caller := range 6 {
 		transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: m.roots()}, DisableKeepAlives: caller%2 == 0}
 		client := http.Client{Transport: transport, Timeout: 30 * time.Second}
@@ -58,7 +59,7 @@ func (m *machines) load() (end func()) {
 				default:
 				}
 				req, err := http.NewRequest(http.MethodPost, "https://"+m.host(caller/2)+":4747/v1/namespaces/default/reserve",
-					strings.NewReader(fmt.Sprintf(`{"key":"load-%d-%06d"}`, caller, n)))
+					strings.NewReader(fmt.Sprintf(`{"key":"load-%s-%d-%06d"}`, round, caller, n)))
 				if err != nil {
 					m.t.Error(err)
 					return
@@ -197,31 +198,5 @@ func TestStrangersAtTheInterNodePort(t *testing.T) {
 	}
 	if after := m.shell(". ./onced-cluster/admin/env.sh; onced node ls | grep leader"); after != before {
 		t.Errorf("the cluster has noticed: %s, before: %s", after, before)
-	}
-}
-
-// All nodes can go over to another authority, as SECURITY.md says: in one stop, with
-// their data and credentials.
-func TestAnotherAuthority(t *testing.T) {
-	nodetest.OnlyLong(t, "TestCertificatesAreReplacedUnderLoad and TestPeerTLS")
-	t.Parallel()
-	c := startTrio(t)
-	c.must(201, c.call(0, "default", "reserve", map[string]any{"key": "order-0001"}))
-	token, former := c.token, c.dir
-	c.stopAll()
-	c.init(filepath.Join(t.TempDir(), "other"), "127.0.0.1", "127.0.0.1", "127.0.0.1")
-	c.token = token // the cluster's credentials are those that it had
-	for i := range 3 {
-		own := fmt.Sprintf("n%d/tls", i+1)
-		for _, name := range []string{"ca.crt", "node.crt", "node.key"} {
-			write(t, filepath.Join(former, own, name), read(t, filepath.Join(c.folder, own, name)))
-		}
-	}
-	c.startAll()
-	c.awaitReady(0, 1, 2)
-	for i := range 3 {
-		if r := c.record(i, "default", "order-0001"); r == nil {
-			t.Errorf("n%d has lost its data", i+1)
-		}
 	}
 }

@@ -61,7 +61,7 @@ tests:
       - {series: 'onced_leader{job="one",instance="a"}', values: '1x400'}
       - {series: 'onced_namespaces_held{job="one",instance="a"}', values: '0x400'}
       - {series: 'onced_namespaces_held{job="one",instance="b"}', values: '1x400'}
-      - {series: 'onced_certificate_expires_seconds{job="one",instance="a"}', values: '1300000x400'}
+      - {series: 'onced_certificate_expires_seconds{job="one",instance="a"}', values: '259200-15x400'} # 72 hours
       - {series: 'onced_peer_clock_offset_seconds{job="one",instance="a",peer="n2"}', values: '-9x400'}
     promql_expr_test:
       - *nothing
@@ -240,6 +240,7 @@ tests:
       - {series: 'onced_leader{job="one",instance="a"}', values: '1x400'}
       - {series: 'onced_namespaces_held{job="one",instance="a"}', values: '1x400'}
       - {series: 'onced_certificate_expires_seconds{job="one",instance="a"}', values: '1200000x400'}
+      - {series: 'onced_warning{job="one",instance="a",kind="certificate_expires"}', values: '1x400'}
       # n2 has the wrong clock: all others differ from it, and it differs from them.
       - {series: 'onced_peer_clock_offset_seconds{job="one",instance="a",peer="n2"}', values: '-12x400'}
       - {series: 'onced_peer_clock_offset_seconds{job="one",instance="a",peer="n3"}', values: '0x400'}

@@ -22,6 +22,16 @@
 {{- end -}}
 {{- end -}}
 
+{{/* The source of a volume with the issued certificate of a pod. It takes root, pod and optional. */}}
+{{- define "onced.issuedVolume" -}}
+{{- $secret := printf "%s-%d%s" (include "onced.name" .root) .pod .root.Values.tlsSecretSuffix -}}
+{{- if .root.Values.tlsCASecret -}}
+projected: {defaultMode: 0440, sources: [{secret: {name: {{ $secret }}, optional: {{ .optional }}, items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]}}, {secret: {name: {{ quote .root.Values.tlsCASecret }}, items: [{key: ca.crt, path: ca.crt}]}}]}
+{{- else -}}
+secret: {secretName: {{ $secret }}, defaultMode: 0440, optional: {{ .optional }}}
+{{- end -}}
+{{- end -}}
+
 {{- define "onced.containerSecurity" -}}
 {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
 {{- end -}}

@@ -28,7 +28,7 @@ spec:
               env:
                 - {name: ONCED_ENDPOINTS, value: {{ include "onced.endpoints" . | quote }}}
                 - {name: ONCED_CA_FILE, value: /etc/onced/ca.crt}
-                - {name: ONCED_CLIENT_CERT, value: /etc/onced/node.crt}
+                - {name: ONCED_CLIENT_CERT, value: /etc/onced/{{ ternary "node" "tls" (not .Values.tlsSecretSuffix) }}.crt}
               securityContext: {{ include "onced.containerSecurity" . }}
               volumeMounts:
                 - {name: backup, mountPath: /backup}
@@ -46,5 +46,9 @@ spec:
           volumes:
             - {name: backup, emptyDir: {}}
             - {name: tmp, emptyDir: {}}
+            {{- if .Values.tlsSecretSuffix }}
+            - {name: certificate, {{ include "onced.issuedVolume" (dict "root" . "pod" 0 "optional" false) }}}
+            {{- else }}
             - {name: certificate, secret: {secretName: {{ $name }}-0, defaultMode: 0440}}
+            {{- end }}
 {{- end }}

@@ -12,7 +12,11 @@ spec:
       scheme: https
       interval: 15s
       authorization: {credentials: {name: {{ quote . }}, key: token}}
+      {{- if $.Values.tlsSecretSuffix }}
+      tlsConfig: {serverName: {{ $name }}.{{ $.Release.Namespace }}.svc, ca: {secret: {name: {{ $.Values.tlsCASecret | default (printf "%s-0%s" $name $.Values.tlsSecretSuffix) | quote }}, key: ca.crt}}}
+      {{- else }}
       tlsConfig: {serverName: localhost, ca: {secret: {name: {{ $name }}-0, key: ca.crt}}} # each node's certificate has this name
+      {{- end }}
       relabelings: # a pod keeps its name, but not its address
         - {action: replace, sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance}
       metricRelabelings: # the Operator's label namespace displaces onced's own, which the alerts need

@@ -1,6 +1,9 @@
 {{- $name := include "onced.name" . -}}
 {{- $app := quote $name -}}
 {{- $pods := until (int (max 5 .Values.replicas)) -}}
+{{- $issued := .Values.tlsSecretSuffix -}}
+{{- $tls := ternary "/etc/onced" "/etc/onced-tls" (not $issued) -}}
+{{- if and .Values.tlsCASecret (not $issued) }}{{ fail "tlsCASecret needs tlsSecretSuffix: the Secrets of onced init have their own ca.crt" }}{{ end -}}
 {{- if hasKey (.Values.podLabels | default dict) "app" }}{{ fail "podLabels: the label app selects the pods, and cannot be set" }}{{ end -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -40,7 +43,7 @@ spec:
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: ONCED_CONFIG, value: /etc/onced/$(POD_NAME)/onced.toml}
-            - {name: ONCED_TLS_DIR, value: /etc/onced/$(POD_NAME)}
+            - {name: ONCED_TLS_DIR, value: {{ $tls }}/$(POD_NAME)}
             - {name: ONCED_DATA_DIR, value: /var/lib/onced/data}
             - {name: ONCED_BACKUP_DIR, value: {{ ternary "/var/lib/onced-backups" "/var/lib/onced/backups" .Values.backups.volume.enabled }}}
             - {name: ONCED_BOOTSTRAP, value: manual} # pods that have lost their volumes must not start an empty cluster
@@ -55,9 +58,13 @@ spec:
             - {name: ONCED_{{ $key | upper | replace "-" "_" }}, value: {{ ternary $value (int64 $value) (kindIs "string" $value) | quote }}}
             {{- end }}
             # For commands in the container. The node's own certificate counts as an admin.
+            {{- if $issued }}
+            - {name: ONCED_ENDPOINTS, value: "https://$(POD_NAME).{{ include "onced.domain" . }}:4747"} # few issuers sign 127.0.0.1
+            {{- else }}
             - {name: ONCED_ENDPOINTS, value: "https://127.0.0.1:4747"}
-            - {name: ONCED_CA_FILE, value: /etc/onced/$(POD_NAME)/ca.crt}
-            - {name: ONCED_CLIENT_CERT, value: /etc/onced/$(POD_NAME)/node.crt}
+            {{- end }}
+            - {name: ONCED_CA_FILE, value: {{ $tls }}/$(POD_NAME)/ca.crt}
+            - {name: ONCED_CLIENT_CERT, value: {{ $tls }}/$(POD_NAME)/{{ ternary "node" "tls" (not $issued) }}.crt}
             {{- range .Values.extraEnv }}
             - {{ toJson . }}
             {{- end }}
@@ -79,10 +86,16 @@ spec:
             {{- end }}
             {{- range $pods }}
             - {name: {{ $name }}-{{ . }}, mountPath: /etc/onced/{{ $name }}-{{ . }}, readOnly: true}
+            {{- if $issued }}
+            - {name: tls-{{ $name }}-{{ . }}, mountPath: {{ $tls }}/{{ $name }}-{{ . }}, readOnly: true}
+            {{- end }}
             {{- end }}
       volumes: # a StatefulSet has one list for all pods; each Secret gives the same rights
         {{- range $pods }}
         - {name: {{ $name }}-{{ . }}, secret: {secretName: {{ $name }}-{{ . }}, defaultMode: 0440{{ if ge . (int (min 3 $.Values.replicas)) }}, optional: true{{ end }}}}
+        {{- if $issued }}
+        - {name: tls-{{ $name }}-{{ . }}, {{ include "onced.issuedVolume" (dict "root" $ "pod" . "optional" (ge . (int (min 3 $.Values.replicas)))) }}}
+        {{- end }}
         {{- end }}
         {{- with .Values.encryptionSecret }}
         - {name: encryption, secret: {secretName: {{ quote . }}, defaultMode: 0440}}

@@ -39,6 +39,7 @@ func TestWrongValuesAreNamed(t *testing.T) {
 		"onced --set podLabels.app=other":         "the label app selects the pods",
 		"onced --set monitoring.alerts=true.yaml": "--set-file",
 		"onced --set fullnameOverride=My.keys":    "at '/fullnameOverride'",
+		"onced --set tlsCASecret=roots":           "tlsCASecret needs tlsSecretSuffix",
 		"my.keys":                                 "the release name must",
 	} {
 		if out, err := inRepository("helm template " + strings.Replace(flags+" ", " ", " deploy/chart --set image=onced:1 ", 1)); err == nil || !strings.Contains(out, says) {
@@ -67,6 +68,35 @@ func TestValuesReachTheObjects(t *testing.T) {
 	}
 }
 
+func TestIssuedCertificatesReachAllObjects(t *testing.T) {
+	const render = `helm template keys deploy/chart -n pay --set image=onced:1,tlsSecretSuffix=-tls,monitoring.tokenSecret=scrape \
+		--set backups.upload.enabled=true,backups.upload.image=x,backups.upload.command={x} `
+	for flags, wants := range map[string][]string{
+		"": {
+			"{name: tls-keys-2, secret: {secretName: keys-2-tls, defaultMode: 0440, optional: false}}", "keys-3-tls, defaultMode: 0440, optional: true",
+			"{name: tls-keys-2, mountPath: /etc/onced-tls/keys-2,", "ONCED_TLS_DIR, value: /etc/onced-tls/$(POD_NAME)}",
+			"{name: certificate, secret: {secretName: keys-0-tls,", `serverName: keys.pay.svc, ca: {secret: {name: "keys-0-tls"`,
+		},
+		"--set tlsCASecret=roots": {
+			"{name: tls-keys-2, projected: {defaultMode: 0440, sources: [{secret: {name: keys-2-tls,", `{secret: {name: "roots", items: [{key: ca.crt,`,
+			"{name: certificate, projected:", `ca: {secret: {name: "roots"`,
+		},
+	} {
+		out, err := inRepository(render + flags)
+		if err != nil {
+			t.Fatal(out)
+		}
+		for _, want := range wants {
+			if !strings.Contains(out, want) {
+				t.Errorf("%s: %s is missing", flags, want)
+			}
+		}
+		if own := regexp.MustCompile(`node\.crt|"https://127\.0\.0\.1|localhost`).FindString(out); own != "" {
+			t.Errorf("%s: %s needs a certificate of onced init", flags, own)
+		}
+	}
+}
+
 func TestTheUsualValues(t *testing.T) {
 	out, err := inRepository(`helm template my.keys deploy/chart -n pay --set image=onced:1,fullnameOverride=keys,serviceAccount.create=true,backups.upload.enabled=true,backups.upload.image=x,backups.upload.command={x} \
 		--set-json 'affinity={"podAntiAffinity":{"requiredDuringSchedulingIgnoredDuringExecution":[{"topologyKey":"rack"}]}}' \
@@ -85,7 +115,7 @@ func TestTheUsualValues(t *testing.T) {
 		}
 	}
 	// helm upgrade --reuse-values leaves out the values that a release did not have.
-	missing := "fullnameOverride=null,affinity=null,topologySpreadConstraints=null,serviceAccount=null,extraEnv=null,extraVolumes=null,extraVolumeMounts=null"
+	missing := "tlsSecretSuffix=null,tlsCASecret=null,fullnameOverride=null,affinity=null,topologySpreadConstraints=null,serviceAccount=null,extraEnv=null,extraVolumes=null,extraVolumeMounts=null"
 	if out, err := inRepository("helm template onced deploy/chart --set image=onced:1," + missing); err != nil {
 		t.Error(out)
 	}

@@ -1,0 +1,173 @@
+package e2e
+
+import (
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/internal/nodetest"
+)
+
+// The blocks of "Your own CA", and of "Replace the CA".
+const (
+	toIssue = iota
+	toFound
+	toRenew
+	toReplaceDisk
+)
+
+const (
+	toMakeCA = iota
+	toTrustBoth
+	toDropOld
+)
+
+// company is machines with a CA outside of onced, whose certificates last 72 hours.
+type company struct {
+	*machines
+	cluster string
+	ca      string // that signs now
+}
+
+// newCompany runs onced init as cluster.md says.
+func newCompany(t *testing.T) *company {
+	if _, err := exec.LookPath("openssl"); err != nil {
+		t.Skip("no openssl")
+	}
+	c := &company{machines: newMachines(t)}
+	c.cluster = regexp.MustCompile(`for cluster (\S+),`).FindStringSubmatch(c.shell(c.firstSteps()[0]))[1]
+	return c
+}
+
+func (c *company) firstSteps() []string {
+	return strings.SplitN(blocks(c.t, clusterPage, "Start a cluster")[0], "\n", 2)
+}
+
+// makeCA writes the root NAME.crt, and an intermediate that signs from now on.
+func (c *company) makeCA(name string) {
+	c.ca = name
+	c.shell(fmt.Sprintf(`new='openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 3650'
+$new -subj /CN=%s -keyout %[1]s.key -out %[1]s.crt
+$new -subj /CN=issuing -CA %[1]s.crt -CAkey %[1]s.key -keyout %[1]s-issuing.key -out %[1]s-issuing.crt`, name))
+}
+
+// ownCA types a block of "Your own CA".
+func (c *company) ownCA(block int) string {
+	c.t.Helper()
+	page := blocks(c.t, securityPage, "Your own CA")
+	sign := fmt.Sprintf("sign() { openssl x509 -req -copy_extensions copy -days 3 -CA %s.crt -CAkey %[1]s.key; cat %[1]s.crt; }\n", c.ca+"-issuing")
+	return c.shell(asAdmin + "CLUSTER=" + c.cluster + "\n" + sign + page[toIssue] + page[block])
+}
+
+func (c *company) replaceCA(block int) { c.shell(blocks(c.t, securityPage, "Replace the CA")[block]) }
+
+func (c *company) startNode(i int) { c.start(i, blocks(c.t, clusterPage, "Start a cluster")[1]) }
+
+func (c *company) startAll() {
+	c.shell(c.firstSteps()[1])
+	for i := range 3 {
+		c.startNode(i)
+	}
+	c.awaitReady()
+}
+
+func (c *company) callers() (end func()) {
+	return callAll(c.t, "callers", client.WithEndpoints("https://"+c.host(0)+":4747", "https://"+c.host(1)+":4747", "https://"+c.host(2)+":4747"),
+		client.WithCAFile(filepath.Join(c.dir, "onced-cluster/admin/ca.crt")), client.WithToken(c.token()))
+}
+
+func (c *company) awaitVotes() {
+	nodetest.Eventually(c.t, "all three vote", func() bool { return strings.Contains(c.shell(asAdmin+"onced node ls"), "can lose 1") })
+}
+
+// swap runs what replaces the certificates, sends SIGHUP as a hook does, and waits for the new ones.
+func (c *company) swap(replace func()) {
+	old := []string{c.shown(0, "4747"), c.shown(1, "4747"), c.shown(2, "4747")}
+	replace()
+	for i, p := range c.proc {
+		p.Signal(syscall.SIGHUP)
+		nodetest.Eventually(c.t, "a new certificate", func() bool { return c.shown(i, "4747") != old[i] })
+	}
+	c.awaitReady()
+}
+
+// changeCA follows "Replace the CA". Until the restarts, calls that are tried once must succeed too.
+func (c *company) changeCA(renew func()) {
+	c.replaceCA(toTrustBoth)
+	endSingleTries := c.load()
+	c.swap(renew)
+	c.replaceCA(toDropOld)
+	endSingleTries()
+	for i, p := range c.proc {
+		p.Signal(syscall.SIGTERM)
+		if code := p.Exit(); code != 0 {
+			c.t.Fatalf("n%d ended with %d", i+1, code)
+		}
+		c.startNode(i)
+		c.awaitReady()
+		c.awaitVotes()
+	}
+}
+
+// prints wants commands to print all of some texts.
+func (c *company) prints(out string, all ...string) {
+	c.t.Helper()
+	for _, want := range all {
+		if !strings.Contains(out, c.real(want)) {
+			c.t.Errorf("no %q in\n%s", c.real(want), out)
+		}
+	}
+}
+
+// A cluster of an outside CA is founded, loses a disk, and renews, as SECURITY.md says.
+func TestOwnCA(t *testing.T) {
+	t.Parallel()
+	c := newCompany(t)
+	c.makeCA("root")
+	c.shell("cp -r onced-cluster/ca unused-ca")
+	c.ownCA(toFound)
+	c.startAll()
+	end := c.callers()
+
+	c.proc[2].Kill()
+	c.shell("rm -r 10.0.0.3/n3")
+	c.prints(c.ownCA(toReplaceDisk), "URI    onced://"+c.cluster+"/node/n3\n", "hosts  10.0.0.3\n", "onced-cluster/n3/tls")
+	c.startNode(2)
+	c.proc[2].Says(" ready, leader ")
+	c.awaitVotes()
+	c.swap(func() { c.ownCA(toRenew) })
+	end()
+	if status := c.shell(asAdmin + "onced status"); strings.Contains(status, "certificate") {
+		t.Errorf("new certificates of 72 hours: %s", status)
+	}
+
+	// The authority of onced init has the right cluster, and nobody trusts it.
+	c.prints(c.shell(asAdmin+"onced node add n4=10.0.0.4 --ca unused-ca || test ! -e onced-cluster/n4"), "has not signed the certificate of n")
+	c.prints(c.shell(asAdmin+"mv unused-ca onced-cluster/ca; onced node add n4=10.0.0.4 --host lb.example; ls onced-cluster/n4/tls | xargs echo files"),
+		"hosts  10.0.0.4, lb.example\n", "files ca.crt\n")
+}
+
+// A cluster goes from onced's CA to another of onced's, to a company's, and to the company's next.
+func TestTheCAIsReplacedUnderLoad(t *testing.T) {
+	nodetest.OnlyLong(t, "TestOwnCA and TestANodeChoosesItsFiles")
+	t.Parallel()
+	c := newCompany(t)
+	c.startAll()
+	end := c.callers()
+	c.shell("cp -r onced-cluster/n1/tls first")
+	c.replaceCA(toMakeCA)
+	c.changeCA(func() { c.shell(blocks(t, securityPage, "Certificates")[0]) })
+	c.prints(c.shell(asAdmin+"unset ONCED_TOKEN; onced token ls --client-cert first/node.crt || echo refused"), "refused")
+	for _, name := range []string{"company", "next"} {
+		c.makeCA(name)
+		c.shell("cp " + name + ".crt new-root.crt")
+		c.changeCA(func() { c.ownCA(toRenew) })
+	}
+	end()
+	c.prints(c.shell(asAdmin+"onced node add n4=10.0.0.4; cmp new-root.crt onced-cluster/n4/tls/ca.crt"), "have your CA issue this one")
+}
