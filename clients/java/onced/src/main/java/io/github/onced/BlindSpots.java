@@ -1,85 +1,171 @@
 package io.github.onced;
 
-import com.fasterxml.jackson.annotation.JsonIgnoreProperties;
-import com.fasterxml.jackson.annotation.JsonProperty;
-import com.fasterxml.jackson.annotation.JsonTypeInfo;
-import com.fasterxml.jackson.databind.BeanDescription;
-import com.fasterxml.jackson.databind.JavaType;
-import com.fasterxml.jackson.databind.SerializationConfig;
-import com.fasterxml.jackson.databind.introspect.AnnotatedClass;
-import com.fasterxml.jackson.databind.introspect.AnnotatedMember;
-import com.fasterxml.jackson.databind.ser.BeanPropertyWriter;
-import com.fasterxml.jackson.databind.ser.BeanSerializerModifier;
-import java.util.ArrayList;
-import java.util.List;
-import java.util.Locale;
-import java.util.Set;
-import java.util.TreeSet;
+import com.fasterxml.jackson.databind.JsonNode;
+import io.github.onced.Layout.Slot;
+import java.math.BigDecimal;
+import java.util.Arrays;
+import java.util.Collection;
+import java.util.Map;
+import java.util.Optional;
+import java.util.UUID;
+import java.util.concurrent.ConcurrentHashMap;
 
-/** Warns of what a request has and its digest lacks. Jackson calls it once for each class, and it changes nothing. */
-final class BlindSpots extends BeanSerializerModifier {
-    private static final long serialVersionUID = 1L;
-    private static final Log LOG = new Log();
+/**
+ * Warns of what a request has and its digest lacks. It reads fields, calls no getter, and changes nothing. A getter or a
+ * serializer can mask a field, so the first values of each are looked for in the request's JSON.
+ */
+final class BlindSpots {
+    private static final int MOST_LOOKS = 64; // for each field
+    private static final int MOST_VALUES = 10_000; // of one request, which may refer to itself by ids
+    private static final int DEEPEST = 32;
+    private static final String REMEDY =
+            ", so a request that differs only there passes for a duplicate. If that counts,"
+                    + " name it in the request, as in List.of(transfer, transfer.iban()), and keep today's form as"
+                    + " formerRequest. Then, or if it does not count, end this warning with @SuppressDigestWarning on the field"
+                    + " or its class";
 
-    @Override
-    public List<BeanPropertyWriter> changeProperties(
-            SerializationConfig config, BeanDescription bean, List<BeanPropertyWriter> written) {
-        String name = bean.getBeanClass().getName();
-        Set<String> unwritten = writeOnly(bean.getClassInfo());
-        for (BeanPropertyWriter property : written) {
-            unwritten.remove(property.getName().toLowerCase(Locale.ROOT));
-            if (hidesItsClass(property)) {
-                LOG.warn("the digest of a request does not show the class of " + name + "." + property.getName()
-                        + ", so one with the same fields passes for a duplicate: add @JsonTypeInfo to its type");
-            }
-        }
-        if (!unwritten.isEmpty()) {
-            LOG.warn("the digest of a request lacks the write-only fields " + unwritten + " of " + name
-                    + ", so a request that differs only there passes for a duplicate: if they count, name them in the"
-                    + " request, as in List.of(transfer, transfer.iban())");
-        }
-        return written;
+    private final Log log;
+    private final Map<Class<?>, Layout> layouts = new ConcurrentHashMap<>();
+
+    BlindSpots(Log log) {
+        this.log = log;
     }
 
-    private static Set<String> writeOnly(AnnotatedClass type) {
-        List<AnnotatedMember> members = new ArrayList<>();
-        type.fields().forEach(members::add);
-        type.memberMethods().forEach(members::add);
-        type.getConstructors().forEach(constructor -> {
-            for (int i = 0; i < constructor.getParameterCount(); i++) {
-                members.add(constructor.getParameter(i));
-            }
-        });
-        Set<String> names = new TreeSet<>();
-        for (AnnotatedMember member : members) {
-            JsonProperty property = member.getAnnotation(JsonProperty.class);
-            if (property != null && property.access() == JsonProperty.Access.WRITE_ONLY) {
-                String own = member.getName().replaceFirst("^(get|set|is)(?=\\p{Lu})", "");
-                names.add((property.value().isEmpty() ? own : property.value()).toLowerCase(Locale.ROOT));
-            }
+    void check(Object request, Digest.Written written) {
+        try {
+            new Walk(written).visit(request, null, null, 0);
+        } catch (ReflectiveOperationException | RuntimeException | LinkageError unreadable) {
+            // The request has its digest, and a warning is not worth a failed call.
         }
-        JsonIgnoreProperties ignored = type.getAnnotation(JsonIgnoreProperties.class);
-        if (ignored != null && ignored.allowSetters()) {
-            for (String name : ignored.value()) {
-                names.add(name.toLowerCase(Locale.ROOT));
-            }
-        }
-        names.remove(""); // a parameter without a name hides nothing
-        return names;
     }
 
-    private static boolean hidesItsClass(BeanPropertyWriter property) {
-        JavaType type = property.getType();
-        for (int depth = 0; depth < 8 && type.getContentType() != null; depth++) {
-            type = type.getContentType();
+    private Layout layoutOf(Class<?> type) {
+        Layout known = layouts.get(type);
+        if (known != null) {
+            return known;
         }
-        Class<?> declared = type.getRawClass();
-        if (!declared.isSealed() || Shape.of(declared).typed() || property.getAnnotation(JsonTypeInfo.class) != null) {
-            return false;
+        Layout layout = Layout.of(type);
+        if (!layout.ignored().isEmpty()) {
+            warn("lacks the ignored or write-only fields " + layout.ignored() + " of " + type.getName());
         }
-        List<Class<?>> leaves = Shape.leavesOf(declared).stream()
-                .filter(leaf -> Shape.of(leaf).isObject())
-                .toList();
-        return leaves.stream().anyMatch(a -> leaves.stream().anyMatch(b -> a != b && Shape.lookAlike(a, b)));
+        layout.slots().stream().filter(Slot::twins).forEach(slot -> warnOfClass(slot.name()));
+        layouts.put(type, layout);
+        return layout;
+    }
+
+    private void warnOfClass(String name) {
+        warn("does not show the class of " + name);
+    }
+
+    private void warn(String what) {
+        log.warn("the digest of a request " + what + REMEDY);
+    }
+
+    /** Keeps only letters and digits, so that another format of a value still shows it. */
+    private static StringBuilder appendEssence(StringBuilder out, String text) {
+        text.codePoints()
+                .filter(Character::isLetterOrDigit)
+                .map(Character::toLowerCase)
+                .forEach(out::appendCodePoint);
+        return out;
+    }
+
+    private static StringBuilder appendEssence(StringBuilder out, JsonNode node) {
+        if (node.isValueNode()) {
+            return appendEssence(out, node.isPojo() ? node.toString() : node.asText());
+        }
+        node.fieldNames().forEachRemaining(name -> appendEssence(out, name));
+        node.forEach(inner -> appendEssence(out, inner));
+        return out;
+    }
+
+    private final class Walk {
+        private final Digest.Written written;
+        private String essence; // of the JSON, once it is needed
+        private int values;
+
+        Walk(Digest.Written written) {
+            this.written = written;
+        }
+
+        /** The value is in the slot, whose object is in the outer slot. Both are null at the top of the request. */
+        void visit(Object value, Slot slot, Slot outer, int depth) throws ReflectiveOperationException {
+            if (value == null || depth > DEEPEST || ++values > MOST_VALUES) {
+                return;
+            }
+            if (value instanceof String || value instanceof Number || value instanceof UUID) {
+                lookFor(value, slot);
+            } else if (Shape.of(value.getClass()).isObject()) {
+                visitObject(value, slot, outer, depth);
+            } else if (value instanceof Optional<?> optional) {
+                visit(optional.orElse(null), slot, outer, depth + 1);
+            } else if (value instanceof Object[] array) {
+                visit(Arrays.asList(array), slot, outer, depth);
+            } else if (value.getClass().getName().startsWith("org.hibernate.")) {
+                return; // a lazy collection would be loaded
+            } else if (value instanceof Map<?, ?> map) {
+                visit(map.keySet(), slot, outer, depth);
+                visit(map.values(), slot, outer, depth);
+            } else if (value instanceof Collection<?> items) {
+                for (Object item : items) {
+                    visit(item, slot, outer, depth + 1);
+                }
+            }
+        }
+
+        private void visitObject(Object value, Slot slot, Slot outer, int depth) throws ReflectiveOperationException {
+            Class<?> type = value.getClass();
+            Layout layout = layoutOf(type);
+            if (layout.hasTwin() && depth == 0 && layout.seemsTyped()) {
+                warnOfClass(type.getName());
+            } else if (layout.hasTwin() && slot != null && hidesClass(slot, outer, type)) {
+                warnOfClass(slot.name());
+            }
+            for (Slot inner : layout.slots()) {
+                boolean trusted = inner.looks().get() >= MOST_LOOKS && isScalar(inner.declared());
+                if (!trusted) {
+                    visit(inner.field().get(value), inner, slot, depth + 1);
+                }
+            }
+        }
+
+        private static boolean isScalar(Class<?> type) {
+            return type.isPrimitive() || type == String.class || type == BigDecimal.class;
+        }
+
+        /** The type arguments that an outer field declares have been checked with that field. */
+        private static boolean hidesClass(Slot slot, Slot outer, Class<?> type) {
+            boolean fixedOutside = slot.generic() && outer != null && outer.generic();
+            return !slot.typed() && !slot.twins() && slot.declared() != type && !fixedOutside;
+        }
+
+        /** What only the codec can write, such as a message of Protocol Buffers, has numbers for its own use. */
+        private void lookFor(Object value, Slot slot) {
+            if (slot == null || slot.looks().get() >= MOST_LOOKS || written.byCodec() && value instanceof Number) {
+                return;
+            }
+            if (value instanceof Number number && number.doubleValue() == 0) {
+                return;
+            }
+            String text = value instanceof Number ? digitsOf(value) : value.toString();
+            String wanted = appendEssence(new StringBuilder(), text).toString();
+            if (wanted.isEmpty()) {
+                return;
+            }
+            if (essence == null) {
+                essence = appendEssence(new StringBuilder(), written.tree()).toString();
+            }
+            slot.looks().incrementAndGet();
+            if (!essence.contains(wanted)) {
+                warn("does not show the whole value of " + slot.name());
+            }
+        }
+
+        private static String digitsOf(Object number) {
+            String text = number.toString();
+            int exponent = text.indexOf('E');
+            String digits = (exponent < 0 ? text : text.substring(0, exponent)).replaceAll("\\D", "");
+            return digits.replaceAll("^0+|0+$", "");
+        }
     }
 }

@@ -101,8 +101,8 @@ public final class Call {
     }
 
     /**
-     * Says what the caller wants done. The same key with another request is a {@link Conflict}. A field that a class has
-     * gained makes no difference while it has its default.
+     * Says what the caller wants done. The same key with another request is a {@link Conflict}. If its class gains a
+     * field, see {@link #addedFields}.
      */
     public Call request(Object request) {
         return with(next -> next.request = request);
@@ -110,7 +110,24 @@ public final class Call {
 
     /** Adds a form that this request had in an earlier version of the program, so that a retry still finds its record. */
     public Call formerRequest(Object request) {
-        return with(next -> next.formerRequests = Identity.plus(next.formerRequests, request));
+        Identity.Form form = new Identity.Form(request, List.of());
+        return with(next -> next.formerRequests = Identity.plus(next.formerRequests, form));
+    }
+
+    /**
+     * Names the fields that the request's classes have gained, at any depth. While they have their default, a retry still
+     * finds a record that lacks them. No other field may be missing, so without arguments none may.
+     *
+     * <p>If this is not called, any field with its default may be missing, and such a record causes a warning: it could be
+     * that of other work.
+     */
+    public Call addedFields(String... fields) {
+        for (String field : fields) {
+            if (field == null || field.isBlank()) {
+                throw new IllegalArgumentException("addedFields takes the names of fields, and one is null or blank");
+            }
+        }
+        return with(next -> next.addedFields = List.of(fields));
     }
 
     Call with(Consumer<Identity> change) {

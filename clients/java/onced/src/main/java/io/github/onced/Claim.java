@@ -38,7 +38,7 @@ final class Claim {
         this.cluster = cluster;
         this.loop = cluster.loop;
         this.call = call;
-        digest = Digest.of(call.identity.request, codec);
+        digest = Digest.of(call.identity.request, codec, cluster.blindSpots);
         operations = new Operations(call.identity, cluster.log);
         fields.put("key", call.key).put("holder", HOLDER);
         describe(operations.current(), digest);
@@ -161,7 +161,7 @@ final class Claim {
     /** Reads the record after a conflict, and reserves once more if it is this call's in a former form. */
     private void lookAgain(Conflict conflict) {
         Identity identity = call.identity;
-        CompletableFuture.supplyAsync(() -> new SecondLook(identity, operations, digest), loop.pool)
+        CompletableFuture.supplyAsync(() -> new SecondLook(identity, operations, digest, cluster.log), loop.pool)
                 .thenCompose(look -> {
                     if (!look.hasChance()) {
                         throw conflict;
@@ -179,12 +179,6 @@ final class Claim {
     private void follow(SecondLook.Finding finding, JsonNode record, Conflict conflict) {
         if (finding == SecondLook.Finding.CONFLICT) {
             throw conflict;
-        }
-        if (finding == SecondLook.Finding.PROBABLY_OWN) {
-            cluster.log.warn(
-                    "a call of \"" + operation() + "\" has met a record that does not say which kind of work it is for,"
-                            + " and takes it for its own. If other work shares such keys, check that both were done",
-                    call.key);
         }
         loop.run(() -> {
             if (finding == SecondLook.Finding.ANOTHER_COPY) {

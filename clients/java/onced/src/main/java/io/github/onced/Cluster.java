@@ -16,6 +16,7 @@ final class Cluster {
     final Settings settings;
     final Nodes nodes;
     final Backlog backlog;
+    final BlindSpots blindSpots;
     final AtomicInteger inBackground = new AtomicInteger();
 
     Cluster(Loop loop, Log log, Transport transport, Settings settings) {
@@ -24,6 +25,7 @@ final class Cluster {
         this.settings = settings;
         nodes = new Nodes(loop, transport, settings);
         backlog = new Backlog(this, 100_000, 32 << 20);
+        blindSpots = new BlindSpots(log);
     }
 
     long settleDeadline() {

@@ -77,7 +77,7 @@ final class Defaults {
                 .toList();
         int mask = 0;
         for (int i = 0; i < fields.size(); i++) {
-            mask |= backs(fields.get(i), member) ? 1 << i : 0;
+            mask |= backs(fields.get(i).getName(), member) ? 1 << i : 0;
         }
         List<Object> arguments = valuesOf(bean, fields, member);
         arguments.add(mask);
@@ -89,16 +89,16 @@ final class Defaults {
         List<Object> values = new ArrayList<>();
         for (Field field : fields) {
             field.setAccessible(true);
-            values.add(backs(field, absent) ? zeroOf(field.getType()) : field.get(bean));
+            values.add(backs(field.getName(), absent) ? zeroOf(field.getType()) : field.get(bean));
         }
-        if (fields.stream().noneMatch(field -> backs(field, absent))) {
+        if (fields.stream().noneMatch(field -> backs(field.getName(), absent))) {
             throw new IllegalArgumentException(absent + " is not a parameter of the constructor");
         }
         return values;
     }
 
-    private static boolean backs(Field field, String member) {
-        return member.equals(field.getName()) || member.equalsIgnoreCase("get" + field.getName());
+    static boolean backs(String field, String member) {
+        return member.equals(field) || member.equalsIgnoreCase("get" + field);
     }
 
     private static Object create(Constructor<?> constructor, List<Object> arguments)

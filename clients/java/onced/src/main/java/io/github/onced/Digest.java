@@ -7,7 +7,6 @@ import com.fasterxml.jackson.databind.BeanDescription;
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.json.JsonMapper;
-import com.fasterxml.jackson.databind.module.SimpleModule;
 import java.io.IOException;
 import java.math.BigDecimal;
 import java.math.MathContext;
@@ -28,9 +27,10 @@ import java.util.Set;
  */
 final class Digest {
     private static final int MAX_DEPTH = 64;
-    private static final ObjectMapper MAPPER = builder()
-            .addModule(new SimpleModule("onced-blind-spots").setSerializerModifier(new BlindSpots()))
-            .build();
+    static final ObjectMapper MAPPER = builder().build();
+
+    /** A request as JSON. */
+    record Written(JsonNode tree, boolean byCodec) {}
 
     private Digest() {}
 
@@ -45,9 +45,12 @@ final class Digest {
     }
 
     /** The codec writes what the own mapper cannot, such as a message of Protocol Buffers. */
-    static String of(Object request, Codec codec) {
+    static String of(Object request, Codec codec, BlindSpots blindSpots) {
         try {
-            return of(bytes(tree(request, codec)));
+            Written written = tree(request, codec);
+            String digest = of(bytes(written.tree()));
+            blindSpots.check(request, written);
+            return digest;
         } catch (StackOverflowError e) {
             throw new IllegalArgumentException("the request contains itself");
         }
@@ -61,15 +64,15 @@ final class Digest {
         return utf8(canonical(request));
     }
 
-    private static JsonNode tree(Object request, Codec codec) {
+    private static Written tree(Object request, Codec codec) {
         try {
-            return MAPPER.valueToTree(request);
+            return new Written(MAPPER.valueToTree(request), false);
         } catch (IllegalArgumentException e) {
             if (codec != JacksonCodec.STANDARD && !Errors.causedBy(e, Lazy.Refusal.class)) {
                 try {
                     JsonNode written = JacksonCodec.EXACT.readTree(codec.encode(request));
                     if (!written.toString().contains("{}")) { // as which a lenient mapper writes what it cannot read
-                        return written;
+                        return new Written(written, true);
                     }
                 } catch (Exception also) {
                     e.addSuppressed(also);

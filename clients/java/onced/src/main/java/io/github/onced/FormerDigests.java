@@ -14,6 +14,7 @@ import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.LinkedHashSet;
 import java.util.List;
+import java.util.Optional;
 import java.util.Set;
 
 /**
@@ -33,19 +34,27 @@ final class FormerDigests {
     /** A field is left out of all objects in which it has its default, or of none. */
     private record Field(Class<?> owner, String name) {}
 
-    private final List<Object> forms = new ArrayList<>(); // the request, then its former forms
+    private final List<Identity.Form> forms = new ArrayList<>(); // the request, then its former forms
+    private final List<String> added; // null if any field may be new
     private final Set<Field> optional = new LinkedHashSet<>();
+    private final Set<String> missing = new LinkedHashSet<>(); // from the form that was written last
     private Set<Field> leftOut; // null while the optional fields are collected
     private int digests;
     private long bytes;
 
     /** The digest is that of the request when the call began. */
     FormerDigests(Identity identity, String digest) {
+        added = identity.addedFields;
         // The codec may have written the request, or an asynchronous caller may have changed it since.
-        if (digest.equals(digestOf(identity.request))) {
-            forms.add(identity.request);
-            forms.addAll(identity.formerRequests);
-            identity.formerRequests.forEach(this::digestOf);
+        if (!digest.equals(digestOf(identity.request))) {
+            return;
+        }
+        forms.add(new Identity.Form(identity.request, List.of()));
+        for (Identity.Form form : identity.formerRequests) {
+            if (added == null || added.containsAll(form.lacks())) {
+                forms.add(form);
+                digestOf(form.request());
+            }
         }
     }
 
@@ -53,8 +62,13 @@ final class FormerDigests {
         return forms.isEmpty() || forms.size() == 1 && optional.isEmpty();
     }
 
+    /** Returns the names of the fields that the form with this digest lacks, if there is such a form. */
+    Optional<List<String>> find(String digest) {
+        return contains(digest) ? Optional.of(List.copyOf(missing)) : Optional.empty();
+    }
+
     /** Tries the last fields first, since new ones are usually appended. Then it tries all choices, the small first. */
-    boolean contains(String digest) {
+    private boolean contains(String digest) {
         List<Field> fields = List.copyOf(optional);
         for (int first = fields.size(); first >= 0 && !isSpent(); first--) {
             if (matches(digest, fields.subList(first, fields.size()))) {
@@ -90,7 +104,14 @@ final class FormerDigests {
     private boolean matches(String digest, List<Field> without) {
         leftOut = new HashSet<>(without);
         digests++;
-        return forms.stream().anyMatch(form -> digest.equals(digestOf(form)));
+        for (Identity.Form form : forms) {
+            missing.clear();
+            if (digest.equals(digestOf(form.request()))) {
+                missing.addAll(form.lacks());
+                return true;
+            }
+        }
+        return false;
     }
 
     /** Returns null if the form has no digest. */
@@ -109,13 +130,25 @@ final class FormerDigests {
 
     private boolean leavesOut(Object bean, BeanPropertyWriter property) throws Exception {
         Field field = new Field(property.getMember().getDeclaringClass(), property.getName());
-        if (leftOut != null) {
-            return leftOut.contains(field) && Defaults.isDefault(bean, property);
+        if (leftOut == null) {
+            if (!optional.contains(field) && mayBeNew(property) && Defaults.isDefault(bean, property)) {
+                optional.add(field);
+            }
+            return false;
         }
-        if (!optional.contains(field) && Defaults.isDefault(bean, property)) {
-            optional.add(field);
+        boolean absent = leftOut.contains(field) && Defaults.isDefault(bean, property);
+        if (absent) {
+            missing.add(field.name());
         }
-        return false;
+        return absent;
+    }
+
+    /** A field that Jackson renames is known by both its names. */
+    private boolean mayBeNew(BeanPropertyWriter property) {
+        String member = property.getMember().getName();
+        return added == null
+                || added.contains(property.getName())
+                || added.stream().anyMatch(name -> Defaults.backs(name, member));
     }
 
     private static final class FilterAll extends JacksonAnnotationIntrospector {

@@ -25,11 +25,19 @@ final class Identity {
      */
     record Source(String id, boolean inKey, Object request, Predicate<String> repeats) {}
 
+    /**
+     * What the request may have been in an earlier version of the program.
+     *
+     * @param lacks the parameters that a framework has left out of it. It is empty if the application gave the form
+     */
+    record Form(Object request, List<String> lacks) {}
+
     String operation;
     String defaultOperation = "";
     Object request;
     List<String> formerOperations = List.of();
-    List<Object> formerRequests = List.of();
+    List<Form> formerRequests = List.of();
+    List<String> addedFields; // null if any field may be new
     List<Variant> variants = List.of();
     RequestClasses classes; // null for those of the request
     Source source;
@@ -43,6 +51,7 @@ final class Identity {
         next.request = request;
         next.formerOperations = formerOperations;
         next.formerRequests = formerRequests;
+        next.addedFields = addedFields;
         next.variants = variants;
         next.classes = classes;
         next.source = source;

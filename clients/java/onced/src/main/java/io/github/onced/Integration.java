@@ -1,6 +1,7 @@
 package io.github.onced;
 
 import java.nio.charset.StandardCharsets;
+import java.util.List;
 import java.util.Set;
 import java.util.function.Predicate;
 
@@ -32,6 +33,12 @@ public final class Integration {
      */
     public static Call classes(Call call, Object value, Set<Class<?>> declared, boolean alternatives) {
         return call.with(identity -> identity.classes = new RequestClasses(value, declared, alternatives));
+    }
+
+    /** Adds the form that the request has without some parameters. Each counts as a field for {@link Call#addedFields}. */
+    public static Call withoutParameters(Call call, Object request, List<String> parameters) {
+        Identity.Form form = new Identity.Form(request, List.copyOf(parameters));
+        return call.with(identity -> identity.formerRequests = Identity.plus(identity.formerRequests, form));
     }
 
     /**

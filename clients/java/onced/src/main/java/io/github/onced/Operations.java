@@ -37,10 +37,12 @@ final class Operations {
         if (byClass != null) {
             variants.add(byClass);
         }
-        if (named && byClass != null && byClass.ambiguous()) {
+        if (named && byClass != null && byClass.ambiguous() && !classes.areSuppressed()) {
             log.warn(
                     "the operation \"" + base + "\" does not tell a request from one of another class with the same"
-                            + " fields, which would be skipped as a duplicate: put the kind of request into the key",
+                            + " fields, which would be skipped as a duplicate: move the operation to"
+                            + " formerOperations, so that the class becomes part of it. If the key or the operation has the"
+                            + " kind of request, end this warning with @SuppressDigestWarning on the class",
                     byClass.name());
         }
         for (Variant variant : variants) {

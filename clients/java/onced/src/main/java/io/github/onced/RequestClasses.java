@@ -32,6 +32,13 @@ record RequestClasses(Object value, Set<Class<?>> declared, boolean alternatives
         return new Identity.Variant("[" + String.join(",", names) + "]", ambiguous);
     }
 
+    /** Returns whether the application knows of each class that others could stand in for. */
+    boolean areSuppressed() {
+        List<Class<?>> found = new ArrayList<>();
+        collect(value, found, 0);
+        return found.stream().allMatch(Shape::isSuppressed);
+    }
+
     private void collect(Object item, List<Class<?>> found, int depth) {
         if (item == null || depth > DEEPEST) {
             return;

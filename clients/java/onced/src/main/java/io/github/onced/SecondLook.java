@@ -1,6 +1,8 @@
 package io.github.onced;
 
 import com.fasterxml.jackson.databind.JsonNode;
+import java.util.List;
+import java.util.Optional;
 
 /**
  * Decides after a conflict whether the record is the call's own after all, written by an earlier version of the
@@ -10,8 +12,6 @@ final class SecondLook {
     enum Finding {
         /** Claim the key with the record's operation and digest. */
         OWN,
-        /** The same, although the record cannot tell this work from some other. */
-        PROBABLY_OWN,
         /** Claim the key that the call has for this case. */
         ANOTHER_COPY,
         CONFLICT
@@ -21,8 +21,10 @@ final class SecondLook {
     private final Operations operations;
     private final String digest;
     private final FormerDigests formerDigests;
+    private final Log log;
 
-    SecondLook(Identity identity, Operations operations, String digest) {
+    SecondLook(Identity identity, Operations operations, String digest, Log log) {
+        this.log = log;
         this.identity = identity;
         this.operations = operations;
         this.digest = digest;
@@ -50,15 +52,53 @@ final class SecondLook {
         return switch (match) {
             case SAME -> isSameRequest(recorded, record) ? Finding.OWN : Finding.CONFLICT;
             // Without its new fields, a refund could be the capture that this operation does not tell it from.
-            case VAGUE -> recorded.equals(digest) ? Finding.PROBABLY_OWN : Finding.CONFLICT;
+            case VAGUE -> recorded.equals(digest) ? probablyOwn(record) : Finding.CONFLICT;
             case OTHER -> Finding.CONFLICT;
         };
     }
 
+    private Finding probablyOwn(JsonNode record) {
+        log.warn(
+                "a call of \"" + operations.current() + "\" has met a record that does not say which kind of work it is"
+                        + " for, and takes it for its own. If other work shares such keys, check that both were done."
+                        + " This ends when the records of earlier versions have expired",
+                record.path("key").asText());
+        return Finding.OWN;
+    }
+
     private boolean isSameRequest(String recorded, JsonNode record) {
-        if (recorded.equals(digest) || formerDigests.contains(recorded)) {
+        if (recorded.equals(digest)) {
             return true;
         }
+        Optional<List<String>> missing = formerDigests.find(recorded);
+        if (missing.isEmpty()) {
+            return isRepeatedMessage(record);
+        }
+        boolean guessed = identity.addedFields == null && !missing.get().isEmpty();
+        if (guessed && !isRepeatedMessage(record)) {
+            warnOfGuess(missing.get(), record);
+        }
+        return true;
+    }
+
+    /** Today's program can write such a record too, for a request of another class. */
+    private void warnOfGuess(List<String> missing, JsonNode record) {
+        Object request = identity.request;
+        String name = operations.current().isEmpty()
+                ? "a call with "
+                        + (request == null
+                                ? "no request"
+                                : "a " + request.getClass().getName())
+                : "the operation \"" + operations.current() + "\"";
+        log.warn(
+                name + " has taken a record for its own although that lacks some fields. If the request has gained"
+                        + " them, name them in addedFields. If the record is that of other work, this call may have"
+                        + " been skipped: check it, and give an empty addedFields, so that such calls are conflicts."
+                        + " Either ends this warning",
+                "the record " + record.path("key").asText() + " lacks " + missing);
+    }
+
+    private boolean isRepeatedMessage(JsonNode record) {
         Identity.Source source = identity.source;
         return source != null
                 && source.request() == identity.request

@@ -37,6 +37,13 @@ record Shape(
         return SHAPES.get(type);
     }
 
+    /** Returns whether the class or one of its sealed supertypes has {@link SuppressDigestWarning}. */
+    static boolean isSuppressed(Class<?> type) {
+        return type.isAnnotationPresent(SuppressDigestWarning.class)
+                || of(type).sealedSupertypes.stream()
+                        .anyMatch(supertype -> supertype.isAnnotationPresent(SuppressDigestWarning.class));
+    }
+
     /** The name of a generated or anonymous class may change with any build. */
     private static boolean isPlain(Class<?> type) {
         String name = type.getName();

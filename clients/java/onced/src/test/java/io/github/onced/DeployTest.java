@@ -77,6 +77,44 @@ class DeployTest {
     }
 
     @Test
+    void aFormerFormThatWasNotNamedWarnsOnceForEachOperation() {
+        for (String operation : List.of("pay", "pay", "bill")) {
+            Call call = Rig.call().operation(operation);
+            assertEquals(
+                    "replayed", second(call.request(new V1("a", 5, null)), call.request(new V2("a", null, 5, null))));
+        }
+        assertEquals(2, rig.logged.size(), rig.logged.toString());
+        assertTrue(rig.logged.get(0).matches(".*\"pay\".*addedFields.*lacks \\[coupon].*"), rig.logged.get(0));
+    }
+
+    record Renamed(
+            String id,
+            int cents,
+            String note,
+            @JsonProperty("coupon_code") String coupon) {}
+
+    @Test
+    void onlyNamedFieldsMayBeMissing() {
+        Call call = Rig.call();
+        Call old = call.request(List.of(new V1("a", 5, null)));
+        Call now = call.request(List.of(v3(null, 5, false)));
+        assertEquals("replayed", second(old, now.addedFields("coupon", "gift", "tags", "next")));
+        assertEquals("conflict", second(old, now.addedFields("coupon", "gift", "tags")));
+        assertEquals(
+                "conflict",
+                second(old, call.request(List.of(new V2("a", "x", 5, null))).addedFields("coupon")));
+        Call renamed = call.request(List.of(new Renamed("a", 5, null, null)));
+        assertEquals("replayed", second(old, renamed.addedFields("coupon_code")));
+        assertEquals("replayed", second(old, renamed.addedFields("coupon")));
+        assertEquals("replayed", second(old, now.addedFields().formerRequest(List.of(new V1("a", 5, null)))));
+        rig.sent.clear();
+        assertEquals("conflict", second(old, now.addedFields()));
+        assertTrue(rig.sent.stream().noneMatch(request -> request.url().contains("/records/")));
+        assertEquals(List.of(), rig.logged);
+        assertThrows(IllegalArgumentException.class, () -> call.addedFields("coupon", " "));
+    }
+
+    @Test
     void soItIsInsideCollections() {
         V1 a = new V1("a", 1, null);
         V1 b = new V1("b", 2, "n");
@@ -263,5 +301,19 @@ class DeployTest {
         assertTrue(rig.told("Batch.commands"), rig.logged.toString());
         rig.onced.once(Rig.call().operation("book").request(new Refund("a", 5)), Void.class, attempt -> null);
         assertTrue(rig.told("\"book\" does not tell"), rig.logged.toString());
+    }
+
+    @SuppressDigestWarning
+    sealed interface Known {}
+
+    record Debit(int cents) implements Known {}
+
+    record Credit(int cents) implements Known {}
+
+    @Test
+    void aSuppressedWarningChangesNoOperation() {
+        rig.onced.once(Rig.call().operation("book").request(new Debit(5)), Void.class, attempt -> null);
+        assertEquals("conflict", after(new Debit(5), new Credit(5)));
+        assertEquals(List.of(), rig.logged);
     }
 }

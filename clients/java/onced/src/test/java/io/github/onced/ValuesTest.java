@@ -93,7 +93,7 @@ class ValuesTest {
     }
 
     static String digest(Object request) {
-        return Digest.of(request, JacksonCodec.STANDARD);
+        return Digest.of(request, JacksonCodec.STANDARD, new BlindSpots(new Log()));
     }
 
     @Test

@@ -39,9 +39,18 @@ final class AdviceOrder implements BeanPostProcessor {
         for (Advisor advisor : proxy.getAdvisors()) {
             if (advisor instanceof OnceAdvisor once) {
                 proxy.removeAdvisor(once.gate);
+                List<Advisor> chain = List.of(proxy.getAdvisors());
+                if (chain.stream().skip(chain.indexOf(once)).anyMatch(inner -> mayRepeat(inner, once))) {
+                    once.repeats.expect();
+                }
                 proxy.addAdvisor(once.gate);
             }
         }
+    }
+
+    private static boolean mayRepeat(Advisor inner, OnceAdvisor once) {
+        boolean applies = !(inner instanceof PointcutAdvisor advisor) || once.isIn(advisor.getPointcut());
+        return applies && !(inner instanceof OnceAdvisor) && !is(inner, "TransactionInterceptor");
     }
 
     @Override

@@ -36,6 +36,7 @@ final class CallTemplate {
     private final Method method;
     private final String defaultOperation;
     private final Set<Class<?>> declared;
+    private final List<String> parameters = new ArrayList<>();
     private final SpelExpression key;
     private final SpelExpression request; // null for the arguments
     private final List<UnaryOperator<Call>> options = new ArrayList<>();
@@ -47,6 +48,10 @@ final class CallTemplate {
         defaultOperation = type.getName() + "." + method.getName();
         recordedOperation = once.operation().isEmpty() ? Integration.recorded(defaultOperation) : null;
         declared = Parameters.classesOf(method, type);
+        String[] names = NAMES.getParameterNames(method);
+        for (int i = 0; i < method.getParameterCount(); i++) {
+            parameters.add(names == null ? "p" + i : names[i]);
+        }
         key = parse(once.key());
         request = once.request().isEmpty() ? null : parse(once.request());
         if (!once.operation().isEmpty()) {
@@ -58,6 +63,10 @@ final class CallTemplate {
                     .map(beans::resolveEmbeddedValue)
                     .toArray(String[]::new);
             options.add(call -> call.formerOperations(former));
+        }
+        String[] added = once.addedFields();
+        if (!List.of(added).contains("*")) {
+            options.add(call -> call.addedFields(added));
         }
         duration("ttl", once.ttl(), Call::ttl);
         duration("lease", once.lease(), Call::lease);
@@ -126,7 +135,8 @@ final class CallTemplate {
         Call result = Integration.classes(call.request(arguments), arguments, declared, false);
         Class<?>[] types = method.getParameterTypes();
         for (int last = arguments.size() - 1; last >= 0 && isAbsent(arguments.get(last), types[last]); last--) {
-            result = result.formerRequest(arguments.subList(0, last));
+            List<String> lacks = parameters.subList(last, arguments.size());
+            result = Integration.withoutParameters(result, arguments.subList(0, last), lacks);
         }
         return result;
     }

@@ -26,8 +26,8 @@ final class Entry {
     private static final class Barred extends Error {
         private static final long serialVersionUID = 1L;
 
-        Barred(String name) {
-            super(name + ": advice inside the claim may not run the method again, nor after the claim has ended");
+        Barred(String name, String why) {
+            super(name + ": advice inside the claim " + why);
         }
     }
 
@@ -40,10 +40,12 @@ final class Entry {
     private final String name;
     private final Verdicts verdicts;
     private final boolean tx;
+    private final Repeats repeats;
     private final long began = Verdicts.now();
     private final CompletableFuture<Void> refused = new CompletableFuture<>(); // fails with Barred
 
     private State state = State.OUTSIDE;
+    private Object arguments; // as they were on entry, or null if no advice was expected to repeat it
     private Object value;
     private Throwable thrown;
     private boolean rolledBack;
@@ -51,7 +53,8 @@ final class Entry {
     private Throwable own; // the exception of the application that the verdict stands for
     private OncedException verdict;
 
-    Entry(String name, Verdicts verdicts, boolean tx) {
+    Entry(String name, Verdicts verdicts, boolean tx, Repeats repeats) {
+        this.repeats = repeats;
         this.name = name;
         this.verdicts = verdicts;
         this.tx = tx;
@@ -77,21 +80,28 @@ final class Entry {
     }
 
     private Object enter(MethodInvocation invocation) throws Throwable {
+        Object given = repeats.arePossible() ? Snapshot.of(invocation.getArguments()) : null;
         synchronized (this) {
             while (state == State.RUNNING && !closed) {
                 wait();
             }
             Throwable failure = failure();
             if (state == State.ENDED && failure == null && !rolledBack) {
+                if (given == null || !given.equals(arguments)) {
+                    repeats.expect(); // in case the advice was added to the running application
+                    throw bar("has called the method again with other arguments, and that work was not done. Give the"
+                            + " advice a lower order than transactions and each of its calls a key of its own, or"
+                            + " move its loop into the method");
+                }
+                repeats.warn();
                 return value;
             }
             boolean again = state == State.ENDED && !tx && verdictOf(failure) instanceof NotStarted;
             if (closed || state != State.OUTSIDE && !again) {
-                Barred refusal = new Barred(name);
-                refused.completeExceptionally(refusal);
-                throw refusal;
+                throw bar("may not run the method again, nor after the claim has ended");
             }
             state = State.RUNNING;
+            arguments = given;
             rolledBack = false;
         }
         if (OnceAdvisor.HAS_TRANSACTIONS) {
@@ -105,6 +115,12 @@ final class Entry {
             end(null, e);
             throw e;
         }
+    }
+
+    private Barred bar(String why) {
+        Barred refusal = new Barred(name, why);
+        refused.completeExceptionally(refusal);
+        return refusal;
     }
 
     private synchronized void end(Object result, Throwable error) {

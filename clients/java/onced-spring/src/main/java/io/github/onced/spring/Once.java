@@ -41,6 +41,13 @@ public @interface Once {
     String[] formerOperations() default {};
 
     /**
+     * The fields that the request's classes have gained, and the last parameters that the method has gained: see {@link
+     * io.github.onced.Call#addedFields}. With {@code {}} none may be missing from a record. The default "*" lets any be
+     * missing, with a warning.
+     */
+    String[] addedFields() default "*";
+
+    /**
      * The exceptions that mean {@link io.github.onced.Failed}, with their subclasses. The first caller gets the exception
      * itself. Later ones get Failed, whose code is the simple name of its class.
      */

@@ -42,6 +42,7 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
     final Method method;
     final Class<?> type;
     final Advisor gate = new DefaultPointcutAdvisor(this, Entry.GATE);
+    final Repeats repeats;
     private final String name;
     private final Namesakes namesakes;
     private final Verdicts verdicts;
@@ -60,6 +61,7 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
         this.namesakes = namesakes;
         this.bean = bean;
         name = name(method);
+        repeats = new Repeats(name);
         this.method = method;
         this.type = type;
         try {
@@ -173,7 +175,7 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
 
     private Object guard(MethodInvocation invocation) throws Throwable {
         Call call = calls.callFor(invocation.getArguments(), namesakes.variantsOf(this));
-        Entry entry = new Entry(name, verdicts, tx != null);
+        Entry entry = new Entry(name, verdicts, tx != null, repeats);
         try {
             return tx == null
                     ? onced.get().once(call, result, attempt -> entry.run(invocation))

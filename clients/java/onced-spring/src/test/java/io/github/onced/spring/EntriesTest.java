@@ -5,6 +5,7 @@ import static org.assertj.core.api.Assertions.assertThatIllegalStateException;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.github.onced.Failed;
+import io.github.onced.InFlight;
 import io.github.onced.NotStarted;
 import io.github.onced.Uncertain;
 import io.github.onced.test.DevCluster;
@@ -19,6 +20,7 @@ import io.github.resilience4j.spring6.retry.configure.RetryConfigurationProperti
 import io.github.resilience4j.spring6.spelresolver.SpelResolver;
 import java.io.IOException;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -146,6 +148,19 @@ class EntriesTest {
         public String custom(String key, Callable<String> work) throws Exception {
             return work.call();
         }
+
+        @Once(key = "#key", request = "#key")
+        public String customPayouts(String key, Object payees, Callable<String> work) throws Exception {
+            return work.call();
+        }
+    }
+
+    static class Batch {
+        List<String> payees;
+
+        Batch(String... names) {
+            payees = new ArrayList<>(List.of(names));
+        }
     }
 
     /** Spring's real transactions, without a database. */
@@ -228,7 +243,7 @@ class EntriesTest {
 
     static Advisor customAdvisor(int order) {
         var advisor = new NameMatchMethodPointcutAdvisor((MethodInterceptor) call -> custom.invoke(call));
-        advisor.setMappedName("custom");
+        advisor.setMappedName("custom*");
         advisor.setOrder(order);
         return advisor;
     }
@@ -471,6 +486,58 @@ class EntriesTest {
         };
         assertThat(call("custom", "inside")).isEqualTo("Uncertain");
         assertThat(entries).hasValue(1);
+    }
+
+    String payOut(Object payees) throws Exception {
+        return apps.get("inside")
+                .getBean(Bank.class)
+                .customPayouts(key, payees, () -> "entry " + entries.incrementAndGet());
+    }
+
+    static Object withPayees(MethodInvocation call, Object payees) throws Throwable {
+        Object[] arguments = call.getArguments().clone();
+        arguments[1] = payees;
+        return ((ProxyMethodInvocation) call).invocableClone(arguments).proceed();
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"chunks", "one buffer", "one bean", "swallowed"})
+    void aSecondEntryWithOtherArgumentsIsAnError(String how) throws Exception {
+        Batch batch = new Batch();
+        custom = call -> {
+            for (String payee : List.of("a", "b")) {
+                batch.payees.clear();
+                batch.payees.add(payee);
+                try {
+                    withPayees(
+                            call,
+                            how.equals("one bean") ? batch : how.equals("one buffer") ? batch.payees : List.of(payee));
+                } catch (Error e) {
+                    if (!how.equals("swallowed")) {
+                        throw e;
+                    }
+                }
+            }
+            return "all paid";
+        };
+        assertThatThrownBy(() -> payOut(List.of("a", "b")))
+                .isInstanceOf(Uncertain.class)
+                .hasMessageContaining("other arguments");
+        assertThatThrownBy(() -> payOut(List.of("a", "b"))).isInstanceOfAny(Uncertain.class, InFlight.class);
+        assertThat(entries).hasValue(1);
+    }
+
+    @Test
+    void aSecondEntryWithACopyOfTheArgumentsWarnsOnce() throws Exception {
+        custom = call -> {
+            withPayees(call, new Batch("a"));
+            withPayees(call, new Batch("a"));
+            return withPayees(call, new Batch("a"));
+        };
+        try (Warnings warnings = new Warnings()) {
+            assertThat(payOut(new Batch("a"))).isEqualTo("entry 1");
+            assertThat(warnings.messages).singleElement().asString().contains("customPayouts", "equal arguments");
+        }
     }
 
     /** A circuit opens after a timeout, and the retry fails before it reaches the method. */

@@ -59,6 +59,25 @@ class NamesTest {
         public String pay(String key, Captured event, String coupon, boolean express) {
             return "paid now";
         }
+
+        @Once(key = "#key")
+        public String guessed(String key, String coupon) {
+            return "paid now";
+        }
+
+        @Once(
+                key = "#key",
+                addedFields = {"express", "cents"})
+        public String named(String key, Captured event, String coupon, boolean express) {
+            return "paid now";
+        }
+
+        @Once(
+                key = "#key",
+                addedFields = {})
+        public String strict(String key, String coupon) {
+            return "paid now";
+        }
     }
 
     static class Sender {
@@ -109,7 +128,7 @@ class NamesTest {
 
     /** Makes the call that version 0.2.0 makes for a method. */
     String asReleased(Class<?> bean, String method, Object... arguments) {
-        Call call = Call.key(key).operation(bean.getName() + "." + method).request(Arrays.asList(arguments));
+        Call call = Call.key(arguments[0]).operation(bean.getName() + "." + method).request(Arrays.asList(arguments));
         return cluster.client().once(call, String.class, attempt -> "by the release");
     }
 
@@ -154,6 +173,25 @@ class NamesTest {
         assertThat(ledger.pay(key, new Captured(5), null, false)).isEqualTo("by the release");
         assertThatThrownBy(() -> ledger.pay(key, new Captured(5), "x", false)).isInstanceOf(Conflict.class);
         assertThatThrownBy(() -> ledger.pay(key, new Captured(5), null, true)).isInstanceOf(Conflict.class);
+    }
+
+    @Test
+    void theyCauseAWarningUnlessTheyAreNamed() {
+        try (Warnings warnings = new Warnings()) {
+            asReleased(Ledger.class, "named", key + "-1", Map.of("cents", 0), null);
+            assertThat(ledger.named(key + "-1", new Captured(0), null, false)).isEqualTo("by the release");
+            asReleased(Ledger.class, "named", key + "-2", Map.of(), null);
+            assertThat(ledger.named(key + "-2", new Captured(0), null, false)).isEqualTo("by the release");
+            asReleased(Ledger.class, "named", key + "-3", Map.of("cents", 0));
+            assertThatThrownBy(() -> ledger.named(key + "-3", new Captured(0), null, false))
+                    .isInstanceOf(Conflict.class);
+            asReleased(Ledger.class, "strict", key + "-4");
+            assertThatThrownBy(() -> ledger.strict(key + "-4", null)).isInstanceOf(Conflict.class);
+            assertThat(warnings.messages).isEmpty();
+            asReleased(Ledger.class, "guessed", key);
+            assertThat(ledger.guessed(key, null)).isEqualTo("by the release");
+            assertThat(warnings.messages).singleElement().asString().contains("Ledger.guessed", "lacks [coupon]");
+        }
     }
 
     @JsonTypeInfo(use = JsonTypeInfo.Id.NAME)
