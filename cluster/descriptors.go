@@ -6,10 +6,6 @@ import (
 	"os"
 	"syscall"
 	"time"
-
-	"github.com/hashicorp/raft"
-
-	"github.com/onced/onced/internal/events"
 )
 
 // A node without file descriptors goes on working over the connections that it has, so nobody
@@ -19,7 +15,6 @@ const (
 	descriptorsEvery = time.Second
 	// descriptorLooks is how many looks in a row must find no descriptor.
 	descriptorLooks = 3
-	noDescriptors   = "has no file descriptors left, and can open no connection"
 )
 
 func (n *Node) hasDescriptor() bool {
@@ -33,7 +28,7 @@ func (n *Node) hasDescriptor() bool {
 	return !errors.Is(err, syscall.EMFILE) && !errors.Is(err, syscall.ENFILE)
 }
 
-// watchDescriptors notes whether this node is out of file descriptors, and then hands over.
+// watchDescriptors notes whether this node is out of file descriptors.
 func (n *Node) watchDescriptors(ctx context.Context) {
 	failed := 0
 	for !beat(ctx, descriptorsEvery) {
@@ -41,33 +36,9 @@ func (n *Node) watchDescriptors(ctx context.Context) {
 		if n.hasDescriptor() {
 			failed = 0
 		}
-		exhausted := failed >= descriptorLooks
-		n.outOfDescriptors.Store(exhausted)
+		n.facts.outOfDescriptors.Store(failed >= descriptorLooks)
 		if failed == descriptorLooks {
 			n.log.Error("this node has no file descriptors left: raise its limit of open files, or restart it")
 		}
-		if exhausted && n.leads() == nil {
-			n.yieldForDescriptors(ctx)
-		}
 	}
-}
-
-func (n *Node) yieldForDescriptors(ctx context.Context) {
-	var to []raft.Server
-	for _, s := range n.responsive(n.staying(n.servers())) {
-		h, _ := n.peers.last(string(s.ID))
-		if h.pong.GetStuck() == "" && h.pong.GetRoom() <= n.room() { // others would hand it back
-			to = append(to, s)
-		}
-	}
-	if len(to) == 0 {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, memberStep)
-	defer cancel()
-	if err := n.transferTo(ctx, to); err != nil {
-		n.log.Warn("leadership could not be handed to a node with file descriptors", "error", err)
-		return
-	}
-	n.see(events.LeaderDropped, n.cfg.NodeID+" has handed over leadership: it "+noDescriptors)
 }

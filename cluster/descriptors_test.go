@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/onced/onced/cluster/internal/health"
 	"github.com/onced/onced/idem"
 )
 
@@ -20,7 +21,7 @@ func TestALeaderWithoutDescriptorsHandsOver(t *testing.T) {
 	exhausted.Store(sick.ID())
 	c.eventually("another node leads, and the status names the sick one", func() error {
 		status := other.Status(within(t))
-		named := slices.ContainsFunc(status.Nodes, func(s idem.NodeStatus) bool { return s.ID == sick.ID() && s.Sickness == noDescriptors })
+		named := slices.ContainsFunc(status.Nodes, func(s idem.NodeStatus) bool { return s.ID == sick.ID() && s.Sickness == health.NoDescriptors })
 		if status.Leader == nil || *status.Leader == sick.ID() || !named || status.Quorum.CanLose != 0 {
 			return errors.New("not yet")
 		}

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
@@ -52,12 +50,11 @@ func (n *Node) withholdClaims(cmds []*fsm.Command) {
 	}
 }
 
-// watchKeys keeps the warnings up to date. A leader without the current key hands over,
-// because clients prefer the leader.
+// watchKeys posts which keys are needed, and keeps the warnings up to date.
 func (n *Node) watchKeys(ctx context.Context) {
 	for lacked := false; !beat(ctx, watchKeysEvery); {
 		_, needed := n.neededKeys()
-		n.keysNeeded.Store(&needed)
+		n.facts.keysNeeded.post(needed)
 		n.postKeyWarnings()
 		lacks := n.lacksCurrentKey()
 		switch {
@@ -67,23 +64,6 @@ func (n *Node) watchKeys(ctx context.Context) {
 			n.log.Info("this node has the current encryption key again")
 		}
 		lacked = lacks
-		if lacks && n.leads() == nil {
-			n.yieldToKeyHolder(ctx)
-		}
-	}
-}
-
-func (n *Node) yieldToKeyHolder(ctx context.Context) {
-	current := n.fsm.encryptionKey.Load()
-	holders := slices.DeleteFunc(n.responsive(n.staying(n.servers())), func(s raft.Server) bool {
-		h, _ := n.peers.last(string(s.ID))
-		return !slices.Contains(h.pong.GetEncryptionKeys(), current)
-	})
-	if len(holders) == 0 {
-		return
-	}
-	if err := n.transferTo(ctx, holders); err != nil {
-		n.log.Warn("leadership could not be handed to a node with the current encryption key", "error", err)
 	}
 }
 
@@ -121,10 +101,7 @@ func (n *Node) keyWarnings() (warnings []idem.Warning) {
 		})
 	}
 	current := encryption.ID(n.fsm.encryptionKey.Load())
-	var needed []fsm.EncryptionKey
-	if last := n.keysNeeded.Load(); last != nil {
-		needed = *last
-	}
+	needed := n.facts.keysNeeded.get()
 	if current == 0 && n.caughtUp.Load() {
 		warnings = append(warnings, idem.Warning{
 			Kind: "encryption_off", Summary: "encryption is off",

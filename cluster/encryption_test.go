@@ -71,8 +71,7 @@ func TestALeaderWithoutTheCurrentKey(t *testing.T) {
 	if checks := fmt.Sprint(keyless.Ready()); !strings.Contains(checks, checkEncryptionKey+" false") {
 		t.Errorf("its checks: %s", checks)
 	}
-	servers := leader.servers()
-	if why := leader.unfitToLead(within(t), servers[serverIndex(servers, keyless.ID())], 1); !strings.Contains(why, "encryption key") {
-		t.Errorf("it is unfit to lead because it %q", why)
+	if err := leader.MoveLeader(within(t), keyless.ID()); err == nil || !strings.Contains(err.Error(), "lacks the current encryption key") {
+		t.Errorf("a move to it: %v", err)
 	}
 }

@@ -97,7 +97,11 @@ func (n *Node) servePeer(ctx context.Context, from string, req *peerpb.Request) 
 	case *peerpb.Request_Fence:
 		return n.serveProposal(ctx, from, &peerpb.Propose{Fence: true, BudgetUs: b.Fence.BudgetUs})
 	case *peerpb.Request_Ping:
-		return &peerpb.Response{Body: &peerpb.Response_Pong{Pong: n.pong()}}
+		pong := n.pong()
+		if b.Ping.GetOffersSnapshot() && pong.Role == "diskFull" {
+			n.facts.snapshotRefused.Store(true) // the leader will send none
+		}
+		return &peerpb.Response{Body: &peerpb.Response_Pong{Pong: pong}}
 	case *peerpb.Request_Accuse:
 		return n.verdict(b.Accuse)
 	case *peerpb.Request_Join:

@@ -1,14 +1,13 @@
 package cluster
 
 import (
-	"context"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/health"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 )
@@ -17,58 +16,26 @@ import (
 // down, and one whose followers refuse it waits for ever. So it proposes only what a full disk
 // takes, and that goes past whatever waits.
 
-// fullDisks names the nodes whose full disks keep this node's entries from being committed,
-// or returns "".
+// fullDisks says which full disks keep this node's entries from being committed, and what to
+// do. It returns "" if none does.
 func (n *Node) fullDisks() string {
 	if n.shortOfRoom() == "" {
 		return ""
 	}
-	var full []string
-	servers, able := n.servers(), 0
-	for _, s := range servers {
-		h, heard := n.peers.last(string(s.ID))
-		isFull, answers := h.pong.GetRole() == "diskFull", heard && !h.missed
-		if string(s.ID) == n.cfg.NodeID {
-			isFull, answers = !n.diskRoom(), true
-		}
-		switch {
-		case s.Suffrage != raft.Voter || !answers:
-		case isFull:
-			full = append(full, string(s.ID))
-		default:
-			able++
-		}
+	full := n.facts.disks.get().Full
+	if full == "" && n.isLeader() && !n.diskRoom() { // it cannot wait for the next post: its log would refuse the entry
+		return health.FullDisk(n.cfg.NodeID)
 	}
-	if able > voters(servers)/2 && !slices.Contains(full, n.Leader()) {
-		return ""
-	}
-	return strings.Join(full, ", ")
-}
-
-func fullDiskText(nodes string) string {
-	return "the disk is full on " + nodes + ": free space there, or delete a namespace"
+	return full
 }
 
 // blameFullDisks returns the cause of a call that was not decided. Full disks also make
 // elections fail, and then a missing leader is only their symptom.
 func (n *Node) blameFullDisks(cause error) error {
 	if full := n.fullDisks(); full != "" {
-		return errors.New(fullDiskText(full))
+		return errors.New(full)
 	}
 	return cause
-}
-
-// yieldWhenFull hands over if a majority can store entries without this leader, whose disk is
-// full. They may have too little room for new claims, but they can commit the open ones.
-func (n *Node) yieldWhenFull(ctx context.Context) {
-	servers := n.servers()
-	able := n.responsive(servers)
-	if len(able) <= voters(servers)/2 {
-		return
-	}
-	if err := n.transferTo(ctx, n.staying(able)); err != nil {
-		n.log.Warn("leadership could not be handed to a node whose disk is not full", "error", err)
-	}
 }
 
 // overtakes reports whether p gets an entry or a message of its own. The batch that is under
@@ -102,16 +69,18 @@ const refusedPause = 500 * time.Millisecond
 var errEntriesRefused = errors.New("the follower cannot store the entries")
 
 // afterRefusal makes raft offer its newest entries to a follower that could not store some, for
-// they may have a deletion that a full disk takes. After a refusal raft repeats the same entries
-// for ever, and after an error it pauses for up to 10 s. So it gets each in turn: the error ends
-// the repeats, and the refusal resets the pause.
+// they may have a deletion that a full disk takes. raft must not see the refusal: it would step one
+// entry back each time, out of the log that is kept for the follower, and then send the whole state.
+// After an error it pauses for up to 10 s. So it gets an error and an empty success in turn: the
+// error makes it look for newer entries, and the success resets the pause.
 func (t safeTransport) afterRefusal(id raft.ServerID, args *raft.AppendEntriesRequest, reply *raft.AppendEntriesResponse) error {
 	if len(args.Entries) == 0 || reply.Term > args.Term || reply.NoRetryBackoff {
 		return nil // it has another log, or another leader
 	}
 	sleep(t.n.ctx, refusedPause)
 	if _, again := t.n.news.refused.LoadAndDelete(id); again {
-		reply.NoRetryBackoff = true
+		args.Entries = nil // raft counts what is left here as stored
+		reply.Success = true
 		return nil
 	}
 	t.n.news.refused.Store(id, true)

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/health"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 )
@@ -20,7 +21,7 @@ func TestALeaderThatNobodyReachesIsDropped(t *testing.T) {
 				a, b := w.other(1), w.other(2)
 				w.closePort(w.lead)
 				w.grantsWithin(20*time.Second, a, b)
-				w.keepsGranting(2*dropFor, a, b)
+				w.keepsGranting(2*health.DropFor, a, b)
 				w.statusNames(a, w.lead, "")
 				w.notReady(w.lead, "leader")
 				if size == 3 { // of five, some need not have had a part in it
@@ -48,7 +49,7 @@ func TestALeaderThatHangsIsDropped(t *testing.T) {
 	inWard(t, 3, func(t *testing.T, w *ward) {
 		w.beds[w.lead].hang.shut()
 		w.grantsWithin(20*time.Second, w.other(1))
-		w.keepsGranting(2*dropFor, w.other(1), w.other(2))
+		w.keepsGranting(2*health.DropFor, w.other(1), w.other(2))
 		w.statusNames(w.other(1), w.lead, "has been applying one log entry")
 		w.notReady(w.lead, checkResponsive)
 	})
@@ -69,7 +70,7 @@ func TestOverloadExcusesALeaderOnlyWhileItApplies(t *testing.T) {
 		refuseCalls(w.nodes[w.lead])
 		w.claim(w.other(1))
 		w.claim(w.other(2))
-		w.keepsGranting(3*busyPatience, w.lead)
+		w.keepsGranting(3*health.BusyPatience, w.lead)
 		w.leaderStayed()
 		w.notReady(w.other(1), checkWrites) // although entries arrive
 		w.beds[w.lead].hang.shut()
@@ -91,7 +92,7 @@ func TestOneBrokenLinkDropsNoLeader(t *testing.T) {
 			inWard(t, 3, func(t *testing.T, w *ward) {
 				third(w)
 				w.block(w.other(1), w.lead)
-				w.keepsGranting(2*dropFor, w.lead)
+				w.keepsGranting(2*health.DropFor, w.lead)
 				w.leaderStayed()
 				w.notReady(w.other(1), checkWrites)
 			})
@@ -112,7 +113,7 @@ func TestTwoOfFiveDropNoLeader(t *testing.T) {
 		w.block(w.other(1), w.lead)
 		w.block(w.other(2), w.lead)
 		w.crash(w.other(3))
-		w.keepsGranting(dropFor, w.lead, w.other(4))
+		w.keepsGranting(health.DropFor, w.lead, w.other(4))
 		w.leaderStayed()
 	})
 }
@@ -128,9 +129,9 @@ func TestANodeOfAnEarlierReleaseCountsAsNo(t *testing.T) {
 			})
 		}
 		w.closePort(w.lead)
-		w.keepsGranting(dropFor, w.lead)
+		w.keepsGranting(health.DropFor, w.lead)
 		w.leaderStayed()
-		if w.nodes[w.other(1)].judge.complaint.Load() == nil {
+		if w.nodes[w.other(1)].facts.findings.get().Complaint == nil {
 			t.Error("the follower has no complaint, so it has not asked")
 		}
 	})
@@ -183,7 +184,7 @@ func (w *ward) electWithBacklog() {
 func TestALeaderWithTheSameBacklogAsTheOthersStays(t *testing.T) {
 	inWard(t, 5, func(t *testing.T, w *ward) {
 		w.electWithBacklog()
-		time.Sleep(2 * busyPatience)
+		time.Sleep(2 * health.BusyPatience)
 		w.notReady(w.lead, "leader")
 		w.leaderStayed()
 	})
@@ -195,23 +196,23 @@ func TestALeaderThatAloneHasABacklogIsDropped(t *testing.T) {
 		for k := 1; k < len(w.nodes); k++ {
 			w.beds[w.other(k)].apply.Store(0)
 		}
-		time.Sleep(2 * busyPatience)
+		time.Sleep(2 * health.BusyPatience)
 		if term, leads := w.nodes[w.lead].leading(); leads && term == w.since {
 			t.Error("it still leads")
 		}
 	})
 }
 
-func (w *ward) awaitDrop(i int) *complaint {
+func (w *ward) awaitDrop(i int) *health.Complaint {
 	w.t.Helper()
-	judge := &w.nodes[i].judge
-	before := judge.lastDrop.Load()
-	for end := time.Now().Add(time.Minute); judge.lastDrop.Load() == before; time.Sleep(10 * time.Millisecond) {
+	findings := &w.nodes[i].facts.findings
+	before := findings.get().LastDrop
+	for end := time.Now().Add(time.Minute); findings.get().LastDrop == before; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
 			w.t.Fatal("no leader is dropped")
 		}
 	}
-	return judge.lastDrop.Load()
+	return findings.get().LastDrop
 }
 
 // The leader's port opens just after the drop, and the other follower dies.
@@ -223,7 +224,7 @@ func TestADroppedLeaderIsHeardAgainWhenItIsNeeded(t *testing.T) {
 		w.crash(w.other(2))
 		w.nodes[w.lead].proposeOnce(contextFor(time.Second), nil) // with the longer log, only it can be elected
 		w.net.setBlocked(w.members[a].Address, w.members[w.lead].Address, false)
-		w.grantsWithin(dropFor/2, a, w.lead)
+		w.grantsWithin(health.DropFor/2, a, w.lead)
 	})
 }
 
@@ -237,12 +238,12 @@ func TestDropsThatDoNotHelpBecomeRarer(t *testing.T) {
 		w.awaitDrop(w.other(1))
 		term := w.nodes[0].raft.Load().CurrentTerm
 		began := time.Now()
-		for seen, since := term(), began; time.Since(since) < 2*dropFor; time.Sleep(time.Second) {
+		for seen, since := term(), began; time.Since(since) < 2*health.DropFor; time.Sleep(time.Second) {
 			if now := term(); now != seen {
 				seen, since = now, time.Now()
 			}
 			if time.Since(began) > 5*time.Minute {
-				t.Fatalf("no leader has stayed for %v up to term %d", 2*dropFor, seen)
+				t.Fatalf("no leader has stayed for %v up to term %d", 2*health.DropFor, seen)
 			}
 		}
 	})

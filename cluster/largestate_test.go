@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -19,7 +18,7 @@ import (
 )
 
 // proposeAll decides commands that must not be refused.
-func proposeAll(t *testing.T, n *Node, cmds ...*fsm.Command) []fsm.Result {
+func proposeAll(t testing.TB, n *Node, cmds ...*fsm.Command) []fsm.Result {
 	t.Helper()
 	d, err := n.Propose(t.Context(), cmds, 0)
 	if err != nil {
@@ -127,14 +126,7 @@ func TestTheLogIsKeptForAnAbsentMember(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			calmSim(t, func(t *testing.T, s *sim) {
-				for _, x := range s.nodes {
-					s.down(x, true)
-					x.threshold, x.witnessFile = 20, filepath.Join(t.TempDir(), witnessFile)
-					x.state.bytes.Store(1 << 30)
-					s.up(x)
-					s.until(x.id+" is ready", x.isReady)
-				}
-				time.Sleep(2 * pingEvery)
+				s.cutLogsSoon(1 << 30)
 				_, others := s.leader()
 				away := others[0]
 				had := away.last()

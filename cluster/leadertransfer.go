@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,14 +12,15 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/health"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
-	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/events"
 )
 
 // Every transfer of leadership goes through transferTo: a move by an operator, a drain, a
-// removal, a disk that runs short, and a stop.
+// removal, a leader that is less healthy than another, and a stop.
 //
 // raft rejects all writes during a transfer, and cannot cancel one. A transfer to a node
 // that takes no entries leaves a request in that node's replication queue. The next one
@@ -31,8 +33,25 @@ const confirmWithin = 2 * time.Second
 
 var errNoSuccessor = errors.New("no other node can lead: each is unreachable, drained, out of disk space or without a vote")
 
-// transferTo transfers leadership to the first of the candidates that confirms a new entry.
-func (n *Node) transferTo(ctx context.Context, candidates []raft.Server) error {
+// chooser returns the nodes that may take over, as of a view.
+type chooser func(health.View) health.Succession
+
+// among chooses all voters that match, for a leader that must go.
+func among(match func(health.Member) bool) chooser {
+	return func(v health.View) health.Succession { return v.Successors(match) }
+}
+
+// serversIn returns the servers of a succession.
+func (n *Node) serversIn(succession health.Succession) []raft.Server {
+	all := slices.Concat(succession...)
+	return slices.DeleteFunc(slices.Clone(n.servers()), func(s raft.Server) bool {
+		return !slices.ContainsFunc(all, func(x health.Successor) bool { return x.ID == string(s.ID) })
+	})
+}
+
+// transferTo transfers leadership to the best successor that confirms a new entry.
+func (n *Node) transferTo(ctx context.Context, choose chooser) error {
+	candidates := n.serversIn(choose(n.viewForTransfer()))
 	if len(candidates) == 0 {
 		return errNoSuccessor
 	}
@@ -42,9 +61,13 @@ func (n *Node) transferTo(ctx context.Context, candidates []raft.Server) error {
 	case <-ctx.Done():
 		return errors.New("another leadership transfer is in progress")
 	}
-	to, err := n.firstToConfirm(ctx, candidates)
+	to, why, err := n.bestToConfirm(ctx, candidates, choose)
 	if err != nil {
 		return err
+	}
+	if why != "" {
+		n.log.Warn("this node hands over leadership", "reason", why, "to", to.ID)
+		n.see(events.LeaderDropped, n.cfg.NodeID+" hands over leadership: "+why)
 	}
 	if err := await(ctx, n.raft.Load().LeadershipTransferToServer(to.ID, to.Address)); err != nil {
 		n.progressWatch.expect() // raft may still reject writes
@@ -53,32 +76,43 @@ func (n *Node) transferTo(ctx context.Context, candidates []raft.Server) error {
 	return nil
 }
 
-// firstToConfirm commits an entry, and returns the first candidate that has applied it.
-func (n *Node) firstToConfirm(ctx context.Context, candidates []raft.Server) (raft.Server, error) {
+// bestToConfirm commits an entry, and returns the best candidate that has applied it, with the
+// Why of that successor. It chooses again after each reply, since a reply brings new facts.
+func (n *Node) bestToConfirm(ctx context.Context, candidates []raft.Server, choose chooser) (to raft.Server, why string, err error) {
 	index, err := n.newIndex(ctx)
 	if err != nil {
-		return raft.Server{}, fmt.Errorf("leadership was not transferred, because the leader cannot commit an entry: %w", err)
+		return to, "", fmt.Errorf("leadership was not transferred, because the leader cannot commit an entry: %w", err)
 	}
+	var asked sync.WaitGroup
+	defer asked.Wait()
 	ctx, cancel := context.WithTimeout(ctx, confirmWithin)
 	defer cancel()
-	confirmed := make(chan raft.Server, len(candidates))
-	reasons := make([]string, len(candidates))
-	var asked sync.WaitGroup
-	for i, s := range candidates {
-		asked.Go(func() {
-			if why := n.unfitToLead(ctx, s, index); why != "" {
-				reasons[i] = string(s.ID) + " " + why
-				return
-			}
-			confirmed <- s
-			cancel()
-		})
+	type reply struct{ id, unfit string }
+	replies := make(chan reply, len(candidates))
+	awaited, confirmed := map[string]bool{}, map[string]bool{}
+	for _, s := range candidates {
+		awaited[string(s.ID)] = true
+		asked.Go(func() { replies <- reply{string(s.ID), n.unfitToLead(ctx, s, index)} })
 	}
-	asked.Wait()
-	if len(confirmed) == 0 {
-		return raft.Server{}, fmt.Errorf("leadership stays with %s: %s", n.cfg.NodeID, strings.Join(reasons, ", "))
+	var reasons []string
+	for range candidates {
+		r := <-replies
+		awaited[r.id], confirmed[r.id] = false, r.unfit == ""
+		if best, ok := choose(n.viewForTransfer()).Best(confirmed, awaited); ok {
+			return candidates[serverIndex(candidates, best.ID)], best.Why, nil
+		}
+		reasons = append(reasons, r.id+" "+cmp.Or(r.unfit, n.whyPassedOver(r.id)))
 	}
-	return <-confirmed, nil
+	slices.Sort(reasons)
+	return to, "", fmt.Errorf("leadership stays with %s: %s", n.cfg.NodeID, strings.Join(reasons, ", "))
+}
+
+// whyPassedOver says why a node that has confirmed is not chosen after all.
+func (n *Node) whyPassedOver(id string) string {
+	if n.view().Member(id).LacksCurrentKey {
+		return "lacks the current encryption key"
+	}
+	return "is no longer fit to take over"
 }
 
 // newIndex commits an entry on this leader, and returns its index.
@@ -106,8 +140,6 @@ func (n *Node) unfitToLead(ctx context.Context, s raft.Server, index uint64) str
 			return "has a full disk"
 		case !votes(pong):
 			return "is " + pong.Role
-		case pong.LacksEncryptionKey && !n.lacksCurrentKey():
-			return "lacks the current encryption key"
 		case reached:
 			return ""
 		default:
@@ -124,47 +156,6 @@ func (n *Node) otherVoters(servers []raft.Server) []raft.Server {
 	return slices.DeleteFunc(slices.Clone(servers), func(s raft.Server) bool {
 		return s.Suffrage != raft.Voter || string(s.ID) == n.cfg.NodeID
 	})
-}
-
-// staying returns the servers that are neither drained nor being removed.
-func (n *Node) staying(servers []raft.Server) (stay []raft.Server) {
-	n.fsm.read(func(m *fsm.Machine) {
-		stay = slices.DeleteFunc(slices.Clone(servers), func(s raft.Server) bool {
-			x := m.Node(string(s.ID))
-			return x.GetDraining() || x.GetWish() >= fsmpb.NodeWish_NODE_WISH_GONE
-		})
-	})
-	return stay
-}
-
-// responsive returns the other voters that could store entries at their last ping. Periodic
-// work uses it, so that it commits no entry for a transfer that cannot succeed.
-func (n *Node) responsive(servers []raft.Server) []raft.Server {
-	return slices.DeleteFunc(n.otherVoters(servers), func(s raft.Server) bool {
-		h, ok := n.peers.last(string(s.ID))
-		return !ok || h.missed || !votes(h.pong)
-	})
-}
-
-// handOver transfers leadership before a stop, so that nobody waits for an election. It
-// gives up when ctx ends, when no node can take over, or after three tries.
-func (n *Node) handOver(ctx context.Context) {
-	others := n.otherVoters(n.servers())
-	candidates := n.staying(others)
-	if len(n.responsive(candidates)) == 0 {
-		candidates = others // a drained node is better than none
-	}
-	for range 3 {
-		if len(candidates) == 0 || !n.isLeader() || ctx.Err() != nil {
-			return
-		}
-		err := n.transferTo(ctx, candidates)
-		if err == nil {
-			return
-		}
-		n.log.Warn("leadership could not be handed over", "error", err)
-		sleep(ctx, 50*time.Millisecond)
-	}
 }
 
 // MoveLeader makes the leader hand over to the node to, or to the best one if to is
@@ -228,12 +219,27 @@ func (n *Node) handOverTo(ctx context.Context, to string, basis fsm.Basis) error
 	case to == n.cfg.NodeID:
 		return nil
 	case to == "":
-		return n.transferTo(ctx, n.staying(others))
+		return n.transferTo(ctx, among(func(m health.Member) bool { return !m.Leaving }))
 	case i < 0:
 		return errors.New(to + " is not a voting node")
 	default:
-		return n.transferTo(ctx, others[i:i+1])
+		return n.transferToNamed(ctx, others[i])
 	}
+}
+
+// transferToNamed transfers leadership to the node that an operator has named, whatever its rank.
+// The exception is a node without the current encryption key: it would refuse every new claim.
+func (n *Node) transferToNamed(ctx context.Context, to raft.Server) error {
+	named := among(func(m health.Member) bool {
+		return m.ID == string(to.ID) && (!m.LacksCurrentKey || n.lacksCurrentKey())
+	})
+	if len(named(n.view())) == 0 {
+		n.peers.ping(ctx, to) // it may have got the key since the last ping
+	}
+	if len(named(n.view())) == 0 {
+		return fmt.Errorf("leadership stays with %s: %s %s", n.cfg.NodeID, to.ID, n.whyPassedOver(string(to.ID)))
+	}
+	return n.transferTo(ctx, named)
 }
 
 // TimeoutNow implements raft.Transport. It tells the target of a transfer to start an

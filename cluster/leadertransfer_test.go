@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/onced/onced/cluster/internal/health"
 )
 
 // virtualTrio is three nodes in virtual time. Unlike those of the simulation, they may halt.
@@ -180,7 +182,7 @@ func TestATransferOfAnEarlierTermEndsNoLeader(t *testing.T) {
 		select {
 		case h := <-c.halts:
 			t.Errorf("exit code %d: %v", h.ExitCode, h)
-		case <-time.After(quietAtMost):
+		case <-time.After(health.QuietAtMost):
 		}
 	})
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/health"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
@@ -66,7 +67,8 @@ func (n *Node) changeMember(ctx context.Context) (did bool, err error) {
 	for _, x := range nodes {
 		if x.Draining && x.Node.Id == n.cfg.NodeID {
 			// A transfer that fails must not keep a new node from joining.
-			if to := n.responsive(n.staying(servers)); len(to) > 0 {
+			to := among(func(m health.Member) bool { return m.Stores() && !m.Leaving })
+			if len(to(n.viewForTransfer())) > 0 {
 				if err := n.transferTo(ctx, to); err != nil {
 					n.log.Warn("this node is drained, but still leads", "error", err)
 				}
@@ -107,7 +109,7 @@ func (n *Node) removeMember(ctx context.Context, x *fsmpb.NodeState, servers []r
 		return false, nil
 	}
 	if id == n.cfg.NodeID {
-		if to := n.responsive(rest); len(to) > 0 {
+		if to := among(health.Member.Stores); len(to(n.view())) > 0 {
 			return true, n.transferTo(ctx, to)
 		}
 		return false, nil
@@ -186,7 +188,7 @@ func (n *Node) holds(ctx context.Context, servers []raft.Server) bool {
 		})
 	}
 	asked.Wait()
-	return int(alive.Load()) > voters/2
+	return int(alive.Load()) >= health.Majority(voters)
 }
 
 // joinTimeout limits how long a new node waits for the reply of one member.

@@ -54,16 +54,11 @@ type Node struct {
 	progressWatch progressWatch
 	filling       fillingWatch
 	oldPace       oldPace
-	judge         judge
+	facts         facts
 	syncs         stopwatch                 // of the log
 	applies       stopwatch                 // of entries
 	lastMark      atomic.Pointer[stateMark] // in the last pong
 	warnings      warningBoard
-	keysNeeded    atomic.Pointer[[]fsm.EncryptionKey] // as watchKeys last saw them
-
-	outOfDescriptors atomic.Bool
-
-	shortVoters atomic.Value // string: the voters that a majority needs, and whose disks are short
 
 	entries   atomic.Uint64 // log entries proposed here
 	commands  atomic.Uint64 // commands in them
@@ -167,7 +162,7 @@ func (n *Node) open(ctx context.Context) (err error) {
 		return err
 	}
 	n.net = openNetwork(n.cfg, n.id, n.log, hlog)
-	n.net.stalls, n.net.judge = &n.store.Stalls, &n.judge
+	n.net.stalls, n.net.findings = &n.store.Stalls, &n.facts.findings
 	n.peers = newPeerMonitor(n)
 	n.net.serve(n.servePeer)
 	// A start that must be refused is usually refused in this first round.
@@ -258,7 +253,7 @@ func (n *Node) join() error {
 	n.task(n.watchRoom)
 	n.task(n.watchKeys)
 	n.task(n.watchWrites)
-	n.task(n.watchSyncs)
+	n.task(n.watchFitness)
 	n.task(n.watchDescriptors)
 	n.task(n.paceElections)
 	n.task(n.raiseLevel)

@@ -132,7 +132,7 @@ func dialFirst(ctx context.Context, addresses []netip.Addr, port string) (net.Co
 }
 
 func dialTCP(ctx context.Context, addr string) (net.Conn, error) {
-	d := net.Dialer{KeepAliveConfig: net.KeepAliveConfig{
+	d := net.Dialer{Control: limitSegments, KeepAliveConfig: net.KeepAliveConfig{
 		Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3,
 	}}
 	return d.DialContext(ctx, "tcp", addr)

@@ -223,15 +223,23 @@ func (n *Node) pong() *peerpb.Pong {
 	p := &peerpb.Pong{
 		NodeId: n.cfg.NodeID, WallUs: int64(fsm.TimeOf(n.cfg.Wall())), Role: n.role(),
 		LeaderId: n.Leader(), Version: n.cfg.Version, Run: n.pulse.number(), Level: n.cfg.level,
-		Joining: n.id.get().Joining, Room: n.room(), CheckpointFormat: n.store.States.CheckpointFormat(),
+		Joining: n.id.get().Joining, Room: roomOf(n.space()), CheckpointFormat: n.store.States.CheckpointFormat(),
 	}
 	n.describeKeys(p)
 	p.Warnings = n.warnings.all()
 	n.describeState(p)
 	if r := n.raft.Load(); r != nil {
-		p.Term, p.LogIndex = r.CurrentTerm(), max(1, r.LastIndex())
+		p.Term, p.LogIndex = r.CurrentTerm(), n.logIndex()
 	}
 	return p
+}
+
+// logIndex returns where this node's log ends. It is 0 only before raft has started.
+func (n *Node) logIndex() uint64 {
+	if r := n.raft.Load(); r != nil {
+		return max(1, r.LastIndex())
+	}
+	return 0
 }
 
 func (n *Node) diskRoom() bool {

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/health"
 	"github.com/onced/onced/cluster/peerpb"
 )
 
@@ -45,7 +46,7 @@ type network struct {
 	mustHalt atomic.Pointer[func(why string)] // called when another node has proof that this one must stop
 	stalls   *atomic.Int32                    // reads and writes that the disk has not answered in time; nil: none
 	served   chan struct{}                    // holds one token for each request under way
-	judge    *judge                           // nil: no leader is ever dropped
+	findings *posted[health.Findings]         // nil: no leader is ever dropped
 	news     *commitNotifier
 	names    peerNames
 
@@ -209,7 +210,7 @@ func (n *network) open(c *trackedConn) {
 		n.linksMu.Unlock()
 		// After keep: a drop that comes later closes this connection.
 		if kind == connRaft {
-			reply.Refused = n.judge.refuses(hello.NodeId)
+			reply.Refused = n.refuses(hello.NodeId)
 		}
 	}
 	b, err := appendFrame(nil, reply, maxFrame)

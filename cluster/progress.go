@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/health"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 )
@@ -21,9 +22,7 @@ import (
 
 const (
 	progressEvery = 500 * time.Millisecond
-	overdueAfter  = time.Second      // then a probe shows whether only one call was unlucky
-	stalledAfter  = defaultBudget    // without a decision for so long, a node is not ready
-	quietAtMost   = 15 * time.Second // then the leader commits an empty entry
+	stalledAfter  = health.Stalled
 	// stuckAfter is how long a leader may reject writes for a transfer, beyond the two
 	// election timeouts that a transfer can take.
 	stuckAfter = 4 * time.Second
@@ -93,7 +92,7 @@ func (w *progressWatch) stall() string {
 
 // failedProbe is a probe that a leader has not decided.
 type failedProbe struct {
-	to    reign
+	to    health.Reign
 	cause error
 }
 
@@ -102,6 +101,7 @@ type failedProbe struct {
 func (n *Node) watchWrites(ctx context.Context) {
 	var probes sync.WaitGroup
 	defer probes.Wait()
+	var judge health.Judge
 	failures := make(chan failedProbe, 2*stalledAfter/progressEvery)
 	index, quietSince, looked := n.fsm.index(), time.Now(), time.Now()
 	rejections := 0 // counted, not timed: a process that was paused has not been stuck
@@ -111,13 +111,13 @@ func (n *Node) watchWrites(ctx context.Context) {
 		}
 		for range len(failures) {
 			f := <-failures
-			n.judge.failed(f.to, f.cause)
+			judge.Failed(f.to, failureOf(f.cause), f.cause)
 		}
 		passed := min(time.Since(looked), 2*progressEvery) // nor is the leader to blame for a pause
 		looked = time.Now()
-		n.judgeLeader(ctx, passed)
-		if to := n.reign(); n.probeDue(to, time.Since(quietSince)) {
-			n.judge.probing(to)
+		n.judgeLeader(ctx, &judge, passed)
+		if to := n.reign(); judge.ProbeDue(n.view(), n.doubts(to.Leader), time.Since(quietSince)) {
+			judge.Probing(to)
 			probes.Go(func() { n.probe(ctx, to, failures) })
 		}
 		if rejections++; !n.rejectsForTransfer() {
@@ -131,29 +131,21 @@ func (n *Node) watchWrites(ctx context.Context) {
 	}
 }
 
-// probeDue reports whether this node should probe, when the log has been quiet for so long.
-func (n *Node) probeDue(to reign, quiet time.Duration) bool {
-	doubted := n.progressWatch.doubted.Swap(false)
-	heard, _ := n.peers.last(to.leader)
+// doubts reports whether the leader is silent, or another voter has asked about it.
+func (n *Node) doubts(leader string) bool {
+	asked := n.progressWatch.doubted.Swap(false)
+	heard, _ := n.peers.last(leader)
 	// A leader that was never heard gets the time for one ping.
-	silent := to.leader != "" && (heard.missed || heard.pong == nil && time.Since(n.peers.began) > pingEvery+pingTimeout)
-	switch {
-	case doubted || silent || n.judge.probed || n.progressWatch.waited() > overdueAfter:
-		return true
-	case n.outpacedBy() != nil: // only new entries show that the disk has recovered
-		return quiet > overdueAfter
-	case n.isLeader():
-		return quiet > quietAtMost
-	}
-	return quiet > quietAtMost+stalledAfter // so that the leader's entry serves all
+	silent := leader != "" && (heard.missed || heard.pong == nil && time.Since(n.peers.began) > pingEvery+pingTimeout)
+	return asked || silent
 }
 
 // probe asks for an empty entry. A follower's probe does not queue behind its calls, so that
 // a failure is always the leader's or the link's.
-func (n *Node) probe(ctx context.Context, to reign, failures chan<- failedProbe) {
+func (n *Node) probe(ctx context.Context, to health.Reign, failures chan<- failedProbe) {
 	ctx, cancel := context.WithTimeout(ctx, stalledAfter)
 	defer cancel()
-	if to.leader == "" {
+	if to.Leader == "" {
 		_, _, changed := n.leader.current()
 		// The next leader is tried at once, so that this node is ready with it.
 		if n.proposeOnce(ctx, nil).fate != committed && n.pause(ctx, progressEvery, changed) && isClosed(changed) {
@@ -165,7 +157,7 @@ func (n *Node) probe(ctx context.Context, to reign, failures chan<- failedProbe)
 	var pinged sync.WaitGroup
 	defer pinged.Wait()
 	servers := n.servers()
-	if i := serverIndex(servers, to.leader); i >= 0 {
+	if i := serverIndex(servers, to.Leader); i >= 0 {
 		pinged.Go(func() { n.peers.ping(ctx, servers[i]) }) // for its applied index
 	}
 	o := n.forward(ctx, &peerpb.Request{Body: &peerpb.Request_Fence{Fence: &peerpb.Fence{BudgetUs: fsm.Micros(stalledAfter)}}})

@@ -6,9 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
-
-	"github.com/onced/onced/cluster/peerpb"
+	"github.com/onced/onced/cluster/internal/health"
 	"github.com/onced/onced/idem"
 )
 
@@ -40,7 +38,7 @@ func TestAClusterThatDecidesNothingIsNotHealthy(t *testing.T) {
 		leader := c.nodes[c.lead]
 		c.crash((c.lead + 1) % 3)
 		c.gates[c.lead].shut()
-		time.Sleep(quietAtMost + 3*stalledAfter)
+		time.Sleep(health.QuietAtMost + 3*stalledAfter)
 		for _, n := range c.up() {
 			failed, status := failedChecks(n), n.Status(t.Context())
 			if len(failed) == 0 || failed[len(failed)-1].Name != "writes" || n.Leader() != leader.ID() || !strings.Contains(status.WritesStalled, "no write has been decided for") {
@@ -50,24 +48,4 @@ func TestAClusterThatDecidesNothingIsNotHealthy(t *testing.T) {
 		c.gates[c.lead].open()
 		c.waitReady()
 	})
-}
-
-func TestStatusSaysThatNewKeysAreRefused(t *testing.T) {
-	t.Parallel()
-	servers := []raft.Server{{ID: "n1"}, {ID: "n2"}, {ID: "n3"}}
-	short, ample := &peerpb.Pong{Room: peerpb.Room_ROOM_SHORT}, &peerpb.Pong{Room: peerpb.Room_ROOM_AMPLE}
-	for _, c := range []struct {
-		pongs []*peerpb.Pong
-		names string
-	}{
-		{[]*peerpb.Pong{ample, ample, short}, ""},
-		{[]*peerpb.Pong{ample, nil, nil}, ""},
-		{[]*peerpb.Pong{short, ample, ample}, "n1"},
-		{[]*peerpb.Pong{ample, short, short}, "n2, n3"},
-		{[]*peerpb.Pong{ample, nil, short}, "n3"},
-	} {
-		if got := refusesClaims(servers, c.pongs, "n1"); strings.TrimPrefix(got, "the disk is nearly full on ") != c.names {
-			t.Errorf("%v: %q, want %q", c.pongs, got, c.names)
-		}
-	}
 }

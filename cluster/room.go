@@ -3,10 +3,7 @@ package cluster
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/cluster/storage"
@@ -27,9 +24,9 @@ func (n *Node) space() storage.Space {
 	return n.store.Space()
 }
 
-// room returns what this node tells the others about its disk.
-func (n *Node) room() peerpb.Room {
-	switch space := n.space(); {
+// roomOf returns what a node tells the others about its disk.
+func roomOf(space storage.Space) peerpb.Room {
+	switch {
 	case space.Short():
 		return peerpb.Room_ROOM_SHORT
 	case space.Tight():
@@ -39,20 +36,14 @@ func (n *Node) room() peerpb.Room {
 }
 
 // roomWanted reports whether the disk of any node is tight.
-func (n *Node) roomWanted() bool {
-	return n.space().Tight() || slices.ContainsFunc(n.servers(), func(s raft.Server) bool {
-		h, answers := n.peers.last(string(s.ID))
-		room := h.pong.GetRoom()
-		return answers && !h.missed && (room == peerpb.Room_ROOM_TIGHT || room == peerpb.Room_ROOM_SHORT)
-	})
-}
+func (n *Node) roomWanted() bool { return n.space().Tight() || n.view().RoomWanted() }
 
-// watchRoom notes whether a majority has room. If it has, a leader that runs short hands
-// over: one small disk must not stop the cluster.
+// watchRoom posts the facts about this node's disk, and which disks block writes.
 func (n *Node) watchRoom(ctx context.Context) {
 	var stuck snapshotWatch
 	for was := false; !beat(ctx, roomEvery); {
-		n.SetWarnings("snapshot", stuck.warnings(n.store.States.SnapshotLackedRoom(), n.fsm.reached.Load())...)
+		refused := n.facts.snapshotRefused.Swap(false)
+		n.SetWarnings("snapshot", stuck.warnings(n.store.States.SnapshotLackedRoom() || refused, n.fsm.reached.Load())...)
 		space := n.space()
 		switch {
 		case space.Short() && !was:
@@ -61,16 +52,16 @@ func (n *Node) watchRoom(ctx context.Context) {
 			n.log.Info("the disk has room again", "free", space.Free)
 		}
 		was = space.Short()
-		short, ample := n.countRoom()
-		n.shortVoters.Store(strings.Join(short, ", "))
-		if space.Tight() && len(short) == 0 && n.leads() == nil {
-			n.yieldTo(ctx, ample)
-		}
-		if !n.diskRoom() && n.leads() == nil {
-			n.yieldWhenFull(ctx)
-		}
+		n.facts.disk.post(diskFacts{
+			room: roomIn[roomOf(space)], almostShort: space.Free <= space.Reserve()*5/4,
+			full: !n.diskRoom(), lacksSnapshot: stuck.stuck,
+		})
+		n.facts.disks.post(n.view().Disks())
 	}
 }
+
+// snapshotLacksRoom is the kind of the warning of a snapshotWatch.
+const snapshotLacksRoom = "snapshot_lacks_room"
 
 // snapshotWatch knows whether this node cannot catch up, because the leader's snapshot does
 // not fit. Between two tries its disk may look as if it had room.
@@ -87,81 +78,16 @@ func (w *snapshotWatch) warnings(lackedRoom bool, index uint64) []idem.Warning {
 		return nil
 	}
 	return []idem.Warning{{
-		Kind: "snapshot_lacks_room", Summary: "no room to catch up",
+		Kind: snapshotLacksRoom, Summary: "no room to catch up",
 		Detail: "the node needs a snapshot from the leader, which does not fit beside its own state",
 		Remedy: "free space on that disk or enlarge it, to three times the size of the state",
 	}}
 }
 
-// countRoom returns the voters that are short of room, if there is no majority without
-// them, and those that have plenty.
-func (n *Node) countRoom() (short []string, ample []raft.Server) {
-	servers, able := n.servers(), 0
-	for _, s := range servers {
-		h, answers := n.peers.last(string(s.ID))
-		room := h.pong.GetRoom()
-		if string(s.ID) == n.cfg.NodeID {
-			room, answers = n.room(), true
-		}
-		switch {
-		case s.Suffrage != raft.Voter || !answers || h.missed:
-		case room == peerpb.Room_ROOM_SHORT:
-			short = append(short, string(s.ID))
-		case room == peerpb.Room_ROOM_AMPLE:
-			ample = append(ample, s)
-			fallthrough
-		default:
-			able++
-		}
-	}
-	if able > voters(servers)/2 {
-		short = nil
-	}
-	return short, ample
-}
-
-// yieldTo hands over to one of the voters that have plenty of room. It does so a little
-// before this node would refuse claims.
-func (n *Node) yieldTo(ctx context.Context, ample []raft.Server) {
-	if space := n.space(); space.Free > space.Reserve()*5/4 {
-		return
-	}
-	to := slices.DeleteFunc(n.responsive(n.staying(ample)), func(s raft.Server) bool {
-		pong, _ := n.peers.ping(ctx, s) // the last one may be two seconds old
-		return pong.GetRoom() != peerpb.Room_ROOM_AMPLE
-	})
-	if len(to) == 0 {
-		return
-	}
-	if err := n.transferTo(ctx, to); err != nil {
-		n.log.Warn("leadership could not be handed to a node with more room", "error", err)
-	}
-}
-
-// refusesClaims describes, from the replies of the servers, that the leader refuses new
-// claims. It returns "" if it does not.
-func refusesClaims(servers []raft.Server, pongs []*peerpb.Pong, leader string) string {
-	var short []string
-	able := 0
-	for i, s := range servers {
-		switch {
-		case s.Suffrage != raft.Voter || pongs[i] == nil:
-		case pongs[i].Room == peerpb.Room_ROOM_SHORT:
-			short = append(short, string(s.ID))
-		default:
-			able++
-		}
-	}
-	if len(short) == 0 || able > voters(servers)/2 && !slices.Contains(short, leader) {
-		return ""
-	}
-	return "the disk is nearly full on " + strings.Join(short, ", ")
-}
-
 // shortOfRoom names the nodes whose disks keep this leader from granting new claims, or
 // returns "".
 func (n *Node) shortOfRoom() string {
-	short, _ := n.shortVoters.Load().(string)
+	short := n.facts.disks.get().Short
 	if short == "" && n.space().Short() {
 		return n.cfg.NodeID
 	}
@@ -182,7 +108,7 @@ func (n *Node) commitWithoutClaims(ctx context.Context, term uint64, batch []*pr
 	}
 	full := n.fullDisks()
 	if full != "" {
-		refusal.Detail = fullDiskText(full)
+		refusal.Detail = full
 	}
 	n.fsm.read(func(m *fsm.Machine) {
 		d.Index, d.Time, d.Lease = m.Index(), n.clock.estimate(m.Now()), m.Moment().Lease

@@ -49,7 +49,7 @@ func (t safeTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddre
 func (t safeTransport) checkReceiver(target raft.ServerAddress) (format uint32, err error) {
 	ctx, cancel := context.WithTimeout(t.n.ctx, t.n.dialTime()+pingTimeout)
 	defer cancel()
-	resp, err := t.n.call(ctx, string(target), &peerpb.Request{Body: &peerpb.Request_Ping{Ping: &peerpb.Ping{}}})
+	resp, err := t.n.call(ctx, string(target), &peerpb.Request{Body: &peerpb.Request_Ping{Ping: &peerpb.Ping{OffersSnapshot: true}}})
 	switch pong := resp.GetPong(); {
 	case pong == nil:
 	case !votes(pong):

@@ -1,8 +1,12 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -11,7 +15,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/internal/encryption"
 	"github.com/onced/onced/internal/events"
 )
 
@@ -30,6 +36,18 @@ type bed struct {
 	apply atomic.Int64 // how long an entry takes
 	hang  gate         // after an entry, as a read that hangs
 	full  atomic.Bool
+	free  atomic.Uint64 // of a disk with a reserve of 1 GiB; 0: plenty
+
+	keyFile         string
+	failedTransfers atomic.Int64
+}
+
+// Write takes the node's log.
+func (b *bed) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), "could not be handed") {
+		b.failedTransfers.Add(1)
+	}
+	return len(line), nil
 }
 
 type slowDisk struct {
@@ -74,6 +92,15 @@ func inWard(t *testing.T, size int, f func(t *testing.T, w *ward)) {
 			}
 			cfg.Multiplier, cfg.memory, cfg.dial = 0, disks[cfg.NodeID], w.net.dialFrom(cfg.NodeID+":1")
 			cfg.diskRoom = func() bool { return !b.full.Load() }
+			cfg.space = func() storage.Space { return storage.Space{Free: cmp.Or(b.free.Load(), 1<<39), Total: 1 << 40} }
+			cfg.Logger = slog.New(slog.NewTextHandler(b, nil))
+			b.keyFile = filepath.Join(t.TempDir(), "keys")
+			written := os.WriteFile(b.keyFile, nil, 0o600)
+			ring, err := encryption.Open(b.keyFile)
+			if err != nil {
+				t.Fatal(written, err)
+			}
+			cfg.Keyring = ring
 			cfg.onApplied = func(uint64, uint64) {
 				time.Sleep(time.Duration(b.apply.Load()))
 				b.hang.pass()
@@ -165,8 +192,8 @@ func (w *ward) leaderStayed() {
 		w.t.Errorf("%s has not led all the time: the term went from %d to %d", w.members[w.lead].ID, w.since, term)
 	}
 	for _, n := range w.up() {
-		if c := n.judge.lastDrop.Load(); c != nil {
-			w.t.Errorf("%s has dropped %s: %s", n.ID(), c.leader, c.why)
+		if c := n.facts.findings.get().LastDrop; c != nil {
+			w.t.Errorf("%s has dropped %s: %s", n.ID(), c.Leader, c.Why)
 		}
 	}
 }

@@ -3,6 +3,8 @@ package cluster
 import (
 	"testing"
 	"time"
+
+	"github.com/onced/onced/cluster/internal/health"
 )
 
 func TestASlowLeaderHandsOver(t *testing.T) {
@@ -13,7 +15,7 @@ func TestASlowLeaderHandsOver(t *testing.T) {
 				w.beds[w.lead].sync.Store(int64(sync))
 				for quick := false; !quick; {
 					took, granted := w.claim(w.other(1))
-					quick = granted && took < slowSync
+					quick = granted && took < health.SlowSync
 					if time.Since(began) > 20*time.Second {
 						t.Fatalf("a claim still takes %v", took)
 					}
@@ -45,14 +47,14 @@ func TestALeaderSaysThatItsDiskSilencedIt(t *testing.T) {
 func TestASlowLeaderStaysWithoutAFasterMajority(t *testing.T) {
 	for name, third := range map[string]func(w *ward){
 		"the third node is down": func(w *ward) { w.crash(w.other(2)) },
-		"the third node is slow": func(w *ward) { w.beds[w.other(2)].sync.Store(int64(slowSync)) },
+		"the third node is slow": func(w *ward) { w.beds[w.other(2)].sync.Store(int64(health.SlowSync)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWard(t, 3, func(t *testing.T, w *ward) {
 				w.keepsGranting(2*time.Second, w.lead)
 				third(w)
-				w.beds[w.lead].sync.Store(int64(2 * slowSync))
-				w.keepsGranting(4*slowFor, w.other(1))
+				w.beds[w.lead].sync.Store(int64(2 * health.SlowSync))
+				w.keepsGranting(4*health.SlowFor, w.other(1))
 				w.leaderStayed()
 			})
 		})

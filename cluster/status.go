@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/health"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
@@ -123,10 +124,12 @@ func (n *Node) Status(ctx context.Context) idem.ClusterStatus {
 			}
 		}
 	}
-	st.Quorum.Needed = st.Quorum.Voters/2 + 1
+	st.Quorum.Needed = health.Majority(st.Quorum.Voters)
 	late := n.peers.catchingUp(ctx, servers, pongs, newest)
+	view := n.viewOf(servers, pongs)
 	for i, s := range servers {
 		st.Nodes[i] = n.nodeStatus(s, pongs[i], known[string(s.ID)], newest)
+		st.Nodes[i].Sickness = view.Sickness(string(s.ID), n.whyDropped(string(s.ID)))
 		if x := &st.Nodes[i]; late[i] {
 			x.CatchingUp, x.Detail = true, cmp.Or(x.Detail, "is catching up, and cannot confirm writes yet")
 		} else if x.NearlyFull {
@@ -134,7 +137,7 @@ func (n *Node) Status(ctx context.Context) idem.ClusterStatus {
 		}
 		delete(known, string(s.ID))
 	}
-	st.WritesStalled, st.NewKeysRefused = n.progressWatch.stall(), refusesClaims(servers, pongs, n.Leader())
+	st.WritesStalled, st.NewKeysRefused = n.progressWatch.stall(), view.RefusesClaims()
 	st.Warnings = warningsOf(pongs)
 	n.addEncryption(&st, pongs)
 	for _, x := range known {
@@ -186,7 +189,6 @@ func (n *Node) nodeStatus(s raft.Server, p *peerpb.Pong, known *fsmpb.NodeState,
 		ID: id, PeerAddress: string(s.Address), HTTPAddress: info.GetHttpAddress(), Version: info.GetVersion(),
 		Voter: s.Suffrage == raft.Voter, Role: "unreachable", LastContactMs: -1, Lag: -1,
 		Drained: known.GetDraining(), Detail: wishText(known, s.Suffrage == raft.Voter),
-		Sickness: n.sicknessOf(id, p),
 	}
 	if p == nil {
 		if h, ok := n.peers.last(id); ok {

@@ -882,9 +882,11 @@ func (x *Fence) GetBudgetUs() int64 {
 }
 
 type Ping struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The caller leads, and is about to send a snapshot if the reply shows room for one.
+	OffersSnapshot bool `protobuf:"varint,1,opt,name=offers_snapshot,json=offersSnapshot,proto3" json:"offers_snapshot,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Ping) Reset() {
@@ -915,6 +917,13 @@ func (x *Ping) ProtoReflect() protoreflect.Message {
 // Deprecated: Use Ping.ProtoReflect.Descriptor instead.
 func (*Ping) Descriptor() ([]byte, []int) {
 	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Ping) GetOffersSnapshot() bool {
+	if x != nil {
+		return x.OffersSnapshot
+	}
+	return false
 }
 
 // Join asks any node to admit the caller.
@@ -1898,8 +1907,9 @@ const file_cluster_peerpb_peer_proto_rawDesc = "" +
 	"\x12credential_version\x18\x03 \x01(\x04R\x11credentialVersion\x12\x1c\n" +
 	"\tredaction\x18\x04 \x01(\rR\tredaction\"$\n" +
 	"\x05Fence\x12\x1b\n" +
-	"\tbudget_us\x18\x01 \x01(\x03R\bbudgetUs\"\x06\n" +
-	"\x04Ping\"D\n" +
+	"\tbudget_us\x18\x01 \x01(\x03R\bbudgetUs\"/\n" +
+	"\x04Ping\x12'\n" +
+	"\x0foffers_snapshot\x18\x01 \x01(\bR\x0eoffersSnapshot\"D\n" +
 	"\x04Join\x12&\n" +
 	"\x04node\x18\x01 \x01(\v2\x12.onced.fsm.v1.NodeR\x04node\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\"\x9e\x01\n" +

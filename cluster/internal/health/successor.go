@@ -1,0 +1,117 @@
+package health
+
+import (
+	"maps"
+	"math/bits"
+	"slices"
+	"time"
+)
+
+// Successor is a node that could lead instead of this one.
+type Successor struct {
+	ID string
+	// Why is the ailment of this node that the successor does not have. It is "" if this node
+	// gives up leadership for a reason other than its health.
+	Why string
+}
+
+// Succession has the successors in groups that are equally good, the best first.
+type Succession [][]Successor
+
+// Best returns the best successor that has confirmed. It returns none while a better one is
+// still awaited.
+func (s Succession) Best(confirmed, awaited map[string]bool) (best Successor, ok bool) {
+	for _, group := range s {
+		if i := slices.IndexFunc(group, func(x Successor) bool { return confirmed[x.ID] }); i >= 0 {
+			return group[i], true
+		}
+		if slices.ContainsFunc(group, func(x Successor) bool { return awaited[x.ID] }) {
+			break
+		}
+	}
+	return best, false
+}
+
+// Successors returns the other voters that match, for a leader that must go. They may be worse
+// than it is. Those that are leaving come late, and those that do not work come last.
+func (v View) Successors(match func(Member) bool) Succession {
+	return v.succession(func(m Member) (string, bool) { return "", match(m) })
+}
+
+func (v View) succession(accept func(Member) (why string, ok bool)) (all Succession) {
+	groups := map[rank][]Successor{}
+	for _, m := range v.Members {
+		why, ok := accept(m)
+		if !ok || !m.Voter || m.ID == v.Self {
+			continue
+		}
+		place := v.rank(m)
+		if m.Leaving {
+			place |= 1 << len(ranking)
+		}
+		if !m.works() {
+			place |= 2 << len(ranking)
+		}
+		groups[place] = append(groups[place], Successor{m.ID, why})
+	}
+	for _, place := range slices.Sorted(maps.Keys(groups)) {
+		all = append(all, groups[place])
+	}
+	return all
+}
+
+// The pause between two tries to hand over doubles, because a transfer that fails holds up writes.
+const (
+	firstPause   = time.Second
+	longestPause = 32 * time.Second
+)
+
+// Fitness follows a node over time, and decides when it should hand over. The zero value is
+// ready for use.
+type Fitness struct {
+	slow  time.Duration // for how long it has led with a slow disk
+	rank  rank          // at the last look
+	pause time.Duration // after the last try at that rank
+	wait  time.Duration // what is left of that pause
+}
+
+// Observe takes the view after some time has passed. It reports whether this node leads and has
+// an ailment, so that Better may find a successor.
+func (f *Fitness) Observe(v View, leads bool, passed time.Duration) (ails bool) {
+	f.slow += passed
+	if !leads || !v.SelfIsSlow() {
+		f.slow = 0
+	}
+	f.wait = max(f.wait-passed, 0)
+	if now := v.rank(v.Member(v.Self)); now != f.rank {
+		f.rank, f.pause, f.wait = now, 0, 0
+	}
+	return leads && f.rank != 0 && f.wait == 0
+}
+
+// Tried notes a try to hand over. One that succeeds counts too: this node may be elected again.
+func (f *Fitness) Tried() {
+	f.pause = min(max(2*f.pause, firstPause), longestPause)
+	f.wait = f.pause
+}
+
+// Better returns the nodes to which this leader should hand over. Each has a strictly better
+// rank, so leadership cannot come back while the facts stay the same.
+func (f *Fitness) Better(v View) Succession {
+	self := v.Member(v.Self)
+	own := v.rank(self)
+	var endured rank
+	for row, a := range ranking {
+		if a.endured != nil && a.endured(v, f.slow) {
+			endured |= own & (1 << row)
+		}
+	}
+	return v.succession(func(m Member) (string, bool) {
+		theirs := v.rank(m)
+		if !m.works() || m.Leaving || theirs >= own || theirs&^endured >= own&^endured {
+			return "", false
+		}
+		gravest := bits.Len(uint(own&^endured&^theirs)) - 1
+		return ranking[gravest].says(self), true
+	})
+}
