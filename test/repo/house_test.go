@@ -78,6 +78,8 @@ var barred = map[string][]string{
 		"github.com/hashicorp/", "go.etcd.io/", "github.com/gorilla/", "github.com/prometheus/", "google.golang.org/",
 		module + "/cluster", module + "/httpapi", module + "/fsm",
 	},
+	// Decisions about health take plain facts, and know neither raft nor the messages between nodes.
+	"cluster/internal/health": {"github.com/hashicorp/", "google.golang.org/", "net", "context", module + "/cluster/storage", module + "/fsm"},
 	// The product has no fault injector and no checker of histories.
 	"cmd/onced": {module + "/internal/chaos", "github.com/anishathalye/porcupine"},
 	// The middleware is linked by other people's services, as the client is.
@@ -167,11 +169,11 @@ func TestArrows(t *testing.T) {
 	}
 }
 
-// TestPurity holds idem and fsm free of clocks, randomness, environment, files,
+// TestPurity holds idem, fsm and health free of clocks, randomness, environment, files,
 // logs and network: the same commands must give the same bytes everywhere.
 func TestPurity(t *testing.T) {
 	t.Parallel()
-	for _, dir := range []string{"idem", "fsm"} {
+	for _, dir := range []string{"idem", "fsm", "cluster/internal/health"} {
 		files, err := filepath.Glob(filepath.Join(dir, "*.go"))
 		if err != nil || len(files) == 0 {
 			t.Fatalf("no files in %s: %v", dir, err)
