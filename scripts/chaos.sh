@@ -18,6 +18,11 @@
 #   scripts/chaos.sh matrix-ci   a minute: three of those cells, chosen by the seed
 #   scripts/chaos.sh matrix-compare  four minutes: a sick leader in onced and in etcd, in
 #                                one table; as root; ETCD names the program, or PATH has it
+#   scripts/chaos.sh surge       90 s of kills, pauses and rolling restarts, under 400 orders
+#                                a second from 100 clients and 4 gateways; as root
+#   scripts/chaos.sh matrix-surge  15 minutes: the leader's cells under 200 such orders a
+#                                second, PARALLEL (2) at once; as root
+#                                Both pass further arguments on to onced-chaos.
 #   scripts/chaos.sh path        six minutes of faults in every tier, from the callers to
 #                                a ledger in PostgreSQL; Linux; --help lists its flags;
 #                                GUARDS=gateway,python,typescript,orm,java chooses tiers
@@ -132,6 +137,16 @@ brief)
 matrix)
 	$root || { echo "chaos: the matrix needs root" >&2 && exit 2; }
 	if [ "${WRITE:-}" = 1 ]; then matrix --update-doc docs/RELIABILITY.md#matrix; else matrix; fi
+	;;
+surge)
+	$root || { echo "chaos: limiting the nodes needs root" >&2 && exit 2; }
+	run surge 60s kill,pause,rolling order-once 6 --clients 2 --rest 1s --surge 400 --cores 0.4 "${@:2}"
+	;;
+matrix-surge)
+	$root || { echo "chaos: the matrix needs root" >&2 && exit 2; }
+	shift
+	if [ $# -eq 0 ] || [[ $1 == -* ]]; then set -- '*/*/leader' "$@"; fi
+	PARALLEL=${PARALLEL:-2} matrix --surge 200 --cores 0.4 "$@"
 	;;
 matrix-ci) if $root; then matrix --sample 3; else echo "=== matrix: skipped, it needs root"; fi ;;
 matrix-compare)

@@ -63,6 +63,7 @@ run. It needs Linux and root. A cell that fails keeps its directory.`,
 	f.BoolVar(&o.list, "list", false, "print the names of the cells, and run none")
 	f.IntVar(&o.sample, "sample", 0, "run only this many of the cells, chosen by the seed")
 	f.IntVar(&o.Parallel, "parallel", 5, "cells that run at once")
+	addSurgeFlags(cmd, &o.Surge)
 	f.Uint64Var(&o.Seed, "seed", 0, "of the sample and the workload (default: any)")
 	f.StringVar(&o.updateDoc, "update-doc", "", "FILE#BLOCK: if all cells pass, put their table into that block of a document")
 	return cmd
@@ -79,6 +80,11 @@ func (o *matrixOptions) check(patterns []string) (err error) {
 		return usagef("--update-doc %q: use FILE#BLOCK", o.updateDoc)
 	case o.updateDoc != "" && (o.sample > 0 || len(patterns) > 0):
 		return usagef("--update-doc needs all cells: leave out --sample and the names of cells")
+	case o.updateDoc != "" && o.Surge.Rate > 0:
+		return usagef("--update-doc writes the table without a surge: leave out --surge")
+	}
+	if err := checkSurge(o.Surge); err != nil {
+		return err
 	}
 	o.Cells, err = chaos.SelectCells(patterns)
 	if err != nil {
@@ -101,7 +107,7 @@ func (o *matrixOptions) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	if failed := report.Failed(); len(failed) > 0 {
-		o.Progress("kept: %s\nagain: onced-chaos matrix --seed %d %s", o.Dir, o.Seed, strings.Join(failed, " "))
+		o.Progress("kept: %s\nagain: onced-chaos matrix%s --seed %d %s", o.Dir, o.Surge.Flags(), o.Seed, strings.Join(failed, " "))
 		fmt.Fprintln(cmd.OutOrStdout(), report.Verdict())
 		return errFailed
 	}

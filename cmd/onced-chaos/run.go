@@ -73,6 +73,7 @@ the answers, a picture; and says what to type to run it again.`,
 	f.StringVar(&o.Workload, "workload", chaos.OrderOnce, "what clients do: "+strings.Join(chaos.Workloads, " or "))
 	f.IntVar(&o.Clients, "clients", 24, "clients at work at once")
 	f.DurationVar(&o.Rest, "rest", 0, "how long clients rest between two steps, except when a fault begins; keeps the history of a long run small")
+	addSurgeFlags(cmd, &o.Surge)
 	f.Uint64Var(&o.Seed, "seed", 0, "of workload and faults (default: any)")
 	f.StringVar(&o.Dir, "dir", "", "where data, logs and history go (default: a directory that goes when the run passes)")
 	f.BoolVar(&o.keep, "keep", false, "keep the directory when the run passes, too")
@@ -101,13 +102,15 @@ func (o *runOptions) check() (err error) {
 		return usagef("--clients %d: use 1 or more", o.Clients)
 	case !slices.Contains(chaos.Workloads, o.Workload):
 		return usagef("--workload %q: use %s", o.Workload, strings.Join(chaos.Workloads, " or "))
+	case o.Surge.Rate > 0 && o.Plaintext:
+		return usagef("--surge needs TLS: leave out --plaintext")
 	case o.updateDoc != "" && !strings.Contains(o.updateDoc, "#"):
 		return usagef("--update-doc %q: use FILE#BLOCK", o.updateDoc)
 	}
 	if o.Faults, err = chaos.ParseFaults(o.faults); err != nil {
 		return usagef("--faults: %w", err)
 	}
-	return nil
+	return checkSurge(o.Surge)
 }
 
 // again returns the command line that makes this run again.
@@ -124,7 +127,7 @@ func (o *runOptions) again() string {
 		more += " --plaintext"
 	}
 	return fmt.Sprintf("onced-chaos run --nodes %d --for %v%s --faults %s --workload %s --clients %d%s --seed %d",
-		o.Nodes, o.For, atLeast, o.faults, o.Workload, o.Clients, more, o.Seed)
+		o.Nodes, o.For, atLeast, o.faults, o.Workload, o.Clients, more+o.Surge.Flags(), o.Seed)
 }
 
 func (o *runOptions) run(cmd *cobra.Command) (err error) {

@@ -37,6 +37,8 @@ func (t *trial) judgeAvailability(ctx context.Context, writers []*writer, before
 		grace = electWithin
 	}
 	from := t.now()
+	// A later call may still be under way when judgeReserve kills a node.
+	t.steady = [2]time.Time{time.Now().Add(grace), time.Now().Add(max(grace, resumeWithin) + steadyFor - writeTime)}
 	if err := pause(ctx, max(grace, resumeWithin)+steadyFor); err != nil {
 		return err
 	}

@@ -70,11 +70,11 @@ func stalledReads(_ context.Context, t *trial) (cure, error) {
 		return nil, err
 	}
 	return func() (string, error) {
-		counts, err := os.ReadFile(filepath.Join(g.dir, "blkio.throttle.io_serviced"))
+		counts, err := os.ReadFile(filepath.Join(g.Dir, "blkio.throttle.io_serviced"))
 		_, after, _ := strings.Cut("\n"+string(counts), "\n"+device+" Read ")
 		var reads int
 		_, _ = fmt.Sscan(after, &reads)
-		lifted := os.WriteFile(filepath.Join(g.dir, limit), []byte(device+" 0"), 0o644)
+		lifted := os.WriteFile(filepath.Join(g.Dir, limit), []byte(device+" 0"), 0o644)
 		return counted(reads, "reads hung"), errors.Join(err, lifted, g.leave(t.sick))
 	}, nil
 }

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/onced/onced/internal/cgroup"
 )
 
 var limitFaults = []*Fault{
@@ -72,8 +74,11 @@ func softLimit(pid string) (string, error) {
 	return "", errors.New("no limit of open files is known")
 }
 
-// group is a control group (version 1) of one controller.
-type group struct{ dir, home string }
+// group is a control group with one process, which came from the group home.
+type group struct {
+	*cgroup.Group
+	home string
+}
 
 // newGroup creates a group of a controller and moves pid into it.
 func newGroup(controller string, pid int, settings map[string]string) (*group, error) {
@@ -81,34 +86,26 @@ func newGroup(controller string, pid int, settings map[string]string) (*group, e
 	if err != nil {
 		return nil, err
 	}
-	root := filepath.Join("/sys/fs/cgroup", controller)
-	g := &group{dir: filepath.Join(root, fmt.Sprintf("onced-%d-%d", os.Getpid(), pid))}
+	g := &group{}
 	for _, line := range strings.Split(string(b), "\n") {
 		if part := strings.SplitN(line, ":", 3); len(part) == 3 && part[1] == controller {
-			g.home = filepath.Join(root, part[2])
+			g.home = filepath.Join(cgroup.Root, controller, part[2])
 		}
 	}
 	if g.home == "" {
 		return nil, fmt.Errorf("there is no %s controller of version 1 here", controller)
 	}
-	// Remove the empty groups of killed runs.
-	stale, _ := filepath.Glob(filepath.Join(root, "onced-*"))
-	for _, dir := range stale {
-		if owner, _, _ := strings.Cut(strings.TrimPrefix(filepath.Base(dir), "onced-"), "-"); isDead(owner) {
-			_ = os.Remove(dir)
-		}
-	}
-	if err := os.Mkdir(g.dir, 0o755); err != nil {
+	if g.Group, err = cgroup.New(controller); err != nil {
 		return nil, err
 	}
 	for name, value := range settings {
-		err = errors.Join(err, os.WriteFile(filepath.Join(g.dir, name), []byte(value), 0o644))
+		err = errors.Join(err, g.Set(name, value))
 	}
 	if err == nil {
-		err = os.WriteFile(filepath.Join(g.dir, "cgroup.procs"), []byte(strconv.Itoa(pid)), 0o644)
+		err = g.Add(pid)
 	}
 	if err != nil {
-		return nil, errors.Join(err, os.Remove(g.dir))
+		return nil, errors.Join(err, g.Remove())
 	}
 	return g, nil
 }
@@ -116,7 +113,7 @@ func newGroup(controller string, pid int, settings map[string]string) (*group, e
 // read returns a number of the group: the whole file, or the line that begins with
 // name.
 func (g *group) read(file, name string) int64 {
-	b, _ := os.ReadFile(filepath.Join(g.dir, file))
+	b, _ := os.ReadFile(filepath.Join(g.Dir, file))
 	for _, line := range strings.Split(string(b), "\n") {
 		f := strings.Fields(line)
 		if len(f) > 0 && (name == "" || f[0] == name) {
@@ -132,7 +129,7 @@ func (g *group) leave(n *Node) error {
 	if err := g.free(n); err != nil {
 		return err
 	}
-	return g.remove()
+	return g.Remove()
 }
 
 // free moves pid back, if it still runs.
@@ -153,18 +150,6 @@ func (g *group) free(n *Node) error {
 func (g *group) killed(n *Node) bool {
 	status, ok := n.process().Cmd.ProcessState.Sys().(syscall.WaitStatus)
 	return ok && status.Signaled() && status.Signal() == syscall.SIGKILL && g.read("memory.oom_control", "oom_kill") > 0
-}
-
-func (g *group) remove() error {
-	var err error
-	for range 100 {
-		if err = os.Remove(g.dir); err == nil {
-			return nil
-		}
-		t := time.NewTimer(20 * time.Millisecond) // the kernel needs a moment to remove it
-		<-t.C
-	}
-	return err
 }
 
 func littleCPU(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
@@ -215,7 +200,7 @@ func littleMemory(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error)
 		},
 		judged: func() error {
 			n.blame(nil)
-			return errors.Join(g.free(n), g.remove())
+			return errors.Join(g.free(n), g.Remove())
 		},
 	}, nil
 }

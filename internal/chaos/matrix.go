@@ -98,6 +98,7 @@ type MatrixConfig struct {
 	Program  string
 	Cells    []Cell
 	Parallel int // cells that run at once
+	Surge    Surge
 	Seed     uint64
 	Dir      string // gets a directory for each cell, which stays if the cell fails
 
@@ -160,7 +161,7 @@ func (c MatrixConfig) runCell(ctx context.Context, cell Cell) *CellResult {
 	config := Config{
 		Binary: c.Binary, Program: c.Program, Nodes: cell.nodes, Seed: c.Seed, Dir: dir,
 		Faults:   []*Fault{{Needs: namespaces}, {Needs: cell.needs}},
-		Workload: OrderOnce, Clients: 2, Rest: time.Second, CheckWithin: CheckTime,
+		Workload: OrderOnce, Clients: 2, Rest: time.Second, CheckWithin: CheckTime, Surge: c.Surge,
 		Progress: func(string, ...any) {},
 	}
 	t := &trial{runner: &runner{Config: config, report: newReport(config), hashes: newHashes()}, result: &CellResult{Cell: cell}}
@@ -185,6 +186,8 @@ type trial struct {
 	result *CellResult
 	net    *netns
 	sick   *Node // nil: the cell treats all nodes alike
+
+	steady [2]time.Time // no call that begins in this span may fail
 
 	nameServers map[*Node]*nameServer
 	logReaders  map[*Node]*logReader
@@ -214,10 +217,17 @@ func (t *trial) run(ctx context.Context) error {
 	if err := t.choose(ctx); err != nil {
 		return fmt.Errorf("the cell could not be set up: %w", err)
 	}
+	if err := t.startSurge(ctx); err != nil {
+		return fmt.Errorf("the surge did not start: %w", err)
+	}
 	if err := t.underLoad(ctx); err != nil {
 		return err
 	}
+	t.stopSurge(ctx)
 	t.audit(ctx)
+	if t.surging != nil {
+		t.judgeSurge(t.steady[0], t.steady[1])
+	}
 	t.end()
 	t.Faults = nil // underLoad has checked that the sickness had an effect
 	t.judge(ctx)

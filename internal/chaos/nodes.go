@@ -22,6 +22,7 @@ import (
 	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/cgroup"
 	"github.com/onced/onced/internal/localcluster"
 	"github.com/onced/onced/internal/pki"
 )
@@ -45,6 +46,8 @@ type Node struct {
 
 	usualTimeouts bool   // it runs with raft's default timeouts, not the shortest
 	output        string // where its output goes; "": to Log
+
+	limit *cgroup.Group // of its processor time; may be nil
 
 	disk      *disk // its own file system; nil: the host's
 	lostBytes int   // of the canary, in its last power cut
@@ -160,6 +163,9 @@ func (c *Nodes) start(n *Node) error {
 		return err
 	}
 	n.proc, n.fault = p, nil
+	if n.limit != nil {
+		return n.limit.Add(p.Pid())
+	}
 	return nil
 }
 

@@ -35,6 +35,8 @@ type Report struct {
 	AuditSeconds float64 `json:"auditSeconds"`
 	CheckSeconds float64 `json:"checkSeconds"`
 
+	Surge *SurgeReport `json:"surge,omitempty"`
+
 	Faults  []*Injected `json:"faults"`
 	Reasons []string    `json:"reasons,omitempty"` // why it failed
 }
@@ -73,8 +75,12 @@ func (r *Report) Verdict() string {
 	if r.Pass {
 		word = "PASS"
 	}
-	return fmt.Sprintf("%s seed=%d operations=%d faults=%d double_grants=%d lost_outcomes=%d differing_replays=%d linearizable=%s longest_gap_ms=%d",
+	line := fmt.Sprintf("%s seed=%d operations=%d faults=%d double_grants=%d lost_outcomes=%d differing_replays=%d linearizable=%s longest_gap_ms=%d",
 		word, r.Seed, r.Operations, len(r.Faults), r.DoubleGrants, r.LostOutcomes, r.DifferingReplays, r.Linearizable, r.LongestGapMs)
+	if r.Surge != nil {
+		line += fmt.Sprintf(" %s recovery_ms=%d", r.Surge, r.Surge.RecoveryMs)
+	}
+	return line
 }
 
 // failOvers returns the sorted times from a fault on the leader, which leaves a

@@ -315,8 +315,8 @@ func groupHere(t *testing.T, controller string, p *localcluster.Process, setting
 	t.Cleanup(func() {
 		p.Kill()
 		_ = g.leave(n)
-		if _, err := os.Stat(g.dir); err == nil {
-			t.Errorf("the group %s is still there", g.dir)
+		if _, err := os.Stat(g.Dir); err == nil {
+			t.Errorf("the group %s is still there", g.Dir)
 		}
 	})
 	return g, n

@@ -46,6 +46,7 @@ type Config struct {
 	Command  string // the command that repeats this run, for the report
 
 	Rest        time.Duration // of each client between two steps, at most; see pace
+	Surge       Surge
 	Plaintext   bool          // no TLS between nodes or with clients
 	CheckWithin time.Duration // Limits.Within
 
@@ -68,8 +69,12 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	if err := r.open(ctx); err != nil {
 		return nil, err
 	}
+	if err := r.startSurge(ctx); err != nil {
+		return nil, err
+	}
 	began := time.Now()
 	r.work(ctx)
+	r.stopSurge(ctx)
 	r.report.LoadSeconds = time.Since(began).Seconds()
 	if ctx.Err() != nil {
 		return nil, ErrInterrupted
@@ -97,6 +102,7 @@ type runner struct {
 	ledger  *localcluster.Process
 	fills   string // the ledger's file
 	load    *load
+	surging *surging // nil without a Surge
 	hashes  *hashes
 	closers []func() error
 	changes [][2]int64 // see rig
@@ -122,6 +128,11 @@ func (r *runner) open(ctx context.Context) (err error) {
 	}
 	if r.adapt != nil {
 		if err := r.adapt(all, fabric); err != nil {
+			return err
+		}
+	}
+	if r.Surge.Rate > 0 {
+		if err := r.prepareForSurge(all); err != nil {
 			return err
 		}
 	}
@@ -246,8 +257,9 @@ func (r *runner) work(ctx context.Context) {
 	m := &nemesis{
 		rig: r.rig, faults: r.Faults, rng: rng, progress: r.Progress, pace: r.load.pace,
 		after: func(ctx context.Context) error {
+			slow := r.awaitSurgeRecovery(ctx)
 			_, err := audit(ctx, r.caller, r.rig.nodes.All, rng, 20)
-			return err
+			return errors.Join(slow, err)
 		},
 	}
 	r.from = r.history.now()
@@ -298,6 +310,7 @@ func (r *runner) audit(ctx context.Context) {
 	trouble(err)
 	r.report.Audited, r.report.AuditSeconds = n, time.Since(began).Seconds()
 	trouble(r.hashes.converge(ctx, r.rig.nodes))
+	trouble(r.auditSurge(ctx))
 	if n == 0 && r.Workload != "" {
 		r.report.wrong("no outcome was acknowledged in the whole run")
 	}
@@ -362,6 +375,9 @@ func (r *runner) close() {
 
 // end ends all processes, and removes networks and disks.
 func (r *runner) end() {
+	if r.surging != nil {
+		r.surging.Close()
+	}
 	if r.rig != nil {
 		_ = r.rig.fabric.Heal()
 		r.rig.nodes.killAll()

@@ -17,6 +17,7 @@ import (
 	"github.com/onced/onced/tools/bench/host"
 	"github.com/onced/onced/tools/bench/peers"
 	"github.com/onced/onced/tools/bench/scale"
+	"github.com/onced/onced/tools/bench/scenes"
 	"github.com/onced/onced/tools/bench/setup"
 )
 
@@ -32,6 +33,14 @@ const usage = `usage: scripts/bench.sh PART... [FLAGS]
             and a restore; an hour and 25 GB
   age       three nodes whose data turns over twenty times; 5 minutes
 
+These have a load that does not wait. All but profile need root and control groups of version 1.
+
+  surge            these parts, in 8 minutes: %s
+  surge-languages  these parts, in 15 minutes: %s
+  goodput          goodput against offered load, beside etcd; 7 minutes
+  gateway-memory   a gateway under twice its capacity; 5 minutes
+  profile          CPU profiles of the nodes and a gateway, into --profiles; 30 seconds
+
 To compare any part with a release: --against "$(scripts/released.sh COMMIT)/onced".
 All data goes to TMPDIR, which must be on a disk.
 
@@ -44,6 +53,9 @@ var groups = map[string][]string{
 	"targets": append(peers.Parts(), "steady"),
 	"secure":  {"tls"},
 	"backup":  {"large"},
+
+	"surge":           scenes.WithGo(),
+	"surge-languages": scenes.WithOtherLanguages(),
 }
 
 func main() {
@@ -76,14 +88,15 @@ func run(args []string) error {
 	if o.Machine, err = host.Describe(o.Dir); err != nil {
 		return err
 	}
-	return errors.Join(peers.Run(ctx, o, parts), scale.Run(ctx, o, parts))
+	return errors.Join(peers.Run(ctx, o, parts), scale.Run(ctx, o, parts), scenes.Run(ctx, o, parts))
 }
 
 // parse returns the options, and the parts that are to be measured.
 func parse(args []string) (o setup.Options, parts []string, err error) {
 	flags := o.Flags()
 	flags.Usage = func() {
-		fmt.Fprintf(flags.Output(), usage, strings.Join(peers.Parts(), ", "), strings.Join(scale.Together, ", "))
+		fmt.Fprintf(flags.Output(), usage, strings.Join(peers.Parts(), ", "), strings.Join(scale.Together, ", "),
+			strings.Join(scenes.WithGo(), ", "), strings.Join(scenes.WithOtherLanguages(), ", "))
 		flags.PrintDefaults()
 	}
 	firstFlag := slices.IndexFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "-") })
@@ -97,7 +110,7 @@ func parse(args []string) (o setup.Options, parts []string, err error) {
 	if o.Only != nil {
 		named = o.Only
 	}
-	known := slices.Concat(peers.Parts(), scale.Parts())
+	known := slices.Concat(peers.Parts(), scale.Parts(), scenes.Parts())
 	for _, name := range named {
 		switch {
 		case groups[name] != nil:

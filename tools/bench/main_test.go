@@ -19,6 +19,7 @@ func TestArguments(t *testing.T) {
 		"nodes --nodes 3,1":           "not a rising list",
 		"nodes --nodes 10":            "from 1 to 9",
 		"guard --rounds -1":           "cannot be negative",
+		"twice --cores 0.001":         "--cores must be from 0.01",
 		"size":                        `no part is named "size"`,
 	} {
 		o, parts, err := parse(strings.Fields(args))
@@ -47,7 +48,7 @@ func TestTheTablesAreTheCommands(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	for _, name := range append(peers.Parts(), "machine", "steady", "large", "upkeep", "age") {
+	for _, name := range append(peers.Parts(), "machine", "steady", "large", "upkeep", "age", "surge", "surge-machine", "goodput", "gateway-memory") {
 		if !slices.Contains(names, name) {
 			t.Errorf("no place for %s", name)
 		}

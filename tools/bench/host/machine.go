@@ -43,6 +43,22 @@ func Describe(dir string) (Machine, error) {
 	return m, nil
 }
 
+// Connections returns how many TCP connections this machine has accepted.
+func Connections() (float64, error) {
+	self, err := procfs.Self()
+	if err != nil {
+		return 0, err
+	}
+	counts, err := self.Snmp()
+	if err != nil {
+		return 0, err
+	}
+	if counts.PassiveOpens == nil {
+		return 0, errors.New("the kernel does not count accepted connections")
+	}
+	return *counts.PassiveOpens, nil
+}
+
 func (m Machine) String() string {
 	return fmt.Sprintf("%s, %d cores, %.0f GiB, Linux %s, %s, %s; load average before the run %s", m.CPU, m.Cores, m.MemoryGiB, m.Kernel, m.FileSystem, m.Go, m.Load)
 }

@@ -37,9 +37,9 @@ func (p plan) against() (twins plan, ratios []ratio) {
 	return twins, ratios
 }
 
-// clientsBeside returns the source tree that scripts/released.sh has put beside a binary, or
+// ClientsBeside returns the source tree that scripts/released.sh has put beside a binary, or
 // else root.
-func clientsBeside(binary, root string) string {
+func ClientsBeside(binary, root string) string {
 	tree := filepath.Join(filepath.Dir(binary), "source")
 	if _, err := os.Stat(tree); err != nil {
 		return root

@@ -22,21 +22,26 @@ type jvm struct {
 	answers *json.Decoder
 }
 
-// begin builds the Java client, and the callers into dir.
-func (l *jvm) begin(ctx context.Context, dir string) error {
-	module := filepath.Join(l.clients, "clients/java/onced")
+func (l *jvm) begin(ctx context.Context, dir string) (err error) {
+	l.built, err = BuildJava(ctx, l.clients, l.path("tools/bench/peers/Callers.java"), dir)
+	return err
+}
+
+// BuildJava builds the Java client of a tree, and a program into dir. It returns the class path.
+func BuildJava(ctx context.Context, tree, source, dir string) (string, error) {
+	module := filepath.Join(tree, "clients/java/onced")
 	list := filepath.Join(dir, "classpath")
 	_, err := runIn(ctx, module, "mvn", "-B", "-q", "compile", "dependency:build-classpath", "-DincludeScope=runtime", "-Dmdep.outputFile="+list)
 	if err != nil {
-		return err
+		return "", err
 	}
 	jars, err := os.ReadFile(list)
 	if err != nil {
-		return err
+		return "", err
 	}
-	l.built = dir + ":" + filepath.Join(module, "target/classes") + ":" + string(jars)
-	_, err = runIn(ctx, dir, "javac", "-Xlint:all", "-cp", l.built, "-d", dir, l.path("tools/bench/peers/Callers.java"))
-	return err
+	path := dir + ":" + filepath.Join(module, "target/classes") + ":" + string(jars)
+	_, err = runIn(ctx, dir, "javac", "-Xlint:all", "-cp", path, "-d", dir, source)
+	return path, err
 }
 
 func (l *jvm) end() {

@@ -88,7 +88,7 @@ func newComparison(o setup.Options, parts []string) (*comparison, error) {
 func (c *comparison) newSystems(root string) map[string]system {
 	systems := newSystems(root, root, c.binaries, c.options.OncedArgs)
 	if other := c.options.Against; other != "" {
-		for name, twin := range newSystems(root, clientsBeside(other, root), binaries{onced: other}, c.options.OncedArgs) {
+		for name, twin := range newSystems(root, ClientsBeside(other, root), binaries{onced: other}, c.options.OncedArgs) {
 			systems[name+twinSuffix] = twin
 		}
 	}

@@ -19,6 +19,7 @@ const (
 	nameNginx     = "nginx"
 
 	nameGo         = "go"
+	nameGoTLS      = "go-tls"
 	namePython     = "python"
 	nameTypeScript = "typescript"
 
@@ -35,7 +36,7 @@ const (
 // systemNames is in the order in which the systems start. From nameJava on, they first
 // build or install something.
 var systemNames = []string{
-	nameOnced, nameEtcd, nameValkey, nameReplicas, namePostgres, nameOncedTLS, nameEncrypted, nameEtcdTLS, nameGateway, nameNginx, nameGo, namePython, nameTypeScript,
+	nameOnced, nameEtcd, nameValkey, nameReplicas, namePostgres, nameOncedTLS, nameEncrypted, nameEtcdTLS, nameGateway, nameNginx, nameGo, nameGoTLS, namePython, nameTypeScript,
 	nameJava, namePythonPowertools, namePythonRedis, nameNodePowertools, nameFastAPI, nameFastAPIRedis, nameExpress, nameExpressRedis,
 }
 
@@ -47,6 +48,8 @@ func storeOf(name string) string {
 	switch name {
 	case nameGateway, nameGo, nameJava, namePython, nameTypeScript, nameFastAPI, nameExpress:
 		return nameOnced
+	case nameGoTLS:
+		return nameOncedTLS
 	case namePythonPowertools, namePythonRedis, nameNodePowertools, nameFastAPIRedis, nameExpressRedis:
 		return nameValkey
 	}
@@ -60,19 +63,23 @@ func newSystems(root, clients string, bin binaries, args []string) map[string]sy
 	in := func(kind toolchain, name, guard, settings string) script {
 		return script{name: name, settings: settings, kind: kind, guard: guard, root: root, clients: clients, cluster: cluster, store: store}
 	}
+	secure := &onced{bin: bin.onced, args: args, secure: true}
+	goTLS := in(golang, nameGoTLS, byOnced, "`client.Do` in a process of its own, with TLS and a token")
+	goTLS.cluster = secure
 	return map[string]system{
 		nameOnced:     cluster,
 		nameEtcd:      &etcd{bin: bin.etcd},
 		nameValkey:    store,
 		nameReplicas:  &valkey{bin: bin.valkey, replicas: 2},
 		namePostgres:  &postgres{},
-		nameOncedTLS:  &onced{bin: bin.onced, args: args, secure: true},
+		nameOncedTLS:  secure,
 		nameEtcdTLS:   &etcd{bin: bin.etcd, secure: true},
 		nameGateway:   &gateway{cluster: cluster},
 		nameNginx:     &nginx{},
 		nameEncrypted: &onced{bin: bin.onced, args: args, encrypted: true},
 
 		nameGo:               &language{in(golang, nameGo, byOnced, "`client.Do` in a process of its own")},
+		nameGoTLS:            &language{goTLS},
 		nameJava:             &jvm{language: language{in(java, nameJava, byOnced, "one JVM for all rounds, a thread for each caller; 100 times the first warm-up, for its compiler")}},
 		namePython:           &language{in(python, namePython, byOnced, "one process; `Onced` for one caller or threads, else `AsyncOnced`")},
 		nameTypeScript:       &language{in(node, nameTypeScript, byOnced, "one process of Node.js; four times the warm-up, for its compiler")},
@@ -116,7 +123,8 @@ var besidePeers = plan{
 	{"gateway", 1, []turn{{nameGateway, firstRequest}, {nameGateway, replay}, {nameNginx, firstRequest}}},
 	{"gateway", 64, []turn{{nameGateway, firstRequest}, {nameGateway, replay}, {nameNginx, firstRequest}}},
 	{"apart", 64, []turn{{nameOnced, guardApart}, {nameEtcd, guardApart}}},
-	{"tls", 64, []turn{{nameOncedTLS, guard}, {nameEtcdTLS, guard}, {nameOnced, guard}}},
+	{"tls", 1, []turn{{nameGoTLS, guard}}},
+	{"tls", 64, []turn{{nameOncedTLS, guard}, {nameEtcdTLS, guard}, {nameOnced, guard}, {nameGoTLS, guard}}},
 	{"tls", 64, []turn{{nameOncedTLS, replay}, {nameOnced, replay}}},
 	{"encryption", 64, []turn{{nameEncrypted, guard}, {nameOnced, guard}}},
 	{"encryption", 64, []turn{{nameEncrypted, replay}, {nameOnced, replay}}},

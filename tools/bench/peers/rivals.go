@@ -78,6 +78,9 @@ func (s *script) invocation(ctx context.Context, name string, job any) (line, en
 			return nil, nil, err
 		}
 		env = append(env, "ONCED_ENDPOINTS="+strings.Join(urls, ","))
+		if s.cluster.secure {
+			env = append(env, "ONCED_CA_FILE="+s.cluster.cluster.CAFile, "ONCED_TOKEN="+s.cluster.token)
+		}
 	}
 	line = []string{s.interpreter(), s.path("tools/bench/peers/" + name + s.kind.suffix)}
 	switch s.kind {

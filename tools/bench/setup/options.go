@@ -28,6 +28,7 @@ type Options struct {
 	Quick       bool
 	Rounds      int
 	For, Warmup time.Duration
+	Cores       float64
 
 	Profiles, Keep, Disks  string // folders
 	Document, Readme, JSON string // files
@@ -55,9 +56,10 @@ func (o *Options) Flags() *flag.FlagSet {
 	f.Func("nodes", "rising `numbers` of nodes for the part nodes", numbers(&o.Nodes, 1, 9))
 	f.BoolVar(&o.Quick, "quick", false, "a trial: one short round with few records")
 	f.IntVar(&o.Rounds, "rounds", 0, "rounds of each measurement")
-	f.DurationVar(&o.For, "for", 0, "length of each measurement beside the peers (default 2s)")
+	f.DurationVar(&o.For, "for", 0, "length of each measurement beside the peers (default 2s); of an overload, a step of goodput, or a profile")
 	f.DurationVar(&o.Warmup, "warmup", 0, "warm-up before each (default 500ms)")
-	f.StringVar(&o.Profiles, "profiles", "", "a `folder` for a CPU profile of the Go callers of each row")
+	f.Float64Var(&o.Cores, "cores", 0, "how much of a core each node gets under a load that does not wait (default: by the part)")
+	f.StringVar(&o.Profiles, "profiles", "", "a `folder` for a CPU profile of the Go callers of each row, or for those of the part profile")
 	f.StringVar(&o.Keep, "keep", "", "a `folder` that keeps the data of the part large for later runs within twelve hours")
 	f.StringVar(&o.Disks, "disks", "", "the `folder` with the small disks n1, n2 and n3 of the part age")
 	f.StringVar(&o.Document, "document", "", "the `page` that gets each whole table, except with --quick, --against or --profiles")
@@ -70,6 +72,9 @@ func (o *Options) Flags() *flag.FlagSet {
 func (o *Options) Complete() (err error) {
 	if o.Rounds < 0 || o.For < 0 || o.Warmup < 0 {
 		return errors.New("--rounds, --for and --warmup cannot be negative")
+	}
+	if o.Cores != 0 && !(o.Cores >= 0.01 && o.Cores <= 1000) {
+		return errors.New("--cores must be from 0.01 to 1000")
 	}
 	if o.Quick && o.Rounds == 0 {
 		o.Rounds = 1

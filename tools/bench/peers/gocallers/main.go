@@ -25,7 +25,11 @@ func main() {
 		Phases  []float64
 	}
 	must(json.Unmarshal([]byte(os.Args[1]), &job))
-	c, err := client.New(client.WithEndpoints(strings.Split(os.Getenv("ONCED_ENDPOINTS"), ",")...))
+	options := []client.Option{client.WithEndpoints(strings.Split(os.Getenv("ONCED_ENDPOINTS"), ",")...)}
+	if token := os.Getenv("ONCED_TOKEN"); token != "" {
+		options = append(options, client.WithToken(token), client.WithCAFile(os.Getenv("ONCED_CA_FILE")))
+	}
+	c, err := client.New(options...)
 	must(err)
 	defer c.Close()
 	for _, seconds := range job.Phases {

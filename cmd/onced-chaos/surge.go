@@ -1,0 +1,44 @@
+package main
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/onced/onced/internal/chaos"
+	"github.com/onced/onced/internal/surge/gocallers"
+)
+
+func addSurgeFlags(cmd *cobra.Command, s *chaos.Surge) {
+	f := cmd.Flags()
+	f.IntVar(&s.Rate, "surge", 0, "also place so many orders a second, however slowly the cluster responds")
+	f.IntVar(&s.Clients, "surge-clients", 100, "Go clients that place them")
+	f.IntVar(&s.Gateways, "surge-gateways", 4, "gateways that place them")
+	f.Float64Var(&s.Cores, "cores", 0, "how much of a core each node gets under --surge; needs root (default: no limit)")
+}
+
+func checkSurge(s chaos.Surge) error {
+	switch {
+	case s.Rate < 0:
+		return usagef("--surge %d: use 1 or more", s.Rate)
+	case s.Clients < 1:
+		return usagef("--surge-clients %d: use 1 or more", s.Clients)
+	case s.Gateways < 0:
+		return usagef("--surge-gateways %d: use 0 or more", s.Gateways)
+	case s.Cores != 0 && !(s.Cores >= 0.01 && s.Cores <= 1000):
+		return usagef("--cores %g: use 0.01 to 1000", s.Cores)
+	case s.Cores != 0 && s.Rate == 0:
+		return usagef("--cores needs --surge")
+	}
+	return nil
+}
+
+func callersCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:                "callers",
+		Short:              "The clients of --surge, as a process of their own",
+		Hidden:             true,
+		DisableFlagParsing: true,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return gocallers.Main(args, cmd.InOrStdin(), cmd.OutOrStdout())
+		},
+	}
+}

@@ -1,0 +1,28 @@
+package chaos
+
+import (
+	"testing"
+	"time"
+)
+
+// TestSurge kills a node under a small load from clients and a gateway.
+func TestSurge(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs real nodes for seconds")
+	}
+	binary := onced(t)
+	faults, err := ParseFaults("kill")
+	if err != nil {
+		t.Fatal(err)
+	}
+	report, err := Run(t.Context(), Config{
+		Binary: binary, Program: binary + "-chaos", Nodes: 3, For: time.Millisecond, AtLeast: 1, Faults: faults, Workload: OrderOnce,
+		Clients: 1, Rest: 200 * time.Millisecond, Surge: Surge{Rate: 20, Clients: 2, Gateways: 1}, Seed: 1, Dir: t.TempDir(), Progress: t.Logf,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if s := report.Surge; !report.Pass || s.Orders < 10 || s.Effects < 10 {
+		t.Errorf("%s: %v", report.Verdict(), report.Reasons)
+	}
+}

@@ -1,0 +1,160 @@
+// Package gocallers is the surge.Program for Go: clients of the library, or HTTP callers of
+// gateways with their service. The benchmark also builds it in the tree of a release. So it
+// imports only the package client, and uses only what 0.3.0 has.
+package gocallers
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/onced/onced/client"
+)
+
+// claimTimeout is the gateway's default.
+const claimTimeout = 3 * time.Second
+
+// errInFlight means that a gateway has said that another call holds the key.
+var errInFlight = errors.New("in flight")
+
+type call struct {
+	id, key           string
+	client            int
+	work, wait, lease time.Duration
+}
+
+// caller makes a call, and returns its response.
+type caller func(call) (string, error)
+
+type program struct {
+	lines    chan string   // for the output
+	finished chan struct{} // closed when the jobs are to end
+}
+
+// Main runs the program until its input ends.
+func Main(args []string, input io.Reader, output io.Writer) error {
+	flags := flag.NewFlagSet("callers", flag.ContinueOnError)
+	clients := flags.Int("clients", 0, "the `number` of clients, each with connections of its own")
+	gateways := flags.String("gateways", "", "call the gateways at these `addresses` instead")
+	service := flags.String("service", "", "the `address` on which their service listens")
+	if err := flags.Parse(args); err != nil {
+		return err
+	}
+	p := &program{lines: make(chan string, 1<<16), finished: make(chan struct{})}
+	var callers []caller
+	var err error
+	if *gateways != "" {
+		callers, err = p.gatewayCallers(*service, strings.Split(*gateways, ","))
+	} else {
+		callers, err = p.libraryCallers(*clients)
+	}
+	if err != nil {
+		return err
+	}
+	go p.write(output)
+	p.lines <- "ready"
+	return p.read(input, callers)
+}
+
+func (p *program) read(input io.Reader, callers []caller) error {
+	lines := bufio.NewScanner(input)
+	for lines.Scan() {
+		if lines.Text() == "finish" {
+			close(p.finished)
+			continue
+		}
+		c, err := parseCall(lines.Text())
+		if err != nil || c.client < 0 || c.client >= len(callers) {
+			return fmt.Errorf("%q is no call for one of %d clients", lines.Text(), len(callers))
+		}
+		go p.answer(c, callers[c.client])
+	}
+	return lines.Err()
+}
+
+func parseCall(line string) (call, error) {
+	fields := strings.Fields(line)
+	if len(fields) != 6 {
+		return call{}, errors.New("not six fields")
+	}
+	var errs error
+	number := func(field int) int {
+		n, err := strconv.Atoi(fields[field])
+		errs = errors.Join(errs, err)
+		return n
+	}
+	span := func(field int) time.Duration { return time.Duration(number(field)) * time.Millisecond }
+	c := call{id: fields[0], client: number(1), key: fields[2], work: span(3), wait: span(4), lease: span(5)}
+	return c, errs
+}
+
+func (p *program) write(output io.Writer) {
+	buffer := bufio.NewWriterSize(output, 64<<10)
+	for line := range p.lines {
+		_, _ = buffer.WriteString(line + "\n")
+		if len(p.lines) == 0 {
+			_ = buffer.Flush() // it fails only if the load has ended, and with it the input
+		}
+	}
+}
+
+func (p *program) answer(c call, through caller) {
+	began := time.Now().UnixMicro()
+	text, err := through(c)
+	outcome := "done"
+	switch {
+	case errors.Is(err, client.ErrInFlight), errors.Is(err, errInFlight):
+		outcome = "inflight"
+	case err != nil:
+		outcome = "failed"
+		text = strings.ReplaceAll(err.Error(), "\n", " ")
+	}
+	p.lines <- fmt.Sprintf("%s %s %d %s", outcome, c.id, began, text)
+}
+
+// work is the effect of a call. ctx ends if its lease is lost.
+func (p *program) work(ctx context.Context, c call) string {
+	p.lines <- "ran " + c.id + " " + c.key
+	time.Sleep(c.work)
+	if c.lease > 0 {
+		select {
+		case <-p.finished:
+		case <-ctx.Done():
+			p.lines <- "lost " + c.id
+		}
+	}
+	return fmt.Sprintf("%062s", c.id)
+}
+
+// libraryCallers returns clients that begin with different nodes.
+func (p *program) libraryCallers(count int) (callers []caller, err error) {
+	if os.Getenv("ONCED_ENDPOINTS") == "" {
+		return nil, errors.New("ONCED_ENDPOINTS is not set")
+	}
+	endpoints := strings.Split(os.Getenv("ONCED_ENDPOINTS"), ",")
+	for i := range count {
+		first := i % len(endpoints)
+		library, err := client.New(client.WithEndpoints(slices.Concat(endpoints[first:], endpoints[:first])...), client.WithEnvironment(),
+			client.WithNamespace(os.Getenv("SURGE_NAMESPACE")), client.WithLogger(slog.New(slog.DiscardHandler)))
+		if err != nil {
+			return nil, err
+		}
+		callers = append(callers, func(c call) (string, error) {
+			guarded := client.Call{Key: c.key, Operation: "order", ClaimTimeout: claimTimeout, Wait: c.wait, Lease: c.lease}
+			got, err := client.Do(context.Background(), library, guarded, func(ctx context.Context, _ client.Attempt) (string, error) {
+				return p.work(ctx, c), nil
+			})
+			return got.Value, err
+		})
+	}
+	return callers, nil
+}

@@ -1,0 +1,120 @@
+package surge
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+)
+
+// Ledger has what the work did and what the callers were told, by key. It deduplicates nothing.
+type Ledger struct {
+	mu         sync.Mutex // guards both
+	keys       map[string]*entry
+	lostLeases int
+}
+
+type entry struct {
+	runs      int
+	response  string // of the last run
+	told      string // the response that callers got; "": none
+	disagreed bool   // callers got different responses
+}
+
+// entry returns the entry of a key, which may be new. The caller holds the mutex.
+func (l *Ledger) entry(key string) *entry {
+	if l.keys == nil {
+		l.keys = map[string]*entry{}
+	}
+	if l.keys[key] == nil {
+		l.keys[key] = &entry{}
+	}
+	return l.keys[key]
+}
+
+// Run notes that the work of a call has run, and returns its response.
+func (l *Ledger) Run(key string, id int64) string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	e := l.entry(key)
+	e.runs++
+	e.response = responseOf(id)
+	return e.response
+}
+
+// responseOf returns the response of a call's work, which has 64 bytes as JSON.
+func responseOf(id int64) string { return fmt.Sprintf("%062d", id) }
+
+func (l *Ledger) hasRun(key string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.keys[key] != nil
+}
+
+func (l *Ledger) acknowledge(key, response string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	e := l.entry(key)
+	e.disagreed = e.disagreed || response == "" || e.told != "" && e.told != response
+	e.told = response
+}
+
+func (l *Ledger) loseLease() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lostLeases++
+}
+
+// Verdict counts keys, except for LostLeases.
+type Verdict struct {
+	Effects    int `json:"effects"`    // whose work ran
+	Double     int `json:"double"`     // whose work ran more than once
+	Lost       int `json:"lost"`       // see Ledger.Judge
+	Unsettled  int `json:"unsettled"`  // that are pending or uncertain, and so need an operator
+	LostLeases int `json:"lostLeases"` // of jobs
+
+	Examples []string `json:"examples,omitempty"` // a few of the double and lost keys
+}
+
+// Err returns an error if an effect is double or lost.
+func (v Verdict) Err() error {
+	if v.Double+v.Lost == 0 {
+		return nil
+	}
+	return fmt.Errorf("%d keys ran twice and %d are lost: %s", v.Double, v.Lost, strings.Join(v.Examples, "; "))
+}
+
+// Judge compares the ledger with the status of each key in the cluster. A key is lost if it ran
+// and is free again, if it is committed and never ran, or if a caller got a response that is not
+// the work's.
+func (l *Ledger) Judge(statuses map[string]string) Verdict {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	v := Verdict{LostLeases: l.lostLeases}
+	for key := range statuses {
+		l.entry(key)
+	}
+	for key, e := range l.keys {
+		status := statuses[key]
+		committed := status == "committed"
+		unsettled := status == "pending" || status == "uncertain"
+		ran := e.runs > 0
+		if ran {
+			v.Effects++
+		}
+		if unsettled {
+			v.Unsettled++
+		}
+		switch {
+		case e.runs > 1:
+			v.Double++
+		case e.disagreed, e.told != "" && e.told != e.response, ran != committed && !unsettled:
+			v.Lost++
+		default:
+			continue
+		}
+		if len(v.Examples) < 3 {
+			v.Examples = append(v.Examples, fmt.Sprintf("%s ran %d times, has the status %q, and a caller got %q", key, e.runs, status, e.told))
+		}
+	}
+	return v
+}

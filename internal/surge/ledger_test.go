@@ -1,0 +1,42 @@
+package surge
+
+import "testing"
+
+func TestJudge(t *testing.T) {
+	first, second := responseOf(1), responseOf(2)
+	for name, c := range map[string]struct {
+		runs                    int64
+		told                    []string
+		status                  string
+		double, lost, unsettled int
+	}{
+		"once":                      {runs: 1, told: []string{first, first}, status: "committed"},
+		"recorded, and nobody told": {runs: 1, status: "committed"},
+		"given back":                {status: "released"},
+		"twice":                     {runs: 2, told: []string{second}, status: "committed", double: 1},
+		"the record is gone":        {runs: 1, told: []string{first}, lost: 1},
+		"ran, and was given back":   {runs: 1, status: "released", lost: 1},
+		"committed without a run":   {status: "committed", lost: 1},
+		"told without a run":        {told: []string{first}, lost: 1},
+		"another call's response":   {runs: 1, told: []string{second, first}, status: "committed", lost: 1},
+		"an empty response":         {runs: 1, told: []string{""}, status: "committed", lost: 1},
+		"an unused claim":           {status: "pending", unsettled: 1},
+		"an outcome not recorded":   {runs: 1, status: "uncertain", unsettled: 1},
+	} {
+		var l Ledger
+		for id := range c.runs {
+			l.Run("key", id+1)
+		}
+		for _, response := range c.told {
+			l.acknowledge("key", response)
+		}
+		statuses := map[string]string{}
+		if c.status != "" {
+			statuses["key"] = c.status
+		}
+		v := l.Judge(statuses)
+		if v.Double != c.double || v.Lost != c.lost || v.Unsettled != c.unsettled || (v.Err() != nil) != (c.double+c.lost > 0) {
+			t.Errorf("%s: %+v", name, v)
+		}
+	}
+}

@@ -1,0 +1,169 @@
+package surge
+
+import (
+	"math"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// store is a guard in memory, whose calls first take the time that delay returns, and may fail.
+type store struct {
+	ledger    *Ledger
+	delay     func() (time.Duration, bool)
+	forgetful bool
+
+	mu        sync.Mutex
+	responses map[string]string
+	calls     map[string]int
+}
+
+func loadOn(s *store) *Load {
+	l := New(1)
+	s.ledger, s.responses, s.calls = &l.Ledger, map[string]string{}, map[string]int{}
+	l.Add([]Client{s.call, s.call})
+	return l
+}
+
+func (s *store) call(c Call) Reply {
+	began := time.Now()
+	wait, fails := s.delay()
+	time.Sleep(wait)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.calls[c.Key]++
+	if fails {
+		return Reply{Failed, began, "refused"}
+	}
+	if s.responses[c.Key] == "" || s.forgetful {
+		s.responses[c.Key] = s.ledger.Run(c.Key, c.ID)
+	}
+	return Reply{Done, began, s.responses[c.Key]}
+}
+
+func (s *store) statuses() map[string]string {
+	all := map[string]string{}
+	for key := range s.responses {
+		all[key] = "committed"
+	}
+	return all
+}
+
+func always(d time.Duration, fails bool) func() (time.Duration, bool) {
+	return func() (time.Duration, bool) { return d, fails }
+}
+
+func offer(t *testing.T, l *Load, rate float64, length time.Duration) Figures {
+	from := l.SetRate(rate)
+	time.Sleep(length)
+	to := l.SetRate(0)
+	if err := l.Drain(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return l.Between(from, to)
+}
+
+func near(got, want float64) bool { return math.Abs(got-want) <= want/8 }
+
+func TestOrdersDoNotWaitForResponses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &store{delay: always(5*time.Second, false)}
+		l := loadOn(s)
+		f := offer(t, l, 200, 10*time.Second)
+		if !near(f.Offered, 200) || !near(f.Goodput, 100) || f.Failed != 0 || f.Late != 0 {
+			t.Errorf("%+v", f)
+		}
+		if v := l.Ledger.Judge(s.statuses()); v.Err() != nil || v.Effects != f.Orders {
+			t.Errorf("%+v for %d orders", v, f.Orders)
+		}
+	})
+}
+
+func TestDuplicatesExposeAGuardThatForgets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &store{delay: always(0, false), forgetful: true}
+		l := loadOn(s)
+		f := offer(t, l, 1000, 10*time.Second)
+		if v := l.Ledger.Judge(s.statuses()); !near(float64(v.Double), float64(f.Orders)/duplicateOneIn) || v.Err() == nil {
+			t.Errorf("%+v for %d orders", v, f.Orders)
+		}
+	})
+}
+
+func TestRetriesAndDuplicatesCountAsFailedCalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &store{delay: always(0, true)}
+		f := offer(t, loadOn(s), 1000, 10*time.Second)
+		calls := 0
+		for _, n := range s.calls {
+			calls += n
+		}
+		more := float64(calls-f.Orders) / float64(f.Orders)
+		if f.Failed != calls || f.Goodput != 0 || !near(more, 1.0/duplicateOneIn+1.0*retries/retryOneIn) {
+			t.Errorf("%+v after %d calls", f, calls)
+		}
+	})
+}
+
+func TestLateCallersAreReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := New(1)
+		l.Add([]Client{func(Call) Reply {
+			time.Sleep(70 * time.Millisecond)
+			return Reply{Outcome: InFlight, Began: time.Now()}
+		}})
+		if f := offer(t, l, 100, time.Second); f.Late != 70*time.Millisecond || f.Failed != 0 {
+			t.Errorf("%+v", f)
+		}
+	})
+}
+
+func TestCapacity(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := loadOn(&store{delay: always(100*time.Millisecond, false)})
+		got, err := l.Capacity(t.Context(), 8, time.Second, 2*time.Second)
+		if got != 80 || err != nil || l.Drain(t.Context()) != nil {
+			t.Errorf("%v, %v", got, err)
+		}
+	})
+}
+
+func TestRecovery(t *testing.T) {
+	for name, c := range map[string]struct {
+		sick      func() (time.Duration, bool)
+		lasts     time.Duration
+		recovered bool
+	}{
+		"calls fail":           {always(0, true), 4 * time.Second, true},
+		"calls are slow":       {always(1500*time.Millisecond, false), 4 * time.Second, true},
+		"calls hang":           {always(time.Minute, false), 4 * time.Second, true},
+		"calls keep failing":   {always(0, true), time.Hour, false},
+		"calls keep hanging":   {always(time.Minute, false), time.Hour, false},
+		"it recovers too late": {always(0, true), 11 * time.Second, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			from := time.Now()
+			l := loadOn(&store{delay: func() (time.Duration, bool) {
+				if time.Since(from) < c.lasts {
+					return c.sick()
+				}
+				return 0, false
+			}})
+			l.SetRate(100)
+			took, recovered := l.AwaitRecovery(t.Context(), from, 10*time.Second)
+			if recovered != c.recovered || recovered && !near(took.Seconds(), c.lasts.Seconds()) {
+				t.Errorf("%s: %v after %v", name, recovered, took)
+			}
+			if err := l.Drain(t.Context()); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+func TestNoRecoveryWithoutOrders(t *testing.T) {
+	if _, recovered := New(1).Recovery(time.Now().Add(-time.Minute)); recovered {
+		t.Error("silence counts as recovery")
+	}
+}

@@ -1,0 +1,105 @@
+package scenes
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+
+	"github.com/onced/onced/internal/surge"
+	"github.com/onced/onced/tools/bench/peers"
+)
+
+// Who the callers of a scene are.
+const (
+	goClients  = "Go"
+	gateways   = "gateways"
+	python     = "Python"
+	typeScript = "TypeScript"
+	java       = "Java"
+)
+
+// build is a binary of onced, and the tree with the clients that belong to it.
+type build struct {
+	name, onced, tree string
+
+	goCallers string // the path of that program, once it is built
+	classPath string // of the callers in Java, likewise
+}
+
+// goCallers returns the command line of package gocallers with the client of a build. A release
+// does not have that package, so an overlay puts it into its tree.
+func (r *runner) goCallers(ctx context.Context, b *build) ([]string, error) {
+	if b.goCallers != "" {
+		return []string{b.goCallers}, nil
+	}
+	const library, command = "internal/surge/gocallers", "internal/surge/gocallers/command"
+	sources, err := filepath.Glob(filepath.Join(r.root, library, "*.go"))
+	if err != nil {
+		return nil, err
+	}
+	files := map[string]string{filepath.Join(b.tree, command, "main.go"): r.source("callers/main.go")}
+	for _, source := range sources {
+		files[filepath.Join(b.tree, library, filepath.Base(source))] = source
+	}
+	overlay, err := json.Marshal(map[string]any{"Replace": files})
+	if err != nil {
+		return nil, err
+	}
+	program := filepath.Join(r.Dir, "callers-"+b.name)
+	if err := os.WriteFile(program+".json", overlay, 0o600); err != nil {
+		return nil, err
+	}
+	if err := goBuild(ctx, b.tree, "-overlay", program+".json", "-o", program, "./"+command); err != nil {
+		return nil, err
+	}
+	b.goCallers = program
+	return []string{program}, nil
+}
+
+func goBuild(ctx context.Context, dir string, args ...string) error {
+	cmd := exec.CommandContext(ctx, "go", append([]string{"build", "-buildvcs=false"}, args...)...)
+	cmd.Dir = dir
+	if said, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w: %s", cmd, err, said)
+	}
+	return nil
+}
+
+// source returns the path of a file of this package.
+func (r *runner) source(name string) string { return filepath.Join(r.root, "tools/bench/scenes", name) }
+
+// script returns the program with one client of another language.
+func (r *runner) script(ctx context.Context, b *build, language string) (surge.Program, error) {
+	p := surge.Program{Clients: 1, Env: []string{"CLIENT_TREE=" + b.tree, "PYTHONPATH=" + filepath.Join(b.tree, "clients/python")}}
+	switch language {
+	case python:
+		p.Line = []string{"python3", r.source("callers.py")}
+	case typeScript:
+		p.Line = []string{"node", r.source("callers.mjs")}
+	case java:
+		if err := r.buildJava(ctx, b); err != nil {
+			return p, err
+		}
+		// The optimising compiler would take the processors from the scene.
+		p.Line = []string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", b.classPath, "Callers"}
+	}
+	return p, nil
+}
+
+func (r *runner) buildJava(ctx context.Context, b *build) error {
+	if b.classPath != "" {
+		return nil
+	}
+	dir, err := os.MkdirTemp(r.Dir, "java-")
+	if err != nil {
+		return err
+	}
+	path, err := peers.BuildJava(ctx, b.tree, r.source("Callers.java"), dir)
+	if err == nil {
+		b.classPath = path
+	}
+	return err
+}

@@ -1,0 +1,96 @@
+package scenes
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/onced/onced/internal/surge"
+	"github.com/onced/onced/tools/bench/peers"
+)
+
+// The calls of etcd get the times that those of onced have.
+const (
+	claimTimeout  = 3 * time.Second
+	settleTimeout = 30 * time.Second
+)
+
+func (r *runner) climbEtcd(ctx context.Context, c *curve) error {
+	dir, err := os.MkdirTemp(r.Dir, "etcd-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	cluster, err := peers.StartEtcd(ctx, r.Etcd, dir)
+	if err != nil {
+		return err
+	}
+	var nodes limits
+	defer func() { nodes.removeAfter(cluster.End) }()
+	c.name = nameEtcd + " " + cluster.Version
+	l := r.newLoad()
+	defer l.Close()
+	var pool []surge.Client
+	for range curveClients {
+		connection, err := cluster.Dial()
+		if err != nil {
+			return err
+		}
+		defer connection.Close()
+		pool = append(pool, etcdClient(ctx, connection, &l.Ledger))
+	}
+	l.Add(pool)
+	if err := l.Connect(ctx); err != nil {
+		return err
+	}
+	if err := nodes.impose(cluster.Pids, cmp.Or(r.Cores, curveCores)); err != nil {
+		return err
+	}
+	return r.climb(ctx, l, nodes, c)
+}
+
+func etcdClient(ctx context.Context, connection *clientv3.Client, ledger *surge.Ledger) surge.Client {
+	return func(c surge.Call) surge.Reply {
+		began := time.Now()
+		response, err := guardWithEtcd(ctx, connection, ledger, c)
+		switch {
+		case err != nil:
+			return surge.Reply{Outcome: surge.Failed, Began: began, Text: err.Error()}
+		case response == claimed:
+			return surge.Reply{Outcome: surge.InFlight, Began: began}
+		}
+		return surge.Reply{Outcome: surge.Done, Began: began, Text: response}
+	}
+}
+
+// claimed is the value of a key whose work has not ended.
+const claimed = "pending"
+
+// guardWithEtcd claims a key, runs the work and records its response. If the key exists, it
+// returns its value.
+func guardWithEtcd(ctx context.Context, etcd *clientv3.Client, ledger *surge.Ledger, c surge.Call) (string, error) {
+	claiming, cancel := context.WithTimeout(ctx, claimTimeout)
+	defer cancel()
+	claim, err := etcd.Txn(claiming).If(clientv3.Compare(clientv3.Version(c.Key), "=", 0)).
+		Then(clientv3.OpPut(c.Key, claimed)).Else(clientv3.OpGet(c.Key)).Commit()
+	if err != nil {
+		return "", err
+	}
+	if !claim.Succeeded {
+		return string(claim.Responses[0].GetResponseRange().Kvs[0].Value), nil
+	}
+	response := ledger.Run(c.Key, c.ID)
+	time.Sleep(c.Work)
+	settling, cancel := context.WithTimeout(ctx, settleTimeout)
+	defer cancel()
+	settled, err := etcd.Txn(settling).If(clientv3.Compare(clientv3.ModRevision(c.Key), "=", claim.Header.Revision)).
+		Then(clientv3.OpPut(c.Key, response)).Commit()
+	if err == nil && !settled.Succeeded {
+		err = errors.New("the claim has changed")
+	}
+	return response, err
+}

@@ -1,0 +1,140 @@
+package scenes
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/onced/onced/internal/surge"
+	"github.com/onced/onced/tools/bench/peers"
+	"github.com/onced/onced/tools/bench/table"
+)
+
+const (
+	curveClients = 8
+	curveCores   = 0.125
+)
+
+// multiples of a system's own capacity are the steps of its curve.
+var multiples = []float64{0.5, 1, 2, 3, 5}
+
+// point is one step of one run.
+type point struct{ capacity, offered, goodput, lateMs float64 }
+
+// curve has the runs of a system, each with a point for each multiple.
+type curve struct {
+	name string
+	runs [][]point
+}
+
+// values returns a figure of one step, from each run.
+func (c *curve) values(step int, of func(point) float64) (values []float64) {
+	for _, run := range c.runs {
+		values = append(values, of(run[step]))
+	}
+	return values
+}
+
+func (c *curve) median(step int, of func(point) float64) float64 {
+	return table.Median(c.values(step, of))
+}
+
+func offeredRate(p point) float64  { return p.offered }
+func goodputRate(p point) float64  { return p.goodput }
+func offeredShare(p point) float64 { return p.offered / p.capacity }
+func goodputShare(p point) float64 { return p.goodput / p.capacity }
+
+// goodput measures the curves of onced and etcd in turn.
+func (r *runner) goodput(ctx context.Context) error {
+	withEtcd := r.wants(nameEtcd) && r.Against == ""
+	if withEtcd {
+		var err error
+		if r.Etcd, err = peers.FindEtcd(r.Etcd); err != nil {
+			return err
+		}
+	}
+	curves := make([]curve, len(r.builds), len(r.builds)+1)
+	if withEtcd {
+		curves = append(curves, curve{})
+	}
+	for range r.rounds() {
+		for i, b := range r.builds {
+			if err := r.climbOnced(ctx, b, &curves[i]); err != nil {
+				return fmt.Errorf("%s: %w", b.name, err)
+			}
+		}
+		if withEtcd {
+			if err := r.climbEtcd(ctx, &curves[len(r.builds)]); err != nil {
+				return fmt.Errorf("etcd: %w", err)
+			}
+		}
+	}
+	if r.Document != "" && withEtcd {
+		if err := os.WriteFile(filepath.Join(filepath.Dir(r.Document), "images", "goodput.svg"), plot(curves), 0o644); err != nil {
+			return err
+		}
+	}
+	body := fmt.Sprintf("![Goodput against offered load](images/goodput.svg)\n\n%s\n%s Each node has %g of a core. Medians of %d.\n",
+		curveTable(curves), r.setting(), cmp.Or(r.Cores, curveCores), r.rounds())
+	return r.Publish("goodput", body, withEtcd)
+}
+
+func curveTable(curves []curve) *table.Table {
+	t := table.New("system", "load against capacity:", "offered a second:", "goodput a second:", "goodput against capacity:", "runs:", "callers late, p99 ms:")
+	for _, c := range curves {
+		for step, times := range multiples {
+			late := slices.Max(c.values(step, func(p point) float64 { return p.lateMs }))
+			t.Add(c.name, times, c.median(step, offeredRate), c.median(step, goodputRate), c.median(step, goodputShare), table.Range(c.values(step, goodputShare)), late)
+		}
+	}
+	return t
+}
+
+func (r *runner) climbOnced(ctx context.Context, b *build, c *curve) error {
+	c.name = b.name
+	return r.onStage(ctx, b, func(s *stage) error {
+		l, err := s.connectedLoad(ctx, goClients, curveClients, cmp.Or(r.Cores, curveCores))
+		if err != nil {
+			return err
+		}
+		if err := r.climb(ctx, l, s.limits, c); err != nil {
+			return err
+		}
+		_, _, err = s.audit(ctx)
+		return err
+	})
+}
+
+// climb measures the capacity, and then raises the rate step by step. It adds the run to the curve.
+func (r *runner) climb(ctx context.Context, l *surge.Load, nodes limits, c *curve) error {
+	reached, err := r.capacityOf(ctx, l)
+	if err != nil {
+		return err
+	}
+	var spans [][2]time.Time
+	for _, times := range multiples {
+		_, from, to := offer(ctx, l, times*reached, cmp.Or(r.For, sized(r, 6*time.Second, time.Second)))
+		spans = append(spans, [2]time.Time{from, to})
+	}
+	l.SetRate(0)
+	if err := nodes.lift(); err != nil {
+		return err
+	}
+	if err := l.Drain(ctx); err != nil {
+		return err
+	}
+	var run []point
+	said := fmt.Sprintf("goodput, %s: capacity %.0f a second; against that", c.name, reached)
+	for _, span := range spans {
+		f := l.Between(span[0], span[1])
+		run = append(run, point{reached, f.Offered, f.Goodput, milliseconds(f.Late)})
+		said += fmt.Sprintf(" %.2f", f.Goodput/reached)
+	}
+	say("%s", said)
+	c.runs = append(c.runs, run)
+	return nil
+}

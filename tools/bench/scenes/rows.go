@@ -1,0 +1,116 @@
+package scenes
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/onced/onced/internal/docblock"
+	"github.com/onced/onced/tools/bench/table"
+)
+
+// figure is the title of a column.
+type figure string
+
+const (
+	capacity       figure = "capacity a second"
+	offered        figure = "offered a second"
+	goodput        figure = "goodput against capacity"
+	failedCalls    figure = "failed calls"
+	newConnections figure = "new connections for each client"
+	recovery       figure = "seconds to recover"
+	elections      figure = "elections"
+	leasesLost     figure = "lost leases"
+	unsettledKeys  figure = "keys for an operator"
+	lateness       figure = "callers late, p99 ms"
+)
+
+var figures = []figure{capacity, offered, goodput, failedCalls, newConnections, recovery, elections, leasesLost, unsettledKeys, lateness}
+
+// result has the figures of one run. It lacks those that its scene does not have.
+type result map[figure]float64
+
+func (res result) String() string {
+	var all []string
+	for _, f := range figures {
+		if v, measured := res[f]; measured {
+			all = append(all, fmt.Sprintf("%s: %s", f, number(v)))
+		}
+	}
+	return strings.Join(all, "; ")
+}
+
+var surgeHead = func() string {
+	titles, rules := "| scene | cores of a node |", "|---|--:|"
+	for _, f := range figures {
+		titles += " " + string(f) + " |"
+		rules += "--:|"
+	}
+	return titles + " runs | commit |\n" + rules + "--:|---|\n"
+}()
+
+func number(v float64) string {
+	if math.IsInf(v, 1) {
+		return fmt.Sprintf("over %.0f", recoveryWithin.Seconds())
+	}
+	return table.Number(v)
+}
+
+// cell returns the median of a figure, and the worst run if that differs.
+func cell(f figure, runs []result) string {
+	var values []float64
+	for _, res := range runs {
+		if v, measured := res[f]; measured {
+			values = append(values, v)
+		}
+	}
+	if len(values) == 0 {
+		return "–"
+	}
+	median, worst := number(table.Median(values)), number(slices.Max(values))
+	if f == goodput {
+		worst = number(slices.Min(values))
+	}
+	if worst == median || f == capacity || f == offered {
+		return median
+	}
+	return median + " (" + worst + ")"
+}
+
+func row(title string, cores float64, commit string, runs []result) string {
+	line := fmt.Sprintf("| %s | %g |", title, cores)
+	for _, f := range figures {
+		line += " " + cell(f, runs) + " |"
+	}
+	return line + fmt.Sprintf(" %d | `%s` |\n", len(runs), commit)
+}
+
+// measureScene plays a scene with the builds in turn, and returns a row for each. It writes this
+// build's row into the document, and leaves the other rows there as they are.
+func (r *runner) measureScene(ctx context.Context, sc scene) (rows []string, err error) {
+	runs := map[*build][]result{}
+	for round := range r.rounds() {
+		for _, b := range r.builds {
+			res, err := r.playOnce(ctx, b, sc)
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w", b.name, err)
+			}
+			say("%s, %s, run %d: %s", sc.part, b.name, round+1, res)
+			runs[b] = append(runs[b], res)
+		}
+	}
+	for _, b := range r.builds {
+		commit := r.Commit
+		if b.name == nameAgainst {
+			commit = "the other build"
+		}
+		rows = append(rows, row(sc.title, cmp.Or(r.Cores, sc.cores), commit, runs[b]))
+	}
+	if r.Document == "" {
+		return rows, nil
+	}
+	return rows, docblock.Bench.WriteRow(r.Document, "surge", surgeHead, rows[0])
+}

@@ -1,0 +1,128 @@
+package scenes
+
+import (
+	"context"
+	"errors"
+	"os"
+
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/localcluster"
+	"github.com/onced/onced/internal/surge"
+	"github.com/onced/onced/tools/bench/peers"
+)
+
+// stage is a new cluster with TLS and tokens, and its callers.
+type stage struct {
+	*runner
+	build    *build
+	nodes    *localcluster.Cluster
+	cluster  surge.Cluster
+	limits   limits
+	loads    []*surge.Load
+	gateways []*localcluster.Process
+}
+
+// onStage calls play with a stage, and then ends everything on it.
+func (r *runner) onStage(ctx context.Context, b *build, play func(*stage) error) error {
+	dir, err := os.MkdirTemp(r.Dir, "stage-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	nodes, token, err := peers.StartSecure(ctx, b.onced, r.OncedArgs, dir)
+	if err != nil {
+		return err
+	}
+	s := &stage{runner: r, build: b, nodes: nodes, cluster: surge.Cluster{
+		Endpoints: nodes.URLs(), CAFile: nodes.CAFile, Token: token, Namespace: "default", Dir: dir, AdminToken: nodes.Token, HTTP: nodes.Client,
+	}}
+	defer func() {
+		s.closeLoads()
+		s.limits.removeAfter(nodes.Kill)
+	}()
+	return play(s)
+}
+
+func (s *stage) closeLoads() {
+	for _, l := range s.loads {
+		l.Close()
+	}
+}
+
+// newLoad returns a load without clients. Each has another seed.
+func (r *runner) newLoad() *surge.Load {
+	r.seed++
+	return surge.New(r.seed)
+}
+
+// addLoad starts a load with so many Go clients, gateways, or processes of another language.
+func (s *stage) addLoad(ctx context.Context, callers string, count int) (*surge.Load, error) {
+	l := s.newLoad()
+	s.loads = append(s.loads, l)
+	if callers != goClients && callers != gateways {
+		program, err := s.script(ctx, s.build, callers)
+		if err != nil {
+			return nil, err
+		}
+		return l, l.Start(ctx, s.cluster, program, count)
+	}
+	line, err := s.goCallers(ctx, s.build)
+	if err != nil {
+		return nil, err
+	}
+	if callers == goClients {
+		return l, l.StartClients(ctx, s.cluster, line, count)
+	}
+	s.gateways, err = l.StartGateways(ctx, s.cluster, line, s.build.onced, count)
+	return l, err
+}
+
+// connectedLoad adds a load, connects its clients, and then limits the nodes.
+func (s *stage) connectedLoad(ctx context.Context, callers string, count int, cores float64) (*surge.Load, error) {
+	l, err := s.addLoad(ctx, callers, count)
+	if err != nil {
+		return nil, err
+	}
+	if err := l.Connect(ctx); err != nil {
+		return nil, err
+	}
+	var pids []int
+	for _, m := range s.nodes.Members {
+		pids = append(pids, m.Pid())
+	}
+	return l, s.limits.impose(pids, cores)
+}
+
+func (s *stage) term(ctx context.Context) (float64, error) {
+	var status idem.ClusterStatus
+	err := s.cluster.Get(ctx, "/v1/cluster", &status)
+	return float64(status.Term), err
+}
+
+// drain stops all loads, and waits for their calls.
+func (s *stage) drain(ctx context.Context) (err error) {
+	for _, l := range s.loads {
+		l.SetRate(0)
+	}
+	for _, l := range s.loads {
+		err = errors.Join(err, l.Drain(ctx))
+	}
+	return err
+}
+
+// audit ends the callers, lifts the limits, and judges all keys. A double or lost effect is an error.
+func (s *stage) audit(ctx context.Context) (unsettled, lostLeases int, err error) {
+	s.closeLoads()
+	if err := s.limits.lift(); err != nil {
+		return 0, 0, err
+	}
+	for _, l := range s.loads {
+		v, err := l.Audit(ctx, s.cluster)
+		if err := errors.Join(err, v.Err()); err != nil {
+			return 0, 0, err
+		}
+		unsettled += v.Unsettled
+		lostLeases += v.LostLeases
+	}
+	return unsettled, lostLeases, nil
+}
