@@ -30,6 +30,7 @@ type shared struct {
 	log           *slog.Logger
 	doubts        doubtAges
 	warned        warn.Once // of values
+	noSentKey     lack
 }
 
 // New returns a Client with the given options. It does not use the network, so an

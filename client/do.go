@@ -76,6 +76,10 @@ type Call struct {
 	// run goes to a receiver that runs an Attempt.EffectID once, and remembers it for
 	// longer than that (docs/redrive.md). 0: an uncertain key is never run again.
 	RedriveFor time.Duration
+	// SentKey is the key as the caller knows it, if Key is a digest of it, as from KeyOf.
+	// Operators see it, in clear, until the attempt is settled. It decides nothing, and is
+	// cut to 255 characters. Below feature level 6 it is dropped.
+	SentKey string
 }
 
 // Attempt describes an execution to the function that does the work.
@@ -264,7 +268,7 @@ func (c *Client) claim(ctx context.Context, call *Call, failOpen bool) (*Reserva
 		Key: call.Key, Fingerprint: call.Fingerprint, Operation: call.Operation, Request: call.Request,
 		RequestHash: call.RequestHash, TTL: call.TTL, Lease: call.Lease,
 		Wait: call.Wait, CorrelationID: call.CorrelationID, RedriveFor: call.RedriveFor,
-		Holder: call.Holder, CredentialHash: call.CredentialHash,
+		Holder: call.Holder, CredentialHash: call.CredentialHash, SentKey: call.SentKey,
 		CallerEpoch: call.CallerEpoch, FormerKeys: call.FormerKeys, KeyBorn: call.KeyBorn, Probe: call.ProbeURL,
 		// Generated for this call of Do, and never taken from the caller: a second Do
 		// with the same attemptId would get the first one's claim, and execute what may

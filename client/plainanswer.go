@@ -79,6 +79,7 @@ func (p *plainReader) record(r *idem.Record) {
 	r.LastReplayedAt = p.text(`,"lastReplayedAt":`)
 	r.Holder = p.text(`,"holder":`)
 	r.Probe = p.text(`,"probe":`)
+	r.SentKey = p.text(`,"sentKey":`)
 	r.CorrelationID = p.text(`,"correlationId":`)
 	r.Traceparent = p.text(`,"traceparent":`)
 	r.EffectID = p.text(`,"effectId":`)

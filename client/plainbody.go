@@ -47,6 +47,7 @@ func (p *plainWriter) reserve(w *idem.ReserveRequest) {
 	p.number(`,"keyBornMs":`, w.KeyBornMs)
 	p.text(`,"probe":"`, w.Probe)
 	p.text(`,"redriveFor":"`, w.RedriveFor)
+	p.text(`,"sentKey":"`, w.SentKey)
 }
 
 func (p *plainWriter) settle(w *idem.SettleRequest) {

@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"time"
 
@@ -38,8 +37,7 @@ var errUpgradeNeeded = sentinel(idem.CodeUpgradeNeeded)
 // cannotRedrive reports whether a reserve was refused because the cluster is below
 // feature level 3.
 func cannotRedrive(err error) bool {
-	return errors.Is(err, errUpgradeNeeded) ||
-		errors.Is(err, ErrInvalid) && strings.Contains(problemOf(err).Detail, "redriveFor is not a member")
+	return errors.Is(err, errUpgradeNeeded) || unknownField(err, "redriveFor")
 }
 
 var warnOfNoRedrive sync.Once

@@ -54,6 +54,7 @@ type ReserveRequest struct {
 	Probe string
 
 	RedriveFor time.Duration // see Call
+	SentKey    string        // see Call
 }
 
 // Reservation is the result of a successful Reserve.
@@ -161,14 +162,20 @@ func (c *Client) reserve(ctx context.Context, w *idem.ReserveRequest, waitUntil 
 		r.Body, err = body(w)
 		return err
 	}
-	err = c.api.Call(ctx, r, func(a *apicall.Answer) error {
+	accept := func(a *apicall.Answer) error {
 		var err error
 		res, err = reservation(w, a.Status, a.Body, a.Sent)
 		if err == nil {
 			res.Index = indexOf(a.Header)
 		}
 		return err
-	})
+	}
+	err = c.api.Call(ctx, r, accept)
+	if w.SentKey != "" && unknownField(err, "sentKey") {
+		c.noSentKey.note()
+		w.SentKey = ""
+		err = c.api.Call(ctx, r, accept)
+	}
 	if err != nil {
 		return nil, r.Wait, err
 	}
@@ -186,6 +193,9 @@ func (req *ReserveRequest) wire(c *Client) (*idem.ReserveRequest, error) {
 	}
 	if err := req.checkCaller(); err != nil {
 		return nil, err
+	}
+	if req.SentKey != "" && !c.noSentKey.holds() {
+		w.SentKey = idem.ShownKey(req.SentKey)
 	}
 	if !req.KeyBorn.IsZero() {
 		w.KeyBornMs = req.KeyBorn.UnixMilli()

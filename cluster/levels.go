@@ -92,6 +92,13 @@ func (n *Node) admitLevel(cmds []*fsm.Command) error {
 			c.Traceparent = "" // callers do not set it on purpose
 		}
 	}
+	if active < fsm.SentKeyLevel {
+		for _, c := range cmds {
+			if c.SentKey != "" {
+				c.SentKey = "" // it must never fail a reserve
+			}
+		}
+	}
 	if n.neededLevel(cmds) > active {
 		return errLevel
 	}

@@ -260,6 +260,8 @@ func appendCommand(b []byte, c *Command) ([]byte, error) {
 	b = appendFixedField(b, 100, c.EncryptionKey)
 	b = appendUintField(b, 101, uint64(c.ClearSize))
 	b = appendBoolField(b, 102, c.LacksEncryptionKey)
+	b = appendTextField(b, 110, c.SentKey)
+	b = appendUintField(b, 111, c.Generation)
 	if err == nil && !isUTF8(c) {
 		err = errNotUTF8
 	}
@@ -271,14 +273,14 @@ func appendCommand(b []byte, c *Command) ([]byte, error) {
 func commandRoom(c *Command) int {
 	return 40 + len(c.Namespace) + len(c.Key) + len(c.Operation) + len(c.RequestDigest) +
 		len(c.AttemptId) + len(c.Response) + len(c.OutcomeDigest) + len(c.CorrelationId) +
-		len(c.Holder) + len(c.CredentialDigest) + len(c.Traceparent)
+		len(c.Holder) + len(c.CredentialDigest) + len(c.Traceparent) + len(c.SentKey)
 }
 
 func isUTF8(c *Command) bool {
 	for _, s := range [...]string{
 		c.Namespace, c.Key, c.Fingerprint, c.Operation, c.RequestDigest, c.AttemptId,
 		c.OutcomeDigest, c.ErrorCode, c.Reason, c.Actor, c.CorrelationId, c.ClusterId,
-		c.Holder, c.CredentialDigest, c.Credential, c.Probe, c.Traceparent,
+		c.Holder, c.CredentialDigest, c.Credential, c.Probe, c.Traceparent, c.SentKey,
 	} {
 		if !utf8.ValidString(s) {
 			return false
@@ -440,6 +442,10 @@ func readRareField(f *fields, c *Command) {
 		c.ClearSize = int64(f.varint())
 	case 102:
 		c.LacksEncryptionKey = f.bool()
+	case 110:
+		c.SentKey = f.string()
+	case 111:
+		c.Generation = f.varint()
 	default:
 		f.unknown()
 	}

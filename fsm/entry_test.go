@@ -39,6 +39,8 @@ func oneOfEach() map[string]*Entry {
 		},
 		"settle_encrypted": settle(encrypted(settlement(key1, committed, "o1"), keyA)),
 		"reserve_keyless":  {Op: fsmpb.Op_OP_RESERVE, Key: key1, AttemptId: "attempt-0000000001", LacksEncryptionKey: true},
+		"reserve_sent_key": {Op: fsmpb.Op_OP_RESERVE, Key: key1, AttemptId: "attempt-0000000001", SentKey: "order 7/é"},
+		"abandon":          {Op: fsmpb.Op_OP_ABANDON, Key: key1, AttemptId: "attempt-0000000001", FormerKeys: []string{"former-0001"}, Generation: 2},
 		"encryption_key":   {Op: fsmpb.Op_OP_ENCRYPTION_KEY, EncryptionKey: keyA, Force: true, Credential: "admin", NotAfterUs: 9},
 		"commit_omitted":   {Op: fsmpb.Op_OP_COMMIT, Key: key1, Token: 1, ResponseOmitted: true, OutcomeDigest: "o1"},
 		"fail":             {Op: fsmpb.Op_OP_FAIL, Key: key1, Token: 2, ErrorCode: "declined", OutcomeDigest: "o2"},

@@ -11,7 +11,7 @@ import (
 // its active level. The log raises that level only when every node knows the next
 // one. Until then nothing new is used, so the previous version can read all data
 // and continue with it. Every version works at every level from 1.
-const Level = 5
+const Level = 6
 
 // ClosedLevel is the highest level that gains no more rules. An existing cluster
 // rises beyond it only if a person asks for that.
@@ -23,6 +23,9 @@ const (
 	barePointersLevel = 4 // a record without a response has no pointers to redacted values
 	strictImportLevel = 4 // an import cannot fail a redriven key
 )
+
+// SentKeyLevel is the level from which a claim keeps its key as the caller sent it.
+const SentKeyLevel = 6
 
 // feature is an operation or field that came after level 1.
 type feature struct {
@@ -46,6 +49,8 @@ var features = []feature{
 	{2, func(c *Command) bool { return c.Probe != "" || c.Traceparent != "" }},
 	{3, func(c *Command) bool { return c.RedriveForUs != 0 || c.AllAttempts }},
 	{EncryptionLevel, usesEncryption},
+	{SentKeyLevel, func(c *Command) bool { return c.SentKey != "" }},
+	{6, func(c *Command) bool { return c.Op == fsmpb.Op_OP_ABANDON || c.Generation != 0 }},
 }
 
 // LevelOf returns the level that a command needs.

@@ -182,7 +182,7 @@ func (m *Machine) apply(c *Command) Result {
 	switch c.Op {
 	case fsmpb.Op_OP_RESERVE, fsmpb.Op_OP_COMMIT, fsmpb.Op_OP_FAIL, fsmpb.Op_OP_RELEASE,
 		fsmpb.Op_OP_EXTEND, fsmpb.Op_OP_CANCEL, fsmpb.Op_OP_RESOLVE, fsmpb.Op_OP_DOUBT,
-		fsmpb.Op_OP_REDACT:
+		fsmpb.Op_OP_REDACT, fsmpb.Op_OP_ABANDON:
 		return m.applyKey(c)
 	}
 	if late(c, m.now) {
@@ -232,7 +232,7 @@ func (m *Machine) applyKey(c *Command) Result {
 	switch {
 	case sp == nil:
 		return refused
-	case c.Key == "" && (c.Op != fsmpb.Op_OP_RESERVE || c.Fingerprint == ""):
+	case c.Key == "" && (c.Op != fsmpb.Op_OP_RESERVE && c.Op != fsmpb.Op_OP_ABANDON || c.Fingerprint == ""):
 		return refuse(idem.CodeKeyMissing, "")
 	case late(c, m.now):
 		return refuseLate()
@@ -244,6 +244,8 @@ func (m *Machine) applyKey(c *Command) Result {
 		return m.cancel(sp, c)
 	case fsmpb.Op_OP_REDACT:
 		return m.redact(sp, c)
+	case fsmpb.Op_OP_ABANDON:
+		return m.abandon(sp, c)
 	}
 	if c.Token == 0 {
 		return refuse(idem.CodeTokenMissing, "")

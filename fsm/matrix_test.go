@@ -110,6 +110,8 @@ func answerName(res Result) string {
 		return "granted"
 	case res.Outcome == OutcomeReplayed:
 		return "replayed"
+	case res.Outcome == OutcomeUnclaimed:
+		return "unclaimed"
 	case !res.Changed:
 		return "repeat"
 	}

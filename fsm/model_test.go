@@ -144,6 +144,9 @@ func (d *model) key(c *Command) string {
 
 // call returns the answer and changes the state as the cell says.
 func (d *model) call(c *Command) string {
+	if c.Op == fsmpb.Op_OP_ABANDON {
+		return d.abandon(c)
+	}
 	key := d.key(c)
 	id := c.Namespace + "/" + key
 	r, p := d.recs[id], d.policy[c.Namespace]
@@ -295,6 +298,25 @@ func (d *model) call(c *Command) string {
 		r.laxExpired = r.laxExpired && p.RerunOnExpired
 	}
 	return answer
+}
+
+// abandon is a release with the attempt's own token, or a doubt if the attempt is a redrive.
+func (d *model) abandon(c *Command) string {
+	key := d.key(c)
+	r := d.recs[c.Namespace+"/"+key]
+	switch {
+	case c.Generation != 0:
+		return "stale_token"
+	case r == nil || r.attempt != c.AttemptId || r.state != 'P' && r.state != 'R':
+		return "unclaimed"
+	case r.doubted:
+		return "ok"
+	}
+	own := &Command{Op: fsmpb.Op_OP_RELEASE, Namespace: c.Namespace, Key: key, Token: r.token}
+	if r.state == 'P' && r.redrives > 0 {
+		own.Op = fsmpb.Op_OP_DOUBT
+	}
+	return d.call(own)
 }
 
 // noRedrive returns the refusal of a redrive, or "".
@@ -509,7 +531,10 @@ func TestMachineAgainstModel(t *testing.T) {
 				if key, ok := g.m.latestClaim(ns, "trade:x"); ok && rapid.Bool().Draw(rt, "of trade") {
 					c.Key = key
 				}
-				if c.Op == fsmpb.Op_OP_RESERVE && rapid.IntRange(0, 3).Draw(rt, "fp") == 0 {
+				if d.level >= 6 && c.Op == fsmpb.Op_OP_RESERVE && rapid.IntRange(0, 5).Draw(rt, "abandon") == 5 {
+					c.Op, c.Generation = fsmpb.Op_OP_ABANDON, rapid.SampledFrom([]uint64{0, 0, 0, 1}).Draw(rt, "generation")
+				}
+				if ops[kind] == fsmpb.Op_OP_RESERVE && rapid.IntRange(0, 3).Draw(rt, "fp") == 0 {
 					c.Key, c.Fingerprint = "", "trade:x"
 				}
 				if r, ok := g.m.Record(ns, c.Key); ok && rapid.IntRange(0, 5).Draw(rt, "stale") > 0 {

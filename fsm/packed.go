@@ -28,11 +28,17 @@ const (
 	flagEncrypted // the last free bit
 )
 
+// The bits of the byte that says what ends the fields about the claim.
+const (
+	followsResolution byte = 1 << iota
+	followsSentKey
+)
+
 // pack appends r without its response.
 func pack(b []byte, r *Record) packed {
 	rare := len(r.Redacted) > 0 || r.ErrorCode != "" || r.CorrelationID != "" || r.Fingerprint != ""
 	claim := r.Holder != "" || r.CredentialDigest != "" || r.KeyBorn != 0 || r.CallerEpoch != 1 || len(r.Spent) > 0 ||
-		r.Resolution != nil || r.DoubtedAt != 0 || r.DoubtedLease != 0 || r.DoubtReason != ""
+		r.Resolution != nil || r.DoubtedAt != 0 || r.DoubtedLease != 0 || r.DoubtReason != "" || r.SentKey != ""
 	source := r.Probe != "" || r.Traceparent != ""
 	flags := uint16(r.Status)
 	for _, f := range [...]struct {
@@ -127,10 +133,20 @@ func packClaim(b []byte, r *Record) []byte {
 	for _, d := range r.Spent {
 		b = binary.LittleEndian.AppendUint64(b, d)
 	}
-	if r.Resolution == nil {
-		return append(b, 0)
+	var follows byte
+	if r.Resolution != nil {
+		follows |= followsResolution
 	}
-	b = append(b, 1)
+	if r.SentKey != "" {
+		follows |= followsSentKey
+	}
+	b = append(b, follows)
+	if r.SentKey != "" {
+		b = packText(b, r.SentKey)
+	}
+	if r.Resolution == nil {
+		return b
+	}
 	b = packText(b, r.Resolution.Actor)
 	b = packText(b, r.Resolution.Reason)
 	b = binary.AppendVarint(b, int64(r.Resolution.At))
@@ -243,7 +259,11 @@ func (d *unpacker) claim(r *Record) {
 			r.Spent[i] = binary.LittleEndian.Uint64(d.take(8))
 		}
 	}
-	if d.take(1)[0] == 1 {
+	follows := d.take(1)[0]
+	if follows&followsSentKey != 0 {
+		r.SentKey = d.string()
+	}
+	if follows&followsResolution != 0 {
 		r.Resolution = &Resolution{Actor: d.string(), Reason: d.string(), At: d.time(), UncertainSince: d.time()}
 	}
 }

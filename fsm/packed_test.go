@@ -59,6 +59,7 @@ func anyRecord(rt *rapid.T) *Record {
 	r.LeaseEnd, r.Unbound, r.CallerEpoch = LeaseTime(at("lease end")), flag.Draw(rt, "u"), 1
 	if flag.Draw(rt, "claim") {
 		r.Holder, r.CredentialDigest, r.DoubtReason, r.Probe, r.Traceparent = text("holder"), text("credentials"), text("doubt"), text("probe"), text("span")
+		r.SentKey = text("sent key")
 		r.KeyBorn, r.CallerEpoch = at("born"), rapid.Uint32().Draw(rt, "epoch")
 		r.DoubtedAt, r.DoubtedLease = at("doubted"), LeaseTime(at("doubted, lease"))
 		for range rapid.IntRange(0, spentKept).Draw(rt, "spent") {

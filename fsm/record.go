@@ -48,6 +48,7 @@ type Record struct {
 	DoubtedLease LeaseTime // the same moment in lease time
 	DoubtReason  string
 	Probe        string // URL that says what became of the attempt; may be empty
+	SentKey      string // the key as the caller sent it, if Key is a digest; may be empty
 
 	// The policy of the latest claim.
 	TTL                time.Duration
@@ -205,6 +206,7 @@ const recordBase = 512
 // Size returns what r counts towards maxBytes until it is removed: 512 bytes, the
 // length of every text and of the response, and 64 more for a previous attempt. It
 // depends only on the record, and is the same on every node and in every version.
+// The sent key is not counted, because it must never fail a reserve.
 func Size(r *Record) int64 {
 	n := recordBase + len(r.Key) + len(r.Operation) + len(r.RequestDigest) + len(r.AttemptID) +
 		len(r.ErrorCode) + len(r.OutcomeDigest) + len(r.CorrelationID) + len(r.Fingerprint) +

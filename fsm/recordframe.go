@@ -85,7 +85,8 @@ func appendRecordFrame(b []byte, r *Record) []byte {
 	if r.Effect != nil {
 		b = appendPart(b, 70, marshalled(effectToProto(r.Effect)))
 	}
-	return appendFixedField(b, 100, r.EncryptionKey)
+	b = appendFixedField(b, 100, r.EncryptionKey)
+	return appendTextField(b, 110, r.SentKey)
 }
 
 // readRecordFrame parses what appendRecordFrame wrote. It refuses unknown fields.
@@ -223,6 +224,8 @@ func readLaterField(f *fields, r *Record) {
 		r.Effect = effectFromProto(p)
 	case 100:
 		r.EncryptionKey = f.fixed()
+	case 110:
+		r.SentKey = f.string()
 	default:
 		f.unknown()
 	}
@@ -277,6 +280,7 @@ func recordToProto(p *fsmpb.Record, r *Record) {
 	p.Spent = r.Spent
 	p.Holder = r.Holder
 	p.Probe = r.Probe
+	p.SentKey = r.SentKey
 	p.Traceparent = r.Traceparent
 	p.CredentialDigest = r.CredentialDigest
 	p.KeyBornUs = int64(r.KeyBorn)
@@ -331,6 +335,7 @@ func recordFromProto(p *fsmpb.Record) *Record {
 		Spent:              p.Spent,
 		Holder:             p.Holder,
 		Probe:              p.Probe,
+		SentKey:            p.SentKey,
 		Traceparent:        p.Traceparent,
 		CredentialDigest:   p.CredentialDigest,
 		KeyBorn:            Time(p.KeyBornUs),

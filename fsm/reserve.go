@@ -142,7 +142,7 @@ func (m *Machine) claim(sp *namespaceState, old *Record, c *Command, key, ended 
 		RerunOnLeaseExpiry: policy.RerunOnLeaseExpiry, RerunOnExpired: policy.RerunOnExpired,
 		CorrelationID: c.CorrelationId, Fingerprint: c.Fingerprint,
 		Holder: c.Holder, CredentialDigest: c.CredentialDigest, Traceparent: c.Traceparent,
-		KeyBorn: Time(c.KeyBornUs), CallerEpoch: sp.ns.CallerEpoch,
+		KeyBorn: Time(c.KeyBornUs), CallerEpoch: sp.ns.CallerEpoch, SentKey: c.SentKey,
 	}
 	if !r.RerunOnExpired { // otherwise a probe would find the earlier order
 		r.Probe = c.Probe
@@ -174,6 +174,9 @@ func (m *Machine) claim(sp *namespaceState, old *Record, c *Command, key, ended 
 		}
 		if r.Fingerprint != old.Fingerprint {
 			m.dropFingerprint(old) // the old fingerprint is of a former caller rule
+		}
+		if r.SentKey == "" { // a redrive by an older guard
+			r.SentKey = old.SentKey
 		}
 		r.Spent = spendAttempt(old)
 		if key != c.Key && c.Key != "" { // the record keeps its former name

@@ -29,6 +29,7 @@ const (
 	OutcomeDoubted          = fsmpb.Outcome_OUTCOME_DOUBTED
 	OutcomeSettled          = fsmpb.Outcome_OUTCOME_SETTLED
 	OutcomeRedacted         = fsmpb.Outcome_OUTCOME_REDACTED
+	OutcomeUnclaimed        = fsmpb.Outcome_OUTCOME_UNCLAIMED
 )
 
 // Result is the answer to one command: an Outcome, or the Code of a refusal. A

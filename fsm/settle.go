@@ -179,9 +179,10 @@ func leaseLeftAt(r *Record, now LeaseTime) time.Duration {
 	return (left - left/(leaseMargin+1)).Truncate(time.Microsecond)
 }
 
-// endLease clears the lease, the doubt and the probe of r, which is no longer
-// pending.
+// endLease clears the lease, the doubt, the probe and the sent key of r, which is no
+// longer pending.
 func (r *Record) endLease() {
 	r.LeaseEnd = 0
 	r.DoubtedAt, r.DoubtedLease, r.DoubtReason, r.Probe = 0, 0, "", ""
+	r.SentKey = ""
 }

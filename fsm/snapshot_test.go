@@ -473,7 +473,7 @@ var weightedOps = func() (ops []fsmpb.Op) {
 		fsmpb.Op_OP_TOKEN_PUT: 1, fsmpb.Op_OP_TOKEN_DELETE: 1,
 		fsmpb.Op_OP_NODE_WISH: 3, fsmpb.Op_OP_NODE_JOIN: 3, fsmpb.Op_OP_NODE_DRAIN: 1,
 		fsmpb.Op_OP_NAMESPACE_HOLD: 1, fsmpb.Op_OP_NAMESPACE_OPEN: 2, fsmpb.Op_OP_SETTLE: 2, fsmpb.Op_OP_REDACT: 2,
-		fsmpb.Op_OP_ENCRYPTION_KEY: 1,
+		fsmpb.Op_OP_ENCRYPTION_KEY: 1, fsmpb.Op_OP_ABANDON: 2,
 	} {
 		ops = append(ops, slices.Repeat([]fsmpb.Op{op}, weight)...)
 	}
@@ -511,6 +511,9 @@ func randomEntry(rnd *rand.Rand, g *rig) *Entry {
 			if rnd.IntN(3) == 0 {
 				c.Key, c.Fingerprint = "", pick("trade:x", "trade:y")
 			}
+			c.SentKey = pick("", "order 7")
+		case fsmpb.Op_OP_ABANDON:
+			c.Generation = uint64(rnd.IntN(2))
 		case fsmpb.Op_OP_NAMESPACE_PUT:
 			c.Policy = rerunNone()
 			if ns == "lax" {

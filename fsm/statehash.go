@@ -160,6 +160,9 @@ func appendRecord(b []byte, r *Record) []byte {
 	if r.EncryptionKey != 0 { // no effect has an id of the length 0
 		b = appendUint(append(b, 0, 0), r.EncryptionKey)
 	}
+	if r.SentKey != "" { // a record with a sent key has no response to encrypt
+		b = appendString(append(b, 0, 0, 0), r.SentKey)
+	}
 	return b
 }
 

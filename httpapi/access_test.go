@@ -57,7 +57,7 @@ func (e *edge) token(root, name, role, namespaces string) string {
 // in any namespace, or in all ("*"). It is the table of docs/SECURITY.md.
 var weakest = map[string]string{
 	"record_get": "read", "record_list": "read", "namespace_get": "read",
-	"reserve": "write", "commit": "write", "fail": "write", "release": "write", "extend": "write", "doubt": "write", "cancel": "write", "batch": "write",
+	"reserve": "write", "commit": "write", "fail": "write", "release": "write", "extend": "write", "doubt": "write", "abandon": "write", "cancel": "write", "batch": "write",
 	"resolve": "operator", "namespace_put": "admin", "namespace_hold": "admin", "namespace_open": "admin", "settle": "admin", "redact": "admin",
 	"namespace_list": "read somewhere", "stats": "read somewhere", "cluster": "read somewhere", "root": "read somewhere",
 	"audit": "admin somewhere", "token_list": "admin somewhere", "token_add": "admin somewhere", "token_rotate": "admin somewhere", "token_delete": "admin somewhere",

@@ -215,7 +215,7 @@ func (it *item) decode(c *call, from *idem.Item) *idem.Error {
 	}
 	decode, ok := decoders[op]
 	if !ok {
-		return invalid("op must be reserve, commit, fail, release, extend, doubt, cancel, resolve or redact")
+		return invalid("op must be reserve, commit, fail, release, extend, doubt, abandon, cancel, resolve or redact")
 	}
 	it.op = op
 	if err := c.need(roleOf(op), c.namespace); err != nil {

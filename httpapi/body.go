@@ -300,6 +300,8 @@ func (b *reserveBody) take(s *decodeBuffer, name string, v []byte) bool {
 		return s.number(&b.KeyBornMs, v)
 	case "probe":
 		return s.text(&b.Probe, v)
+	case "sentKey":
+		return s.text(&b.SentKey, v)
 	}
 	return b.common.take(s, name, v) // a fingerprint is never plain
 }

@@ -471,6 +471,60 @@ paths:
         "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
+  /v1/namespaces/{ns}/abandon:
+    parameters:
+      - $ref: "#/components/parameters/ns"
+    post:
+      tags: [data]
+      operationId: abandon
+      summary: Give back a claim that a reserve without a decision may have made
+      description: >-
+        Only for an attempt whose work never began and never will. It releases that attempt's own claim, or doubts it if it is a redrive.
+        It never makes a claim. The outcome unclaimed is final only if Onced-Time is later than the Onced-Deadline of every try of the reserve,
+        because until then a try may still arrive. Needs feature level 6.
+      parameters:
+        - $ref: "#/components/parameters/idempotencyKey"
+        - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
+        - $ref: "#/components/parameters/correlation"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/Abandon"}
+            example:
+              key: order-20261130-0001
+              attemptId: 6f1c0d2e-8a4b-4c3d-9e5f-7a6b5c4d3e2f
+      responses:
+        "200":
+          description: "The attempt holds no claim now."
+          headers:
+            Idempotency-Key: {$ref: "#/components/headers/Idempotency-Key"}
+            Idempotent-Replayed: {$ref: "#/components/headers/Idempotent-Replayed"}
+            Onced-Time: {$ref: "#/components/headers/Onced-Time"}
+            Onced-Index: {$ref: "#/components/headers/Onced-Index"}
+            X-Correlation-ID: {$ref: "#/components/headers/X-Correlation-ID"}
+            Onced-Node: {$ref: "#/components/headers/Onced-Node"}
+            Onced-Leader: {$ref: "#/components/headers/Onced-Leader"}
+            Onced-Members: {$ref: "#/components/headers/Onced-Members"}
+            Onced-Generation: {$ref: "#/components/headers/Onced-Generation"}
+            Onced-Lineage: {$ref: "#/components/headers/Onced-Lineage"}
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Abandoned"}
+              example:
+                outcome: unclaimed
+        "400": {$ref: "#/components/responses/Problem"}
+        "401": {$ref: "#/components/responses/Problem"}
+        "403": {$ref: "#/components/responses/Problem"}
+        "404": {$ref: "#/components/responses/Problem"}
+        "409": {$ref: "#/components/responses/Problem"}
+        "410": {$ref: "#/components/responses/Problem"}
+        "413": {$ref: "#/components/responses/Problem"}
+        "415": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
+        "500": {$ref: "#/components/responses/Problem"}
+        "503": {$ref: "#/components/responses/Problem"}
   /v1/namespaces/{ns}/cancel:
     parameters:
       - $ref: "#/components/parameters/ns"
@@ -2159,6 +2213,7 @@ components:
         probe: {type: [string, "null"], minLength: 1, maxLength: 2048, description: "An http or https URL at which the service tells the outcome of the attempt, if nobody else can. Kept while the key is pending; never kept in a namespace with onExpired: rerun. Nodes do not call it: gateways and operators do."}
         correlationId: {$ref: "#/components/schemas/CorrelationIDOrNull"}
         redriveFor: {$ref: "#/components/schemas/DurationOrMs", description: "1s to 30 days. For so long after the first attempt, a retry that has it too is granted the key if it is uncertain. Only for a receiver that runs an effectId once. Needs feature level 3."}
+        sentKey: {type: [string, "null"], description: "The key as the caller sent it, if key is a digest of it. Operators see it while the key is pending. It decides nothing, is cut to 255 characters, and is dropped below feature level 6."}
     Commit:
       type: object
       additionalProperties: false
@@ -2214,6 +2269,26 @@ components:
         reason: {type: [string, "null"], maxLength: 1024, description: Shown to the operator who resolves the key.}
         expectedVersion: {$ref: "#/components/schemas/VersionOrNull"}
         correlationId: {$ref: "#/components/schemas/CorrelationIDOrNull"}
+    Abandon:
+      type: object
+      additionalProperties: false
+      required: [attemptId]
+      properties:
+        op: {const: abandon, description: Only in a batch.}
+        key: {$ref: "#/components/schemas/Key"}
+        idempotencyKey: {$ref: "#/components/schemas/Key"}
+        fingerprint: {$ref: "#/components/schemas/FingerprintOrNull"}
+        formerKeys: {type: [array, "null"], maxItems: 4, items: {$ref: "#/components/schemas/Key"}, description: Those of the reserve.}
+        attemptId: {$ref: "#/components/schemas/AttemptID"}
+        generation: {type: [integer, "null"], minimum: 0, description: "The highest Onced-Generation that the caller knew when the reserve began. If the cluster was restored since, the response is 409."}
+        correlationId: {$ref: "#/components/schemas/CorrelationIDOrNull"}
+    Abandoned:
+      type: object
+      additionalProperties: false
+      required: [outcome]
+      properties:
+        outcome: {enum: [released, doubted, unclaimed]}
+        record: {$ref: "#/components/schemas/Record"}
     Extend:
       type: object
       additionalProperties: false
@@ -2323,7 +2398,7 @@ components:
             type: object
             required: [op]
             properties:
-              op: {enum: [reserve, commit, fail, release, extend, doubt, cancel, resolve, redact]}
+              op: {enum: [reserve, commit, fail, release, extend, doubt, abandon, cancel, resolve, redact]}
               deadline: {$ref: "#/components/schemas/Time", description: "With joined: the Onced-Deadline of a reserve."}
               traceparent: {type: string, description: "With joined: the traceparent of a reserve."}
             anyOf:
@@ -2333,6 +2408,7 @@ components:
               - $ref: "#/components/schemas/Release"
               - $ref: "#/components/schemas/Extend"
               - $ref: "#/components/schemas/Doubt"
+              - $ref: "#/components/schemas/Abandon"
               - $ref: "#/components/schemas/Cancel"
               - $ref: "#/components/schemas/Resolve"
               - $ref: "#/components/schemas/Redact"
@@ -2353,6 +2429,7 @@ components:
               body:
                 anyOf:
                   - $ref: "#/components/schemas/Answer"
+                  - $ref: "#/components/schemas/Abandoned"
                   - $ref: "#/components/schemas/Problem"
                   - type: object
                     additionalProperties: false
@@ -2423,6 +2500,7 @@ components:
         replays: {type: integer, minimum: 0}
         lastReplayedAt: {$ref: "#/components/schemas/Time"}
         holder: {type: string, description: Who claimed it; for the holder and the admin role.}
+        sentKey: {type: string, description: "While pending: the key as the caller sent it. Only for those who may see the token."}
         probe: {type: string, description: URL that tells the outcome of the attempt. Only for those who may see the token.}
         resolution: {$ref: "#/components/schemas/Resolution"}
         correlationId: {$ref: "#/components/schemas/CorrelationID"}

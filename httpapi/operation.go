@@ -50,6 +50,7 @@ var decoders = map[string]decoder{
 	"release": decodeRelease,
 	"extend":  decodeExtend,
 	"doubt":   decodeDoubt,
+	"abandon": decodeAbandon,
 	"cancel":  decodeCancel,
 	"resolve": decodeResolve,
 	"redact":  decodeRedact,
@@ -81,7 +82,7 @@ func (it *item) begin(c *call, in *input, op fsmpb.Op, m *common, required bool)
 	}
 	it.cmd.CorrelationId = it.correlation
 	switch op {
-	case fsmpb.Op_OP_RELEASE, fsmpb.Op_OP_DOUBT, fsmpb.Op_OP_CANCEL, fsmpb.Op_OP_RESOLVE, fsmpb.Op_OP_REDACT: // audited
+	case fsmpb.Op_OP_RELEASE, fsmpb.Op_OP_DOUBT, fsmpb.Op_OP_ABANDON, fsmpb.Op_OP_CANCEL, fsmpb.Op_OP_RESOLVE, fsmpb.Op_OP_REDACT: // audited
 		it.cmd.Credential = c.credential()
 	}
 	key, err := m.resolve(in.header)
@@ -222,7 +223,7 @@ func (c *call) serveSingle(op string, decode decoder) *reply {
 		return c.refuse(err)
 	}
 	in.hasIfMatch = in.ifMatch != 0
-	if in.hasIfMatch && (op == "reserve" || op == "cancel" || op == "redact") {
+	if in.hasIfMatch && (op == "reserve" || op == "abandon" || op == "cancel" || op == "redact") {
 		return c.refuse(invalid("If-Match header is not allowed with " + op))
 	}
 	it := item{op: op}

@@ -271,6 +271,7 @@ func (v *recordView) write(e *encoder) {
 	if v.secret {
 		e.textIf(`"holder":`, r.Holder)
 		e.textIf(`"probe":`, r.Probe)
+		e.textIf(`"sentKey":`, r.SentKey)
 	}
 	if s := r.Resolution; s != nil {
 		e.name(`"resolution":{`)

@@ -42,6 +42,9 @@ func (c *call) answer(it *item, d *fsm.Decision, res *fsm.Result) *reply {
 	}
 	c.srv.metrics.namespaces.learn(c.namespace)
 	ok, known := outcomes[res.Outcome]
+	if res.Outcome == fsm.OutcomeUnclaimed {
+		return &reply{status: ok.status, outcome: ok.name, body: unclaimed{}, key: it.key, index: d.Index, at: d.Time}
+	}
 	if !known || res.Record == nil {
 		return c.refuseItem(it, c.fault("outcome %v without a table row or a record", res.Outcome))
 	}

@@ -29,6 +29,7 @@ type reserveBody struct {
 	FormerKeys     idem.List[string] `json:"formerKeys"`
 	KeyBornMs      *uint64           `json:"keyBornMs"`
 	Probe          *string           `json:"probe"`
+	SentKey        *string           `json:"sentKey"`
 }
 
 type reserveItem struct {
@@ -49,15 +50,9 @@ func decodeReserve(c *call, in *input, it *item) *idem.Error {
 		return err
 	}
 	cmd := it.cmd
-	var err *idem.Error
-	if it.key == "" {
-		// Only a call without any key is identified by its fingerprint.
-		if b.Fingerprint == nil {
-			return &idem.Error{Code: idem.CodeKeyMissing}
-		}
-		if cmd.Fingerprint, err = b.Fingerprint.Form(); err != nil {
-			return err
-		}
+	err := it.takeFingerprint(b.Fingerprint)
+	if err != nil {
+		return err
 	}
 	if b.Operation != nil {
 		if err := idem.CheckOperation(*b.Operation); err != nil {
@@ -141,15 +136,9 @@ func (b *reserveBody) takeCaller(cmd *fsm.Command) *idem.Error {
 		}
 		cmd.CallerEpoch = uint32(*b.CallerEpoch)
 	}
-	if len(b.FormerKeys) > fsm.MaxFormerKeys {
-		return invalid(fmt.Sprintf("formerKeys has %d keys, at most %d are taken", len(b.FormerKeys), fsm.MaxFormerKeys))
+	if err := takeFormerKeys(cmd, b.FormerKeys); err != nil {
+		return err
 	}
-	for _, key := range b.FormerKeys {
-		if err := idem.CheckKey(key); err != nil {
-			return invalid("formerKeys: " + err.Detail)
-		}
-	}
-	cmd.FormerKeys = b.FormerKeys
 	if b.KeyBornMs != nil {
 		if *b.KeyBornMs >= 1<<48 {
 			return invalid("keyBornMs must be milliseconds since 1970, as a UUIDv7 has them")
@@ -162,6 +151,34 @@ func (b *reserveBody) takeCaller(cmd *fsm.Command) *idem.Error {
 		}
 		cmd.Probe = *b.Probe
 	}
+	if b.SentKey != nil {
+		cmd.SentKey = idem.ShownKey(*b.SentKey)
+	}
+	return nil
+}
+
+// takeFingerprint reads the fingerprint. Only a call without any key is identified by it.
+func (it *item) takeFingerprint(f *idem.Fingerprint) (err *idem.Error) {
+	switch {
+	case it.key != "":
+	case f == nil:
+		err = &idem.Error{Code: idem.CodeKeyMissing}
+	default:
+		it.cmd.Fingerprint, err = f.Form()
+	}
+	return err
+}
+
+func takeFormerKeys(cmd *fsm.Command, keys []string) *idem.Error {
+	if len(keys) > fsm.MaxFormerKeys {
+		return invalid(fmt.Sprintf("formerKeys has %d keys, at most %d are taken", len(keys), fsm.MaxFormerKeys))
+	}
+	for _, key := range keys {
+		if err := idem.CheckKey(key); err != nil {
+			return invalid("formerKeys: " + err.Detail)
+		}
+	}
+	cmd.FormerKeys = keys
 	return nil
 }
 

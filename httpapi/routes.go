@@ -63,6 +63,7 @@ func (s *Server) table() []*route {
 		{ns + "/release", single("release")},
 		{ns + "/extend", single("extend")},
 		{ns + "/doubt", single("doubt")},
+		{ns + "/abandon", single("abandon")},
 		{ns + "/cancel", single("cancel")},
 		{ns + "/resolve", single("resolve")},
 		{ns + "/redact", single("redact")},

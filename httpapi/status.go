@@ -22,6 +22,7 @@ var outcomes = map[fsm.Outcome]*success{
 	fsm.OutcomeReleased:         {http.StatusOK, "released"},
 	fsm.OutcomeExtended:         {http.StatusOK, "extended"},
 	fsm.OutcomeDoubted:          {http.StatusOK, "doubted"},
+	fsm.OutcomeUnclaimed:        {http.StatusOK, "unclaimed"},
 	fsm.OutcomeCancelled:        {http.StatusOK, "cancelled"},
 	fsm.OutcomeResolved:         {http.StatusOK, "resolved"},
 	fsm.OutcomeNamespaceCreated: {http.StatusCreated, "namespace_created"},

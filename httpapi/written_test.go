@@ -33,7 +33,7 @@ func oracleRecord(r *fsm.Record, now fsm.Moment, secret bool) *idem.Record {
 		v.SettledAt = stamp(r.SettledAt)
 	}
 	if secret {
-		v.Holder, v.Probe = r.Holder, r.Probe
+		v.Holder, v.Probe, v.SentKey = r.Holder, r.Probe, r.SentKey
 	}
 	if status == statusUncertain {
 		v.UncertainSince = stamp(r.UncertainSince())
@@ -161,7 +161,7 @@ var someRecord = rapid.Custom(func(t *rapid.T) *fsm.Record {
 		CreatedAt: at("created"), LeaseExpiresAt: at("lease"), SettledAt: at("settled"), ExpiresAt: at("expires"), RetainedUntil: at("retained"),
 		HasResponse: rapid.Bool().Draw(t, "has"), ResponseOmitted: rapid.Bool().Draw(t, "omitted"), Redacted: rapid.SliceOfN(someText, 0, 3).Draw(t, "redacted"),
 		ErrorCode: text("errorCode"), Replays: rapid.Uint64().Draw(t, "replays"), LastReplayedAt: at("replayed"), CorrelationID: text("correlation"),
-		LeaseEnd: fsm.LeaseTime(at("lease end")), Holder: text("holder"), Probe: text("probe"), Traceparent: text("span"), TTL: time.Duration(rapid.Int64().Draw(t, "ttl")),
+		LeaseEnd: fsm.LeaseTime(at("lease end")), Holder: text("holder"), Probe: text("probe"), SentKey: text("sent key"), Traceparent: text("span"), TTL: time.Duration(rapid.Int64().Draw(t, "ttl")),
 	}
 	if rapid.Bool().Draw(t, "doubted") {
 		r.DoubtedAt, r.DoubtReason = at("doubted"), text("doubt")

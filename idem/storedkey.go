@@ -42,6 +42,22 @@ func checkSentKey(field, s string) *Error {
 	return nil
 }
 
+// ShownKey returns a key as an unsettled record keeps it for people: its first MaxSentKeyLength
+// characters, with U+FFFD for each that cannot be printed.
+func ShownKey(sent string) string {
+	count := 0
+	return strings.Map(func(c rune) rune {
+		count++
+		switch {
+		case count > MaxSentKeyLength:
+			return -1
+		case !unicode.IsPrint(c):
+			return utf8.RuneError
+		}
+		return c
+	}, sent)
+}
+
 // StoredKey returns the key of the record for a request that a client has sent to a
 // gateway with the key sent. callerID is the client's identity according to the
 // namespace's caller rule, or "".

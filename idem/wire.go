@@ -27,6 +27,17 @@ type ReserveRequest struct {
 	Probe       string   `json:"probe,omitempty"`      // URL to ask what happened to the attempt
 
 	RedriveFor string `json:"redriveFor,omitempty"` // for how long a retry may be granted the key if it is uncertain
+	SentKey    string `json:"sentKey,omitempty"`    // the key as the caller sent it, if Key is a digest; for people
+}
+
+// AbandonRequest is the body of POST .../abandon. Key, Fingerprint, FormerKeys and AttemptID are
+// those of the reserve that got no decision.
+type AbandonRequest struct {
+	Key         *string      `json:"key,omitempty"`
+	Fingerprint *Fingerprint `json:"fingerprint,omitempty"`
+	FormerKeys  []string     `json:"formerKeys,omitempty"`
+	AttemptID   string       `json:"attemptId"`
+	Generation  uint64       `json:"generation,omitzero"` // the highest Onced-Generation that was known when the reserve began
 }
 
 // Fingerprint identifies a trade if the caller has no key of its own.
@@ -128,8 +139,9 @@ type Record struct {
 	RetainedUntil  string      `json:"retainedUntil,omitempty"`
 	Replays        uint64      `json:"replays"`
 	LastReplayedAt string      `json:"lastReplayedAt,omitempty"`
-	Holder         string      `json:"holder,omitempty"` // who has claimed it; for callers that may see the token
-	Probe          string      `json:"probe,omitempty"`  // URL to ask what happened to it; for callers that may see the token
+	Holder         string      `json:"holder,omitempty"`  // who has claimed it; for callers that may see the token
+	Probe          string      `json:"probe,omitempty"`   // URL to ask what happened to it; for callers that may see the token
+	SentKey        string      `json:"sentKey,omitempty"` // while pending: the key as the caller sent it; for callers that may see the token
 	Resolution     *Resolution `json:"resolution,omitempty"`
 	CorrelationID  string      `json:"correlationId,omitempty"`
 	Traceparent    string      `json:"traceparent,omitempty"` // the trace span in which it was claimed

@@ -96,6 +96,13 @@ func (n *node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r) // for clients that call other paths
 		return
 	}
+	if op == "abandon" { // the cases are those of a cluster below feature level 6
+		w.Header().Set("Content-Type", "application/problem+json")
+		w.Header().Set("Onced-Node", n.name)
+		w.WriteHeader(http.StatusNotFound)
+		_ = json.MarshalWrite(w, &idem.Problem{Code: idem.CodeRouteNotFound, Status: http.StatusNotFound, Title: "No such route"})
+		return
+	}
 	does, attempt := c.take(n.name, op, b, r, began)
 	if does == nil {
 		http.Error(w, "this call is not in the case", http.StatusServiceUnavailable)

@@ -17,6 +17,7 @@ var checkpointDigests = map[[2]uint32]string{
 	{1, 3}: "f120e0e9634ff89902f99014",
 	{1, 4}: "632ca9ebaec9939e152ad8b0",
 	{1, 5}: "fcbf1b5dd8c0a97cedb4b271",
+	{1, 6}: "b91fc7100f90d00bdf0807b6",
 }
 
 // A node takes another's files as they are if both name the same format. So the format

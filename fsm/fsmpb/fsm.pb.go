@@ -59,6 +59,7 @@ const (
 	Op_OP_SETTLE           Op = 24
 	Op_OP_REDACT           Op = 25
 	Op_OP_ENCRYPTION_KEY   Op = 26
+	Op_OP_ABANDON          Op = 27
 )
 
 // Enum value maps for Op.
@@ -91,6 +92,7 @@ var (
 		24: "OP_SETTLE",
 		25: "OP_REDACT",
 		26: "OP_ENCRYPTION_KEY",
+		27: "OP_ABANDON",
 	}
 	Op_value = map[string]int32{
 		"OP_UNSPECIFIED":      0,
@@ -120,6 +122,7 @@ var (
 		"OP_SETTLE":           24,
 		"OP_REDACT":           25,
 		"OP_ENCRYPTION_KEY":   26,
+		"OP_ABANDON":          27,
 	}
 )
 
@@ -284,6 +287,7 @@ const (
 	Outcome_OUTCOME_DOUBTED           Outcome = 14
 	Outcome_OUTCOME_SETTLED           Outcome = 20
 	Outcome_OUTCOME_REDACTED          Outcome = 21
+	Outcome_OUTCOME_UNCLAIMED         Outcome = 22
 )
 
 // Enum value maps for Outcome.
@@ -306,6 +310,7 @@ var (
 		14: "OUTCOME_DOUBTED",
 		20: "OUTCOME_SETTLED",
 		21: "OUTCOME_REDACTED",
+		22: "OUTCOME_UNCLAIMED",
 	}
 	Outcome_value = map[string]int32{
 		"OUTCOME_UNSPECIFIED":       0,
@@ -325,6 +330,7 @@ var (
 		"OUTCOME_DOUBTED":           14,
 		"OUTCOME_SETTLED":           20,
 		"OUTCOME_REDACTED":          21,
+		"OUTCOME_UNCLAIMED":         22,
 	}
 )
 
@@ -632,8 +638,12 @@ type Command struct {
 	// OP_RESERVE: the node that took the call could not encrypt a response, so the key is
 	// not granted. Every other result is as usual.
 	LacksEncryptionKey bool `protobuf:"varint,102,opt,name=lacks_encryption_key,json=lacksEncryptionKey,proto3" json:"lacks_encryption_key,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// OP_RESERVE: the key as the caller sent it, for people. It decides nothing.
+	SentKey string `protobuf:"bytes,110,opt,name=sent_key,json=sentKey,proto3" json:"sent_key,omitempty"`
+	// OP_ABANDON: the generation of the cluster that the attempt's reserve was sent to.
+	Generation    uint64 `protobuf:"varint,111,opt,name=generation,proto3" json:"generation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Command) Reset() {
@@ -1021,6 +1031,20 @@ func (x *Command) GetLacksEncryptionKey() bool {
 		return x.LacksEncryptionKey
 	}
 	return false
+}
+
+func (x *Command) GetSentKey() string {
+	if x != nil {
+		return x.SentKey
+	}
+	return ""
+}
+
+func (x *Command) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
 }
 
 // Settlement is the outcome of one key, as a person reports it. Its fields are
@@ -1950,6 +1974,8 @@ type Record struct {
 	Effect      *Effect `protobuf:"bytes,70,opt,name=effect,proto3" json:"effect,omitempty"`
 	// The id of the key that the response is encrypted under; 0: it is clear.
 	EncryptionKey uint64 `protobuf:"fixed64,100,opt,name=encryption_key,json=encryptionKey,proto3" json:"encryption_key,omitempty"`
+	// While pending: the key as the caller sent it.
+	SentKey       string `protobuf:"bytes,110,opt,name=sent_key,json=sentKey,proto3" json:"sent_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2318,6 +2344,13 @@ func (x *Record) GetEncryptionKey() uint64 {
 		return x.EncryptionKey
 	}
 	return 0
+}
+
+func (x *Record) GetSentKey() string {
+	if x != nil {
+		return x.SentKey
+	}
+	return ""
 }
 
 // Effect is what the attempts of a claim with redrive_for_us share.
@@ -3710,7 +3743,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\bcommands\x18\x02 \x03(\v2\x15.onced.fsm.v1.CommandR\bcommands\x12\"\n" +
 	"\rlease_time_us\x18\x03 \x01(\x03R\vleaseTimeUs\x12\x1d\n" +
 	"\n" +
-	"lease_term\x18\x04 \x01(\x04R\tleaseTerm\"\xbf\r\n" +
+	"lease_term\x18\x04 \x01(\x04R\tleaseTerm\"\xfa\r\n" +
 	"\aCommand\x12 \n" +
 	"\x02op\x18\x01 \x01(\x0e2\x10.onced.fsm.v1.OpR\x02op\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x10\n" +
@@ -3773,7 +3806,11 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x0eencryption_key\x18d \x01(\x06R\rencryptionKey\x12\x1d\n" +
 	"\n" +
 	"clear_size\x18e \x01(\x03R\tclearSize\x120\n" +
-	"\x14lacks_encryption_key\x18f \x01(\bR\x12lacksEncryptionKey\"\xe1\x02\n" +
+	"\x14lacks_encryption_key\x18f \x01(\bR\x12lacksEncryptionKey\x12\x19\n" +
+	"\bsent_key\x18n \x01(\tR\asentKey\x12\x1e\n" +
+	"\n" +
+	"generation\x18o \x01(\x04R\n" +
+	"generation\"\xe1\x02\n" +
 	"\n" +
 	"Settlement\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12/\n" +
@@ -3877,7 +3914,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x05ended\x18\x02 \x01(\tR\x05ended\x12\"\n" +
 	"\rclaimed_at_us\x18\x03 \x01(\x03R\vclaimedAtUs\x12-\n" +
 	"\x13lease_expires_at_us\x18\x04 \x01(\x03R\x10leaseExpiresAtUs\x12%\n" +
-	"\x0ecorrelation_id\x18\x05 \x01(\tR\rcorrelationId\"\xac\r\n" +
+	"\x0ecorrelation_id\x18\x05 \x01(\tR\rcorrelationId\"\xc7\r\n" +
 	"\x06Record\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x1c\n" +
@@ -3933,7 +3970,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x05probe\x18< \x01(\tR\x05probe\x12 \n" +
 	"\vtraceparent\x18= \x01(\tR\vtraceparent\x12,\n" +
 	"\x06effect\x18F \x01(\v2\x14.onced.fsm.v1.EffectR\x06effect\x12%\n" +
-	"\x0eencryption_key\x18d \x01(\x06R\rencryptionKey\"\x88\x01\n" +
+	"\x0eencryption_key\x18d \x01(\x06R\rencryptionKey\x12\x19\n" +
+	"\bsent_key\x18n \x01(\tR\asentKey\"\x88\x01\n" +
 	"\x06Effect\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x17\n" +
 	"\afrom_us\x18\x02 \x01(\x03R\x06fromUs\x12\x19\n" +
@@ -4075,7 +4113,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\rheld_since_us\x18\v \x01(\x03R\vheldSinceUs\x12\x1f\n" +
 	"\vhold_reason\x18\f \x01(\tR\n" +
 	"holdReason\x12\"\n" +
-	"\rcaller_in_use\x18\r \x01(\bR\vcallerInUse*\xd8\x03\n" +
+	"\rcaller_in_use\x18\r \x01(\bR\vcallerInUse*\xe8\x03\n" +
 	"\x02Op\x12\x12\n" +
 	"\x0eOP_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -4108,7 +4146,9 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x11OP_NAMESPACE_OPEN\x10\x17\x12\r\n" +
 	"\tOP_SETTLE\x10\x18\x12\r\n" +
 	"\tOP_REDACT\x10\x19\x12\x15\n" +
-	"\x11OP_ENCRYPTION_KEY\x10\x1a*\x88\x01\n" +
+	"\x11OP_ENCRYPTION_KEY\x10\x1a\x12\x0e\n" +
+	"\n" +
+	"OP_ABANDON\x10\x1b*\x88\x01\n" +
 	"\x06Status\x12\x16\n" +
 	"\x12STATUS_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eSTATUS_PENDING\x10\x01\x12\x14\n" +
@@ -4120,7 +4160,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x13VERDICT_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11VERDICT_COMMITTED\x10\x01\x12\x12\n" +
 	"\x0eVERDICT_FAILED\x10\x02\x12\x17\n" +
-	"\x13VERDICT_NOT_APPLIED\x10\x03*\x94\x03\n" +
+	"\x13VERDICT_NOT_APPLIED\x10\x03*\xab\x03\n" +
 	"\aOutcome\x12\x17\n" +
 	"\x13OUTCOME_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10OUTCOME_RESERVED\x10\x01\x12\x14\n" +
@@ -4139,7 +4179,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\fOUTCOME_DONE\x10\r\x12\x13\n" +
 	"\x0fOUTCOME_DOUBTED\x10\x0e\x12\x13\n" +
 	"\x0fOUTCOME_SETTLED\x10\x14\x12\x14\n" +
-	"\x10OUTCOME_REDACTED\x10\x15*^\n" +
+	"\x10OUTCOME_REDACTED\x10\x15\x12\x15\n" +
+	"\x11OUTCOME_UNCLAIMED\x10\x16*^\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tROLE_READ\x10\x01\x12\x0e\n" +

@@ -47,6 +47,7 @@ var operations = []struct {
 	{fsmpb.Op_OP_RELEASE, 20, (*Generator).holder},
 	{fsmpb.Op_OP_EXTEND, 4, (*Generator).holder},
 	{fsmpb.Op_OP_DOUBT, 6, (*Generator).holder},
+	{fsmpb.Op_OP_ABANDON, 6, (*Generator).abandon},
 	{fsmpb.Op_OP_RESOLVE, 10, (*Generator).settle},
 	{fsmpb.Op_OP_CANCEL, 3, nil},
 	{fsmpb.Op_OP_REDACT, 5, nil},
@@ -156,6 +157,7 @@ func (g *Generator) reserve(m *fsm.Machine, c *fsm.Command) {
 	c.Holder, c.CredentialDigest = pick(g, "", "worker"), rarely(g, 8, "account", "")
 	c.Probe = rarely(g, 4, "http://127.0.0.1/orders", "")
 	c.LacksEncryptionKey = g.oneIn(20)
+	c.SentKey = rarely(g, 3, "order 7", "")
 	c.Traceparent = rarely(g, 4, "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", "")
 	if ns, ok := m.Namespace(c.Namespace); ok && g.oneIn(3) {
 		c.CallerEpoch = rarely(g, 8, ns.CallerEpoch+1, ns.CallerEpoch)
@@ -174,6 +176,17 @@ func (g *Generator) reserve(m *fsm.Machine, c *fsm.Command) {
 		ms := max(0, int64(born)/1000)
 		c.Key = fmt.Sprintf("%08x-%04x-7000-8000-000000000000", ms>>16, ms&0xffff)
 		g.remember(c.Key)
+	}
+}
+
+func (g *Generator) abandon(m *fsm.Machine, c *fsm.Command) {
+	c.AttemptId = fmt.Sprint("attempt-", g.rnd.IntN(30))
+	if r, ok := m.Record(c.Namespace, c.Key); ok && !g.oneIn(4) {
+		c.AttemptId = r.AttemptID
+	}
+	c.Generation = rarely(g, 4, m.Generation()+1, m.Generation())
+	if g.oneIn(4) {
+		c.Key, c.FormerKeys = g.key(), []string{c.Key}
 	}
 }
 
