@@ -60,6 +60,19 @@ def key_of(function: Callable[..., Any], key: Key) -> Callable[..., str]:
     return formed
 
 
+def correlation_of(function: Callable[..., Any], given: Key) -> Callable[..., Optional[str]]:
+    """Returns a function that forms the correlation id of a call. A call may have none."""
+    if not isinstance(given, str) and not callable(given):
+        raise TypeError(f'correlation_id: pass a template such as "{{request_id}}", or a function, not {type(given).__name__}')
+    by_name = _by_name(function)
+
+    def formed(*args: Any, **kwargs: Any) -> Optional[str]:
+        text = given.format_map(by_name(args, kwargs)) if isinstance(given, str) else given(*args, **kwargs)
+        return None if str(text) == "None" else str(text)
+
+    return formed
+
+
 def _is_plain(value: Any) -> bool:
     return type(value) is int or type(value) is str and value.strip() not in _EMPTY
 

@@ -6,7 +6,8 @@ from __future__ import annotations
 import dataclasses
 import inspect
 import itertools
-from collections.abc import Callable, Iterator, Mapping
+import time
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any
 
 from . import _models, canonical
@@ -15,30 +16,45 @@ from ._tags import MARK
 _MOST = 1024  # digests: all subsets of 10 fields, or any 3 of 17
 _LEAST = 16  # however large the request is
 _MOST_BYTES = 16 << 20  # that are hashed for one conflict
+_TURN = 0.002  # seconds of work, after which other tasks run
 
 _Default = Callable[[], Any]
 
 
 class Defaulted:
-    """A request as it is digested, and its parameters and fields that have their default."""
+    """A request as it is digested, and its parameters and fields that have their default. Its
+    work can take a second, so it lets other tasks run in between."""
 
-    def __init__(self, request: Any, function: Callable[..., Any] | None) -> None:
-        """function: is given if the request is its arguments by name."""
-        self._content = canonical._content(request, "request")
+    def __init__(self, world: Any, added: Collection[str] | None) -> None:
+        """added: the only names that a record may lack. None: any."""
+        self._world, self._added = world, added
+        self._content: Any = None
         self._places: dict[tuple[type | None, str], list[tuple[dict[str, Any], Any]]] = {}  # by class and name
-        self._search(request, self._content)
-        for name, parameter in inspect.signature(function).parameters.items() if function is not None else ():
-            if name in request and parameter.kind is not parameter.VAR_KEYWORD:
-                self._note(None, name, request[name], _parameter_default(parameter), self._content)
+        self._pause_at = 0.0
 
     def __bool__(self) -> bool:
         return bool(self._places)
 
-    def had_digest(self, digest: object) -> bool:
-        """Reports whether the request has this digest without some of them."""
+    async def read(self, request: Any, function: Callable[..., Any] | None) -> None:
+        """function: is given if the request is its arguments by name."""
+        if self._added is not None and not self._added:
+            return
+        await self._share()
+        self._content = canonical._content(request, "request", set())
+        await self._search(request, self._content)
+        for name, parameter in inspect.signature(function).parameters.items() if function is not None else ():
+            if name in request and parameter.kind is not parameter.VAR_KEYWORD and self._may_lack(name):
+                self._note(None, name, request[name], _parameter_default(parameter), self._content)
+
+    async def lacking(self, digest: object) -> list[str]:
+        """Returns the names without which the request has this digest, if there are such."""
+        if not self._places:
+            return []
+        await self._share()
         size = len(canonical.canonical(self._content))
         tries = min(_MOST, max(_LEAST, _MOST_BYTES // size))
         for dropped in itertools.islice(_subsets(list(self._places)), tries):
+            await self._share()
             members = [(place, field[1], value) for field in dropped for place, value in self._places[field]]
             for place, name, _ in members:
                 del place[name]
@@ -46,32 +62,47 @@ class Defaulted:
             for place, name, value in members:
                 place[name] = value
             if found:
-                return True
-        return False
+                return sorted({name for _, name in dropped})
+        return []
 
-    def _search(self, value: Any, content: Any) -> None:
+    async def _share(self) -> None:
+        if time.monotonic() >= self._pause_at:
+            await self._world.give_way()
+            self._pause_at = time.monotonic() + _TURN
+
+    def _may_lack(self, *names: str) -> bool:
+        return self._added is None or any(name in self._added for name in names)
+
+    async def _search(self, value: Any, content: Any) -> None:
+        if not isinstance(content, (list, dict)):
+            return
+        await self._share()
         if getattr(value, "__pydantic_root_model__", False):
-            self._search(value.root, content)
+            await self._search(value.root, content)
         elif isinstance(content, list) and isinstance(value, canonical.SEQUENCES):
-            for item, item_content in zip(value, content):
-                self._search(item, item_content)
+            for item, item_content in list(zip(value, content)):
+                await self._search(item, item_content)
         elif isinstance(content, dict) and isinstance(value, Mapping):
-            for item, item_content in _values(value, content):
-                self._search(item, item_content)
+            for item, item_content in list(_values(value, content)):
+                await self._search(item, item_content)
         elif isinstance(content, dict):
             for attribute, alias, default in _fields(value):
                 name = attribute if attribute in content else alias
                 if name in content:
-                    self._search(getattr(value, attribute), content[name])
-                    self._note(type(value), name, getattr(value, attribute), default, content)
+                    await self._search(getattr(value, attribute), content[name])
+                    if self._may_lack(attribute, alias):
+                        self._note(type(value), name, getattr(value, attribute), default, content)
 
     def _note(self, owner: type | None, name: str, value: Any, default: _Default, place: dict[str, Any]) -> None:
         try:
-            usual = canonical.digest(default()) == canonical.digest(value)  # == would take True for 1
+            usual = default()
+            if usual is None and value is not None and isinstance(place[name], (list, dict)):  # this saves the digest of a large value
+                return
+            if canonical.digest(usual) != canonical.digest(value):  # == would take True for 1
+                return
         except Exception:  # such as a marker object, or a factory that takes arguments
             return
-        if usual:
-            self._places.setdefault((owner, name), []).append((place, place[name]))
+        self._places.setdefault((owner, name), []).append((place, place[name]))
 
 
 def _values(mapping: Mapping[Any, Any], content: dict[str, Any]) -> Iterator[tuple[Any, Any]]:
@@ -81,7 +112,7 @@ def _values(mapping: Mapping[Any, Any], content: dict[str, Any]) -> Iterator[tup
     elif content.get(MARK) == "map":
         entries = (next(iter(entry.items())) if isinstance(entry, dict) else entry for entry in content["value"])
         by_key = {canonical.canonical(key): item for key, item in entries}
-        yield from ((item, by_key.get(canonical.canonical(canonical._content(key, "request")))) for key, item in mapping.items())
+        yield from ((item, by_key.get(canonical.canonical(canonical._content(key, "request", set())))) for key, item in mapping.items())
     elif len(mapping) == len(content):  # a model has written the keys as text, in their order
         yield from zip(mapping.values(), content.values())
 

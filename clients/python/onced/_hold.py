@@ -17,9 +17,9 @@ import time
 import weakref
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, Awaitable, Callable, Coroutine, Dict, Iterator, Optional, Sequence, Tuple
+from typing import Any, Awaitable, Callable, Coroutine, Dict, Iterator, Optional, Sequence, Set, Tuple
 
-from . import _keys, _lazy, canonical
+from . import _keys, _lazy, _unseen, canonical
 from ._former import Defaulted
 from ._http import Answer, Unreadable
 from ._lease import GONE, Lease
@@ -29,11 +29,13 @@ from ._outbox import Outbox, is_temporary
 from ._probe import Probe
 from ._results import OMITTED, Result, replay, result_of, warn_of_redaction
 from ._signals import from_signal
-from ._values import Duration, one_line, seconds, window, written
+from ._values import Duration, is_correlation_id, one_line, seconds, window, written
 from .errors import Conflict, Error, Failed, NotStarted, Refused, Uncertain, Unrecorded, refused
 
 _DOUBT_PATIENCE = 1.0  # seconds that a caller waits until the cluster knows of a doubt
 _MOST_DOUBTS = 20_000  # attempts that are remembered
+_SENT_KEY = 255  # characters
+_OLD_NODE = 60.0  # seconds for which a field is left out after a node has refused it
 _GIVE_BACK = "the answer to the claim was lost; nothing ran"
 
 
@@ -74,6 +76,10 @@ class Call:
     former_request: Optional[Callable[[], Any]] = None  # the request as older clients saw it
     former_operations: Sequence[str] = ()
     function: Optional[Callable[..., Any]] = None  # set if the request is its arguments by name
+    added_fields: Optional[Sequence[str]] = None  # None: a record may lack any field that has its default
+    unseen_fields: Sequence[str] = ()
+    sent_key: Optional[str] = None  # for operators, if key is a digest
+    correlation_id: Optional[str] = None
 
     def of(self, request: Any, key: str) -> Call:
         """Returns a copy for one call of a function. dataclasses.replace takes much longer."""
@@ -95,6 +101,7 @@ class Attempt:
     effect_id: Optional[str] = None  #: with redrive_for: send it with each effect, as the receiver's idempotency key
     redrives: int = 0  #: how many earlier attempts had this effect id. They may have run, or still be running
     redrive_until: Optional[datetime] = None  #: until when a retry can redrive the key; None: never
+    correlation_id: Optional[str] = None  #: what operators see in the record, if the call has one: log it
 
 
 _attempt: contextvars.ContextVar[Attempt] = contextvars.ContextVar("onced_attempt")
@@ -157,15 +164,22 @@ class Cluster:
 
     async def _claim(self, call: Call) -> Tuple[Optional["Hold"], Any]:
         reserve = Tracked({"key": call.key, "operation": call.operation, "holder": holder(), **call.more})
+        unseen: Set[_unseen.Field] = set()
         try:
-            reserve["requestHash"] = canonical.digest(call.request)
+            reserve["requestHash"] = canonical.digest(call.request, unseen)
         except (TypeError, ValueError, OverflowError, RecursionError) as e:
             raise refused("invalid_request", str(e)) from e
+        if unseen:
+            _unseen.warn(call.operation, unseen, call.unseen_fields)
         for name, duration in (("ttl", call.ttl), ("lease", call.lease)):
             if duration is not None:
                 reserve[name] = written(duration)
         if call.redrive_for is not None:
             reserve["redriveFor"] = written(window(call.redrive_for))
+        if call.sent_key and time.monotonic() >= self.nodes.sent_keys_from:
+            reserve["sentKey"] = call.sent_key[:_SENT_KEY].encode("utf-8", "replace").decode()
+        if correlation := _correlation_of(call):
+            reserve["correlationId"] = correlation
         wait_until = time.monotonic() + seconds(call.wait or 0)
         deadline = wait_until + self.budget
         # Generated for this call, and never taken from the caller: a second call with the same
@@ -176,6 +190,7 @@ class Cluster:
             if told["outcome"] == "replayed":
                 return None, told["record"]
             hold = Hold(self, told, sent, call)
+            hold.attempt.correlation_id = correlation
             if call.redrive_for is not None and not hold.attempt.effect_id and not call.own_id:
                 if (hold.attempt.previous or {}).get("ended") == "lapsed":
                     raise await hold.fail_with(RuntimeError("an earlier attempt may have run with another effect id"))
@@ -217,9 +232,15 @@ class Cluster:
         """Reserves. After a refusal that another form of the call avoids, it changes reserve
         and asks again, once for each kind."""
         spent = reconciled = False
+        former = None
         while True:
             try:
-                return await self._reserve(reserve, deadline, wait_until)
+                granted = await self._reserve(reserve, deadline, wait_until)
+                if former and not call.former_request:
+                    warn_once("a call of %r was taken for a record with the digest of the first clients, which does not see secrets or the "
+                              "repeated fields of a form. If no such client wrote it, other work passed for a duplicate: give that its own key. "
+                              "Otherwise this ends when those records have expired", call.operation)
+                return granted
             except Conflict as e:
                 if not reconciled:
                     reconciled = True
@@ -235,6 +256,9 @@ class Cluster:
                     # The answer was lost for so long that the key went on without it. Nothing ran
                     # with this attemptId, so the call can start again with a new one.
                     reserve["attemptId"], spent = secrets.token_hex(16), True
+                elif e.code == "invalid_request" and "sentKey is not a member" in str(e) and "sentKey" in reserve:
+                    self.nodes.sent_keys_from = time.monotonic() + _OLD_NODE
+                    del reserve["sentKey"]
                 elif too_new and "redriveFor" in reserve:
                     if not call.own_id and (await self.namespace())["policy"].get("onLeaseExpiry") == "rerun":
                         raise refused("upgrade_needed", "the cluster gives no effect id yet, and onLeaseExpiry: rerun would repeat the work "
@@ -247,7 +271,9 @@ class Cluster:
     async def _adopt_record(self, call: Call, reserve: Dict[str, Any], conflict: Conflict) -> bool:
         """Gives reserve the operation and digest of the record, if that is of the same call before a
         deploy. Returns whether it has changed."""
-        defaulted = Defaulted(call.request, call.function)
+        defaulted = Defaulted(self.world, call.added_fields)
+        if not only_operation_differs(conflict):
+            await defaulted.read(call.request, call.function)
         if not defaulted and not call.former_operations:
             return False
         try:
@@ -260,8 +286,12 @@ class Cluster:
         before = reserve["operation"], reserve["requestHash"]
         if record.get("operation", "") in call.former_operations:
             reserve["operation"] = record.get("operation", "")
-        if not only_operation_differs(conflict) and defaulted.had_digest(record.get("requestHash")):
+        if record.get("operation", "") == reserve["operation"] and (lacking := await defaulted.lacking(record.get("requestHash"))):
             reserve["requestHash"] = record["requestHash"]
+            if call.added_fields is None:
+                warn_once("a call of %r was taken for a retry, although the request in its key's record lacks %s. If a deploy added that, set "
+                          "added_fields=%s. If not, other work passed for a duplicate: give it its own key, and set added_fields=[]. Either ends "
+                          "this warning", call.operation, ", ".join(lacking), json.dumps(lacking), of=(self.nodes.namespace, call.operation))
         return before != (reserve["operation"], reserve["requestHash"])
 
     async def _reserve(self, reserve: Dict[str, Any], deadline: float, wait_until: float) -> Tuple[Dict[str, Any], float]:
@@ -339,6 +369,7 @@ class Cluster:
         Otherwise the key would become uncertain, and a person would have to find out that
         nothing happened."""
         deadline, reserve.giving_back = time.monotonic() + patience, True
+        reserve.pop("sentKey", None)  # an older node would refuse it
         try:
             told, _ = await self._reserve(reserve, deadline, 0.0)
             if told["outcome"] == "reserved":
@@ -368,6 +399,15 @@ def _granted(reserve: Dict[str, Any], answer: Answer) -> Dict[str, Any]:
     raise Unreadable(f"the response ({answer.status}) grants nothing to this attempt")
 
 
+def _correlation_of(call: Call) -> Optional[str]:
+    if call.correlation_id:
+        if is_correlation_id(str(call.correlation_id)):
+            return str(call.correlation_id)
+        warn_once("a correlation_id of %r is left out: use 1 to 128 printable ASCII characters", call.operation)
+    outer = _attempt.get(None)
+    return outer.correlation_id if outer else None
+
+
 def _former_digest(call: Call) -> Optional[str]:
     try:
         return canonical.former_digest(call.former_request() if call.former_request else call.request)
@@ -386,6 +426,7 @@ class Hold:
         self.lease = Lease(cluster, self.attempt, told, sent, call.lease)
         self.interrupted = False  # the work was cancelled only because the lease was lost
         self.settled = False
+        self.came_back = ""  # the reason of a doubt, if its error says less
         self.kept = False  # its outcome waits in the outbox
         self.has_effect = bool(told.get("effectId"))  # otherwise the node may not know allAttempts
         self._cluster, self._call, self._generation = cluster, call, cluster.nodes.generation
@@ -548,7 +589,7 @@ class Hold:
         second this continues in the background."""
         self.stop()
         said = self._cluster.world.event()
-        await self._cluster.in_background(lambda patience: self._say_doubt(_why(error), said, patience))
+        await self._cluster.in_background(lambda patience: self._say_doubt(one_line(self.came_back or _why(error)), said, patience))
         await self._cluster.world.wait(said, _DOUBT_PATIENCE)
         if not isinstance(error, Exception) and not (self.interrupted and isinstance(error, asyncio.CancelledError)):
             return error  # an interrupt or a cancellation is raised unchanged
@@ -605,8 +646,13 @@ class Hold:
 def _why(error: BaseException) -> str:
     """Returns the reason for people, without the text of the error, which may contain
     something that must not be in a record."""
+    kind = type(error).__name__
+    grouped = getattr(error, "exceptions", None)
+    inner = grouped[0] if isinstance(grouped, tuple) and grouped else error.__cause__
+    if inner is not None:
+        kind += f" from {type(inner).__name__}"
     if isinstance(error, (TimeoutError, asyncio.TimeoutError)):
-        return "the run timed out and does not know whether it took effect"
+        return f"the run ended with a timeout ({kind})"
     if isinstance(error, (asyncio.CancelledError, KeyboardInterrupt, SystemExit)):
-        return "the run was interrupted and does not know whether it took effect"
-    return "the run failed and does not know whether it took effect"
+        return f"the run was interrupted by {kind}"
+    return f"the run ended with {kind}"

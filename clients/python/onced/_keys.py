@@ -37,6 +37,17 @@ def stored_key(sent: str, caller: str = "") -> str:
     return ("caller:" if caller else "sent:") + hashlib.sha256(b"onced stored key 1\n" + part(*texts)).hexdigest()
 
 
+class Digested(str):
+    """A stored key that still knows the key that it was made of."""
+
+    sent: str
+
+    def __new__(cls, sent: str, caller: str = "") -> Digested:
+        key = super().__new__(cls, stored_key(sent, caller))
+        key.sent = sent
+        return key
+
+
 def nobody(identity: str) -> bool:
     """Reports whether an identity is a typical value for "not signed in"."""
     return identity.strip(" -0").lower() in ("", "null", "(null)", "nil", "none", "undefined")
@@ -64,4 +75,4 @@ def formed(key: Any) -> Any:
     is left for the cluster to refuse."""
     if not key or valid(key) or not key.isprintable() or re.fullmatch(r"([\w.-]*:)? *(None)?", key):
         return key
-    return stored_key(key)
+    return Digested(key)

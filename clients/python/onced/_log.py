@@ -11,9 +11,10 @@ _MOST_CAUSES = 10_000
 _warned: Set[int] = set()
 
 
-def warn_once(message: str, *args: Hashable, level: int = logging.WARNING) -> None:
-    """Logs a line unless it was logged before. The arguments name a cause, never one key."""
-    cause = hash((message, args))
+def warn_once(message: str, *args: Hashable, level: int = logging.WARNING, of: Hashable = None) -> None:
+    """Logs a line unless it was logged before. The arguments name a cause, never one key. If of is
+    given, that alone names the cause."""
+    cause = hash((message, args if of is None else of))
     if cause not in _warned:
         if len(_warned) >= _MOST_CAUSES:
             _warned.clear()

@@ -7,7 +7,12 @@ import inspect
 import json
 import types
 from collections import deque
-from typing import Annotated, Any, Callable, Dict, Mapping, Optional, Tuple, Union, get_args, get_origin
+from typing import Annotated, Any, Callable, Dict, Mapping, Optional, Set, Tuple, Union, get_args, get_origin
+
+from . import _unseen
+from ._unseen import Field
+
+_SCALARS = (str, int, bool, float, type(None))
 
 
 def is_model(value: Any) -> bool:
@@ -24,28 +29,48 @@ def dump(model: Any) -> Any:
     return json.loads(model.model_dump_json() if hasattr(model, "model_dump_json") else model.json())
 
 
-def content(value: Any, dumped: Any, reveal: Callable[[Any], Any]) -> Any:
+def content(value: Any, dumped: Any, reveal: Callable[[Any], Any], unseen: Set[Field], field: Optional[Field] = None) -> Any:
     """Corrects the dump of a value for comparison: secrets are what reveal returns, and sets
-    are sorted."""
+    are sorted. It adds what the dump lacks to unseen. field is where the value is."""
+    if type(value) in _SCALARS and value == dumped:
+        return dumped
     if is_secret(value):
         return reveal(value.get_secret_value())
-    if getattr(value, "__pydantic_root_model__", False):
-        return content(value.root, dumped, reveal)
-    if getattr(value, "__custom_root_type__", False):
-        return content(value.__root__, dumped, reveal)
-    if isinstance(dumped, dict):
-        if is_model(value) or dataclasses.is_dataclass(value):
-            fields = getattr(type(value), "model_fields", {})
-            aliases = {field.serialization_alias: name for name, field in fields.items() if name not in dumped}
-            return {name: content(getattr(value, aliases.get(name) or name, None), v, reveal) for name, v in dumped.items()}
-        if isinstance(value, Mapping) and len(value) == len(dumped):
-            return {name: content(value.get(name, item), v, reveal) for item, (name, v) in zip(value.values(), dumped.items())}
+    for flag, root in ("__pydantic_root_model__", "root"), ("__custom_root_type__", "__root__"):
+        if getattr(type(value), flag, False):
+            _unseen.note_missing(value, (root,), unseen)
+            return content(getattr(value, root), dumped, reveal, unseen, field or (type(value), root))
+    if isinstance(dumped, dict) and (is_model(value) or dataclasses.is_dataclass(value)):
+        return _content_of_fields(value, dumped, reveal, unseen)
+    _unseen.note_additions(value, unseen)
+    if isinstance(dumped, dict) and isinstance(value, Mapping) and len(value) == len(dumped):
+        if field and any(type(name) is str and name not in dumped for name in value):
+            unseen.add(field)
+        return {name: content(value.get(name, item), v, reveal, unseen, field) for item, (name, v) in zip(value.values(), dumped.items())}
     if isinstance(dumped, list) and isinstance(value, (list, tuple, deque, set, frozenset)) and len(value) == len(dumped):
-        items = [content(item, v, reveal) for item, v in zip(value, dumped)]
+        items = [content(item, v, reveal, unseen, field) for item, v in zip(value, dumped)]
         if isinstance(value, (set, frozenset)):
             items.sort(key=lambda v: (0, v) if isinstance(v, (int, float)) else (1, json.dumps(v, sort_keys=True)))
         return items
+    if is_model(value) or dataclasses.is_dataclass(value):
+        _unseen.note_missing(value, (), unseen)
+    elif field and not _unseen.is_whole(value, dumped):
+        unseen.add(field)
     return dumped
+
+
+def _content_of_fields(value: Any, dumped: Dict[str, Any], reveal: Callable[[Any], Any], unseen: Set[Field]) -> Dict[str, Any]:
+    kind = type(value)
+    aliases = {field.serialization_alias: name for name, field in getattr(kind, "model_fields", {}).items() if name not in dumped}
+    corrected, seen = {}, set()
+    for name, v in dumped.items():
+        attribute = aliases.get(name) or name
+        item = getattr(value, attribute, None)
+        is_own = item is not None or v is None or hasattr(value, attribute)  # a serializer may add members
+        corrected[name] = content(item, v, reveal, unseen, (kind, attribute) if is_own else None)
+        seen.add(attribute)
+    _unseen.note_missing(value, seen, unseen)
+    return corrected
 
 
 def converter(returns: Optional[Callable[[Any], Any]]) -> Callable[[Any], Any]:

@@ -191,6 +191,7 @@ class Nodes:
         self._lineage, self._join = Lineage(lineage), join
         self._links: Dict[Tuple[int, Any, str], Optional[Link]] = {}  # by process, loop and node
         self.generation = 0
+        self.sent_keys_from = 0.0  #: before this moment, reserves have no sentKey, because an older node has refused it
         if token.get():
             for base in self._endpoints:
                 if exposes(base):

@@ -59,6 +59,10 @@ def json_bytes(value: Any) -> bytes:
     return _json(value).encode("utf-8", "backslashreplace")
 
 
+def is_correlation_id(text: str) -> bool:
+    return 0 < len(text) <= 128 and text.isascii() and text.isprintable()
+
+
 def one_line(text: str) -> str:
     """Returns text in the form that the API accepts for names of people and programs."""
     if not text.isprintable():

@@ -17,7 +17,7 @@ import ssl
 import sys
 import threading
 import time
-from typing import Any, Awaitable, Callable, Coroutine, Dict, List, Optional, Set, TypeVar
+from typing import Any, Awaitable, Callable, Coroutine, Dict, List, Optional, Set, Tuple, TypeVar
 
 from . import _connect
 from ._timer import Timer
@@ -162,6 +162,10 @@ class Threads:
 
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
+
+    async def give_way(self) -> None:
+        """Lets others run during a long computation. Greenlets need that."""
+        time.sleep(0)
 
     def event(self) -> threading.Event:
         return threading.Event()
@@ -310,6 +314,7 @@ class Loop:
     def __init__(self) -> None:
         self._tasks: Set[asyncio.Task[Any]] = set()
         self._guarded: Dict[object, Any] = {}  # the loops of guarded code that still runs
+        self._computing: Optional[Tuple[object, asyncio.Lock]] = None  # with the loop of the lock
 
     def place(self) -> object:
         return asyncio.get_running_loop()
@@ -329,6 +334,14 @@ class Loop:
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
+
+    async def give_way(self) -> None:
+        """Of all computations that call this, one goes on in each turn of the loop."""
+        computing = self._computing
+        if computing is None or computing[0] is not self.place():
+            computing = self._computing = (self.place(), asyncio.Lock())
+        async with computing[1]:
+            await asyncio.sleep(0)
 
     def event(self) -> asyncio.Event:
         return asyncio.Event()

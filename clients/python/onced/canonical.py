@@ -17,15 +17,17 @@ from collections import UserList, deque
 from collections.abc import ValuesView
 from decimal import Decimal
 from types import SimpleNamespace
-from typing import AbstractSet, Any, List, Mapping
+from typing import AbstractSet, Any, List, Mapping, Optional, Set
 
-from . import _models
+from . import _models, _unseen
 from ._tags import MARK, entry, scalar, tag
+from ._unseen import Field
 
 SEQUENCES = (list, tuple, deque, array.array, UserList, ValuesView)
 
 _MAX_DEPTH = 64
 _sorted_json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), sort_keys=True, check_circular=False).encode
+_quoted = json.encoder.encode_basestring
 
 
 def plain(value: Any, place: str = "") -> Any:
@@ -62,11 +64,12 @@ def canonical(value: Any) -> str:
     return "".join(out)
 
 
-def digest(request: Any) -> str:
-    """Returns the digest with which the cluster compares requests."""
+def digest(request: Any, unseen: Optional[Set[Field]] = None) -> str:
+    """Returns the digest with which the cluster compares requests. The fields that it does not
+    see are added to unseen."""
     if _is_simple(request, 0):
         return "sha256-" + hashlib.sha256(_sorted_json(request).encode()).hexdigest()
-    return _hashed(_content(request, "request"))
+    return _hashed(_content(request, "request", set() if unseen is None else unseen))
 
 
 def _is_simple(value: Any, depth: int) -> bool:
@@ -97,21 +100,28 @@ def _bytes(value: Any) -> bytes:
     return canonical(value).encode("utf-8")
 
 
-def _content(value: Any, place: str) -> Any:
+def _content(value: Any, place: str, unseen: Set[Field]) -> Any:
     """Returns what counts of a request, as JSON types with tags."""
+    if type(value) is str or type(value) is int or value is None:
+        return value
     if isinstance(value, enum.Enum):
-        return _content(value.value, place)
-    if value is None or isinstance(value, (str, int, float, uuid.UUID)):
+        return _content(value.value, place, unseen)
+    _unseen.note_additions(value, unseen)
+    if isinstance(value, (str, int, float, uuid.UUID)):
         return plain(value)
     if _models.is_secret(value):
-        return _content(value.get_secret_value(), place)
+        return _content(value.get_secret_value(), place, unseen)
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        value = {f.name: getattr(value, f.name) for f in dataclasses.fields(value)}
+        fields = {f.name: getattr(value, f.name) for f in dataclasses.fields(value)}
+        _unseen.note_missing(value, fields, unseen)
+        value = fields
     elif _models.is_model(value):
         try:
-            return _models.content(value, _models.dump(value), lambda secret: _content(secret, place))
+            return _models.content(value, _models.dump(value), lambda secret: _content(secret, place, unseen), unseen)
         except (TypeError, ValueError):  # such as bytes that are no text
-            value = dict(value)
+            fields = dict(value)
+            _unseen.note_missing(value, fields, unseen)
+            value = fields
     elif isinstance(value, SimpleNamespace):
         value = vars(value)
     if isinstance(value, Mapping):
@@ -119,12 +129,12 @@ def _content(value: Any, place: str) -> Any:
         if getlist:
             value = {name: getlist(value, name) if len(getlist(value, name)) > 1 else v for name, v in value.items()}
         if all(isinstance(name, str) for name in value):
-            return {name: _content(v, f"{place}.{name}") for name, v in value.items()}
-        return tag("map", sorted((entry(_content(k, place), _content(v, f"{place}[{k!r}]")) for k, v in value.items()), key=_bytes))
+            return {name: _content(v, f"{place}.{name}", unseen) for name, v in value.items()}
+        return tag("map", sorted((entry(_content(k, place, unseen), _content(v, f"{place}[{k!r}]", unseen)) for k, v in value.items()), key=_bytes))
     if isinstance(value, SEQUENCES):
-        return [_content(v, f"{place}[{i}]") for i, v in enumerate(value)]
+        return [_content(v, f"{place}[{i}]", unseen) for i, v in enumerate(value)]
     if isinstance(value, AbstractSet):
-        return tag("set", sorted((_content(v, place) for v in value), key=_bytes))
+        return tag("set", sorted((_content(v, place, unseen) for v in value), key=_bytes))
     if isinstance(value, Decimal):
         return tag("decimal", _decimal(value))
     tagged = scalar(value)
@@ -144,9 +154,11 @@ def _decimal(value: Decimal) -> str:
 
 def _write(value: Any, out: List[str], depth: int) -> None:
     if isinstance(value, str):
-        out.append(json.dumps(value, ensure_ascii=False))
-    elif value is None or isinstance(value, bool):
-        out.append(json.dumps(value))
+        out.append(_quoted(value))
+    elif value is None:
+        out.append("null")
+    elif isinstance(value, bool):
+        out.append("true" if value else "false")
     elif isinstance(value, (int, float)):
         out.append(_number(value))
     elif depth == _MAX_DEPTH:
@@ -156,7 +168,7 @@ def _write(value: Any, out: List[str], depth: int) -> None:
         names: List[str] = sorted(value, key=lambda name: str(name).encode("utf-16-be", "surrogatepass"))
         for i, name in enumerate(names):
             out.append("{" if i == 0 else ",")
-            out.append(json.dumps(name, ensure_ascii=False) + ":")
+            out.append(_quoted(name) + ":")
             _write(value[name], out, depth + 1)
         out.append("}" if names else "{}")
     else:

@@ -30,7 +30,7 @@ from celery.exceptions import Ignore, Reject, Retry
 
 from ._arguments import Key, key_of
 from ._given import check_client
-from ._keys import misnames, nobody, stored_key
+from ._keys import Digested, misnames, nobody
 from ._log import warn_once
 from ._models import converter
 from ._results import Result
@@ -49,7 +49,7 @@ _ran: ContextVar[bool] = ContextVar("onced_task_ran")
 def once(client: Onced, *, key: Key, caller: Union[str, Callable[..., Any]], **options: Any) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
     """Makes a task run once for each key.
 
-    key, options: those of Onced.once.
+    key, options: those of Onced.once. The default ``correlation_id`` is the id of the task.
     caller: a function that gets the arguments and returns on whose behalf the task runs, as a
         value that never changes. Different callers can then use the same key. Use ``"none"`` if
         there is only one caller, or if keys are unique among all callers.
@@ -57,6 +57,7 @@ def once(client: Onced, *, key: Key, caller: Union[str, Callable[..., Any]], **o
     check_client(client)
     if caller != "none" and not callable(caller):
         raise TypeError('caller: name a function that tells on whose behalf a task runs, or "none"')
+    options.setdefault("correlation_id", lambda *_, **__: current_task.request.id if current_task else None)
     if options.get("returns"):
         convert = converter(options["returns"])
         options["returns"] = lambda value: value if _ignored(value) else convert(value)
@@ -85,7 +86,7 @@ def once(client: Onced, *, key: Key, caller: Union[str, Callable[..., Any]], **o
             identity = str(who or "")
             if nobody(identity) or misnames(who):
                 raise ValueError(f"it is not known on whose behalf {function.__name__} runs: caller must return an id; nothing was run")
-            return stored_key(name(*args, **kwargs), identity)
+            return Digested(name(*args, **kwargs), identity)
 
         guarded = client.once(key=whose if callable(caller) else key, **options)(work)
 

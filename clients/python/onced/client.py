@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import functools
 import inspect
+import re
 from typing import TYPE_CHECKING, Any, Awaitable, Callable, Dict, Iterable, Optional, Sequence, TypeVar, Union, overload
 
-from ._arguments import Key, key_of, name_of, request_of, stored_key_of
+from ._arguments import Key, correlation_of, key_of, name_of, request_of, stored_key_of
 from ._given import default_endpoints, endpoints_of, env
 from ._hold import Call, Cluster, Hold
 from ._http import Http, Trust
+from ._keys import Digested
 from ._models import converter
 from ._namesakes import warn_of_namesake
 from ._nodes import Nodes
@@ -71,30 +73,35 @@ class _Client:
     def once(self: Blocking, *, key: Key, returns: Callable[..., T], operation: Optional[str] = None,
              request: Optional[Callable[..., Any]] = None, ttl: Optional[Duration] = None, lease: Optional[Duration] = None,
              wait: Optional[Duration] = None, probe: Optional[Probe] = None, redrive_for: Optional[Duration] = None,
-             former_operations: Sequence[str] = ()) -> Converted[T]: ...
+             former_operations: Sequence[str] = (), added_fields: Optional[Sequence[str]] = None, unseen_fields: Sequence[str] = (),
+             keep_sent_key: bool = False, correlation_id: Optional[Key] = None) -> Converted[T]: ...
 
     @overload
     def once(self: Blocking, *, key: Key, returns: None = None, operation: Optional[str] = None,
              request: Optional[Callable[..., Any]] = None, ttl: Optional[Duration] = None, lease: Optional[Duration] = None,
              wait: Optional[Duration] = None, probe: Optional[Probe] = None, redrive_for: Optional[Duration] = None,
-             former_operations: Sequence[str] = ()) -> Recorded: ...
+             former_operations: Sequence[str] = (), added_fields: Optional[Sequence[str]] = None, unseen_fields: Sequence[str] = (),
+             keep_sent_key: bool = False, correlation_id: Optional[Key] = None) -> Recorded: ...
 
     @overload
     def once(self: Awaiting, *, key: Key, returns: Callable[..., T], operation: Optional[str] = None,
              request: Optional[Callable[..., Any]] = None, ttl: Optional[Duration] = None, lease: Optional[Duration] = None,
              wait: Optional[Duration] = None, probe: Optional[Probe] = None, redrive_for: Optional[Duration] = None,
-             former_operations: Sequence[str] = ()) -> AsyncConverted[T]: ...
+             former_operations: Sequence[str] = (), added_fields: Optional[Sequence[str]] = None, unseen_fields: Sequence[str] = (),
+             keep_sent_key: bool = False, correlation_id: Optional[Key] = None) -> AsyncConverted[T]: ...
 
     @overload
     def once(self: Awaiting, *, key: Key, returns: None = None, operation: Optional[str] = None,
              request: Optional[Callable[..., Any]] = None, ttl: Optional[Duration] = None, lease: Optional[Duration] = None,
              wait: Optional[Duration] = None, probe: Optional[Probe] = None, redrive_for: Optional[Duration] = None,
-             former_operations: Sequence[str] = ()) -> AsyncRecorded: ...
+             former_operations: Sequence[str] = (), added_fields: Optional[Sequence[str]] = None, unseen_fields: Sequence[str] = (),
+             keep_sent_key: bool = False, correlation_id: Optional[Key] = None) -> AsyncRecorded: ...
 
     def once(self, *, key: Key, operation: Optional[str] = None, request: Optional[Callable[..., Any]] = None,
              returns: Optional[Callable[[Any], Any]] = None, ttl: Optional[Duration] = None, lease: Optional[Duration] = None,
              wait: Optional[Duration] = None, probe: Optional[Probe] = None, redrive_for: Optional[Duration] = None,
-             former_operations: Sequence[str] = ()) -> Any:
+             former_operations: Sequence[str] = (), added_fields: Optional[Sequence[str]] = None, unseen_fields: Sequence[str] = (),
+             keep_sent_key: bool = False, correlation_id: Optional[Key] = None) -> Any:
         """Makes a function run once for each key. Every other call gets what it returned.
 
         key: identifies the call: a template such as ``"charge:{order_id}"``, or a function of the
@@ -106,6 +113,14 @@ class _Client:
             with another request is a Conflict. Default: the arguments by name, without ``self``, so
             that the same call in another language is the same request. A new parameter or field does not
             change the request while it has its default.
+        added_fields: the parameters and fields that deploys have added, by name, at any depth. Only these
+            may be missing from a record's request, and ``[]`` allows none. Default: any, with a warning.
+        unseen_fields: ends the warning about fields that are not compared, such as those that a pydantic
+            model excludes or masks. It does not change what is compared.
+        keep_sent_key: if the key is stored as a digest, operators see it in clear while it is unsettled.
+            It then also lies in the cluster's log and backups.
+        correlation_id: the id by which operators find the call in your logs: a template or a function,
+            like ``key``. Default: that of the guarded request or call around this one.
         returns: a pydantic model, or a function that converts the recorded result. Without it,
             dataclasses and models come back as dicts.
         ttl: how long the outcome is replayed.
@@ -123,7 +138,8 @@ class _Client:
         known, and the work does not run again.
         """
         return self._decorator(None, key=key, operation=operation, request=request, returns=returns, ttl=ttl, lease=lease, wait=wait,
-                               probe=probe, redrive_for=redrive_for, former_operations=former_operations)
+                               probe=probe, redrive_for=redrive_for, former_operations=former_operations, added_fields=added_fields,
+                               unseen_fields=unseen_fields, keep_sent_key=keep_sent_key, correlation_id=correlation_id)
 
     @overload
     def tx(self: Blocking, conn: Any, *, key: Key, returns: Callable[..., T], **options: Any) -> Converted[T]: ...
@@ -156,7 +172,9 @@ class _Client:
     def _decorator(self, database: Optional[Callable[..., Database]], *, key: Key, operation: Optional[str] = None,
                    request: Optional[Callable[..., Any]] = None, returns: Optional[Callable[[Any], Any]] = None, ttl: Optional[Duration] = None,
                    lease: Optional[Duration] = None, wait: Optional[Duration] = None, probe: Optional[Probe] = None,
-                   redrive_for: Optional[Duration] = None, former_operations: Sequence[str] = ()) -> Any:
+                   redrive_for: Optional[Duration] = None, former_operations: Sequence[str] = (),
+                   added_fields: Optional[Sequence[str]] = None, unseen_fields: Sequence[str] = (),
+                   keep_sent_key: bool = False, correlation_id: Optional[Key] = None) -> Any:
         if redrive_for is not None:
             window(redrive_for)
         elif database:
@@ -165,14 +183,20 @@ class _Client:
         def decorate(function: Callable[..., Any]) -> Any:
             self._check(function)
             name, asked = stored_key_of(function, key), request_of(function, request)
+            correlation = None if correlation_id is None else correlation_of(function, correlation_id)
             usual = Call("", name_of(function) if operation is None else operation, None, ttl, lease, wait,
                          probe=probe, redrive_for=redrive_for, converted=returns is not None, former_operations=_names(former_operations),
-                         function=None if request else function)
+                         function=None if request else function, **_fields(added_fields, unseen_fields))
             if operation is None:
                 warn_of_namesake(self._cluster.nodes.namespace, usual.operation, function, key)
 
             def call(args: Sequence[Any], kwargs: Dict[str, Any], work: Callable[[], Awaitable[Any]]) -> Any:
                 this = usual.of(asked(*args, **kwargs), name(*args, **kwargs))
+                if isinstance(this.key, Digested):
+                    this.sent_key = this.key.sent if keep_sent_key else None
+                    this.key = str(this.key)
+                if correlation:
+                    this.correlation_id = correlation(*args, **kwargs)
                 if database is None:
                     warn_inside_transaction(this.operation)
                     return self._cluster.once(this, watching_connections(this.operation, (*args, *kwargs.values()), work))
@@ -208,7 +232,8 @@ class Onced(_Client):
 
     def claim(self, key: str, *, request: Any = None, operation: str = "", ttl: Optional[Duration] = None,
               lease: Optional[Duration] = None, wait: Optional[Duration] = None, probe: Optional[Probe] = None,
-              redrive_for: Optional[Duration] = None, former_operations: Sequence[str] = ()) -> "Claim":
+              redrive_for: Optional[Duration] = None, former_operations: Sequence[str] = (), added_fields: Optional[Sequence[str]] = None,
+              unseen_fields: Sequence[str] = (), correlation_id: Optional[str] = None) -> "Claim":
         """Claims a key for code that is not a function::
 
             with client.claim("charge:7", request=order) as claim:
@@ -220,7 +245,7 @@ class Onced(_Client):
         block ends without a known outcome, the next caller asks.
         """
         return Claim(self._cluster, Call(key, operation, request, ttl, lease, wait, probe=probe, redrive_for=redrive_for,
-                                         former_operations=_names(former_operations)))
+                                         former_operations=_names(former_operations), correlation_id=correlation_id, **_fields(added_fields, unseen_fields)))
 
     def commit(self, key: str, token: str, response: Any = None) -> None:
         """Records that the work of an uncertain attempt was done."""
@@ -298,7 +323,8 @@ class AsyncOnced(_Client):
 
     def claim(self, key: str, *, request: Any = None, operation: str = "", ttl: Optional[Duration] = None,
               lease: Optional[Duration] = None, wait: Optional[Duration] = None, probe: Optional[Probe] = None,
-              redrive_for: Optional[Duration] = None, former_operations: Sequence[str] = ()) -> "AsyncClaim":
+              redrive_for: Optional[Duration] = None, former_operations: Sequence[str] = (), added_fields: Optional[Sequence[str]] = None,
+              unseen_fields: Sequence[str] = (), correlation_id: Optional[str] = None) -> "AsyncClaim":
         """Claims a key for code that is not a function::
 
             async with client.claim("charge:7", request=order) as claim:
@@ -310,7 +336,7 @@ class AsyncOnced(_Client):
         block ends without a known outcome, the next caller asks.
         """
         return AsyncClaim(self._cluster, Call(key, operation, request, ttl, lease, wait, probe=probe, redrive_for=redrive_for,
-                                              former_operations=_names(former_operations)))
+                                              former_operations=_names(former_operations), correlation_id=correlation_id, **_fields(added_fields, unseen_fields)))
 
     async def commit(self, key: str, token: str, response: Any = None) -> None:
         """Records that the work of an uncertain attempt was done."""
@@ -416,6 +442,8 @@ class _Claimed:
     async def _end(self, error: Optional[BaseException]) -> None:
         if self._hold is None or self._hold.settled:
             return
+        if error is None:
+            self._hold.came_back = "the block ended without a verdict"
         raise await self._cluster.world.finish(self._hold.fail_with(error or Exception("the block ended without a verdict")))
 
 
@@ -466,6 +494,16 @@ def _members(verdict: str, response: Any, code: Optional[str], sure: bool, all_a
 
 def _names(names: Sequence[str]) -> Sequence[str]:
     return (names,) if isinstance(names, str) else tuple(names)
+
+
+def _fields(added: Optional[Sequence[str]], unseen: Sequence[str]) -> Dict[str, Any]:
+    options = {"unseen_fields": unseen} if added is None else {"added_fields": added, "unseen_fields": unseen}
+    for option, given in options.items():
+        names = options[option] = _names(given) if isinstance(given, Iterable) else (given,)
+        for name in names:
+            if not isinstance(name, str) or not name.strip() or re.search(r"[.,]", name):
+                raise ValueError(f'{option}: {name!r} is not the name of a field. List bare names, as in ["currency", "note"]')
+    return options
 
 
 def _settled(error: BaseException) -> None:

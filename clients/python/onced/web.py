@@ -19,14 +19,15 @@ from urllib.parse import unquote
 from ._given import check_client
 from ._guard import answers, stray, thrown
 from ._guard.digest import digested, formerly_digested
-from ._guard.escapes import Escaped
+from ._guard.escapes import Early, Escaped
 from ._guard.key_header import KeyHeader
-from ._guard.messages import GUARD, KEY, OMITTED, OVERRIDES, RECORD, TTL, Headers, Request, Response, correlation_of, header_name
-from ._guard.naming import identity_of, names_of, sent_keys
+from ._guard.messages import GUARD, KEY, OMITTED, OVERRIDES, RECORD, TTL, Headers, Request, Response, as_utf8, correlation_of, header_name
+from ._guard.naming import identity_of, is_credential, names_of, sent_keys
 from ._guard.policy import Policies
 from ._guard.problems import problem
 from ._guard.redrive import Redrive, Windows
 from ._guard.routes import CHANGING, Routes, moves_slash, operation, other_spellings
+from ._guard.statuses import RELEASING, Statuses
 from ._hold import Call, Cluster, Hold, only_operation_differs
 from ._keys import nobody, part, stored_key
 from ._log import log, warn_once
@@ -69,13 +70,18 @@ class Guard:
     effect_header: the header in which such a handler gets the effect id. ``Onced-Record`` has the stored key.
     on_omitted: what a duplicate gets if the response was larger than the namespace's ``maxResponseBytes``.
         ``"replay"``: its status and headers, without a body. ``"refuse"``: 409 ``idempotency_duplicate``.
+    uncertain_statuses: statuses such as ``[429]`` that leave the key uncertain, because the handler may pass them
+        on from another service after its effect. By default 401, 403, 407, 425 and 429 free the key, with a
+        warning that any list ends. ``NotStarted``, ``Failed`` and errors before the handler keep their meaning.
+    keep_sent_key: whether operators see the key as it was sent, while it is unsettled and stored as a digest. It then
+        lies in the cluster's log and backups. Default: yes, unless ``caller`` returns the request's credential.
     """
 
     def __init__(self, client: Any, caller: Union[str, Callable[..., Any]], *, paths: Sequence[str] = ("/",),
                  methods: Sequence[str] = CHANGING, key_required: bool = True, ttl: Optional[Duration] = None,
                  wait: Optional[Duration] = None, lease: Duration = 40.0, max_body: int = 1 << 20,
                  probe: Optional[Probe] = None, redrive_for: Windows = None, effect_header: str = KEY, key_header: str = KEY,
-                 on_omitted: str = "replay") -> None:
+                 on_omitted: str = "replay", uncertain_statuses: Optional[Sequence[int]] = None, keep_sent_key: Optional[bool] = None) -> None:
         check_client(client)
         if caller != "none" and not callable(caller):
             raise TypeError('caller: name a function that tells who sent a request, or "none" if there is one caller alone')
@@ -95,6 +101,7 @@ class Guard:
         self._routes, self._key_required = Routes(paths, methods), key_required
         self._ttl, self._wait, self._lease = (None if duration is None else seconds(duration) for duration in (ttl, wait, lease))
         self._probe = probe
+        self._statuses, self._keep_sent_key = Statuses(uncertain_statuses), keep_sent_key
         self._redrive = Redrive(redrive_for, paths, effect_header, self._lease or 0, not callable(caller), bool(probe), self.key_header.name)
 
     def guards(self, method: str, path: str, keyed: bool, *, prefix: str = "", headers: Callable[[], Headers] = list) -> bool:
@@ -125,7 +132,7 @@ class Guard:
 
     def refuse(self, error: Error, headers: Optional[Headers] = None) -> Response:
         """Returns the answer for a request with these headers that is not run."""
-        return problem(error, self._namespace, correlation_of(headers or ()))
+        return problem(error, self._namespace, correlation_of(headers or [], self.key_header.spellings))
 
     async def serve(self, request: Request, who: Callable[[], Awaitable[Any]], handle: Callable[[], Awaitable[Response]], *, prefix: str = "",
                     sent: Optional[Request] = None, changes: Optional[Dict[str, Optional[str]]] = None,
@@ -138,7 +145,7 @@ class Guard:
         checks: receives what handle must await first if it starts the handler in another task.
         """
         sent = sent or request
-        window, correlation = self._redrive.window(unquote(request.path), prefix), correlation_of(sent.headers)
+        window, correlation = self._redrive.window(unquote(request.path), prefix), correlation_of(sent.headers, self.key_header.spellings)
         try:
             claim = await self._claim(request, sent, who, prefix, window, correlation)
         except (Refused, Uncertain, NotStarted) as e:
@@ -158,12 +165,11 @@ class Guard:
             if response.status == 409 and response.header(GUARD) == mark and response.header("Content-Type").startswith("application/problem+json"):
                 response, verdict = self._in_a_row(correlation), NotStarted(unbound=True)
             elif len(response.body) < (response.length() or 0) and sent.method.upper() != "HEAD":
+                hold.came_back = f"the response was {response.status}, and ended before its Content-Length"
                 verdict = Refused("idempotency_uncertain", "the answer ended before its Content-Length", retry_after=self._redrive.pause(hold.attempt))
                 response = problem(verdict, self._namespace, correlation, 502)
             else:
-                verdict = _judge(claim, sent, response, prefix, thrown.escaped(noted))
-                if noted:
-                    verdict = _unless_escaped(verdict, noted, response.status)
+                verdict = self._verdict(claim, sent, response, prefix, thrown.escaped(noted), noted)
         except BaseException as e:
             if hold.settled and isinstance(e, (NotStarted, Uncertain)):  # from confirm
                 return self._not_run(e, sent, correlation)
@@ -173,7 +179,7 @@ class Guard:
                 log.warning("%s: the handler was cancelled, because its claim is lost", hold.attempt.key)
                 raise
             answer = thrown.answer_in(e)
-            await self.world.finish(self._settle(hold, _judge(claim, sent, answer, prefix, None) if answer else thrown.unwrapped(e, noted)))
+            await self.world.finish(self._settle(hold, self._verdict(claim, sent, answer, prefix, None, noted) if answer else thrown.unwrapped(e, noted)))
             raise
         outcome = await self.world.finish(self._settle(hold, verdict))
         response = response.without(GUARD, TTL, "Idempotent-Replayed", "Onced-Outcome")
@@ -182,6 +188,28 @@ class Guard:
         if outcome == "uncertain" and pause and not response.header("Retry-After"):
             response.headers.append(("Retry-After", str(pause)))
         return response
+
+    def _verdict(self, claim: _Claim, sent: Request, response: Response, prefix: str, said: Optional[Error],
+                 noted: List[BaseException]) -> Union[BaseException, Result]:
+        """Returns what a response means for its key, given the errors that the framework has caught."""
+        status, verdict = response.status, _judge(claim, sent, response, prefix, said)
+        if isinstance(verdict, Result):
+            return verdict
+        escaped = next((e for e in noted if isinstance(e, Escaped)), None)
+        claim.hold.came_back = f"the response was {status}" + (f", after {escaped}" if escaped else "")
+        if said or not isinstance(verdict, (NotStarted, Failed)):
+            return verdict
+        if escaped:
+            warn_once("%s left a handler and became a %d. The work may have run, so its key is uncertain. If this error is a refusal, catch it in "
+                      "the handler, and raise NotStarted, Failed or the framework's HTTP error", str(escaped), status)
+            return escaped
+        if any(isinstance(e, Early) for e in noted):
+            return verdict
+        if self._statuses.is_uncertain(status):
+            return Exception(f"the answer was {status}")
+        if status in RELEASING and not claim.hold.attempt.redrives:
+            self._statuses.warn_of_release(sent.method.upper(), sent.path, status)
+        return verdict
 
     def _changes(self, sent: Request, hold: Hold, mark: str, redrives: bool) -> Dict[str, Optional[str]]:
         """Returns the request headers that the handler gets in place of the caller's."""
@@ -210,12 +238,15 @@ class Guard:
         identity = await identity_of(who) if callable(self.caller) else ""
         call = Call("", "", digested(sent), self._ttl, self._lease,
                     redrive_for=window, own_id=self._redrive.replaces_key, former_request=lambda: formerly_digested(request))
+        call.correlation_id = correlation_of(sent.headers, self.key_header.spellings, identity) if correlation == identity else correlation
+        keeps_key = not (identity and is_credential(identity, sent.headers)) if self._keep_sent_key is None else self._keep_sent_key
         policy, changed = await self._policies.get(), False
         names, paths = names_of(keys, identity, policy), [request.path]
         conflict: Optional[Conflict] = None
         while True:
             call.key, call.operation = names.key, operation(request.method, paths[0])
-            call.more = {**names.members, "correlationId": correlation, **({"credentialHash": names.hashes[0]} if names.hashes[0] else {})}
+            call.sent_key = (as_utf8(keys[0]) or keys[0]) if keeps_key and names.key != keys[0] else None
+            call.more = {**names.members, **({"credentialHash": names.hashes[0]} if names.hashes[0] else {})}
             # With shared keys, a question about this caller could settle the attempt of another.
             call.probe = self._probe.of(keys[0], identity) if self._probe and (policy.rule or not identity) else None
             call.wait = None if self._held_outside(sent, names.key) else self._wait  # the holder waits for this request
@@ -309,7 +340,7 @@ def _judge(claim: _Claim, request: Request, response: Response, prefix: str, sai
     if said and (status >= 500 or status >= 400 and isinstance(said, NotStarted)):
         return said
     failed = isinstance(said, Failed) and status >= 400
-    if not failed and (status in (401, 403, 407, 425, 429) or moves_slash(request, response, prefix)):
+    if not failed and (status in RELEASING or moves_slash(request, response, prefix)):
         return NotStarted(unbound=status < 425)
     if failed or 400 <= status < 500 and status not in (408, 409):
         stored = response.header("Idempotent-Replayed").lower() == "true" or isinstance(said, Failed) and said.all_attempts
@@ -317,16 +348,6 @@ def _judge(claim: _Claim, request: Request, response: Response, prefix: str, sai
     if 200 <= status < (300 if attempt.redrives else 400):
         return Result({"response": claim.recorded(response)}, None)
     return Exception(f"the answer was {status}")
-
-
-def _unless_escaped(verdict: Union[BaseException, Result], noted: List[BaseException], status: int) -> Union[BaseException, Result]:
-    """Keeps an error that left the handler from releasing or failing the key by its status."""
-    error = next((e for e in noted if isinstance(e, Escaped)), None)
-    if error is None or not isinstance(verdict, (NotStarted, Failed)) or thrown.escaped(noted):
-        return verdict
-    warn_once("%s left a handler and became a %d. The work may have run, so its key is uncertain. If this error is a refusal, catch it in the handler, "
-              "and raise NotStarted, Failed or the framework's HTTP error", str(error), status)
-    return error
 
 
 def _ttl(header: str) -> Optional[float]:

@@ -77,6 +77,7 @@ class _Record:
         self.lease_ends = self.doubted = self.settled = self.ttl = 0.0
         self.ended = ""  # how the previous attempt ended
         self.effect: Optional[_Effect] = None
+        self.named: Dict[str, str] = {}  # what tells an operator which request the attempt was
 
     def redriven(self) -> bool:
         return bool(self.effect and self.effect.redrives)
@@ -210,6 +211,7 @@ class Cluster:
             record.state, record.unbound, record.identity = "pending", False, identity
             record.credentials = body.get("credentialHash", "")
             record.ttl = seconds(body.get("ttl") or _DAY)
+            record.named = {name: body[name] for name in ("sentKey", "correlationId") if body.get(name)}
         answer = self._lease(record, body)
         answer.update(outcome="reserved", token=record.token, attemptId=attempt_id, attempt=record.attempt, resumed=resumed, record=self._shown(key, record))
         if record.effect:
@@ -305,6 +307,7 @@ class Cluster:
         record = self._unsettled(body, "idempotency_stale_token")
         if record.state != "doubted":
             record.state, record.doubted = "doubted", self._now
+            record.named["doubtReason"] = body.get("reason", "")
         return 200, {"outcome": "doubted", "record": self._shown(body["key"], record)}
 
     def _resolve(self, op: str, body: Dict[str, Any]) -> Tuple[int, Dict[str, Any]]:
@@ -327,6 +330,8 @@ class Cluster:
         if record is None or not record.attempt:
             raise _Refusal("idempotency_not_found")
         shown = dict(self._shown(body["key"], record), version=1, requestHash=record.identity[0])
+        unsettled = record.state in ("pending", "doubted")
+        shown.update({name: text for name, text in record.named.items() if unsettled or name == "correlationId"})
         if shown["status"] == "uncertain":
             shown["token"] = record.token
             if record.effect:

@@ -14,7 +14,8 @@ from celery.contrib.testing.worker import start_worker
 from celery.exceptions import Reject
 from celery.result import AsyncResult
 
-from onced import Failed, NotStarted, Onced, Uncertain
+import oncedtest
+from onced import Failed, NotStarted, Onced, Uncertain, stored_key
 from onced.celery import once
 
 del AsyncResult.__del__  # it would wait for Redis after the tests have stopped that
@@ -155,6 +156,22 @@ class Tasks(unittest.TestCase):
         again = fragile.delay(order, "slow")
         go_on.set()
         self.assertEqual((first.get(timeout=20), again.get(timeout=20), runs[order]), (1, 1, 1))
+
+
+class Naming(unittest.TestCase):
+    def test_an_uncertain_key_names_its_task(self):
+        client = oncedtest.Cluster().client()
+
+        @app.task(ignore_result=True)
+        @once(client, key="mail:{order}", caller=lambda order: "alice", keep_sent_key=True)
+        def mail(order):
+            raise ConnectionResetError
+
+        mail.apply(["7001"], task_id="task-1")
+        client.close()
+        record = client.get(stored_key("mail:7001", "alice"))
+        self.assertEqual((record["sentKey"], record["correlationId"]), ("mail:7001", "task-1"))
+        self.assertIn("ConnectionResetError", record["doubtReason"])
 
 
 if __name__ == "__main__":

@@ -1,5 +1,6 @@
 """Other work never passes for a duplicate, and the same work stays the same after a deploy."""
 
+import asyncio
 import contextlib
 import dataclasses
 import unittest
@@ -8,7 +9,8 @@ from unittest import mock
 
 import oncedtest
 import pydantic
-from onced import Conflict, NotStarted, Unavailable, Uncertain, attempt
+from onced import Conflict, NotStarted, Unavailable, Uncertain, attempt, canonical
+from support import warnings
 
 
 @dataclasses.dataclass
@@ -73,6 +75,54 @@ class Deploys(unittest.TestCase):
             else:
                 self.assertRaises(Conflict, changed, now)
         self.assertEqual(effects, effects[:1] * (2 if same and first else 1))
+
+    def test_only_added_fields_may_be_missing(self):
+        for added, same in (["gift", "currency"], True), (["gift"], False), (["currency"], False), ("gift", False), ([], False):
+            client = oncedtest.Cluster().client()
+            client.once(key="charge:7001", operation="charge")(lambda lines: "receipt")([{"sku": "a", "notes": []}])
+            now = client.once(key="charge:7001", operation="charge", added_fields=added)(lambda lines, currency="eur": self.fail())
+            with self.subTest(added), warnings() as heard:
+                if same:
+                    self.assertEqual(now([Line("a")]), "receipt")
+                else:
+                    self.assertRaises(Conflict, now, [Line("a")])
+                self.assertRaises(Conflict, now, [Line("a", gift=True)])
+                self.assertEqual(heard, [])
+
+    def test_added_fields_are_bare_names(self):
+        for added in ["lines.gift"], "gift,notes", [""], [Line], True:
+            self.assertRaisesRegex(ValueError, "added_fields", oncedtest.Cluster().client().claim, "order-7001", added_fields=added)
+
+    def test_a_former_form_warns_once_for_each_operation(self):
+        client = oncedtest.Cluster().client()
+        with warnings() as heard:
+            for n, (operation, before) in enumerate((("pay", {"sku": "a"}), ("pay", {"sku": "a", "notes": []}), ("ship", {"sku": "a", "notes": []}))):
+                for request in before, Line("a"), Line("a"):
+                    client.once(key=f"order-700{n}", operation=operation)(lambda line: "receipt")(request)
+            self.assertRaises(Conflict, client.once(key="order-7000", operation="refund")(lambda line: self.fail()), Line("a"))
+        self.assertEqual(len(heard), 2)
+        self.assertRegex(heard[0], r"""'pay' .* added_fields=\["gift", "notes"\]""")
+        self.assertRegex(heard[1], r"""'ship' .* added_fields=\["gift"\]""")
+
+    @mock.patch("onced._former._TURN", 0)
+    def test_searches_take_turns_with_other_tasks(self):
+        async def conflicts():
+            client = oncedtest.Cluster().async_client()
+            place = client.once(key="order-7001")(lambda order: "receipt")
+            await place(order())
+            with mock.patch.object(canonical, "digest", wraps=canonical.digest) as digest:
+                calls = asyncio.gather(*(place(order(amount=11, lines=[Line("a")] * 20)) for _ in range(8)), return_exceptions=True)
+                await asyncio.sleep(0)
+                steps = []
+                while not calls.done():
+                    before = digest.call_count
+                    await asyncio.sleep(0)
+                    steps.append(digest.call_count - before)
+            self.assertEqual({type(error) for error in await calls}, {Conflict})
+            self.assertGreater(sum(steps), 500)
+            self.assertLessEqual(max(steps), 8)
+
+        asyncio.run(conflicts())
 
     def test_any_three_of_seventeen_fields(self):
         names, client = [f"f{i}" for i in range(17)], oncedtest.Cluster().client()

@@ -5,6 +5,7 @@ import contextlib
 import functools
 import inspect
 import io
+import itertools
 import json
 import random
 import secrets
@@ -33,6 +34,7 @@ from onced.django import Idempotent
 from onced.web import Guard, Request, Response
 from starlette.concurrency import run_in_threadpool
 from starlette.middleware.base import BaseHTTPMiddleware
+from support import warnings
 from werkzeug.middleware.proxy_fix import ProxyFix
 from werkzeug.test import create_environ
 
@@ -108,6 +110,56 @@ class Case(unittest.TestCase):
         for post in by_fastapi, by_flask, by_django:
             self.setUp()
             yield post
+
+
+class BareStatuses(Case):
+    def test_one_that_frees_a_key_warns_until_the_user_has_chosen(self):
+        for chosen, status, warns in (None, "released", 1), ([], "released", 0), ([403], "released", 0), ([429], "uncertain", 0):
+            for post in self.frameworks():
+                with self.subTest(post.__name__, chosen=chosen), warnings() as heard:
+                    handler = mock.Mock(return_value=429)
+                    self.assertEqual(post(handler, uncertain_statuses=chosen).status_code, 429)
+                    self.assertEqual(self.status(), status)
+                    self.assertEqual(sum("uncertain_statuses=[429]" in line for line in heard), warns)
+                    post(handler, uncertain_statuses=chosen)
+                    self.assertEqual(handler.call_count, 2 if status == "released" else 1)
+
+    def test_it_warns_once_for_each_route(self):
+        guard, handle = Guard(self.client, "none"), mock.AsyncMock(return_value=Response(401, [], b""))
+        with warnings() as heard:
+            for n, route in enumerate(("/orders/1/pay", "/orders/2/pay", "/refunds", "/refunds")):
+                run(guard.serve(Request("POST", route, "", [("Idempotency-Key", f"order-000{n}")], b""), None, handle))
+        self.assertEqual([line.split()[2] for line in heard if "401" in line], ["'/orders/*/pay'", "'/refunds'"])
+
+    def test_a_verdict_or_a_refusal_before_the_handler_is_not_bare(self):
+        def by_dependency(handler, error_page, **rules):
+            def limit():
+                raise fastapi.HTTPException(error_page)
+
+            app = fastapi.FastAPI()
+            app.post("/pay", dependencies=[fastapi.Depends(limit)])(lambda: self.fail())
+            self.setUp()
+            return self.post_asgi(app, **rules)
+
+        for chosen in None, [429]:
+            for post in itertools.chain(self.frameworks(), [by_dependency]):
+                with self.subTest(post.__name__, chosen=chosen), warnings() as heard:
+                    post(mock.Mock(side_effect=NotStarted), error_page=429, uncertain_statuses=chosen)
+                    self.assertEqual((self.status(), [line for line in heard if "429" in line]), ("released", []))
+
+    def test_only_statuses_of_refusals_can_be_chosen(self):
+        for wrong in "429", ["429"], [200], [503], [None]:
+            self.assertRaisesRegex(ValueError, "uncertain_statuses", Guard, self.client, "none", uncertain_statuses=wrong)
+
+
+class Reasons(Case):
+    def test_a_doubt_names_the_status_or_the_type_of_the_error(self):
+        for handler, want in (mock.Mock(return_value=503), "503"), (mock.Mock(side_effect=KeyError("4242")), "KeyError"):
+            for post in self.frameworks():
+                post(handler)
+                self.assertEqual(self.status(), "uncertain")
+                self.assertIn(want, self.client.get(KEY)["doubtReason"])
+                self.assertNotIn("4242", self.client.get(KEY)["doubtReason"])
 
 
 class EscapedErrors(Case):

@@ -30,6 +30,7 @@ def rules(user_header: Any) -> dict[str, Any]:
         "paths": ["/guarded/", "/starred/*", "/orders/{id}/pay", *os.environ.get("MORE_PATHS", "").split()],
         "methods": ["POST", "PUT", "DELETE"],
         **({"key_required": False} if os.environ.get("KEY_REQUIRED") == "false" else {}),
+        **({"keep_sent_key": False} if os.environ.get("KEEP_SENT_KEY") == "false" else {}),
         **options,
     }
 

@@ -23,13 +23,17 @@ class Escaped(Exception):
     """Stands for such an error among the verdicts of a request. Its argument is the error's class."""
 
 
+class Early(Exception):
+    """Stands for an error that was raised before the handler, as by a dependency that authenticates."""
+
+
 def note_escape(error: BaseException, handler: Any) -> None:
     """Notes an error that a framework has caught, if the handler may have run before it."""
     if isinstance(error, (NotStarted, Failed)) and error.key is None:
         return
-    if any(f"{kind.__module__}.{kind.__name__}" in _HTTP_ERRORS for kind in type(error).__mro__):
-        return
-    if not raised_before(error, handler):
+    if raised_before(error, handler):
+        _verdicts.get([]).append(Early())
+    elif not any(f"{kind.__module__}.{kind.__name__}" in _HTTP_ERRORS for kind in type(error).__mro__):
         _verdicts.get([]).append(Escaped(type(error).__name__))
 
 

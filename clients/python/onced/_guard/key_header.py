@@ -14,14 +14,14 @@ class KeyHeader:
             raise ValueError(f"key_header: {name!r} is not the name of a header, such as X-Idempotency-Key")
         self.name = header_name(name)
         self.variable = "HTTP_" + name.upper().replace("-", "_")  #: in a WSGI environ
-        self._spellings = (self.name, header_name(name.replace("_", "-")))  # WSGI does not tell them apart
+        self.spellings = (self.name, header_name(name.replace("_", "-")))  # WSGI does not tell them apart
 
     def lines(self, headers: Headers) -> list[str]:
-        return [value for name, value in headers if name in self._spellings]
+        return [value for name, value in headers if name in self.spellings]
 
     def lookalikes(self, headers: Headers) -> list[str]:
         """Returns the names of the headers with which a caller may expect to be guarded."""
-        return [name for name, _ in headers if name in self._spellings or _looks_like_a_key(name)]
+        return [name for name, _ in headers if name in self.spellings or _looks_like_a_key(name)]
 
 
 @functools.lru_cache(maxsize=512)

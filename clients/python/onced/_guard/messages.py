@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import functools
-import re
 import secrets
-from typing import Iterable, List, NamedTuple, Optional, Tuple
+from typing import Iterable, List, NamedTuple, Optional, Sequence, Tuple
+
+from .._values import is_correlation_id
 
 KEY, GUARD, TTL = "Idempotency-Key", "Onced-Guard", "Onced-Ttl"
 CORRELATION, RECORD, OMITTED = "X-Correlation-Id", "Onced-Record", "Onced-Response-Omitted"
+REQUEST_ID = "X-Request-Id"
 OVERRIDES = ("X-Http-Method-Override", "X-Http-Method", "X-Method-Override")
 TOKEN = r"[!#$%&'*+.^_`|~0-9A-Za-z-]+"
 
@@ -57,10 +59,14 @@ def named(lines: Iterable[Tuple[str, str]]) -> Headers:
     return [(header_name(name), str(value)) for name, value in lines]
 
 
-def correlation_of(headers: Iterable[Tuple[str, str]]) -> str:
-    """Returns the caller's correlation id if the API takes it, or a new one."""
-    sent = "\n".join(value for name, value in headers if name == CORRELATION)
-    return sent if re.fullmatch("[ -~]{1,128}", sent) else secrets.token_hex(16)
+def correlation_of(headers: Headers, taken: Sequence[str] = (), identity: str = "") -> str:
+    """Returns the id under which proxies and the service log a request, or a new one. It is never
+    from the headers that are taken for the key, and never the caller's identity."""
+    for header in (CORRELATION, REQUEST_ID):
+        sent = "\n".join(value for name, value in headers if name == header)
+        if header not in taken and sent != identity and is_correlation_id(sent):
+            return sent
+    return secrets.token_hex(16)
 
 
 def as_utf8(text: str) -> Optional[str]:

@@ -9,10 +9,11 @@ from typing import Any, Awaitable, Callable, Dict, List, NamedTuple
 from .._keys import misnames, nobody, stored_key
 from .._log import log, warn_once
 from ..errors import Refused
-from .messages import KEY, as_utf8
+from .messages import KEY, Headers, as_utf8
 from .policy import Policy
 
 _MOST_FORMER_KEYS = 4
+_CREDENTIAL = re.compile("authorization|cookie|token|secret|passw|session|credential|api-?key|access-?key", re.IGNORECASE)
 
 
 class Names(NamedTuple):
@@ -32,6 +33,13 @@ def names_of(readings: List[str], identity: str, policy: Policy) -> Names:
     if key != sent and re.fullmatch(r"[\da-fA-F]{8}-[\da-fA-F]{4}-7[\da-fA-F]{3}-[89abAB][\da-fA-F]{3}-[\da-fA-F]{12}", sent):
         members["keyBornMs"] = int(sent[:13].replace("-", ""), 16)  # a UUIDv7 contains the time when it was created
     return Names(key, members, hashes)
+
+
+def is_credential(identity: str, headers: Headers) -> bool:
+    """Reports whether a caller is named by the credential that it has sent. With the sent key, that could be
+    guessed from the stored key."""
+    values = (value for name, value in headers if identity in value and _CREDENTIAL.search(name))
+    return any(identity in (value.strip(), value.partition(" ")[2], *re.findall(r"=([^;]*)", value)) for value in values)
 
 
 def _hash(sent: str, identity: str) -> str:

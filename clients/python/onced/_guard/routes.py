@@ -15,7 +15,7 @@ CHANGING = ("POST", "PUT", "PATCH", "DELETE")
 PATH_SAFE = "/:@!$&'()*+,;=~"  # what a path may have without escapes
 
 _PARAMETER = re.compile(r"(\{[^/]+?\}+|<[^/>]+>|(?<=/)\[\[\.\.\.[^/\[\]]+\]\]$|\[[^/\[\]]+\]|(?<=/):\w+|\*)")
-_MOST_WARNINGS = 200
+MOST_WARNINGS = 200
 
 
 class Paths:
@@ -77,13 +77,16 @@ class Routes:
 
     def warn(self, method: str, path: str, header: str, remedy: str, kind: str = "header") -> None:
         """Tells once for each route and header that a key has no effect."""
-        # A segment with a digit is taken for an id, unless it is a version.
-        route = "/".join("*" if re.search(r"[\d@]", s) and not re.fullmatch(r"v\d{1,2}", s) else s for s in path[:200].split("/"))
-        cause = f"{method} {route} {header[:100]}"
-        if cause not in self._warned and len(self._warned) < _MOST_WARNINGS:
+        cause = f"{method} {route_of(path)} {header[:100]}"
+        if cause not in self._warned and len(self._warned) < MOST_WARNINGS:
             self._warned.add(cause)
             log.warning("onced: %s %r has the %s %s and is not guarded, so a retry runs again: %s%s", method, path[:200], kind, header[:100], remedy,
-                        ". Further routes are not reported" if len(self._warned) >= _MOST_WARNINGS else "")
+                        ". Further routes are not reported" if len(self._warned) >= MOST_WARNINGS else "")
+
+
+def route_of(path: str) -> str:
+    """Returns a path without its ids. A segment with a digit is taken for one, unless it is a version."""
+    return "/".join("*" if re.search(r"[\d@]", s) and not re.fullmatch(r"v\d{1,2}", s) else s for s in path[:200].split("/"))
 
 
 def operation(method: str, path: str) -> str:

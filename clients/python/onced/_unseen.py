@@ -1,0 +1,124 @@
+"""Finds the data of a request that its digest does not see. Digests are stored, so they cannot
+learn to see it: two requests that differ only there pass for one, and the user is warned."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import dataclasses
+import enum
+import functools
+import sys
+import types
+import uuid
+from collections.abc import Collection, Iterator
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from typing import Any
+
+from ._log import warn_once
+
+Field = tuple[type, str]  #: a class, and the name of one of its attributes
+
+_BUILT_IN = (str, bytes, int, float, Decimal, dict, list, tuple, set, frozenset)
+_DATA = (*_BUILT_IN, uuid.UUID, enum.Enum, date, time, timedelta)
+
+
+def warn(operation: str, unseen: set[Field], accepted: Collection[str]) -> None:
+    for kind, name in unseen:
+        if name not in accepted:
+            warn_once("%r does not compare all of %s.%s, which is excluded, masked, private or added by a subclass. A call that differs only "
+                      "there is skipped, and gets the first one's result. If it matters, return it from request=; retries of earlier calls "
+                      "then get a Conflict. Otherwise set unseen_fields=[%r] to end this warning", operation, kind.__name__, name, name)
+
+
+def note_missing(value: Any, seen: Collection[str], unseen: set[Field]) -> None:
+    """Notes the attributes of a dataclass or model that are not among those seen."""
+    kind: type = type(value)
+    for name, item in _attributes(value):
+        if name in seen or item is None or name.startswith("__") or _is_cached(kind, name):
+            continue
+        if not name.startswith("_") or _is_data(item):  # a private lock or connection is no part of a request
+            unseen.add((kind, name))
+
+
+def note_additions(value: Any, unseen: set[Field]) -> None:
+    """Notes the public data that a subclass adds to a built-in type, such as a currency to a Decimal."""
+    if type(value) in _BUILT_IN or not isinstance(value, _BUILT_IN):
+        return
+    kind: type = type(value)
+    if isinstance(value, enum.Enum) or kind.__module__.startswith("pydantic"):  # their attributes follow from their value
+        return
+    for name, item in _attributes(value):
+        is_entry = isinstance(value, dict) and name in value
+        if not (name.startswith("_") or is_entry or _is_cached(kind, name)) and _is_data(item):
+            unseen.add((kind, name))
+
+
+def is_whole(value: Any, dumped: Any) -> bool:
+    """Reports whether what a model has written for a value is a form that loses nothing of it."""
+    if type(value) in (Decimal, uuid.UUID) and str(value) == dumped:  # the usual case, which is much faster
+        return True
+    if isinstance(value, enum.Enum):
+        return bool(dumped == value.name) or is_whole(value.value, dumped)
+    with contextlib.suppress(Exception):  # the value has no such form
+        return any(form == dumped for form in _forms(value))
+    return False
+
+
+def _forms(value: Any) -> Iterator[Any]:
+    if isinstance(value, (datetime, date, time)):
+        yield value.isoformat().replace("+00:00", "Z")
+        yield value.isoformat()
+    if not _has_fields(value):  # their text may leave fields out
+        yield str(value)
+    if isinstance(value, (int, float)):
+        yield value
+    elif isinstance(value, Decimal):
+        yield format(value, "f")
+        if Decimal(repr(float(value))) == value:
+            yield float(value)
+    elif isinstance(value, datetime):
+        yield value.timestamp()
+    elif isinstance(value, timedelta):
+        yield value.total_seconds()
+    elif isinstance(value, uuid.UUID):
+        yield value.hex
+    elif isinstance(value, (str, bytes, bytearray)):
+        data = value.encode() if isinstance(value, str) else value
+        yield base64.b64encode(data).decode()
+        yield base64.urlsafe_b64encode(data).decode()
+        yield data.hex()
+        yield data.decode()
+    if not isinstance(value, (float, Iterator)) and not _has_fields(value):
+        yield sys.modules["pydantic_core"].to_jsonable_python(value)
+
+
+def _attributes(value: Any) -> Iterator[tuple[str, Any]]:
+    yield from getattr(value, "__dict__", {}).items()
+    kind: type = type(value)
+    for name in _slots(kind):
+        item = getattr(value, name, None)
+        if name in ("__pydantic_private__", "__pydantic_extra__"):
+            yield from (item or {}).items()
+        else:
+            yield name, item
+
+
+@functools.lru_cache(maxsize=1024)
+def _slots(kind: type) -> list[str]:
+    members = (member for base in kind.__mro__ if "__slots__" in vars(base) for member in vars(base).items())
+    return [name for name, member in members if isinstance(member, types.MemberDescriptorType) and name != "__pydantic_fields_set__"]
+
+
+def _is_cached(kind: type, name: str) -> bool:
+    """Reports whether an attribute is computed from the others."""
+    return "cached" in type(getattr(kind, name, None)).__name__.lower()
+
+
+def _has_fields(value: Any) -> bool:
+    return dataclasses.is_dataclass(value) or hasattr(type(value), "__pydantic_fields_set__") or hasattr(type(value), "__fields_set__")
+
+
+def _is_data(value: Any) -> bool:
+    return isinstance(value, _DATA) or _has_fields(value) or hasattr(type(value), "get_secret_value")

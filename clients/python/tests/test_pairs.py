@@ -1,0 +1,249 @@
+"""Of two requests that differ and share a key, the second never passes for the first in silence."""
+
+import contextlib
+import dataclasses
+import enum
+import functools
+import os
+import random
+import threading
+import unittest
+import uuid
+from datetime import date, datetime, timedelta, timezone
+from decimal import Decimal
+from pathlib import PurePosixPath
+from typing import Any, Dict, FrozenSet, List, Optional
+
+import oncedtest
+import pydantic
+from onced import Conflict, NotStarted, Uncertain, canonical
+from support import warnings
+from werkzeug.datastructures import MultiDict
+
+SEED = int(os.environ.get("SEED", "1"))
+V2 = hasattr(pydantic, "field_serializer")
+
+
+@dataclasses.dataclass
+class Capture:
+    iban: Any
+
+
+@dataclasses.dataclass
+class Void:
+    iban: Any
+
+
+@dataclasses.dataclass
+class Refund:
+    iban: Any
+    reason: Optional[str] = None
+
+
+@dataclasses.dataclass
+class Party:
+    holder: str = "A"
+
+
+@dataclasses.dataclass
+class Initialised:
+    account: dataclasses.InitVar[Any]
+
+    def __post_init__(self, account):
+        self._iban = account
+
+
+class Undecorated(Party):
+    def __init__(self, iban):
+        self.iban = iban
+
+
+class Slotted(Party):
+    __slots__ = ("iban",)
+
+    def __init__(self, iban):
+        self.iban = iban
+
+
+class Money(Decimal):
+    pass
+
+
+def money(iban):
+    amount = Money(10)
+    amount.iban = iban
+    return amount
+
+
+class Plain(pydantic.BaseModel):
+    iban: Any = None
+
+
+class Excluded(pydantic.BaseModel):
+    iban: Any = pydantic.Field(None, exclude=True)
+
+
+class Private(pydantic.BaseModel):
+    _iban = pydantic.PrivateAttr(None)
+
+
+def private(iban):
+    model = Private()
+    model._iban = iban
+    return model
+
+
+class Secret(pydantic.BaseModel):
+    iban: pydantic.SecretStr
+
+
+class Destination(pydantic.BaseModel):
+    holder: str = "A"
+
+
+class Account(Destination):
+    iban: Any = None
+
+
+class Payout(pydantic.BaseModel):
+    to: List[Destination]
+
+
+class Payouts(pydantic.BaseModel):
+    by_day: Dict[int, Destination]
+
+
+class Day(pydantic.BaseModel):
+    at: datetime
+    if V2:
+        _day = pydantic.field_serializer("at")(lambda self, at: at.strftime("%Y"))
+    else:
+        Config = type("Config", (), {"json_encoders": {datetime: lambda at: at.strftime("%Y")}})
+
+
+# Each makes a request of a text. Those in HIDING do not let the digest see all of it.
+HIDING = {
+    "Initialised._iban": Initialised, "Undecorated.iban": Undecorated, "Slotted.iban": Slotted, "Money.iban": money,
+    "Excluded.iban": lambda iban: Excluded(iban=iban), "Private._iban": private,
+    "Day.at": lambda iban: Day(at=datetime(2030, 1, 1) + timedelta(minutes=sum(iban.encode()))),
+}
+SHOWING = {
+    "text": str, "dict": lambda iban: {"iban": iban}, "dict with None": lambda iban: {"iban": iban, "reason": None},
+    "Capture": Capture, "Void": Void, "Refund": Refund, "Refund with a reason": lambda iban: Refund(iban, "late"),
+    "Plain": lambda iban: Plain(iban=iban), "Secret": lambda iban: Secret(iban=iban), "mask": lambda iban: {"iban": "*" * 10, "of": iban},
+    "list": lambda iban: [iban], "set": lambda iban: {iban}, "form": lambda iban: MultiDict([("iban", iban), ("iban", "DE99")]),
+}
+#: docs/guards.md lists them: the class of a request is not compared
+SAME_CONTENT = {"dict": "iban", "Capture": "iban", "Void": "iban", "Plain": "iban", "Secret": "iban", "dict with None": "reason", "Refund": "reason"}
+
+if V2:
+    class Masked(pydantic.BaseModel):
+        iban: str
+        _mask = pydantic.field_serializer("iban")(lambda self, iban: iban[:2] + "****")
+
+    class Summarised(pydantic.BaseModel):
+        iban: str
+        _text = pydantic.model_serializer(lambda self: "a payout")
+
+    class Shortened(pydantic.BaseModel):
+        ibans: List[str]
+        _first = pydantic.field_serializer("ibans")(lambda self, ibans: ibans[:1])
+
+    HIDING.update({"Masked.iban": lambda iban: Masked(iban=iban), "Summarised.iban": lambda iban: Summarised(iban=iban),
+                   "Shortened.ibans": lambda iban: Shortened(ibans=["DE00", iban])})
+(HIDING if V2 else SHOWING)["Account.iban"] = lambda iban: Payout(to=[Account(iban=iban)])
+(HIDING if V2 else SHOWING)["Account.iban by day"] = lambda iban: Payouts(by_day={1: Account(iban=iban)})
+
+AROUND = (lambda request: request, lambda request: [1, request], lambda request: {"order": request}, Capture, lambda request: {7: request})
+
+
+class Pairs(unittest.TestCase):
+    def test_the_second_gets_a_conflict_or_a_warning(self):
+        dice, kinds, seen = random.Random(SEED), {**HIDING, **SHOWING}, set()
+        for n in range(400):
+            first = dice.choice(list(kinds))
+            second = dice.choice([first, dice.choice(list(SHOWING)), dice.choice(list(kinds))])
+            ibans = "DE01", dice.choice(["DE02"] if first == second else ["DE01", "DE01", "DE02"])
+            if ibans[0] == ibans[1] and SAME_CONTENT.get(first, 1) == SAME_CONTENT.get(second, 2):
+                continue
+            around, ending, added = dice.choice(AROUND), dice.choice([None, NotStarted, TimeoutError]), dice.choice([None, None, []])
+            with self.subTest(seed=SEED, n=n, first=first, second=second, ibans=ibans, ending=ending, added=added):
+                requests = [lambda kind=kind, iban=iban, around=around: around(kinds[kind](iban)) for kind, iban in zip((first, second), ibans)]
+                seen.add((ending, self.play(*requests, ending, added)))
+        self.assertEqual(len(seen), 6)
+
+    def play(self, first, second, ending, added):
+        cluster, runs = oncedtest.Cluster(), []
+
+        def work(request):
+            runs.append(request)
+            if ending and len(runs) == 1:
+                raise ending()
+            return "receipt"
+
+        with warnings() as heard, cluster.client() as client:
+            pay = client.once(key="payout-7001", redrive_for="1h", added_fields=added)(work)
+            with contextlib.suppress(NotStarted, Uncertain):
+                pay(first())
+            client.close()
+            cluster.advance("1m")
+            try:
+                pay(second())
+                self.assertTrue(heard, "it passed in silence")
+                result = "warning"
+            except Conflict:
+                self.assertEqual(len(runs), 1)
+                result = "conflict"
+            self.assertEqual(pay(first()), "receipt")
+            self.assertEqual(len(runs), 2 if ending else 1)
+        return result
+
+
+class Unseen(unittest.TestCase):
+    def heard(self, request, **options):
+        with warnings() as heard:
+            pay = oncedtest.Cluster().client().once(key="payout-{n}", request=lambda n: request, operation="pay", **options)(lambda n: n)
+            self.assertEqual([pay(1), pay(2), pay(1)], [1, 2, 1])
+        return heard
+
+    def test_each_field_is_named_once_until_it_is_accepted(self):
+        for name, make in HIDING.items():
+            field = name.split()[0]
+            with self.subTest(name):
+                heard = self.heard([make("DE01"), make("DE02")])
+                self.assertEqual(len(heard), 1, heard)
+                self.assertRegex(heard[0], rf"'pay' .* {field}, .*request=.* unseen_fields=\['{field.split('.')[1]}'\]")
+                self.assertEqual(self.heard(make("DE01"), unseen_fields=[field.split(".")[1]]), [])
+
+    def test_what_is_seen_causes_no_warning(self):
+        class Colour(str, enum.Enum):
+            RED = "red"
+
+        @dataclasses.dataclass
+        class Cached(Party):
+            def __post_init__(self):
+                self._lock = threading.Lock()
+
+            @functools.cached_property
+            def initial(self):
+                return self.holder[0]
+
+        cached = Cached()
+        self.assertEqual(cached.initial, "A")
+        values = {
+            Decimal: Decimal("10.50"), datetime: datetime(2030, 1, 2, 3, 4, 5, 6000, timezone.utc), date: date(2030, 1, 2), float: 0.1,
+            timedelta: timedelta(days=400, seconds=1), uuid.UUID: uuid.UUID(int=7), Colour: Colour.RED, bytes: b"text", bool: True,
+            pydantic.HttpUrl: "https://shop.example/a", PurePosixPath if V2 else str: "/a/b", FrozenSet[int]: {2, 1}, Dict[int, str]: {1: "a"},
+            pydantic.SecretStr: "a secret", Party: Party(), Optional[Destination]: None, List[Plain]: [Plain(iban=(1, "a"))],
+        }
+        fields = {f"f{n}": (kind, pydantic.Field(alias=f"F{n}")) for n, kind in enumerate(values)}
+        model = pydantic.create_model("Everything", **fields)(**{f"F{n}": value for n, value in enumerate(values.values())})
+        self.assertEqual(self.heard([model, cached, Excluded(), Private(), *(make("DE01") for make in SHOWING.values())]), [])
+
+    def test_the_digests_are_those_of_the_dumps(self):
+        for request, seen in (Excluded(iban="DE01"), {}), (Undecorated("DE01"), {"holder": "A"}), (money("DE01"), Decimal(10)):
+            self.assertEqual(canonical.digest(request), canonical.digest(seen))
+
+
+if __name__ == "__main__":
+    unittest.main()
