@@ -109,6 +109,13 @@ func (n *Node) keyWarnings() (warnings []idem.Warning) {
 			Remedy: "run onced encryption activate",
 		})
 	}
+	if last := lastKeyToActivate(ring.InFile(), current, needed); last != 0 && n.caughtUp.Load() {
+		warnings = append(warnings, idem.Warning{
+			Kind: "encryption_key_not_current", Summary: "the last encryption key is not current",
+			Detail: "the key file ends with " + last.String() + ", but new responses are encrypted with " + current.String() + ", as after a restore from before a rotation",
+			Remedy: "if that is your newest key, run onced encryption activate " + last.String() + "; otherwise give the node a key file that ends with the current key",
+		})
+	}
 	for _, k := range needed {
 		id := encryption.ID(k.ID)
 		missing := idem.Warning{Kind: "encryption_key_missing", Summary: "an encryption key is missing", Remedy: n.howToAddKey()}
@@ -125,6 +132,20 @@ func (n *Node) keyWarnings() (warnings []idem.Warning) {
 		warnings = append(warnings, missing)
 	}
 	return warnings
+}
+
+// lastKeyToActivate returns the last key of a file if another is current, or else 0. It also
+// returns 0 for a file that has only missed a rotation, which has a warning of its own.
+func lastKeyToActivate(inFile []encryption.ID, current encryption.ID, needed []fsm.EncryptionKey) encryption.ID {
+	if current == 0 || len(inFile) == 0 {
+		return 0
+	}
+	last := inFile[len(inFile)-1]
+	wasCurrent := slices.ContainsFunc(needed, func(k fsm.EncryptionKey) bool { return encryption.ID(k.ID) == last })
+	if last == current || wasCurrent && !slices.Contains(inFile, current) {
+		return 0
+	}
+	return last
 }
 
 func (n *Node) howToAddKey() string {

@@ -56,7 +56,7 @@ func (a *app) encryptionStatusCommand() *cobra.Command {
 			if err != nil {
 				return a.callError(err, called{verb: "encryption"}, client.out)
 			}
-			if err := a.printEncryption(status.Encryption, client.out.json); err != nil || client.out.json {
+			if err := a.printEncryption(status.Encryption, status.Nodes, client.out.json); err != nil || client.out.json {
 				return err
 			}
 			if !decidesWrites(status) {
@@ -132,7 +132,11 @@ their keys, and encryption cannot be turned off again.`,
 			if err != nil {
 				return a.callError(err, called{verb: "encryption"}, client.out)
 			}
-			return a.printEncryption(state, client.out.json)
+			var status idem.ClusterStatus
+			if r, err := client.do(cmd.Context(), a, "GET", "/v1/cluster", nil, 0); err == nil {
+				_ = unmarshalReply(r, &status) // the key is current in any case
+			}
+			return a.printEncryption(state, status.Nodes, client.out.json)
 		},
 	}
 	cmd.Flags().SortFlags = false
@@ -237,7 +241,28 @@ func encryptionLine(e *idem.Encryption) string {
 	return "Encryption is on, with key " + e.CurrentKey + "."
 }
 
-func (a *app) printEncryption(e *idem.Encryption, asJSON bool) error {
+// keyState says what a key is for. "not needed" is the sign to delete it, so only a key that
+// stands before the current one in every key file gets that.
+func keyState(k idem.EncryptionKey, current string, nodes []idem.NodeStatus) string {
+	mayBeNew := func(n idem.NodeStatus) bool {
+		keys := n.EncryptionKeys.List()
+		at := slices.Index(keys, k.ID)
+		return at > slices.Index(keys, current)
+	}
+	switch {
+	case k.ID == current:
+		return "current"
+	case k.NeededUntil != "":
+		return "needed until " + k.NeededUntil
+	case len(nodes) == 0:
+		return "not current"
+	case slices.ContainsFunc(nodes, mayBeNew):
+		return "not activated"
+	}
+	return "not needed"
+}
+
+func (a *app) printEncryption(e *idem.Encryption, nodes []idem.NodeStatus, asJSON bool) error {
 	if e == nil {
 		e = &idem.Encryption{}
 	}
@@ -249,14 +274,7 @@ func (a *app) printEncryption(e *idem.Encryption, asJSON bool) error {
 	}
 	lines := []string{"KEY\tSTATE\tMISSING ON"}
 	for _, k := range e.Keys {
-		state := "not needed"
-		switch {
-		case k.ID == e.CurrentKey:
-			state = "current"
-		case k.NeededUntil != "":
-			state = "needed until " + k.NeededUntil
-		}
-		lines = append(lines, k.ID+"\t"+state+"\t"+orDash(strings.Join(k.MissingOn, ", ")))
+		lines = append(lines, k.ID+"\t"+keyState(k, e.CurrentKey, nodes)+"\t"+orDash(strings.Join(k.MissingOn, ", ")))
 	}
 	fmt.Fprintln(a.stdout)
 	return listing(a.stdout, lines...)

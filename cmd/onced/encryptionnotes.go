@@ -78,4 +78,7 @@ func (a *app) printRestoredEncryption(look *server.Look) {
 		fmt.Fprintf(a.stdout, " These settings LACK the keys %s: add them to the key file. Without them no key runs again, but their responses are not replayed.", strings.Join(missing, ", "))
 	}
 	fmt.Fprintln(a.stdout)
+	if keys := ring.InFile(); len(keys) > 0 && keys[len(keys)-1] != o.EncryptionKey {
+		fmt.Fprintf(a.stdout, "The key file ends with another key. If it is your newest, make it current before you open a namespace: onced encryption activate %s\n", keys[len(keys)-1])
+	}
 }

@@ -35,7 +35,7 @@ func groupWarnings(warnings []idem.Warning, key func(idem.Warning) string) []ide
 		i := slices.IndexFunc(groups, func(g idem.Warning) bool { return key(g) == key(w) })
 		if i < 0 {
 			groups = append(groups, w)
-		} else {
+		} else if !slices.Contains(strings.Split(groups[i].Node, ", "), w.Node) {
 			groups[i].Node += ", " + w.Node
 		}
 	}

@@ -1,6 +1,8 @@
 package encryption
 
 import (
+	"crypto/fips140"
+	"errors"
 	"maps"
 	"sync"
 	"sync/atomic"
@@ -22,8 +24,15 @@ type loadedKeys struct {
 	fault  error
 }
 
+// ErrFIPSOnly means that this process may not encrypt: strict FIPS mode allows AES-GCM only
+// with nonces that the module draws itself.
+var ErrFIPSOnly = errors.New("responses cannot be encrypted with GODEBUG=fips140=only, which forbids the way that onced uses AES-GCM")
+
 // Open reads a key file.
 func Open(file string) (*Keyring, error) {
+	if fips140.Enforced() {
+		return nil, ErrFIPSOnly
+	}
 	r := &Keyring{file: file}
 	r.loaded.Store(&loadedKeys{keys: map[ID]Key{}})
 	r.Reload()

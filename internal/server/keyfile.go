@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"path/filepath"
@@ -37,6 +38,9 @@ func (c *Config) Keyring() (*encryption.Keyring, error) {
 		return nil, nil
 	}
 	ring, err := encryption.Open(c.keyFile)
+	if errors.Is(err, encryption.ErrFIPSOnly) {
+		return nil, &ConfigError{Message: "--encryption-key-file: " + err.Error(), Hint: "start the node with GODEBUG=fips140=on"}
+	}
 	if err != nil {
 		return nil, &ConfigError{
 			Message: "--encryption-key-file: " + err.Error(),

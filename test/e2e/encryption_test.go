@@ -196,6 +196,16 @@ func TestANodeWithoutItsEncryptionKey(t *testing.T) {
 	}
 }
 
+// settingsOfFirst writes the settings with which n1 is restored, and returns their file.
+func (c *keyedTrio) settingsOfFirst() string {
+	settings := filepath.Join(c.dir, "n1.toml")
+	text := fmt.Sprintf("node-id = \"n1\"\ndata-dir = %q\npeer-addr = %q\nencryption-key-file = %q\n", c.data(0), c.plan.Nodes[0].Peer, c.keyFile(0))
+	if err := os.WriteFile(settings, []byte(text), 0o600); err != nil {
+		c.t.Fatal(err)
+	}
+	return settings
+}
+
 func TestABackupRestoresWithAndWithoutItsKey(t *testing.T) {
 	t.Parallel()
 	c, runs := startKeyedTrio(t), 0
@@ -211,11 +221,7 @@ func TestABackupRestoresWithAndWithoutItsKey(t *testing.T) {
 	if err := os.RemoveAll(c.data(0)); err != nil {
 		t.Fatal(err)
 	}
-	settings := filepath.Join(c.dir, "n1.toml")
-	text := fmt.Sprintf("node-id = \"n1\"\ndata-dir = %q\npeer-addr = %q\nencryption-key-file = %q\n", c.data(0), c.plan.Nodes[0].Peer, c.keyFile(0))
-	if err := os.WriteFile(settings, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	settings := c.settingsOfFirst()
 	c.typed("Encryption is OFF", "backup", "restore", before, "--config", settings, "--dry-run")
 	c.writeKeys("", 0)
 	c.typed("LACK the keys "+idOf(c.keys), "backup", "restore", after, "--config", settings)
@@ -244,6 +250,54 @@ func TestABackupRestoresWithAndWithoutItsKey(t *testing.T) {
 	})
 	if runs != 1 {
 		t.Errorf("the key ran %d times", runs)
+	}
+}
+
+func TestARestoreFromBeforeARotationWarns(t *testing.T) {
+	t.Parallel()
+	c := startKeyedTrio(t)
+	c.rotate(0, 1, 2)
+	leaked, file := c.keys, filepath.Join(c.dir, "before.onced")
+	c.typed("saved", "backup", "save", file)
+	c.rotate(0, 1, 2)
+	newest := idOf(strings.TrimPrefix(c.keys, leaked))
+	c.typed(idOf(leaked)+"  not needed", "encryption", "status")
+	c.stopAll()
+	if err := os.RemoveAll(c.data(0)); err != nil {
+		t.Fatal(err)
+	}
+	c.typed("onced encryption activate "+newest, "backup", "restore", file, "--config", c.settingsOfFirst())
+	c.start(0)
+	c.warns(0, "onced encryption activate "+newest)
+	c.typed(newest+"  not activated", "encryption", "status")
+	c.typed("with key "+newest, "encryption", "activate")
+	if out := c.typed("Encryption is on", "status"); strings.Contains(out, "not current") {
+		t.Error(out)
+	}
+}
+
+func TestStrictFIPSModeRefusesAKeyFile(t *testing.T) {
+	t.Parallel()
+	m := newMachines(t)
+	out := m.shell(`onced init --encrypt n1=10.0.0.1
+GODEBUG=fips140=on onced config validate --config onced-cluster/n1/onced.toml
+GODEBUG=fips140=only timeout 60 onced server --config onced-cluster/n1/onced.toml || echo exit $?`)
+	for _, want := range []string{"ok: node n1", "cannot be encrypted with GODEBUG=fips140=only", "exit 78"} {
+		if !strings.Contains(out, want) {
+			t.Errorf("no %q in\n%s", want, out)
+		}
+	}
+}
+
+func TestJoiningUnderSystemdLeavesNoKeyBesideASealedOne(t *testing.T) {
+	t.Parallel()
+	s := &site{machines: newMachines(t)}
+	steps := strings.NewReplacer("systemctl stop onced\n", "", "systemctl start onced\n", "").Replace(s.steps(toJoin))
+	for sealed, want := range map[string]string{"encryption.keys.cred": "", "other": "./etc/onced/encryption.keys\n./n3/encryption.keys\n"} {
+		s.asRoot(2, "rm -rf etc n3; mkdir -p n3 /etc/onced; touch n3/encryption.keys /etc/onced/"+sealed)
+		if got := s.asRoot(2, steps+"find . -name encryption.keys | sort"); got != want {
+			t.Errorf("beside %s: %q", sealed, got)
+		}
 	}
 }
 

@@ -95,7 +95,8 @@ export function warnings(key) {
   const groups = new Map();
   for (const w of picture.cluster?.warnings ?? []) {
     if (!groups.has(key(w))) groups.set(key(w), { ...w, nodes: [] });
-    groups.get(key(w)).nodes.push(w.node);
+    const { nodes } = groups.get(key(w));
+    if (!nodes.includes(w.node)) nodes.push(w.node);
   }
   return [...groups.values()].map((w) => ({ ...w, title: `${w.summary} on ${list(w.nodes, 'and')}` }));
 }

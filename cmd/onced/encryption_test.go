@@ -1,0 +1,37 @@
+package main
+
+import (
+	"testing"
+
+	"github.com/onced/onced/idem"
+)
+
+func TestOnlyAKeyBeforeTheCurrentOneIsNotNeeded(t *testing.T) {
+	t.Parallel()
+	nodes := make([]idem.NodeStatus, 2)
+	for i, file := range [][]string{{"old", "current"}, {"old", "current", "newer", "newest"}} {
+		for _, id := range file {
+			nodes[i].EncryptionKeys = nodes[i].EncryptionKeys.With(id)
+		}
+	}
+	for id, want := range map[string]string{"old": "not needed", "current": "current", "newer": "not activated", "newest": "not activated"} {
+		if got := keyState(idem.EncryptionKey{ID: id}, "current", nodes); got != want {
+			t.Errorf("%s is %s", id, got)
+		}
+	}
+	if got := keyState(idem.EncryptionKey{ID: "old"}, "", nodes); got != "not activated" {
+		t.Errorf("while encryption is off, a key is %s", got)
+	}
+}
+
+func TestANodeThatLacksTwoKeysIsNamedOnce(t *testing.T) {
+	t.Parallel()
+	var warnings []idem.Warning
+	for _, node := range []string{"n10", "n10", "n1", "n1"} {
+		warnings = append(warnings, idem.Warning{Node: node, Kind: "encryption_key_missing"})
+	}
+	groups := groupWarnings(warnings, func(w idem.Warning) string { return w.Kind })
+	if len(groups) != 1 || groups[0].Node != "n10, n1" {
+		t.Errorf("%v", groups)
+	}
+}
