@@ -376,7 +376,7 @@ unless a double run is harmless.`,
 			_ = cmd.RegisterFlagCompletionFunc(f.name, cobra.FixedCompletions(f.words, cobra.ShellCompDirectiveNoFileComp))
 		}
 	}
-	flags.StringVar(&policy, "policy", "", "policy with the API's field names: JSON, @FILE, or - for standard input")
+	flags.StringVar(&policy, "policy", "", "policy with the API's field names, or the output of ns get -o json: JSON, @FILE, or - for standard input")
 	flags.Uint64Var(&expected, "expected-version", 0, "update only if the policy has this version (default: the version just read)")
 	client.addFlags(cmd)
 	return cmd
@@ -390,7 +390,7 @@ func (a *app) policyOf(cmd *cobra.Command, text string) (*idem.Policy, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := json.Unmarshal(v, p, json.RejectUnknownMembers(true)); err != nil {
+		if p, err = parsePolicy(v); err != nil {
 			return nil, &exitError{exitUsage, fmt.Sprintf("--policy: %v", err), "see the fields with: onced ns get default -o json"}
 		}
 	}
@@ -404,6 +404,17 @@ func (a *app) policyOf(cmd *cobra.Command, text string) (*idem.Policy, error) {
 		}
 	}
 	return apicall.PolicyInHours(*p), nil
+}
+
+// parsePolicy parses a policy, or a whole namespace as ns get prints it.
+func parsePolicy(v jsontext.Value) (*idem.Policy, error) {
+	var members map[string]jsontext.Value
+	var ns idem.Namespace
+	var into any = &ns.Policy
+	if json.Unmarshal(v, &members) == nil && members["policy"] != nil {
+		into = &ns
+	}
+	return &ns.Policy, json.Unmarshal(v, into, json.RejectUnknownMembers(true))
 }
 
 // audited has the flags that describe an admin's action in the audit trail. It is also
