@@ -41,23 +41,6 @@ GOTOOLCHAIN=$(sed -n 's/^toolchain //p' go.mod)
 export GOTOOLCHAIN CGO_ENABLED=0 GOFLAGS="-trimpath -buildvcs=true"
 go build -o "$work/sbom" ./tools/sbom
 
-# Collects the licences and notices of all linked modules, because most of them must be
-# distributed with the programs.
-notices() {
-	local module folder file
-	echo "onced contains the following software. Its own licence is in LICENSE."
-	{
-		echo "Go $(go env GOROOT)"
-		go list -m -f '{{.Path}}@{{.Version}} {{.Dir}}' $(go version -m "$@" | awk '$1 == "dep" {print $2}' | LC_ALL=C sort -u)
-	} | while read -r module folder; do
-		for file in "$folder"/{LICEN[CS]E,COPYING,NOTICE}*; do
-			[ -f "$file" ] || continue
-			printf '\n==== %s: %s\n\n' "$module" "$(basename "$file")"
-			cat "$file"
-		done
-	done
-}
-
 # The Go tool takes the version from the tag, and adds the commit if nothing has
 # changed.
 git clone --quiet --no-tags . "$work/source"
@@ -74,7 +57,7 @@ for platform; do
 	name=onced_${version#v}_${platform/\//_}
 	GOOS=${platform%/*} GOARCH=${platform#*/} go build -ldflags "-s -w" -o "$work/$name/" ./cmd/onced ./cmd/onced-chaos
 	"$work/sbom" "$work/$name"/* >"$out/$name.sbom.json"
-	notices "$work/$name"/* >"$work/$name/THIRD-PARTY.txt"
+	scripts/notices.sh "$work/$name"/* >"$work/$name/THIRD-PARTY.txt"
 	git -c tar.umask=022 archive --output "$out/$name.tar.gz" \
 		--add-file "$work/$name/onced" --add-file "$work/$name/onced-chaos" --add-file "$work/$name/THIRD-PARTY.txt" HEAD "${for_operators[@]}"
 	if [ "${platform%/*}" = linux ]; then

@@ -1,0 +1,33 @@
+package scripts_test
+
+import (
+	"debug/buildinfo"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/onced/onced/internal/nodetest"
+)
+
+func TestNoticesCoverEveryModule(t *testing.T) {
+	t.Parallel()
+	program := nodetest.Onced(t)
+	info, err := buildinfo.ReadFile(program)
+	if err != nil || len(info.Deps) == 0 {
+		t.Fatal("no modules: ", err)
+	}
+	out, err := exec.Command("../../scripts/notices.sh", program).CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v: %s", err, out[max(0, len(out)-500):])
+	}
+	for _, module := range info.Deps {
+		if !strings.Contains(string(out), "\n==== "+module.Path+"@"+module.Version+": ") {
+			t.Errorf("%s is missing", module.Path)
+		}
+	}
+	for _, source := range []string{"github.com/hashicorp/raft", "github.com/hashicorp/go-immutable-radix", "github.com/hashicorp/raft-boltdb"} {
+		if !strings.Contains(string(out), "It is at https://"+source+", ") {
+			t.Errorf("nothing says where the source of %s is, as the MPL demands", source)
+		}
+	}
+}
