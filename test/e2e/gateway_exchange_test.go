@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"os"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -63,7 +62,7 @@ func (x *exchange) fill(key string) {
 	if _, err := fmt.Fprintln(x.file, key); err != nil {
 		panic(err)
 	}
-	if err := syscall.Fdatasync(int(x.file.Fd())); err != nil {
+	if err := x.file.Sync(); err != nil {
 		panic(err)
 	}
 }

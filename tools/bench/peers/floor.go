@@ -98,7 +98,7 @@ func preallocated(ctx context.Context, dir string, each time.Duration) (limit, e
 		if _, err := file.WriteAt(body, int64(i*page%size)); err != nil {
 			return err
 		}
-		return syscall.Fdatasync(int(file.Fd()))
+		return syncData(file)
 	})
 }
 
