@@ -138,3 +138,15 @@ func asJSON(v any) (tree any) {
 	json.Unmarshal(b, &tree)
 	return tree
 }
+
+// BenchmarkDo_Order measures a call without a conflict, whose request has 100 lines.
+func BenchmarkDo_Order(b *testing.B) {
+	by := oncedtest.New(b).Client()
+	call := client.Call{Key: "order-7001", Request: &basket{Amount: 10, Lines: make([]basketLine, 100), Tags: map[string]any{"vip": true}}}
+	b.ReportAllocs()
+	for b.Loop() {
+		if _, err := client.Do(b.Context(), by, call, func(context.Context, client.Attempt) (bool, error) { return true, nil }); err != nil {
+			b.Fatal(err)
+		}
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"golang.org/x/sync/singleflight"
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
@@ -22,7 +23,8 @@ const readyTime = time.Second
 // gatewayAdmin serves the second port of a gateway: health, readiness and metrics.
 type gatewayAdmin struct {
 	guard     *gateway.Guard
-	going     atomic.Bool // the gateway is about to stop; /readyz says so
+	going     atomic.Bool        // the gateway is about to stop; /readyz says so
+	checks    singleflight.Group // concurrent requests for /readyz share one, so a slow cluster gets no more
 	registry  *prometheus.Registry
 	requests  *prometheus.CounterVec
 	observed  *prometheus.CounterVec
@@ -130,9 +132,11 @@ func (a *gatewayAdmin) notReady(ctx context.Context) string {
 	if a.going.Load() {
 		return "the gateway is shutting down"
 	}
-	ctx, cancel := context.WithTimeout(ctx, readyTime)
-	defer cancel()
-	err := a.guard.Check(ctx)
+	_, err, _ := a.checks.Do("", func() (any, error) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), readyTime)
+		defer cancel()
+		return nil, a.guard.Check(ctx)
+	})
 	if _, ok := errors.AsType[*gateway.PolicyError](err); ok || errors.Is(err, client.ErrWrongCluster) {
 		return err.Error()
 	}

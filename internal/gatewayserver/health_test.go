@@ -4,10 +4,15 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/gateway"
 	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/oncedtest"
 )
 
 // A gateway in its service's pod is ready with the service, whatever the cluster does.
@@ -50,4 +55,43 @@ func TestHealthWithTheUpstream(t *testing.T) {
 	}
 	defer service.Close()
 	nodetest.Eventually(t, "the gateway is ready with a service that listens", func() bool { return status(g, "/healthz?upstream") == 200 })
+}
+
+// heldCluster counts its calls, and holds them back until resume is closed.
+type heldCluster struct {
+	*oncedtest.Cluster
+	calls  atomic.Int64
+	resume chan struct{}
+}
+
+func (h *heldCluster) RoundTrip(r *http.Request) (*http.Response, error) {
+	h.calls.Add(1)
+	<-h.resume
+	return h.Cluster.RoundTrip(r)
+}
+
+func TestReadiness_SharesOneCallToASlowCluster(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		cluster := &heldCluster{Cluster: oncedtest.New(t), resume: make(chan struct{})}
+		guard, err := gateway.New(gateway.Config{Client: cluster.Client(client.WithTransport(cluster))})
+		if err != nil {
+			t.Fatal(err)
+		}
+		a := &gatewayAdmin{guard: guard}
+		var balancers sync.WaitGroup
+		for range 20 {
+			balancers.Go(func() {
+				if why := a.notReady(t.Context()); why != "" {
+					t.Error(why)
+				}
+			})
+		}
+		synctest.Wait()
+		if calls := cluster.calls.Load(); calls != 1 {
+			t.Errorf("%d calls wait for the cluster", calls)
+		}
+		close(cluster.resume)
+		balancers.Wait()
+	})
 }
