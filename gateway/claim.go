@@ -179,6 +179,7 @@ func (c *claim) address() *idem.Error {
 	}
 	c.hashes = append(c.hashes, c.formerHashes...)
 	c.hideCaller(all)
+	c.call.SentKey = c.sentKey(all)
 	if c.call.Wait > 0 && c.outerMark(c.names()...) != "" {
 		c.call.Wait = 0 // it would wait for itself
 	}

@@ -82,6 +82,10 @@ type Rule struct {
 	Credentials []Credential
 	Accounts    []string // headers that choose an account, so that the request is a different one for each; nil: those that look like it
 
+	// KeepSentKey says whether an unsettled record shows operators the key as it was sent, where
+	// its stored key is a digest. nil: yes, unless the caller's header looks like a credential.
+	KeepSentKey *bool
+
 	Webhook *Webhook // the sender whose deliveries the rule receives; nil: requests are no webhooks
 	// IgnoreQuery names the parameters that may differ between the deliveries of a webhook,
 	// such as a token that is rotated. Any other difference means another endpoint.

@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
@@ -307,7 +306,7 @@ func past(a Action) string {
 
 // digest returns a key as it is logged, or "".
 func digest(key string) string {
-	if key == "" || strings.HasPrefix(key, "sent:") || strings.HasPrefix(key, "caller:") {
+	if key == "" || isDigest(key) {
 		return key // already a digest (idem.StoredKey), which can be used to find the record
 	}
 	sum := sha256.Sum256([]byte(key))

@@ -34,6 +34,7 @@ var gatewaySettings = []setting{
 	{name: "methods", usage: "guarded methods (default POST,PUT,PATCH,DELETE); others pass through"},
 	{name: "key", usage: "where to read the idempotency key, in order: header:NAME, body:POINTER, query:NAME, join:SOURCE+SOURCE for a key of several fields, fingerprint:trade (default header:Idempotency-Key)"},
 	{name: "key-required", usage: "true (default: no key is 400), or false: a request without a key passes"},
+	{name: "keep-sent-key", usage: "true or false: whether an unsettled record shows operators the key as it was sent, where the stored key is a digest (default: true, unless the --caller header looks like a credential)"},
 	{name: "ignore", usage: "fields of a JSON body that may differ between retries, such as /sentAt,/trace/*"},
 	{name: "ttl", usage: "how long an outcome is replayed (default: the namespace's)"},
 	{name: "soft-fail", usage: "field and value in a 2xx body that mean the request had no effect, such as /success=false"},

@@ -144,7 +144,8 @@ func (r *routeFile) fromValues(values map[string]string) error {
 		"redrive-for":      func(s string) error { return scalar(&r.RedriveFor, s) },
 		"effect-header":    func(s string) error { r.EffectHeader = &s; return nil },
 		"secret-file":      func(s string) error { r.SecretFile = &s; return nil },
-		"key-required":     r.setKeyRequired,
+		"key-required":     func(s string) error { return boolean(&r.KeyRequired, s) },
+		"keep-sent-key":    func(s string) error { return boolean(&r.KeepSentKey, s) },
 		"ignore":           func(s string) error { return list(&r.Ignore, s) },
 		"ttl":              func(s string) error { return scalar(&r.TTL, s) },
 		"preset":           func(s string) error { return scalar(&r.Preset, s) },
@@ -173,12 +174,11 @@ func (r *routeFile) fromValues(values map[string]string) error {
 	return nil
 }
 
-func (r *routeFile) setKeyRequired(s string) error {
+func boolean(dst **bool, s string) error {
 	if s != "true" && s != "false" {
 		return fmt.Errorf("%q: use true or false", s)
 	}
-	required := s == "true"
-	r.KeyRequired = &required
+	*dst = new(s == "true")
 	return nil
 }
 

@@ -142,3 +142,18 @@ func TestAdmin_UnrecordedOutcomes(t *testing.T) {
 	}
 	cluster.SetDown(false)
 }
+
+func TestLoad_KeepSentKey(t *testing.T) {
+	const file = "upstream = 'http://127.0.0.1:1'\n[[routes]]\npath = '/a'\nkeep-sent-key = true\n[[routes]]\npath = '/b'\n"
+	c, err := loadText(t, file)
+	if err != nil || !*c.rules[0].KeepSentKey || c.rules[1].KeepSentKey != nil {
+		t.Fatalf("%+v, %v", c, err)
+	}
+	c, err = loadText(t, file, "keep-sent-key", "false")
+	if err != nil || !*c.rules[0].KeepSentKey || *c.rules[1].KeepSentKey {
+		t.Fatalf("%+v, %v", c, err)
+	}
+	if _, err = loadText(t, file, "keep-sent-key", "no"); err == nil || !strings.Contains(err.Error(), "--keep-sent-key") {
+		t.Error(err)
+	}
+}

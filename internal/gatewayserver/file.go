@@ -95,6 +95,7 @@ type routeFile struct {
 
 	Caller         *gateway.Caller      `toml:"caller"`
 	TrustedProxies []networkText        `toml:"trusted-proxies"`
+	KeepSentKey    *bool                `toml:"keep-sent-key"`
 	Credentials    []gateway.Credential `toml:"credentials"` // what is compared if there is no caller rule: header:NAME, cookie:NAME (default: guessed from the names)
 	Accounts       []string             `toml:"accounts"`    // headers that choose an account, and so belong to the request (default: guessed from the names)
 	Upgrade        *bool                `toml:"upgrade"`     // unguarded requests may change protocol, as to websocket (default false)
@@ -277,7 +278,7 @@ var gatewayKeys = []string{
 	"upstream", "preserve-host", "namespace", "preset", "secret-file", "methods", "key", "key-required", "key-mode", "ignore", "operation", "status", "soft-fail",
 	"soft-fail-action", "ttl", "on-duplicate", "wait", "upstream-timeout", "record", "headers", "max-body", "max-request-body",
 	"caller", "trusted-proxies", "credentials", "accounts", "upgrade", "upstreams", "connect-wait", "upstream-idle", "upstream-ready", "redrive-for", "effect-header",
-	"query", "ignore-query", "on-omitted", "former-operations", "former-ignore",
+	"query", "ignore-query", "on-omitted", "former-operations", "former-ignore", "keep-sent-key",
 	"probe", "probe-status", "probe-final-after", "probe-header-file", "probe-token-file", "ca-file", "client-cert",
 	"lineage", "discovery", "tls-dir", "upstream-ca-file", "upstream-client-cert",
 }
@@ -349,6 +350,7 @@ func (r *routeFile) into(rule *gateway.Rule) {
 		rule.KeyOptional = !*r.KeyRequired
 	}
 	lay(&rule.Caller, r.Caller)
+	rule.KeepSentKey = first(r.KeepSentKey, rule.KeepSentKey)
 	lay(&rule.Upgrade, r.Upgrade)
 	layList(&rule.Credentials, r.Credentials)
 	layList(&rule.Accounts, r.Accounts)

@@ -1,0 +1,50 @@
+package gateway_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/idem"
+)
+
+func TestSentKey(t *testing.T) {
+	bothGuards(t, func(t *testing.T, guard guarding) {
+		for _, c := range []struct {
+			key, header string
+			keep        *bool
+			shown       bool
+		}{
+			{"order-0001", "", nil, false},
+			{"order 7/é", "", nil, true},
+			{"order 7/é", "", new(false), false},
+			{strings.Repeat("é", 255), "", nil, true},
+			{"order-0001", "X-User-Id", nil, true},
+			{"order-0001", "X-Auth-Request-User", nil, true},
+			{"order-0001", "X-User-Id", new(false), false},
+			{"order-0001", "Authorization", nil, false},
+			{"order-0001", "X-Shop-Api-Token", nil, false},
+			{"order-0001", "X-Shop-Auth", nil, false},
+			{"order-0001", "X-Api-Key", new(true), true},
+		} {
+			var shop till
+			n, headers, caller := newCluster(t), []string{"Status", "500"}, ""
+			if c.header != "" {
+				caller, headers = "customer-4711", append(headers, c.header, "customer-4711")
+				n.policy(t, "default", `{"caller":"header:`+c.header+`"}`)
+			}
+			f, log := guard(n, shop.asked, gateway.Rule{TrustedProxies: loopback, KeepSentKey: c.keep})
+			f.is(f.post("/pay", c.key, "{}", headers...), 500, "")
+			rec := f.doubted(idem.StoredKey(c.key, caller))
+			if want := map[bool]string{true: c.key}[c.shown]; rec.SentKey != want || strings.Contains(fmt.Sprint(rec), "customer") {
+				t.Errorf("%q by %q: want the sent key %q, and no caller: %+v", c.key, c.header, want, rec)
+			}
+			log.has(t, 0, c.key)
+			again := f.is(f.post("/pay", c.key, "{}", headers...), 409, "idempotency_uncertain")
+			if strings.Contains(string(again.body), "sentKey") {
+				t.Errorf("the caller is shown %s", again.body)
+			}
+		}
+	})
+}
