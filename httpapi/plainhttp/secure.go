@@ -3,7 +3,6 @@ package plainhttp
 import (
 	"bytes"
 	"context"
-	"crypto/tls"
 	"io"
 	"net"
 	"net/http"
@@ -20,7 +19,11 @@ func (c *conn) secure() bool {
 	if c.server.tls == nil {
 		return true
 	}
+	ctx := context.Background()
 	if t := c.server.http.ReadHeaderTimeout; t > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, t)
+		defer cancel()
 		_ = c.raw.SetDeadline(time.Now().Add(t))
 	}
 	n, _ := c.raw.Read(c.in[:cap(c.in)])
@@ -35,9 +38,9 @@ func (c *conn) secure() bool {
 			"This port speaks HTTPS: write https:// for http://\n")
 		return false
 	}
-	t := tls.Server(&begun{Conn: c.raw, read: bytes.Clone(c.in)}, c.server.tls)
+	t, err := c.server.handshakes.Server(ctx, &begun{Conn: c.raw, read: bytes.Clone(c.in)}, c.server.tls)
 	c.in = c.in[:0]
-	if err := t.Handshake(); err != nil {
+	if err != nil {
 		c.server.sayNoTLS(c.raw.RemoteAddr(), err)
 		return false
 	}

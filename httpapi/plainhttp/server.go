@@ -20,6 +20,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/onced/onced/internal/handshake"
 )
 
 // Server serves the plain connections of a listener. All others are served by an
@@ -39,6 +41,8 @@ type Server struct {
 	http    *http.Server
 	handler http.Handler
 	tls     *tls.Config // nil: no TLS. net/http sets a TLSConfig of its own on its server
+
+	handshakes handshake.Turns
 
 	closing atomic.Bool // set with mu held; read for each answer
 

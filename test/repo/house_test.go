@@ -21,8 +21,8 @@ const module = "github.com/onced/onced"
 var arrows = map[string][]string{
 	"idem":                   {},
 	"fsm":                    {"idem"},
-	"cluster":                {"idem", "fsm", "internal/events", "internal/pki", "internal/oldrelease", "internal/encryption"},
-	"httpapi":                {"internal/errcode", "idem", "fsm", "internal/events", "internal/sentkey", "internal/encryption"},
+	"cluster":                {"idem", "fsm", "internal/events", "internal/handshake", "internal/pki", "internal/oldrelease", "internal/encryption"},
+	"httpapi":                {"internal/errcode", "idem", "fsm", "internal/events", "internal/handshake", "internal/sentkey", "internal/encryption"},
 	"internal/apicall":       {"idem", "internal/warn", "internal/pki", "internal/textfile"},
 	"client":                 {"idem", "internal/apicall", "internal/pki", "internal/warn", "internal/subsets"},
 	"gateway":                {"internal/errcode", "client", "idem", "internal/warn", "internal/webhook", "internal/sentkey", "internal/upstream", "internal/pki", "internal/subsets"},
@@ -32,6 +32,7 @@ var arrows = map[string][]string{
 	"internal/oldrelease":    {},
 	"internal/pki":           {},
 	"internal/textfile":      {},
+	"internal/handshake":     {},
 	"internal/encryption":    {"internal/textfile"},
 	"internal/sentkey":       {"idem"},
 	"internal/outcomefile":   {"idem"},
