@@ -16,6 +16,7 @@ import { Held, fieldsOf, setFields } from "./guard/held.js";
 import { isHttpError, watchErrors } from "./guard/layers.js";
 import { hasBody, headerName, withOuter, without } from "./guard/message.js";
 import { bodyLost, bodyOf, keepBody } from "./guard/nodebody.js";
+import { routeOf } from "./guard/operation.js";
 import { merged, nodeBuffer } from "./platform.js";
 export { attemptOf } from "./guard/run.js";
 const WATCH = Symbol();
@@ -141,6 +142,7 @@ function watch(run, held, request, response) {
             outer?.escaped(error);
         },
     };
+    run.route = () => request.route && `${routeOf(request.baseUrl ?? "")}${request.route.path}`;
     watchErrors(request.app, noteEscape);
     Object.defineProperty(request, "route", ROUTE).route = route;
 }

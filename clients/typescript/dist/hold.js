@@ -2,6 +2,7 @@ import { isTemporary } from "./backlog.js";
 import { ms, written } from "./duration.js";
 import { Failed, NotReplayable, NotStarted, Uncertain, Unrecorded, isVerdict, refused } from "./errors.js";
 import { Verbatim, numbersOf } from "./jsontext.js";
+import { reasonOf } from "./naming.js";
 import { now, onAbort, sleep } from "./platform.js";
 import { finished, resultOf } from "./result.js";
 import { untag } from "./tags.js";
@@ -248,8 +249,7 @@ export class Hold {
      */
     async doubt(cause) {
         this.end();
-        const timeout = ["TimeoutError", "AbortError"].includes(cause?.name);
-        const said = this.cluster.settle("doubt", "doubted", this.body({ reason: `the run ${timeout ? "timed out" : "failed"} and does not know whether it took effect` }));
+        const said = this.cluster.settle("doubt", "doubted", this.body({ reason: reasonOf(cause) }));
         this.cluster.background.start(said);
         await sleep(DOUBT_PATIENCE, undefined, said);
         const { key, token, redriveUntil } = this.attempt;

@@ -90,10 +90,12 @@ export class Client {
                 throw new TypeError(`${operation || "the function"} does not take one object: say what its request is, as in request: (id, amount) => ({ id, amount })`);
             }
             const text = how.key(...args), request = how.request ? how.request(...args) : only;
-            const key = await keyOf(Number.isSafeInteger(text) || typeof text === "bigint" ? String(text) : text);
+            const correlationId = typeof how.correlationId === "function" ? how.correlationId(...args) : undefined;
+            const sent = Number.isSafeInteger(text) || typeof text === "bigint" ? String(text) : text;
+            const key = await keyOf(sent), sentKey = how.keepSentKey === true ? sent : undefined;
             if (EMPTY_PART.test(key))
                 this.cluster.warn(`the key ${key} seems to lack an id, so different calls may share it`, `key of ${operation}`);
-            return await this.once(merged(how, { operation, key, request }), () => run.apply(self, args));
+            return await this.once(merged(how, { operation, key, request, correlationId, sentKey }), () => run.apply(self, args));
         };
         return function (...args) {
             return call(this, args);

@@ -46,6 +46,7 @@ export function idempotent(client, rules, handler) {
             running.set(request, headers);
             if (hono?.req.raw === request)
                 hono.req.raw = changed;
+            run.route = () => hono?.req.routePath;
             try {
                 first = await handler(changed, ...more);
                 run.thrown = hono?.error;

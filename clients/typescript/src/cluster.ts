@@ -7,6 +7,8 @@ import { formerForms } from "./former.js";
 import { Hold, mayBeRounded, replay, warnRedacted, warnRounded } from "./hold.js";
 import { Verbatim, memberText } from "./jsontext.js";
 import { API_KEY, KEY_REMEDY } from "./keys.js";
+import { Lookalikes } from "./lookalikes.js";
+import { SentKeys, isCorrelationId } from "./naming.js";
 import { Answer, Nodes, Unreadable } from "./nodes.js";
 import { holder, merged, now, randomId, randomIdAtOnce, sleep } from "./platform.js";
 import { settler, untilKnown } from "./probe.js";
@@ -43,12 +45,15 @@ export interface Namespace {
 /** Claims and settles keys. */
 export class Cluster {
   private readonly doubts = new Map<string, number>(); // when attempts were first known to be in doubt
+  private readonly lookalikes = new Lookalikes();
   readonly background: Background;
   readonly backlog: Backlog;
+  private readonly sentKeys: SentKeys;
   private readonly claiming: Map<Promise<unknown>, AbortSignal>;
 
   constructor(readonly nodes: Nodes, readonly budget: number, readonly settleTimeout: number, readonly warn: Warn, shared?: Cluster) {
     this.background = shared?.background ?? new Background();
+    this.sentKeys = shared?.sentKeys ?? new SentKeys();
     this.claiming = shared?.claiming ?? new Map();
     this.backlog = shared?.backlog ?? new Backlog({
       namespace: nodes.namespace,
@@ -63,9 +68,9 @@ export class Cluster {
     return new Cluster(this.nodes, limit, limit, this.warn, this);
   }
 
-  /** Returns a Warn that names an operation. */
+  /** Returns a Warn that names an operation, and prints each cause once for it. */
   warnAbout(operation?: string): Warn {
-    return operation ? (message, cause) => this.warn(`${operation}: ${message}`, cause) : this.warn;
+    return operation ? (message, cause) => this.warn(`${operation}: ${message}`, cause && `${cause} ${operation}`) : this.warn;
   }
 
   /** Runs work in the background. */
@@ -146,10 +151,13 @@ export class Cluster {
     const reserve: Record<string, unknown> = { key: call.key, operation: call.operation ?? "", holder: await holder() };
     if (call.more) Object.assign(reserve, call.more);
     try {
-      reserve.requestHash = requestDigestAtOnce(call.request) ?? (await requestDigest(call.request, this.warnAbout(call.operation)));
+      reserve.requestHash = requestDigestAtOnce(call.request) ?? (await this.digestOf(call));
     } catch (e) {
       throw refused("invalid_request", (e as Error).message, { cause: e });
     }
+    if (call.sentKey !== undefined) reserve.sentKey = this.sentKeys.field(call.sentKey, call.key);
+    if (isCorrelationId(call.correlationId)) reserve.correlationId = call.correlationId;
+    else if (call.correlationId) this.warnAbout(call.operation)("a correlationId is left out of its record: use a string of 1 to 128 printable ASCII characters");
     if (call.ttl !== undefined) reserve.ttl = written(call.ttl);
     if (call.lease !== undefined) reserve.lease = written(call.lease);
     if (call.redriveFor !== undefined) reserve.redriveFor = written(call.redriveFor);
@@ -180,12 +188,21 @@ export class Cluster {
     }
   }
 
+  /** Digests a request that is not plain data, and warns of what that does not see. */
+  private async digestOf({ key, operation, request }: Claim): Promise<string> {
+    const warn = this.warnAbout(operation), classes = new Set<string>();
+    const requestHash = await requestDigest(request, warn, classes);
+    this.lookalikes.check(`${key} ${operation} ${requestHash}`, classes, warn);
+    return requestHash;
+  }
+
   /** Reserves, and amends the reserve once for each refusal that another form of it can avoid. */
   private async negotiate(call: Claim, reserve: Record<string, unknown>, deadline: number, waitUntil: number): Promise<Answer> {
     for (const seen = new Set<string>(); ; ) {
       try {
         return await this.reserve(reserve, deadline, waitUntil, call.signal);
       } catch (e) {
+        if (e instanceof Refused && this.sentKeys.dropAfter(e, reserve)) continue;
         if (!(e instanceof Refused) || seen.has(e.code)) throw e;
         seen.add(e.code);
         if (e.code === "idempotency_attempt_spent") {
@@ -194,8 +211,8 @@ export class Cluster {
           reserve.attemptId = await randomId();
         } else if (e instanceof Conflict) {
           if (await this.adoptRecord(call, reserve)) continue;
-          // Records of earlier versions have a digest in which every container is {}.
-          const former = await digest(call.formerRequest ? await call.formerRequest() : call.request).catch(() => reserve.requestHash);
+          if (!call.formerRequest) throw e;
+          const former = await digest(await call.formerRequest()).catch(() => reserve.requestHash);
           if (former === reserve.requestHash) throw e;
           reserve.requestHash = former;
         } else if (reserve.redriveFor && (e.code === "upgrade_needed" || (e.code === "invalid_request" && e.detail.includes("redriveFor is not a member")))) {
@@ -213,17 +230,25 @@ export class Cluster {
 
   /** Gives the reserve the operation and digest of the record, if that is of the same call before a deploy. Reports whether it has changed. */
   private async adoptRecord(call: Claim, reserve: Record<string, unknown>): Promise<boolean> {
-    const hadDigest = await formerForms(call.request), formers = [call.formerOperations ?? []].flat();
-    if (!hadDigest && !formers.length) return false;
+    const hadDigest = await formerForms(call.request, [call.addedFields ?? []].flat()), formers = [call.formerOperations ?? []].flat();
+    // Records from before 0.1.0 have a digest in which every container is {}.
+    const emptied = call.addedFields || call.formerRequest ? reserve.requestHash : await digest(call.request).catch(() => reserve.requestHash);
+    if (!hadDigest && !formers.length && emptied === reserve.requestHash) return false;
     const record = await this.get(call.key).catch((e) => {
       if (isTemporary(e)) throw Object.assign(e, { applied: "no" }); // a Conflict would tell the caller not to retry
     });
-    if (!record) return false;
-    const renamed = record.operation !== reserve.operation && formers.includes(String(record.operation));
-    const extended = record.requestHash !== reserve.requestHash && Boolean(await hadDigest?.(record.requestHash));
-    if (renamed) reserve.operation = record.operation;
-    if (extended) reserve.requestHash = record.requestHash;
-    return renamed || extended;
+    if (!record || (record.operation !== reserve.operation && !formers.includes(String(record.operation)))) return false;
+    if (record.requestHash === reserve.requestHash) {
+      if (record.operation === reserve.operation) return false;
+    } else if (record.requestHash === emptied) {
+      this.warnAbout(call.operation)("a request counts as the same as its record only if each Map, Set or other container in it is taken for {}, as before version 0.1.0. "
+        + "It may be other work. If no record is that old, set addedFields: [], which makes this a conflict and ends this warning", "containers");
+    } else if (!(await hadDigest?.(record.requestHash))) {
+      return false;
+    }
+    reserve.operation = record.operation;
+    reserve.requestHash = record.requestHash;
+    return true;
   }
 
   private reserve(reserve: Record<string, unknown>, deadline: number, waitUntil: number, signal?: AbortSignal): Promise<Answer> {

@@ -16,6 +16,7 @@ import { Held, NodeResponse, fieldsOf, setFields } from "./guard/held.js";
 import { Application, isHttpError, watchErrors } from "./guard/layers.js";
 import { Fields, Incoming, Outgoing, hasBody, headerName, withOuter, without } from "./guard/message.js";
 import { NodeRequest, bodyLost, bodyOf, keepBody } from "./guard/nodebody.js";
+import { routeOf } from "./guard/operation.js";
 import type { Rules } from "./guard/rules.js";
 import type { Run } from "./guard/run.js";
 import type { Client } from "./index.js";
@@ -25,7 +26,7 @@ export type { Rules } from "./guard/rules.js";
 export { attemptOf } from "./guard/run.js";
 
 type Next = (error?: unknown) => void;
-type Route = Record<string, (handler: typeof noteError) => unknown> & { methods?: Record<string, boolean> };
+type Route = Record<string, (handler: typeof noteError) => unknown> & { methods?: Record<string, boolean>; path?: unknown };
 
 const WATCH = Symbol();
 
@@ -156,6 +157,7 @@ function watch(run: Run, held: Held, request: ExpressRequest, response: NodeResp
       outer?.escaped(error);
     },
   };
+  run.route = () => request.route && `${routeOf(request.baseUrl ?? "")}${request.route.path}`;
   watchErrors(request.app, noteEscape);
   Object.defineProperty(request, "route", ROUTE).route = route;
 }

@@ -1,44 +1,72 @@
-// Recognises the request of a record from before a deploy, whose classes have since gained fields that
-// are null. A plain object may be a map, so its members always count. Undefined ones never do.
-import { canonical, digest } from "./canonical.js";
-import { contentOf } from "./request.js";
-import type { Members } from "./tags.js";
+// Recognises the request of a record from before a deploy, which lacks fields that are null now. Only the
+// fields that the user names may be missing: to any other, null may mean "remove it" and absence "leave it".
+import { canonical } from "./canonical.js";
+import { isServer, nextTurn, now, sha256 } from "./platform.js";
+import { Content } from "./request.js";
+import { Members, isPlain } from "./tags.js";
 
 const MOST = 1024; // digests: all subsets of 10 fields, or any 3 of 17
 const LEAST = 16; // however large the request is
 const MOST_BYTES = 16 << 20; // that are hashed for one conflict
+const SLICE = 4; // ms after which a search lets the event loop go on
 
-/** One field of one class, and the objects in which it is null. */
+/** A field, and the objects in which it is null. */
 interface NullField {
-  owner: unknown;
   name: string;
   objects: Members[];
 }
 
-/** Returns a function that reports whether the request has a digest without some of its null fields, or undefined if it has none. */
-export async function formerForms(request: unknown): Promise<((wanted: unknown) => Promise<boolean>) | undefined> {
-  const fields: NullField[] = [];
-  const content = await contentOf(request, () => undefined, (instance, members) => {
-    const owner = Object.getPrototypeOf(instance);
-    for (const name of Object.keys(members)) {
+/** Returns a function that reports whether the request has a digest without some of its added fields, or undefined if none of them is null. */
+export async function formerForms(request: unknown, added: readonly string[]): Promise<((wanted: unknown) => Promise<boolean>) | undefined> {
+  if (!added.length) return undefined;
+  const named = [...new Set(added)].map((name) => ({ name, byType: new Map<unknown, Members[]>() }));
+  const content = await Content.of(request, () => undefined, (object, members) => {
+    for (const { name, byType } of named) {
       if (members[name] !== null) continue;
-      const known = fields.find((field) => field.owner === owner && field.name === name);
-      if (known) known.objects.push(members);
-      else fields.push({ owner, name, objects: [members] });
+      const type = isPlain(object) ? Object.keys(members).sort().join() : Object.getPrototypeOf(object);
+      if (!byType.has(type)) byType.set(type, []);
+      byType.get(type)?.push(members);
     }
   });
-  if (!fields.length) return undefined;
-  return async (wanted) => {
-    let left = Math.min(MOST, Math.max(LEAST, MOST_BYTES / canonical(content).length));
-    for (const dropped of subsets(fields)) {
-      assign(dropped, undefined);
-      const found = (await digest(content)) === wanted;
-      assign(dropped, null);
-      left--;
-      if (found || left < 1) return found;
+  const everywhere = named.filter(({ byType }) => byType.size).map(({ name, byType }) => ({ name, objects: [...byType.values()].flat() }));
+  const inOneType = named.flatMap(({ name, byType }) => Array.from(byType.values(), (objects) => ({ name, objects })));
+  if (!everywhere.length) return undefined;
+  return (wanted) => search(content, forms(everywhere, inOneType), wanted);
+}
+
+/** A type may have gained a field that another type has always had. */
+function* forms(everywhere: NullField[], inOneType: NullField[]): Generator<NullField[]> {
+  yield* subsets(everywhere);
+  if (inOneType.length > everywhere.length) yield* subsets(inOneType);
+}
+
+async function search(content: Content, candidates: Iterable<NullField[]>, wanted: unknown): Promise<boolean> {
+  let tried = 0, bytes = 0, sliceEnds = -Infinity;
+  for (const dropped of candidates) {
+    if (now() >= sliceEnds) {
+      await ownTurn();
+      sliceEnds = now() + SLICE;
     }
-    return false;
-  };
+    assign(dropped, undefined);
+    content.sort();
+    const text = canonical(content.json);
+    assign(dropped, null);
+    if (`sha256-${await sha256(text)}` === wanted) return true;
+    tried++;
+    bytes += text.length;
+    if (tried === MOST || (tried >= LEAST && bytes >= MOST_BYTES)) break;
+  }
+  return false;
+}
+
+let lastTurn: Promise<void> = Promise.resolve();
+
+/** Waits for a turn of the event loop that no other search has, so that many conflicts hold it no longer than one. */
+function ownTurn(): Promise<void> {
+  const turn = (): Promise<void> => new Promise((resolve) => nextTurn(resolve));
+  if (!isServer()) return turn(); // the turn of another request may never come
+  lastTurn = lastTurn.then(turn);
+  return lastTurn;
 }
 
 function assign(fields: NullField[], value: null | undefined): void {

@@ -3,6 +3,7 @@ import { Outcome, isTemporary } from "./backlog.js";
 import { ms, written } from "./duration.js";
 import { Failed, NotReplayable, NotStarted, OncedError, Refused, Uncertain, Unrecorded, isVerdict, refused } from "./errors.js";
 import { Verbatim, numbersOf } from "./jsontext.js";
+import { reasonOf } from "./naming.js";
 import type { Answer } from "./nodes.js";
 import { now, onAbort, sleep } from "./platform.js";
 import { Result, finished, resultOf } from "./result.js";
@@ -272,8 +273,7 @@ export class Hold {
    */
   private async doubt(cause: unknown): Promise<OncedError> {
     this.end();
-    const timeout = ["TimeoutError", "AbortError"].includes((cause as Error)?.name);
-    const said = this.cluster.settle("doubt", "doubted", this.body({ reason: `the run ${timeout ? "timed out" : "failed"} and does not know whether it took effect` }));
+    const said = this.cluster.settle("doubt", "doubted", this.body({ reason: reasonOf(cause) }));
     this.cluster.background.start(said);
     await sleep(DOUBT_PATIENCE, undefined, said);
     const { key, token, redriveUntil } = this.attempt;

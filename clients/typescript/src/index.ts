@@ -104,7 +104,7 @@ export interface Options {
 }
 
 /** The options of Client.wrap. */
-export interface Wrapping<A extends unknown[]> extends Omit<Call, "key" | "request" | "redriveFor"> {
+export interface Wrapping<A extends unknown[]> extends Omit<Call, "key" | "request" | "redriveFor" | "correlationId" | "sentKey"> {
   /** Returns the key of a call: any printable text (see `keyOf`). */
   key: (...args: A) => string;
   /**
@@ -112,6 +112,13 @@ export interface Wrapping<A extends unknown[]> extends Omit<Call, "key" | "reque
    * its argument: then that object is the request.
    */
   request?: (...args: A) => unknown;
+  /** Returns the id by which your logs know a call. The record shows it. */
+  correlationId?: (...args: A) => string | undefined;
+  /**
+   * Whether an unsettled record shows operators the text of a key that had to be hashed. The cluster's
+   * log and backups then have it in clear. Default: false, since it may hold an address.
+   */
+  keepSentKey?: boolean;
 }
 
 /** The details of a resolution. */
@@ -212,9 +219,11 @@ export class Client {
         throw new TypeError(`${operation || "the function"} does not take one object: say what its request is, as in request: (id, amount) => ({ id, amount })`);
       }
       const text = how.key(...args), request = how.request ? how.request(...args) : only;
-      const key = await keyOf(Number.isSafeInteger(text) || typeof text === "bigint" ? String(text) : text);
+      const correlationId = typeof how.correlationId === "function" ? how.correlationId(...args) : undefined;
+      const sent = Number.isSafeInteger(text) || typeof text === "bigint" ? String(text) : text;
+      const key = await keyOf(sent), sentKey = how.keepSentKey === true ? sent : undefined;
       if (EMPTY_PART.test(key)) this.cluster.warn(`the key ${key} seems to lack an id, so different calls may share it`, `key of ${operation}`);
-      return await this.once(merged(how, { operation, key, request }), () => run.apply(self, args));
+      return await this.once(merged(how, { operation, key, request, correlationId, sentKey }), () => run.apply(self, args));
     };
     return function (this: unknown, ...args) {
       return call(this, args);

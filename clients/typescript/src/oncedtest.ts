@@ -51,6 +51,9 @@ class Rec {
   ttl = 0;
   ended?: string; // how the previous attempt ended
   doubted = 0; // when
+  doubtReason?: string;
+  sentKey?: string;
+  correlationId?: string;
   effect?: { id: string; from: number; until: number; redrives: number };
 
   get isSettled(): boolean {
@@ -180,6 +183,7 @@ export class Cluster {
       Object.assign(record, {
         attempt: record.attempt + 1, attemptId, token: String(this.lastToken), state: "pending", unbound: false,
         request, operation, credentials: credentialHash, ttl: ms(body.ttl ?? DAY),
+        correlationId: body.correlationId, sentKey: body.sentKey ?? (status === "uncertain" ? record.sentKey : undefined),
       });
     }
     const { token, attempt, ended } = record;
@@ -215,7 +219,7 @@ export class Cluster {
 
   private doubt(body: any): Record<string, unknown> {
     const record = this.unsettled(body, true);
-    if (record.state !== "doubted") Object.assign(record, { state: "doubted", doubted: this.now });
+    if (record.state !== "doubted") Object.assign(record, { state: "doubted", doubted: this.now, doubtReason: body.reason });
     return { outcome: "doubted", record: this.shown(body.key) };
   }
 
@@ -292,7 +296,9 @@ export class Cluster {
     if (!record?.attempt) throw new Refusal("idempotency_not_found");
     const shown = this.shown(key), token = shown.status === "uncertain" ? record.token : undefined;
     const effect = token ? record.effect : undefined, redrivable = (effect && this.now + record.leaseLeft(this.now) < effect.until) || undefined;
-    return { ...shown, requestHash: record.request, version: 1, token, effectId: effect?.id, redrivable, doubtedAt: record.state === "doubted" ? "some time ago" : undefined };
+    const sentKey = record.state === "pending" || record.state === "doubted" ? record.sentKey : undefined;
+    const names = { sentKey, correlationId: record.correlationId, doubtReason: record.state === "doubted" ? record.doubtReason : undefined };
+    return { ...shown, ...names, requestHash: record.request, version: 1, token, effectId: effect?.id, redrivable, doubtedAt: record.state === "doubted" ? "some time ago" : undefined };
   }
 
   private shown(key: string): Record<string, unknown> {

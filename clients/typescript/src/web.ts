@@ -31,7 +31,7 @@ export { storedKey } from "./keys.js";
 
 /** What is used of Hono's context. */
 interface HonoContext {
-  req: { raw: Request };
+  req: { raw: Request; routePath?: string };
   error?: unknown;
   newResponse(body: null): Response;
 }
@@ -60,6 +60,7 @@ export function idempotent<R extends Request, A extends unknown[]>(
     const handle = (run: Run): Promise<Outgoing> => withChanges(request, run, async (changed) => {
       running.set(request, headers);
       if (hono?.req.raw === request) hono.req.raw = changed;
+      run.route = () => hono?.req.routePath;
       try {
         first = await handler(changed, ...more);
         run.thrown = hono?.error;

@@ -111,9 +111,11 @@ test("a class gains fields that are null, and its operation is renamed", async (
       await client.idle();
       cluster.advance("1m");
       const now = { ...call, operation: "pay", request: Object.assign(new Order(), change) };
-      await assert.rejects(client.once(now, never), Conflict);
+      for (const half of [{ formerOperations: ["charge"] }, { addedFields: ["gift", "coupon"] }, { formerOperations: ["charge"], addedFields: ["gift"] }]) {
+        await assert.rejects(client.once({ ...now, ...half }, never), Conflict);
+      }
       for (let i = 0; i < 2; i++) {
-        const got = await client.once({ ...now, formerOperations: ["charge"] }, work()).catch((e) => e.code);
+        const got = await client.once({ ...now, formerOperations: ["charge"], addedFields: ["gift", "coupon"] }, work()).catch((e) => e.code);
         assert.equal(got, same ? "receipt" : "idempotency_key_conflict");
       }
       assert.deepEqual(effects, Array(same && first ? 2 : 1).fill(effects[0]));
@@ -125,7 +127,7 @@ test("a record that cannot be read is no conflict", async () => {
   const cluster = new Cluster(), answer = cluster.answer.bind(cluster);
   await cluster.client().once({ key: "order-7001", request: { sku: "a" } }, () => 1);
   cluster.answer = (method, path, body) => (path.includes("/records/") ? [503, { status: 503, code: "idempotency_unavailable" }] : answer(method, path, body));
-  await assert.rejects(cluster.client({ budget: 200 }).once({ key: "order-7001", request: new Line("a") }, never), Unavailable);
+  await assert.rejects(cluster.client({ budget: 200 }).once({ key: "order-7001", request: new Line("a"), addedFields: ["gift"] }, never), Unavailable);
 });
 
 test("two wrapped functions with one operation cause a warning", (t) => {

@@ -1,4 +1,4 @@
-// The options keyHeader and onOmitted, and the header Onced-Record, in both guards.
+// The options of the guards, and the header Onced-Record, in both guards.
 import assert from "node:assert/strict";
 import test from "node:test";
 import { idempotent as forExpress } from "../dist/express.js";
@@ -68,7 +68,7 @@ for (const [name, guard] of Object.entries(guards)) {
 
 test("options that cannot work are refused at once", () => {
   const probed = { keyHeader: "X-Key", effectHeader: "x-key", redriveFor: "1h", probe: { ask: never } };
-  for (const rules of [{ keyHeader: "" }, { keyHeader: "a b" }, { keyHeader: ["A", "B"] }, { onOmitted: true }, probed]) {
-    assert.throws(() => forWeb(new Cluster().client(), { caller: () => 7, ...rules }, never), /^TypeError: (keyHeader|onOmitted|probe): /);
+  for (const rules of [{ keyHeader: "" }, { keyHeader: "a b" }, { keyHeader: ["A", "B"] }, { onOmitted: true }, { keepSentKey: "false" }, { uncertainStatuses: 429 }, { uncertainStatuses: ["429"] }, { uncertainStatuses: [200] }, probed]) {
+    assert.throws(() => forWeb(new Cluster().client(), { caller: () => 7, ...rules }, never), /^TypeError: (keyHeader|onOmitted|keepSentKey|uncertainStatuses|probe): /);
   }
 });

@@ -4,14 +4,16 @@ import { NotStarted, onced } from "onced";
 
 const { BANK, NAMESPACE, PORT, VERSION } = process.env, client = onced(undefined, { namespace: NAMESPACE });
 
+const addedFields = ["coupon", "note", "currency"].slice(0, Number(VERSION));
+
 class Order {
   constructor(sent) {
-    for (const name of ["coupon", "note", "currency"].slice(0, Number(VERSION))) this[name] = null;
+    for (const name of addedFields) this[name] = null;
     Object.assign(this, sent);
   }
 }
 
-const pay = (order) => client.once({ key: `order:${order.id}`, operation: "charge", request: order, lease: "2s", redriveFor: "1h" }, async ({ effectId }) => {
+const pay = (order) => client.once({ key: `order:${order.id}`, operation: "charge", request: order, addedFields, lease: "2s", redriveFor: "1h" }, async ({ effectId }) => {
   const response = await fetch(BANK, { method: "POST", body: JSON.stringify({ id: order.id, effectId }) });
   if (response.status === 503) throw new NotStarted();
   return (await response.json()).receipt;

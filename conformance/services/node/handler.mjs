@@ -12,10 +12,11 @@ export function rules(userHeader) {
     if (user === "raise") throw new Error("the session has expired");
     return user === "object" ? { id: 7 } : user;
   };
-  const { CALLER, REDRIVE_FOR, KEY_REQUIRED, KEY_HEADER, ON_OMITTED } = process.env;
+  const { CALLER, REDRIVE_FOR, KEY_REQUIRED, KEY_HEADER, ON_OMITTED, KEEP_SENT_KEY } = process.env;
   return {
     caller: CALLER === "user" ? caller : "none", methods: ["POST", "PUT", "DELETE"], redriveFor: REDRIVE_FOR || undefined,
     keyRequired: KEY_REQUIRED !== "false", keyHeader: KEY_HEADER || undefined, onOmitted: ON_OMITTED || undefined,
+    keepSentKey: KEEP_SENT_KEY ? KEEP_SENT_KEY !== "false" : undefined,
   };
 }
 

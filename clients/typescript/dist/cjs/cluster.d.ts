@@ -39,13 +39,15 @@ export declare class Cluster {
     readonly settleTimeout: number;
     readonly warn: Warn;
     private readonly doubts;
+    private readonly lookalikes;
     readonly background: Background;
     readonly backlog: Backlog;
+    private readonly sentKeys;
     private readonly claiming;
     constructor(nodes: Nodes, budget: number, settleTimeout: number, warn: Warn, shared?: Cluster);
     /** Returns the cluster with another time limit. Both share warnings and background work. */
     within(limit: number): Cluster;
-    /** Returns a Warn that names an operation. */
+    /** Returns a Warn that names an operation, and prints each cause once for it. */
     warnAbout(operation?: string): Warn;
     /** Runs work in the background. */
     start(work: Promise<unknown>): void;
@@ -67,6 +69,8 @@ export declare class Cluster {
     private claimAsking;
     private claimOnce;
     private take;
+    /** Digests a request that is not plain data, and warns of what that does not see. */
+    private digestOf;
     /** Reserves, and amends the reserve once for each refusal that another form of it can avoid. */
     private negotiate;
     /** Gives the reserve the operation and digest of the record, if that is of the same call before a deploy. Reports whether it has changed. */

@@ -10,6 +10,8 @@ const former_js_1 = require("./former.js");
 const hold_js_1 = require("./hold.js");
 const jsontext_js_1 = require("./jsontext.js");
 const keys_js_1 = require("./keys.js");
+const lookalikes_js_1 = require("./lookalikes.js");
+const naming_js_1 = require("./naming.js");
 const nodes_js_1 = require("./nodes.js");
 const platform_js_1 = require("./platform.js");
 const probe_js_1 = require("./probe.js");
@@ -25,7 +27,9 @@ class Cluster {
         this.settleTimeout = settleTimeout;
         this.warn = warn;
         this.doubts = new Map(); // when attempts were first known to be in doubt
+        this.lookalikes = new lookalikes_js_1.Lookalikes();
         this.background = shared?.background ?? new background_js_1.Background();
+        this.sentKeys = shared?.sentKeys ?? new naming_js_1.SentKeys();
         this.claiming = shared?.claiming ?? new Map();
         this.backlog = shared?.backlog ?? new backlog_js_1.Backlog({
             namespace: nodes.namespace,
@@ -38,9 +42,9 @@ class Cluster {
     within(limit) {
         return new Cluster(this.nodes, limit, limit, this.warn, this);
     }
-    /** Returns a Warn that names an operation. */
+    /** Returns a Warn that names an operation, and prints each cause once for it. */
     warnAbout(operation) {
-        return operation ? (message, cause) => this.warn(`${operation}: ${message}`, cause) : this.warn;
+        return operation ? (message, cause) => this.warn(`${operation}: ${message}`, cause && `${cause} ${operation}`) : this.warn;
     }
     /** Runs work in the background. */
     start(work) {
@@ -123,11 +127,17 @@ class Cluster {
         if (call.more)
             Object.assign(reserve, call.more);
         try {
-            reserve.requestHash = (0, request_js_1.requestDigestAtOnce)(call.request) ?? (await (0, request_js_1.requestDigest)(call.request, this.warnAbout(call.operation)));
+            reserve.requestHash = (0, request_js_1.requestDigestAtOnce)(call.request) ?? (await this.digestOf(call));
         }
         catch (e) {
             throw (0, errors_js_1.refused)("invalid_request", e.message, { cause: e });
         }
+        if (call.sentKey !== undefined)
+            reserve.sentKey = this.sentKeys.field(call.sentKey, call.key);
+        if ((0, naming_js_1.isCorrelationId)(call.correlationId))
+            reserve.correlationId = call.correlationId;
+        else if (call.correlationId)
+            this.warnAbout(call.operation)("a correlationId is left out of its record: use a string of 1 to 128 printable ASCII characters");
         if (call.ttl !== undefined)
             reserve.ttl = (0, duration_js_1.written)(call.ttl);
         if (call.lease !== undefined)
@@ -166,6 +176,13 @@ class Cluster {
             throw e;
         }
     }
+    /** Digests a request that is not plain data, and warns of what that does not see. */
+    async digestOf({ key, operation, request }) {
+        const warn = this.warnAbout(operation), classes = new Set();
+        const requestHash = await (0, request_js_1.requestDigest)(request, warn, classes);
+        this.lookalikes.check(`${key} ${operation} ${requestHash}`, classes, warn);
+        return requestHash;
+    }
     /** Reserves, and amends the reserve once for each refusal that another form of it can avoid. */
     async negotiate(call, reserve, deadline, waitUntil) {
         for (const seen = new Set();;) {
@@ -173,6 +190,8 @@ class Cluster {
                 return await this.reserve(reserve, deadline, waitUntil, call.signal);
             }
             catch (e) {
+                if (e instanceof errors_js_1.Refused && this.sentKeys.dropAfter(e, reserve))
+                    continue;
                 if (!(e instanceof errors_js_1.Refused) || seen.has(e.code))
                     throw e;
                 seen.add(e.code);
@@ -184,8 +203,9 @@ class Cluster {
                 else if (e instanceof errors_js_1.Conflict) {
                     if (await this.adoptRecord(call, reserve))
                         continue;
-                    // Records of earlier versions have a digest in which every container is {}.
-                    const former = await (0, canonical_js_1.digest)(call.formerRequest ? await call.formerRequest() : call.request).catch(() => reserve.requestHash);
+                    if (!call.formerRequest)
+                        throw e;
+                    const former = await (0, canonical_js_1.digest)(await call.formerRequest()).catch(() => reserve.requestHash);
                     if (former === reserve.requestHash)
                         throw e;
                     reserve.requestHash = former;
@@ -205,22 +225,31 @@ class Cluster {
     }
     /** Gives the reserve the operation and digest of the record, if that is of the same call before a deploy. Reports whether it has changed. */
     async adoptRecord(call, reserve) {
-        const hadDigest = await (0, former_js_1.formerForms)(call.request), formers = [call.formerOperations ?? []].flat();
-        if (!hadDigest && !formers.length)
+        const hadDigest = await (0, former_js_1.formerForms)(call.request, [call.addedFields ?? []].flat()), formers = [call.formerOperations ?? []].flat();
+        // Records from before 0.1.0 have a digest in which every container is {}.
+        const emptied = call.addedFields || call.formerRequest ? reserve.requestHash : await (0, canonical_js_1.digest)(call.request).catch(() => reserve.requestHash);
+        if (!hadDigest && !formers.length && emptied === reserve.requestHash)
             return false;
         const record = await this.get(call.key).catch((e) => {
             if ((0, backlog_js_1.isTemporary)(e))
                 throw Object.assign(e, { applied: "no" }); // a Conflict would tell the caller not to retry
         });
-        if (!record)
+        if (!record || (record.operation !== reserve.operation && !formers.includes(String(record.operation))))
             return false;
-        const renamed = record.operation !== reserve.operation && formers.includes(String(record.operation));
-        const extended = record.requestHash !== reserve.requestHash && Boolean(await hadDigest?.(record.requestHash));
-        if (renamed)
-            reserve.operation = record.operation;
-        if (extended)
-            reserve.requestHash = record.requestHash;
-        return renamed || extended;
+        if (record.requestHash === reserve.requestHash) {
+            if (record.operation === reserve.operation)
+                return false;
+        }
+        else if (record.requestHash === emptied) {
+            this.warnAbout(call.operation)("a request counts as the same as its record only if each Map, Set or other container in it is taken for {}, as before version 0.1.0. "
+                + "It may be other work. If no record is that old, set addedFields: [], which makes this a conflict and ends this warning", "containers");
+        }
+        else if (!(await hadDigest?.(record.requestHash))) {
+            return false;
+        }
+        reserve.operation = record.operation;
+        reserve.requestHash = record.requestHash;
+        return true;
     }
     reserve(reserve, deadline, waitUntil, signal) {
         const send = () => this.nodes.call({ op: "reserve", body: reserve, deadline, waitUntil, signal }, (answer) => granted(reserve, answer));

@@ -20,6 +20,7 @@ const held_js_1 = require("./guard/held.js");
 const layers_js_1 = require("./guard/layers.js");
 const message_js_1 = require("./guard/message.js");
 const nodebody_js_1 = require("./guard/nodebody.js");
+const operation_js_1 = require("./guard/operation.js");
 const platform_js_1 = require("./platform.js");
 var run_js_1 = require("./guard/run.js");
 Object.defineProperty(exports, "attemptOf", { enumerable: true, get: function () { return run_js_1.attemptOf; } });
@@ -146,6 +147,7 @@ function watch(run, held, request, response) {
             outer?.escaped(error);
         },
     };
+    run.route = () => request.route && `${(0, operation_js_1.routeOf)(request.baseUrl ?? "")}${request.route.path}`;
     (0, layers_js_1.watchErrors)(request.app, noteEscape);
     Object.defineProperty(request, "route", ROUTE).route = route;
 }

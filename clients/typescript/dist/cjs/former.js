@@ -1,42 +1,71 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.formerForms = formerForms;
-// Recognises the request of a record from before a deploy, whose classes have since gained fields that
-// are null. A plain object may be a map, so its members always count. Undefined ones never do.
+// Recognises the request of a record from before a deploy, which lacks fields that are null now. Only the
+// fields that the user names may be missing: to any other, null may mean "remove it" and absence "leave it".
 const canonical_js_1 = require("./canonical.js");
+const platform_js_1 = require("./platform.js");
 const request_js_1 = require("./request.js");
+const tags_js_1 = require("./tags.js");
 const MOST = 1024; // digests: all subsets of 10 fields, or any 3 of 17
 const LEAST = 16; // however large the request is
 const MOST_BYTES = 16 << 20; // that are hashed for one conflict
-/** Returns a function that reports whether the request has a digest without some of its null fields, or undefined if it has none. */
-async function formerForms(request) {
-    const fields = [];
-    const content = await (0, request_js_1.contentOf)(request, () => undefined, (instance, members) => {
-        const owner = Object.getPrototypeOf(instance);
-        for (const name of Object.keys(members)) {
+const SLICE = 4; // ms after which a search lets the event loop go on
+/** Returns a function that reports whether the request has a digest without some of its added fields, or undefined if none of them is null. */
+async function formerForms(request, added) {
+    if (!added.length)
+        return undefined;
+    const named = [...new Set(added)].map((name) => ({ name, byType: new Map() }));
+    const content = await request_js_1.Content.of(request, () => undefined, (object, members) => {
+        for (const { name, byType } of named) {
             if (members[name] !== null)
                 continue;
-            const known = fields.find((field) => field.owner === owner && field.name === name);
-            if (known)
-                known.objects.push(members);
-            else
-                fields.push({ owner, name, objects: [members] });
+            const type = (0, tags_js_1.isPlain)(object) ? Object.keys(members).sort().join() : Object.getPrototypeOf(object);
+            if (!byType.has(type))
+                byType.set(type, []);
+            byType.get(type)?.push(members);
         }
     });
-    if (!fields.length)
+    const everywhere = named.filter(({ byType }) => byType.size).map(({ name, byType }) => ({ name, objects: [...byType.values()].flat() }));
+    const inOneType = named.flatMap(({ name, byType }) => Array.from(byType.values(), (objects) => ({ name, objects })));
+    if (!everywhere.length)
         return undefined;
-    return async (wanted) => {
-        let left = Math.min(MOST, Math.max(LEAST, MOST_BYTES / (0, canonical_js_1.canonical)(content).length));
-        for (const dropped of subsets(fields)) {
-            assign(dropped, undefined);
-            const found = (await (0, canonical_js_1.digest)(content)) === wanted;
-            assign(dropped, null);
-            left--;
-            if (found || left < 1)
-                return found;
+    return (wanted) => search(content, forms(everywhere, inOneType), wanted);
+}
+/** A type may have gained a field that another type has always had. */
+function* forms(everywhere, inOneType) {
+    yield* subsets(everywhere);
+    if (inOneType.length > everywhere.length)
+        yield* subsets(inOneType);
+}
+async function search(content, candidates, wanted) {
+    let tried = 0, bytes = 0, sliceEnds = -Infinity;
+    for (const dropped of candidates) {
+        if ((0, platform_js_1.now)() >= sliceEnds) {
+            await ownTurn();
+            sliceEnds = (0, platform_js_1.now)() + SLICE;
         }
-        return false;
-    };
+        assign(dropped, undefined);
+        content.sort();
+        const text = (0, canonical_js_1.canonical)(content.json);
+        assign(dropped, null);
+        if (`sha256-${await (0, platform_js_1.sha256)(text)}` === wanted)
+            return true;
+        tried++;
+        bytes += text.length;
+        if (tried === MOST || (tried >= LEAST && bytes >= MOST_BYTES))
+            break;
+    }
+    return false;
+}
+let lastTurn = Promise.resolve();
+/** Waits for a turn of the event loop that no other search has, so that many conflicts hold it no longer than one. */
+function ownTurn() {
+    const turn = () => new Promise((resolve) => (0, platform_js_1.nextTurn)(resolve));
+    if (!(0, platform_js_1.isServer)())
+        return turn(); // the turn of another request may never come
+    lastTurn = lastTurn.then(turn);
+    return lastTurn;
 }
 function assign(fields, value) {
     for (const { name, objects } of fields) {

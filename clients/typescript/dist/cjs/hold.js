@@ -8,6 +8,7 @@ const backlog_js_1 = require("./backlog.js");
 const duration_js_1 = require("./duration.js");
 const errors_js_1 = require("./errors.js");
 const jsontext_js_1 = require("./jsontext.js");
+const naming_js_1 = require("./naming.js");
 const platform_js_1 = require("./platform.js");
 const result_js_1 = require("./result.js");
 const tags_js_1 = require("./tags.js");
@@ -255,8 +256,7 @@ class Hold {
      */
     async doubt(cause) {
         this.end();
-        const timeout = ["TimeoutError", "AbortError"].includes(cause?.name);
-        const said = this.cluster.settle("doubt", "doubted", this.body({ reason: `the run ${timeout ? "timed out" : "failed"} and does not know whether it took effect` }));
+        const said = this.cluster.settle("doubt", "doubted", this.body({ reason: (0, naming_js_1.reasonOf)(cause) }));
         this.cluster.background.start(said);
         await (0, platform_js_1.sleep)(DOUBT_PATIENCE, undefined, said);
         const { key, token, redriveUntil } = this.attempt;

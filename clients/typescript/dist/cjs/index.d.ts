@@ -91,7 +91,7 @@ export interface Options {
     fetch?: Fetch;
 }
 /** The options of Client.wrap. */
-export interface Wrapping<A extends unknown[]> extends Omit<Call, "key" | "request" | "redriveFor"> {
+export interface Wrapping<A extends unknown[]> extends Omit<Call, "key" | "request" | "redriveFor" | "correlationId" | "sentKey"> {
     /** Returns the key of a call: any printable text (see `keyOf`). */
     key: (...args: A) => string;
     /**
@@ -99,6 +99,13 @@ export interface Wrapping<A extends unknown[]> extends Omit<Call, "key" | "reque
      * its argument: then that object is the request.
      */
     request?: (...args: A) => unknown;
+    /** Returns the id by which your logs know a call. The record shows it. */
+    correlationId?: (...args: A) => string | undefined;
+    /**
+     * Whether an unsettled record shows operators the text of a key that had to be hashed. The cluster's
+     * log and backups then have it in clear. Default: false, since it may hold an address.
+     */
+    keepSentKey?: boolean;
 }
 /** The details of a resolution. */
 export interface Resolution {

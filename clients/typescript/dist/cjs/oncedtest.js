@@ -187,6 +187,7 @@ class Cluster {
             Object.assign(record, {
                 attempt: record.attempt + 1, attemptId, token: String(this.lastToken), state: "pending", unbound: false,
                 request, operation, credentials: credentialHash, ttl: (0, duration_js_1.ms)(body.ttl ?? DAY),
+                correlationId: body.correlationId, sentKey: body.sentKey ?? (status === "uncertain" ? record.sentKey : undefined),
             });
         }
         const { token, attempt, ended } = record;
@@ -222,7 +223,7 @@ class Cluster {
     doubt(body) {
         const record = this.unsettled(body, true);
         if (record.state !== "doubted")
-            Object.assign(record, { state: "doubted", doubted: this.now });
+            Object.assign(record, { state: "doubted", doubted: this.now, doubtReason: body.reason });
         return { outcome: "doubted", record: this.shown(body.key) };
     }
     lease(record, asked) {
@@ -304,7 +305,9 @@ class Cluster {
             throw new Refusal("idempotency_not_found");
         const shown = this.shown(key), token = shown.status === "uncertain" ? record.token : undefined;
         const effect = token ? record.effect : undefined, redrivable = (effect && this.now + record.leaseLeft(this.now) < effect.until) || undefined;
-        return { ...shown, requestHash: record.request, version: 1, token, effectId: effect?.id, redrivable, doubtedAt: record.state === "doubted" ? "some time ago" : undefined };
+        const sentKey = record.state === "pending" || record.state === "doubted" ? record.sentKey : undefined;
+        const names = { sentKey, correlationId: record.correlationId, doubtReason: record.state === "doubted" ? record.doubtReason : undefined };
+        return { ...shown, ...names, requestHash: record.request, version: 1, token, effectId: effect?.id, redrivable, doubtedAt: record.state === "doubted" ? "some time ago" : undefined };
     }
     shown(key) {
         const record = this.records.get(key), status = record.status(this.now);

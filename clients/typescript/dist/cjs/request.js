@@ -1,73 +1,111 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.requestDigestAtOnce = void 0;
+exports.Content = exports.requestDigestAtOnce = void 0;
 exports.requestDigest = requestDigest;
-exports.contentOf = contentOf;
 const bytes_js_1 = require("./bytes.js");
 const canonical_js_1 = require("./canonical.js");
 const platform_js_1 = require("./platform.js");
 const tags_js_1 = require("./tags.js");
+const unseen_js_1 = require("./unseen.js");
 const sorted = (items) => (0, bytes_js_1.byName)(items.map((item) => [(0, bytes_js_1.fromLatin1)((0, bytes_js_1.utf8)((0, canonical_js_1.canonical)(item))), item])).map(([, item]) => item);
 /** Reports whether a value has only what JSON.parse makes, so that it is its own content. */
 function isData(value, depth) {
     if (typeof value !== "object" || value === null)
         return typeof value !== "function" && typeof value !== "bigint";
-    const plain = Array.isArray(value) || (Object.getPrototypeOf(value) === Object.prototype && (0, tags_js_1.kindOf)(value) === "Object");
-    return plain && depth < canonical_js_1.MAX_DEPTH && !(0, tags_js_1.hasToJSON)(value) && Object.values(value).every((item) => isData(item, depth + 1));
+    const array = Array.isArray(value);
+    if (!(array || Object.getPrototypeOf(value) === Object.prototype) || depth >= canonical_js_1.MAX_DEPTH || (0, tags_js_1.hasToJSON)(value))
+        return false;
+    const items = Object.values(value);
+    const fields = array ? value.length : Object.getOwnPropertyNames(value).length + Object.getOwnPropertySymbols(value).length;
+    return items.length === fields && items.every((item) => isData(item, depth + 1));
 }
 /** Like requestDigest, but undefined unless the request is plain data, and can be digested without waiting. */
 const requestDigestAtOnce = (request) => (isData(request, 0) ? (0, canonical_js_1.digestAtOnce)(request) : undefined);
 exports.requestDigestAtOnce = requestDigestAtOnce;
-/** Returns the digest of a request in which containers count by their content. */
-async function requestDigest(request, warn) {
-    return (0, canonical_js_1.digest)(isData(request, 0) ? request : await contentOf(request, warn));
+/** Returns the digest of a request in which containers count by their content. It adds the names of its classes to `classes`. */
+async function requestDigest(request, warn, classes) {
+    if (isData(request, 0))
+        return (0, canonical_js_1.digest)(request);
+    const content = await Content.of(request, warn, (object) => {
+        if (!(0, tags_js_1.isPlain)(object))
+            classes?.add((0, tags_js_1.className)(object));
+    });
+    return (0, canonical_js_1.digest)(content.json);
 }
-/** Returns what counts of a request, as JSON. `seen` gets each instance of a class, with the object that stands for it. */
-function contentOf(request, warn, seen) {
-    async function content(value, depth) {
-        const explicit = (0, tags_js_1.hasToJSON)(value);
-        if ((0, tags_js_1.hasToJSON)(value))
-            value = value.toJSON();
+/** What counts of a request. */
+class Content {
+    constructor(warn, seen) {
+        this.warn = warn;
+        this.seen = seen;
+        this.files = [];
+        this.unordered = []; // the tags of sets and maps, inner ones first
+    }
+    static async of(request, warn, seen) {
+        const content = new Content(warn, seen);
+        content.json = content.read(request, 0);
+        for (const [file, members] of content.files)
+            members.sha256 = await (0, platform_js_1.sha256)(new Uint8Array(await file.arrayBuffer()));
+        content.sort();
+        return content;
+    }
+    /** Puts the items of sets and maps into their canonical order. */
+    sort() {
+        for (const container of this.unordered)
+            container.value = sorted(container.value);
+    }
+    read(given, depth) {
+        let value = given;
+        if ((0, tags_js_1.hasToJSON)(given)) {
+            value = given.toJSON();
+            (0, unseen_js_1.checkToJSON)(given, value, this.warn);
+        }
         if (typeof value !== "object" || value === null)
             return value;
         if (depth === canonical_js_1.MAX_DEPTH)
             throw new TypeError(`the request nests deeper than ${canonical_js_1.MAX_DEPTH} levels`);
-        // One after the other, so that a circular request fails on its first branch.
-        const each = async (items) => {
-            const read = items.slice();
-            for (const [i, item] of items.entries())
-                if (typeof item === "object")
-                    read[i] = await content(item, depth + 1);
-            return read;
-        };
-        const pairs = async (given) => {
-            const all = [...given], keys = await each(all.map(([key]) => key)), values = await each(all.map(([, item]) => item));
-            return keys.map((key, i) => [key, values[i]]);
-        };
+        const container = this.container(value, depth);
+        if (container !== undefined) {
+            (0, unseen_js_1.checkContainer)(value, this.warn);
+            return container;
+        }
+        (0, unseen_js_1.checkFields)(value, this.warn);
+        const members = Object.fromEntries(Object.entries(value).map(([name, item]) => [name, this.item(item, depth)]));
+        this.seen(given, members);
+        return members;
+    }
+    item(item, depth) {
+        return typeof item === "object" ? this.read(item, depth + 1) : item;
+    }
+    pairs(given, depth) {
+        return Array.from(given, ([key, item]) => [this.item(key, depth), this.item(item, depth)]);
+    }
+    /** Returns the content of a built-in class, or undefined for an object that counts by its fields. */
+    container(value, depth) {
         if (Array.isArray(value))
-            return each(value);
+            return value.map((item) => this.item(item, depth));
         switch ((0, tags_js_1.kindOf)(value)) {
             case "Map": {
-                const map = value, read = await pairs(map);
+                const map = value, read = this.pairs(map, depth);
                 // An empty one needs its tag: {} is the former digest of every Map, and would match them all.
                 if (map.size && [...map.keys()].every((key) => typeof key === "string"))
                     return Object.fromEntries(read);
-                return (0, tags_js_1.tag)("map", sorted(read.map(([key, item]) => (0, tags_js_1.entry)(key, item))));
+                return this.withoutOrder("map", read.map(([key, item]) => (0, tags_js_1.entry)(key, item)));
             }
             case "Set":
-                return (0, tags_js_1.tag)("set", sorted(await each(Array.from(value, (item) => item ?? null))));
+                return this.withoutOrder("set", Array.from(value, (item) => this.item(item ?? null, depth)));
             case "URLSearchParams":
             case "Headers":
             case "FormData":
-                return (0, tags_js_1.tag)("pairs", (await pairs((0, bytes_js_1.byName)(value))).map(([name, item]) => (0, tags_js_1.entry)(name, item)));
+                return (0, tags_js_1.tag)("pairs", this.pairs((0, bytes_js_1.byName)(value), depth).map(([name, item]) => (0, tags_js_1.entry)(name, item)));
             case "ArrayBuffer":
             case "SharedArrayBuffer":
             case "DataView":
                 return (0, tags_js_1.bytesTag)(value);
             case "Blob":
             case "File": {
-                const file = value;
-                return { name: file.name, type: file.type, sha256: await (0, platform_js_1.sha256)(new Uint8Array(await file.arrayBuffer())) };
+                const file = value, members = { name: file.name, type: file.type };
+                this.files.push([file, members]);
+                return members;
             }
             case "RegExp":
                 return (0, tags_js_1.tag)("regexp", [value.source, value.flags]);
@@ -76,13 +114,12 @@ function contentOf(request, warn, seen) {
             case "BigInt":
                 return value.valueOf();
         }
-        if (!explicit && (0, tags_js_1.hidesContent)(value)) {
-            warn(`the request has a ${(0, tags_js_1.className)(value)} whose content cannot all be read, so different requests may count as the same: give it a toJSON method`);
-        }
-        const members = Object.fromEntries(await pairs(Object.entries(value)));
-        if (seen && Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype))
-            seen(value, members);
-        return members;
+        return undefined;
     }
-    return content(request, 0);
+    withoutOrder(type, items) {
+        const container = (0, tags_js_1.tag)(type, items);
+        this.unordered.push(container);
+        return container;
+    }
 }
+exports.Content = Content;

@@ -31,8 +31,15 @@ function hidesContent(value) {
         return false;
     if (!Object.keys(value).length || (0, exports.kindOf)(value) !== "Object" || Object.getOwnPropertySymbols(value).length)
         return true;
-    for (let type = Object.getPrototypeOf(value); Object.getPrototypeOf(type); type = Object.getPrototypeOf(type)) {
-        // A private field shows only in the source of its class, or by its getter.
+    const prototype = Object.getPrototypeOf(value);
+    if (!hiding.has(prototype))
+        hiding.set(prototype, hasPrivateFields(prototype));
+    return hiding.get(prototype) === true;
+}
+const hiding = new WeakMap(); // by prototype
+/** A private field shows only in the source of its class, or by its getter. */
+function hasPrivateFields(prototype) {
+    for (let type = prototype; Object.getPrototypeOf(type); type = Object.getPrototypeOf(type)) {
         if (/\.#\w/.test(String(type.constructor)) || Object.values(Object.getOwnPropertyDescriptors(type)).some((member) => member.get))
             return true;
     }

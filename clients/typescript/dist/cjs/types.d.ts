@@ -9,6 +9,11 @@ export interface Call<C = ProbingClient> {
     /** The names that `operation` had before it was renamed. Their records count as its own. */
     formerOperations?: readonly string[];
     /**
+     * The names of the fields that `request` has gained, at any depth. A record that lacks one counts
+     * as the same while the field is null. In any other field, null differs from absence.
+     */
+    addedFields?: readonly string[];
+    /**
      * What the caller wants done. The same key with another request is a Conflict. Only its
      * digest is sent.
      */
@@ -32,6 +37,13 @@ export interface Call<C = ProbingClient> {
      * once, and remembers it for longer than this. Otherwise the effect can happen twice.
      */
     redriveFor?: Duration;
+    /** The id by which your logs know this request: 1 to 128 printable ASCII characters. The record shows it. */
+    correlationId?: string;
+    /**
+     * The text that `keyOf` has made the key of. The record shows it to operators until it is settled.
+     * The cluster's log and backups have it in clear.
+     */
+    sentKey?: string;
     /** Ends the claim and the wait. Work that has started can check its own signal. */
     signal?: AbortSignal;
     /** Members of the reserve that only web frameworks need. */
@@ -73,6 +85,11 @@ export interface KeyRecord {
     token?: string;
     /** Set if the holder has reported that it does not know whether its work took effect. */
     doubtedAt?: string;
+    /** What came back: a status, a timeout, or the type of an error. */
+    doubtReason?: string;
+    /** For operators, until the key is settled: the key as it was sent, if `key` is a digest of it. */
+    sentKey?: string;
+    correlationId?: string;
     /** Shown like the token. The receiver knows the work by this id, not by the key. */
     effectId?: string;
     redrives?: number;

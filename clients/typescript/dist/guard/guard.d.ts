@@ -2,6 +2,7 @@ import type { Client } from "../index.js";
 import { Fields, Incoming, Outgoing } from "./message.js";
 import { Rules } from "./rules.js";
 import { Run } from "./run.js";
+import { Statuses } from "./statuses.js";
 /** The headers to add to the handler's answer, or the answer if the handler did not run. */
 export type Served = {
     first: Fields;
@@ -15,6 +16,8 @@ export declare class Guard<R> {
     readonly maxBody: number;
     /** The name of the header that has the key. */
     readonly keyHeader: string;
+    /** For the other parts of this package. */
+    readonly statuses: Statuses;
     private readonly cluster;
     private readonly policies;
     private readonly methods;
@@ -30,6 +33,7 @@ export declare class Guard<R> {
     refuse(error: unknown, headers?: Fields): {
         answer: Outgoing;
     };
+    private refusal;
     /**
      * Answers a request: with handle if it is the first, otherwise with the recorded answer. If
      * handle was called, its answer goes to the caller with the headers in `first`.
@@ -42,6 +46,8 @@ export declare class Guard<R> {
     private heldBySender;
     /** Reports whether another guard in this process holds this record for the same request. */
     private heldBy;
+    /** Returns who sent a request, and with which key. Throws refusals. */
+    private senderOf;
     /** Returns a Run if the handler must run, otherwise the recorded answer. Throws refusals. */
     private admit;
     /** Claims a key. An existing record may have another spelling of the path, or another of the hashes. */

@@ -1,5 +1,4 @@
 import { fromUtf8, latin1 } from "../bytes.js";
-import { hex } from "../platform.js";
 export const CORRELATION = "X-Correlation-Id";
 export const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
 /** Headers that make some services treat a request as one with another method. */
@@ -24,11 +23,6 @@ export function lines(headers, name) {
 }
 export const header = (headers, name) => lines(headers, name).join(", ");
 export const without = (headers, names) => headers.filter(([name]) => !names.includes(name));
-/** Returns the caller's correlation id if the API takes it, or a new one, which is no secret. */
-export function correlationOf(headers) {
-    const sent = lines(headers, CORRELATION).join("\n");
-    return /^[ -~]{1,128}$/.test(sent) ? sent : hex(new Uint8Array(16).map(() => Math.random() * 256));
-}
 /** Reads the bytes of a header as UTF-8. Returns undefined if they are not. */
 export const asUtf8 = (value) => (!/[\x80-\xff]/.test(value) || /[\u0100-\uffff]/.test(value) ? value : fromUtf8(latin1(value)));
 export const hasBody = (status) => status >= 200 && ![204, 205, 304].includes(status);

@@ -10,3 +10,5 @@ export declare function otherOperations({ method, path }: Incoming, stored?: str
 export declare function redirectedTo(request: Incoming, answer: Outgoing): string | undefined;
 /** Reports whether an answer only asks for the same request with or without the final slash. */
 export declare function isSlashRedirect(request: Incoming, answer: Outgoing): boolean;
+/** Guesses the route of a path. A segment with a digit is taken for an id, unless it is a version. */
+export declare const routeOf: (path: string) => string;

@@ -46,3 +46,5 @@ export function isSlashRedirect(request, answer) {
     const to = redirectedTo(request, answer);
     return to !== undefined && normal(to) === otherSlash(normal(request.path));
 }
+/** Guesses the route of a path. A segment with a digit is taken for an id, unless it is a version. */
+export const routeOf = (path) => path.split("/").map((segment) => (/\d/.test(segment) && !/^v\d+$/.test(segment) ? "*" : segment)).join("/");

@@ -3,13 +3,16 @@ import type { Hold } from "../hold.js";
 import type { Attempt } from "../types.js";
 import { Fields, Incoming, Outgoing } from "./message.js";
 import type { Policy } from "./policy.js";
+import type { Statuses } from "./statuses.js";
 /** Returns the run of the nearest guard that a framework's request has passed. */
 export declare const runOf: (request: unknown) => Run | undefined;
 /** Returns the attempt that a handler's request belongs to, or undefined if it is not guarded. */
 export declare const attemptOf: (request: object) => Attempt | undefined;
 /** A request that has its claim. It decides what the handler's answer means for the key. */
 export declare class Run {
-    readonly guard: object;
+    readonly guard: {
+        readonly statuses: Statuses;
+    };
     readonly cluster: Cluster;
     readonly hold: Hold;
     private readonly policy;
@@ -24,7 +27,11 @@ export declare class Run {
     blocksInner: boolean;
     /** The response was too large, and is recorded without its body. */
     omitted: boolean;
-    constructor(guard: object, cluster: Cluster, hold: Hold, policy: Policy, request: Incoming);
+    /** Returns the pattern of the request's route, if the framework tells it. */
+    route?: () => string | undefined;
+    constructor(guard: {
+        readonly statuses: Statuses;
+    }, cluster: Cluster, hold: Hold, policy: Policy, request: Incoming);
     /** Lets attemptOf and inner guards find this run by the framework's request. */
     attach(request: unknown): void;
     /** Notes an error that left the handler and is not one of the framework's HTTP errors. Its status may be that of another service, after the effect. */
@@ -38,5 +45,8 @@ export declare class Run {
     private settle;
     /** Returns undefined if the answer commits, otherwise the error that it stands for. */
     private judge;
+    private isCut;
+    /** Says what came back, for the record of an uncertain key. */
+    private reasonOf;
     private takeTtl;
 }

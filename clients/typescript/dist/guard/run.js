@@ -1,8 +1,9 @@
 import { ms } from "../duration.js";
 import { Failed, NotStarted, Unrecorded, isVerdict } from "../errors.js";
+import { describe, withReason } from "../naming.js";
 import { logError, messageOf } from "../warnings.js";
 import { declaredLength, hasBody, header } from "./message.js";
-import { isSlashRedirect } from "./operation.js";
+import { isSlashRedirect, routeOf } from "./operation.js";
 import { lacksBody, record } from "./record.js";
 // Shared by all copies of this package.
 const runs = () => (globalThis[Symbol.for("onced.runs")] ??= new WeakMap());
@@ -45,6 +46,8 @@ export class Run {
         const { attempt } = this.hold;
         this.takeTtl(header(answer.headers, "Onced-Ttl"));
         const recorded = record(answer, this.policy.limit), error = this.judge(answer, recorded);
+        if (error)
+            withReason(error, this.reasonOf(answer));
         this.omitted = lacksBody(recorded) && (!error || (error instanceof Failed && error.response === recorded));
         const outcome = await (error ? this.failed(error) : this.settle((by) => by.record({ json: recorded, first: undefined }).then(() => "committed", () => "unrecorded")));
         const headers = [["Idempotent-Replayed", "false"], ["Onced-Outcome", outcome]];
@@ -80,7 +83,7 @@ export class Run {
     }
     /** Returns undefined if the answer commits, otherwise the error that it stands for. */
     judge(answer, recorded) {
-        const { status, headers, body } = answer, { thrown } = this;
+        const { status, headers } = answer, { thrown } = this;
         const success = status >= 200 && status < 300, refusal = status >= 400 && status < 500;
         if (this.blocksInner && status === 409) {
             this.cluster.warn("two guards in a row claim the same key, so nothing runs: use one guard, or two namespaces");
@@ -89,7 +92,7 @@ export class Run {
         // An error handler that answers with a success may have done the work in another way.
         if (isVerdict(thrown) && !success)
             return thrown instanceof Failed && refusal ? new Failed(thrown.code, recorded, { allAttempts: thrown.allAttempts }) : thrown;
-        if (hasBody(status) && this.request.method !== "HEAD" && body.length < (declaredLength(headers) ?? 0))
+        if (this.isCut(answer))
             return new Error("the answer ended before its Content-Length");
         if (this.escaped !== undefined && (refusal || isSlashRedirect(this.request, answer))) {
             const name = this.escaped.constructor?.name ?? "an error";
@@ -97,12 +100,29 @@ export class Run {
                 + "catch it in the handler, and throw NotStarted, Failed or the framework's HTTP error (in Express, one of http-errors)");
             return new Error(`the answer was ${status}, after ${name}`);
         }
-        if ([401, 403, 407, 425, 429].includes(status) || isSlashRedirect(this.request, answer))
+        const { statuses } = this.guard;
+        if (statuses.doubts(status))
+            return new Error(`the answer was ${status}`);
+        if (statuses.releases(status) && !this.hold.attempt.redrives) {
+            const route = this.route?.() ?? routeOf(this.request.path);
+            statuses.warnOfRelease(`${this.request.method} ${route.slice(0, 200)}`, status);
+        }
+        if (statuses.releases(status) || isSlashRedirect(this.request, answer))
             return new NotStarted(`the answer was ${status}`, { unbound: status < 425 });
         if (refusal && status !== 408 && status !== 409)
             return new Failed(`http_${status}`, recorded, { allAttempts: header(headers, "Idempotent-Replayed") === "true" });
         // In a redrive, a redirect says nothing about the earlier attempts.
         return success || (status >= 300 && status < 400 && !this.hold.attempt.redrives) ? undefined : new Error(`the answer was ${status}`);
+    }
+    isCut({ status, headers, body }) {
+        return hasBody(status) && this.request.method !== "HEAD" && body.length < (declaredLength(headers) ?? 0);
+    }
+    /** Says what came back, for the record of an uncertain key. */
+    reasonOf(answer) {
+        const error = this.escaped ?? this.thrown, response = `the response was ${answer.status}`;
+        if (this.isCut(answer))
+            return `${response}, and ended before its Content-Length`;
+        return error === undefined ? response : `${response}, after ${describe(error)}`;
     }
     takeTtl(text) {
         if (!text)

@@ -1,3 +1,4 @@
+import { routeOf } from "./operation.js";
 /** Headers in which APIs take an idempotency key. X-Request-Id is not one: proxies make a new one for each try. */
 const KEY_LIKE = /idempoten|^(paypal|repeatability)requestid$/;
 const SAFE = ["GET", "HEAD", "OPTIONS", "TRACE", "QUERY"];
@@ -13,8 +14,7 @@ export function warnIfKeyed({ method, path, headers }, keyHeader, methodGuarded,
         warnUnguarded({ method, path }, `header ${shown}`, remedy, warn);
     }
 }
-/** Warns once for each route and place of a key. A segment with a digit is taken for an id, unless it is a version. */
+/** Warns once for each route and place of a key. */
 export function warnUnguarded({ method, path }, place, remedy, warn) {
-    const route = path.split("/").map((segment) => (/\d/.test(segment) && !/^v\d+$/.test(segment) ? "*" : segment)).join("/");
-    warn(`${method} ${path.slice(0, 200)} has the ${place} and is not guarded, so a retry runs again: ${remedy}`, `${method} ${place} ${route}`);
+    warn(`${method} ${path.slice(0, 200)} has the ${place} and is not guarded, so a retry runs again: ${remedy}`, `${method} ${place} ${routeOf(path)}`);
 }

@@ -7,14 +7,16 @@ import type { KeyRecord } from "../types.js";
 import { warnings } from "../warnings.js";
 import { digested, formerlyDigested } from "./digest.js";
 import { acceptable, accepts } from "./encoding.js";
-import { CORRELATION, Fields, Incoming, OVERRIDES, Outgoing, correlationOf, header, lines } from "./message.js";
+import { Fields, Incoming, OVERRIDES, Outgoing, header, lines } from "./message.js";
+import { correlationOf, isCredential } from "./naming.js";
 import { operationOf, otherOperations, redirectedTo, samePath } from "./operation.js";
 import { Policies, Policy } from "./policy.js";
 import { problem, tooLarge } from "./problem.js";
 import { OMITTED, replay } from "./record.js";
 import { Rules, checkRules, effectHeaderOf, keyHeaderOf, methodsOf, replacesKey } from "./rules.js";
 import { Run, runOf } from "./run.js";
-import { addressOf, identityOf, sentKeys } from "./sender.js";
+import { Sender, addressOf, identityOf, sentKeys } from "./sender.js";
+import { Statuses } from "./statuses.js";
 import { fieldInBody, fieldInText } from "./stray.js";
 import { warnIfKeyed, warnUnguarded } from "./unguarded.js";
 
@@ -30,6 +32,8 @@ export class Guard<R> {
   readonly maxBody: number;
   /** The name of the header that has the key. */
   readonly keyHeader: string;
+  /** For the other parts of this package. */
+  readonly statuses: Statuses;
   private readonly cluster: Cluster;
   private readonly policies: Policies;
   private readonly methods: string[];
@@ -41,6 +45,7 @@ export class Guard<R> {
     this.maxBody = rules.maxBody ?? 1 << 20;
     this.keyHeader = keyHeaderOf(rules);
     this.methods = methodsOf(rules);
+    this.statuses = new Statuses(rules.uncertainStatuses, this.warn);
     this.cluster = client.cluster.within(DECIDED);
     this.policies = new Policies(this.cluster, rules.caller === "none" ? "none" : "function");
     if (rules.redriveFor === undefined) return;
@@ -74,8 +79,12 @@ export class Guard<R> {
 
   /** Returns the answer for the refusal of a request with these headers. Any other error is thrown on. */
   refuse(error: unknown, headers: Fields = []): { answer: Outgoing } {
+    return { answer: this.refusal(error, correlationOf(headers, this.keyHeader)) };
+  }
+
+  private refusal(error: unknown, correlationId: string): Outgoing {
     if (!(error instanceof OncedError)) throw error;
-    return { answer: problem(error, this.cluster.warn, Boolean(this.rules.probe), correlationOf(headers)) };
+    return problem(error, this.cluster.warn, Boolean(this.rules.probe), correlationId);
   }
 
   /**
@@ -83,12 +92,14 @@ export class Guard<R> {
    * handle was called, its answer goes to the caller with the headers in `first`.
    */
   async serve(request: Incoming, of: R, handle: (run: Run) => Promise<Outgoing>): Promise<Served> {
-    const outer = runOf(of), correlationId = correlationOf(request.headers);
-    let run: Run | Outgoing;
+    const outer = runOf(of);
+    let run: Run | Outgoing, correlationId: string | undefined;
     try {
-      run = await this.admit(request, of, correlationId);
+      const sender = await this.senderOf(request, of);
+      correlationId = correlationOf(request.headers, this.keyHeader, sender.identity);
+      run = await this.admit(request, of, sender, correlationId);
     } catch (e) {
-      const { answer } = this.refuse(e, [[CORRELATION, correlationId]]);
+      const answer = this.refusal(e, correlationId ?? correlationOf(request.headers, this.keyHeader));
       if (e instanceof InFlight && e.key) {
         if (await this.heldBySender(request, e.key)) answer.headers.push(["Onced-Guard", header(request.headers, "Onced-Guard")]);
         if (outer && this.heldBy(outer, e.key)) outer.blocksInner = true;
@@ -141,12 +152,19 @@ export class Guard<R> {
     return outer?.guard !== this && outer?.hold.attempt.key === key && outer.cluster.nodes.namespace === this.cluster.nodes.namespace;
   }
 
-  /** Returns a Run if the handler must run, otherwise the recorded answer. Throws refusals. */
-  private async admit(request: Incoming, of: R, correlationId: string): Promise<Run | Outgoing> {
+  /** Returns who sent a request, and with which key. Throws refusals. */
+  private async senderOf(request: Incoming, of: R): Promise<Sender> {
     const { rules } = this, { caller } = rules, readings = sentKeys(this.keyHeader, lines(request.headers, this.keyHeader));
     if (request.body.length > this.maxBody) throw tooLarge(this.maxBody);
     const identity = caller === "none" ? "" : await identityOf(() => caller.call(rules, of), this.cluster.warn);
+    return { readings, identity };
+  }
+
+  /** Returns a Run if the handler must run, otherwise the recorded answer. Throws refusals. */
+  private async admit(request: Incoming, of: R, { readings, identity }: Sender, correlationId: string): Promise<Run | Outgoing> {
+    const { rules } = this, keepSentKey = rules.keepSentKey ?? !isCredential(identity, request.headers, this.keyHeader);
     const call = {
+      correlationId, sentKey: keepSentKey ? readings[readings.length - 1] : undefined, // as UTF-8, if it is
       operation: await operationOf(request.method, request.path),
       request: await digested(request, this.cluster.warn), formerRequest: () => formerlyDigested(request),
       ttl: rules.ttl, lease: rules.lease ?? LEASE, redriveFor: rules.redriveFor,
@@ -154,7 +172,7 @@ export class Guard<R> {
     };
     for (let tries = 1; ; tries++) {
       const policy = await this.policies.get(), { key, formerKeys, hashes, keyBornMs } = await addressOf(readings, identity, policy);
-      const more = { callerEpoch: policy.epoch, formerKeys: formerKeys.length ? formerKeys : undefined, keyBornMs, correlationId };
+      const more = { callerEpoch: policy.epoch, formerKeys: formerKeys.length ? formerKeys : undefined, keyBornMs };
       // With shared keys, a question about this caller could settle the attempt of another.
       const probe = rules.probe && (policy.rule || !identity) ? { ...rules.probe, asked: { key: readings[0], caller: identity } } : undefined;
       const wait = this.heldBy(runOf(of), key) || (await this.heldBySender(request, key)) ? 0 : rules.wait;
@@ -195,9 +213,9 @@ export class Guard<R> {
     return this.rules.onOmitted === "refuse" && header(answer.headers, OMITTED) ? this.refuseOmitted(record, answer.status, call) : answer;
   }
 
-  private refuseOmitted(record: KeyRecord, status: number, { more }: Claim): Outgoing {
+  private refuseOmitted(record: KeyRecord, status: number, { correlationId = "" }: Claim): Outgoing {
     const detail = `the request was already processed (${record.status}, status ${status}), but its response was too large to store; it was not run again`;
-    const { answer } = this.refuse(new Refused("idempotency_duplicate", detail, { key: record.key, record, verdict: record.status }), [[CORRELATION, String(more?.correlationId)]]);
+    const answer = this.refusal(new Refused("idempotency_duplicate", detail, { key: record.key, record, verdict: record.status }), correlationId);
     answer.headers.push([OMITTED, "true"]);
     return answer;
   }

@@ -1,5 +1,4 @@
 import { fromUtf8, latin1 } from "../bytes.js";
-import { hex } from "../platform.js";
 
 /** Header lines. A value has one character for each byte. */
 export type Fields = [name: string, value: string][];
@@ -51,12 +50,6 @@ export function lines(headers: Fields, name: string): string[] {
 export const header = (headers: Fields, name: string): string => lines(headers, name).join(", ");
 
 export const without = (headers: Fields, names: string[]): Fields => headers.filter(([name]) => !names.includes(name));
-
-/** Returns the caller's correlation id if the API takes it, or a new one, which is no secret. */
-export function correlationOf(headers: Fields): string {
-  const sent = lines(headers, CORRELATION).join("\n");
-  return /^[ -~]{1,128}$/.test(sent) ? sent : hex(new Uint8Array(16).map(() => Math.random() * 256));
-}
 
 /** Reads the bytes of a header as UTF-8. Returns undefined if they are not. */
 export const asUtf8 = (value: string): string | undefined => (!/[\x80-\xff]/.test(value) || /[\u0100-\uffff]/.test(value) ? value : fromUtf8(latin1(value)));

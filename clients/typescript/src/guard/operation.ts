@@ -50,3 +50,6 @@ export function isSlashRedirect(request: Incoming, answer: Outgoing): boolean {
   const to = redirectedTo(request, answer);
   return to !== undefined && normal(to) === otherSlash(normal(request.path));
 }
+
+/** Guesses the route of a path. A segment with a digit is taken for an id, unless it is a version. */
+export const routeOf = (path: string): string => path.split("/").map((segment) => (/\d/.test(segment) && !/^v\d+$/.test(segment) ? "*" : segment)).join("/");

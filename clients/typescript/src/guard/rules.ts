@@ -26,6 +26,17 @@ export interface Rules<R> {
    * `idempotency_duplicate` ("refuse"). Some SDKs take an empty body for a failure.
    */
   onOmitted?: "replay" | "refuse";
+  /**
+   * Statuses that leave the key uncertain. By default 401, 403, 407, 425 and 429 release it, which is
+   * wrong if the handler passes them on from another service after its effect. Any list, even an
+   * empty one, ends the warning about that.
+   */
+  uncertainStatuses?: readonly number[];
+  /**
+   * Whether an unsettled record shows operators the key as it was sent, where the stored key is a
+   * digest. Default: true, unless `caller` returns the value of a header that looks like a credential.
+   */
+  keepSentKey?: boolean;
   /** How long an answer is replayed. */
   ttl?: Duration;
   /** How long a duplicate waits for the first answer. Default: it gets 409 at once. */
@@ -76,6 +87,11 @@ export function checkRules<R>(rules: Rules<R>): void {
   const { keyHeader, onOmitted } = rules;
   if (keyHeader !== undefined && !(typeof keyHeader === "string" && HEADER_NAME.test(keyHeader))) throw new TypeError(`keyHeader: ${JSON.stringify(keyHeader)} is not a header name`);
   if (![undefined, "replay", "refuse"].includes(onOmitted)) throw new TypeError(`onOmitted: use "replay" or "refuse", not ${JSON.stringify(onOmitted)}`);
+  const { keepSentKey, uncertainStatuses = [] } = rules;
+  if (keepSentKey !== undefined && typeof keepSentKey !== "boolean") throw new TypeError(`keepSentKey: use true or false, not ${JSON.stringify(keepSentKey)}`);
+  if (!Array.isArray(uncertainStatuses) || !uncertainStatuses.every((status) => Number.isInteger(status) && status >= 400 && status < 600)) {
+    throw new TypeError(`uncertainStatuses: use a list of numbers from 400 to 599, such as [429], not ${JSON.stringify(uncertainStatuses)}`);
+  }
   if (rules.redriveFor === undefined) {
     if (rules.effectHeader !== undefined) throw new TypeError("effectHeader: there is an effect id only with redriveFor");
     return;

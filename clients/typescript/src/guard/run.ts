@@ -2,12 +2,14 @@ import type { Cluster } from "../cluster.js";
 import { ms } from "../duration.js";
 import { Failed, NotStarted, Unrecorded, isVerdict } from "../errors.js";
 import type { Hold } from "../hold.js";
+import { describe, withReason } from "../naming.js";
 import type { Attempt } from "../types.js";
 import { logError, messageOf } from "../warnings.js";
 import { Fields, Incoming, Outgoing, declaredLength, hasBody, header } from "./message.js";
-import { isSlashRedirect } from "./operation.js";
+import { isSlashRedirect, routeOf } from "./operation.js";
 import type { Policy } from "./policy.js";
 import { lacksBody, record } from "./record.js";
+import type { Statuses } from "./statuses.js";
 
 // Shared by all copies of this package.
 const runs = (): WeakMap<object, Run> => ((globalThis as unknown as Record<symbol, WeakMap<object, Run>>)[Symbol.for("onced.runs")] ??= new WeakMap());
@@ -30,8 +32,10 @@ export class Run {
   blocksInner = false;
   /** The response was too large, and is recorded without its body. */
   omitted = false;
+  /** Returns the pattern of the request's route, if the framework tells it. */
+  route?: () => string | undefined;
 
-  constructor(readonly guard: object, readonly cluster: Cluster, readonly hold: Hold, private readonly policy: Policy, private readonly request: Incoming) {}
+  constructor(readonly guard: { readonly statuses: Statuses }, readonly cluster: Cluster, readonly hold: Hold, private readonly policy: Policy, private readonly request: Incoming) {}
 
   /** Lets attemptOf and inner guards find this run by the framework's request. */
   attach(request: unknown): void {
@@ -53,6 +57,7 @@ export class Run {
     const { attempt } = this.hold;
     this.takeTtl(header(answer.headers, "Onced-Ttl"));
     const recorded = record(answer, this.policy.limit), error = this.judge(answer, recorded);
+    if (error) withReason(error, this.reasonOf(answer));
     this.omitted = lacksBody(recorded) && (!error || (error instanceof Failed && error.response === recorded));
     const outcome = await (error ? this.failed(error) : this.settle((by) => by.record({ json: recorded, first: undefined }).then(() => "committed", () => "unrecorded")));
     const headers: Fields = [["Idempotent-Replayed", "false"], ["Onced-Outcome", outcome]];
@@ -88,7 +93,7 @@ export class Run {
 
   /** Returns undefined if the answer commits, otherwise the error that it stands for. */
   private judge(answer: Outgoing, recorded: unknown): Error | undefined {
-    const { status, headers, body } = answer, { thrown } = this;
+    const { status, headers } = answer, { thrown } = this;
     const success = status >= 200 && status < 300, refusal = status >= 400 && status < 500;
     if (this.blocksInner && status === 409) {
       this.cluster.warn("two guards in a row claim the same key, so nothing runs: use one guard, or two namespaces");
@@ -96,17 +101,34 @@ export class Run {
     }
     // An error handler that answers with a success may have done the work in another way.
     if (isVerdict(thrown) && !success) return thrown instanceof Failed && refusal ? new Failed(thrown.code, recorded, { allAttempts: thrown.allAttempts }) : thrown;
-    if (hasBody(status) && this.request.method !== "HEAD" && body.length < (declaredLength(headers) ?? 0)) return new Error("the answer ended before its Content-Length");
+    if (this.isCut(answer)) return new Error("the answer ended before its Content-Length");
     if (this.escaped !== undefined && (refusal || isSlashRedirect(this.request, answer))) {
       const name = (this.escaped as object).constructor?.name ?? "an error";
       this.cluster.warn(`${name} left a handler and became a ${status}. The work may have run, so its key is uncertain. If this error is a refusal, `
         + "catch it in the handler, and throw NotStarted, Failed or the framework's HTTP error (in Express, one of http-errors)");
       return new Error(`the answer was ${status}, after ${name}`);
     }
-    if ([401, 403, 407, 425, 429].includes(status) || isSlashRedirect(this.request, answer)) return new NotStarted(`the answer was ${status}`, { unbound: status < 425 });
+    const { statuses } = this.guard;
+    if (statuses.doubts(status)) return new Error(`the answer was ${status}`);
+    if (statuses.releases(status) && !this.hold.attempt.redrives) {
+      const route = this.route?.() ?? routeOf(this.request.path);
+      statuses.warnOfRelease(`${this.request.method} ${route.slice(0, 200)}`, status);
+    }
+    if (statuses.releases(status) || isSlashRedirect(this.request, answer)) return new NotStarted(`the answer was ${status}`, { unbound: status < 425 });
     if (refusal && status !== 408 && status !== 409) return new Failed(`http_${status}`, recorded, { allAttempts: header(headers, "Idempotent-Replayed") === "true" });
     // In a redrive, a redirect says nothing about the earlier attempts.
     return success || (status >= 300 && status < 400 && !this.hold.attempt.redrives) ? undefined : new Error(`the answer was ${status}`);
+  }
+
+  private isCut({ status, headers, body }: Outgoing): boolean {
+    return hasBody(status) && this.request.method !== "HEAD" && body.length < (declaredLength(headers) ?? 0);
+  }
+
+  /** Says what came back, for the record of an uncertain key. */
+  private reasonOf(answer: Outgoing): string {
+    const error = this.escaped ?? this.thrown, response = `the response was ${answer.status}`;
+    if (this.isCut(answer)) return `${response}, and ended before its Content-Length`;
+    return error === undefined ? response : `${response}, after ${describe(error)}`;
   }
 
   private takeTtl(text: string): void {

@@ -1,6 +1,7 @@
 // Warns of requests that pass unguarded although their sender expects them to run once.
 import type { Warn } from "../warnings.js";
 import type { Incoming } from "./message.js";
+import { routeOf } from "./operation.js";
 
 /** Headers in which APIs take an idempotency key. X-Request-Id is not one: proxies make a new one for each try. */
 const KEY_LIKE = /idempoten|^(paypal|repeatability)requestid$/;
@@ -17,8 +18,7 @@ export function warnIfKeyed({ method, path, headers }: Omit<Incoming, "body">, k
   }
 }
 
-/** Warns once for each route and place of a key. A segment with a digit is taken for an id, unless it is a version. */
+/** Warns once for each route and place of a key. */
 export function warnUnguarded({ method, path }: Pick<Incoming, "method" | "path">, place: string, remedy: string, warn: Warn): void {
-  const route = path.split("/").map((segment) => (/\d/.test(segment) && !/^v\d+$/.test(segment) ? "*" : segment)).join("/");
-  warn(`${method} ${path.slice(0, 200)} has the ${place} and is not guarded, so a retry runs again: ${remedy}`, `${method} ${place} ${route}`);
+  warn(`${method} ${path.slice(0, 200)} has the ${place} and is not guarded, so a retry runs again: ${remedy}`, `${method} ${place} ${routeOf(path)}`);
 }

@@ -8,6 +8,7 @@ const warnings_js_1 = require("../warnings.js");
 const digest_js_1 = require("./digest.js");
 const encoding_js_1 = require("./encoding.js");
 const message_js_1 = require("./message.js");
+const naming_js_1 = require("./naming.js");
 const operation_js_1 = require("./operation.js");
 const policy_js_1 = require("./policy.js");
 const problem_js_1 = require("./problem.js");
@@ -15,6 +16,7 @@ const record_js_1 = require("./record.js");
 const rules_js_1 = require("./rules.js");
 const run_js_1 = require("./run.js");
 const sender_js_1 = require("./sender.js");
+const statuses_js_1 = require("./statuses.js");
 const stray_js_1 = require("./stray.js");
 const unguarded_js_1 = require("./unguarded.js");
 const DECIDED = 3000; // ms for a claim, and for recording an answer
@@ -32,6 +34,7 @@ class Guard {
         this.maxBody = rules.maxBody ?? 1 << 20;
         this.keyHeader = (0, rules_js_1.keyHeaderOf)(rules);
         this.methods = (0, rules_js_1.methodsOf)(rules);
+        this.statuses = new statuses_js_1.Statuses(rules.uncertainStatuses, this.warn);
         this.cluster = client.cluster.within(DECIDED);
         this.policies = new policy_js_1.Policies(this.cluster, rules.caller === "none" ? "none" : "function");
         if (rules.redriveFor === undefined)
@@ -69,22 +72,27 @@ class Guard {
     }
     /** Returns the answer for the refusal of a request with these headers. Any other error is thrown on. */
     refuse(error, headers = []) {
+        return { answer: this.refusal(error, (0, naming_js_1.correlationOf)(headers, this.keyHeader)) };
+    }
+    refusal(error, correlationId) {
         if (!(error instanceof errors_js_1.OncedError))
             throw error;
-        return { answer: (0, problem_js_1.problem)(error, this.cluster.warn, Boolean(this.rules.probe), (0, message_js_1.correlationOf)(headers)) };
+        return (0, problem_js_1.problem)(error, this.cluster.warn, Boolean(this.rules.probe), correlationId);
     }
     /**
      * Answers a request: with handle if it is the first, otherwise with the recorded answer. If
      * handle was called, its answer goes to the caller with the headers in `first`.
      */
     async serve(request, of, handle) {
-        const outer = (0, run_js_1.runOf)(of), correlationId = (0, message_js_1.correlationOf)(request.headers);
-        let run;
+        const outer = (0, run_js_1.runOf)(of);
+        let run, correlationId;
         try {
-            run = await this.admit(request, of, correlationId);
+            const sender = await this.senderOf(request, of);
+            correlationId = (0, naming_js_1.correlationOf)(request.headers, this.keyHeader, sender.identity);
+            run = await this.admit(request, of, sender, correlationId);
         }
         catch (e) {
-            const { answer } = this.refuse(e, [[message_js_1.CORRELATION, correlationId]]);
+            const answer = this.refusal(e, correlationId ?? (0, naming_js_1.correlationOf)(request.headers, this.keyHeader));
             if (e instanceof errors_js_1.InFlight && e.key) {
                 if (await this.heldBySender(request, e.key))
                     answer.headers.push(["Onced-Guard", (0, message_js_1.header)(request.headers, "Onced-Guard")]);
@@ -142,13 +150,19 @@ class Guard {
     heldBy(outer, key) {
         return outer?.guard !== this && outer?.hold.attempt.key === key && outer.cluster.nodes.namespace === this.cluster.nodes.namespace;
     }
-    /** Returns a Run if the handler must run, otherwise the recorded answer. Throws refusals. */
-    async admit(request, of, correlationId) {
+    /** Returns who sent a request, and with which key. Throws refusals. */
+    async senderOf(request, of) {
         const { rules } = this, { caller } = rules, readings = (0, sender_js_1.sentKeys)(this.keyHeader, (0, message_js_1.lines)(request.headers, this.keyHeader));
         if (request.body.length > this.maxBody)
             throw (0, problem_js_1.tooLarge)(this.maxBody);
         const identity = caller === "none" ? "" : await (0, sender_js_1.identityOf)(() => caller.call(rules, of), this.cluster.warn);
+        return { readings, identity };
+    }
+    /** Returns a Run if the handler must run, otherwise the recorded answer. Throws refusals. */
+    async admit(request, of, { readings, identity }, correlationId) {
+        const { rules } = this, keepSentKey = rules.keepSentKey ?? !(0, naming_js_1.isCredential)(identity, request.headers, this.keyHeader);
         const call = {
+            correlationId, sentKey: keepSentKey ? readings[readings.length - 1] : undefined, // as UTF-8, if it is
             operation: await (0, operation_js_1.operationOf)(request.method, request.path),
             request: await (0, digest_js_1.digested)(request, this.cluster.warn), formerRequest: () => (0, digest_js_1.formerlyDigested)(request),
             ttl: rules.ttl, lease: rules.lease ?? LEASE, redriveFor: rules.redriveFor,
@@ -156,7 +170,7 @@ class Guard {
         };
         for (let tries = 1;; tries++) {
             const policy = await this.policies.get(), { key, formerKeys, hashes, keyBornMs } = await (0, sender_js_1.addressOf)(readings, identity, policy);
-            const more = { callerEpoch: policy.epoch, formerKeys: formerKeys.length ? formerKeys : undefined, keyBornMs, correlationId };
+            const more = { callerEpoch: policy.epoch, formerKeys: formerKeys.length ? formerKeys : undefined, keyBornMs };
             // With shared keys, a question about this caller could settle the attempt of another.
             const probe = rules.probe && (policy.rule || !identity) ? { ...rules.probe, asked: { key: readings[0], caller: identity } } : undefined;
             const wait = this.heldBy((0, run_js_1.runOf)(of), key) || (await this.heldBySender(request, key)) ? 0 : rules.wait;
@@ -203,9 +217,9 @@ class Guard {
             throw conflict; // its replay would loop
         return this.rules.onOmitted === "refuse" && (0, message_js_1.header)(answer.headers, record_js_1.OMITTED) ? this.refuseOmitted(record, answer.status, call) : answer;
     }
-    refuseOmitted(record, status, { more }) {
+    refuseOmitted(record, status, { correlationId = "" }) {
         const detail = `the request was already processed (${record.status}, status ${status}), but its response was too large to store; it was not run again`;
-        const { answer } = this.refuse(new errors_js_1.Refused("idempotency_duplicate", detail, { key: record.key, record, verdict: record.status }), [[message_js_1.CORRELATION, String(more?.correlationId)]]);
+        const answer = this.refusal(new errors_js_1.Refused("idempotency_duplicate", detail, { key: record.key, record, verdict: record.status }), correlationId);
         answer.headers.push([record_js_1.OMITTED, "true"]);
         return answer;
     }

@@ -29,8 +29,6 @@ export declare function headerName(name: string): string;
 export declare function lines(headers: Fields, name: string): string[];
 export declare const header: (headers: Fields, name: string) => string;
 export declare const without: (headers: Fields, names: string[]) => Fields;
-/** Returns the caller's correlation id if the API takes it, or a new one, which is no secret. */
-export declare function correlationOf(headers: Fields): string;
 /** Reads the bytes of a header as UTF-8. Returns undefined if they are not. */
 export declare const asUtf8: (value: string) => string | undefined;
 export declare const hasBody: (status: number) => boolean;

@@ -3,11 +3,9 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.hasBody = exports.asUtf8 = exports.without = exports.header = exports.OVERRIDES = exports.HEADER_NAME = exports.CORRELATION = void 0;
 exports.headerName = headerName;
 exports.lines = lines;
-exports.correlationOf = correlationOf;
 exports.declaredLength = declaredLength;
 exports.withOuter = withOuter;
 const bytes_js_1 = require("../bytes.js");
-const platform_js_1 = require("../platform.js");
 exports.CORRELATION = "X-Correlation-Id";
 exports.HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
 /** Headers that make some services treat a request as one with another method. */
@@ -34,11 +32,6 @@ const header = (headers, name) => lines(headers, name).join(", ");
 exports.header = header;
 const without = (headers, names) => headers.filter(([name]) => !names.includes(name));
 exports.without = without;
-/** Returns the caller's correlation id if the API takes it, or a new one, which is no secret. */
-function correlationOf(headers) {
-    const sent = lines(headers, exports.CORRELATION).join("\n");
-    return /^[ -~]{1,128}$/.test(sent) ? sent : (0, platform_js_1.hex)(new Uint8Array(16).map(() => Math.random() * 256));
-}
 /** Reads the bytes of a header as UTF-8. Returns undefined if they are not. */
 const asUtf8 = (value) => (!/[\x80-\xff]/.test(value) || /[\u0100-\uffff]/.test(value) ? value : (0, bytes_js_1.fromUtf8)((0, bytes_js_1.latin1)(value)));
 exports.asUtf8 = asUtf8;

@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.samePath = void 0;
+exports.routeOf = exports.samePath = void 0;
 exports.operationOf = operationOf;
 exports.otherOperations = otherOperations;
 exports.redirectedTo = redirectedTo;
@@ -54,3 +54,6 @@ function isSlashRedirect(request, answer) {
     const to = redirectedTo(request, answer);
     return to !== undefined && normal(to) === otherSlash(normal(request.path));
 }
+/** Guesses the route of a path. A segment with a digit is taken for an id, unless it is a version. */
+const routeOf = (path) => path.split("/").map((segment) => (/\d/.test(segment) && !/^v\d+$/.test(segment) ? "*" : segment)).join("/");
+exports.routeOf = routeOf;

@@ -24,6 +24,17 @@ export interface Rules<R> {
      * `idempotency_duplicate` ("refuse"). Some SDKs take an empty body for a failure.
      */
     onOmitted?: "replay" | "refuse";
+    /**
+     * Statuses that leave the key uncertain. By default 401, 403, 407, 425 and 429 release it, which is
+     * wrong if the handler passes them on from another service after its effect. Any list, even an
+     * empty one, ends the warning about that.
+     */
+    uncertainStatuses?: readonly number[];
+    /**
+     * Whether an unsettled record shows operators the key as it was sent, where the stored key is a
+     * digest. Default: true, unless `caller` returns the value of a header that looks like a credential.
+     */
+    keepSentKey?: boolean;
     /** How long an answer is replayed. */
     ttl?: Duration;
     /** How long a duplicate waits for the first answer. Default: it gets 409 at once. */

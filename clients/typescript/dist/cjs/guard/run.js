@@ -3,6 +3,7 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.Run = exports.attemptOf = exports.runOf = void 0;
 const duration_js_1 = require("../duration.js");
 const errors_js_1 = require("../errors.js");
+const naming_js_1 = require("../naming.js");
 const warnings_js_1 = require("../warnings.js");
 const message_js_1 = require("./message.js");
 const operation_js_1 = require("./operation.js");
@@ -50,6 +51,8 @@ class Run {
         const { attempt } = this.hold;
         this.takeTtl((0, message_js_1.header)(answer.headers, "Onced-Ttl"));
         const recorded = (0, record_js_1.record)(answer, this.policy.limit), error = this.judge(answer, recorded);
+        if (error)
+            (0, naming_js_1.withReason)(error, this.reasonOf(answer));
         this.omitted = (0, record_js_1.lacksBody)(recorded) && (!error || (error instanceof errors_js_1.Failed && error.response === recorded));
         const outcome = await (error ? this.failed(error) : this.settle((by) => by.record({ json: recorded, first: undefined }).then(() => "committed", () => "unrecorded")));
         const headers = [["Idempotent-Replayed", "false"], ["Onced-Outcome", outcome]];
@@ -85,7 +88,7 @@ class Run {
     }
     /** Returns undefined if the answer commits, otherwise the error that it stands for. */
     judge(answer, recorded) {
-        const { status, headers, body } = answer, { thrown } = this;
+        const { status, headers } = answer, { thrown } = this;
         const success = status >= 200 && status < 300, refusal = status >= 400 && status < 500;
         if (this.blocksInner && status === 409) {
             this.cluster.warn("two guards in a row claim the same key, so nothing runs: use one guard, or two namespaces");
@@ -94,7 +97,7 @@ class Run {
         // An error handler that answers with a success may have done the work in another way.
         if ((0, errors_js_1.isVerdict)(thrown) && !success)
             return thrown instanceof errors_js_1.Failed && refusal ? new errors_js_1.Failed(thrown.code, recorded, { allAttempts: thrown.allAttempts }) : thrown;
-        if ((0, message_js_1.hasBody)(status) && this.request.method !== "HEAD" && body.length < ((0, message_js_1.declaredLength)(headers) ?? 0))
+        if (this.isCut(answer))
             return new Error("the answer ended before its Content-Length");
         if (this.escaped !== undefined && (refusal || (0, operation_js_1.isSlashRedirect)(this.request, answer))) {
             const name = this.escaped.constructor?.name ?? "an error";
@@ -102,12 +105,29 @@ class Run {
                 + "catch it in the handler, and throw NotStarted, Failed or the framework's HTTP error (in Express, one of http-errors)");
             return new Error(`the answer was ${status}, after ${name}`);
         }
-        if ([401, 403, 407, 425, 429].includes(status) || (0, operation_js_1.isSlashRedirect)(this.request, answer))
+        const { statuses } = this.guard;
+        if (statuses.doubts(status))
+            return new Error(`the answer was ${status}`);
+        if (statuses.releases(status) && !this.hold.attempt.redrives) {
+            const route = this.route?.() ?? (0, operation_js_1.routeOf)(this.request.path);
+            statuses.warnOfRelease(`${this.request.method} ${route.slice(0, 200)}`, status);
+        }
+        if (statuses.releases(status) || (0, operation_js_1.isSlashRedirect)(this.request, answer))
             return new errors_js_1.NotStarted(`the answer was ${status}`, { unbound: status < 425 });
         if (refusal && status !== 408 && status !== 409)
             return new errors_js_1.Failed(`http_${status}`, recorded, { allAttempts: (0, message_js_1.header)(headers, "Idempotent-Replayed") === "true" });
         // In a redrive, a redirect says nothing about the earlier attempts.
         return success || (status >= 300 && status < 400 && !this.hold.attempt.redrives) ? undefined : new Error(`the answer was ${status}`);
+    }
+    isCut({ status, headers, body }) {
+        return (0, message_js_1.hasBody)(status) && this.request.method !== "HEAD" && body.length < ((0, message_js_1.declaredLength)(headers) ?? 0);
+    }
+    /** Says what came back, for the record of an uncertain key. */
+    reasonOf(answer) {
+        const error = this.escaped ?? this.thrown, response = `the response was ${answer.status}`;
+        if (this.isCut(answer))
+            return `${response}, and ended before its Content-Length`;
+        return error === undefined ? response : `${response}, after ${(0, naming_js_1.describe)(error)}`;
     }
     takeTtl(text) {
         if (!text)

@@ -2,6 +2,7 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.warnIfKeyed = warnIfKeyed;
 exports.warnUnguarded = warnUnguarded;
+const operation_js_1 = require("./operation.js");
 /** Headers in which APIs take an idempotency key. X-Request-Id is not one: proxies make a new one for each try. */
 const KEY_LIKE = /idempoten|^(paypal|repeatability)requestid$/;
 const SAFE = ["GET", "HEAD", "OPTIONS", "TRACE", "QUERY"];
@@ -17,8 +18,7 @@ function warnIfKeyed({ method, path, headers }, keyHeader, methodGuarded, warn) 
         warnUnguarded({ method, path }, `header ${shown}`, remedy, warn);
     }
 }
-/** Warns once for each route and place of a key. A segment with a digit is taken for an id, unless it is a version. */
+/** Warns once for each route and place of a key. */
 function warnUnguarded({ method, path }, place, remedy, warn) {
-    const route = path.split("/").map((segment) => (/\d/.test(segment) && !/^v\d+$/.test(segment) ? "*" : segment)).join("/");
-    warn(`${method} ${path.slice(0, 200)} has the ${place} and is not guarded, so a retry runs again: ${remedy}`, `${method} ${place} ${route}`);
+    warn(`${method} ${path.slice(0, 200)} has the ${place} and is not guarded, so a retry runs again: ${remedy}`, `${method} ${place} ${(0, operation_js_1.routeOf)(path)}`);
 }

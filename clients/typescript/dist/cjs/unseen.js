@@ -1,0 +1,135 @@
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.checkFields = checkFields;
+exports.checkContainer = checkContainer;
+exports.checkToJSON = checkToJSON;
+// Warns of the parts of a request that its digest does not see.
+const tags_js_1 = require("./tags.js");
+const MOST_NAMED = 5; // fields in a message
+const DEEPEST = 4; // levels in which a value is looked for
+const MASK = /\*\*\*|redacted/i;
+const RISK = "so different requests may count as the same";
+function listed(names) {
+    return names.slice(0, MOST_NAMED).join(", ") + (names.length > MOST_NAMED ? " and more" : "");
+}
+const isScalar = (value) => value !== undefined && typeof value !== "function" && (typeof value !== "object" || value === null);
+function warnOfFields(value, names, warn) {
+    if (!names.length)
+        return;
+    const name = (0, tags_js_1.className)(value);
+    warn(`the request has ${name === "Object" ? "an object" : `a ${name}`} with fields that are not compared (${listed(names)}), ${RISK}. `
+        + "To end this warning, pass a copy with ordinary fields for all that matters", `fields of ${name}`);
+}
+/** Checks an object that counts by its own enumerable fields. */
+function checkFields(value, warn) {
+    if (ArrayBuffer.isView(value))
+        return;
+    if ((0, tags_js_1.hidesContent)(value)) {
+        warn(`the request has a ${(0, tags_js_1.className)(value)} whose content cannot all be read, ${RISK}: give it a toJSON method`);
+        return;
+    }
+    const fields = value, unseen = [];
+    for (const name of Reflect.ownKeys(value)) {
+        const enumerable = Object.prototype.propertyIsEnumerable.call(value, name);
+        if (typeof name === "symbol") {
+            if (enumerable && typeof fields[name] !== "function")
+                unseen.push(String(name));
+        }
+        else if (!enumerable && !name.startsWith("__") && isScalar(Object.getOwnPropertyDescriptor(value, name)?.value)) {
+            unseen.push(name); // libraries keep their own state in objects, or under names like __v
+        }
+    }
+    const parent = Object.getPrototypeOf(value);
+    if (parent && !Object.hasOwn(parent, "constructor")) { // as from Object.create(defaults)
+        unseen.push(...Object.keys(parent).filter((name) => !Object.hasOwn(value, name) && typeof parent[name] !== "function"));
+    }
+    warnOfFields(value, unseen, warn);
+}
+/** Checks an array, map or set, which counts only by its items. */
+function checkContainer(value, warn) {
+    if (Array.isArray(value))
+        warnOfFields(value, Object.keys(value).slice(value.length), warn);
+    else if (value instanceof Map || value instanceof Set)
+        warnOfFields(value, Object.keys(value), warn);
+}
+const lossy = new WeakMap(); // by prototype: what its toJSON was found to lack
+/** Checks that what toJSON has returned shows all fields of its object. A method for output often omits or masks some. */
+function checkToJSON(value, json, warn) {
+    if (typeof value !== "object" || value === null || json === value || ArrayBuffer.isView(value) || (0, tags_js_1.kindOf)(value) === "Date")
+        return;
+    const prototype = Object.getPrototypeOf(value);
+    const unseen = lossy.get(prototype) ?? lacking(value, json);
+    if (!unseen.length)
+        return;
+    if (!(0, tags_js_1.isPlain)(value))
+        lossy.set(prototype, unseen);
+    const name = (0, tags_js_1.className)(value);
+    warn(`the request has a ${name} whose toJSON seems to omit or mask ${listed(unseen)}, ${RISK}. `
+        + "To end this warning, pass plain data with all that matters. If nothing is missing, pass the result of toJSON(), which has the same digest", `toJSON of ${name}`);
+}
+function lacking(value, json) {
+    try {
+        return typeof json === "object" && json !== null ? omitted(value, json) : masked(value, String(json));
+    }
+    catch {
+        return ["a field that cannot be read"]; // its getter must not fail the call
+    }
+}
+/** Returns the fields that the object from toJSON lacks. One may have another name there, or another type. */
+function omitted(value, json) {
+    const members = json, unseen = [];
+    let shown;
+    for (const [name, field] of Object.entries(value)) {
+        const member = members[name] ?? members[name.replace(/^_/, "")];
+        if (member === field || name.startsWith("$"))
+            continue;
+        if (typeof field === "number" || typeof field === "bigint" || (0, tags_js_1.hasToJSON)(field)) {
+            if (member !== undefined && !(typeof member === "string" && MASK.test(member)))
+                continue; // it is formatted
+        }
+        shown ??= new Set(scalarsOf(json));
+        if (!scalarsOf(field).every((scalar) => shown?.has(scalar)))
+            unseen.push(name);
+    }
+    return [...unseen, ...unreadPrivateFields(value).filter((name) => !(name.slice(1) in json))];
+}
+/** Returns the fields that the text from toJSON lacks. Numbers do not count, since dates and decimals keep theirs in other forms. */
+function masked(value, json) {
+    const texts = Object.entries(value).filter(([, field]) => typeof field === "string" && !json.toLowerCase().includes(field.toLowerCase()));
+    if (texts.length && typeof value.valueOf?.() !== "number")
+        return texts.map(([name]) => name);
+    return MASK.test(json) && (0, tags_js_1.kindOf)(value) === "Object" ? ["its value"] : [];
+}
+/** Returns the texts of the scalars in a value. */
+function scalarsOf(value, depth = 0) {
+    if (value === undefined || value === null || typeof value === "function")
+        return [];
+    if (typeof value !== "object")
+        return [String(value).trim().toLowerCase()];
+    if (depth === DEEPEST || ArrayBuffer.isView(value))
+        return [];
+    if ((0, tags_js_1.kindOf)(value) === "Date")
+        return scalarsOf(value.toJSON());
+    const items = value instanceof Map || value instanceof Set ? [...value.values()] : Object.values(value);
+    return items.flatMap((item) => scalarsOf(item, depth + 1));
+}
+const unread = new WeakMap(); // by prototype
+/** Returns the private fields of an object's classes that its toJSON does not mention. They show only in the source. */
+function unreadPrivateFields(value) {
+    if ((0, tags_js_1.isPlain)(value))
+        return [];
+    const prototype = Object.getPrototypeOf(value);
+    let names = unread.get(prototype);
+    if (names)
+        return names;
+    const fields = new Set(), mentioned = new Set();
+    for (let type = prototype; Object.getPrototypeOf(type); type = Object.getPrototypeOf(type)) {
+        for (const [, name] of String(type.constructor).matchAll(/this\.#(\w+)(?![\w(])/g))
+            fields.add(name);
+        for (const [word] of String(type.toJSON).matchAll(/\w+/g))
+            mentioned.add(word);
+    }
+    names = [...fields].filter((name) => !mentioned.has(name)).map((name) => `#${name}`);
+    unread.set(prototype, names);
+    return names;
+}

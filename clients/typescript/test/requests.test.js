@@ -1,0 +1,171 @@
+// Other work never passes for a duplicate in silence, and an unchanged retry is always recognised.
+import assert from "node:assert/strict";
+import test from "node:test";
+import { Conflict, NotStarted } from "../dist/index.js";
+import { Cluster } from "../dist/oncedtest.js";
+import { dice, never, newClient, newKey, throws, warnings } from "./support.js";
+
+class Update {
+  constructor(fields) { Object.assign(this, fields); }
+}
+class Capture extends Update {}
+class Refund extends Update {}
+class Private {
+  #iban;
+  amount = 10;
+  constructor(iban) { this.#iban = iban; }
+  pay() { return this.#iban; }
+}
+class PrivateWithJSON extends Private {
+  toJSON() { return { amount: this.amount }; }
+}
+class Destination {
+  holder = "Ann";
+  toJSON() { return { holder: this.holder }; }
+}
+class Account extends Destination {
+  constructor(iban) { super().iban = iban; }
+}
+class Masked extends Update {
+  toJSON() { return { iban: `${this.iban.slice(0, 2)}xx` }; }
+}
+class MaskedText extends Update {
+  toJSON() { return this.iban.slice(0, 2); }
+}
+class Secret {
+  #text;
+  constructor(text) { this.#text = text; }
+  reveal() { return this.#text; }
+  toJSON() { return "[redacted]"; }
+}
+class Wrapper {
+  constructor(inner) { this.toJSON = () => inner; }
+}
+
+/** Each makes two values that differ, with what the second call must get. */
+const CONFLICT = "a conflict", WARNING = "a warning", LISTED = "a row of: What a guard cannot see";
+const DIFFERENCES = {
+  value: [CONFLICT, (n) => n],
+  "null or absent in a class": [CONFLICT, (n) => new Update(n ? { plan: "pro", limit: null } : { plan: "pro" })],
+  "null or absent in an object": [CONFLICT, (n) => (n ? { limit: null } : {})],
+  "a class with one more field": [CONFLICT, (n) => (n ? new Refund({ amount: 10, reason: null }) : new Capture({ amount: 10 }))],
+  "zero or absent": [CONFLICT, (n) => new Update(n ? { plan: "pro", limit: 0 } : { plan: "pro" })],
+  "an item of a set": [CONFLICT, (n) => new Set([n])],
+  "a file": [CONFLICT, (n) => new Blob([String(n)])],
+  "a map or an empty object": [WARNING, (n) => (n ? new Map([["limit", 5]]) : {})],
+  class: [WARNING, (n) => new (n ? Refund : Capture)({ amount: 10 })],
+  "a private field": [WARNING, (n) => new Private(`DE0${n}`)],
+  "a private field that toJSON omits": [WARNING, (n) => new PrivateWithJSON(`DE0${n}`)],
+  "a subclass's field that toJSON omits": [WARNING, (n) => new Account(`DE0${n}`)],
+  "a masked field": [WARNING, (n) => new Masked({ iban: `DE0${n}` })],
+  "a masked text": [WARNING, (n) => new MaskedText({ iban: `DE0${n}` })],
+  "a secret": [WARNING, (n) => new Secret(`DE0${n}`)],
+  "an object's own toJSON": [WARNING, (n) => ({ iban: `DE0${n}`, toJSON: () => ({}) })],
+  "a date from toJSON": [WARNING, (n) => new Wrapper(new Date(n))],
+  "a symbol's field": [WARNING, (n) => ({ [Symbol.for("gt")]: n })],
+  "a field that is not enumerable": [WARNING, (n) => Object.defineProperty({}, "iban", { value: n })],
+  "an inherited field": [WARNING, (n) => Object.assign(Object.create({ iban: n }), { amount: 10 })],
+  "a field of an array": [WARNING, (n) => Object.assign([1], { iban: n })],
+  "a field of a map": [WARNING, (n) => Object.assign(new Map([["a", 1]]), { iban: n })],
+  "a date or its text": [LISTED, (n) => (n ? new Date(0) : new Date(0).toJSON())],
+  "a bigint or a number": [LISTED, (n) => (n ? 1n : 1)],
+};
+const SURROUNDINGS = [
+  (inner) => ({ id: 7, inner }), (inner) => [null, inner], (inner) => new Update({ note: null, inner }),
+  (inner) => new Map([["inner", inner]]), (inner) => new Map([[7, inner]]), (inner) => new Set(["first", inner]),
+];
+const RECORDS = { committed: undefined, released: new NotStarted(), redrivable: new Error("the response is lost") };
+
+test("of two requests that differ, the second gets a conflict or a warning", async (t) => {
+  const said = warnings(t), roll = dice(67);
+  for (const [difference, [want, make]] of Object.entries(DIFFERENCES)) {
+    for (const [state, error] of Object.entries(RECORDS)) {
+      for (let round = 0; round < 4; round++) {
+        const around = Array.from({ length: roll(4) }, () => SURROUNDINGS[roll(SURROUNDINGS.length)]), first = roll(2);
+        const cluster = new Cluster(), client = cluster.client(), name = `${difference}, ${state}, in ${around.join(" in ")}`;
+        const call = (n, work) => client.once({ key: "order-7001", request: around.reduce((inner, wrap) => wrap(inner), make(n)), redriveFor: "1h" }, work);
+        said.length = 0;
+        await call(first, error ? throws(error) : () => "paid").catch(() => undefined);
+        await client.idle();
+        cluster.advance("1m");
+        const conflict = (await call(1 - first, () => "paid").catch((e) => e)) instanceof Conflict;
+        if (want === CONFLICT) assert.deepEqual([conflict, said], [true, []], name);
+        if (want === WARNING) assert.ok(conflict || said.length, name);
+        if (want === LISTED) assert.equal(conflict, false, name);
+        assert.equal(await call(first, error && conflict ? () => "paid" : never), "paid", name);
+      }
+    }
+  }
+});
+
+test("a warning names the class and its fields, once for each operation", async (t) => {
+  const said = warnings(t), client = new Cluster().client();
+  for (const operation of ["pay", "pay", "refund"]) await client.once({ key: newKey(), operation, request: new Account(newKey()) }, () => 1);
+  assert.deepEqual(said.map((line) => /^onced: (\w+): .*Account whose toJSON .* iban, .*To end this warning/.exec(line)[1]), ["pay", "refund"]);
+});
+
+test("requests of which all is compared print no warning", async (t) => {
+  class Money {
+    #cents = 500;
+    get currency() { return "EUR"; }
+    toJSON() { return { cents: this.#cents, currency: this.currency }; }
+  }
+  class Renamed extends Update {
+    toJSON() { return { order_id: this._orderId, total: (this.total / 100).toFixed(2), at: this.at.toISOString(), lines: this.lines.map((line) => ({ ...line })) }; }
+  }
+  class Decimal extends Update {
+    toJSON() { return `${this.digits.join("")}e${this.exponent}`; }
+  }
+  class Day extends Update {
+    valueOf() { return this.ms; }
+    toJSON() { return new Date(this.ms).toJSON(); }
+  }
+  const said = warnings(t), client = new Cluster().client();
+  for (const request of [
+    new Money(), new Renamed({ _orderId: "A7", total: 500, at: new Date(0), lines: [{ sku: "a" }] }), new Decimal({ digits: [1, 5], exponent: -1 }), new Day({ ms: 0, locale: "en" }),
+    [new Date(0), new URL("http://shop.test"), Buffer.from("ab"), new Set([1]), new Headers({ a: "1" })], Object.assign(Object.create(null), { a: 1 }),
+    Object.defineProperties({ a: 1 }, { __v: { value: true }, response: { value: {} } }), new Capture({ amount: 10 }), new Refund({ amount: 10 }),
+  ]) {
+    const key = newKey();
+    for (const work of [() => 1, never]) await client.once({ key, request }, work);
+  }
+  assert.deepEqual(said, []);
+});
+
+test("only the added fields may be missing, and only while they are null", async (t) => {
+  const said = warnings(t), client = await newClient(), line = (sku, more) => ({ sku, note: null, ...more });
+  const before = { amount: 10, lines: [line("a"), line("b")], tags: new Set([{ z: 1 }, { b: 1 }]) };
+  for (const [change, addedFields, same] of [
+    [{ coupon: null }, ["coupon"], true], [{ coupon: undefined }, [], true], [{ coupon: null }, [], false], [{ coupon: null }, undefined, false],
+    [{ coupon: "" }, ["coupon"], false], [{ coupon: null, limit: null }, ["coupon"], false], [{ coupon: null, amount: 11 }, ["coupon"], false],
+    [{ note: null }, ["note"], true], // the lines have always had one
+    [{ lines: [line("a", { gift: null }), line("b", { gift: null })] }, ["coupon", "gift", "note"], true],
+    [{ tags: new Set([{ a: null, z: 1 }, { b: 1 }]) }, ["a"], true],
+  ]) {
+    const key = newKey(), pay = client.wrap(never, { key: () => key, operation: "pay", addedFields });
+    await client.once({ key, operation: "pay", request: before }, () => "paid");
+    assert.equal(await pay({ ...before, ...change }).catch((e) => e.name), same ? "paid" : "Conflict", JSON.stringify([change, addedFields]));
+  }
+  assert.deepEqual(said, []);
+});
+
+test("addedFields ends the search for containers that were once taken for {}", async () => {
+  const client = new Cluster().client(), key = newKey();
+  await client.once({ key, request: { limits: {} } }, () => 1);
+  await assert.rejects(client.once({ key, request: { limits: new Map([["day", 5]]) }, addedFields: [] }, never), Conflict);
+});
+
+test("searches take turns with the event loop, one at a time", async (t) => {
+  const addedFields = [..."abcdef"], client = new Cluster().client({ budget: 1e9, tryTimeout: 1e9 }), key = newKey(), forms = 2 ** addedFields.length - 1;
+  await client.once({ key }, () => 1);
+  let clock = performance.now(), turns = 0;
+  t.mock.method(performance, "now", () => (clock += 10)); // each form seems to take long
+  let counter = setImmediate(function count() {
+    turns++;
+    counter = setImmediate(count);
+  });
+  t.after(() => clearImmediate(counter));
+  const request = Object.fromEntries(addedFields.map((name) => [name, null]));
+  await Promise.all([1, 2, 3].map(() => assert.rejects(client.once({ key, request, addedFields }, never), Conflict)));
+  assert.ok(turns >= 3 * forms, `${turns} turns`);
+});
