@@ -1,13 +1,11 @@
 // Outcomes that could not be recorded in time. They are sent again for as long as the process lives.
 import { Unavailable } from "./errors.js";
 import { now } from "./platform.js";
-import { stillConnecting } from "./transport.js";
-import { logError, messageOf } from "./warnings.js";
+import { retries } from "./retries.js";
+import { logError, logKeys, messageOf } from "./warnings.js";
 const MOST_OUTCOMES = 100_000, MOST_CHARACTERS = 32 << 20; // the second is for their responses
-const PAUSE = 1000; // ms between rounds, and up to as much again
 const TIMEOUT = 10_000; // ms; of one outcome in one round
 const AT_ONCE = 256;
-const MOST_LISTED = 100; // keys in a message
 /** Reports whether an error says nothing about the key, so that the same call may succeed later. */
 export const isTemporary = (error) => error instanceof Unavailable || error?.code === "unauthorized";
 const idOf = ({ body }) => `${body.key} ${body.token}`;
@@ -18,6 +16,7 @@ export class Backlog {
         this.cluster = cluster;
         this.mostOutcomes = mostOutcomes;
         this.mostCharacters = mostCharacters;
+        this.urgent = true;
         this.outcomes = new Map();
         this.characters = 0;
         this.notBefore = 0; // by Retry-After
@@ -53,11 +52,6 @@ export class Backlog {
         this.characters -= sizeOf(kept);
         if (!this.size)
             retries.delete(this);
-    }
-    /** Tells that the program is making calls, so that a retry cannot be what keeps it alive. */
-    hurry() {
-        if (this.size)
-            retries.hurry();
     }
     /** Sends the outcomes until one gets no decision within `timeout` milliseconds. */
     async flush(timeout = TIMEOUT) {
@@ -106,12 +100,7 @@ export class Backlog {
     }
     /** Logs the outcomes that are left. */
     report() {
-        if (!this.size)
-            return;
-        const names = [...this.outcomes.values()].map(nameOf);
-        for (let at = 0; at < names.length; at += MOST_LISTED) {
-            logError(`these outcomes are not recorded, and are lost when this process ends: ${names.slice(at, at + MOST_LISTED).join(", ")}; ${this.remedy}`);
-        }
+        logKeys("these outcomes are not recorded, and are lost when this process ends", [...this.outcomes.values()].map(nameOf), this.remedy);
     }
     get remedy() {
         return `check the record, and settle it with onced resolve -n ${this.cluster.namespace}`;
@@ -122,51 +111,3 @@ function recordedBefore({ op, response }, error) {
     const { code, record } = error;
     return response === "omitted" && code === "idempotency_already_settled" && record?.status === (op === "commit" ? "committed" : "failed") && !record.resolution;
 }
-/** Sets a timer that does not keep the process alive. */
-function idleTimer(run, ms) {
-    const timer = setTimeout(run, ms);
-    if (typeof timer === "number")
-        globalThis.Deno?.unrefTimer(timer);
-    else
-        timer.unref?.();
-    return timer;
-}
-/**
- * Retries all backlogs of the process together. A request keeps the process alive and the pause
- * does not, so there must be moments without any request, in which an idle process ends.
- */
-class Retries {
-    constructor() {
-        this.backlogs = new Set();
-        this.running = false;
-        this.ended = -Infinity;
-        this.report = () => this.backlogs.forEach((backlog) => backlog.report());
-    }
-    add(backlog) {
-        if (!this.backlogs.size && typeof process !== "undefined")
-            process.on?.("exit", this.report);
-        this.backlogs.add(backlog);
-        this.schedule();
-    }
-    delete(backlog) {
-        this.backlogs.delete(backlog);
-        if (!this.backlogs.size && typeof process !== "undefined")
-            process.off?.("exit", this.report);
-    }
-    hurry() {
-        if (!this.running && now() - this.ended >= PAUSE)
-            void this.round();
-    }
-    schedule() {
-        if (!this.running && this.backlogs.size)
-            this.timer ??= idleTimer(() => void this.round(), stillConnecting() + PAUSE * (1 + Math.random()));
-    }
-    async round() {
-        clearTimeout(this.timer);
-        [this.timer, this.running] = [undefined, true];
-        await Promise.allSettled([...this.backlogs].map((backlog) => backlog.retry()));
-        [this.running, this.ended] = [false, now()];
-        this.schedule();
-    }
-}
-const retries = new Retries();

@@ -7,6 +7,6 @@ export declare function batchOf(tries: Message[], mode: BatchMode): Message;
 /** Splits the response to a batch of `count` tries. Returns undefined if it does not have their results. */
 export declare function resultsOf(response: NodeResponse, count: number): BatchResult[] | undefined;
 /** Reports whether one of the tries, the size or the route may be why a batch has no results. */
-export declare function retryAlone({ status, body }: NodeResponse): boolean;
-/** Returns for how many milliseconds no batch is sent to a node after this response. */
-export declare function pauseAfter({ body }: NodeResponse): number;
+export declare function retryAlone({ status }: NodeResponse): boolean;
+/** Returns for how many milliseconds no batch is sent to a node after this response. A cluster that is slow or busy goes on getting batches. */
+export declare function pauseAfter({ status, body }: NodeResponse): number;

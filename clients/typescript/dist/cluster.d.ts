@@ -1,5 +1,6 @@
 import { Background } from "./background.js";
 import { Backlog, Outcome } from "./backlog.js";
+import { GiveBacks } from "./givebacks.js";
 import { Hold } from "./hold.js";
 import { Answer, Nodes } from "./nodes.js";
 import type { Attempt, Call, KeyRecord } from "./types.js";
@@ -42,6 +43,7 @@ export declare class Cluster {
     private readonly lookalikes;
     readonly background: Background;
     readonly backlog: Backlog;
+    readonly giveBacks: GiveBacks;
     private readonly sentKeys;
     private readonly claiming;
     constructor(nodes: Nodes, budget: number, settleTimeout: number, warn: Warn, shared?: Cluster);
@@ -90,10 +92,12 @@ export declare class Cluster {
     private currentGeneration;
     /** Returns the namespace, after changing its policy if one is given. */
     namespace(policy?: Namespace["policy"], version?: number): Promise<Namespace>;
-    /**
-     * Releases a claim that may have been granted although its answer was lost. Otherwise the key
-     * would become uncertain, and a person would have to find out that nothing happened.
-     */
+    /** Gives back the claim that an attempt may hold. Its work must never begin. */
     private giveBack;
-    private notGivenBack;
+    private abandon;
+    /**
+     * Returns what gives a claim back below feature level 6. Its time is limited, counted from now,
+     * because a late reserve could take over the claim of another holder.
+     */
+    private reserveAndRelease;
 }

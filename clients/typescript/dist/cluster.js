@@ -2,17 +2,19 @@ import { Background } from "./background.js";
 import { Backlog, isTemporary } from "./backlog.js";
 import { digest } from "./canonical.js";
 import { ms, written } from "./duration.js";
-import { Conflict, NotStarted, Refused, Uncertain, refused } from "./errors.js";
+import { Conflict, Expired, NotStarted, Refused, Unavailable, Uncertain, refused } from "./errors.js";
 import { formerForms } from "./former.js";
+import { GiveBacks } from "./givebacks.js";
 import { Hold, mayBeRounded, replay, warnRedacted, warnRounded } from "./hold.js";
 import { Verbatim, memberText } from "./jsontext.js";
 import { API_KEY, KEY_REMEDY } from "./keys.js";
 import { Lookalikes } from "./lookalikes.js";
 import { SentKeys, isCorrelationId } from "./naming.js";
-import { Unreadable } from "./nodes.js";
+import { Unanswered, Unreadable } from "./nodes.js";
 import { holder, merged, now, randomId, randomIdAtOnce, sleep } from "./platform.js";
 import { settler, untilKnown } from "./probe.js";
 import { requestDigest, requestDigestAtOnce } from "./request.js";
+import { retries } from "./retries.js";
 const LARGEST = 1 << 20; // bytes that a node accepts
 const LAST_TRY = 1000; // ms that idle gives the outcomes that are not recorded yet
 const MOST_DOUBTS = 20_000; // attempts that are remembered
@@ -32,6 +34,11 @@ export class Cluster {
             namespace: nodes.namespace,
             record: (outcome, deadline) => this.record(outcome, deadline, true),
             generation: (deadline) => this.currentGeneration(deadline),
+            idle: () => nodes.idle(),
+        });
+        this.giveBacks = shared?.giveBacks ?? new GiveBacks({
+            namespace: nodes.namespace, background: this.background, settleTimeout,
+            abandon: (body, deadline, oneRound) => this.abandon(body, deadline, oneRound),
             idle: () => nodes.idle(),
         });
     }
@@ -54,6 +61,9 @@ export class Cluster {
         await this.background.idle();
         await this.backlog.flush(LAST_TRY);
         this.backlog.report();
+        await this.giveBacks.flush(LAST_TRY);
+        await this.background.idle(); // an older cluster takes claims back in the background
+        this.giveBacks.report();
         await this.nodes.idle();
     }
     /**
@@ -112,7 +122,8 @@ export class Cluster {
         });
     }
     claimOnce(call) {
-        this.backlog.hurry();
+        if (this.backlog.size || this.giveBacks.size)
+            retries.hurry();
         const claim = this.take(call);
         if (!call.signal)
             return claim;
@@ -145,8 +156,9 @@ export class Cluster {
         // Generated for this call, and never taken from the caller: a second call with the same
         // attemptId would get the first one's claim, and repeat what may already have run.
         reserve.attemptId = randomIdAtOnce() ?? (await randomId());
+        const tries = new Unanswered(), { generation } = this.nodes;
         try {
-            const granted = await this.negotiate(call, reserve, deadline, waitUntil);
+            const granted = await this.negotiate(call, reserve, tries, deadline, waitUntil);
             if (granted.body.outcome === "replayed")
                 return { record: granted.body.record, response: () => memberText(memberText(granted.text(), "record"), "response") };
             const hold = new Hold(this, granted, call);
@@ -155,7 +167,7 @@ export class Cluster {
                 this.warn(`${hold.attempt.key} runs with the random effectId ${hold.attempt.effectId}, which its record does not keep`, hold.attempt.effectId);
             }
             if (!hold.beginAtOnce())
-                await hold.begin();
+                await hold.begin((why) => this.giveBack(reserve, generation, tries, failing(why)));
             return { hold };
         }
         catch (e) {
@@ -164,12 +176,17 @@ export class Cluster {
             e.key ??= call.key;
             if (e.code === "idempotency_key_invalid")
                 e.message += `; ${KEY_REMEDY}`;
+            if (tries.any && e instanceof Unavailable) {
+                e.applied = "unknown";
+                this.giveBack(reserve, generation, tries, this.reserveAndRelease(reserve));
+            }
+            else if (tries.any && !(e instanceof Conflict || e instanceof Expired)) {
+                this.giveBack(reserve, generation, tries, nothing); // an earlier try may yet get the key that this one was refused
+            }
             if (e.code === "idempotency_uncertain") {
                 const why = reserve.redriveFor && e.detail ? ` (${e.detail})` : "";
                 throw new Uncertain(`${call.key}: an earlier attempt may have done it: check its outcome, then run onced resolve${why}`, call.key, undefined, { cause: e });
             }
-            if (e.applied === "unknown")
-                this.start(this.giveBack(reserve).catch((why) => this.notGivenBack(call.key, why)));
             throw e;
         }
     }
@@ -181,10 +198,10 @@ export class Cluster {
         return requestHash;
     }
     /** Reserves, and amends the reserve once for each refusal that another form of it can avoid. */
-    async negotiate(call, reserve, deadline, waitUntil) {
+    async negotiate(call, reserve, tries, deadline, waitUntil) {
         for (const seen = new Set();;) {
             try {
-                return await this.reserve(reserve, deadline, waitUntil, call.signal);
+                return await this.reserve(reserve, deadline, waitUntil, call.signal, tries);
             }
             catch (e) {
                 if (e instanceof Refused && this.sentKeys.dropAfter(e, reserve))
@@ -196,6 +213,7 @@ export class Cluster {
                     // The answer was lost for so long that the key went on without it. Nothing ran with
                     // this attemptId, so the call can start again with a new one.
                     reserve.attemptId = await randomId();
+                    tries.any = false;
                 }
                 else if (e instanceof Conflict) {
                     if (await this.adoptRecord(call, reserve))
@@ -248,8 +266,8 @@ export class Cluster {
         reserve.requestHash = record.requestHash;
         return true;
     }
-    reserve(reserve, deadline, waitUntil, signal) {
-        const send = () => this.nodes.call({ op: "reserve", body: reserve, deadline, waitUntil, signal }, (answer) => granted(reserve, answer));
+    reserve(reserve, deadline, waitUntil, signal, unanswered) {
+        const send = () => this.nodes.call({ op: "reserve", body: reserve, deadline, waitUntil, signal, unanswered }, (answer) => granted(reserve, answer));
         return now() < waitUntil ? this.whileInFlight(send, waitUntil, signal) : send();
     }
     async whileInFlight(send, waitUntil, signal) {
@@ -337,22 +355,37 @@ export class Cluster {
             return body;
         });
     }
+    /** Gives back the claim that an attempt may hold. Its work must never begin. */
+    giveBack({ key, formerKeys, attemptId }, generation, tries, formerly) {
+        this.giveBacks.add({ body: { key, formerKeys, attemptId, generation }, tries, formerly });
+    }
+    abandon(body, deadline, oneRound) {
+        return this.nodes.call({ op: "abandon", body, deadline, oneRound }, ({ body: { outcome }, head }) => {
+            const time = Date.parse(head?.time ?? "");
+            if (outcome === "released" || outcome === "doubted" || (outcome === "unclaimed" && time))
+                return { outcome, time };
+            throw new Unreadable("the response does not match this call");
+        });
+    }
     /**
-     * Releases a claim that may have been granted although its answer was lost. Otherwise the key
-     * would become uncertain, and a person would have to find out that nothing happened.
+     * Returns what gives a claim back below feature level 6. Its time is limited, counted from now,
+     * because a late reserve could take over the claim of another holder.
      */
-    async giveBack(reserve) {
-        const { body } = await this.reserve(reserve, now() + this.settleTimeout, 0);
-        if (body.outcome === "reserved") {
+    reserveAndRelease(reserve) {
+        const deadline = now() + this.settleTimeout;
+        return async () => {
+            if (now() >= deadline)
+                throw refused("idempotency_unavailable", "it is too late for a cluster below feature level 6");
+            const { body } = await this.reserve(merged(reserve, { sentKey: undefined }), deadline, 0);
+            if (body.outcome !== "reserved")
+                return;
             const [op, outcome] = body.redrives ? ["doubt", "doubted"] : ["release", "released"]; // a redrive cannot release
             await this.settle(op, outcome, { key: body.record.key, token: body.token, reason: "the answer to the claim was lost; nothing ran" });
-        }
-    }
-    notGivenBack(key, why) {
-        if (isTemporary(why))
-            this.warn(`${key} ran nothing, but may have been claimed and could not be released, so it may become uncertain`, "not given back");
+        };
     }
 }
+const nothing = async () => undefined;
+const failing = (why) => () => Promise.reject(why);
 /** Checks a 2xx answer: the work may start only if this attempt was granted this key. */
 function granted(reserve, answer) {
     const { outcome, record, attemptId, token, leaseRemainingMs } = answer.body;

@@ -194,7 +194,8 @@ export declare class Client {
     probe(key: string, probe: Probe): Promise<KeyRecord>;
     /**
      * Waits for the work in the background, including that of middleware. Call it before the
-     * program ends. Outcomes that are still unrecorded get one more try, and are then logged.
+     * program ends. Outcomes that are still unrecorded and claims that are not given back get one
+     * more try, and are then logged.
      */
     idle(): Promise<void>;
     /** How many outcomes wait in memory for the cluster to come back. */

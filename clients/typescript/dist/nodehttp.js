@@ -38,7 +38,8 @@ export function httpsWith(caFile, certificate) {
 }
 function throughPool(connected, pool) {
     return ({ base, path, method, headers, body, connectTimeout }) => {
-        let request, stopped;
+        let request, stopped, hasConnection;
+        const connecting = new Promise((resolve) => (hasConnection = resolve));
         const response = pool().then(({ module, agent }) => new Promise((resolve, reject) => {
             if (stopped)
                 throw stopped;
@@ -50,7 +51,10 @@ function throughPool(connected, pool) {
             }));
             sent.on("error", reject);
             sent.on("socket", (socket) => {
-                if (connectTimeout === undefined || sent.reusedSocket || !socket.connecting)
+                if (sent.reusedSocket || !socket.connecting)
+                    return hasConnection();
+                socket.on(connected, hasConnection);
+                if (connectTimeout === undefined)
                     return;
                 const endLimit = limitConnect(connectTimeout, (why) => sent.destroy(why));
                 for (const event of [connected, "close"])
@@ -58,8 +62,10 @@ function throughPool(connected, pool) {
             });
             sent.end(body);
         }));
+        response.then(hasConnection, hasConnection);
         return {
             response,
+            connecting,
             stop() {
                 stopped = aborted();
                 request?.destroy(stopped);

@@ -1,9 +1,22 @@
-import { NodeResponse } from "./protocol.js";
+import { Head, NodeResponse } from "./protocol.js";
 import type { Token } from "./token.js";
 import { Transport } from "./transport.js";
 /** A decoded 2xx answer of a node. */
 export interface Answer extends Pick<NodeResponse, "status" | "text" | "sent"> {
     body: any;
+    head?: Head;
+}
+/** What is known of the tries of one attempt's reserve that may still be applied. */
+export declare class Unanswered {
+    any: boolean;
+    /** The latest of their deadlines, in milliseconds of the cluster's time. */
+    deadline: number;
+    /** One had no deadline. */
+    undated: boolean;
+    /** Is resolved when their requests have ended. */
+    underWay?: Promise<unknown>;
+    add(notAfter?: string): void;
+    outlived(request: Promise<unknown>): void;
 }
 /** The answer did not come from a node. */
 export declare class Unreadable extends Error {
@@ -21,8 +34,10 @@ export interface Request {
     waitUntil?: number;
     /** Aborts the call. */
     signal?: AbortSignal;
-    /** Each node is tried only once. */
+    /** Each node is tried only once, and no request outlives the call. */
     oneRound?: boolean;
+    /** Is told of the tries that get no decision. */
+    unanswered?: Unanswered;
 }
 export interface Settings {
     endpoints: string[];

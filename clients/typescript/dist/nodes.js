@@ -19,6 +19,26 @@ const UNTRUSTED = [
     "UNABLE_TO_VERIFY_LEAF_SIGNATURE", "UNABLE_TO_GET_ISSUER_CERT_LOCALLY", "SELF_SIGNED_CERT_IN_CHAIN", "DEPTH_ZERO_SELF_SIGNED_CERT",
     "CERT_SIGNATURE_FAILURE", "CERT_HAS_EXPIRED", "CERT_NOT_YET_VALID", "ERR_TLS_CERT_ALTNAME_INVALID",
 ];
+/** What is known of the tries of one attempt's reserve that may still be applied. */
+export class Unanswered {
+    constructor() {
+        this.any = false;
+        /** The latest of their deadlines, in milliseconds of the cluster's time. */
+        this.deadline = -Infinity;
+        /** One had no deadline. */
+        this.undated = false;
+    }
+    add(notAfter) {
+        this.any = true;
+        if (notAfter)
+            this.deadline = Math.max(this.deadline, Date.parse(notAfter));
+        else
+            this.undated = true;
+    }
+    outlived(request) {
+        this.underWay = Promise.allSettled([this.underWay, request]).then(() => undefined);
+    }
+}
 /** The answer did not come from a node. */
 export class Unreadable extends Error {
 }
@@ -107,8 +127,12 @@ export class Nodes {
             catch (e) {
                 if (e instanceof Refused)
                     throw e;
+                if (e instanceof Unreadable)
+                    request.unanswered?.add(message?.notAfter); // noResponse may end the call
                 this.noResponse(node, e, (failures ??= new Failures()), signal);
             }
+            if (message && failures.unknown)
+                request.unanswered?.add(message.notAfter);
             // A caller who leaves says nothing about the node, unless its time ran out while the node was silent.
             if (signal?.aborted && (message?.parked || signal.reason?.name !== "TimeoutError"))
                 break;
@@ -125,14 +149,14 @@ export class Nodes {
         await this.discovery.idle();
         await this.leader.searching;
     }
-    tryOf({ op, method = "POST", body, version, deadline, waitUntil = 0, signal }, token, rounds) {
+    tryOf({ op, method = "POST", body, version, deadline, waitUntil = 0, signal, oneRound, unanswered }, token, rounds) {
         const at = now(), left = deadline - at, several = this.discovery.all.length > 1;
         const parked = Math.trunc(Math.max(0, Math.min(waitUntil - at, LONGEST_PARKED, left - Math.min(1000, left / 4))));
         let limit = Math.min(this.settings.tryTimeout, left - parked);
         if (several)
             limit = Math.min(limit, Math.max((left - parked) / 2, SHORTEST_TRY));
         return {
-            op, method, body: body && bodyText(body), token, version, parked, limit: Math.max(limit, 1), deadline, signal,
+            op, method, body: body && bodyText(body), token, version, parked, limit: Math.max(limit, 1), deadline, signal, background: oneRound, watcher: unanswered,
             notAfter: op === "reserve" || op === "cancel" ? this.protocol.clusterTime(deadline) : undefined,
             traceparent: op === "reserve" ? this.settings.traceparent?.() : undefined,
             connectTimeout: several ? CONNECT_TIMEOUT * 2 ** Math.min(rounds, 5) : undefined,
@@ -211,7 +235,7 @@ export class Nodes {
     }
     async ask(node, path, limit) {
         const token = await this.settings.token?.get();
-        return this.connectionsTo(node).exchange({ op: path, method: "GET", token, parked: 0, limit, deadline: now() + limit });
+        return this.connectionsTo(node).exchange({ op: path, method: "GET", token, parked: 0, limit, deadline: now() + limit, background: true });
     }
 }
 /** Reads an answer that is not a 2xx. */

@@ -33,8 +33,8 @@ export class Protocol {
     send(base, message, timeout) {
         const { op, method, body, connectTimeout, parked } = message, sent = now();
         const path = op.startsWith("/") ? op : `/v1/namespaces/${this.namespace}${op && "/"}${op}`;
-        const { response, stop } = this.transport({ base, path, method, body, connectTimeout, headers: this.headers(message, timeout) });
-        return { response: response.then((got) => this.read(base, got, sent, parked > 0)), stop };
+        const { response, connecting, stop } = this.transport({ base, path, method, body, connectTimeout, headers: this.headers(message, timeout) });
+        return { response: response.then((got) => this.read(base, got, sent, parked > 0)), connecting, stop };
     }
     headers({ body, token, notAfter, traceparent, version: expected }, timeout) {
         const headers = {

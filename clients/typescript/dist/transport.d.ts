@@ -17,11 +17,18 @@ export interface HttpResponse {
 /** A request in flight. It is stopped without an AbortSignal, which costs more than the rest of a call. */
 export interface InFlight<T> {
     response: Promise<T>;
+    /** Set if it may have to open a connection. It is resolved when that has succeeded or failed, which can be after `stop`. */
+    connecting?: Promise<void>;
     stop(): void;
 }
 export type Transport = (request: HttpRequest) => InFlight<HttpResponse>;
 /** No byte of the request was sent. */
 export declare class NotSent extends Error {
+}
+/** The lookup, the connect and the TLS handshake took longer than `limit` milliseconds. */
+export declare class ConnectTimeout extends NotSent {
+    readonly limit: number;
+    constructor(limit: number);
 }
 /** A file of the client's settings cannot be used. */
 export declare class BadFile extends NotSent {

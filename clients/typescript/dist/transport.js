@@ -6,6 +6,13 @@ const CONNECT_STEPS = 10;
 /** No byte of the request was sent. */
 export class NotSent extends Error {
 }
+/** The lookup, the connect and the TLS handshake took longer than `limit` milliseconds. */
+export class ConnectTimeout extends NotSent {
+    constructor(limit) {
+        super(`no connection within ${limit} ms`);
+        this.limit = limit;
+    }
+}
 /** A file of the client's settings cannot be used. */
 export class BadFile extends NotSent {
     constructor(what, cause) {
@@ -23,7 +30,7 @@ export function limitConnect(timeout, giveUp) {
         if (--steps)
             timer = setTimeout(step, timeout / CONNECT_STEPS);
         else
-            giveUp(new NotSent(`no connection within ${timeout} ms`));
+            giveUp(new ConnectTimeout(timeout));
     }
     return () => clearTimeout(timer);
 }
@@ -87,7 +94,7 @@ export function throughDispatcher(dispatcher, { base, path, method, headers, bod
         fail((stopped = why));
         abort?.(why);
     }
-    let endLimit;
+    let endLimit, connected;
     const response = new Promise((resolve, reject) => {
         const slash = base.indexOf("/", base.indexOf("//") + 2), parts = [];
         let status = 0, fields = [];
@@ -99,6 +106,7 @@ export function throughDispatcher(dispatcher, { base, path, method, headers, bod
         dispatcher.dispatch({ origin: slash < 0 ? base : base.slice(0, slash), path: slash < 0 ? path : base.slice(slash) + path, method, headers, body }, {
             onConnect(given) {
                 endLimit?.();
+                connected?.();
                 if (stopped)
                     given(stopped);
                 else
@@ -113,12 +121,17 @@ export function throughDispatcher(dispatcher, { base, path, method, headers, bod
             onComplete() {
                 ended = true;
                 endLimit?.();
+                connected?.();
                 resolve({ status, header: (name) => valueOf(fields, name), text: bodyOf(parts) });
             },
-            onError: fail,
+            onError(why) {
+                connected?.();
+                fail(why);
+            },
         });
     });
-    if (!abort && !ended && connectTimeout !== undefined)
+    const connecting = abort || ended ? undefined : new Promise((resolve) => (connected = resolve));
+    if (connecting && connectTimeout !== undefined)
         endLimit = limitConnect(connectTimeout, stop);
-    return { response, stop: () => stop(aborted()) };
+    return { response, connecting, stop: () => stop(aborted()) };
 }

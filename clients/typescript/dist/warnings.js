@@ -1,4 +1,5 @@
 const MOST = 256; // causes that are remembered
+const MOST_LISTED = 100; // keys in a message
 const LONGEST = 300; // characters of a cause
 /** Returns a Warn that writes to stderr. It forgets the oldest causes if there are many. */
 export function warnings() {
@@ -15,5 +16,10 @@ export function warnings() {
 }
 /** Prints what needs an operator, each time. */
 export const logError = (message) => console.error(`onced: ${message.replace(/\p{Cc}/gu, " ")}`);
+/** Prints keys that need an operator, in as many lines as they take. */
+export function logKeys(what, keys, remedy) {
+    for (let at = 0; at < keys.length; at += MOST_LISTED)
+        logError(`${what}: ${keys.slice(at, at + MOST_LISTED).join(", ")}; ${remedy}`);
+}
 /** Returns the text of anything that was thrown. */
 export const messageOf = (error) => error?.message || String(error);

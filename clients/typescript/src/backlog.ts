@@ -2,16 +2,12 @@
 import { Refused, Unavailable } from "./errors.js";
 import type { Verbatim } from "./jsontext.js";
 import { now } from "./platform.js";
-import { stillConnecting } from "./transport.js";
-import { Warn, logError, messageOf } from "./warnings.js";
+import { Retried, retries } from "./retries.js";
+import { Warn, logError, logKeys, messageOf } from "./warnings.js";
 
 const MOST_OUTCOMES = 100_000, MOST_CHARACTERS = 32 << 20; // the second is for their responses
-const PAUSE = 1000; // ms between rounds, and up to as much again
 const TIMEOUT = 10_000; // ms; of one outcome in one round
 const AT_ONCE = 256;
-const MOST_LISTED = 100; // keys in a message
-
-declare const process: Partial<Record<"on" | "off", (event: "exit", listener: () => void) => unknown>> | undefined;
 
 /** How work has ended. */
 export interface Outcome {
@@ -42,7 +38,8 @@ const idOf = ({ body }: Pick<Outcome, "body">): string => `${body.key} ${body.to
 const sizeOf = ({ response }: Outcome): number => (typeof response === "object" ? response.text.length : 0);
 const nameOf = ({ op, body }: Outcome): string => `${body.key} (${op === "commit" ? "committed" : "failed"}, fencing token ${body.token})`;
 
-export class Backlog {
+export class Backlog implements Retried {
+  readonly urgent = true;
   private readonly outcomes = new Map<string, Outcome>();
   private characters = 0;
   private notBefore = 0; // by Retry-After
@@ -81,11 +78,6 @@ export class Backlog {
     this.outcomes.delete(idOf(kept));
     this.characters -= sizeOf(kept);
     if (!this.size) retries.delete(this);
-  }
-
-  /** Tells that the program is making calls, so that a retry cannot be what keeps it alive. */
-  hurry(): void {
-    if (this.size) retries.hurry();
   }
 
   /** Sends the outcomes until one gets no decision within `timeout` milliseconds. */
@@ -130,11 +122,7 @@ export class Backlog {
 
   /** Logs the outcomes that are left. */
   report(): void {
-    if (!this.size) return;
-    const names = [...this.outcomes.values()].map(nameOf);
-    for (let at = 0; at < names.length; at += MOST_LISTED) {
-      logError(`these outcomes are not recorded, and are lost when this process ends: ${names.slice(at, at + MOST_LISTED).join(", ")}; ${this.remedy}`);
-    }
+    logKeys("these outcomes are not recorded, and are lost when this process ends", [...this.outcomes.values()].map(nameOf), this.remedy);
   }
 
   private get remedy(): string {
@@ -147,52 +135,3 @@ function recordedBefore({ op, response }: Outcome, error: unknown): boolean {
   const { code, record } = error as Refused;
   return response === "omitted" && code === "idempotency_already_settled" && record?.status === (op === "commit" ? "committed" : "failed") && !record.resolution;
 }
-
-/** Sets a timer that does not keep the process alive. */
-function idleTimer(run: () => void, ms: number): ReturnType<typeof setTimeout> {
-  const timer = setTimeout(run, ms);
-  if (typeof timer === "number") (globalThis as { Deno?: { unrefTimer(id: number): void } }).Deno?.unrefTimer(timer);
-  else (timer as { unref?(): void }).unref?.();
-  return timer;
-}
-
-/**
- * Retries all backlogs of the process together. A request keeps the process alive and the pause
- * does not, so there must be moments without any request, in which an idle process ends.
- */
-class Retries {
-  private readonly backlogs = new Set<Backlog>();
-  private timer?: ReturnType<typeof setTimeout>;
-  private running = false;
-  private ended = -Infinity;
-  private readonly report = (): void => this.backlogs.forEach((backlog) => backlog.report());
-
-  add(backlog: Backlog): void {
-    if (!this.backlogs.size && typeof process !== "undefined") process.on?.("exit", this.report);
-    this.backlogs.add(backlog);
-    this.schedule();
-  }
-
-  delete(backlog: Backlog): void {
-    this.backlogs.delete(backlog);
-    if (!this.backlogs.size && typeof process !== "undefined") process.off?.("exit", this.report);
-  }
-
-  hurry(): void {
-    if (!this.running && now() - this.ended >= PAUSE) void this.round();
-  }
-
-  private schedule(): void {
-    if (!this.running && this.backlogs.size) this.timer ??= idleTimer(() => void this.round(), stillConnecting() + PAUSE * (1 + Math.random()));
-  }
-
-  private async round(): Promise<void> {
-    clearTimeout(this.timer);
-    [this.timer, this.running] = [undefined, true];
-    await Promise.allSettled([...this.backlogs].map((backlog) => backlog.retry()));
-    [this.running, this.ended] = [false, now()];
-    this.schedule();
-  }
-}
-
-const retries = new Retries();

@@ -35,11 +35,12 @@ export function resultsOf(response: NodeResponse, count: number): BatchResult[] 
 }
 
 /** Reports whether one of the tries, the size or the route may be why a batch has no results. */
-export function retryAlone({ status, body }: NodeResponse): boolean {
-  return (status >= 400 && status < 500 && status !== 429) || (body as { code?: string } | undefined)?.code === "overloaded";
+export function retryAlone({ status }: NodeResponse): boolean {
+  return status >= 400 && status < 500 && status !== 429;
 }
 
-/** Returns for how many milliseconds no batch is sent to a node after this response. */
-export function pauseAfter({ body }: NodeResponse): number {
+/** Returns for how many milliseconds no batch is sent to a node after this response. A cluster that is slow or busy goes on getting batches. */
+export function pauseAfter({ status, body }: NodeResponse): number {
+  if ([429, 502, 503, 504].includes(status)) return 0;
   return (body as { detail?: string } | undefined)?.detail === 'query: unknown parameter "joined"' ? 30_000 : 1000;
 }

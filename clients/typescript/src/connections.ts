@@ -10,20 +10,20 @@ export class Connections implements Link {
   aloneUntil = 0;
   gatheringSince?: number;
   private gatherings = 0;
-  private readonly lanes: Record<"claims" | "waits" | "outcomes" | "renewals" | "others", Lane>;
+  private readonly lanes: Record<"claims" | "waits" | "outcomes" | "renewals" | "giveBacks" | "others", Lane>;
 
   constructor(readonly send: Link["send"], most: number, private readonly batches: () => boolean) {
-    const quarter = Math.floor(most / 4), eighth = Math.floor(most / 8);
+    const quarter = Math.floor(most / 4), eighth = Math.floor(most / 8), one = most < Infinity ? 1 : Infinity;
     this.lanes = {
-      claims: new Lane(this, quarter, "replays-first"), waits: new Lane(this, quarter), outcomes: new Lane(this, quarter),
-      renewals: new Lane(this, eighth), others: new Lane(this, eighth),
+      claims: new Lane(this, quarter, "replays-first"), waits: new Lane(this, quarter - 1), outcomes: new Lane(this, quarter),
+      renewals: new Lane(this, eighth), giveBacks: new Lane(this, one), others: new Lane(this, eighth),
     };
   }
 
   exchange(message: Try): Promise<NodeResponse> {
-    const { op } = message, { claims, outcomes, renewals, others } = this.lanes;
+    const { op } = message, { claims, outcomes, renewals, giveBacks, others } = this.lanes;
     if (message.parked) return this.wait(message);
-    const lane = op === "reserve" ? claims : op === "extend" ? renewals : OUTCOMES.includes(op) ? outcomes : others;
+    const lane = op === "reserve" ? claims : op === "extend" ? renewals : OUTCOMES.includes(op) ? outcomes : op === "abandon" ? giveBacks : others;
     return lane.send(message, lane !== others && this.batches());
   }
 

@@ -140,8 +140,8 @@ export class Hold {
     return true;
   }
 
-  /** Makes sure that the work starts in the first 80 % of the lease. */
-  async begin(): Promise<void> {
+  /** Makes sure that the work starts in the first 80 % of the lease. Otherwise it releases the key, or calls `giveBack` if it cannot for now. */
+  async begin(giveBack?: (why: unknown) => void): Promise<void> {
     let why: unknown;
     try {
       for (let tries = 0; tries < 3 && !this.call.signal?.aborted; tries++) {
@@ -158,6 +158,7 @@ export class Hold {
       await this.cluster.settle("release", "released", this.body({ reason: "nothing ran" }));
     } catch (e) {
       if (this.takenOver(e)) throw await this.doubt(why);
+      if (isTemporary(e)) giveBack?.(e);
     }
     throw this.told(new NotStarted("nothing was started, and the key was given back", { cause: why }));
   }

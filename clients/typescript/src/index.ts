@@ -281,7 +281,8 @@ export class Client {
 
   /**
    * Waits for the work in the background, including that of middleware. Call it before the
-   * program ends. Outcomes that are still unrecorded get one more try, and are then logged.
+   * program ends. Outcomes that are still unrecorded and claims that are not given back get one
+   * more try, and are then logged.
    */
   idle(): Promise<void> {
     return this.cluster.idle();

@@ -61,7 +61,8 @@ export function httpsWith(caFile?: string, certificate?: string): Transport {
 
 function throughPool(connected: "connect" | "secureConnect", pool: () => Promise<Pool>): Transport {
   return ({ base, path, method, headers, body, connectTimeout }) => {
-    let request: ClientRequest | undefined, stopped: Error | undefined;
+    let request: ClientRequest | undefined, stopped: Error | undefined, hasConnection!: () => void;
+    const connecting = new Promise<void>((resolve) => (hasConnection = resolve));
     const response = pool().then(({ module, agent }) => new Promise<HttpResponse>((resolve, reject) => {
       if (stopped) throw stopped;
       const sent = (request = module.request(base + path, { method, headers, agent }, (message) => {
@@ -72,14 +73,18 @@ function throughPool(connected: "connect" | "secureConnect", pool: () => Promise
       }));
       sent.on("error", reject);
       sent.on("socket", (socket: Emitter & { connecting?: boolean }) => {
-        if (connectTimeout === undefined || sent.reusedSocket || !socket.connecting) return;
+        if (sent.reusedSocket || !socket.connecting) return hasConnection();
+        socket.on(connected, hasConnection);
+        if (connectTimeout === undefined) return;
         const endLimit = limitConnect(connectTimeout, (why) => sent.destroy(why));
         for (const event of [connected, "close"]) socket.on(event, endLimit);
       });
       sent.end(body);
     }));
+    response.then(hasConnection, hasConnection);
     return {
       response,
+      connecting,
       stop() {
         stopped = aborted();
         request?.destroy(stopped);

@@ -26,6 +26,28 @@ const UNTRUSTED = [ // the handshake has failed, so nothing was sent either
 /** A decoded 2xx answer of a node. */
 export interface Answer extends Pick<NodeResponse, "status" | "text" | "sent"> {
   body: any;
+  head?: Head;
+}
+
+/** What is known of the tries of one attempt's reserve that may still be applied. */
+export class Unanswered {
+  any = false;
+  /** The latest of their deadlines, in milliseconds of the cluster's time. */
+  deadline = -Infinity;
+  /** One had no deadline. */
+  undated = false;
+  /** Is resolved when their requests have ended. */
+  underWay?: Promise<unknown>;
+
+  add(notAfter?: string): void {
+    this.any = true;
+    if (notAfter) this.deadline = Math.max(this.deadline, Date.parse(notAfter));
+    else this.undated = true;
+  }
+
+  outlived(request: Promise<unknown>): void {
+    this.underWay = Promise.allSettled([this.underWay, request]).then(() => undefined);
+  }
 }
 
 /** The answer did not come from a node. */
@@ -44,8 +66,10 @@ export interface Request {
   waitUntil?: number;
   /** Aborts the call. */
   signal?: AbortSignal;
-  /** Each node is tried only once. */
+  /** Each node is tried only once, and no request outlives the call. */
   oneRound?: boolean;
+  /** Is told of the tries that get no decision. */
+  unanswered?: Unanswered;
 }
 
 export interface Settings {
@@ -149,8 +173,10 @@ export class Nodes {
         failures.later.set(node, message.notAfter && head.time > message.notAfter ? 0 : now() + problem.retryAfter);
       } catch (e) {
         if (e instanceof Refused) throw e;
+        if (e instanceof Unreadable) request.unanswered?.add(message?.notAfter); // noResponse may end the call
         this.noResponse(node, e as Error, (failures ??= new Failures()), signal);
       }
+      if (message && failures.unknown) request.unanswered?.add(message.notAfter);
       // A caller who leaves says nothing about the node, unless its time ran out while the node was silent.
       if (signal?.aborted && (message?.parked || signal.reason?.name !== "TimeoutError")) break;
       this.leader.drop(node);
@@ -167,13 +193,13 @@ export class Nodes {
     await this.leader.searching;
   }
 
-  private tryOf({ op, method = "POST", body, version, deadline, waitUntil = 0, signal }: Request, token: string | undefined, rounds: number): Try {
+  private tryOf({ op, method = "POST", body, version, deadline, waitUntil = 0, signal, oneRound, unanswered }: Request, token: string | undefined, rounds: number): Try {
     const at = now(), left = deadline - at, several = this.discovery.all.length > 1;
     const parked = Math.trunc(Math.max(0, Math.min(waitUntil - at, LONGEST_PARKED, left - Math.min(1000, left / 4))));
     let limit = Math.min(this.settings.tryTimeout, left - parked);
     if (several) limit = Math.min(limit, Math.max((left - parked) / 2, SHORTEST_TRY));
     return {
-      op, method, body: body && bodyText(body), token, version, parked, limit: Math.max(limit, 1), deadline, signal,
+      op, method, body: body && bodyText(body), token, version, parked, limit: Math.max(limit, 1), deadline, signal, background: oneRound, watcher: unanswered,
       notAfter: op === "reserve" || op === "cancel" ? this.protocol.clusterTime(deadline) : undefined,
       traceparent: op === "reserve" ? this.settings.traceparent?.() : undefined,
       connectTimeout: several ? CONNECT_TIMEOUT * 2 ** Math.min(rounds, 5) : undefined,
@@ -249,7 +275,7 @@ export class Nodes {
 
   private async ask(node: string, path: string, limit: number): Promise<NodeResponse> {
     const token = await this.settings.token?.get();
-    return this.connectionsTo(node).exchange({ op: path, method: "GET", token, parked: 0, limit, deadline: now() + limit });
+    return this.connectionsTo(node).exchange({ op: path, method: "GET", token, parked: 0, limit, deadline: now() + limit, background: true });
   }
 }
 

@@ -25,6 +25,8 @@ export interface HttpResponse {
 /** A request in flight. It is stopped without an AbortSignal, which costs more than the rest of a call. */
 export interface InFlight<T> {
   response: Promise<T>;
+  /** Set if it may have to open a connection. It is resolved when that has succeeded or failed, which can be after `stop`. */
+  connecting?: Promise<void>;
   stop(): void;
 }
 
@@ -32,6 +34,13 @@ export type Transport = (request: HttpRequest) => InFlight<HttpResponse>;
 
 /** No byte of the request was sent. */
 export class NotSent extends Error {}
+
+/** The lookup, the connect and the TLS handshake took longer than `limit` milliseconds. */
+export class ConnectTimeout extends NotSent {
+  constructor(readonly limit: number) {
+    super(`no connection within ${limit} ms`);
+  }
+}
 
 /** A file of the client's settings cannot be used. */
 export class BadFile extends NotSent {
@@ -50,7 +59,7 @@ export function limitConnect(timeout: number, giveUp: (why: Error) => void): () 
   let steps = CONNECT_STEPS, timer = setTimeout(step, timeout / CONNECT_STEPS);
   function step(): void {
     if (--steps) timer = setTimeout(step, timeout / CONNECT_STEPS);
-    else giveUp(new NotSent(`no connection within ${timeout} ms`));
+    else giveUp(new ConnectTimeout(timeout));
   }
   return () => clearTimeout(timer);
 }
@@ -125,7 +134,7 @@ export function throughDispatcher(dispatcher: Dispatcher, { base, path, method, 
     fail((stopped = why));
     abort?.(why);
   }
-  let endLimit: (() => void) | undefined;
+  let endLimit: (() => void) | undefined, connected: (() => void) | undefined;
   const response = new Promise<HttpResponse>((resolve, reject) => {
     const slash = base.indexOf("/", base.indexOf("//") + 2), parts: Uint8Array[] = [];
     let status = 0, fields: Field[] = [];
@@ -137,6 +146,7 @@ export function throughDispatcher(dispatcher: Dispatcher, { base, path, method, 
     dispatcher.dispatch({ origin: slash < 0 ? base : base.slice(0, slash), path: slash < 0 ? path : base.slice(slash) + path, method, headers, body }, {
       onConnect(given: (why: Error) => void) { // called before anything is written
         endLimit?.();
+        connected?.();
         if (stopped) given(stopped);
         else abort = given;
       },
@@ -149,11 +159,16 @@ export function throughDispatcher(dispatcher: Dispatcher, { base, path, method, 
       onComplete() {
         ended = true;
         endLimit?.();
+        connected?.();
         resolve({ status, header: (name) => valueOf(fields, name), text: bodyOf(parts) });
       },
-      onError: fail,
+      onError(why: Error) {
+        connected?.();
+        fail(why);
+      },
     });
   });
-  if (!abort && !ended && connectTimeout !== undefined) endLimit = limitConnect(connectTimeout, stop);
-  return { response, stop: () => stop(aborted()) };
+  const connecting = abort || ended ? undefined : new Promise<void>((resolve) => (connected = resolve));
+  if (connecting && connectTimeout !== undefined) endLimit = limitConnect(connectTimeout, stop);
+  return { response, connecting, stop: () => stop(aborted()) };
 }

@@ -1,4 +1,5 @@
 const MOST = 256; // causes that are remembered
+const MOST_LISTED = 100; // keys in a message
 const LONGEST = 300; // characters of a cause
 
 /** Prints a warning once for each cause. The default cause is the message. */
@@ -18,6 +19,11 @@ export function warnings(): Warn {
 
 /** Prints what needs an operator, each time. */
 export const logError = (message: string): void => console.error(`onced: ${message.replace(/\p{Cc}/gu, " ")}`);
+
+/** Prints keys that need an operator, in as many lines as they take. */
+export function logKeys(what: string, keys: string[], remedy: string): void {
+  for (let at = 0; at < keys.length; at += MOST_LISTED) logError(`${what}: ${keys.slice(at, at + MOST_LISTED).join(", ")}; ${remedy}`);
+}
 
 /** Returns the text of anything that was thrown. */
 export const messageOf = (error: unknown): string => (error as Error | undefined)?.message || String(error);

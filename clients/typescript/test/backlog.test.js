@@ -76,13 +76,6 @@ test("a guard logs each outcome that it gives up", async (t) => {
   assert.deepEqual(said.map((line) => /outcome of (\w+) .*could not be recorded/.exec(line)[1]), keys);
 });
 
-test("a claim that cannot be given back is warned of", async (t) => {
-  const said = warnings(t), client = onced("http://onced.test", { fetch: throws(), budget: 10, settleTimeout: 10 });
-  await assert.rejects(client.once({ key: "order-0001" }, never), { applied: "unknown" });
-  await client.idle();
-  assert.match(said.join(), /order-0001 ran nothing.*uncertain/);
-});
-
 test("idle tries once more and logs what is left, and a refused outcome is an error", async (t) => {
   const said = errors(t), cluster = new Cluster(), client = cluster.client({ settleTimeout: 20 });
   const { key, token } = await inOutage(cluster, client, "paid-0001", () => 1);

@@ -20,7 +20,7 @@ test("idle waits for a caller who was just aborted, and the node is not blamed",
   await granted;
   caller.abort();
   await client.idle();
-  assert.deepEqual(asked, ["reserve", "reserve", "release"].map((op) => `${endpoint}/v1/namespaces/default/${op}`));
+  assert.deepEqual(asked, ["reserve", "abandon"].map((op) => `${endpoint}/v1/namespaces/default/${op}`));
   assert.equal((await client.get(key)).status, "released");
   await call;
 });

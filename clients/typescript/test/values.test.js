@@ -139,7 +139,7 @@ test("a cancellation at any moment before the first line leaves the key free", a
 });
 
 test("callers who leave together claim nothing", async () => {
-  const cluster = new Cluster(), fake = cluster.client(), send = cluster.fetch.bind(cluster);
+  const cluster = new Cluster(), fake = cluster.client({ maxConnections: 1000 }), send = cluster.fetch.bind(cluster);
   const callers = Array.from({ length: 200 }, () => ({ key: newKey(), stop: new AbortController() })), granted = [];
   cluster.fetch = async (...args) => {
     await send(...args);

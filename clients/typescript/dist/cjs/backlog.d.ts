@@ -1,4 +1,5 @@
 import type { Verbatim } from "./jsontext.js";
+import { Retried } from "./retries.js";
 import { Warn } from "./warnings.js";
 /** How work has ended. */
 export interface Outcome {
@@ -22,10 +23,11 @@ export interface Recorder {
 }
 /** Reports whether an error says nothing about the key, so that the same call may succeed later. */
 export declare const isTemporary: (error: unknown) => boolean;
-export declare class Backlog {
+export declare class Backlog implements Retried {
     private readonly cluster;
     private readonly mostOutcomes;
     private readonly mostCharacters;
+    readonly urgent = true;
     private readonly outcomes;
     private characters;
     private notBefore;
@@ -36,8 +38,6 @@ export declare class Backlog {
     keep(outcome: Outcome, retryAfter?: number): void;
     /** Drops the outcome of this attempt, if one is kept. */
     forget(outcome: Outcome): void;
-    /** Tells that the program is making calls, so that a retry cannot be what keeps it alive. */
-    hurry(): void;
     /** Sends the outcomes until one gets no decision within `timeout` milliseconds. */
     flush(timeout?: number): Promise<void>;
     /** Makes one round, and leaves no request behind. */

@@ -7,6 +7,7 @@ const canonical_js_1 = require("./canonical.js");
 const duration_js_1 = require("./duration.js");
 const errors_js_1 = require("./errors.js");
 const former_js_1 = require("./former.js");
+const givebacks_js_1 = require("./givebacks.js");
 const hold_js_1 = require("./hold.js");
 const jsontext_js_1 = require("./jsontext.js");
 const keys_js_1 = require("./keys.js");
@@ -16,6 +17,7 @@ const nodes_js_1 = require("./nodes.js");
 const platform_js_1 = require("./platform.js");
 const probe_js_1 = require("./probe.js");
 const request_js_1 = require("./request.js");
+const retries_js_1 = require("./retries.js");
 const LARGEST = 1 << 20; // bytes that a node accepts
 const LAST_TRY = 1000; // ms that idle gives the outcomes that are not recorded yet
 const MOST_DOUBTS = 20_000; // attempts that are remembered
@@ -35,6 +37,11 @@ class Cluster {
             namespace: nodes.namespace,
             record: (outcome, deadline) => this.record(outcome, deadline, true),
             generation: (deadline) => this.currentGeneration(deadline),
+            idle: () => nodes.idle(),
+        });
+        this.giveBacks = shared?.giveBacks ?? new givebacks_js_1.GiveBacks({
+            namespace: nodes.namespace, background: this.background, settleTimeout,
+            abandon: (body, deadline, oneRound) => this.abandon(body, deadline, oneRound),
             idle: () => nodes.idle(),
         });
     }
@@ -57,6 +64,9 @@ class Cluster {
         await this.background.idle();
         await this.backlog.flush(LAST_TRY);
         this.backlog.report();
+        await this.giveBacks.flush(LAST_TRY);
+        await this.background.idle(); // an older cluster takes claims back in the background
+        this.giveBacks.report();
         await this.nodes.idle();
     }
     /**
@@ -115,7 +125,8 @@ class Cluster {
         });
     }
     claimOnce(call) {
-        this.backlog.hurry();
+        if (this.backlog.size || this.giveBacks.size)
+            retries_js_1.retries.hurry();
         const claim = this.take(call);
         if (!call.signal)
             return claim;
@@ -148,8 +159,9 @@ class Cluster {
         // Generated for this call, and never taken from the caller: a second call with the same
         // attemptId would get the first one's claim, and repeat what may already have run.
         reserve.attemptId = (0, platform_js_1.randomIdAtOnce)() ?? (await (0, platform_js_1.randomId)());
+        const tries = new nodes_js_1.Unanswered(), { generation } = this.nodes;
         try {
-            const granted = await this.negotiate(call, reserve, deadline, waitUntil);
+            const granted = await this.negotiate(call, reserve, tries, deadline, waitUntil);
             if (granted.body.outcome === "replayed")
                 return { record: granted.body.record, response: () => (0, jsontext_js_1.memberText)((0, jsontext_js_1.memberText)(granted.text(), "record"), "response") };
             const hold = new hold_js_1.Hold(this, granted, call);
@@ -158,7 +170,7 @@ class Cluster {
                 this.warn(`${hold.attempt.key} runs with the random effectId ${hold.attempt.effectId}, which its record does not keep`, hold.attempt.effectId);
             }
             if (!hold.beginAtOnce())
-                await hold.begin();
+                await hold.begin((why) => this.giveBack(reserve, generation, tries, failing(why)));
             return { hold };
         }
         catch (e) {
@@ -167,12 +179,17 @@ class Cluster {
             e.key ??= call.key;
             if (e.code === "idempotency_key_invalid")
                 e.message += `; ${keys_js_1.KEY_REMEDY}`;
+            if (tries.any && e instanceof errors_js_1.Unavailable) {
+                e.applied = "unknown";
+                this.giveBack(reserve, generation, tries, this.reserveAndRelease(reserve));
+            }
+            else if (tries.any && !(e instanceof errors_js_1.Conflict || e instanceof errors_js_1.Expired)) {
+                this.giveBack(reserve, generation, tries, nothing); // an earlier try may yet get the key that this one was refused
+            }
             if (e.code === "idempotency_uncertain") {
                 const why = reserve.redriveFor && e.detail ? ` (${e.detail})` : "";
                 throw new errors_js_1.Uncertain(`${call.key}: an earlier attempt may have done it: check its outcome, then run onced resolve${why}`, call.key, undefined, { cause: e });
             }
-            if (e.applied === "unknown")
-                this.start(this.giveBack(reserve).catch((why) => this.notGivenBack(call.key, why)));
             throw e;
         }
     }
@@ -184,10 +201,10 @@ class Cluster {
         return requestHash;
     }
     /** Reserves, and amends the reserve once for each refusal that another form of it can avoid. */
-    async negotiate(call, reserve, deadline, waitUntil) {
+    async negotiate(call, reserve, tries, deadline, waitUntil) {
         for (const seen = new Set();;) {
             try {
-                return await this.reserve(reserve, deadline, waitUntil, call.signal);
+                return await this.reserve(reserve, deadline, waitUntil, call.signal, tries);
             }
             catch (e) {
                 if (e instanceof errors_js_1.Refused && this.sentKeys.dropAfter(e, reserve))
@@ -199,6 +216,7 @@ class Cluster {
                     // The answer was lost for so long that the key went on without it. Nothing ran with
                     // this attemptId, so the call can start again with a new one.
                     reserve.attemptId = await (0, platform_js_1.randomId)();
+                    tries.any = false;
                 }
                 else if (e instanceof errors_js_1.Conflict) {
                     if (await this.adoptRecord(call, reserve))
@@ -251,8 +269,8 @@ class Cluster {
         reserve.requestHash = record.requestHash;
         return true;
     }
-    reserve(reserve, deadline, waitUntil, signal) {
-        const send = () => this.nodes.call({ op: "reserve", body: reserve, deadline, waitUntil, signal }, (answer) => granted(reserve, answer));
+    reserve(reserve, deadline, waitUntil, signal, unanswered) {
+        const send = () => this.nodes.call({ op: "reserve", body: reserve, deadline, waitUntil, signal, unanswered }, (answer) => granted(reserve, answer));
         return (0, platform_js_1.now)() < waitUntil ? this.whileInFlight(send, waitUntil, signal) : send();
     }
     async whileInFlight(send, waitUntil, signal) {
@@ -340,23 +358,38 @@ class Cluster {
             return body;
         });
     }
+    /** Gives back the claim that an attempt may hold. Its work must never begin. */
+    giveBack({ key, formerKeys, attemptId }, generation, tries, formerly) {
+        this.giveBacks.add({ body: { key, formerKeys, attemptId, generation }, tries, formerly });
+    }
+    abandon(body, deadline, oneRound) {
+        return this.nodes.call({ op: "abandon", body, deadline, oneRound }, ({ body: { outcome }, head }) => {
+            const time = Date.parse(head?.time ?? "");
+            if (outcome === "released" || outcome === "doubted" || (outcome === "unclaimed" && time))
+                return { outcome, time };
+            throw new nodes_js_1.Unreadable("the response does not match this call");
+        });
+    }
     /**
-     * Releases a claim that may have been granted although its answer was lost. Otherwise the key
-     * would become uncertain, and a person would have to find out that nothing happened.
+     * Returns what gives a claim back below feature level 6. Its time is limited, counted from now,
+     * because a late reserve could take over the claim of another holder.
      */
-    async giveBack(reserve) {
-        const { body } = await this.reserve(reserve, (0, platform_js_1.now)() + this.settleTimeout, 0);
-        if (body.outcome === "reserved") {
+    reserveAndRelease(reserve) {
+        const deadline = (0, platform_js_1.now)() + this.settleTimeout;
+        return async () => {
+            if ((0, platform_js_1.now)() >= deadline)
+                throw (0, errors_js_1.refused)("idempotency_unavailable", "it is too late for a cluster below feature level 6");
+            const { body } = await this.reserve((0, platform_js_1.merged)(reserve, { sentKey: undefined }), deadline, 0);
+            if (body.outcome !== "reserved")
+                return;
             const [op, outcome] = body.redrives ? ["doubt", "doubted"] : ["release", "released"]; // a redrive cannot release
             await this.settle(op, outcome, { key: body.record.key, token: body.token, reason: "the answer to the claim was lost; nothing ran" });
-        }
-    }
-    notGivenBack(key, why) {
-        if ((0, backlog_js_1.isTemporary)(why))
-            this.warn(`${key} ran nothing, but may have been claimed and could not be released, so it may become uncertain`, "not given back");
+        };
     }
 }
 exports.Cluster = Cluster;
+const nothing = async () => undefined;
+const failing = (why) => () => Promise.reject(why);
 /** Checks a 2xx answer: the work may start only if this attempt was granted this key. */
 function granted(reserve, answer) {
     const { outcome, record, attemptId, token, leaseRemainingMs } = answer.body;

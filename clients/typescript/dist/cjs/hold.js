@@ -112,8 +112,8 @@ class Hold {
         this.renewAt(this.sent + this.length / 3);
         return true;
     }
-    /** Makes sure that the work starts in the first 80 % of the lease. */
-    async begin() {
+    /** Makes sure that the work starts in the first 80 % of the lease. Otherwise it releases the key, or calls `giveBack` if it cannot for now. */
+    async begin(giveBack) {
         let why;
         try {
             for (let tries = 0; tries < 3 && !this.call.signal?.aborted; tries++) {
@@ -135,6 +135,8 @@ class Hold {
         catch (e) {
             if (this.takenOver(e))
                 throw await this.doubt(why);
+            if ((0, backlog_js_1.isTemporary)(e))
+                giveBack?.(e);
         }
         throw this.told(new errors_js_1.NotStarted("nothing was started, and the key was given back", { cause: why }));
     }

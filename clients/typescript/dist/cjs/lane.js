@@ -4,12 +4,15 @@ exports.Lane = void 0;
 // A queue of tries of one kind for one node. It limits their connections, and joins those that wait into batches.
 // Tries are joined, not calls: budget, retries and failover stay with each call.
 const batch_js_1 = require("./batch.js");
+const handshakes_js_1 = require("./handshakes.js");
 const platform_js_1 = require("./platform.js");
 const transport_js_1 = require("./transport.js");
-/** How long a request in flight holds back the next batch, in ms. This bounds what a slow call costs the others. */
+/** How long a request in flight holds back the next batch, in ms. Each further one makes that four times as long, so a slow node gets larger requests. */
 const LINGER = 10;
-/** The same once half of the connections are busy. The rest then last through an outage, in which replays go on. */
+/** The longest of these times. It applies to full batches too once half of the connections are busy. The rest then last through an outage, in which replays go on. */
 const LONG_LINGER = 500;
+/** How long a request keeps its connection after its callers have left, in ms. Closing it would cost a slow node another handshake. */
+const LATE = 3000;
 /** If the program was busy for longer than a timeout, a response that has arrived is read first. */
 const GRACE = 10;
 const MOST_ITEMS = 128, MOST_CHARACTERS = 64 << 10, LARGEST_ITEM = 16 << 10;
@@ -36,7 +39,7 @@ class Pending {
     }
     giveUp() {
         this.fail(this.ends === undefined ? new transport_js_1.NotSent(this.message.signal?.aborted ? "the call was aborted" : "no connection was free in time") : (0, transport_js_1.aborted)());
-        this.leave?.();
+        this.leave?.(this);
     }
 }
 class Lane {
@@ -49,18 +52,46 @@ class Lane {
         this.active = 0; // requests in flight
         this.began = []; // of those that came from `joinable`, the oldest first
         this.moved = -Infinity; // when the node last decided a request
+        this.handshakes = new handshakes_js_1.Handshakes();
+        /** Sends what may be sent now, the oldest first. */
+        this.advance = () => {
+            const { joinable, single } = this;
+            while (this.active < this.connections) {
+                while (joinable[0]?.done)
+                    joinable.shift();
+                while (single[0]?.done)
+                    single.shift();
+                if (!joinable.length && !single.length)
+                    break;
+                const at = (0, platform_js_1.now)(), alone = at < this.link.aloneUntil;
+                const hold = !joinable.length ? Infinity : alone ? 0 : this.heldUntil() - at;
+                if (!this.handshakes.allowed)
+                    return this.wakeIn(LINGER);
+                if (hold <= 0 && !(single[0]?.queued < joinable[0].queued))
+                    void this.carry(alone ? [joinable.shift()] : joinable.splice(0, this.fitting()), !alone);
+                else if (single.length)
+                    void this.carry([single.shift()], false);
+                else
+                    return this.wakeIn(Math.min(hold, LINGER));
+            }
+            clearTimeout(this.timer);
+            this.timer = undefined;
+        };
     }
     get idle() {
         return this.active === 0;
     }
+    /** Whether one more try that is sent alone would have to wait for a response to another. */
     get full() {
-        return this.active >= this.connections;
+        return this.active + this.single.length >= this.connections;
     }
     send(message, join) {
         return new Promise((resolve, reject) => {
             const pending = new Pending(message, resolve, reject), { signal, limit, parked, body = "" } = message;
             if (signal?.aborted)
                 return pending.giveUp();
+            if (!this.handshakes.allowed && this.handshakes.hopeless(message.connectTimeout))
+                return pending.fail(new transport_js_1.ConnectTimeout(Number(message.connectTimeout)));
             if (signal)
                 pending.unwatch = (0, platform_js_1.onAbort)(signal, () => pending.giveUp());
             pending.timer = setTimeout(() => this.expire(pending, false), Math.ceil(limit + parked));
@@ -68,45 +99,28 @@ class Lane {
             this.advance();
         });
     }
-    /** Sends what may be sent now, the oldest first. */
-    advance() {
-        const { joinable, single } = this;
-        while (!this.full) {
-            while (joinable[0]?.done)
-                joinable.shift();
-            while (single[0]?.done)
-                single.shift();
-            if (!joinable.length && !single.length)
-                break;
-            const at = (0, platform_js_1.now)(), alone = at < this.link.aloneUntil;
-            const hold = !joinable.length ? Infinity : alone ? 0 : this.heldUntil() - at;
-            if (hold <= 0 && !(single[0]?.queued < joinable[0].queued))
-                void this.carry(alone ? [joinable.shift()] : this.nextBatch(), !alone);
-            else if (single.length)
-                void this.carry([single.shift()], false);
-            else {
-                this.timer ??= setTimeout(() => this.wake(), Math.ceil(Math.min(hold, LINGER)));
-                return;
-            }
-        }
-        clearTimeout(this.timer);
-        this.timer = undefined;
-    }
-    wake() {
-        this.timer = undefined;
-        this.advance();
+    wakeIn(ms) {
+        this.timer ??= setTimeout(() => {
+            this.timer = undefined;
+            this.advance();
+        }, Math.ceil(ms));
     }
     heldUntil() {
         const { began } = this, latest = began.length ? began[began.length - 1] : -Infinity;
         if (began.length >= this.connections / 2)
             return latest + LONG_LINGER;
-        return this.joinable.length >= MOST_ITEMS ? -Infinity : Math.max(latest, this.link.gatheringSince ?? -Infinity) + LINGER;
+        if (this.joinable.length >= MOST_ITEMS)
+            return -Infinity;
+        const grown = Math.min(LINGER * 4 ** (began.length - 1), LONG_LINGER, this.joinable[0].message.limit / 4);
+        const linger = grown > LINGER && this.fitting() === this.joinable.length ? grown : LINGER; // waiting cannot make a full batch larger
+        return Math.max(latest + linger, (this.link.gatheringSince ?? -Infinity) + LINGER);
     }
-    nextBatch() {
+    /** Returns how many tries fit into the next batch. */
+    fitting() {
         let count = 0, size = 0;
         while (count < Math.min(this.joinable.length, MOST_ITEMS) && size < MOST_CHARACTERS)
             size += this.joinable[count++].message.body?.length ?? 0;
-        return this.joinable.splice(0, count);
+        return count;
     }
     /** A try in a long queue does not count against the node while that works the queue off. */
     endOf({ ends, queued, message: { limit, parked, deadline } }) {
@@ -124,6 +138,7 @@ class Lane {
     /** Occupies one connection until the tries are answered. */
     async carry(tries, holdsBack) {
         const began = (0, platform_js_1.now)(), joined = tries.length > 1;
+        let closed = false; // a duplicate has left while it waited
         this.active++;
         if (holdsBack)
             this.began.push(began);
@@ -132,10 +147,16 @@ class Lane {
                 tries = this.handOut(tries, await this.request(tries, mode), mode);
             }
             catch (e) {
+                closed = tries[0].message.parked > 0 && tries[0].done;
                 for (const pending of tries)
                     pending.fail(e);
+                if (e instanceof transport_js_1.ConnectTimeout && this.moved < began)
+                    this.turnAway(e);
             }
         }
+        // Its place stays taken, or impatient callers would open one connection after another.
+        if (closed && this.connections < Infinity)
+            await new Promise((rested) => (0, platform_js_1.idleTimer)(rested, LATE));
         this.active--;
         if (holdsBack)
             this.began.splice(this.began.indexOf(began), 1);
@@ -143,27 +164,52 @@ class Lane {
             this.link.gather(); // a lone caller is never delayed
         this.advance();
     }
-    /** Sends tries with the timeout of the most patient one. The request ends when all their callers have left. */
+    /** Sends the tries that wait for a connection to another node, as soon as connects of their own would have. */
+    turnAway(error) {
+        this.handshakes.timedOut(error.limit);
+        for (const pending of [...this.joinable, ...this.single]) {
+            if (pending.ends === undefined && this.handshakes.hopeless(pending.message.connectTimeout))
+                pending.fail(error);
+        }
+    }
+    /** Sends tries with the timeout of the most patient one. It occupies its connection until the result is settled. */
     request(tries, mode) {
-        let ends = -Infinity, aboard = tries.length;
+        let ends = -Infinity, aboard = tries.length, late;
         for (const pending of tries)
             ends = Math.max(ends, (pending.ends = this.endOf(pending)));
         const message = tries.length === 1 ? tries[0].message : (0, batch_js_1.batchOf)(tries.map((pending) => pending.message), mode);
-        const { response, stop } = this.link.send(message, ends - (0, platform_js_1.now)() - message.parked);
-        return new Promise((resolve, reject) => {
-            const leave = () => {
-                if (--aboard)
-                    return;
+        const { response, connecting, stop } = this.link.send(message, ends - (0, platform_js_1.now)() - message.parked);
+        this.handshakes.sent(connecting, this.advance);
+        const result = new Promise((resolve, reject) => {
+            const end = () => {
                 stop();
                 reject((0, transport_js_1.aborted)()); // the connection counts as free even if a fetch ignores its signal
             };
+            const leave = (pending) => {
+                pending.message.watcher?.outlived(result);
+                if (--aboard)
+                    return;
+                // The node must see a waiting duplicate leave, or it could grant the key to nobody.
+                if (message.parked || this.connections === Infinity || tries.every((each) => each.message.background))
+                    end();
+                else
+                    late = setTimeout(end, LATE);
+            };
             for (const pending of tries)
                 pending.leave = leave;
-            response.then(resolve, reject);
-            for (const pending of tries)
-                if (pending.done)
-                    leave(); // the transport itself has aborted its signal
+            response.then((got) => {
+                clearTimeout(late);
+                this.handshakes.responded();
+                resolve(got);
+            }, (e) => {
+                clearTimeout(late);
+                reject(e);
+            });
         });
+        for (const pending of tries)
+            if (pending.done)
+                pending.leave?.(pending); // the transport itself has aborted its signal
+        return result;
     }
     /** Gives each try its response, and returns those that must be sent in another batch. */
     handOut(tries, response, mode) {
@@ -175,8 +221,8 @@ class Lane {
             return [];
         }
         const results = (0, batch_js_1.resultsOf)(response, tries.length), again = [];
-        if (!results && response.status !== 503)
-            this.link.aloneUntil = (0, platform_js_1.now)() + (0, batch_js_1.pauseAfter)(response);
+        if (!results)
+            this.link.aloneUntil = Math.max(this.link.aloneUntil, (0, platform_js_1.now)() + (0, batch_js_1.pauseAfter)(response));
         const common = !results && (0, batch_js_1.retryAlone)(response) ? "alone" : response;
         for (const [i, pending] of tries.entries()) {
             const result = results?.[i] ?? common;

@@ -42,7 +42,8 @@ function httpsWith(caFile, certificate) {
 }
 function throughPool(connected, pool) {
     return ({ base, path, method, headers, body, connectTimeout }) => {
-        let request, stopped;
+        let request, stopped, hasConnection;
+        const connecting = new Promise((resolve) => (hasConnection = resolve));
         const response = pool().then(({ module, agent }) => new Promise((resolve, reject) => {
             if (stopped)
                 throw stopped;
@@ -54,7 +55,10 @@ function throughPool(connected, pool) {
             }));
             sent.on("error", reject);
             sent.on("socket", (socket) => {
-                if (connectTimeout === undefined || sent.reusedSocket || !socket.connecting)
+                if (sent.reusedSocket || !socket.connecting)
+                    return hasConnection();
+                socket.on(connected, hasConnection);
+                if (connectTimeout === undefined)
                     return;
                 const endLimit = (0, transport_js_1.limitConnect)(connectTimeout, (why) => sent.destroy(why));
                 for (const event of [connected, "close"])
@@ -62,8 +66,10 @@ function throughPool(connected, pool) {
             });
             sent.end(body);
         }));
+        response.then(hasConnection, hasConnection);
         return {
             response,
+            connecting,
             stop() {
                 stopped = (0, transport_js_1.aborted)();
                 request?.destroy(stopped);

@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Nodes = exports.Unreadable = void 0;
+exports.Nodes = exports.Unreadable = exports.Unanswered = void 0;
 const connections_js_1 = require("./connections.js");
 const discovery_js_1 = require("./discovery.js");
 const endpoints_js_1 = require("./endpoints.js");
@@ -22,6 +22,27 @@ const UNTRUSTED = [
     "UNABLE_TO_VERIFY_LEAF_SIGNATURE", "UNABLE_TO_GET_ISSUER_CERT_LOCALLY", "SELF_SIGNED_CERT_IN_CHAIN", "DEPTH_ZERO_SELF_SIGNED_CERT",
     "CERT_SIGNATURE_FAILURE", "CERT_HAS_EXPIRED", "CERT_NOT_YET_VALID", "ERR_TLS_CERT_ALTNAME_INVALID",
 ];
+/** What is known of the tries of one attempt's reserve that may still be applied. */
+class Unanswered {
+    constructor() {
+        this.any = false;
+        /** The latest of their deadlines, in milliseconds of the cluster's time. */
+        this.deadline = -Infinity;
+        /** One had no deadline. */
+        this.undated = false;
+    }
+    add(notAfter) {
+        this.any = true;
+        if (notAfter)
+            this.deadline = Math.max(this.deadline, Date.parse(notAfter));
+        else
+            this.undated = true;
+    }
+    outlived(request) {
+        this.underWay = Promise.allSettled([this.underWay, request]).then(() => undefined);
+    }
+}
+exports.Unanswered = Unanswered;
 /** The answer did not come from a node. */
 class Unreadable extends Error {
 }
@@ -111,8 +132,12 @@ class Nodes {
             catch (e) {
                 if (e instanceof errors_js_1.Refused)
                     throw e;
+                if (e instanceof Unreadable)
+                    request.unanswered?.add(message?.notAfter); // noResponse may end the call
                 this.noResponse(node, e, (failures ??= new Failures()), signal);
             }
+            if (message && failures.unknown)
+                request.unanswered?.add(message.notAfter);
             // A caller who leaves says nothing about the node, unless its time ran out while the node was silent.
             if (signal?.aborted && (message?.parked || signal.reason?.name !== "TimeoutError"))
                 break;
@@ -129,14 +154,14 @@ class Nodes {
         await this.discovery.idle();
         await this.leader.searching;
     }
-    tryOf({ op, method = "POST", body, version, deadline, waitUntil = 0, signal }, token, rounds) {
+    tryOf({ op, method = "POST", body, version, deadline, waitUntil = 0, signal, oneRound, unanswered }, token, rounds) {
         const at = (0, platform_js_1.now)(), left = deadline - at, several = this.discovery.all.length > 1;
         const parked = Math.trunc(Math.max(0, Math.min(waitUntil - at, LONGEST_PARKED, left - Math.min(1000, left / 4))));
         let limit = Math.min(this.settings.tryTimeout, left - parked);
         if (several)
             limit = Math.min(limit, Math.max((left - parked) / 2, SHORTEST_TRY));
         return {
-            op, method, body: body && (0, jsontext_js_1.bodyText)(body), token, version, parked, limit: Math.max(limit, 1), deadline, signal,
+            op, method, body: body && (0, jsontext_js_1.bodyText)(body), token, version, parked, limit: Math.max(limit, 1), deadline, signal, background: oneRound, watcher: unanswered,
             notAfter: op === "reserve" || op === "cancel" ? this.protocol.clusterTime(deadline) : undefined,
             traceparent: op === "reserve" ? this.settings.traceparent?.() : undefined,
             connectTimeout: several ? CONNECT_TIMEOUT * 2 ** Math.min(rounds, 5) : undefined,
@@ -215,7 +240,7 @@ class Nodes {
     }
     async ask(node, path, limit) {
         const token = await this.settings.token?.get();
-        return this.connectionsTo(node).exchange({ op: path, method: "GET", token, parked: 0, limit, deadline: (0, platform_js_1.now)() + limit });
+        return this.connectionsTo(node).exchange({ op: path, method: "GET", token, parked: 0, limit, deadline: (0, platform_js_1.now)() + limit, background: true });
     }
 }
 exports.Nodes = Nodes;

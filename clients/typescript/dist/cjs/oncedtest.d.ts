@@ -43,6 +43,7 @@ export declare class Cluster {
     private conclude;
     private unsettled;
     private release;
+    private abandon;
     private extend;
     private resolve;
     private record;

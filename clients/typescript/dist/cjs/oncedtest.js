@@ -126,6 +126,8 @@ class Cluster {
                     return [200, this.conclude(op === "commit" ? "committed" : "failed", body)];
                 case "release":
                     return [200, this.release(body, false)];
+                case "abandon":
+                    return [200, this.abandon(body)];
                 case "extend":
                     return [200, this.extend(body)];
                 case "doubt":
@@ -275,6 +277,15 @@ class Cluster {
             Object.assign(record, { state: "released", ended: "released", unbound: Boolean(body.unbound), leaseEnds: 0, spent: [...record.spent, record.attemptId].slice(-8) });
         }
         return { outcome: "released", record: this.shown(body.key) };
+    }
+    abandon({ key, attemptId }) {
+        if (!attemptId)
+            throw new Refusal("invalid_request", { detail: "attemptId is missing" });
+        const record = this.records.get(key);
+        if (!record || record.attemptId !== attemptId || record.isSettled)
+            return { outcome: "unclaimed" };
+        const own = { key, token: record.token, reason: "a redrive did not start; an earlier attempt may have taken effect" };
+        return record.state === "doubted" || (record.state === "pending" && record.effect?.redrives) ? this.doubt(own) : this.release(own, false);
     }
     extend(body) {
         const record = this.unsettled(body, true);

@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.throughFetch = exports.stillConnecting = exports.bodyOf = exports.aborted = exports.BadFile = exports.NotSent = void 0;
+exports.throughFetch = exports.stillConnecting = exports.bodyOf = exports.aborted = exports.BadFile = exports.ConnectTimeout = exports.NotSent = void 0;
 exports.limitConnect = limitConnect;
 exports.globalDispatcher = globalDispatcher;
 exports.obeysProxyVariables = obeysProxyVariables;
@@ -14,6 +14,14 @@ const CONNECT_STEPS = 10;
 class NotSent extends Error {
 }
 exports.NotSent = NotSent;
+/** The lookup, the connect and the TLS handshake took longer than `limit` milliseconds. */
+class ConnectTimeout extends NotSent {
+    constructor(limit) {
+        super(`no connection within ${limit} ms`);
+        this.limit = limit;
+    }
+}
+exports.ConnectTimeout = ConnectTimeout;
 /** A file of the client's settings cannot be used. */
 class BadFile extends NotSent {
     constructor(what, cause) {
@@ -33,7 +41,7 @@ function limitConnect(timeout, giveUp) {
         if (--steps)
             timer = setTimeout(step, timeout / CONNECT_STEPS);
         else
-            giveUp(new NotSent(`no connection within ${timeout} ms`));
+            giveUp(new ConnectTimeout(timeout));
     }
     return () => clearTimeout(timer);
 }
@@ -100,7 +108,7 @@ function throughDispatcher(dispatcher, { base, path, method, headers, body, conn
         fail((stopped = why));
         abort?.(why);
     }
-    let endLimit;
+    let endLimit, connected;
     const response = new Promise((resolve, reject) => {
         const slash = base.indexOf("/", base.indexOf("//") + 2), parts = [];
         let status = 0, fields = [];
@@ -112,6 +120,7 @@ function throughDispatcher(dispatcher, { base, path, method, headers, body, conn
         dispatcher.dispatch({ origin: slash < 0 ? base : base.slice(0, slash), path: slash < 0 ? path : base.slice(slash) + path, method, headers, body }, {
             onConnect(given) {
                 endLimit?.();
+                connected?.();
                 if (stopped)
                     given(stopped);
                 else
@@ -126,12 +135,17 @@ function throughDispatcher(dispatcher, { base, path, method, headers, body, conn
             onComplete() {
                 ended = true;
                 endLimit?.();
+                connected?.();
                 resolve({ status, header: (name) => valueOf(fields, name), text: (0, exports.bodyOf)(parts) });
             },
-            onError: fail,
+            onError(why) {
+                connected?.();
+                fail(why);
+            },
         });
     });
-    if (!abort && !ended && connectTimeout !== undefined)
+    const connecting = abort || ended ? undefined : new Promise((resolve) => (connected = resolve));
+    if (connecting && connectTimeout !== undefined)
         endLimit = limitConnect(connectTimeout, stop);
-    return { response, stop: () => stop((0, exports.aborted)()) };
+    return { response, connecting, stop: () => stop((0, exports.aborted)()) };
 }

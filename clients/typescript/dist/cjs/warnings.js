@@ -2,7 +2,9 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.messageOf = exports.logError = void 0;
 exports.warnings = warnings;
+exports.logKeys = logKeys;
 const MOST = 256; // causes that are remembered
+const MOST_LISTED = 100; // keys in a message
 const LONGEST = 300; // characters of a cause
 /** Returns a Warn that writes to stderr. It forgets the oldest causes if there are many. */
 function warnings() {
@@ -20,6 +22,11 @@ function warnings() {
 /** Prints what needs an operator, each time. */
 const logError = (message) => console.error(`onced: ${message.replace(/\p{Cc}/gu, " ")}`);
 exports.logError = logError;
+/** Prints keys that need an operator, in as many lines as they take. */
+function logKeys(what, keys, remedy) {
+    for (let at = 0; at < keys.length; at += MOST_LISTED)
+        (0, exports.logError)(`${what}: ${keys.slice(at, at + MOST_LISTED).join(", ")}; ${remedy}`);
+}
 /** Returns the text of anything that was thrown. */
 const messageOf = (error) => error?.message || String(error);
 exports.messageOf = messageOf;

@@ -1,0 +1,147 @@
+import { isTemporary } from "./backlog.js";
+import { now } from "./platform.js";
+import { retries } from "./retries.js";
+import { logError, logKeys, messageOf } from "./warnings.js";
+const MOST = 100_000;
+const AT_ONCE = 128;
+const ROUND = 1000; // ms after which a round leaves the rest to the next one
+const SILENCE = 5000; // ms that a request may take, and that `flush` waits for a silent cluster
+const UNDATED = 30_000; // ms for which a reserve without a deadline may be under way
+const OLD_FOR = 60_000; // ms for which a cluster that lacks abandon is not asked again
+function lacksAbandon({ code, detail }) {
+    return code === "upgrade_needed" || code === "route_not_found" || (code === "invalid_request" && detail.includes("op must be"));
+}
+export class GiveBacks {
+    constructor(cluster, most = MOST) {
+        this.cluster = cluster;
+        this.most = most;
+        this.urgent = false;
+        this.due = new Set();
+        this.later = new Map(); // from when each is due
+        this.resting = false; // the last round has left some to the next
+        this.moved = -Infinity; // when one was last added or decided
+        this.oldUntil = -Infinity;
+    }
+    get size() {
+        return this.due.size + this.later.size;
+    }
+    get patience() {
+        return Math.min(SILENCE, this.cluster.settleTimeout);
+    }
+    add(unused) {
+        if (now() < this.oldUntil)
+            return this.inFormerWay(unused);
+        if (this.size >= this.most)
+            return this.logDropped(unused, `${this.size} claims already wait to be given back`);
+        this.later.set(unused, Infinity);
+        retries.add(this);
+        this.cluster.background.start(this.begin(unused));
+    }
+    /** It must not overtake its own reserve, or the claim would stay until that one's deadline. */
+    async begin(unused) {
+        await unused.tries.underWay;
+        this.later.delete(unused);
+        this.due.add(unused);
+        this.moved = now();
+        if (!this.resting)
+            await this.round();
+    }
+    async retry() {
+        this.wake(now());
+        await this.round();
+        await this.cluster.idle();
+    }
+    /** Asks once more for each claim, for as long as the cluster decides. A silent one gets at least `lastTry` milliseconds. */
+    async flush(lastTry) {
+        const ends = now() + this.cluster.settleTimeout;
+        await this.running;
+        this.wake(Number.MAX_VALUE);
+        await this.round(ends, () => Math.max(now() + Math.min(lastTry, this.patience), this.moved + this.patience));
+    }
+    wake(until) {
+        for (const [unused, at] of this.later) {
+            if (at > until)
+                continue;
+            this.later.delete(unused);
+            this.due.add(unused);
+        }
+    }
+    /** Sends those that are due, until one gets no decision. Without `deadline` each node is tried once. */
+    async round(ends = now() + ROUND, deadline) {
+        if (this.due.size)
+            this.running ??= this.sendAll(ends, deadline);
+        await this.running;
+    }
+    async sendAll(ends, deadline) {
+        // One first: an outage costs one request in each round, however many claims wait.
+        for (let count = 1; this.due.size && (count === 1 || now() < ends); count = AT_ONCE) {
+            const some = [];
+            for (const unused of this.due)
+                if (some.push(unused) === count)
+                    break;
+            const until = deadline?.() ?? now() + this.patience;
+            const decided = await Promise.all(some.map((unused) => this.send(unused, until, !deadline)));
+            if (decided.includes(false))
+                break;
+            if (count === 1)
+                ends = Math.max(ends, now() + ROUND); // a slow cluster still gets one batch
+        }
+        this.running = undefined;
+        this.resting = this.due.size > 0;
+        if (!this.size)
+            retries.delete(this);
+    }
+    /** Reports whether the cluster has decided. */
+    async send(unused, deadline, oneRound) {
+        try {
+            if (now() < this.oldUntil)
+                this.inFormerWay(unused);
+            else
+                this.judge(unused, await this.cluster.abandon(unused.body, deadline, oneRound));
+        }
+        catch (e) {
+            if (isTemporary(e)) {
+                this.due.delete(unused);
+                this.due.add(unused); // to the end, so that it cannot block the others
+                return false;
+            }
+            if (lacksAbandon(e)) {
+                this.oldUntil = now() + OLD_FOR;
+                this.inFormerWay(unused);
+            }
+            else {
+                this.logDropped(unused, messageOf(e));
+            }
+        }
+        this.due.delete(unused);
+        this.moved = now();
+        return true;
+    }
+    /** "No such claim" is final only once no try of the reserve can arrive any more. */
+    judge(unused, { outcome, time }) {
+        if (outcome !== "unclaimed")
+            return;
+        const { tries } = unused;
+        if (tries.undated)
+            tries.deadline = Math.max(tries.deadline, time + UNDATED);
+        tries.undated = false;
+        if (time <= tries.deadline)
+            this.later.set(unused, now() + tries.deadline - time + 1);
+    }
+    inFormerWay(unused) {
+        this.cluster.background.start(unused.formerly().catch((e) => {
+            if (isTemporary(e))
+                this.logDropped(unused, messageOf(e)); // any other refusal says that the attempt holds no claim
+        }));
+    }
+    logDropped({ body }, why) {
+        logError(`${body.key} ran nothing, but may have been claimed and could not be given back (${why}): ${this.remedy}`);
+    }
+    report() {
+        const keys = [...this.due, ...this.later.keys()].map(({ body }) => String(body.key));
+        logKeys("these calls ran nothing, but may hold claims that are not given back when this process ends", keys, this.remedy);
+    }
+    get remedy() {
+        return `if such a key becomes uncertain, check that this process is its holder, and settle it with onced resolve -n ${this.cluster.namespace}`;
+    }
+}
