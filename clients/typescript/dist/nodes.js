@@ -121,7 +121,7 @@ export class Nodes {
                     this.leader.shun(node);
                 failures ??= new Failures();
                 failures.last = problem;
-                failures.unknown ||= problem.applied !== "no" && problem.code !== "wrong_cluster";
+                failures.unknown ||= problem.applied !== "no" && !["wrong_cluster", "unauthorized"].includes(problem.code);
                 failures.later.set(node, message.notAfter && head.time > message.notAfter ? 0 : now() + problem.retryAfter);
             }
             catch (e) {

@@ -169,7 +169,7 @@ export class Nodes {
         if (!head.node) this.leader.shun(node);
         failures ??= new Failures();
         failures.last = problem;
-        failures.unknown ||= problem.applied !== "no" && problem.code !== "wrong_cluster";
+        failures.unknown ||= problem.applied !== "no" && !["wrong_cluster", "unauthorized"].includes(problem.code);
         failures.later.set(node, message.notAfter && head.time > message.notAfter ? 0 : now() + problem.retryAfter);
       } catch (e) {
         if (e instanceof Refused) throw e;

@@ -126,7 +126,7 @@ class Nodes {
                     this.leader.shun(node);
                 failures ??= new Failures();
                 failures.last = problem;
-                failures.unknown ||= problem.applied !== "no" && problem.code !== "wrong_cluster";
+                failures.unknown ||= problem.applied !== "no" && !["wrong_cluster", "unauthorized"].includes(problem.code);
                 failures.later.set(node, message.notAfter && head.time > message.notAfter ? 0 : (0, platform_js_1.now)() + problem.retryAfter);
             }
             catch (e) {
