@@ -1,4 +1,5 @@
 // A program of 0.3.0, before and after a deploy that renames a function and adds a field.
+// 0.3.0 ignores addedFields. Later versions need it, because null is a value.
 import { Conflict, onced } from "onced";
 
 const client = onced();
@@ -14,7 +15,7 @@ function work() {
   return 10;
 }
 
-const pay = (request) => client.once({ key, operation: "pay", formerOperations: ["charge"], request }, work);
+const pay = (request) => client.once({ key, operation: "pay", formerOperations: ["charge"], addedFields: ["coupon"], request }, work);
 
 if (process.env.DEPLOY === "before") {
   console.log(await client.once({ key, operation: "charge", request: { amount: 10 } }, work));
