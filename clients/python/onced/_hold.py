@@ -29,6 +29,7 @@ from ._outbox import Outbox, is_temporary
 from ._probe import Probe
 from ._results import OMITTED, Result, replay, result_of, warn_of_redaction
 from ._signals import from_signal
+from ._unused import Unused
 from ._values import Duration, is_correlation_id, one_line, seconds, window, written
 from .errors import Conflict, Error, Failed, NotStarted, Refused, Uncertain, Unrecorded, refused
 
@@ -36,7 +37,6 @@ _DOUBT_PATIENCE = 1.0  # seconds that a caller waits until the cluster knows of 
 _MOST_DOUBTS = 20_000  # attempts that are remembered
 _SENT_KEY = 255  # characters
 _OLD_NODE = 60.0  # seconds for which a field is left out after a node has refused it
-_GIVE_BACK = "the answer to the claim was lost; nothing ran"
 
 
 def holder() -> str:
@@ -116,11 +116,20 @@ def attempt() -> Attempt:
 class Cluster:
     """Claims and settles keys, for Onced and AsyncOnced."""
 
-    def __init__(self, nodes: Nodes, world: Any, budget: float, settle_timeout: float, outbox: Optional[Outbox] = None) -> None:
+    def __init__(self, nodes: Nodes, world: Any, budget: float, settle_timeout: float, client: Optional[Cluster] = None) -> None:
+        """client: is given by a guard, which shares its work in the background."""
         self.nodes, self.world, self.budget, self.settle_timeout = nodes, world, budget, settle_timeout
-        self.outbox = outbox or Outbox(self)
+        self.outbox: Outbox = client.outbox if client else Outbox(self)
+        self.unused: Unused = client.unused if client else Unused(self)
         self._doubts: Dict[Tuple[int, str], float] = {}  # when attempts were first known to be in doubt
         self.lazy: weakref.WeakSet[Hold] = weakref.WeakSet()  # claims whose callers have the rest of the work
+
+    async def close(self) -> None:
+        """Completes the work in the background. Outcomes and doubts go first."""
+        await self.world.close()
+        began = time.monotonic()
+        await self.outbox.close()
+        await self.unused.close(began)
 
     def doubted_for(self, token: str) -> float:
         """Returns how many seconds ago this was first called for the attempt. Log time
@@ -136,6 +145,7 @@ class Cluster:
         """Returns a Hold if the caller must do the work, otherwise None and the settled
         record."""
         self.outbox.resume()
+        self.unused.resume()
         if call.probe is None:
             return await self._claim(call)
         call.probe.by(self)
@@ -185,12 +195,14 @@ class Cluster:
         # Generated for this call, and never taken from the caller: a second call with the same
         # attemptId would get the first one's claim, and repeat what may already have run.
         reserve["attemptId"] = secrets.token_hex(16)
+        generation = self.nodes.generation
         try:
             told, sent = await self._negotiate(call, reserve, deadline, wait_until)
             if told["outcome"] == "replayed":
                 return None, told["record"]
             hold = Hold(self, told, sent, call)
             hold.attempt.correlation_id = correlation
+            hold.reserved = reserve, generation
             if call.redrive_for is not None and not hold.attempt.effect_id and not call.own_id:
                 if (hold.attempt.previous or {}).get("ended") == "lapsed":
                     raise await hold.fail_with(RuntimeError("an earlier attempt may have run with another effect id"))
@@ -199,6 +211,8 @@ class Cluster:
             return hold, None
         except Refused as e:
             e.key = call.key
+            if e.applied == "unknown" or reserve.unsure:
+                await self.unused.give_back(reserve, generation, self.settle_timeout, repeatable=e.applied == "unknown")
             if e.code == "idempotency_key_invalid":
                 e.args = (f"{e} (onced.stored_key(text) makes a key of any text)",)
             if e.code == "idempotency_uncertain":
@@ -206,16 +220,13 @@ class Cluster:
                 if call.redrive_for is not None:
                     message += f" ({e})"
                 raise Uncertain(message, key=call.key) from e
-            if e.applied == "unknown":
-                await self.in_background(lambda patience: self._give_back(reserve, patience))
             raise
         except Error:
             raise
         except BaseException as e:  # interrupted or cancelled, maybe with a claim that nobody will use
             if reserve.sent:
-                giving = await self.in_background(lambda patience: self._give_back(reserve, patience))
-                if giving and self.world.blocking and isinstance(e, (KeyboardInterrupt, SystemExit)):
-                    giving.join(_DOUBT_PATIENCE)  # the program is about to end, and the thread with it
+                ending = self.world.blocking and isinstance(e, (KeyboardInterrupt, SystemExit))  # the program, and its threads with it
+                await self.unused.give_back(reserve, generation, self.settle_timeout, wait=_DOUBT_PATIENCE if ending else 0.0)
             raise
 
     async def in_background(self, work: Callable[[float], Coroutine[Any, Any, Any]]) -> Any:
@@ -235,7 +246,7 @@ class Cluster:
         former = None
         while True:
             try:
-                granted = await self._reserve(reserve, deadline, wait_until)
+                granted = await self.reserve(reserve, deadline, wait_until)
                 if former and not call.former_request:
                     warn_once("a call of %r was taken for a record with the digest of the first clients, which does not see secrets or the "
                               "repeated fields of a form. If no such client wrote it, other work passed for a duplicate: give that its own key. "
@@ -294,7 +305,7 @@ class Cluster:
                           "this warning", call.operation, ", ".join(lacking), json.dumps(lacking), of=(self.nodes.namespace, call.operation))
         return before != (reserve["operation"], reserve["requestHash"])
 
-    async def _reserve(self, reserve: Dict[str, Any], deadline: float, wait_until: float) -> Tuple[Dict[str, Any], float]:
+    async def reserve(self, reserve: Dict[str, Any], deadline: float, wait_until: float) -> Tuple[Dict[str, Any], float]:
         def accept(answer: Answer) -> Tuple[Dict[str, Any], float]:
             return _granted(reserve, answer), answer.sent
 
@@ -364,22 +375,6 @@ class Cluster:
                       refusal or "it is larger than the namespace's max-response-bytes")
         return not refusal
 
-    async def _give_back(self, reserve: Tracked, patience: float) -> None:
-        """Releases a claim that may have been granted although its answer was lost.
-        Otherwise the key would become uncertain, and a person would have to find out that
-        nothing happened."""
-        deadline, reserve.giving_back = time.monotonic() + patience, True
-        reserve.pop("sentKey", None)  # an older node would refuse it
-        try:
-            told, _ = await self._reserve(reserve, deadline, 0.0)
-            if told["outcome"] == "reserved":
-                body = {"key": told["record"]["key"], "token": told["token"], "reason": _GIVE_BACK}
-                await self.settle(*(("doubt", "doubted") if told.get("redrives") else ("release", "released")), body, deadline)
-        except Refused as e:
-            if is_temporary(e):
-                warn_once("a claim in namespace %s may have been granted and could not be released, so its key can become uncertain "
-                          "although nothing ran: %s", self.nodes.namespace, e.code)
-
 
 def _granted(reserve: Dict[str, Any], answer: Answer) -> Dict[str, Any]:
     """Checks a 2xx answer: the work may start only if this attempt was granted this key."""
@@ -427,6 +422,7 @@ class Hold:
         self.interrupted = False  # the work was cancelled only because the lease was lost
         self.settled = False
         self.came_back = ""  # the reason of a doubt, if its error says less
+        self.reserved: Optional[Tuple[Tracked, int]] = None  # its reserve, and the generation before that
         self.kept = False  # its outcome waits in the outbox
         self.has_effect = bool(told.get("effectId"))  # otherwise the node may not know allAttempts
         self._cluster, self._call, self._generation = cluster, call, cluster.nodes.generation
@@ -460,8 +456,10 @@ class Hold:
         except Refused as e:
             if self._taken_over(e):
                 raise await self._doubt(why) from why
-            if e.code not in GONE:
-                log.warning("an unused claim could not be released: %s", e)
+            if is_temporary(e) and self.reserved:
+                await self._cluster.unused.give_back(*self.reserved, self._cluster.settle_timeout, repeatable=False)
+            elif e.code not in GONE:
+                log.warning("%s: an unused claim could not be released: %s", self.attempt.key, e)
         raise self.told(NotStarted(what)) from why
 
     async def confirm(self) -> None:

@@ -6,16 +6,21 @@ read but not that of the whole answer. So both kinds of programs use this client
 
 from __future__ import annotations
 
+import asyncio
 import functools
 import json
 import os
+import socket
 import ssl
 import time
-from typing import Any, Callable, Dict, List, Mapping, NamedTuple, Optional, Tuple
+from typing import Any, Callable, Dict, Mapping, NamedTuple, Optional, Tuple
 from urllib.parse import urlsplit
 
+from ._pool import Pool
+
 _MOST = 64 << 20  # limit for the bytes of an answer
-_KEPT, _KEPT_ELSEWHERE = 64, 4  # idle connections to a node, and once calls have moved to another
+_KEPT_ELSEWHERE = 4  # idle connections to a node, once calls have moved to another
+_TIMEOUTS = (socket.timeout, asyncio.TimeoutError)
 
 
 class NeverSent(Exception):
@@ -95,73 +100,77 @@ class Http:
         # By process, loop and node. After a fork the parent has the same connections, and both
         # processes would read each other's answers. A connection of another loop cannot be
         # used.
-        self._kept: Dict[Tuple[int, Any, str], List[Any]] = {}
+        self._pools: Dict[Tuple[int, Any, str], Pool] = {}
 
     async def send(self, method: str, base: str, path: str, headers: Mapping[str, str], body: bytes, deadline: float,
-                   sending: Callable[[], None] = lambda: None) -> Answer:
+                   sending: Callable[[], None] = lambda: None, lane: str = "") -> Answer:
         """Makes one call. It calls sending before the first byte is written."""
         url = _split(base)
         fields = "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
         head = f"{method} {url.path}{path} HTTP/1.1\r\nHost: {url.netloc}\r\nContent-Length: {len(body)}\r\n{fields}\r\n".encode("latin-1")
-        stream = _take(self._streams(base))
+        pool = self._pool(base)
+        stream = pool.idle(lane)
         if stream is None:
             self._trim(base)
             try:
-                tls = self._trust.context() if url.scheme == "https" else None
-                port = url.port or (443 if tls else 80)
-                stream = await self._world.connect(url.hostname, port, tls, deadline)
+                stream = await pool.wait(lane, deadline)
             except Exception as e:
                 raise NeverSent(f"{base} cannot be reached: {str(e) or type(e).__name__}") from e
         sending()
-        sent = time.monotonic()
+        sent, reader = time.monotonic(), None
         try:
             await stream.write(head + body, deadline)
-            status, told, data, reusable = await _Reader(stream, deadline).answer()
+            reader = _Reader(stream, deadline)
+            status, told, data, reusable = await reader.answer()
         except ValueError as e:
             stream.close()
             raise Unreadable(f"{base} sent a response that is not HTTP: {e}") from e
-        except BaseException:
-            stream.close()
+        except BaseException as e:
+            if isinstance(e, _TIMEOUTS) and reader and not reader.began:
+                pool.await_response(lane, stream, reader.discard)
+            else:  # so the node also sees that a cancelled caller has left
+                stream.close()
             raise
-        if reusable and len(streams := self._streams(base)) < _KEPT:
-            streams.append(stream)
+        if reusable:
+            pool.put(lane, stream)
         else:
             stream.close()
         return Answer(status, told, data, sent)
 
-    def close(self) -> None:
-        for key in list(self._kept):
-            for stream in self._kept.pop(key, ()):
-                stream.close() if key[:2] == (os.getpid(), self._world.place()) else stream.forget()
+    async def dismiss(self) -> None:
+        """Ends the tasks that connect, or await overdue responses."""
+        for key, pool in self._pools.copy().items():
+            if key[:2] == (os.getpid(), self._world.place()):
+                await pool.dismiss()
 
-    def _streams(self, base: str) -> List[Any]:
+    def close(self) -> None:
+        for key in list(self._pools):
+            if pool := self._pools.pop(key, None):
+                pool.close(key[:2] == (os.getpid(), self._world.place()))
+
+    def _pool(self, base: str) -> Pool:
         """Returns the connections that can be used here. There is no lock, because a fork
         could copy a lock that is held."""
         here = (os.getpid(), self._world.place(), base)
-        if here not in self._kept:
-            for key in list(self._kept):
-                if key[0] != here[0] or self._world.gone(key[1]):
-                    for stream in self._kept.pop(key, ()):
-                        stream.forget()
-        return self._kept.setdefault(here, [])
+        if pool := self._pools.get(here):
+            return pool
+        for key in list(self._pools):
+            if (key[0] != here[0] or self._world.gone(key[1])) and (pool := self._pools.pop(key, None)):
+                pool.close(here=False)
+        return self._pools.setdefault(here, Pool(self._world, functools.partial(_connect, self._world, self._trust, base)))
 
     def _trim(self, base: str) -> None:
         """Closes most idle connections to other nodes, so that a fail-over does not add up files."""
         here = (os.getpid(), self._world.place())
-        for key, streams in self._kept.copy().items():
-            while key[:2] == here and key[2] != base and len(streams) > _KEPT_ELSEWHERE and (stream := _take(streams)):
-                stream.close()
+        for key, pool in self._pools.copy().items():
+            if key[:2] == here and key[2] != base:
+                pool.trim(_KEPT_ELSEWHERE)
 
 
-def _take(streams: List[Any]) -> Any:
-    while True:
-        try:
-            stream = streams.pop()
-        except IndexError:
-            return None
-        if stream.usable():
-            return stream
-        stream.close()
+async def _connect(world: Any, trust: Trust, base: str, deadline: float) -> Any:
+    url = _split(base)
+    tls = trust.context() if url.scheme == "https" else None
+    return await world.connect(url.hostname, url.port or (443 if tls else 80), tls, deadline)
 
 
 class _Reader:
@@ -169,6 +178,12 @@ class _Reader:
 
     def __init__(self, stream: Any, deadline: float) -> None:
         self._stream, self._deadline, self._data = stream, deadline, b""
+        self.began = False  #: a part of the answer was read
+
+    async def discard(self, deadline: float) -> bool:
+        """Reads an answer that has come too late, and reports whether the connection can be used again."""
+        self._deadline = deadline
+        return (await self.answer())[3]
 
     async def answer(self) -> Tuple[int, Any, bytes, bool]:
         status = 100
@@ -195,6 +210,7 @@ class _Reader:
         if not data:
             raise ConnectionError("the connection ended before the response was complete")
         self._data += data
+        self.began = True
 
     async def _until(self, mark: bytes) -> bytes:
         while mark not in self._data:

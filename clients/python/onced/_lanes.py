@@ -2,9 +2,9 @@
 tries into batches (docs/API.md, "Batches").
 
 Tries are joined, not calls: budget, retries and fail-over stay with each call. Claims,
-settlements, renewals and reads each have a lane with its own connections, so a burst of claims
-cannot hold up the work that is already running. No thread is started: in a blocking program
-the first caller of a batch sends it.
+settlements, renewals, reads and give-backs each have a lane with its own connections, so a burst of
+claims cannot hold up the work that is already running. A slow node gets larger requests, not more.
+No thread is started: in a blocking program the first caller of a batch sends it.
 """
 
 from __future__ import annotations
@@ -21,10 +21,12 @@ from ._signals import raise_if_from_signal
 from ._slots import Slots
 
 #: Connections to one node, by lane. Further tries wait in a queue.
-_CONNECTIONS = {"claims": 24, "settlements": 24, "renewals": 8, "reads": 16}
+_CONNECTIONS = {"claims": 24, "settlements": 24, "renewals": 8, "reads": 16, "give-backs": 2}
 _WAITS = 32  # further connections, for reserves that wait at the node. Those beyond it poll
-_JOINED = frozenset(("reserve", "commit", "fail", "release", "doubt", "extend"))
+_JOINED = frozenset(("reserve", "commit", "fail", "release", "doubt", "extend", "abandon"))
 _LINGER = 0.01  # seconds for which a request in progress holds back the next one
+_LINGER_GROWTH, _MOST_LINGERS = 4, 64  # each further request in progress multiplies that, up to this many times
+_QUEUE_SHARE = 0.75  # of a try's time that it may wait for a connection. With less left, sending it would only add load
 _SHORTEST = 5 * _LINGER  # a try with less time is sent alone
 _MOST_ITEMS, _MOST_BYTES, _LARGEST_ITEM = 128, 96 << 10, 16 << 10
 _ITEM_OVERHEAD = 150  # bytes of op, wait, deadline and traceparent
@@ -62,11 +64,14 @@ class Try:
 
 
 class _Batch:
-    """It ends with its least patient try, so only tries that end at about the same time share one."""
+    """It ends with its least patient try, so a try joins only if that costs it at most half of its time."""
 
     def __init__(self, tries: list[Try], mode: str, turn: Any = None) -> None:
         self.tries, self.mode, self.turn = tries, mode, turn
-        self.ends, self.slack, self.size = tries[0].ends, tries[0].limit / 10, 0
+        self.ends, self.limit, self.size = tries[0].ends, tries[0].limit, 0
+
+    def suits(self, one: Try) -> bool:
+        return -self.limit / 10 <= one.ends - self.ends <= one.limit / 2
 
 
 class _Flight:
@@ -74,8 +79,10 @@ class _Flight:
 
     __slots__ = ("holds_until", "turns")
 
-    def __init__(self) -> None:
-        self.holds_until = time.monotonic() + _LINGER
+    def __init__(self, others: int, limit: float) -> None:
+        """others: the requests that are in progress already. limit: the seconds that this one has."""
+        linger = _LINGER * min(_LINGER_GROWTH ** others, _MOST_LINGERS)
+        self.holds_until = time.monotonic() + max(_LINGER, min(linger, limit / 4))
         self.turns: list[Any] = []
 
 
@@ -94,6 +101,7 @@ class _Lane:
         self._link, self._world, self._slots = link, link.world, slots
         self._lock = threading.RLock()  # guards all below, and gate, aboard and result of the tries
         self._flight: _Flight | None = None  # the latest
+        self._flights = 0  # in progress
         self._open: list[_Batch] = []  # those that tries can still join
 
     async def send(self, one: Try) -> Answer:
@@ -101,7 +109,7 @@ class _Lane:
         if one.op in _JOINED and now >= self._link.joins_from and len(one.data) <= _LARGEST_ITEM and one.limit >= _SHORTEST:
             with self._lock:
                 if not self._open and (self._flight is None or now >= self._flight.holds_until):
-                    flight = self._flight = _Flight()
+                    flight = self._take_off(one.limit)
                 else:
                     batch = self._join(one)
             if flight is None and (answer := await self._ride(one, batch)):
@@ -110,7 +118,7 @@ class _Lane:
             slots = self._link.waits
             if not (one.wait and slots.take_now()):
                 slots, one.wait = self._slots, 0.0
-                await slots.take(one.ends)
+                await slots.take(one.ends - (1 - _QUEUE_SHARE) * one.limit)
             try:
                 return await self._link.exchange(one)
             finally:
@@ -123,7 +131,7 @@ class _Lane:
         """Adds a try to a batch, and returns that if it is new."""
         one.gate, new = self._world.gate(), None
         for batch in reversed(self._open):
-            if abs(one.ends - batch.ends) <= batch.slack:
+            if batch.suits(one):
                 batch.tries.append(one)
                 break
         else:
@@ -161,8 +169,14 @@ class _Lane:
             raise one.result.with_traceback(None)
         return one.result
 
+    def _take_off(self, limit: float) -> _Flight:
+        self._flight = _Flight(self._flights, limit)
+        self._flights += 1
+        return self._flight
+
     def _land(self, flight: _Flight) -> None:
         with self._lock:
+            self._flights -= 1
             if self._flight is flight:
                 self._flight = None
         for turn in flight.turns:
@@ -171,13 +185,13 @@ class _Lane:
     async def _carry(self, batch: _Batch) -> None:
         """Sends a batch when its turn has come. Tries can join it until it has a connection."""
         if batch.turn and (before := self._flight):
-            await batch.turn.wait(before.holds_until)
+            await batch.turn.wait(min(before.holds_until, batch.ends - _QUEUE_SHARE * batch.limit))
         flight = None
         try:
-            await self._slots.take(batch.ends)
+            await self._slots.take(batch.ends - (1 - _QUEUE_SHARE) * batch.limit)
             try:
                 with self._lock:
-                    flight = self._flight = _Flight()
+                    flight = self._take_off(batch.limit)
                     tries = self._board(batch)
                 if tries:
                     self._distribute(batch, await self._link.exchange(self._request(tries, batch.mode)))
@@ -208,7 +222,7 @@ class _Lane:
         may_wait = self._link.waits.free > 0
         data = b'{"operations":[%s]}' % b",".join([one.item(may_wait) for one in tries])
         ends = min([one.ends for one in tries])
-        return Try("POST", "batch", f"{self._link.path}/batch?joined={mode}", "", {}, data, ends, 0.0, 0.0, lambda: None)
+        return Try("POST", "batch", f"{self._link.path}/batch?joined={mode}", tries[0].lane, {}, data, ends, 0.0, 0.0, lambda: None)
 
     def _distribute(self, batch: _Batch, answer: Answer) -> None:
         results = _results(answer)
@@ -232,9 +246,13 @@ class _Lane:
 
     def _refused(self, batch: _Batch, answer: Answer) -> None:
         """Handles a response without results. One item, the size or the route may be the cause."""
+        too_large = b"too many large" in answer.body  # a node that has no room for a batch still takes its tries
+        if answer.status == 503 and answer.headers.get("Onced-Node") and not too_large:  # a slow node must not get more requests
+            self._dissolve(batch, answer)
+            return
         old = answer.status == 400 and b"unknown parameter" in answer.body
         self._link.joins_from = time.monotonic() + (_AFTER_OLD_NODE if old else _AFTER_REFUSAL)
-        if (answer.status >= 500 or answer.status == 429) and b'"overloaded"' not in answer.body:
+        if (answer.status >= 500 or answer.status == 429) and not too_large:
             self._dissolve(batch, answer)
             return
         if answer.status >= 400 and answer.headers.get("Onced-Node"):

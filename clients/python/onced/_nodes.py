@@ -45,10 +45,11 @@ _LONGEST_PARKED = 20.0  # how long one call may wait at a node, so that a node t
 _LEARN_AGAIN, _LEARN_SELDOM = 1.0, 30.0  # the pause after a failed request for the members, and the longest: it doubles each time
 _LEARN_TIMEOUT = 2.0  # of a request for the members
 _AWAIT_PROOFS, _POLL = 0.25, 0.01  # seconds that a call waits for discovered addresses before it asks the same endpoints again
-_LANES = {"reserve": "claims", "extend": "renewals"}
+_LANES = {"reserve": "claims", "extend": "renewals", "abandon": "give-backs"}
 _NO_RESPONSE = (OSError, asyncio.TimeoutError, NeverSent, Unreadable, WrongCluster, ValueError)
 _AGENT = "onced-python/" + __version__
 _UNDECIDED = ("idempotency_unavailable", "overloaded", "internal")
+_NO_VERDICT = ("too_many_requests", "quota_exceeded", "unauthorized", "forbidden")  # they say nothing about an earlier try
 
 
 def parse_endpoint(text: str) -> str:
@@ -96,6 +97,14 @@ def neighbour(node: str, address: Optional[str]) -> Optional[str]:
     return None if strange else base
 
 
+def log_time(told: Optional[str]) -> Optional[datetime]:
+    """Reads a time as in Onced-Time."""
+    try:
+        return datetime.fromisoformat(told[:-1] + "+00:00" if told and told.endswith("Z") else "")
+    except ValueError:
+        return None
+
+
 class _LogTime:
     """The cluster's time, as known from its answers."""
 
@@ -103,9 +112,8 @@ class _LogTime:
         self._told: Optional[Tuple[datetime, float]] = None  # with the time when that call was sent
 
     def hear(self, told: Optional[str], sent: float, parked: bool) -> None:
-        try:
-            now = datetime.fromisoformat(told[:-1] + "+00:00" if told and told.endswith("Z") else "")
-        except ValueError:
+        now = log_time(told)
+        if now is None:
             return
         # If the call waited at the node, its log time is from long after the sending.
         if not parked or self._told is None or self.at(time.monotonic()) < now:
@@ -127,6 +135,9 @@ class Tracked(Dict[str, Any]):
 
     sent = False
     giving_back = False  #: it is a reserve that is repeated in order to release it
+    unsure = False  #: a try may have been applied, or may still be, whatever the later ones were told
+    latest = ""  #: the latest Onced-Deadline of its tries
+    undated = False  #: a try had none
 
     def sending(self) -> None:
         self.sent = True
@@ -219,6 +230,10 @@ class Nodes:
                 problem, retry_after = _problem(node, answer)
                 if problem.code not in _UNDECIDED:
                     self._decided(node, answer, writes, leader)
+                    if (failed.unknown or one.unsure) and problem.code in _NO_VERDICT:
+                        problem.applied = "unknown"
+                    if isinstance(body, Tracked):
+                        body.unsure = body.unsure or failed.unknown or one.unsure
                     raise problem
                 failed.problem, failed.cause, answered = problem, None, bool(answer.headers.get("Onced-Node"))
                 failed.unknown = failed.unknown or problem.applied != "no"
@@ -300,7 +315,9 @@ class Nodes:
             headers["If-Match"] = f'"{version}"'
         lane, sending = "reads" if method == "GET" else _LANES.get(op, "settlements"), _nothing
         if isinstance(body, Tracked):
-            lane, sending = "settlements" if body.giving_back else lane, body.sending
+            lane, sending = "give-backs" if body.giving_back else lane, body.sending
+            body.latest = max(body.latest, headers.get("Onced-Deadline", ""))
+            body.undated = body.undated or "Onced-Deadline" not in headers
         path = f"{self.path}/{op}" if op else self.path
         return Try(method, op, path, lane, headers, json_bytes(body) if body else b"", now + limit, limit, wait, sending)
 
@@ -338,7 +355,7 @@ class Nodes:
         request = (one.method, node, one.path, headers, one.body(), one.ends + one.wait)
         answer: Answer
         if isinstance(self._transport, Http):
-            answer = await self._transport.send(*request, one.sending)
+            answer = await self._transport.send(*request, one.sending, "waits" if one.wait else one.lane)
         else:
             one.sending()
             answer = await self._transport.send(*request)

@@ -82,6 +82,10 @@ class Outbox:
             self._reset()
         return self._lock
 
+    @property
+    def waiting(self) -> bool:
+        return bool(self._kept)
+
     def keep(self, op: str, body: dict[str, Any], result: Result, generation: int, retry_after: float) -> bool:
         """Reports whether there was room for the outcome."""
         now = time.monotonic()

@@ -266,11 +266,14 @@ class LoopStream:
 
     async def read(self, deadline: float) -> bytes:
         # A timer is much cheaper than the task that _within needs.
-        timer = asyncio.get_running_loop().call_later(left(deadline), self._reader.set_exception, asyncio.TimeoutError())
+        timeout = asyncio.TimeoutError()
+        timer = asyncio.get_running_loop().call_later(left(deadline), self._reader.set_exception, timeout)
         try:
             return await self._reader.read(1 << 16)
         finally:
             timer.cancel()
+            if self._reader.exception() is timeout:  # the response can still be read later
+                self._reader.set_exception(None)  # type: ignore[arg-type]
 
     def usable(self) -> bool:
         return not (self._reader.at_eof() or self._reader.exception() or self._writer.is_closing())

@@ -288,8 +288,7 @@ class Onced(_Client):
 
     def close(self) -> None:
         """Completes the work in the background, and closes the connections."""
-        run(self._cluster.world.close())
-        run(self._cluster.outbox.close())
+        run(self._cluster.close())
         self._transport.close()
 
     def __enter__(self) -> "Onced":
@@ -381,8 +380,9 @@ class AsyncOnced(_Client):
         """Completes the work in the background, and closes the connections."""
         for hold in list(self._cluster.lazy):
             hold.stop()  # its caller may never go on
-        await self._cluster.world.close()
-        await self._cluster.outbox.close()
+        await self._cluster.close()
+        if isinstance(self._transport, Http):
+            await self._transport.dismiss()
         self._transport.close()
 
     async def __aenter__(self) -> "AsyncOnced":

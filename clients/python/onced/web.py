@@ -95,7 +95,7 @@ class Guard:
         self.max_body = max_body
         self.world = client._cluster.world
         self._client = client
-        self._cluster = Cluster(client._cluster.nodes, self.world, _DECIDED, _DECIDED, client._cluster.outbox)
+        self._cluster = Cluster(client._cluster.nodes, self.world, _DECIDED, _DECIDED, client._cluster)
         self._namespace: str = self._cluster.nodes.namespace
         self._policies = Policies(self._cluster, "function" if callable(caller) else "none")
         self._routes, self._key_required = Routes(paths, methods), key_required

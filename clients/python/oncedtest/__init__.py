@@ -149,7 +149,7 @@ class Cluster:
         if op == "records":
             body = {"key": key}
         does = {"reserve": self._reserve, "commit": self._conclude, "fail": self._conclude, "release": self._release, "extend": self._extend,
-                "doubt": self._doubt, "resolve": self._resolve, "records": self._record}.get(op, self._namespace if not op else None)
+                "doubt": self._doubt, "abandon": self._abandon, "resolve": self._resolve, "records": self._record}.get(op, self._namespace if not op else None)
         with self._lock:
             try:
                 if self.down:
@@ -309,6 +309,15 @@ class Cluster:
             record.state, record.doubted = "doubted", self._now
             record.named["doubtReason"] = body.get("reason", "")
         return 200, {"outcome": "doubted", "record": self._shown(body["key"], record)}
+
+    def _abandon(self, op: str, body: Dict[str, Any]) -> Tuple[int, Dict[str, Any]]:
+        for key in (body["key"], *body.get("formerKeys", ())):
+            record = self._records.get(key)
+            if record and record.attempt_id == body["attemptId"] and record.state in ("pending", "doubted", "released"):
+                own = {"key": key, "token": record.token}
+                may_have_run = record.state == "doubted" or record.state == "pending" and record.redriven()
+                return self._doubt("doubt", own) if may_have_run else self._release("release", own)
+        return 200, {"outcome": "unclaimed"}
 
     def _resolve(self, op: str, body: Dict[str, Any]) -> Tuple[int, Dict[str, Any]]:
         record, verdict = self._held(body), body["verdict"]

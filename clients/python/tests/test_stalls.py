@@ -1,0 +1,194 @@
+"""A node that stands still gets few connections. It needs a cluster at ONCED_ENDPOINTS."""
+
+import asyncio
+import concurrent.futures
+import contextlib
+import logging
+import os
+import secrets
+import socket
+import threading
+import time
+import unittest
+from unittest import mock
+from urllib.parse import urlsplit
+
+from onced import AsyncOnced, Onced, Refused, Unavailable
+from onced._http import Answer
+from support import PATIENCE, soon
+
+NODE = urlsplit(os.environ["ONCED_ENDPOINTS"].split(",")[0])
+logging.getLogger("onced").addHandler(logging.NullHandler())
+
+
+class Front:
+    """A proxy for the node that counts connections. It holds the requests that contain stalls, until that is None."""
+
+    def __init__(self):
+        self.connections, self.held, self.stalls = [], [], b""
+        self._listener, self._changed = socket.create_server(("127.0.0.1", 0), backlog=1024), threading.Condition()
+        self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def go_on(self):
+        with self._changed:
+            self.stalls = None
+            self._changed.notify_all()
+
+    def close(self):
+        for each in self._listener, *self.connections:
+            with contextlib.suppress(OSError):
+                each.shutdown(socket.SHUT_RDWR)
+            each.close()
+        self.go_on()
+
+    def _accept(self):
+        with contextlib.suppress(OSError):
+            while True:
+                self.connections.append(self._listener.accept()[0])
+                threading.Thread(target=self._serve, args=self.connections[-1:], daemon=True).start()
+
+    def _serve(self, caller):
+        with contextlib.suppress(OSError), socket.create_connection((NODE.hostname, NODE.port)) as node:
+            threading.Thread(target=self._respond, args=(node, caller), daemon=True).start()
+            while data := caller.recv(1 << 16):
+                with self._changed:
+                    if self.stalls is not None and self.stalls in data:
+                        self.held.append(data)
+                        self._changed.wait_for(lambda: self.stalls is None)
+                node.sendall(data)
+            node.shutdown(socket.SHUT_RDWR)
+
+    def _respond(self, node, caller):
+        with contextlib.suppress(OSError):
+            while data := node.recv(1 << 16):
+                caller.sendall(data)
+
+
+class Tasks(unittest.IsolatedAsyncioTestCase):
+    kind = AsyncOnced
+
+    async def asyncSetUp(self):
+        asyncio.get_running_loop().set_debug(False)
+        self.front, self.threads, self.runs = Front(), concurrent.futures.ThreadPoolExecutor(64), []
+        self.addCleanup(self.threads.shutdown)
+        self.addCleanup(self.front.close)
+
+    def use(self, scheme="http", **options):
+        self.client = self.kind(f"{scheme}://{self.front.address}", **{"discovery": False, "budget": PATIENCE, "settle_timeout": PATIENCE, **options})
+        self.addAsyncCleanup(self.close)
+
+    async def close(self):
+        self.front.go_on()
+        await self.start(self.client.close)
+
+    def start(self, function, *args):
+        if self.kind is AsyncOnced:
+            return asyncio.ensure_future(function(*args))
+        return asyncio.wrap_future(self.threads.submit(function, *args))
+
+    def call(self, key=None, **options):
+        key = key or secrets.token_hex(8)
+        return self.start(self.client.once(key="{key}", operation="pay", **{"lease": "10m", **options})(self.work), key)
+
+    def work(self, key):
+        self.runs.append(key)
+
+    async def test_calls_that_wait_share_requests(self):
+        self.use(try_timeout=PATIENCE)
+        calls, began = [], time.monotonic()
+        for _ in range(60):
+            calls.append(self.call())
+            await asyncio.sleep(0.015)  # the rate of the load
+        self.assertLessEqual(len(self.front.connections), 5 + (time.monotonic() - began) / 0.64)
+        self.front.go_on()
+        await asyncio.gather(*calls)
+        self.assertEqual((len(self.runs), len(set(self.runs))), (60, 60))
+
+    @mock.patch.multiple("onced._pool", _LATE=PATIENCE, _PACE=PATIENCE)
+    async def test_a_timeout_costs_no_connection(self):
+        self.use(try_timeout=0.05, budget=0.1)
+        for _ in range(12):
+            with self.assertRaises(Unavailable):
+                await self.start(self.client.get, "order-0001")
+        await soon(lambda: len(self.front.held) >= 2)
+        self.assertEqual(len(self.front.connections), 2)
+        self.front.go_on()
+        self.client._cluster.budget = self.client._cluster.nodes._try_timeout = PATIENCE
+        key = secrets.token_hex(8)
+        with self.assertRaisesRegex(Refused, "not_found"):
+            await self.start(self.client.get, key)
+        await self.call(key)  # it does not get a response that was meant for an earlier request
+        self.assertEqual(self.runs, [key])
+        self.assertLessEqual(len(self.front.connections), 3)
+
+    @mock.patch.multiple("onced._pool", _LATE=PATIENCE, _PACE=0.1)
+    async def test_connections_that_never_respond_are_replaced(self):
+        self.use(try_timeout=0.5)
+        call = self.start(self.client.get, secrets.token_hex(8))
+        await soon(lambda: len(self.front.held) >= 3)
+        self.front.stalls = b"no request has this"
+        with self.assertRaisesRegex(Refused, "not_found"):
+            await call
+
+    @mock.patch("onced._pool._CONNECT", PATIENCE)
+    @mock.patch("onced._world._CONNECT", PATIENCE)
+    async def test_handshakes_are_few_and_outlive_their_tries(self):
+        self.use("https", try_timeout=0.05, budget=0.3, batch=False)
+        errors = await asyncio.gather(*(self.call() for _ in range(40)), return_exceptions=True)
+        self.assertEqual({(type(error), error.applied) for error in errors}, {(Unavailable, "no")})
+        await soon(lambda: len(self.front.held) >= 2)
+        self.assertEqual(len(self.front.connections), 2)
+
+    async def test_outcomes_and_renewals_pass_claims_and_duplicates_that_are_stuck(self):
+        def outlast():
+            began.set()
+            stuck.wait(PATIENCE)
+            return "paid"
+
+        self.use(try_timeout=PATIENCE, batch=False)
+        began, stuck, key, self.front.stalls = threading.Event(), threading.Event(), secrets.token_hex(8), None
+        work = (lambda key: asyncio.to_thread(outlast)) if self.kind is AsyncOnced else (lambda key: outlast())
+        holder = self.start(self.client.once(key="{key}", operation="pay", lease="1s")(work), key)
+        await soon(began.is_set)
+        self.front.stalls = b"/reserve "
+        calls = [*(self.call() for _ in range(28)), *(self.call(key, wait=PATIENCE) for _ in range(34))]
+        await soon(lambda: len(self.front.held) >= 24 + 32)
+        version = (await self.start(self.client.get, key))["leaseExpiresAt"]
+        while (await self.start(self.client.get, key))["leaseExpiresAt"] == version:
+            await asyncio.sleep(0.01)
+        stuck.set()
+        self.assertEqual(await holder, "paid")
+        self.assertEqual(len(self.front.held), 24 + 32)
+        self.front.go_on()
+        self.assertEqual((await asyncio.gather(*calls))[28:], ["paid"] * 34)
+
+
+class Threads(Tasks):
+    kind = Onced
+
+
+class Overload(unittest.IsolatedAsyncioTestCase):
+    async def test_a_batch_is_split_only_if_its_size_is_the_cause(self):
+        asyncio.get_running_loop().set_debug(False)
+        self.assertLess(await self.single_reserves_after("the queue is full"), 25)
+        self.assertGreater(await self.single_reserves_after("this node is handling too many large requests"), 25)
+
+    async def single_reserves_after(self, detail):
+        async def refuse(*request):
+            paths.append(request[2].rpartition("/")[2].partition("?")[0])
+            if paths.count("batch") != 1 or paths[-1] != "batch":
+                return await send(*request)
+            body = f'{{"status":503,"code":"overloaded","detail":"{detail}","applied":"no"}}'
+            return Answer(503, {"Onced-Node": "n1"}, body.encode(), time.monotonic())
+
+        paths = []
+        async with AsyncOnced(NODE.geturl(), discovery=False, budget=PATIENCE, try_timeout=PATIENCE) as client:
+            send, client._transport.send = client._transport.send, refuse
+            with mock.patch("onced._nodes.random.uniform", return_value=0):
+                await asyncio.gather(*(client.once(key=secrets.token_hex(8), lease="10m")(lambda: 1)() for _ in range(50)))
+        return paths.count("reserve")
+
+
+if __name__ == "__main__":
+    unittest.main()

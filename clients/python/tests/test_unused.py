@@ -1,0 +1,253 @@
+"""A claim whose work never began is given back, and needs no operator."""
+
+import asyncio
+import contextlib
+import json
+import logging
+import secrets
+import subprocess
+import sys
+import unittest
+from unittest import mock
+
+import oncedtest
+from onced import AsyncOnced, NotStarted, Refused, Unavailable, Uncertain
+from onced._http import NeverSent
+from support import PATIENCE, eventually, soon, warnings
+
+KEY = "order-0001"
+OLDER = ((404, "route_not_found", ""), (503, "upgrade_needed", ""), (400, "invalid_request", "op must be one of reserve, commit"))
+logging.getLogger("onced").addHandler(logging.NullHandler())
+
+
+class Network(oncedtest.Cluster):
+    """A fake that goes away while it has a reserve."""
+
+    def __init__(self):
+        super().__init__()
+        self.calls, self.generation, self.refusal = [], 3, None
+        self.loses = ""  # of the next reserve: the "response", or the "request", which is then in self.late
+        self.late = None
+
+    async def send(self, method, base, path, headers, body, deadline):
+        op = path.rpartition("/")[2]
+        self.calls.append((op, json.loads(body or "{}")))
+        if op == "reserve" and self.loses:
+            self.late = method, path, json.loads(body)
+            if self.loses == "response":
+                self.answer(*self.late)
+            self.loses, self.down = "", True
+            raise ConnectionError
+        answer = await super().send(method, base, path, headers, body, deadline)
+        answer.headers["Onced-Generation"] = str(self.generation)
+        return answer
+
+    def answer(self, method, path, body):
+        if self.refusal and not self.down and path.endswith("/abandon"):
+            return self.refusal[0], dict(zip(("status", "code", "detail"), self.refusal))
+        return super().answer(method, path, body)
+
+    def sent(self, op):
+        return [body for name, body in self.calls if name == op]
+
+
+@mock.patch.multiple("onced._unused", _ROUND=0.05, _PACE=0.005, _FIRST_PAUSE=0.005, _LONGEST_PAUSE=0.02, _LONGEST_REST=0.02)
+class GivingBack(unittest.TestCase):
+    def start(self, settle_timeout=0.0):
+        self.cluster = Network()
+        self.client = self.cluster.client(budget=0.05, settle_timeout=settle_timeout)
+        self.addCleanup(self.client._cluster.unused.give_up, "the test has ended")
+        self.assertRaises(Refused, self.client.get, KEY)  # so it knows the cluster's time and generation
+
+    def lose(self, what, key=KEY, **options):
+        self.cluster.down, self.cluster.loses = False, what
+        self.assertRaises(Unavailable, self.client.once(key=key, operation="pay", **options)(lambda: self.fail()))
+
+    def decided(self):
+        self.cluster.down = False
+        eventually(lambda: not self.client._cluster.unused._kept)
+
+    def asked_again(self):
+        before = len(self.cluster.sent("abandon"))
+        eventually(lambda: len(self.cluster.sent("abandon")) >= before + 3)
+
+    def test_it_outlasts_an_outage_and_makes_no_claim(self):
+        self.start()
+        self.lose("response")
+        reserves = len(self.cluster.sent("reserve"))
+        self.asked_again()
+        self.cluster.advance("1h")
+        self.decided()
+        self.assertEqual((self.cluster.status(KEY), len(self.cluster.sent("reserve"))), ("released", reserves))
+        self.assertEqual(self.cluster.sent("abandon")[-1], {"key": KEY, "attemptId": self.cluster.late[2]["attemptId"], "generation": 3})
+
+    def test_a_reserve_may_arrive_until_its_deadline(self):
+        self.start()
+        self.lose("request")
+        self.cluster.down = False
+        self.asked_again()
+        self.cluster.answer(*self.cluster.late)
+        self.decided()
+        self.assertEqual(self.cluster.status(KEY), "released")
+
+    def test_after_the_deadline_no_claim_is_final_and_another_holder_keeps_its_key(self):
+        self.start()
+        self.lose("request")
+        self.cluster.down = False
+        with self.cluster.client().claim(KEY, lease="1h") as claim:
+            self.cluster.advance("10m")
+            self.decided()
+            self.assertEqual(self.cluster.status(KEY), "pending")
+            claim.commit()
+
+    def test_a_reserve_without_a_deadline_is_awaited_for_30_seconds(self):
+        self.start()
+        self.client._cluster.nodes._log_time._told = None
+        self.lose("request")
+        self.cluster.down = False
+        self.asked_again()
+        self.cluster.advance("29s")
+        self.asked_again()
+        self.cluster.advance("10m")
+        self.decided()
+
+    def test_a_redrive_is_uncertain_again(self):
+        self.start(PATIENCE)
+        self.assertRaises(Uncertain, self.client.once(key=KEY, operation="pay", redrive_for="1h")(lambda: 1 / 0))
+        self.client.close()
+        self.cluster.advance("1m")
+        self.lose("response", redrive_for="1h")
+        self.assertEqual(self.cluster.status(KEY), "pending")
+        self.decided()
+        self.assertEqual(self.cluster.status(KEY), "uncertain")
+
+    def test_after_a_restore_the_key_is_logged(self):
+        self.start()
+        with warnings() as heard:
+            self.lose("response")
+            self.cluster.generation, self.cluster.refusal = 4, (409, "idempotency_stale_token", "the cluster was restored")
+            self.decided()
+            eventually(lambda: heard)
+        self.assertRegex(heard[0], f"restored.*{KEY}")
+        self.assertEqual({body["generation"] for body in self.cluster.sent("abandon")}, {3})
+
+    def test_an_older_cluster_gets_a_reserve_and_a_release(self):
+        for refusal in OLDER:
+            self.start(PATIENCE)
+            self.cluster.refusal = refusal
+            for key in KEY, "order-0002":
+                self.cluster.calls.clear()
+                self.lose("response", key)
+                self.decided()
+                self.assertEqual(self.cluster.status(key), "released")
+            self.assertEqual(self.cluster.sent("abandon"), [])
+
+    def test_an_older_cluster_gets_no_late_reserve(self):
+        self.start()
+        self.cluster.refusal = OLDER[0]
+        with warnings() as heard:
+            self.lose("request")
+            self.decided()
+            eventually(lambda: heard)
+        self.assertRegex(heard[0], f"upgrade.*{KEY}")
+        self.assertIsNone(self.cluster.status(KEY))
+
+    def test_a_refusal_after_an_unanswered_try_leaves_no_claim(self):
+        def answer(*call):
+            del self.cluster.answer
+            return 429, {"status": 429, "code": "too_many_requests"}
+
+        def lose(*call):
+            oncedtest.Cluster.answer(self.cluster, *call)
+            self.cluster.answer = answer
+            raise ConnectionError
+
+        self.start()
+        self.client._cluster.budget, self.cluster.answer = PATIENCE, lose
+        with self.assertRaises(Refused) as raised:
+            self.client.once(key=KEY)(self.fail)()
+        self.decided()
+        self.assertEqual((raised.exception.applied, self.cluster.status(KEY)), ("unknown", "released"))
+
+    def test_a_claim_that_came_too_late_to_start_is_given_back_after_an_outage(self):
+        def too_late():
+            self.cluster.down = True
+            return False
+
+        self.start()
+        with mock.patch("onced._lease.Lease.lets_start", side_effect=too_late):
+            self.assertRaises(NotStarted, self.client.once(key=KEY)(self.fail))
+        self.decided()
+        self.assertEqual(self.cluster.status(KEY), "released")
+
+    def test_work_that_began_is_never_abandoned(self):
+        self.start(PATIENCE)
+        for n, error in enumerate((OSError, KeyboardInterrupt, Unavailable("idempotency_unavailable", applied="unknown"))):
+            with contextlib.suppress(Uncertain, KeyboardInterrupt):
+                self.client.once(key=f"{KEY}-{n}")(mock.Mock(side_effect=error))()
+        self.client.close()
+        self.assertEqual((self.cluster.sent("abandon"), len(self.cluster.sent("doubt"))), ([], 3))
+
+    def test_outcomes_go_first(self):
+        self.start()
+        waiting = mock.PropertyMock(return_value=True)
+        with mock.patch("onced._unused._LONGEST_REST", PATIENCE), mock.patch("onced._outbox.Outbox.waiting", waiting):
+            self.lose("response")
+            eventually(lambda: waiting.call_count > 3)
+            self.assertEqual(self.cluster.sent("abandon"), [])
+        self.decided()
+        self.assertEqual(self.cluster.status(KEY), "released")
+
+    def test_each_that_is_dropped_is_logged(self):
+        self.start(10 * PATIENCE)  # close does not wait for a silent cluster that long
+        with warnings() as heard, mock.patch("onced._unused._MOST", 2):
+            for n in range(3):
+                self.lose("response", f"order-000{n}")
+            self.client.close()
+        self.assertRegex("\n".join(heard), "2 others wait.*: order-0002\n.*closed.*: order-0000, order-0001$")
+
+    def test_none_keeps_the_program_alive(self):
+        program = ("import test_unused as t; c = t.Network(); c.loses = 'response'; "
+                   f"c.client(budget=0.05, settle_timeout=3600).once(key='{KEY}')(lambda: 1)()")
+        ended = subprocess.run([sys.executable, "-c", f"import sys; sys.path[:0] = {sys.path[:1]}; import logging; logging.basicConfig(); {program}"],
+                               capture_output=True, text=True, timeout=PATIENCE)
+        self.assertRegex(ended.stderr, f"the program ended.*{KEY}")
+
+
+class RealNodes(unittest.IsolatedAsyncioTestCase):
+    """With the cluster at ONCED_ENDPOINTS, of any release."""
+
+    async def test_the_claims_of_a_burst_whose_responses_are_lost_are_released(self):
+        async def lossy(*request):
+            if away and b'"requestHash"' not in request[4]:
+                raise NeverSent
+            answer = await send(*request[:5], request[5] + PATIENCE, *request[6:])
+            if away:
+                raise ConnectionError
+            return answer
+
+        async def statuses():
+            return {(await client.get(key))["status"] for key in keys}
+
+        asyncio.get_running_loop().set_debug(False)
+        keys, away = [secrets.token_hex(8) for _ in range(40)], True
+        async with AsyncOnced(discovery=False, budget=PATIENCE, try_timeout=PATIENCE, settle_timeout=PATIENCE) as client, AsyncOnced() as reader:
+            send, client._transport.send = client._transport.send, lossy
+            calls = [asyncio.ensure_future(client.once(key=key, lease="10m")(self.fail)()) for key in keys]
+            for key in keys:
+                while not await self.exists(reader, key):
+                    await asyncio.sleep(0.01)
+            for call in calls:
+                call.cancel()
+            await asyncio.wait(calls)
+            away = False
+            await soon(lambda: not client._cluster.unused._kept)
+            self.assertEqual(await statuses(), {"released"})
+
+    async def exists(self, client, key):
+        with contextlib.suppress(Refused):
+            return await client.get(key)
+
+
+if __name__ == "__main__":
+    unittest.main()
