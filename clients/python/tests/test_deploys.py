@@ -171,7 +171,7 @@ class Namesakes(unittest.TestCase):
             def handle(id): ...
             return handle
 
-        for number, (second, options, warnings) in enumerate((
+        for number, (second, options, count) in enumerate((
             (billing, {}, 0), (mail, {"key": "mail:{id}"}, 0), (mail, {"operation": "mail"}, 0), (mail, {}, 1), (mail, {"key": lambda id: id}, 1),
         )):
             client = oncedtest.Cluster().client(namespace=f"namesakes-{number}")
@@ -179,7 +179,7 @@ class Namesakes(unittest.TestCase):
                 client.once(key="event:{id}")(billing())
                 for _ in range(2):
                     client.once(**{"key": "event:{id}", **options})(second())
-            self.assertEqual(warn.call_count, warnings, options)
+            self.assertEqual(warn.call_count, count, options)
 
 
 if __name__ == "__main__":
