@@ -10,6 +10,7 @@ import (
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/pace"
 )
 
 // BackupPath is the path of backups. A backup is larger than a node should buffer, and
@@ -47,7 +48,7 @@ func (c *call) serveBackup() *reply {
 	conn := http.NewResponseController(c.w)
 	_ = conn.Flush() // without headers, an early failure would look like a dead node
 	ctx, stop := c.watchBackup(conn)
-	size, err := view.WriteTo(&calmly{ctx, c.srv.node, patientWriter{c.w, conn, c.srv.backupTime}, time.Now()})
+	size, err := view.WriteTo(&calmly{ctx, c.srv.node, patientWriter{c.w, conn, c.srv.backupTime}, pace.Begin(pace.Quarter)})
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
@@ -119,14 +120,14 @@ type calmly struct {
 	ctx  context.Context
 	node Node
 	to   io.Writer
-	last time.Time // when the last piece was written
+	pace *pace.Pacer
 }
 
 func (w *calmly) Write(b []byte) (int, error) {
 	if node, knows := w.node.(busyNode); !knows || node.Busy() {
-		time.Sleep(3 * time.Since(w.last))
+		w.pace.Rest(w.ctx)
 	}
-	defer func() { w.last = time.Now() }()
+	defer w.pace.Skip() // waiting for the reader is no work
 	if err := w.ctx.Err(); err != nil {
 		return 0, err
 	}

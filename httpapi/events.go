@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"context"
 	"net/http"
 	"slices"
 	"sync"
@@ -9,6 +10,7 @@ import (
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/events"
+	"github.com/onced/onced/internal/pace"
 )
 
 // EventsPath is the path of the event stream. An answer lasts as long as its caller
@@ -49,10 +51,10 @@ func (r *readers) work(gone <-chan struct{}, f func()) bool {
 		return false
 	}
 	defer func() { <-r.turn }()
-	began := time.Now()
+	p := pace.Begin(eventsRest)
 	f()
-	if worked := time.Since(began); worked > eventsSoon {
-		time.Sleep(eventsRest * worked)
+	if p.Worked() > eventsSoon {
+		p.Rest(context.Background())
 	}
 	return true
 }

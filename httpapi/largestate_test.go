@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/internal/pace"
 )
 
 // largeNode has its records on a disk.
@@ -100,7 +101,7 @@ func TestABackupRestsOnlyOnABusyNode(t *testing.T) {
 	for busy, want := range map[bool]time.Duration{false: time.Second, true: 4 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			w := &calmly{t.Context(), &largeNode{busy: busy}, io.Discard, began}
+			w := &calmly{t.Context(), &largeNode{busy: busy}, io.Discard, pace.Begin(pace.Quarter)}
 			time.Sleep(time.Second)
 			if _, err := w.Write([]byte("records")); err != nil || time.Since(began) != want {
 				t.Errorf("busy %t: a second's work took %v, want %v: %v", busy, time.Since(began), want, err)

@@ -1,12 +1,13 @@
 package httpapi
 
 import (
+	"context"
 	"net/http"
 	"strings"
-	"time"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/pace"
 )
 
 // The pages of GET .../records.
@@ -146,11 +147,8 @@ func (c *call) list(o fsm.ReadOptions, f func(v *fsm.View, now fsm.Moment)) (uin
 // worked since its last call. A long search that calls it uses at most a quarter of one
 // processor, and leaves the rest to other calls.
 func restThrice() func() {
-	began := time.Now()
-	return func() {
-		time.Sleep(3 * time.Since(began))
-		began = time.Now()
-	}
+	p := pace.Begin(pace.Quarter)
+	return func() { p.Rest(context.Background()) }
 }
 
 // readRefused answers a read that found nothing, with the index and time that it was

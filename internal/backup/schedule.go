@@ -21,6 +21,7 @@ import (
 
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/internal/pace"
 )
 
 // Plan says where backups go, how often one is written, and how many are kept.
@@ -264,18 +265,15 @@ func (s *Schedule) removeParts(clusterID string) {
 // worked while the node is busy, so that callers hardly notice it. The function returns an
 // error, which stops the backup, when ctx ends or the disk is almost full.
 func (s *Schedule) pause(ctx context.Context) func() error {
-	began := time.Now()
+	p := pace.Begin(pace.Quarter)
 	return func() error {
 		if err := s.roomToWrite(); err != nil {
 			return err
 		}
 		if s.node.Busy() {
-			select {
-			case <-time.After(3 * time.Since(began)):
-			case <-ctx.Done():
-			}
+			p.Rest(ctx)
 		}
-		began = time.Now()
+		p.Skip()
 		return ctx.Err()
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/httpapi"
 )
 
 // The time limits of a stop. First the node announces it, and serves on for the drain
@@ -108,6 +109,8 @@ type drain struct {
 	*cluster.Node
 	going atomic.Bool
 }
+
+var _ httpapi.CompleteNode = (*drain)(nil)
 
 func (d *drain) begin() {
 	d.going.Store(true)
