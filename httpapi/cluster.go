@@ -16,6 +16,7 @@ import (
 // them.
 func (c *call) serveCluster() *reply {
 	status := c.clusterStatus()
+	status.Health = status.Assess()
 	return &reply{status: http.StatusOK, outcome: "ok", body: &status}
 }
 

@@ -2090,7 +2090,7 @@ components:
           schema: {$ref: "#/components/schemas/Problem"}
           example:
             type: https://onced.dev/problems/idempotency_unavailable
-            title: No decision in time
+            title: Temporarily unavailable
             status: 503
             detail: "no leader or no quorum within the deadline: repeat the call with the same attemptId or token"
             code: idempotency_unavailable
@@ -2880,6 +2880,16 @@ components:
         leader: {type: [string, "null"]}
         term: {type: integer}
         quorum: {$ref: "#/components/schemas/Quorum"}
+        health:
+          type: object
+          description: "The verdict that `onced status` and the console show. Nodes up to 0.3.0 do not send it."
+          additionalProperties: false
+          required: [state, summary, detail]
+          properties:
+            state: {type: string, description: "One of `healthy`, `degraded`, `electing`, `noNewKeys`, `noWrites`, `noMajority` and `notStarted`. In the last four, calls are refused until somebody acts. Held namespaces do not count."}
+            summary: {type: string, description: One sentence for people.}
+            detail: {type: string, description: What that means.}
+            remedy: {type: string, description: "What to do, in the last four states."}
         writesStalled: {type: string, description: "Present while this node has waited 5 s or more and no write was decided. It says for how long."}
         newKeysRefused: {type: string, description: "Present while the leader refuses new keys for lack of disk space, or no node has the current encryption key. It says which."}
         encryption: {$ref: "#/components/schemas/Encryption"}

@@ -229,11 +229,6 @@ func isLastKey(id string, nodes []idem.NodeStatus) bool {
 	})
 }
 
-// noNodeEncrypts reports whether every node that responds lacks the current key.
-func noNodeEncrypts(s *idem.ClusterStatus) bool {
-	return !slices.ContainsFunc(s.Nodes, func(n idem.NodeStatus) bool { return n.Lag >= 0 && !n.LacksEncryptionKey })
-}
-
 func encryptionLine(e *idem.Encryption) string {
 	if e.CurrentKey == "" {
 		return "Encryption is off: responses are stored in clear."

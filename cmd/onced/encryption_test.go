@@ -30,7 +30,7 @@ func TestANodeThatLacksTwoKeysIsNamedOnce(t *testing.T) {
 	for _, node := range []string{"n10", "n10", "n1", "n1"} {
 		warnings = append(warnings, idem.Warning{Node: node, Kind: "encryption_key_missing"})
 	}
-	groups := groupWarnings(warnings, func(w idem.Warning) string { return w.Kind })
+	groups := idem.GroupWarnings(warnings, func(w idem.Warning) string { return w.Kind })
 	if len(groups) != 1 || groups[0].Node != "n10, n1" {
 		t.Errorf("%v", groups)
 	}

@@ -97,7 +97,7 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reading *readin
 	if err := unmarshalReply(records, &stats); err != nil {
 		return err
 	}
-	fmt.Fprintf(a.stdout, "%s\n\n", withWarnings(headline(&cluster, stats.Held, records.Time()), cluster.Warnings))
+	fmt.Fprintf(a.stdout, "%s\n\n", headline(&cluster, stats.Held, records.Time()))
 	a.printHealth(&cluster)
 	a.printWarnings(cluster.Warnings)
 	if cluster.Lineage != "" {
@@ -195,66 +195,15 @@ func decidesWrites(s *idem.ClusterStatus) bool {
 	return s.Leader != nil && s.WritesStalled == "" && s.Quorum.Reachable >= s.Quorum.Needed
 }
 
-// healthLine returns how the cluster is, and what to do, in a sentence or two.
+// healthLine returns the verdict on the cluster. It does not take the node's own, which an older
+// node does not send. The label of a failing state is in capitals.
 func healthLine(s *idem.ClusterStatus) string {
-	var silent, full, todo, weak []string
-	for _, n := range s.Nodes {
-		switch {
-		case !n.Voter || n.WhyNotCounted() == "":
-		case n.Alive():
-			weak = append(weak, n.WhyNotCounted())
-		case n.Role == "diskFull":
-			full = append(full, n.ID)
-		default:
-			silent = append(silent, n.ID)
-		}
+	h := s.Assess()
+	if !h.State.Failing() {
+		return h.Summary + " " + h.Detail
 	}
-	if len(silent) > 0 {
-		todo = append(todo, "bring back "+strings.Join(silent, " or "))
-	}
-	if len(full) > 0 {
-		todo = append(todo, "free space on the full disk of "+strings.Join(full, " and "))
-	}
-	q := s.Quorum
-	remedy := strings.Join(todo, ", or ")
-	if q.Needed-q.Reachable > 1 {
-		remedy = strings.Join(todo, ", and ")
-	}
-	able := "answer"
-	if len(full) > 0 {
-		able = "can store a write"
-	}
-	switch {
-	case s.Leader == nil && s.ClusterID == "" && slices.ContainsFunc(s.Nodes, func(n idem.NodeStatus) bool { return n.Role == "starting" }):
-		return "NOT STARTED: this node has no data. Nothing is granted or replayed.\nTo do: see what it waits for with: onced check ready"
-	case s.Leader == nil && q.Reachable < q.Needed:
-		return fmt.Sprintf("NO MAJORITY: %d of %d nodes %s, %d are needed. Nothing new is granted and nobody runs\ntwice; settled outcomes are still replayed. To do: %s.\nIf their data is lost for good, see: onced recover --help", q.Reachable, q.Voters, able, q.Needed, remedy)
-	case s.Leader == nil && s.WritesStalled != "":
-		return fmt.Sprintf("NO WRITES: no leader is elected, and %s. Settled outcomes are still replayed.\nTo do: %s.", s.WritesStalled, cmp.Or(remedy, "read the logs of the nodes"))
-	case s.Leader == nil:
-		return "Electing a leader. Calls wait for it; this takes about a second."
-	case q.Reachable < q.Needed:
-		return fmt.Sprintf("NO WRITES: %d of %d nodes can store a write, %d are needed. Settled outcomes are still replayed.\nTo do: %s.", q.Reachable, q.Voters, q.Needed, remedy)
-	case s.WritesStalled != "":
-		return fmt.Sprintf("NO WRITES: %s leads, but %s. Settled outcomes are still replayed.\nTo do: %s.", *s.Leader, s.WritesStalled, cmp.Or(remedy, "read the log of "+*s.Leader+", and restart it"))
-	case s.NewKeysRefused != "" && noNodeEncrypts(s):
-		return fmt.Sprintf("NO NEW KEYS: %s. No duplicate runs again. %s leads.\nTo do: put that key into the key files. If it is lost, add a new one, and run: onced encryption activate", s.NewKeysRefused, *s.Leader)
-	case s.NewKeysRefused != "":
-		remedy = "free space on each disk that is nearly full"
-		if len(silent) > 0 {
-			remedy += "; bring back " + strings.Join(silent, " or ")
-		}
-		return fmt.Sprintf("NO NEW KEYS: %s. Commits and replays go on. %s leads.\nTo do: %s.", s.NewKeysRefused, *s.Leader, remedy)
-	case len(weak) > 0 && q.CanLose == 0:
-		return fmt.Sprintf("Working, but no other node may be lost: %s. %s leads.", strings.Join(append(weak, todo...), "; "), *s.Leader)
-	case len(weak) > 0:
-		return fmt.Sprintf("Working. %s leads, %d of %d nodes answer, %d more may be lost: %s.", *s.Leader, q.Reachable, q.Voters, q.CanLose, strings.Join(append(weak, todo...), "; "))
-	case len(todo) > 0 && q.CanLose == 0:
-		return fmt.Sprintf("Working, but the next loss stops all writes: %s. %s leads.", remedy, *s.Leader)
-	case len(todo) > 0:
-		return fmt.Sprintf("Working. %s leads, %d of %d nodes answer, %d more may be lost: %s.", *s.Leader, q.Reachable, q.Voters, q.CanLose, remedy)
-	}
-	return fmt.Sprintf("Healthy. %s leads, %d of %d nodes answer, %d may be lost.", *s.Leader, q.Reachable, q.Voters, q.CanLose)
+	label, cause, _ := strings.Cut(h.Summary, ":")
+	return strings.ToUpper(label) + ":" + cause + " " + h.Detail + "\nTo do: " + h.Remedy
 }
 
 func (a *app) printHealth(s *idem.ClusterStatus) {

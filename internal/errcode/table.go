@@ -145,9 +145,9 @@ var All = []*Entry{
 	},
 	{
 		Code: idem.CodeUnavailable, Exit: ExitUnavailable,
-		Node:  &NodeResponse{503, "No decision in time", "no leader or no quorum within the deadline: repeat the request with the same attemptId or token", time.Second},
+		Node:  &NodeResponse{503, "Temporarily unavailable", "no leader or no quorum within the deadline: repeat the request with the same attemptId or token", time.Second},
 		Guard: &GuardResponse{503, "Idempotency unavailable"},
-		Causes: "There was no decision in time. The cluster has no leader or no quorum, or the node cannot serve. " +
+		Causes: "The request was not decided. The cluster has no leader or no quorum, disks are full, or the node cannot serve. " +
 			"A guard also sends this if it cannot reach the cluster, the cluster refuses it, or another cluster responds; " +
 			"its log has the cause. The field applied says whether the request may have been applied.",
 		Remedy: "Do not run. Repeat the request after Retry-After with the same key, attemptId or token. " +

@@ -109,7 +109,7 @@ const list = (ids, word = 'or') => (ids.length < 2 ? ids.join('') : `${ids.slice
 // health describes the cluster's state: a tone, a sentence, and what it means or what to do
 // next.
 export function health() {
-  const nodes = withWarnings(nodesHealth());
+  const nodes = nodesHealth();
   const held = holds().map((hold) => hold.namespace);
   if (!held.length || nodes.tone === 'bad') return nodes;
   const names = list(held.length > 4 ? [...held.slice(0, 3), `${held.length - 3} more`] : held, 'and');
@@ -119,13 +119,9 @@ export function health() {
   };
 }
 
-function withWarnings(state) {
-  const names = warnings((w) => w.kind).map((w) => w.title).join('; ');
-  if (!names || state.tone === 'bad') return state;
-  if (state.tone === 'ok') return { tone: 'warn', says: `Working, with warnings: ${names}.`, means: state.means };
-  return { ...state, means: `${state.means} Warnings: ${names}.` };
-}
+const tones = { healthy: 'ok', degraded: 'warn', electing: 'warn' };
 
+// nodesHealth shows the verdict of the node, as long as it is up to date.
 function nodesHealth() {
   const { cluster, at } = picture;
   const old = at > 0 && !document.hidden && now() - at > 15000;
@@ -134,49 +130,12 @@ function nodesHealth() {
     const means = at ? 'This is the last known state, from ' : '';
     return { tone: 'bad', says: gone || 'Nothing is known yet.', means, at, others: others() };
   }
-  const { voters, reachable, needed, canLose } = cluster.quorum;
-  const silent = cluster.nodes.filter((n) => n.role === 'unreachable');
-  const away = silent.filter((n) => n.voter).map((n) => n.id);
-  const full = cluster.nodes.filter((n) => n.role === 'diskFull').map((n) => n.id);
-  const room = full.length ? `The disk of ${list(full, 'and')} is full: free some space. ` : '';
-  if (reachable < needed) {
-    return {
-      tone: 'bad', says: `No majority: ${reachable} of ${voters} nodes ${reachable === 1 ? 'answers' : 'answer'}, ${needed} are needed.`,
-      means: `Nothing new is granted here, and nobody runs twice. Settled outcomes are still replayed. ${room}${away.length ? `Bring back ${list(away)}, unless they work without ${picture.node}. If their data is lost for good, see onced recover. ` : ''}`,
-      others: others(),
-    };
-  }
-  if (!cluster.leader && !cluster.clusterId && cluster.nodes.some((n) => n.role === 'starting')) {
-    return { tone: 'bad', says: 'Not started: this node has no data.', means: 'Nothing is granted or replayed. See what it waits for with: onced check ready' };
-  }
-  if (cluster.writesStalled) {
-    const todo = cluster.leader ? `Read the log of ${cluster.leader}, which leads, and restart it.` : 'No leader is elected: read the logs of the nodes.';
-    return { tone: 'bad', says: `No writes: ${cluster.writesStalled}.`, means: `Settled outcomes are still replayed. ${room || todo}`, others: others() };
-  }
-  if (cluster.leader && cluster.newKeysRefused) {
-    const keyless = cluster.nodes.every((n) => n.lag < 0 || n.lacksEncryptionKey);
-    const means = keyless
-      ? 'No duplicate runs again. Put that key into the key files. If it is lost, add a new one, and run: onced encryption activate'
-      : 'Commits and replays go on. Free some disk space.';
-    return { tone: 'bad', says: `No new keys: ${cluster.newKeysRefused}.`, means };
-  }
-  if (!cluster.leader) return { tone: 'warn', says: 'Electing a leader.', means: 'Calls wait for it; this takes about a second.' };
-  const silence = away.length ? `${list(away)} does not answer. ` : '';
-  const weak = cluster.nodes.filter((n) => n.notCounted && n.role !== 'unreachable' && n.role !== 'diskFull').map((n) => n.notCounted).join('; ');
-  if (weak) {
-    const says = canLose ? `Working, but ${weak}.` : `Working, but no other node may be lost: ${weak}.`;
-    return { tone: 'warn', says, means: `${room}${silence}${cluster.leader} leads${canLose ? `, and ${canLose} more may be lost` : ''}.` };
-  }
-  if ((room || silence) && !canLose) {
-    return { tone: 'warn', says: 'Working, but the next loss stops all writes.', means: `${room}${silence}${cluster.leader} leads.` };
-  }
-  if (room) return { tone: 'warn', says: 'Working.', means: `${room}${cluster.leader} leads, and ${canLose} more may be lost.` };
-  if (silent.length) {
-    const ids = silent.map((n) => n.id);
-    return { tone: 'warn', says: `Working, without ${list(ids, 'and')}.`, means: `${cluster.leader} leads, and ${canLose} more may be lost.` };
-  }
-  if (voters === 1) return { tone: 'ok', says: 'Working.', means: `${cluster.leader} is the only node: none may be lost.` };
-  return { tone: 'ok', says: 'Healthy.', means: `${cluster.leader} leads, ${reachable} of ${voters} nodes answer, ${canLose} may be lost.` };
+  if (!cluster.health) return { tone: 'warn', says: `${picture.node} runs an earlier version.`, means: 'Load this page again.' };
+  const { state, summary, detail, remedy } = cluster.health;
+  if (tones[state]) return { tone: tones[state], says: summary, means: detail };
+  // Another node may see more if this one is cut off.
+  const elsewhere = state === 'noMajority' || state === 'noWrites' ? others() : [];
+  return { tone: 'bad', says: summary, means: `${detail} To do: ${remedy.replace(/\.$/, '')}. `, others: elsewhere };
 }
 
 // others are the addresses of the other nodes, as a way out.

@@ -330,7 +330,7 @@ func (c *cluster) lead(t *testing.T) {
 	b.shows("#health", fmt.Sprintf("n%d leads", first+1))
 	c.Procs[first].Kill()
 	killed := time.Now()
-	b.shows("#health", "Working, but the next loss stops all writes.")
+	b.shows("#health", "Working, but the next loss stops all writes: bring back")
 	var second int
 	nodetest.Eventually(t, "another node leads", func() bool {
 		second, _ = c.leader(stays)
@@ -371,7 +371,7 @@ func (c *cluster) alone(t *testing.T) {
 	b.shows("main", "charge-7004")
 	c.Procs[1].Kill()
 	c.Procs[2].Kill()
-	b.shows("#health", "No majority: 1 of 3 nodes answers, 2 are needed.")
+	b.shows("#health", "No majority: 1 of 3 nodes answer, 2 are needed.")
 	b.do(click(`a[href$="charge-7004"]`))
 	b.shows("form", "Nothing can be recorded now")
 	b.press("g", "a")

@@ -68,6 +68,7 @@ func (f *fake) handler() http.Handler {
 	route("GET /v1/whoami", func(_ *http.Request, by idem.Identity) any { return by })
 	route("GET /v1/cluster", func(*http.Request, idem.Identity) any {
 		f.cluster.CountVoters()
+		f.cluster.Health = f.cluster.Assess()
 		return f.cluster
 	})
 	route("GET /v1/stats", f.stats)

@@ -91,14 +91,14 @@ func TestTheFirstSentence(t *testing.T) {
 	for state, want := range map[string]string{
 		"healthy":     "Healthy. n2 leads, 3 of 3 nodes answer, 1 may be lost.",
 		"electing":    "Electing a leader.",
-		"warnings":    "Working, with warnings: backups fail on n1 and n2; unusable certificates on n3.",
+		"warnings":    "Working, with warnings: backups fail on n1, n2; unusable certificates on n3.",
 		"nearly-full": "Working, but no other node may be lost: the disk of n3 is nearly full.",
-		"disk-full":   "Working, but the next loss stops all writes. The disk of n3 is full: free some space. n2 leads.",
-		"no-writes":   "No writes: no write has been decided for 9s.",
+		"disk-full":   "Working, but the next loss stops all writes: free space on the full disk of n3. n2 leads.",
+		"no-writes":   "No writes: n2 leads, but no write has been decided for 9s.",
 		"no-new-keys": "No new keys: the disk is nearly full on n2.",
 		"keyless":     "No new keys: no node has the current encryption key 5d0c41e7a9b3f862. No duplicate runs again.",
-		"one-down":    "Working, but the next loss stops all writes.",
-		"no-majority": "No majority: 1 of 3 nodes answers, 2 are needed.",
+		"one-down":    "Working, but the next loss stops all writes: bring back",
+		"no-majority": "No majority: 1 of 3 nodes answer, 2 are needed.",
 	} {
 		t.Run(state, func(t *testing.T) {
 			t.Parallel()
