@@ -42,6 +42,8 @@ func (m *Machine) Outdated(b Basis, c *Command) string {
 		return "the namespace's redaction policy has changed"
 	case m.underOtherKey(c):
 		return "the current encryption key has changed"
+	case m.guessable(c):
+		return "the digests of outcomes are now keyed"
 	}
 	return ""
 }

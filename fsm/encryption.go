@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
@@ -15,6 +16,10 @@ import (
 
 // EncryptionLevel is the feature level that encryption needs.
 const EncryptionLevel = 5
+
+// KeyedDigestLevel is the feature level from which nodes key the digest of an outcome whose
+// response they encrypt. The machine compares digests as bytes in either form.
+const KeyedDigestLevel = 6
 
 // EncryptionKey is a key that is current, or has encrypted a response.
 type EncryptionKey struct {
@@ -90,6 +95,19 @@ func (m *Machine) underOtherKey(c *Command) bool {
 	}
 	return slices.ContainsFunc(c.Settlements, func(s *fsmpb.Settlement) bool {
 		return len(s.GetResponse()) > 0 && s.EncryptionKey != current
+	})
+}
+
+// guessable reports whether c has a plain digest of a response, where a keyed one is due.
+func (m *Machine) guessable(c *Command) bool {
+	if m.encryption.current == 0 || m.Level() < KeyedDigestLevel {
+		return false
+	}
+	if c.HasResponse && strings.HasPrefix(c.OutcomeDigest, sha256Scheme) {
+		return true
+	}
+	return slices.ContainsFunc(c.Settlements, func(s *fsmpb.Settlement) bool {
+		return s.GetHasResponse() && strings.HasPrefix(s.OutcomeDigest, sha256Scheme)
 	})
 }
 

@@ -34,6 +34,7 @@ type call struct {
 	notAfter       fsm.Time        // log time after which the caller no longer waits; 0: not given
 	redact         *bool           // whether the namespace redacts responses, once looked up
 	encryptionKey  encryption.ID   // the current one, looked up with redact; 0: encryption is off
+	keyedDigests   bool            // looked up with it
 	responses      []sentResponse  // those that were put into commands
 	joined         string          // the parameter of a batch; "": its items come from one caller
 

@@ -16,16 +16,26 @@ import (
 // A response is encrypted when it is put into a command, and decrypted when it is shown
 // (docs/encryption.md). Nothing between sees it in clear.
 
-// encrypt replaces the response in cmd, and its redacted pointers, by their ciphertext.
-// Without the key the call is unavailable, and never invalid: after that, clients would
-// commit without the response.
-func (c *call) encrypt(cmd *fsm.Command, kind string) *idem.Error {
+// protect keys the digest in cmd, and replaces its response and the redacted pointers by
+// their ciphertext. A response that is too large to keep has only its digest. Without the key
+// the call is unavailable, and never invalid: after that, clients would commit without the
+// response.
+func (c *call) protect(cmd *fsm.Command, kind string) *idem.Error {
+	if c.encryptionKey == 0 || cmd.ResponseOmitted && !c.keyedDigests {
+		return nil
+	}
 	key, ok := c.srv.cipher.keys.Key(c.encryptionKey)
 	if !ok {
 		return &idem.Error{
 			Code: idem.CodeUnavailable, Applied: idem.AppliedNo,
 			Detail: "node " + c.srv.node.ID() + " lacks the current encryption key " + c.encryptionKey.String() + ", so it records no response: send the call to another node",
 		}
+	}
+	if c.keyedDigests {
+		cmd.OutcomeDigest = key.Digest(c.namespace, cmd.Key, cmd.OutcomeDigest)
+	}
+	if cmd.ResponseOmitted {
+		return nil
 	}
 	binding := encryption.Binding{
 		Namespace: c.namespace, Key: cmd.Key, Failed: kind == kindFailed,
@@ -35,6 +45,29 @@ func (c *call) encrypt(cmd *fsm.Command, kind string) *idem.Error {
 	cmd.Response = key.Encrypt(binding, encryption.Content{Response: cmd.Response, Redacted: cmd.Redacted})
 	cmd.Redacted = nil
 	return nil
+}
+
+// repeatOf returns the result of a repeat if the log has refused it only because its digest
+// has another form than the record's: the key has changed since, or the record is older than
+// keyed digests. Otherwise it returns res. The digest covers the verdict, and the log has
+// compared the token.
+func (c *call) repeatOf(it *item, res *fsm.Result) *fsm.Result {
+	r := res.Record
+	if res.Code != idem.CodeAlreadySettled || r == nil || it.plainDigest == "" {
+		return res
+	}
+	if !c.srv.cipher.keys.SameDigest(r.OutcomeDigest, c.namespace, it.cmd.Key, it.plainDigest) {
+		return res
+	}
+	switch it.cmd.Op {
+	case fsmpb.Op_OP_COMMIT:
+		return &fsm.Result{Outcome: fsm.OutcomeCommitted, Record: r}
+	case fsmpb.Op_OP_FAIL:
+		return &fsm.Result{Outcome: fsm.OutcomeFailed, Record: r}
+	case fsmpb.Op_OP_RESOLVE:
+		return &fsm.Result{Outcome: fsm.OutcomeResolved, Record: r}
+	}
+	return res
 }
 
 // logDamageEvery limits the log lines about damaged ciphertexts, which callers can repeat.

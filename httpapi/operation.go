@@ -35,6 +35,7 @@ type item struct {
 	made        string // attemptId that this node generated
 	key         string
 	correlation string
+	plainDigest string            // of an outcome with a response; cmd may have its keyed form
 	imported    *fsmpb.Settlement // for an outcome of an import, whose fields are copies of those of cmd
 }
 
@@ -169,16 +170,13 @@ func (it *item) takeResponse(c *call, kind string, response jsontext.Value) *ide
 			return invalid("response is not well-formed JSON")
 		}
 	}
-	it.cmd.HasResponse = true
+	it.cmd.HasResponse, it.plainDigest = true, it.cmd.OutcomeDigest
 	if len(response) > fsm.MaxResponseBytes {
 		it.cmd.ResponseOmitted, it.cmd.Redacted = true, nil
-		return nil
+	} else {
+		it.cmd.Response = response
 	}
-	it.cmd.Response = response
-	if c.encryptionKey != 0 {
-		return c.encrypt(it.cmd, kind)
-	}
-	return nil
+	return c.protect(it.cmd, kind)
 }
 
 // redacts reports whether the call's namespace redacts responses. If this node does not
@@ -193,6 +191,7 @@ func (c *call) redacts() (bool, *idem.Error) {
 	look := func(m *fsm.Machine, _ fsm.Moment) {
 		ns, missing = namespaceError(m, c.namespace)
 		c.encryptionKey = encryption.ID(m.CurrentEncryptionKey())
+		c.keyedDigests = m.Level() >= fsm.KeyedDigestLevel
 	}
 	if _, _, err := c.read(fsm.ReadOptions{}, look); err != nil {
 		return false, err

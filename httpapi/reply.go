@@ -36,6 +36,7 @@ type text string
 
 // answer turns the result of one operation into its answer.
 func (c *call) answer(it *item, d *fsm.Decision, res *fsm.Result) *reply {
+	res = c.repeatOf(it, res)
 	if res.Code != "" {
 		c.knows(res.Code)
 		return c.refused(it, d, res)

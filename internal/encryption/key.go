@@ -21,6 +21,7 @@ const keySize = 32
 const (
 	idLabel       = "onced key id"
 	responseLabel = "onced response key "
+	digestLabel   = "onced digest key"
 )
 
 // ID names a key, and reveals nothing of it. It is never 0.
@@ -39,13 +40,15 @@ func ParseID(s string) (ID, error) {
 
 // Key is a secret of 256 random bits.
 type Key struct {
-	id     ID
-	secret *[keySize]byte // a pointer, so that printing a struct that has a Key shows an address
+	id         ID
+	secret     *[keySize]byte // a pointer, so that printing a struct that has a Key shows an address
+	forDigests *[keySize]byte
 }
 
 func keyOf(secret [keySize]byte) Key {
 	k := Key{secret: &secret}
 	k.id = max(1, ID(binary.BigEndian.Uint64(k.derive(idLabel))))
+	k.forDigests = (*[keySize]byte)(k.derive(digestLabel))
 	return k
 }
 

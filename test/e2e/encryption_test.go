@@ -253,6 +253,21 @@ func TestABackupRestoresWithAndWithoutItsKey(t *testing.T) {
 	}
 }
 
+func TestACommitIsRepeatedAtEachNodeAfterARotation(t *testing.T) {
+	t.Parallel()
+	c := startKeyedTrio(t)
+	c.rotate(0, 1, 2)
+	commit := map[string]any{"key": "order-0001", "token": c.must(201, c.claim(0, "order-0001")).Token, "response": 123456}
+	c.must(200, c.settled(0, "default", "commit", commit))
+	c.rotate(0, 1, 2)
+	for i := range 3 {
+		commit["response"] = 123456
+		c.must(200, c.settled(i, "default", "commit", commit))
+		commit["response"] = 123457
+		c.must(409, c.settled(i, "default", "commit", commit))
+	}
+}
+
 func TestARestoreFromBeforeARotationWarns(t *testing.T) {
 	t.Parallel()
 	c := startKeyedTrio(t)
