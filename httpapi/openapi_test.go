@@ -2,17 +2,17 @@ package httpapi
 
 import (
 	"bufio"
-	"context"
 	"net"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
-	"github.com/getkin/kin-openapi/openapi3"
 	"github.com/gorilla/mux"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/openapitest"
 )
 
 func readResponse(t testing.TB, conn net.Conn) *http.Response {
@@ -29,21 +29,19 @@ func TestOpenAPIMatchesRoutes(t *testing.T) {
 	t.Parallel()
 	e := newEdge(t)
 	g := e.do("GET", "/openapi.json", "").ok(200)
-	doc, err := openapi3.NewLoader().LoadFromData([]byte(g.raw))
+	doc, err := openapitest.Read([]byte(g.raw))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if doc.OpenAPI != "3.1.0" {
-		t.Errorf("openapi is %q", doc.OpenAPI)
+	if version := g.str("openapi"); version != "3.1.0" {
+		t.Errorf("openapi is %q", version)
 	}
-	if err := doc.Validate(context.Background(), openapi3.EnableExamplesValidation()); err != nil {
+	if err := doc.CheckExamples(); err != nil {
 		t.Fatal(err)
 	}
 	var described, routed []string
-	for path, item := range doc.Paths.Map() {
-		for verb, op := range item.Operations() {
-			described = append(described, verb+" "+path+" "+op.OperationID)
-		}
+	for route, op := range doc.Operations {
+		described = append(described, route.Method+" "+route.Path+" "+op.ID)
 	}
 	err = e.srv.router.Walk(func(r *mux.Route, _ *mux.Router, _ []*mux.Route) error {
 		path, err := r.GetPathTemplate()
@@ -67,9 +65,9 @@ func TestOpenAPIMatchesRoutes(t *testing.T) {
 	for _, rt := range e.srv.routes {
 		for _, m := range rt.methods {
 			var names []string
-			for _, p := range doc.Paths.Value(rt.path).Operations()[m.verb].Parameters {
-				if p.Value.In == "query" {
-					names = append(names, p.Value.Name)
+			for _, p := range doc.Operations[openapitest.Route{Method: m.verb, Path: rt.path}].Parameters {
+				if p.In == "query" {
+					names = append(names, p.Name)
 				}
 			}
 			want := slices.Clone(m.query)
@@ -86,12 +84,12 @@ func TestOpenAPIMatchesRoutes(t *testing.T) {
 // every request member that the document names.
 func TestOpenAPICodesAndMembers(t *testing.T) {
 	t.Parallel()
-	doc, err := openapi3.NewLoader().LoadFromData(openAPISource)
+	doc, err := openapitest.Read(openAPISource)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var described, known []string
-	for _, v := range doc.Components.Schemas["Problem"].Value.Properties["code"].Value.Enum {
+	for _, v := range doc.Schemas["Problem"].Properties["code"].Enum.Values {
 		described = append(described, v.(string))
 	}
 	for code := range codes {
@@ -104,7 +102,7 @@ func TestOpenAPICodesAndMembers(t *testing.T) {
 	}
 	e := newEdge(t)
 	for _, op := range sortedKeys(decoders) {
-		schema := doc.Components.Schemas[strings.ToUpper(op[:1])+op[1:]].Value
+		schema := doc.Schemas[strings.ToUpper(op[:1])+op[1:]]
 		for name := range schema.Properties {
 			if name == "op" {
 				continue
@@ -122,24 +120,19 @@ func TestOpenAPICodesAndMembers(t *testing.T) {
 // The examples of requests get the documented answers.
 func TestOpenAPIRequestExamplesAreTaken(t *testing.T) {
 	t.Parallel()
-	doc, err := openapi3.NewLoader().LoadFromData(openAPISource)
+	doc, err := openapitest.Read(openAPISource)
 	if err != nil {
 		t.Fatal(err)
 	}
 	e := newEdge(t)
-	for path, item := range doc.Paths.Map() {
-		for verb, op := range item.Operations() {
-			if op.RequestBody == nil {
-				continue
-			}
-			body, err := marshalTest(op.RequestBody.Value.Content["application/json"].Example)
-			if err != nil {
-				t.Fatal(err)
-			}
-			g := e.do(verb, strings.NewReplacer("{ns}", "orders-example", "{name}", "gateway-example", "{node}", "n1").Replace(path), body)
-			if g.status == 400 {
-				t.Errorf("%s %s: the example is refused: %s", verb, path, g.raw)
-			}
+	for route, op := range doc.Operations {
+		if op.Body == nil {
+			continue
+		}
+		body := string(op.Body.Content["application/json"].Example)
+		g := e.do(route.Method, strings.NewReplacer("{ns}", "orders-example", "{name}", "gateway-example", "{node}", "n1").Replace(route.Path), body)
+		if g.status == 400 {
+			t.Errorf("%s %s: the example is refused: %s", route.Method, route.Path, g.raw)
 		}
 	}
 }
@@ -153,25 +146,21 @@ func TestOpenAPIAnswersInTrouble(t *testing.T) {
 	e.node.others = []idem.NodeStatus{{ID: "n2", Role: "follower", Voter: true}}
 	e.do("DELETE", "/v1/namespaces/gone", "").ok(204)
 	e.srv.EndStreams() // otherwise the event stream never ends
-	doc, err := openapi3.NewLoader().LoadFromData(openAPISource)
+	doc, err := openapitest.Read(openAPISource)
 	if err != nil {
 		t.Fatal(err)
 	}
 	tooLarge := `{"key":"` + strings.Repeat("x", MaxBodyBytes) + `"}`
 	for _, rt := range e.srv.routes {
 		for _, m := range rt.methods {
-			described := doc.Paths.Value(rt.path).Operations()[m.verb]
+			described := doc.Operations[openapitest.Route{Method: m.verb, Path: rt.path}]
 			body := ""
-			if described.RequestBody != nil {
-				b, err := marshalTest(described.RequestBody.Value.Content["application/json"].Example)
-				if err != nil {
-					t.Fatal(err)
-				}
-				body = b
+			if described.Body != nil {
+				body = string(described.Body.Content["application/json"].Example)
 			}
 			call := func(want int, namespace, body string, headers ...string) {
 				t.Helper()
-				if described.Responses.Status(want) == nil {
+				if described.Responses[strconv.Itoa(want)] == nil {
 					return
 				}
 				node := strings.Replace(namespace, "default", "n1", 1)

@@ -6,22 +6,15 @@ package openapitest
 
 import (
 	"bytes"
-	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 
-	"github.com/getkin/kin-openapi/openapi3"
-	"github.com/getkin/kin-openapi/openapi3filter"
-	"github.com/getkin/kin-openapi/routers"
-	"github.com/getkin/kin-openapi/routers/gorillamux"
 	"github.com/go-json-experiment/json"
+	"github.com/gorilla/mux"
 )
 
 // Answer is a described answer of an operation: its operationId, and a status code
@@ -33,8 +26,8 @@ func (a Answer) String() string { return a.Operation + " " + a.Status }
 // Contract is an OpenAPI document, and which answers were seen. It is safe for
 // concurrent use.
 type Contract struct {
-	doc    *openapi3.T
-	router routers.Router
+	doc    *Document
+	router *mux.Router
 
 	sample int // the most exchanges to check for each Answer; 0: all
 
@@ -45,14 +38,13 @@ type Contract struct {
 // Load reads a document, YAML or JSON. It ignores the servers in it: any host is
 // checked.
 func Load(source []byte) (*Contract, error) {
-	doc, err := openapi3.NewLoader().LoadFromData(source)
+	doc, err := Read(source)
 	if err != nil {
 		return nil, err
 	}
-	doc.Servers = nil
-	router, err := gorillamux.NewRouter(doc)
-	if err != nil {
-		return nil, err
+	router := mux.NewRouter().UseEncodedPath()
+	for route := range doc.Operations {
+		router.Path(route.Path).Methods(route.Method)
 	}
 	return &Contract{doc: doc, router: router, seen: map[Answer]int{}}, nil
 }
@@ -85,12 +77,10 @@ func (c *Contract) Unseen() []Answer {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var out []Answer
-	for _, item := range c.doc.Paths.Map() {
-		for _, op := range item.Operations() {
-			for status := range op.Responses.Map() {
-				if a := (Answer{op.OperationID, status}); c.seen[a] == 0 {
-					out = append(out, a)
-				}
+	for _, op := range c.doc.Operations {
+		for status := range op.Responses {
+			if a := (Answer{op.ID, status}); c.seen[a] == 0 {
+				out = append(out, a)
 			}
 		}
 	}
@@ -99,21 +89,12 @@ func (c *Contract) Unseen() []Answer {
 }
 
 // saw counts an exchange, and reports whether it should be checked.
-func (c *Contract) saw(op *openapi3.Operation, status, size int) bool {
-	a := Answer{op.OperationID, strconv.Itoa(status)}
-	if op.Responses.Status(status) == nil {
-		a.Status = "default"
-	}
+func (c *Contract) saw(op *Operation, status, size int) bool {
+	a := Answer{op.ID, op.statusOf(status)}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.seen[a]++
 	return c.sample == 0 || c.seen[a] <= c.sample && size <= sampledBytes
-}
-
-func init() {
-	for _, text := range []string{"text/html", "text/css", "text/javascript"} {
-		openapi3filter.RegisterBodyDecoder(text, openapi3filter.FileBodyDecoder)
-	}
 }
 
 type transport struct {
@@ -174,52 +155,27 @@ func (f failing) Read([]byte) (int, error) { return 0, f.err }
 
 // check returns the differences of one exchange.
 func (c *Contract) check(r *http.Request, body []byte, res *http.Response, answer []byte) (faults []error) {
-	asked := r.Clone(context.Background())
-	asked.Body = io.NopCloser(bytes.NewReader(body))
-	asked.ContentLength = int64(len(body))
-	if len(body) == 0 {
-		asked.Body = http.NoBody
-	}
+	asked := *r
 	if r.Method == http.MethodHead {
 		asked.Method = http.MethodGet
 	}
-	route, params, err := c.router.FindRoute(asked)
-	if err != nil {
+	var match mux.RouteMatch
+	if !c.router.Match(&asked, &match) {
 		if res.StatusCode < 400 && r.Method != http.MethodOptions {
-			faults = append(faults, fmt.Errorf("answered, and not described: %w", err))
+			faults = append(faults, fmt.Errorf("answered, and not described: %w", match.MatchErr))
 		}
 		return faults
 	}
-	if r.Method != http.MethodHead && !c.saw(route.Operation, res.StatusCode, len(body)+len(answer)) {
+	template, _ := match.Route.GetPathTemplate()
+	op := c.doc.Operations[Route{asked.Method, template}]
+	if r.Method != http.MethodHead && !c.saw(op, res.StatusCode, len(body)+len(answer)) {
 		return nil
 	}
-	for name, value := range params { // as they are in the path
-		if plain, err := url.PathUnescape(value); err == nil {
-			params[name] = plain
-		}
-	}
-	input := &openapi3filter.RequestValidationInput{
-		Request: asked, PathParams: params, Route: route,
-		Options: &openapi3filter.Options{
-			SkipSettingDefaults: true, RejectWhenRequestBodyNotSpecified: true,
-			AuthenticationFunc: openapi3filter.NoopAuthenticationFunc, // the server checks credentials
-		},
-	}
-	if err := openapi3filter.ValidateRequest(context.Background(), input); misfit(err) && !refused(res.StatusCode, answer) {
+	if err := op.checkRequest(r, match.Vars, body); err != nil && !refused(res.StatusCode, answer) {
 		faults = append(faults, fmt.Errorf("the document forbids the request: %w", err))
 	}
-	out := &openapi3filter.ResponseValidationInput{
-		RequestValidationInput: input, Status: res.StatusCode, Header: res.Header,
-		Options: &openapi3filter.Options{
-			IncludeResponseStatus: true, ExcludeResponseBody: r.Method == http.MethodHead || endless(res),
-		},
-	}
-	out.SetBodyBytes(answer)
-	if err := openapi3filter.ValidateResponse(context.Background(), out); misfit(err) {
-		return append(faults, fmt.Errorf("not an answer that the document describes: %w", err))
-	}
-	if described := route.Operation.Responses.Status(res.StatusCode); described != nil && len(described.Value.Content) == 0 && len(answer) > 0 {
-		faults = append(faults, errors.New("a body, and none is described"))
+	if err := op.checkResponse(res, answer, r.Method != http.MethodHead && !endless(res)); err != nil {
+		faults = append(faults, fmt.Errorf("not an answer that the document describes: %w", err))
 	}
 	return faults
 }
@@ -239,10 +195,4 @@ func refused(status int, answer []byte) bool {
 		}
 	}
 	return status >= 400 && status < 500
-}
-
-// misfit reports whether err is a real difference, and not a limit of the
-// validator: that reads numbers as float64, and JSON has larger ones.
-func misfit(err error) bool {
-	return err != nil && !strings.Contains(err.Error(), "value out of range")
 }

@@ -36,6 +36,8 @@ paths:
         "400": {description: No., content: {text/plain: {schema: {type: string}}}}
     get:
       operationId: look
+      parameters:
+        - {name: limit, in: query, schema: {type: integer, minimum: 1}}
       responses:
         default: {description: Anything., content: {text/plain: {schema: {type: string}}}}
 `
@@ -82,6 +84,9 @@ func TestTransport(t *testing.T) {
 		{"unknown method, taken", "PUT", "/things/a", `{}`, reply{204, "", "", ""}, "not described"},
 		{"default", "GET", "/things/a", ``, reply{418, "text/plain", "", "tea"}, ""},
 		{"body of a GET, taken", "GET", "/things/a", `{}`, reply{200, "text/plain", "", "tea"}, "forbids the request"},
+		{"a number in the query", "GET", "/things/a?limit=5", ``, reply{200, "text/plain", "", "tea"}, ""},
+		{"a wrong number, taken", "GET", "/things/a?limit=0", ``, reply{200, "text/plain", "", "tea"}, "limit"},
+		{"no body, taken", "POST", "/things/a", ``, good, "a body is required"},
 		{"HEAD", "HEAD", "/things/a", ``, reply{200, "text/plain", "", ""}, ""},
 	} {
 		var faults []string
@@ -146,6 +151,28 @@ func TestLoadRefuses(t *testing.T) {
 	}
 }
 
+func TestAWrongExampleIsFound(t *testing.T) {
+	t.Parallel()
+	for example, wrong := range map[string]bool{"{ok: true}": false, "{ok: 1}": true} {
+		doc, err := Read([]byte(strings.Replace(document, "schema: {type: object, required: [ok]", "example: "+example+"\n              schema: {type: object, required: [ok]", 1)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := doc.CheckExamples(); (err != nil) != wrong {
+			t.Errorf("%s: %v", example, err)
+		}
+	}
+}
+
+// A module in go.mod is raised for everyone who imports the client.
+func TestUsersKeepTheirKinOpenAPI(t *testing.T) {
+	t.Parallel()
+	out, err := exec.Command("go", "mod", "edit", "-print").Output()
+	if err != nil || strings.Contains(string(out), "kin-openapi") {
+		t.Errorf("go.mod must not require kin-openapi (%v)", err)
+	}
+}
+
 // The binary must not contain test code.
 func TestNotInTheBinary(t *testing.T) {
 	t.Parallel()
@@ -154,7 +181,7 @@ func TestNotInTheBinary(t *testing.T) {
 		t.Fatal(err)
 	}
 	for dep := range strings.FieldsSeq(string(out)) {
-		if strings.Contains(dep, "kin-openapi") || strings.HasSuffix(dep, "/openapitest") {
+		if strings.Contains(dep, "jsonschema") || strings.HasSuffix(dep, "/openapitest") {
 			t.Errorf("the binary has %s in it", dep)
 		}
 	}

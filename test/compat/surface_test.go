@@ -3,6 +3,7 @@ package compat
 import (
 	"fmt"
 	"maps"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -10,9 +11,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/getkin/kin-openapi/openapi3"
+	"github.com/santhosh-tekuri/jsonschema/v6"
 
 	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/openapitest"
 )
 
 // names is a part of the public surface.
@@ -118,46 +120,73 @@ type api struct{ offered, demanded names }
 
 func readAPI(t *testing.T, tree string) api {
 	a := api{names{}, names{}}
-	for path, item := range must(openapi3.NewLoader().LoadFromFile(tree + "/httpapi/openapi.yaml"))(t).Paths.Map() {
-		for method, op := range item.Operations() {
-			route := method + " " + path
-			a.offered[route], a.offered[route+" as "+op.OperationID] = true, true
-			for _, p := range slices.Concat(item.Parameters, op.Parameters) {
-				a.add(route+" "+p.Value.In+" "+p.Value.Name, p.Value.Schema, true)
-				if p.Value.Required {
-					a.demanded[route+" needs "+p.Value.Name] = true
-				}
+	source := must(os.ReadFile(tree + "/httpapi/openapi.yaml"))(t)
+	for r, op := range must(openapitest.Read(source))(t).Operations {
+		route := r.Method + " " + r.Path
+		a.offered[route], a.offered[route+" as "+op.ID] = true, true
+		for _, p := range op.Parameters {
+			at := route + " " + p.In + " " + p.Name
+			a.add(at, p.Schema.Schema, true)
+			if a.offered[at+" as boolean"] { // in a URL that is text
+				a.offered[at+" as string"], a.offered[at+" = true"], a.offered[at+" = false"] = true, true, true
 			}
-			if op.RequestBody != nil {
-				for _, media := range op.RequestBody.Value.Content {
-					a.add(route+" body", media.Schema, true)
-				}
+			if p.AllowEmpty {
+				a.offered[at+" = "] = true
 			}
-			for status, res := range op.Responses.Map() {
-				a.offered[route+" "+status] = true
-				for header := range res.Value.Headers {
-					a.offered[route+" "+status+" header "+header] = true
-				}
-				for _, media := range res.Value.Content {
-					a.add(route+" "+status, media.Schema, false)
-				}
+			if p.Required {
+				a.demanded[route+" needs "+p.Name] = true
 			}
+		}
+		if op.Body != nil {
+			a.addContent(route+" body", op.Body.Content, true)
+		}
+		for status, res := range op.Responses {
+			a.offered[route+" "+status] = true
+			for header := range res.Headers {
+				a.offered[route+" "+status+" header "+header] = true
+			}
+			a.addContent(route+" "+status, res.Content, false)
 		}
 	}
 	return a
 }
 
-func (a api) add(at string, ref *openapi3.SchemaRef, sent bool) {
-	if ref == nil {
+func (a api) addContent(at string, content openapitest.Content, sent bool) {
+	for _, form := range content {
+		if form.Schema != nil {
+			a.add(at, form.Schema.Schema, sent)
+		}
+	}
+}
+
+// typesOf returns the types that a schema names, or all if it allows any JSON.
+func typesOf(s *jsonschema.Schema) []string {
+	switch {
+	case s.Types != nil:
+		return s.Types.ToStrings()
+	case s.Ref == nil && s.Enum == nil && s.Const == nil && len(s.AllOf)+len(s.AnyOf)+len(s.OneOf) == 0:
+		return []string{"object", "array", "string", "number", "boolean", "null"}
+	}
+	return nil
+}
+
+func (a api) add(at string, s *jsonschema.Schema, sent bool) {
+	if s == nil {
 		return
 	}
-	s := ref.Value
 	a.offered[at] = true
-	for _, kind := range s.Type.Slice() {
+	a.add(at, s.Ref, sent)
+	for _, kind := range typesOf(s) {
 		a.offered[at+" as "+kind] = true
 	}
-	for _, value := range s.Enum {
-		a.offered[fmt.Sprint(at, " = ", value)] = true
+	if s.Enum != nil {
+		for _, value := range s.Enum.Values {
+			a.offered[fmt.Sprint(at, " = ", value)] = true
+		}
+	}
+	if op := s.Properties["op"]; op != nil && op.Const != nil { // what a new kind of item needs is no new demand
+		at = fmt.Sprint(at, " of ", *op.Const)
+		a.offered[at] = true
 	}
 	for _, name := range s.Required {
 		if sent {
@@ -172,8 +201,10 @@ func (a api) add(at string, ref *openapi3.SchemaRef, sent bool) {
 	for _, part := range slices.Concat(s.AllOf, s.AnyOf, s.OneOf) {
 		a.add(at, part, sent)
 	}
-	a.add(at+"[]", s.Items, sent)
-	a.add(at+".*", s.AdditionalProperties.Schema, sent)
+	a.add(at+"[]", s.Items2020, sent)
+	if others, ok := s.AdditionalProperties.(*jsonschema.Schema); ok {
+		a.add(at+".*", others, sent)
+	}
 }
 
 // The tests of httpapi hold the server to this document.
