@@ -17,7 +17,7 @@ final class Backlog {
     private final int mostOutcomes;
     private final long mostCharacters;
     private final Map<String, Outcome> outcomes = new LinkedHashMap<>(); // guarded by this
-    private final Thread atExit = new Thread(this::printAll, "onced-unrecorded");
+    private final ExitHook atExit = new ExitHook("onced-unrecorded", this::printAll);
     private long characters;
     private long notBefore; // by Retry-After
     private boolean retrying;
@@ -150,18 +150,9 @@ final class Backlog {
 
     private void watchExit(boolean on) {
         retrying = on;
-        try {
-            if (on) {
-                Runtime.getRuntime().addShutdownHook(atExit);
-            } else {
-                Runtime.getRuntime().removeShutdownHook(atExit);
-            }
-        } catch (IllegalStateException | IllegalArgumentException e) {
-            // The JVM is ending already.
-        }
+        atExit.set(on);
     }
 
-    /** Writes to standard error, because logging may have been shut down. */
     private synchronized void printAll() {
         outcomes.values().forEach(outcome -> System.err.println("onced: " + lost(outcome, "the process ends")));
     }

@@ -73,7 +73,11 @@ public final class Call {
      * @throws IllegalArgumentException if a part is null, empty, or an object's default text
      */
     public static Call key(Object... parts) {
-        return new Call(Keys.of(parts), new Identity(), false, null, null, Duration.ZERO, null, null);
+        String sent = Keys.join(parts);
+        String stored = Keys.of(sent);
+        Identity identity = new Identity();
+        identity.sentKey = stored.equals(sent) ? null : sent;
+        return new Call(stored, identity, false, null, null, Duration.ZERO, null, null);
     }
 
     /** Returns the key as it is stored. */
@@ -130,6 +134,26 @@ public final class Call {
         return with(next -> next.addedFields = List.of(fields));
     }
 
+    /**
+     * Sets whether the record shows the key as you gave it, if it is stored as a digest. An operator needs that to find an
+     * uncertain call. It is off by default, because a key may have an address, which then lies in clear in the cluster's
+     * log and backups. The record drops it once the attempt is settled.
+     */
+    public Call keepSentKey(boolean on) {
+        return with(next -> next.keepSentKey = on);
+    }
+
+    /**
+     * Sets the id under which your logs know this request, so that an operator finds it from the record. It has 1 to 128
+     * printable ASCII characters, or is null for none. The record of a Kafka message has the message's position instead.
+     */
+    public Call correlationId(String id) {
+        if (id != null && (id.isEmpty() || !Operations.fits(id))) {
+            throw new IllegalArgumentException("a correlation id has 1 to 128 printable ASCII characters");
+        }
+        return with(next -> next.correlationId = id);
+    }
+
     Call with(Consumer<Identity> change) {
         Identity next = identity.copy();
         change.accept(next);
@@ -140,7 +164,13 @@ public final class Call {
     Call withCopyKey() {
         Identity next = identity.copy();
         next.copyKey = null;
-        return new Call(identity.copyKey, next, transactional, ttl, lease, wait, redriveFor, delivery);
+        next.sentKey = identity.copyKey.identity.sentKey;
+        return new Call(identity.copyKey.key, next, transactional, ttl, lease, wait, redriveFor, delivery);
+    }
+
+    /** Returns the call with nothing of the application's, so that keeping it keeps no request in memory. */
+    Call bare() {
+        return new Call(key, new Identity(), transactional, ttl, lease, wait, redriveFor, null);
     }
 
     /** Says that the work runs in a transaction of its own. */

@@ -11,6 +11,7 @@ import java.util.Objects;
 import java.util.Set;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Predicate;
 
 /** The reserve of one call, with its retries and its wait. */
 final class Claim {
@@ -32,6 +33,7 @@ final class Claim {
     private Call call;
     private String attemptId;
     private String body;
+    private Tries tries;
 
     /** Throws IllegalArgumentException if the request has no digest. */
     Claim(Cluster cluster, Call call, Codec codec) {
@@ -42,8 +44,10 @@ final class Claim {
         operations = new Operations(call.identity, cluster.log);
         fields.put("key", call.key).put("holder", HOLDER);
         describe(operations.current(), digest);
-        if (call.identity.source != null) {
-            fields.put("correlationId", call.identity.source.id());
+        Identity.Source source = call.identity.source;
+        String correlationId = source == null ? call.identity.correlationId : source.id();
+        if (correlationId != null) {
+            fields.put("correlationId", correlationId);
         }
         put(fields, "ttl", call.ttl);
         put(fields, "lease", call.lease);
@@ -72,7 +76,19 @@ final class Claim {
     /** The id never comes from the caller: a second call with it would get the first one's claim, and run again. */
     private void newAttempt() {
         attemptId = UUID.randomUUID().toString();
-        body = fields.put("attemptId", attemptId).toString();
+        fields.put("attemptId", attemptId);
+        tries = null;
+        write();
+    }
+
+    private void write() {
+        Identity identity = call.identity;
+        if (identity.keepSentKey && identity.sentKey != null && loop.now() >= cluster.noSentKeyUntil) {
+            fields.put("sentKey", Keys.cut(identity.sentKey));
+        } else {
+            fields.remove("sentKey");
+        }
+        body = fields.toString();
     }
 
     void start() {
@@ -91,9 +107,14 @@ final class Claim {
 
     private void reserve() {
         long asked = loop.now();
+        if (tries == null) {
+            tries = new Tries(cluster.nodes.protocol.generation);
+        }
+        long deadline = waitUntil + cluster.settings.budget();
         cluster.nodes
-                .call("reserve", call.key, body, waitUntil + cluster.settings.budget(), this::decides)
+                .call("reserve", call.key, body, deadline, decides(call.key, attemptId))
                 .waiting(waitUntil, caller)
+                .noting(tries)
                 .send()
                 .thenApply(this::resultOf)
                 .whenComplete((got, error) -> {
@@ -114,10 +135,14 @@ final class Claim {
     }
 
     /** The work may start only if this attempt was granted this key. */
-    private boolean decides(Response response) {
+    static Predicate<Response> decides(String key, String attemptId) {
+        return response -> decides(response, key, attemptId);
+    }
+
+    private static boolean decides(Response response, String key, String attemptId) {
         JsonNode record = response.body().path("record");
         String status = record.path("status").asText();
-        if (!record.path("key").asText().equals(call.key)) {
+        if (!record.path("key").asText().equals(key)) {
             return false;
         }
         if (response.text("outcome").equals("replayed")) {
@@ -144,18 +169,30 @@ final class Claim {
             // The response was lost for so long that the key went on without it. Nothing ran with this attemptId.
             newAttempt();
             reserve();
-        } else if (fields.has("redriveFor") && cannotRedrive(error)) {
+        } else if (fields.has("sentKey") && isUnknown("sentKey", error)) {
+            cluster.noSentKeyUntil = now + Cluster.OLDER_FOR;
+            write();
+            reserve();
+        } else if (fields.has("redriveFor") && (code.equals("upgrade_needed") || isUnknown("redriveFor", error))) {
             withoutRedrive();
         } else if (error instanceof Conflict conflict && amended.add(code + call.key)) {
             lookAgain(conflict);
         } else if (code.equals("idempotency_uncertain")) {
             result.completeExceptionally(new Uncertain(call.key, null, null, error));
         } else {
-            if (error instanceof Unavailable none && none.problem.maybeApplied()) {
-                cluster.background(giveBack());
-            }
-            result.completeExceptionally(error);
+            fail(error);
         }
+    }
+
+    /** Ends the call. A claim that was granted although its response was lost would become uncertain. */
+    private void fail(Throwable error) {
+        if (tries.maybeApplied && !(error instanceof Conflict)) {
+            // After a decision, a second reserve could take the key over from the attempt that holds it.
+            String again =
+                    error instanceof Unavailable ? fields.without("sentKey").toString() : null;
+            cluster.unused.keep(call, attemptId, tries, again);
+        }
+        result.completeExceptionally(error);
     }
 
     /** Reads the record after a conflict, and reserves once more if it is this call's in a former form. */
@@ -194,10 +231,10 @@ final class Claim {
         });
     }
 
-    private static boolean cannotRedrive(Throwable error) {
-        return Errors.code(error).equals("upgrade_needed")
-                || Errors.code(error).equals("invalid_request")
-                        && error.getMessage().contains("redriveFor is not a member");
+    /** Returns whether an older node has refused this field. */
+    private static boolean isUnknown(String field, Throwable error) {
+        return Errors.code(error).equals("invalid_request")
+                && error.getMessage().contains(field + " is not a member");
     }
 
     /** Reserves again for a cluster below feature level 3, unless that would repeat the work with another effect id. */
@@ -205,12 +242,12 @@ final class Claim {
         cluster.namespace(call.key, loop.now() + cluster.settings.budget(), false)
                 .whenComplete((response, error) -> {
                     if (error != null) {
-                        result.completeExceptionally(error);
+                        fail(Loop.unwrap(error));
                     } else if (response.body()
                             .at("/policy/onLeaseExpiry")
                             .asText()
                             .equals("rerun")) {
-                        result.completeExceptionally(Errors.refused(
+                        fail(Errors.refused(
                                 "upgrade_needed",
                                 call.key,
                                 "redriveFor needs feature level 3: with onLeaseExpiry rerun, this cluster would repeat the work with another effect id",
@@ -218,25 +255,11 @@ final class Claim {
                     } else {
                         cluster.log.warn(
                                 "redriveFor needs feature level 3: until the cluster is upgraded, uncertain keys need an operator");
-                        body = fields.without("redriveFor").toString();
+                        fields.remove("redriveFor");
+                        write();
                         reserve();
                     }
                 });
-    }
-
-    /** Releases a claim that may have been granted although its response was lost. It would become uncertain. */
-    private CompletableFuture<?> giveBack() {
-        CompletableFuture<Response> again = cluster.nodes
-                .call("reserve", call.key, body, cluster.settleDeadline(), this::decides)
-                .send();
-        return Loop.then(again, (response, error) -> {
-            if (Errors.temporary(error)) {
-                cluster.warnOfUnreleased(call.key);
-            }
-            return error == null && response.status() == 201
-                    ? new Hold(cluster, call, response).giveUp(null)
-                    : CompletableFuture.completedFuture(null);
-        });
     }
 
     /** Returns who this process is, for people who read a record. It asks no name server, which could take long. */

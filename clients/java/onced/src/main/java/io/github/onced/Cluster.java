@@ -7,6 +7,9 @@ import java.util.concurrent.atomic.AtomicInteger;
 
 /** Settles keys, and keeps count of what the client does in the background. */
 final class Cluster {
+    /** For so long a cluster that has refused something new is taken for an older one. */
+    static final long OLDER_FOR = 60_000;
+
     private static final int LARGEST = 1 << 20; // what a node accepts in one call
     private static final Map<String, String> OUTCOMES = Map.of(
             "commit", "committed", "fail", "failed", "release", "released", "extend", "extended", "doubt", "doubted");
@@ -16,8 +19,10 @@ final class Cluster {
     final Settings settings;
     final Nodes nodes;
     final Backlog backlog;
+    final UnusedClaims unused;
     final BlindSpots blindSpots;
     final AtomicInteger inBackground = new AtomicInteger();
+    volatile long noSentKeyUntil;
 
     Cluster(Loop loop, Log log, Transport transport, Settings settings) {
         this.loop = loop;
@@ -25,6 +30,7 @@ final class Cluster {
         this.settings = settings;
         nodes = new Nodes(loop, transport, settings);
         backlog = new Backlog(this, 100_000, 32 << 20);
+        unused = new UnusedClaims(this, 100_000);
         blindSpots = new BlindSpots(log);
     }
 
@@ -37,6 +43,11 @@ final class Cluster {
         inBackground.incrementAndGet();
         task.whenComplete((value, error) -> inBackground.decrementAndGet());
         return task;
+    }
+
+    /** Returns whether close has nothing to wait for in the background. */
+    boolean isIdle() {
+        return inBackground.get() == 0 && !unused.areAwaited();
     }
 
     /** Sends a call that has a fencing token. */
@@ -126,11 +137,5 @@ final class Cluster {
                             + settings.namespace() + " --redact=false",
                     "at " + record.get("redacted"));
         }
-    }
-
-    void warnOfUnreleased(String key) {
-        log.warn(
-                "a call ran nothing, but its key may be claimed and could not be released, so it may become uncertain",
-                key);
     }
 }

@@ -42,6 +42,18 @@ final class Errors {
         return error instanceof Unavailable || code(error).equals("unauthorized");
     }
 
+    /** Names the type of an error, and that of its deepest cause. Their texts may have a customer's data. */
+    static String typesOf(Throwable error) {
+        Throwable root = error;
+        for (int depth = 0; root.getCause() != null && depth < 100; depth++) {
+            root = root.getCause();
+        }
+        String name = Operations.shortened(error.getClass().getName());
+        return root.getClass() == error.getClass()
+                ? name
+                : name + ", caused by " + Operations.shortened(root.getClass().getName());
+    }
+
     static boolean causedBy(Throwable error, Class<? extends Throwable> type) {
         for (int depth = 0; error != null && depth < 100; depth++, error = error.getCause()) {
             if (type.isInstance(error)) {

@@ -35,6 +35,7 @@ final class Hold implements Attempt {
     private volatile boolean started;
     private volatile Duration ttl;
     private boolean ended;
+    private boolean unused; // the work never began, so there is nothing to doubt
     private Future<?> timer;
     private CompletableFuture<Void> renewal = CompletableFuture.completedFuture(null);
 
@@ -131,10 +132,11 @@ final class Hold implements Attempt {
 
     /** Ends a claim under which nothing ran, and returns the error for its caller. */
     CompletableFuture<OncedException> giveUp(Throwable why) {
+        unused = true;
         NotStarted error = new NotStarted("nothing was started, and the key was given back (" + why + ")", why);
         return release(error).thenApply(told -> {
             if (told instanceof Unrecorded) {
-                cluster.warnOfUnreleased(call.key);
+                cluster.unused.keep(call.key, grant.path("attemptId").asText(), generation);
                 return new NotStarted(call.key, "nothing was started (" + why + ")", why, false);
             }
             return told;
@@ -190,7 +192,8 @@ final class Hold implements Attempt {
     CompletableFuture<OncedException> doubt(Throwable cause) {
         end();
         CompletableFuture<Void> patience = loop.sleep(DOUBT_PATIENCE, new Loop.Caller());
-        tell("the run failed and does not know whether it took effect").whenComplete((r, e) -> patience.complete(null));
+        String reason = "the run does not know whether it took effect: it failed with " + Errors.typesOf(cause);
+        tell(reason).whenComplete((r, e) -> patience.complete(null));
         return patience.thenApply(
                 none -> new Uncertain(call.key, token, redriveUntil().orElse(null), cause));
     }
@@ -200,7 +203,7 @@ final class Hold implements Attempt {
     }
 
     private OncedException unrecorded(Throwable why, Object value, OncedException thrown) {
-        if (!Errors.lost(why)) {
+        if (!Errors.lost(why) && !unused) {
             tell("its holder knows the outcome and could not record it");
         }
         String next = Errors.temporary(why) && !(thrown instanceof NotStarted)

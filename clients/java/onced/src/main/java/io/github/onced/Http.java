@@ -48,23 +48,31 @@ final class Http implements Transport {
 
     @Override
     public Reply send(String url, Map<String, String> headers, String body) throws IOException, InterruptedException {
+        return send(url, headers, body, () -> {});
+    }
+
+    @Override
+    public Reply send(String url, Map<String, String> headers, String body, Runnable connected)
+            throws IOException, InterruptedException {
+        if (body == null) {
+            connected.run(); // HttpClient shows its progress only by asking for a body
+        }
         while (true) {
             String shown = token.get();
-            Reply reply = send(url, headers, body, shown);
+            Reply reply = exchange(url, headers, body == null ? null : new Body(body, connected), shown);
             if (url.endsWith("/healthz") || !token.shouldResend(shown, reply.status())) { // that takes any token
                 return reply;
             }
         }
     }
 
-    private Reply send(String url, Map<String, String> headers, String body, String shown)
+    private Reply exchange(String url, Map<String, String> headers, Body sending, String shown)
             throws IOException, InterruptedException {
         HttpRequest.Builder request = HttpRequest.newBuilder(URI.create(url));
         headers.forEach(request::header);
         if (shown != null) {
             request.header("Authorization", "Bearer " + shown);
         }
-        Body sending = body == null ? null : new Body(body);
         if (sending != null) {
             request.header("Content-Type", "application/json").POST(sending);
         }
@@ -94,9 +102,11 @@ final class Http implements Transport {
     /** Knows whether it may have been sent. The exception does not say, since HttpClient can repeat a request. */
     private static final class Body implements BodyPublisher {
         private final BodyPublisher bytes;
+        private final Runnable connected;
         volatile boolean begun;
 
-        Body(String text) {
+        Body(String text, Runnable connected) {
+            this.connected = connected;
             bytes = BodyPublishers.ofString(text);
         }
 
@@ -108,6 +118,7 @@ final class Http implements Transport {
         @Override
         public void subscribe(Flow.Subscriber<? super ByteBuffer> subscriber) {
             begun = true;
+            connected.run();
             bytes.subscribe(subscriber);
         }
     }

@@ -42,7 +42,10 @@ final class Identity {
     RequestClasses classes; // null for those of the request
     Source source;
     String copy; // which of several copies of a message this is
-    String copyKey; // the key if another copy has the call's own
+    Call copyKey; // has the key if another copy has the call's own
+    String sentKey; // null unless the stored key is a digest
+    boolean keepSentKey;
+    String correlationId;
 
     Identity copy() {
         Identity next = new Identity();
@@ -57,6 +60,9 @@ final class Identity {
         next.source = source;
         next.copy = copy;
         next.copyKey = copyKey;
+        next.sentKey = sentKey;
+        next.keepSentKey = keepSentKey;
+        next.correlationId = correlationId;
         return next;
     }
 

@@ -41,6 +41,16 @@ public final class Integration {
         return call.with(identity -> identity.formerRequests = Identity.plus(identity.formerRequests, form));
     }
 
+    /** Returns whether a text is in the key as the caller gave it. */
+    public static boolean keyHas(Call call, String text) {
+        return (call.identity.sentKey == null ? call.key : call.identity.sentKey).contains(text);
+    }
+
+    /** Sets the correlation id unless {@link Call#correlationId} has. */
+    public static Call defaultCorrelationId(Call call, String id) {
+        return call.identity.correlationId == null ? call.correlationId(id) : call;
+    }
+
     /**
      * Names the message that the call is for, as the record's correlation id. The same message is the same request,
      * however the program reads it by now.
@@ -61,7 +71,7 @@ public final class Integration {
     public static Call copy(Call call, String name, Call own) {
         return call.with(identity -> {
             identity.copy = name;
-            identity.copyKey = own == null ? null : own.key;
+            identity.copyKey = own;
         });
     }
 }

@@ -1,5 +1,8 @@
 package io.github.onced;
 
+import java.io.IOException;
+import java.util.Optional;
+
 /**
  * What the cluster knows about a key.
  *
@@ -7,4 +10,27 @@ package io.github.onced;
  * @param attempt the number of the last attempt
  * @param json the whole record, as in the API
  */
-public record KeyRecord(String key, String status, int attempt, String json) {}
+public record KeyRecord(String key, String status, int attempt, String json) {
+    /** Returns the key as its caller gave it. Only an unsettled record has it, with {@link Call#keepSentKey}. */
+    public Optional<String> sentKey() {
+        return text("sentKey");
+    }
+
+    /** Returns the {@link Call#correlationId} of the last attempt. */
+    public Optional<String> correlationId() {
+        return text("correlationId");
+    }
+
+    /** Returns why the holder has reported a doubt. It names the type of the error. */
+    public Optional<String> doubtReason() {
+        return text("doubtReason");
+    }
+
+    private Optional<String> text(String field) {
+        try {
+            return Optional.ofNullable(Json.read(json).path(field).textValue());
+        } catch (IOException e) {
+            return Optional.empty();
+        }
+    }
+}

@@ -13,6 +13,7 @@ import java.util.regex.Pattern;
 
 /** Forms keys as the other clients do. */
 final class Keys {
+    private static final int LONGEST_SENT = 255;
     private static final Pattern VALID = Pattern.compile("[A-Za-z0-9._:-]{8,256}");
     private static final Pattern UNPRINTABLE = Pattern.compile("[\\p{Cc}\\p{Cf}\\p{Cs}\\p{Co}\\p{Zl}\\p{Zp}\\uFFFD]");
     private static final Pattern MISSING = Pattern.compile("[\\s\\p{Z}]*(null)?");
@@ -25,7 +26,8 @@ final class Keys {
 
     private Keys() {}
 
-    static String of(Object... parts) {
+    /** Returns the key as the caller means it. */
+    static String join(Object... parts) {
         if (parts == null || parts.length == 0) {
             throw new IllegalArgumentException("the key is missing");
         }
@@ -38,7 +40,11 @@ final class Keys {
             }
             joined.add(text);
         }
-        String key = joined.toString();
+        return joined.toString();
+    }
+
+    /** Returns the stored form of a key. */
+    static String of(String key) {
         if (VALID.matcher(key).matches()) {
             return key;
         }
@@ -47,6 +53,12 @@ final class Keys {
         return "sent:"
                 + Digest.sha256(
                         framed.put(PREFIX).putLong(bytes.length).put(bytes).array());
+    }
+
+    /** Returns as much of a key as a record keeps. */
+    static String cut(String key) {
+        boolean fits = key.codePointCount(0, key.length()) <= LONGEST_SENT;
+        return fits ? key : key.substring(0, key.offsetByCodePoints(0, LONGEST_SENT));
     }
 
     private static String fault(Object part, String text, boolean whole) {

@@ -16,10 +16,13 @@ import java.util.concurrent.Future;
  * are joined, not calls: budget, retries and failover stay with each call.
  */
 final class Lane {
-    /** For how many milliseconds a request holds back the next batch. This bounds what a slow call costs the others. */
+    /**
+     * For how many milliseconds a request holds back the next batch. Each further one under way holds it back four times
+     * as long, so a slow node gets larger requests, and not more connections.
+     */
     private static final long LINGER = 10;
-    /** The same once half of the connections are busy. The rest then last through an outage, in which replays go on. */
-    private static final long LONG_LINGER = 500;
+    /** The longest of these. At this pace the connections last through an outage, in which replays go on. */
+    private static final long LONG_LINGER = 640;
 
     private static final int MOST_ITEMS = 128;
     private static final int MOST_CHARACTERS = 64 << 10;
@@ -79,23 +82,25 @@ final class Lane {
     private final Deque<Pending> joinable = new ArrayDeque<>();
     private final Deque<Pending> single = new ArrayDeque<>();
     private final Deque<Long> began = new ArrayDeque<>(); // of the requests in flight that came from joinable
-    private int active;
+    private final Slots slots;
     private long moved; // when the node last decided a request
     private Future<?> timer;
 
-    Lane(Loop loop, Link link, int connections, String mode) {
+    Lane(Loop loop, Link link, int connections, int handshakes, String mode) {
         this.loop = loop;
         this.link = link;
         this.connections = connections;
         this.mode = mode;
+        slots = new Slots(loop, link, connections, handshakes, this::advance);
     }
 
     boolean idle() {
-        return active == 0;
+        return slots.used() == 0 && first(single) == null;
     }
 
+    /** Returns whether a try that goes alone would have to wait for another's response. */
     boolean full() {
-        return active >= connections;
+        return slots.used() + single.size() >= connections;
     }
 
     CompletableFuture<Response> send(Try asked, boolean join) {
@@ -117,25 +122,40 @@ final class Lane {
 
     /** Sends what may be sent now, the oldest first. */
     void advance() {
-        while (!full()) {
+        while (true) {
             Pending joins = first(joinable);
             Pending lone = first(single);
             boolean alone = loop.now() < link.aloneUntil;
-            long hold = alone ? 0 : heldUntil() - loop.now();
+            long hold = alone || joins == null ? 0 : heldUntil(joins) - loop.now();
             boolean gathers = !alone && joinable.size() < MOST_ITEMS && link.gathers(this);
-            if (joins != null && hold <= 0 && !gathers && (lone == null || joins.queued <= lone.queued)) {
-                carry(alone ? List.of(joinable.remove()) : nextBatch(), !alone);
-            } else if (lone != null) {
-                carry(List.of(single.remove()), false);
-            } else {
-                if (joins != null && hold > 0 && timer == null) {
-                    timer = loop.after(Math.min(hold, LINGER), () -> {
-                        timer = null;
-                        advance();
-                    });
+            boolean joined = joins != null && hold <= 0 && !gathers && (lone == null || joins.queued <= lone.queued);
+            if (!joined && lone == null) {
+                if (hold > 0) {
+                    advanceAfter(Math.min(hold, LINGER));
                 }
                 return;
             }
+            Slots.Slot slot = slots.take();
+            if (slot == null) {
+                if (slots.hasLate()) {
+                    advanceAfter(LINGER);
+                }
+                return;
+            }
+            if (joined) {
+                carry(slot, alone ? List.of(joinable.remove()) : nextBatch(), !alone);
+            } else {
+                carry(slot, List.of(single.remove()), false);
+            }
+        }
+    }
+
+    private void advanceAfter(long millis) {
+        if (timer == null) {
+            timer = loop.after(millis, () -> {
+                timer = null;
+                advance();
+            });
         }
     }
 
@@ -146,11 +166,15 @@ final class Lane {
         return queue.peek();
     }
 
-    private long heldUntil() {
+    private long heldUntil(Pending next) {
         if (began.size() >= Math.max(2, connections / 2)) {
             return began.getLast() + LONG_LINGER;
         }
-        return began.isEmpty() || joinable.size() >= MOST_ITEMS ? 0 : began.getLast() + LINGER;
+        if (began.isEmpty() || joinable.size() >= MOST_ITEMS) {
+            return 0;
+        }
+        long linger = Math.min(LINGER << 2 * Math.min(began.size() - 1, 8), LONG_LINGER);
+        return began.getLast() + Math.min(linger, next.asked.limit() / 4); // a hurried try keeps most of its time
     }
 
     private List<Pending> nextBatch() {
@@ -163,19 +187,18 @@ final class Lane {
     }
 
     /** Occupies one connection until the tries are answered. */
-    private void carry(List<Pending> tries, boolean holdsBack) {
+    private void carry(Slots.Slot slot, List<Pending> tries, boolean holdsBack) {
         Long at = loop.now();
-        active++;
         if (holdsBack) {
             began.add(at);
         }
-        request(tries, mode).whenComplete((none, error) -> {
+        request(slot, tries, mode).whenComplete((none, error) -> {
             if (error != null) {
                 tries.stream()
                         .filter(pending -> !single.contains(pending))
                         .forEach(pending -> pending.completeExceptionally(Loop.unwrap(error)));
             }
-            active--;
+            slot.release(error == null);
             if (holdsBack) {
                 began.remove(at);
             }
@@ -183,24 +206,29 @@ final class Lane {
         });
     }
 
-    /** Sends tries with the timeout of the most patient one. The request ends when all of them have given up. */
-    private CompletableFuture<Void> request(List<Pending> tries, String how) {
+    /** Sends tries with the timeout of the most patient one. The request is late when all of them have given up. */
+    private CompletableFuture<Void> request(Slots.Slot slot, List<Pending> tries, String how) {
         long ends = 0;
         for (Pending pending : tries) {
             pending.ends = pending.end();
-            ends = Math.max(ends, pending.ends);
+            // If the tries of a long queue all went out with no time left, the node would never decide one.
+            long useful = Math.min(loop.now() + pending.asked.limit() / 2, pending.asked.deadline());
+            ends = Math.max(ends, Math.max(pending.ends, useful));
         }
         Message message = tries.size() == 1 ? tries.get(0).asked.message() : batch(tries, how);
-        CompletableFuture<Response> sent = link.send(message, ends - loop.now() - message.parked());
+        long timeout = ends - loop.now() - message.parked();
+        CompletableFuture<Response> sent = link.send(message, timeout, () -> slot.connected.complete(null));
         Runnable leave = () -> {
-            if (tries.stream().allMatch(Pending::isDone)) {
-                sent.cancel(true);
+            if (message.parked() > 0 && tries.get(0).asked.caller().left) {
+                sent.cancel(true); // the node must see that this caller waits no more
+            } else if (tries.stream().allMatch(Pending::isDone)) {
+                slot.late(sent);
             }
         };
         tries.forEach(pending -> pending.leaveRequest = leave);
         return sent.thenCompose(response -> {
             List<Pending> again = handOut(tries, response, how);
-            return again.isEmpty() ? CompletableFuture.completedFuture(null) : request(again, "all");
+            return again.isEmpty() ? CompletableFuture.completedFuture(null) : request(slot, again, "all");
         });
     }
 
@@ -217,6 +245,7 @@ final class Lane {
     /** Gives each try its response, and returns those that must be sent in another batch. */
     private List<Pending> handOut(List<Pending> tries, Response response, String how) {
         int status = response.status();
+        link.responded = loop.now();
         moved = status < 500 ? loop.now() : moved;
         JsonNode results = response.body().path("results");
         if (tries.size() == 1) {

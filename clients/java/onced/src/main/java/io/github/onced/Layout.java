@@ -67,12 +67,17 @@ record Layout(List<String> ignored, List<Slot> slots, boolean hasTwin, boolean s
             boolean entries = open && Map.class.isAssignableFrom(field.getType());
             if (property == null && known && !entries) {
                 ignored.add(field.getName());
-            } else if (field.trySetAccessible()) {
+            } else if (mayHaveContent(field.getType()) && field.trySetAccessible()) {
                 slots.add(slotOf(field, property));
             }
         }
         boolean seemsTyped = Shape.of(type).typed() && !writesId(type);
         return new Layout(List.copyOf(ignored), slots, hasTwin(type), seemsTyped);
+    }
+
+    /** Returns whether a field of this type can hold a text, a number or an object. */
+    private static boolean mayHaveContent(Class<?> type) {
+        return type != boolean.class && !type.isEnum() && !type.getName().startsWith("java.time.");
     }
 
     private static String lower(String name) {

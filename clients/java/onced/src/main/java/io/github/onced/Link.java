@@ -5,7 +5,7 @@ import java.util.concurrent.Future;
 
 /**
  * The connections to one node. Each kind of call has its own share, so that renewals and outcomes never wait behind
- * claims, and claims never behind duplicates that wait for another attempt.
+ * claims, and claims never behind duplicates that wait for another attempt, or behind claims that are given back.
  */
 final class Link {
     /**
@@ -18,6 +18,8 @@ final class Link {
 
     /** Until then no batch is sent. */
     long aloneUntil;
+    /** When the node last responded, whatever it said. */
+    long responded;
 
     private final Loop loop;
     private final Protocol protocol;
@@ -28,6 +30,7 @@ final class Link {
     private final Lane outcomes;
     private final Lane renewals;
     private final Lane others;
+    private final Lane abandons;
     private int awaited; // callers that have their response, and have made no call since
     private Future<?> gathering; // null unless they are waited for
 
@@ -36,15 +39,17 @@ final class Link {
         this.protocol = protocol;
         this.base = base;
         this.batching = batching;
-        claims = new Lane(loop, this, connections / 4, "replays-first");
-        waits = new Lane(loop, this, connections / 4, "all");
-        outcomes = new Lane(loop, this, connections / 4, "all");
-        renewals = new Lane(loop, this, connections / 8, "all");
-        others = new Lane(loop, this, connections / 8, "all");
+        int handshakes = batching ? 1 : 2;
+        claims = new Lane(loop, this, connections / 4, handshakes, "replays-first");
+        waits = new Lane(loop, this, connections / 4 - 1, 1, "all");
+        outcomes = new Lane(loop, this, connections / 4, handshakes, "all");
+        renewals = new Lane(loop, this, connections / 8, 1, "all");
+        others = new Lane(loop, this, connections / 8, 1, "all");
+        abandons = new Lane(loop, this, 1, 1, "all");
     }
 
-    CompletableFuture<Response> send(Lane.Message message, long timeout) {
-        return protocol.send(base, message, timeout);
+    CompletableFuture<Response> send(Lane.Message message, long timeout, Runnable connected) {
+        return protocol.send(base, message, timeout, connected);
     }
 
     /** Reports that a batch has answered so many callers. */
@@ -67,6 +72,7 @@ final class Link {
         gathering = null;
         outcomes.advance();
         claims.advance();
+        abandons.advance();
     }
 
     CompletableFuture<Response> exchange(Lane.Try asked) {
@@ -82,6 +88,7 @@ final class Link {
             case "reserve" -> asked.message().parked() > 0 ? await(asked) : claims.send(asked, batching);
             case "extend" -> renewals.send(asked, batching);
             case "commit", "fail", "release", "doubt" -> outcomes.send(asked, batching);
+            case "abandon" -> abandons.send(asked, batching);
             default -> others.send(asked, false);
         };
     }

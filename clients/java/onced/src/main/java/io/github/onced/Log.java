@@ -4,7 +4,7 @@ import java.lang.System.Logger.Level;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 
-/** The warnings of a client, each given once. */
+/** The warnings of a client, each given once for its cause. */
 final class Log {
     private static final System.Logger LOGGER = System.getLogger("io.github.onced");
     private static final int MOST_CAUSES = 1000;
@@ -23,6 +23,11 @@ final class Log {
         if (warned.add(message)) {
             LOGGER.log(Level.WARNING, "onced: " + message + (detail.isEmpty() ? "" : " (" + detail + ")"));
         }
+    }
+
+    /** Gives a warning about one key, however many there are. */
+    static void warnOfKey(String message) {
+        LOGGER.log(Level.WARNING, "onced: " + message);
     }
 
     static void error(String message, Throwable cause) {

@@ -30,6 +30,9 @@ final class Memory implements Transport {
         if (last.equals("reserve")) {
             return reserve(call, record);
         }
+        if (last.equals("abandon")) { // it would need a clock, so the client reserves again and releases
+            return problem(404, "route_not_found");
+        }
         if (record == null) {
             return problem(404, "idempotency_not_found");
         }
@@ -62,7 +65,7 @@ final class Memory implements Transport {
     private Reply grant(JsonNode call, ObjectNode old) {
         ObjectNode record = Json.object().put("status", "pending").put("token", String.valueOf(++lastToken));
         record.put("attempt", old.path("attempt").asInt() + 1);
-        copy(call, record, List.of("key", "operation", "requestHash", "attemptId", "correlationId"));
+        copy(call, record, List.of("key", "operation", "requestHash", "attemptId", "correlationId", "sentKey"));
         boolean redrive = old.path("status").asText().equals("uncertain");
         if (call.has("redriveFor")) {
             long window = Long.parseLong(call.get("redriveFor").asText().replace("ms", ""));
@@ -95,6 +98,12 @@ final class Memory implements Transport {
         if (status.equals("pending") || status.equals("uncertain")) {
             record.put("status", next);
             copy(call, record, List.of("response", "responseOmitted", "errorCode", "unbound"));
+            if (!next.equals("pending") && !next.equals("uncertain")) {
+                record.remove("sentKey");
+            }
+            if (op.equals("doubt")) {
+                record.set("doubtReason", call.get("reason"));
+            }
         } else if (!status.equals(next)) {
             return problem(409, status.equals("released") ? "idempotency_stale_token" : "idempotency_already_settled");
         }

@@ -72,11 +72,11 @@ final class Nodes {
         private final Map<String, Long> later = new HashMap<>(); // when each node that was tried may be asked again
         private final Set<String> tried = new HashSet<>(); // in this round
         private Loop.Caller caller = new Loop.Caller();
+        private Tries tries = new Tries(0);
         private long waitUntil;
         private boolean oneRound;
         private int rounds;
         private int strangers;
-        private boolean maybeApplied;
         private Refused last;
 
         private Exchange(String op, String key, String body, long deadline, Predicate<Response> fits) {
@@ -96,6 +96,12 @@ final class Nodes {
         Exchange waiting(long until, Loop.Caller who) {
             waitUntil = until;
             caller = who;
+            return this;
+        }
+
+        /** Has the tries of a reserve noted together with the earlier ones of its attempt. */
+        Exchange noting(Tries all) {
+            tries = all;
             return this;
         }
 
@@ -124,6 +130,7 @@ final class Nodes {
                 limit = Math.min(limit, Math.max((left - parked) / 2, SHORTEST_TRY));
             }
             Instant notAfter = op.equals("reserve") ? protocol.clusterTime(deadline) : null;
+            tries.add(notAfter);
             Lane.Message message = new Lane.Message(op, body, notAfter, parked);
             link(node)
                     .exchange(new Lane.Try(message, Math.max(limit, 1), deadline, caller))
@@ -187,6 +194,7 @@ final class Nodes {
             code = switch (status) {
                 case 401 -> "unauthorized";
                 case 403 -> "forbidden";
+                case 404 -> op.equals("abandon") ? "route_not_found" : null; // a proxy may list the routes
                 case 413 -> "request_too_large";
                 default -> status >= 500 || status == 429 ? "idempotency_unavailable" : null;
             };
@@ -220,7 +228,7 @@ final class Nodes {
                 note(Errors.refused("wrong_cluster", key, error.getMessage(), null));
                 return;
             }
-            maybeApplied |= !(error instanceof Transport.NotSent);
+            tries.maybeApplied |= !(error instanceof Transport.NotSent);
             String why = error.getMessage() == null ? error.toString() : error.getMessage();
             note(Errors.refused(
                     "idempotency_unavailable", key, "no node decided in time; " + node + ": " + why, error));
@@ -228,7 +236,7 @@ final class Nodes {
 
         /** Another cluster at an endpoint says more than the silence of the rest. */
         private void note(Refused problem) {
-            maybeApplied |= problem.problem.maybeApplied();
+            tries.maybeApplied |= problem.problem.maybeApplied();
             last = Errors.code(last).equals("wrong_cluster") ? last : problem;
         }
 
@@ -236,7 +244,7 @@ final class Nodes {
             note(last != null ? last : Errors.refused("idempotency_unavailable", key, "the call was cancelled", null));
             Refused.Problem p = last.problem;
             result.completeExceptionally(Refused.of(
-                    new Refused.Problem(p.code(), key, p.detail(), p.retryAfter(), null, maybeApplied),
+                    new Refused.Problem(p.code(), key, p.detail(), p.retryAfter(), null, tries.maybeApplied),
                     last.getCause()));
         }
 

@@ -252,8 +252,8 @@ public final class Onced implements AutoCloseable {
 
     /**
      * Refuses new guarded calls, and waits for those in progress and for the keys that are still to be released, for at
-     * most the settle timeout. Outcomes that are kept get one more try, and are then logged as errors. An interrupt
-     * stays set, and does not end the wait.
+     * most the settle timeout. Outcomes that are kept get one more try, and are then logged as errors. Each key that
+     * is not released is logged as a warning. An interrupt stays set, and does not end the wait.
      */
     @Override
     public void close() {
@@ -266,13 +266,14 @@ public final class Onced implements AutoCloseable {
         while (loop.now() < deadline) {
             if (calls.get() > own) {
                 busy = loop.now();
-            } else if (cluster.inBackground.get() == 0
+            } else if (await(() -> CompletableFuture.completedFuture(cluster.isIdle()))
                     || loop.now() > Math.max(busy, cluster.nodes.protocol.heard) + SILENCE) {
                 break;
             }
             await(() -> loop.sleep(5, new Loop.Caller()));
         }
         await(cluster.backlog::close);
+        await(cluster.unused::close);
         if (calls.get() > own || cluster.inBackground.get() > 0) {
             cluster.log.warn(
                     "the client was closed before all calls had ended: if the process ends now, their keys may become uncertain");

@@ -53,7 +53,7 @@ final class Protocol {
     }
 
     /** Sends a request that the node must decide within the timeout. Cancelling the future ends the request. */
-    CompletableFuture<Response> send(String base, Lane.Message message, long timeout) {
+    CompletableFuture<Response> send(String base, Lane.Message message, long timeout, Runnable connected) {
         String op = message.op();
         String url = base + (op.startsWith("/") ? op : "/v1/namespaces/" + namespace + (op.isEmpty() ? "" : "/" + op));
         Map<String, String> headers = new HashMap<>();
@@ -71,12 +71,12 @@ final class Protocol {
         CompletableFuture<Response> result = new CompletableFuture<>();
         Runnable exchange = () -> {
             try {
-                Transport.Reply reply = transport.send(url, headers, message.body());
+                Transport.Reply reply = transport.send(url, headers, message.body(), connected);
                 Response response =
                         new Response(reply.status(), Response.Head.of(reply.headers()), parse(reply.text()), sent);
                 loop.run(() -> {
                     try {
-                        result.complete(check(base, response, message.parked() > 0));
+                        result.complete(check(base, response, message.parked() > 0 || loop.now() > sent + timeout));
                     } catch (IOException | RuntimeException e) {
                         result.completeExceptionally(e);
                     }
@@ -102,7 +102,7 @@ final class Protocol {
         }
     }
 
-    private Response check(String base, Response response, boolean parked) throws IOException {
+    private Response check(String base, Response response, boolean slow) throws IOException {
         Response.Head head = response.head();
         // A response without a lineage comes from a proxy, from version 0.1.0, or from a node that is starting.
         if (!head.lineage().isEmpty() && !"any".equals(configured)) {
@@ -124,8 +124,8 @@ final class Protocol {
             heard = response.status() < 500 ? loop.now() : heard;
         }
         Instant time = instant(head.time());
-        // If the call waited at the node, its time is from long after the sending.
-        if (time != null && (!parked || clockOffset == null || loop.now() + clockOffset < time.toEpochMilli())) {
+        // If the call waited at the node or came late, its time is from long after the sending.
+        if (time != null && (!slow || clockOffset == null || loop.now() + clockOffset < time.toEpochMilli())) {
             clockOffset = time.toEpochMilli() - response.sent();
         }
         return response;

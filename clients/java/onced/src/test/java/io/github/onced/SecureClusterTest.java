@@ -15,12 +15,14 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicIntegerArray;
 import java.util.stream.IntStream;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
@@ -199,6 +201,60 @@ class SecureClusterTest {
                     assertThrows(IllegalArgumentException.class, build, cause).getMessage();
             assertTrue(message.contains(cause), message);
         });
+    }
+
+    static void signal(String signal, List<Process> processes) throws Exception {
+        for (Process process : processes) {
+            assertEquals(
+                    0,
+                    new ProcessBuilder("sh", "-c", "kill -" + signal + " " + process.pid())
+                            .start()
+                            .waitFor());
+        }
+    }
+
+    @Test
+    void withoutAQuorumReplaysGoOnAndNoUnusedClaimIsLeft() throws Exception {
+        Call done = Rig.call();
+        List<Call> calls = Stream.generate(Rig::call).limit(200).toList();
+        try (Onced patient = builder(Map.of()).build();
+                Onced onced = builder(Map.of())
+                        .budget(Duration.ofSeconds(3))
+                        .settleTimeout(Duration.ofSeconds(1))
+                        .build()) {
+            patient.once(done, Integer.class, attempt -> 7);
+            String leader = onced("leader", "show");
+            String endpoint = environment.get("ONCED_ENDPOINTS").split(", ")[Integer.parseInt(leader.substring(1)) - 1];
+            List<Process> followers = nodes.values().stream()
+                    .filter(node -> node != nodes.get(leader) && node.isAlive())
+                    .toList();
+            try (Onced near = builder(Map.of("ONCED_ENDPOINTS", endpoint))
+                    .discovery(false)
+                    .build()) {
+                assertTrue(works(near));
+                Rig.until(
+                        "connected",
+                        () -> SlowNodeTest.start(onced, done)
+                                .handle((value, error) -> error == null)
+                                .join());
+                signal("STOP", followers);
+                try {
+                    List<CompletableFuture<Integer>> refused = calls.stream()
+                            .map(call -> SlowNodeTest.start(onced, call))
+                            .toList();
+                    List<CompletableFuture<Integer>> queued = SlowNodeTest.many(near, 200);
+                    assertEquals(7, near.once(done, Integer.class, attempt -> 8));
+                    SlowNodeTest.allAreUnavailable(refused);
+                    assertTrue(onced.cluster.unused.size() > 0);
+                    signal("CONT", followers);
+                    queued.forEach(call -> assertEquals(1, call.join()));
+                } finally {
+                    signal("CONT", followers);
+                }
+            }
+            Rig.until("given back", () -> onced.cluster.unused.size() == 0);
+            calls.forEach(call -> assertTrue(Rig.status(patient, call).matches("none|released"), call.toString()));
+        }
     }
 
     @Test

@@ -68,6 +68,9 @@ final class CallTemplate {
         if (!List.of(added).contains("*")) {
             options.add(call -> call.addedFields(added));
         }
+        if (once.keepSentKey()) {
+            options.add(call -> call.keepSentKey(true));
+        }
         duration("ttl", once.ttl(), Call::ttl);
         duration("lease", once.lease(), Call::lease);
         duration("waitFor", once.waitFor(), Call::waitFor);

@@ -59,6 +59,9 @@ public @interface Once {
      */
     Class<? extends Exception>[] notStartedFor() default {};
 
+    /** See {@link io.github.onced.Call#keepSentKey}. */
+    boolean keepSentKey() default false;
+
     /** See {@link io.github.onced.Call#ttl}. */
     String ttl() default "";
 

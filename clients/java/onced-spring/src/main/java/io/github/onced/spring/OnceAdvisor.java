@@ -37,6 +37,8 @@ import org.springframework.util.function.SingletonSupplier;
 /** Guards one {@link Once} method of a class. */
 final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutAdvisor, MethodInterceptor {
     static final boolean HAS_TRANSACTIONS = has("org.springframework.transaction.TransactionManager");
+    private static final boolean HAS_SERVLETS = has("jakarta.servlet.http.HttpServletRequest")
+            && has("org.springframework.web.context.request.RequestContextHolder");
 
     final String bean;
     final Method method;
@@ -174,7 +176,8 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
     }
 
     private Object guard(MethodInvocation invocation) throws Throwable {
-        Call call = calls.callFor(invocation.getArguments(), namesakes.variantsOf(this));
+        Call described = calls.callFor(invocation.getArguments(), namesakes.variantsOf(this));
+        Call call = HAS_SERVLETS ? RequestIds.name(described) : described;
         Entry entry = new Entry(name, verdicts, tx != null, repeats);
         try {
             return tx == null

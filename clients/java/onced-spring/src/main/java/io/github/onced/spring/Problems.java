@@ -7,7 +7,6 @@ import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
 import java.nio.charset.StandardCharsets;
-import java.util.UUID;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 import org.springframework.core.Ordered;
@@ -17,7 +16,6 @@ import org.springframework.web.servlet.ModelAndView;
 /** Responds to an error of onced that leaves a controller as the gateway would. It is the last resolver. */
 final class Problems implements HandlerExceptionResolver, Ordered {
     private static final Log LOG = LogFactory.getLog(Problems.class);
-    private static final String CORRELATION = "X-Correlation-ID";
 
     @Override
     public int getOrder() {
@@ -33,10 +31,7 @@ final class Problems implements HandlerExceptionResolver, Ordered {
             return null;
         }
         Problem problem = Problem.of(error);
-        String given = request.getHeader(CORRELATION);
-        String correlation = given != null && given.matches("[ -~]{1,128}")
-                ? given
-                : UUID.randomUUID().toString();
+        String correlation = RequestIds.of(request);
         if (problem.status() >= 500) { // the servlet container will not log it
             LOG.error("the request " + correlation + " gets " + problem.status() + " " + problem.code(), error);
         }
@@ -83,7 +78,7 @@ final class Problems implements HandlerExceptionResolver, Ordered {
         response.setContentType("application/problem+json");
         response.setHeader("Cache-Control", "no-store");
         response.setHeader("Stripe-Should-Retry", String.valueOf(problem.retryable()));
-        response.setHeader(CORRELATION, body.get("correlationId").asText());
+        response.setHeader(RequestIds.CORRELATION, body.get("correlationId").asText());
         if (problem.retryable()) {
             response.setHeader(
                     "Retry-After", String.valueOf((problem.retryAfter().toMillis() + 999) / 1000));

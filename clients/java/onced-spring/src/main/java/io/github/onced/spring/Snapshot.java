@@ -24,9 +24,11 @@ final class Snapshot {
     /** Their equals and hashCode show their content. */
     private static final List<String> VALUES =
             List.of("java.", "javax.", "jdk.", "sun.", "kotlin.", "com.fasterxml.jackson.", "tools.jackson.");
+    /** Their collections load their items when they are read. */
+    private static final List<String> LAZY = List.of("org.hibernate.", "org.eclipse.persistence.");
     /** Their fields lead into a running server or a session. */
-    private static final List<String> FRAMEWORKS = List.of(
-            "org.springframework.", "org.apache.", "org.hibernate.", "org.eclipse.", "io.undertow.", "com.zaxxer.");
+    private static final List<String> FRAMEWORKS =
+            List.of("org.springframework.", "org.apache.", "org.eclipse.", "io.undertow.", "com.zaxxer.");
 
     /** An object that is compared as it is. The hash notices a change in place. */
     private record Opaque(Object value, int hash) {
@@ -72,7 +74,7 @@ final class Snapshot {
 
     private Object contentOf(Object value, int depth) {
         Class<?> type = value.getClass();
-        if (type.getName().startsWith("org.hibernate.") || type.getName().contains("$HibernateProxy")) {
+        if (isIn(LAZY, type) || type.getName().contains("$HibernateProxy")) {
             return new Opaque(value, 0); // it would be loaded
         }
         if (value instanceof byte[] bytes) {

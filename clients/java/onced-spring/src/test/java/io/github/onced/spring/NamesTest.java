@@ -128,7 +128,8 @@ class NamesTest {
 
     /** Makes the call that version 0.2.0 makes for a method. */
     String asReleased(Class<?> bean, String method, Object... arguments) {
-        Call call = Call.key(arguments[0]).operation(bean.getName() + "." + method).request(Arrays.asList(arguments));
+        Call call =
+                Call.key(arguments[0]).operation(bean.getName() + "." + method).request(Arrays.asList(arguments));
         return cluster.client().once(call, String.class, attempt -> "by the release");
     }
 

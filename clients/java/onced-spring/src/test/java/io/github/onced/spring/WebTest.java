@@ -6,6 +6,7 @@ import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import io.github.onced.Call;
 import io.github.onced.Failed;
+import io.github.onced.KeyRecord;
 import io.github.onced.NotStarted;
 import io.github.onced.Onced;
 import io.github.onced.spring.kafka.OncedErrorHandling;
@@ -54,7 +55,7 @@ class WebTest {
     final String key = UUID.randomUUID().toString();
 
     static class Payments {
-        @Once(key = "#key")
+        @Once(key = "#key", keepSentKey = true)
         public String charge(String key, String how) throws IOException {
             return switch (how) {
                 case "timeout" -> throw new IOException("bank.internal timed out");
@@ -184,6 +185,26 @@ class WebTest {
         work.complete("paid");
         holder.join();
         assertThat(charge("ok").body()).isEqualTo("paid");
+    }
+
+    @ParameterizedTest
+    @CsvSource({"c-1, r-1, c-1", "'', r-1, r-1", "LONG, r-1, r-1", "KEY, r-1, r-1", "'', KEY, ''", "'', '', ''"})
+    void anUncertainRecordNamesItsRequest(String correlation, String request, String expected) throws Exception {
+        String sent = "ada@" + key;
+        HttpResponse<String> response = get(
+                app,
+                "/charge?how=timeout&key=" + sent,
+                "X-Correlation-ID",
+                correlation.replace("KEY", sent).replace("LONG", "x".repeat(129)),
+                "X-Request-Id",
+                request.replace("KEY", sent));
+        String id = problem(response, 502, "idempotency_uncertain", false)
+                .get("correlationId")
+                .asText();
+        assertThat(id).matches(expected.isEmpty() ? "[0-9a-f-]{36}" : expected);
+        KeyRecord record = cluster.client().get(Call.key(sent).storedKey()).orElseThrow();
+        assertThat(record.correlationId()).hasValue(id);
+        assertThat(record.sentKey()).hasValue(sent);
     }
 
     @Test

@@ -1,0 +1,268 @@
+package io.github.onced;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.github.onced.test.DevCluster;
+import java.io.IOException;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.RejectedExecutionException;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.extension.RegisterExtension;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+
+/** A key whose work never began needs no operator. The node is real, and the test controls the network. */
+@Timeout(300)
+class UnusedClaimsTest {
+    @RegisterExtension
+    static final DevCluster cluster = DevCluster.start();
+
+    static final String AWAY = "{\"status\":503,\"code\":\"idempotency_unavailable\",\"retryAfterMs\":1}";
+    /** It asks for a pause beyond the call's budget, so the call ends at once. */
+    static final String LOST = AWAY.replace(":1}", ":86400000}");
+
+    final Onced other = Rig.patient(cluster.builder()).build();
+    final Call call = Rig.call();
+    final AtomicInteger runs = new AtomicInteger();
+    Rig rig = new Rig(Rig.patient(cluster.builder()));
+
+    @AfterEach
+    void close() {
+        rig.network = Rig.Sent::pass;
+        rig.close();
+        other.close();
+        assertEquals(0, runs.get());
+    }
+
+    void use(Onced.Builder builder) {
+        rig.close();
+        rig = new Rig(builder);
+    }
+
+    /** Grants each reserve, and loses its response. Everything else goes this way. */
+    void loseGrants(Rig.Network rest) {
+        rig.network = request -> {
+            if (!request.is("reserve")) {
+                return rest.carry(request);
+            }
+            request.pass();
+            return Rig.reply(503, LOST);
+        };
+    }
+
+    void isUnavailable(Call made) {
+        assertThrows(Unavailable.class, () -> rig.onced.once(made, Integer.class, attempt -> runs.incrementAndGet()));
+    }
+
+    void untilNoneIsKept() throws InterruptedException {
+        Rig.until("given back", () -> rig.onced.cluster.unused.size() == 0);
+    }
+
+    @Test
+    void itIsGivenBackAfterAnOutageBeyondTheSettleTimeout() throws Exception {
+        use(Rig.patient(cluster.builder()).settleTimeout(Duration.ofMillis(1)));
+        loseGrants(request -> Rig.reply(503, AWAY));
+        isUnavailable(call);
+        Rig.until("asked again", () -> rig.count("abandon") >= 2);
+        assertEquals("pending", Rig.status(other, call));
+        rig.network = Rig.Sent::pass;
+        untilNoneIsKept();
+        assertEquals("released", Rig.status(other, call));
+        assertEquals(1, rig.count("reserve"));
+        assertEquals(List.of(), rig.logged);
+    }
+
+    @Test
+    void manyCostAnOutageOneCallInEachRoundAndThenShareRequests() throws Exception {
+        loseGrants(request -> Rig.reply(503, AWAY));
+        isUnavailable(call);
+        Rig.until("the outage is known", () -> rig.count("abandon") >= 2);
+        List<Call> calls = Stream.generate(Rig::call).limit(300).toList();
+        calls.stream()
+                .map(one -> rig.onced.onceAsync(
+                        one, Integer.class, a -> CompletableFuture.completedFuture(runs.incrementAndGet())))
+                .toList()
+                .forEach(future -> assertThrows(CompletionException.class, future::join));
+        long before = rig.count("abandon");
+        Rig.until("another round", () -> rig.count("abandon") > before);
+        assertTrue(rig.sent.stream().noneMatch(request -> request.body().contains("\"op\":\"abandon\"")));
+        rig.network = Rig.Sent::pass;
+        untilNoneIsKept();
+        calls.forEach(one -> assertEquals("released", Rig.status(other, one)));
+        assertTrue(rig.count("abandon") < 100, "requests: " + rig.count("abandon"));
+    }
+
+    @Test
+    void aReserveThatArrivesAfterTheAbandonIsGivenBackToo() throws Exception {
+        rig.onced.once(Rig.call(), Integer.class, attempt -> 1); // now reserves have a deadline
+        CompletableFuture<Rig.Sent> delayed = new CompletableFuture<>();
+        CompletableFuture<Void> unclaimed = new CompletableFuture<>();
+        rig.network = request -> {
+            if (request.is("reserve")) {
+                delayed.complete(request);
+                return Rig.reply(503, LOST);
+            }
+            Transport.Reply reply = request.pass();
+            if (reply.text().contains("unclaimed")) {
+                unclaimed.complete(null);
+            }
+            return reply;
+        };
+        isUnavailable(call);
+        unclaimed.join();
+        assertEquals("none", Rig.status(other, call));
+        assertEquals(201, delayed.join().pass().status());
+        untilNoneIsKept();
+        assertEquals("released", Rig.status(other, call));
+    }
+
+    @ParameterizedTest
+    @CsvSource({"true, 110, 600", "false, 0, 31"})
+    void unclaimedIsFinalOnlyAfterTheReservesDeadline(boolean knowsTime, int tooEarly, int lateEnough)
+            throws Exception {
+        Instant start = Instant.now();
+        if (knowsTime) {
+            rig.onced.once(Rig.call(), Integer.class, attempt -> 1);
+        }
+        AtomicInteger asked = new AtomicInteger();
+        List<Integer> seconds = List.of(tooEarly, lateEnough);
+        rig.network = request -> request.is("abandon")
+                ? Rig.reply(
+                        200,
+                        "{\"outcome\":\"unclaimed\"}",
+                        "Onced-Time",
+                        start.plusSeconds(seconds.get(asked.getAndIncrement())).toString())
+                : Rig.reply(503, LOST);
+        isUnavailable(call);
+        untilNoneIsKept();
+        assertEquals(2, asked.get());
+        assertEquals(List.of(), rig.logged);
+    }
+
+    @Test
+    void anotherHoldersClaimStays() throws Exception {
+        other.once(call, Integer.class, attempt -> {
+            loseGrants(Rig.Sent::pass);
+            isUnavailable(call);
+            Rig.until("asked again", () -> rig.count("abandon") >= 2);
+            assertEquals("pending", Rig.status(other, call));
+            return 1;
+        });
+        rig.onced.close();
+        assertTrue(rig.told(call.storedKey() + " may be claimed"), rig.logged.toString());
+    }
+
+    @Test
+    void aRefusalAfterAnUnansweredTryGivesItBack() throws Exception {
+        rig.network = request -> {
+            if (request.is("reserve") && rig.count("reserve") > 1) {
+                return Rig.reply(403, "");
+            }
+            Transport.Reply reply = request.pass();
+            if (request.is("reserve")) {
+                throw new IOException("the connection broke");
+            }
+            return reply;
+        };
+        assertThrows(Refused.class, () -> rig.onced.once(call, Integer.class, attempt -> runs.incrementAndGet()));
+        rig.onced.close();
+        assertEquals("released", Rig.status(other, call));
+    }
+
+    @Test
+    void aGrantThatCouldNotBeReleasedInTimeIsKeptToo() throws Exception {
+        Settings settings = Rig.patient(cluster.builder())
+                .settleTimeout(Duration.ofMillis(100))
+                .settings(false);
+        try (Onced full = new Onced(new Loop(), new Log(), rig, settings, JacksonCodec.STANDARD, task -> {
+            throw new RejectedExecutionException();
+        })) {
+            rig.network = request -> request.is("release") ? Rig.reply(503, AWAY) : request.pass();
+            CompletableFuture<Integer> result =
+                    full.onceAsync(call, Integer.class, a -> CompletableFuture.completedFuture(runs.incrementAndGet()));
+            assertInstanceOf(
+                    NotStarted.class,
+                    assertThrows(CompletionException.class, result::join).getCause());
+            Rig.until("released", () -> Rig.status(other, call).equals("released"));
+            assertEquals(0, rig.count("doubt")); // after one, the cluster would not release the key
+        }
+    }
+
+    @Test
+    void afterARestoreItIsDroppedAndLogged() throws Exception {
+        rig.network = request -> {
+            if (request.is("abandon")) {
+                return Rig.reply(409, "{\"status\":409,\"code\":\"idempotency_stale_token\"}");
+            }
+            boolean lost = request.body().contains(call.storedKey());
+            Transport.Reply reply = lost ? Rig.reply(503, LOST) : request.pass();
+            return Rig.reply(reply.status(), reply.text(), "Onced-Node", "n1", "Onced-Generation", lost ? "4" : "3");
+        };
+        rig.onced.once(Rig.call(), Integer.class, attempt -> 1);
+        isUnavailable(call);
+        Rig.until("logged", () -> rig.told(call.storedKey()));
+        assertEquals(0, rig.onced.cluster.unused.size());
+        assertTrue(rig.sent.stream().anyMatch(r -> r.is("abandon") && r.body().contains("\"generation\":3")));
+    }
+
+    @ParameterizedTest
+    @CsvSource({
+        "404, route_not_found, none",
+        "409, upgrade_needed, level 6",
+        "400, invalid_request, op must be one of",
+        "404, '', a proxy"
+    })
+    void anOlderClusterGetsAReserveAndARelease(int status, String code, String detail) throws Exception {
+        String refusal = "{\"status\":" + status + ",\"code\":\"" + code + "\",\"detail\":\"" + detail + "\"}";
+        for (Call one : List.of(call, Rig.call())) {
+            AtomicInteger reserves = new AtomicInteger();
+            rig.network = request -> {
+                if (request.is("abandon")) {
+                    return Rig.reply(status, refusal);
+                }
+                Transport.Reply reply = request.pass();
+                return request.is("reserve") && reserves.incrementAndGet() == 1 ? Rig.reply(503, LOST) : reply;
+            };
+            isUnavailable(one);
+            Rig.until("released", () -> Rig.status(other, one).equals("released"));
+        }
+        assertEquals(1, rig.count("abandon"));
+    }
+
+    @Test
+    void butNotAfterTheSettleTimeout() throws Exception {
+        use(Rig.patient(cluster.builder()).settleTimeout(Duration.ofMillis(1)));
+        loseGrants(request -> rig.count("abandon") == 1 ? Rig.reply(503, AWAY) : Rig.reply(404, ""));
+        isUnavailable(call);
+        Rig.until("logged", () -> rig.told(call.storedKey()));
+        assertEquals(1, rig.count("reserve"));
+    }
+
+    @Test
+    void eachKeyBeyondTheBoundIsLoggedAndTheOthersAtClose() {
+        rig.network = request -> Rig.reply(503, AWAY);
+        Loop loop = rig.onced.cluster.loop;
+        UnusedClaims unused = new UnusedClaims(rig.onced.cluster, 2);
+        loop.call(() -> {
+                    Stream.of(1, 2, 3, 4).forEach(n -> unused.keep("unused-key-" + n, "attempt-" + n, 0));
+                    return CompletableFuture.completedFuture(null);
+                })
+                .join();
+        assertTrue(rig.told("unused-key-3") && rig.told("unused-key-4"));
+        assertFalse(rig.told("unused-key-2"));
+        loop.call(unused::close).join();
+        assertEquals(4, rig.logged.size());
+    }
+}
