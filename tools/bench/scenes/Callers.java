@@ -74,6 +74,7 @@ final class Callers {
         }
         Throwable cause = error instanceof CompletionException ? error.getCause() : error;
         String outcome = cause instanceof InFlight ? "inflight" : "failed";
-        System.out.println(outcome + " " + id + " " + began + " " + cause.toString().replace('\n', ' '));
+        System.out.println(
+                outcome + " " + id + " " + began + " " + cause.toString().replace('\n', ' '));
     }
 }
