@@ -2,6 +2,7 @@ package gateway_test
 
 import (
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -47,4 +48,28 @@ func TestSentKey(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestSentKey_WithACallerFunction(t *testing.T) {
+	t.Parallel()
+	var shop till
+	rule := gateway.Rule{Caller: gateway.CallerFunc(func(*http.Request) (string, error) { return "4711", nil })}
+	f, _ := asMiddleware(t)(newCluster(t), shop.asked, rule)
+	for i, c := range []struct {
+		header, value string
+		shown         bool
+	}{
+		{"X-User-Id", "4711", true},
+		{"Authorization", "Bearer a4711", true},
+		{"Cookie", "user=4711", true},
+		{"Authorization", "Bearer 4711", false},
+		{"X-Api-Key", "4711", false},
+		{"Cookie", "theme=dark; session=4711", false},
+	} {
+		key := fmt.Sprintf("order-%04d", i)
+		f.is(f.post("/pay", key, "{}", "Status", "500", c.header, c.value), 500, "")
+		if got := f.doubted(idem.StoredKey(key, "4711")).SentKey; (got == key) != c.shown {
+			t.Errorf("%s: %s: the sent key is %q", c.header, c.value, got)
+		}
+	}
 }
