@@ -33,6 +33,7 @@ CONTROLS = [
     ("key in the body: gzip", GO, "runs of the handler: got 2"),
     ("only the signer gets the replay", GO, "got 201"),
     ("grpc status: unauthenticated", GO, "got 'committed'"),
+    ("correlation id: X-Request-Id", GO, "want 'proxy-1'"),
     ("each effect has its own id", NONE, "no effect ids"),
 ]
 

@@ -34,6 +34,7 @@ trap 'kill $(jobs -p) 2>/dev/null || true; wait; rm -rf "$work"' EXIT
 # stage VERSION SOURCE BINARY: fills $work/VERSION with the services, built against SOURCE.
 stage() {
 	local dir=$work/$1 source=$2 go_files=("$services"/go/*.go)
+	[ "$1" = current ] || go_files=("$services"/go/{main,handler,released,current}.go)
 	[ "$1" != release ] || go_files=("$services"/go/{main,handler}.go)
 	[ "$1" != 0.1.0 ] || go_files=("$services"/go/{main,handler,released}.go)
 	cp -r "$services/node" "$dir"

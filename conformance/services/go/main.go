@@ -27,9 +27,10 @@ var (
 	guarded = append(strings.Fields(os.Getenv("MORE_PATHS")), paths...)
 )
 
-// The service is also built against releases: without current.go, and before 0.1.0 without
-// released.go. Those files set these.
+// The service is also built against releases: without sentkey.go, before 0.2.0 without current.go,
+// and before 0.1.0 without released.go. Those files set these.
 var (
+	addSentKey = func(*gateway.Rule) {}
 	addOmitted = func(*gateway.Rule) {}
 	webhooks   = func() []gateway.Rule { return nil }
 	addRedrive = func(*gateway.Rule) {}
@@ -84,6 +85,7 @@ func rules() (list []gateway.Rule) {
 		rule.Keys, rule.KeyOptional = []gateway.KeySource{keySource()}, os.Getenv("KEY_REQUIRED") == "false"
 		addRedrive(&rule)
 		addOmitted(&rule)
+		addSentKey(&rule)
 		list = append(list, rule)
 	}
 	return append(list, webhooks()...)
@@ -112,6 +114,9 @@ func runGateway(binary, upstream string) error {
 	config := fmt.Sprintf("listen = %q\nadmin-listen = '127.0.0.1:0'\nupstream = %q\nendpoints = [%q]\nnamespace = %q\ntrusted-proxies = ['127.0.0.1']\n",
 		address, upstream, os.Getenv("ONCED_ENDPOINTS"), os.Getenv("NAMESPACE"))
 	config += setting("caller", map[string]string{"user": "header:X-User", "none": "none"}[os.Getenv("CALLER")])
+	if keep := os.Getenv("KEEP_SENT_KEY"); keep != "" {
+		config += "keep-sent-key = " + keep + "\n"
+	}
 	for _, path := range guarded {
 		config += fmt.Sprintf("[[routes]]\npath = %q\nmethods = ['POST', 'PUT', 'DELETE']\npreserve-host = true\nkey = [%q]\nkey-required = %t\n",
 			prefix+path, keySource(), os.Getenv("KEY_REQUIRED") != "false")
