@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
@@ -29,7 +30,7 @@ const (
 
 // maxProposalBytes limits a single command, which cannot be split among entries. So it fits
 // into a message to the leader, and each record that it makes into a frame of a backup.
-const maxProposalBytes = maxFrame - 1<<20
+const maxProposalBytes = transport.MaxFrame - 1<<20
 
 var errTooLarge = errors.New("after redaction the call has more than 7 MiB: send fewer items at a time")
 
@@ -209,7 +210,7 @@ func (n *Node) commit(ctx context.Context, batch []*proposal) outcome {
 	}
 	o := n.appendEntry(ctx, e)
 	if slices.ContainsFunc(batch, (*proposal).reads) {
-		n.net.news.look() // a follower may be waiting to apply it
+		n.net.Commits().Look() // a follower may be waiting to apply it
 	}
 	return o
 }
@@ -264,7 +265,7 @@ func (n *Node) appendEntry(ctx context.Context, e *fsm.Entry) outcome {
 	if err != nil {
 		return outcome{fate: rejected, err: err}
 	}
-	n.net.news.later.Stop() // this entry carries the commit index
+	n.net.Commits().Proposing()
 	n.entries.Add(1)
 	n.commands.Add(uint64(len(e.Commands)))
 	n.writes.Add(mostRecords(e.Commands))
@@ -293,7 +294,7 @@ func (n *Node) appendEntry(ctx context.Context, e *fsm.Entry) outcome {
 		n.clock.applied(stamp, at)
 	}
 	if n.batch.queue.waiting() == 0 {
-		n.net.news.committed(len(e.Commands))
+		n.net.Commits().Committed(len(e.Commands))
 	}
 	return outcome{fate: committed, decision: &fsm.Decision{Index: f.Index(), Time: d.at.Time, Lease: d.at.Lease, Results: d.results}}
 }

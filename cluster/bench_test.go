@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 )
@@ -125,19 +126,19 @@ func BenchmarkRelay(b *testing.B) {
 			}
 			b.ReportAllocs()
 			for i := 0; i < b.N; i += size {
-				frame, err := appendFrame(nil, &peerpb.Request{Id: 1, Body: &peerpb.Request_Propose{Propose: req}}, maxFrame)
+				frame, err := transport.AppendFrame(nil, &peerpb.Request{Id: 1, Body: &peerpb.Request_Propose{Propose: req}}, transport.MaxFrame)
 				if err != nil {
 					b.Fatal(err)
 				}
-				if err := readFrame(bytes.NewReader(frame), &peerpb.Request{}, maxFrame); err != nil {
+				if err := transport.ReadFrame(bytes.NewReader(frame), &peerpb.Request{}, transport.MaxFrame); err != nil {
 					b.Fatal(err)
 				}
-				frame, err = appendFrame(nil, &peerpb.Response{Id: 1, Body: &peerpb.Response_Decision{Decision: decisionProto(d)}}, maxFrame)
+				frame, err = transport.AppendFrame(nil, &peerpb.Response{Id: 1, Body: &peerpb.Response_Decision{Decision: decisionProto(d)}}, transport.MaxFrame)
 				if err != nil {
 					b.Fatal(err)
 				}
 				var resp peerpb.Response
-				if err := readFrame(bytes.NewReader(frame), &resp, maxFrame); err != nil {
+				if err := transport.ReadFrame(bytes.NewReader(frame), &resp, transport.MaxFrame); err != nil {
 					b.Fatal(err)
 				}
 				if o := outcomeOf(&resp); len(o.decision.Results) != size {

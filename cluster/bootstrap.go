@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
@@ -55,7 +56,7 @@ const awaitingMembers = "first start: waiting for all members"
 // foundOrFollow starts this node as one of the first members, if the others agree.
 // Without mayFound it only follows a member that has started.
 func (n *Node) foundOrFollow(ctx context.Context, mayFound bool) (firstRound, error) {
-	found, err := n.net.askAll(ctx, n.cfg.Members, mayFound)
+	found, err := n.greeter.askAll(ctx, n.net, n.cfg.Members, mayFound)
 	switch {
 	case err != nil:
 		return firstRound{}, err
@@ -88,7 +89,7 @@ func (n *Node) bootstrap() error {
 	if err := n.store.ForgetHalfBootstrap(); err != nil {
 		return storage.Haltf("the data of a half-done first start cannot be cleared: %w", err)
 	}
-	err := raft.BootstrapCluster(n.raftConfig(), n.store.Logs, n.store.Stable, n.store.Snapshots, n.net.raftTransport(), conf)
+	err := raft.BootstrapCluster(n.raftConfig(), n.store.Logs, n.store.Stable, n.store.Snapshots, n.net.RaftTransport(), conf)
 	if err != nil && !errors.Is(err, raft.ErrCantBootstrap) {
 		return storage.Haltf("the first configuration cannot be written: %w", err)
 	}
@@ -111,8 +112,8 @@ type firstRound struct {
 // err is a *HaltError with exit code 78 if waiting will not help.
 //
 // After its first start a node asks nobody: a quorum is enough.
-func (n *network) askAll(ctx context.Context, members []Member, mayFound bool) (found firstRound, err error) {
-	self := n.id.get()
+func (g *greeter) askAll(ctx context.Context, port *transport.Network, members []Member, mayFound bool) (found firstRound, err error) {
+	self := g.id.get()
 	type answer struct {
 		instance string
 		waiting  string
@@ -128,7 +129,7 @@ func (n *network) askAll(ctx context.Context, members []Member, mayFound bool) (
 			continue
 		}
 		wg.Go(func() {
-			reply, err := n.handshake(ctx, m.Address)
+			reply, err := port.Handshake(ctx, m.Address)
 			if err != nil {
 				answers[i].waiting = m.ID + " does not answer: " + err.Error()
 				return
@@ -139,7 +140,7 @@ func (n *network) askAll(ctx context.Context, members []Member, mayFound bool) (
 				answers[i].started = reply.Initialised
 			// After a loss of all disks the settings are of different days. That must not
 			// hide the advice to restore.
-			case r.fatal && (reply.Initialised || n.cfg.Manual == nil):
+			case r.fatal && (reply.Initialised || g.cfg.Manual == nil):
 				answers[i].fatal = r.sentence
 			default:
 				answers[i].waiting = m.ID + ": " + r.sentence
@@ -163,9 +164,9 @@ func (n *network) askAll(ctx context.Context, members []Member, mayFound bool) (
 	if len(found.waiting) > 0 || !mayFound && !found.started {
 		return found, nil
 	}
-	err = n.id.update(func(id *identity) {
+	err = g.id.update(func(id *identity) {
 		id.Instances = instances
-		id.rise(level, n.cfg.Version)
+		id.rise(level, g.cfg.Version)
 	})
 	found.ready = err == nil
 	return found, err

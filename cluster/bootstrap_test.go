@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
@@ -117,11 +118,11 @@ func TestFirstStart(t *testing.T) {
 				}
 			}
 			if c.down {
-				nodes[2].net.close()
+				nodes[2].net.Close()
 			}
 			n2 := nodes[1]
 			before := n2.id.get()
-			found, err := askAllInTime(t, n2.net, n2.cfg.Members)
+			found, err := askAllInTime(t, n2, n2.cfg.Members)
 			ready, waiting := found.ready, found.waiting
 			if c.refused != "" {
 				wantHalt(t, err, ExitRefused, c.refused)
@@ -235,19 +236,19 @@ func TestHelloAfterTheStart(t *testing.T) {
 		if (got == nil) != (c.want == "") || (got != nil && (!strings.Contains(got.sentence, c.want) || got.fatal != c.fatal)) {
 			t.Errorf("%s: %+v", name, got)
 		}
-		if r := answerHandshake(self, connPeer, h, time.Now(), "v"); (r.Refused == "") != (got == nil) {
+		if r := answerHandshake(self, transport.ConnPeer, h, time.Now(), "v"); (r.Refused == "") != (got == nil) {
 			t.Errorf("%s: the reply says %q", name, r.Refused)
 		}
 	}
 	// Only the node itself can judge how far its disk has got: it may have got
 	// further since the hello.
-	r := answerHandshake(self, connPeer, &peerpb.Hello{NodeId: "n3", Instance: "i3", Initialised: true}, time.Now(), "v")
+	r := answerHandshake(self, transport.ConnPeer, &peerpb.Hello{NodeId: "n3", Instance: "i3", Initialised: true}, time.Now(), "v")
 	if r.KnownIndex != 7 || r.Refused != "" {
 		t.Errorf("known index %d, refused %q", r.KnownIndex, r.Refused)
 	}
 	// A removed disk that still runs must stop. A new one under its id only waits.
 	for instance, halt := range map[string]bool{"i4": true, "new": false} {
-		if r := answerHandshake(self, connPeer, &peerpb.Hello{NodeId: "n4", Instance: instance, Initialised: true}, time.Now(), "v"); r.Refused == "" || r.Halt != halt {
+		if r := answerHandshake(self, transport.ConnPeer, &peerpb.Hello{NodeId: "n4", Instance: instance, Initialised: true}, time.Now(), "v"); r.Refused == "" || r.Halt != halt {
 			t.Errorf("removed, %s: refused %q, halt %v", instance, r.Refused, r.Halt)
 		}
 	}
@@ -268,7 +269,7 @@ func TestFirstStartAgainstASilentPeer(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	found, err := nodes[0].net.askAll(t.Context(), members, true)
+	found, err := nodes[0].greeter.askAll(t.Context(), nodes[0].net, members, true)
 	ready, waiting := found.ready, found.waiting
 	if ready || err != nil || len(waiting) != 1 || !strings.Contains(waiting[0], "n3 does not answer: no reply to the hello") {
 		t.Fatal(ready, waiting, err)
@@ -370,9 +371,9 @@ func (c *trio) refusedStart(i int, sentence string) {
 
 // askAllInTime is a round of the first start in which no handshake has timed out, as it can
 // on a busy machine. A node, too, asks again.
-func askAllInTime(t *testing.T, n *network, members []Member) (firstRound, error) {
+func askAllInTime(t *testing.T, n *testNode, members []Member) (firstRound, error) {
 	for patience := within(t); ; {
-		found, err := n.askAll(patience, members, true)
+		found, err := n.greeter.askAll(patience, n.net, members, true)
 		waiting := strings.Join(found.waiting, ";")
 		if !strings.Contains(waiting, "timeout") && !strings.Contains(waiting, "deadline exceeded") || patience.Err() != nil {
 			return found, err

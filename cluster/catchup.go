@@ -79,7 +79,7 @@ func (p *peerMonitor) catchingUp(ctx context.Context, servers []raft.Server, pon
 	late := make([]bool, len(servers))
 	var asked sync.WaitGroup
 	for i, s := range servers {
-		if pong := pongs[i]; pong != nil && s.Suffrage == raft.Voter && votes(pong) && heldBy(pong) < newest {
+		if pong := pongs[i]; pong != nil && s.Suffrage == raft.Voter && pong.Votes() && heldBy(pong) < newest {
 			asked.Go(func() {
 				_, ok := p.reaches(ctx, s, newest)
 				late[i] = !ok

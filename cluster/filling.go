@@ -169,7 +169,7 @@ func (n *Node) awaitedFilter() string {
 		return ""
 	}
 	leader, heard := n.peers.last(n.Leader())
-	if heard && (leader.missed || !votes(leader.pong)) {
+	if heard && (leader.missed || !leader.pong.Votes()) {
 		return ""
 	}
 	return n.describeFilling(records)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 )
@@ -41,21 +42,20 @@ func (n *Node) forward(ctx context.Context, req *peerpb.Request) outcome {
 		}
 	}()
 	n.forwarded.Add(1)
-	link := n.net.link(addr)
 	if p := req.GetPropose(); p != nil {
-		p.Run = link.run.Load()
+		p.Run = n.net.Run(addr)
 	}
 	known := n.fsm.index()
-	resp, err := n.net.call(ctx, addr, req)
+	resp, err := n.net.Call(ctx, addr, req)
 	if err != nil {
 		f := indeterminate
-		if errors.Is(err, errNotSent) {
+		if errors.Is(err, transport.ErrNotSent) {
 			f = rejected
 		}
 		return outcome{fate: f, err: fmt.Errorf("leader at %s: %w", addr, err)}
 	}
 	if run := resp.GetRefusal().GetRun(); run != 0 {
-		link.run.Store(run)
+		n.net.NoteRun(addr, run)
 	}
 	n.progressWatch.decided(resp.GetDecision().GetIndex(), known)
 	return outcomeOf(resp)
@@ -108,11 +108,11 @@ func (n *Node) servePeer(ctx context.Context, from string, req *peerpb.Request) 
 		return n.serveJoin(ctx, from, b.Join)
 	case *peerpb.Request_Lead:
 		if err := n.handOverTo(ctx, b.Lead.To, basisFromProto(b.Lead.Basis)); err != nil {
-			return refusalOf(peerpb.Refusal_REASON_UNSPECIFIED, err.Error())
+			return transport.RefusalOf(peerpb.Refusal_REASON_UNSPECIFIED, err.Error())
 		}
 		return &peerpb.Response{Body: &peerpb.Response_Pong{Pong: n.pong()}}
 	}
-	return refusalOf(peerpb.Refusal_REASON_UNSPECIFIED, "unknown request")
+	return transport.RefusalOf(peerpb.Refusal_REASON_UNSPECIFIED, "unknown request")
 }
 
 // serveProposal decides commands for another node. Requests travel one hop only: a
@@ -124,7 +124,7 @@ func (n *Node) serveProposal(ctx context.Context, from string, req *peerpb.Propo
 	cmds := req.Commands
 	for _, c := range cmds {
 		if !fsm.KnownOp(c.GetOp()) {
-			return refusalOf(peerpb.Refusal_REASON_UNSPECIFIED, fmt.Sprintf("unknown command %d", c.GetOp()))
+			return transport.RefusalOf(peerpb.Refusal_REASON_UNSPECIFIED, fmt.Sprintf("unknown command %d", c.GetOp()))
 		}
 	}
 	if d := n.localAnswer(cmds, maxDecisionBytes); d != nil && !req.Fence && !n.anyOutdated(&proposal{cmds: cmds, forwardedBases: req.Bases}) {
@@ -146,7 +146,7 @@ func (n *Node) serveProposal(ctx context.Context, from string, req *peerpb.Propo
 	case committed:
 		return &peerpb.Response{Body: &peerpb.Response_Decision{Decision: decisionProto(o.decision)}}
 	case indeterminate:
-		return unknownOf(o.err.Error())
+		return transport.UnknownOf(o.err.Error())
 	}
 	reason := peerpb.Refusal_NOT_LEADER
 	switch {
@@ -157,7 +157,7 @@ func (n *Node) serveProposal(ctx context.Context, from string, req *peerpb.Propo
 	case errors.Is(o.err, errStoodStill):
 		reason = peerpb.Refusal_STOOD_STILL
 	}
-	resp := refusalOf(reason, o.err.Error())
+	resp := transport.RefusalOf(reason, o.err.Error())
 	resp.GetRefusal().Run = n.pulse.number()
 	return resp
 }
@@ -171,7 +171,7 @@ const maxDecisionBytes = 4 << 20
 // the rest of the records leaves no room.
 func decisionProto(d *fsm.Decision) *peerpb.Decision {
 	p := &peerpb.Decision{Index: d.Index, TimeUs: int64(d.Time), LeaseTimeUs: int64(d.Lease)}
-	room := maxFrame
+	room := transport.MaxFrame
 	for i := range d.Results {
 		if r := &d.Results[i]; r.Record != nil {
 			room -= int(fsm.Size(r.Record)-r.Record.ResponseSize) + len(r.Detail) // more than they take

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
@@ -68,7 +69,7 @@ func TestTheLargestDecisionFitsIntoAMessage(t *testing.T) {
 		HasResponse: true, Response: make([]byte, 60<<10), ResponseSize: 60 << 10,
 	}
 	d := &fsm.Decision{Results: slices.Repeat([]fsm.Result{{Code: idem.CodeAlreadySettled, Detail: x(200), Record: r}}, idem.MaxListItems)}
-	if _, err := appendFrame(nil, decisionProto(d), maxFrame); err != nil {
+	if _, err := transport.AppendFrame(nil, decisionProto(d), transport.MaxFrame); err != nil {
 		t.Error(err)
 	}
 }
@@ -97,7 +98,7 @@ func TestB35_LostAnswerOfTheLeader(t *testing.T) {
 	c := newTrio(t, 3, "", nil)
 	leader, follower := c.nodes[c.leader()], c.nodes[c.follower()]
 	var lost atomic.Int32
-	leader.net.serve(func(ctx context.Context, from string, req *peerpb.Request) *peerpb.Response {
+	leader.net.Serve(func(ctx context.Context, from string, req *peerpb.Request) *peerpb.Response {
 		resp := leader.servePeer(ctx, from, req)
 		if req.GetPropose() != nil && resp.GetDecision() != nil && lost.Add(1) == 1 {
 			return nil // the result is unknown

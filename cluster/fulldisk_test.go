@@ -78,7 +78,7 @@ func TestRefusedEntriesCountForNothing(t *testing.T) {
 		s.up(others[1]) // now entries are committed without the full disk
 		s.claimFor(10 * time.Second)
 		witnessed := n.witness.index(full.id, n.id.get().Instances[full.id])
-		if confirmed := n.net.news.confirmed()[full.id]; confirmed > had || witnessed > had {
+		if confirmed := n.net.Commits().Confirmed()[full.id]; confirmed > had || witnessed > had {
 			t.Errorf("its log ends at %d, but the leader notes %d, and its witness %d", had, confirmed, witnessed)
 		}
 	})

@@ -1,87 +1,14 @@
 package cluster
 
 import (
-	"bytes"
-	"encoding/binary"
-	"errors"
 	"fmt"
-	"io"
-	"net"
 	"slices"
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
+	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 )
-
-// Every connection to the inter-node port opens with one byte that says what it
-// carries, and a Hello. The hello is checked before anything else is read. It keeps
-// out strangers, nodes of other clusters, and nodes with a wiped disk.
-const (
-	connRaft = 'R' // a HelloReply, then raft's own protocol
-	connPeer = 'P' // a HelloReply, then Requests and Responses
-
-	maxHello = 64 << 10
-	maxFrame = 8 << 20
-)
-
-var errFrameTooLarge = errors.New("frame too large")
-
-// appendFrame appends m to b, after its length.
-func appendFrame(b []byte, m proto.Message, limit int) ([]byte, error) {
-	size := proto.Size(m)
-	if size > limit {
-		return b, fmt.Errorf("%w: %d bytes, at most %d", errFrameTooLarge, size, limit)
-	}
-	b = binary.BigEndian.AppendUint32(b, uint32(size))
-	return proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b, m)
-}
-
-func readFrame(r io.Reader, m proto.Message, limit int) error {
-	n, err := readFrameLen(r, limit)
-	if err != nil {
-		return err
-	}
-	return readFrameBody(r, n, m)
-}
-
-func readFrameLen(r io.Reader, limit int) (int, error) {
-	var h [4]byte
-	if _, err := io.ReadFull(r, h[:]); err != nil {
-		return 0, err
-	}
-	n := binary.BigEndian.Uint32(h[:])
-	if uint64(n) > uint64(limit) {
-		return 0, fmt.Errorf("%w: %d bytes, at most %d", errFrameTooLarge, n, limit)
-	}
-	return int(n), nil
-}
-
-// readFrameBody allocates memory as the bytes arrive: the length may be a lie.
-func readFrameBody(r io.Reader, n int, m proto.Message) error {
-	buf := bytes.NewBuffer(make([]byte, 0, min(n, 64<<10)))
-	if _, err := io.CopyN(buf, r, int64(n)); err != nil {
-		if errors.Is(err, io.EOF) {
-			err = io.ErrUnexpectedEOF
-		}
-		return err
-	}
-	return proto.Unmarshal(buf.Bytes(), m)
-}
-
-// readHello reads the hello of a connection of this kind, and nothing after it.
-func readHello(c net.Conn, kind byte) (*peerpb.Hello, error) {
-	if kind != connRaft && kind != connPeer {
-		return nil, fmt.Errorf("first byte %q is neither %q nor %q", kind, connRaft, connPeer)
-	}
-	h := &peerpb.Hello{}
-	if err := readFrame(c, h, maxHello); err != nil {
-		return nil, fmt.Errorf("hello: %w", err)
-	}
-	return h, nil
-}
 
 // newHandshake returns the hello of this node to the node at addr.
 func newHandshake(self identity, addr, version string) *peerpb.Hello {
@@ -233,7 +160,7 @@ func answerHandshake(self identity, kind byte, h *peerpb.Hello, now time.Time, v
 		reply.KnownIndex = self.Witness.index(h.NodeId, h.Instance)
 	}
 	check := checkHandshake
-	if kind == connRaft {
+	if kind == transport.ConnRaft {
 		check = checkRaftHandshake
 	}
 	if r := check(self, h); r != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/cluster/internal/health"
+	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/internal/events"
 )
@@ -33,7 +34,7 @@ func (n *Node) reign() health.Reign {
 // failureOf says how a probe has failed.
 func failureOf(cause error) health.Failure {
 	switch {
-	case errors.Is(cause, errNotSent):
+	case errors.Is(cause, transport.ErrNotSent):
 		return health.NoConnection
 	case errors.Is(cause, errOverloaded):
 		return health.Overloaded
@@ -90,7 +91,7 @@ func (n *Node) askVoters(ctx context.Context, accused health.Reign, agrees func(
 	replies := make(chan string, len(asked))
 	for _, s := range asked {
 		go func() {
-			resp, _ := n.net.call(ctx, string(s.Address), request)
+			resp, _ := n.net.Call(ctx, string(s.Address), request)
 			id := ""
 			if v := resp.GetVerdict(); v != nil && agrees(v) {
 				id = string(s.ID)
@@ -131,7 +132,7 @@ func (n *Node) drop(j *health.Judge, agreed []string) {
 	j.Drop()
 	n.facts.findings.post(j.Findings)
 	c := j.Dropped
-	n.net.hangUp(c.Leader)
+	n.net.HangUp(c.Leader)
 	by := strings.Join(agreed, ", ")
 	n.log.Warn("dropping the leader, so that another is elected", "leader", c.Leader, "term", c.Term, "reason", c.Why, "agreed", by, "error", cmp.Or(j.Cause(), errNoAnswer))
 	n.see(events.LeaderDropped, c.Leader+" is dropped as leader by "+by+": "+c.Why)
@@ -142,16 +143,4 @@ func (n *Node) listenAgain(j *health.Judge, why string) {
 	n.log.Info("listening to the dropped leader again", "leader", j.Dropped.Leader, "reason", why)
 	j.Listen()
 	n.facts.findings.post(j.Findings)
-}
-
-// refuses returns why this node accepts no raft connection of the node id, or "".
-func (n *network) refuses(id string) string {
-	if n.findings == nil {
-		return ""
-	}
-	c := n.findings.get().Dropped
-	if c == nil || c.Leader != id {
-		return ""
-	}
-	return id + " was dropped as leader: " + c.Why
 }

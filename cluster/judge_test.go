@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/cluster/internal/health"
+	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 )
@@ -57,9 +58,9 @@ func TestALeaderThatHangsIsDropped(t *testing.T) {
 
 // refuseCalls makes a node refuse all that is forwarded to it.
 func refuseCalls(n *Node) {
-	n.net.serve(func(ctx context.Context, from string, req *peerpb.Request) *peerpb.Response {
+	n.net.Serve(func(ctx context.Context, from string, req *peerpb.Request) *peerpb.Response {
 		if req.GetPropose() != nil || req.GetFence() != nil {
-			return refusalOf(peerpb.Refusal_OVERLOADED, errOverloaded.Error())
+			return transport.RefusalOf(peerpb.Refusal_OVERLOADED, errOverloaded.Error())
 		}
 		return n.servePeer(ctx, from, req)
 	})
@@ -121,9 +122,9 @@ func TestTwoOfFiveDropNoLeader(t *testing.T) {
 func TestANodeOfAnEarlierReleaseCountsAsNo(t *testing.T) {
 	inWard(t, 3, func(t *testing.T, w *ward) {
 		for _, n := range w.nodes {
-			n.net.serve(func(ctx context.Context, from string, req *peerpb.Request) *peerpb.Response {
+			n.net.Serve(func(ctx context.Context, from string, req *peerpb.Request) *peerpb.Response {
 				if req.GetAccuse() != nil {
-					return refusalOf(peerpb.Refusal_REASON_UNSPECIFIED, "this version does not know the request")
+					return transport.RefusalOf(peerpb.Refusal_REASON_UNSPECIFIED, "this version does not know the request")
 				}
 				return n.servePeer(ctx, from, req)
 			})

@@ -138,7 +138,7 @@ func (n *Node) unfitToLead(ctx context.Context, s raft.Server, index uint64) str
 		case pong == nil:
 		case pong.Role == "diskFull":
 			return "has a full disk"
-		case !votes(pong):
+		case !pong.Votes():
 			return "is " + pong.Role
 		case reached:
 			return ""
@@ -177,7 +177,7 @@ func (n *Node) MoveLeader(ctx context.Context, to string) error {
 		return refused(n.whyNot().Error())
 	}
 	lead := &peerpb.Lead{To: to, Basis: basisProto(basisIn(ctx), 0)}
-	resp, err := n.net.call(ctx, addr, &peerpb.Request{Body: &peerpb.Request_Lead{Lead: lead}})
+	resp, err := n.net.Call(ctx, addr, &peerpb.Request{Body: &peerpb.Request_Lead{Lead: lead}})
 	switch {
 	case err != nil:
 		return refused(err.Error())
@@ -240,24 +240,4 @@ func (n *Node) transferToNamed(ctx context.Context, to raft.Server) error {
 		return fmt.Errorf("leadership stays with %s: %s %s", n.cfg.NodeID, to.ID, n.whyPassedOver(string(to.ID)))
 	}
 	return n.transferTo(ctx, named)
-}
-
-// TimeoutNow implements raft.Transport. It tells the target of a transfer to start an
-// election. raft rejects writes until the call returns, so it waits no longer than an
-// election would: a node that has just been paused accepts the request and never replies.
-func (t safeTransport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
-	var reply raft.TimeoutNowResponse
-	done := make(chan error, 1)
-	if !t.n.start(func() {
-		done <- pastStale(func() error { return t.NetworkTransport.TimeoutNow(id, target, args, &reply) })
-	}) {
-		return errClosing
-	}
-	select {
-	case err := <-done:
-		*resp = reply
-		return err
-	case <-time.After(t.n.cfg.electionTimeout()):
-		return errNoAnswer
-	}
 }

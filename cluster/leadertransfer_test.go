@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/cluster/internal/health"
+	"github.com/onced/onced/cluster/internal/transport"
 )
 
 // virtualTrio is three nodes in virtual time. Unlike those of the simulation, they may halt.
@@ -166,7 +167,7 @@ func TestALeaderThatIsStuckInATransferEndsItself(t *testing.T) {
 			t.Error("the leader goes on")
 		}
 		c.cut((c.lead+1)%3, false)
-		time.Sleep(redialAtMost) // raft's transfer ends
+		time.Sleep(transport.RedialAtMost) // raft's transfer ends
 	})
 }
 

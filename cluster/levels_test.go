@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
@@ -278,11 +279,11 @@ func TestAnnouncedLevel(t *testing.T) {
 	for active, want := range []uint32{3, 3, 3, 4, 5, 6, 6} {
 		self := identity{NodeID: "n1", Instance: "i1", Initialised: true, Members: threeMembers, Level: uint32(active), Knows: knows}
 		hello := newHandshake(self, threeMembers[1].Address, "v6")
-		toOld := answerHandshake(self, connPeer, &peerpb.Hello{NodeId: "n2", Level: 2}, time.Now(), "v6")
+		toOld := answerHandshake(self, transport.ConnPeer, &peerpb.Hello{NodeId: "n2", Level: 2}, time.Now(), "v6")
 		if hello.Level != want || toOld.Level != want {
 			t.Errorf("at level %d, a release sees %d in a hello and %d in a reply, want %d", active, hello.Level, toOld.Level, want)
 		}
-		toNew := answerHandshake(self, connPeer, newHandshake(current, threeMembers[0].Address, "v6"), time.Now(), "v6")
+		toNew := answerHandshake(self, transport.ConnPeer, newHandshake(current, threeMembers[0].Address, "v6"), time.Now(), "v6")
 		if r := checkHandshake(current, hello); r != nil || toNew.Level != knows {
 			t.Errorf("at level %d, the same version refuses with %+v, and sees %d in a reply", active, r, toNew.Level)
 		}

@@ -71,7 +71,7 @@ func TestManualBootstrapSurvivesARestartHalfWay(t *testing.T) {
 	t.Parallel()
 	c := waitingTrio(t)
 	founder := c.nodes[0]
-	if found, err := askAllInTime(t, founder.net, c.members); !found.ready {
+	if found, err := askAllInTime(t, &testNode{greeter: founder.greeter, net: founder.net}, c.members); !found.ready {
 		t.Fatal(found, err)
 	}
 	c.stop(2)

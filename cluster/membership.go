@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/cluster/internal/health"
+	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
@@ -143,7 +144,7 @@ func (n *Node) addMember(ctx context.Context, x *fsmpb.NodeState, servers []raft
 // moveMember updates the address of a node that has come back at another one.
 func (n *Node) moveMember(ctx context.Context, servers []raft.Server) (did bool, err error) {
 	for _, s := range servers {
-		at := n.net.addressOf(string(s.ID))
+		at := n.net.AddressOf(string(s.ID))
 		if string(s.ID) == n.cfg.NodeID {
 			at = n.cfg.PeerAdvertise
 		}
@@ -151,7 +152,7 @@ func (n *Node) moveMember(ctx context.Context, servers []raft.Server) (did bool,
 			continue
 		}
 		if string(s.ID) != n.cfg.NodeID {
-			if reply, err := n.net.handshake(ctx, at); err != nil || checkReply(n.id.get(), string(s.ID), reply) != nil {
+			if reply, err := n.net.Handshake(ctx, at); err != nil || checkReply(n.id.get(), string(s.ID), reply) != nil {
 				continue
 			}
 		}
@@ -180,7 +181,7 @@ func (n *Node) holds(ctx context.Context, servers []raft.Server) bool {
 		voters++
 		asked.Go(func() {
 			if string(s.ID) != n.cfg.NodeID {
-				if pong, ok := n.peers.reaches(ctx, s, n.fsm.index()); !ok || !votes(pong) {
+				if pong, ok := n.peers.reaches(ctx, s, n.fsm.index()); !ok || !pong.Votes() {
 					return
 				}
 			}
@@ -204,14 +205,14 @@ func (n *Node) askToJoin(ctx context.Context) (done bool, waiting []string, err 
 			continue
 		}
 		call, cancel := context.WithTimeout(ctx, joinTimeout)
-		resp, err := n.net.call(call, m.Address, req)
+		resp, err := n.net.Call(call, m.Address, req)
 		cancel()
 		var refused *handshakeRefusal
 		switch in := resp.GetJoined(); {
 		case errors.As(err, &refused) && refused.fatal:
 			return false, nil, storage.Refusef("%s", refused.sentence)
 		case err != nil:
-			waiting = append(waiting, m.ID+" does not let it in: "+strings.TrimPrefix(err.Error(), "cluster: "+errNotSent.Error()+": "))
+			waiting = append(waiting, m.ID+" does not let it in: "+strings.TrimPrefix(err.Error(), "cluster: "+transport.ErrNotSent.Error()+": "))
 		case in == nil:
 			waiting = append(waiting, m.ID+" does not let it in yet: "+resp.GetRefusal().GetDetail()+resp.GetUnknown().GetDetail())
 		case in.Refused != "":
@@ -244,13 +245,13 @@ func (n *Node) serveJoin(ctx context.Context, from string, req *peerpb.Join) *pe
 		Op: fsmpb.Op_OP_NODE_JOIN, Node: req.Node, Join: &fsmpb.Secret{Sha256: fsm.HashSecret(req.Token)},
 	}}, 0)
 	if err != nil {
-		return unknownOf(err.Error())
+		return transport.UnknownOf(err.Error())
 	}
 	if r := d.Results[0]; r.Code != "" {
 		return joinRefused(r.Detail)
 	}
 	if !n.applied(ctx, d.Index) {
-		return unknownOf("this node has not applied the entry yet")
+		return transport.UnknownOf("this node has not applied the entry yet")
 	}
 	in := &peerpb.Joined{}
 	n.fsm.read(func(m *fsm.Machine) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
@@ -554,7 +555,7 @@ func TestDataThatWentBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	hello, err := appendFrame([]byte{connRaft}, newHandshake(knows, c.members[i].Address, "test"), maxHello)
+	hello, err := transport.AppendFrame([]byte{transport.ConnRaft}, newHandshake(knows, c.members[i].Address, "test"), transport.MaxHello)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -562,7 +563,7 @@ func TestDataThatWentBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	reply := &peerpb.HelloReply{}
-	if err := readFrame(conn, reply, maxFrame); err != nil || !strings.Contains(reply.Refused, sentence) {
+	if err := transport.ReadFrame(conn, reply, transport.MaxFrame); err != nil || !strings.Contains(reply.Refused, sentence) {
 		t.Fatalf("%v, %v", reply, err)
 	}
 	c.halted(i, sentence)
@@ -574,7 +575,9 @@ func TestDataThatWentBack(t *testing.T) {
 func TestAHelloThatWasOvertaken(t *testing.T) {
 	t.Parallel()
 	type late struct{}
+	var accepted sync.Map
 	c := newTrio(t, 3, "", func(cfg *Config) {
+		cfg.Listener = notingListener{cfg.Listener, &accepted}
 		cfg.dial = func(ctx context.Context, addr string) (net.Conn, error) {
 			conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 			if l, ok := ctx.Value(late{}).(*lateConn); ok && err == nil {
@@ -583,21 +586,18 @@ func TestAHelloThatWasOvertaken(t *testing.T) {
 			return conn, err
 		}
 	})
-	n, other := c.nodes[0], c.nodes[1]
+	n := c.nodes[0]
 	getOn := func() {
 		settled(t, n, fmt.Sprintf("key-%d", attempts.Add(1)))
 		for _, x := range c.nodes {
 			x.Status(t.Context()) // it hears how far the others are
 		}
 	}
-	for name, l := range map[string]*lateConn{"hello": {beforeWrite: getOn, at: other.net}, "answer": {afterRead: getOn}} {
+	for name, l := range map[string]*lateConn{"hello": {beforeWrite: getOn, accepted: &accepted}, "answer": {afterRead: getOn}} {
 		c.eventually(name+" in time", func() error { // on a very busy host, a hello can take too long
-			conn, err := n.net.dialMember(context.WithValue(t.Context(), late{}, l), connPeer, c.members[1].Address)
-			if refused := (&handshakeRefusal{}); errors.As(err, &refused) {
-				t.Fatalf("%s: %v", name, err)
-			}
-			if err == nil {
-				err = conn.Close()
+			reply, err := n.net.Handshake(context.WithValue(t.Context(), late{}, l), c.members[1].Address)
+			if reply.GetRefused() != "" {
+				t.Fatalf("%s: %s", name, reply.Refused)
 			}
 			return err
 		})
@@ -611,13 +611,13 @@ func TestAHelloThatWasOvertaken(t *testing.T) {
 // connection, or after each read.
 type lateConn struct {
 	net.Conn
-	at                     *network
+	accepted               *sync.Map // by a notingListener
 	beforeWrite, afterRead func()
 }
 
 func (c *lateConn) Write(b []byte) (int, error) {
 	if c.beforeWrite != nil {
-		for !c.at.hasFrom(c.LocalAddr()) {
+		for !c.accepted.CompareAndSwap(c.LocalAddr().String(), true, true) {
 			time.Sleep(time.Millisecond)
 		}
 		c.beforeWrite()
@@ -633,13 +633,16 @@ func (c *lateConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func (n *network) hasFrom(addr net.Addr) bool {
-	n.connsMu.Lock()
-	defer n.connsMu.Unlock()
-	for c := range n.conns {
-		if c.accepted && c.RemoteAddr().String() == addr.String() {
-			return true
-		}
+// notingListener notes the address of each connection that it accepts.
+type notingListener struct {
+	net.Listener
+	accepted *sync.Map
+}
+
+func (l notingListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err == nil {
+		l.accepted.Store(c.RemoteAddr().String(), true)
 	}
-	return false
+	return c, err
 }

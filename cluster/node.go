@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/internal/events"
@@ -25,7 +25,8 @@ type Node struct {
 	log       *slog.Logger
 	id        *identityStore
 	store     *storage.Store
-	net       *network
+	net       *transport.Network
+	greeter   *greeter
 	fsm       *raftFSM
 	clock     *clock
 	leases    *leaseClock
@@ -118,7 +119,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	if err != nil {
 		n.cancel()
 		if n.net != nil {
-			n.net.close()
+			n.net.Close()
 		}
 		n.tasks.Wait()
 		if n.store != nil {
@@ -161,10 +162,10 @@ func (n *Node) open(ctx context.Context) (err error) {
 	if err := n.openWitness(); err != nil {
 		return err
 	}
-	n.net = openNetwork(n.cfg, n.id, n.log, hlog)
-	n.net.stalls, n.net.findings = &n.store.Stalls, &n.facts.findings
+	n.greeter = &greeter{cfg: n.cfg, id: n.id}
+	n.net = transport.Open(n.cfg.port(), portOwner{n.greeter, n}, n.log, hlog)
 	n.peers = newPeerMonitor(n)
-	n.net.serve(n.servePeer)
+	n.net.Serve(n.servePeer)
 	// A start that must be refused is usually refused in this first round.
 	round, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -217,13 +218,13 @@ func (n *Node) join() error {
 		}
 	}
 	halt := func(why string) { n.fsm.stop(&HaltError{ExitCode: ExitRefused, Err: errors.New(why)}) }
-	n.net.mustHalt.Store(&halt)
+	n.greeter.mustHalt.Store(&halt)
 	if err := checkSuccessor(n.id.get()); err != nil { // it may have called just now
 		return err
 	}
 	var r *raft.Raft
 	err := storage.Recovered(func() (err error) { // raft panics on a hole in the log
-		r, err = raft.NewRaft(n.raftConfig(), timedFSM{n.fsm, &n.applies}, parallelLogStore{timedLogStore{n.store.Logs, n}, n.sendInParallel}, n.store.Stable, n.store.Snapshots, n.net.raftTransport())
+		r, err = raft.NewRaft(n.raftConfig(), timedFSM{n.fsm, &n.applies}, n.net.InParallel(timedLogStore{n.store.Logs, n}, n.raft.Load), n.store.Stable, n.store.Snapshots, n.net.RaftTransport())
 		return err
 	})
 	if err != nil {
@@ -234,16 +235,11 @@ func (n *Node) join() error {
 	}
 	n.leader.observe(r)
 	n.raft.Store(r)
-	leads := leadsAt(func(term uint64, id raft.ServerID, address raft.ServerAddress) bool {
-		return r.State() == raft.Leader && r.CurrentTerm() == term &&
-			slices.ContainsFunc(n.servers(), func(s raft.Server) bool { return s.ID == id && s.Address == address })
-	})
-	n.net.leadsAt.Store(&leads)
 	n.task(n.batch.run)
 	for range forwardsInFlight {
 		n.task(n.forwarder.run)
 	}
-	n.task(n.notifyCommitIndex)
+	n.task(func(ctx context.Context) { n.net.NotifyCommitIndex(ctx, r, n.entries.Load) })
 	n.task(n.lead)
 	n.task(n.peers.run)
 	n.task(n.announce)
@@ -276,7 +272,7 @@ func (n *Node) raftConfig() *raft.Config {
 	c.HeartbeatTimeout = m * 200 * time.Millisecond
 	c.ElectionTimeout = n.cfg.electionTimeout()
 	c.LeaderLeaseTimeout = m * 150 * time.Millisecond
-	c.CommitTimeout = commitTimeout
+	c.CommitTimeout = transport.CommitTimeout
 	c.SnapshotInterval = 15 * time.Second
 	if n.cfg.snapshotEvery > 0 {
 		c.SnapshotInterval = n.cfg.snapshotEvery
@@ -368,14 +364,14 @@ func (n *Node) Close(ctx context.Context) error {
 	}
 	n.cancel()
 	if r == nil {
-		n.net.close()
+		n.net.Close()
 		n.tasks.Wait()
 		if r = n.raft.Load(); r == nil {
 			return n.store.Close()
 		}
 	}
 	f := r.Shutdown()
-	n.net.close()
+	n.net.Close()
 	if why := n.why.Load(); why != nil && why.ExitCode != ExitRefused {
 		return nil // raft may be stuck on the damage; the process is ending
 	}

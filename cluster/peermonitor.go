@@ -135,7 +135,7 @@ func (p *peerMonitor) ping(ctx context.Context, s raft.Server) (*peerpb.Pong, bo
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
 	sent := time.Now()
-	resp, err := p.node.net.call(ctx, string(s.Address), &peerpb.Request{Body: &peerpb.Request_Ping{Ping: &peerpb.Ping{}}})
+	resp, err := p.node.net.Call(ctx, string(s.Address), &peerpb.Request{Body: &peerpb.Request_Ping{Ping: &peerpb.Ping{}}})
 	pong := resp.GetPong()
 	if err != nil || pong == nil || pong.NodeId != string(s.ID) {
 		if ctx.Err() == nil || errors.Is(ctx.Err(), context.DeadlineExceeded) {
@@ -144,7 +144,7 @@ func (p *peerMonitor) ping(ctx context.Context, s raft.Server) (*peerpb.Pong, bo
 		return nil, false
 	}
 	n := p.node
-	n.net.link(string(s.Address)).run.Store(pong.Run)
+	n.net.NoteRun(string(s.Address), pong.Run)
 	n.clock.heardWall(pong.NodeId, fsm.Time(pong.WallUs), time.Since(sent))
 	p.note(pong, time.Now())
 	n.witness.heard(pong.NodeId, n.id.get().Instances[pong.NodeId], pong.AppliedIndex)
@@ -248,9 +248,6 @@ func (n *Node) diskRoom() bool {
 	}
 	return n.store.HasRoom() && !n.space().Full()
 }
-
-// votes reports whether the node that sent p can confirm entries.
-func votes(p *peerpb.Pong) bool { return p.Role != "halted" && p.Role != "diskFull" }
 
 func (n *Node) role() string {
 	r := n.raft.Load()

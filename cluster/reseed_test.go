@@ -232,10 +232,10 @@ func TestSuperseded(t *testing.T) {
 			}
 		}
 		halt := func(why string) { told <- why }
-		nodes[old].net.mustHalt.Store(&halt)
+		nodes[old].greeter.mustHalt.Store(&halt)
 		patience := within(t)
 		for ; len(told) == 0 && patience.Err() == nil; time.Sleep(10 * time.Millisecond) { // a handshake may time out
-			_, _ = nodes[0].net.call(patience, nodes[1].addr(), ask(1))
+			_, _ = nodes[0].net.Call(patience, nodes[1].addr(), ping)
 		}
 		select {
 		case why := <-told:

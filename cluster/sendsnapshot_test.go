@@ -14,7 +14,7 @@ import (
 type pausingSnapshots struct{ raft.SnapshotStore }
 
 func (pausingSnapshots) Create(raft.SnapshotVersion, uint64, uint64, raft.Configuration, uint64, raft.Transport) (raft.SnapshotSink, error) {
-	time.Sleep(2 * ackTimeout)
+	time.Sleep(4 * time.Second) // twice what other connections may leave unacknowledged
 	return nil, errors.New("after the pause")
 }
 
@@ -33,7 +33,7 @@ func TestASnapshotOutlastsAPauseOfTheReceiver(t *testing.T) {
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, SnapshotVersion: 1, Term: 1000,
 		Configuration: raft.EncodeConfiguration(raft.Configuration{}), Size: 64 << 20,
 	}
-	err := c.nodes[0].net.trans.InstallSnapshot("n2", raft.ServerAddress(c.members[1].Address), args, new(raft.InstallSnapshotResponse), io.LimitReader(endless{}, args.Size))
+	err := c.nodes[0].net.RaftTransport().InstallSnapshot("n2", raft.ServerAddress(c.members[1].Address), args, new(raft.InstallSnapshotResponse), io.LimitReader(endless{}, args.Size))
 	if err == nil || err.Error() != "failed to create snapshot: after the pause" {
 		t.Errorf("want the receiver's answer, got %v", err)
 	}

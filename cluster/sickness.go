@@ -1,8 +1,6 @@
 package cluster
 
 import (
-	"time"
-
 	"github.com/onced/onced/cluster/internal/health"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
@@ -35,8 +33,7 @@ func (n *Node) whyDropped(id string) string {
 
 // explainDeposal says why this node has lost its leadership, if its own disk is the reason.
 func (n *Node) explainDeposal() {
-	silenced := n.net.silencedAt.Load()
-	if silenced == nil || time.Since(*silenced) > n.cfg.electionTimeout() {
+	if !n.net.SilentWithin(n.cfg.electionTimeout()) {
 		return
 	}
 	const why = "its disk did not respond in time"

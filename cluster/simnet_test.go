@@ -117,7 +117,7 @@ func (l *simListener) Close() error {
 	return nil
 }
 
-func (l *simListener) Addr() net.Addr { return nameAddr(l.addr) }
+func (l *simListener) Addr() net.Addr { return simAddr(l.addr) }
 
 // dialFrom returns the dialler of one node.
 func (n *simNet) dialFrom(from string) func(context.Context, string) (net.Conn, error) {
@@ -278,8 +278,8 @@ func (c *simConn) Close() error {
 	return nil
 }
 
-func (c *simConn) LocalAddr() net.Addr  { return nameAddr(c.from) }
-func (c *simConn) RemoteAddr() net.Addr { return nameAddr(c.to) }
+func (c *simConn) LocalAddr() net.Addr  { return simAddr(c.from) }
+func (c *simConn) RemoteAddr() net.Addr { return simAddr(c.to) }
 
 func (c *simConn) SetDeadline(t time.Time) error {
 	c.deadline.set(t)
@@ -336,3 +336,9 @@ func (d *simDeadline) set(t time.Time) {
 	}
 	close(ch)
 }
+
+// simAddr is host:port in the simulation.
+type simAddr string
+
+func (simAddr) Network() string  { return "tcp" }
+func (a simAddr) String() string { return string(a) }

@@ -119,7 +119,7 @@ func (n *Node) Status(ctx context.Context) idem.ClusterStatus {
 		}
 		if p != nil {
 			newest = max(newest, p.AppliedIndex)
-			if voter && votes(p) {
+			if voter && p.Votes() {
 				st.Quorum.Reachable++
 			}
 		}
@@ -303,7 +303,7 @@ func (n *Node) learn(ctx context.Context) {
 		next.Joining = next.Joining && !next.isMember(next.NodeID)
 		for id, instance := range was.Instances {
 			if next.Instances[id] != instance {
-				n.net.news.forget(id) // another disk had confirmed that
+				n.net.Commits().Forget(id) // another disk had confirmed that
 			}
 		}
 		err := n.id.update(func(id *identity) {
@@ -313,7 +313,7 @@ func (n *Node) learn(ctx context.Context) {
 		})
 		for id := range next.Removed {
 			if !was.Removed[id] {
-				n.net.hangUp(id) // it says hello again, and is told that it was removed
+				n.net.HangUp(id) // it says hello again, and is told that it was removed
 			}
 		}
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/internal/pki"
 )
@@ -41,15 +42,13 @@ func StandingOf(dataDir string) (Standing, error) {
 // Its hello names no disk and no cluster. So every version refuses it, says who it is,
 // and changes nothing.
 func Survey(ctx context.Context, asker string, certificates *pki.Source, nodes []Member) []Standing {
-	n := &network{
-		cfg: Config{TLS: certificates, PlaintextToo: true, Wall: time.Now}, ctx: ctx,
-		id: &identityStore{current: identity{NodeID: asker}}, conns: map[*trackedConn]struct{}{},
-	}
+	cfg := transport.Config{TLS: certificates, PlaintextToo: true, Wall: time.Now}
+	g := &greeter{id: &identityStore{current: identity{NodeID: asker}}}
 	found := make([]Standing, len(nodes))
 	var asked sync.WaitGroup
 	for i, m := range nodes {
 		asked.Go(func() {
-			switch r, err := n.handshake(ctx, m.Address); {
+			switch r, err := transport.Greet(ctx, cfg, g, m.Address); {
 			case err != nil:
 			case r.NodeId == "":
 				found[i] = Standing{NodeID: m.ID, Refused: r.Refused}
@@ -62,19 +61,6 @@ func Survey(ctx context.Context, asker string, certificates *pki.Source, nodes [
 	found = slices.DeleteFunc(found, func(s Standing) bool { return s.NodeID == "" })
 	slices.SortFunc(found, func(a, b Standing) int { return strings.Compare(a.NodeID+" "+a.ClusterID, b.NodeID+" "+b.ClusterID) })
 	return slices.CompactFunc(found, func(a, b Standing) bool { return a.NodeID == b.NodeID && a.ClusterID == b.ClusterID })
-}
-
-// heedSuccessor stops this node if the other one's cluster was made from its own. It
-// writes that down first: at the next start the other node may be away.
-func (n *network) heedSuccessor(other speaker) {
-	why := superseded(n.id.get(), other)
-	if why == "" {
-		return
-	}
-	if err := n.id.update(func(id *identity) { id.Successor = other.GetClusterId() }); err != nil {
-		why += ". Its next start will not remember this: " + err.Error()
-	}
-	n.heed(why)
 }
 
 // checkSuccessor refuses data whose cluster was replaced.

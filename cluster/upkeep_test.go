@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
@@ -64,7 +65,7 @@ func TestANodeCountsOnceItHasTheLog(t *testing.T) {
 		}
 		fillLarge(t, leader.node, 6, time.Second)
 		end := leader.last()
-		time.Sleep(2 * redialAtMost)
+		time.Sleep(2 * transport.RedialAtMost)
 		if n := views.Load(); n > 0 {
 			t.Errorf("the leader has read its state %d times for a dead node", n)
 		}

@@ -153,7 +153,7 @@ func (n *Node) askWitnesses(ctx context.Context) error {
 			continue
 		}
 		asked.Go(func() {
-			reply, err := n.net.handshake(ctx, m.Address)
+			reply, err := n.net.Handshake(ctx, m.Address)
 			if err != nil {
 				return
 			}
@@ -194,7 +194,7 @@ func (n *Node) remember(ctx context.Context) {
 func (n *Node) noteProgress() {
 	self := n.id.get()
 	n.witness.heard(self.NodeID, self.Instance, n.fsm.index())
-	for id, index := range n.net.news.confirmed() {
+	for id, index := range n.net.Commits().Confirmed() {
 		n.witness.heard(id, self.Instances[id], index)
 	}
 }

@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"crypto/tls"
@@ -69,17 +69,17 @@ func (a *testAuthority) node(id string) *pki.Source { return a.source(pki.Node, 
 func vote(t *testing.T, from, to *testNode) error {
 	stop := make(chan struct{})
 	defer close(stop)
-	go answerAll(to.net.raftTransport(), stop)
-	return from.net.raftTransport().RequestVote(raft.ServerID(to.cfg.NodeID), raft.ServerAddress(to.addr()),
+	go answerAll(to.net.RaftTransport(), stop)
+	return from.net.RaftTransport().RequestVote(raft.ServerID(to.cfg.NodeID), raft.ServerAddress(to.addr()),
 		&raft.RequestVoteRequest{Term: 9}, &raft.RequestVoteResponse{})
 }
 
 func TestPeerTLS(t *testing.T) {
 	t.Parallel()
 	a := newTestAuthority(t)
-	nodes := newNodesWith(t, 2, true, func(c *Config) { c.TLS = a.node(c.NodeID) })
-	nodes[1].net.serve(echo)
-	if resp, err := nodes[0].net.call(within(t), nodes[1].addr(), ask(7)); err != nil || resp.GetDecision().GetTimeUs() != 7 {
+	nodes := newNodesWith(t, 2, func(n *testNode) { n.cfg.TLS = a.node(n.cfg.NodeID) })
+	nodes[1].net.Serve(echo)
+	if resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(7)); err != nil || resp.GetDecision().GetTimeUs() != 7 {
 		t.Error(resp, err)
 	}
 	if err := vote(t, nodes[0], nodes[1]); err != nil {
@@ -117,10 +117,10 @@ func TestPeerTLSRefuses(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			log := &lockedBuffer{}
-			nodes := newNodesWith(t, 2, true, func(cfg *Config) {
-				cfg.TLS, cfg.Logger = a.node(cfg.NodeID), slog.New(slog.NewTextHandler(log, nil))
+			nodes := newNodesWith(t, 2, func(n *testNode) {
+				n.cfg.TLS, n.log = a.node(n.cfg.NodeID), slog.New(slog.NewTextHandler(log, nil))
 			})
-			for _, kind := range []byte{connPeer, connRaft} {
+			for _, kind := range []byte{ConnPeer, ConnRaft} {
 				reply := sayHello(t, nodes[1].addr(), kind, c.shows, c.bare)
 				if c.want == "" && reply.Refused != "" || !strings.Contains(reply.Refused, c.want) {
 					t.Errorf("%c is answered %q, want %q", kind, reply.Refused, c.want)
@@ -152,12 +152,12 @@ func sayHello(t *testing.T, addr string, kind byte, shows *pki.Source, bare bool
 		c = tls.Client(c, config)
 	}
 	_ = c.SetDeadline(time.Now().Add(20 * time.Second))
-	hello := helloBytes(t, kind, func(h *peerpb.Hello) { h.Initialised = true })
+	hello := helloBytes(t, kind, nil)
 	if _, err := c.Write(hello); err != nil {
 		t.Fatal(err)
 	}
 	reply := &peerpb.HelloReply{}
-	if err := readFrame(c, reply, maxFrame); err != nil {
+	if err := ReadFrame(c, reply, MaxFrame); err != nil {
 		t.Fatalf("no answer: %v", err)
 	}
 	if reply.Refused != "" {
@@ -178,15 +178,15 @@ func TestPeerTLSJudgesWhoAnswers(t *testing.T) {
 		"that of n3, the answer that of n2":            a.node("n3"),
 		"TLS handshake failed: tls: first record does": nil,
 	} {
-		nodes := newNodesWith(t, 2, true, func(c *Config) {
-			if c.TLS = a.node(c.NodeID); c.NodeID == "n2" {
-				c.TLS = there
+		nodes := newNodesWith(t, 2, func(n *testNode) {
+			if n.cfg.TLS = a.node(n.cfg.NodeID); n.cfg.NodeID == "n2" {
+				n.cfg.TLS = there
 			}
 		})
-		if _, err := nodes[0].net.call(within(t), nodes[1].addr(), ask(1)); !errors.Is(err, errNotSent) || !strings.Contains(err.Error(), want) {
+		if _, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(1)); !errors.Is(err, ErrNotSent) || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
-		var gone *unreachableError
+		var gone *UnreachableError
 		if err := vote(t, nodes[0], nodes[1]); !errors.As(err, &gone) || !strings.Contains(err.Error(), want) {
 			t.Errorf("raft got %v, want %q", err, want)
 		}
@@ -198,19 +198,19 @@ func TestPeerTLSJudgesWhoAnswers(t *testing.T) {
 func TestPeerTLSOptional(t *testing.T) {
 	t.Parallel()
 	a := newTestAuthority(t)
-	nodes := newNodesWith(t, 3, true, func(c *Config) {
-		if c.NodeID != "n1" { // n1 has no certificate yet, and n3 is the first to require one
-			c.TLS, c.PlaintextToo = a.node(c.NodeID), c.NodeID == "n2"
+	nodes := newNodesWith(t, 3, func(n *testNode) {
+		if n.cfg.NodeID != "n1" { // n1 has no certificate yet, and n3 is the first to require one
+			n.cfg.TLS, n.cfg.PlaintextToo = a.node(n.cfg.NodeID), n.cfg.NodeID == "n2"
 		}
 	})
 	for _, n := range nodes {
-		n.net.serve(echo)
+		n.net.Serve(echo)
 	}
 	for _, way := range []struct {
 		from, to int
 		ok       bool
 	}{{0, 1, true}, {1, 0, true}, {1, 2, true}, {2, 1, true}, {0, 2, false}, {2, 0, false}} {
-		_, err := nodes[way.from].net.call(within(t), nodes[way.to].addr(), ask(1))
+		_, err := nodes[way.from].net.Call(within(t), nodes[way.to].addr(), ask(1))
 		if (err == nil) != way.ok {
 			t.Errorf("n%d to n%d: %v", way.from+1, way.to+1, err)
 		}

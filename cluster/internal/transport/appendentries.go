@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"context"
@@ -11,21 +11,21 @@ import (
 
 // How a leader replicates its log: the AppendEntries calls that raft makes, the
 // same entries sent while the leader's own disk still writes them
-// (parallelLogStore), and the commit index (commitNotifier).
+// (parallelLogStore), and the commit index (CommitNotifier).
 
 const (
 	redialEvery  = 50 * time.Millisecond
-	redialAtMost = 30 * time.Second // raft counts one failure for each redial
+	RedialAtMost = 30 * time.Second // raft counts one failure for each redial
 )
 
 var errStalledDisk = errors.New("the disk does not respond: this node stops acting as leader")
 
-// unreachableError means that a raft connection could not be opened. Nothing of the
-// call was sent.
-type unreachableError struct{ err error }
+// UnreachableError means that a raft connection could not be opened. Nothing of the
+// Call was sent.
+type UnreachableError struct{ err error }
 
-func (e *unreachableError) Error() string { return e.err.Error() }
-func (e *unreachableError) Unwrap() error { return e.err }
+func (e *UnreachableError) Error() string { return e.err.Error() }
+func (e *UnreachableError) Unwrap() error { return e.err }
 
 const (
 	maxAppendBytes = 1 << 20                // in one call, which must cross a slow link within raftTimeout
@@ -92,7 +92,7 @@ func (t safeTransport) appendPart(id raft.ServerID, target raft.ServerAddress, a
 	}
 	began := time.Now()
 	for {
-		if t.n.diskStalls() {
+		if t.n.node.DiskStalls() {
 			t.n.silencedAt.Store(new(time.Now()))
 			return errStalledDisk
 		}
@@ -100,12 +100,11 @@ func (t safeTransport) appendPart(id raft.ServerID, target raft.ServerAddress, a
 		if err == nil && resp.Success && !heartbeat {
 			t.n.news.acknowledged(id, target, args)
 		}
-		var gone *unreachableError
-		if heartbeat || !errors.As(err, &gone) || time.Since(began) > redialAtMost {
+		var gone *UnreachableError
+		if heartbeat || !errors.As(err, &gone) || time.Since(began) > RedialAtMost {
 			return err
 		}
-		leads := t.n.leadsAt.Load()
-		if leads == nil || !(*leads)(args.Term, id, target) || sleep(t.n.ctx, redialEvery) {
+		if !t.n.node.LeadsAt(args.Term, id, target) || sleep(t.n.ctx, redialEvery) {
 			return err
 		}
 	}
@@ -134,6 +133,11 @@ type parallelLogStore struct {
 	send func([]*raft.Log)
 }
 
+// InParallel returns the log store for raft. running returns nil until raft has started.
+func (n *Network) InParallel(logs raft.LogStore, running func() *raft.Raft) raft.LogStore {
+	return parallelLogStore{logs, func(logs []*raft.Log) { n.sendInParallel(running(), logs) }}
+}
+
 // StoreLogs implements raft.LogStore.
 func (s parallelLogStore) StoreLogs(logs []*raft.Log) error {
 	s.send(logs)
@@ -154,8 +158,7 @@ type parallelCall struct {
 // sendInParallel sends the entries that raft is about to store, if this node leads
 // and made them. Only raft's main goroutine calls it, so state and term do not
 // change meanwhile.
-func (n *Node) sendInParallel(logs []*raft.Log) {
-	r := n.raft.Load()
+func (n *Network) sendInParallel(r *raft.Raft, logs []*raft.Log) {
 	if r == nil || len(logs) == 0 || r.State() != raft.Leader {
 		return
 	}
@@ -165,8 +168,8 @@ func (n *Node) sendInParallel(logs []*raft.Log) {
 			return // raft adopts a membership change only once it is stored
 		}
 	}
-	for id, f := range n.net.news.ahead(term, commit, logs) {
-		if !n.net.start(func() { n.net.trans.sendInParallel(id, f.target, f.ahead) }) {
+	for id, f := range n.news.ahead(term, commit, logs) {
+		if !n.start(func() { n.trans.sendInParallel(id, f.target, f.ahead) }) {
 			close(f.ahead.done)
 		}
 	}
@@ -174,7 +177,7 @@ func (n *Node) sendInParallel(logs []*raft.Log) {
 
 func (t safeTransport) sendInParallel(id raft.ServerID, target raft.ServerAddress, a *parallelCall) {
 	err := errStalledDisk
-	if !t.n.diskStalls() {
+	if !t.n.node.DiskStalls() {
 		err = pastStale(func() error { return t.NetworkTransport.AppendEntries(id, target, &a.args, &a.resp) })
 	}
 	a.ok = err == nil && a.resp.Success && a.resp.Term == a.args.Term
@@ -201,7 +204,7 @@ func (a *parallelCall) isDone() bool { return isClosed(a.done) }
 
 // ahead returns the calls that send logs early. They go to followers that have
 // acknowledged all earlier entries in term and have no other early call under way.
-func (c *commitNotifier) ahead(term, commit uint64, logs []*raft.Log) map[raft.ServerID]followerLog {
+func (c *CommitNotifier) ahead(term, commit uint64, logs []*raft.Log) map[raft.ServerID]followerLog {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	calls := map[raft.ServerID]followerLog{}
@@ -221,7 +224,7 @@ func (c *commitNotifier) ahead(term, commit uint64, logs []*raft.Log) map[raft.S
 
 // sentAhead returns the early call that carried exactly the entries of args, or
 // nil.
-func (c *commitNotifier) sentAhead(id raft.ServerID, args *raft.AppendEntriesRequest) *parallelCall {
+func (c *CommitNotifier) sentAhead(id raft.ServerID, args *raft.AppendEntriesRequest) *parallelCall {
 	n := len(args.Entries)
 	if n == 0 {
 		return nil
@@ -247,16 +250,16 @@ const (
 	// next calls. So it gets crowdQuiet more: a message after each such entry would
 	// double the messages between the nodes.
 	crowd, crowdQuiet = 16, 4 * time.Millisecond
-	// commitTimeout to twice commitTimeout is how often raft itself sends the
+	// CommitTimeout to twice CommitTimeout is how often raft itself sends the
 	// commit index and retries what has failed. This is only a fallback: at raft's
 	// usual 50 ms, these messages are a quarter of the work of an idle cluster.
 	// Twice the value is less than followerAge, so idle followers are not
 	// forgotten.
-	commitTimeout = 250 * time.Millisecond
+	CommitTimeout = 250 * time.Millisecond
 )
 
-// commitNotifier sends the commit index to followers when no entry carries it. raft
-// sends it with the next entry, or after commitTimeout. On an idle cluster, a
+// CommitNotifier sends the commit index to followers when no entry carries it. raft
+// sends it with the next entry, or after CommitTimeout. On an idle cluster, a
 // strong read through a follower would wait that long, because it needs an entry to
 // be applied there.
 //
@@ -264,9 +267,9 @@ const (
 // than raft knows: the follower has acknowledged the leader's log up to some entry
 // in this term, and the commit index is not beyond that entry. So the message may
 // arrive late, twice or never.
-type commitNotifier struct {
+type CommitNotifier struct {
 	wake  chan struct{} // holds a value while there may be something to send
-	later *time.Timer   // calls look
+	later *time.Timer   // calls Look
 
 	refused sync.Map // of followers: see afterRefusal
 
@@ -275,24 +278,30 @@ type commitNotifier struct {
 	behind bool // some follower had not acknowledged all committed entries
 }
 
-func newCommitNotifier() *commitNotifier {
-	c := &commitNotifier{wake: make(chan struct{}, 1), seen: map[raft.ServerID]*followerLog{}}
-	c.later = time.AfterFunc(time.Hour, c.look)
+func newCommitNotifier() *CommitNotifier {
+	c := &CommitNotifier{wake: make(chan struct{}, 1), seen: map[raft.ServerID]*followerLog{}}
+	c.later = time.AfterFunc(time.Hour, c.Look)
 	c.later.Stop()
 	return c
 }
 
-// committed reports an entry with so many commands, after which none is waiting.
-func (c *commitNotifier) committed(commands int) {
+// Commits returns what sends the commit index to the followers, and knows what they have.
+func (n *Network) Commits() *CommitNotifier { return n.news }
+
+// Proposing reports a next entry, which will carry the commit index.
+func (c *CommitNotifier) Proposing() { c.later.Stop() }
+
+// Committed reports an entry with so many commands, after which none is waiting.
+func (c *CommitNotifier) Committed(commands int) {
 	if commands < crowd {
-		c.look()
+		c.Look()
 		return
 	}
 	c.later.Reset(crowdQuiet)
 }
 
-// look wakes notifyCommitIndex.
-func (c *commitNotifier) look() {
+// Look wakes NotifyCommitIndex.
+func (c *CommitNotifier) Look() {
 	select {
 	case c.wake <- struct{}{}:
 	default:
@@ -310,7 +319,7 @@ type followerLog struct {
 
 // acknowledged records an AppendEntries call that a follower has answered with
 // success.
-func (c *commitNotifier) acknowledged(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest) {
+func (c *CommitNotifier) acknowledged(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f := c.seen[id]
@@ -323,7 +332,7 @@ func (c *commitNotifier) acknowledged(id raft.ServerID, target raft.ServerAddres
 	if n := len(args.Entries); n > 0 {
 		now.PrevLogEntry, now.PrevLogTerm = args.Entries[n-1].Index, args.Entries[n-1].Term
 		if c.behind {
-			c.look()
+			c.Look()
 		}
 	}
 	// Calls run concurrently. Within a term, the one with the highest index counts.
@@ -335,8 +344,8 @@ func (c *commitNotifier) acknowledged(id raft.ServerID, target raft.ServerAddres
 	f.target, f.at = target, time.Now()
 }
 
-// confirmed returns the last committed entry that each follower is known to have.
-func (c *commitNotifier) confirmed() map[string]uint64 {
+// Confirmed returns the last committed entry that each follower is known to have.
+func (c *CommitNotifier) Confirmed() map[string]uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	all := make(map[string]uint64, len(c.seen))
@@ -346,8 +355,8 @@ func (c *commitNotifier) confirmed() map[string]uint64 {
 	return all
 }
 
-// forget drops a follower that was removed, or now has another disk.
-func (c *commitNotifier) forget(id string) {
+// Forget drops a follower that was removed, or now has another disk.
+func (c *CommitNotifier) Forget(id string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.seen, raft.ServerID(id))
@@ -355,7 +364,7 @@ func (c *commitNotifier) forget(id string) {
 
 // due returns the messages to send in term: to followers that have entries whose
 // commit they have not been told of.
-func (c *commitNotifier) due(term, commit uint64) map[raft.ServerID]*followerLog {
+func (c *CommitNotifier) due(term, commit uint64) map[raft.ServerID]*followerLog {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	due := map[raft.ServerID]*followerLog{}
@@ -378,7 +387,7 @@ func (c *commitNotifier) due(term, commit uint64) map[raft.ServerID]*followerLog
 }
 
 // sent records that a message has ended.
-func (c *commitNotifier) sent(id raft.ServerID, d *followerLog, ok bool) {
+func (c *CommitNotifier) sent(id raft.ServerID, d *followerLog, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f := c.seen[id]
@@ -390,25 +399,25 @@ func (c *commitNotifier) sent(id raft.ServerID, d *followerLog, ok bool) {
 		f.args.LeaderCommitIndex = max(f.args.LeaderCommitIndex, d.args.LeaderCommitIndex)
 	}
 	if ok && d.args.LeaderCommitIndex < f.args.PrevLogEntry {
-		c.look() // more may have been committed since
+		c.Look() // more may have been committed since
 	}
 }
 
-// notifyCommitIndex sends the commit index to the followers when an entry has had
-// no successor for commitQuiet. A successor would have carried it.
-func (n *Node) notifyCommitIndex(ctx context.Context) {
-	r := n.raft.Load()
+// NotifyCommitIndex sends the commit index to the followers when an entry has had
+// no successor for commitQuiet. A successor would have carried it. entries
+// returns how many the node has proposed.
+func (n *Network) NotifyCommitIndex(ctx context.Context, r *raft.Raft, entries func() uint64) {
 	for {
 		select {
-		case <-n.net.news.wake:
+		case <-n.news.wake:
 		case <-ctx.Done():
 			return
 		}
-		proposed := n.entries.Load()
+		proposed := entries()
 		if sleep(ctx, commitQuiet) {
 			return
 		}
-		if n.entries.Load() != proposed {
+		if entries() != proposed {
 			continue
 		}
 		// Read the index first. In the other order it could be one that a leader of
@@ -417,20 +426,20 @@ func (n *Node) notifyCommitIndex(ctx context.Context) {
 		if r.State() != raft.Leader {
 			continue
 		}
-		for id, d := range n.net.news.due(term, commit) {
-			if !n.net.start(func() { n.net.trans.tell(id, d) }) {
+		for id, d := range n.news.due(term, commit) {
+			if !n.start(func() { n.trans.tell(id, d) }) {
 				return
 			}
 		}
 	}
 }
 
-// tell sends one message of commitNotifier. It ignores the reply, which raft's own
+// tell sends one message of CommitNotifier. It ignores the reply, which raft's own
 // calls handle.
 func (t safeTransport) tell(id raft.ServerID, d *followerLog) {
 	err := errStalledDisk
 	var resp raft.AppendEntriesResponse
-	if !t.n.diskStalls() {
+	if !t.n.node.DiskStalls() {
 		err = t.NetworkTransport.AppendEntries(id, d.target, &d.args, &resp)
 	}
 	t.n.news.sent(id, d, err == nil && resp.Success)

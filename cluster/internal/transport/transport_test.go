@@ -1,12 +1,10 @@
-package cluster
+package transport
 
 import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"os"
 	"sync"
@@ -14,94 +12,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/onced/onced/fsm"
-	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/internal/nodetest"
 )
-
-type lockedBuffer struct {
-	mu  sync.Mutex // guards buf
-	buf bytes.Buffer
-}
-
-func (b *lockedBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.Write(p)
-}
-
-func (b *lockedBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.String()
-}
-
-// noMachine is a state machine that stores nothing.
-type noMachine struct{}
-
-func (noMachine) Apply(*raft.Log) any                 { return nil }
-func (noMachine) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New("none") }
-func (noMachine) Restore(io.ReadCloser) error         { return nil }
-
-// testNode is a node without raft and state machine: identity and network only.
-type testNode struct {
-	id  *identityStore
-	net *network
-	cfg Config
-}
-
-// newTestNodes returns nodes n1, n2 and so on, which know each other.
-func newTestNodes(t *testing.T, count int, initialised bool) []*testNode {
-	t.Helper()
-	return newNodesWith(t, count, initialised, func(*Config) {})
-}
-
-// newNodesWith is newTestNodes with a function that changes each configuration
-// first.
-func newNodesWith(t *testing.T, count int, initialised bool, change func(*Config)) []*testNode {
-	t.Helper()
-	nodes := make([]*testNode, count)
-	var members []Member
-	instances := map[string]string{}
-	for i := range nodes {
-		l := listenOnOwnPort(t)
-		id := fmt.Sprintf("n%d", i+1)
-		members = append(members, Member{ID: id, Address: l.Addr().String()})
-		instances[id] = "instance-" + id
-		nodes[i] = &testNode{cfg: Config{NodeID: id, Listener: l, PeerAdvertise: l.Addr().String(), OnHalt: func(*HaltError) {}}}
-	}
-	for i, n := range nodes {
-		n.cfg.Members = members
-		change(&n.cfg)
-		var err error
-		if n.cfg, err = n.cfg.validated(); err != nil {
-			t.Fatal(err)
-		}
-		n.id = mustIdentity(t, "", n.cfg.NodeID)
-		err = n.id.update(func(id *identity) {
-			id.Members, id.Instance, id.Initialised = members, instances[members[i].ID], initialised
-			if initialised {
-				for k, v := range instances {
-					id.Instances[k] = v
-				}
-			}
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		n.open()
-		t.Cleanup(n.net.close)
-	}
-	return nodes
-}
-
-func (n *testNode) open() {
-	n.net = openNetwork(n.cfg, n.id, n.cfg.Logger, newHclog(n.cfg.Logger))
-}
-
-func (n *testNode) addr() string { return n.cfg.PeerAdvertise }
 
 // steadyRaft has timeouts that outlast the pauses of a busy machine. campaign spares the first.
 func steadyRaft(id string) *raft.Config {
@@ -109,22 +24,13 @@ func steadyRaft(id string) *raft.Config {
 	c.LocalID = raft.ServerID(id)
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = 4*time.Second, 4*time.Second, 3*time.Second
 	c.CommitTimeout = 5 * time.Millisecond
-	c.Logger = newHclog(slog.New(slog.DiscardHandler))
+	c.Logger = hclog.NewNullLogger()
 	return c
 }
 
-func testEntry(t *testing.T, name string) []byte {
-	t.Helper()
-	b, err := fsm.EncodeEntry(&fsm.Entry{TimeUs: 1, Commands: []*fsm.Command{{Op: fsmpb.Op_OP_COMMIT, Namespace: "ns", Key: name}}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return b
-}
-
 func servers(nodes []*testNode) (c raft.Configuration) {
-	for _, m := range nodes[0].cfg.Members {
-		c.Servers = append(c.Servers, raft.Server{ID: raft.ServerID(m.ID), Address: raft.ServerAddress(m.Address)})
+	for _, m := range nodes {
+		c.Servers = append(c.Servers, raft.Server{ID: raft.ServerID(m.cfg.NodeID), Address: raft.ServerAddress(m.addr())})
 	}
 	return c
 }
@@ -133,19 +39,19 @@ func servers(nodes []*testNode) (c raft.Configuration) {
 // report the advertised address, and close in the order that raft needs.
 func TestRaftOverThePort(t *testing.T) {
 	t.Parallel()
-	nodes := newTestNodes(t, 3, true)
+	nodes := newTestNodes(t, 3)
 	var rafts []*raft.Raft
 	var logs []*lockedBuffer
 	for _, n := range nodes {
 		conf := steadyRaft(n.cfg.NodeID)
 		buf := &lockedBuffer{}
-		conf.Logger = newHclog(slog.New(slog.NewTextHandler(buf, &slog.HandlerOptions{Level: slog.LevelDebug})))
+		conf.Logger = hclog.New(&hclog.LoggerOptions{Output: buf, Level: hclog.Debug})
 		logs = append(logs, buf)
 		mem := raft.NewInmemStore()
-		if err := raft.BootstrapCluster(conf, mem, mem, raft.NewInmemSnapshotStore(), n.net.raftTransport(), servers(nodes)); err != nil {
+		if err := raft.BootstrapCluster(conf, mem, mem, raft.NewInmemSnapshotStore(), n.net.RaftTransport(), servers(nodes)); err != nil {
 			t.Fatal(err)
 		}
-		r, err := raft.NewRaft(conf, noMachine{}, mem, mem, raft.NewInmemSnapshotStore(), n.net.raftTransport())
+		r, err := raft.NewRaft(conf, noMachine{}, mem, mem, raft.NewInmemSnapshotStore(), n.net.RaftTransport())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -166,15 +72,15 @@ func TestRaftOverThePort(t *testing.T) {
 		if l == nil {
 			return false
 		}
-		f := l.Apply(testEntry(t, "key-0001"), time.Second)
+		f := l.Apply([]byte("an entry"), time.Second)
 		return f.Error() == nil
 	})
 	for i, r := range rafts {
 		nodetest.Eventually(t, "followers hear of the leader", func() bool {
 			addr, id := r.LeaderWithID()
-			for _, m := range nodes[0].cfg.Members {
-				if m.ID == string(id) {
-					return m.Address == string(addr)
+			for _, m := range nodes {
+				if m.cfg.NodeID == string(id) {
+					return m.addr() == string(addr)
 				}
 			}
 			return false
@@ -185,7 +91,7 @@ func TestRaftOverThePort(t *testing.T) {
 	}
 	for i, r := range rafts {
 		f := r.Shutdown()
-		nodes[i].net.close()
+		nodes[i].net.Close()
 		done := make(chan error, 1)
 		go func() { done <- f.Error() }()
 		select {
@@ -202,8 +108,8 @@ func TestRaftOverThePort(t *testing.T) {
 // raft#612: with a pipeline, a follower whose disk stalled once is left behind.
 func TestNoPipeline(t *testing.T) {
 	t.Parallel()
-	nodes := newTestNodes(t, 2, true)
-	_, err := nodes[0].net.raftTransport().AppendEntriesPipeline("n2", raft.ServerAddress(nodes[1].addr()))
+	nodes := newTestNodes(t, 2)
+	_, err := nodes[0].net.RaftTransport().AppendEntriesPipeline("n2", raft.ServerAddress(nodes[1].addr()))
 	if !errors.Is(err, raft.ErrPipelineReplicationNotSupported) {
 		t.Fatal(err)
 	}
@@ -244,25 +150,25 @@ func TestB01_NoEntryUnderAForeignTerm(t *testing.T) {
 }
 
 func foreignTerm(t *testing.T) uint64 {
-	nodes := newTestNodes(t, 3, true)
+	nodes := newTestNodes(t, 3)
 	stop := make(chan struct{})
 	var players sync.WaitGroup
 	for _, n := range nodes[1:] {
-		players.Go(func() { answerAll(n.net.raftTransport(), stop) })
+		players.Go(func() { answerAll(n.net.RaftTransport(), stop) })
 	}
 	defer players.Wait()
 	defer close(stop)
 	conf, mem := steadyRaft("n1"), raft.NewInmemStore()
-	if err := raft.BootstrapCluster(conf, mem, mem, raft.NewInmemSnapshotStore(), nodes[0].net.raftTransport(), servers(nodes)); err != nil {
+	if err := raft.BootstrapCluster(conf, mem, mem, raft.NewInmemSnapshotStore(), nodes[0].net.RaftTransport(), servers(nodes)); err != nil {
 		t.Fatal(err)
 	}
-	r, err := raft.NewRaft(conf, noMachine{}, mem, mem, raft.NewInmemSnapshotStore(), nodes[0].net.raftTransport())
+	r, err := raft.NewRaft(conf, noMachine{}, mem, mem, raft.NewInmemSnapshotStore(), nodes[0].net.RaftTransport())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() {
 		f := r.Shutdown()
-		nodes[0].net.close()
+		nodes[0].net.Close()
 		_ = f.Error()
 	}()
 	campaign(t, r)
@@ -275,7 +181,7 @@ func foreignTerm(t *testing.T) uint64 {
 		Term:      term + 1,
 	}
 	var resp raft.AppendEntriesResponse
-	if err := nodes[1].net.raftTransport().AppendEntries("n1", raft.ServerAddress(nodes[0].addr()), heartbeat, &resp); err != nil {
+	if err := nodes[1].net.RaftTransport().AppendEntries("n1", raft.ServerAddress(nodes[0].addr()), heartbeat, &resp); err != nil {
 		t.Fatal(err)
 	}
 	_ = r.Apply([]byte("from the deposed leader"), time.Second).Error()
@@ -287,77 +193,6 @@ func foreignTerm(t *testing.T) uint64 {
 		}
 	}
 	return 0
-}
-
-// A node with a wiped disk can neither start nor accept a raft connection.
-func TestRaftRefusesStrangers(t *testing.T) {
-	t.Parallel()
-	nodes := newTestNodes(t, 3, true)
-	n1, n3 := nodes[0], nodes[2]
-	vote := func(from, to *testNode) error {
-		ctx, cancel := nodetest.Patient(t.Context(), 5*time.Second)
-		defer cancel()
-		stop := make(chan struct{})
-		defer close(stop)
-		go answerAll(to.net.raftTransport(), stop)
-		done := make(chan error, 1)
-		go func() {
-			for {
-				err := from.net.raftTransport().RequestVote(raft.ServerID(to.cfg.NodeID), raft.ServerAddress(to.addr()),
-					&raft.RequestVoteRequest{Term: 9}, &raft.RequestVoteResponse{})
-				if late, ok := errors.AsType[net.Error](err); !ok || !late.Timeout() || ctx.Err() != nil { // a slow handshake is no refusal
-					done <- err
-					return
-				}
-			}
-		}()
-		select {
-		case err := <-done:
-			return err
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-	if err := vote(n3, n1); err != nil {
-		t.Fatalf("a member is refused: %v", err)
-	}
-	change := func(n *testNode, f func(*identity)) {
-		t.Helper()
-		if err := n.id.update(f); err != nil {
-			t.Fatal(err)
-		}
-		n.net.trans.CloseStreams() // raft keeps its connections open
-	}
-	good := n3.id.get()
-	for name, wrong := range map[string]func(*identity){
-		"wiped":         func(id *identity) { id.Instance = "new" },
-		"not started":   func(id *identity) { id.Initialised = false },
-		"other cluster": func(id *identity) { id.ClusterID = "c2" },
-	} {
-		if err := n1.id.update(func(id *identity) { id.ClusterID = "c1" }); err != nil {
-			t.Fatal(err)
-		}
-		change(n3, wrong)
-		if err := vote(n3, n1); err == nil || errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("%s: got %v, want the connection closed", name, err)
-		}
-		change(n3, func(id *identity) { *id = good })
-	}
-	if err := vote(n3, n1); err != nil {
-		t.Fatalf("a member is refused: %v", err)
-	}
-	change(n3, func(id *identity) { id.Initialised = false })
-	if err := vote(n1, n3); err == nil {
-		t.Error("a node that has not started hears raft")
-	}
-	change(n3, func(id *identity) { *id = good })
-	// n2's address leads to n3: an answer would count as n2's.
-	change(n1, func(id *identity) {
-		id.Members = []Member{{ID: "n1", Address: n1.addr()}, {ID: "n2", Address: n3.addr()}, {ID: "n3", Address: nodes[1].addr()}}
-	})
-	if err := vote(n1, n3); err == nil {
-		t.Error("n3 has answered for n2")
-	}
 }
 
 // A call reaches a node that has restarted since the last call, although all
@@ -375,9 +210,9 @@ func TestACallPastStaleConnections(t *testing.T) {
 	for name, wrap := range ends {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			nodes := newTestNodes(t, 2, true)
+			nodes := newTestNodes(t, 2)
 			from, to := nodes[0], nodes[1]
-			from.net.cfg.dial = func(ctx context.Context, addr string) (net.Conn, error) {
+			from.net.cfg.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 				var d net.Dialer
 				c, err := d.DialContext(ctx, "tcp", addr)
 				if err != nil {
@@ -387,8 +222,8 @@ func TestACallPastStaleConnections(t *testing.T) {
 			}
 			stop := make(chan struct{})
 			defer close(stop)
-			go answerAll(to.net.raftTransport(), stop)
-			tr, target := from.net.raftTransport(), raft.ServerAddress(to.addr())
+			go answerAll(to.net.RaftTransport(), stop)
+			tr, target := from.net.RaftTransport(), raft.ServerAddress(to.addr())
 			header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
 			calls := map[string]func() error{
 				"vote": func() error {
@@ -404,7 +239,7 @@ func TestACallPastStaleConnections(t *testing.T) {
 			for what, call := range calls {
 				keepConnections(t, from, to, call)
 				to.restart(t)
-				go answerAll(to.net.raftTransport(), stop)
+				go answerAll(to.net.RaftTransport(), stop)
 				if err := call(); err != nil {
 					t.Errorf("%s: no answer from a node that is up: %v", what, err)
 				}
@@ -436,7 +271,7 @@ func keepConnections(t *testing.T, from, to *testNode, call func() error) {
 	}
 }
 
-func (n *network) connections() int {
+func (n *Network) connections() int {
 	n.connsMu.Lock()
 	defer n.connsMu.Unlock()
 	return n.accepted
@@ -445,14 +280,14 @@ func (n *network) connections() int {
 // restart closes the node's port and opens it again.
 func (n *testNode) restart(t *testing.T) {
 	t.Helper()
-	n.net.close()
+	n.net.Close()
 	l, err := net.Listen("tcp", n.addr())
 	if err != nil {
 		t.Fatal(err)
 	}
 	n.cfg.Listener = l
 	n.open()
-	t.Cleanup(n.net.close)
+	t.Cleanup(n.net.Close)
 }
 
 // resetConn reports the end of the connection as a reset.

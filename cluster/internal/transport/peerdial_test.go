@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"context"
@@ -23,7 +23,7 @@ func TestANodeIsDialledWhileTheNameServerFails(t *testing.T) {
 	type nameServer func(context.Context) ([]netip.Addr, error)
 	var server atomic.Value
 	ctx, cancel := context.WithCancel(t.Context())
-	n := &network{ctx: ctx}
+	n := &Network{ctx: ctx}
 	defer n.tasks.Wait()
 	defer cancel()
 	n.names.lookup = func(ctx context.Context, _ string) ([]netip.Addr, error) { return server.Load().(nameServer)(ctx) }

@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"bytes"
@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/internal/nodetest"
@@ -23,7 +22,7 @@ import (
 // that have said hello stay.
 func TestStrangersKeepNoMemberOut(t *testing.T) {
 	t.Parallel()
-	nodes := newTestNodes(t, 2, true)
+	nodes := newTestNodes(t, 2)
 	n2 := nodes[1].net
 	n2.connsMu.Lock()
 	n2.limit = 2
@@ -44,7 +43,7 @@ func TestStrangersKeepNoMemberOut(t *testing.T) {
 		nodetest.Eventually(t, "it is accepted", func() bool { return open() == i+1 })
 	}
 	member := func() (net.Conn, error) {
-		c, _, err := nodes[0].net.dial(within(t), connPeer, nodes[1].addr())
+		c, _, err := nodes[0].net.dial(within(t), ConnPeer, nodes[1].addr())
 		if err != nil {
 			return nil, err
 		}
@@ -68,8 +67,8 @@ func TestStrangersKeepNoMemberOut(t *testing.T) {
 // A frame that claims to be too long is refused by its length alone.
 func TestFrameLimit(t *testing.T) {
 	t.Parallel()
-	for limit, b := range map[int][]byte{maxHello: {0, 1, 0, 1}, maxFrame: {0, 0x80, 0, 1}} {
-		if err := readFrame(bytes.NewReader(b), &peerpb.Hello{}, limit); !errors.Is(err, errFrameTooLarge) {
+	for limit, b := range map[int][]byte{MaxHello: {0, 1, 0, 1}, MaxFrame: {0, 0x80, 0, 1}} {
+		if err := ReadFrame(bytes.NewReader(b), &peerpb.Hello{}, limit); !errors.Is(err, errFrameTooLarge) {
 			t.Errorf("limit %d: %v", limit, err)
 		}
 	}
@@ -98,16 +97,16 @@ func (l *pipeListener) Addr() net.Addr { return nameAddr("n2:1") }
 // for long.
 func TestHandshakeDeadline(t *testing.T) {
 	t.Parallel()
-	good := helloBytes(t, connPeer, nil)
+	good := helloBytes(t, ConnPeer, nil)
 	for name, c := range map[string]struct {
 		say  []byte
 		kept bool
 	}{
 		"nothing":             {nil, false},
-		"first byte":          {[]byte{connPeer}, false},
+		"first byte":          {[]byte{ConnPeer}, false},
 		"part of a hello":     {good[:len(good)-2], false},
 		"hello":               {good, true},
-		"hello to raft":       {helloBytes(t, connRaft, nil), true},
+		"hello to raft":       {helloBytes(t, ConnRaft, nil), true},
 		"part of a request":   {append(bytes.Clone(good), 0, 0, 0, 9, 1), false},
 		"part of its length":  {append(bytes.Clone(good), 0, 0), true},
 		"nothing but a frame": {append(bytes.Clone(good), 0, 0, 0, 0), true},
@@ -116,13 +115,11 @@ func TestHandshakeDeadline(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				l := &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})}
-				cfg, err := (Config{NodeID: "n2", Listener: l, OnHalt: func(*HaltError) {}}).validated()
-				if err != nil {
-					t.Fatal(err)
-				}
-				n := openNetwork(cfg, &identityStore{current: twoNodes()}, cfg.Logger, newHclog(cfg.Logger))
-				defer n.close()
-				n.serve(echo)
+				node := nodeOn(l, "n2")
+				node.open()
+				n := node.net
+				defer n.Close()
+				n.Serve(echo)
 				near, far := net.Pipe()
 				l.conns <- far
 				ended := make(chan struct{})
@@ -151,21 +148,12 @@ func TestHandshakeDeadline(t *testing.T) {
 	}
 }
 
-// twoNodes is n2 in a cluster of n1 and n2.
-func twoNodes() identity {
-	return identity{
-		NodeID: "n2", Instance: "instance-n2", Initialised: true,
-		Members:   []Member{{ID: "n1", Address: "h1:1"}, {ID: "n2", Address: "h2:1"}},
-		Instances: map[string]string{"n1": "instance-n1", "n2": "instance-n2"},
-	}
-}
-
 func helloBytes(t testing.TB, kind byte, change func(*peerpb.Hello)) []byte {
-	h := &peerpb.Hello{NodeId: "n1", Instance: "instance-n1", Initialised: true}
+	h := &peerpb.Hello{NodeId: "n1"}
 	if change != nil {
 		change(h)
 	}
-	b, err := appendFrame([]byte{kind}, h, maxHello)
+	b, err := AppendFrame([]byte{kind}, h, MaxHello)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -175,22 +163,22 @@ func helloBytes(t testing.TB, kind byte, change func(*peerpb.Hello)) []byte {
 // Garbage on the port neither panics nor leaks goroutines.
 func TestGarbageOnThePort(t *testing.T) { // not parallel: it counts goroutines
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
-	nodes := newTestNodes(t, 2, true)
-	nodes[1].net.serve(echo)
-	good := helloBytes(t, connPeer, nil)
+	nodes := newTestNodes(t, 2)
+	nodes[1].net.Serve(echo)
+	good := helloBytes(t, ConnPeer, nil)
 	for i, b := range [][]byte{
 		{},
 		{0},
-		{connPeer},
-		{connRaft},
+		{ConnPeer},
+		{ConnRaft},
 		[]byte("GET / HTTP/1.1\r\n\r\n"),
 		{22, 3, 1, 2, 0, 1, 0},
-		{connPeer, 0xff, 0xff, 0xff, 0xff},
-		{connPeer, 0, 0, 0, 3, 0xff, 0xff, 0xff},
-		{connRaft, 0, 0, 0, 0},
+		{ConnPeer, 0xff, 0xff, 0xff, 0xff},
+		{ConnPeer, 0, 0, 0, 3, 0xff, 0xff, 0xff},
+		{ConnRaft, 0, 0, 0, 0},
 		good, append(good, 0xff, 0xff, 0xff, 0xff), append(good, 0, 0, 0, 2, 0xff, 0xff), append(good, 0, 0, 1, 0, 1, 2),
-		helloBytes(t, connPeer, func(h *peerpb.Hello) { h.Instance = "x" }),
-		append(helloBytes(t, connRaft, nil), "garbage to raft"...),
+		helloBytes(t, ConnPeer, func(h *peerpb.Hello) { h.NodeId = "" }),
+		append(helloBytes(t, ConnRaft, nil), "garbage to raft"...),
 	} {
 		c, err := net.Dial("tcp", nodes[1].addr())
 		if err != nil {
@@ -209,21 +197,21 @@ func TestGarbageOnThePort(t *testing.T) { // not parallel: it counts goroutines
 		defer nodes[1].net.connsMu.Unlock()
 		return len(nodes[1].net.conns) == 0
 	})
-	if _, err := nodes[0].net.call(within(t), nodes[1].addr(), ask(1)); err != nil {
+	if _, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(1)); err != nil {
 		t.Error(err)
 	}
 	for _, n := range nodes {
-		n.net.close()
-		n.net.close() // closing twice is harmless
+		n.net.Close()
+		n.net.Close() // closing twice is harmless
 	}
 }
 
 // Close ends calls, requests, silent connections and all goroutines.
 func TestNetworkClose(t *testing.T) { // not parallel: it counts goroutines
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
-	nodes := newTestNodes(t, 2, true)
+	nodes := newTestNodes(t, 2)
 	inside := make(chan struct{})
-	nodes[1].net.serve(func(ctx context.Context, _ string, _ *peerpb.Request) *peerpb.Response {
+	nodes[1].net.Serve(func(ctx context.Context, _ string, _ *peerpb.Request) *peerpb.Response {
 		close(inside)
 		<-ctx.Done()
 		return nil
@@ -235,66 +223,13 @@ func TestNetworkClose(t *testing.T) { // not parallel: it counts goroutines
 	defer silent.Close()
 	done := make(chan error)
 	go func() {
-		_, err := nodes[0].net.call(context.Background(), nodes[1].addr(), ask(1))
+		_, err := nodes[0].net.Call(context.Background(), nodes[1].addr(), ask(1))
 		done <- err
 	}()
 	<-inside
-	nodes[0].net.close()
-	if err := <-done; err == nil || errors.Is(err, errNotSent) {
+	nodes[0].net.Close()
+	if err := <-done; err == nil || errors.Is(err, ErrNotSent) {
 		t.Errorf("got %v", err)
 	}
-	nodes[1].net.close()
-}
-
-func FuzzPeerConn(f *testing.F) {
-	good := helloBytes(f, connPeer, nil)
-	request, err := appendFrame(good, proto.Message(&peerpb.Request{Id: 3, Body: ask(1).Body}), maxFrame)
-	if err != nil {
-		f.Fatal(err)
-	}
-	f.Add(request)
-	f.Add(good[:len(good)-1])
-	f.Add(helloBytes(f, connRaft, nil))
-	f.Add([]byte("P\x00\x00\x00\x02\xff\xff"))
-	f.Add(append(bytes.Clone(good), 0xff, 0xff, 0xff, 0xff))
-	id := &identityStore{current: twoNodes()}
-	f.Fuzz(func(t *testing.T, b []byte) {
-		if len(b) > 1<<16 {
-			return
-		}
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		cfg, err := (Config{NodeID: "n2", Listener: l, OnHalt: func(*HaltError) {}}).validated()
-		if err != nil {
-			t.Fatal(err)
-		}
-		n := openNetwork(cfg, id, cfg.Logger, newHclog(cfg.Logger))
-		n.serve(echo)
-		near, far := net.Pipe()
-		tracked, err := n.track(far, true)
-		if err != nil {
-			t.Fatal(err)
-		}
-		ended := make(chan struct{})
-		n.start(func() {
-			defer close(ended)
-			n.open(tracked)
-		})
-		read := make(chan struct{})
-		go func() {
-			defer close(read)
-			_, _ = io.Copy(io.Discard, near)
-		}()
-		_, _ = near.Write(b)
-		_ = near.Close()
-		select {
-		case <-ended:
-		case <-time.After(20 * time.Second):
-			t.Errorf("%q keeps a goroutine", b)
-		}
-		<-read
-		n.close()
-	})
+	nodes[1].net.Close()
 }

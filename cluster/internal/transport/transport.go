@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"context"
@@ -23,7 +23,7 @@ const raftTimeout = 10 * time.Second
 // pre-vote: raft turns that off silently if RequestPreVote is hidden.
 type safeTransport struct {
 	*raft.NetworkTransport
-	n *network
+	n *Network
 }
 
 var (
@@ -91,7 +91,7 @@ func newSafeTransport(layer *streamLayer, hlog hclog.Logger) safeTransport {
 // streamLayer provides raft's connections: those that the port has accepted for
 // raft, and new ones that begin with our hello.
 type streamLayer struct {
-	n     *network
+	n     *Network
 	conns chan net.Conn
 	done  chan struct{}
 	once  sync.Once
@@ -117,7 +117,7 @@ func (l *streamLayer) Accept() (net.Conn, error) {
 	}
 }
 
-// Close implements net.Listener. network.close closes the port itself.
+// Close implements net.Listener. Network.Close closes the port itself.
 func (l *streamLayer) Close() error {
 	l.once.Do(func() { close(l.done) })
 	return nil
@@ -132,9 +132,9 @@ func (l *streamLayer) Addr() net.Addr { return nameAddr(l.n.cfg.PeerAdvertise) }
 func (l *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(l.n.ctx, timeout)
 	defer cancel()
-	c, err := l.n.dialMember(ctx, connRaft, string(address))
+	c, err := l.n.dialMember(ctx, ConnRaft, string(address))
 	if err != nil {
-		return nil, &unreachableError{err} // avoids a typed nil
+		return nil, &UnreachableError{err} // avoids a typed nil
 	}
 	return c, nil
 }
@@ -144,3 +144,23 @@ type nameAddr string
 
 func (nameAddr) Network() string  { return "tcp" }
 func (a nameAddr) String() string { return string(a) }
+
+// TimeoutNow implements raft.Transport. It tells the target of a transfer to start an
+// election. raft rejects writes until the call returns, so it waits no longer than an
+// election would: a node that has just been paused accepts the request and never replies.
+func (t safeTransport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+	var reply raft.TimeoutNowResponse
+	done := make(chan error, 1)
+	if !t.n.start(func() {
+		done <- pastStale(func() error { return t.NetworkTransport.TimeoutNow(id, target, args, &reply) })
+	}) {
+		return net.ErrClosed
+	}
+	select {
+	case err := <-done:
+		*resp = reply
+		return err
+	case <-time.After(t.n.cfg.ElectionTimeout):
+		return errors.New("no response before the deadline")
+	}
+}

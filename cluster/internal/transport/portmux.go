@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"context"
@@ -13,7 +13,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/onced/onced/cluster/internal/health"
 	"github.com/onced/onced/cluster/peerpb"
 )
 
@@ -32,23 +31,20 @@ const (
 // nobody would get the reply.
 type peerHandler func(ctx context.Context, from string, req *peerpb.Request) *peerpb.Response
 
-// network is the inter-node port of a node, for raft and peer connections in both
+// Network is the inter-node port of a node, for raft and peer connections in both
 // directions. Connection deadlines use the monotonic clock.
-type network struct {
-	cfg Config
-	id  *identityStore
-	log *slog.Logger
+type Network struct {
+	cfg     Config
+	greeter Greeter
+	node    Node // nil in a Network that only greets
+	log     *slog.Logger
 
-	layer    *streamLayer
-	trans    safeTransport
-	handler  atomic.Pointer[peerHandler]
-	leadsAt  atomic.Pointer[leadsAt]
-	mustHalt atomic.Pointer[func(why string)] // called when another node has proof that this one must stop
-	stalls   *atomic.Int32                    // reads and writes that the disk has not answered in time; nil: none
-	served   chan struct{}                    // holds one token for each request under way
-	findings *posted[health.Findings]         // nil: no leader is ever dropped
-	news     *commitNotifier
-	names    peerNames
+	layer   *streamLayer
+	trans   safeTransport
+	handler atomic.Pointer[peerHandler]
+	served  chan struct{} // holds one token for each request under way
+	news    *CommitNotifier
+	names   peerNames
 
 	silencedAt atomic.Pointer[time.Time] // when this leader last kept silent because of its disk
 
@@ -71,14 +67,11 @@ type network struct {
 	refusedAt time.Time
 }
 
-// leadsAt reports whether this node leads in term, with the server id at address.
-type leadsAt func(term uint64, id raft.ServerID, address raft.ServerAddress) bool
-
-// openNetwork starts to accept connections on cfg.Listener, which it owns from then
-// on. Until serve is called, requests are refused as NOT_READY.
-func openNetwork(cfg Config, id *identityStore, logger *slog.Logger, hlog hclog.Logger) *network {
-	n := &network{
-		cfg: cfg, id: id, log: logger,
+// Open starts to accept connections on cfg.Listener, which it owns from then
+// on. Until Serve is called, requests are refused as NOT_READY.
+func Open(cfg Config, node Node, logger *slog.Logger, hlog hclog.Logger) *Network {
+	n := &Network{
+		cfg: cfg, greeter: node, node: node, log: logger,
 		served: make(chan struct{}, maxServed),
 		conns:  map[*trackedConn]struct{}{}, limit: maxAccepted,
 		links: map[string]*peerLink{}, places: map[string]string{},
@@ -91,19 +84,32 @@ func openNetwork(cfg Config, id *identityStore, logger *slog.Logger, hlog hclog.
 	return n
 }
 
-// raftTransport returns the transport for raft.
-func (n *network) raftTransport() raft.Transport { return n.trans }
+// Greet asks the node at addr who it is, for a program that has no port. It needs only the
+// settings of cfg that concern TLS.
+func Greet(ctx context.Context, cfg Config, greeter Greeter, addr string) (*peerpb.HelloReply, error) {
+	n := &Network{cfg: cfg, greeter: greeter, ctx: ctx, conns: map[*trackedConn]struct{}{}}
+	return n.Handshake(ctx, addr)
+}
 
-// serve sets the handler of requests.
-func (n *network) serve(h func(ctx context.Context, from string, req *peerpb.Request) *peerpb.Response) {
+// SilentWithin reports whether this node has lately kept silent as leader because of its disk.
+func (n *Network) SilentWithin(d time.Duration) bool {
+	at := n.silencedAt.Load()
+	return at != nil && time.Since(*at) <= d
+}
+
+// RaftTransport returns the transport for raft.
+func (n *Network) RaftTransport() raft.Transport { return n.trans }
+
+// Serve sets the handler of requests.
+func (n *Network) Serve(h func(ctx context.Context, from string, req *peerpb.Request) *peerpb.Response) {
 	handler := peerHandler(h)
 	n.handler.Store(&handler)
 }
 
-// close ends all connections, calls and requests, and waits for them. The caller
+// Close ends all connections, calls and requests, and waits for them. The caller
 // must call raft.Shutdown first, and wait for its future only afterwards: raft
-// waits for its own calls, and they wait for the other side (R29, R44).
-func (n *network) close() {
+// waits for its own calls, and they wait for the other side.
+func (n *Network) Close() {
 	n.connsMu.Lock()
 	conns := make([]*trackedConn, 0, len(n.conns))
 	for c := range n.conns {
@@ -121,12 +127,9 @@ func (n *network) close() {
 	n.tasks.Wait()
 }
 
-// diskStalls reports whether this node's disk has not answered in time.
-func (n *network) diskStalls() bool { return n.stalls != nil && n.stalls.Load() > 0 }
-
-// start runs f on a goroutine that close waits for. It returns false if the network
+// start runs f on a goroutine that Close waits for. It returns false if the network
 // is closed.
-func (n *network) start(f func()) bool {
+func (n *Network) start(f func()) bool {
 	n.connsMu.Lock()
 	defer n.connsMu.Unlock()
 	if n.closed {
@@ -140,7 +143,7 @@ func (n *network) start(f func()) bool {
 	return true
 }
 
-func (n *network) accept() {
+func (n *Network) accept() {
 	for {
 		c, err := n.cfg.Listener.Accept()
 		if err != nil {
@@ -167,7 +170,7 @@ func (n *network) accept() {
 }
 
 // open handles an accepted connection: the hello first, then what it carries.
-func (n *network) open(c *trackedConn) {
+func (n *Network) open(c *trackedConn) {
 	handedOn := false
 	defer func() {
 		if !handedOn {
@@ -191,17 +194,11 @@ func (n *network) open(c *trackedConn) {
 		n.log.Debug("inter-node connection dropped", "remote", remote, "error", err)
 		return
 	}
-	self := n.id.get()
-	reply := answerHandshake(self, kind, hello, n.cfg.Wall(), n.cfg.Version)
+	var reply *peerpb.HelloReply
 	if who != "" && who != hello.NodeId {
 		reply = &peerpb.HelloReply{Refused: "the certificate is that of " + who + ", the hello that of " + hello.NodeId}
 	} else {
-		n.heedSuccessor(hello)
-	}
-	// The caller may ask for a vote next, before this node has contacted it.
-	if reply.Refused == "" && hello.KnownInstance == self.Instance && self.Progress < hello.KnownIndex {
-		reply = &peerpb.HelloReply{Refused: wentBack(self.NodeID, hello.KnownIndex, self.Progress).sentence}
-		n.heed(reply.Refused)
+		reply = n.greeter.Answer(kind, hello)
 	}
 	if reply.Refused == "" {
 		c.keep(hello.NodeId)
@@ -209,11 +206,11 @@ func (n *network) open(c *trackedConn) {
 		n.places[hello.NodeId] = hello.Address
 		n.linksMu.Unlock()
 		// After keep: a drop that comes later closes this connection.
-		if kind == connRaft {
-			reply.Refused = n.refuses(hello.NodeId)
+		if kind == ConnRaft {
+			reply.Refused = n.node.Refuses(hello.NodeId)
 		}
 	}
-	b, err := appendFrame(nil, reply, maxFrame)
+	b, err := AppendFrame(nil, reply, MaxFrame)
 	if err == nil {
 		_, err = c.Write(b)
 	}
@@ -226,7 +223,7 @@ func (n *network) open(c *trackedConn) {
 		return
 	}
 	_ = c.SetDeadline(time.Time{})
-	if kind == connRaft {
+	if kind == ConnRaft {
 		handedOn = n.layer.deliver(c)
 		return
 	}
@@ -235,7 +232,7 @@ func (n *network) open(c *trackedConn) {
 
 // sayRefused logs a refusal. Refused nodes try again and again, so it logs each
 // reason once in a while, and only a limited number of reasons.
-func (n *network) sayRefused(what, remote, why string) {
+func (n *Network) sayRefused(what, remote, why string) {
 	n.refusedMu.Lock()
 	defer n.refusedMu.Unlock()
 	if now := time.Now(); now.Sub(n.refusedAt) > refusalsEvery {
@@ -247,8 +244,8 @@ func (n *network) sayRefused(what, remote, why string) {
 	}
 }
 
-// addressOf returns the address that a node has announced, or "".
-func (n *network) addressOf(id string) string {
+// AddressOf returns the address that a node has announced, or "".
+func (n *Network) AddressOf(id string) string {
 	n.linksMu.Lock()
 	defer n.linksMu.Unlock()
 	return n.places[id]
@@ -257,7 +254,7 @@ func (n *network) addressOf(id string) string {
 // dial opens a connection of a kind to addr, says hello and returns the reply,
 // which the caller must check. The connection keeps the deadline of ctx, at most
 // dialTime from now.
-func (n *network) dial(ctx context.Context, kind byte, addr string) (*trackedConn, *peerpb.HelloReply, error) {
+func (n *Network) dial(ctx context.Context, kind byte, addr string) (*trackedConn, *peerpb.HelloReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, n.dialTime())
 	defer cancel()
 	defer context.AfterFunc(n.ctx, cancel)()
@@ -270,14 +267,12 @@ func (n *network) dial(ctx context.Context, kind byte, addr string) (*trackedCon
 	}
 	defer context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })()
 	reply := &peerpb.HelloReply{}
-	hello := newHandshake(n.id.get(), addr, n.cfg.Version)
-	hello.Address, hello.Joining = n.cfg.PeerAdvertise, !hello.Initialised && n.cfg.JoinToken != ""
-	b, err := appendFrame([]byte{kind}, hello, maxHello)
+	b, err := AppendFrame([]byte{kind}, n.greeter.Hello(addr), MaxHello)
 	if err == nil {
 		_, err = c.Write(b)
 	}
 	if err == nil {
-		err = readFrame(c, reply, maxFrame)
+		err = ReadFrame(c, reply, MaxFrame)
 	}
 	if err == nil && who != "" && reply.NodeId != "" && who != reply.NodeId {
 		err = errors.New("the certificate is that of " + who + ", the answer that of " + reply.NodeId)
@@ -286,43 +281,26 @@ func (n *network) dial(ctx context.Context, kind byte, addr string) (*trackedCon
 		_ = c.Close()
 		return nil, nil, fmt.Errorf("no reply to the hello: %w", err)
 	}
-	// Read this node's own progress only now, after the reply: more entries may
-	// have been confirmed during the handshake.
-	if self := n.id.get(); self.Progress < reply.KnownIndex {
-		r := wentBack(self.NodeID, reply.KnownIndex, self.Progress)
-		reply.Refused, reply.Fatal, reply.Halt = r.sentence, r.fatal, r.halt
-	}
-	if reply.Halt {
-		n.heed(reply.Refused)
-	}
-	n.heedSuccessor(reply)
+	n.greeter.Heed(reply)
 	return c, reply, nil
-}
-
-// heed stops this node if why, from another node, is not empty.
-func (n *network) heed(why string) {
-	if halt := n.mustHalt.Load(); why != "" && halt != nil {
-		(*halt)(why)
-	}
 }
 
 // dialMember is dial, but returns an error unless the right node answers and
 // accepts.
-func (n *network) dialMember(ctx context.Context, kind byte, addr string) (*trackedConn, error) {
+func (n *Network) dialMember(ctx context.Context, kind byte, addr string) (*trackedConn, error) {
 	c, reply, err := n.dial(ctx, kind, addr)
 	if err != nil {
 		return nil, err
 	}
-	self := n.id.get()
-	if r := checkReply(self, self.memberAt(addr), reply); r != nil {
+	if err := n.greeter.Check(addr, reply); err != nil {
 		_ = c.Close()
-		return nil, r
+		return nil, err
 	}
 	_ = c.SetDeadline(time.Time{})
 	return c, nil
 }
 
-func (n *network) dialTime() time.Duration {
+func (n *Network) dialTime() time.Duration {
 	if n.cfg.TLS != nil {
 		return 2 * dialTimeout
 	}
@@ -330,7 +308,7 @@ func (n *network) dialTime() time.Duration {
 }
 
 // connect opens a connection to addr, with or without TLS.
-func (n *network) connect(ctx context.Context, addr string, withTLS bool) (c *trackedConn, who string, err error) {
+func (n *Network) connect(ctx context.Context, addr string, withTLS bool) (c *trackedConn, who string, err error) {
 	raw, err := n.dialAddr(ctx, addr)
 	if err != nil {
 		return nil, "", err

@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"context"
@@ -31,11 +31,11 @@ func echo(_ context.Context, _ string, req *peerpb.Request) *peerpb.Response {
 
 func TestPeerCallsShareAConnection(t *testing.T) {
 	t.Parallel()
-	nodes := newTestNodes(t, 2, true)
+	nodes := newTestNodes(t, 2)
 	var from sync.Map
 	all := make(chan struct{})
 	var inside atomic.Int32
-	nodes[1].net.serve(func(ctx context.Context, who string, req *peerpb.Request) *peerpb.Response {
+	nodes[1].net.Serve(func(ctx context.Context, who string, req *peerpb.Request) *peerpb.Response {
 		from.Store(who, true)
 		if inside.Add(1) == 50 { // only if all are under way at once
 			close(all)
@@ -49,7 +49,7 @@ func TestPeerCallsShareAConnection(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range int64(50) {
 		wg.Go(func() {
-			resp, err := nodes[0].net.call(within(t), nodes[1].addr(), ask(i))
+			resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(i))
 			if err != nil || resp.GetDecision().GetTimeUs() != i {
 				t.Errorf("call %d: %v %v", i, resp, err)
 			}
@@ -68,16 +68,16 @@ func TestPeerCallsShareAConnection(t *testing.T) {
 
 func TestPeerBeforeServe(t *testing.T) {
 	t.Parallel()
-	nodes := newTestNodes(t, 2, true)
-	resp, err := nodes[0].net.call(within(t), nodes[1].addr(), ask(1))
+	nodes := newTestNodes(t, 2)
+	resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(1))
 	if err != nil || resp.GetRefusal().GetReason() != peerpb.Refusal_NOT_READY {
 		t.Fatal(resp, err)
 	}
-	nodes[1].net.serve(func(context.Context, string, *peerpb.Request) *peerpb.Response { return nil })
-	if resp, err = nodes[0].net.call(within(t), nodes[1].addr(), ask(1)); err != nil || resp.GetUnknown() == nil {
+	nodes[1].net.Serve(func(context.Context, string, *peerpb.Request) *peerpb.Response { return nil })
+	if resp, err = nodes[0].net.Call(within(t), nodes[1].addr(), ask(1)); err != nil || resp.GetUnknown() == nil {
 		t.Fatal(resp, err)
 	}
-	if resp, err = nodes[0].net.call(within(t), nodes[1].addr(), &peerpb.Request{}); err != nil || resp.GetRefusal() == nil {
+	if resp, err = nodes[0].net.Call(within(t), nodes[1].addr(), &peerpb.Request{}); err != nil || resp.GetRefusal() == nil {
 		t.Fatal(resp, err)
 	}
 }
@@ -85,40 +85,33 @@ func TestPeerBeforeServe(t *testing.T) {
 // The error says so if the request certainly did not reach the handler.
 func TestPeerNotSent(t *testing.T) {
 	t.Parallel()
-	nodes := newTestNodes(t, 3, true)
+	nodes := newTestNodes(t, 3)
 	n1 := nodes[0].net
-	nodes[1].net.serve(echo)
-	unused := listenOnOwnPort(t)
-	_ = unused.Close()
-	_, err := n1.call(within(t), unused.Addr().String(), ask(1))
-	if !errors.Is(err, errNotSent) {
+	nodes[1].net.Serve(echo)
+	_, err := n1.Call(within(t), nodetest.Address(nodetest.FreePorts(t, 1)), ask(1))
+	if !errors.Is(err, ErrNotSent) {
 		t.Errorf("nobody listens: %v", err)
 	}
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err = n1.call(over, nodes[1].addr(), ask(1)); !errors.Is(err, errNotSent) || !errors.Is(err, context.Canceled) {
+	if _, err = n1.Call(over, nodes[1].addr(), ask(1)); !errors.Is(err, ErrNotSent) || !errors.Is(err, context.Canceled) {
 		t.Errorf("ctx is over: %v", err)
 	}
-	if err := nodes[2].id.update(func(id *identity) { id.Instance = "wiped" }); err != nil {
-		t.Fatal(err)
-	}
-	if _, err = n1.call(within(t), nodes[2].addr(), ask(1)); !errors.Is(err, errNotSent) {
-		t.Errorf("n3 has other data: %v", err)
-	}
-	if _, err = nodes[2].net.call(within(t), nodes[1].addr(), ask(1)); !errors.Is(err, errNotSent) {
+	nodes[2].cfg.NodeID = ""
+	if _, err = nodes[2].net.Call(within(t), nodes[1].addr(), ask(1)); !errors.Is(err, ErrNotSent) {
 		t.Errorf("refused: %v", err)
 	}
 	large := &peerpb.Request{Body: &peerpb.Request_Propose{Propose: &peerpb.Propose{
-		Commands: []*fsm.Command{{Response: make([]byte, maxFrame)}},
+		Commands: []*fsm.Command{{Response: make([]byte, MaxFrame)}},
 	}}}
-	if _, err = n1.call(within(t), nodes[1].addr(), large); !errors.Is(err, errNotSent) || !errors.Is(err, errFrameTooLarge) {
+	if _, err = n1.Call(within(t), nodes[1].addr(), large); !errors.Is(err, ErrNotSent) || !errors.Is(err, errFrameTooLarge) {
 		t.Errorf("too large: %v", err)
 	}
-	if resp, err := n1.call(within(t), nodes[1].addr(), ask(1)); err != nil {
+	if resp, err := n1.Call(within(t), nodes[1].addr(), ask(1)); err != nil {
 		t.Errorf("after all that: %v %v", resp, err)
 	}
-	n1.close()
-	if _, err = n1.call(within(t), nodes[1].addr(), ask(1)); !errors.Is(err, errNotSent) {
+	n1.Close()
+	if _, err = n1.Call(within(t), nodes[1].addr(), ask(1)); !errors.Is(err, ErrNotSent) {
 		t.Errorf("closed: %v", err)
 	}
 }
@@ -127,10 +120,10 @@ func TestPeerNotSent(t *testing.T) {
 // it is unknown. The next call dials again.
 func TestB35_CutAfterTheRequest(t *testing.T) {
 	t.Parallel()
-	nodes := newTestNodes(t, 2, true)
+	nodes := newTestNodes(t, 2)
 	inside := make(chan struct{}, 2)
 	var asked atomic.Int32
-	nodes[1].net.serve(func(ctx context.Context, _ string, req *peerpb.Request) *peerpb.Response {
+	nodes[1].net.Serve(func(ctx context.Context, _ string, req *peerpb.Request) *peerpb.Response {
 		if req.GetFence().GetBudgetUs() < 10 {
 			asked.Add(1)
 			inside <- struct{}{}
@@ -141,7 +134,7 @@ func TestB35_CutAfterTheRequest(t *testing.T) {
 	errs := make(chan error, 2)
 	for i := range int64(2) {
 		go func() {
-			_, err := nodes[0].net.call(within(t), nodes[1].addr(), ask(i))
+			_, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(i))
 			errs <- err
 		}()
 	}
@@ -153,11 +146,11 @@ func TestB35_CutAfterTheRequest(t *testing.T) {
 	}
 	nodes[1].net.connsMu.Unlock()
 	for range 2 {
-		if err := <-errs; err == nil || errors.Is(err, errNotSent) {
+		if err := <-errs; err == nil || errors.Is(err, ErrNotSent) {
 			t.Errorf("got %v, want an error that leaves it open", err)
 		}
 	}
-	if resp, err := nodes[0].net.call(within(t), nodes[1].addr(), ask(10)); err != nil || resp.GetDecision().GetTimeUs() != 10 {
+	if resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(10)); err != nil || resp.GetDecision().GetTimeUs() != 10 {
 		t.Error(resp, err)
 	}
 	if n := asked.Load(); n != 2 {
@@ -167,9 +160,9 @@ func TestB35_CutAfterTheRequest(t *testing.T) {
 
 func TestPeerCallEndsWithItsContext(t *testing.T) {
 	t.Parallel()
-	nodes := newTestNodes(t, 2, true)
+	nodes := newTestNodes(t, 2)
 	inside, release := make(chan struct{}), make(chan struct{})
-	nodes[1].net.serve(func(ctx context.Context, _ string, req *peerpb.Request) *peerpb.Response {
+	nodes[1].net.Serve(func(ctx context.Context, _ string, req *peerpb.Request) *peerpb.Response {
 		if req.GetFence().GetBudgetUs() == 1 {
 			close(inside)
 			<-release
@@ -181,13 +174,13 @@ func TestPeerCallEndsWithItsContext(t *testing.T) {
 		<-inside
 		cancel()
 	}()
-	_, err := nodes[0].net.call(ctx, nodes[1].addr(), ask(1))
-	if !errors.Is(err, context.Canceled) || errors.Is(err, errNotSent) {
+	_, err := nodes[0].net.Call(ctx, nodes[1].addr(), ask(1))
+	if !errors.Is(err, context.Canceled) || errors.Is(err, ErrNotSent) {
 		t.Errorf("got %v", err)
 	}
 	close(release) // the late reply is dropped
 	for i := int64(2); i < 5; i++ {
-		if resp, err := nodes[0].net.call(within(t), nodes[1].addr(), ask(i)); err != nil || resp.GetDecision().GetTimeUs() != i {
+		if resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(i)); err != nil || resp.GetDecision().GetTimeUs() != i {
 			t.Error(resp, err)
 		}
 	}
@@ -196,20 +189,20 @@ func TestPeerCallEndsWithItsContext(t *testing.T) {
 // A connection on which nothing arrives any more is replaced.
 func TestPeerSilentConnectionIsRetired(t *testing.T) {
 	t.Parallel()
-	nodes := newTestNodes(t, 2, true)
-	nodes[1].net.serve(func(ctx context.Context, _ string, req *peerpb.Request) *peerpb.Response {
+	nodes := newTestNodes(t, 2)
+	nodes[1].net.Serve(func(ctx context.Context, _ string, req *peerpb.Request) *peerpb.Response {
 		if req.GetFence().GetBudgetUs() == 1 {
 			<-ctx.Done()
 		}
 		return echo(ctx, "", req)
 	})
 	// The silence counts from the request, so a dial must not take from the time below.
-	if resp, err := nodes[0].net.call(within(t), nodes[1].addr(), ask(0)); err != nil {
+	if resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(0)); err != nil {
 		t.Fatal(resp, err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), quietAfter+100*time.Millisecond)
 	defer cancel()
-	if _, err := nodes[0].net.call(ctx, nodes[1].addr(), ask(1)); !errors.Is(err, context.DeadlineExceeded) {
+	if _, err := nodes[0].net.Call(ctx, nodes[1].addr(), ask(1)); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatal(err)
 	}
 	link := nodes[0].net.link(nodes[1].addr())
@@ -224,7 +217,7 @@ func TestPeerSilentConnectionIsRetired(t *testing.T) {
 		defer nodes[0].net.connsMu.Unlock()
 		return len(nodes[0].net.conns) == 0
 	})
-	if resp, err := nodes[0].net.call(within(t), nodes[1].addr(), ask(2)); err != nil {
+	if resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(2)); err != nil {
 		t.Error(resp, err)
 	}
 }
@@ -233,8 +226,8 @@ func TestPeerSilentConnectionIsRetired(t *testing.T) {
 // succeeds.
 func TestPeerConnectionEndsBeforeTheRequest(t *testing.T) {
 	t.Parallel()
-	nodes := newTestNodes(t, 2, true)
-	nodes[1].net.serve(echo)
+	nodes := newTestNodes(t, 2)
+	nodes[1].net.Serve(echo)
 	near, far := net.Pipe()
 	defer far.Close()
 	tracked, err := nodes[0].net.track(near, false)
@@ -249,7 +242,7 @@ func TestPeerConnectionEndsBeforeTheRequest(t *testing.T) {
 	link.conn = stuck
 	done := make(chan error, 1)
 	go func() {
-		resp, err := nodes[0].net.call(within(t), nodes[1].addr(), ask(5))
+		resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(5))
 		if err == nil && resp.GetDecision().GetTimeUs() != 5 {
 			err = fmt.Errorf("answer %v", resp)
 		}
@@ -268,32 +261,32 @@ func TestPeerConnectionEndsBeforeTheRequest(t *testing.T) {
 
 func TestPeerRestart(t *testing.T) {
 	t.Parallel()
-	nodes := newTestNodes(t, 2, true)
-	nodes[1].net.serve(echo)
+	nodes := newTestNodes(t, 2)
+	nodes[1].net.Serve(echo)
 	for round := range int64(5) {
 		nodetest.Eventually(t, "an answer after a restart", func() bool {
-			resp, err := nodes[0].net.call(within(t), nodes[1].addr(), ask(round))
+			resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(round))
 			return err == nil && resp.GetDecision().GetTimeUs() == round
 		})
-		nodes[1].net.close()
+		nodes[1].net.Close()
 		nodetest.Eventually(t, "a bound port", func() bool {
 			l, err := net.Listen("tcp", nodes[1].addr())
 			nodes[1].cfg.Listener = l
 			return err == nil
 		})
 		nodes[1].open()
-		nodes[1].net.serve(echo)
+		nodes[1].net.Serve(echo)
 	}
-	nodes[1].net.close()
+	nodes[1].net.Close()
 }
 
 func TestPeerOverload(t *testing.T) {
 	t.Parallel()
-	nodes := newTestNodes(t, 2, true)
+	nodes := newTestNodes(t, 2)
 	release := make(chan struct{})
 	nodes[1].net.served = make(chan struct{}, 2)
 	inside := make(chan struct{}, 2)
-	nodes[1].net.serve(func(ctx context.Context, who string, req *peerpb.Request) *peerpb.Response {
+	nodes[1].net.Serve(func(ctx context.Context, who string, req *peerpb.Request) *peerpb.Response {
 		inside <- struct{}{}
 		<-release
 		return echo(ctx, who, req)
@@ -301,25 +294,16 @@ func TestPeerOverload(t *testing.T) {
 	var wg sync.WaitGroup
 	for range 2 {
 		wg.Go(func() {
-			if _, err := nodes[0].net.call(within(t), nodes[1].addr(), ask(1)); err != nil {
+			if _, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(1)); err != nil {
 				t.Error(err)
 			}
 		})
 		<-inside
 	}
-	resp, err := nodes[0].net.call(within(t), nodes[1].addr(), ask(1))
+	resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(1))
 	if err != nil || resp.GetRefusal().GetReason() != peerpb.Refusal_OVERLOADED {
 		t.Error(resp, err)
 	}
 	close(release)
 	wg.Wait()
-}
-
-func TestHello(t *testing.T) {
-	t.Parallel()
-	nodes := newTestNodes(t, 2, true)
-	r, err := nodes[0].net.handshake(within(t), nodes[1].addr())
-	if err != nil || r.NodeId != "n2" || r.KnownInstance != "instance-n1" || r.WallUs == 0 || r.Refused != "" {
-		t.Fatal(r, err)
-	}
 }

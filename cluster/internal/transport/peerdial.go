@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"cmp"
@@ -35,7 +35,7 @@ type peerName struct {
 
 // resolve returns the addresses of host. A lookup outlives the dial that started it, so
 // that even a slow name server brings a changed address to the next dial.
-func (n *network) resolve(ctx context.Context, host string) ([]netip.Addr, error) {
+func (n *Network) resolve(ctx context.Context, host string) ([]netip.Addr, error) {
 	names := &n.names
 	names.mu.Lock()
 	if names.hosts == nil {
@@ -85,9 +85,9 @@ func (p *peerNames) refresh(ctx context.Context, host string, name *peerName) {
 }
 
 // dialAddr opens a TCP connection to another node.
-func (n *network) dialAddr(ctx context.Context, addr string) (net.Conn, error) {
-	if n.cfg.dial != nil {
-		return n.cfg.dial(ctx, addr)
+func (n *Network) dialAddr(ctx context.Context, addr string) (net.Conn, error) {
+	if n.cfg.Dial != nil {
+		return n.cfg.Dial(ctx, addr)
 	}
 	host, port, err := net.SplitHostPort(addr)
 	if _, notIP := netip.ParseAddr(host); err != nil || host == "" || notIP == nil {

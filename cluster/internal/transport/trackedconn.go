@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"errors"
@@ -6,18 +6,18 @@ import (
 	"time"
 )
 
-// trackedConn is a connection that network.close closes.
+// trackedConn is a connection that Network.Close closes.
 type trackedConn struct {
 	net.Conn          // to read and write: raw, or TLS over it
 	raw      net.Conn // to close: TLS would wait to say goodbye
-	n        *network
+	n        *Network
 	accepted bool
 	since    time.Time
 	from     string // the node that opened it, once its hello was accepted
 }
 
-// track registers c, so that close ends it. After an error c is closed.
-func (n *network) track(c net.Conn, accepted bool) (*trackedConn, error) {
+// track registers c, so that Close ends it. After an error c is closed.
+func (n *Network) track(c net.Conn, accepted bool) (*trackedConn, error) {
 	n.connsMu.Lock()
 	defer n.connsMu.Unlock()
 	if n.closed {
@@ -38,7 +38,7 @@ func (n *network) track(c net.Conn, accepted bool) (*trackedConn, error) {
 
 // makeRoom closes the oldest accepted connection without an accepted hello, so that
 // silent strangers do not keep members out. The caller must hold connsMu.
-func (n *network) makeRoom() bool {
+func (n *Network) makeRoom() bool {
 	var first *trackedConn
 	for c := range n.conns {
 		if c.accepted && c.from == "" && (first == nil || c.since.Before(first.since)) {
@@ -53,7 +53,7 @@ func (n *network) makeRoom() bool {
 }
 
 // forget unregisters t. The caller must hold connsMu.
-func (n *network) forget(t *trackedConn) {
+func (n *Network) forget(t *trackedConn) {
 	if _, here := n.conns[t]; !here {
 		return
 	}
@@ -70,9 +70,9 @@ func (t *trackedConn) keep(from string) {
 	t.from = from
 }
 
-// hangUp closes the connections that a node has opened, so that it must say hello
+// HangUp closes the connections that a node has opened, so that it must say hello
 // again.
-func (n *network) hangUp(from string) {
+func (n *Network) HangUp(from string) {
 	n.connsMu.Lock()
 	defer n.connsMu.Unlock()
 	for c := range n.conns {

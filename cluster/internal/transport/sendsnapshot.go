@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"context"
@@ -17,6 +17,9 @@ import (
 // snapshotPatience is how long the receiver of a snapshot may read nothing. It syncs as
 // it reads, and a transfer that is given up starts from its first byte.
 const snapshotPatience = 30 * time.Second
+
+// receiverTimeout is how long the receiver has to say whether it can take a snapshot.
+const receiverTimeout = 500 * time.Millisecond
 
 // InstallSnapshot implements raft.Transport. It reads the state only for a node that
 // answers and has room, and sends it over a connection of its own.
@@ -38,7 +41,7 @@ func (t safeTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddre
 	defer own.Close()
 	err := own.InstallSnapshot(id, target, args, resp, data)
 	if live && err == nil && resp.Success {
-		transfer.Installed(func() uint64 { return t.n.news.confirmed()[string(id)] })
+		transfer.Installed(func() uint64 { return t.n.news.Confirmed()[string(id)] })
 	}
 	return err
 }
@@ -47,14 +50,14 @@ func (t safeTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddre
 // which it takes the files of a state. Nothing in those would stop a node that lacks a
 // feature level, so such a node gets records.
 func (t safeTransport) checkReceiver(target raft.ServerAddress) (format uint32, err error) {
-	ctx, cancel := context.WithTimeout(t.n.ctx, t.n.dialTime()+pingTimeout)
+	ctx, cancel := context.WithTimeout(t.n.ctx, t.n.dialTime()+receiverTimeout)
 	defer cancel()
-	resp, err := t.n.call(ctx, string(target), &peerpb.Request{Body: &peerpb.Request_Ping{Ping: &peerpb.Ping{OffersSnapshot: true}}})
+	resp, err := t.n.Call(ctx, string(target), &peerpb.Request{Body: &peerpb.Request_Ping{Ping: &peerpb.Ping{OffersSnapshot: true}}})
 	switch pong := resp.GetPong(); {
 	case pong == nil:
-	case !votes(pong):
+	case !pong.Votes():
 		err = errors.New("the node can store nothing: " + pong.Role)
-	case pong.Level >= t.n.cfg.level:
+	case pong.Level >= t.n.cfg.Level:
 		format = pong.CheckpointFormat
 	}
 	return format, err

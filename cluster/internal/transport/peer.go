@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"bufio"
@@ -14,38 +14,38 @@ import (
 	"github.com/onced/onced/cluster/peerpb"
 )
 
-// errNotSent is wrapped by the error of a call that certainly never reached the
+// ErrNotSent is wrapped by the error of a call that certainly never reached the
 // other node's handler. After any other error it may have (cluster/DESIGN.md,
 // trap 0.4).
-var errNotSent = errors.New("not sent")
+var ErrNotSent = errors.New("not sent")
 
 // quietAfter is how long a connection may be silent before it is suspected.
 const quietAfter = 500 * time.Millisecond
 
-// call sends req to the node at addr and waits for the reply. All calls to addr
+// Call sends req to the node at addr and waits for the reply. All calls to addr
 // share one connection. ctx limits the whole call. There is no back-off: a call to
 // a node that is down fails as soon as the network reports it.
-func (n *network) call(ctx context.Context, addr string, req *peerpb.Request) (*peerpb.Response, error) {
+func (n *Network) Call(ctx context.Context, addr string, req *peerpb.Request) (*peerpb.Response, error) {
 	link := n.link(addr)
 	for try := 0; ; try++ {
 		pc, err := link.get(ctx)
 		if err != nil {
-			return nil, fmt.Errorf("cluster: %w: %s: %w", errNotSent, addr, err)
+			return nil, fmt.Errorf("cluster: %w: %s: %w", ErrNotSent, addr, err)
 		}
 		resp, err := pc.roundTrip(ctx, req)
 		if err == nil {
 			return resp, nil
 		}
-		if try == 0 && errors.Is(err, errNotSent) && ctx.Err() == nil && n.ctx.Err() == nil {
+		if try == 0 && errors.Is(err, ErrNotSent) && ctx.Err() == nil && n.ctx.Err() == nil {
 			continue // the shared connection has just ended
 		}
 		return nil, fmt.Errorf("cluster: %s: %w", addr, err)
 	}
 }
 
-// handshake asks the node at addr who it is, over a connection of its own.
-func (n *network) handshake(ctx context.Context, addr string) (*peerpb.HelloReply, error) {
-	c, reply, err := n.dial(ctx, connPeer, addr)
+// Handshake asks the node at addr who it is, over a connection of its own.
+func (n *Network) Handshake(ctx context.Context, addr string) (*peerpb.HelloReply, error) {
+	c, reply, err := n.dial(ctx, ConnPeer, addr)
 	if err != nil {
 		return nil, err
 	}
@@ -53,7 +53,13 @@ func (n *network) handshake(ctx context.Context, addr string) (*peerpb.HelloRepl
 	return reply, nil
 }
 
-func (n *network) link(addr string) *peerLink {
+// Run returns the run that the node at addr has last named, or 0.
+func (n *Network) Run(addr string) uint64 { return n.link(addr).run.Load() }
+
+// NoteRun notes the run that the node at addr has named.
+func (n *Network) NoteRun(addr string, run uint64) { n.link(addr).run.Store(run) }
+
+func (n *Network) link(addr string) *peerLink {
 	n.linksMu.Lock()
 	defer n.linksMu.Unlock()
 	l := n.links[addr]
@@ -66,7 +72,7 @@ func (n *network) link(addr string) *peerLink {
 
 // peerLink holds the shared connection to one address.
 type peerLink struct {
-	n    *network
+	n    *Network
 	addr string
 	run  atomic.Uint64 // the run that the node there last named
 
@@ -110,7 +116,7 @@ func (l *peerLink) get(ctx context.Context) (*peerConn, error) {
 }
 
 func (l *peerLink) dial(a *dialAttempt) {
-	c, err := l.n.dialMember(l.n.ctx, connPeer, l.addr)
+	c, err := l.n.dialMember(l.n.ctx, ConnPeer, l.addr)
 	if err == nil {
 		a.conn = newPeerConn(l, c)
 	}
@@ -172,9 +178,9 @@ func (p *peerConn) end(err error) {
 
 func (p *peerConn) roundTrip(ctx context.Context, req *peerpb.Request) (*peerpb.Response, error) {
 	id := p.lastID.Add(1)
-	frame, err := appendFrame(nil, &peerpb.Request{Id: id, Body: req.GetBody()}, maxFrame)
+	frame, err := AppendFrame(nil, &peerpb.Request{Id: id, Body: req.GetBody()}, MaxFrame)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errNotSent, err)
+		return nil, fmt.Errorf("%w: %w", ErrNotSent, err)
 	}
 	answer := make(chan *peerpb.Response, 1)
 	p.pendingMu.Lock()
@@ -185,10 +191,10 @@ func (p *peerConn) roundTrip(ctx context.Context, req *peerpb.Request) (*peerpb.
 	select {
 	case p.out <- frame:
 	case <-p.gone:
-		return nil, fmt.Errorf("%w: %w", errNotSent, p.goneErr)
+		return nil, fmt.Errorf("%w: %w", ErrNotSent, p.goneErr)
 	case <-ctx.Done():
 		p.suspect(sent)
-		return nil, fmt.Errorf("%w: %w", errNotSent, ctx.Err())
+		return nil, fmt.Errorf("%w: %w", ErrNotSent, ctx.Err())
 	}
 	select {
 	case resp := <-answer:
@@ -232,7 +238,7 @@ func (p *peerConn) read() {
 	r := bufio.NewReader(p.conn)
 	for {
 		resp := &peerpb.Response{}
-		if err := readFrame(r, resp, maxFrame); err != nil {
+		if err := ReadFrame(r, resp, MaxFrame); err != nil {
 			p.end(err)
 			return
 		}
@@ -282,7 +288,7 @@ func (p *peerConn) writeOut(w *bufio.Writer, frame []byte) error {
 const bodyTimeout = 10 * time.Second
 
 // servePeer serves the requests on one accepted P connection until it ends.
-func (n *network) servePeer(c *trackedConn, from string) {
+func (n *Network) servePeer(c *trackedConn, from string) {
 	ctx, cancel := context.WithCancel(n.ctx)
 	defer cancel()
 	s := &peerSession{n: n, conn: c, from: from}
@@ -294,7 +300,7 @@ func (n *network) servePeer(c *trackedConn, from string) {
 
 // peerSession is one accepted P connection.
 type peerSession struct {
-	n    *network
+	n    *Network
 	conn *trackedConn
 	from string
 
@@ -304,7 +310,7 @@ type peerSession struct {
 func (s *peerSession) read(ctx context.Context) error {
 	r := bufio.NewReader(s.conn)
 	for {
-		size, err := readFrameLen(r, maxFrame)
+		size, err := readFrameLen(r, MaxFrame)
 		if err != nil {
 			return err
 		}
@@ -317,7 +323,7 @@ func (s *peerSession) read(ctx context.Context) error {
 		select {
 		case s.n.served <- struct{}{}:
 		default:
-			s.write(req.Id, refusalOf(peerpb.Refusal_OVERLOADED, "too many requests from other nodes"))
+			s.write(req.Id, RefusalOf(peerpb.Refusal_OVERLOADED, "too many requests from other nodes"))
 			continue
 		}
 		if !s.n.start(func() {
@@ -332,24 +338,24 @@ func (s *peerSession) read(ctx context.Context) error {
 
 func (s *peerSession) answer(ctx context.Context, req *peerpb.Request) *peerpb.Response {
 	if req.GetBody() == nil {
-		return refusalOf(peerpb.Refusal_REASON_UNSPECIFIED, "this version does not know the request")
+		return RefusalOf(peerpb.Refusal_REASON_UNSPECIFIED, "this version does not know the request")
 	}
 	h := s.n.handler.Load()
 	if h == nil {
-		return refusalOf(peerpb.Refusal_NOT_READY, "this node is starting")
+		return RefusalOf(peerpb.Refusal_NOT_READY, "this node is starting")
 	}
 	if resp := (*h)(ctx, s.from, req); resp != nil {
 		return resp
 	}
-	return unknownOf("the request has no response")
+	return UnknownOf("the request has no response")
 }
 
 // write sends a reply, or ends the connection: the other node would wait for a
 // reply that is only dropped.
 func (s *peerSession) write(id uint64, resp *peerpb.Response) {
-	b, err := appendFrame(nil, &peerpb.Response{Id: id, Body: resp.GetBody()}, maxFrame)
+	b, err := AppendFrame(nil, &peerpb.Response{Id: id, Body: resp.GetBody()}, MaxFrame)
 	if err != nil {
-		b, err = appendFrame(nil, &peerpb.Response{Id: id, Body: unknownOf("the response is too large").Body}, maxFrame)
+		b, err = AppendFrame(nil, &peerpb.Response{Id: id, Body: UnknownOf("the response is too large").Body}, MaxFrame)
 	}
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
@@ -362,10 +368,12 @@ func (s *peerSession) write(id uint64, resp *peerpb.Response) {
 	}
 }
 
-func refusalOf(reason peerpb.Refusal_Reason, detail string) *peerpb.Response {
+// RefusalOf returns the reply to a request that has certainly done nothing.
+func RefusalOf(reason peerpb.Refusal_Reason, detail string) *peerpb.Response {
 	return &peerpb.Response{Body: &peerpb.Response_Refusal{Refusal: &peerpb.Refusal{Reason: reason, Detail: detail}}}
 }
 
-func unknownOf(detail string) *peerpb.Response {
+// UnknownOf returns the reply to a request that may have been applied.
+func UnknownOf(detail string) *peerpb.Response {
 	return &peerpb.Response{Body: &peerpb.Response_Unknown{Unknown: &peerpb.Unknown{Detail: detail}}}
 }

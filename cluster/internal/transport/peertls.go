@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"context"
@@ -14,8 +14,8 @@ import (
 	"github.com/onced/onced/internal/pki"
 )
 
-// beginsTLS is the first byte of a TLS connection. It differs from connRaft and
-// connPeer, so one port can serve all three.
+// beginsTLS is the first byte of a TLS connection. It differs from ConnRaft and
+// ConnPeer, so one port can serve all three.
 const beginsTLS = 0x16
 
 // outsiderError says why a connection is refused before its hello: it speaks the
@@ -26,7 +26,7 @@ func (e *outsiderError) Error() string { return e.why }
 
 // begin reads an accepted connection up to the byte that says what it carries. If
 // that is inside TLS, who is the node that the caller's certificate names.
-func (n *network) begin(c *trackedConn) (kind byte, who string, err error) {
+func (n *Network) begin(c *trackedConn) (kind byte, who string, err error) {
 	var first [1]byte
 	if _, err := io.ReadFull(c, first[:]); err != nil {
 		return 0, "", err
@@ -65,7 +65,7 @@ func (n *network) begin(c *trackedConn) (kind byte, who string, err error) {
 
 // holder returns the id of the node that the certificate names. Addresses are not
 // compared: they change, and a node's id does not.
-func (n *network) holder(chain []*x509.Certificate, usage x509.ExtKeyUsage) (id string, err error) {
+func (n *Network) holder(chain []*x509.Certificate, usage x509.ExtKeyUsage) (id string, err error) {
 	own := n.cfg.TLS.Get()
 	name, err := own.Verify(chain, usage, n.cfg.Wall())
 	switch {
@@ -83,7 +83,7 @@ func (n *network) holder(chain []*x509.Certificate, usage x509.ExtKeyUsage) (id 
 // on until the caller has received the refusal: a connection that is closed with
 // unread bytes can lose its last reply.
 func turnAway(c *trackedConn, why string) {
-	b, err := appendFrame(nil, &peerpb.HelloReply{Refused: why}, maxFrame)
+	b, err := AppendFrame(nil, &peerpb.HelloReply{Refused: why}, MaxFrame)
 	if err != nil {
 		return
 	}
@@ -91,13 +91,13 @@ func turnAway(c *trackedConn, why string) {
 		return
 	}
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
-		_, _ = io.Copy(io.Discard, io.LimitReader(c, maxHello))
+		_, _ = io.Copy(io.Discard, io.LimitReader(c, MaxHello))
 	}
 }
 
 // secure starts TLS on a connection that was just dialled. who is the node that
 // answered.
-func (n *network) secure(ctx context.Context, c *trackedConn) (who string, err error) {
+func (n *Network) secure(ctx context.Context, c *trackedConn) (who string, err error) {
 	own := n.cfg.TLS.Get()
 	conn := tls.Client(c.raw, &tls.Config{
 		MinVersion: tls.VersionTLS13,
