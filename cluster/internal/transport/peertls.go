@@ -42,11 +42,13 @@ func (n *Network) begin(c *trackedConn) (kind byte, who string, err error) {
 	own := n.cfg.TLS.Get()
 	// The TLS handshake accepts any certificate, or none. It is checked afterwards,
 	// where the reply can say what is wrong with it.
-	secure := tls.Server(&begun{c.raw, first[:]}, &tls.Config{
+	ctx, cancel := context.WithDeadline(n.ctx, c.since.Add(handshakeTimeout))
+	defer cancel()
+	secure, err := n.turns.Server(ctx, &begun{c.raw, first[:]}, &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*own.Cert},
 		ClientAuth: tls.RequestClientCert, SessionTicketsDisabled: true,
 	})
-	if err := secure.Handshake(); err != nil {
+	if err != nil {
 		if op, ok := errors.AsType[*net.OpError](err); ok {
 			if op.Op == "remote error" {
 				return 0, "", &outsiderError{"the caller rejects the certificate of " + n.cfg.NodeID + " (" + op.Err.Error() + "): see the log of the caller"}
@@ -99,7 +101,7 @@ func turnAway(c *trackedConn, why string) {
 // answered.
 func (n *Network) secure(ctx context.Context, c *trackedConn) (who string, err error) {
 	own := n.cfg.TLS.Get()
-	conn := tls.Client(c.raw, &tls.Config{
+	conn, err := n.turns.Client(ctx, c.raw, &tls.Config{
 		MinVersion: tls.VersionTLS13,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			return own.Cert, nil
@@ -110,7 +112,7 @@ func (n *Network) secure(ctx context.Context, c *trackedConn) (who string, err e
 			return err
 		},
 	})
-	if err := conn.HandshakeContext(ctx); err != nil {
+	if err != nil {
 		return "", err
 	}
 	c.Conn = conn

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"io"
@@ -8,8 +9,11 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -225,5 +229,55 @@ func TestPeerTLSOptional(t *testing.T) {
 			}
 		}
 		return len(nodes[2].net.conns) > 0
+	})
+}
+
+// n1 checks certificates inside its turns, and stops there until the test lets it go on.
+func TestHandshakesTakeTurns(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		a, goOn := newTestAuthority(t), make(chan struct{})
+		ports := map[string]*pipeListener{}
+		open := func(id string, wall func() time.Time) *Network {
+			ports[id] = &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})}
+			n := nodeOn(ports[id], id)
+			n.cfg.TLS, n.cfg.Wall = a.node(id), wall
+			n.cfg.Dial = func(_ context.Context, addr string) (net.Conn, error) {
+				near, far := net.Pipe()
+				ports[addr].conns <- far
+				return near, nil
+			}
+			n.open()
+			t.Cleanup(n.net.Close)
+			return n.net
+		}
+		var checks atomic.Int32
+		n1 := open("n1", func() time.Time { checks.Add(1); <-goOn; return time.Now() })
+		n2 := open("n2", time.Now)
+		dials := runtime.GOMAXPROCS(0) + 1
+		results := make(chan error, dials+1)
+		greet := func(from *Network, to string) {
+			_, err := from.Handshake(t.Context(), to)
+			results <- err
+		}
+		for range dials {
+			go greet(n1, "n2")
+		}
+		synctest.Wait()
+		outgoing := int(checks.Load())
+		if outgoing == 0 || outgoing == dials {
+			t.Errorf("%d of %d handshakes compute at once", outgoing, dials)
+		}
+		go greet(n2, "n1")
+		synctest.Wait()
+		if int(checks.Load()) != outgoing {
+			t.Error("an incoming handshake has not waited for a turn")
+		}
+		close(goOn)
+		for range dials + 1 {
+			if err := <-results; err != nil {
+				t.Error(err)
+			}
+		}
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/cluster/peerpb"
+	"github.com/onced/onced/internal/handshake"
 )
 
 const (
@@ -44,6 +45,7 @@ type Network struct {
 	handler atomic.Pointer[peerHandler]
 	served  chan struct{} // holds one token for each request under way
 	news    *CommitNotifier
+	turns   handshake.Turns // of TLS handshakes in both directions, so that repeated elections cannot pile them up
 	names   peerNames
 
 	silencedAt atomic.Pointer[time.Time] // when this leader last kept silent because of its disk
