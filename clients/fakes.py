@@ -35,7 +35,7 @@ class Server:
         token = self.tokens.get((body["key"], attempt), "1")
         if op == "get":
             return self.get(body["key"], token)
-        if op != "reserve":
+        if op not in ("reserve", "abandon"):
             body = dict(body, token=token)
         status, told = self.post("/v1/namespaces/default/" + op, body)
         if "token" in told:
@@ -68,8 +68,8 @@ class Server:
 def call(dice, key, attempts):
     """Returns a random call."""
     redriven = key[-1] in "012"  # these keys are seldom settled, so that they have many attempts
-    weights = [16, 0.3, 1, 2, 4, 8, 1, 3] if redriven else [10, 2, 1, 3, 3, 1, 2, 3]
-    op = dice.choices(["reserve", "commit", "fail", "release", "extend", "doubt", "resolve", "get"], weights)[0]
+    weights = [16, 0.3, 1, 2, 4, 8, 1, 3, 3] if redriven else [10, 2, 1, 3, 3, 1, 2, 3, 3]
+    op = dice.choices(["reserve", "commit", "fail", "release", "extend", "doubt", "resolve", "get", "abandon"], weights)[0]
     body = {"key": key}
     if op == "reserve":
         body.update(attemptId=f"attempt-of-{key}-{dice.randrange(8 if redriven else 4)}", request=dice.choices([1, 2], [9, 1])[0], operation=dice.choices(["pay", "refund"], [19, 1])[0])
@@ -81,6 +81,8 @@ def call(dice, key, attempts):
             body["redriveFor"] = dice.choice(["45500ms", "100500ms", "45m", "720h", "720h", "720h", "720h"])
         if dice.random() < 0.02:
             body["callerEpoch"] = 1
+    if op == "abandon":
+        body["attemptId"] = f"attempt-of-{key}-{dice.randrange(8 if redriven else 4)}"
     if op in ("reserve", "extend") and dice.random() < 0.3:
         body["lease"] = dice.choice(["1s", "60s", "2h"])
     if op in ("commit", "fail"):

@@ -81,8 +81,10 @@ class _Flight:
 
     def __init__(self, others: int, limit: float) -> None:
         """others: the requests that are in progress already. limit: the seconds that this one has."""
-        linger = _LINGER * min(_LINGER_GROWTH ** others, _MOST_LINGERS)
-        self.holds_until = time.monotonic() + max(_LINGER, min(linger, limit / 4))
+        linger = _LINGER
+        if others:
+            linger = max(_LINGER, min(_LINGER * min(_LINGER_GROWTH ** others, _MOST_LINGERS), limit / 4))
+        self.holds_until = time.monotonic() + linger
         self.turns: list[Any] = []
 
 

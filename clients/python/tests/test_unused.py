@@ -200,6 +200,7 @@ class GivingBack(unittest.TestCase):
 
     def test_each_that_is_dropped_is_logged(self):
         self.start(10 * PATIENCE)  # close does not wait for a silent cluster that long
+        self.cluster.refusal = 503, "idempotency_unavailable", ""
         with warnings() as heard, mock.patch("onced._unused._MOST", 2):
             for n in range(3):
                 self.lose("response", f"order-000{n}")
