@@ -99,8 +99,8 @@ export interface Wrapping<A extends unknown[]> extends Omit<Call, "key" | "reque
      * its argument: then that object is the request.
      */
     request?: (...args: A) => unknown;
-    /** Returns the id by which your logs know a call. The record shows it. */
-    correlationId?: (...args: A) => string | undefined;
+    /** Returns the id by which your logs know a call, or is the id of all calls. The record shows it. */
+    correlationId?: string | ((...args: A) => string | undefined);
     /**
      * Whether an unsettled record shows operators the text of a key that had to be hashed. The cluster's
      * log and backups then have it in clear. Default: false, since it may hold an address.

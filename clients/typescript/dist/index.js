@@ -90,7 +90,7 @@ export class Client {
                 throw new TypeError(`${operation || "the function"} does not take one object: say what its request is, as in request: (id, amount) => ({ id, amount })`);
             }
             const text = how.key(...args), request = how.request ? how.request(...args) : only;
-            const correlationId = typeof how.correlationId === "function" ? how.correlationId(...args) : undefined;
+            const correlationId = typeof how.correlationId === "function" ? how.correlationId(...args) : how.correlationId;
             const sent = Number.isSafeInteger(text) || typeof text === "bigint" ? String(text) : text;
             const key = await keyOf(sent), sentKey = how.keepSentKey === true ? sent : undefined;
             if (EMPTY_PART.test(key))

@@ -2,7 +2,8 @@
 // Tries are joined, not calls: budget, retries and failover stay with each call.
 import { batchOf, pauseAfter, resultsOf, retryAlone } from "./batch.js";
 import { Handshakes } from "./handshakes.js";
-import { idleTimer, nextTurn, now, onAbort } from "./platform.js";
+import { idleTimer } from "./idletimer.js";
+import { nextTurn, now, onAbort } from "./platform.js";
 import { ConnectTimeout, NotSent, aborted } from "./transport.js";
 /** How long a request in flight holds back the next batch, in ms. Each further one makes that four times as long, so a slow node gets larger requests. */
 const LINGER = 10;

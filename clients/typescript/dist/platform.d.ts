@@ -43,8 +43,6 @@ export declare function override<T, Name extends keyof T>(object: T, name: Name,
 export declare function onAbort(signal: AbortSignal, aborted: () => void): () => void;
 /** Waits for some time, or until signal ends or `until` is settled. */
 export declare function sleep(ms: number, signal?: AbortSignal, until?: Promise<unknown>): Promise<void>;
-/** Sets a timer that does not keep the process alive. */
-export declare function idleTimer(run: () => void, ms: number): ReturnType<typeof setTimeout>;
 /** Runs a function in a turn of the event loop of its own, after all promises that are ready. */
 export declare const nextTurn: (run: () => void) => unknown;
 export declare const now: () => number;

@@ -118,15 +118,6 @@ export function sleep(ms, signal, until) {
         until?.then(done, done);
     });
 }
-/** Sets a timer that does not keep the process alive. */
-export function idleTimer(run, ms) {
-    const timer = setTimeout(run, ms);
-    if (typeof timer === "number")
-        globalThis.Deno?.unrefTimer(timer);
-    else
-        timer.unref?.();
-    return timer;
-}
 // Taken now, so that a test's fake timers do not hold responses back.
 const immediately = typeof setImmediate === "function" ? setImmediate : undefined;
 /** Runs a function in a turn of the event loop of its own, after all promises that are ready. */

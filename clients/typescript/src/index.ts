@@ -112,8 +112,8 @@ export interface Wrapping<A extends unknown[]> extends Omit<Call, "key" | "reque
    * its argument: then that object is the request.
    */
   request?: (...args: A) => unknown;
-  /** Returns the id by which your logs know a call. The record shows it. */
-  correlationId?: (...args: A) => string | undefined;
+  /** Returns the id by which your logs know a call, or is the id of all calls. The record shows it. */
+  correlationId?: string | ((...args: A) => string | undefined);
   /**
    * Whether an unsettled record shows operators the text of a key that had to be hashed. The cluster's
    * log and backups then have it in clear. Default: false, since it may hold an address.
@@ -219,7 +219,7 @@ export class Client {
         throw new TypeError(`${operation || "the function"} does not take one object: say what its request is, as in request: (id, amount) => ({ id, amount })`);
       }
       const text = how.key(...args), request = how.request ? how.request(...args) : only;
-      const correlationId = typeof how.correlationId === "function" ? how.correlationId(...args) : undefined;
+      const correlationId = typeof how.correlationId === "function" ? how.correlationId(...args) : how.correlationId;
       const sent = Number.isSafeInteger(text) || typeof text === "bigint" ? String(text) : text;
       const key = await keyOf(sent), sentKey = how.keepSentKey === true ? sent : undefined;
       if (EMPTY_PART.test(key)) this.cluster.warn(`the key ${key} seems to lack an id, so different calls may share it`, `key of ${operation}`);

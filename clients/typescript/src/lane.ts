@@ -2,7 +2,8 @@
 // Tries are joined, not calls: budget, retries and failover stay with each call.
 import { BatchMode, batchOf, pauseAfter, resultsOf, retryAlone } from "./batch.js";
 import { Handshakes } from "./handshakes.js";
-import { idleTimer, nextTurn, now, onAbort } from "./platform.js";
+import { idleTimer } from "./idletimer.js";
+import { nextTurn, now, onAbort } from "./platform.js";
 import type { Message, NodeResponse } from "./protocol.js";
 import { ConnectTimeout, InFlight, NotSent, aborted } from "./transport.js";
 

@@ -160,14 +160,6 @@ export function sleep(ms: number, signal?: AbortSignal, until?: Promise<unknown>
   });
 }
 
-/** Sets a timer that does not keep the process alive. */
-export function idleTimer(run: () => void, ms: number): ReturnType<typeof setTimeout> {
-  const timer = setTimeout(run, ms);
-  if (typeof timer === "number") (globalThis as { Deno?: { unrefTimer(id: number): void } }).Deno?.unrefTimer(timer);
-  else (timer as { unref?(): void }).unref?.();
-  return timer;
-}
-
 // Taken now, so that a test's fake timers do not hold responses back.
 const immediately = typeof setImmediate === "function" ? setImmediate : undefined;
 

@@ -1,5 +1,6 @@
 // The rounds in which a process sends again what the cluster has not decided.
-import { idleTimer, now } from "./platform.js";
+import { idleTimer } from "./idletimer.js";
+import { now } from "./platform.js";
 import { stillConnecting } from "./transport.js";
 
 const PAUSE = 1000; // ms between rounds, and up to as much again

@@ -107,7 +107,7 @@ class Client {
                 throw new TypeError(`${operation || "the function"} does not take one object: say what its request is, as in request: (id, amount) => ({ id, amount })`);
             }
             const text = how.key(...args), request = how.request ? how.request(...args) : only;
-            const correlationId = typeof how.correlationId === "function" ? how.correlationId(...args) : undefined;
+            const correlationId = typeof how.correlationId === "function" ? how.correlationId(...args) : how.correlationId;
             const sent = Number.isSafeInteger(text) || typeof text === "bigint" ? String(text) : text;
             const key = await (0, keys_js_1.keyOf)(sent), sentKey = how.keepSentKey === true ? sent : undefined;
             if (keys_js_1.EMPTY_PART.test(key))

@@ -5,6 +5,7 @@ exports.Lane = void 0;
 // Tries are joined, not calls: budget, retries and failover stay with each call.
 const batch_js_1 = require("./batch.js");
 const handshakes_js_1 = require("./handshakes.js");
+const idletimer_js_1 = require("./idletimer.js");
 const platform_js_1 = require("./platform.js");
 const transport_js_1 = require("./transport.js");
 /** How long a request in flight holds back the next batch, in ms. Each further one makes that four times as long, so a slow node gets larger requests. */
@@ -156,7 +157,7 @@ class Lane {
         }
         // Its place stays taken, or impatient callers would open one connection after another.
         if (closed && this.connections < Infinity)
-            await new Promise((rested) => (0, platform_js_1.idleTimer)(rested, LATE));
+            await new Promise((rested) => (0, idletimer_js_1.idleTimer)(rested, LATE));
         this.active--;
         if (holdsBack)
             this.began.splice(this.began.indexOf(began), 1);

@@ -10,7 +10,6 @@ exports.randomIdAtOnce = randomIdAtOnce;
 exports.override = override;
 exports.onAbort = onAbort;
 exports.sleep = sleep;
-exports.idleTimer = idleTimer;
 /**
  * Loads a module of Node. The name is hidden from bundlers, which would look for it in
  * packages.
@@ -136,15 +135,6 @@ function sleep(ms, signal, until) {
         const timer = setTimeout(done, Math.max(0, ms)), unwatch = signal && onAbort(signal, done);
         until?.then(done, done);
     });
-}
-/** Sets a timer that does not keep the process alive. */
-function idleTimer(run, ms) {
-    const timer = setTimeout(run, ms);
-    if (typeof timer === "number")
-        globalThis.Deno?.unrefTimer(timer);
-    else
-        timer.unref?.();
-    return timer;
 }
 // Taken now, so that a test's fake timers do not hold responses back.
 const immediately = typeof setImmediate === "function" ? setImmediate : undefined;

@@ -2,6 +2,7 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.retries = void 0;
 // The rounds in which a process sends again what the cluster has not decided.
+const idletimer_js_1 = require("./idletimer.js");
 const platform_js_1 = require("./platform.js");
 const transport_js_1 = require("./transport.js");
 const PAUSE = 1000; // ms between rounds, and up to as much again
@@ -34,7 +35,7 @@ class Retries {
     }
     schedule() {
         if (!this.running && this.backlogs.size)
-            this.timer ??= (0, platform_js_1.idleTimer)(() => void this.round(), (0, transport_js_1.stillConnecting)() + PAUSE * (1 + Math.random()));
+            this.timer ??= (0, idletimer_js_1.idleTimer)(() => void this.round(), (0, transport_js_1.stillConnecting)() + PAUSE * (1 + Math.random()));
     }
     async round() {
         clearTimeout(this.timer);
