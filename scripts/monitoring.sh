@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Tests the files for Prometheus and Grafana in deploy/monitoring: promtool checks the
 # alerts with made-up figures, and then a real Prometheus watches three nodes while two
-# of them are killed. This takes a minute. Prometheus is downloaded from Debian if it is
-# missing.
+# of them are killed, and gateways with each of their faults. This takes a minute.
+# Prometheus is downloaded from Debian if it is missing.
 set -eu
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 began=$SECONDS
@@ -22,5 +22,5 @@ sed -E '/series: .*instance="[a-z]"/ {
 	s/instance=("[a-z]")/&,pod=\1,container="onced",endpoint="http"/
 }' test/monitoring/alerts_test.yaml >bin/test/alerts_operator_test.yaml
 promtool test rules bin/test/alerts_operator_test.yaml
-go test -tags prometheus ./test/monitoring -run 'TestOneOutageIsOnePage$' -count=1 -timeout 120s
+go test -tags prometheus ./test/monitoring -run 'Test(OneOutageIsOnePage|GatewayAlertsFire)$' -count=1 -timeout 300s
 echo "monitoring: all ok, $((SECONDS - began)) s"

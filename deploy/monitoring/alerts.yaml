@@ -292,3 +292,87 @@ groups:
             These rules are loaded, and nothing that they look at is there. The page "Targets" of Prometheus says why: a wrong address,
             certificate or token.
           runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncednotwatched
+
+      # Gateways. A target counts as one for a day after it last showed a gateway's metrics,
+      # so an installation without gateways fires none of these.
+      - record: onced:gateway_up:max
+        expr: max by (job, instance) (up and on (job, instance) last_over_time(onced_gateway_unrecorded_outcomes[1d]))
+
+      - alert: OncedNoGateway
+        expr: max by (job) (onced:gateway_up:max) == 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "onced {{ $labels.job }}: all gateways are down"
+          description: >-
+            No request reaches the service through them, and the keys that they held become uncertain. The last line of a
+            gateway's log says why it has ended. Do not send callers past the gateways: their retries would run again.
+          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncednogateway
+
+      - alert: OncedGatewayDown
+        expr: onced:gateway_up:max == 0 and on (job) onced:gateway_up:max == 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "onced {{ $labels.job }}: the gateway {{ $labels.instance }} is down"
+          description: >-
+            It has ended, or Prometheus cannot reach its admin-listen. Other gateways still run. The last line of its log says
+            why, and "onced uncertain" lists the keys that it has left.
+          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedgatewaydown
+
+      # Silent while an alert of a cluster reports the cause. The metrics do not say which
+      # cluster a gateway uses, so that of any cluster counts.
+      - alert: OncedGatewayRefusing
+        expr: >-
+          count by (job) (
+          sum by (job, instance) (rate(onced_gateway_requests_total{code=~"idempotency_unavailable|overloaded|quota_exceeded|upgrade_needed"}[3m]))
+          > 0.01 * sum by (job, instance) (rate(onced_gateway_requests_total{outcome!="passed"}[3m])))
+          unless on () ALERTS{alertname=~"OncedNoMajority|OncedNoWrites|OncedRefusing"}
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "onced {{ $labels.job }}: gateways that refuse more than 1 in 100 requests: {{ $value }}"
+          description: >-
+            The service is not called. A gateway cannot reach the cluster, its API token is not accepted, or it cannot follow the
+            namespace's caller rule. Its log and its /readyz say which. By rate:{{ range printf "topk(5, sum by (instance, code) (rate(onced_gateway_requests_total{job='%s',code=~'idempotency_unavailable|overloaded|quota_exceeded|upgrade_needed'}[3m])) > 0)" $labels.job | query }}
+            {{ .Labels.code }} at {{ .Labels.instance }};{{ end }} the runbook has what to do about each.
+          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedgatewayrefusing
+
+      # Some requests always come without credentials.
+      - alert: OncedGatewayCallersUnknown
+        expr: >-
+          count by (job) (
+          sum by (job, instance) (rate(onced_gateway_requests_total{code="caller_unknown"}[3m]))
+          > 0.1 * sum by (job, instance) (rate(onced_gateway_requests_total{outcome!="passed"}[3m])))
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "onced {{ $labels.job }}: gateways that cannot tell who sent 1 in 10 requests: {{ $value }}"
+          description: >-
+            These requests get 401, and the service is not called. The proxy in front does not set the header of the caller
+            rule, or its address is not in trusted-proxies.
+          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedgatewaycallersunknown
+
+      - alert: OncedGatewayUnrecorded
+        expr: max by (job, instance) (onced_gateway_unrecorded_outcomes) > 0
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "onced {{ $labels.job }}: do not stop the gateway {{ $labels.instance }}: it holds unrecorded outcomes: {{ $value }}"
+          description: >-
+            The service has done this work, and the cluster has not accepted the outcomes. The gateway keeps sending them. If it
+            stops first, an operator must resolve their keys. Restore its way to the cluster.
+          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedgatewayunrecorded
+
+      # The counter of a route appears with its first request, which increase() does not see.
+      - alert: OncedGatewayUnguarded
+        expr: >-
+          count by (job) (increase(onced_gateway_unguarded_total[1h]) > 0
+          or onced_gateway_unguarded_total > 0 unless last_over_time(onced_gateway_unguarded_total[1d] offset 1h))
+        labels: {severity: ticket}
+        annotations:
+          summary: "onced {{ $labels.job }}: requests with an idempotency key pass unguarded"
+          description: >-
+            Their senders expect that a retry is safe, and it runs again. The gateway's log names the method, the path and the
+            place of the key, after "unguarded request". Add a route for them, or add that place to the route's key.
+          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedgatewayunguarded

@@ -20,3 +20,9 @@ scrape_configs:
     authorization: {credentials_file: onced.token}
     static_configs:
       - targets: ["10.0.0.1:4747", "10.0.0.2:4747", "10.0.0.3:4747"]
+
+  # One job for the gateways of each service, with any name. Leave it out if you have none.
+  # The targets are their admin-listen, which is on loopback by default and takes no token.
+  - job_name: gateways
+    static_configs:
+      - targets: ["10.0.1.1:4781", "10.0.1.2:4781"]

@@ -322,3 +322,60 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 1h
         exp_samples: [{labels: 'ALERTS{alertname="OncedNotWatched",alertstate="firing",severity="ticket"}', value: 1}]
+
+  - name: gateways with every figure below its limit, and a target that never was a gateway
+    interval: 15s
+    input_series:
+      - *up
+      - *info
+      - *ready
+      - *known
+      - &gatewayUp {series: 'up{job="shop",instance="g"}', values: '1x400'}
+      - &gateway {series: 'onced_gateway_unrecorded_outcomes{job="shop",instance="g"}', values: '0x200 3x4 0x200'}
+      - &guarded {series: 'onced_gateway_requests_total{job="shop",instance="g",route="r",outcome="committed"}', values: '0+150x400'}
+      - {series: 'onced_gateway_requests_total{job="shop",instance="g",route="r",outcome="refused",code="idempotency_unavailable"}', values: '0+1x400'}
+      - {series: 'onced_gateway_requests_total{job="shop",instance="g",route="r",outcome="refused",code="caller_unknown"}', values: '0+15x400'}
+      - {series: 'onced_gateway_unguarded_total{job="shop",instance="g",route="r"}', values: '7x400'}
+      - {series: 'up{job="gateways",instance="h"}', values: '0x400'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 90m, exp_samples: []}
+      - {expr: 'ALERTS{alertname="OncedGatewayUnrecorded",alertstate="firing"}', eval_time: 51m, exp_samples: []}
+
+  - name: a gateway refuses while the cluster is well, and then because it has no majority
+    interval: 15s
+    input_series:
+      - *up
+      - *info
+      - *ready
+      - {series: 'onced_leader_known{job="one",instance="a"}', values: '1x200 0x200'}
+      - *gatewayUp
+      - *gateway
+      - *guarded
+      - {series: 'onced_gateway_requests_total{job="shop",instance="g",route="r",outcome="refused",code="idempotency_unavailable"}', values: '0+2x400'}
+      - {series: 'onced_gateway_requests_total{job="shop",instance="g",outcome="passed"}', values: '0+9000x400'}
+    promql_expr_test:
+      - expr: 'count by (alertname, job) (ALERTS{alertstate="firing"})'
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="OncedGatewayRefusing",job="shop"}', value: 1}]
+      - expr: 'count by (alertname, job) (ALERTS{alertstate="firing"})'
+        eval_time: 1h
+        exp_samples: [{labels: '{alertname="OncedNoMajority",job="one"}', value: 1}]
+
+  - name: one gateway ends, and then the other
+    interval: 15s
+    input_series:
+      - *up
+      - *info
+      - *ready
+      - *known
+      - {series: 'up{job="shop",instance="g"}', values: '1x20 0x380'}
+      - {series: 'up{job="shop",instance="h"}', values: '1x200 0x200'}
+      - {series: 'onced_gateway_unrecorded_outcomes{job="shop",instance="g"}', values: '0x20 stale'}
+      - {series: 'onced_gateway_unrecorded_outcomes{job="shop",instance="h"}', values: '0x200 stale'}
+    promql_expr_test:
+      - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="OncedGatewayDown",instance="g"}', value: 1}]
+      - expr: 'count by (alertname, job) (ALERTS{alertstate="firing"})'
+        eval_time: 1h
+        exp_samples: [{labels: '{alertname="OncedNoGateway",job="shop"}', value: 1}]

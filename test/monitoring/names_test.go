@@ -151,8 +151,8 @@ func (f figures) missing(expr string) (all []string) {
 			}
 		}
 	}
-	if recorded.MatchString(expr) {
-		labels["job"] = true
+	if recorded.MatchString(expr) || strings.Contains(expr, "(up{") {
+		labels["job"], labels["instance"] = true, true
 	}
 	for _, g := range grouping.FindAllStringSubmatch(expr, -1) {
 		for l := range strings.SplitSeq(g[1], ",") {
@@ -168,6 +168,7 @@ func (f figures) missing(expr string) (all []string) {
 var rare = []string{
 	string(idem.CodeUnavailable), string(idem.CodeOverloaded), string(idem.CodeDuplicate),
 	string(idem.CodeInFlight), string(idem.CodeUncertain), string(idem.CodeKeyExpired),
+	string(idem.CodeQuotaExceeded), string(idem.CodeUpgradeNeeded), "caller_unknown", "refused",
 }
 
 // warningKinds returns the kinds of warnings in the source of a node.
@@ -180,7 +181,7 @@ func warningKinds(t *testing.T) (kinds []string) {
 	return kinds
 }
 
-// A real node has every metric, label and value that the alerts and the dashboard use.
+// A real node or gateway has every metric, label and value that the alerts and the dashboard use.
 // An expression with a wrong name has no result, so its alert would never fire.
 func TestAlertsAndDashboardNameWhatIsThere(t *testing.T) {
 	t.Parallel()
@@ -190,6 +191,7 @@ func TestAlertsAndDashboardNameWhatIsThere(t *testing.T) {
 	if status != 200 {
 		t.Fatal(status, text)
 	}
+	text += c.startGateway("shop", service(t), "127.0.0.1").metrics(t)
 	f := figuresOf(text + "onced_warning{kind=\"backups_fail\"} 1\n") // a healthy node has none
 	f["onced_warning"]["kind"] = warningKinds(t)
 	records := map[string]bool{}

@@ -88,7 +88,7 @@ func (p *pager) told() []string {
 	return slices.Sorted(maps.Keys(p.pages))
 }
 
-func startPrometheus(t *testing.T, c *cluster, pager string) *prometheus {
+func startPrometheus(t *testing.T, c *cluster, pager string, gateways ...*gateway) *prometheus {
 	t.Helper()
 	program, err := exec.LookPath("prometheus")
 	if err != nil {
@@ -107,11 +107,15 @@ func startPrometheus(t *testing.T, c *cluster, pager string) *prometheus {
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
+	var admins []string
+	for _, g := range gateways {
+		admins = append(admins, g.admin)
+	}
 	settings := read(t, "../../deploy/monitoring/prometheus.yml")
 	for from, to := range map[string]string{
 		"10.0.0.1:4747": c.address(0), "10.0.0.2:4747": c.address(1), "10.0.0.3:4747": c.address(2),
 		"127.0.0.1:9093": strings.TrimPrefix(pager, "http://"), "job_name: onced": "job_name: payments", "interval: 15s": "interval: 5s",
-		"[alerts.yaml]": "[alerts.yaml, texts.yaml]",
+		"[alerts.yaml]": "[alerts.yaml, texts.yaml]", `10.0.1.1:4781", "10.0.1.2:4781`: strings.Join(admins, `", "`),
 	} {
 		if !strings.Contains(settings, from) {
 			t.Fatalf("prometheus.yml has no %s", from)
@@ -129,8 +133,8 @@ func startPrometheus(t *testing.T, c *cluster, pager string) *prometheus {
 	p := &prometheus{t: t, url: "http://" + nodetest.Address(nodetest.FreeBlock(t))}
 	nodetest.StartProgram(t, program, "--config.file", filepath.Join(dir, "prometheus.yml"),
 		"--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", strings.TrimPrefix(p.url, "http://"))
-	nodetest.Eventually(t, "Prometheus has read all three nodes", func() bool {
-		return len(p.query(`up{job="payments"} == 1`)) == 3
+	nodetest.Eventually(t, "Prometheus has read all nodes and gateways", func() bool {
+		return len(p.query(`up{job="payments"} == 1`)) == 3 && len(p.query(`onced:gateway_up:max == 1`)) == len(gateways)
 	})
 	return p
 }
@@ -288,15 +292,18 @@ func (c *cluster) leader() int {
 // losing another one would stop all writes, and for the second. The consequences cause
 // no further page. The settings are those that users copy, with TLS and a token.
 func TestOneOutageIsOnePage(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t)
 	c.use()
 	pager := newPager(t)
-	p := startPrometheus(t, c, pager.URL)
+	g := c.startGateway("shop", service(t), "127.0.0.1")
+	p := startPrometheus(t, c, pager.URL, g)
 	c.call()
+	g.order(t)
 	p.becomes()
 	for _, panel := range panels(t) {
 		for _, target := range panel.Targets {
-			expr := strings.NewReplacer("$job", "payments", "$__rate_interval", "10s").Replace(target.Expr)
+			expr := strings.NewReplacer("$job", "payments", "$gateways", "gateways", "$__rate_interval", "10s").Replace(target.Expr)
 			if !strings.HasSuffix(expr, "> 0") && len(p.query(expr)) == 0 {
 				t.Errorf("the panel %s is empty: %s", panel.Title, expr)
 			}
