@@ -13,6 +13,11 @@ type UncertainRequest struct {
 	Limit  int    // 1 to 1000; 0: 100
 	Cursor string // NextCursor of the previous page
 	Local  bool   // the state of the node that answers, which may be out of date
+
+	// Nodes of 0.3.0 and older refuse these filters. With a filter, a page that is not the
+	// last may be short or empty.
+	Pattern string // the Pattern of an idem.UncertainPattern, such as "POST /orders/*/pay"
+	Search  string // the whole key as sent, correlation id, effect id or stored key
 }
 
 // Uncertain returns a page of the uncertain keys in the namespace of c, oldest first.
@@ -25,6 +30,12 @@ func (c *Client) Uncertain(ctx context.Context, req UncertainRequest) (*idem.Unc
 	}
 	if req.Cursor != "" {
 		q.Set("cursor", req.Cursor)
+	}
+	if req.Pattern != "" {
+		q.Set("pattern", req.Pattern)
+	}
+	if req.Search != "" {
+		q.Set("search", req.Search)
 	}
 	return read(ctx, c, "/v1/uncertain"+query(q, req.Local, 0), func(list *idem.UncertainList) bool { return list.Records != nil })
 }

@@ -79,6 +79,9 @@ func (v *View) Uncertain(in []UncertainIn, after Place, now LeaseTime, visit fun
 	for _, u := range in {
 		q := &claimQueue{state: v.state, order: order{kindPending, u.Namespace}, until: int64(now) + 1}
 		q.from = q.order.at(max(u.from, int64(after.Since)))
+		if u.Namespace == after.Namespace && u.from <= int64(after.Since) {
+			q.from = append(q.from, after.Key...) // thousands of leases may have ended at the same instant
+		}
 		if q.fill(after) {
 			queues = append(queues, q)
 		}

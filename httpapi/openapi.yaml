@@ -1240,11 +1240,13 @@ paths:
       operationId: uncertain
       summary: Uncertain records
       description: >-
-        The uncertain records of all namespaces that the caller may read, the longest uncertain first. total, oldest and namespaces cover all of them, whatever operation, holder or olderThan is given. The first page also groups the first 10,000 by namespace, operation and holder.
+        The uncertain records of all namespaces that the caller may read, the longest uncertain first. total, oldest and namespaces cover all of them, whatever other filter is given. The first page also counts the first 10,000: in groups by namespace, operation and holder, and in patterns, which fold the ids in a path. With a filter, a page that is not the last may be short or empty.
       parameters:
         - {name: namespace, in: query, schema: {type: string}, example: payments}
         - {name: operation, in: query, schema: {type: string}}
+        - {name: pattern, in: query, description: "The pattern of an entry of patterns, such as `POST /orders/*/pay`. It selects the operations that fold to exactly this.", schema: {type: string}}
         - {name: holder, in: query, description: Only for the roles operator and admin., schema: {type: string}}
+        - {name: search, in: query, description: "The whole key or correlationId of a record. For the roles operator and admin, also its sentKey or effectId.", schema: {type: string}}
         - name: olderThan
           in: query
           description: Only records that have been uncertain for at least this long.
@@ -1268,6 +1270,7 @@ paths:
                 oldest: "2026-11-30T10:00:30.000Z"
                 namespaces: [{name: payments, count: 1, oldest: "2026-11-30T10:00:30.000Z"}]
                 groups: [{namespace: payments, operation: payments.charge, holder: gw-1, count: 1, oldest: "2026-11-30T10:00:30.000Z"}]
+                patterns: [{namespace: payments, pattern: payments.charge, holder: gw-1, count: 1, oldest: "2026-11-30T10:00:30.000Z", newest: "2026-11-30T10:00:30.000Z"}]
                 grouped: 1
                 records:
                   - namespace: payments
@@ -2490,6 +2493,7 @@ components:
         version: {$ref: "#/components/schemas/Version"}
         createdAt: {$ref: "#/components/schemas/Time"}
         leaseExpiresAt: {$ref: "#/components/schemas/Time"}
+        leaseRuns: {type: boolean, description: "Only in the list of uncertain records: the lease has not ended, so the work may still take effect."}
         uncertainSince: {$ref: "#/components/schemas/Time", description: With status uncertain.}
         doubtedAt: {$ref: "#/components/schemas/Time", description: When the holder reported that it had stopped and does not know the outcome.}
         doubtReason: {type: string}
@@ -2734,6 +2738,7 @@ components:
         oldest: {$ref: "#/components/schemas/Time"}
         namespaces: {type: array, items: {$ref: "#/components/schemas/UncertainNamespace"}}
         groups: {type: array, items: {$ref: "#/components/schemas/UncertainGroup"}}
+        patterns: {type: array, items: {$ref: "#/components/schemas/UncertainPattern"}}
         grouped: {type: integer, minimum: 0, description: How many records the groups cover.}
         records: {type: array, items: {$ref: "#/components/schemas/Record"}}
         nextCursor: {type: string}
@@ -2746,6 +2751,18 @@ components:
         name: {type: string}
         count: {type: integer, minimum: 0}
         oldest: {$ref: "#/components/schemas/Time"}
+    UncertainPattern:
+      type: object
+      additionalProperties: false
+      required: [namespace, pattern, count, oldest, newest]
+      properties:
+        namespace: {type: string}
+        pattern: {type: string, description: "The operation, with `*` for each segment of its path that looks like an id."}
+        holder: {type: string, description: Only for the roles operator and admin.}
+        count: {type: integer, minimum: 0}
+        oldest: {$ref: "#/components/schemas/Time"}
+        newest: {$ref: "#/components/schemas/Time"}
+        redrivable: {type: integer, minimum: 1, description: "Those that a retry may still settle."}
     UncertainGroup:
       type: object
       additionalProperties: false

@@ -177,6 +177,7 @@ type recordView struct {
 	secret   bool // show the attemptId and the token
 
 	redrivable bool
+	leaseRuns  bool // set only in the list of uncertain records
 }
 
 // Statuses that are derived from the time and not stored.
@@ -252,6 +253,7 @@ func (v *recordView) write(e *encoder) {
 	e.number(`"version":`, r.Version)
 	e.time(`"createdAt":`, r.CreatedAt)
 	e.timeIf(`"leaseExpiresAt":`, leaseEnd(r))
+	e.flag(`"leaseRuns":`, v.leaseRuns)
 	if v.status == statusUncertain {
 		e.timeIf(`"uncertainSince":`, r.UncertainSince())
 	}

@@ -83,7 +83,7 @@ func (s *Server) table() []*route {
 			verb: http.MethodGet, name: "audit", role: fsm.RoleAdmin,
 			query: []string{"order", "namespace", "key", "action", "cursor", "limit", "consistency", "minIndex"}, serve: (*call).serveAudit,
 		}}},
-		{"/v1/uncertain", []method{get("uncertain", (*call).serveUncertain, "namespace", "operation", "holder", "olderThan", "limit", "cursor", "consistency", "minIndex")}},
+		{"/v1/uncertain", []method{get("uncertain", (*call).serveUncertain, "namespace", "operation", "pattern", "holder", "search", "olderThan", "limit", "cursor", "consistency", "minIndex")}},
 		{"/v1/find", []method{get("find", (*call).serveFind, "key", "sent", "caller", "consistency", "minIndex")}},
 		{"/v1/activity", []method{get("activity", (*call).serveActivity)}},
 		{EventsPath, []method{get("events", (*call).serveEvents, "namespace", "kind", "key")}},

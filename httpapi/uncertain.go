@@ -10,6 +10,7 @@ import (
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/triage"
 )
 
 const (
@@ -20,6 +21,7 @@ const (
 // uncertainQuery selects uncertain records.
 type uncertainQuery struct {
 	namespace, operation, holder string
+	filter                       triage.Filter
 	olderThan                    time.Duration
 	after                        fsm.Place
 	limit                        int
@@ -30,6 +32,7 @@ func (c *call) uncertainQuery() (q uncertainQuery, err *idem.Error) {
 		return q, err
 	}
 	q.namespace, q.operation, q.holder = c.query["namespace"], c.query["operation"], c.query["holder"]
+	q.filter = triage.Filter{Pattern: c.query["pattern"], Search: c.query["search"]}
 	if _, given := c.query["namespace"]; given {
 		if err := idem.CheckNamespace(q.namespace); err != nil {
 			return q, err
@@ -77,6 +80,10 @@ func (p *uncertainPage) write(e *encoder) {
 	e.any(p.Namespaces)
 	e.name(`"groups":`)
 	e.any(p.Groups)
+	if len(p.Patterns) > 0 {
+		e.name(`"patterns":`)
+		e.any(p.Patterns)
+	}
 	e.number(`"grouped":`, uint64(p.Grouped))
 	e.name(`"records":`)
 	(&recordPage{records: p.records}).list(e)
@@ -151,6 +158,7 @@ func (p *uncertainPage) count(v *fsm.View, in []fsm.UncertainIn, now fsm.Moment)
 func (c *call) fillUncertain(p *uncertainPage, v *fsm.View, in []fsm.UncertainIn, q uncertainQuery, now fsm.Moment) {
 	type cause struct{ namespace, operation, holder string }
 	groups := map[cause]*idem.UncertainGroup{}
+	var patterns triage.Groups
 	first, visited, rest := q.after == fsm.Place{}, 0, restThrice()
 	until := now.Time.Add(-q.olderThan)
 	var last fsm.Place
@@ -173,16 +181,22 @@ func (c *call) fillUncertain(p *uncertainPage, v *fsm.View, in []fsm.UncertainIn
 		}
 		view := machineView(v, r, now, false)
 		view.secret = c.seesSecrets(view.status)
+		view.leaseRuns = r.HeldAt(now.Lease)
+		seen := view.summary()
+		if !q.filter.Matches(seen) {
+			return true
+		}
 		if !full {
 			p.records = append(p.records, view)
 		}
-		of := cause{r.Namespace, r.Operation, ""}
-		if view.secret {
-			of.holder = r.Holder
+		if !first {
+			return true
 		}
+		patterns.Add(seen)
+		of := cause{seen.Namespace, seen.Operation, seen.Holder}
 		g, ok := groups[of]
 		if !ok {
-			g = &idem.UncertainGroup{Namespace: of.namespace, Operation: of.operation, Holder: of.holder, Oldest: stamp(r.UncertainSince())}
+			g = &idem.UncertainGroup{Namespace: of.namespace, Operation: of.operation, Holder: of.holder, Oldest: seen.UncertainSince}
 			groups[of] = g
 		}
 		g.Count++
@@ -193,10 +207,7 @@ func (c *call) fillUncertain(p *uncertainPage, v *fsm.View, in []fsm.UncertainIn
 		}
 		return true
 	})
-	if !first {
-		p.Grouped, p.Redrivable = 0, 0
-		return
-	}
+	p.Patterns = patterns.Largest()
 	for _, g := range groups {
 		p.Groups = append(p.Groups, *g)
 	}
@@ -204,6 +215,23 @@ func (c *call) fillUncertain(p *uncertainPage, v *fsm.View, in []fsm.UncertainIn
 		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Operation, b.Operation), cmp.Compare(a.Holder, b.Holder))
 	})
 	p.Groups = p.Groups[:min(len(p.Groups), mostGroups)]
+}
+
+// summary returns what filters and groups need of an uncertain record, as far as the caller
+// may see it.
+func (v *recordView) summary() *idem.Record {
+	r := v.rec
+	seen := &idem.Record{
+		Namespace: r.Namespace, Key: r.Key, Operation: r.Operation, CorrelationID: r.CorrelationID,
+		UncertainSince: stamp(r.UncertainSince()), Redrivable: v.redrivable,
+	}
+	if v.secret {
+		seen.Holder, seen.SentKey = r.Holder, r.SentKey
+	}
+	if v.secret && r.Effect != nil {
+		seen.EffectID = r.Effect.ID
+	}
+	return seen
 }
 
 func cursorAt(p fsm.Place) string {

@@ -12,11 +12,12 @@ type Identity struct {
 
 // UncertainList is a page of uncertain records, oldest first.
 type UncertainList struct {
-	Total      int64                `json:"total"`            // in the namespaces, regardless of other filters
-	Oldest     string               `json:"oldest,omitempty"` // since when the oldest one is uncertain
-	Namespaces []UncertainNamespace `json:"namespaces"`       // those with uncertain records, the largest number first
-	Groups     []UncertainGroup     `json:"groups"`           // only on the first page, the largest first
-	Grouped    int64                `json:"grouped"`          // number of records in the groups
+	Total      int64                `json:"total"`              // in the namespaces, regardless of other filters
+	Oldest     string               `json:"oldest,omitempty"`   // since when the oldest one is uncertain
+	Namespaces []UncertainNamespace `json:"namespaces"`         // those with uncertain records, the largest number first
+	Groups     []UncertainGroup     `json:"groups"`             // only on the first page, the largest first
+	Patterns   []UncertainPattern   `json:"patterns,omitempty"` // Groups with the ids in their paths folded; nodes of 0.3.0 send none
+	Grouped    int64                `json:"grouped"`            // number of records in the groups
 	Records    []Record             `json:"records"`
 	NextCursor string               `json:"nextCursor,omitempty"`
 	Redrivable int64                `json:"redrivable,omitzero"` // of Grouped, those that a retry may still settle
@@ -36,6 +37,18 @@ type UncertainGroup struct {
 	Holder     string `json:"holder,omitempty"` // only for callers that may resolve them
 	Count      int64  `json:"count"`
 	Oldest     string `json:"oldest"`
+	Redrivable int64  `json:"redrivable,omitzero"` // of Count, those that a retry may still settle
+}
+
+// UncertainPattern counts the uncertain records of one holder whose operations differ only in
+// the ids in their paths.
+type UncertainPattern struct {
+	Namespace  string `json:"namespace"`
+	Pattern    string `json:"pattern"`          // such as POST /orders/*/pay
+	Holder     string `json:"holder,omitempty"` // only for callers that may resolve them
+	Count      int64  `json:"count"`
+	Oldest     string `json:"oldest"`
+	Newest     string `json:"newest"`              // a record that became uncertain later was not counted
 	Redrivable int64  `json:"redrivable,omitzero"` // of Count, those that a retry may still settle
 }
 

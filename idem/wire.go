@@ -130,6 +130,7 @@ type Record struct {
 	Version        uint64      `json:"version"`
 	CreatedAt      string      `json:"createdAt"`
 	LeaseExpiresAt string      `json:"leaseExpiresAt,omitempty"`
+	LeaseRuns      bool        `json:"leaseRuns,omitzero"` // only in an UncertainList: the lease has not ended, so the work may still take effect
 	UncertainSince string      `json:"uncertainSince,omitempty"`
 	DoubtedAt      string      `json:"doubtedAt,omitempty"` // when the holder reported that it does not know whether its work took effect
 	DoubtReason    string      `json:"doubtReason,omitempty"`

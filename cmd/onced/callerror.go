@@ -186,10 +186,10 @@ func (a *app) problemHint(p *apicall.Refusal, c called) string {
 		return look
 	case idem.CodeNotFound:
 		if c.verb == "get --sent" {
-			return "does the namespace have a caller rule (onced ns get " + cmp.Or(c.namespace, "NAME") + ")? Then name the caller: --caller-id ID"
+			return "does the namespace have a caller rule (onced ns get " + cmp.Or(c.namespace, "NAME") + ")? Then name the caller: --caller-id ID; an uncertain key needs none: onced key get --search KEY"
 		}
 		if c.verb == "resolve" || c.verb == "get" {
-			return "list the keys: " + c.command("key ls") + "; for a key that a client sent to a gateway: onced key get --sent KEY"
+			return "list the keys: " + c.command("key ls") + "; for a key that a client sent to a gateway: onced key get --sent KEY; for the request id of an uncertain key: onced key get --search ID"
 		}
 		return "reserve it first: " + c.onKey("reserve", c.key)
 	case idem.CodeUnauthorized:

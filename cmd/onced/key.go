@@ -36,6 +36,7 @@ func (a *app) keyGetCommand() *cobra.Command {
 		reading   reading
 		namespace string
 		sent      sentFlags
+		search    string
 		watch     bool
 	)
 	cmd := &cobra.Command{
@@ -46,12 +47,24 @@ func (a *app) keyGetCommand() *cobra.Command {
 
 A gateway stores a key under another name if it has characters that onced's own keys
 do not allow, or if the namespace has a caller rule. Use --sent to look up a key as
-the client sent it.`,
+the client sent it.
+
+--search finds an uncertain key by the key as it was sent, or by the request id,
+without the caller. If several match, it lists them.`,
 		Example: `  onced key get order-0001
   onced key get order-0001 -n payments -o json
   onced key get --sent 'a+b/c=='
-  onced key get --sent 12345 --caller-id user-7`,
-		Args: oneKey,
+  onced key get --sent 12345 --caller-id user-7
+  onced key get --search 7f3c9a1be2d04c55`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if !cmd.Flags().Changed("search") {
+				return oneKey(cmd, args)
+			}
+			if len(args) > 0 {
+				return usagef("--search cannot be used together with KEY or --sent")
+			}
+			return refuseEmpty(cmd, "search")
+		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c := called{verb: "get", namespace: namespace}
 			if len(args) > 0 {
@@ -59,6 +72,9 @@ the client sent it.`,
 			}
 			show := func(a *app) error {
 				look := keyLook{app: a, client: &client, reading: reading}
+				if search != "" {
+					return look.search(cmd.Context(), namespace, search)
+				}
 				if sent.Sent == "" {
 					return look.show(cmd.Context(), c)
 				}
@@ -78,6 +94,7 @@ the client sent it.`,
 	flags.SortFlags = false
 	flags.StringVarP(&namespace, "namespace", "n", "", "namespace of the key (default: search all)")
 	sent.insteadOfKey(cmd)
+	addSearchFlag(cmd, &search)
 	addWatchFlag(cmd, &watch)
 	reading.addFlag(cmd)
 	client.addFlags(cmd)
@@ -107,6 +124,7 @@ func recordLines(r *idem.Record, now time.Time) []string {
 		status += "; " + whoSettles(r, now)
 	}
 	add("status", status)
+	add("sent as", oneCell(r.SentKey))
 	add("operation", r.Operation)
 	add("error", r.ErrorCode)
 	response := string(r.Response)

@@ -1,17 +1,10 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
-	"strconv"
-	"strings"
-	"time"
 
-	"github.com/go-json-experiment/json/jsontext"
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/client"
@@ -37,6 +30,7 @@ func (a *app) resolveCommand() *cobra.Command {
 		version                             uint64
 		ask                                 probing
 		all                                 resolveAll
+		from                                string
 	)
 	cmd := &cobra.Command{
 		Use:   "resolve KEY --token TOKEN --verdict VERDICT --reason REASON --actor ACTOR",
@@ -68,9 +62,16 @@ needs --all-attempts, and so does failed after a redrive.
 {"verdict":"committed","response":{...}}, see docs/probes.md.
 
 To resolve many keys, give --all-of NAMESPACE instead of KEY and --token. Filter with
---operation, --holder and --older-than, and preview with --dry-run. Keys that change
-meanwhile are skipped and counted (exit code 5). not_applied asks you to type the
-number of keys; scripts give --yes-all N.`,
+--operation, --pattern, --holder and --older-than, and preview with --dry-run. Keys
+that change meanwhile are skipped and counted (exit code 5). not_applied asks you to
+type the number of keys; scripts give --yes-all N.
+
+To give each key a verdict of its own, export them with onced uncertain -o csv, fill in
+the columns verdict and response, and give the file to --from. Only the column ref
+names a key. An optional column errorCode is read too, and all others are ignored.
+A row without a verdict changes nothing. The whole file is checked before the first
+change. A key that has changed since the export is skipped and listed (exit code 5).
+It is safe to run the command again.`,
 		Example: `  onced key get order-0001                 # status uncertain, its token
   onced resolve order-0001 --token 1700000000000001 --verdict committed \
     --response '{"chargeId":"ch_81"}' --reason 'found in the statement' --actor alice
@@ -78,18 +79,30 @@ number of keys; scripts give --yes-all N.`,
     --error-code never_arrived --reason 'not in the statement after 2 days' --actor alice
   onced resolve order-0001 --probe http://127.0.0.1:8080/orders/by-key/order-0001 --actor alice
   onced resolve --all-of payments --operation charges.create --older-than 10m \
-    --verdict failed --reason 'the bank was down' --actor alice --dry-run`,
+    --verdict failed --reason 'the bank was down' --actor alice --dry-run
+  onced resolve --from open.csv --reason 'statement of 3 May' --actor alice --dry-run`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if all.namespace == "" {
+			switch hasFile := cmd.Flags().Changed("from"); {
+			case hasFile && len(args) > 0:
+				return usagef("KEY and --from cannot be used together")
+			case hasFile:
+			case all.namespace == "":
 				return oneKey(cmd, args)
-			}
-			if len(args) > 0 {
+			case len(args) > 0:
 				return usagef("KEY and --all-of cannot be used together")
 			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			changed := cmd.Flags().Changed
+			if changed("from") {
+				file := &resolveFile{app: a, client: &client, bulk: all.bulk, path: from}
+				file.common = idem.SettleRequest{Reason: reason, Actor: actor, AllAttempts: allAttempts}
+				if changed("namespace") {
+					file.namespace = namespace
+				}
+				return file.run(cmd)
+			}
 			if err := all.check(cmd); err != nil {
 				return err
 			}
@@ -105,12 +118,9 @@ number of keys; scripts give --yes-all N.`,
 				return &exitError{exitUsage, "--token is required: the fencing token of the attempt that you checked", "see it with: " + called{namespace: namespace}.onKey("key get", args[0])}
 			case verdict == "":
 				return usagef("--verdict is required: committed, failed or not_applied")
-			case reason == "":
-				return usagef("--reason is required for the audit trail")
-			case reason == howYouKnow:
-				return &exitError{exitUsage, "nothing has changed: --reason is still the placeholder", "write what you checked, and where, instead of " + howYouKnow}
-			case actor == "":
-				return &exitError{exitUsage, "--actor is required for the audit trail", "give your name, for example: --actor alice"}
+			}
+			if err := checkAudited(reason, actor); err != nil {
+				return err
 			}
 			if sure && verdict != "not_applied" {
 				return usagef("--sure requires --verdict not_applied")
@@ -164,279 +174,24 @@ number of keys; scripts give --yes-all N.`,
 	flags.StringVar(&ask.url, "probe", "", "URL at which the service reports the key's outcome, instead of --verdict")
 	flags.StringVar(&ask.headerFile, "probe-header-file", "", "file with headers for the probe request, such as Authorization: Bearer TOKEN")
 	a.acceptSent(cmd, &client, &namespace)
+	flags.StringVar(&from, "from", "", "resolve the keys in this file, instead of KEY: an export of onced uncertain -o csv with verdicts, or - for standard input")
 	all.addFlags(cmd)
 	client.addFlags(cmd)
 	_ = cmd.RegisterFlagCompletionFunc(verdictFlag, cobra.FixedCompletions(verdicts, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
 
-// resolveAll settles many uncertain keys of a namespace with one verdict.
-type resolveAll struct {
-	namespace string
-	filter    uncertainFilter
-	dryRun    bool
-	yesAll    int
-}
-
-func (all *resolveAll) addFlags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&all.namespace, "all-of", "", "resolve the uncertain keys of this namespace, instead of KEY")
-	all.filter.addFlags(cmd)
-	cmd.Flags().BoolVar(&all.dryRun, "dry-run", false, "with --all-of: list the matching keys, and change nothing")
-	cmd.Flags().IntVar(&all.yesAll, "yes-all", 0, "with --all-of and not_applied: confirm the number of keys, without a prompt")
-}
-
-// check refuses flags that would have no effect. Some are only for --all-of, and others
-// only for a KEY.
-func (all *resolveAll) check(cmd *cobra.Command) error {
-	wrong, with := []string{"operation", "holder", "older-than", "dry-run", "yes-all"}, "requires --all-of NAMESPACE"
-	if all.namespace != "" {
-		wrong, with = []string{"token", "expected-version", "namespace", "sure", "probe"}, "is for one KEY, not for --all-of"
-	}
-	for _, name := range wrong {
-		if cmd.Flags().Changed(name) {
-			return usagef("--%s %s", name, with)
-		}
-	}
-	for _, name := range []string{"operation", "holder"} {
-		if f := cmd.Flags().Lookup(name); f.Changed && f.Value.String() == "" {
-			return usagef("--%s is empty, and nothing has changed: give it a value, or leave it out", name)
-		}
-	}
-	if all.filter.olderThan < 0 {
-		return usagef("--older-than is negative, and nothing has changed: use a duration such as 10m")
-	}
-	return nil
-}
-
-// doubtful is an uncertain key, with the attempt and the version that the verdict is
-// for.
-type doubtful struct {
-	key, token  string
-	version     uint64
-	hasEffectID bool
-}
-
-// resolvedAll says what happened to the keys.
-type resolvedAll struct {
-	Uncertain int              `json:"uncertain"` // the number of keys at the start
-	Resolved  int              `json:"resolved"`
-	Before    int              `json:"before,omitzero"` // somebody else had already given the same verdict
-	Refused   []idem.ToldError `json:"refused"`         // these stay as they are
-	DryRun    bool             `json:"dryRun,omitzero"`
-}
-
-// run settles the keys that are uncertain now. It names each with the attempt and the
-// version that it has read. So if a key changes after that, it is not settled.
-func (all *resolveAll) run(ctx context.Context, a *app, client *apiClient, verdict idem.SettleRequest) error {
-	c := called{verb: "settle", namespace: all.namespace}
-	page, at, err := a.uncertain(ctx, client, &reading{consistency: "strong"}, all.filter.query(all.namespace), 1<<31-1)
-	if err != nil {
-		return a.callError(err, c, client.out)
-	}
-	keys := make([]doubtful, len(page.Records))
-	for i, raw := range page.Records {
-		r, err := readRecord(raw)
-		if err != nil {
-			return err
-		}
-		if r.Token == "" {
-			return &exitError{exitDenied, "your API token can read the keys, but not resolve them", "resolving needs the role operator; an admin can list the roles: onced token ls"}
-		}
-		keys[i] = doubtful{r.Key, r.Token, r.Version, r.EffectID != ""}
-	}
-	if !client.out.json {
-		if err := all.show(a, page, at); err != nil {
-			return err
-		}
-	}
-	done := &resolvedAll{Uncertain: len(keys), Refused: []idem.ToldError{}, DryRun: all.dryRun}
-	if len(keys) > 0 && !all.dryRun {
-		if verdict.Verdict == "not_applied" {
-			if err := all.confirm(a, len(keys)); err != nil {
-				return err
-			}
-		}
-		err = all.settle(ctx, a, client, verdict, keys, done)
-	}
-	if told := all.tell(a, client.out, done, verdict.Verdict); told != nil {
-		return told
-	}
-	if err != nil {
-		return a.callError(err, c, output{})
-	}
-	if len(done.Refused) > 0 {
-		return &exitError{exitConflict, grouped(int64(len(done.Refused))) + " keys were not resolved, and are unchanged", "list the remaining keys: " + c.command("uncertain")}
-	}
-	return nil
-}
-
-// shownKeys is the largest number of keys that a dry run lists.
-const shownKeys = 10
-
-// show prints how many keys the verdict is for. In a dry run it also lists them.
-func (all *resolveAll) show(a *app, page *uncertainPage, at time.Time) error {
-	n := int64(len(page.Records))
-	page.Total, page.Namespaces = n, []idem.UncertainNamespace{{Name: all.namespace, Count: n}}
-	if n > 0 {
-		oldest, err := readRecord(page.Records[0])
-		if err != nil {
-			return err
-		}
-		page.Oldest = oldest.UncertainSince
-	}
-	if _, err := fmt.Fprintln(a.stdout, uncertainLine(page, at)); err != nil || !all.dryRun {
-		return err
-	}
-	if n > shownKeys {
-		page.Records, page.NextCursor = page.Records[:shownKeys], "more"
-	}
-	return a.printUncertain(page, at)
-}
-
-// confirm returns an error unless the user gives the number of keys that not_applied
-// would free. Without --yes-all it asks for the number.
-func (all *resolveAll) confirm(a *app, n int) error {
-	typed := all.yesAll
-	if typed == 0 {
-		fmt.Fprintf(a.stderr, "\nnot_applied frees these keys: the next caller of each RUNS. If one of them ran, or its request\nis still in flight, that is a double run. Type the number of keys to confirm: ")
-		line, _ := bufio.NewReader(a.stdin).ReadString('\n')
-		typed, _ = strconv.Atoi(strings.ReplaceAll(strings.TrimSpace(line), ",", ""))
-	}
-	if typed == n {
-		return nil
-	}
-	return &exitError{
-		exitUsage, fmt.Sprintf("nothing has changed: not_applied would free %d keys, and the number given is %d", n, typed),
-		fmt.Sprintf("if all of them certainly did not run, and will not: --yes-all %d", n),
-	}
-}
-
-// tell prints what happened to the keys.
-func (all *resolveAll) tell(a *app, out output, done *resolvedAll, verdict string) error {
+// checkAudited refuses a verdict that would not say in the audit trail who gave it, and why.
+func checkAudited(reason, actor string) error {
 	switch {
-	case out.json:
-		return a.printJSON(done)
-	case done.Uncertain == 0:
-		return nil
-	case all.dryRun:
-		_, err := fmt.Fprintf(a.stdout, "\nnothing has changed; without --dry-run %s keys are resolved as %s\n", grouped(int64(done.Uncertain)), verdict)
-		return err
-	}
-	reasons := map[idem.Code]int{}
-	for _, r := range done.Refused {
-		reasons[r.Code]++
-	}
-	lines := []string{fmt.Sprintf("%s\t%s", verdict, grouped(int64(done.Resolved)))}
-	if done.Before > 0 {
-		lines = append(lines, fmt.Sprintf("%s before you said so\t%s", verdict, grouped(int64(done.Before))))
-	}
-	for _, code := range slices.Sorted(maps.Keys(reasons)) {
-		lines = append(lines, fmt.Sprintf("unchanged, %s\t%s", code, grouped(int64(reasons[code]))))
-	}
-	if left := done.Uncertain - done.decided(); left > 0 {
-		lines = append(lines, "not decided\t"+grouped(int64(left)))
-	}
-	return table(a.stdout, lines...)
-}
-
-// settle sends the keys in batches, one after the other.
-func (all *resolveAll) settle(ctx context.Context, a *app, client *apiClient, verdict idem.SettleRequest, keys []doubtful, done *resolvedAll) error {
-	size := max(1, min(toldAtOnce, toldBytes/(len(verdict.Response)+len(verdict.Reason)+512)))
-	for part := range slices.Chunk(keys, size) {
-		if err := all.batch(ctx, a, client, verdict, part, done); err != nil {
-			return err
-		}
-		if !client.out.json && len(keys) > size {
-			fmt.Fprintf(a.stderr, "%s of %s\n", grouped(int64(done.decided())), grouped(int64(len(keys))))
-		}
+	case reason == "":
+		return usagef("--reason is required for the audit trail")
+	case reason == howYouKnow:
+		return &exitError{exitUsage, "nothing has changed: --reason is still the placeholder", "write what you checked, and where, instead of " + howYouKnow}
+	case actor == "":
+		return &exitError{exitUsage, "--actor is required for the audit trail", "give your name, for example: --actor alice"}
 	}
 	return nil
-}
-
-// batchOperation is one item of a batch.
-type batchOperation struct {
-	Op string `json:"op"`
-	idem.SettleRequest
-}
-
-// batch settles some keys. If a node cannot decide, it asks the next one. That is safe,
-// because the same verdict on the same attempt changes nothing the second time.
-func (all *resolveAll) batch(ctx context.Context, a *app, client *apiClient, verdict idem.SettleRequest, keys []doubtful, done *resolvedAll) error {
-	operations := make([]batchOperation, len(keys))
-	for i := range keys {
-		operations[i] = batchOperation{"resolve", verdict}
-		operations[i].AllAttempts = verdict.AllAttempts && keys[i].hasEffectID // older nodes refuse the member
-		operations[i].Key, operations[i].Token, operations[i].ExpectedVersion = &keys[i].key, &keys[i].token, &keys[i].version
-	}
-	body, err := marshalBody(map[string]any{"operations": operations})
-	if err != nil {
-		return err
-	}
-	endpoints, err := client.endpoints(a)
-	if err != nil {
-		return err
-	}
-	earlier := *done
-	for i := range endpoints {
-		ask := *client
-		ask.endpointList = strings.Join(endpoints[i:], ",")
-		var r *apicall.Answer
-		if r, err = ask.do(ctx, a, "POST", namespacePath(all.namespace, "batch"), body, 0); err != nil {
-			return err
-		}
-		*done = earlier // what the node before this one has settled is told again
-		if err = done.add(r, keys, verdict); exitOf(err) != exitUnavailable {
-			return err
-		}
-	}
-	return err
-}
-
-// decided returns the number of keys that got an answer.
-func (done *resolvedAll) decided() int { return done.Resolved + done.Before + len(done.Refused) }
-
-// says reports whether this verdict settled the record in body, and not an equal one of
-// somebody else. If body has no record, it assumes so.
-func says(body jsontext.Value, verdict idem.SettleRequest) bool {
-	var answer idem.Answer
-	if unmarshalReply(&apicall.Answer{Body: body}, &answer) != nil || answer.Record == nil {
-		return true
-	}
-	by := answer.Record.Resolution
-	return by != nil && by.Actor == verdict.Actor && by.Reason == verdict.Reason
-}
-
-// add counts the answers to a batch. If the node could not decide about some of the
-// keys, it returns that problem.
-func (done *resolvedAll) add(r *apicall.Answer, keys []doubtful, verdict idem.SettleRequest) error {
-	var answer idem.BatchAnswer
-	if err := unmarshalReply(r, &answer); err != nil {
-		return err
-	}
-	if len(answer.Results) != len(keys) {
-		return &exitError{exitInternal, fmt.Sprintf("the node returned %d results for %d keys", len(answer.Results), len(keys)), "see what is left with: onced uncertain"}
-	}
-	var undecided error
-	for i, result := range answer.Results {
-		if result.Status/100 == 2 {
-			if says(result.Body, verdict) {
-				done.Resolved++
-			} else {
-				done.Before++
-			}
-			continue
-		}
-		problem := &apicall.Refusal{Status: result.Status}
-		if err := unmarshalReply(&apicall.Answer{Body: result.Body}, &problem.Problem); err != nil {
-			return err
-		}
-		if exitOf(problem) == exitUnavailable {
-			undecided = problem
-			continue
-		}
-		done.Refused = append(done.Refused, idem.ToldError{Key: keys[i].key, Code: problem.Problem.Code, Detail: problem.Problem.Detail})
-	}
-	return undecided
 }
 
 // probing has the flags for asking the service what happened to a key.

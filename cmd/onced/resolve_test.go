@@ -195,7 +195,7 @@ func TestPartOfABatchIsCounted(t *testing.T) {
 	t.Parallel()
 	done := &resolvedAll{}
 	r := &apicall.Answer{Body: []byte(`{"results":[{"status":200,"body":{}},{"status":503,"body":{"code":"idempotency_unavailable","status":503}}]}`)}
-	err := done.add(r, make([]doubtful, 2), idem.SettleRequest{})
+	err := done.add(r, []doubtful{{verdict: &idem.SettleRequest{}}, {verdict: &idem.SettleRequest{}}})
 	if exitOf(err) != exitUnavailable || done.Resolved != 1 || done.decided() != 1 {
 		t.Errorf("%v, %+v", err, done)
 	}

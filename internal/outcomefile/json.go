@@ -11,7 +11,7 @@ import (
 )
 
 // jsonLines reads an object from each line.
-func jsonLines(s *source) Next {
+func (k *kind) jsonLines(s *source) Next {
 	return func() (Row, error) {
 		for {
 			line, err := s.peek()
@@ -20,14 +20,14 @@ func jsonLines(s *source) Next {
 			}
 			if s.skip(); !decoration.Match(line) {
 				r := Row{Line: s.lines}
-				return r.checked(0, r.setMembers(line))
+				return k.checked(&r, 0, k.setMembers(&r, line))
 			}
 		}
 	}
 }
 
 // jsonValues reads objects, and arrays of them, wherever their lines end.
-func jsonValues(s *source) Next {
+func (k *kind) jsonValues(s *source) Next {
 	// setMembers refuses these two, for one row only.
 	lenient := []jsontext.Options{jsontext.AllowInvalidUTF8(true), jsontext.AllowDuplicateNames(true)}
 	in := jsontext.NewDecoder(s, lenient...)
@@ -53,12 +53,12 @@ func jsonValues(s *source) Next {
 			if err != nil {
 				return r, ended(r.Line, err)
 			}
-			return r.checked(ends(value), r.setMembers(value))
+			return k.checked(&r, ends(value), k.setMembers(&r, value))
 		}
 	}
 }
 
-func (r *Row) setMembers(object []byte) error {
+func (k *kind) setMembers(r *Row, object []byte) error {
 	var members map[string]jsontext.Value
 	if err := json.Unmarshal(object, &members); err != nil {
 		return fmt.Errorf("is not such an object: %w", err)
@@ -66,6 +66,9 @@ func (r *Row) setMembers(object []byte) error {
 	var seen []string
 	for _, name := range slices.Sorted(maps.Keys(members)) {
 		col, value := column(name), members[name]
+		if k.ignores(col) {
+			continue
+		}
 		if slices.Contains(seen, col) {
 			return fmt.Errorf("has the member %q twice", col)
 		}
@@ -75,7 +78,7 @@ func (r *Row) setMembers(object []byte) error {
 		if col != "response" && col != "responseomitted" && !whole && json.Unmarshal(value, &text) != nil {
 			return fmt.Errorf("%.40q is %.40s, neither text nor a whole number", name, text)
 		}
-		if err := r.set(col, text); err != nil {
+		if err := k.set(r, col, text); err != nil {
 			return fmt.Errorf("has a member %.40q; %w", name, err)
 		}
 	}

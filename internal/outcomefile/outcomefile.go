@@ -1,5 +1,6 @@
 // Package outcomefile reads the outcomes of keys from what databases and spreadsheets
-// export. It holds one row at a time, and refuses a key that it would have to guess.
+// export: those to import, and the verdicts on uncertain keys. It holds one row at a time,
+// and refuses a key that it would have to guess.
 package outcomefile
 
 import (
@@ -23,6 +24,7 @@ type Row struct {
 	Caller, Mode       string
 	HasCaller, HasMode bool   // the column is there, even if it is empty
 	Namespace          string // in the markers of Tx
+	Ref                string // in a file of verdicts, in place of the key
 	Line               int
 }
 
@@ -59,11 +61,13 @@ var (
 	jsonStream = regexp.MustCompile(`^\s*(\[\s*([{\]]|$)|\{\s*$)`)
 	// What tools print around rows: nothing, a rule, or a count.
 	decoration = regexp.MustCompile(`(?i)^([-+|,;"\s]*|[\s"(]*(\d[\d,.]* (rows?|records?)( in set| affected| selected)?( \([\d.]+ sec\))?|(copy|total|total rows|rows|row count|count)[:,;"\s]+\d+( rows?)?)[).,;"\s]*)$`)
-	anOutcome  = regexp.MustCompile(`(?i)(^|[,;|\t:])[ "]*(committed|failed)[ "]*([,;|\t}\r\n]|$)`)
+	anOutcome  = regexp.MustCompile(`(?i)(^|[,;|\t:])[ "]*(committed|failed|not_applied)[ "]*([,;|\t}\r\n]|$)`)
 )
 
-// Open finds out the format of r, and reads its header.
-func Open(r io.Reader) (Next, error) {
+// Open finds out the format of a file to import, and reads its header.
+func Open(r io.Reader) (Next, error) { return imports.open(r) }
+
+func (k *kind) open(r io.Reader) (Next, error) {
 	s, err := newSource(r)
 	if err != nil {
 		return nil, err
@@ -76,17 +80,17 @@ func Open(r io.Reader) (Next, error) {
 		}
 		switch {
 		case jsonStream.Match(line):
-			return jsonValues(s), nil
+			return k.jsonValues(s), nil
 		case err != nil:
 			return nil, ended(s.lines+1, err)
 		case bytes.HasPrefix(bytes.TrimSpace(line), []byte("{")):
-			return jsonLines(s), nil
+			return k.jsonLines(s), nil
 		case decoration.Match(line):
 			continue
 		case anOutcome.Match(line):
-			return nil, fmt.Errorf("line %d is an outcome, and no line above it names the columns, as in key,verdict,response", s.lines+1)
+			return nil, fmt.Errorf("line %d is an outcome, and no line above it names the columns, as in %s,verdict,response", s.lines+1, k.id)
 		}
-		t, err := newTable(s, string(line))
+		t, err := k.newTable(s, string(line))
 		if err != nil {
 			return nil, fmt.Errorf("line %d %w", s.lines+1, err)
 		}
@@ -99,7 +103,7 @@ func Open(r io.Reader) (Next, error) {
 	if titles == 0 {
 		return nil, errors.New("the file is empty")
 	}
-	return nil, errors.New("the first line must name the columns, key and verdict among them")
+	return nil, fmt.Errorf("the first line %w", k.missingColumns())
 }
 
 var spelling = strings.NewReplacer("_", "", "-", "", " ", "")
@@ -109,8 +113,8 @@ func column(name string) string {
 	return spelling.Replace(strings.ToLower(strings.Trim(strings.TrimSpace(name), `"`)))
 }
 
-// set fills in a column.
-func (r *Row) set(column, value string) error {
+// setImported fills in a column of a file to import.
+func (r *Row) setImported(column, value string) error {
 	switch trimmed := strings.TrimSpace(value); column {
 	case "key":
 		r.Key = value
@@ -149,15 +153,26 @@ func depth(value []byte) (deepest int) {
 	}
 }
 
-// check refuses what a node would refuse, and names that no guard would ask for.
-func (r *Row) check() error {
+var errNotUTF8 = errors.New("the text is not UTF-8: export it as UTF-8 (in Excel: CSV UTF-8)")
+
+// checkImported refuses what a node would refuse, and names that no guard would ask for.
+func (r *Row) checkImported() error {
 	switch {
-	case strings.ContainsRune(r.Key+" "+r.Caller, utf8.RuneError) || !utf8.Valid(r.Response):
-		return errors.New("the text is not UTF-8: export it as UTF-8 (in Excel: CSV UTF-8)")
+	case strings.ContainsRune(r.Key+" "+r.Caller, utf8.RuneError):
+		return errNotUTF8
 	case strings.ContainsFunc(r.Key+r.Caller, unicode.IsControl):
 		return errors.New("the key or the caller has a control character")
 	case r.Key != strings.TrimSpace(r.Key) || r.Caller != strings.TrimSpace(r.Caller):
 		return errors.New("the key or the caller begins or ends with white space: remove it")
+	}
+	return r.checkOutcome()
+}
+
+// checkOutcome refuses the outcome of work that ran, if a node would refuse it.
+func (r *Row) checkOutcome() error {
+	switch {
+	case !utf8.Valid(r.Response):
+		return errNotUTF8
 	case r.Response != nil && !r.Response.IsValid():
 		return errors.New("response is not JSON: put text in double quotes")
 	case len(r.Response) > largestResponse:
@@ -177,9 +192,9 @@ func (r *Row) check() error {
 }
 
 // checked returns r, with err or its own fault as a *LineError.
-func (r *Row) checked(more int, err error) (Row, error) {
+func (k *kind) checked(r *Row, more int, err error) (Row, error) {
 	if err == nil {
-		err = r.check()
+		err = k.check(r)
 	}
 	if err != nil {
 		return *r, &LineError{r.Line, more, err.Error()}

@@ -16,6 +16,7 @@ import (
 // by default do not, even if a response has the separator in it.
 type table struct {
 	*source
+	*kind
 	quoted    *csv.Reader
 	header    string
 	separator string
@@ -24,22 +25,22 @@ type table struct {
 }
 
 // newTable returns nil if header is some other line.
-func newTable(s *source, header string) (*table, error) {
+func (k *kind) newTable(s *source, header string) (*table, error) {
 	for _, separator := range []string{",", ";", "\t", "|"} {
-		t := &table{source: s, header: strings.TrimRight(header, "\r\n"), separator: separator}
-		names := strings.Split(t.header, separator)
+		t := &table{source: s, kind: k, header: strings.TrimRight(header, "\r\n"), separator: separator}
+		names := t.names()
 		for _, name := range names {
 			t.columns = append(t.columns, column(name))
 		}
-		key, verdict := slices.Contains(t.columns, "key"), slices.Contains(t.columns, "verdict")
+		key, verdict := slices.Contains(t.columns, k.id), slices.Contains(t.columns, "verdict")
 		if len(names) < 2 || !key && !verdict {
 			continue
 		}
 		for i, col := range t.columns {
-			if col == "" {
+			if col == "" || k.ignores(col) {
 				continue
 			}
-			if err := new(Row).set(col, ""); err != nil {
+			if err := k.set(new(Row), col, ""); err != nil {
 				return nil, fmt.Errorf("names a column %.40q; %w", names[i], err)
 			}
 			if slices.Index(t.columns, col) < i {
@@ -47,7 +48,7 @@ func newTable(s *source, header string) (*table, error) {
 			}
 		}
 		if !key || !verdict {
-			return nil, errors.New("must name the columns, key and verdict among them")
+			return nil, k.missingColumns()
 		}
 		t.aligned = strings.Contains(header, " | ")
 		t.quoted = csv.NewReader(s)
@@ -58,6 +59,27 @@ func newTable(s *source, header string) (*table, error) {
 	return nil, nil
 }
 
+// names splits the header. Only the name of an ignored column can have the separator in it.
+func (t *table) names() []string {
+	if t.only != nil {
+		quoted := csv.NewReader(strings.NewReader(t.header))
+		quoted.Comma = rune(t.separator[0])
+		if names, err := quoted.Read(); err == nil {
+			return names
+		}
+	}
+	return strings.Split(t.header, t.separator)
+}
+
+// padded adds the empty cells that some spreadsheets drop from the end of a row. A line
+// without its end may have been cut short, and gets none.
+func (t *table) padded(cells []string, lineEnds bool) []string {
+	if t.only == nil || !lineEnds || len(cells) >= len(t.columns) {
+		return cells
+	}
+	return append(cells, make([]string, len(t.columns)-len(cells))...)
+}
+
 func (t *table) next() (Row, error) {
 	for ; ; t.skip() {
 		r := Row{Line: t.lines + 1}
@@ -66,24 +88,25 @@ func (t *table) next() (Row, error) {
 			return r, ended(r.Line, err)
 		}
 		line := strings.TrimRight(string(text), "\r\n")
+		lineEnds := len(line) < len(text)
 		if line == t.header || decoration.MatchString(line) {
 			continue
 		}
 		if cells, ok := t.unquoted(line); ok {
 			t.skip()
-			return r.checked(0, t.fill(&r, cells, t.separator == "\t"))
+			return t.checked(&r, 0, t.fill(&r, t.padded(cells, lineEnds), t.separator == "\t"))
 		}
 		cells, err := t.quoted.Read()
 		if t.room <= 0 {
 			return r, ended(r.Line, errLongRow)
 		}
 		if wrong, ok := errors.AsType[*csv.ParseError](err); ok {
-			return r.checked(wrong.Line-wrong.StartLine, wrong.Err)
+			return t.checked(&r, wrong.Line-wrong.StartLine, wrong.Err)
 		}
 		if err != nil {
 			return r, ended(r.Line, err)
 		}
-		return r.checked(strings.Count(strings.Join(cells, ""), "\n"), t.fill(&r, cells, false))
+		return t.checked(&r, strings.Count(strings.Join(cells, ""), "\n"), t.fill(&r, t.padded(cells, lineEnds), false))
 	}
 }
 
@@ -131,7 +154,7 @@ func (t *table) fill(r *Row, cells []string, escapes bool) (fault error) {
 		var err error
 		cell, name := cells[i], col == "key" || col == "caller"
 		switch {
-		case col == "" && cell == "":
+		case t.ignores(col) || col == "" && cell == "":
 			continue
 		case col == "":
 			err = fmt.Errorf("column %d has a value and no name", i+1)
@@ -139,12 +162,14 @@ func (t *table) fill(r *Row, cells []string, escapes bool) (fault error) {
 			cell = ""
 		case name && rewritten.MatchString(cell):
 			err = fmt.Errorf("the %s %.40s looks like a spreadsheet's rounded number, formula or error: export the column as text, or use JSON if it was sent so", col, cell)
+		case t.only != nil && col == "response" && rewritten.MatchString(cell):
+			err = fmt.Errorf("the response %.40s looks like a spreadsheet's rounded number, formula or error: format the column as text", cell)
 		case escapes && col == "response" && !isJSON(cell):
 			cell = unescape.Replace(cell)
 		case escapes && strings.Contains(cell, `\\`) && (name || isJSON(unescape.Replace(cell))):
 			err = fmt.Errorf(`the %s has \\, which between tabs may be one backslash or two: export CSV or JSON`, col)
 		}
-		fault = cmp.Or(fault, err, r.set(col, cell))
+		fault = cmp.Or(fault, err, t.set(r, col, cell))
 	}
 	return fault
 }

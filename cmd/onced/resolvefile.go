@@ -1,0 +1,214 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/go-json-experiment/json/jsontext"
+	"github.com/spf13/cobra"
+
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/cmdline"
+	"github.com/onced/onced/internal/outcomefile"
+	"github.com/onced/onced/internal/triage"
+)
+
+// resolveFile gives each key of an export the verdict in its row.
+type resolveFile struct {
+	*app
+	bulk
+	client    *apiClient
+	path      string
+	namespace string             // if it is set, every verdict must be for this namespace
+	common    idem.SettleRequest // what all verdicts share
+
+	keys    []doubtful
+	firsts  map[namespacedKey]doubtful // the first verdict on each key
+	refs    map[triage.Ref]bool        // of keys
+	empty   int                        // rows without a verdict
+	badRows int
+}
+
+// run checks the whole file, and then resolves its keys.
+func (f *resolveFile) run(cmd *cobra.Command) error {
+	ctx := cmd.Context()
+	if err := f.checkFlags(cmd); err != nil {
+		return err
+	}
+	if err := f.read(); err != nil {
+		return err
+	}
+	if err := f.compare(ctx); err != nil {
+		return err
+	}
+	if f.badRows > 0 {
+		return &exitError{exitUsage, fmt.Sprintf("nothing has changed: %s rows of the file are wrong", grouped(int64(f.badRows))), "correct them, or leave their verdict empty"}
+	}
+	report := f.plan()
+	if !f.client.out.json {
+		if err := f.printPlan(report); err != nil {
+			return err
+		}
+	}
+	var err error
+	if !f.dryRun {
+		if err := f.confirm(f.app, f.keys); err != nil {
+			return err
+		}
+		err = f.resolveMany(ctx, f.client, f.keys, &report.resolvedAll)
+	}
+	if told := f.printResult(report); told != nil {
+		return told
+	}
+	return f.endOfBulk(err, &report.resolvedAll, called{verb: "settle", namespace: f.namespace})
+}
+
+func (f *resolveFile) checkFlags(cmd *cobra.Command) error {
+	if f.path == "" {
+		return usagef("--from is empty: give a FILE, or - for standard input")
+	}
+	if err := cmp.Or(
+		refuseFlags(cmd, "is for one KEY, not for --from", "token", "expected-version", "sure", "probe", "probe-header-file"),
+		refuseFlags(cmd, "cannot be used with --from: each row has its own", "verdict", "response", "error-code"),
+		refuseFlags(cmd, "cannot be used with --from: the rows select the keys", "all-of", "operation", "pattern", "holder", "older-than"),
+		checkAudited(strings.TrimSpace(f.common.Reason), strings.TrimSpace(f.common.Actor)),
+	); err != nil {
+		return err
+	}
+	if err := cmp.Or(idem.CheckReason(f.common.Reason), idem.CheckActor(f.common.Actor)); err != nil {
+		return usagef("--%s", err.Detail)
+	}
+	return nil
+}
+
+// read takes the verdicts from the file, and reports each row that is wrong in itself.
+func (f *resolveFile) read() error {
+	in := f.stdin
+	if f.path != "-" {
+		file, err := os.Open(f.path)
+		if err != nil {
+			return usagef("--from: %v", err)
+		}
+		defer file.Close()
+		in = file
+	}
+	next, err := outcomefile.OpenVerdicts(in)
+	f.firsts, f.refs = map[namespacedKey]doubtful{}, map[triage.Ref]bool{}
+	for err == nil {
+		var row outcomefile.Row
+		row, err = next()
+		if wrong, ok := errors.AsType[*outcomefile.LineError](err); ok {
+			f.reject(wrong)
+			err = nil
+		} else if err == nil {
+			f.rejectIf(row.Line, f.take(row))
+		}
+	}
+	if !errors.Is(err, io.EOF) {
+		return &exitError{exitUsage, "nothing has changed: --from: " + err.Error(), "the file is an export of onced uncertain -o csv, with its columns verdict and response filled in"}
+	}
+	return nil
+}
+
+// take adds the verdict of a row, if it has one.
+func (f *resolveFile) take(row outcomefile.Row) error {
+	ref, err := triage.ParseRef(row.Ref)
+	switch {
+	case errors.Is(err, triage.ErrNoRef) && row.Verdict == "": // a note or a sum below the table
+		return nil
+	case err != nil:
+		return fmt.Errorf("%.80q %w", row.Ref, err)
+	case row.Verdict == "":
+		f.empty++
+		return nil
+	case f.namespace != "" && ref.Namespace != f.namespace:
+		return fmt.Errorf("the key is in the namespace %s, and -n says %s", ref.Namespace, f.namespace)
+	case ref.Leased && row.Verdict == "not_applied":
+		return errors.New("the lease still ran at the export, so the work could take effect later: for not_applied, wait for the lease, export again, and then read the ledger again")
+	}
+	verdict := f.common
+	verdict.Verdict, verdict.Response, verdict.ErrorCode = row.Verdict, row.Response, row.ErrorCode
+	key := doubtful{Ref: ref, verdict: &verdict, line: row.Line}
+	name := namespacedKey{ref.Namespace, ref.Key}
+	switch first, seen := f.firsts[name]; {
+	case !seen:
+		f.firsts[name] = key
+	case first.verdict.Verdict != verdict.Verdict:
+		return fmt.Errorf("it says %s, and line %d says %s for the same key", verdict.Verdict, first.line, first.verdict.Verdict)
+	case first.verdict.ErrorCode != verdict.ErrorCode || compact(first.verdict.Response) != compact(verdict.Response):
+		return fmt.Errorf("line %d has another response or errorCode for the same key", first.line)
+	}
+	ref.Leased = false // two exports may have the same attempt
+	if !f.refs[ref] {
+		f.refs[ref] = true
+		f.keys = append(f.keys, key)
+	}
+	return nil
+}
+
+func compact(value jsontext.Value) string {
+	value = value.Clone()
+	_ = value.Compact() // the file's reader has checked it, or it is empty
+	return string(value)
+}
+
+// compare finds the keys that are still uncertain as they were exported, and reports each
+// row that the cluster would refuse for lack of --all-attempts.
+func (f *resolveFile) compare(ctx context.Context) error {
+	slices.SortStableFunc(f.keys, func(a, b doubtful) int { return cmp.Compare(a.Namespace, b.Namespace) })
+	var current map[string]*idem.Record
+	for i := range f.keys {
+		key := &f.keys[i]
+		if i == 0 || key.Namespace != f.keys[i-1].Namespace {
+			var err error
+			if current, err = f.uncertainIn(ctx, key.Namespace); err != nil {
+				return f.callError(err, called{verb: "uncertain", namespace: key.Namespace}, f.client.out)
+			}
+		}
+		r := current[key.Key]
+		if key.outdated = r == nil || r.Token != key.Token || r.Version != key.Version; !key.outdated {
+			key.hasEffectID = r.EffectID != ""
+			f.rejectIf(key.line, needsAllAttempts(r, key.verdict))
+		}
+	}
+	return nil
+}
+
+func (f *resolveFile) uncertainIn(ctx context.Context, namespace string) (map[string]*idem.Record, error) {
+	list := uncertainList{app: f.app, client: f.client, reading: &reading{consistency: "strong"}, namespace: namespace}
+	page, err := list.read(ctx, noLimit)
+	if err != nil {
+		return nil, err
+	}
+	records, err := page.toResolve()
+	byKey := make(map[string]*idem.Record, len(records))
+	for i := range records {
+		byKey[records[i].Key] = &records[i]
+	}
+	return byKey, err
+}
+
+func needsAllAttempts(r *idem.Record, verdict *idem.SettleRequest) error {
+	denies := verdict.Verdict == "not_applied" || verdict.Verdict == "failed" && r.Redrives > 0
+	if !denies || r.EffectID == "" || verdict.AllAttempts {
+		return nil
+	}
+	return fmt.Errorf("%s must hold for every attempt with the effect id %s: look that id up at the receiver, then add --all-attempts", verdict.Verdict, r.EffectID)
+}
+
+func (f *resolveFile) rejectIf(line int, fault error) {
+	if fault != nil {
+		f.reject(&outcomefile.LineError{Line: line, Why: fault.Error()})
+	}
+}
+
+func (f *resolveFile) reject(wrong *outcomefile.LineError) {
+	f.badRows++
+	fmt.Fprintln(f.stderr, cmdline.Printable(oneCell(wrong.Error())))
+}

@@ -1,0 +1,239 @@
+package main
+
+import (
+	"encoding/csv"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/oncedtest"
+)
+
+// desk is an operator with a cluster.
+type desk struct {
+	t *testing.T
+	*oncedtest.Cluster
+	url string
+}
+
+func newDesk(t *testing.T, cluster *oncedtest.Cluster) *desk {
+	node := httptest.NewServer(cluster)
+	t.Cleanup(node.Close)
+	return &desk{t, cluster, node.URL}
+}
+
+func (d *desk) run(typed string, args ...string) ran {
+	return runCommand(d.t, []string{"ONCED_ENDPOINTS=" + d.url}, typed, args...)
+}
+
+// refs exports the keys, and returns their refs.
+func (d *desk) refs(args ...string) (refs []string) {
+	d.t.Helper()
+	got := d.run("", append([]string{"uncertain", "-o", "csv"}, args...)...)
+	rows, err := csv.NewReader(strings.NewReader(got.stdout)).ReadAll()
+	if got.code != exitOK || err != nil {
+		d.t.Fatalf("%v: %+v", err, got)
+	}
+	for _, row := range rows[1:] {
+		refs = append(refs, row[0])
+	}
+	return refs
+}
+
+func (d *desk) resolve(rows []string, typed string, flags ...string) ran {
+	file := filepath.Join(d.t.TempDir(), "open.csv")
+	if err := os.WriteFile(file, []byte("ref,verdict,response\n"+strings.Join(rows, "\n")+"\n"), 0o600); err != nil {
+		d.t.Fatal(err)
+	}
+	return d.run(typed, append([]string{"resolve", "--from", file, "--reason", "the ledger", "--actor", "alice"}, flags...)...)
+}
+
+func (d *desk) record(key string) *idem.Record {
+	d.t.Helper()
+	r, err := d.Client().Get(d.t.Context(), client.GetRequest{Key: key})
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	return r
+}
+
+// wants checks the statuses of order-0001 and on.
+func (d *desk) wants(statuses ...string) {
+	d.t.Helper()
+	for i, want := range statuses {
+		if r := d.record(fmt.Sprintf("order-%04d", i+1)); r.Status != want {
+			d.t.Errorf("%s is %s, want %s", r.Key, r.Status, want)
+		}
+	}
+}
+
+// ends checks the exit code, and that the output matches each expression.
+func (d *desk) ends(got ran, code int, expressions ...string) {
+	d.t.Helper()
+	if got.code != code {
+		d.t.Errorf("want exit code %d: %+v", code, got)
+	}
+	for _, e := range expressions {
+		if !regexp.MustCompile(e).MatchString(got.stdout + got.stderr) {
+			d.t.Errorf("no %s in %+v", e, got)
+		}
+	}
+}
+
+func TestResolveFromAnExport(t *testing.T) {
+	t.Parallel()
+	d := newDesk(t, uncertainKeys(t, 5))
+	ref := d.refs()
+	rows := []string{ref[0] + `,committed,"{""id"":10.10}"`, ref[1] + ",failed,", ref[2] + ",not_applied,", ref[2] + ",not_applied,", ref[3] + ",,", "checked by alice,,"}
+	d.ends(d.resolve(rows, "", "--dry-run"), exitOK, `committed +1 +1 +0`, `no verdict, so they stay as they are: 1\n`, `without --dry-run 3 keys`)
+	d.ends(d.resolve(rows, "3\n"), exitUsage, "would free 1 keys")
+	d.wants("uncertain", "uncertain", "uncertain", "uncertain", "uncertain")
+
+	d.ends(d.resolve(rows, "1\n"), exitOK, `resolved +3\n +committed +1\n +failed +1\n +not_applied +1\n`)
+	d.wants("committed", "failed", "released", "uncertain", "uncertain")
+	first := d.record("order-0001")
+	if string(first.Response) != `{"id":10.10}` || first.Resolution.Actor != "alice" {
+		t.Errorf("%+v", first)
+	}
+
+	d.ends(d.resolve(rows, ""), exitOK, `resolved +0\n`, `had this verdict already +3\n`)
+	d.ends(d.resolve([]string{ref[0] + ",committed,7"}, ""), exitConflict, "line 2: order-0001: skipped: .*already_settled")
+	if again := d.record("order-0001"); again.Version != first.Version {
+		t.Errorf("a second run has changed %+v", again)
+	}
+}
+
+func TestAnOldExportNeverChangesANewAttempt(t *testing.T) {
+	t.Parallel()
+	for _, verdict := range verdicts {
+		d := newDesk(t, uncertainKeys(t, 3))
+		ref := d.refs()
+		d.ends(d.resolve([]string{ref[0] + ",not_applied,"}, "1\n"), exitOK)
+		callCluster(t, d.Cluster, "reserve", `{"key":"order-0001","lease":"1s"}`)
+		callCluster(t, d.Cluster, "extend", `{"key":"order-0002","lease":"1s","token":"`+recordToken(t, d, "order-0002")+`"}`)
+		d.Advance(time.Minute)
+		rows := []string{ref[0] + "," + verdict + ",", ref[1] + "," + verdict + ",", ref[2] + ",failed,"}
+		d.ends(d.resolve(rows, "", "--dry-run"), exitOK, "line 2: order-0001: resolved or changed", "without --dry-run 1 keys")
+		d.ends(d.resolve(rows, ""), exitConflict, "line 2: order-0001: .*stale_token", "line 3: order-0002: .*stale_version")
+		d.wants("uncertain", "uncertain", "failed")
+	}
+}
+
+func TestOneBadRowChangesNothing(t *testing.T) {
+	t.Parallel()
+	d := newDesk(t, uncertainKeys(t, 2))
+	callCluster(t, d.Cluster, "reserve", `{"key":"order-0003","lease":"1s","redriveFor":"1h"}`)
+	d.Advance(time.Minute)
+	callCluster(t, d.Cluster, "reserve", `{"key":"order-0004","lease":"30s"}`)
+	callCluster(t, d.Cluster, "doubt", `{"key":"order-0004","reason":"502","token":"`+recordToken(t, d, "order-0004")+`"}`)
+	d.ends(d.run("", "uncertain", "-o", "csv"), exitOK, "1 with a lease that still runs", "1 with an effect id")
+	ref := d.refs()
+	d.Advance(time.Minute) // the end of the lease does not make the old export good
+	good := ref[0] + ",committed,"
+	for row, why := range map[string]string{
+		strings.Replace(ref[1], "order-0002", "order-0001", 1) + ",failed,": "changed or cut short",
+		"order-0002,failed,":     "is not a ref",
+		",failed,":               "is not a ref",
+		ref[1] + ",yes,":         `the verdict is "yes"`,
+		ref[0] + ",failed,":      "line 2 says committed",
+		ref[0] + ",committed,7":  "line 2 has another response",
+		ref[2] + ",not_applied,": "add --all-attempts",
+		ref[3] + ",not_applied,": "the lease still ran",
+	} {
+		d.ends(d.resolve([]string{good, row}, "1\n"), exitUsage, "line 3: .*"+why, "nothing has changed")
+	}
+	for _, flags := range [][]string{{"--sure"}, {"--verdict", "failed"}, {"--all-of", "default"}, {"--pattern", "x"}, {"order-0001"}, {"--reason", howYouKnow}, {"--actor", "a\nb"}, {"-n", "other"}} {
+		d.ends(d.resolve([]string{good}, "", flags...), exitUsage)
+	}
+	d.wants("uncertain", "uncertain", "uncertain", "uncertain")
+	rows := []string{ref[1] + ",not_applied,", ref[2] + ",not_applied,", ref[3] + ",committed,"}
+	d.ends(d.resolve(rows, "2\n", "--all-attempts"), exitOK, "1 of the 2 keys to free have an effect id")
+	d.wants("uncertain", "released", "released", "committed")
+}
+
+func TestExportAndResolveSpanPagesAndNamespaces(t *testing.T) {
+	t.Parallel()
+	d := newDesk(t, uncertainKeys(t, largestPage+2))
+	d.ends(d.run("", "ns", "set", "mail"), exitOK)
+	d.ends(d.run("", "reserve", "order-0001", "-n", "mail", "--lease", "1s"), exitOK)
+	d.Advance(time.Minute)
+	var rows []string
+	for _, ref := range d.refs() {
+		rows = append(rows, ref+",failed,")
+	}
+	d.ends(d.resolve(rows[:len(rows)-1], ""), exitOK, "250 of 1,002", `resolved +1,002`)
+	d.ends(d.run("", "uncertain", "-n", "default"), exitOK, "^nothing is uncertain in default\nin all namespaces, 1 uncertain: mail 1")
+	d.ends(d.resolve(rows, "", "-o", "json"), exitOK, `"resolved":1,"before":1002,`)
+}
+
+// routeKeys leaves 30 keys of one route uncertain, and one of a route that looks like it.
+func routeKeys(t *testing.T) *oncedtest.Cluster {
+	cluster := oncedtest.New(t)
+	for i := 1; i <= 31; i++ {
+		order := strings.Replace(fmt.Sprint(i), "31", "bulk", 1)
+		callCluster(t, cluster, "reserve", fmt.Sprintf(`{"key":"order-%04d","sentKey":"sent %d","operation":"POST /orders/%s/pay","correlationId":"request-%d","lease":"1s"}`, i, i/2, order, i))
+	}
+	cluster.Advance(time.Minute)
+	return cluster
+}
+
+func TestGroupsSelectTheirKeys(t *testing.T) {
+	t.Parallel()
+	for _, old := range []bool{false, true} {
+		d := newDesk(t, routeKeys(t))
+		if old {
+			d.url = withoutPatterns(t, d)
+		}
+		d.ends(d.run("", "uncertain"), exitOK, `\n30 .* POST /orders/\*/pay .*\n1 .* POST /orders/bulk/pay`)
+		all := []string{"resolve", "--all-of", "default", "--verdict", "failed", "--reason", "r", "--actor", "alice"}
+		for _, filter := range [][]string{{"--operation", "POST /orders/*/pay"}, {"--pattern", "POST /orders/{id}/pay"}, {"--holder", "nobody"}, {"--older-than", "1h"}} {
+			d.ends(d.run("", append(all, filter...)...), exitOK, "^31 uncertain: .*\n0 of them match\n")
+			d.ends(d.run("", append(append(all, "-o", "json"), filter...)...), exitOK, `"unmatched":31`)
+		}
+		d.ends(d.run("", append(all, "--pattern", "")...), exitUsage)
+		d.ends(d.run("", append(all, "--pattern", "POST /orders/*/pay")...), exitOK, `failed +30\n`)
+		if left := d.refs(); len(left) != 1 || !strings.Contains(left[0], "order-0031") {
+			t.Errorf("left are %q", left)
+		}
+	}
+}
+
+// withoutPatterns returns the URL of a node that lists uncertain keys as those of 0.3.0 do.
+func withoutPatterns(t *testing.T, cluster http.Handler) string {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Has("pattern") || r.URL.Query().Has("search") {
+			t.Errorf("an old node refuses %s", r.URL)
+		}
+		answer := httptest.NewRecorder()
+		cluster.ServeHTTP(answer, r)
+		for name, values := range answer.Header() {
+			w.Header()[name] = values
+		}
+		w.WriteHeader(answer.Code)
+		fmt.Fprint(w, strings.Replace(answer.Body.String(), `"patterns":`, `"whatever":`, 1))
+	}))
+	t.Cleanup(node.Close)
+	return node.URL
+}
+
+func TestAnUncertainKeyIsFoundByItsRequest(t *testing.T) {
+	t.Parallel()
+	d := newDesk(t, routeKeys(t))
+	callCluster(t, d.Cluster, "doubt", `{"key":"order-0004","reason":"status 507","token":"`+recordToken(t, d, "order-0004")+`"}`)
+	d.ends(d.run("", "uncertain", "--search", "sent 2"), exitOK, "2 of them match", "order-0004 .* sent 2 +request-4 +status 507\n")
+	d.ends(d.run("", "key", "get", "--search", "request-4"), exitOK, "key +order-0004\n", "sent as +sent 2\n", "status 507")
+	d.ends(d.run("", "key", "get", "--search", "sent 2"), exitOK, "^2 uncertain keys match", "order-0005")
+	d.ends(d.run("", "key", "get", "--search", "sent 2", "-o", "json"), exitUsage)
+	d.ends(d.run("", "key", "get", "--search", "request"), exitNotFound, "none of the 31 uncertain keys")
+	d.ends(d.run("", "key", "get", "--search", "request-4", "--sent", "sent 2"), exitUsage)
+	d = newDesk(t, uncertainKeys(t, 1))
+	d.ends(d.run("", "uncertain", "--search", "sent 2"), exitOK, "0 of them match", "from feature level 6 on")
+}

@@ -1,0 +1,243 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/go-json-experiment/json/jsontext"
+	"github.com/spf13/cobra"
+
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
+	"github.com/onced/onced/internal/triage"
+)
+
+// bulk has the flags that --all-of and --from share.
+type bulk struct {
+	dryRun bool
+	yesAll int
+}
+
+func (b *bulk) addFlags(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&b.dryRun, "dry-run", false, "with --all-of or --from: show what would be resolved, and change nothing")
+	cmd.Flags().IntVar(&b.yesAll, "yes-all", 0, "with --all-of or --from: confirm the number of keys that not_applied frees, without a prompt")
+}
+
+// refuseFlags returns an error if one of the flags was given.
+func refuseFlags(cmd *cobra.Command, why string, flags ...string) error {
+	for _, name := range flags {
+		if cmd.Flags().Changed(name) {
+			return usagef("--%s %s", name, why)
+		}
+	}
+	return nil
+}
+
+// doubtful is a key with its verdict, and the attempt and the version that the verdict is for.
+type doubtful struct {
+	triage.Ref
+	verdict     *idem.SettleRequest // without the key
+	hasEffectID bool
+	line        int  // in the file, if there is one
+	outdated    bool // it is no longer uncertain in this version: the node only says what became of it
+}
+
+// resolvedAll says what happened to the keys.
+type resolvedAll struct {
+	Uncertain int            `json:"uncertain"`          // the number of keys at the start
+	Unmatched int64          `json:"unmatched,omitzero"` // the number of uncertain keys, if the filter has selected none
+	Resolved  int            `json:"resolved"`
+	Before    int            `json:"before,omitzero"` // they already had the same verdict
+	Refused   []refusedKey   `json:"refused"`         // these stay as they are
+	DryRun    bool           `json:"dryRun,omitzero"`
+	byVerdict map[string]int // of Resolved
+}
+
+type refusedKey struct {
+	idem.ToldError
+	Line int `json:"line,omitzero"`
+}
+
+// confirm returns an error unless the user gives the number of keys that not_applied
+// would free. Without --yes-all it asks for the number.
+func (b *bulk) confirm(a *app, keys []doubtful) error {
+	n, effects := 0, 0
+	for _, key := range keys {
+		if key.verdict.Verdict == "not_applied" && !key.outdated {
+			n++
+			if key.hasEffectID {
+				effects++
+			}
+		}
+	}
+	if n == 0 {
+		return nil
+	}
+	typed := b.yesAll
+	if typed == 0 {
+		if effects > 0 {
+			fmt.Fprintf(a.stderr, "\n%s of the %s keys to free have an effect id. No attempt with that id may have run, not only the last.", grouped(int64(effects)), grouped(int64(n)))
+		}
+		fmt.Fprintf(a.stderr, "\nnot_applied frees these keys: the next caller of each RUNS. If one of them ran, or its request\nis still in flight, that is a double run. Type the number of keys to confirm: ")
+		line, _ := bufio.NewReader(a.stdin).ReadString('\n')
+		typed, _ = strconv.Atoi(strings.ReplaceAll(strings.TrimSpace(line), ",", ""))
+	}
+	if typed == n {
+		return nil
+	}
+	return &exitError{
+		exitUsage, fmt.Sprintf("nothing has changed: not_applied would free %d keys, and the number given is %d", n, typed),
+		fmt.Sprintf("if all of them certainly did not run, and will not: --yes-all %d", n),
+	}
+}
+
+// resolveMany sends the verdicts in batches, one after the other. The keys of a namespace
+// should be next to each other.
+func (a *app) resolveMany(ctx context.Context, client *apiClient, keys []doubtful, done *resolvedAll) error {
+	for left := keys; len(left) > 0; {
+		size := batchSize(left)
+		if err := a.resolveBatch(ctx, client, left[:size], done); err != nil {
+			return err
+		}
+		left = left[size:]
+		if !client.out.json && size < len(keys) {
+			fmt.Fprintf(a.stderr, "%s of %s\n", grouped(int64(done.decided())), grouped(int64(len(keys))))
+		}
+	}
+	return nil
+}
+
+// batchSize returns how many of the first keys go into one batch: at least one.
+func batchSize(keys []doubtful) int {
+	bytes := 0
+	for i, key := range keys {
+		bytes += len(key.verdict.Response) + len(key.verdict.Reason) + 512
+		if i == toldAtOnce || i > 0 && (bytes > toldBytes || key.Namespace != keys[0].Namespace) {
+			return i
+		}
+	}
+	return len(keys)
+}
+
+// batchOperation is one item of a batch.
+type batchOperation struct {
+	Op string `json:"op"`
+	idem.SettleRequest
+}
+
+// resolveBatch settles some keys of one namespace. If a node cannot decide, it asks the next
+// one. That is safe, because the same verdict on the same attempt changes nothing the second time.
+func (a *app) resolveBatch(ctx context.Context, client *apiClient, keys []doubtful, done *resolvedAll) error {
+	operations := make([]batchOperation, len(keys))
+	for i := range keys {
+		key := &keys[i]
+		operations[i] = batchOperation{"resolve", *key.verdict}
+		operations[i].AllAttempts = key.verdict.AllAttempts && key.hasEffectID // older nodes refuse the member
+		operations[i].Key, operations[i].Token, operations[i].ExpectedVersion = &key.Key, &key.Token, &key.Version
+	}
+	body, err := marshalBody(map[string]any{"operations": operations})
+	if err != nil {
+		return err
+	}
+	endpoints, err := client.endpoints(a)
+	if err != nil {
+		return err
+	}
+	earlier := *done
+	for i := range endpoints {
+		ask := *client
+		ask.endpointList = strings.Join(endpoints[i:], ",")
+		var r *apicall.Answer
+		if r, err = ask.do(ctx, a, "POST", namespacePath(keys[0].Namespace, "batch"), body, 0); err != nil {
+			return err
+		}
+		*done = earlier // what the node before this one has settled is told again
+		if err = done.add(r, keys); exitOf(err) != exitUnavailable {
+			return err
+		}
+	}
+	return err
+}
+
+// decided returns the number of keys that got an answer.
+func (done *resolvedAll) decided() int { return done.Resolved + done.Before + len(done.Refused) }
+
+// says reports whether this verdict settled the record in body, and not an equal one of
+// somebody else. If body has no record, it assumes so.
+func says(body jsontext.Value, verdict *idem.SettleRequest) bool {
+	var answer idem.Answer
+	if unmarshalReply(&apicall.Answer{Body: body}, &answer) != nil || answer.Record == nil {
+		return true
+	}
+	by := answer.Record.Resolution
+	return by != nil && by.Actor == verdict.Actor && by.Reason == verdict.Reason
+}
+
+// add counts the answers to a batch. If the node could not decide about some of the
+// keys, it returns that problem.
+func (done *resolvedAll) add(r *apicall.Answer, keys []doubtful) error {
+	var answer idem.BatchAnswer
+	if err := unmarshalReply(r, &answer); err != nil {
+		return err
+	}
+	if len(answer.Results) != len(keys) {
+		return &exitError{exitInternal, fmt.Sprintf("the node returned %d results for %d keys", len(answer.Results), len(keys)), "see what is left with: onced uncertain"}
+	}
+	counts := map[string]int{} // a new map, so that a copy of done keeps its counts
+	maps.Copy(counts, done.byVerdict)
+	done.byVerdict = counts
+	var undecided error
+	for i, result := range answer.Results {
+		key := &keys[i]
+		if result.Status/100 == 2 {
+			if !key.outdated && says(result.Body, key.verdict) {
+				done.Resolved++
+				counts[key.verdict.Verdict]++
+			} else {
+				done.Before++
+			}
+			continue
+		}
+		problem := &apicall.Refusal{Status: result.Status}
+		if err := unmarshalReply(&apicall.Answer{Body: result.Body}, &problem.Problem); err != nil {
+			return err
+		}
+		if exitOf(problem) == exitUnavailable {
+			undecided = problem
+			continue
+		}
+		done.Refused = append(done.Refused, refusedKey{idem.ToldError{Key: key.Key, Code: problem.Problem.Code, Detail: problem.Problem.Detail}, key.line})
+	}
+	return undecided
+}
+
+// unchangedLines counts those of the keys that were refused, or got no answer.
+func (done *resolvedAll) unchangedLines(keys int) (lines []string) {
+	reasons := map[idem.Code]int{}
+	for _, r := range done.Refused {
+		reasons[r.Code]++
+	}
+	for _, code := range slices.Sorted(maps.Keys(reasons)) {
+		lines = append(lines, fmt.Sprintf("unchanged, %s\t%s", code, grouped(int64(reasons[code]))))
+	}
+	if left := keys - done.decided(); left > 0 {
+		lines = append(lines, "not decided\t"+grouped(int64(left)))
+	}
+	return lines
+}
+
+// endOfBulk returns the error with which the command ends. err is that of resolveMany.
+func (a *app) endOfBulk(err error, done *resolvedAll, c called) error {
+	if err != nil {
+		return a.callError(err, c, output{})
+	}
+	if len(done.Refused) > 0 {
+		return &exitError{exitConflict, grouped(int64(len(done.Refused))) + " keys were not resolved, and are unchanged", "list the remaining keys: " + c.command("uncertain")}
+	}
+	return nil
+}

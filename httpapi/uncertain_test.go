@@ -1,0 +1,62 @@
+package httpapi
+
+import (
+	"fmt"
+	"net/url"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/idem"
+)
+
+func TestUncertainKeysAreGroupedByPatternAndSearched(t *testing.T) {
+	t.Parallel()
+	e, _ := watching(t)
+	for i, order := range []string{"7", "8", "bulk"} {
+		e.post("reserve", fmt.Sprintf(`{"key":"digest-000%d","sentKey":"sent %s","operation":"POST /orders/%s/pay","correlationId":"request-%d","lease":"1s"}`, i, order, order, i)).ok(201)
+	}
+	e.node.advance(time.Minute)
+	list := func(query string, headers ...string) idem.UncertainList {
+		return into[idem.UncertainList](t, e.do("GET", "/v1/uncertain?"+query, "", headers...).ok(200))
+	}
+	all := list("")
+	if len(all.Groups) != 3 || len(all.Patterns) != 2 || all.Patterns[0].Pattern != "POST /orders/*/pay" || all.Patterns[0].Count != 2 {
+		t.Errorf("groups %+v, patterns %+v", all.Groups, all.Patterns)
+	}
+	for query, want := range map[string]int{
+		"pattern=" + url.QueryEscape("POST /orders/*/pay"):   2,
+		"pattern=" + url.QueryEscape("POST /orders/7/pay"):   0,
+		"operation=" + url.QueryEscape("POST /orders/*/pay"): 0,
+		"search=sent+8": 1, "search=request-2": 1, "search=digest-0000": 1, "search=sent": 0,
+	} {
+		if got := list(query); len(got.Records) != want || got.Grouped != int64(want) || got.Total != 3 {
+			t.Errorf("%s: %+v", query, got)
+		}
+	}
+}
+
+func TestAReaderCannotGuessASentKey(t *testing.T) {
+	t.Parallel()
+	e, root := guardedEdge(t)
+	e.do("POST", "/v1/namespaces/a/reserve", `{"key":"digest-0001","sentKey":"ann@example.com","lease":"1s"}`, bearing(root)...).ok(201)
+	e.node.advance(time.Minute)
+	for role, want := range map[string]int{"read": 0, "write": 0, "operator": 1} {
+		got := into[idem.UncertainList](t, e.do("GET", "/v1/uncertain?search=ann%40example.com", "", bearing(e.token(root, role, role, "a"))...).ok(200))
+		if len(got.Records) != want || got.Grouped != int64(want) {
+			t.Errorf("the role %s finds %+v", role, got)
+		}
+	}
+}
+
+func TestUncertainSaysWhetherTheLeaseRuns(t *testing.T) {
+	t.Parallel()
+	e, _ := watching(t)
+	claim := into[idem.Answer](t, e.post("reserve", `{"key":"order-0001","lease":"10s"}`).ok(201))
+	e.post("doubt", `{"key":"order-0001","token":"`+claim.Token+`","reason":"502"}`).ok(200)
+	for _, want := range []bool{true, false} {
+		if got := into[idem.UncertainList](t, e.do("GET", "/v1/uncertain", "").ok(200)); got.Records[0].LeaseRuns != want {
+			t.Errorf("leaseRuns is not %t: %+v", want, got.Records[0])
+		}
+		e.node.advance(11 * time.Second)
+	}
+}

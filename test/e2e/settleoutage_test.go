@@ -1,0 +1,242 @@
+package e2e
+
+import (
+	"encoding/csv"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/onced/onced/internal/manual"
+	"github.com/onced/onced/internal/nodetest"
+)
+
+// shopOrder is a customer's payment. Both customers use the same keys.
+type shopOrder struct {
+	number        int
+	customer, key string
+}
+
+// takesEffect says whether the first request is booked. All four combinations occur for
+// the two orders with one key.
+func (o shopOrder) takesEffect() bool { return (o.number/2%4)>>(o.number%2)&1 == 1 }
+
+func shopOrders(n int) (orders []shopOrder) {
+	awkward := []string{"=1+1", "00123", "12345678901234567890", "'quoted", "a;=b", "1e5", "Dec-25", "-7"}
+	for i := range n {
+		key := fmt.Sprintf("pay-%04d", i/2)
+		if i/2 < len(awkward) {
+			key = awkward[i/2]
+		}
+		orders = append(orders, shopOrder{i, []string{"alice", "bob"}[i%2], key})
+	}
+	return orders
+}
+
+// brokenShop is a service that knows nothing of onced. It books each payment that it gets, unless it is broken.
+type brokenShop struct {
+	mu          sync.Mutex
+	fault       string // "": none; "5xx"; "hang"
+	log, ledger [][]string
+	payments    map[int][]string // the ids of each order's payments
+}
+
+func (s *brokenShop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	_, _ = io.Copy(io.Discard, r.Body)
+	number, _ := strconv.Atoi(strings.Split(r.URL.Path, "/")[2])
+	order := shopOrder{number, r.Header.Get("X-User-Id"), r.Header.Get("Idempotency-Key")}
+	s.mu.Lock()
+	fault, payment := s.fault, fmt.Sprint("p_", len(s.ledger))
+	s.log = append(s.log, []string{r.Header.Get("X-Request-Id"), order.customer, order.key})
+	if fault == "" || order.takesEffect() {
+		s.ledger = append(s.ledger, []string{order.customer, order.key, payment})
+		s.payments[number] = append(s.payments[number], payment)
+	}
+	s.mu.Unlock()
+	switch fault {
+	case "5xx":
+		w.WriteHeader(http.StatusInternalServerError)
+	case "hang":
+		<-r.Context().Done()
+	default:
+		fmt.Fprintf(w, `{"paymentId":%q}`, payment)
+	}
+}
+
+func (s *brokenShop) set(fault string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.fault = fault
+}
+
+func (s *brokenShop) requests() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.log)
+}
+
+func (s *brokenShop) save(t *testing.T, dir string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for name, rows := range map[string][][]string{"log.csv": s.log, "ledger.csv": s.ledger} {
+		var text strings.Builder
+		if err := csv.NewWriter(&text).WriteAll(rows); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text.String()), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+const shopNginx = `daemon off; master_process off; pid nginx.pid; error_log stderr crit;
+events { worker_connections 1024; }
+http {
+  access_log off;
+  client_body_temp_path temp; proxy_temp_path temp; fastcgi_temp_path temp; uwsgi_temp_path temp; scgi_temp_path temp;
+  map $http_authorization $customer { "Bearer of-alice" alice; "Bearer of-bob" bob; }
+  upstream gateways { server %s max_fails=0; server %s max_fails=0; }
+  server {
+    listen %s;
+    location / {
+      proxy_pass http://gateways;
+      proxy_http_version 1.1;
+      proxy_set_header X-User-Id $customer;
+      proxy_set_header X-Request-Id $request_id;
+    }
+  }
+}
+`
+
+func startShopNginx(t *testing.T, listen, first, second string) {
+	program, err := exec.LookPath("nginx")
+	if err != nil {
+		program = "/usr/sbin/nginx"
+	}
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil, shopNginx, first, second, listen), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	nodetest.StartProgram(t, program, "-p", dir, "-c", "nginx.conf", "-e", "stderr")
+	nodetest.Eventually(t, "nginx listens", func() bool {
+		conn, err := net.Dial("tcp", listen)
+		return err == nil && conn.Close() == nil
+	})
+}
+
+// payOrders sends each order once, and returns the statuses and bodies.
+func payOrders(entrance string, orders []shopOrder, atOnce int) []string {
+	answers := make([]string, len(orders))
+	var callers errgroup.Group
+	callers.SetLimit(atOnce)
+	for i, o := range orders {
+		callers.Go(func() error {
+			r, _ := http.NewRequest("POST", fmt.Sprintf("http://%s/orders/%d/pay", entrance, o.number), strings.NewReader(`{"amount":10}`))
+			r.Header.Set("Authorization", "Bearer of-"+o.customer)
+			r.Header.Set("Idempotency-Key", o.key)
+			res, err := http.DefaultClient.Do(r)
+			if err != nil {
+				answers[i] = err.Error()
+				return nil
+			}
+			defer res.Body.Close()
+			body, _ := io.ReadAll(res.Body)
+			answers[i] = fmt.Sprint(res.StatusCode, " ", string(body))
+			return nil
+		})
+	}
+	_ = callers.Wait()
+	return answers
+}
+
+// Killed gateways and 5xx leave 500 keys uncertain, of which half took effect. The operator has
+// only the service's log, its ledger, and the commands of docs/outage.md. It needs nginx and sqlite3.
+func TestOutageIsSettledAsThePageSays(t *testing.T) {
+	nodetest.OnlyLong(t, "TestResolveFromAnExport")
+	t.Parallel()
+	n := dev(t)
+	endpoints := n.url(0) + "," + n.url(1) + "," + n.url(2)
+	n.does([]string{"ns", "set", "payments", "--caller", "header:X-User-Id"})
+	shop := &brokenShop{payments: map[int][]string{}}
+	shop.log, shop.ledger = [][]string{{"request_id", "customer", "key"}}, [][]string{{"customer", "key", "payment_id"}}
+	service := httptest.NewServer(shop)
+	t.Cleanup(service.Close)
+	port := nodetest.FreePorts(t, 5)
+	entrance := nodetest.Address(port + 4)
+	startGateways := func() (both []*nodetest.Process) {
+		for i := range 2 {
+			g := nodetest.Start(t, "gateway", "--listen", nodetest.Address(port+i), "--admin-listen", nodetest.Address(port+2+i), "--upstream", service.URL,
+				"--endpoints", endpoints, "--namespace", "payments", "--trusted-proxies", "127.0.0.1", "--upstream-timeout", "10s")
+			g.Says("gateway on ")
+			both = append(both, g)
+		}
+		return both
+	}
+	gateways := startGateways()
+	startShopNginx(t, entrance, nodetest.Address(port), nodetest.Address(port+1))
+
+	orders := shopOrders(500)
+	shop.set("5xx")
+	for i, answer := range payOrders(entrance, orders[:400], 16) {
+		if answer != "500 " {
+			t.Fatalf("order %d got %s", i, answer)
+		}
+	}
+	shop.set("hang")
+	var held sync.WaitGroup
+	held.Go(func() { payOrders(entrance, orders[400:], 100) })
+	nodetest.Eventually(t, "the service has all requests", func() bool { return shop.requests() == 1+len(orders) })
+	for _, g := range gateways {
+		g.Signal(syscall.SIGKILL)
+		g.Exit()
+	}
+	held.Wait()
+	shop.set("")
+	startGateways()
+	nodetest.Eventually(t, "all keys are uncertain", func() bool {
+		return strings.HasPrefix(string(n.get(0, "/v1/uncertain?limit=1").raw), `{"total":500,`)
+	})
+
+	dir, page := t.TempDir(), manual.Read(t, "../../docs/outage.md")
+	follow := func(heading, typed string, says ...string) {
+		t.Helper()
+		sh := exec.Command("bash", "-euc", strings.Join(page.Section(heading).Commands(), ""))
+		sh.Dir, sh.Stdin = dir, strings.NewReader(typed)
+		sh.Env = []string{"ONCED_ENDPOINTS=" + endpoints, "HOME=" + dir, "PATH=" + filepath.Dir(nodetest.Onced(t)) + ":" + os.Getenv("PATH")}
+		out, err := sh.CombinedOutput()
+		if err != nil {
+			t.Fatalf("%s: %v\n%s", heading, err, out)
+		}
+		for _, want := range says {
+			if !strings.Contains(string(out), want) {
+				t.Fatalf("%s: no %q in\n%s", heading, want, out)
+			}
+		}
+	}
+	follow("1. See what is open", "", "500 uncertain: payments 500", "POST /orders/*/pay", "SENT AS", "=1+1")
+	follow("2. Wait for the leases, and export", "", "exported 500 of 500")
+	shop.save(t, dir)
+	follow("3. Join the export with the ledger", "")
+	const check = "4. Check, and resolve"
+	follow(check, "251\n", page.Section(check).Blocks()[1].Text, "nothing is uncertain")
+
+	answers := payOrders(entrance, orders, 16)
+	shop.mu.Lock()
+	defer shop.mu.Unlock()
+	for i, o := range orders {
+		if paid := shop.payments[o.number]; len(paid) != 1 || answers[i] != fmt.Sprintf(`200 {"paymentId":%q}`, paid[0]) {
+			t.Errorf("%+v has the payments %q, and its retry got %s", o, paid, answers[i])
+		}
+	}
+}
