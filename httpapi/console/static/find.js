@@ -35,8 +35,20 @@ async function named(text, caller) {
     if (e.status === 400 && !caller) return []; // no key, but maybe a prefix
     throw e;
   });
-  const found = await Promise.all([ask({ sent: text, caller }), caller ? [] : ask({ key: text })]);
+  const found = await Promise.all([ask({ sent: text, caller }), caller ? [] : ask({ key: text }), caller ? [] : uncertainAs(text)]);
   return [...new Map(found.flat().map((r) => [`${r.namespace}/${r.key}`, r])).values()];
+}
+
+// uncertainAs finds the uncertain keys with this key as sent, request id or effect id.
+async function uncertainAs(search) {
+  const found = [];
+  let cursor;
+  do {
+    const page = await read('uncertain', { search, limit: 1000, cursor });
+    found.push(...page.records);
+    cursor = page.nextCursor;
+  } while (cursor);
+  return found;
 }
 
 // form takes both texts as they are typed: a space can be part of a key.
@@ -48,7 +60,7 @@ const form = (text, caller) => h('form.tools', {
 }, entry('Key as sent', 'sent', text), entry('Sent by', 'caller', caller), h('button', { type: 'submit' }, 'Find'));
 
 const help = () => h('p.dim', 'If the namespace has a caller rule, fill in “Sent by”: the id that its caller rule gives, such as a',
-  ' user’s number. Keys are case-sensitive. A key is deleted after its ttl and retention.');
+  ' user’s number. An uncertain key is also found without it, and by its request id. Keys are case-sensitive. A key is deleted after its ttl and retention.');
 
 // find looks for this key in all namespaces, then for keys with this prefix.
 export default async function find([text = ''], query) {
@@ -67,8 +79,9 @@ export default async function find([text = ''], query) {
   }
   return {
     title: `${rest ? 'Some of the keys: ' : ''}${plural(found.length, 'key')}`,
-    note: [records.length ? 'In more than one namespace or mode: ' : 'These begin with ', asked],
-    body: page(table('Keys found', ['Key', 'Namespace', 'Status', ['Reserved', 'wide']], found.map((r) => h('tr',
-      h('td', keyLink(r.namespace, r.key)), h('td', r.namespace), h('td', tag(r.status)), h('td.wide', age(r.createdAt)))))),
+    note: [records.length ? 'In more than one namespace or mode, or from several callers: ' : 'These begin with ', asked],
+    body: page(table('Keys found', ['Key', 'Namespace', 'Status', ['Request id', 'wide'], ['Reserved', 'wide']], found.map((r) => h('tr',
+      h('td', keyLink(r.namespace, r.key)), h('td', r.namespace), h('td', tag(r.status)),
+      h('td.wide.mono', r.correlationId || '–'), h('td.wide', age(r.createdAt)))))),
   };
 }

@@ -71,10 +71,11 @@ const probe = (address) => (/^https?:/.test(address)
   ? h('a', { href: address, target: '_blank', rel: 'noreferrer' }, address) : address);
 
 const about = (r) => h('section.card.ids', h('h2', 'Details'), facts([
+  ['Key as sent', r.sentKey], ['Request id', r.correlationId], ['Doubt', r.doubtReason],
   ['Holder', r.holder], ['Probe URL', r.probe && probe(r.probe)], ['Error code', r.errorCode], ['Attempt', count(r.attempt)],
   ['Effect id', r.effectId], ['Redrives', r.redrives && count(r.redrives)],
   ['Attempt id', r.attemptId], ['Fencing token', r.token], ['Replays', r.replays && plural(r.replays, 'time')],
-  ['Request', r.requestHash], ['Correlation id', r.correlationId], ['Trace', r.traceparent], ['Version', count(r.version)],
+  ['Request', r.requestHash], ['Trace', r.traceparent], ['Version', count(r.version)],
 ], '.mono'));
 
 const further = (namespace, key) => h('section.card', h('h2', 'From a terminal'),

@@ -54,7 +54,7 @@ export function settleTogether(records, done) {
     h('div.title', h('h2', { id: 'together' }, `Resolve ${plural(records.length, 'key')} together`), close),
     h('p.dim', 'One verdict and one reason for all of them; each gets an entry of its own in the audit trail.',
       ' Resolve keys together only if you have checked all of them.'),
-    h('p.sample', records.slice(0, 5).map((r, i) => [i > 0 && ', ', h('span.mono', r.key)]), others > 0 && ` and ${count(others)} more`),
+    h('p.sample', records.slice(0, 5).map((r, i) => [i > 0 && ', ', h('span.mono', r.sentKey || r.key)]), others > 0 && ` and ${count(others)} more`),
     form);
   dialog.changed = form.changed;
   document.body.append(dialog);

@@ -2,7 +2,8 @@
 
 import { may, read } from './api.js';
 import { age, clock, count, h, plural, put, table } from './dom.js';
-import { chip, choice, more, problem, reread } from './parts.js';
+import { exportButton } from './export.js';
+import { chip, choice, entry, more, problem, reread } from './parts.js';
 import { settleTogether } from './together.js';
 import { redrivable, uncertain as forPeople } from './watch.js';
 import { to } from './words.js';
@@ -13,6 +14,7 @@ const counted = () => `${forPeople()} ${redrivable()}`;
 
 const atOnce = 200;
 const mostGroups = 12;
+const mostGrouped = 10_000; // keys that a node counts
 const waits = [['', 'any time'], ['10m', '10 minutes'], ['1h', 'an hour'], ['24h', 'a day']];
 
 // selection has the selected keys as they were then. Keys that became uncertain later are
@@ -46,34 +48,44 @@ class Selection {
   }
 }
 
-const of = (group) => (r) => ['namespace', 'operation', 'holder'].every((name) => (r[name] || '') === (group[name] || ''));
-
-// everyOne reads the current keys of a group.
+// everyOne reads the keys that a group has counted, as far as they are still uncertain.
 async function everyOne(group, filter) {
+  const { namespace, pattern, holder = '' } = group;
+  // To the node, an empty filter means any.
+  const isCounted = (r) => (pattern || !r.operation) && (r.holder ?? '') === holder && r.uncertainSince <= group.newest;
   const all = [];
   let cursor;
   do {
-    const { namespace, operation, holder } = group;
-    const page = await read('uncertain', { ...filter, namespace, operation, holder, limit: 1000, cursor });
-    all.push(...page.records.filter(of(group)));
+    const page = await read('uncertain', { ...filter, namespace, pattern, holder, limit: 1000, cursor });
+    all.push(...page.records.filter(isCounted));
     cursor = page.nextCursor;
-  } while (cursor);
-  return all;
+  } while (cursor && all.length < group.count);
+  return all.slice(0, group.count);
+}
+
+// firstPage reads on until it has a record: a node looks at only 10,000 for each page.
+async function firstPage(filter) {
+  const first = await read('uncertain', { ...filter, limit: atOnce });
+  while (!first.records.length && first.nextCursor) {
+    const next = await read('uncertain', { ...filter, limit: atOnce, cursor: first.nextCursor });
+    Object.assign(first, { records: next.records, nextCursor: next.nextCursor, grouped: next.records.length });
+  }
+  return first;
 }
 
 const column = () => (may('operator') ? [[h('span.sr', 'Select'), 'check']] : []);
 const check = (name, attributes) => may('operator') && h('td.check', h('input', { type: 'checkbox', 'aria-label': name, ...attributes }));
 
 function groupRow(group, filter, selection, faults) {
-  const { namespace, operation, holder, count: n, oldest } = group;
-  const name = operation || 'no operation';
+  const { namespace, pattern, holder, count: n, oldest } = group;
+  const name = pattern || 'no operation';
   const change = async ({ target }) => {
     put(faults);
     target.disabled = true;
     try {
-      const records = target.checked ? await everyOne(group, filter) : selection.list.filter(of(group));
+      if (target.checked) group.records = await everyOne(group, filter);
       target.disabled = false;
-      selection.put(records, target.checked);
+      selection.put(group.records ?? [], target.checked);
     } catch (e) {
       target.checked = false;
       put(faults, problem(e));
@@ -82,7 +94,7 @@ function groupRow(group, filter, selection, faults) {
   };
   return h('tr',
     check(`Select all ${count(n)} of ${name} in ${namespace}${holder ? ` by ${holder}` : ''}`, { onchange: change }),
-    h('td', h('a.row', { href: to('uncertain', [], { ...filter, namespace, operation, holder }) }, name)),
+    h('td', h('a.row', { href: to('uncertain', [], { ...filter, namespace, pattern, holder }) }, name)),
     h('td', namespace), h('td.wide', holder || '–'), h('td.wide', age(oldest, 'since')),
     h('td.num', count(n), group.redrivable && h('div.dim', `${count(group.redrivable)} for a retry`)));
 }
@@ -90,18 +102,20 @@ function groupRow(group, filter, selection, faults) {
 const waitsFor = (r) => (r.redrivable ? ['a retry, until ', clock(r.redriveUntil)] : h('span.hot', 'an operator'));
 
 const row = (r, selection) => h('tr',
-  check(`Select ${r.key}`, {
+  check(`Select ${r.sentKey || r.key}`, {
     'data-id': Selection.id(r), checked: selection.has(Selection.id(r)), onchange: (e) => selection.put([r], e.target.checked),
   }),
-  h('td', h('a.row.mono', { href: to('key', [r.namespace, r.key]) }, r.key)),
+  h('td', h('a.row.mono', { href: to('key', [r.namespace, r.key]), title: r.sentKey && `Stored as ${r.key}` }, r.sentKey || r.key),
+    r.correlationId && h('div.dim.mono', r.correlationId)),
   h('td', age(r.uncertainSince, 'since')), h('td', r.takeover ? 'the next caller' : waitsFor(r)), h('td.wide', r.namespace),
-  h('td.wide', r.operation || '–'), h('td.wide', r.holder || '–'), h('td.num.wide', count(r.attempt)));
+  h('td.wide', r.operation || '–', r.doubtReason && h('div.dim', r.doubtReason)), h('td.wide', r.holder || '–'), h('td.num.wide', count(r.attempt)));
 
 export default async function uncertain(parts, query) {
-  const filter = Object.fromEntries(['namespace', 'operation', 'holder', 'olderThan'].map((name) => [name, query.get(name) ?? '']));
-  const first = await read('uncertain', { ...filter, limit: atOnce });
+  const filter = Object.fromEntries(['namespace', 'operation', 'pattern', 'holder', 'olderThan', 'search'].map((name) => [name, query.get(name) ?? '']));
+  const first = await firstPage(filter);
+  const patterns = first.patterns ?? [];
   // The total is that of the namespaces. With other filters, the groups are counted.
-  const narrow = Boolean(filter.operation || filter.holder || filter.olderThan);
+  const narrow = Boolean(filter.operation || filter.pattern || filter.holder || filter.olderThan || filter.search);
   const total = narrow ? first.grouped : first.total;
 
   const tray = h('div.tray', { role: 'region', 'aria-label': 'Selected keys', hidden: true });
@@ -109,14 +123,16 @@ export default async function uncertain(parts, query) {
   const rows = h('tbody');
   const shown = h('small');
   const faults = h('div');
+  const exported = h('div');
 
   const selection = new Selection(() => {
     const { list } = selection;
     for (const box of rows.querySelectorAll('input')) box.checked = selection.has(box.dataset.id);
     groups.querySelectorAll('input').forEach((box, i) => {
       if (box.disabled && list.length) return; // its keys are being read
-      const n = list.filter(of(first.groups[i])).length;
-      box.checked = n >= first.groups[i].count;
+      const { records = [] } = patterns[i];
+      const n = records.filter((r) => selection.has(Selection.id(r))).length;
+      box.checked = n > 0 && n === records.length;
       box.indeterminate = n > 0 && !box.checked;
     });
     tray.hidden = !list.length;
@@ -131,33 +147,40 @@ export default async function uncertain(parts, query) {
     return page.nextCursor;
   };
 
-  if (total > 1) {
-    const left = first.groups.length - mostGroups;
+  if (total > 1 && patterns.length) {
+    const left = patterns.length - mostGroups;
     put(groups,
-      h('h2', 'Groups', h('small', !narrow && first.grouped < total ? `of the oldest ${count(first.grouped)}` : 'by operation and holder')),
+      h('h2', 'Groups', h('small', first.total > mostGrouped ? `among the oldest ${count(mostGrouped)}` : 'by operation and holder')),
       table('Groups', [...column(), 'Operation', 'Namespace', ['Holder', 'wide'], ['Oldest for', 'wide'], ['Keys', 'num']],
-        first.groups.slice(0, mostGroups).map((g) => groupRow(g, filter, selection, faults))),
+        patterns.slice(0, mostGroups).map((g) => groupRow(g, filter, selection, faults))),
       left > 0 && h('p.dim', `and ${plural(left, 'smaller group')}`));
   }
   const list = () => h('section.card', h('h2', 'Oldest first', shown),
     table('Uncertain keys, oldest first', [
-      ...column(), 'Key', 'Uncertain for', 'Waits for', ['Namespace', 'wide'], ['Operation', 'wide'], ['Holder', 'wide'], ['Attempt', 'num wide'],
+      ...column(), 'Key and request id', 'Uncertain for', 'Waits for', ['Namespace', 'wide'], ['Operation', 'wide'], ['Holder', 'wide'], ['Attempt', 'num wide'],
     ], rows),
     more(add(first), async (cursor) => add(await read('uncertain', { ...filter, limit: atOnce, cursor }))));
-  const none = () => h('section.card', h('p', narrow || filter.namespace ? 'No uncertain keys match.'
+  const none = () => h('section.card', h('p', narrow || filter.namespace
+    ? `No uncertain keys match. Without the filters, there are ${count(forPeople() + redrivable())}.`
     : 'Nothing needs an operator. Every key has an outcome, or is in flight.'));
 
   const reload = () => reread(page);
   const seen = counted();
   const stale = h('button.box.run', { type: 'button', hidden: true, onclick: reload }, 'The number has changed. Reload');
   const go = (change) => { location.hash = to('uncertain', [], { ...filter, ...change }); };
+  const search = (e) => {
+    e.preventDefault();
+    go({ search: e.target.elements.search.value });
+  };
   const names = [...new Set([...first.namespaces.map((n) => n.name), filter.namespace])].filter(Boolean).sort();
   const page = h('div.stack', stale,
     h('div.tools',
       choice('Namespace', filter.namespace, [['', 'all'], ...names], (namespace) => go({ namespace })),
       choice('Uncertain for at least', filter.olderThan, waits, (olderThan) => go({ olderThan })),
-      chip('operation', filter.operation, () => go({ operation: '' })), chip('holder', filter.holder, () => go({ holder: '' }))),
-    faults, total ? [groups, list(), tray] : none());
+      h('form', { onsubmit: search }, entry('Key as sent, or request id', 'search', filter.search)),
+      ['operation', 'pattern', 'holder'].map((name) => chip(name, filter[name], () => go({ [name]: '' }))),
+      total > 0 && may('operator') && exportButton(filter, exported)),
+    faults, exported, total ? [groups, list(), tray] : none());
   return {
     title: total ? plural(total, 'uncertain key') : 'Uncertain',
     note: total > 0 && h('p.lead', 'The oldest for ', age(first.records[0]?.uncertainSince, 'since'),

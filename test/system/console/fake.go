@@ -13,6 +13,7 @@ import (
 
 	"github.com/onced/onced/httpapi/console"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/triage"
 )
 
 // fake answers the console's calls like a node, from lists in memory. It can be in
@@ -209,23 +210,17 @@ func (f *fake) uncertain(r *http.Request, by idem.Identity) any {
 	like := func(member, value string) bool { return r.FormValue(member) == "" || r.FormValue(member) == value }
 	age, _ := idem.ParseDuration("olderThan", cmp.Or(r.FormValue("olderThan"), "1ms"), time.Millisecond, 1000*time.Hour)
 	before := stamp(time.Now().Add(-age))
+	filter := triage.Filter{Pattern: r.FormValue("pattern"), Search: r.FormValue("search")}
 	list := f.matching(by, func(x *record) bool {
-		return x.Status == "uncertain" && like("namespace", x.Namespace) && like("operation", x.Operation) && like("holder", x.Holder) && x.UncertainSince <= before
+		return x.Status == "uncertain" && filter.Matches(&x.Record) && like("namespace", x.Namespace) && like("operation", x.Operation) && like("holder", x.Holder) && x.UncertainSince <= before
 	})
 	slices.SortStableFunc(list, func(a, b *record) int { return cmp.Compare(a.UncertainSince, b.UncertainSince) })
 	redrivable := 0
-	groups, names := []*idem.UncertainGroup{}, []*idem.UncertainNamespace{}
+	var groups triage.Groups
+	names := []*idem.UncertainNamespace{}
 	for _, x := range list {
-		i := slices.IndexFunc(groups, func(g *idem.UncertainGroup) bool {
-			return g.Namespace == x.Namespace && g.Operation == x.Operation && g.Holder == x.Holder
-		})
-		if i < 0 {
-			i = len(groups)
-			groups = append(groups, &idem.UncertainGroup{Namespace: x.Namespace, Operation: x.Operation, Holder: x.Holder, Oldest: x.UncertainSince})
-		}
-		groups[i].Count++
+		groups.Add(&x.Record)
 		if x.Redrivable {
-			groups[i].Redrivable++
 			redrivable++
 		}
 		j := slices.IndexFunc(names, func(n *idem.UncertainNamespace) bool { return n.Name == x.Namespace })
@@ -235,10 +230,9 @@ func (f *fake) uncertain(r *http.Request, by idem.Identity) any {
 		}
 		names[j].Count++
 	}
-	slices.SortFunc(groups, func(a, b *idem.UncertainGroup) int { return cmp.Compare(b.Count, a.Count) })
 	slices.SortFunc(names, func(a, b *idem.UncertainNamespace) int { return cmp.Compare(b.Count, a.Count) })
 	some, next := pageOf(r, list)
-	answer := map[string]any{"total": len(list), "namespaces": names, "groups": groups, "grouped": len(list), "records": some, "nextCursor": next}
+	answer := map[string]any{"total": len(list), "namespaces": names, "patterns": groups.Largest(), "grouped": len(list), "records": some, "nextCursor": next}
 	if redrivable > 0 {
 		answer["redrivable"] = redrivable
 	}

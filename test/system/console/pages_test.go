@@ -217,7 +217,7 @@ func TestKeyboard(t *testing.T) {
 	b.shows("main", "7 keys")
 }
 
-// TestOnlyWhatWasSelectedIsSettled: a group is settled as it was when it was selected,
+// TestOnlyWhatWasSelectedIsSettled: a group is settled as it was when it was counted,
 // without keys that became uncertain later. To release keys, the user must type their
 // number.
 func TestOnlyWhatWasSelectedIsSettled(t *testing.T) {
@@ -234,11 +234,12 @@ func TestOnlyWhatWasSelectedIsSettled(t *testing.T) {
 		return ""
 	}
 	b := open(t, node, "#/uncertain?namespace=payments")
-	b.do(click(".groups tbody tr:nth-child(1) input"))
-	b.shows(".tray", "7 keys selected")
+	b.shows(".groups", "charges.create")
 	f.mu.Lock()
 	f.add("payments", "charge-later", "charges.create", "uncertain", time.Minute)
 	f.mu.Unlock()
+	b.do(click(".groups tbody tr:nth-child(1) input"))
+	b.shows(".tray", "7 keys selected")
 	b.do(click(".tray button"), click(".sheet .risk"), write("#sure", "8"), write("#reason", "the gateway was down"), write("#actor", "alice"), click(".sheet .danger"))
 	b.until(`!document.getElementById('sure').validity.valid`)
 	if got := status("charge-20391"); got != "uncertain" {

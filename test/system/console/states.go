@@ -262,7 +262,12 @@ func thousands() *fake {
 	}
 	left(3000, "mail", "receipt", "mail.send", "gw-1", 22*time.Minute)
 	left(443, "mail", "invoice", "mail.send", "gw-2", 21*time.Minute)
-	left(157, "payments", "charge", "charges.create", "gw-2", 25*time.Minute)
+	for i := range 157 {
+		sent := fmt.Sprintf("pay-%d", 88100+i)
+		r := f.add("payments", idem.StoredKey(sent, "customer-7"), fmt.Sprintf("POST /orders/%d/pay", 4100+3*i), "uncertain", 25*time.Minute-time.Duration(i)*50*time.Millisecond)
+		r.Holder, r.SentKey, r.CorrelationID = "gw-2", sent, r.Key[len(r.Key)-32:]
+		r.DoubtedAt, r.DoubtReason = r.UncertainSince, "the service answered 502"
+	}
 	f.happens(idem.Event{Kind: "uncertain", Namespace: "mail", Count: 3443})
 	f.happens(idem.Event{Kind: "uncertain", Namespace: "payments", Count: 157})
 	return f
@@ -273,7 +278,8 @@ func hostileKeys() *fake {
 	f := healthy()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.add("payments", hostile, hostile, "uncertain", time.Hour).Holder = hostile
+	open := f.add("payments", hostile, hostile, "uncertain", time.Hour)
+	open.Holder, open.SentKey, open.CorrelationID, open.DoubtReason = hostile, hostile, hostile, hostile
 	x := f.add("payments", "charge-hostile", hostile, "committed", time.Hour)
 	x.Response = []byte(`{"note":"<img src=x onerror=\"document.title='run'\">"}`)
 	x.Resolution = &idem.Resolution{Actor: hostile, Reason: hostile, At: x.SettledAt}

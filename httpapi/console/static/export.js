@@ -1,0 +1,89 @@
+// The export of uncertain keys. It is the table of onced uncertain -o csv, byte for byte:
+// internal/triage explains the ref and the apostrophes.
+
+import { plain } from './api.js';
+import { count, h, now, plural, put } from './dom.js';
+import { command, problem } from './parts.js';
+
+const header = 'ref,verdict,response,namespace,key,sentKey,correlationId,operation,doubtReason,'
+  + 'createdAt,uncertainSince,leaseRunsUntil,attempt,redrives,effectId,redrivableUntil,holder';
+
+const months = 'jan(uary)?|feb(ruary)?|mar(ch)?|apr(il)?|may|june?|july?|aug(ust)?|sep(t|tember)?|oct(ober)?|nov(ember)?|dec(ember)?';
+const notText = new RegExp(`^([^a-z0-9]|(true|false|[^a-z]*((e|t|${months})[^a-z]*)?([ap]m|z)?)$)`, 'i');
+
+function cell(text) {
+  if (!text) return '';
+  const visible = text.replace(/[\p{Cc}\p{Bidi_Control}\p{Zl}\p{Zp}]/gu, '\ufffd');
+  const marked = (notText.test(visible) ? '\'' : '') + visible.replace(/;([ "]*[-=+@'])/g, ';\'$1');
+  return /[,;"]| $/.test(marked) ? `"${marked.replaceAll('"', '""')}"` : marked;
+}
+
+function crc32(ascii) {
+  let sum = -1;
+  for (const character of ascii) {
+    sum ^= character.charCodeAt(0);
+    for (let bit = 0; bit < 8; bit++) sum = (sum >>> 1) ^ (sum & 1 ? 0xedb88320 : 0);
+  }
+  return (~sum >>> 0).toString(16).padStart(8, '0');
+}
+
+function row(r, leased) {
+  const ref = [leased ? 'leased' : 'ref', r.namespace, r.key, r.token, r.version].join('/');
+  return [
+    `${ref}/${crc32(ref)}`, '', '',
+    ...[r.namespace, r.key, r.sentKey, r.correlationId, r.operation, r.doubtReason].map(cell),
+    r.createdAt, r.uncertainSince, leased ? r.leaseExpiresAt : '',
+    r.attempt, r.redrives ?? 0, cell(r.effectId), r.redrivable ? r.redriveUntil : '', cell(r.holder),
+  ].join(',');
+}
+
+// exported reads all keys that the filter selects. It fails without a leader, and never
+// uses one node's state.
+export async function exported(filter) {
+  const before = now() - 2000; // now() may be so far from the cluster's time
+  const leased = (r) => r.leaseRuns || Boolean(r.doubtedAt) && Date.parse(r.leaseExpiresAt) >= before;
+  const byKey = new Map();
+  let cursor;
+  do {
+    const page = await plain('uncertain', { ...filter, limit: 1000, cursor });
+    for (const r of page.records) byKey.set(`${r.namespace}/${r.key}`, r);
+    cursor = page.nextCursor;
+  } while (cursor);
+  const records = [...byKey.values()];
+  return {
+    text: `${[header, ...records.map((r) => row(r, leased(r)))].join('\n')}\n`,
+    rows: records.length,
+    leased: records.filter(leased).length,
+    effects: records.filter((r) => r.effectId).length,
+  };
+}
+
+function save(text) {
+  const href = URL.createObjectURL(new Blob([text], { type: 'text/csv' }));
+  h('a', { href, download: 'open.csv' }).click();
+  setTimeout(() => URL.revokeObjectURL(href), 60_000);
+}
+
+const advice = ({ rows, leased, effects }) => h('section.card', { role: 'status' },
+  h('h2', `${plural(rows, 'key')} exported to open.csv`),
+  leased > 0 && h('p.box.warn', `${count(leased)} with a lease that still runs: these rows cannot say not_applied.`,
+    ' Wait until leaseRunsUntil, export again, and only then read the ledger.'),
+  effects > 0 && h('p', `${count(effects)} with an effect id: look them up by effectId.`),
+  h('p', 'Fill in the columns verdict and response. A leading apostrophe only keeps a cell text: it is not part of a key or an id.'),
+  command('onced resolve --from open.csv --reason \'HOW YOU KNOW\' --actor "$USER" --dry-run'));
+
+// exportButton saves the keys as a file, and says in place what comes next.
+export const exportButton = (filter, place) => h('button.export', {
+  type: 'button',
+  async onclick({ target }) {
+    target.disabled = true;
+    try {
+      const result = await exported(filter);
+      save(result.text);
+      put(place, advice(result));
+    } catch (e) {
+      put(place, problem(e));
+    }
+    target.disabled = false;
+  },
+}, 'Export as CSV');
