@@ -52,7 +52,7 @@ func (o *output) Type() string { return "text|json" }
 
 // printJSON writes v as one line.
 func (a *app) printJSON(v any) error {
-	b, err := json.Marshal(v)
+	b, err := json.Marshal(v, json.Deterministic(true))
 	if err != nil {
 		return &exitError{exitInternal, err.Error(), ""}
 	}

@@ -44,6 +44,7 @@ func (c *cluster) export(t *testing.T) {
 	})
 
 	b := open(t, c.url(0), "#/uncertain?namespace=shop")
+	b.do(chromedp.EmulateViewport(1440, 900)) // a narrow page leaves out columns
 	b.tokenIs(c.Token)
 	b.shows(".groups tbody tr:nth-child(1)", "POST /orders/*/pay")
 	b.shows("main", "status 502")
