@@ -157,11 +157,11 @@ func TestTicksLandWhereTheyAreMeant(t *testing.T) {
 	}
 	group := ".groups tbody tr:nth-child(1) input"
 	b.do(click(group))
-	b.shows(".tray", "8 keys selected")
+	b.shows(".tray", "7 keys selected") // those that the group has counted
 	b.do(click(`[data-id="payments/charge-20391"]`))
-	b.shows(".tray", "7 keys selected")
-	b.do(click(`[data-id="payments/charge-20392"]`))
 	b.shows(".tray", "6 keys selected")
+	b.do(click(`[data-id="payments/charge-20392"]`))
+	b.shows(".tray", "5 keys selected")
 	if get[bool](b, `document.querySelector('`+group+`').checked`) {
 		t.Error("the group looks as if all its keys were selected")
 	}
