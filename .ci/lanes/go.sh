@@ -1,8 +1,9 @@
 # The lane go of .ci/run: the linters and the tests of the Go modules.
 
-# The tutorial is told with curl, and strangers at a port come with openssl. The others make faults, as root.
+# The tutorial is told with curl, and strangers at a port come with openssl. An outage is settled with
+# nginx and sqlite3. The others make faults, as root.
 packages() {
-	scripts/packages.sh install curl=curl openssl=openssl gcc=gcc
+	scripts/packages.sh install curl=curl openssl=openssl gcc=gcc nginx=nginx-light sqlite3=sqlite3
 	[ "$EUID" -ne 0 ] || scripts/packages.sh install ip=iproute2 nft=nftables nsenter=util-linux mkfs.ext4=e2fsprogs xfs_io=xfsprogs strace=strace
 }
 
