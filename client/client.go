@@ -23,6 +23,7 @@ type Client struct {
 type shared struct {
 	api           *apicall.Caller
 	backlog       *apicall.Backlog
+	giveBacks     *giveBacks
 	unrecorded    *unrecorded
 	holder        string
 	settleTimeout time.Duration
@@ -63,7 +64,8 @@ func New(opts ...Option) (*Client, error) {
 	}
 	s := &shared{
 		api: api, holder: cfg.holder, settleTimeout: cfg.settleTimeout, ownTransport: cfg.ownTransport, log: cfg.Log,
-		doubts: doubtAges{known: map[doubtedAttempt]*doubtAge{}}, backlog: apicall.NewBacklog(), unrecorded: newUnrecorded(cfg.Log),
+		doubts: doubtAges{known: map[doubtedAttempt]*doubtAge{}}, backlog: apicall.NewBacklog(doubtsAtOnce), unrecorded: newUnrecorded(cfg.Log),
+		giveBacks: newGiveBacks(),
 	}
 	return &Client{s, cfg.namespace}, nil
 }
@@ -86,12 +88,12 @@ func (c *Client) Namespace() string { return c.namespace }
 // then continues.
 func (c *Client) Flush(ctx context.Context) error {
 	began := time.Now()
-	return errors.Join(c.backlog.Flush(ctx), c.unrecorded.flush(ctx, began))
+	return errors.Join(c.backlog.Flush(ctx), c.giveBacks.backlog.Flush(ctx), c.unrecorded.flush(ctx, began))
 }
 
 // Close waits like Flush, at most for the settle timeout. Then it stops the work in the
-// background, logs each outcome that is not recorded, and closes idle connections, unless
-// they belong to a transport set by WithTransport. Calls in progress continue. Close always returns nil.
+// background, logs each outcome that is not recorded and each claim that is not given back, and
+// closes idle connections, unless they belong to a transport set by WithTransport. Calls in progress continue. Close always returns nil.
 func (c *Client) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), c.settleTimeout)
 	defer cancel()
@@ -99,6 +101,7 @@ func (c *Client) Close() error {
 		c.log.Warn("closing before all unused claims are released and all outcomes are recorded", "cause", err)
 	}
 	c.backlog.Close()
+	c.giveBacks.close()
 	c.unrecorded.close()
 	c.api.Close()
 	if c.ownTransport {

@@ -6,10 +6,10 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/apicall"
 )
 
 // Call describes the work that Do guards.
@@ -159,7 +159,8 @@ func OutlastLease() DoOption { return func(o *doOptions) { o.outlastLease = true
 //
 // FailOpen never overrides a decision: in flight, uncertain, conflict, expired and all
 // other refusals remain errors. So do an invalid call, a missing permission and a
-// context that has ended. Each unguarded run is logged as a warning.
+// context that has ended, and a call that times out behind others of this Client while the
+// cluster decides those. Each unguarded run is logged as a warning.
 func FailOpen() DoOption { return func(o *doOptions) { o.failOpen = true } }
 
 // Do does a piece of work once. It claims the key, calls run and records the result, or
@@ -214,7 +215,7 @@ func do[T any](ctx context.Context, c *Client, call Call, run func(ctx context.C
 		}
 	}
 	if err != nil {
-		if !o.failOpen || !noDecision(err) || ctx.Err() != nil {
+		if !o.failOpen || !failsOpen(ctx, err) {
 			return out, err
 		}
 		c.log.Warn("running unguarded: the cluster is unavailable, and FailOpen is set", "cause", err)
@@ -273,7 +274,7 @@ func (c *Client) claim(ctx context.Context, call *Call, failOpen bool) (*Reserva
 		// Generated for this call of Do, and never taken from the caller: a second Do
 		// with the same attemptId would get the first one's claim, and execute what may
 		// already have been executed.
-		AttemptID: rand.Text(),
+		AttemptID: rand.Text(), sent: &apicall.Sent{Generation: c.api.Generation()},
 	}
 	waitUntil := time.Now().Add(call.Wait)
 	res, err := c.claimWithin(ctx, req, call.ClaimTimeout)
@@ -284,20 +285,17 @@ func (c *Client) claim(ctx context.Context, call *Call, failOpen bool) (*Reserva
 		req.AttemptID, req.Wait = rand.Text(), max(0, time.Until(waitUntil))
 		res, err = c.claimWithin(ctx, req, call.ClaimTimeout)
 	}
-	// A call that fails open is about to run, so its claim must not be released, unless
-	// its caller has left.
-	if err != nil && (!failOpen || ctx.Err() != nil) {
+	// A call that fails open is about to run, so its claim must not be released.
+	if err != nil && (!failOpen || !failsOpen(ctx, err)) {
 		c.abandon(req, err)
 	}
 	return res, err
 }
 
-// abandon gives back the claim that req may have got although it failed with err.
-func (c *Client) abandon(req ReserveRequest, err error) {
-	if p := problemOf(err); p != nil && noDecision(err) && p.Applied == idem.AppliedUnknown {
-		p.AttemptID = "" // a retry with it could execute a claim that is released here
-		c.giveBack(req)
-	}
+// failsOpen reports whether FailOpen lets a call run after err. A call that was only crowded out
+// must not: its duplicates would run beside a cluster that works.
+func failsOpen(ctx context.Context, err error) bool {
+	return noDecision(err) && ctx.Err() == nil && !apicall.Crowded(err)
 }
 
 // claimWithin reserves in steps that must each be decided within limit. The first step
@@ -315,37 +313,6 @@ func (c *Client) claimWithin(ctx context.Context, req ReserveRequest, limit time
 		if !errors.Is(err, ErrInFlight) || ctx.Err() != nil || time.Until(until) <= 0 {
 			return res, err
 		}
-	}
-}
-
-// giveBack releases a claim that may have been granted although its answer was lost.
-// Nothing was or will be executed with it. Without the release, the key would become
-// uncertain, and a person would have to find out that nothing happened.
-func (c *Client) giveBack(req ReserveRequest) {
-	// The caller may change its request as soon as Do has returned.
-	req.FormerKeys = slices.Clone(req.FormerKeys)
-	if req.Fingerprint != nil {
-		req.Fingerprint = new(*req.Fingerprint)
-	}
-	w, err := req.wire(c)
-	if err != nil {
-		return
-	}
-	req.Request = nil // w points into req, which would keep it in memory
-	release := func(ctx context.Context, limit time.Duration) bool {
-		ask, cancel := context.WithTimeout(ctx, limit)
-		defer cancel()
-		res, _, err := c.reserve(ask, w, time.Now(), true)
-		if err == nil && res.Claim != nil {
-			// With time of its own, because asking may have made the claim.
-			ctx, cancel := context.WithTimeout(ctx, limit)
-			defer cancel()
-			err = c.giveUp(ctx, res.Claim, "the answer to the claim was lost; nothing ran")
-		}
-		return !noDecision(err)
-	}
-	if !c.backlog.Add(c.settleTimeout, func(ctx context.Context) bool { return release(ctx, c.settleTimeout) }) {
-		release(context.Background(), doubtPatience)
 	}
 }
 

@@ -29,3 +29,11 @@ func LimitUnrecorded(t *testing.T, bytes int) {
 func Renew(ctx context.Context, c *Client, claim *Claim) error {
 	return newLeaseKeeper(c, claim, 0).renew(ctx)
 }
+
+// WithConnections turns the limit on requests under way on again after WithTransport.
+func WithConnections(n int) Option {
+	return func(c *config) error {
+		c.Connections = n
+		return nil
+	}
+}

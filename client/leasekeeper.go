@@ -217,6 +217,9 @@ func lostBy(err error) bool {
 // doubt.
 const doubtPatience = time.Second
 
+// doubtsAtOnce limits the doubts that are being sent.
+const doubtsAtOnce = 64
+
 // doubt tells the cluster that the run has stopped and its outcome is not known. After
 // patience it continues in the background. If the cluster never gets the message, the
 // key becomes uncertain when the lease ends.

@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -49,12 +50,12 @@ func TestCallersWhoLeaveClaimNothing(t *testing.T) {
 	}
 }
 
-func TestReleasesDoNotPileUpInAnOutage(t *testing.T) {
+func TestGivingBackIsPacedInAnOutageAndDoesNotHoldUpClose(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, w := newWire()
 		w.fate = func(sent, int) fate { return fate{silent: true} }
-		c, began := dial(t, w, client.WithBudget(10*time.Millisecond)), time.Now()
+		c, began := dial(t, w, client.WithBudget(10*time.Millisecond), client.WithLogger(slog.New(slog.DiscardHandler))), time.Now()
 		for range 300 {
 			_, err := client.Do(t.Context(), c, client.Call{Key: key}, mustNotRun(t))
 			is(t, err, client.ErrUnavailable)
@@ -62,9 +63,17 @@ func TestReleasesDoNotPileUpInAnOutage(t *testing.T) {
 		if err := c.Flush(t.Context()); err == nil || time.Since(began) > 6*time.Second {
 			t.Errorf("after %v: %v", time.Since(began), err)
 		}
-		time.Sleep(time.Minute)
-		if err := c.Flush(t.Context()); err != nil {
-			t.Error(err)
+		time.Sleep(10 * time.Second)
+		attempts := map[string]bool{}
+		for _, s := range w.calls("abandon") {
+			attempts[s.member(t, "attemptId")] = true
+		}
+		if len(attempts) != 16 {
+			t.Errorf("%d claims are being given back at once", len(attempts))
+		}
+		began = time.Now()
+		if c.Close(); time.Since(began) > 0 {
+			t.Errorf("Close took %s", time.Since(began))
 		}
 	})
 }

@@ -177,7 +177,7 @@ func WithoutDiscovery() Option {
 }
 
 // WithoutBatching sends each call in a request of its own. By default, calls that are
-// made while another is under way wait for it, at most 10 ms, and share one request.
+// made while another is under way wait for it, usually at most 10 ms, and share one request.
 func WithoutBatching() Option {
 	return func(c *config) error {
 		c.Batch = false
@@ -243,20 +243,19 @@ func newConfig(opts []Option) (*config, error) {
 		return nil, invalid("WithCAFile, WithClientCertificate: " + err.Error())
 	}
 	c.Connections = apicall.ConnectionShare()
-	c.Transport = newTransport(certificates, c.Connections)
+	c.Transport = newTransport(certificates)
 	return c, nil
 }
 
 // newTransport returns a transport with a short dial timeout, so that an unreachable host
-// is left soon. It keeps enough idle connections for a busy gateway. share is the limit on
-// each of the three kinds of request.
-func newTransport(certificates *pki.Source, share int) *http.Transport {
+// is left soon. It keeps every idle connection: the Caller limits the requests under way.
+func newTransport(certificates *pki.Source) *http.Transport {
 	t := apicall.NewTransport(certificates, 2*time.Second)
 	t.TLSHandshakeTimeout = 3 * time.Second
 	t.WriteBufferSize = 16 << 10
-	t.MaxConnsPerHost = 3 * share
-	t.MaxIdleConns = 2 * share
-	t.MaxIdleConnsPerHost = 256
+	t.MaxIdleConns = 0
+	t.MaxIdleConnsPerHost = 4 * apicall.ConnectionShare()
+	apicall.LimitDials(t)
 	t.DisableCompression = true
 	return t
 }

@@ -54,7 +54,9 @@ type ReserveRequest struct {
 	Probe string
 
 	RedriveFor time.Duration // see Call
-	SentKey    string        // see Call
+	SentKey    string        // see Call; in a Batch, nodes of 0.3.0 and older refuse it
+
+	sent *apicall.Sent // gathers the tries, if the claim may have to be given back
 }
 
 // Reservation is the result of a successful Reserve.
@@ -107,7 +109,7 @@ func (c *Client) Reserve(ctx context.Context, req ReserveRequest) (*Reservation,
 		// can leave, the node must see that, which takes a request of its own.
 		return c.reserveWaiting(ctx, req, ctx.Done() == nil)
 	}
-	req.AttemptID = rand.Text()
+	req.AttemptID, req.sent = rand.Text(), &apicall.Sent{Generation: c.api.Generation()}
 	res, err := c.reserveWaiting(ctx, req, true)
 	if err != nil && errors.Is(ctx.Err(), context.Canceled) {
 		c.abandon(req, err)
@@ -124,18 +126,31 @@ func (c *Client) reserveWaiting(ctx context.Context, req ReserveRequest, join bo
 	ctx, cancel := c.api.Limited(ctx, req.Wait)
 	defer cancel()
 	waitUntil := time.Now().Add(req.Wait)
-	for {
-		asked := time.Now()
-		res, parked, err := c.reserve(ctx, w, waitUntil, join)
-		if err == nil || !errors.Is(err, ErrInFlight) || parked == 0 {
+	// Only a few calls may wait at a node. The others ask again when the node suggests it, or
+	// take the place of one that has ended.
+	for pause := time.Duration(0); ; {
+		parks := req.Wait > 0 && c.api.Park(ctx, pause)
+		asked, parkUntil := time.Now(), waitUntil
+		if !parks {
+			parkUntil = asked
+		}
+		res, parked, err := c.reserve(ctx, w, parkUntil, join, req.sent)
+		if parks {
+			c.api.Unpark()
+		}
+		if !errors.Is(err, ErrInFlight) || parks && parked == 0 {
 			return res, withAttempt(err, w.AttemptID)
 		}
 		// If a node does not wait as long as it was asked to, do not call it in a tight
 		// loop.
-		if time.Since(asked) < parked/2 && apicall.Pause(ctx, min(time.Second, time.Until(waitUntil))) != nil ||
-			c.parkable(ctx, waitUntil) == 0 {
+		if time.Since(asked) < parked/2 && apicall.Pause(ctx, min(time.Second, time.Until(waitUntil))) != nil {
 			return nil, withAttempt(err, w.AttemptID)
 		}
+		left := c.parkable(ctx, waitUntil)
+		if left == 0 {
+			return nil, withAttempt(err, w.AttemptID)
+		}
+		pause = min(left, max(problemOf(err).RetryAfter, 50*time.Millisecond))
 	}
 }
 
@@ -150,9 +165,9 @@ func (c *Client) parkable(ctx context.Context, waitUntil time.Time) time.Duratio
 
 // reserve makes one call. parked is how long its last try was allowed to wait at the
 // node.
-func (c *Client) reserve(ctx context.Context, w *idem.ReserveRequest, waitUntil time.Time, join bool) (_ *Reservation, parked time.Duration, err error) {
+func (c *Client) reserve(ctx context.Context, w *idem.ReserveRequest, waitUntil time.Time, join bool, sent *apicall.Sent) (_ *Reservation, parked time.Duration, err error) {
 	var res *Reservation
-	r := &apicall.Request{Method: http.MethodPost, Path: c.path("reserve"), Claims: true}
+	r := &apicall.Request{Method: http.MethodPost, Path: c.path("reserve"), Claims: true, Sent: sent}
 	if join {
 		r.Op, r.Trace = "reserve", traceparent(ctx)
 	}

@@ -212,6 +212,7 @@ func (c *Client) Extend(ctx context.Context, req ExtendRequest) (*Extension, err
 	if err != nil {
 		return nil, err
 	}
+	r.Op = "extend"
 	var ext *Extension
 	err = c.api.Call(ctx, r, func(a *apicall.Answer) error {
 		ans, err := decodeAnswer(a.Body, req.Key, "extended")
@@ -340,7 +341,7 @@ func (c *Client) settleRepeated(ctx context.Context, op, outcome string, w *idem
 	if err != nil {
 		return nil, false, err
 	}
-	if op == "commit" || op == "fail" || op == "release" {
+	if op == "commit" || op == "fail" || op == "release" || op == "doubt" {
 		r.Op = op
 	}
 	err = c.api.Call(ctx, r, func(a *apicall.Answer) error {

@@ -7,7 +7,7 @@ import (
 
 // background runs the few goroutines that outlive the call that started them.
 type background struct {
-	run   func(f func(ctx context.Context))
+	ctx   context.Context // ends with Close
 	end   context.CancelFunc
 	alive sync.WaitGroup
 
@@ -22,9 +22,7 @@ const maxBackground = 64
 
 func newBackground() *background {
 	ctx, cancel := context.WithCancel(context.Background())
-	b := &background{end: cancel}
-	b.run = func(f func(ctx context.Context)) { f(ctx) }
-	return b
+	return &background{ctx: ctx, end: cancel}
 }
 
 // Go runs f in a new goroutine, and reports whether it could.
@@ -41,7 +39,7 @@ func (b *background) Go(f func(ctx context.Context)) bool {
 			b.count--
 			b.mu.Unlock()
 		}()
-		b.run(f)
+		f(b.ctx)
 	})
 	return true
 }

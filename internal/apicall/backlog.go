@@ -7,17 +7,15 @@ import (
 	"time"
 )
 
-const (
-	backlogWorkers = 64
-	// backlogStall is how long Flush waits without any progress. It outlasts an election.
-	backlogStall = 5 * time.Second
-)
+// backlogStall is how long Flush waits without any progress. It outlasts an election.
+const backlogStall = 5 * time.Second
 
 // Backlog makes the calls that must follow when a caller has gone, such as the release
 // of its claim. It takes any number of them, and makes a few at a time.
 type Backlog struct {
-	ctx context.Context
-	end context.CancelFunc
+	ctx    context.Context
+	end    context.CancelFunc
+	atOnce int
 
 	mu       sync.Mutex // guards all below
 	queue    []func(context.Context) bool
@@ -26,9 +24,9 @@ type Backlog struct {
 	idle     chan struct{} // closed while there is no worker
 }
 
-// NewBacklog returns an empty Backlog.
-func NewBacklog() *Backlog {
-	b := &Backlog{idle: make(chan struct{})}
+// NewBacklog returns an empty Backlog that makes so many calls at once.
+func NewBacklog(atOnce int) *Backlog {
+	b := &Backlog{atOnce: atOnce, idle: make(chan struct{})}
 	b.ctx, b.end = context.WithCancel(context.Background())
 	close(b.idle)
 	return b
@@ -36,7 +34,7 @@ func NewBacklog() *Backlog {
 
 // Add queues job, which reports whether the cluster has decided it. A job that has
 // queued for longer than patience gets a context that has ended, so that the queue does
-// not keep growing in an outage. Add returns false after Close.
+// not keep growing in an outage; with 0 it waits without a limit. Add returns false after Close.
 func (b *Backlog) Add(patience time.Duration, job func(context.Context) (decided bool)) bool {
 	added := time.Now()
 	b.mu.Lock()
@@ -47,7 +45,7 @@ func (b *Backlog) Add(patience time.Duration, job func(context.Context) (decided
 	b.queue = append(b.queue, func(ctx context.Context) bool {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		if time.Since(added) >= patience {
+		if patience > 0 && time.Since(added) >= patience {
 			cancel()
 		}
 		return job(ctx)
@@ -55,7 +53,7 @@ func (b *Backlog) Add(patience time.Duration, job func(context.Context) (decided
 	if b.workers == 0 {
 		b.progress, b.idle = added, make(chan struct{})
 	}
-	if b.workers < backlogWorkers {
+	if b.workers < b.atOnce {
 		b.workers++
 		go b.work()
 	}

@@ -30,31 +30,27 @@ const (
 )
 
 // carry sends the riders that are still there as one batch, and wakes them. It returns
-// those that the node has put off in order to answer the replays at once.
-func (l *lane) carry(ctx context.Context, riders []*rider, path string) (again []*rider) {
-	if riders = l.board(riders); len(riders) == 0 {
-		return nil
-	}
+// those that the node has put off in order to answer the replays at once, and what the request got.
+func (l *lane) carry(ctx context.Context, riders []*rider, path string) (again []*rider, a *Answer, err error) {
 	now := time.Now()
-	logNow := l.s.logTime.at(now)
-	deadline := func(x *rider) time.Time {
-		if !x.claims || logNow.IsZero() {
-			return time.Time{}
-		}
-		return logNow.Add(x.ends.Sub(now)).Truncate(time.Millisecond)
+	if riders = l.board(riders, now); len(riders) == 0 {
+		return nil, nil, nil
 	}
-	patient := slices.MaxFunc(riders, func(a, b *rider) int { return a.ends.Compare(b.ends) })
-	r := &Request{Method: http.MethodPost, Path: l.path + path, Body: batchBody(riders, deadline)}
+	r := &Request{Method: http.MethodPost, Path: l.path + path, Body: batchBody(riders)}
+	if l.renewals {
+		r.Op = "extend"
+	}
 	r.onlyClaims = !slices.ContainsFunc(riders, func(x *rider) bool { return !x.claims })
-	a, err := l.s.send(ctx, l.e, r, time.Time{}, patient.ends.Sub(now))
+	a, err = l.s.send(ctx, l.e, r, time.Time{}, batchTimeout(riders, now))
 	var results []result
 	if err == nil && a.Status == http.StatusOK {
 		results = resultsOf(a.Body)
 	}
 	if len(results) != len(riders) {
 		l.failed(riders, a, err)
-		return nil
+		return nil, a, err
 	}
+	a.noResult = !slices.ContainsFunc(results, func(r result) bool { return r.Status < http.StatusInternalServerError })
 	answers := make([]Answer, len(riders))
 	leftOut := bytes.Contains(a.Body, leftOutMark)
 	l.e.lanes.mu.Lock()
@@ -74,21 +70,36 @@ func (l *lane) carry(ctx context.Context, riders []*rider, path string) (again [
 		} else {
 			answers[i] = Answer{Status: res.Status, Header: a.Header, Body: res.Body, Replayed: res.Replayed, Sent: a.Sent, token: a.token}
 			x.answer, x.alone = &answers[i], leftOut && bytes.Contains(res.Body, leftOutMark)
-			if res.Status == http.StatusServiceUnavailable && !deadline(x).IsZero() {
-				x.answer.late = a.Header.Get("Onced-Time") >= idem.Timestamp(deadline(x))
+			if res.Status == http.StatusServiceUnavailable && !x.until.IsZero() {
+				x.answer.late = a.Header.Get("Onced-Time") >= idem.Timestamp(x.until)
 			}
 		}
 		x.wake()
 	}
-	return again
+	return again, a, nil
+}
+
+// batchTimeout returns the timeout of a batch: that of its most patient try. While the cluster
+// decides nothing it is shorter, so that the node says why before most of the tries give up.
+func batchTimeout(riders []*rider, now time.Time) time.Duration {
+	longest := slices.MaxFunc(riders, func(a, b *rider) int { return a.ends.Compare(b.ends) }).ends.Sub(now)
+	timeout := longest
+	for _, x := range riders {
+		if left := x.ends.Sub(now); x.flight.stalled && left >= longest/3 {
+			timeout = min(timeout, left)
+		}
+	}
+	return timeout
 }
 
 // leftOutMark is in an answer that lacks its response. If a response itself contains it,
 // that costs one more request.
 var leftOutMark = []byte(`LeftOut":true`)
 
-// board drops the riders whose callers have left, and marks the others as sent.
-func (l *lane) board(riders []*rider) []*rider {
+// board drops the riders whose callers have left. It marks the others as sent, and gives each claim
+// its own deadline.
+func (l *lane) board(riders []*rider, now time.Time) []*rider {
+	logNow := l.s.logTime.at(now)
 	l.e.lanes.mu.Lock()
 	defer l.e.lanes.mu.Unlock()
 	return slices.DeleteFunc(riders, func(x *rider) bool {
@@ -96,6 +107,9 @@ func (l *lane) board(riders []*rider) []*rider {
 			return true
 		}
 		x.sent = !x.gone && x.ctx.Err() == nil
+		if x.sent && x.claims && !logNow.IsZero() {
+			x.until = logNow.Add(x.ends.Sub(now)).Truncate(time.Millisecond)
+		}
 		return !x.sent
 	})
 }
@@ -130,16 +144,16 @@ func (l *lane) failed(riders []*rider, a *Answer, err error) {
 	}
 }
 
-func batchBody(riders []*rider, deadline func(*rider) time.Time) []byte {
+func batchBody(riders []*rider) []byte {
 	size := 32
 	for _, x := range riders {
-		size += len(x.body) + itemOverhead
+		size += x.size()
 	}
 	b := append(make([]byte, 0, size), `{"operations":[`...)
 	for _, x := range riders {
 		b = append(append(b, `{"op":"`...), x.op...)
-		if at := deadline(x); !at.IsZero() {
-			b = idem.AppendTimestamp(append(b, `","deadline":"`...), at)
+		if !x.until.IsZero() {
+			b = idem.AppendTimestamp(append(b, `","deadline":"`...), x.until)
 		}
 		if x.trace != "" {
 			b = append(append(b, `","traceparent":"`...), x.trace...)

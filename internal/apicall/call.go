@@ -88,7 +88,7 @@ func (s *Caller) try(ctx context.Context, p *pacer, r *Request, t *attemptLog, a
 	e := p.list[p.pos]
 	limit := s.tryLimit(time.Until(p.deadline), r.Wait, len(p.list) > 1)
 	a, err := s.dispatch(ctx, e, r, p.deadline, limit)
-	t.unknown = t.unknown || r.Unsure
+	t.unknown, t.crowded = t.unknown || r.Unsure, r.crowded
 	if err != nil {
 		t.unknown = t.unknown || !neverSent(err)
 		if other := wrongCluster(err); other != nil {
@@ -103,7 +103,7 @@ func (s *Caller) try(ctx context.Context, p *pacer, r *Request, t *attemptLog, a
 		// If the caller cancelled ctx, the endpoint is not to blame. If the budget has
 		// ended it may be: otherwise calls with a short budget would always end at the
 		// same silent node.
-		if !errors.Is(ctx.Err(), context.Canceled) && !errors.Is(err, errNoSlot) {
+		if !errors.Is(ctx.Err(), context.Canceled) && !errors.Is(err, errQueued) {
 			if limit >= shortestTry {
 				s.endpoints.shun(e)
 				s.endpoints.unreachable(e)
@@ -120,6 +120,9 @@ func (s *Caller) try(ctx context.Context, p *pacer, r *Request, t *attemptLog, a
 		s.keep(p)
 		s.Token.accepted(a.token)
 		s.learn(e, a)
+		if !t.reads && (!r.Claims || a.Status == http.StatusCreated) { // a replay needs no quorum
+			e.progressed()
+		}
 		if !t.reads {
 			s.follow(e, a.Header)
 		}

@@ -19,7 +19,7 @@ type Config struct {
 	Budget, TryTimeout       time.Duration
 	FirstPause, LongestPause time.Duration
 	Lineage                  string // "": the first that a response names
-	Connections              int    // for each kind of request; 0: no limit
+	Connections              int    // for each endpoint and kind of request; 0: no limit
 	Discover                 bool
 	Batch                    bool // join concurrent tries
 	Log                      *slog.Logger
@@ -34,8 +34,9 @@ type Caller struct {
 	http      *http.Client
 	endpoints *endpoints
 	Heard
-	learner *discovery // nil: discovery is off
-	slots   *slots     // nil: no limit
+	learner *discovery    // nil: discovery is off
+	parked  chan struct{} // a value for each call that may wait at a node; nil: no limit
+	window  window
 	warned  warn.Once
 }
 
@@ -48,7 +49,7 @@ func New(urls []string, c Config) (*Caller, error) {
 	s := &Caller{Config: c, background: newBackground(), endpoints: set, http: httpClient(c.Transport)}
 	s.ExpectLineage(c.Lineage)
 	if c.Connections > 0 {
-		s.slots = newSlots(c.Connections)
+		s.parked = make(chan struct{}, c.Connections)
 	}
 	if c.Discover {
 		s.learner = &discovery{}

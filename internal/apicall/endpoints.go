@@ -18,6 +18,9 @@ type endpoint struct {
 	host   string // of the URL, with its port
 	path   bool
 	lanes  lanes
+	slots  [kinds]slots
+
+	progress atomic.Pointer[time.Time] // when the log last decided a call to it; nil: never
 
 	discovered bool
 	unproven   atomic.Bool // calls do not use it; see proof.go

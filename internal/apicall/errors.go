@@ -33,6 +33,7 @@ func (e *callError) Unwrap() []error {
 type attemptLog struct {
 	reads   bool // the call changes nothing
 	unknown bool // a try may have been applied
+	crowded bool // see Request
 	last    *idem.Error
 	cause   error
 	other   *WrongCluster // explains more than any later cause
@@ -57,6 +58,9 @@ func (t *attemptLog) verdict(ctx context.Context) error {
 		p.Applied = idem.AppliedNo
 	}
 	cause := t.cause
+	if t.crowded {
+		cause = errors.Join(errCrowded, cause)
+	}
 	if t.other != nil && wrongCluster(cause) == nil {
 		cause = errors.Join(t.other, cause)
 	}

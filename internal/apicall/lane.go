@@ -1,143 +1,85 @@
 package apicall
 
 import (
+	"container/list"
 	"context"
-	"errors"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 )
 
-// Tries are joined, not calls: budget, retries and fail-over stay with each call.
+// A slow cluster gets larger requests, not more of them: each request under way needs a
+// connection, and a handshake costs a node several times as much as a call.
 const (
-	// linger is how long a request that is under way holds back the next one. It bounds
-	// what a slow link or a claim that cannot be decided costs the calls behind it.
-	linger = 10 * time.Millisecond
-	// A request of this age suggests that the cluster does not decide.
+	// linger is how long a request that is under way holds back the next one. Each further one of
+	// the same kind holds it back four times as long, up to longestLinger.
+	linger        = 10 * time.Millisecond
+	longestLinger = time.Second
+	// stalled is the time without a decision which suggests that the cluster does not decide.
 	stalled = 100 * time.Millisecond
-	// shortestJoined is the timeout below which a try cannot afford to linger.
-	shortestJoined = 5 * linger
+
+	fullFlights = 8  // of one kind; so many full batches leave without lingering
+	mostFlights = 16 // of one kind
 
 	batchItems  = 128
 	batchBytes  = 96 << 10 // a node reads requests of up to 128 KiB on its fast path
 	largestItem = 16 << 10
 )
 
-// errStayed means that a try ended before it was sent.
-var errStayed = errors.New("nothing was sent")
-
 // lanes are the lanes of one endpoint.
 type lanes struct {
 	mu     sync.Mutex       // guards all below, the lanes, and where their riders are
-	byPath map[string]*lane // only those in use
+	inUse  map[laneID]*lane // those with a request under way
 	closed time.Time        // until then all tries go alone
 }
 
-// lane gathers the tries for one namespace at one endpoint while a request is under way.
-type lane struct {
-	s    *Caller
-	e    *endpoint
-	path string // of the namespace, with a slash at the end
+// laneID names a lane. Renewals have one of their own, so that nothing else delays them.
+type laneID struct {
+	path     string // of the namespace, with a slash at the end
+	renewals bool
+}
 
-	flights []*flight // oldest first
-	waiting []*rider
-	bytes   int // of the waiting
-	timer   *time.Timer
+// lane gathers the tries for one namespace at one endpoint while requests are under way.
+type lane struct {
+	laneID
+	s *Caller
+	e *endpoint
+
+	claims, outcomes line
+	flights          []*flight // oldest first
+	claiming         int       // claims in the flights
+	parked           bool      // a request that may wait at the node for another attempt is under way
+	timer            *time.Timer
+}
+
+// line holds the tries of one kind that wait for a request.
+type line struct {
+	riders   list.List // oldest first
+	bytes    int
+	patience time.Duration // the least of its riders since it was last empty
 }
 
 // flight is a request that is under way.
 type flight struct {
-	began  time.Time
-	parks  bool // it may wait at the node for another attempt
-	aboard int  // riders whose callers still wait
-	cancel context.CancelFunc
+	began    time.Time
+	claims   int
+	patience time.Duration // the least of its claims
 
-	riders []*rider    // of a batch
-	timer  *time.Timer // for the first of their tries that ends
+	// Of a batch.
+	stalled bool // the lane was stalled when it left
+	aboard  int  // riders whose callers still wait
+	late    bool // the try of a rider has timed out
+	cancel  context.CancelCauseFunc
 }
 
-// rider is a try in a lane. It does not refer to its Request, which the next try changes.
-type rider struct {
-	ctx    context.Context
-	op     string
-	body   []byte
-	claims bool
-	trace  string
-	ends   time.Time
-
-	flight *flight // nil while it waits
-	sent   bool    // a node may apply it
-	gone   bool
-
-	woken bool          // done is closed, and those below no longer change
-	done  chan struct{} // closed when those below are set
-	// alone asks the caller to send the try itself. It may have an incomplete answer.
-	alone  bool
-	late   bool // the try has ended without an answer
-	answer *Answer
-	err    error
-}
-
-// wake ends the try with what x has. It needs the lock of the lanes.
-func (x *rider) wake() {
-	x.woken = true
-	close(x.done)
-}
-
-// dispatch is send, in a batch with other tries if there are any.
-func (s *Caller) dispatch(ctx context.Context, e *endpoint, r *Request, deadline time.Time, limit time.Duration) (*Answer, error) {
-	if !s.Batch || r.Op == "" || len(r.Body) > largestItem || limit-r.Wait < shortestJoined {
-		return s.send(ctx, e, r, deadline, limit)
-	}
-	now := time.Now()
-	e.lanes.mu.Lock()
-	if now.Before(e.lanes.closed) {
-		e.lanes.mu.Unlock()
-		return s.send(ctx, e, r, deadline, limit)
-	}
-	l := s.lane(e, strings.TrimSuffix(r.Path, r.Op))
-	if len(l.waiting) == 0 && l.heldFor(now) <= 0 {
-		f := &flight{began: now, parks: r.Wait > 0}
-		l.flights = append(l.flights, f)
-		e.lanes.mu.Unlock()
-		defer l.land(f)
-		return s.send(ctx, e, r, deadline, limit)
-	}
-	x := &rider{ctx: ctx, op: r.Op, body: r.Body, claims: r.Claims, trace: r.Trace, ends: now.Add(limit - r.Wait), done: make(chan struct{})}
-	l.add(x, now)
-	e.lanes.mu.Unlock()
-
-	if err := l.await(x); err != nil {
-		return nil, err
-	}
-	if !x.alone {
-		return x.answer, x.err
-	}
-	r.Unsure = r.Unsure || x.sent
-	if err := context.Cause(ctx); err != nil {
-		return nil, errors.Join(err, errStayed)
-	}
-	if r.Renew != nil {
-		if err := r.Renew(ctx); err != nil {
-			return nil, err
-		}
-	}
-	a, err := s.send(ctx, e, r, deadline, limit-time.Since(now))
-	if err == nil && x.answer != nil && !r.Claims {
-		a.Replayed = x.answer.Replayed // a repeat of its own does not count
-	}
-	return a, err
-}
-
-func (s *Caller) lane(e *endpoint, path string) *lane {
-	l := e.lanes.byPath[path]
+func (s *Caller) lane(e *endpoint, id laneID) *lane {
+	l := e.lanes.inUse[id]
 	if l == nil {
-		if e.lanes.byPath == nil {
-			e.lanes.byPath = map[string]*lane{}
+		if e.lanes.inUse == nil {
+			e.lanes.inUse = map[laneID]*lane{}
 		}
-		l = &lane{s: s, e: e, path: path}
-		e.lanes.byPath[path] = l
+		l = &lane{laneID: id, s: s, e: e}
+		e.lanes.inUse[id] = l
 	}
 	return l
 }
@@ -149,136 +91,184 @@ func (ls *lanes) closeFor(d time.Duration) {
 	ls.closed = time.Now().Add(d)
 }
 
-// heldFor returns how much longer the next request must wait.
-func (l *lane) heldFor(now time.Time) time.Duration {
-	if len(l.flights) == 0 {
-		return 0
+func (l *lane) line(claims bool) *line {
+	if claims {
+		return &l.claims
 	}
-	return linger - now.Sub(l.flights[len(l.flights)-1].began)
+	return &l.outcomes
 }
 
-func (l *lane) add(x *rider, now time.Time) {
-	l.waiting = append(l.waiting, x)
-	l.bytes += len(x.body) + itemOverhead
+func (q *line) add(x *rider) {
+	if q.riders.Len() == 0 || x.patience < q.patience {
+		q.patience = x.patience
+	}
+	x.place = q.riders.PushBack(x)
+	q.bytes += x.size()
+}
+
+func (q *line) remove(x *rider) {
+	q.riders.Remove(x.place)
+	x.place = nil
+	q.bytes -= x.size()
+}
+
+// lingered returns when the requests under way stop holding back one of a kind, and how many of
+// that kind there are. Claims hold back outcomes only for the shortest time.
+func (l *lane) lingered(claims bool) (at time.Time, same int) {
+	var newest time.Time
+	for _, f := range l.flights {
+		at = f.began.Add(linger)
+		if (f.claims > 0) == claims {
+			newest = f.began
+			same++
+		}
+	}
+	if same > 1 {
+		at = later(at, newest.Add(min(linger<<(2*(same-1)), longestLinger)))
+	}
+	return at, same
+}
+
+// isOpen reports whether a try of a kind may leave now, in a request of its own.
+func (l *lane) isOpen(claims bool, now time.Time) bool {
+	at, same := l.lingered(claims)
+	return l.line(claims).riders.Len() == 0 && !now.Before(at) && l.hasRoom(claims, same)
+}
+
+func (l *lane) hasRoom(claims bool, same int) bool {
+	return same < mostFlights && (!claims || l.s.window.room(l.claiming) > 0)
+}
+
+// due returns when the waiting tries of a kind leave. ok is false if there are none, or if a
+// request must end first.
+func (l *lane) due(claims bool) (at time.Time, ok bool) {
+	q := l.line(claims)
+	if q.riders.Len() == 0 {
+		return at, false
+	}
+	at, same := l.lingered(claims)
 	switch {
-	case len(l.waiting) >= batchItems || l.bytes >= batchBytes:
-		l.depart(now)
-	case len(l.waiting) == 1:
-		l.timer = time.AfterFunc(l.heldFor(now), func() {
-			l.e.lanes.mu.Lock()
-			defer l.e.lanes.mu.Unlock()
-			if len(l.waiting) > 0 && l.waiting[0] == x {
-				l.depart(time.Now())
-			}
-		})
+	case !l.hasRoom(claims, same):
+		return at, false
+	case same < fullFlights && (q.riders.Len() >= batchItems || q.bytes >= batchBytes):
+		return time.Time{}, true
 	}
+	// A node that decides nothing can still replay, so no try spends all its time here.
+	oldest := q.riders.Front().Value.(*rider)
+	return earlier(at, l.e.waitEnds(oldest.queued, q.patience)), true
 }
 
-// await waits until x is done, or its try ends, and takes it off the lane. A batch ends
-// only when all of its callers have left.
-func (l *lane) await(x *rider) (err error) {
-	select {
-	case <-x.done:
-		if x.late {
-			err = context.DeadlineExceeded
-		}
-	case <-x.ctx.Done():
-		err = context.Cause(x.ctx)
-	}
-	l.e.lanes.mu.Lock()
-	defer l.e.lanes.mu.Unlock()
-	x.gone = true
-	if f := x.flight; f != nil {
-		if f.aboard--; f.aboard == 0 {
-			f.cancel()
-		}
-	}
-	if err != nil && !x.sent {
-		return errors.Join(err, errStayed)
-	}
-	return err
-}
-
-// expire wakes the riders of f whose tries have ended, and sets one timer for the next. It
-// needs the lock of the lanes. A rider needs no timer before it departs, because no try
-// is as short as linger.
-func (l *lane) expire(f *flight, now time.Time) {
+// advance sends all that is due, and sets the timer for the rest. It needs the lock of the lanes.
+func (l *lane) advance(now time.Time) {
 	var next time.Time
-	for _, x := range f.riders {
-		switch {
-		case x.woken || x.gone:
-		case !now.Before(x.ends):
-			x.late = true
-			x.wake()
-		case next.IsZero() || x.ends.Before(next):
-			next = x.ends
+	for _, claims := range [...]bool{true, false} {
+		at, ok := l.due(claims)
+		for ; ok && !now.Before(at); at, ok = l.due(claims) {
+			l.depart(claims, now)
+		}
+		if ok && (next.IsZero() || at.Before(next)) {
+			next = at
 		}
 	}
-	if !next.IsZero() {
-		f.timer = time.AfterFunc(next.Sub(now), func() {
-			l.e.lanes.mu.Lock()
-			defer l.e.lanes.mu.Unlock()
-			l.expire(f, time.Now())
-		})
+	switch {
+	case !next.IsZero() && l.timer == nil:
+		l.timer = time.AfterFunc(next.Sub(now), l.tick)
+	case !next.IsZero():
+		l.timer.Reset(next.Sub(now))
+	case l.timer != nil:
+		l.timer.Stop()
+	}
+	if len(l.flights) == 0 && !l.parked && l.e.lanes.inUse[l.laneID] == l {
+		delete(l.e.lanes.inUse, l.laneID)
 	}
 }
 
-// land ends f, and sends the tries that have waited for it.
-func (l *lane) land(f *flight) {
+func (l *lane) tick() {
 	l.e.lanes.mu.Lock()
 	defer l.e.lanes.mu.Unlock()
-	if f.timer != nil {
-		f.timer.Stop()
-	}
-	i := slices.Index(l.flights, f)
-	l.flights = slices.Delete(l.flights, i, i+1)
-	if now := time.Now(); len(l.waiting) > 0 && l.heldFor(now) <= 0 {
-		l.depart(now)
-	}
-	if len(l.flights) == 0 {
-		delete(l.e.lanes.byPath, l.path)
-	}
+	l.advance(time.Now())
 }
 
-// depart sends all waiting tries.
+// depart sends one batch. Outcomes go first, and the oldest of them. They share a request with
+// claims only while the cluster decides, because in an outage they wait much longer.
 //
-// A batch has the timeout of its most patient try. The others would give up before the
-// node says that it cannot decide, and why. So while the lane is stalled, only tries that
-// end at about the same time share a batch. The same holds until log time is known,
-// without which a try has no deadline of its own.
-func (l *lane) depart(now time.Time) {
-	l.timer.Stop()
-	riders := slices.DeleteFunc(l.waiting, func(x *rider) bool { return x.gone })
-	l.waiting, l.bytes = make([]*rider, 0, len(riders)), 0
-	oldest := slices.IndexFunc(l.flights, func(f *flight) bool { return !f.parks })
-	apart := oldest >= 0 && now.Sub(l.flights[oldest].began) >= stalled || l.s.logTime.at(now).IsZero()
-	if apart {
-		slices.SortStableFunc(riders, func(a, b *rider) int { return a.ends.Compare(b.ends) })
-	}
-	for len(riders) > 0 {
-		left := riders[0].ends.Sub(now)
-		slack, n := (left-nodeTimeout(left))/2, 1
-		for n < len(riders) && (!apart || riders[n].ends.Sub(riders[0].ends) <= slack) {
-			n++
+// Of the claims the newest go first. If more come than the cluster can decide, those are answered
+// in time, and the excess ends here without costing the cluster anything.
+func (l *lane) depart(claims bool, now time.Time) {
+	f := &flight{began: now}
+	f.stalled = len(l.flights) > 0 && !now.Before(l.e.waitEnds(l.flights[0].began, stalled)) && !l.s.window.limits()
+	riders := make([]*rider, 0, min(batchItems, l.outcomes.riders.Len()+l.claims.riders.Len()))
+	bytes := 0
+	take := func(q *line, next func() *list.Element, most int) {
+		for ; most > 0 && q.riders.Len() > 0 && len(riders) < batchItems && bytes < batchBytes; most-- {
+			x := next().Value.(*rider)
+			q.remove(x)
+			x.flight, x.ends = f, x.endsAt(l.e)
+			riders = append(riders, x)
+			bytes += x.size()
 		}
-		l.fly(riders[:n], now)
-		riders = riders[n:]
 	}
-}
-
-func (l *lane) fly(riders []*rider, now time.Time) {
-	ctx, cancel := context.WithCancel(context.Background())
-	f := &flight{began: now, aboard: len(riders), cancel: cancel, riders: slices.Clone(riders)}
-	l.flights = append(l.flights, f)
-	for _, x := range riders {
-		x.flight = f
+	if !claims || !f.stalled {
+		take(&l.outcomes, l.outcomes.riders.Front, batchItems)
 	}
-	l.expire(f, now)
+	if claims {
+		outcomes := len(riders)
+		take(&l.claims, l.claims.riders.Back, l.s.window.room(l.claiming))
+		slices.Reverse(riders[outcomes:])
+		f.claims, f.patience = len(riders)-outcomes, l.claims.patience
+	}
+	var ctx context.Context
+	ctx, f.cancel = context.WithCancelCause(context.Background())
+	f.aboard = len(riders)
+	l.takeOff(f)
 	go func() {
-		l.carry(ctx, l.carry(ctx, riders, replaysFirst), decideAll)
+		again, a, err := l.carry(ctx, riders, replaysFirst)
+		if len(again) > 0 {
+			_, a, err = l.carry(ctx, again, decideAll)
+		}
 		// Once every caller has its answer, many have made their next call. Larger batches
 		// cost the nodes less.
 		<-ctx.Done()
-		l.land(f)
+		l.land(f, a, err)
 	}()
+}
+
+func (l *lane) takeOff(f *flight) {
+	l.flights = append(l.flights, f)
+	l.claiming += f.claims
+}
+
+// land ends f, which got a or err, and sends the tries that have waited for it.
+func (l *lane) land(f *flight, a *Answer, err error) {
+	l.e.lanes.mu.Lock()
+	defer l.e.lanes.mu.Unlock()
+	now := time.Now()
+	if f.claims > 0 {
+		l.s.window.hear(f, l.claiming, now, a, err)
+	}
+	i := slices.Index(l.flights, f)
+	l.flights = slices.Delete(l.flights, i, i+1)
+	l.claiming -= f.claims
+	l.advance(now)
+}
+
+func (l *lane) unpark() {
+	l.e.lanes.mu.Lock()
+	defer l.e.lanes.mu.Unlock()
+	l.parked = false
+	l.advance(time.Now())
+}
+
+func earlier(a, b time.Time) time.Time {
+	if b.Before(a) {
+		return b
+	}
+	return a
+}
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
 }

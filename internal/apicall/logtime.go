@@ -45,10 +45,12 @@ func (l *logTime) at(t time.Time) time.Time {
 	return l.told.Add(t.Sub(l.sent) + time.Millisecond)
 }
 
-// header returns t as the value of Onced-Deadline, or "" before the first answer.
-func (l *logTime) header(t time.Time) string {
-	if at := l.at(t); !at.IsZero() {
-		return idem.Timestamp(at)
+// stamp puts t into h as Onced-Deadline, and returns it in log time. Before the first answer it
+// does nothing, and returns the zero time.
+func (l *logTime) stamp(h http.Header, t time.Time) time.Time {
+	at := l.at(t)
+	if !at.IsZero() {
+		h.Set("Onced-Deadline", idem.Timestamp(at))
 	}
-	return ""
+	return at
 }

@@ -101,7 +101,10 @@ func (o Round) Ask(ctx context.Context, base string, r *Request) (*Answer, error
 	}
 	header := http.Header{"Onced-Timeout": {o.Timeout.String()}}
 	maps.Copy(header, o.Header)
-	return o.Heard.exchange(ctx, client, base, o.Token, header, r, time.Now().Add(client.Timeout))
+	if r.Claims {
+		o.Heard.logTime.stamp(header, time.Now().Add(client.Timeout))
+	}
+	return o.Heard.exchange(ctx, client, base, o.Token, header, r)
 }
 
 // refusalIn returns the problem in a, or nil if it has none. A 503 from a proxy counts

@@ -1,22 +1,36 @@
 package apicall
 
 import (
-	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
 func TestSettlementsNeverWaitBehindClaims(t *testing.T) {
-	s := newSlots(1)
-	over, cancel := context.WithCancel(t.Context())
-	cancel()
-	for _, r := range []*Request{{Claims: true, Wait: time.Second}, {Claims: true}, {}} {
-		if _, err := s.take(over, r); err != nil {
-			t.Errorf("%+v: %v", r, err)
+	synctest.Test(t, func(t *testing.T) {
+		e := &endpoint{}
+		for _, r := range []*Request{{Claims: true, Wait: time.Second}, {Claims: true}, {Op: "extend"}, {}} {
+			if _, err := e.takeSlot(t.Context(), r, 1, time.Second); err != nil {
+				t.Errorf("%+v: %v", r, err)
+			}
+			if _, err := e.takeSlot(t.Context(), r, 1, time.Second); !errors.Is(err, errQueued) || !neverSent(err) || r.crowded {
+				t.Errorf("beyond the limit, %+v: %v", r, err)
+			}
 		}
-		if _, err := s.take(over, r); !errors.Is(err, errNoSlot) || !neverSent(err) {
-			t.Errorf("beyond the limit, %+v: %v", r, err)
+	})
+}
+
+func TestATryQueuesForAsLongAsItsNodeDecides(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e, r, began := &endpoint{}, &Request{Claims: true}, time.Now()
+		_, _ = e.takeSlot(t.Context(), r, 1, time.Second)
+		for i := range 5 {
+			time.AfterFunc(time.Duration(i+1)*900*time.Millisecond, e.progressed)
 		}
-	}
+		_, err := e.takeSlot(t.Context(), r, 1, time.Second)
+		if took := time.Since(began); took != 5500*time.Millisecond || !r.crowded {
+			t.Errorf("after %s: %v", took, err)
+		}
+	})
 }

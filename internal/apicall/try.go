@@ -33,8 +33,29 @@ type Request struct {
 	Claims bool                            // the call has no token, so it must do nothing if it is applied after its caller has gone
 	Stream bool                            // only in a Round: leave the body of a 200 open, for Wait or, if that is 0, without end
 	Unsure bool                            // set by call: a try without an answer may have been applied
+	Sent   *Sent                           // if not nil, the call adds its tries
 
-	onlyClaims bool // a batch without a settlement
+	onlyClaims bool          // a batch without a settlement
+	crowded    bool          // a try has waited behind others that the cluster decided
+	firstLimit time.Duration // the timeout of its first try
+}
+
+// Sent is what the tries of a claim have told the cluster. It is needed to give the claim back.
+type Sent struct {
+	Generation uint64    // that was known before the first try
+	Until      time.Time // the latest deadline, in log time
+	Undated    bool      // a try had no deadline
+}
+
+// Extend makes until the latest deadline, unless there is a later one.
+func (s *Sent) Extend(until time.Time) { s.Until = later(s.Until, until) }
+
+// sentUntil takes note of a try with that deadline, which is zero if it has none.
+func (r *Request) sentUntil(until time.Time) {
+	if r.Sent != nil {
+		r.Sent.Undated = r.Sent.Undated || until.IsZero()
+		r.Sent.Extend(until)
+	}
 }
 
 // Answer is what an endpoint has answered.
@@ -52,7 +73,11 @@ type Answer struct {
 	// client's estimate of log time was too old; the answer has corrected it.
 	late  bool
 	token string // that was sent with the try
+
+	noResult bool // of a batch: none of its calls was decided
 }
+
+func (a *Answer) undecided() bool { return a.Status >= http.StatusInternalServerError || a.noResult }
 
 // Time returns the cluster's time, or this machine's if the answer has no decision.
 func (a *Answer) Time() time.Time {
@@ -60,27 +85,6 @@ func (a *Answer) Time() time.Time {
 		return at
 	}
 	return time.Now()
-}
-
-// send makes one try at e with the timeout limit. deadline is how long the caller waits
-// for the whole call.
-func (s *Caller) send(ctx context.Context, e *endpoint, r *Request, deadline time.Time, limit time.Duration) (*Answer, error) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	if s.slots != nil {
-		queued := time.Now()
-		slot, err := s.slots.take(ctx, r)
-		if err != nil {
-			return nil, err
-		}
-		defer func() { <-slot }()
-		limit -= time.Since(queued).Truncate(10 * time.Millisecond)
-	}
-	header := http.Header{"Accept": {"application/json"}, "User-Agent": {"onced-go"}, "Onced-Timeout": {nodeTimeout(limit - r.Wait).String()}}
-	if r.Claims {
-		s.ShowSpan(ctx, header)
-	}
-	return s.exchange(ctx, s.http, e.base, s.Token.get(s.Log), header, r, deadline)
 }
 
 // httpClient follows no redirect. A node never redirects. Anything that does is not a
@@ -104,7 +108,7 @@ type Heard struct {
 // breaks. That would do no harm, because the attemptId or token is the same, but it
 // would not count against the budget. net/http still repeats a GET, and a call of which
 // nothing was written.
-func (h *Heard) exchange(ctx context.Context, client *http.Client, base, token string, header http.Header, r *Request, deadline time.Time) (*Answer, error) {
+func (h *Heard) exchange(ctx context.Context, client *http.Client, base, token string, header http.Header, r *Request) (*Answer, error) {
 	req, err := http.NewRequestWithContext(ctx, r.Method, base+r.Path, nil)
 	if err != nil {
 		return nil, err
@@ -115,13 +119,6 @@ func (h *Heard) exchange(ctx context.Context, client *http.Client, base, token s
 		// net/http writes a body of a type that it knows together with the header.
 		req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(r.Body)), int64(len(r.Body))
 		req.Header.Set("Content-Type", "application/json")
-	}
-	until := ""
-	if r.Claims {
-		until = h.logTime.header(deadline)
-	}
-	if until != "" {
-		req.Header.Set("Onced-Deadline", until)
 	}
 	if r.Match != 0 {
 		req.Header.Set("If-Match", `"`+strconv.FormatUint(r.Match, 10)+`"`)
@@ -145,6 +142,7 @@ func (h *Heard) exchange(ctx context.Context, client *http.Client, base, token s
 	a.Status, a.Header = res.StatusCode, res.Header
 	a.Replayed = a.Header.Get("Idempotent-Replayed") == "true"
 	h.logTime.hear(a.Header, a.Sent, r.Wait > 0)
+	until := header.Get("Onced-Deadline")
 	a.late = until != "" && a.Header.Get("Onced-Time") > until
 	if r.Stream && a.Status == http.StatusOK {
 		a.Stream = res.Body

@@ -1,0 +1,135 @@
+package client_test
+
+import (
+	"bytes"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/fsm"
+)
+
+// lostClaim is a client whose claim of key got no decision, and a cluster that is still away.
+type lostClaim struct {
+	*cluster
+	w    *wire
+	c    *client.Client
+	over atomic.Bool
+	log  bytes.Buffer // read it only after synctest.Wait
+}
+
+// afterALostClaim runs test after a call of Do whose reserves met the fate first.
+func afterALostClaim(t *testing.T, first fate, abandon fate, test func(*testing.T, *lostClaim)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		o := &lostClaim{}
+		o.cluster, o.w = newWire()
+		o.c = dial(t, o.w, client.WithLogger(slog.New(slog.NewTextHandler(&o.log, nil))))
+		mustReserve(t, o.c, "learns-log-time")
+		o.w.fate = func(s sent, nth int) fate {
+			switch {
+			case nth == 2:
+				return first
+			case !o.over.Load():
+				return fate{refused: true}
+			case s.op == "abandon":
+				return abandon
+			}
+			return fate{}
+		}
+		_, err := client.Do(t.Context(), o.c, client.Call{Key: key}, mustNotRun(t))
+		is(t, err, client.ErrUnavailable)
+		test(t, o)
+	})
+}
+
+func (o *lostClaim) endsAfter(d time.Duration) {
+	time.Sleep(d)
+	o.over.Store(true)
+	time.Sleep(15 * time.Second)
+	synctest.Wait()
+}
+
+func (o *lostClaim) wantLogged(t *testing.T, want bool) {
+	t.Helper()
+	synctest.Wait()
+	if got := strings.Contains(o.log.String(), "key="+key); got != want {
+		t.Errorf("the key is logged: %t, want %t: %s", got, want, &o.log)
+	}
+}
+
+func TestAnUnusedClaimIsGivenBackAfterALongOutage(t *testing.T) {
+	afterALostClaim(t, fate{lost: true}, fate{}, func(t *testing.T, o *lostClaim) {
+		o.endsAfter(time.Hour)
+		o.want(t, key, "released")
+		o.wantLogged(t, false)
+	})
+}
+
+func TestGivingBackNeverMakesAClaim(t *testing.T) {
+	afterALostClaim(t, fate{silent: true}, fate{}, func(t *testing.T, o *lostClaim) {
+		o.endsAfter(time.Second)
+		if r, made := o.machine.Record("default", key); made {
+			t.Errorf("the key is %s", r.Status)
+		}
+		o.c.Close()
+		o.wantLogged(t, false)
+	})
+}
+
+func TestAReserveThatArrivesAfterItsAbandonIsGivenBackToo(t *testing.T) {
+	afterALostClaim(t, fate{silent: true}, fate{}, func(t *testing.T, o *lostClaim) {
+		late := o.w.calls("reserve")[1]
+		o.ahead = -time.Minute // as if the caller had left long before its deadline
+		o.endsAfter(0)
+		if status := late.deliver(t, o.w); status != 201 {
+			t.Fatalf("the late reserve got %d", status)
+		}
+		time.Sleep(time.Minute)
+		o.want(t, key, "released")
+	})
+}
+
+func TestAnUnusedClaimIsLoggedWhenItIsDropped(t *testing.T) {
+	t.Run("after a restore", func(t *testing.T) {
+		afterALostClaim(t, fate{lost: true}, fate{}, func(t *testing.T, o *lostClaim) {
+			o.mu.Lock()
+			o.machine.FenceRestore(fsm.TimeOf(time.Now()), "c2", true)
+			o.mu.Unlock()
+			o.endsAfter(time.Minute)
+			o.want(t, key, "uncertain")
+			o.wantLogged(t, true)
+		})
+	})
+	t.Run("by Close", func(t *testing.T) {
+		afterALostClaim(t, fate{lost: true}, fate{}, func(t *testing.T, o *lostClaim) {
+			o.c.Close()
+			o.wantLogged(t, true)
+		})
+	})
+}
+
+func TestGivingBackBelowLevel6(t *testing.T) {
+	for name, old := range map[string]fate{
+		"an older node":         {status: 404, body: `{"status":404,"code":"route_not_found"}`},
+		"an unfinished upgrade": {status: 409, body: `{"status":409,"code":"upgrade_needed"}`},
+	} {
+		t.Run(name+", soon", func(t *testing.T) {
+			afterALostClaim(t, fate{lost: true}, old, func(t *testing.T, o *lostClaim) {
+				o.endsAfter(time.Second)
+				o.want(t, key, "released")
+			})
+		})
+		t.Run(name+", too late to reserve again", func(t *testing.T) {
+			afterALostClaim(t, fate{lost: true}, old, func(t *testing.T, o *lostClaim) {
+				o.endsAfter(time.Minute)
+				o.want(t, key, "uncertain")
+				o.wantLogged(t, true)
+			})
+		})
+	}
+}

@@ -1,0 +1,208 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/httpapi"
+	"github.com/onced/onced/internal/memnode"
+)
+
+// limited is a cluster that decides one request after the other, at a cost for each command.
+type limited struct {
+	*busy
+	cost atomic.Int64
+
+	log chan struct{} // has a value while a request is being decided
+
+	mu             sync.Mutex
+	underWay, most int // requests, each of which needs a connection
+}
+
+// Propose drops a request whose time is over before its turn, as a leader does.
+func (l *limited) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
+	select {
+	case l.log <- struct{}{}:
+	case <-ctx.Done():
+		return nil, memnode.Unavailable()
+	}
+	time.Sleep(time.Duration(len(cmds)) * time.Duration(l.cost.Load()))
+	<-l.log
+	return l.busy.Propose(ctx, cmds, wait)
+}
+
+func (l *limited) RoundTrip(req *http.Request) (*http.Response, error) {
+	count := func(n int) {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.underWay += n
+		l.most = max(l.most, l.underWay)
+	}
+	count(1)
+	defer count(-1)
+	return l.w.RoundTrip(req)
+}
+
+func surgeTest(t *testing.T, test func(*testing.T, *limited), opts ...client.Option) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l := &limited{busy: &busy{cluster: newCluster(), t: t}, log: make(chan struct{}, 1)}
+		l.takes.Store(int64(ms))
+		h := httpapi.New(httpapi.Options{Node: l})
+		l.w = &wire{nodes: map[string]http.Handler{"n1": h, "n2": h, "n3": h}}
+		l.c = dial(t, l.w, append([]client.Option{client.WithTransport(l), client.WithConnections(8), client.WithBatching()}, opts...)...)
+		mustReserve(t, l.c, "learns-log-time")
+		test(t, l)
+		time.Sleep(time.Minute)
+	})
+}
+
+// offer makes n calls, one in each interval, and returns how many succeeded.
+func offer(n int, interval time.Duration, call func(i int) error) (done int) {
+	var calls sync.WaitGroup
+	var succeeded atomic.Int64
+	for i := range n {
+		calls.Go(func() {
+			if call(i) == nil {
+				succeeded.Add(1)
+			}
+		})
+		time.Sleep(interval)
+	}
+	calls.Wait()
+	return int(succeeded.Load())
+}
+
+func (l *limited) work(call client.Call, takes time.Duration, opts ...client.DoOption) error {
+	out, err := client.Do(l.t.Context(), l.c, call, func(ctx context.Context, _ client.Attempt) (string, error) { return "", sleep(ctx, takes) }, opts...)
+	if out.Unguarded {
+		l.t.Errorf("%s ran without a claim", call.Key)
+	}
+	return err
+}
+
+func TestAStallMakesLargerRequestsAndNotMore(t *testing.T) {
+	surgeTest(t, func(t *testing.T, l *limited) {
+		l.log <- struct{}{}
+		time.AfterFunc(1500*ms, func() { <-l.log })
+		done := offer(300, 5*ms, func(i int) error { return l.work(client.Call{Key: nth(i)}, 0) })
+		if done != 300 || l.most > 6 {
+			t.Errorf("%d calls succeeded, with %d requests at once", done, l.most)
+		}
+	})
+}
+
+func TestASurgeCostsOnlyItsExcess(t *testing.T) {
+	surgeTest(t, func(t *testing.T, l *limited) {
+		l.cost.Store(int64(5 * ms)) // 100 operations a second
+		call := func(i int) client.Call { return client.Call{Key: nth(i), ClaimTimeout: 2 * time.Second} }
+		if done := offer(3000, 2*ms, func(i int) error { return l.work(call(i), 0) }); done < 450 {
+			t.Errorf("%d operations in 6 s", done)
+		}
+		if done := offer(50, 20*ms, func(i int) error { return l.work(call(5000+i), 0) }); done < 50 {
+			t.Errorf("after the surge %d of 50 calls succeeded", done)
+		}
+	})
+}
+
+func TestAClusterThatIsOnlySlowIsNotThrottled(t *testing.T) {
+	surgeTest(t, func(t *testing.T, l *limited) {
+		l.takes.Store(int64(800 * ms))
+		done := offer(1000, 20*ms, func(i int) error { return l.work(client.Call{Key: nth(i), ClaimTimeout: 3 * time.Second}, 0) })
+		if done < 990 {
+			t.Errorf("%d of 1,000 calls succeeded", done)
+		}
+	})
+}
+
+func TestACallThatIsCrowdedOutDoesNotFailOpen(t *testing.T) {
+	surgeTest(t, func(t *testing.T, l *limited) {
+		l.takes.Store(int64(100 * ms))
+		done := offer(400, 0, func(i int) error {
+			err := l.work(client.Call{Key: nth(i), ClaimTimeout: 2050 * ms}, 0, client.FailOpen())
+			if err != nil && !errors.Is(err, client.ErrUnavailable) {
+				t.Error(err)
+			}
+			return err
+		})
+		if done == 0 || done == 400 {
+			t.Errorf("%d of 400 calls succeeded", done)
+		}
+	}, client.WithoutBatching())
+}
+
+func TestABurstQueuesUntilItsDeadline(t *testing.T) {
+	for name, c := range map[string]struct {
+		call client.Call
+		work time.Duration
+		opts []client.Option
+	}{
+		"joined":    {},
+		"unbatched": {opts: []client.Option{client.WithoutBatching()}},
+		"waiting":   {call: client.Call{Wait: time.Second}},
+		"long jobs": {call: client.Call{Lease: 15 * time.Second}, work: 20 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			surgeTest(t, func(t *testing.T, l *limited) {
+				l.cost.Store(int64(2 * ms))
+				done := offer(1000, 0, func(i int) error {
+					call := c.call
+					call.Key = nth(i)
+					return l.work(call, c.work)
+				})
+				if done != 1000 || l.most > 3*8 {
+					t.Errorf("%d calls succeeded, with %d requests at once", done, l.most)
+				}
+			}, append(c.opts, client.WithTryTimeout(3*time.Second), client.WithBudget(time.Minute))...)
+		})
+	}
+}
+
+func TestManyDuplicatesWaitOverFewConnections(t *testing.T) {
+	surgeTest(t, func(t *testing.T, l *limited) {
+		// The first keys are held for longer than their duplicates wait, and those keep every place.
+		for i := range 50 {
+			claim := mustReserve(t, l.c, nth(i))
+			if i >= 10 {
+				time.AfterFunc(2*time.Second, func() { _, _ = l.c.Commit(t.Context(), client.CommitRequest{Key: claim.Key, Token: claim.Token}) })
+			}
+		}
+		done := offer(50, ms, func(i int) error {
+			_, err := l.c.Reserve(t.Context(), client.ReserveRequest{Key: nth(i), Wait: 10 * time.Second})
+			if i < 10 {
+				is(t, err, client.ErrInFlight)
+			}
+			return err
+		})
+		if done != 40 || l.most > 2*8 {
+			t.Errorf("%d duplicates got a replay, with %d requests at once", done, l.most)
+		}
+	})
+}
+
+func TestOutcomesAndRenewalsPassClaimsThatHang(t *testing.T) {
+	surgeTest(t, func(t *testing.T, l *limited) {
+		claim := mustReserve(t, l.c, key)
+		l.w.fate = func(s sent, _ int) fate {
+			return fate{silent: s.op == "reserve" || strings.Contains(s.body, `"op":"reserve"`)}
+		}
+		go offer(2000, ms, func(i int) error { return l.reserveWithin(i, 10*time.Second) })
+		time.Sleep(1500 * ms)
+		began := time.Now()
+		_, err := l.c.Extend(t.Context(), client.ExtendRequest{Key: key, Token: claim.Token})
+		is(t, err, nil)
+		_, err = l.c.Commit(t.Context(), client.CommitRequest{Key: key, Token: claim.Token})
+		if err != nil || time.Since(began) > 15*ms {
+			t.Errorf("after %s: %v", time.Since(began), err)
+		}
+	})
+}

@@ -1,0 +1,99 @@
+package apicall
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// pipes is a listener whose connections are in memory, so that it works with the clock of a test.
+type pipes struct {
+	conns  chan net.Conn
+	opened atomic.Int64
+}
+
+func (p *pipes) Addr() net.Addr { return &net.TCPAddr{} }
+func (p *pipes) Close() error   { close(p.conns); return nil }
+
+func (p *pipes) Accept() (net.Conn, error) {
+	if c, ok := <-p.conns; ok {
+		return c, nil
+	}
+	return nil, net.ErrClosed
+}
+
+func (p *pipes) dial(context.Context, string, string) (net.Conn, error) {
+	near, far := net.Pipe()
+	p.opened.Add(1)
+	p.conns <- far
+	return near, nil
+}
+
+func TestATimeoutKeepsItsConnectionAndACancellationClosesIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := &pipes{conns: make(chan net.Conn)}
+		node := &http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(2 * time.Second) })}
+		go node.Serve(network)
+		defer node.Close()
+		s, _ := New([]string{"n1"}, Config{Transport: &http.Transport{DialContext: network.dial}, Token: &Token{}, Connections: 4, Log: slog.Default()})
+		defer s.Close()
+		ask := func(ctx context.Context) error {
+			defer time.Sleep(2 * time.Second)
+			_, err := s.send(ctx, s.endpoints.current, &Request{Method: http.MethodGet, Path: "/"}, time.Time{}, time.Second)
+			return err
+		}
+		for range 5 {
+			if err := ask(t.Context()); !errors.Is(err, context.DeadlineExceeded) || neverSent(err) {
+				t.Fatal(err)
+			}
+		}
+		if n := network.opened.Load(); n != 1 {
+			t.Errorf("five late responses took %d connections", n)
+		}
+		ctx, leave := context.WithCancel(t.Context())
+		time.AfterFunc(time.Millisecond, leave)
+		_, _ = ask(ctx), ask(t.Context())
+		if n := network.opened.Load(); n != 2 {
+			t.Errorf("%d connections after a caller has left", n)
+		}
+	})
+}
+
+func TestDialsTakeTurnsAndFailTogether(t *testing.T) {
+	for name, c := range map[string]struct {
+		err   error
+		takes time.Duration
+	}{
+		"a node that is slow":       {nil, 5 * time.Second},
+		"a host that never answers": {errors.New("timeout"), time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				transport := &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
+					time.Sleep(time.Second)
+					return nil, c.err
+				}}
+				LimitDials(transport)
+				var dials sync.WaitGroup
+				began := time.Now()
+				for range 5 * dialsAtOnce {
+					dials.Go(func() {
+						if _, err := transport.DialContext(t.Context(), "tcp", "n1:1"); !errors.Is(err, c.err) {
+							t.Error(err)
+						}
+					})
+				}
+				if dials.Wait(); time.Since(began) != c.takes {
+					t.Errorf("the dials took %s", time.Since(began))
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,75 @@
+package apicall
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/http/httptrace"
+	"net/url"
+	"sync/atomic"
+	"time"
+)
+
+// lateAnswer is how long a request goes on after its try has timed out. Ending it would close its
+// connection, and a node that is late would then get a handshake on top of the retry.
+const lateAnswer = 3 * time.Second
+
+// send makes one try at e with the timeout limit. deadline is how long the caller waits
+// for the whole call.
+func (s *Caller) send(ctx context.Context, e *endpoint, r *Request, deadline time.Time, limit time.Duration) (a *Answer, err error) {
+	if s.Connections > 0 {
+		if limit, err = e.takeSlot(ctx, r, s.Connections, limit); err != nil {
+			return nil, err
+		}
+	}
+	header := http.Header{"Accept": {"application/json"}, "User-Agent": {"onced-go"}, "Onced-Timeout": {nodeTimeout(limit - r.Wait).String()}}
+	if r.Claims {
+		s.ShowSpan(ctx, header)
+		r.sentUntil(s.logTime.stamp(header, deadline))
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	if s.Connections == 0 { // the connections are those of the program's own transport
+		return s.exchange(ctx, s.http, e.base, s.Token.get(s.Log), header, r)
+	}
+	return s.outliving(ctx, e, header, *r)
+}
+
+// outliving is exchange for a request that keeps its connection if ctx times out. If ctx is
+// cancelled, the connection is closed: so the node sees that the caller has left.
+func (s *Caller) outliving(ctx context.Context, e *endpoint, header http.Header, r Request) (*Answer, error) {
+	var (
+		a         *Answer
+		err       error
+		connected atomic.Bool
+	)
+	own, end := context.WithCancel(context.WithoutCancel(ctx))
+	traced := httptrace.WithClientTrace(context.WithValue(own, wantedKey{}, own.Done()), &httptrace.ClientTrace{
+		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
+	})
+	done := make(chan struct{})
+	go func() {
+		a, err = s.exchange(traced, s.http, e.base, s.Token.get(s.Log), header, &r)
+		end()
+		e.slots[r.kind()].free()
+		close(done)
+	}()
+	select {
+	case <-done:
+		return a, err
+	case <-ctx.Done():
+	}
+	cause := context.Cause(ctx)
+	if connected.Load() && errors.Is(cause, context.DeadlineExceeded) {
+		late, stop := context.WithTimeout(s.background.ctx, lateAnswer)
+		context.AfterFunc(late, end)
+		context.AfterFunc(own, stop)
+	} else {
+		end()
+		<-done
+		if !connected.Load() {
+			cause = errors.Join(cause, errStayed)
+		}
+	}
+	return nil, &url.Error{Op: r.Method, URL: e.base + r.Path, Err: cause}
+}

@@ -1,0 +1,75 @@
+package apicall
+
+import (
+	"context"
+	"errors"
+	"math"
+	"sync"
+	"time"
+)
+
+const (
+	smallestWindow = 2
+	largestWindow  = fullFlights * batchItems
+)
+
+// window limits the claims that each lane has under way while the cluster is congested. Without it
+// they would all queue at the leader until their timeouts, and then come again through another
+// node. All endpoints share it, as they share the leader. Its zero value sets no limit.
+type window struct {
+	mu      sync.Mutex    // guards all below
+	claims  int           // 0: no limit
+	shrunk  time.Time     // when it last became smaller
+	fastest time.Duration // the quickest decision since then, or since it began to limit; 0: none yet
+}
+
+func (w *window) limits() bool { return w.room(0) < math.MaxInt }
+
+// room returns how many more claims may be sent.
+func (w *window) room(underWay int) int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.claims == 0 {
+		return math.MaxInt
+	}
+	return w.claims - underWay
+}
+
+// hear takes note of a request with claims, which got a or err at now. underWay includes its own.
+//
+// The steps are those of TCP. A timeout starts again from the smallest window. A decision that took
+// more than half of the timeout halves it. A quick one doubles it in each round trip. A cluster
+// that is as slow with a smaller window is not congested, and lets the window grow again.
+func (w *window) hear(f *flight, underWay int, now time.Time, a *Answer, err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	took := now.Sub(f.began)
+	undecided := a == nil || a.undecided()
+	if !undecided && w.claims > 0 && !f.began.Before(w.shrunk) && (w.fastest == 0 || took < w.fastest) {
+		w.fastest = took
+	}
+	switch {
+	case a == nil && !errors.Is(err, context.DeadlineExceeded):
+	case a != nil && a.Header.Get("Onced-Leader") == "":
+		w.claims = 0 // an outage: claims that hang must not keep replays out
+	case f.began.Before(w.shrunk): // it has met the queue of a larger window
+	case undecided && took > f.patience:
+		w.shrink(smallestWindow, now)
+	case undecided:
+	case took > 2*f.patience && w.claims == 0: // the next decisions show whether it gets slower
+		w.claims, w.fastest = underWay+underWay/4+smallestWindow, took
+	case took > 2*f.patience && took > w.fastest+w.fastest/4:
+		w.shrink(underWay/2, now)
+	case w.claims == 0:
+	case w.claims >= largestWindow:
+		w.claims = 0
+	case took > f.patience:
+		w.claims += 1 + f.claims/4
+	default:
+		w.claims += f.claims
+	}
+}
+
+func (w *window) shrink(claims int, now time.Time) {
+	w.claims, w.shrunk, w.fastest = max(smallestWindow, claims), now, 0
+}
