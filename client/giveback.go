@@ -122,8 +122,12 @@ func (g *giveBacks) ask(ctx context.Context, u *unusedClaim) (expected time.Dura
 	return 0, u.reserveAndRelease(ctx)
 }
 
-// cannotAbandon reports whether err comes from a cluster below feature level 6.
+// cannotAbandon reports whether err comes from a cluster below feature level 6, or from a proxy
+// that does not let the route pass.
 func cannotAbandon(err error) bool {
+	if proxy, ok := errors.AsType[*apicall.Stranger](err); ok {
+		return slices.Contains([]int{http.StatusForbidden, http.StatusNotFound, http.StatusMethodNotAllowed}, proxy.Answer.Status)
+	}
 	return errors.Is(err, errUpgradeNeeded) || errors.Is(err, sentinel(idem.CodeRouteNotFound)) ||
 		errors.Is(err, ErrInvalid) && strings.Contains(problemOf(err).Detail, "op must be")
 }

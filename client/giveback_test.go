@@ -115,8 +115,9 @@ func TestAnUnusedClaimIsLoggedWhenItIsDropped(t *testing.T) {
 
 func TestGivingBackBelowLevel6(t *testing.T) {
 	for name, old := range map[string]fate{
-		"an older node":         {status: 404, body: `{"status":404,"code":"route_not_found"}`},
-		"an unfinished upgrade": {status: 409, body: `{"status":409,"code":"upgrade_needed"}`},
+		"an older node":            {status: 404, body: `{"status":404,"code":"route_not_found"}`},
+		"a proxy's list of routes": {status: 404, body: "<html>"},
+		"an unfinished upgrade":    {status: 409, body: `{"status":409,"code":"upgrade_needed"}`},
 	} {
 		t.Run(name+", soon", func(t *testing.T) {
 			afterALostClaim(t, fate{lost: true}, old, func(t *testing.T, o *lostClaim) {

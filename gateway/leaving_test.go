@@ -27,7 +27,7 @@ func (d *distantCluster) RoundTrip(r *http.Request) (*http.Response, error) {
 	switch path.Base(r.URL.Path) {
 	case "reserve":
 		d.leave()
-	case "release":
+	case "abandon":
 		d.released.Store(err == nil && res.StatusCode == http.StatusOK)
 	}
 	time.Sleep(100 * time.Millisecond)
