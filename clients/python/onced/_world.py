@@ -92,15 +92,15 @@ class BlockingStream:
 
     def usable(self) -> bool:
         """Reports whether the other side has kept the connection open, without unread data."""
-        if self._poll:
-            return not self._poll.poll(0)
+        if self._poll and not self._poll.poll(0):
+            return True
         self._timeout = 0.0
-        self._sock.settimeout(0)
         try:
-            # Checks the socket below TLS: data that can be read now does not belong to any
-            # call.
-            socket.socket.recv(self._sock, 1, socket.MSG_PEEK)
-        except BlockingIOError:
+            self._sock.settimeout(0)
+            # Data that can be read now does not belong to any call. TLS takes the session
+            # tickets that follow a handshake, and then finds nothing to read.
+            self._sock.recv(1)
+        except (BlockingIOError, ssl.SSLWantReadError):
             return True
         except OSError:
             pass

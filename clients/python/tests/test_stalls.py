@@ -6,7 +6,11 @@ import contextlib
 import logging
 import os
 import secrets
+import select
 import socket
+import ssl
+import subprocess
+import tempfile
 import threading
 import time
 import unittest
@@ -15,7 +19,9 @@ from urllib.parse import urlsplit
 
 from onced import AsyncOnced, Onced, Refused, Unavailable
 from onced._http import Answer
-from support import PATIENCE, soon
+from onced._world import Threads as Blocking
+from onced._world import run
+from support import PATIENCE, eventually, soon
 
 NODE = urlsplit(os.environ["ONCED_ENDPOINTS"].split(",")[0])
 logging.getLogger("onced").addHandler(logging.NullHandler())
@@ -166,6 +172,26 @@ class Tasks(unittest.IsolatedAsyncioTestCase):
 
 class Threads(Tasks):
     kind = Onced
+
+
+class Tickets(unittest.TestCase):
+    @mock.patch("onced._world._CONNECT", PATIENCE)
+    def test_a_new_connection_stays_usable_when_its_session_tickets_arrive(self):
+        server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        with tempfile.TemporaryDirectory() as folder:
+            subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=node",
+                            "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", "key", "-out", "crt"], cwd=folder, check=True, capture_output=True)
+            server.load_cert_chain(folder + "/crt", folder + "/key")
+            trust = ssl.create_default_context(cafile=folder + "/crt")
+        for spoil in lambda peer: peer.close(), lambda peer: peer.sendall(b"HTTP/1.1 408 Request Timeout"):
+            with socket.create_server(("127.0.0.1", 0)) as node, concurrent.futures.ThreadPoolExecutor(1) as thread:
+                accepted = thread.submit(lambda node=node: server.wrap_socket(node.accept()[0], server_side=True))
+                stream = run(Blocking().connect(*node.getsockname(), trust, time.monotonic() + PATIENCE))
+                with accepted.result() as peer, contextlib.closing(stream):
+                    self.assertTrue(select.select([stream._sock], [], [], PATIENCE)[0])
+                    self.assertTrue(stream.usable())
+                    spoil(peer)
+                    eventually(lambda stream=stream: not stream.usable())
 
 
 class Overload(unittest.IsolatedAsyncioTestCase):
