@@ -41,7 +41,7 @@ func TestDoubt_ReasonNamesWhatCameBack(t *testing.T) {
 			io.Copy(io.Discard, r.Body)
 			<-r.Context().Done()
 		default:
-			http.Error(w, "card 4242", 507)
+			http.Error(w, "card 4242", http.StatusInsufficientStorage)
 		}
 	}
 	f, _ := asMiddleware(t)(newCluster(t), service, gateway.Rule{})
