@@ -8,6 +8,7 @@ step "transactions" env ONCED_LONG="$(length 0 1)" scripts/transactions.sh
 step "java" env ONCED_LONG="$(length 0 1)" scripts/java.sh
 step "spring kafka" env ONCED_LONG="$(length 0 1)" scripts/spring-kafka.sh 3.5 4
 step "conformance" scripts/conformance.sh
+step "generators" scripts/generators.sh
 step "compatibility" env SOME="$(length 1 0)" scripts/compat.sh
 step "installs" scripts/installs.sh
 if $soak; then
