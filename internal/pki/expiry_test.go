@@ -18,14 +18,14 @@ func TestOverdueGoesByTheLifetime(t *testing.T) {
 		leaf, issuer *x509.Certificate
 		overdue      bool
 	}{
-		"72 hours, new":                {valid(0, 72*time.Hour), root, false},
-		"72 hours, at its renewal":     {valid(49*time.Hour, 23*time.Hour), root, false},
-		"72 hours, renewal missed":     {valid(58*time.Hour, 14*time.Hour), root, true},
-		"an hour, new":                 {valid(time.Minute, time.Hour), root, false},
-		"a year, 15 days left":         {valid(350*day, 15*day), root, false},
-		"a year, 13 days left":         {valid(352*day, 13*day), root, true},
-		"expired":                      {valid(day, -time.Second), root, true},
-		"new, under an aged issuer":    {valid(0, 72*time.Hour), valid(3650*day, 10*day), true},
+		"72 hours, new":             {valid(0, 72*time.Hour), root, false},
+		"72 hours, at its renewal":  {valid(49*time.Hour, 23*time.Hour), root, false},
+		"72 hours, renewal missed":  {valid(58*time.Hour, 14*time.Hour), root, true},
+		"an hour, new":              {valid(time.Minute, time.Hour), root, false},
+		"a year, 15 days left":      {valid(350*day, 15*day), root, false},
+		"a year, 13 days left":      {valid(352*day, 13*day), root, true},
+		"expired":                   {valid(day, -time.Second), root, true},
+		"new, under an aged issuer": {valid(0, 72*time.Hour), valid(3650*day, 10*day), true},
 	} {
 		l := Loaded{expiry: expiryOf([]*x509.Certificate{x.leaf, x.issuer})}
 		if l.Overdue(now) != x.overdue || !l.NotAfter().Equal(x.leaf.NotAfter) {
