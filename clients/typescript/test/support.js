@@ -81,6 +81,7 @@ export async function front(t, handle = (_, pass) => pass(), create = http.creat
     if (answer) response.writeHead(answer.status, answer.headers).end(answer.text);
     else response.destroy();
   }).listen(0, "127.0.0.1");
+  server.keepAliveTimeout = 600_000; // on a busy machine it would close connections that a request is about to use
   await once(server, "listening");
   t.after(() => {
     server.close();
