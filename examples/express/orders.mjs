@@ -18,7 +18,7 @@ import { idempotent } from "onced/express";
 const users = new Map([["Bearer alice-secret", "user-1"], ["Bearer bob-secret", "user-2"]]); // in place of your authentication
 const orders = [];
 
-const client = onced({ namespace: "shop" }); // ONCED_ENDPOINTS, or http://127.0.0.1:4747
+const client = onced(undefined, { namespace: "shop" }); // ONCED_ENDPOINTS, or http://127.0.0.1:4747
 const app = express();
 
 function authenticate(req, res, next) {
