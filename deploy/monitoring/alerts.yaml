@@ -327,7 +327,7 @@ groups:
           count by (job) (
           sum by (job, instance) (rate(onced_gateway_requests_total{code=~"idempotency_unavailable|overloaded|quota_exceeded|upgrade_needed"}[3m]))
           > 0.01 * sum by (job, instance) (rate(onced_gateway_requests_total{outcome!="passed"}[3m])))
-          unless on () ALERTS{alertname=~"OncedNoMajority|OncedNoWrites|OncedRefusing"}
+          unless on () ALERTS{alertname=~"OncedNoMajority|OncedNoWrites|OncedRefusing",severity="page"}
         for: 5m
         labels: {severity: page}
         annotations:

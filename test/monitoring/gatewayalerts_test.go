@@ -4,6 +4,7 @@ package monitoring_test
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -33,6 +34,7 @@ func (g *gateway) order(t *testing.T) {
 func (p *prometheus) fires(names ...string) map[string]string {
 	p.t.Helper()
 	said := map[string]string{}
+	defer func() { p.t.Logf("these have fired: %q", slices.Sorted(maps.Keys(said))) }()
 	nodetest.Eventually(p.t, fmt.Sprintf("%q fire", names), func() bool {
 		for _, a := range p.alerts() {
 			if a.Labels["job"] == "gateways" {

@@ -196,10 +196,11 @@ func (p *prometheus) alerts() []alert {
 	return slices.DeleteFunc(data.Alerts, func(a alert) bool { return a.State != "firing" })
 }
 
-// firing returns the names of all firing alerts.
+// firing returns the names of all firing alerts but one: whether a gateway holds an outcome
+// when the majority is lost is chance.
 func (p *prometheus) firing() (names []string) {
 	for _, a := range p.alerts() {
-		if a.Labels["severity"] != "none" {
+		if a.Labels["severity"] != "none" && a.Labels["alertname"] != "OncedGatewayUnrecorded" {
 			names = append(names, a.Labels["alertname"]+" of "+a.Labels["job"])
 		}
 	}
