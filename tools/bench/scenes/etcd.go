@@ -1,7 +1,6 @@
 package scenes
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -19,7 +18,7 @@ const (
 	settleTimeout = 30 * time.Second
 )
 
-func (r *runner) climbEtcd(ctx context.Context, c *curve) error {
+func (r *runner) climbEtcd(ctx context.Context, cores float64, c *curve) error {
 	dir, err := os.MkdirTemp(r.Dir, "etcd-")
 	if err != nil {
 		return err
@@ -47,7 +46,7 @@ func (r *runner) climbEtcd(ctx context.Context, c *curve) error {
 	if err := l.Connect(ctx); err != nil {
 		return err
 	}
-	if err := nodes.impose(cluster.Pids, cmp.Or(r.Cores, curveCores)); err != nil {
+	if err := nodes.impose(cluster.Pids, cores); err != nil {
 		return err
 	}
 	return r.climb(ctx, l, nodes, c)

@@ -61,14 +61,15 @@ func (r *runner) goodput(ctx context.Context) error {
 	if withEtcd {
 		curves = append(curves, curve{})
 	}
+	cores := cmp.Or(r.Cores, curveCores)
 	for range r.rounds() {
 		for i, b := range r.builds {
-			if err := r.climbOnced(ctx, b, &curves[i]); err != nil {
+			if err := r.climbOnced(ctx, b, cores, &curves[i]); err != nil {
 				return fmt.Errorf("%s: %w", b.name, err)
 			}
 		}
 		if withEtcd {
-			if err := r.climbEtcd(ctx, &curves[len(r.builds)]); err != nil {
+			if err := r.climbEtcd(ctx, cores, &curves[len(r.builds)]); err != nil {
 				return fmt.Errorf("etcd: %w", err)
 			}
 		}
@@ -79,7 +80,7 @@ func (r *runner) goodput(ctx context.Context) error {
 		}
 	}
 	body := fmt.Sprintf("![Goodput against offered load](images/goodput.svg)\n\n%s\n%s Each node has %g of a core. Medians of %d.\n",
-		curveTable(curves), r.setting(), cmp.Or(r.Cores, curveCores), r.rounds())
+		curveTable(curves), r.setting(), cores, r.rounds())
 	return r.Publish("goodput", body, withEtcd)
 }
 
@@ -94,10 +95,10 @@ func curveTable(curves []curve) *table.Table {
 	return t
 }
 
-func (r *runner) climbOnced(ctx context.Context, b *build, c *curve) error {
+func (r *runner) climbOnced(ctx context.Context, b *build, cores float64, c *curve) error {
 	c.name = b.name
 	return r.onStage(ctx, b, func(s *stage) error {
-		l, err := s.connectedLoad(ctx, goClients, curveClients, cmp.Or(r.Cores, curveCores))
+		l, err := s.connectedLoad(ctx, goClients, curveClients, cores)
 		if err != nil {
 			return err
 		}

@@ -4,17 +4,20 @@ import (
 	"encoding/xml"
 	"math"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/onced/onced/internal/nodetest"
 	"github.com/onced/onced/tools/bench/setup"
 )
 
-// TestScenes plays scenes at a tiny size, and writes their rows. It checks the results, not the speed.
-func TestScenes(t *testing.T) {
+// tinyRunner returns a runner as with --quick. The tests give it no limit, which would need root.
+func tinyRunner(t *testing.T) *runner {
+	t.Helper()
 	if testing.Short() {
 		t.Skip("starts servers")
 	}
@@ -22,25 +25,31 @@ func TestScenes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	r, err := newRunner(setup.Options{Onced: nodetest.Onced(t), Quick: true, Rounds: 1, For: 200 * time.Millisecond, Dir: t.TempDir()}, root)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+// TestScenes plays scenes at a tiny size, and writes their rows. It checks the results, not the speed.
+func TestScenes(t *testing.T) {
 	for _, sc := range slices.Concat(goScenes, languageScenes()) {
-		if strings.HasSuffix(sc.part, "-many") || strings.HasSuffix(sc.part, "-twice") {
-			continue // LANGUAGE-kill has the same program
+		if !slices.Contains([]string{"kill-gateways", "twice", "crowd", "python-kill", "typescript-kill", "java-kill"}, sc.part) {
+			continue // it has the same code as one of these
 		}
 		t.Run(sc.part, func(t *testing.T) {
-			page := filepath.Join(t.TempDir(), "page.md")
+			r := tinyRunner(t)
+			r.Document = filepath.Join(t.TempDir(), "page.md")
 			const empty = "<!-- bench surge 8e7b9b2320b46e80: written by the command, do not edit -->\n<!-- /bench -->"
-			if err := os.WriteFile(page, []byte(empty), 0o644); err != nil {
+			if err := os.WriteFile(r.Document, []byte(empty), 0o644); err != nil {
 				t.Fatal(err)
 			}
-			r, err := newRunner(setup.Options{Onced: nodetest.Onced(t), Quick: true, Rounds: 1, Dir: t.TempDir(), Document: page}, root)
-			if err != nil {
-				t.Fatal(err)
-			}
-			sc.cores = 0 // a limit needs root
+			sc.cores = 0
 			if _, err := r.measureScene(t.Context(), sc); err != nil {
 				t.Fatal(err)
 			}
-			if written, _ := os.ReadFile(page); !strings.Contains(string(written), surgeHead+"| "+sc.title+" |") {
+			if written, _ := os.ReadFile(r.Document); !strings.Contains(string(written), surgeHead+"| "+sc.title+" |") {
 				t.Errorf("the page has no row:\n%s", written)
 			}
 		})
@@ -81,5 +90,26 @@ func TestPlot(t *testing.T) {
 	// The right panel goes to 5 across and to 1.2 upwards.
 	if got, want := picture.Lines[2].Points, "450,280 481,188 512,97 574,97 636,97 760,97"; got != want {
 		t.Errorf("onced against its capacity: %s, want %s", got, want)
+	}
+}
+
+// TestCurves takes any version of etcd, because it does not compare the speeds.
+func TestCurves(t *testing.T) {
+	r := tinyRunner(t)
+	var ours, theirs curve
+	if err := r.climbOnced(t.Context(), r.builds[0], 0, &ours); err != nil {
+		t.Fatal(err)
+	}
+	var err error
+	if r.Etcd, err = exec.LookPath("etcd"); err != nil {
+		t.Skipf("etcd is not installed: %v", err)
+	}
+	if err := r.climbEtcd(t.Context(), 0, &theirs); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []curve{ours, theirs} {
+		if !slices.ContainsFunc(c.runs[0], func(p point) bool { return p.goodput > 0 }) || len(c.runs[0]) != len(multiples) {
+			t.Errorf("%s: %+v", c.name, c.runs)
+		}
 	}
 }
