@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"time"
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/localcluster"
@@ -77,6 +78,9 @@ func (s *stage) addLoad(ctx context.Context, callers string, count int) (*surge.
 	return l, err
 }
 
+// warmups are how long callers work before a scene, for their compilers.
+var warmups = map[string]time.Duration{typeScript: 2 * time.Second, java: 8 * time.Second}
+
 // connectedLoad adds a load, connects its clients, and then limits the nodes.
 func (s *stage) connectedLoad(ctx context.Context, callers string, count int, cores float64) (*surge.Load, error) {
 	l, err := s.addLoad(ctx, callers, count)
@@ -85,6 +89,11 @@ func (s *stage) connectedLoad(ctx context.Context, callers string, count int, co
 	}
 	if err := l.Connect(ctx); err != nil {
 		return nil, err
+	}
+	if warmup := warmups[callers]; warmup > 0 {
+		if _, err := l.Capacity(ctx, 2*count, 0, warmup); err != nil {
+			return nil, err
+		}
 	}
 	var pids []int
 	for _, m := range s.nodes.Members {
