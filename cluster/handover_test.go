@@ -47,7 +47,7 @@ func (w *ward) sicken(words string) {
 	if slices.Contains(conditions, "rotated") {
 		claim := proposeAll(w.t, leader, reserveCmd("order-old"))[0].Record
 		commit := commitCmd(claim.Key, claim.Token)
-		commit.EncryptionKey, commit.ClearSize = uint64(older.ID()), 1
+		commit.EncryptionKey, commit.ClearSize, commit.OutcomeDigest = uint64(older.ID()), 1, "keyed-1"
 		rotation = slices.Insert(rotation, 0, &fsm.Command{Op: fsmpb.Op_OP_ENCRYPTION_KEY, EncryptionKey: uint64(older.ID())}, commit)
 	}
 	for _, c := range rotation {
