@@ -145,6 +145,7 @@ func TestTicksLandWhereTheyAreMeant(t *testing.T) {
 	t.Parallel()
 	f, node := serve(t, "healthy")
 	b := open(t, node, "#/uncertain")
+	b.do(chromedp.EmulateViewport(1440, 1400)) // so that the tray covers no row
 	b.shows("main h1", "11 uncertain keys")
 	place := `document.querySelector('[data-id="payments/charge-20391"]').getBoundingClientRect().top`
 	before := get[float64](b, place)
