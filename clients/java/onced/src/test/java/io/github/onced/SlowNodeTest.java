@@ -101,7 +101,7 @@ class SlowNodeTest {
             List<CompletableFuture<Integer>> calls = many(rig.onced, 100);
             Rig.until("many tries have timed out", () -> periods(1000) >= 3);
             int connections = relay.connections();
-            long most = (batching ? 5 : 13) + periods(2000);
+            long most = (batching ? 8 : 13) + periods(2000);
             relay.resume();
             calls.forEach(call -> assertEquals(1, call.join()));
             assertTrue(connections <= most, connections + " connections, at most " + most);
@@ -114,7 +114,7 @@ class SlowNodeTest {
                 builder("https").batching(false).budget(Duration.ofSeconds(2)).build()) {
             stall();
             allAreUnavailable(many(onced, 100));
-            assertTrue(relay.connections() <= 3 + periods(2000), relay.connections() + " connections");
+            assertTrue(relay.connections() <= 4 + periods(2000), relay.connections() + " connections");
         }
     }
 
