@@ -3,7 +3,7 @@
 // While `onced dev` runs, copy this file to a folder beside the clone, and there:
 //
 //   npm install express ../onced/clients/typescript
-//   onced ns set shop
+//   onced ns set shop-express
 //   node orders.mjs
 //
 // Send this twice. Both responses are {"order":1,...}, and GET /placed returns 1:
@@ -18,7 +18,7 @@ import { idempotent } from "onced/express";
 const users = new Map([["Bearer alice-secret", "user-1"], ["Bearer bob-secret", "user-2"]]); // in place of your authentication
 const orders = [];
 
-const client = onced(undefined, { namespace: "shop" }); // ONCED_ENDPOINTS, or http://127.0.0.1:4747
+const client = onced(undefined, { namespace: "shop-express" }); // ONCED_ENDPOINTS, or http://127.0.0.1:4747
 const app = express();
 
 function authenticate(req, res, next) {

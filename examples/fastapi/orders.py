@@ -3,7 +3,7 @@
 While `onced dev` runs, in the root of the repository:
 
     pip install fastapi uvicorn ./clients/python
-    onced ns set shop
+    onced ns set shop-fastapi
     uvicorn --app-dir examples/fastapi orders:app --port 8080
 
 Send this twice. Both responses are {"order":1,...}, and GET /placed returns 1:
@@ -24,7 +24,7 @@ from pydantic import BaseModel
 
 USERS = {"Bearer alice-secret": "user-1", "Bearer bob-secret": "user-2"}  # in place of your authentication
 
-client = AsyncOnced(namespace="shop")  # ONCED_ENDPOINTS, or http://127.0.0.1:4747
+client = AsyncOnced(namespace="shop-fastapi")  # ONCED_ENDPOINTS, or http://127.0.0.1:4747
 
 
 class Order(BaseModel):
