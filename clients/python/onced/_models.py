@@ -44,7 +44,7 @@ def content(value: Any, dumped: Any, reveal: Callable[[Any], Any], unseen: Set[F
         return _content_of_fields(value, dumped, reveal, unseen)
     _unseen.note_additions(value, unseen)
     if isinstance(dumped, dict) and isinstance(value, Mapping) and len(value) == len(dumped):
-        if field and any(type(name) is str and name not in dumped for name in value):
+        if field and any(name not in dumped if type(name) is str else is_secret(name) for name in value):
             unseen.add(field)
         return {name: content(value.get(name, item), v, reveal, unseen, field) for item, (name, v) in zip(value.values(), dumped.items())}
     if isinstance(dumped, list) and isinstance(value, (list, tuple, deque, set, frozenset)) and len(value) == len(dumped):

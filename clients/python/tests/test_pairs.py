@@ -149,6 +149,10 @@ if V2:
         ibans: List[str]
         _first = pydantic.field_serializer("ibans")(lambda self, ibans: ibans[:1])
 
+    class Shares(pydantic.BaseModel):
+        by_iban: Dict[pydantic.SecretStr, int]
+
+    HIDING["Shares.by_iban"] = lambda iban: Shares(by_iban={iban: 10})
     HIDING.update({"Masked.iban": lambda iban: Masked(iban=iban), "Summarised.iban": lambda iban: Summarised(iban=iban),
                    "Shortened.ibans": lambda iban: Shortened(ibans=["DE00", iban])})
 (HIDING if V2 else SHOWING)["Account.iban"] = lambda iban: Payout(to=[Account(iban=iban)])
