@@ -2,6 +2,7 @@
 package host
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"runtime"
@@ -27,10 +28,7 @@ func Describe(dir string) (Machine, error) {
 	if m.FileSystem, err = fileSystem(dir); err != nil {
 		return m, err
 	}
-	processors, _ := proc.CPUInfo() // some architectures do not name theirs
-	if len(processors) > 0 && processors[0].ModelName != "" {
-		m.CPU = processors[0].ModelName
-	}
+	m.CPU = cmp.Or(processorModel(proc), m.CPU)
 	memory, memoryErr := proc.Meminfo()
 	load, loadErr := proc.LoadAvg()
 	kernel, kernelErr := proc.SysctlStrings("kernel.osrelease")
