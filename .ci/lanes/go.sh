@@ -90,9 +90,21 @@ grpc() {
 	go test -C test/system ./grpc/...
 }
 
+# Each platform compiles everything again, so a commit gets the one that differs in both
+# system and processor.
+other_platforms() {
+	local platform module
+	for platform in darwin/arm64 $(length '' 'darwin/amd64 linux/arm64'); do
+		for module in . deploy; do
+			GOOS=${platform%/*} GOARCH=${platform#*/} go vet -C "$module" ./...
+		done
+	done
+}
+
 step "packages" packages
 step "build" build
 step "vet" go vet ./...
+step "other platforms" other_platforms
 step "gofumpt" formatted
 step "staticcheck" go tool staticcheck ./...
 step "test" reported "$work/test.log" go test ./... -v
