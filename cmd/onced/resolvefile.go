@@ -73,13 +73,15 @@ func (f *resolveFile) checkFlags(cmd *cobra.Command) error {
 	if f.path == "" {
 		return usagef("--from is empty: give a FILE, or - for standard input")
 	}
-	if err := cmp.Or(
+	for _, err := range []error{
 		refuseFlags(cmd, "is for one KEY, not for --from", "token", "expected-version", "sure", "probe", "probe-header-file"),
 		refuseFlags(cmd, "cannot be used with --from: each row has its own", "verdict", "response", "error-code"),
 		refuseFlags(cmd, "cannot be used with --from: the rows select the keys", "all-of", "operation", "pattern", "holder", "older-than"),
 		checkAudited(strings.TrimSpace(f.common.Reason), strings.TrimSpace(f.common.Actor)),
-	); err != nil {
-		return err
+	} {
+		if err != nil {
+			return err
+		}
 	}
 	if err := cmp.Or(idem.CheckReason(f.common.Reason), idem.CheckActor(f.common.Actor)); err != nil {
 		return usagef("--%s", err.Detail)
