@@ -160,6 +160,31 @@ func payOrders(entrance string, orders []shopOrder, atOnce int) []string {
 	return answers
 }
 
+// Requests may share an id, and a log may have a key in the quotes of its header. It needs sqlite3.
+func TestOutageJoinTakesEachVerdictFromItsOwnRequest(t *testing.T) {
+	nodetest.OnlyLong(t, "TestResolveFromAnExport")
+	t.Parallel()
+	dir, digest := t.TempDir(), "caller:"+strings.Repeat("a1", 32)
+	for name, text := range map[string]string{
+		"open.csv": "ref,key,sentKey,correlationId,leaseRunsUntil,effectId\n" +
+			"lost,order-0001,,flow,,\nrefused,'00000002,,flow,,\nquoted," + digest + ",order-0004,r4,,\nunnamed," + digest + ",,r5,,\n",
+		"log.csv":    "request_id,customer,key\nflow,alice,00000002\nflow,alice,order-0003\n" + `r4,bob,"""order-0004"""` + "\nr5,bob,order-0005\n",
+		"ledger.csv": "customer,key,payment_id\nalice,order-0003,p3\n" + `bob,"""order-0004""",p4` + "\n",
+	} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	join := manual.Read(t, "../../docs/outage.md").Section("3. Join the export with the ledger")
+	sh := exec.Command("bash", "-euc", strings.Join(join.Commands(), "")+"tr -d '\\r' < verdicts.csv")
+	sh.Dir = dir
+	got, err := sh.CombinedOutput()
+	want := "ref,verdict,response\nlost,,\nrefused,not_applied,\n" + `quoted,committed,"{""paymentId"":""p4""}"` + "\nunnamed,not_applied,\n"
+	if err != nil || string(got) != want {
+		t.Errorf("%v: got\n%s\nwant\n%s", err, got, want)
+	}
+}
+
 // Killed gateways and 5xx leave 500 keys uncertain, of which half took effect. The operator has
 // only the service's log, its ledger, and the commands of docs/outage.md. It needs nginx and sqlite3.
 func TestOutageIsSettledAsThePageSays(t *testing.T) {
