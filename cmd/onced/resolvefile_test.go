@@ -111,6 +111,22 @@ func TestResolveFromAnExport(t *testing.T) {
 	}
 }
 
+func TestAnInterruptedResolveIsRepeatedWithTheSameNumber(t *testing.T) {
+	t.Parallel()
+	d := newDesk(t, uncertainKeys(t, 3))
+	var rows []string
+	for _, ref := range d.refs() {
+		rows = append(rows, ref+",not_applied,")
+	}
+	d.ends(d.resolve(rows[:1], "", "--yes-all", "1"), exitOK)
+	for _, wrong := range []string{"1", "4"} {
+		d.ends(d.resolve(rows, "", "--yes-all", wrong), exitUsage, "would free 2 keys")
+	}
+	d.wants("released", "uncertain", "uncertain")
+	d.ends(d.resolve(rows, "", "--yes-all", "3"), exitOK, `resolved +2\n`, `had this verdict already +1\n`)
+	d.wants("released", "released", "released")
+}
+
 func TestAnOldExportNeverChangesANewAttempt(t *testing.T) {
 	t.Parallel()
 	for _, verdict := range verdicts {

@@ -66,16 +66,21 @@ type refusedKey struct {
 // confirm returns an error unless the user gives the number of keys that not_applied
 // would free. Without --yes-all it asks for the number.
 func (b *bulk) confirm(a *app, keys []doubtful) error {
-	n, effects := 0, 0
+	n, effects, outdated := 0, 0, 0
 	for _, key := range keys {
-		if key.verdict.Verdict == "not_applied" && !key.outdated {
+		switch {
+		case key.verdict.Verdict != "not_applied":
+		case key.outdated:
+			outdated++
+		default:
 			n++
 			if key.hasEffectID {
 				effects++
 			}
 		}
 	}
-	if n == 0 {
+	// The number of an interrupted run still holds, although that run has freed some of the keys.
+	if n == 0 || n <= b.yesAll && b.yesAll <= n+outdated {
 		return nil
 	}
 	typed := b.yesAll
