@@ -110,11 +110,7 @@ func (n *Node) keyWarnings() (warnings []idem.Warning) {
 		})
 	}
 	if last := lastKeyToActivate(ring.InFile(), current, needed); last != 0 && n.caughtUp.Load() {
-		warnings = append(warnings, idem.Warning{
-			Kind: "encryption_key_not_current", Summary: "the last encryption key is not current",
-			Detail: "the key file ends with " + last.String() + ", but new responses are encrypted with " + current.String() + ", as after a restore from before a rotation",
-			Remedy: "if that is your newest key, run onced encryption activate " + last.String() + "; otherwise give the node a key file that ends with the current key",
-		})
+		warnings = append(warnings, lastKeyWarning(last, current, ring.Has(current)))
 	}
 	for _, k := range needed {
 		id := encryption.ID(k.ID)
@@ -146,6 +142,24 @@ func lastKeyToActivate(inFile []encryption.ID, current encryption.ID, needed []f
 		return 0
 	}
 	return last
+}
+
+// lastKeyWarning says that the key file ends with last. A node without the current key cannot tell a
+// restore from a missed rotation, and after the latter, activating last would undo the rotation.
+func lastKeyWarning(last, current encryption.ID, hasCurrent bool) idem.Warning {
+	warning := idem.Warning{
+		Kind: "encryption_key_not_current", Summary: "the last encryption key is not current",
+		Detail: "the key file ends with " + last.String() + ", but new responses are encrypted with " + current.String(),
+	}
+	activate := "run onced encryption activate " + last.String()
+	if hasCurrent {
+		warning.Detail += ", as after a restore from before a rotation"
+		warning.Remedy = "if that is your newest key, " + activate + "; otherwise give the node a key file that ends with the current key"
+		return warning
+	}
+	warning.Detail += ", which the node lacks: it has missed a rotation, or the cluster was restored from before one"
+	warning.Remedy = "give the node a key file with the current key; only after a restore, and if the file ends with your newest key, " + activate
+	return warning
 }
 
 func (n *Node) howToAddKey() string {
