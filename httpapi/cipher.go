@@ -49,12 +49,17 @@ func (c *call) protect(cmd *fsm.Command, kind string) *idem.Error {
 
 // repeatOf returns the result of a repeat if the log has refused it only because its digest
 // has another form than the record's: the key has changed since, or the record is older than
-// keyed digests. Otherwise it returns res. The digest covers the verdict, and the log has
+// keyed digests. Otherwise the refusal stands. The digest covers the verdict, and the log has
 // compared the token.
 func (c *call) repeatOf(it *item, res *fsm.Result) *fsm.Result {
 	r := res.Record
 	if res.Code != idem.CodeAlreadySettled || r == nil || it.plainDigest == "" {
 		return res
+	}
+	if id, lacking := c.srv.cipher.keys.LacksKeyOf(r.OutcomeDigest); lacking {
+		refusal := *res
+		refusal.Detail = "an outcome is recorded, and this node cannot tell whether it is the same: it lacks the encryption key " + id.String()
+		return &refusal
 	}
 	if !c.srv.cipher.keys.SameDigest(r.OutcomeDigest, c.namespace, it.cmd.Key, it.plainDigest) {
 		return res

@@ -95,6 +95,9 @@ func TestAnotherOutcomeIsStillRefusedAfterARotation(t *testing.T) {
 		if !strings.Contains(g.ok(409).raw, string(idem.CodeAlreadySettled)) {
 			t.Errorf("%s: %s", what, g.raw)
 		}
+		if strings.Contains(g.raw, "lacks the encryption key "+first.ID().String()) != (what == "without the key") {
+			t.Errorf("%s: the refusal names the wrong cause: %s", what, g.raw)
+		}
 	}
 }
 

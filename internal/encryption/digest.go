@@ -25,15 +25,23 @@ func (k Key) Digest(namespace, key, plain string) string {
 // SameDigest reports whether stored, which a record has, is plain or a keyed form of it. It
 // is false if r lacks the key that stored names.
 func (r *Keyring) SameDigest(stored, namespace, key, plain string) bool {
-	rest, keyed := strings.CutPrefix(stored, digestScheme)
+	id, keyed := keyOfDigest(stored)
 	if !keyed {
 		return stored == plain
 	}
-	name, _, _ := strings.Cut(rest, "-")
-	id, err := ParseID(name)
-	if err != nil {
-		return false
-	}
 	k, ok := r.Key(id)
 	return ok && hmac.Equal([]byte(stored), []byte(k.Digest(namespace, key, plain)))
+}
+
+// LacksKeyOf returns the key that a stored digest names, and reports whether r lacks it.
+func (r *Keyring) LacksKeyOf(stored string) (ID, bool) {
+	id, keyed := keyOfDigest(stored)
+	return id, keyed && !r.Has(id)
+}
+
+func keyOfDigest(stored string) (ID, bool) {
+	rest, keyed := strings.CutPrefix(stored, digestScheme)
+	name, _, _ := strings.Cut(rest, "-")
+	id, err := ParseID(name)
+	return id, keyed && err == nil
 }
