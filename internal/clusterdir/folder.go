@@ -155,7 +155,7 @@ func (f Folder) authority() (*pki.Authority, []byte, error) {
 func readAuthority(dir string) (*pki.Authority, []byte, error) {
 	pair, err := readPair(filepath.Join(dir, "ca"))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil, &Error{Missing, dir + " has no ca.crt and ca.key, which sign certificates", "name the folder that onced init made with --dir"}
+		return nil, nil, &Error{Missing, dir + " has no ca.crt and ca.key, which sign certificates", "name the folder that onced init made with --dir; if your own CA signs, have it issue the certificates"}
 	}
 	if err != nil {
 		return nil, nil, failed(err)

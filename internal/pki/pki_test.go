@@ -94,7 +94,7 @@ func TestVerify(t *testing.T) {
 		"a node answers":   {[]*x509.Certificate{n1}, x509.ExtKeyUsageServerAuth, now, ""},
 		"a slow clock":     {[]*x509.Certificate{n1}, x509.ExtKeyUsageServerAuth, now.Add(-23 * time.Hour), ""},
 		"nothing":          {nil, x509.ExtKeyUsageClientAuth, now, "no certificate"},
-		"another one's":    {[]*x509.Certificate{leaf(t, issue(t, theirs, Node, "n1", now))}, x509.ExtKeyUsageClientAuth, now, "not signed by a trusted authority"},
+		"another one's":    {[]*x509.Certificate{leaf(t, issue(t, theirs, Node, "n1", now))}, x509.ExtKeyUsageClientAuth, now, "not signed by a trusted authority: its root must be in ca.crt, and its intermediates"},
 		"ended":            {[]*x509.Certificate{n1}, x509.ExtKeyUsageClientAuth, now.Add(LeafLife + time.Minute), `expired on`},
 		"clock years back": {[]*x509.Certificate{n1}, x509.ExtKeyUsageClientAuth, now.AddDate(-3, 0, 0), "set the clock"},
 		"a client answers": {[]*x509.Certificate{leaf(t, issue(t, ours, Client, "gw", now))}, x509.ExtKeyUsageServerAuth, now, "client gw"},

@@ -34,7 +34,7 @@ func (l *Loaded) Verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now t
 	case errors.As(err, &invalid) && invalid.Reason == x509.IncompatibleUsage:
 		return Name{}, fmt.Errorf("the certificate of %s has the wrong extended key usage: a node needs both serverAuth and clientAuth", holder)
 	case errors.As(err, &x509.UnknownAuthorityError{}):
-		return Name{}, fmt.Errorf("the certificate of %s is not signed by a trusted authority", holder)
+		return Name{}, fmt.Errorf("the certificate of %s is not signed by a trusted authority: its root must be in ca.crt, and its intermediates must follow it in its own file", holder)
 	case err != nil:
 		return Name{}, fmt.Errorf("the certificate of %s: %w", holder, err)
 	case !named:
