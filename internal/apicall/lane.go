@@ -213,7 +213,9 @@ func (l *lane) depart(claims bool, now time.Time) {
 	}
 	if claims {
 		outcomes := len(riders)
-		take(&l.claims, l.claims.riders.Back, l.s.window.room(l.claiming))
+		// Another endpoint may just have shrunk the window, and a batch without riders never ends.
+		room := max(1, l.s.window.room(l.claiming))
+		take(&l.claims, l.claims.riders.Back, room)
 		slices.Reverse(riders[outcomes:])
 		f.claims, f.patience = len(riders)-outcomes, l.claims.patience
 	}

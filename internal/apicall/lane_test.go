@@ -1,0 +1,42 @@
+package apicall
+
+import (
+	"errors"
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+type refusingTransport struct{}
+
+func (refusingTransport) RoundTrip(*http.Request) (*http.Response, error) {
+	return nil, errors.ErrUnsupported
+}
+
+// The lanes of another endpoint can shrink the window between due and depart.
+func TestABatchEndsIfTheWindowShrinksAsItLeaves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, err := New([]string{"http://127.0.0.1:1"}, Config{Transport: refusingTransport{}, Token: &Token{}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		e, now := &endpoint{base: "http://127.0.0.1:1"}, time.Now()
+		x := &rider{ctx: t.Context(), op: "reserve", body: []byte(`{"key":"order-0001"}`), claims: true, queued: now, limit: time.Second, done: make(chan struct{})}
+
+		e.lanes.mu.Lock()
+		l := s.lane(e, laneID{path: "/v1/namespaces/default/"})
+		l.takeOff(&flight{began: now, claims: smallestWindow})
+		l.claims.add(x)
+		s.window.claims = smallestWindow
+		l.depart(true, now)
+		e.lanes.mu.Unlock()
+
+		_ = l.await(x, &Request{})
+		synctest.Wait()
+		if len(l.flights) != 1 {
+			t.Errorf("%d requests are under way, want only the first", len(l.flights))
+		}
+	})
+}
