@@ -3,6 +3,7 @@ package apicall
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 )
 
@@ -12,12 +13,18 @@ import (
 
 var (
 	// errStayed means that a try ended before it was sent.
-	errStayed = errors.New("nothing was sent")
+	errStayed = errors.New("this try was not sent")
 	// errQueued means that it has waited behind other tries.
 	errQueued = errors.New("the call waited behind others")
 	// errCrowded means that the cluster has decided some of those meanwhile.
 	errCrowded = errors.New("the cluster is deciding, but more calls came than it could decide in time")
 )
+
+// stayed returns the error of a try that ended with cause before it was sent.
+func stayed(cause error) error { return fmt.Errorf("%w; %w", cause, errStayed) }
+
+// stayedInQueue is stayed for a try that has waited behind others.
+func stayedInQueue(cause error) error { return stayed(fmt.Errorf("%w; %w", cause, errQueued)) }
 
 // Crowded reports whether a call has failed after it lost time in a queue for a cluster that works.
 func Crowded(err error) bool { return errors.Is(err, errCrowded) }

@@ -103,7 +103,7 @@ func (s *Caller) dispatch(ctx context.Context, e *endpoint, r *Request, deadline
 	}
 	r.Unsure = r.Unsure || x.sent
 	if err := context.Cause(ctx); err != nil {
-		return nil, errors.Join(err, errStayed)
+		return nil, stayed(err)
 	}
 	if r.Renew != nil {
 		if err := r.Renew(ctx); err != nil {
@@ -135,7 +135,7 @@ func (l *lane) await(x *rider, r *Request) error {
 	if f == nil {
 		l.line(x.claims).remove(x)
 		r.queued(l.e, x.queued, time.Now())
-		return errors.Join(err, errQueued, errStayed)
+		return stayedInQueue(err)
 	}
 	r.queued(l.e, x.queued, f.began)
 	f.late = f.late || errors.Is(err, context.DeadlineExceeded)
@@ -145,7 +145,7 @@ func (l *lane) await(x *rider, r *Request) error {
 		f.cancel(nil)
 	}
 	if err != nil && !x.sent {
-		return errors.Join(err, errStayed)
+		return stayed(err)
 	}
 	return err
 }

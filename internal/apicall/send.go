@@ -68,7 +68,7 @@ func (s *Caller) outliving(ctx context.Context, e *endpoint, header http.Header,
 		end()
 		<-done
 		if !connected.Load() {
-			cause = errors.Join(cause, errStayed)
+			cause = stayed(cause)
 		}
 	}
 	return nil, &url.Error{Op: r.Method, URL: e.base + r.Path, Err: cause}

@@ -3,7 +3,6 @@ package apicall
 import (
 	"container/list"
 	"context"
-	"errors"
 	"sync"
 	"time"
 )
@@ -73,7 +72,7 @@ func (e *endpoint) takeSlot(ctx context.Context, r *Request, most int, limit tim
 	default:
 		s.waiting.Remove(place)
 	}
-	return 0, errors.Join(err, errQueued, errStayed)
+	return 0, stayedInQueue(err)
 }
 
 func (s *slots) free() {

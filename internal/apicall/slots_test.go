@@ -21,6 +21,16 @@ func TestSettlementsNeverWaitBehindClaims(t *testing.T) {
 	})
 }
 
+func TestATryThatWasNotSentSaysSoOnOneLine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, err := (&endpoint{}).takeSlot(t.Context(), &Request{}, 0, time.Second)
+		const want = "context deadline exceeded; the call waited behind others; this try was not sent"
+		if err == nil || err.Error() != want {
+			t.Errorf("got %q, want %q", err, want)
+		}
+	})
+}
+
 func TestATryQueuesForAsLongAsItsNodeDecides(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e, r, began := &endpoint{}, &Request{Claims: true}, time.Now()
