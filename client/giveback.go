@@ -114,7 +114,7 @@ func (g *giveBacks) work(ctx context.Context, u *unusedClaim) bool {
 // ask gives u back. If there was no claim, it returns for how long the reserve may still arrive.
 func (g *giveBacks) ask(ctx context.Context, u *unusedClaim) (expected time.Duration, err error) {
 	if !g.noAbandon.holds() {
-		if expected, err = u.abandon(ctx); !cannotAbandon(err) {
+		if expected, err = u.abandonThroughProxy(ctx); !cannotAbandon(err) {
 			return expected, err
 		}
 		g.noAbandon.note()
@@ -130,6 +130,23 @@ func cannotAbandon(err error) bool {
 	}
 	return errors.Is(err, errUpgradeNeeded) || errors.Is(err, sentinel(idem.CodeRouteNotFound)) ||
 		errors.Is(err, ErrInvalid) && strings.Contains(problemOf(err).Detail, "op must be")
+}
+
+// abandonThroughProxy is abandon, but tells a proxy that lacks the route from one that has no node
+// to send to, which may answer 404 as well. It asks with an empty reserve, which every node refuses.
+func (u *unusedClaim) abandonThroughProxy(ctx context.Context) (expected time.Duration, err error) {
+	expected, err = u.abandon(ctx)
+	if _, proxy := errors.AsType[*apicall.Stranger](err); !proxy || !cannotAbandon(err) {
+		return expected, err
+	}
+	empty := &apicall.Request{Method: http.MethodPost, Path: u.c.path("reserve"), Body: []byte("{}")}
+	err = u.c.api.Call(ctx, empty, func(*apicall.Answer) error {
+		return &unexpectedResponse{"the response accepts an empty reserve"}
+	})
+	if noDecision(err) {
+		return 0, &idem.Error{Code: idem.CodeUnavailable, Detail: "the proxy reaches no node"}
+	}
+	return u.abandon(ctx) // the nodes may have returned just now
 }
 
 func (u *unusedClaim) abandon(ctx context.Context) (expected time.Duration, err error) {

@@ -70,6 +70,29 @@ func TestAnUnusedClaimIsGivenBackAfterALongOutage(t *testing.T) {
 	})
 }
 
+func TestAProxyThatAnswers404WhileItHasNoNodeIsAnOutage(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		o := &lostClaim{}
+		o.cluster, o.w = newWire()
+		o.c = dial(t, o.w, client.WithLogger(slog.New(slog.NewTextHandler(&o.log, nil))))
+		o.w.fate = func(_ sent, nth int) fate {
+			switch {
+			case nth == 1:
+				return fate{lost: true}
+			case !o.over.Load():
+				return fate{status: 404, body: "404 page not found"}
+			}
+			return fate{}
+		}
+		_, err := client.Do(t.Context(), o.c, client.Call{Key: key}, mustNotRun(t))
+		is(t, err, client.ErrUnavailable)
+		o.endsAfter(5 * time.Minute)
+		o.want(t, key, "released")
+		o.wantLogged(t, false)
+	})
+}
+
 func TestGivingBackNeverMakesAClaim(t *testing.T) {
 	afterALostClaim(t, fate{silent: true}, fate{}, func(t *testing.T, o *lostClaim) {
 		o.endsAfter(time.Second)
