@@ -111,6 +111,9 @@ func (s *ClusterStatus) assessNodes() Health {
 	if q.Needed-q.Reachable > 1 {
 		remedy = strings.Join(u.steps(), ", and ")
 	}
+	if missing := q.Needed - q.Reachable; missing > 1 && len(u.silent) >= missing && len(u.full) == 0 {
+		remedy = fmt.Sprintf("bring back %d of %s", missing, strings.Join(u.silent, ", "))
+	}
 	starts := slices.ContainsFunc(s.Nodes, func(n NodeStatus) bool { return n.Role == "starting" })
 	switch {
 	case s.Leader == nil && s.ClusterID == "" && starts:

@@ -46,6 +46,8 @@ func TestTheVerdictOnACluster(t *testing.T) {
 		{"leader diskFull diskFull", HealthNoWrites, "1 of 3 nodes can store a write", "recover"},
 		{"follower diskFull diskFull", HealthNoMajority, "free space on the full disk of n2 and n3.", "recover"},
 		{"candidate unreachable unreachable", HealthNoMajority, "onced recover", ""},
+		{"candidate unreachable unreachable unreachable unreachable", HealthNoMajority, "bring back 2 of n2, n3, n4, n5.", ""},
+		{"candidate follower unreachable unreachable unreachable", HealthNoMajority, "bring back n3 or n4 or n5.", ""},
 		{"starting unreachable unreachable", HealthNotStarted, "onced check ready", "recover"},
 	} {
 		h := withRoles(c.roles).Assess()
