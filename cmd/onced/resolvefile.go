@@ -165,11 +165,15 @@ func compact(value jsontext.Value) string {
 func (f *resolveFile) compare(ctx context.Context) error {
 	slices.SortStableFunc(f.keys, func(a, b doubtful) int { return cmp.Compare(a.Namespace, b.Namespace) })
 	var current map[string]*idem.Record
+	var held bool
 	for i := range f.keys {
 		key := &f.keys[i]
 		if i == 0 || key.Namespace != f.keys[i-1].Namespace {
 			var err error
-			if current, err = f.uncertainIn(ctx, key.Namespace); err != nil {
+			if current, err = f.uncertainIn(ctx, key.Namespace); err == nil {
+				held, err = f.isHeld(ctx, key.Namespace)
+			}
+			if err != nil {
 				return f.callError(err, called{verb: "uncertain", namespace: key.Namespace}, f.client.out)
 			}
 		}
@@ -177,9 +181,27 @@ func (f *resolveFile) compare(ctx context.Context) error {
 		if key.outdated = r == nil || r.Token != key.Token || r.Version != key.Version; !key.outdated {
 			key.hasEffectID = r.EffectID != ""
 			f.rejectIf(key.line, needsAllAttempts(r, key.verdict))
+			if held && key.verdict.Verdict != "committed" {
+				f.rejectIf(key.line, errHeldVerdict)
+			}
 		}
 	}
 	return nil
+}
+
+// errHeldVerdict guards against a file from before a restore. Its refs fit the keys of the backup,
+// although those may have been freed and run since.
+var errHeldVerdict = errors.New("the namespace is held, as after a restore, so the key may have run after this file was filled in: " +
+	"import the ledger and open the namespace first, then export again")
+
+func (f *resolveFile) isHeld(ctx context.Context, namespace string) (bool, error) {
+	r, err := f.client.do(ctx, f.app, "GET", namespacePath(namespace)+"?consistency=strong", nil, 0)
+	if err != nil {
+		return false, err
+	}
+	var ns idem.Namespace
+	err = unmarshalReply(r, &ns)
+	return ns.HeldSince != "", err
 }
 
 func (f *resolveFile) uncertainIn(ctx context.Context, namespace string) (map[string]*idem.Record, error) {

@@ -111,6 +111,17 @@ func TestResolveFromAnExport(t *testing.T) {
 	}
 }
 
+func TestAFileFreesNoKeyOfAHeldNamespace(t *testing.T) {
+	t.Parallel()
+	d := newDesk(t, uncertainKeys(t, 2))
+	ref := d.refs()
+	d.ends(d.run("", "ns", "hold", "default", "--reason", "restored", "--actor", "alice"), exitOK)
+	d.ends(d.resolve([]string{ref[0] + ",committed,", ref[1] + ",not_applied,"}, "", "--yes-all", "1"), exitUsage, "line 3: the namespace is held")
+	d.wants("uncertain", "uncertain")
+	d.ends(d.resolve([]string{ref[0] + ",committed,"}, ""), exitOK)
+	d.wants("committed", "uncertain")
+}
+
 func TestAnInterruptedResolveIsRepeatedWithTheSameNumber(t *testing.T) {
 	t.Parallel()
 	d := newDesk(t, uncertainKeys(t, 3))
