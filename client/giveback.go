@@ -236,7 +236,7 @@ func (g *giveBacks) end(u *unusedClaim, cause error) {
 	} else {
 		key, _ = u.reserve.Fingerprint.Form()
 	}
-	u.c.log.Error("an unused claim was not given back: this attempt did not run, in case its key becomes uncertain",
+	u.c.log.Error(apicall.ClaimKept,
 		"namespace", u.c.namespace, "key", key, "cause", cause)
 }
 

@@ -10,7 +10,8 @@ import (
 )
 
 // credentialLog is the log of a client in a command. It keeps only that a file with
-// credentials has gone bad: a command reports what became of its keys by itself.
+// credentials has gone bad, and that an unused claim may remain: a command reports all else that
+// became of its keys by itself.
 type credentialLog struct {
 	slog.Handler // discards
 	lines        chan string
@@ -32,7 +33,7 @@ func (credentialLog) Enabled(_ context.Context, l slog.Level) bool { return l >=
 
 // Handle implements slog.Handler.
 func (l credentialLog) Handle(_ context.Context, r slog.Record) error {
-	if r.Message != apicall.BadTokenFile && r.Message != pki.BadFiles {
+	if r.Message != apicall.BadTokenFile && r.Message != pki.BadFiles && r.Message != apicall.ClaimKept {
 		return nil
 	}
 	line := r.Message

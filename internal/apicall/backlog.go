@@ -7,6 +7,9 @@ import (
 	"time"
 )
 
+// ClaimKept is the log message for an unused claim that is dropped from a backlog.
+const ClaimKept = "an unused claim was not given back: this attempt did not run, in case its key becomes uncertain"
+
 // backlogStall is how long Flush waits without any progress. It outlasts an election.
 const backlogStall = 5 * time.Second
 
