@@ -65,7 +65,7 @@ long_tests() {
 # Compiles on all processors first: -p 1 would limit that too. The tests of the package cluster take
 # longest, so a commit gets a third of them.
 race() {
-	local packages=(./idem ./fsm ./cluster/internal/transport ./httpapi/... ./internal/apicall ./internal/upstream ./client ./gateway) share
+	local packages=(./idem ./fsm ./cluster/internal/transport ./httpapi/... ./internal/apicall ./internal/handshake ./internal/upstream ./client ./gateway) share
 	export CGO_ENABLED=1
 	go test -race -run '^$' "${packages[@]}"
 	go test -p 1 -short -race -timeout 20m "${packages[@]}"
@@ -95,7 +95,7 @@ grpc() {
 other_platforms() {
 	local platform module
 	for platform in darwin/arm64 $(length '' 'darwin/amd64 linux/arm64'); do
-		for module in . deploy; do
+		for module in . deploy tools/bench test/system; do
 			GOOS=${platform%/*} GOARCH=${platform#*/} go vet -C "$module" ./...
 		done
 	done
