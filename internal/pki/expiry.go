@@ -61,7 +61,7 @@ func SignedByOnced(c *x509.Certificate) bool {
 // HowToRenew tells an operator how to replace c.
 func HowToRenew(c *x509.Certificate) string {
 	if SignedByOnced(c) {
-		return "run onced init --renew, and copy the new files over the old ones; no restart is needed"
+		return "run onced init --renew, and copy the new files over the old ones; a running node needs no restart"
 	}
-	return "have your CA issue a new one, and put its files in the place of the old ones; no restart is needed"
+	return "have your CA issue a new one, and put its files in the place of the old ones; a running node needs no restart"
 }
