@@ -36,7 +36,7 @@ func (l *lane) carry(ctx context.Context, riders []*rider, path string) (again [
 	if riders = l.board(riders, now); len(riders) == 0 {
 		return nil, nil, nil
 	}
-	r := &Request{Method: http.MethodPost, Path: l.path + path, Body: batchBody(riders)}
+	r := &Request{Method: http.MethodPost, Path: l.path + path, Body: batchBody(riders), batch: true}
 	if l.renewals {
 		r.Op = "extend"
 	}

@@ -21,6 +21,7 @@ type endpoint struct {
 	slots  [kinds]slots
 
 	progress atomic.Pointer[time.Time] // when the log last decided a call to it; nil: never
+	timedOut atomic.Pointer[time.Time] // when a request to it last timed out; nil: never
 
 	discovered bool
 	unproven   atomic.Bool // calls do not use it; see proof.go

@@ -3,6 +3,7 @@ package apicall
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/url"
 
 	"github.com/onced/onced/idem"
@@ -58,8 +59,10 @@ func (t *attemptLog) verdict(ctx context.Context) error {
 		p.Applied = idem.AppliedNo
 	}
 	cause := t.cause
-	if t.crowded {
-		cause = errors.Join(errCrowded, cause)
+	if t.crowded && cause == nil {
+		cause = errCrowded
+	} else if t.crowded {
+		cause = fmt.Errorf("%w: %w", errCrowded, cause)
 	}
 	if t.other != nil && wrongCluster(cause) == nil {
 		cause = errors.Join(t.other, cause)

@@ -31,6 +31,9 @@ type lanes struct {
 	mu     sync.Mutex       // guards all below, the lanes, and where their riders are
 	inUse  map[laneID]*lane // those with a request under way
 	closed time.Time        // until then all tries go alone
+
+	soon   chan struct{} // see shortly
+	soonAt time.Time
 }
 
 // laneID names a lane. Renewals have one of their own, so that nothing else delays them.
@@ -50,6 +53,7 @@ type lane struct {
 	claiming         int       // claims in the flights
 	parked           bool      // a request that may wait at the node for another attempt is under way
 	timer            *time.Timer
+	timerEnds        time.Time // zero: it is not set
 }
 
 // line holds the tries of one kind that wait for a request.
@@ -82,6 +86,17 @@ func (s *Caller) lane(e *endpoint, id laneID) *lane {
 		e.lanes.inUse[id] = l
 	}
 	return l
+}
+
+// shortly returns a channel that is closed within linger to twice linger. Most riders have their
+// answer by then, so they share its timer and need none of their own. It needs the lock.
+func (ls *lanes) shortly(now time.Time) <-chan struct{} {
+	if ls.soonAt.Sub(now) < linger {
+		soon := make(chan struct{})
+		time.AfterFunc(2*linger, func() { close(soon) })
+		ls.soon, ls.soonAt = soon, now.Add(2*linger)
+	}
+	return ls.soon
 }
 
 // closeFor makes all tries go alone for d.
@@ -171,6 +186,7 @@ func (l *lane) advance(now time.Time) {
 		}
 	}
 	switch {
+	case next.Equal(l.timerEnds):
 	case !next.IsZero() && l.timer == nil:
 		l.timer = time.AfterFunc(next.Sub(now), l.tick)
 	case !next.IsZero():
@@ -178,6 +194,7 @@ func (l *lane) advance(now time.Time) {
 	case l.timer != nil:
 		l.timer.Stop()
 	}
+	l.timerEnds = next
 	if len(l.flights) == 0 && !l.parked && l.e.lanes.inUse[l.laneID] == l {
 		delete(l.e.lanes.inUse, l.laneID)
 	}
@@ -186,6 +203,7 @@ func (l *lane) advance(now time.Time) {
 func (l *lane) tick() {
 	l.e.lanes.mu.Lock()
 	defer l.e.lanes.mu.Unlock()
+	l.timerEnds = time.Time{}
 	l.advance(time.Now())
 }
 

@@ -21,7 +21,8 @@ type rider struct {
 	trace    string
 	queued   time.Time
 	limit    time.Duration
-	patience time.Duration // how long it waits for a request while nothing is decided
+	patience time.Duration   // how long it waits for a request while nothing is decided
+	soon     <-chan struct{} // closed when it needs a timer of its own
 
 	place  *list.Element // in its line; nil once it has left that
 	flight *flight       // nil while it waits
@@ -92,6 +93,7 @@ func (s *Caller) dispatch(ctx context.Context, e *endpoint, r *Request, deadline
 	}
 	l.line(x.claims).add(x)
 	l.advance(now)
+	x.soon = e.lanes.shortly(now)
 	e.lanes.mu.Unlock()
 
 	err := l.await(x, r)
@@ -120,11 +122,18 @@ func (s *Caller) dispatch(ctx context.Context, e *endpoint, r *Request, deadline
 // await waits until x is done, or its try ends, and takes it off the lane. A batch ends only
 // when all of its callers have left.
 func (l *lane) await(x *rider, r *Request) error {
-	err := wait(x.ctx, x.done, x.limit, func() time.Time {
-		l.e.lanes.mu.Lock()
-		defer l.e.lanes.mu.Unlock()
-		return x.endsAt(l.e)
-	})
+	var err error
+	select {
+	case <-x.done:
+	case <-x.ctx.Done():
+		err = context.Cause(x.ctx)
+	case <-x.soon:
+		err = wait(x.ctx, x.done, x.limit-time.Since(x.queued), func() time.Time {
+			l.e.lanes.mu.Lock()
+			defer l.e.lanes.mu.Unlock()
+			return x.endsAt(l.e)
+		})
+	}
 	l.e.lanes.mu.Lock()
 	defer l.e.lanes.mu.Unlock()
 	x.gone = true

@@ -14,6 +14,10 @@ import (
 // connection, and a node that is late would then get a handshake on top of the retry.
 const lateAnswer = 3 * time.Second
 
+// lateRemembered is how long single requests do that after a timeout at their endpoint. It takes a
+// goroutine for each, which makes a lone caller about a tenth slower. Batches always do it.
+const lateRemembered = time.Minute
+
 // send makes one try at e with the timeout limit. deadline is how long the caller waits
 // for the whole call.
 func (s *Caller) send(ctx context.Context, e *endpoint, r *Request, deadline time.Time, limit time.Duration) (a *Answer, err error) {
@@ -32,7 +36,16 @@ func (s *Caller) send(ctx context.Context, e *endpoint, r *Request, deadline tim
 	if s.Connections == 0 { // the connections are those of the program's own transport
 		return s.exchange(ctx, s.http, e.base, s.Token.get(s.Log), header, r)
 	}
-	return s.outliving(ctx, e, header, *r)
+	if last := e.timedOut.Load(); r.batch || last != nil && time.Since(*last) < lateRemembered {
+		a, err = s.outliving(ctx, e, header, *r)
+	} else {
+		a, err = s.exchange(context.WithValue(ctx, wantedKey{}, ctx.Done()), s.http, e.base, s.Token.get(s.Log), header, r)
+		e.slots[r.kind()].free()
+	}
+	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		e.timedOut.Store(new(time.Now()))
+	}
+	return a, err
 }
 
 // outliving is exchange for a request that keeps its connection if ctx times out. If ctx is

@@ -35,6 +35,7 @@ type Request struct {
 	Unsure bool                            // set by call: a try without an answer may have been applied
 	Sent   *Sent                           // if not nil, the call adds its tries
 
+	batch      bool          // of joined tries
 	onlyClaims bool          // a batch without a settlement
 	crowded    bool          // a try has waited behind others that the cluster decided
 	firstLimit time.Duration // the timeout of its first try
