@@ -35,14 +35,16 @@ func (s *Caller) Call(ctx context.Context, r *Request, accept func(*Answer) erro
 	ctx, cancel := s.Limited(ctx, r.Wait)
 	defer cancel()
 	deadline, _ := ctx.Deadline()
-	p := &pacer{deadline: deadline, jitter: s.Jitter()}
+	p := &pacer{deadline: deadline}
 	p.list, p.led = s.endpoints.order(r.Method != http.MethodGet)
-	p.notBefore = make([]time.Time, len(p.list))
 	t := &attemptLog{reads: r.Method == http.MethodGet}
 	for {
 		done, err := s.try(ctx, p, r, t, accept)
 		if r.Unsure = t.unknown; done {
 			return err
+		}
+		if p.jitter == nil { // most calls need only one try
+			p.jitter = s.Jitter()
 		}
 		if pause := p.next(); pause == backoff.Stop || Pause(ctx, pause) != nil {
 			return t.verdict(ctx)
@@ -197,7 +199,7 @@ func (s *Caller) leaveUnexpected(e *endpoint, t *attemptLog, p *pacer, why error
 // its Retry-After has passed.
 type pacer struct {
 	list      []*endpoint
-	notBefore []time.Time // for each endpoint in list
+	notBefore []time.Time // for each endpoint in list; see waits
 	led       bool        // list starts with the leader, before the preferred endpoint
 	pos       int
 	deadline  time.Time
@@ -217,8 +219,16 @@ func (p *pacer) usable() (n int) {
 // after postpones the next try at the current endpoint by d.
 func (p *pacer) after(d time.Duration) {
 	if d > 0 {
-		p.notBefore[p.pos] = time.Now().Add(d)
+		p.waits()[p.pos] = time.Now().Add(d)
 	}
+}
+
+// waits returns notBefore, which is made when the first try has failed.
+func (p *pacer) waits() []time.Time {
+	if p.notBefore == nil {
+		p.notBefore = make([]time.Time, len(p.list))
+	}
+	return p.notBefore
 }
 
 // next moves to the next endpoint and returns the pause before its try. It
@@ -226,12 +236,12 @@ func (p *pacer) after(d time.Duration) {
 func (p *pacer) next() time.Duration {
 	now := time.Now()
 	for p.pos++; p.pos < len(p.list); p.pos++ {
-		if !p.notBefore[p.pos].After(now) && !p.list[p.pos].unproven.Load() {
+		if !p.waits()[p.pos].After(now) && !p.list[p.pos].unproven.Load() {
 			return 0
 		}
 	}
 	p.pos = -1
-	for i, at := range p.notBefore { // a configured endpoint is never unproven
+	for i, at := range p.waits() { // a configured endpoint is never unproven
 		if !p.list[i].unproven.Load() && (p.pos < 0 || at.Before(p.notBefore[p.pos])) {
 			p.pos = i
 		}

@@ -30,7 +30,11 @@ func stayedInQueue(cause error) error { return stayed(fmt.Errorf("%w; %w", cause
 func Crowded(err error) bool { return errors.Is(err, errCrowded) }
 
 // progressed takes note that the log has decided a call to e.
-func (e *endpoint) progressed() { e.progress.Store(new(time.Now())) }
+func (e *endpoint) progressed() {
+	if last := e.progress.Load(); last == nil || time.Since(*last) >= time.Millisecond { // once for a batch
+		e.progress.Store(new(time.Now()))
+	}
+}
 
 // waitEnds returns when a wait that began at since has seen no progress for limit.
 func (e *endpoint) waitEnds(since time.Time, limit time.Duration) time.Time {
