@@ -12,7 +12,7 @@ import (
 )
 
 // The feature levels of the release and of this version.
-const firstLevel, lastLevel = 4, 5
+const firstLevel, lastLevel = 5, 6
 
 func (r *rig) binaryOf(old bool) string {
 	if old {
