@@ -301,6 +301,6 @@ func TestANodeAloneSpeaksForItself(t *testing.T) {
 	t.Parallel()
 	_, node := serve(t, "no-majority")
 	b := open(t, node, "#/")
-	b.shows("#health", "Bring back n2 or n3, unless they work without n1.")
+	b.shows("#health", "bring back n2 or n3. If they run, ask one of them: this node may be cut off.")
 	b.until(`document.querySelector('#health a')?.textContent === 'n2'`)
 }
