@@ -40,6 +40,7 @@ var arrows = map[string][]string{
 	"internal/errcode":       {"idem"},
 	"internal/warn":          {},
 	"internal/pace":          {},
+	"internal/fsguard":       {},
 	"internal/subsets":       {},
 	"internal/backup":        {"idem", "fsm", "cluster", "internal/pace"},
 	"internal/netaddr":       {},
