@@ -355,6 +355,16 @@ type NodeStatus struct {
 
 	EncryptionKeys     KeyIDs `json:"encryptionKeys,omitempty"`    // the ids of the keys in its key file, in order
 	LacksEncryptionKey bool   `json:"lacksEncryptionKey,omitzero"` // it lacks the current one, so it grants no claim
+
+	Archive *ArchiveStatus `json:"archive,omitempty"` // nil: it has no --archive
+}
+
+// ArchiveStatus says how far a restore from one node's part of the archive would reach.
+type ArchiveStatus struct {
+	Index uint64 `json:"index"`           // of the last entry; 0: no base is whole yet
+	Time  string `json:"time,omitempty"`  // the log time of that entry
+	LagMs int64  `json:"lagMs"`           // for how long the node has had decisions that a restore would lose
+	Error string `json:"error,omitempty"` // why the last segment, base or removal failed
 }
 
 // Alive reports whether the node answers and is a working member.
