@@ -35,8 +35,8 @@ const (
 // fillingWatch has the first filling after a start while it runs.
 type fillingWatch struct{ atomic.Pointer[fsm.Filling] }
 
-// fillingPace lets a first filling leave the processor and the disk to callers. While they
-// keep the node busy, it pauses for as long as it has worked.
+// fillingPace lets a first filling and a check of the records leave the processor and the
+// disk to callers. While they keep the node busy, it pauses for as long as it has worked.
 type fillingPace struct {
 	began time.Time // of the present piece of work
 }
@@ -75,12 +75,16 @@ func (n *Node) mayCacheFilters(records int64) bool {
 }
 
 // readState reads the whole state in the background, after the start and whenever
-// the filter for absent keys has become stale. It rebuilds the filter and checks
-// the state against its hash.
+// the filter for absent keys has become stale. It rebuilds the filter from the
+// indexes, and then checks the records against the state hash.
 func (n *Node) readState(ctx context.Context) {
 	for stale := true; ctx.Err() == nil; stale = n.filterIsStale() {
 		if stale {
-			if err := n.fillFilter(ctx); err != nil {
+			f, err := n.fillFilter(ctx)
+			if f != nil {
+				err = n.checkRecords(ctx, f)
+			}
+			if err != nil {
 				n.fsm.stop(n.store.States.Damaged(err))
 				return
 			}
@@ -94,7 +98,9 @@ func (n *Node) filterIsStale() (stale bool) {
 	return stale
 }
 
-func (n *Node) fillFilter(ctx context.Context) error {
+// fillFilter gives the machine a new filter. It returns the filling, whose records are not
+// checked yet, or nil if it has not finished.
+func (n *Node) fillFilter(ctx context.Context) (*fsm.Filling, error) {
 	n.fsm.mu.Lock()
 	m := n.fsm.machine
 	f, records, first, began := m.Fill(), m.RecordCount(), !m.HasFilter(), time.Now()
@@ -117,9 +123,9 @@ func (n *Node) fillFilter(ctx context.Context) error {
 			return ctx.Err() != nil
 		}
 	}
-	whole, err := f.Run(stop)
+	whole, err := f.ReadIndexes(stop)
 	if err != nil || !whole {
-		return err
+		return nil, err
 	}
 	n.fsm.mu.Lock()
 	addLate := f.TakeLate()
@@ -131,7 +137,24 @@ func (n *Node) fillFilter(ctx context.Context) error {
 	if records >= readLogged {
 		n.log.Info("the filter for new keys is full", "records", records, "took", time.Since(began).Round(time.Millisecond))
 	}
-	return nil
+	return f, nil
+}
+
+// checkRecords compares the records of a filling with the state hash. Nobody waits for that,
+// so it also yields to a node that catches up.
+func (n *Node) checkRecords(ctx context.Context, f *fsm.Filling) error {
+	began := time.Now()
+	pace := fillingPace{began}
+	whole, err := f.CheckRecords(func() bool {
+		if pause := pace.pause(time.Now(), n.Busy() || !n.keepsUp()); pause > 0 {
+			sleep(ctx, pause)
+		}
+		return ctx.Err() != nil
+	})
+	if _, records := f.Progress(); whole && err == nil && records >= readLogged {
+		n.log.Info("the records match the state hash", "records", records, "took", time.Since(began).Round(time.Millisecond))
+	}
+	return err
 }
 
 func (n *Node) tellFilling(f *fsm.Filling) {

@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"bytes"
+	"encoding/binary"
 	"fmt"
 	"sync/atomic"
 )
@@ -103,14 +105,19 @@ func (l *layer) block(hash uint64) *block {
 	return &l.blocks[(mixed>>32)*uint64(len(l.blocks))>>32]
 }
 
-// Filling reads the whole state of an opened machine while the machine works. It
-// fills the filter for absent keys and checks the state against its hash.
+// Filling builds the filter of an opened machine while the machine works, and checks the
+// state against its hash. There are two ways:
+//
+//   - Run does both in one pass over the records. It is for a state that is not in use yet.
+//   - ReadIndexes builds the filter several times sooner, and CheckRecords follows it.
 type Filling struct {
 	view *View
 	late []uint64 // hashes of records that were added since; guarded by the machine's lock
 	made *filter
 	size int64 // records in the view
 	read atomic.Int64
+
+	indexedIDs uint64 // the sum of the hashes that ReadIndexes has put into the filter
 }
 
 // FilteringSource is a Source with filters of its own. A machine uses them until a Fill has
@@ -123,10 +130,10 @@ type FilteringSource interface {
 // HasFilter reports whether the machine recognises new keys without its engine.
 func (m *Machine) HasFilter() bool { return m.store.absent != nil }
 
-// Progress returns how many records Run has read, and of how many. It needs no lock.
+// Progress returns how many records are in the filter, and of how many. It needs no lock.
 func (f *Filling) Progress() (read, records int64) { return f.read.Load(), f.size }
 
-// TakeLate spares Filled the records that were added while Run worked, which may be
+// TakeLate spares Filled the records that were added while the filter was built, which may be
 // millions. The caller must hold the write lock, and call add without it, before Filled.
 func (f *Filling) TakeLate() (add func()) {
 	late := f.late
@@ -135,50 +142,158 @@ func (f *Filling) TakeLate() (add func()) {
 }
 
 // Fill starts to read a machine. The caller must hold the machine's write lock for
-// Fill, release it for Run, and hold it again for Filled.
+// Fill, release it while the filling reads, and hold it again for Filled.
 func (m *Machine) Fill() *Filling {
 	f := &Filling{view: m.View(), size: m.RecordCount()}
 	m.store.filling = f
 	return f
 }
 
-// Run reads the state until stop returns true. whole is false if it was stopped.
-// The error is ErrDamaged: the records in the engine do not match the state hash.
+// Run builds the filter from the records, until stop returns true. whole is false if it was
+// stopped. The error is ErrDamaged: the records in the engine do not match the state hash.
 func (f *Filling) Run(stop func() bool) (whole bool, err error) {
 	defer f.view.Release()
 	f.made = filterFor(f.size)
-	var sum uint64
-	var m Machine // only for its scratch buffer
-	var r Record
-	var hashes []uint64 // not in the filter yet
-	n := 0
-	f.view.state.Scan(all([]byte{kindRecord}), func(id, value []byte) bool {
-		hashes = append(hashes, hashOf(id[1:]))
-		ns, key := splitID(id[1:])
-		unpackInto(&r, value, ns, string(key))
-		sum += m.hashRecord(&r)
-		n++
-		f.read.Store(int64(n))
-		if n%1000 != 0 {
-			return true
-		}
-		f.made.addAll(hashes)
-		hashes = hashes[:0]
-		return !stop()
+	return f.readRecords(&pass{stop: stop, take: f.add})
+}
+
+// ReadIndexes is Run without reading settled records. Each has an entry in the removal index,
+// with its key and its hash, and all others are in the index of pending claims. Their hashes
+// must add up to the state hash, which proves that the filter lacks no record.
+//
+// If it returns true and no error, the caller must call CheckRecords, before or after Filled.
+func (f *Filling) ReadIndexes(stop func() bool) (whole bool, err error) {
+	f.made = filterFor(f.size)
+	p := &pass{stop: stop, take: f.add}
+	f.view.state.Scan(all([]byte{kindRemoval}), func(place, removal []byte) bool {
+		return p.count(p.idAt(place), binary.LittleEndian.Uint64(removal))
 	})
+	f.view.state.Scan(all([]byte{kindPending}), func(place, _ []byte) bool {
+		id := p.idAt(place)
+		claim, found := getRecord(f.view.state, id, true)
+		if !found {
+			return p.count(id, 0) // so the sum is wrong
+		}
+		return p.count(id, p.hashRecord(id, claim))
+	})
+	whole, err = f.finish(p, "index entries")
+	f.indexedIDs = p.ids
+	if !whole || err != nil {
+		f.view.Release()
+	}
+	return whole, err
+}
+
+// CheckRecords compares the records with the state hash, and their keys with those that
+// ReadIndexes has found. It does not use the filter. Its results are those of Run.
+func (f *Filling) CheckRecords(stop func() bool) (whole bool, err error) {
+	defer f.view.Release()
+	p := &pass{stop: stop, take: func([]uint64) {}}
+	if whole, err = f.readRecords(p); !whole || err != nil {
+		return whole, err
+	}
+	if p.ids != f.indexedIDs {
+		return true, fmt.Errorf("%w: state: the indexes name other keys than the records at index %d", ErrDamaged, f.view.Index())
+	}
+	return true, nil
+}
+
+// CheckRecords compares the records with the state hash, for a machine that nobody else uses.
+// It builds no filter, so its memory does not grow with the state. stop is told how many
+// records were read. The results are those of Filling.Run.
+func (m *Machine) CheckRecords(stop func(read int64) bool) (whole bool, err error) {
+	f := &Filling{view: m.View(), size: m.RecordCount()}
+	defer f.view.Release()
+	p := &pass{take: func([]uint64) {}}
+	p.stop = func() bool { return stop(p.records) }
+	return f.readRecords(p)
+}
+
+func (f *Filling) add(hashes []uint64) {
 	f.made.addAll(hashes)
-	if stop() {
+	f.read.Add(int64(len(hashes)))
+}
+
+func (f *Filling) readRecords(p *pass) (whole bool, err error) {
+	f.view.state.Scan(all([]byte{kindRecord}), func(key, value []byte) bool {
+		return p.count(key[1:], p.hashRecord(key[1:], value))
+	})
+	return f.finish(p, "records")
+}
+
+// finish adds the fingerprints to a pass over what, and compares it with the state hash.
+func (f *Filling) finish(p *pass, what string) (whole bool, err error) {
+	if !p.flush() {
 		return false, nil
 	}
 	f.view.state.Scan(all([]byte{kindFingerprint}), func(id, value []byte) bool {
 		ns, text := splitID(id[1:])
-		sum += m.hashFingerprint(ns, string(text), string(value))
+		p.sum += p.hasher.hashFingerprint(ns, string(text), string(value))
 		return true
 	})
-	if sum != f.view.records {
-		return true, fmt.Errorf("%w: state: %d records do not add up to the hash at index %d", ErrDamaged, n, f.view.Index())
+	if p.sum != f.view.records || p.records != f.size {
+		return true, fmt.Errorf("%w: state: %d %s do not add up to the hash at index %d", ErrDamaged, p.records, what, f.view.Index())
 	}
 	return true, nil
+}
+
+// pass adds up what one reading of all records, or of their index entries, has found.
+type pass struct {
+	stop func() bool
+	take func(hashes []uint64) // gets the hashes of all ids, a batch at a time
+
+	records int64
+	sum     uint64 // their part of the state hash
+	ids     uint64 // the sum of the hashes of their ids
+	stopped bool
+
+	batch  []uint64
+	hasher Machine // only for its scratch buffer
+	record Record
+	id     []byte
+}
+
+// passBatch is how many records a pass reads between two calls of stop.
+const passBatch = 1000
+
+// count adds a record with its hash, and reports whether the pass goes on.
+func (p *pass) count(id []byte, hash uint64) bool {
+	idHash := hashOf(id)
+	p.records++
+	p.sum += hash
+	p.ids += idHash
+	p.batch = append(p.batch, idHash)
+	if len(p.batch) == passBatch {
+		return p.flush()
+	}
+	return !p.stopped
+}
+
+// flush hands over the batch, and reports whether the pass goes on.
+func (p *pass) flush() bool {
+	p.take(p.batch)
+	p.batch = p.batch[:0]
+	p.stopped = p.stopped || p.stop()
+	return !p.stopped
+}
+
+func (p *pass) hashRecord(id []byte, value packed) uint64 {
+	zero := bytes.IndexByte(id, 0)
+	namespace := p.record.Namespace
+	if namespace != string(id[:zero]) {
+		namespace = string(id[:zero])
+	}
+	unpackInto(&p.record, value, namespace, string(id[zero+1:]))
+	return p.hasher.hashRecord(&p.record)
+}
+
+// idAt returns the id of the record at a place in a time index. It is valid until the next call.
+func (p *pass) idAt(place []byte) []byte {
+	moment := bytes.IndexByte(place, 0) + 1
+	_, key := readMoment(place[moment:])
+	p.id = append(p.id[:0], place[1:moment]...)
+	p.id = append(p.id, key...)
+	return p.id
 }
 
 // Filled installs the new filter. The caller must hold the write lock.
