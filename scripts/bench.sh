@@ -20,7 +20,7 @@ while [ $# -gt 0 ] && [[ $1 != -* ]]; do
 	parts+=("$1")
 	shift
 done
-bench=(bin/bench "${parts[@]}" --commit "$commit" --document docs/BENCHMARKS.md --readme README.md "$@")
+bench=(bin/bench "${parts[@]}" --commit "$commit" --document docs/BENCHMARKS.md "$@")
 
 # With exec, signals reach the program that stops the servers.
 [[ " ${parts[*]} " == *" age "* ]] || exec "${bench[@]}"

@@ -6,14 +6,12 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/onced/onced/internal/docblock"
 	"github.com/onced/onced/internal/manual"
 	"github.com/onced/onced/internal/nodetest"
 )
@@ -49,8 +47,8 @@ const (
 // The README's first commands are those that a new user types.
 func TestREADME(t *testing.T) {
 	blocks := manual.Read(t, readme).Blocks()
-	if len(blocks) < 2 || blocks[0].Text != runCommand+"\n" || blocks[1].Text != testCommand+"\n" || blocks[1].End > 24 {
-		t.Errorf("%s does not begin with %q and %q", readme, runCommand, testCommand)
+	if len(blocks) < 4 || blocks[0].Text != runCommand+"\n" || blocks[3].Text != testCommand+"\n" || blocks[3].End > 32 {
+		t.Errorf("the first screen of %s does not have %q, a use of a key, and %q", readme, runCommand, testCommand)
 	}
 	readPage(t, readme)
 }
@@ -216,21 +214,22 @@ func (r *reader) rewrite() {
 	}
 }
 
-// The README's figures are those of the run in BENCHMARKS.md.
+// Each bold figure in the README's table of speed stands on the page that its row links to.
 func TestDocumentedSpeed(t *testing.T) {
 	t.Parallel()
-	measured := prose(t, "docs/BENCHMARKS.md")
-	if names, err := docblock.Bench.Check(readme); err != nil || !slices.Contains(names, "speed") {
-		t.Fatalf("the README has the blocks %v: %v", names, err)
+	rows := regexp.MustCompile(`(?m)^\|.*\| \[(?:measured|calculated)\]\((docs/\w+\.md)[#)].*$`).FindAllStringSubmatch(prose(t, readme), -1)
+	if len(rows) < 3 {
+		t.Fatalf("the README has %d rows of figures", len(rows))
 	}
-	cells := regexp.MustCompile(`\| ([\d,]+) \(([\d.]+ x)\)`).FindAllStringSubmatch(prose(t, readme), -1)
-	if ratios := regexp.MustCompile(`\| rate, .*(etcd|Valkey)`).FindAllString(measured, -1); len(cells) != len(ratios) {
-		t.Errorf("the README has %d ratios, and docs/BENCHMARKS.md %d", len(cells), len(ratios))
-	}
-	for _, cell := range cells {
-		for _, figure := range cell[1:] {
-			if !strings.Contains(measured, "| "+figure+" |") {
-				t.Errorf("docs/BENCHMARKS.md does not have the README's %s", figure)
+	for _, row := range rows {
+		figures := regexp.MustCompile(`\*\*([\d,.]+)\*\*`).FindAllStringSubmatch(row[0], -1)
+		if len(figures) == 0 {
+			t.Errorf("this row has no bold figure: %s", row[0])
+		}
+		page := prose(t, row[1])
+		for _, figure := range figures {
+			if !regexp.MustCompile(`[ *]` + regexp.QuoteMeta(figure[1]) + `[ *]`).MatchString(page) {
+				t.Errorf("%s does not have the README's %s", row[1], figure[1])
 			}
 		}
 	}

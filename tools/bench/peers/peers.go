@@ -16,7 +16,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/onced/onced/internal/docblock"
 	"github.com/onced/onced/tools/bench/host"
 	"github.com/onced/onced/tools/bench/setup"
 	"github.com/onced/onced/tools/bench/table"
@@ -230,9 +229,6 @@ func (c *comparison) publish(name string) error {
 			continue
 		}
 		err = errors.Join(err, c.options.Publish(name, b.body, b.whole))
-		if name == summarized && b.whole && c.options.Document != "" && c.options.Readme != "" {
-			err = errors.Join(err, docblock.Bench.Write(c.options.Readme, summaryBlock, c.summary()))
-		}
 	}
 	return err
 }

@@ -63,16 +63,6 @@ func TestARoundWithFailedCallsOfThePeerIsLeftOut(t *testing.T) {
 	}
 }
 
-func TestSummary(t *testing.T) {
-	r := &report{Rounds: 1, Systems: []facts{{Name: nameEtcd, Version: "3.7.1"}}, Figures: []figure{
-		{Part: "guard", System: nameOnced, Work: guard, Clients: 64, OpsPerSecond: 3000},
-		{Part: "guard", System: nameEtcd, Work: guard, Clients: 64, OpsPerSecond: 1200},
-	}}
-	if got := r.summary(); !strings.Contains(got, "| etcd 3.7.1, three nodes | – | 1,200 (2.50 x) | – |\n") || !strings.Contains(got, "| – | 3,000 | – |") {
-		t.Error(got)
-	}
-}
-
 func TestOptionsChooseTheSystems(t *testing.T) {
 	for want, c := range map[string]struct {
 		part    string

@@ -30,8 +30,8 @@ type Options struct {
 	For, Warmup time.Duration
 	Cores       float64
 
-	Profiles, Keep, Disks  string // folders
-	Document, Readme, JSON string // files
+	Profiles, Keep, Disks string // folders
+	Document, JSON        string // files
 
 	Dir     string // for all data of the run
 	Machine host.Machine
@@ -63,7 +63,6 @@ func (o *Options) Flags() *flag.FlagSet {
 	f.StringVar(&o.Keep, "keep", "", "a `folder` that keeps the data of the part large for later runs within twelve hours")
 	f.StringVar(&o.Disks, "disks", "", "the `folder` with the small disks n1, n2 and n3 of the part age")
 	f.StringVar(&o.Document, "document", "", "the `page` that gets each whole table, except with --quick, --against or --profiles")
-	f.StringVar(&o.Readme, "readme", "", "the `page` that then gets a summary of the part guard")
 	f.StringVar(&o.JSON, "o", "", "the `file` for the raw figures beside the peers (default: a new one in TMPDIR)")
 	return f
 }
