@@ -180,7 +180,7 @@ var serverSettings = []setting{
 	{name: "request-timeout", value: "5s", isDuration: true, usage: "timeout of a request, after which it returns 503"},
 	{name: "drain-delay", value: "1s", isDuration: true, usage: "on shutdown, keep serving for this long while /readyz returns 503; set it above your load balancer's detection time"},
 	{name: "backup-dir", isPath: true, usage: "directory for scheduled backups, preferably on another disk (default: no backups)"},
-	{name: "backup-every", value: "1h", isDuration: true, usage: "time between scheduled backups"},
+	{name: "backup-every", value: "1h", isDuration: true, usage: "time between scheduled backups; 0 turns them off, and --backup-dir still keeps the witness"},
 	{name: "backup-keep", value: "48", usage: "number of backups to keep; the oldest is deleted once a new one is verified, or sooner if the data needs the space"},
 	{name: "backup-compression", value: "none", usage: "compression of backups: none, or zstd (files end in .onced.zst)"},
 	{name: "bootstrap", value: "auto", usage: "auto: empty nodes start a new cluster as soon as all are there; manual: they wait for onced bootstrap or a restore"},

@@ -7,9 +7,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
+	"slices"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -151,15 +151,35 @@ func (g *Guard) Overdue(after time.Duration) error {
 	return nil
 }
 
-// ReadFile is os.ReadFile with the default limit, for a small file such as a key. All its
-// callers share one guard.
-func ReadFile(path string) ([]byte, error) {
-	return Get(context.Background(), &smallFiles, path, os.ReadFile)
+// Unknown reports whether err leaves open what is at a path: the call was given up, or the file
+// system failed. A path that is missing, of the wrong kind or forbidden is known to offer nothing.
+func Unknown(err error) bool {
+	if errno, ok := errors.AsType[syscall.Errno](err); ok {
+		return !slices.Contains([]syscall.Errno{syscall.ENOENT, syscall.ENOTDIR, syscall.EISDIR, syscall.EACCES, syscall.EPERM}, errno)
+	}
+	return errors.Is(err, ErrTimeout) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
 }
 
-// Stat is os.Stat with the guard of ReadFile.
-func Stat(path string) (fs.FileInfo, error) {
-	return Get(context.Background(), &smallFiles, path, os.Stat)
+// Await is for a call without which a program cannot start. It waits for f until ctx ends, and
+// passes a timeout to waiting each time that the default limit is over.
+func Await[T any](ctx context.Context, path string, waiting func(error), f func() (T, error)) (T, error) {
+	c := &call{path: path, began: time.Now(), done: make(chan struct{})}
+	var result, none T
+	var err error
+	go func() {
+		defer close(c.done)
+		result, err = f()
+	}()
+	tick := time.NewTicker(DefaultLimit)
+	defer tick.Stop()
+	for {
+		select {
+		case <-c.done:
+			return result, err
+		case <-tick.C:
+			waiting(c.timeout())
+		case <-ctx.Done():
+			return none, ctx.Err()
+		}
+	}
 }
-
-var smallFiles Guard

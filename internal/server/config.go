@@ -42,7 +42,7 @@ type Config struct {
 	snapshotThreshold uint64
 	RequestTimeout    time.Duration
 	drainDelay        time.Duration
-	backups           backup.Plan // without a Dir there are none
+	backups           backup.Plan // without a Dir or an interval there are none
 	firstToken        []byte      // hash of the first admin's token; nil: no admin is created
 	LogLevel          slog.Level
 	LogJSON           bool
@@ -274,8 +274,8 @@ func (c *Config) setBackups(values map[string]string) (err error) {
 	if c.backups.Compression, err = backup.ParseCompression(cmp.Or(values["backup-compression"], string(backup.None))); err != nil {
 		return refusef("--backup-compression %v", err)
 	}
-	if c.backups.Every, err = idem.DurationOf(values["backup-every"]); err != nil || c.backups.Every < time.Second {
-		return refusef("--backup-every %s: use a duration of 1s or more, as in 1h", strconv.Quote(values["backup-every"]))
+	if c.backups.Every, err = idem.DurationOf(values["backup-every"]); err != nil || c.backups.Every < time.Second && c.backups.Every != 0 {
+		return refusef("--backup-every %s: use a duration of 1s or more, as in 1h, or 0 for no scheduled backups", strconv.Quote(values["backup-every"]))
 	}
 	if c.backups.Keep, err = strconv.Atoi(values["backup-keep"]); err != nil || c.backups.Keep < 1 {
 		return refusef("--backup-keep %s: use a number, 1 or more", strconv.Quote(values["backup-keep"]))

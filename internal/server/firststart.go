@@ -6,11 +6,13 @@ import (
 	"log/slog"
 	"os"
 	"slices"
+	"time"
 
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/internal/backup"
 	"github.com/onced/onced/internal/cmdline"
+	"github.com/onced/onced/internal/fsguard"
 	"github.com/onced/onced/internal/netaddr"
 	"github.com/onced/onced/internal/pki"
 )
@@ -29,29 +31,67 @@ func (c *Config) lookBeforeStart(ctx context.Context, certificates *pki.Source, 
 		if c.newCluster {
 			log.Warn("new-cluster is still set: remove it, or this node starts empty after a loss of its data")
 		}
-		if dir := c.dataElsewhere(); dir != "" {
+		brief, cancel := context.WithTimeout(ctx, time.Second) // it is only for a warning
+		defer cancel()
+		if dir, _ := c.dataElsewhere(brief); dir != "" {
 			log.Warn("the settings name a second directory with data of this node, which is not used", "used", c.DataDir, "unused", dir)
 		}
 		return c.checkTwins(ctx, certificates, own)
 	case c.newCluster || c.joinToken != "":
 		return nil
 	}
-	const anyway = "to start a cluster that knows no key, give --new-cluster once"
-	if dir := c.dataElsewhere(); dir != "" {
+	dir, unknown := c.dataElsewhere(ctx)
+	if dir != "" {
 		return &ConfigError{
 			fmt.Sprintf("%s has no data in %s, but in %s, which its settings name too (a flag or ONCED_DATA_DIR overrides that): an empty start would run every key again", c.NodeID, c.DataDir, dir),
-			fmt.Sprintf("move what is in %s to %s, or start with --data-dir %s\n  %s", dir, c.DataDir, cmdline.Quote(dir), anyway),
+			fmt.Sprintf("move what is in %s to %s, or start with --data-dir %s\n  %s", dir, c.DataDir, cmdline.Quote(dir), startAnyway),
 		}
 	}
-	found := c.scheduledBackups()
-	if len(found) == 0 || slices.ContainsFunc(c.survey(ctx, certificates, c.Members), func(s cluster.Standing) bool { return s.Started }) {
+	refusal := c.refuseToFound(ctx, unknown)
+	if refusal == nil || slices.ContainsFunc(c.survey(ctx, certificates, c.Members), func(s cluster.Standing) bool { return s.Started }) {
 		return nil // beside a member that has started it founds nothing
 	}
-	restore := "onced backup restore " + cmdline.Quote(found[0].Path) + c.Flags
-	return &ConfigError{
-		fmt.Sprintf("%s has no data in %s, but there are backups of cluster %s: an empty start would run every key again", c.NodeID, c.DataDir, found[0].ClusterID),
-		fmt.Sprintf("if other nodes have their data, start them, then: onced node remove %s, and add it again; without a majority: onced recover\n  if all data is lost, on ONE node: %s\n  %s", c.NodeID, restore, anyway),
+	return refusal
+}
+
+const startAnyway = "to start a cluster that knows no key, give --new-cluster once"
+
+// trace is what an earlier cluster has left in a place. It is zero if the place has nothing.
+type trace struct {
+	found   string // follows "but", as in "there are backups of cluster c0ffee"
+	restore string // the argument for onced backup restore
+}
+
+// refuseToFound returns an error if a place that outlives the data has the trace of a cluster,
+// or cannot tell. unknown is the error of a place that was asked before.
+func (c *Config) refuseToFound(ctx context.Context, unknown error) error {
+	for _, look := range []func(context.Context) (trace, error){c.traceInBackups} {
+		t, err := look(ctx)
+		if t.found != "" {
+			return &ConfigError{
+				fmt.Sprintf("%s has no data in %s, but %s: an empty start would run every key again", c.NodeID, c.DataDir, t.found),
+				fmt.Sprintf("if other nodes have their data, start them, then: onced node remove %s, and add it again; without a majority: onced recover\n  if all data is lost, on ONE node: onced backup restore %s%s\n  %s", c.NodeID, cmdline.Quote(t.restore), c.Flags, startAnyway),
+			}
+		}
+		if unknown == nil {
+			unknown = err
+		}
 	}
+	if unknown == nil {
+		return nil
+	}
+	return &ConfigError{
+		fmt.Sprintf("%s has no data in %s, and cannot tell whether a cluster has run before: %v", c.NodeID, c.DataDir, unknown),
+		"repair that, and start the node again: after a loss of its data, an empty start would run every key again\n  " + startAnyway,
+	}
+}
+
+func (c *Config) traceInBackups(ctx context.Context) (trace, error) {
+	found, err := c.scheduledBackups(ctx)
+	if len(found) == 0 {
+		return trace{}, err
+	}
+	return trace{"there are backups of cluster " + found[0].ClusterID, found[0].Path}, nil
 }
 
 // checkTwins refuses a restored node if another member was restored too, as other
@@ -87,16 +127,30 @@ func (c *Config) survey(ctx context.Context, certificates *pki.Source, nodes []c
 	return cluster.Survey(ctx, c.NodeID, certificates, slices.DeleteFunc(slices.Clone(nodes), c.isAt))
 }
 
-// dataElsewhere returns an overridden data directory that has data of this node, or "".
-func (c *Config) dataElsewhere() string {
+// dataElsewhere returns an overridden data directory that has data of this node, or "". The
+// error says that one of them cannot tell.
+func (c *Config) dataElsewhere(ctx context.Context) (found string, unknown error) {
+	var guard fsguard.Guard
+	own := c.DataDir
 	for _, values := range c.Overridden {
-		if dir := values["data-dir"]; dir != "" && !sameDir(dir, c.DataDir) {
-			if s, _ := cluster.StandingOf(dir); s.Started && s.NodeID == c.NodeID {
-				return dir
+		dir := values["data-dir"]
+		if dir == "" || dir == own {
+			continue
+		}
+		s, err := fsguard.Get(ctx, &guard, dir, func(dir string) (cluster.Standing, error) {
+			if sameDir(dir, own) {
+				return cluster.Standing{}, nil
 			}
+			return cluster.StandingOf(dir)
+		})
+		if s.Started && s.NodeID == c.NodeID {
+			return dir, nil
+		}
+		if fsguard.Unknown(err) {
+			unknown = fmt.Errorf("the settings also name the data directory %s, which cannot be read: %w", dir, err)
 		}
 	}
-	return ""
+	return "", unknown
 }
 
 func sameDir(a, b string) bool {
@@ -105,13 +159,21 @@ func sameDir(a, b string) bool {
 	return os.SameFile(x, y)
 }
 
-// scheduledBackups returns those in each directory that the settings name, newest first.
-func (c *Config) scheduledBackups() []backup.Scheduled {
-	found, _ := backup.List(c.backups.Dir)
+// scheduledBackups returns those in each directory that the settings name, newest first. The
+// error says that one of the directories cannot tell.
+func (c *Config) scheduledBackups(ctx context.Context) (found []backup.Scheduled, unknown error) {
+	dirs := []string{c.backups.Dir}
 	for _, values := range c.Overridden {
-		more, _ := backup.List(values["backup-dir"])
+		dirs = append(dirs, values["backup-dir"])
+	}
+	var guard fsguard.Guard
+	for _, dir := range dirs {
+		more, err := fsguard.Get(ctx, &guard, dir, backup.List)
 		found = append(found, more...)
+		if fsguard.Unknown(err) {
+			unknown = fmt.Errorf("the backup directory cannot be read: %w", err)
+		}
 	}
 	slices.SortStableFunc(found, func(a, b backup.Scheduled) int { return b.At.Compare(a.At) })
-	return found
+	return found, unknown
 }

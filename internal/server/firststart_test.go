@@ -55,6 +55,10 @@ func TestFirstStartLooksAround(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(backups.Dir, "c0ffee-20261201T000000Z-7.onced.gz"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
+	unreadable := filepath.Join(t.TempDir(), "loop") // its error is none of those that mean "nothing is there"
+	if err := os.Symlink(unreadable, unreadable); err != nil {
+		t.Fatal(err)
+	}
 	for what, c := range map[string]struct {
 		Config
 		says string
@@ -67,6 +71,14 @@ func TestFirstStartLooksAround(t *testing.T) {
 		"a member has started":  {Config{backups: backups, Members: n2.Members}, "<nil>"},
 		"its data is elsewhere": {Config{NodeID: "n2", Overridden: []map[string]string{{"data-dir": data}}}, "but in " + data},
 		"another node's data":   {Config{NodeID: "n1", Overridden: []map[string]string{{"data-dir": data}}}, "<nil>"},
+
+		"a missing directory":           {Config{backups: backup.Plan{Dir: filepath.Join(data, "none")}}, "<nil>"},
+		"a file as the directory":       {Config{backups: backup.Plan{Dir: filepath.Join(data, "identity.json")}}, "<nil>"},
+		"unknown backups":               {Config{backups: backup.Plan{Dir: unreadable}}, "cannot tell whether"},
+		"unknown data elsewhere":        {Config{Overridden: []map[string]string{{"data-dir": unreadable}}}, "cannot tell whether"},
+		"unknown, and a new cluster":    {Config{backups: backup.Plan{Dir: unreadable}, newCluster: true}, "<nil>"},
+		"unknown, and a joiner":         {Config{backups: backup.Plan{Dir: unreadable}, joinToken: "token"}, "<nil>"},
+		"unknown, and a started member": {Config{backups: backup.Plan{Dir: unreadable}, Members: n2.Members}, "<nil>"},
 	} {
 		c.DataDir = t.TempDir()
 		if err := c.lookBeforeStart(t.Context(), nil, slog.New(slog.DiscardHandler)); !strings.Contains(fmt.Sprint(err), c.says) {

@@ -52,7 +52,11 @@ func (l *Look) Approve(o cluster.Outline) error {
 // WarnOfNewerBackup warns if a scheduled backup is newer than data of this cluster, index
 // and log time.
 func (l *Look) WarnOfNewerBackup(clusterID string, index uint64, at time.Time) {
-	for _, b := range l.Config.scheduledBackups() {
+	found, err := l.Config.scheduledBackups(l.Context)
+	if err != nil {
+		l.Warn("there may be a newer backup: " + err.Error())
+	}
+	for _, b := range found {
 		if b.ClusterID == clusterID && b.Index > index || b.ClusterID != clusterID && b.At.After(at) {
 			l.Warn(fmt.Sprintf("there is a newer backup, of %s: %s", idem.Timestamp(b.At), b.Path))
 			return
@@ -63,7 +67,7 @@ func (l *Look) WarnOfNewerBackup(clusterID string, index uint64, at time.Time) {
 func (l *Look) warnOfFiles(o cluster.Outline) {
 	c := &l.Config
 	l.WarnOfNewerBackup(o.ClusterID, o.Index, o.Time)
-	if dir := c.dataElsewhere(); dir != "" {
+	if dir, _ := c.dataElsewhere(l.Context); dir != "" {
 		l.Warn(fmt.Sprintf("%s has data of %s, which may be newer; see: onced recover --data-dir %s", dir, c.NodeID, cmdline.Quote(dir)))
 	}
 	if info, err := os.Stat(c.DataDir); err == nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/backup"
 	"github.com/onced/onced/internal/build"
+	"github.com/onced/onced/internal/fsguard"
 	"github.com/onced/onced/internal/pki"
 )
 
@@ -26,17 +27,18 @@ import (
 func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) error {
 	if c.offline {
 		logger.Warn("offline is set: this node serves nothing, and leaves its data to onced backup restore and onced recover")
-		if found := c.scheduledBackups(); len(found) > 0 {
+		if found, _ := c.scheduledBackups(ctx); len(found) > 0 {
 			logger.Warn("the newest scheduled backup", "file", found[0].Path)
 		}
 		<-ctx.Done()
 		return nil
 	}
-	certificates, err := c.Certificates(logger)
+	waiting := func(err error) { logger.Warn("the start waits for a file", "error", err) }
+	certificates, err := fsguard.Await(ctx, c.tlsDir, waiting, func() (*pki.Source, error) { return c.Certificates(logger) })
 	if err != nil {
 		return err
 	}
-	keyring, err := c.Keyring()
+	keyring, err := fsguard.Await(ctx, c.keyFile, waiting, c.Keyring)
 	if err != nil {
 		return err
 	}
@@ -122,7 +124,7 @@ func (i *Instance) serve(ctx context.Context, c *Config, certificates *pki.Sourc
 		go warnOfEnd(watch, certificates, logger)
 		go i.postWarnings(watch, "certificates", func() []idem.Warning { return certificateWarnings(certificates, time.Now()) })
 	}
-	if c.backups.Dir != "" {
+	if c.backups.Dir != "" && c.backups.Every > 0 {
 		backups := backup.NewSchedule(c.backups, i.node, i.metrics, logger)
 		go backups.GiveWay(watch) // also while the node is not ready, as with a full disk
 		go i.postWarnings(watch, "backups", backups.Warnings)
