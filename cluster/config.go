@@ -21,6 +21,7 @@ import (
 
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/internal/archive"
 	"github.com/onced/onced/internal/encryption"
 	"github.com/onced/onced/internal/pki"
 )
@@ -65,6 +66,9 @@ type Config struct {
 	// highest log index in the backups of this cluster there.
 	BackupDir string
 	BackedUp  uint64
+
+	// Archive says where this node keeps a continuous copy of its state; nil: nowhere. It needs DataDir.
+	Archive *archive.Settings
 
 	// FirstToken is the SHA-256 of a token. If the cluster has no admin, it becomes
 	// the credential FirstCredential, which may do everything. Empty: none is
@@ -127,6 +131,9 @@ func (c Config) validated() (Config, error) {
 	}
 	if c.Listener == nil {
 		return c, errors.New("cluster: Config.Listener is nil")
+	}
+	if c.Archive != nil && c.DataDir == "" {
+		return c, storage.Refusef("--archive needs --data-dir: a base consists of the state's files")
 	}
 	if c.OnHalt == nil {
 		return c, errors.New("cluster: Config.OnHalt is nil")

@@ -36,6 +36,7 @@ type Node struct {
 	peers     *peerMonitor
 	count     *replayCounter
 	witness   *witness
+	archiver  *archiver                 // nil without Config.Archive
 	raft      atomic.Pointer[raft.Raft] // nil until the node has joined the others
 
 	leader   leaderWatch
@@ -106,6 +107,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	n.count = newReplayCounter()
 	n.leader.init(n.seeLeader)
 	n.starting.Store("")
+	n.archiver = newArchiver(n)
 	if cfg.Metrics != nil {
 		n.collector = newCollector(n)
 	}
@@ -128,7 +130,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, firstHalt(err)
 	}
 	if cfg.Metrics != nil {
-		cfg.Metrics.MustRegister(n.collector, n.fsm.events)
+		cfg.Metrics.MustRegister(n.collector, n.fsm.events, n.archiver)
 	}
 	return n, nil
 }
@@ -258,6 +260,7 @@ func (n *Node) join() error {
 	n.task(n.leader.run)
 	n.task(n.learn)
 	n.task(n.changeMembers)
+	n.archiver.start()
 	n.task(n.remember)
 	return nil
 }
@@ -356,6 +359,7 @@ func (n *Node) Close(ctx context.Context) error {
 	if n.collector != nil {
 		n.cfg.Metrics.Unregister(n.collector)
 		n.cfg.Metrics.Unregister(n.fsm.events)
+		n.cfg.Metrics.Unregister(n.archiver)
 	}
 	r := n.raft.Load()
 	if r != nil && !n.isHalted() {
@@ -377,6 +381,7 @@ func (n *Node) Close(ctx context.Context) error {
 	}
 	err := f.Error()
 	n.tasks.Wait()
+	n.archiver.finish()
 	if cerr := n.store.Close(); cerr != nil {
 		err = errors.Join(err, fmt.Errorf("close the store: %w", cerr))
 	}

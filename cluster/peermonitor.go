@@ -227,6 +227,7 @@ func (n *Node) pong() *peerpb.Pong {
 	}
 	n.describeKeys(p)
 	p.Warnings = n.warnings.all()
+	p.Archive = n.archiver.status()
 	n.describeState(p)
 	if r := n.raft.Load(); r != nil {
 		p.Term, p.LogIndex = r.CurrentTerm(), n.logIndex()

@@ -204,6 +204,7 @@ func (n *Node) nodeStatus(s raft.Server, p *peerpb.Pong, known *fsmpb.NodeState,
 	x.Lag = int64(newest - heldBy(p))
 	x.StateHash = fmt.Sprintf("%016x", p.StateHash)
 	x.LastContactMs = 0
+	x.Archive = archiveStatus(p.Archive)
 	x.NearlyFull = p.Room == peerpb.Room_ROOM_SHORT
 	if off, ok := n.clock.offset(id); ok && id != n.cfg.NodeID {
 		x.ClockOffsetMs = off.Milliseconds()

@@ -19,7 +19,7 @@ const (
 func (n *Node) boundLog(ctx context.Context) {
 	for !beat(ctx, boundLogEvery) {
 		n.store.MeasureCompaction()
-		n.store.KeepLog(n.heldByOthers(), n.fsm.now().Time, n.space())
+		n.store.KeepLog(append(n.heldByOthers(), n.archiver.held()), n.fsm.now().Time, n.space())
 		var unmarked error // raft has logged it
 		err := n.store.BoundLog(n.space(), func() { unmarked = await(ctx, n.raft.Load().Snapshot()) })
 		if err != nil {

@@ -2948,10 +2948,20 @@ components:
               nearlyFull: {type: boolean, description: The node's disk has no room for new keys.}
               encryptionKeys: {type: array, items: {type: string}, description: "The ids of the keys in the node's key file, in order."}
               lacksEncryptionKey: {type: boolean, description: "The node lacks the current encryption key, so it grants no claim."}
+              archive: {$ref: "#/components/schemas/Archive"}
               notCounted: {type: string, description: Why this voter does not count for canLose.}
               safeToStop: {type: boolean, description: Whether GET /v1/cluster/maintenance allows the node to be stopped.}
               detail: {type: string, description: What the node is doing or waiting for.}
         upgrade: {$ref: "#/components/schemas/Upgrade"}
+    Archive:
+      type: object
+      description: How far a restore from one node's part of the archive would reach. Absent if the node has no archive, or does not respond.
+      required: [index, lagMs]
+      properties:
+        index: {type: integer, description: "The last log entry that a restore would reach; 0 while no base is known to be whole."}
+        time: {type: string, format: date-time, description: The log time of that entry.}
+        lagMs: {type: integer, description: "For how long there have been decisions that a restore would lose; 0 if there are none. It also counts while the node has no leader or is behind it."}
+        error: {type: string, description: "Why the last segment, base or removal failed."}
     Quorum:
       type: object
       additionalProperties: false

@@ -1582,6 +1582,7 @@ type Pong struct {
 	WaitedUs           int64      `protobuf:"varint,21,opt,name=waited_us,json=waitedUs,proto3" json:"waited_us,omitempty"`                         // for how long none of its calls has been decided; 0: it is not waiting
 	SyncUs             int64      `protobuf:"varint,22,opt,name=sync_us,json=syncUs,proto3" json:"sync_us,omitempty"`                               // the median of its latest syncs; 0: unknown
 	Warnings           []*Warning `protobuf:"bytes,30,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Archive            *Archive   `protobuf:"bytes,40,opt,name=archive,proto3" json:"archive,omitempty"`                                                     // absent: it has none
 	EncryptionKeys     []uint64   `protobuf:"fixed64,100,rep,packed,name=encryption_keys,json=encryptionKeys,proto3" json:"encryption_keys,omitempty"`       // the ids of the keys in its key file, in order
 	LacksEncryptionKey bool       `protobuf:"varint,101,opt,name=lacks_encryption_key,json=lacksEncryptionKey,proto3" json:"lacks_encryption_key,omitempty"` // encryption is on, and it cannot encrypt
 	unknownFields      protoimpl.UnknownFields
@@ -1751,6 +1752,13 @@ func (x *Pong) GetWarnings() []*Warning {
 	return nil
 }
 
+func (x *Pong) GetArchive() *Archive {
+	if x != nil {
+		return x.Archive
+	}
+	return nil
+}
+
 func (x *Pong) GetEncryptionKeys() []uint64 {
 	if x != nil {
 		return x.EncryptionKeys
@@ -1763,6 +1771,75 @@ func (x *Pong) GetLacksEncryptionKey() bool {
 		return x.LacksEncryptionKey
 	}
 	return false
+}
+
+// Archive is an archive.Status of the node that sends it.
+type Archive struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	TimeUs        int64                  `protobuf:"varint,2,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`
+	LagUs         int64                  `protobuf:"varint,3,opt,name=lag_us,json=lagUs,proto3" json:"lag_us,omitempty"`
+	Error         string                 `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Archive) Reset() {
+	*x = Archive{}
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Archive) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Archive) ProtoMessage() {}
+
+func (x *Archive) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Archive.ProtoReflect.Descriptor instead.
+func (*Archive) Descriptor() ([]byte, []int) {
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *Archive) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *Archive) GetTimeUs() int64 {
+	if x != nil {
+		return x.TimeUs
+	}
+	return 0
+}
+
+func (x *Archive) GetLagUs() int64 {
+	if x != nil {
+		return x.LagUs
+	}
+	return 0
+}
+
+func (x *Archive) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
 }
 
 // Warning is an idem.Warning of the node that sends it.
@@ -1778,7 +1855,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[18]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1790,7 +1867,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[18]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1803,7 +1880,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{18}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Warning) GetKind() string {
@@ -1961,7 +2038,7 @@ const file_cluster_peerpb_peer_proto_rawDesc = "" +
 	"\aCLOSING\x10\x04\x12\x0f\n" +
 	"\vSTOOD_STILL\x10\x05\"!\n" +
 	"\aUnknown\x12\x16\n" +
-	"\x06detail\x18\x01 \x01(\tR\x06detail\"\x8b\x05\n" +
+	"\x06detail\x18\x01 \x01(\tR\x06detail\"\xbd\x05\n" +
 	"\x04Pong\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x17\n" +
 	"\awall_us\x18\x02 \x01(\x03R\x06wallUs\x12\x12\n" +
@@ -1983,9 +2060,15 @@ const file_cluster_peerpb_peer_proto_rawDesc = "" +
 	"\x05stuck\x18\x14 \x01(\tR\x05stuck\x12\x1b\n" +
 	"\twaited_us\x18\x15 \x01(\x03R\bwaitedUs\x12\x17\n" +
 	"\async_us\x18\x16 \x01(\x03R\x06syncUs\x122\n" +
-	"\bwarnings\x18\x1e \x03(\v2\x16.onced.peer.v1.WarningR\bwarnings\x12'\n" +
+	"\bwarnings\x18\x1e \x03(\v2\x16.onced.peer.v1.WarningR\bwarnings\x120\n" +
+	"\aarchive\x18( \x01(\v2\x16.onced.peer.v1.ArchiveR\aarchive\x12'\n" +
 	"\x0fencryption_keys\x18d \x03(\x06R\x0eencryptionKeys\x120\n" +
-	"\x14lacks_encryption_key\x18e \x01(\bR\x12lacksEncryptionKey\"g\n" +
+	"\x14lacks_encryption_key\x18e \x01(\bR\x12lacksEncryptionKey\"e\n" +
+	"\aArchive\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x17\n" +
+	"\atime_us\x18\x02 \x01(\x03R\x06timeUs\x12\x15\n" +
+	"\x06lag_us\x18\x03 \x01(\x03R\x05lagUs\x12\x14\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\"g\n" +
 	"\aWarning\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\asummary\x18\x02 \x01(\tR\asummary\x12\x16\n" +
@@ -2012,7 +2095,7 @@ func file_cluster_peerpb_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_peerpb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_cluster_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_cluster_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_cluster_peerpb_peer_proto_goTypes = []any{
 	(Room)(0),             // 0: onced.peer.v1.Room
 	(Refusal_Reason)(0),   // 1: onced.peer.v1.Refusal.Reason
@@ -2034,10 +2117,11 @@ var file_cluster_peerpb_peer_proto_goTypes = []any{
 	(*Refusal)(nil),       // 17: onced.peer.v1.Refusal
 	(*Unknown)(nil),       // 18: onced.peer.v1.Unknown
 	(*Pong)(nil),          // 19: onced.peer.v1.Pong
-	(*Warning)(nil),       // 20: onced.peer.v1.Warning
-	(*fsmpb.Command)(nil), // 21: onced.fsm.v1.Command
-	(*fsmpb.Node)(nil),    // 22: onced.fsm.v1.Node
-	(*fsmpb.Result)(nil),  // 23: onced.fsm.v1.Result
+	(*Archive)(nil),       // 20: onced.peer.v1.Archive
+	(*Warning)(nil),       // 21: onced.peer.v1.Warning
+	(*fsmpb.Command)(nil), // 22: onced.fsm.v1.Command
+	(*fsmpb.Node)(nil),    // 23: onced.fsm.v1.Node
+	(*fsmpb.Result)(nil),  // 24: onced.fsm.v1.Result
 }
 var file_cluster_peerpb_peer_proto_depIdxs = []int32{
 	2,  // 0: onced.peer.v1.Hello.members:type_name -> onced.peer.v1.Member
@@ -2048,9 +2132,9 @@ var file_cluster_peerpb_peer_proto_depIdxs = []int32{
 	10, // 5: onced.peer.v1.Request.join:type_name -> onced.peer.v1.Join
 	12, // 6: onced.peer.v1.Request.lead:type_name -> onced.peer.v1.Lead
 	13, // 7: onced.peer.v1.Request.accuse:type_name -> onced.peer.v1.Accuse
-	21, // 8: onced.peer.v1.Propose.commands:type_name -> onced.fsm.v1.Command
+	22, // 8: onced.peer.v1.Propose.commands:type_name -> onced.fsm.v1.Command
 	7,  // 9: onced.peer.v1.Propose.bases:type_name -> onced.peer.v1.Basis
-	22, // 10: onced.peer.v1.Join.node:type_name -> onced.fsm.v1.Node
+	23, // 10: onced.peer.v1.Join.node:type_name -> onced.fsm.v1.Node
 	2,  // 11: onced.peer.v1.Joined.members:type_name -> onced.peer.v1.Member
 	7,  // 12: onced.peer.v1.Lead.basis:type_name -> onced.peer.v1.Basis
 	16, // 13: onced.peer.v1.Response.decision:type_name -> onced.peer.v1.Decision
@@ -2059,15 +2143,16 @@ var file_cluster_peerpb_peer_proto_depIdxs = []int32{
 	19, // 16: onced.peer.v1.Response.pong:type_name -> onced.peer.v1.Pong
 	11, // 17: onced.peer.v1.Response.joined:type_name -> onced.peer.v1.Joined
 	14, // 18: onced.peer.v1.Response.verdict:type_name -> onced.peer.v1.Verdict
-	23, // 19: onced.peer.v1.Decision.results:type_name -> onced.fsm.v1.Result
+	24, // 19: onced.peer.v1.Decision.results:type_name -> onced.fsm.v1.Result
 	1,  // 20: onced.peer.v1.Refusal.reason:type_name -> onced.peer.v1.Refusal.Reason
 	0,  // 21: onced.peer.v1.Pong.room:type_name -> onced.peer.v1.Room
-	20, // 22: onced.peer.v1.Pong.warnings:type_name -> onced.peer.v1.Warning
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	21, // 22: onced.peer.v1.Pong.warnings:type_name -> onced.peer.v1.Warning
+	20, // 23: onced.peer.v1.Pong.archive:type_name -> onced.peer.v1.Archive
+	24, // [24:24] is the sub-list for method output_type
+	24, // [24:24] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_cluster_peerpb_peer_proto_init() }
@@ -2097,7 +2182,7 @@ func file_cluster_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_peerpb_peer_proto_rawDesc), len(file_cluster_peerpb_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

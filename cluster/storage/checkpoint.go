@@ -25,6 +25,7 @@ const checkpointFormat = 1
 // checkpoint is a directory with links to the files of a state.
 type checkpoint struct {
 	dir   string
+	state string // the name of the state's own directory
 	files []fs.FileInfo
 }
 
@@ -36,6 +37,7 @@ func (s *States) checkpoint() (*checkpoint, error) {
 		if err := d.Flush(); err != nil {
 			return err
 		}
+		c.state = filepath.Base(d.files.dir)
 		return d.db.Checkpoint(c.dir)
 	})
 	if err == nil {

@@ -187,8 +187,7 @@ func (s *States) checkRecords(dir string, index uint64) (filling *fsm.Filling, e
 
 // checkTables compares every block of the tables in dir with its checksum.
 func checkTables(dir string) error {
-	options := pebble.DefaultOptions().MakeReaderOptions()
-	options.Filters = map[string]sstable.FilterPolicy{tableFilter.Name(): tableFilter}
+	options := tableOptions()
 	names, err := vfs.Default.List(dir)
 	for _, name := range names {
 		if filepath.Ext(name) != ".sst" {
@@ -199,6 +198,12 @@ func checkTables(dir string) error {
 		}
 	}
 	return err
+}
+
+func tableOptions() sstable.ReaderOptions {
+	options := pebble.DefaultOptions().MakeReaderOptions()
+	options.Filters = map[string]sstable.FilterPolicy{tableFilter.Name(): tableFilter}
+	return options
 }
 
 func checkTable(path string, options sstable.ReaderOptions) error {

@@ -1,0 +1,75 @@
+package archive
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/internal/archive/target"
+)
+
+// remove deletes this node's objects that are older than before, and that no kept base needs.
+// Lists go first, so that after any failure each list that is left still has its files and segments.
+func (w *baseWriter) remove(ctx context.Context, owner Owner, before fsm.Time) error {
+	names, err := w.listBases(ctx, owner)
+	if err != nil {
+		return err
+	}
+	stored, err := w.listFiles(ctx, owner)
+	if err != nil {
+		return err
+	}
+	expired, needed, err := w.chooseBases(ctx, names, stored, before)
+	if err != nil || expired == len(names) {
+		return err // without a whole base, anything may still be of use
+	}
+	for _, name := range names[:expired] {
+		if err := w.Target.Delete(ctx, name.String()); err != nil {
+			return err
+		}
+	}
+	for _, sum := range w.hashes { // the next base will reuse these
+		needed[sum] = true
+	}
+	for sum, o := range stored {
+		if needed[sum] || fsm.TimeOf(o.Modified) >= before {
+			continue
+		}
+		if err := w.Target.Delete(ctx, o.Name); err != nil {
+			return err
+		}
+	}
+	oldest := names[expired]
+	return w.list(ctx, owner, KindSegment, func(n Name, o target.Object) error {
+		if n.Last > oldest.Last || n.Time >= before {
+			return nil
+		}
+		return w.Target.Delete(ctx, o.Name)
+	})
+}
+
+// chooseBases keeps the bases from before on, and back to the newest that is whole. It returns how
+// many older ones there are, and the files that the kept ones name. If none is whole, it returns
+// len(names).
+func (w *baseWriter) chooseBases(ctx context.Context, names []Name, stored storedFiles, before fsm.Time) (expired int, needed map[string]bool, err error) {
+	needed = map[string]bool{}
+	whole := false
+	for expired = len(names); expired > 0; expired-- {
+		name := names[expired-1]
+		if whole && name.Time < before {
+			break
+		}
+		list, err := GetBase(ctx, w.Target, name)
+		if err != nil {
+			return 0, nil, fmt.Errorf("nothing is removed while a list cannot be read (delete it if it is damaged): %w", err)
+		}
+		for _, f := range list.Files {
+			needed[f.SHA256] = true
+		}
+		whole = whole || stored.hasAll(list)
+	}
+	if !whole {
+		return len(names), nil, nil
+	}
+	return expired, needed, nil
+}

@@ -1,0 +1,143 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/onced/onced/internal/archive/target"
+)
+
+const (
+	// DefaultKeep is how long objects stay, unless Settings say otherwise.
+	DefaultKeep = 48 * time.Hour
+
+	baseEvery    = time.Hour
+	segmentEvery = time.Second
+	// idleSegmentEvery is how long entries that decide nothing may wait for a segment.
+	idleSegmentEvery = 10 * time.Minute
+	// finishTime is how long a node that stops waits for its last segments.
+	finishTime = time.Second
+)
+
+// Settings say where and for how long a node archives.
+type Settings struct {
+	Target    target.Target
+	Keep      time.Duration // 0: DefaultKeep
+	BaseEvery time.Duration // for tests; 0: an hour
+}
+
+// Writer writes one node's part of an archive. Nothing in the node waits for it, except for Finish.
+type Writer struct {
+	segments segmentWriter
+	bases    baseWriter
+	ledger   *ledger
+	metrics  []prometheus.Collector
+}
+
+// shared is what the writers of segments and of bases both use.
+type shared struct {
+	Settings
+	source  Source
+	ledger  *ledger
+	log     *slog.Logger
+	written *prometheus.CounterVec
+}
+
+// NewWriter reads the bookmark in dataDir. It does not call the target.
+func NewWriter(s Settings, nodeID, dataDir string, source Source, log *slog.Logger) *Writer {
+	s.Keep = cmp.Or(s.Keep, DefaultKeep)
+	s.BaseEvery = cmp.Or(s.BaseEvery, baseEvery)
+	w := &Writer{ledger: newLedger(log)}
+	written := prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "onced_archive_written_bytes_total",
+		Help: "Bytes that this node has written to the archive: segments, files or bases (their lists). Absent without --archive.",
+	}, []string{"kind"})
+	for _, kind := range []Kind{KindSegment, KindBase, KindFile} {
+		written.WithLabelValues(string(kind))
+	}
+	lag := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "onced_archive_lag_seconds",
+		Help: "How many seconds of decisions a restore from this node's part of the archive would lose now. It is 0 if it has them all, and counts from the start while no base is whole. Absent without --archive.",
+	}, func() float64 { return w.Status().Lag.Seconds() })
+	w.metrics = []prometheus.Collector{written, lag}
+
+	common := shared{Settings: s, source: source, ledger: w.ledger, log: log, written: written}
+	w.segments.shared = common
+	w.segments.bookmark.open(dataDir, s.Target.String(), log)
+	w.bases = baseWriter{shared: common, nodeID: nodeID, hashes: map[string]string{}}
+	return w
+}
+
+// Run writes segments and bases, and removes old ones, until ctx ends.
+func (w *Writer) Run(ctx context.Context) {
+	var jobs sync.WaitGroup
+	jobs.Go(func() { w.segments.run(ctx) })
+	jobs.Go(func() { w.bases.run(ctx) })
+	jobs.Wait()
+}
+
+// Finish archives the last entries, if the target takes them within a second. It must be called
+// after Run has returned, and while the log can still be read.
+func (w *Writer) Finish() {
+	ctx, cancel := context.WithTimeout(context.Background(), finishTime)
+	defer cancel()
+	if err := w.segments.catchUp(ctx, 0); err != nil {
+		w.segments.log.Warn("the last entries are not archived: the next start will archive them", "error", err)
+	}
+	w.segments.saveBookmark()
+}
+
+// Archived returns the entry after which the next start would continue, or 0. The log should keep
+// all later ones.
+func (w *Writer) Archived() uint64 { return w.segments.bookmark.index.Load() }
+
+// Describe implements prometheus.Collector.
+func (w *Writer) Describe(ch chan<- *prometheus.Desc) {
+	for _, m := range w.metrics {
+		m.Describe(ch)
+	}
+}
+
+// Collect implements prometheus.Collector.
+func (w *Writer) Collect(ch chan<- prometheus.Metric) {
+	for _, m := range w.metrics {
+		m.Collect(ch)
+	}
+}
+
+func (s *shared) put(ctx context.Context, name Name, content io.ReaderAt, size int64) error {
+	if err := s.Target.Put(ctx, name.String(), content, size); err != nil {
+		return err
+	}
+	s.written.WithLabelValues(string(name.Kind)).Add(float64(size))
+	return nil
+}
+
+// list calls each for the owner's objects of a kind. It passes over names that no node writes.
+func (s *shared) list(ctx context.Context, owner Owner, kind Kind, each func(Name, target.Object) error) error {
+	return s.Target.List(ctx, owner.Prefix(kind), func(o target.Object) error {
+		name, ok := ParseName(o.Name)
+		if !ok {
+			return nil
+		}
+		return each(name, o)
+	})
+}
+
+// sleep waits for d, or until wake has a value. It reports whether ctx ended first.
+func sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) (ended bool) {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-wake:
+	case <-ctx.Done():
+	}
+	return ctx.Err() != nil
+}
