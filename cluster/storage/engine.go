@@ -19,6 +19,7 @@ import (
 type stateOptions struct {
 	FS     vfs.FS       // nil: the disk
 	Cache  int64        // bytes of blocks to cache; 0: 64 MiB
+	Scale  int          // see shrink; 0: the real sizes
 	Logger *slog.Logger // required
 
 	// ReadOnly opens an existing state without any work in the background. Failed is
@@ -104,6 +105,9 @@ func openDiskState(dir string, o stateOptions) (*diskState, error) {
 	disk, _ := s.files.GetDiskUsage(s.files.PathDir(dir)) // dir may not exist yet
 	s.levels = levelSizesFor(disk.TotalBytes)
 	s.levels.applyTo(options)
+	if o.Scale > 0 {
+		shrink(options, o.Scale)
+	}
 	if o.ReadOnly {
 		options.EventListener.DataCorruption = func(pebble.DataCorruptionInfo) {} // the read returns it
 	}

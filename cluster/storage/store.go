@@ -46,6 +46,8 @@ type Options struct {
 	StateCache int64         // bytes of the state to cache; 0: the usual size
 
 	WrapLog func(raft.LogStore) raft.LogStore // for tests: a slow or failing log
+
+	StateScale int // for the benchmark: see shrink; 0: the real sizes
 }
 
 // Store is a node's storage: what raft needs, and the state.
@@ -136,7 +138,7 @@ func (s *Store) open(o Options) error {
 	failed := func(err error) { o.OnDamage(halting(err)) }
 	disk := guard.watchReads(vfs.Default)
 	s.States = &States{dir: filepath.Join(s.dir, StateDir), options: stateOptions{
-		FS: disk, Cache: o.StateCache, borrowed: &s.borrowed, Logger: o.Logger, Failed: failed,
+		FS: disk, Cache: o.StateCache, Scale: o.StateScale, borrowed: &s.borrowed, Logger: o.Logger, Failed: failed,
 		Stalled: func() func() { return guard.watch("write the state") },
 	}}
 	s.snaps.states = s.States
