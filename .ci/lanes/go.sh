@@ -102,6 +102,7 @@ other_platforms() {
 }
 
 step "packages" packages
+step "s3 server" scripts/seaweedfs.sh
 step "build" build
 step "vet" go vet ./...
 step "other platforms" other_platforms

@@ -31,7 +31,7 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 20
-      - if: matrix.lane == 'deploy'
+      - if: matrix.lane != 'clients'
         uses: mamba-org/setup-micromamba@v2
       # As root, because the lanes install packages and make network namespaces.
       - env:

@@ -43,7 +43,7 @@ var arrows = map[string][]string{
 	"internal/fsguard":       {},
 	"internal/subsets":       {},
 	"internal/backup":        {"idem", "fsm", "cluster", "internal/pace", "internal/fsguard"},
-	"internal/archive":       {"idem", "fsm", "internal/fsguard", "internal/pace"},
+	"internal/archive":       {"idem", "fsm", "internal/fsguard", "internal/pace", "internal/localcluster", "internal/nodetest"},
 	"internal/netaddr":       {},
 	"internal/logqueue":      {},
 	"internal/cmdline":       {"idem"},
@@ -82,16 +82,16 @@ var barred = map[string][]string{
 	"cluster": {"github.com/gorilla/", module + "/httpapi"},
 	"httpapi": {"github.com/hashicorp/", "go.etcd.io/", module + "/cluster"},
 	"client": {
-		"github.com/hashicorp/", "go.etcd.io/", "github.com/gorilla/", "github.com/prometheus/", "google.golang.org/",
+		"github.com/hashicorp/", "go.etcd.io/", "github.com/gorilla/", "github.com/prometheus/", "github.com/minio/", "google.golang.org/",
 		module + "/cluster", module + "/httpapi", module + "/fsm",
 	},
 	// Decisions about health take plain facts, and know neither raft nor the messages between nodes.
 	"cluster/internal/health": {"github.com/hashicorp/", "google.golang.org/", "net", "context", module + "/cluster/storage", module + "/fsm"},
 	// The product has no fault injector and no checker of histories.
-	"cmd/onced": {module + "/internal/chaos", "github.com/anishathalye/porcupine"},
+	"cmd/onced": {module + "/internal/chaos", module + "/internal/nodetest", "github.com/anishathalye/porcupine"},
 	// The middleware is linked by other people's services, as the client is.
 	"gateway": {
-		"github.com/hashicorp/", "go.etcd.io/", "github.com/gorilla/", "github.com/prometheus/", "google.golang.org/",
+		"github.com/hashicorp/", "go.etcd.io/", "github.com/gorilla/", "github.com/prometheus/", "github.com/minio/", "google.golang.org/",
 		module + "/cluster", module + "/httpapi", module + "/fsm",
 	},
 }

@@ -1,16 +1,127 @@
 package target
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
+	"net/url"
+	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
+
+	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
-// Open returns the target that a URL names: a path, or file:///path. It does no I/O.
-func Open(url string) (Target, error) {
-	path := strings.TrimPrefix(url, "file://")
-	if path == "" || strings.Contains(path, "://") {
-		return nil, errors.New("the archive must be a path or file:///path")
+// No error of this file quotes the URL or a part of it, because a secret may have been pasted anywhere.
+
+const credentialsHint = "put credentials into AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead"
+
+var (
+	schemeLike  = regexp.MustCompile(`^[^/]*:`)
+	validPrefix = regexp.MustCompile(`^[\pL\pN/_.=+-]*$`)
+	validRegion = regexp.MustCompile(`^[A-Za-z0-9_-]{0,32}$`)
+)
+
+// Open returns the target that a URL names. It does no I/O. The URL is a path,
+// file:///path, or s3://bucket/prefix with the optional parameters endpoint and region.
+func Open(rawURL string) (Target, error) {
+	scheme, rest, _ := strings.Cut(rawURL, "://")
+	switch {
+	case rawURL == "":
+		return nil, errors.New("the archive's URL is empty")
+	case strings.EqualFold(scheme, "s3") && scheme != rawURL:
+		at, err := parseS3(rest)
+		if err != nil {
+			return nil, fmt.Errorf("the archive's URL is not valid: %w", err)
+		}
+		return openBucket(at)
+	case strings.EqualFold(scheme, "file") && scheme != rawURL:
+		path, err := url.PathUnescape(rest)
+		if err != nil || !strings.HasPrefix(path, "/") || strings.ContainsAny(rest, "?#") {
+			return nil, errors.New("the archive's URL is not valid: write file:///path, with three slashes and no parameters")
+		}
+		return openDirectory(path)
+	case schemeLike.MatchString(rawURL) || strings.Contains(rawURL, "?"):
+		return nil, errors.New("the archive's URL is not valid: write a path, file:///path, or s3://bucket/prefix?endpoint=https://host")
 	}
-	return &directory{root: filepath.Clean(path)}, nil
+	return openDirectory(rawURL)
+}
+
+func openDirectory(path string) (Target, error) {
+	root, err := filepath.Abs(path)
+	if err != nil {
+		return nil, err
+	}
+	return &directory{root: root}, nil
+}
+
+// location is where the objects of an archive are in S3.
+type location struct {
+	bucket   string
+	prefix   string // empty, or ending with a slash
+	endpoint *url.URL
+	region   string // empty: the bucket is asked
+	url      string // as String shows it
+}
+
+// parseS3 reads what follows s3://. The variables of the AWS tools fill in missing parameters.
+func parseS3(rest string) (location, error) {
+	secret := strings.TrimSpace(os.Getenv("AWS_SECRET_ACCESS_KEY"))
+	// A short secret, as of a test server, may well be a bucket's name too.
+	if strings.Contains(rest, "@") || len(secret) >= 20 && strings.Contains(rest, secret) {
+		return location{}, errors.New("it contains credentials; " + credentialsHint)
+	}
+	path, query, _ := strings.Cut(rest, "?")
+	bucket, prefix, _ := strings.Cut(path, "/")
+	if s3utils.CheckValidBucketNameStrict(bucket) != nil {
+		return location{}, errors.New("s3:// must be followed by a bucket's name of 3 to 63 lowercase letters, digits, dots and hyphens; give a server as ?endpoint=https://host")
+	}
+	prefix = strings.Trim(prefix, "/")
+	if !validPrefix.MatchString(prefix) || prefix != "" && CheckName(prefix) != nil {
+		return location{}, errors.New("its prefix may contain only letters, digits and / _ . = + -, and no part of it may be empty or begin with a dot")
+	}
+	parameters, err := url.ParseQuery(query)
+	if err != nil {
+		return location{}, errors.New("its parameters must have the form ?endpoint=https://host&region=name")
+	}
+	for name, values := range parameters {
+		if name != "endpoint" && name != "region" {
+			return location{}, errors.New("its only parameters are endpoint and region; " + credentialsHint)
+		}
+		if len(values) != 1 || values[0] == "" {
+			return location{}, fmt.Errorf("give the parameter %s once, and with a value", name)
+		}
+	}
+
+	at := location{bucket: bucket, url: "s3://" + rest}
+	if prefix != "" {
+		at.prefix = prefix + "/"
+	}
+	at.region = cmp.Or(parameters.Get("region"), os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
+	if !validRegion.MatchString(at.region) {
+		return location{}, errors.New("the region (the parameter, or AWS_REGION) must be a name such as eu-west-1")
+	}
+	endpoint := cmp.Or(parameters.Get("endpoint"), os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), amazonEndpoint(at.region))
+	at.endpoint, err = parseEndpoint(endpoint)
+	return at, err
+}
+
+// amazonEndpoint is enough for the library, which finds the host of each region from it.
+func amazonEndpoint(region string) string {
+	if strings.HasPrefix(region, "cn-") {
+		return "https://s3." + region + ".amazonaws.com.cn"
+	}
+	return "https://s3.amazonaws.com"
+}
+
+func parseEndpoint(endpoint string) (*url.URL, error) {
+	u, err := url.Parse(strings.TrimSuffix(endpoint, "/"))
+	valid := err == nil && (u.Scheme == "https" || u.Scheme == "http") &&
+		(s3utils.IsValidDomain(u.Hostname()) || s3utils.IsValidIP(u.Hostname())) &&
+		*u == url.URL{Scheme: u.Scheme, Host: u.Host}
+	if !valid {
+		return nil, errors.New("the endpoint (the parameter, or AWS_ENDPOINT_URL) must be https://host[:port] or http://host[:port], without a path or credentials")
+	}
+	return u, nil
 }

@@ -1,0 +1,246 @@
+package target_test
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math/rand/v2"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/onced/onced/internal/archive/target"
+	"github.com/onced/onced/internal/archive/target/targettest"
+)
+
+func TestDirectory(t *testing.T) {
+	contract(t, func(t *testing.T) target.Target { return open(t, filepath.Join(t.TempDir(), "not", "there")) })
+}
+
+func TestMemory(t *testing.T) {
+	contract(t, func(*testing.T) target.Target { return new(targettest.Memory) })
+}
+
+// contract is what every target promises. fresh returns an empty one.
+func contract(t *testing.T, fresh func(*testing.T) target.Target) {
+	for name, check := range map[string]func(*testing.T, target.Target){
+		"stores, replaces and deletes": storesReplacesAndDeletes,
+		"lists by prefix":              listsByPrefix,
+		"lists in pages":               listsInPages,
+		"a failed put leaves nothing":  failedPutLeavesNothing,
+		"memory does not grow":         memoryDoesNotGrow,
+		"refuses bad names":            refusesBadNames,
+		"ends with its context":        endsWithItsContext,
+	} {
+		t.Run(name, func(t *testing.T) { check(t, fresh(t)) })
+	}
+}
+
+func storesReplacesAndDeletes(t *testing.T, to target.Target) {
+	if _, err := to.Get(t.Context(), "a/b"); !errors.Is(err, fs.ErrNotExist) {
+		t.Fatalf("a missing object: %v", err)
+	}
+	for _, size := range []int{1, 0, 4 << 20, 4<<20 + 1, 300} {
+		content := random(size)
+		put(t, to, "a/b", content)
+		if !bytes.Equal(get(t, to, "a/b"), content) {
+			t.Fatalf("an object of %d bytes came back changed", size)
+		}
+		var listed []target.Object
+		must(t, to.List(t.Context(), "", func(o target.Object) error { listed = append(listed, o); return nil }))
+		if len(listed) != 1 || listed[0].Size != int64(size) || time.Since(listed[0].Modified).Abs() > time.Hour {
+			t.Fatalf("an object of %d bytes is listed as %v", size, listed)
+		}
+	}
+	for range 2 {
+		must(t, to.Delete(t.Context(), "a/b"))
+		wantNames(t, to, "")
+	}
+}
+
+func listsByPrefix(t *testing.T, to target.Target) {
+	wantNames(t, to, "")
+	all := []string{"a/b/1", "a/b/2", "a/bc/1", "a/c", "ab/é 1+2:3%4", "top"}
+	for _, name := range all {
+		put(t, to, name, []byte(name))
+	}
+	for _, prefix := range []string{"", "a", "a/", "a/b", "a/b/", "a/b/1", "ab/é ", "b", "none/such/"} {
+		wantNames(t, to, prefix, slices.DeleteFunc(slices.Clone(all), func(name string) bool { return !strings.HasPrefix(name, prefix) })...)
+	}
+	calls := 0
+	if err := to.List(t.Context(), "", func(target.Object) error { calls++; return io.EOF }); err != io.EOF || calls != 1 {
+		t.Fatalf("a listing that is stopped returned %v after %d calls", err, calls)
+	}
+}
+
+func listsInPages(t *testing.T, to target.Target) {
+	var names []string
+	var puts errgroup.Group
+	puts.SetLimit(16)
+	for i := range 1100 {
+		name := fmt.Sprintf("cluster/%d/segments/%04d", i/1050, i)
+		names = append(names, name)
+		puts.Go(func() error { return to.Put(t.Context(), name, strings.NewReader(""), 0) })
+	}
+	must(t, puts.Wait())
+	wantNames(t, to, "cluster/", names...)
+
+	if _, inMemory := to.(*targettest.Memory); !inMemory {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		if err := to.List(ctx, "", func(target.Object) error { cancel(); return nil }); !errors.Is(err, context.Canceled) {
+			t.Fatalf("a canceled listing looks complete: %v", err)
+		}
+	}
+	// As removal does.
+	must(t, to.List(t.Context(), "", func(o target.Object) error {
+		if strings.HasSuffix(o.Name, "00") {
+			return to.Delete(t.Context(), o.Name)
+		}
+		return nil
+	}))
+	wantNames(t, to, "", slices.DeleteFunc(names, func(name string) bool { return strings.HasSuffix(name, "00") })...)
+}
+
+func failedPutLeavesNothing(t *testing.T, to target.Target) {
+	put(t, to, "old", []byte("before"))
+	for _, name := range []string{"old", "new"} {
+		if err := to.Put(t.Context(), name, bytes.NewReader(random(5<<20)), 6<<20); err == nil {
+			t.Fatal("content that ends early was stored")
+		}
+	}
+	wantNames(t, to, "", "old")
+	if got := get(t, to, "old"); string(got) != "before" {
+		t.Fatalf("the earlier object now has %d bytes", len(got))
+	}
+}
+
+// pattern is content of any size that takes no memory.
+type pattern struct{}
+
+var patternBlock = random(1<<16 - 15)
+
+func (pattern) ReadAt(p []byte, offset int64) (int, error) {
+	for n := 0; n < len(p); {
+		n += copy(p[n:], patternBlock[(offset+int64(n))%int64(len(patternBlock)):])
+	}
+	return len(p), nil
+}
+
+func memoryDoesNotGrow(t *testing.T, to target.Target) {
+	if _, inMemory := to.(*targettest.Memory); inMemory {
+		return
+	}
+	const size = 48 << 20
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	must(t, to.Put(t.Context(), "large", pattern{}, size))
+	object, err := to.Get(t.Context(), "large")
+	must(t, err)
+	defer object.Close()
+	got := digest(t, object)
+	runtime.ReadMemStats(&after)
+	if got != digest(t, io.NewSectionReader(pattern{}, 0, size)) {
+		t.Error("the object came back changed")
+	}
+	if allocated := after.TotalAlloc - before.TotalAlloc; allocated > size/8 {
+		t.Errorf("an object of %d bytes allocated %d", size, allocated)
+	}
+}
+
+func refusesBadNames(t *testing.T, to target.Target) {
+	for _, name := range []string{"", ".", "../up", "a/../b", "/a", "a/", "a//b", "a/.hidden"} {
+		_, getErr := to.Get(t.Context(), name)
+		for _, err := range []error{getErr, to.Put(t.Context(), name, pattern{}, 1), to.Delete(t.Context(), name)} {
+			if err == nil || !strings.Contains(err.Error(), "not a valid name") {
+				t.Errorf("%q: %v", name, err)
+			}
+		}
+	}
+}
+
+func endsWithItsContext(t *testing.T, to target.Target) {
+	put(t, to, "a", []byte("a"))
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	for call, err := range everyCall(ctx, to) {
+		if !errors.Is(err, context.Canceled) {
+			t.Errorf("%s: %v", call, err)
+		}
+	}
+	wantNames(t, to, "", "a")
+}
+
+// everyCall makes each call on the object a, all at once, and returns their errors.
+func everyCall(ctx context.Context, to target.Target) map[string]error {
+	var put, get, list, remove error
+	var calls errgroup.Group
+	calls.Go(func() error { put = to.Put(ctx, "a", pattern{}, 10); return nil })
+	calls.Go(func() error { _, get = to.Get(ctx, "a"); return nil })
+	calls.Go(func() error { list = to.List(ctx, "", func(target.Object) error { return nil }); return nil })
+	calls.Go(func() error { remove = to.Delete(ctx, "a"); return nil })
+	_ = calls.Wait()
+	return map[string]error{"put": put, "get": get, "list": list, "delete": remove}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func open(t *testing.T, url string) target.Target {
+	t.Helper()
+	to, err := target.Open(url)
+	must(t, err)
+	return to
+}
+
+func random(size int) []byte {
+	content := make([]byte, size)
+	_, _ = rand.NewChaCha8([32]byte{byte(size)}).Read(content)
+	return content
+}
+
+func digest(t *testing.T, r io.Reader) string {
+	t.Helper()
+	hash := sha256.New()
+	_, err := io.Copy(hash, r)
+	must(t, err)
+	return string(hash.Sum(nil))
+}
+
+func put(t *testing.T, to target.Target, name string, content []byte) {
+	t.Helper()
+	must(t, to.Put(t.Context(), name, bytes.NewReader(content), int64(len(content))))
+}
+
+func get(t *testing.T, from target.Target, name string) []byte {
+	t.Helper()
+	object, err := from.Get(t.Context(), name)
+	must(t, err)
+	defer object.Close()
+	content, err := io.ReadAll(object)
+	must(t, err)
+	return content
+}
+
+func wantNames(t *testing.T, in target.Target, prefix string, want ...string) {
+	t.Helper()
+	var got []string
+	must(t, in.List(t.Context(), prefix, func(o target.Object) error { got = append(got, o.Name); return nil }))
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
+		t.Fatalf("the prefix %q lists %d objects, want %d: %.300s", prefix, len(got), len(want), strings.Join(got, ", "))
+	}
+}

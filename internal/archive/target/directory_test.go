@@ -1,0 +1,84 @@
+package target_test
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/internal/archive/target"
+	"github.com/onced/onced/internal/fsguard"
+	"github.com/onced/onced/internal/nodetest"
+)
+
+func TestDirectorySweepsOnlyAbandonedFilesOfItsOwnFolders(t *testing.T) {
+	root := t.TempDir()
+	leave := func(name string, age time.Duration) string {
+		file := filepath.Join(root, name)
+		must(t, os.MkdirAll(filepath.Dir(file), 0o700))
+		must(t, os.WriteFile(file, []byte("half"), 0o600))
+		must(t, os.Chtimes(file, time.Time{}, time.Now().Add(-age)))
+		return file
+	}
+	kept := []string{leave("own/.unfinished-A", time.Minute), leave("other/.unfinished-B", 2*time.Hour), leave("own/object", 2*time.Hour), leave("lost+found/1", 0)}
+	abandoned := leave("own/.unfinished-C", 2*time.Hour)
+	to := open(t, root)
+	wantNames(t, to, "", "own/object")
+	put(t, to, "own/new", nil)
+	nodetest.Eventually(t, "the abandoned file is gone", func() bool {
+		_, err := os.Stat(abandoned)
+		return errors.Is(err, fs.ErrNotExist)
+	})
+	for _, file := range kept {
+		_, err := os.Stat(file)
+		must(t, err)
+	}
+}
+
+func TestDirectoryRemovesTheFileOfAFailedPut(t *testing.T) {
+	root := t.TempDir()
+	if err := open(t, root).Put(t.Context(), "a", strings.NewReader("short"), 10); err == nil {
+		t.Fatal("content that ends early was stored")
+	}
+	if left, _ := os.ReadDir(root); len(left) > 0 {
+		t.Fatalf("left behind: %v", left)
+	}
+}
+
+func TestDirectoryThatWasRemovedIsMadeAgain(t *testing.T) {
+	root := t.TempDir()
+	to := open(t, root)
+	put(t, to, "a/1", nil)
+	must(t, os.RemoveAll(root))
+	put(t, to, "a/2", nil)
+	wantNames(t, to, "", "a/2")
+}
+
+func TestDirectoryThatIsAFile(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "file")
+	must(t, os.WriteFile(file, nil, 0o600))
+	for call, err := range everyCall(t.Context(), open(t, file)) {
+		if !errors.Is(err, syscall.ENOTDIR) || !strings.Contains(err.Error(), file) {
+			t.Errorf("%s: %v", call, err)
+		}
+	}
+}
+
+// Opening a named pipe blocks as a call to a mount that hangs does.
+func TestDirectoryThatHangs(t *testing.T) {
+	root := t.TempDir()
+	pipe := filepath.Join(root, "a")
+	must(t, syscall.Mkfifo(pipe, 0o600))
+	from := open(t, root)
+	target.SetLimit(from, 50*time.Millisecond)
+	if _, err := from.Get(t.Context(), "a"); !errors.Is(err, fsguard.ErrTimeout) {
+		t.Fatal(err)
+	}
+	release, err := os.OpenFile(pipe, os.O_RDWR, 0)
+	must(t, err)
+	must(t, release.Close())
+}

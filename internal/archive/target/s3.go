@@ -1,0 +1,189 @@
+package target
+
+import (
+	"context"
+	"crypto/md5"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+)
+
+// largestObject is the most that S3 takes in one request. The state's files are far smaller.
+// An upload in parts would leave parts behind after a crash, which are billed and not listed.
+const largestObject = 5 << 30
+
+// bucket keeps objects in S3.
+type bucket struct {
+	location
+	client    minio.Core
+	keys      *keys
+	transport *transport
+}
+
+func openBucket(at location) (Target, error) {
+	b := &bucket{location: at, transport: newTransport()}
+	b.keys = newKeys(b.transport, at.region)
+	client, err := minio.New(at.endpoint.Host, &minio.Options{
+		Creds:      credentials.New(b.keys),
+		Secure:     at.endpoint.Scheme == "https",
+		Region:     at.region,
+		Transport:  b.transport,
+		MaxRetries: 3,
+	})
+	if err != nil {
+		return nil, errors.New("the archive's URL is not valid: the endpoint has no valid host")
+	}
+	// As the AWS tools do, because only the plain host names lead to a private endpoint.
+	client.SetS3EnableDualstack(isTrue("AWS_USE_DUALSTACK_ENDPOINT"))
+	b.client = minio.Core{Client: client}
+	return b, nil
+}
+
+func isTrue(variable string) bool { return strings.EqualFold(os.Getenv(variable), "true") }
+
+func (b *bucket) String() string { return b.url }
+
+// call runs one operation with current credentials, and explains its failure.
+func (b *bucket) call(ctx context.Context, verb, name string, operation func() error) error {
+	err := b.keys.refresh(ctx)
+	if err == nil {
+		err = operation()
+	}
+	return b.explain(ctx, verb, name, err)
+}
+
+func (b *bucket) Put(ctx context.Context, name string, content io.ReaderAt, size int64) error {
+	if err := CheckName(name); err != nil {
+		return err
+	}
+	if size > largestObject {
+		return fmt.Errorf("%s has %d bytes, and an object in S3 may have 5 GiB", name, size)
+	}
+	// With the digest, the server refuses an upload that was cut or changed. Buckets with Object Lock demand it.
+	digest := md5.New()
+	buffer := make([]byte, max(1, min(size, 256<<10)))
+	for offset := int64(0); offset < size && ctx.Err() == nil; offset += syncEvery {
+		if err := copySection(digest, content, offset, min(syncEvery, size-offset), buffer); err != nil {
+			return err
+		}
+	}
+	sum := base64.StdEncoding.EncodeToString(digest.Sum(nil))
+	return b.call(ctx, "write", name, func() error {
+		// The alternative, a body in signed chunks, is one that not every server reads.
+		options := minio.PutObjectOptions{DisableContentSha256: true}
+		stored, err := b.client.PutObject(ctx, b.bucket, b.prefix+name, io.NewSectionReader(content, 0, size), size, sum, "", options)
+		if err == nil && stored.ETag == "" {
+			return errNotS3
+		}
+		return err
+	})
+}
+
+func (b *bucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
+	if err := CheckName(name); err != nil {
+		return nil, err
+	}
+	d := &download{ctx: ctx, from: b, name: name}
+	if err := d.open(); err != nil {
+		return nil, err
+	}
+	return d, nil
+}
+
+// download reads an object, and resumes where a connection breaks, as long as each brings something.
+type download struct {
+	ctx  context.Context
+	from *bucket
+	name string
+
+	body   io.ReadCloser
+	etag   string
+	began  int64 // the offset at which body began
+	offset int64
+	err    error
+}
+
+func (d *download) open() error {
+	var options minio.GetObjectOptions
+	if d.offset > 0 {
+		options.Set("Range", fmt.Sprintf("bytes=%d-", d.offset))
+	}
+	return d.from.call(d.ctx, "read", d.name, func() error {
+		body, info, header, err := d.from.client.GetObject(d.ctx, d.from.bucket, d.from.prefix+d.name, options)
+		if err != nil {
+			return err
+		}
+		resumes := strings.HasPrefix(header.Get("Content-Range"), fmt.Sprintf("bytes %d-", d.offset))
+		if d.offset > 0 && (info.ETag != d.etag || !resumes) {
+			_ = body.Close()
+			return errors.New("the connection broke, and the download could not be resumed")
+		}
+		d.body, d.etag, d.began = body, info.ETag, d.offset
+		return nil
+	})
+}
+
+func (d *download) Read(p []byte) (int, error) {
+	for d.err == nil {
+		n, err := d.body.Read(p)
+		d.offset += int64(n)
+		switch {
+		case err == nil || err == io.EOF:
+			return n, err
+		case d.offset == d.began:
+			d.err = d.from.explain(d.ctx, "read", d.name, err)
+		default:
+			_ = d.body.Close()
+			d.err = d.open()
+		}
+		if n > 0 {
+			return n, nil
+		}
+	}
+	return 0, d.err
+}
+
+func (d *download) Close() error { return d.body.Close() }
+
+func (b *bucket) List(ctx context.Context, prefix string, each func(Object) error) error {
+	var stopped error
+	err := b.call(ctx, "list", prefix, func() error {
+		options := minio.ListObjectsOptions{Prefix: b.prefix + prefix, Recursive: true}
+		for found := range b.client.ListObjectsIter(ctx, b.bucket, options) {
+			if found.Err != nil {
+				return found.Err
+			}
+			name := strings.TrimPrefix(found.Key, b.prefix)
+			if CheckName(name) != nil {
+				continue // such as the marker that a console makes for a folder
+			}
+			if stopped = each(Object{Name: name, Size: found.Size, Modified: found.LastModified}); stopped != nil {
+				return nil
+			}
+		}
+		return ctx.Err() // the library ends a canceled listing as if it were complete
+	})
+	if stopped != nil {
+		return stopped
+	}
+	return err
+}
+
+func (b *bucket) Delete(ctx context.Context, name string) error {
+	if err := CheckName(name); err != nil {
+		return err
+	}
+	return b.call(ctx, "delete", name, func() error {
+		err := b.client.RemoveObject(ctx, b.bucket, b.prefix+name, minio.RemoveObjectOptions{})
+		if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
+			return nil
+		}
+		return err
+	})
+}

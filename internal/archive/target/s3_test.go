@@ -1,0 +1,263 @@
+package target_test
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/internal/archive/target"
+	"github.com/onced/onced/internal/archive/target/targettest"
+	"github.com/onced/onced/internal/nodetest"
+)
+
+func TestS3(t *testing.T) {
+	server := targettest.StartS3(t)
+	server.Setenv(t)
+	t.Setenv("HOME", t.TempDir())
+	prefixes := 0
+	contract(t, func(t *testing.T) target.Target {
+		prefixes++
+		// Each prefix begins with the next, which must not see its objects.
+		return open(t, server.URL(strings.Repeat("p", 20-prefixes)))
+	})
+	for name, check := range map[string]func(*testing.T, *targettest.S3){
+		"a cut upload is never visible": cutUploadIsNeverVisible,
+		"a cut download is resumed":     cutDownloadIsResumed,
+		"a server that hangs":           serverThatHangs,
+		"credentials":                   findsCredentials,
+		"certificates":                  checksCertificates,
+		"wrong settings":                wrongSettingsNameTheCause,
+	} {
+		t.Run(name, func(t *testing.T) { check(t, server) })
+	}
+}
+
+// proxyTo passes requests on with their Host, which is signed.
+func proxyTo(server *targettest.S3) *httputil.ReverseProxy {
+	endpoint, _ := url.Parse(server.Endpoint)
+	proxy := httputil.NewSingleHostReverseProxy(endpoint)
+	proxy.ErrorLog = log.New(io.Discard, "", 0)
+	return proxy
+}
+
+func serve(t *testing.T, handler http.HandlerFunc) *targettest.S3 {
+	server := httptest.NewServer(handler)
+	t.Cleanup(server.Close)
+	return &targettest.S3{Endpoint: server.URL}
+}
+
+func writeFile(t *testing.T, content string) string {
+	file := filepath.Join(t.TempDir(), "file")
+	must(t, os.WriteFile(file, []byte(content), 0o600))
+	return file
+}
+
+func limited(body io.ReadCloser, size int64) io.ReadCloser {
+	return struct {
+		io.Reader
+		io.Closer
+	}{io.LimitReader(body, size), body}
+}
+
+func cutUploadIsNeverVisible(t *testing.T, server *targettest.S3) {
+	direct := open(t, server.URL("cut"))
+	put(t, direct, "old", []byte("before"))
+	// A proxy that buffers may pass on what it has got as a whole request.
+	for name, looksWhole := range map[string]bool{"old": false, "new": true} {
+		cutting := serve(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodPut {
+				r.Body = limited(r.Body, 100_000)
+				if looksWhole {
+					r.ContentLength = 100_000
+				}
+			}
+			proxyTo(server).ServeHTTP(w, r)
+		})
+		if err := open(t, cutting.URL("cut")).Put(t.Context(), name, pattern{}, 200_000); err == nil {
+			t.Fatalf("%s: a cut upload succeeded", name)
+		}
+	}
+	wantNames(t, direct, "", "old")
+	if got := get(t, direct, "old"); string(got) != "before" {
+		t.Fatalf("the earlier object now has %d bytes", len(got))
+	}
+}
+
+func cutDownloadIsResumed(t *testing.T, server *targettest.S3) {
+	direct, content := open(t, server.URL("resumed")), random(1_000_000)
+	put(t, direct, "a", content)
+	proxy := proxyTo(server)
+	proxy.ModifyResponse = func(r *http.Response) error {
+		r.Body = limited(r.Body, 300_000)
+		return nil
+	}
+	from := open(t, serve(t, proxy.ServeHTTP).URL("resumed"))
+	if !bytes.Equal(get(t, from, "a"), content) {
+		t.Fatal("the object came back changed")
+	}
+
+	object, err := from.Get(t.Context(), "a")
+	must(t, err)
+	defer object.Close()
+	put(t, direct, "a", random(1_000_001))
+	if _, err := io.ReadAll(object); err == nil {
+		t.Fatal("a download was resumed in another object")
+	}
+}
+
+func serverThatHangs(t *testing.T, _ *targettest.S3) {
+	var midway atomic.Bool
+	hanging := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if midway.Load() {
+			w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
+			w.Header().Set("Content-Length", "10")
+			_ = http.NewResponseController(w).Flush()
+		}
+		_, _ = io.Copy(io.Discard, r.Body)
+		<-r.Context().Done()
+	})
+	to := open(t, hanging.URL("a")+"&region=us-east-1")
+	target.SetLimit(to, 200*time.Millisecond)
+	for call, err := range everyCall(t.Context(), to) {
+		wantCause(t, call, err, "no progress for 200ms")
+	}
+	midway.Store(true)
+	object, err := to.Get(t.Context(), "a")
+	if err == nil {
+		_, err = io.ReadAll(object)
+		must(t, object.Close())
+	}
+	wantCause(t, "read", err, "no progress for 200ms")
+}
+
+func findsCredentials(t *testing.T, server *targettest.S3) {
+	id, secret := targettest.AccessKeyID, targettest.SecretKey
+	expires := time.Now().Add(time.Hour).UTC().Format(time.RFC3339)
+	service := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.FormValue("WebIdentityToken") == "token":
+			fmt.Fprintf(w, `<AssumeRoleWithWebIdentityResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><AssumeRoleWithWebIdentityResult><Credentials>
+				<AccessKeyId>%s</AccessKeyId><SecretAccessKey>%s</SecretAccessKey><Expiration>%s</Expiration>
+				</Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>`, id, secret, expires)
+		case r.Header.Get("Authorization") == "token":
+			fmt.Fprintf(w, `{"AccessKeyId": %q, "SecretAccessKey": %q, "Expiration": %q}`, id, secret, expires)
+		}
+	})
+	profile := fmt.Sprintf("[onced]\naws_access_key_id = %s\naws_secret_access_key = %s\n", id, secret)
+	for name, variables := range map[string][]string{
+		"variables with newlines": {"AWS_ACCESS_KEY_ID=" + id + "\n", "AWS_SECRET_ACCESS_KEY=" + secret + "\n"},
+		"shared file":             {"AWS_SHARED_CREDENTIALS_FILE=" + writeFile(t, profile), "AWS_PROFILE=onced"},
+		"web identity":            {"AWS_WEB_IDENTITY_TOKEN_FILE=" + writeFile(t, "token"), "AWS_ENDPOINT_URL_STS=" + service.Endpoint},
+		"container":               {"AWS_CONTAINER_CREDENTIALS_FULL_URI=" + service.Endpoint, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=" + writeFile(t, "token")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			setenv(t, append(noKeys, variables...))
+			t.Setenv("AWS_ENDPOINT_URL", server.Endpoint)
+			put(t, open(t, "s3://"+targettest.Bucket+"/credentials"), "a", nil)
+		})
+	}
+
+	t.Run("a file that is replaced", func(t *testing.T) {
+		file := writeFile(t, strings.Replace(profile, secret, "former-secret", 1))
+		setenv(t, append(noKeys, "AWS_SHARED_CREDENTIALS_FILE="+file, "AWS_PROFILE=onced"))
+		to := open(t, server.URL("credentials"))
+		wantCause(t, "put", to.Put(t.Context(), "a", pattern{}, 1), "secret access key from the profile onced")
+		must(t, os.WriteFile(file, []byte(profile), 0o600))
+		put(t, to, "a", nil)
+	})
+}
+
+func checksCertificates(t *testing.T, server *targettest.S3) {
+	secure := httptest.NewUnstartedServer(proxyTo(server))
+	secure.Config.ErrorLog = log.New(io.Discard, "", 0)
+	secure.StartTLS()
+	defer secure.Close()
+	try := func(endpoint string) error {
+		return open(t, (&targettest.S3{Endpoint: endpoint}).URL("tls")).Put(t.Context(), "a", pattern{}, 100_000)
+	}
+	wantCause(t, "an unknown authority", try(secure.URL), "name it in AWS_CA_BUNDLE")
+	wantCause(t, "http to https", try(strings.Replace(secure.URL, "https", "http", 1)), "HTTP request to an HTTPS server")
+	wantCause(t, "https to http", try(strings.Replace(server.Endpoint, "http", "https", 1)), "HTTP response to HTTPS client")
+	t.Setenv("AWS_CA_BUNDLE", writeFile(t, "no certificate"))
+	wantCause(t, "an empty bundle", try(secure.URL), "no certificate in PEM format")
+	t.Setenv("AWS_CA_BUNDLE", writeFile(t, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw}))))
+	wantCause(t, "another name", try(strings.Replace(secure.URL, "127.0.0.1", "localhost", 1)), "its certificate is not valid")
+	must(t, try(secure.URL))
+}
+
+var noKeys = []string{"AWS_ACCESS_KEY_ID=", "AWS_SECRET_ACCESS_KEY="}
+
+func setenv(t *testing.T, variables []string) {
+	for _, variable := range variables {
+		name, value, _ := strings.Cut(variable, "=")
+		t.Setenv(name, value)
+	}
+}
+
+func wrongSettingsNameTheCause(t *testing.T, server *targettest.S3) {
+	page := serve(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "<html><body>Welcome</body></html>") })
+	echo := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		http.Error(w, "refused\n"+r.Header.Get("Authorization")+r.Header.Get("X-Amz-Security-Token"), http.StatusBadRequest)
+	})
+	forbidden := serve(t, func(http.ResponseWriter, *http.Request) { t.Error("AWS_EC2_METADATA_DISABLED was ignored") })
+	closed := &targettest.S3{Endpoint: "http://" + nodetest.Address(nodetest.FreePorts(t, 1))}
+	for name, c := range map[string]struct {
+		url       string
+		variables []string
+		want      string
+	}{
+		"secret":         {variables: []string{"AWS_SECRET_ACCESS_KEY=HUSH-HUSH"}, want: "the secret access key from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY is wrong"},
+		"swapped":        {variables: []string{"AWS_ACCESS_KEY_ID=HUSH-HUSH"}, want: "does not know the access key ID"},
+		"half":           {variables: []string{"AWS_SECRET_ACCESS_KEY="}, want: "lack the access key ID or the secret"},
+		"none":           {variables: append(noKeys, "AWS_EC2_METADATA_SERVICE_ENDPOINT="+forbidden.Endpoint), want: "there are no credentials"},
+		"missing file":   {variables: append(noKeys, "AWS_SHARED_CREDENTIALS_FILE="+filepath.Join(t.TempDir(), "none")), want: "no such file"},
+		"malformed file": {variables: append(noKeys, "AWS_SHARED_CREDENTIALS_FILE="+writeFile(t, "[default]\nHUSH-HUSH\n")), want: "malformed"},
+		"bucket":         {url: "s3://no-such-bucket?endpoint=" + server.Endpoint, want: "the bucket no-such-bucket does not exist"},
+		"closed port":    {url: closed.URL("a"), want: "connection refused"},
+		"web page":       {url: page.URL("a"), want: "not that of an S3 server"},
+		"web server":     {url: serve(t, http.NotFound).URL("a") + "&region=us-east-1", want: "not that of an S3 server"},
+		"echo":           {url: echo.URL("a"), variables: []string{"AWS_ACCESS_KEY_ID=HUSH-HUSH", "AWS_SESSION_TOKEN=HUSH-TOKEN"}, want: "refused AWS4"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			setenv(t, c.variables)
+			for call, err := range everyCall(t.Context(), open(t, cmp.Or(c.url, server.URL("wrong")))) {
+				wantCause(t, call, err, c.want)
+			}
+		})
+	}
+
+	// With a region nothing is asked before the upload.
+	wantCause(t, "put", open(t, page.URL("a")+"&region=us-east-1").Put(t.Context(), "a", pattern{}, 1), "not that of an S3 server")
+	t.Setenv("AWS_ACCESS_KEY_ID", targettest.ReaderKeyID)
+	reader := open(t, server.URL("wrong"))
+	wantNames(t, reader, "")
+	wantCause(t, "put", reader.Put(t.Context(), "a", pattern{}, 1), "need s3:PutObject")
+}
+
+func wantCause(t *testing.T, call string, err error, want string) {
+	t.Helper()
+	message := fmt.Sprint(err)
+	switch {
+	case !strings.Contains(message, want):
+		t.Errorf("%s: %v, want %q", call, err, want)
+	case strings.Contains(message, "HUSH") || strings.Contains(message, targettest.SecretKey):
+		t.Errorf("%s shows a secret: %v", call, err)
+	case errors.Is(err, fs.ErrNotExist):
+		t.Errorf("%s looks like a missing object: %v", call, err)
+	}
+}

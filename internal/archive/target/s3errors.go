@@ -1,0 +1,86 @@
+package target
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/url"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+)
+
+var errNotS3 = errors.New("its response is not that of an S3 server; check the endpoint's host and port")
+
+// explain turns a failure into a message that names the cause. It wraps only the end of ctx and
+// fs.ErrNotExist for a missing object: a missing file of credentials must not look like one.
+func (b *bucket) explain(ctx context.Context, verb, name string, err error) error {
+	if err == nil {
+		return nil
+	}
+	what := fmt.Sprintf("cannot %s s3://%s/%s%s", verb, b.bucket, b.prefix, name)
+	switch {
+	case ctx.Err() != nil:
+		return fmt.Errorf("%s: %w", what, ctx.Err())
+	case verb == "read" && minio.ToErrorResponse(err).Code == minio.NoSuchKey:
+		return fmt.Errorf("%s: %w", what, fs.ErrNotExist)
+	}
+	// A server may repeat what it was sent, and may send many lines.
+	cause := strings.Join(strings.Fields(b.keys.redact(b.cause(verb, err))), " ")
+	return fmt.Errorf("%s: %.400s", what, cause)
+}
+
+// permissions names what a policy must allow for each operation.
+var permissions = map[string]string{"write": "s3:PutObject", "read": "s3:GetObject", "list": "s3:ListBucket", "delete": "s3:DeleteObject"}
+
+func (b *bucket) cause(verb string, err error) string {
+	if _, ok := errors.AsType[credentialsError](err); ok {
+		return err.Error()
+	}
+	response, ok := errors.AsType[minio.ErrorResponse](err)
+	if !ok {
+		return fmt.Sprintf("the endpoint %s: %s", b.endpoint, connectionCause(err))
+	}
+	source := b.keys.source()
+	switch response.Code {
+	case minio.NoSuchBucket:
+		return fmt.Sprintf("the bucket %s does not exist at %s; create it, or correct the URL", b.bucket, b.endpoint)
+	case minio.InvalidAccessKeyID:
+		return fmt.Sprintf("%s does not know the access key ID from %s (%s)", b.endpoint, source, response.Code)
+	case minio.SignatureDoesNotMatch:
+		return fmt.Sprintf("the secret access key from %s is wrong, or a proxy has changed the request (%s)", source, response.Code)
+	case "ExpiredToken", "InvalidToken":
+		return fmt.Sprintf("the session token from %s has expired or is wrong (%s)", source, response.Code)
+	case minio.AccessDenied:
+		return fmt.Sprintf("access is denied to the credentials from %s, which need %s (%s)", source, permissions[verb], response.Error())
+	case minio.RequestTimeTooSkewed:
+		return fmt.Sprintf("the clock of this machine differs too much from that of %s (%s)", b.endpoint, response.Code)
+	}
+	if response.Region != "" && b.region != "" && response.Region != b.region {
+		return fmt.Sprintf("the bucket is in the region %s, not in %s", response.Region, b.region)
+	}
+	return fmt.Sprintf("%s responded with %d %s: %s", b.endpoint, response.StatusCode, response.Code, response.Error())
+}
+
+func connectionCause(err error) string {
+	if failed, ok := errors.AsType[*url.Error](err); ok {
+		err = failed.Err // without the request's long URL
+	}
+	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
+		return "its certificate is signed by an unknown authority; put that authority's certificate into a file, and name it in AWS_CA_BUNDLE"
+	}
+	if failed, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return "its certificate is not valid: " + failed.Err.Error()
+	}
+	if failed, ok := errors.AsType[*net.DNSError](err); ok {
+		return fmt.Sprintf("cannot resolve %s: %s", failed.Name, failed.Err)
+	}
+	if strings.HasPrefix(err.Error(), "Connection closed by foreign host") {
+		return "it closed the connection"
+	}
+	return err.Error()
+}
