@@ -63,9 +63,14 @@ type Config struct {
 	// is an old copy.
 	WitnessFile string
 	// BackupDir gets a copy of the witness file; empty: there is none. BackedUp is the
-	// highest log index in the backups of this cluster there.
-	BackupDir string
-	BackedUp  uint64
+	// highest log index in the backups of this cluster there. NewestBackup reads that index from
+	// the directory instead, with a time limit and again after a failure; it may be nil.
+	BackupDir    string
+	BackedUp     uint64
+	NewestBackup func(dir string) (uint64, error)
+	// TrustedIndex lets a node whose data ends at exactly this index start although its
+	// witness cannot be read; 0: none.
+	TrustedIndex uint64
 
 	// Archive says where this node keeps a continuous copy of its state; nil: nowhere. It needs DataDir.
 	Archive *archive.Settings

@@ -62,6 +62,10 @@ type identity struct {
 	// have no data yet. Until it has, an empty log is not a loss.
 	Joined  uint64 `json:"joined,omitzero"`
 	Joining bool   `json:"joining,omitzero"`
+	// Unchecked has, for each witnessPlace that could not be read when the node took part, where
+	// the data ended then. OldCopy is set once such a place has objected: then the node does not start.
+	Unchecked map[string]uint64 `json:"unchecked,omitempty"`
+	OldCopy   oldCopy           `json:"oldCopy,omitzero"`
 
 	// The fields below are not in the file.
 	Knows    uint32   `json:"-"` // the highest feature level of this version
@@ -76,6 +80,7 @@ func (id identity) clone() identity {
 		id.Instances = map[string]string{}
 	}
 	id.Came, id.Removed = maps.Clone(id.Came), maps.Clone(id.Removed)
+	id.Unchecked = maps.Clone(id.Unchecked)
 	return id
 }
 

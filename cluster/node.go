@@ -81,7 +81,7 @@ type Node struct {
 
 // Open starts a node. It returns a *HaltError if the node must not start, because
 // its data is foreign, empty or damaged, or its configuration is impossible. A
-// first start that has to wait for other nodes continues in the background. If it
+// start that has to wait for other nodes or for its witness continues in the background. If it
 // is refused later, Config.OnHalt is called.
 func Open(ctx context.Context, cfg Config) (*Node, error) {
 	cfg, err := cfg.validated()
@@ -165,9 +165,13 @@ func (n *Node) open(ctx context.Context) (err error) {
 		return err
 	}
 	n.greeter = &greeter{cfg: n.cfg, id: n.id}
+	unchecked := n.id.get().Initialised && n.witness.uncheckedPlace() != nil
+	n.greeter.waits.Store(unchecked)
 	n.net = transport.Open(n.cfg.port(), portOwner{n.greeter, n}, n.log, hlog)
 	n.peers = newPeerMonitor(n)
-	n.net.Serve(n.servePeer)
+	if !unchecked { // nobody may count on a node that waits, so it answers no ping
+		n.net.Serve(n.servePeer)
+	}
 	// A start that must be refused is usually refused in this first round.
 	round, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -175,11 +179,18 @@ func (n *Node) open(ctx context.Context) (err error) {
 		if err := n.askWitnesses(round); err != nil {
 			return err
 		}
-		return n.join()
+		n.keepPlaces()
+		if !unchecked {
+			return n.join()
+		}
+		n.heedRefusals()
+		n.task(n.joinUnchecked)
+		return nil
 	}
 	if err := n.cfg.checkAddress(); err != nil {
 		return err
 	}
+	n.keepPlaces()
 	done, err := n.firstStart(round)
 	if err != nil || done {
 		return err
@@ -219,8 +230,7 @@ func (n *Node) join() error {
 			}
 		}
 	}
-	halt := func(why string) { n.fsm.stop(&HaltError{ExitCode: ExitRefused, Err: errors.New(why)}) }
-	n.greeter.mustHalt.Store(&halt)
+	n.heedRefusals()
 	if err := checkSuccessor(n.id.get()); err != nil { // it may have called just now
 		return err
 	}
@@ -263,6 +273,12 @@ func (n *Node) join() error {
 	n.archiver.start()
 	n.task(n.remember)
 	return nil
+}
+
+// heedRefusals makes the node halt when a handshake proves that it must.
+func (n *Node) heedRefusals() {
+	halt := func(why string) { n.fsm.stop(&HaltError{ExitCode: ExitRefused, Err: errors.New(why)}) }
+	n.greeter.mustHalt.Store(&halt)
 }
 
 // raftConfig returns raft's settings. The timing is the multiplier times 200 ms

@@ -16,7 +16,8 @@ import (
 type greeter struct {
 	cfg      Config
 	id       *identityStore
-	mustHalt atomic.Pointer[func(why string)] // nil until the node joins the others
+	mustHalt atomic.Pointer[func(why string)] // nil until the node joins the others, or waits to
+	waits    atomic.Bool                      // for its witness
 }
 
 func (g *greeter) Hello(addr string) *peerpb.Hello {
@@ -33,6 +34,9 @@ func (g *greeter) Answer(kind byte, hello *peerpb.Hello) *peerpb.HelloReply {
 	if reply.Refused == "" && hello.KnownInstance == self.Instance && self.Progress < hello.KnownIndex {
 		reply = &peerpb.HelloReply{Refused: wentBack(self.NodeID, hello.KnownIndex, self.Progress).sentence}
 		g.halt(reply.Refused)
+	}
+	if reply.Refused == "" && kind == transport.ConnRaft && g.waits.Load() {
+		reply.Refused = self.NodeID + " waits for its witness"
 	}
 	return reply
 }

@@ -24,9 +24,11 @@ const witnessFile = "witness.json"
 // that node's vote the others could lose those entries, too, and keys would run
 // again.
 type witness struct {
-	path  string               // empty: in memory only
-	saved map[string]witnessed // what the file has
-	copy  *witnessCopy         // nil without a backup directory
+	path  string               // of the file in the data directory; empty: there is none
+	saved map[string]witnessed // what that file has
+
+	places   []*witnessPlace // outside the data directory
+	checking sync.Mutex      // keeps their field checked and identity.Unchecked in step
 
 	mu    sync.Mutex
 	nodes map[string]witnessed
@@ -68,6 +70,16 @@ func (w *witness) heard(id, instance string, index uint64) {
 	defer w.mu.Unlock()
 	if known := w.nodes[id]; known.Instance != instance || known.Index < index {
 		w.nodes[id] = witnessed{instance, index}
+	}
+}
+
+// add records what a place knows, unless it is about another disk than the one that is known.
+func (w *witness) add(entries map[string]placeEntry) {
+	known := w.known()
+	for id, disk := range entries {
+		if own, ok := known[id]; !ok || own.Instance == disk.Instance {
+			w.heard(id, disk.Instance, disk.Index)
+		}
 	}
 }
 
@@ -115,8 +127,8 @@ func (w *witness) save() error {
 // openWitness reads what this node knew, and refuses its own data if that is older,
 // or of a cluster that was replaced.
 func (n *Node) openWitness() error {
-	path := n.cfg.WitnessFile
-	if path == "" && n.cfg.DataDir != "" {
+	path := ""
+	if n.cfg.WitnessFile == "" && n.cfg.DataDir != "" {
 		path = filepath.Join(n.cfg.DataDir, witnessFile)
 	}
 	w, err := readWitness(path)
@@ -128,17 +140,26 @@ func (n *Node) openWitness() error {
 	if err := checkSuccessor(self); err != nil {
 		return err
 	}
-	n.openWitnessCopy(self.Instance)
+	if old := self.OldCopy; old.Had > 0 {
+		return storage.Refusef("%w", &OldCopyError{self.NodeID, old.Had, old.Has})
+	}
+	if err := n.openPlaces(self); err != nil {
+		return err
+	}
 	had := w.index(self.NodeID, self.Instance)
-	// Nobody else can have written a backup of this cluster. A node that joins a single one
-	// also knows of one member only, but that is the other.
-	if len(self.Members) == 1 && self.Joined == 0 {
+	if self.writesAllBackups() {
 		had = max(had, n.cfg.BackedUp)
 	}
 	if self.Initialised && self.Progress < had {
 		return storage.Refusef("%w", &OldCopyError{self.NodeID, had, self.Progress})
 	}
 	return nil
+}
+
+// writesAllBackups reports whether nobody else can have written a backup of this cluster. A node
+// that joins a single one also knows of one member only, but that is the other.
+func (id identity) writesAllBackups() bool {
+	return id.Initialised && len(id.Members) == 1 && id.Joined == 0
 }
 
 // askWitnesses asks the other nodes, before this one takes part again, whether its
@@ -173,9 +194,8 @@ func (n *Node) askWitnesses(ctx context.Context) error {
 	}
 }
 
-// remember keeps the witness file up to date.
+// remember keeps the witness file in the data directory up to date.
 func (n *Node) remember(ctx context.Context) {
-	n.task(n.keepWitnessCopy)
 	failed := false
 	for ended := false; !ended; {
 		ended = beat(ctx, pingEvery) // saves once more at the end

@@ -170,6 +170,11 @@ func Await[T any](ctx context.Context, path string, waiting func(error), f func(
 		defer close(c.done)
 		result, err = f()
 	}()
+	select {
+	case <-c.done: // a prompt result counts even if ctx has ended
+		return result, err
+	case <-time.After(time.Second):
+	}
 	tick := time.NewTicker(DefaultLimit)
 	defer tick.Stop()
 	for {

@@ -34,6 +34,7 @@ type Config struct {
 	manualBootstrap   bool   // empty nodes wait for onced bootstrap
 	offline           bool   // Run opens nothing, and only waits
 	witnessFile       string
+	trustedIndex      uint64 // data that ends here needs no witness; 0: none
 	keyFile           string // "": the node has no encryption keys
 	tlsDir            string // "": no TLS
 	httpPlaintext     bool   // callers without TLS are served too
@@ -136,6 +137,16 @@ func (c *Config) setStart(values map[string]string) (err error) {
 	for name, to := range map[string]*bool{"new-cluster": &c.newCluster, "offline": &c.offline} {
 		if *to, err = strconv.ParseBool(cmp.Or(values[name], "false")); err != nil {
 			return refusef("--%s %s: use true or false", name, strconv.Quote(values[name]))
+		}
+	}
+	for _, item := range cmdline.List(values["trust-data"]) {
+		id, number, _ := strings.Cut(item, ":")
+		index, err := strconv.ParseUint(number, 10, 64)
+		if err != nil {
+			return refusef("--trust-data %s: use NODE:INDEX, as the waiting node prints it in its log and at /readyz", strconv.Quote(item))
+		}
+		if id == c.NodeID {
+			c.trustedIndex = index
 		}
 	}
 	switch mode, set := values["bootstrap"]; {

@@ -10,19 +10,28 @@ import (
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/internal/backup"
 	"github.com/onced/onced/internal/cmdline"
+	"github.com/onced/onced/internal/fsguard"
 	"github.com/onced/onced/internal/pki"
 )
 
-// newestBackupOf returns the scheduled backup of a cluster with the highest index. It is
+// newestBackup returns the scheduled backup of a cluster with the highest index. It is
 // zero if there is none.
-func (c *Config) newestBackupOf(clusterID string) backup.Scheduled {
-	found, _ := backup.List(c.backups.Dir)
+func newestBackup(dir, clusterID string) (backup.Scheduled, error) {
+	found, err := backup.List(dir)
 	for _, b := range found {
 		if b.ClusterID == clusterID {
-			return b
+			return b, err
 		}
 	}
-	return backup.Scheduled{}
+	return backup.Scheduled{}, err
+}
+
+// newestBackupOf is newestBackup for advice, which does without a directory that fails or hangs.
+func (c *Config) newestBackupOf(clusterID string) backup.Scheduled {
+	b, _ := fsguard.Get(context.Background(), new(fsguard.Guard), c.backups.Dir, func(dir string) (backup.Scheduled, error) {
+		return newestBackup(dir, clusterID)
+	})
+	return b
 }
 
 // refuseOldCopy asks the other members, and returns the refusal with the best way on.

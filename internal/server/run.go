@@ -36,11 +36,11 @@ func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) erro
 	waiting := func(err error) { logger.Warn("the start waits for a file", "error", err) }
 	certificates, err := fsguard.Await(ctx, c.tlsDir, waiting, func() (*pki.Source, error) { return c.Certificates(logger) })
 	if err != nil {
-		return err
+		return unlessStopped(err)
 	}
 	keyring, err := fsguard.Await(ctx, c.keyFile, waiting, c.Keyring)
 	if err != nil {
-		return err
+		return unlessStopped(err)
 	}
 	if err := c.lookBeforeStart(ctx, certificates, logger); err != nil {
 		return err
@@ -66,14 +66,18 @@ func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) erro
 	}
 	i, err := Open(ctx, Options{
 		Cluster: cluster.Config{
-			NodeID:            c.NodeID,
-			DataDir:           c.DataDir,
-			Members:           c.Members,
-			JoinToken:         c.joinToken,
-			Manual:            manual,
-			WitnessFile:       c.witnessFile,
-			BackupDir:         c.backups.Dir,
-			BackedUp:          c.newestBackupOf(own.ClusterID).Index,
+			NodeID:      c.NodeID,
+			DataDir:     c.DataDir,
+			Members:     c.Members,
+			JoinToken:   c.joinToken,
+			Manual:      manual,
+			WitnessFile: c.witnessFile,
+			BackupDir:   c.backups.Dir,
+			NewestBackup: func(dir string) (uint64, error) {
+				b, err := newestBackup(dir, own.ClusterID)
+				return b.Index, err
+			},
+			TrustedIndex:      c.trustedIndex,
 			Listener:          peers,
 			PeerAdvertise:     c.PeerAdvertise,
 			HTTPAdvertise:     c.HTTPAdvertise,
@@ -114,6 +118,14 @@ func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) erro
 		go reloadKeys(reloading, keyring, logger)
 	}
 	return i.serve(ctx, &c, certificates, halted, out, logger)
+}
+
+// unlessStopped returns err, or nil if it only says that the node was told to stop.
+func unlessStopped(err error) error {
+	if errors.Is(err, context.Canceled) {
+		return nil
+	}
+	return err
 }
 
 // serve runs what belongs beside an open node, until the node halts or ctx ends.
