@@ -29,7 +29,8 @@ backups:
     size: 50Gi
     className: ""
   # A CronJob that saves a backup and runs your uploader, which finds the file at
-  # $BACKUP_FILE.
+  # $BACKUP_FILE. If the command is run by sh or bash, it is stopped after an hour without
+  # network traffic. Any other command needs a timeout of its own.
   upload:
     enabled: false
     schedule: "17 * * * *"

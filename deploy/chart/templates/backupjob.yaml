@@ -11,7 +11,8 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 2
-      activeDeadlineSeconds: 3600 # an upload that hangs must not block the later ones
+      # There is no deadline, because a large backup takes hours. Each step ends when it
+      # makes no progress, so that a job that hangs does not block the later ones.
       template:
         metadata: {labels: {app: {{ $name }}-backup}}
         spec:
@@ -39,6 +40,23 @@ spec:
               command: {{ toJson $upload.command }}
               env: {{ prepend (default list $upload.env) (dict "name" "BACKUP_FILE" "value" "/backup/backup.onced.zst") | toJson }}
               envFrom: {{ default list $upload.envFrom | toJson }}
+              {{- if has (base (first $upload.command)) (list "sh" "ash" "bash") }}
+              livenessProbe: # fails while the pod has sent less than 1 MiB since it last passed
+                periodSeconds: 600
+                failureThreshold: 6
+                timeoutSeconds: 30
+                exec:
+                  command:
+                    - {{ first $upload.command | quote }}
+                    - -c
+                    - |
+                      sent=0 before=0
+                      while IFS=': ' read -r _ _ _ _ _ _ _ _ _ bytes _; do
+                        case $bytes in '' | *[!0-9]*) ;; *) sent=$(( sent + bytes )) ;; esac
+                      done </proc/net/dev
+                      [ ! -e /tmp/.sent ] || read -r before </tmp/.sent
+                      [ $(( sent - before )) -ge 1048576 ] && echo $sent >/tmp/.sent
+              {{- end }}
               securityContext: {{ include "onced.containerSecurity" . }}
               volumeMounts:
                 - {name: backup, mountPath: /backup, readOnly: true}

@@ -97,6 +97,27 @@ func TestIssuedCertificatesReachAllObjects(t *testing.T) {
 	}
 }
 
+// The upload's probe runs in a network of its own, in which only the test sends.
+func TestAnUploadEndsOnlyWithoutProgress(t *testing.T) {
+	const render = "helm template keys deploy/chart -s templates/backupjob.yaml --set image=onced:1,backups.upload.enabled=true,backups.upload.image=x --set backups.upload.command="
+	if out, err := inRepository(render + "{/upload}"); err != nil || strings.Contains(out, "livenessProbe") || strings.Contains(out, "activeDeadlineSeconds") {
+		t.Errorf("an image that may lack a shell has a probe or a deadline: %s", out)
+	}
+	out, _ := inRepository(render + "{/bin/sh}")
+	found := regexp.MustCompile(`(?s)livenessProbe.*- \|\n(.*?)\n +securityContext`).FindStringSubmatch(out)
+	if found == nil {
+		t.Fatalf("no probe: %s", out)
+	}
+	cmd := exec.Command("unshare", "--net", "bash", "-c", `ip link set lo up
+for kB in 0 1200 100 100 1200 0; do
+	for _ in $(seq $kB); do printf %1000s >/dev/udp/127.0.0.1/9; done
+	sh -c "$0" && echo -n 'passes ' || echo -n 'fails '
+done`, strings.ReplaceAll(found[1], "/tmp", t.TempDir()))
+	if got, err := cmd.CombinedOutput(); string(got) != "fails passes fails fails passes fails " {
+		t.Errorf("%s (%v)", got, err)
+	}
+}
+
 func TestTheUsualValues(t *testing.T) {
 	out, err := inRepository(`helm template my.keys deploy/chart -n pay --set image=onced:1,fullnameOverride=keys,serviceAccount.create=true,backups.upload.enabled=true,backups.upload.image=x,backups.upload.command={x} \
 		--set-json 'affinity={"podAntiAffinity":{"requiredDuringSchedulingIgnoredDuringExecution":[{"topologyKey":"rack"}]}}' \
