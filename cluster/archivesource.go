@@ -84,18 +84,13 @@ func archiveStatus(p *peerpb.Archive) *idem.ArchiveStatus {
 	return s
 }
 
-// Describe implements prometheus.Collector.
-func (a *archiver) Describe(ch chan<- *prometheus.Desc) {
-	if a != nil {
-		a.writer.Describe(ch)
+// collectors returns all that the node registers with Config.Metrics.
+func (n *Node) collectors() []prometheus.Collector {
+	all := []prometheus.Collector{n.collector, n.fsm.events}
+	if n.archiver != nil {
+		all = append(all, n.archiver.writer)
 	}
-}
-
-// Collect implements prometheus.Collector.
-func (a *archiver) Collect(ch chan<- prometheus.Metric) {
-	if a != nil {
-		a.writer.Collect(ch)
-	}
+	return all
 }
 
 // Position implements archive.Source.

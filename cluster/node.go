@@ -130,7 +130,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, firstHalt(err)
 	}
 	if cfg.Metrics != nil {
-		cfg.Metrics.MustRegister(n.collector, n.fsm.events, n.archiver)
+		cfg.Metrics.MustRegister(n.collectors()...)
 	}
 	return n, nil
 }
@@ -373,9 +373,9 @@ func (n *Node) Close(ctx context.Context) error {
 		return errors.New("cluster: closed twice")
 	}
 	if n.collector != nil {
-		n.cfg.Metrics.Unregister(n.collector)
-		n.cfg.Metrics.Unregister(n.fsm.events)
-		n.cfg.Metrics.Unregister(n.archiver)
+		for _, c := range n.collectors() {
+			n.cfg.Metrics.Unregister(c)
+		}
 	}
 	r := n.raft.Load()
 	if r != nil && !n.isHalted() {

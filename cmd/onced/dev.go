@@ -22,6 +22,7 @@ import (
 
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/archive"
 	"github.com/onced/onced/internal/cmdline"
 	"github.com/onced/onced/internal/localcluster"
 	"github.com/onced/onced/internal/netaddr"
@@ -36,6 +37,7 @@ type devOptions struct {
 	nodes      int
 	port       int // 0: 4747, or the next free block
 	dataDir    string
+	archive    *archive.Settings // nil: none
 	logLevel   string
 	multiplier int
 	out        output
@@ -43,6 +45,7 @@ type devOptions struct {
 
 func (a *app) devCommand() *cobra.Command {
 	var o devOptions
+	var archiveURL, archiveKeep string
 	cmd := &cobra.Command{
 		Use:   "dev",
 		Short: "Run a local development cluster in one process",
@@ -68,6 +71,10 @@ Ctrl-C stops all nodes gracefully. A second Ctrl-C exits at once.`,
 			if err := o.readMultiplier(cmd, a.getenv("ONCED_RAFT_MULTIPLIER")); err != nil {
 				return err
 			}
+			var err error
+			if o.archive, err = archive.ParseSettings(archiveURL, archiveKeep, a.getenv(envName("archive-base-every")), o.dataDir); err != nil {
+				return refusef("%v", err)
+			}
 			var level slog.Level
 			if err := level.UnmarshalText([]byte(o.logLevel)); err != nil {
 				return usagef("--log-level %s: use debug, info, warn or error", quote(o.logLevel))
@@ -87,6 +94,8 @@ Ctrl-C stops all nodes gracefully. A second Ctrl-C exits at once.`,
 	cmd.Flags().IntVar(&o.nodes, "nodes", 3, "number of nodes, 1 to 5")
 	cmd.Flags().IntVar(&o.port, "port", 0, "HTTP port of the first node (default 4747, or the next free block)")
 	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "data directory (default: in memory)")
+	cmd.Flags().StringVar(&archiveURL, "archive", "", archiveUsage)
+	cmd.Flags().StringVar(&archiveKeep, "archive-keep", archive.DefaultKeep, archiveKeepUsage)
 	cmd.Flags().StringVar(&o.logLevel, "log-level", "error", "log level: debug, info, warn or error")
 	cmd.Flags().IntVar(&o.multiplier, "raft-multiplier", 1, "multiplier of the 200 ms Raft timeouts, 1 to 10; raise it on a busy machine (env ONCED_RAFT_MULTIPLIER)")
 	o.out.addFlag(cmd)
@@ -266,6 +275,7 @@ func openBlock(ctx context.Context, block *localcluster.Block, o devOptions, log
 				Listener:      block.Peers[n],
 				HTTPAdvertise: plan.URLs()[n],
 				DataDir:       plan.Nodes[n].Data,
+				Archive:       o.archive,
 				Multiplier:    o.multiplier,
 				OnHalt:        onHalt,
 			}

@@ -17,6 +17,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/internal/apicall"
+	"github.com/onced/onced/internal/archive"
+	"github.com/onced/onced/internal/archive/target"
 	"github.com/onced/onced/internal/server"
 	"github.com/onced/onced/internal/textfile"
 )
@@ -50,16 +52,21 @@ and file. The output is a valid file for --config.`,
 			if err != nil {
 				return err
 			}
+			if url := values["archive"]; url != "" {
+				if _, err := target.Open(url); err != nil { // only a valid URL is known to have no secret
+					return refusef("--archive: %v", err)
+				}
+			}
 			var b []byte
 			if out.json {
 				b = append(b, '{')
 			}
 			for i, s := range serverSettings {
-				if s.former != "" {
+				if s.isHidden() {
 					continue
 				}
 				text := values[s.name]
-				if full, err := filepath.Abs(text); s.isPath && text != "" && err == nil {
+				if full, err := filepath.Abs(text); s.namesPath(text) && err == nil {
 					text = full // the output may be saved in another folder
 				}
 				if s.isDuration {
@@ -155,10 +162,23 @@ type setting struct {
 	value      string // default
 	isBool     bool   // a switch: true or false
 	isPath     bool   // in a file it is relative to the file's folder
+	orURL      bool   // with isPath: it may also be the URL of an archive
 	isDuration bool
+	forTests   bool // it is not shown
 	usage      string
 	former     string // the note for a setting of a former release, which is not shown
 }
+
+func (s setting) isHidden() bool { return s.former != "" || s.forTests }
+
+func (s setting) namesPath(value string) bool {
+	return s.isPath && value != "" && (!s.orURL || target.IsPath(value))
+}
+
+const (
+	archiveUsage     = "directory or s3://bucket/prefix?endpoint=URL&region=NAME for a continuous archive, from which a restore loses about a second (default: no archive)"
+	archiveKeepUsage = "how far back the archive can restore, 1h or more; until then it also has responses that were redacted or have expired"
+)
 
 var serverSettings = []setting{
 	{name: "node-id", value: "n1", usage: "permanent, unique id of this node; it must be in --cluster"},
@@ -183,6 +203,9 @@ var serverSettings = []setting{
 	{name: "backup-every", value: "1h", isDuration: true, usage: "time between scheduled backups; 0 turns them off, and --backup-dir still keeps the witness"},
 	{name: "backup-keep", value: "48", usage: "number of backups to keep; the oldest is deleted once a new one is verified, or sooner if the data needs the space"},
 	{name: "backup-compression", value: "none", usage: "compression of backups: none, or zstd (files end in .onced.zst)"},
+	{name: "archive", isPath: true, orURL: true, usage: archiveUsage},
+	{name: "archive-keep", value: archive.DefaultKeep, isDuration: true, usage: archiveKeepUsage},
+	{name: "archive-base-every", forTests: true, usage: "time between the bases of the archive"},
 	{name: "bootstrap", value: "auto", usage: "auto: empty nodes start a new cluster as soon as all are there; manual: they wait for onced bootstrap or a restore"},
 	{name: "offline", value: "false", isBool: true, usage: "open neither data nor ports, and wait: keeps a container running for onced backup restore or onced recover"},
 	{name: "new-cluster", value: "false", isBool: true, usage: "start empty even if backups or another data directory exist; every key may run again"},
@@ -212,7 +235,7 @@ func addSettingFlags(cmd *cobra.Command, settings []setting) {
 			continue
 		}
 		cmd.Flags().String(s.name, s.value, s.usage)
-		cmd.Flag(s.name).Hidden = s.former != ""
+		cmd.Flag(s.name).Hidden = s.isHidden()
 	}
 }
 
@@ -232,7 +255,9 @@ func loadSettings(cmd *cobra.Command, settings []setting, configFile string, env
 	names := make([]string, 0, len(settings))
 	for _, s := range settings {
 		known[s.name] = true
-		names = append(names, s.name)
+		if !s.forTests {
+			names = append(names, s.name)
+		}
 	}
 	k := koanf.New(".")
 	if configFile != "" {
@@ -255,7 +280,7 @@ func loadSettings(cmd *cobra.Command, settings []setting, configFile string, env
 			return nil, nil, &exitError{exitRefused, msg, "the keys are the flags of: onced server --help"}
 		}
 		for _, s := range settings {
-			if path := k.String(s.name); s.isPath && path != "" && !filepath.IsAbs(path) {
+			if path := k.String(s.name); s.namesPath(path) && !filepath.IsAbs(path) {
 				if err := k.Set(s.name, filepath.Join(filepath.Dir(configFile), path)); err != nil {
 					return nil, nil, refusef("--config %s: %s: %v", configFile, s.name, err)
 				}
@@ -304,7 +329,7 @@ func loadSettings(cmd *cobra.Command, settings []setting, configFile string, env
 		return nil, nil, refusef("flags: %v", err)
 	}
 	values = map[string]string{}
-	for _, name := range names {
+	for name := range known {
 		values[name] = strings.TrimSpace(k.String(name))
 	}
 	notes, err := formerSettings(settings, values)

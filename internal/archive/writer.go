@@ -14,23 +14,12 @@ import (
 )
 
 const (
-	// DefaultKeep is how long objects stay, unless Settings say otherwise.
-	DefaultKeep = 48 * time.Hour
-
-	baseEvery    = time.Hour
 	segmentEvery = time.Second
 	// idleSegmentEvery is how long entries that decide nothing may wait for a segment.
 	idleSegmentEvery = 10 * time.Minute
 	// finishTime is how long a node that stops waits for its last segments.
 	finishTime = time.Second
 )
-
-// Settings say where and for how long a node archives.
-type Settings struct {
-	Target    target.Target
-	Keep      time.Duration // 0: DefaultKeep
-	BaseEvery time.Duration // for tests; 0: an hour
-}
 
 // Writer writes one node's part of an archive. Nothing in the node waits for it, except for Finish.
 type Writer struct {
@@ -51,8 +40,8 @@ type shared struct {
 
 // NewWriter reads the bookmark in dataDir. It does not call the target.
 func NewWriter(s Settings, nodeID, dataDir string, source Source, log *slog.Logger) *Writer {
-	s.Keep = cmp.Or(s.Keep, DefaultKeep)
-	s.BaseEvery = cmp.Or(s.BaseEvery, baseEvery)
+	s.Keep = cmp.Or(s.Keep, 48*time.Hour)
+	s.BaseEvery = cmp.Or(s.BaseEvery, time.Hour)
 	w := &Writer{ledger: newLedger(log)}
 	written := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "onced_archive_written_bytes_total",

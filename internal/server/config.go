@@ -15,6 +15,7 @@ import (
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/httpapi"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/archive"
 	"github.com/onced/onced/internal/backup"
 	"github.com/onced/onced/internal/cmdline"
 	"github.com/onced/onced/internal/netaddr"
@@ -43,8 +44,9 @@ type Config struct {
 	snapshotThreshold uint64
 	RequestTimeout    time.Duration
 	drainDelay        time.Duration
-	backups           backup.Plan // without a Dir or an interval there are none
-	firstToken        []byte      // hash of the first admin's token; nil: no admin is created
+	backups           backup.Plan       // without a Dir or an interval there are none
+	archive           *archive.Settings // nil: none
+	firstToken        []byte            // hash of the first admin's token; nil: no admin is created
 	LogLevel          slog.Level
 	LogJSON           bool
 
@@ -97,6 +99,9 @@ func ParseConfig(values map[string]string) (Config, error) {
 	}
 	if err := c.setBackups(values); err != nil {
 		return c, err
+	}
+	if c.archive, err = archive.ParseSettings(values["archive"], values["archive-keep"], values["archive-base-every"], c.DataDir); err != nil {
+		return c, refusef("%v", err)
 	}
 	if err := c.setKeyFile(values["encryption-key-file"]); err != nil {
 		return c, err

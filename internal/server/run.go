@@ -73,6 +73,7 @@ func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) erro
 			Manual:      manual,
 			WitnessFile: c.witnessFile,
 			BackupDir:   c.backups.Dir,
+			Archive:     c.archive,
 			NewestBackup: func(dir string) (uint64, error) {
 				b, err := newestBackup(dir, own.ClusterID)
 				return b.Index, err

@@ -42,10 +42,24 @@ func Open(rawURL string) (Target, error) {
 			return nil, errors.New("the archive's URL is not valid: write file:///path, with three slashes and no parameters")
 		}
 		return openDirectory(path)
-	case schemeLike.MatchString(rawURL) || strings.Contains(rawURL, "?"):
+	case !IsPath(rawURL):
 		return nil, errors.New("the archive's URL is not valid: write a path, file:///path, or s3://bucket/prefix?endpoint=https://host")
 	}
 	return openDirectory(rawURL)
+}
+
+// IsPath reports whether Open takes rawURL as a plain path, and not as a URL or an attempt at one.
+func IsPath(rawURL string) bool {
+	return rawURL != "" && !schemeLike.MatchString(rawURL) && !strings.Contains(rawURL, "?")
+}
+
+// Directory returns the absolute path of a target that is a directory.
+func Directory(t Target) (path string, ok bool) {
+	d, ok := t.(*directory)
+	if !ok {
+		return "", false
+	}
+	return d.root, true
 }
 
 func openDirectory(path string) (Target, error) {
