@@ -17,9 +17,12 @@ import (
 // its length is not known in advance: a server must send it while it is written.
 const BackupPath = "/v1/cluster/backup"
 
-// BackupTime is how long a backup may make no progress. Until it ends, the node keeps the old
-// versions of everything that changes.
+// BackupTime is how long a caller should wait for more of a backup.
 const BackupTime = 30 * time.Minute
+
+// backupStall is how long a caller may leave a backup unread. Until the backup ends, the node
+// keeps the old versions of everything that changes, and erases nothing.
+const backupStall = time.Minute
 
 // serveBackup sends the whole state, including everything that was acknowledged before
 // the call. A backup that breaks off has neither a trailer nor a last chunk.

@@ -73,24 +73,24 @@ func (c *slowConnection) Write(b []byte) (int, error) {
 func TestABackupEndsOnlyWithoutProgressOrRoom(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		node, link := &largeNode{}, &slowConnection{each: BackupTime / 2}
+		node, link := &largeNode{}, &slowConnection{each: backupStall / 2}
 		c := &call{srv: &Server{node: node}, r: new(http.Request).WithContext(t.Context())}
 		conn := http.NewResponseController(link)
 		ctx, stop := c.watchBackup(conn)
 		defer stop()
-		w := patientWriter{link, conn, BackupTime}
+		w := patientWriter{link, conn, backupStall}
 		for range 5 {
 			if _, err := w.Write([]byte("records")); err != nil || ctx.Err() != nil {
 				t.Fatalf("a slow reader was cut off: %v", err)
 			}
 		}
-		link.each = 2 * BackupTime
+		link.each = 2 * backupStall
 		if _, err := w.Write([]byte("records")); err == nil {
 			t.Error("a reader that stands still was not cut off")
 		}
 		node.crowded.Store(true)
 		began := time.Now()
-		if _, err := w.Write([]byte("records")); err == nil || ctx.Err() == nil || time.Since(began) > time.Minute {
+		if _, err := w.Write([]byte("records")); err == nil || ctx.Err() == nil || time.Since(began) > backupStall/10 {
 			t.Errorf("on a tight disk the backup went on for %v", time.Since(began))
 		}
 	})

@@ -1577,7 +1577,7 @@ paths:
       summary: Download a backup
       description: |
         The backup contains everything that was acknowledged before the call, with all recorded responses. A node sends
-        one backup at a time, and ends it after 30 minutes without progress. If the download is interrupted, the file is incomplete:
+        one backup at a time, and ends it after a minute without progress. If the download is interrupted, the file is incomplete:
         `onced backup verify` detects that.
       parameters:
         - $ref: "#/components/parameters/timeout"

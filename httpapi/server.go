@@ -136,7 +136,7 @@ func New(o Options) *Server {
 		openAPI: sync.OnceValues(openAPIDocument), bodyTime: bodyTimeout,
 		listing: make(chan struct{}, 1), partTime: partTimeout,
 		bodies: newBudget(maxBodies), unwritten: newBudget(maxUnwritten),
-		backup: make(chan struct{}, 1), backupTime: BackupTime,
+		backup: make(chan struct{}, 1), backupTime: backupStall,
 		readers: readers{each: map[string]int{}, end: make(chan struct{}), turn: make(chan struct{}, 1)},
 	}
 	if s.log == nil {

@@ -100,7 +100,7 @@ func (a *app) saveBackup(ctx context.Context, client *apiClient, name string, c 
 		left = "the output is not a valid backup: discard it"
 		info, err = backup.Copy(stream, c, from)
 	} else {
-		info, err = backup.Write(path, c, ctx.Err, func(w io.Writer) error { _, err := io.Copy(w, from); return err })
+		info, err = backup.Write(ctx, path, c, func(w io.Writer) error { _, err := io.Copy(w, from); return err })
 	}
 	switch {
 	case errors.Is(from.err, io.ErrUnexpectedEOF), errors.Is(from.err, errSilent):

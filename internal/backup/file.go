@@ -7,11 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 
-	"github.com/google/renameio/v2"
-
-	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 )
@@ -106,66 +102,6 @@ type countedBytes int64
 func (c *countedBytes) Write(b []byte) (int, error) {
 	*c += countedBytes(len(b))
 	return len(b), nil
-}
-
-// Write calls fill to write a backup to a temporary file, and reads it back. Only
-// if the backup is intact does the file get its name, and replace any file that had it.
-// pause is called before each read and write, and stops the backup by returning an
-// error.
-func Write(path string, c Compression, pause func() error, fill func(io.Writer) error) (*Info, error) {
-	part, err := renameio.NewPendingFile(path, renameio.WithTempDir(filepath.Dir(path)), renameio.WithStaticPermissions(0o600))
-	if err != nil {
-		return nil, err
-	}
-	defer part.Cleanup()
-	slow := &paused{file: part.File, pause: pause}
-	if err := c.pack(slow, fill); err != nil {
-		return nil, err
-	}
-	if err := part.Sync(); err != nil {
-		return nil, err
-	}
-	if _, err := part.Seek(0, io.SeekStart); err != nil {
-		return nil, err
-	}
-	info, err := Read(slow)
-	if err != nil {
-		return nil, fmt.Errorf("backup verification failed for %s; check the disk: %w", filepath.Dir(path), err)
-	}
-	if err := part.CloseAtomicallyReplace(); err != nil {
-		return nil, err
-	}
-	return info, storage.SyncDir(filepath.Dir(path))
-}
-
-// paused is a file that calls pause before each read and write. It is synced after
-// every syncEach bytes, because one large sync at the end would block all other use of
-// the disk.
-type paused struct {
-	file     *os.File
-	pause    func() error
-	unsynced int
-}
-
-const syncEach = 4 << 20
-
-func (p *paused) Read(b []byte) (int, error) {
-	if err := p.pause(); err != nil {
-		return 0, err
-	}
-	return p.file.Read(b)
-}
-
-func (p *paused) Write(b []byte) (int, error) {
-	if err := p.pause(); err != nil {
-		return 0, err
-	}
-	n, err := p.file.Write(b)
-	if p.unsynced += n; err == nil && p.unsynced >= syncEach {
-		p.unsynced = 0
-		err = p.file.Sync()
-	}
-	return n, err
 }
 
 // ReadFile is Read for a file.

@@ -47,7 +47,7 @@ func TestBackupsGiveWayToTheData(t *testing.T) {
 		}
 		want("new ones push out the oldest", made[2:]...)
 		data = 400
-		s.makeRoom()
+		s.makeRoom(t.Context())
 		want("the data has grown", made[3:]...)
 
 		const foreign = "bad0-20261101T000000Z-1.onced"
@@ -73,7 +73,7 @@ func TestBackupsOnAnotherDiskStay(t *testing.T) {
 	smallDisk(t, s, &data)
 	made := saveSome(t, s, n, 3)
 	data, s.DataDir = 1000, "/dev"
-	s.makeRoom()
+	s.makeRoom(t.Context())
 	if got := names(t, s.Dir); !slices.Equal(got, made) {
 		t.Errorf("%v are left of %v", got, made)
 	}

@@ -13,7 +13,6 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -21,6 +20,7 @@ import (
 
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/internal/fsguard"
 	"github.com/onced/onced/internal/pace"
 )
 
@@ -36,6 +36,7 @@ type Plan struct {
 
 // Node is what a schedule needs of a node.
 type Node interface {
+	ID() string
 	Read(context.Context, fsm.ReadOptions, func(*fsm.Machine, fsm.Moment)) (uint64, fsm.Time, error)
 	View() *fsm.View
 	SaveWitness() error
@@ -53,6 +54,7 @@ type Schedule struct {
 	early prometheus.Counter
 
 	health health
+	guard  fsguard.Guard // makes every call to Dir
 
 	removing sync.Mutex      // guards checked, and the removal of files
 	checked  map[string]bool // whether the files that were read are whole
@@ -61,6 +63,10 @@ type Schedule struct {
 
 	through func(io.Writer) io.Writer // set by tests, to damage what is written; may be nil
 }
+
+// stallLimit is how long one call to the directory may take. Then the backup is given up, and
+// with it the view that keeps erased data in the node's files.
+const stallLimit = 30 * time.Second
 
 // NewSchedule returns a schedule, and registers its metrics.
 func NewSchedule(p Plan, node Node, metrics prometheus.Registerer, log *slog.Logger) *Schedule {
@@ -76,7 +82,11 @@ func NewSchedule(p Plan, node Node, metrics prometheus.Registerer, log *slog.Log
 			Name: "onced_backup_bytes", Help: "Size of this node's newest verified backup, in bytes.",
 		}),
 	}
-	metrics.MustRegister(s.last, s.size, s.early)
+	s.guard.Limit = stallLimit
+	progress := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "onced_backup_progress_seconds", Help: "When this node's running backup last wrote or verified data, in Unix seconds; 0 if none runs, or if the previous attempt failed.",
+	}, s.health.progressSeconds)
+	metrics.MustRegister(s.last, s.size, s.early, progress)
 	return s
 }
 
@@ -115,14 +125,14 @@ func List(dir string) (found []Scheduled, err error) {
 
 // there returns the backups of a cluster that this schedule may remove, newest first. A
 // file with a suffix that it does not write is somebody else's copy.
-func (s *Schedule) there(clusterID string) ([]Scheduled, error) {
-	found, err := s.removable()
+func (s *Schedule) there(ctx context.Context, clusterID string) ([]Scheduled, error) {
+	found, err := s.removable(ctx)
 	return slices.DeleteFunc(found, func(b Scheduled) bool { return b.ClusterID != clusterID }), err
 }
 
 // removable is there for all clusters.
-func (s *Schedule) removable() ([]Scheduled, error) {
-	found, err := List(s.Dir)
+func (s *Schedule) removable(ctx context.Context) ([]Scheduled, error) {
+	found, err := fsguard.Get(ctx, &s.guard, s.Dir, List)
 	return slices.DeleteFunc(found, func(b Scheduled) bool { return b.suffix != "" && b.suffix != s.Compression.Suffix() }), err
 }
 
@@ -141,7 +151,7 @@ const pauseShare = 4
 // Run writes backups until ctx ends. Call it once the node serves.
 func (s *Schedule) Run(ctx context.Context) {
 	s.health.note(nil)
-	wait := min(s.Every, s.Every-time.Since(s.newest()))
+	wait := min(s.Every, s.Every-time.Since(s.newest(ctx)))
 	for {
 		t := time.NewTimer(wait)
 		select {
@@ -173,13 +183,13 @@ func (s *Schedule) Run(ctx context.Context) {
 
 // newest returns the time of the newest backup of this cluster, or the zero time if
 // there is none. It also sets the metrics.
-func (s *Schedule) newest() time.Time {
-	found, err := s.there(s.clusterID())
+func (s *Schedule) newest(ctx context.Context) time.Time {
+	found, err := s.there(ctx, s.clusterID())
 	if err != nil || len(found) == 0 {
 		return time.Time{}
 	}
 	s.last.Set(float64(found[0].At.Unix()))
-	if info, err := os.Stat(found[0].Path); err == nil {
+	if info, err := fsguard.Get(ctx, &s.guard, found[0].Path, os.Stat); err == nil {
 		s.size.Set(float64(info.Size()))
 	}
 	return found[0].At
@@ -190,23 +200,30 @@ var errNoQuorum = errors.New("no quorum, see onced node ls")
 // save writes a backup that includes everything acknowledged before, and then removes
 // old backups.
 func (s *Schedule) save(ctx context.Context) (file string, err error) {
-	if err := os.MkdirAll(s.Dir, 0o700); err != nil {
+	defer s.health.noteProgress(time.Time{})
+	err = s.guard.Do(ctx, s.Dir, func() error { return os.MkdirAll(s.Dir, 0o700) })
+	if errors.Is(err, fsguard.ErrTimeout) {
+		return "", err
+	}
+	if err != nil {
 		return "", fmt.Errorf("%w: make it writable for this user, or name another with --backup-dir", err)
 	}
 	if _, _, err := s.node.Read(ctx, fsm.ReadOptions{Strong: true}, func(*fsm.Machine, fsm.Moment) {}); err != nil {
 		return "", fmt.Errorf("%w: %w", errNoQuorum, err)
 	}
+	s.removeParts(ctx, s.clusterID())
 	view := s.node.View()
 	release := sync.OnceFunc(view.Release)
 	defer release()
 	file = filepath.Join(s.Dir, view.BackupName()+s.Compression.Suffix())
-	s.removeParts(view.ClusterID())
-	info, err := Write(file, s.Compression, s.pause(ctx), func(w io.Writer) error {
+	to := writing{guard: &s.guard, part: s.partName(view.ClusterID()), pause: s.pause(ctx)}
+	info, err := to.write(ctx, file, s.Compression, func(w io.Writer) error {
 		if s.through != nil {
 			w = s.through(w)
 		}
-		defer release() // the verification does not need it, and erasing waits for it
-		if _, err := view.WriteTo(&yielding{to: w, mustEnd: s.node.BackupMustEnd}); err != nil {
+		_, err := view.WriteTo(&yielding{to: w, mustEnd: s.node.BackupMustEnd})
+		release() // nothing below needs it, and erasing waits for it
+		if err != nil {
 			return err
 		}
 		return s.node.SaveWitness() // before the backup gets its name
@@ -216,7 +233,7 @@ func (s *Schedule) save(ctx context.Context) (file string, err error) {
 	}
 	s.last.Set(float64(view.Moment().Time.Std().Unix()))
 	s.size.Set(float64(info.Bytes))
-	return file, s.removeOld(view.ClusterID(), file)
+	return file, s.removeOld(ctx, view.ClusterID(), file)
 }
 
 // yielding is a writer that fails when the node needs the room that the backup keeps.
@@ -238,27 +255,26 @@ func (w *yielding) Write(b []byte) (int, error) {
 
 // removeOld removes the oldest scheduled backups of this cluster, so that s.Keep are
 // left. It never removes newest.
-func (s *Schedule) removeOld(clusterID, newest string) error {
+func (s *Schedule) removeOld(ctx context.Context, clusterID, newest string) error {
 	s.removing.Lock()
 	defer s.removing.Unlock()
 	s.checked = map[string]bool{newest: true}
-	found, err := s.there(clusterID)
+	found, err := s.there(ctx, clusterID)
 	for _, old := range found[min(s.Keep, len(found)):] {
 		if old.Path != newest {
-			err = errors.Join(err, os.Remove(old.Path))
+			err = errors.Join(err, s.remove(ctx, old.Path))
 		}
 	}
 	return err
 }
 
-// removeParts removes unfinished backup files of processes that were killed.
-func (s *Schedule) removeParts(clusterID string) {
-	entries, _ := os.ReadDir(s.Dir)
-	for _, e := range entries {
-		if name, ours := strings.CutPrefix(e.Name(), "."+clusterID+"-"); ours && strings.Contains(name, ".onced") {
-			_ = os.Remove(filepath.Join(s.Dir, e.Name()))
-		}
+// remove removes a file. Another node that shares the directory may have done so already.
+func (s *Schedule) remove(ctx context.Context, path string) error {
+	err := s.guard.Do(ctx, s.Dir, func() error { return os.Remove(path) })
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
 	}
+	return err
 }
 
 // pause returns a function that makes a backup sleep three times as long as it has
@@ -267,9 +283,10 @@ func (s *Schedule) removeParts(clusterID string) {
 func (s *Schedule) pause(ctx context.Context) func() error {
 	p := pace.Begin(pace.Quarter)
 	return func() error {
-		if err := s.roomToWrite(); err != nil {
+		if err := s.roomToWrite(ctx); err != nil {
 			return err
 		}
+		s.health.noteProgress(time.Now())
 		if s.node.Busy() {
 			p.Rest(ctx)
 		}

@@ -21,6 +21,7 @@ import (
 // machineNode is as much of a node as backups need.
 type machineNode struct {
 	*fsm.Machine
+	id   string
 	err  error
 	busy bool
 }
@@ -28,6 +29,8 @@ type machineNode struct {
 func (n *machineNode) Read(context.Context, fsm.ReadOptions, func(*fsm.Machine, fsm.Moment)) (uint64, fsm.Time, error) {
 	return 0, 0, n.err
 }
+
+func (n *machineNode) ID() string { return n.id }
 
 func (n *machineNode) SaveWitness() error { return nil }
 
@@ -46,7 +49,7 @@ func (n *machineNode) pass() {
 }
 
 func testSchedule(t *testing.T) (*Schedule, *machineNode) {
-	n := &machineNode{Machine: fsm.New(fsm.NewMemory())}
+	n := &machineNode{Machine: fsm.New(fsm.NewMemory()), id: "n1"}
 	n.pass()
 	return NewSchedule(Plan{Dir: filepath.Join(t.TempDir(), "backups"), Every: time.Hour, Keep: 3}, n, prometheus.NewRegistry(), slog.New(slog.DiscardHandler)), n
 }
@@ -73,7 +76,7 @@ func TestBackupsAreKept(t *testing.T) {
 	if err := os.Mkdir(s.Dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range append([]string{".c0ffee-20261201T000000Z-1.onced123"}, others...) { // the first is of a killed process
+	for _, name := range append([]string{".unfinished-c0ffee-n1-123"}, others...) { // the first is of a killed process
 		if err := os.WriteFile(filepath.Join(s.Dir, name), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -98,7 +101,7 @@ func TestBackupsAreKept(t *testing.T) {
 	if info, err := os.Stat(filepath.Join(s.Dir, made[11])); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("%v %v", info.Mode(), err)
 	}
-	if at := s.newest(); !at.Equal(time.Date(2026, 12, 13, 0, 0, 0, 0, time.UTC)) {
+	if at := s.newest(t.Context()); !at.Equal(time.Date(2026, 12, 13, 0, 0, 0, 0, time.UTC)) {
 		t.Errorf("the newest is of %s", at)
 	}
 }

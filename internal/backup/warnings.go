@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/fsguard"
 )
 
 // health is how the latest backups went.
@@ -15,7 +16,8 @@ type health struct {
 	failure error     // of the last attempt that had a majority
 	gaveWay time.Time // when a backup was last removed early
 
-	took time.Duration // the last backup that was written
+	took  time.Duration // the last backup that was written
+	moved time.Time     // when the running backup last wrote or read; zero: none runs
 }
 
 func (h *health) note(failure error) {
@@ -31,6 +33,23 @@ func (h *health) noteRemoval() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.gaveWay = time.Now()
+}
+
+func (h *health) noteProgress(at time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.moved = at
+}
+
+// progressSeconds returns the metric that holds back the alert for a long backup. An attempt
+// after a failure does not count, or backups that always fail at their end would never alert.
+func (h *health) progressSeconds() float64 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.moved.IsZero() || h.failure != nil {
+		return 0
+	}
+	return float64(h.moved.Unix())
 }
 
 // noteDuration says so if a backup took longer than the interval.
@@ -51,11 +70,14 @@ func (s *Schedule) Warnings() []idem.Warning {
 	recently := 3*s.Every + max(15*time.Minute, 2*h.took) // a large backup takes hours
 	var warnings []idem.Warning
 	fail := idem.Warning{Kind: "backups_fail", Summary: "backups fail", Remedy: "make sure that " + s.Dir + " is writable, responds, and has room for two backups and 256 MiB"}
-	switch {
+	switch hangs := s.guard.Overdue(fsguard.DefaultLimit); {
+	case hangs != nil:
+		fail.Detail = hangs.Error()
+		warnings = append(warnings, fail)
 	case h.failure != nil:
 		fail.Detail = h.failure.Error()
 		warnings = append(warnings, fail)
-	case !h.good.IsZero() && time.Since(h.good) > recently:
+	case !h.good.IsZero() && time.Since(h.good) > recently && time.Since(h.moved) > 15*time.Minute:
 		fail.Detail = fmt.Sprintf("none has been finished since %s", h.good.UTC().Format(time.RFC3339))
 		warnings = append(warnings, fail)
 	}

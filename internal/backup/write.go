@@ -1,0 +1,96 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/onced/onced/cluster/storage"
+	"github.com/onced/onced/internal/fsguard"
+)
+
+// Write calls fill to write a backup to a temporary file, and reads it back. Only
+// if the backup is intact does the file get its name, and replace any file that had it.
+func Write(ctx context.Context, path string, c Compression, fill func(io.Writer) error) (*Info, error) {
+	guard := &fsguard.Guard{Limit: 30 * time.Minute} // the node has a limit of its own for its view
+	w := writing{guard: guard, part: "." + filepath.Base(path), pause: ctx.Err}
+	return w.write(ctx, path, c, fill)
+}
+
+// writing says how a backup gets into its directory.
+type writing struct {
+	guard *fsguard.Guard
+	part  string       // the name of the temporary file, before some random digits
+	pause func() error // is called before each read and write, and stops the backup with an error
+}
+
+// cleanUpTime is how long a failed backup waits for the removal of its temporary file.
+const cleanUpTime = 5 * time.Second
+
+func (w writing) write(ctx context.Context, path string, c Compression, fill func(io.Writer) error) (*Info, error) {
+	dir := filepath.Dir(path)
+	part, err := w.guard.Open(ctx, dir, func(string) (*os.File, error) { return os.CreateTemp(dir, w.part+"*") })
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		_ = part.Close()
+		cleanUp, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanUpTime)
+		defer cancel()
+		_ = w.guard.Do(cleanUp, dir, func() error { return os.Remove(part.Name()) })
+	}()
+	slow := &paused{file: part, pause: w.pause}
+	if err := c.pack(slow, fill); err != nil {
+		return nil, err
+	}
+	if err := part.Sync(); err != nil {
+		return nil, err
+	}
+	if _, err := part.Seek(0, io.SeekStart); err != nil {
+		return nil, err
+	}
+	info, err := Read(slow)
+	if err != nil {
+		return nil, fmt.Errorf("backup verification failed for %s; check the disk: %w", dir, err)
+	}
+	if err := part.Close(); err != nil {
+		return nil, err
+	}
+	if err := w.guard.Do(ctx, dir, func() error { return os.Rename(part.Name(), path) }); err != nil {
+		return nil, err
+	}
+	return info, w.guard.Do(ctx, dir, func() error { return storage.SyncDir(dir) })
+}
+
+// paused is a file that calls pause before each read and write. It is synced after
+// every syncEach bytes, because one large sync at the end would block all other use of
+// the disk.
+type paused struct {
+	file     *fsguard.File
+	pause    func() error
+	unsynced int
+}
+
+const syncEach = 4 << 20
+
+func (p *paused) Read(b []byte) (int, error) {
+	if err := p.pause(); err != nil {
+		return 0, err
+	}
+	return p.file.Read(b)
+}
+
+func (p *paused) Write(b []byte) (int, error) {
+	if err := p.pause(); err != nil {
+		return 0, err
+	}
+	n, err := p.file.Write(b)
+	if p.unsynced += n; err == nil && p.unsynced >= syncEach {
+		p.unsynced = 0
+		err = p.file.Sync()
+	}
+	return n, err
+}
