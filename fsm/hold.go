@@ -133,8 +133,8 @@ const (
 //   - Every horizon rises to log time. So keys that carry their creation time, and
 //     may have run since, have expired.
 //   - With hold, every namespace is held (docs/SEMANTICS.md, section 13): keys
-//     without a record are not granted. Without it, keys can run twice: use that
-//     only for test data.
+//     without a record are not granted. One that is still held keeps its earlier
+//     time. Without hold, keys can run twice: use that only for test data.
 //
 // The nodes of the former cluster are forgotten. The caller must call it once,
 // before a node uses the state.
@@ -157,7 +157,7 @@ func (m *Machine) FenceRestore(now Time, clusterID string, hold bool) {
 		n := *ns
 		n.Horizon = max(n.Horizon, m.now)
 		if hold {
-			n.hold(m.now, "restored, and what was decided after "+known+" is not known")
+			n.holdAfterRestore(m.now, known)
 		}
 		m.putNamespace(&n)
 		return true

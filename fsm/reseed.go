@@ -3,7 +3,47 @@ package fsm
 import (
 	"cmp"
 	"slices"
+	"strings"
+	"time"
 )
+
+// The reason of a hold after a restore has the time of the last known decision between these.
+const (
+	unknownBegin = "restored, and what was decided after "
+	unknownEnd   = " is not known"
+)
+
+// holdAfterRestore holds a namespace whose decisions are known up to a time. If it is still held,
+// what it lacked before is still missing: it keeps the start and the reason of that hold.
+// An earlier start lets no key in, because mayHaveRun goes by the restore too.
+func (ns *Namespace) holdAfterRestore(now Time, known string) {
+	before := *ns
+	reason := unknownBegin + known + unknownEnd
+	if _, restored := before.UnknownAfter(); restored {
+		reason = before.HoldReason
+	} else if before.Held() {
+		reason += "; it was held before: " + cmp.Or(before.HoldReason, "no reason was given")
+	}
+	ns.hold(now, reason)
+	ns.HeldSince = cmp.Or(before.HeldSince, ns.HeldSince)
+}
+
+// UnknownAfter returns the time of the last known decision, if a restore holds ns.
+func (ns *Namespace) UnknownAfter() (time.Time, bool) {
+	rest, restored := strings.CutPrefix(ns.HoldReason, unknownBegin)
+	known, _, _ := strings.Cut(rest, unknownEnd)
+	at, err := time.Parse(time.RFC3339, known)
+	return at, restored && err == nil
+}
+
+// EachRecord calls visit with every record, without its response, until visit returns false.
+// They come in the order of their namespaces.
+func (m *Machine) EachRecord(visit func(*Record) bool) {
+	m.store.engine.Scan(all([]byte{kindRecord}), func(id, value []byte) bool {
+		ns, key := splitID(id[1:])
+		return visit(unpack(value, ns, string(key)))
+	})
+}
 
 // SkipGenerations makes the next FenceRestore reach at least the clock's Unix seconds.
 // A backup does not know of later restores, so counting alone would repeat their numbers.
