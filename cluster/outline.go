@@ -64,9 +64,12 @@ func (r Reseed) approve(m *fsm.Machine, o *Outline) error {
 	return r.Approver.Approve(*o)
 }
 
-// Rehearse makes the checks of FromBackup, and writes nothing. It calls each for every
-// record; ended means that its retention ends before the new cluster begins.
-func (r Reseed) Rehearse(self Member, backup io.Reader, each func(m *fsm.Machine, record *fsm.Record, ended bool)) error {
+// RecordVisitor is called for every record of a rehearsal. ended means that its retention
+// ends before the new cluster begins.
+type RecordVisitor func(m *fsm.Machine, record *fsm.Record, ended bool)
+
+// Rehearse makes the checks of FromBackup, and writes nothing.
+func (r Reseed) Rehearse(self Member, backup io.Reader, each RecordVisitor) error {
 	if err := storage.HoldsNothing(r.DataDir); err != nil && !neverStarted(r.DataDir) {
 		return err
 	}
@@ -83,12 +86,17 @@ func (r Reseed) Rehearse(self Member, backup io.Reader, each func(m *fsm.Machine
 		if err != nil {
 			return unreadable(err)
 		}
-		ended := m.Now() < record.RetainedUntil && record.RetainedUntil <= fsm.TimeOf(r.Now)
+		ended := r.ends(m, record)
 		if ended {
 			o.Ended++
 		}
 		each(m, record, ended)
 	}
+}
+
+// ends reports whether the retention of a record of m ends before the new cluster begins.
+func (r Reseed) ends(m *fsm.Machine, record *fsm.Record) bool {
+	return m.Now() < record.RetainedUntil && record.RetainedUntil <= fsm.TimeOf(r.Now)
 }
 
 // unreadable says what to do about an error from reading a backup.

@@ -18,9 +18,9 @@ import (
 	"github.com/onced/onced/fsm"
 )
 
-// Reseed makes a new cluster of one node, from a backup or from a disk that is left
-// of a lost majority. No node may run on the data meanwhile. After an error the
-// data is unchanged.
+// Reseed makes a new cluster of one node, from a backup, from an archive, or from a disk
+// that is left of a lost majority. No node may run on the data meanwhile. After an error
+// the data is unchanged.
 //
 // raft.Restore is not used: a leader that is cut off at that moment never recovers,
 // yet reports that it is ready.
@@ -46,7 +46,11 @@ type NewCluster struct {
 	NodeID string
 	Index  uint64
 	Time   time.Time // log time of the last known decision
-	Held   []string  // the held namespaces; none with NoHold
+	// StateHash is the one that the former cluster had at Index.
+	StateHash uint64
+	Held      []string // the held namespaces; none with NoHold
+	// UnknownAfter is Time, or earlier if a namespace was still held from an earlier restore.
+	UnknownAfter time.Time
 
 	DiffersAt uint64 // see Survivor
 }
@@ -69,11 +73,7 @@ const ClockSlack = 10 * time.Second
 // FromBackup makes a cluster of self. The data directory must be empty or missing, or
 // that of a node that has never started.
 func (r Reseed) FromBackup(self Member, backup io.Reader) (made NewCluster, err error) {
-	fill := storage.Fill
-	if neverStarted(r.DataDir) {
-		fill = r.replaceUnstarted
-	}
-	err = fill(r.DataDir, func(draft string) (err error) {
+	err = r.fill(func(draft string) (err error) {
 		made, err = r.seed(draft, Outline{Self: self}, func(s *storage.Store) (m *fsm.Machine, err error) {
 			err = s.States.Install(backup, func(restored *fsm.Machine) { m = restored })
 			return m, unreadable(err)
@@ -83,8 +83,12 @@ func (r Reseed) FromBackup(self Member, backup io.Reader) (made NewCluster, err 
 	return made, err
 }
 
-// replaceUnstarted is storage.Fill for the directory of a node that has never started.
-func (r Reseed) replaceUnstarted(dir string, build func(draft string) error) error {
+// fill is storage.Fill, also for the directory of a node that has never started.
+func (r Reseed) fill(build func(draft string) error) error {
+	dir := r.DataDir
+	if !neverStarted(dir) {
+		return storage.Fill(dir, build)
+	}
 	return r.locked(func() error {
 		if !neverStarted(dir) { // it started before the lock was taken
 			return storage.HoldsNothing(dir)
@@ -265,13 +269,18 @@ func (r Reseed) seed(draft string, o Outline, load func(*storage.Store) (*fsm.Ma
 			return err
 		}
 		made.Former, made.Index, made.Time = m.ClusterID(), m.Index(), m.Now().Std()
+		made.StateHash = m.StateHash()
 		m.SkipGenerations(fsm.TimeOf(time.Now())) // not r.Now, which may be far ahead
 		m.FenceRestore(fsm.TimeOf(r.Now), made.ID, r.NoHold == "")
 		id.RestoredFrom, id.FormerMembers = m.RestoredFrom(), o.Members
 		id.rise(m.Level(), r.Version)
+		made.UnknownAfter = made.Time
 		if r.NoHold == "" {
 			for _, ns := range m.HeldNamespaces() {
 				made.Held = append(made.Held, ns.Name)
+				if after, ok := ns.UnknownAfter(); ok && after.Before(made.UnknownAfter) {
+					made.UnknownAfter = after
+				}
 			}
 		}
 		return s.Seed(m.Index(), raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(self.ID), Address: raft.ServerAddress(self.Address)}}})
@@ -284,12 +293,18 @@ func (r Reseed) seed(draft string, o Outline, load func(*storage.Store) (*fsm.Ma
 
 // fits returns an error if a new cluster must not start with m.
 func (r Reseed) fits(m *fsm.Machine) error {
-	switch at := m.Now().Std(); {
+	switch {
 	case m.Level() > fsm.Level:
 		return storage.Refusef("the data is at feature level %d, and onced %s knows only %d: use a later version", m.Level(), r.Version, fsm.Level)
 	case r.NoHold != "" && r.NoHold != m.ClusterID():
 		return storage.Refusef("--no-hold %s: the data is of another cluster. Keys of real payments would run twice, so name the right one", r.NoHold)
-	case r.Now.Add(ClockSlack).Before(at):
+	}
+	return r.checkClock(m.Now().Std())
+}
+
+// checkClock returns an error if the former cluster has passed r.Now: its log time has reached at.
+func (r Reseed) checkClock(at time.Time) error {
+	if r.Now.Add(ClockSlack).Before(at) {
 		return storage.Refusef("the clock of this machine says %s, and the data is of %s: set the clock first, or give a time with --not-before that is later than every decision of the former cluster",
 			r.Now.UTC().Format(time.RFC3339), at.Format(time.RFC3339))
 	}

@@ -7,8 +7,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/onced/onced/fsm"
 )
 
 // A restore or a recovery builds a whole data directory inside the one that it
@@ -59,7 +62,7 @@ func Replace(dir string, build func(draft string) error) error {
 // Fill is Replace for a directory that is empty or missing. After an error it is
 // empty or missing again.
 func Fill(dir string, build func(draft string) error) (err error) {
-	_, missing := os.Lstat(dir)
+	missing := missingDirs(dir)
 	if err := HoldsNothing(dir); err != nil {
 		return err
 	}
@@ -76,11 +79,22 @@ func Fill(dir string, build func(draft string) error) (err error) {
 	}
 	if err = Replace(dir, build); err != nil {
 		_ = os.Remove(filepath.Join(dir, lockFile))
-		if missing != nil {
-			_ = os.Remove(dir)
+		for _, made := range missing {
+			_ = os.Remove(made)
 		}
 	}
 	return err
+}
+
+// missingDirs returns dir and its parents, as far as they do not exist.
+func missingDirs(dir string) (missing []string) {
+	for dir = filepath.Clean(dir); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if _, err := os.Lstat(dir); !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+		missing = append(missing, dir)
+	}
+	return missing
 }
 
 // HoldsNothing returns an error unless dir is empty or missing.
@@ -227,4 +241,66 @@ func (s *Store) Seed(index uint64, members raft.Configuration) error {
 		return err
 	}
 	return s.mark(&raft.SnapshotMeta{Index: index, Term: term, Configuration: members, ConfigurationIndex: index})
+}
+
+// InstallFiles makes a state of the files that write puts into dir, which have that format
+// and size. check gets it first, when damage does no harm yet: the error is then
+// fsm.ErrDamaged. It is for a directory that no node uses, so the present state is removed
+// first, and flushes and compactions of the new one take no rests.
+func (s *States) InstallFiles(format uint32, size int64, write func(dir string) error, check func(*fsm.Machine) error) (*fsm.Machine, error) {
+	if format != checkpointFormat {
+		return nil, fmt.Errorf("%w: the files of its state have format %d", fsm.ErrUnknownFormat, format)
+	}
+	if s.engine != nil {
+		s.remove(s.engine, s.number)
+		s.engine = nil
+	}
+	number, err := s.nextNumber()
+	if err != nil {
+		return nil, err
+	}
+	if space, err := SpaceOf(s.dir); err == nil && space.Free < uint64(size)+writeRoom {
+		return nil, Refusef("the state needs %d MiB, and the disk has only %d MiB of free space", (size+writeRoom)>>20, space.Free>>20)
+	}
+	dir := s.path(number)
+	if err = os.Mkdir(dir, 0o700); err == nil {
+		err = write(dir)
+	}
+	if err == nil {
+		err = s.checkFiles(dir, check)
+	}
+	if err != nil {
+		_ = os.RemoveAll(dir) // otherwise a start removes it
+		return nil, err
+	}
+	d, err := openDiskState(dir, s.options)
+	if err != nil {
+		return nil, err
+	}
+	d.pacer.hurry()
+	s.engine, s.number = d, number
+	return openMachine(d)
+}
+
+// checkFiles opens the state in dir without changing it, and calls check.
+func (s *States) checkFiles(dir string, check func(*fsm.Machine) error) error {
+	d, err := openDiskState(dir, stateOptions{ReadOnly: true, Cache: 4 << 20, Logger: s.options.Logger, Failed: func(err error) { panic(err) }})
+	if err == nil {
+		err = caught(func() error {
+			m, whole, err := fsm.Open(d)
+			if err == nil && !whole {
+				err = errors.New("its files hold no state")
+			}
+			if err != nil {
+				return err
+			}
+			return check(m)
+		})
+		err = errors.Join(err, d.Close())
+	}
+	_, ofTheDisk := errors.AsType[syscall.Errno](err)
+	if err == nil || errors.Is(err, fsm.ErrDamaged) || errors.Is(err, fsm.ErrUnknownFormat) || ofTheDisk && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return fmt.Errorf("%w: %w", fsm.ErrDamaged, oneLine(err))
 }

@@ -22,8 +22,8 @@ func (a *app) backupCommand() *cobra.Command {
 		Use:   "backup",
 		Short: "Save, verify, compare and restore backups",
 		Long: `Save, verify, compare and restore backups. For scheduled backups, see --backup-dir
-of onced server. A backup contains every recorded response: protect it as you
-protect the data directory.`,
+of onced server. verify, inspect and restore also take the URL of its --archive.
+A backup contains every recorded response: protect it as you protect the data directory.`,
 		Example: "  onced backup save payments.onced\n  onced backup verify payments.onced",
 		Args:    cobra.ArbitraryArgs,
 		RunE:    groupRun,
@@ -149,11 +149,19 @@ func isStdout(path string) bool {
 func (a *app) backupInspectCommand() *cobra.Command {
 	var out output
 	cmd := &cobra.Command{
-		Use:     "inspect FILE|-",
-		Short:   "Show a backup's cluster, time and record counts",
-		Example: "  onced backup inspect payments.onced",
+		Use:   "inspect FILE|URL|-",
+		Short: "Show a backup's cluster, time and record counts, or how far an archive reaches",
+		Long: `Show a backup's cluster, time and record counts.
+
+For an archive, show up to when a restore of each of its clusters reaches. It also names
+what replaced nodes and former clusters have left, and the command that removes it.
+It goes by the listing, so only onced backup verify finds damage inside an object.`,
+		Example: "  onced backup inspect payments.onced\n  onced backup inspect s3://backups/onced",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if isArchive(args[0]) {
+				return a.inspectArchive(cmd.Context(), args[0], out)
+			}
 			info, err := a.readBackupArg(cmd.Context(), args[0])
 			if err != nil {
 				return err
@@ -185,29 +193,60 @@ func (a *app) printBackupCounts(info *backup.Info) error {
 }
 
 func (a *app) backupVerifyCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:   "verify FILE|-...",
-		Short: "Verify the integrity of backups; exit code 1 if one is damaged",
+	var flags verifyFlags
+	cmd := &cobra.Command{
+		Use:   "verify FILE|URL|-...",
+		Short: "Verify the integrity of backups or archives; exit code 1 if one is damaged",
+		Long: `Verify the integrity of backups or archives. The exit code is 1 if one is damaged.
+
+Of an archive it restores each cluster on trial, in a temporary directory that needs as
+much free space as the state. Then it reads every object of every node, so it also finds
+damage that a restore can avoid. The nodes may go on archiving meanwhile.`,
 		Example: `  onced backup verify backups/*.onced
-  age -d -i key.txt payments.onced.age | onced backup verify -`,
+  age -d -i key.txt payments.onced.age | onced backup verify -
+  onced backup verify s3://backups/onced --work-dir /var/tmp`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			for _, file := range args {
-				info, bad := a.readBackupArg(cmd.Context(), file)
-				if bad != nil {
-					err = bad
-					if len(args) > 1 {
-						fmt.Fprintln(a.stdout, bad)
-					}
+			if !slices.ContainsFunc(args, isArchive) {
+				if err := refuseArchiveFlags(cmd, args[0], "cluster-id", "work-dir"); err != nil {
+					return err
+				}
+			}
+			for _, arg := range args {
+				bad := a.verify(cmd.Context(), arg, &flags)
+				if bad == nil {
 					continue
 				}
-				if _, err := fmt.Fprintf(a.stdout, "%s: whole: %v\n", file, info); err != nil {
-					return err
+				err = bad
+				if len(args) > 1 && flags.out.json {
+					fmt.Fprintln(a.stderr, bad)
+				} else if len(args) > 1 {
+					fmt.Fprintln(a.stdout, bad)
 				}
 			}
 			return err
 		},
 	}
+	cmd.Flags().StringVar(&flags.clusterID, "cluster-id", "", "of an archive: verify only this cluster")
+	cmd.Flags().StringVar(&flags.workDir, "work-dir", "", "directory for the trial restore of an archive (default: $TMPDIR or /tmp)")
+	flags.out.addFlag(cmd)
+	return cmd
+}
+
+// verify verifies the backup or the archive that an argument names.
+func (a *app) verify(ctx context.Context, arg string, flags *verifyFlags) error {
+	if isArchive(arg) {
+		return a.verifyArchive(ctx, arg, flags)
+	}
+	info, err := a.readBackupArg(ctx, arg)
+	if err != nil {
+		return err
+	}
+	if flags.out.json {
+		return a.printJSON(info)
+	}
+	_, err = fmt.Fprintf(a.stdout, "%s: whole: %v\n", arg, info)
+	return err
 }
 
 // openBackupArg opens the file that an argument names; - is standard input.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/archive/restore"
 	"github.com/onced/onced/internal/clusterdir"
 	"github.com/onced/onced/internal/cmdline"
 	"github.com/onced/onced/internal/netaddr"
@@ -175,6 +176,9 @@ func unchanged(err error) error {
 	if e, ok := errors.AsType[*server.ConfigError](err); ok {
 		return &exitError{exitRefused, e.Message, "nothing was changed; " + e.Hint}
 	}
+	if e, ok := errors.AsType[*restore.Refusal](err); ok {
+		return &exitError{exitRefused, e.Why, "nothing was changed; " + e.Hint}
+	}
 	if errors.Is(err, context.Canceled) {
 		return &exitError{exitInterrupted, "interrupted", "nothing was changed"}
 	}
@@ -188,7 +192,7 @@ func unchanged(err error) error {
 // nextSteps prints the steps from the new cluster of one node to a cluster like the
 // former one.
 func (a *app) nextSteps(cmd *cobra.Command, flags *reseedFlags, made cluster.NewCluster) error {
-	since := idem.Timestamp(made.Time)
+	since := idem.Timestamp(made.UnknownAfter)
 	start := serverCommand(cmd, flags.config)
 	if cmd.Name() == "recover" && flags.config == "" { // it needs no more than the data directory
 		start += " ... (as before)"

@@ -15,65 +15,162 @@ import (
 	"github.com/onced/onced/internal/server"
 )
 
+// restoreFlags are those of onced backup restore.
+type restoreFlags struct {
+	reseedFlags
+	clusterID, until string
+	untilGiven       bool // an empty --until is a mistake, not the end of the archive
+	dryRun           bool
+	out              output
+}
+
+// restoreSource is a backup or an archive.
+type restoreSource interface {
+	restore(cluster.Reseed, cluster.Member) (cluster.NewCluster, error)
+	rehearse(cluster.Reseed, cluster.Member, cluster.RecordVisitor) error
+	// describe adds to the report what only this kind of source knows, and returns it as text.
+	describe(*app, *restoreReport) string
+}
+
+// restoreReport is the JSON of a restore. Index, time and state hash are those that the
+// former cluster had.
+type restoreReport struct {
+	ClusterID       string   `json:"clusterId,omitzero"` // none in a dry run
+	FormerClusterID string   `json:"formerClusterId"`
+	NodeID          string   `json:"nodeId"`
+	Index           uint64   `json:"index"`
+	Time            string   `json:"time"`
+	StateHash       string   `json:"stateHash,omitzero"`
+	Held            []string `json:"held,omitempty"`
+	UnknownAfter    string   `json:"unknownAfter,omitzero"` // find what ran from then on
+	BaseIndex       uint64   `json:"baseIndex,omitzero"`
+	Segments        int      `json:"segments,omitzero"`
+
+	DryRun     bool                `json:"dryRun,omitzero"`
+	Namespaces []*backup.Namespace `json:"namespaces,omitempty"` // only in a dry run
+}
+
 func (a *app) backupRestoreCommand() *cobra.Command {
-	var (
-		flags  reseedFlags
-		dryRun bool
-	)
+	var flags restoreFlags
 	cmd := &cobra.Command{
-		Use:   "restore FILE|DIR|-",
-		Short: "Restore a backup as a new single-node cluster",
-		Long: `Restore a backup into an empty data directory, as a new single-node cluster. The other
-nodes then join with empty data directories. Every node of the former cluster must be
-stopped; the command checks this. Under systemd, run it as user onced with
---data-dir /var/lib/onced.
+		Use:   "restore FILE|DIR|URL|-",
+		Short: "Restore a backup or an archive as a new single-node cluster",
+		Long: `Restore a backup or an archive into an empty data directory, as a new single-node
+cluster. The other nodes then join with empty data directories. Every node of the former
+cluster must be stopped; the command checks this. Under systemd, run it as user onced
+with --data-dir /var/lib/onced.
 
-Of a directory it restores the newest intact backup, and says which. It looks at the
-files that have .onced in their names.
+Of a directory of backups it restores the newest intact one, and says which. It looks
+at the files that have .onced in their names.
 
-Writes since the backup are lost, so every namespace is held: outcomes are replayed,
-but unknown keys do not run until you import the keys that ran since and open the
-namespace. The command prints these steps.`,
+An archive is a URL as in --archive of onced server, or a directory that holds one. The
+restore takes the newest base, and replays the log to its end or to --until. It replaces
+a damaged object by another node's copy. It refuses to pass a gap, and names the
+--until that works.
+
+Later writes are lost, so every namespace is held: outcomes are replayed, but unknown
+keys do not run until you import the keys that ran since and open the namespace. The
+command prints these steps.`,
 		Example: `  onced backup restore payments.onced --config n1/onced.toml --dry-run
   onced backup restore payments.onced --config n1/onced.toml
   onced backup restore n1/backups --config n1/onced.toml
-  onced backup restore payments.onced.gz --data-dir ./n1-data --node-id n1`,
+  onced backup restore payments.onced.gz --data-dir ./n1-data --node-id n1
+  onced backup restore s3://backups/onced --config n1/onced.toml
+  onced backup restore /mnt/archive --config n1/onced.toml --until 2026-12-17T13:00:00Z`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			c, r, err := flags.reseed(a, cmd)
-			if err != nil {
-				return err
-			}
-			name, err := a.chooseBackup(args[0])
-			if err != nil {
-				return err
-			}
-			file, err := a.openBackupArg(cmd.Context(), name)
-			if err != nil {
-				return err
-			}
-			defer file.Close()
-			from, err := backup.Unpack(file)
-			if err != nil {
-				return &exitError{exitRefused, name + ": " + err.Error(), "nothing was changed"}
-			}
-			self := cluster.Member{ID: c.NodeID, Address: c.PeerAdvertise}
-			if dryRun {
-				return a.rehearseRestore(r, &flags.look, self, from)
-			}
-			made, err := r.FromBackup(self, from)
-			if err != nil {
-				return unchanged(err)
-			}
-			fmt.Fprintf(a.stdout, "restored as a new cluster of one (%s): index %d, log time %s. Everything decided since is forgotten.\n",
-				made.NodeID, made.Index, idem.Timestamp(made.Time))
-			a.printOutline(&flags.look)
-			return a.nextSteps(cmd, &flags, made)
-		},
+		RunE: func(cmd *cobra.Command, args []string) error { return a.restore(cmd, args[0], &flags) },
 	}
 	flags.add(cmd, "data-dir", "node-id", "peer-advertise")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "run all checks and show counts and samples, but write nothing")
+	cmd.Flags().StringVar(&flags.until, "until", "", "of an archive: the index or the log time of the last decision to restore, such as 2026-12-17T13:00:00Z")
+	cmd.Flags().StringVar(&flags.clusterID, "cluster-id", "", "of an archive with several clusters: the one to restore")
+	cmd.Flags().BoolVar(&flags.dryRun, "dry-run", false, "run all checks and show counts and samples, but change nothing; an archive needs the free space of a restore")
+	flags.out.addFlag(cmd)
 	return cmd
+}
+
+func (a *app) restore(cmd *cobra.Command, arg string, flags *restoreFlags) error {
+	c, r, err := flags.reseed(a, cmd)
+	if err != nil {
+		return err
+	}
+	flags.untilGiven = cmd.Flag("until").Changed
+	text := a
+	if flags.out.json { // the notes on tokens and keys still matter
+		text = &app{stdin: a.stdin, stdout: a.stderr, stderr: a.stderr}
+	}
+	from, done, err := text.openRestoreSource(cmd, arg, flags)
+	if err != nil {
+		return err
+	}
+	defer done()
+	self := cluster.Member{ID: c.NodeID, Address: c.PeerAdvertise}
+	var report restoreReport
+	if flags.dryRun {
+		report, err = text.rehearseRestore(r, &flags.look, self, from)
+	} else {
+		report, err = text.makeCluster(cmd, r, flags, self, from)
+	}
+	if err != nil || !flags.out.json {
+		return err
+	}
+	return a.printJSON(report)
+}
+
+// openRestoreSource opens what an argument names. The caller must call done.
+func (a *app) openRestoreSource(cmd *cobra.Command, arg string, flags *restoreFlags) (from restoreSource, done func(), err error) {
+	if isArchive(arg) {
+		from, err = a.chooseArchived(cmd.Context(), arg, flags)
+		return from, func() {}, err
+	}
+	if err := refuseArchiveFlags(cmd, arg, "until", "cluster-id"); err != nil {
+		return nil, nil, err
+	}
+	name, err := a.chooseBackup(arg)
+	if err != nil {
+		return nil, nil, err
+	}
+	file, err := a.openBackupArg(cmd.Context(), name)
+	if err != nil {
+		return nil, nil, err
+	}
+	plain, err := backup.Unpack(file)
+	if err != nil {
+		_ = file.Close()
+		return nil, nil, &exitError{exitRefused, name + ": " + err.Error(), "nothing was changed"}
+	}
+	return backupSource{plain}, func() { _ = file.Close() }, nil
+}
+
+// backupSource is the content of a backup file.
+type backupSource struct{ io.Reader }
+
+func (s backupSource) restore(r cluster.Reseed, self cluster.Member) (cluster.NewCluster, error) {
+	return r.FromBackup(self, s.Reader)
+}
+
+func (s backupSource) rehearse(r cluster.Reseed, self cluster.Member, each cluster.RecordVisitor) error {
+	return r.Rehearse(self, s.Reader, each)
+}
+
+func (backupSource) describe(*app, *restoreReport) string { return "" }
+
+func reportOf(o cluster.Outline) restoreReport {
+	return restoreReport{FormerClusterID: o.ClusterID, NodeID: o.Self.ID, Index: o.Index, Time: idem.Timestamp(o.Time)}
+}
+
+// makeCluster restores, and prints the next steps.
+func (a *app) makeCluster(cmd *cobra.Command, r cluster.Reseed, flags *restoreFlags, self cluster.Member, from restoreSource) (restoreReport, error) {
+	made, err := from.restore(r, self)
+	if err != nil {
+		return restoreReport{}, unchanged(err)
+	}
+	report := reportOf(flags.look.Outline)
+	report.ClusterID, report.StateHash = made.ID, stateHashText(made.StateHash)
+	report.Held, report.UnknownAfter = made.Held, idem.Timestamp(made.UnknownAfter)
+	fmt.Fprintf(a.stdout, "restored as a new cluster of one (%s): index %d, log time %s. Everything decided since is forgotten.\n%s",
+		made.NodeID, made.Index, idem.Timestamp(made.Time), from.describe(a, &report))
+	a.printOutline(&flags.look)
+	return report, a.nextSteps(cmd, &flags.reseedFlags, made)
 }
 
 // chooseBackup returns the newest backup in a directory, and any other argument as it is.
@@ -93,11 +190,11 @@ func (a *app) chooseBackup(arg string) (string, error) {
 }
 
 // rehearseRestore prints what a restore would do.
-func (a *app) rehearseRestore(r cluster.Reseed, look *server.Look, self cluster.Member, from io.Reader) error {
+func (a *app) rehearseRestore(r cluster.Reseed, look *server.Look, self cluster.Member, from restoreSource) (restoreReport, error) {
 	const samples = 3
 	var info backup.Info
 	var kept, ended []string
-	err := r.Rehearse(self, from, func(m *fsm.Machine, record *fsm.Record, ends bool) {
+	err := from.rehearse(r, self, func(m *fsm.Machine, record *fsm.Record, ends bool) {
 		info.Count(m, record)
 		list := &kept
 		if ends {
@@ -108,14 +205,16 @@ func (a *app) rehearseRestore(r cluster.Reseed, look *server.Look, self cluster.
 		}
 	})
 	if err != nil {
-		return unchanged(err)
+		return restoreReport{}, unchanged(err)
 	}
 	o := look.Outline
-	fmt.Fprintf(a.stdout, "would restore cluster %s as a new cluster of one (%s): index %d, log time %s; records: %s\n",
-		o.ClusterID, self.ID, o.Index, idem.Timestamp(o.Time), grouped(info.Records))
+	report := reportOf(o)
+	report.DryRun, report.Namespaces = true, info.Namespaces
+	fmt.Fprintf(a.stdout, "would restore cluster %s as a new cluster of one (%s): index %d, log time %s; records: %s\n%s",
+		o.ClusterID, self.ID, o.Index, idem.Timestamp(o.Time), grouped(info.Records), from.describe(a, &report))
 	a.printOutline(look)
 	if err := a.printBackupCounts(&info); err != nil {
-		return err
+		return report, err
 	}
 	fmt.Fprintln(a.stdout)
 	if len(kept) > 0 {
@@ -129,7 +228,7 @@ func (a *app) rehearseRestore(r cluster.Reseed, look *server.Look, self cluster.
 		hold = "No namespace would be held: keys that ran since would run again."
 	}
 	_, err = fmt.Fprintln(a.stdout, hold, "Nothing was changed: to restore, leave out --dry-run.")
-	return err
+	return report, err
 }
 
 // printOutline prints what a restore or a recovery does besides bringing records back.

@@ -40,10 +40,11 @@ func (i *Info) String() string {
 	if i.Records == 1 {
 		records = "record"
 	}
-	return fmt.Sprintf("index %d, log time %s, %d %s, %s", i.Index, i.Time, i.Records, records, sizeText(i.Bytes))
+	return fmt.Sprintf("index %d, log time %s, %d %s, %s", i.Index, i.Time, i.Records, records, SizeText(i.Bytes))
 }
 
-func sizeText(n int64) string {
+// SizeText returns a number of bytes in a unit that people can read.
+func SizeText(n int64) string {
 	for _, unit := range []string{"bytes", "kB", "MB"} {
 		if n < 10_000 {
 			return fmt.Sprintf("%d %s", n, unit)

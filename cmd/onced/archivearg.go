@@ -1,0 +1,102 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/onced/onced/internal/archive"
+	"github.com/onced/onced/internal/archive/restore"
+	"github.com/onced/onced/internal/archive/target"
+	"github.com/onced/onced/internal/backup"
+)
+
+// What restore, verify and inspect share when their argument names an archive.
+
+// isArchive reports whether an argument is the URL of an archive, or a directory that holds one.
+func isArchive(arg string) bool {
+	if info, err := os.Stat(arg); err != nil || !info.IsDir() {
+		return err != nil && strings.Contains(arg, "://")
+	}
+	clusters, _ := os.ReadDir(arg)
+	for _, c := range clusters {
+		instances, _ := os.ReadDir(filepath.Join(arg, c.Name()))
+		for _, in := range instances {
+			for _, kind := range []archive.Kind{archive.KindBase, archive.KindSegment} {
+				if info, err := os.Stat(filepath.Join(arg, c.Name(), in.Name(), string(kind))); err == nil && info.IsDir() {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
+// scanArchive opens and lists the archive that an argument names.
+func scanArchive(ctx context.Context, arg string) (target.Target, []*restore.Cluster, error) {
+	from, err := target.Open(arg)
+	if err != nil {
+		return nil, nil, usagef("%v", err)
+	}
+	clusters, err := restore.Scan(ctx, from)
+	switch {
+	case err != nil:
+		return nil, nil, unreadArchive(err)
+	case len(clusters) == 0:
+		return nil, nil, &exitError{exitNotFound, "there is no archive at " + from.String(), "give the URL that the nodes have in --archive"}
+	}
+	return from, clusters, nil
+}
+
+// unreadArchive returns the error of a command that could not read an archive.
+func unreadArchive(err error) error {
+	if errors.Is(err, context.Canceled) {
+		return &exitError{exitInterrupted, "interrupted", ""}
+	}
+	if refusal, ok := errors.AsType[*restore.Refusal](err); ok {
+		return &exitError{exitInternal, refusal.Why, refusal.Hint}
+	}
+	return &exitError{exitInternal, err.Error(), ""}
+}
+
+// refuseArchiveFlags returns an error if one of these flags was given for a backup file.
+func refuseArchiveFlags(cmd *cobra.Command, arg string, flags ...string) error {
+	for _, name := range flags {
+		if cmd.Flag(name).Changed {
+			return usagef("--%s is for an archive, and %s holds none", name, quote(arg))
+		}
+	}
+	return nil
+}
+
+// progressInterval is the time between two lines of progress, and before the first.
+const progressInterval = 2 * time.Second
+
+// archiveJob returns a job that shows its progress on standard error.
+func (a *app) archiveJob(c *restore.Cluster) *restore.Job {
+	job := restore.NewJob(c)
+	last := time.Now()
+	job.Progress = func(step restore.Step, done, total int64) {
+		if time.Since(last) >= progressInterval {
+			last = time.Now()
+			fmt.Fprintln(a.stderr, progressLine(step, done, total))
+		}
+	}
+	return job
+}
+
+func progressLine(step restore.Step, done, total int64) string {
+	amount := fmt.Sprintf("%s of %s %s", grouped(done), grouped(total), step.Unit)
+	if step.Unit == restore.Bytes {
+		amount = backup.SizeText(done) + " of " + backup.SizeText(total)
+	}
+	return fmt.Sprintf("%s: %s (%d%%)", step.Doing, amount, 100*done/max(1, total))
+}
+
+func stateHashText(stateHash uint64) string { return fmt.Sprintf("%016x", stateHash) }

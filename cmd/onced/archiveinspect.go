@@ -1,0 +1,156 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"path"
+	"strings"
+
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/archive/restore"
+	"github.com/onced/onced/internal/backup"
+	"github.com/onced/onced/internal/cmdline"
+)
+
+// archivedCluster is what inspect says about one cluster of an archive.
+type archivedCluster struct {
+	ClusterID     string             `json:"clusterId"`
+	Index         uint64             `json:"index"` // up to which a restore reaches; 0: there is no whole base
+	Time          string             `json:"time,omitzero"`
+	EarliestIndex uint64             `json:"earliestIndex"`
+	EarliestTime  string             `json:"earliestTime,omitzero"`
+	LastIndex     uint64             `json:"lastIndex"` // higher than Index if a gap comes before it
+	Bytes         int64              `json:"bytes"`
+	Gaps          [][2]uint64        `json:"gaps,omitempty"` // the first and the last index of each
+	Faults        []string           `json:"faults,omitempty"`
+	Instances     []archivedInstance `json:"instances"`
+	Remove        string             `json:"remove,omitzero"` // the command, if no node writes here any more
+}
+
+type archivedInstance struct {
+	Instance string `json:"instance"`
+	NodeID   string `json:"nodeId,omitzero"`
+	Bases    int    `json:"bases"`
+	Segments int    `json:"segments"`
+	Bytes    int64  `json:"bytes"`
+	Index    uint64 `json:"index"`
+	Time     string `json:"time,omitzero"`
+	Remove   string `json:"remove,omitzero"`
+	Needed   bool   `json:"needed,omitzero"` // it was left, but a restore needs it
+}
+
+func (a *app) inspectArchive(ctx context.Context, arg string, out output) error {
+	from, clusters, err := scanArchive(ctx, arg)
+	if err != nil {
+		return err
+	}
+	overviews, err := restore.Inspect(ctx, clusters)
+	if err != nil {
+		return unreadArchive(err)
+	}
+	var all []archivedCluster
+	for _, o := range overviews {
+		all = append(all, describeArchived(from.String(), o))
+	}
+	if out.json {
+		return a.printJSON(map[string]any{"clusters": all})
+	}
+	for i, c := range all {
+		if i > 0 {
+			fmt.Fprintln(a.stdout)
+		}
+		if err := a.printArchived(c); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func describeArchived(archiveURL string, o restore.Overview) archivedCluster {
+	c := archivedCluster{
+		ClusterID: o.ClusterID, Index: o.Reach.Index, Time: timeOf(o.Reach),
+		EarliestIndex: o.Earliest.Index, EarliestTime: timeOf(o.Earliest), LastIndex: o.End.Index, Bytes: o.Bytes,
+	}
+	for _, gap := range o.Gaps {
+		c.Gaps = append(c.Gaps, [2]uint64{gap.First, gap.Last})
+	}
+	for _, fault := range o.Faults {
+		c.Faults = append(c.Faults, fault.Error())
+	}
+	if o.Left {
+		c.Remove = removeCommand(archiveURL, o.ClusterID)
+	}
+	for _, in := range o.Instances {
+		row := archivedInstance{
+			Instance: in.ID, NodeID: in.NodeID, Bases: in.Bases, Segments: in.Segments, Bytes: in.Bytes,
+			Index: in.End.Index, Time: timeOf(in.End), Needed: in.Needed,
+		}
+		if in.Left && !in.Needed && !o.Left {
+			row.Remove = removeCommand(archiveURL, o.ClusterID+"/"+in.ID)
+		}
+		c.Instances = append(c.Instances, row)
+	}
+	return c
+}
+
+func timeOf(p restore.Point) string {
+	if p.Index == 0 {
+		return ""
+	}
+	return idem.Timestamp(p.Time.Std())
+}
+
+func (a *app) printArchived(c archivedCluster) error {
+	if c.Index == 0 {
+		fmt.Fprintf(a.stdout, "cluster %s: it has no whole base, and cannot be restored; %s\n", c.ClusterID, backup.SizeText(c.Bytes))
+	} else {
+		fmt.Fprintf(a.stdout, "cluster %s: a restore reaches index %d, log time %s; %s\n", c.ClusterID, c.Index, c.Time, backup.SizeText(c.Bytes))
+		fmt.Fprintf(a.stdout, "The earliest --until is index %d, log time %s.\n", c.EarliestIndex, c.EarliestTime)
+	}
+	for _, gap := range c.Gaps {
+		fmt.Fprintf(a.stdout, "The entries %d to %d are missing.\n", gap[0], gap[1])
+	}
+	if c.Index > 0 && c.Index < c.LastIndex {
+		fmt.Fprintf(a.stdout, "The archive goes on to index %d, but a restore never passes a gap: it needs --until %d.\n", c.LastIndex, c.Index)
+	}
+	for _, fault := range c.Faults {
+		fmt.Fprintln(a.stdout, fault)
+	}
+	lines := []string{"\nNODE\tINSTANCE\tBASES\tSEGMENTS\tSIZE\tLAST INDEX\tLAST LOG TIME"}
+	for _, in := range c.Instances {
+		lines = append(lines, fmt.Sprintf("%s\t%s\t%d\t%d\t%s\t%d\t%s",
+			orDash(in.NodeID), in.Instance, in.Bases, in.Segments, backup.SizeText(in.Bytes), in.Index, orDash(in.Time)))
+	}
+	if err := table(a.stdout, lines...); err != nil {
+		return err
+	}
+	for _, in := range c.Instances {
+		switch {
+		case in.Remove != "":
+			fmt.Fprintf(a.stdout, "\nInstance %s is no longer written. If its node was replaced or removed, nothing removes it. To do that:\n  %s\n", in.Instance, in.Remove)
+		case in.Needed:
+			fmt.Fprintf(a.stdout, "\nInstance %s is no longer written, but keep it: a restore needs it.\n", in.Instance)
+		}
+	}
+	if c.Remove != "" {
+		fmt.Fprintf(a.stdout, "\nThis cluster is no longer written, and nothing removes it. The newer one may be a drill's. When you need no restore of this one any more:\n  %s\n", c.Remove)
+	}
+	return nil
+}
+
+// removeCommand returns the shell command that removes a folder of an archive.
+func removeCommand(archiveURL, folder string) string {
+	u, err := url.Parse(archiveURL)
+	if err != nil || u.Scheme != "s3" {
+		return "rm -r " + cmdline.Quote(path.Join(strings.TrimPrefix(archiveURL, "file://"), folder))
+	}
+	command := "aws s3 rm --recursive " + cmdline.Quote("s3://"+path.Join(u.Host, u.Path, folder)+"/")
+	if endpoint := u.Query().Get("endpoint"); endpoint != "" {
+		command += " --endpoint-url " + cmdline.Quote(endpoint)
+	}
+	if region := u.Query().Get("region"); region != "" {
+		command += " --region " + cmdline.Quote(region)
+	}
+	return command
+}

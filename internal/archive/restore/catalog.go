@@ -1,0 +1,196 @@
+// Package restore reads an archive. It finds out how far a restore reaches, checks the objects,
+// and rebuilds a state from a base and the segments after it. It never writes to the archive.
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/archive"
+	"github.com/onced/onced/internal/archive/target"
+)
+
+// Point is a place in a cluster's log: an entry, and the log time after it.
+type Point struct {
+	Index uint64
+	Time  fsm.Time
+}
+
+func pointOf(n archive.Name) Point { return Point{n.Last, n.Time} }
+
+func (p Point) String() string {
+	return fmt.Sprintf("index %d, log time %s", p.Index, idem.Timestamp(p.Time.Std()))
+}
+
+// Cluster is what the nodes of one cluster have archived, as far as a listing tells.
+type Cluster struct {
+	ID  string
+	End Point // the last entry that any object names
+
+	from      target.Target
+	instances map[string]*instance
+	bases     []archive.Name // newest first
+	segments  []archive.Name // by their first entries
+}
+
+// instance is the part of one data directory.
+type instance struct {
+	owner archive.Owner
+	files map[string]int64 // their sizes, by their hashes
+	bytes int64
+	end   Point
+}
+
+// Scan lists an archive, and returns its clusters. The one that ends last comes first.
+func Scan(ctx context.Context, from target.Target) ([]*Cluster, error) {
+	byID := map[string]*Cluster{}
+	err := list(ctx, from, "", func(name archive.Name, size int64) {
+		c := byID[name.ClusterID]
+		if c == nil {
+			c = &Cluster{ID: name.ClusterID, from: from, instances: map[string]*instance{}}
+			byID[c.ID] = c
+		}
+		c.add(name, size)
+	})
+	if err != nil {
+		return nil, err
+	}
+	clusters := slices.SortedFunc(maps.Values(byID), func(a, b *Cluster) int {
+		return cmp.Or(cmp.Compare(b.End.Time, a.End.Time), cmp.Compare(a.ID, b.ID))
+	})
+	for _, c := range clusters {
+		c.sort()
+		if err := c.closeGaps(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return clusters, nil
+}
+
+// list calls each for the objects that a node may have written.
+func list(ctx context.Context, from target.Target, prefix string, each func(name archive.Name, size int64)) error {
+	err := from.List(ctx, prefix, func(o target.Object) error {
+		if name, ok := archive.ParseName(o.Name); ok {
+			each(name, o.Size)
+		}
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("the archive %s cannot be listed: %w", from, err)
+	}
+	return nil
+}
+
+func (c *Cluster) add(name archive.Name, size int64) {
+	in := c.instances[name.Instance]
+	if in == nil {
+		in = &instance{owner: name.Owner, files: map[string]int64{}}
+		c.instances[name.Instance] = in
+	}
+	in.bytes += size
+	name.Owner = in.owner // with the constants below, a name keeps no text of its own
+	switch name.Kind {
+	case archive.KindFile:
+		in.files[name.SHA256] = size
+		return
+	case archive.KindBase:
+		name.Kind = archive.KindBase
+		c.bases = append(c.bases, name)
+	case archive.KindSegment:
+		name.Kind = archive.KindSegment
+		c.segments = append(c.segments, name)
+	}
+	if name.Last >= in.end.Index {
+		in.end = pointOf(name)
+	}
+	if name.Last >= c.End.Index {
+		c.End = pointOf(name)
+	}
+}
+
+func (c *Cluster) sort() {
+	slices.SortFunc(c.bases, func(a, b archive.Name) int {
+		return cmp.Or(cmp.Compare(b.Last, a.Last), cmp.Compare(a.Instance, b.Instance))
+	})
+	slices.SortFunc(c.segments, func(a, b archive.Name) int {
+		return cmp.Or(cmp.Compare(a.First, b.First), cmp.Compare(a.Last, b.Last), cmp.Compare(a.Instance, b.Instance))
+	})
+}
+
+// closeGaps lists a cluster again if it has gaps. A listing of an archive that is being
+// written may miss a segment, and yet have the next.
+func (c *Cluster) closeGaps(ctx context.Context) error {
+	gaps := c.gaps()
+	if len(gaps) == 0 {
+		return nil
+	}
+	err := list(ctx, c.from, c.ID+"/", func(name archive.Name, size int64) {
+		inside := func(g Gap) bool { return name.First <= g.Last && name.Last >= g.First }
+		if name.Kind == archive.KindSegment && slices.ContainsFunc(gaps, inside) {
+			c.add(name, size)
+		}
+	})
+	c.sort()
+	return err
+}
+
+// Gap is a run of entries that no segment has.
+type Gap struct{ First, Last uint64 }
+
+// gaps returns those between the oldest base and the end.
+func (c *Cluster) gaps() (gaps []Gap) {
+	if len(c.bases) == 0 {
+		return nil
+	}
+	reached := c.bases[len(c.bases)-1].Last
+	for _, s := range c.segments {
+		if s.First > reached+1 {
+			gaps = append(gaps, Gap{reached + 1, s.First - 1})
+		}
+		reached = max(reached, s.Last)
+	}
+	if reached < c.End.Index {
+		gaps = append(gaps, Gap{reached + 1, c.End.Index})
+	}
+	return gaps
+}
+
+// Choose returns the cluster with that id. Without an id there must be only one,
+// because the newest may be that of a drill.
+func Choose(clusters []*Cluster, id string) (*Cluster, error) {
+	var lines []string
+	for _, c := range clusters {
+		if c.ID == id || id == "" && len(clusters) == 1 {
+			return c, nil
+		}
+		lines = append(lines, fmt.Sprintf("\n  %s, up to %v", c.ID, c.End))
+	}
+	if id != "" {
+		return nil, &Refusal{Why: fmt.Sprintf("the archive has no cluster %q, only:%s", id, strings.Join(lines, "")), Hint: "give one of these to --cluster-id"}
+	}
+	return nil, &Refusal{Why: "the archive has several clusters, and the newest may be that of a drill:" + strings.Join(lines, ""), Hint: "choose one with --cluster-id ID"}
+}
+
+// AnyCluster returns the id of a cluster that has an object in the archive, or "" if
+// there is none. It ends the listing as soon as it knows.
+func AnyCluster(ctx context.Context, from target.Target) (id string, err error) {
+	found := errors.New("found")
+	err = from.List(ctx, "", func(o target.Object) error {
+		if name, ok := archive.ParseName(o.Name); ok {
+			id = name.ClusterID
+			return found
+		}
+		return nil
+	})
+	if id != "" {
+		return id, nil
+	}
+	return "", err
+}

@@ -1,0 +1,146 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/onced/onced/internal/archive"
+)
+
+// silence is how far a part of the archive must be behind the rest to count as left.
+const silence = time.Hour
+
+// Overview describes the archive of one cluster. It rests on the listing and a few lists, so it
+// does not know of damage inside a file or a segment.
+type Overview struct {
+	ClusterID string
+	Earliest  Point // the oldest whole base; zero if there is none
+	Reach     Point // of a restore
+	End       Point // beyond Reach if a gap comes before it
+	Gaps      []Gap
+	Faults    []*Fault
+	Instances []Instance
+	Bytes     int64
+	Left      bool // it ended before another cluster began, or long before another's end
+}
+
+// Instance describes what one data directory has archived.
+type Instance struct {
+	ID              string
+	NodeID          string // "" without a readable list
+	Bases, Segments int
+	Bytes           int64
+	End             Point
+	Left            bool // its node has a newer instance, or it ended long before the others
+	Needed          bool // only if Left: without it, a restore would end earlier
+}
+
+// Inspect returns an overview of each of the clusters that Scan has returned.
+func Inspect(ctx context.Context, clusters []*Cluster) ([]Overview, error) {
+	var all []Overview
+	for _, c := range clusters {
+		o, err := newReader(c).inspect(ctx)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, o)
+	}
+	for i := range all {
+		end := all[i].End.Time
+		all[i].Left = slices.ContainsFunc(all, func(other Overview) bool {
+			return end < other.Earliest.Time || end.Add(silence) < other.End.Time
+		})
+	}
+	return all, nil
+}
+
+func (r *reader) inspect(ctx context.Context) (o Overview, err error) {
+	o = Overview{ClusterID: r.ID, End: r.End, Gaps: r.gaps()}
+	if o.Reach, err = r.reachWithout(ctx, ""); err != nil {
+		return o, err
+	}
+	oldest, err := r.firstWhole(ctx, slices.Backward(r.bases), "")
+	if err != nil {
+		return o, err
+	}
+	o.Earliest = pointOf(oldest)
+	for _, in := range r.instances {
+		described, err := r.describe(ctx, in)
+		if err != nil {
+			return o, err
+		}
+		o.Instances = append(o.Instances, described)
+		o.Bytes += described.Bytes
+	}
+	slices.SortFunc(o.Instances, func(a, b Instance) int {
+		return cmp.Or(cmp.Compare(a.NodeID, b.NodeID), cmp.Compare(a.End.Index, b.End.Index), cmp.Compare(a.ID, b.ID))
+	})
+	for i := range o.Instances {
+		in := &o.Instances[i]
+		in.Left = slices.ContainsFunc(o.Instances, func(other Instance) bool {
+			replaced := in.NodeID != "" && other.NodeID == in.NodeID && other.End.Index > in.End.Index
+			return replaced || in.End.Time.Add(silence) < other.End.Time && in.Bases+in.Segments > 0
+		})
+		if !in.Left {
+			continue
+		}
+		reach, err := r.reachWithout(ctx, in.ID)
+		if err != nil {
+			return o, err
+		}
+		in.Needed = reach.Index < o.Reach.Index
+	}
+	o.Faults = r.allFaults()
+	return o, nil
+}
+
+// reachWithout returns how far a restore would come without the objects of an instance, which may be "".
+func (r *reader) reachWithout(ctx context.Context, instance string) (Point, error) {
+	base, err := r.firstWhole(ctx, slices.All(r.bases), instance)
+	if err != nil || base == (archive.Name{}) {
+		return Point{}, err
+	}
+	others := func(s archive.Name) bool { return s.Instance != instance }
+	return r.route(pointOf(base), base.Owner, Until{}, others).reach, nil
+}
+
+// firstWhole returns the first whole base that is not of that instance, or the zero name.
+func (r *reader) firstWhole(ctx context.Context, bases iter.Seq2[int, archive.Name], except string) (archive.Name, error) {
+	for _, name := range bases {
+		if name.Instance == except {
+			continue
+		}
+		if _, err := r.wholeBase(ctx, name); !isFault(err) {
+			return name, err
+		}
+	}
+	return archive.Name{}, nil
+}
+
+func (r *reader) describe(ctx context.Context, in *instance) (Instance, error) {
+	d := Instance{ID: in.owner.Instance, Bytes: in.bytes, End: in.end}
+	for _, s := range r.segments {
+		if s.Owner == in.owner {
+			d.Segments++
+		}
+	}
+	for _, name := range r.bases {
+		if name.Owner != in.owner {
+			continue
+		}
+		d.Bases++
+		if d.NodeID != "" {
+			continue
+		}
+		b, err := r.base(ctx, name)
+		if err == nil {
+			d.NodeID = b.NodeID
+		} else if !isFault(err) {
+			return d, err
+		}
+	}
+	return d, nil
+}

@@ -1,0 +1,255 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/internal/archive"
+)
+
+// Replica is the state that a restore builds.
+type Replica interface {
+	// Install replaces the state by that of a base. write must put the files into dir. check
+	// gets their state before it is used. If the files are damaged, the error is fsm.ErrDamaged.
+	Install(b *archive.Base, write func(dir string) error, check func(*fsm.Machine) error) (*fsm.Machine, error)
+	// Apply applies the next entry to the machine that Install has returned.
+	Apply(*raft.Log) error
+}
+
+// Job is one restore or verification.
+type Job struct {
+	Until Until
+	// Progress is called often, with one of the steps. It may be nil.
+	Progress func(step Step, done, total int64)
+
+	*reader
+}
+
+// NewJob returns a job that reads a cluster's archive to its end.
+func NewJob(c *Cluster) *Job { return &Job{reader: newReader(c)} }
+
+// Step is a part of a job, with the unit of its progress.
+type Step struct{ Doing, Unit string }
+
+// Bytes is the unit of the steps that read files.
+const Bytes = "bytes"
+
+// The steps of a restore, in their order, and those of Verify.
+var (
+	Fetching  = Step{"fetching the base", Bytes}
+	Checking  = Step{"checking its records", "records"}
+	Replaying = Step{"replaying the log", "entries"}
+
+	ReadingFiles    = Step{"reading the files of all bases", Bytes}
+	ReadingSegments = Step{"reading all segments", "segments"}
+)
+
+func (j *Job) report(step Step, done, total int64) {
+	if j.Progress != nil {
+		j.Progress(step, done, total)
+	}
+}
+
+// Result describes the state that a restore has built.
+type Result struct {
+	Point            // of the last restored decision
+	StateHash uint64 // at that point, as the cluster had it
+	Records   int64
+	Base      Point
+	Segments  int
+
+	// What is wrong in the archive, and was replaced by other objects.
+	Faults      []*Fault
+	Differences []string // states that had another hash than the cluster's
+}
+
+// Refusal is the error of a restore that the archive does not allow.
+type Refusal struct {
+	Why, Hint string
+	Reach     uint64 // the --until that works; 0: none is known
+}
+
+func (r *Refusal) Error() string { return r.Why }
+
+func laterVersion(err error) *Refusal {
+	return &Refusal{Why: "a later version of onced has written the archive: " + err.Error(), Hint: "use that version"}
+}
+
+// endsAt returns the refusal of a restore that cannot go beyond p.
+func endsAt(p Point, why string) *Refusal {
+	hint := fmt.Sprintf("to restore up to %v, and forget what was decided later, give --until %d", p, p.Index)
+	return &Refusal{Why: why, Hint: hint, Reach: p.Index}
+}
+
+// difference is the refusal of a state that is not the one that the cluster had. The base is
+// to blame, or a segment, so another node's objects may do better.
+type difference struct{ *Refusal }
+
+// Run builds the state of the cluster at j.Until. It begins at the newest base that works.
+// The error is a *Refusal if the archive cannot give that state.
+func (j *Job) Run(ctx context.Context, to Replica) (Result, error) {
+	if j.Until.Index > j.End.Index {
+		return Result{}, &Refusal{Why: fmt.Sprintf("the archive ends at %v, before %v", j.End, j.Until), Hint: "to restore all of it, leave out --until"}
+	}
+	var differing []archive.Owner
+	var differences []string
+	var best *Refusal
+	for _, name := range j.bases {
+		if !j.Until.includes(pointOf(name)) || slices.Contains(differing, name.Owner) {
+			continue
+		}
+		result, err := j.runFrom(ctx, name, to)
+		differs, isDifference := errors.AsType[difference](err)
+		refusal, isRefusal := errors.AsType[*Refusal](err)
+		switch {
+		case err == nil:
+			result.Faults, result.Differences = j.allFaults(), differences
+			return result, nil
+		case isFault(err):
+		case isDifference:
+			differing = append(differing, name.Owner)
+			differences = append(differences, differs.Why)
+			best = further(best, differs.Refusal)
+		case isRefusal && refusal.Reach > 0: // an older base meets the same gap
+			return Result{}, further(best, refusal)
+		default:
+			return Result{}, err
+		}
+	}
+	if best != nil {
+		return Result{}, best
+	}
+	return Result{}, j.noBase()
+}
+
+func further(a, b *Refusal) *Refusal {
+	if a == nil || b.Reach > a.Reach {
+		return b
+	}
+	return a
+}
+
+func (j *Job) noBase() *Refusal {
+	if len(j.bases) == 0 {
+		return &Refusal{Why: "the archive of cluster " + j.ID + " has no base yet", Hint: "restore a backup instead"}
+	}
+	if oldest := pointOf(j.bases[len(j.bases)-1]); !j.Until.includes(oldest) {
+		return &Refusal{Why: fmt.Sprintf("the archive begins at %v, after %v", oldest, j.Until), Hint: "give a later --until, or restore a backup instead"}
+	}
+	return &Refusal{Why: "no base can be used:" + listed(j.allFaults()), Hint: "put these objects back, or restore a backup instead"}
+}
+
+// runFrom is Run for one base. A *Fault means that the base cannot be used.
+func (j *Job) runFrom(ctx context.Context, name archive.Name, to Replica) (Result, error) {
+	b, err := j.wholeBase(ctx, name)
+	if err != nil {
+		return Result{}, err
+	}
+	if _, err := j.routeFrom(pointOf(name), name.Owner); err != nil { // before the long part
+		return Result{}, err
+	}
+	m, err := j.install(ctx, b, to)
+	if err != nil {
+		return Result{}, err
+	}
+	r := replay{Job: j, to: to, machine: m, base: name, at: pointOf(name), checked: pointOf(name)}
+	if err := r.run(ctx); err != nil {
+		return Result{}, err
+	}
+	return Result{Point: Point{m.Index(), m.Now()}, StateHash: m.StateHash(), Records: m.RecordCount(), Base: pointOf(name), Segments: r.used}, nil
+}
+
+// routeFrom returns the segments from p to the target, or refuses the gap on the way.
+func (j *Job) routeFrom(p Point, owner archive.Owner) (route, error) {
+	r := j.route(p, owner, j.Until, j.usable)
+	if r.complete {
+		return r, nil
+	}
+	gap := j.gapAfter(r.reach.Index, j.usable)
+	why := fmt.Sprintf("the archive lacks the entries %d to %d, and a restore never passes a gap", gap.First, gap.Last)
+	if faults := j.allFaults(); len(faults) > 0 {
+		why += ". These objects cannot be used:" + listed(faults)
+	}
+	return r, endsAt(r.reach, why)
+}
+
+func (j *Job) install(ctx context.Context, b *archive.Base, to Replica) (*fsm.Machine, error) {
+	var unfetched error
+	write := func(dir string) error {
+		unfetched = j.fetchFiles(ctx, b, dir)
+		return unfetched
+	}
+	m, err := to.Install(b, write, func(m *fsm.Machine) error { return j.checkState(ctx, b, m) })
+	switch {
+	case ctx.Err() != nil:
+		return nil, ctx.Err()
+	case unfetched != nil:
+		return nil, unfetched
+	case errors.Is(err, fsm.ErrUnknownFormat):
+		return nil, laterVersion(err)
+	case errors.Is(err, fsm.ErrDamaged):
+		return nil, j.note(b.Name(), err)
+	}
+	return m, err
+}
+
+func (j *Job) fetchFiles(ctx context.Context, b *archive.Base, dir string) error {
+	var done int64
+	total := b.Size()
+	fetch := func(ctx context.Context, f archive.File) (struct{}, error) {
+		return struct{}{}, j.withCopyOf(b, f, func(name archive.Name) error {
+			return j.try(ctx, name, func() error { return j.fetchFile(ctx, name, f.Size, filepath.Join(dir, f.Name)) })
+		})
+	}
+	return inOrder(ctx, b.Files, filesAtOnce, fetch, func(f archive.File, _ struct{}, err error) error {
+		done += f.Size
+		j.report(Fetching, done, total)
+		return err
+	})
+}
+
+func (j *Job) fetchFile(ctx context.Context, name archive.Name, size int64, path string) error {
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return localError{err}
+	}
+	err = j.copyFile(ctx, file, name, size)
+	if closed := file.Close(); err == nil && closed != nil {
+		return localError{closed}
+	}
+	return err
+}
+
+// checkState compares a state with its list, and its records with its hash.
+func (j *Job) checkState(ctx context.Context, b *archive.Base, m *fsm.Machine) error {
+	if m.StateHash() != b.StateHash || m.ClusterID() != b.ClusterID || m.Index() > b.Index {
+		return fmt.Errorf("%w: its files have the state %016x at index %d, and it names %016x", fsm.ErrDamaged, m.StateHash(), m.Index(), b.StateHash)
+	}
+	total := m.RecordCount()
+	_, err := m.CheckRecords(func(read int64) bool {
+		j.report(Checking, read, total)
+		return ctx.Err() != nil
+	})
+	return err
+}
+
+// listed returns the first faults, each on a new line.
+func listed(faults []*Fault) string {
+	const most = 10
+	var lines []string
+	for _, f := range faults[:min(most, len(faults))] {
+		lines = append(lines, f.Error())
+	}
+	if len(faults) > most {
+		lines = append(lines, fmt.Sprintf("and %d more", len(faults)-most))
+	}
+	return "\n  " + strings.Join(lines, "\n  ")
+}
