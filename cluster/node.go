@@ -100,7 +100,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	n.leases = n.fsm.leases
 	n.pulse = newPulse(cfg.Rand, time.Now)
 	n.task(n.pulse.beat)
-	n.fsm.onApplied = cfg.onApplied
+	n.fsm.onApplied = traceHashes(cfg.onApplied)
 	n.fsm.known, n.fsm.onLevel = cfg.level, n.levelRose
 	n.batch = newBatcher(n, maxEntryCommands, n.leads, n.commitCurrent)
 	n.forwarder = newBatcher(n, maxForwardCommands, func() error { return nil }, n.forwardBatch)
