@@ -213,7 +213,7 @@ func TestJoinedAfterLogTimeJumped(t *testing.T) {
 }
 
 func TestJoinedCallerLeaves(t *testing.T) {
-	for _, after := range []time.Duration{5 * ms, 50 * ms} {
+	for _, after := range []time.Duration{5 * ms, 150 * ms} {
 		t.Run(after.String(), func(t *testing.T) {
 			joinTest(t, func(t *testing.T, b *busy) {
 				b.takes.Store(int64(100 * ms))

@@ -95,8 +95,32 @@ func TestAStallMakesLargerRequestsAndNotMore(t *testing.T) {
 		l.log <- struct{}{}
 		time.AfterFunc(1500*ms, func() { <-l.log })
 		done := offer(300, 5*ms, func(i int) error { return l.work(client.Call{Key: nth(i)}, 0) })
-		if done != 300 || l.most > 6 {
+		if done != 300 || l.most > 4 {
 			t.Errorf("%d calls succeeded, with %d requests at once", done, l.most)
+		}
+	})
+}
+
+// Many clients are late at the same moment. If each opened connections, the cluster would get later.
+func TestOnlyAClusterThatStaysSlowGetsMoreConnections(t *testing.T) {
+	surgeTest(t, func(t *testing.T, l *limited) {
+		l.takes.Store(int64(200 * ms))
+		var slowest atomic.Int64
+		calls := func(first, n int) {
+			slowest.Store(0)
+			offer(n, 70*ms, func(i int) error {
+				began := time.Now()
+				mustReserve(t, l.c, nth(first+i))
+				slowest.Store(max(slowest.Load(), int64(time.Since(began))))
+				return nil
+			})
+		}
+		if calls(0, 70); l.most != 1 {
+			t.Errorf("%d requests at once in the first 5 s", l.most)
+		}
+		calls(100, 500)
+		if calls(1000, 70); time.Duration(slowest.Load()) > 210*ms {
+			t.Errorf("after 40 s a call still takes %s", time.Duration(slowest.Load()))
 		}
 	})
 }

@@ -71,7 +71,7 @@ func TestDialsTakeTurnsAndFailTogether(t *testing.T) {
 		err   error
 		takes time.Duration
 	}{
-		"a node that is slow":       {nil, 5 * time.Second},
+		"a node that is slow":       {nil, 7 * time.Second}, // 1, 2, 3, and then 4 at a time
 		"a host that never answers": {errors.New("timeout"), time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {

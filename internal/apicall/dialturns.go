@@ -8,6 +8,8 @@ import (
 )
 
 // dialsAtOnce limits the connections to one node that are being opened, with their handshakes.
+// The limit begins at one, and each success raises it: a node that is behind with its handshakes
+// does not get another from each retry.
 const dialsAtOnce = 4
 
 // wantedKey is the context key of a channel that is closed when a request has ended. net/http
@@ -23,12 +25,13 @@ func LimitDials(t *http.Transport) {
 }
 
 type dialTurns struct {
-	mu        sync.Mutex // guards byAddress, and users and next of its queues
+	mu        sync.Mutex // guards byAddress, and all in its queues but turns
 	byAddress map[string]*dialQueue
 }
 
 type dialQueue struct {
 	turns chan struct{}
+	held  int // turns that nobody gets yet
 	users int
 	next  *dialFailure
 }
@@ -56,7 +59,9 @@ func (d *dialTurns) limit(dial dialFunc) dialFunc {
 			return nil, &net.OpError{Op: "dial", Net: network, Err: context.Cause(ctx)}
 		}
 		conn, err := dial(ctx, network, address)
-		if err != nil && ctx.Err() == nil {
+		if err == nil {
+			d.widen(q)
+		} else if ctx.Err() == nil {
 			d.fail(q, err)
 		}
 		return conn, err
@@ -69,6 +74,9 @@ func (d *dialTurns) enter(address string) (*dialQueue, *dialFailure) {
 	q := d.byAddress[address]
 	if q == nil {
 		q = &dialQueue{turns: make(chan struct{}, dialsAtOnce), next: &dialFailure{happened: make(chan struct{})}}
+		for ; q.held < dialsAtOnce-1; q.held++ {
+			q.turns <- struct{}{}
+		}
 		d.byAddress[address] = q
 	}
 	q.users++
@@ -80,6 +88,15 @@ func (d *dialTurns) leave(address string, q *dialQueue) {
 	defer d.mu.Unlock()
 	if q.users--; q.users == 0 {
 		delete(d.byAddress, address)
+	}
+}
+
+func (d *dialTurns) widen(q *dialQueue) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if q.held > 0 {
+		q.held--
+		<-q.turns
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 // connection, and a handshake costs a node several times as much as a call.
 const (
 	// linger is how long a request that is under way holds back the next one. Each further one of
-	// the same kind holds it back four times as long, up to longestLinger.
+	// the same kind holds it back four times as long, and one beyond the width for longestLinger.
 	linger        = 10 * time.Millisecond
 	longestLinger = time.Second
 	// stalled is the time without a decision which suggests that the cluster does not decide.
@@ -31,6 +31,7 @@ type lanes struct {
 	mu     sync.Mutex       // guards all below, the lanes, and where their riders are
 	inUse  map[laneID]*lane // those with a request under way
 	closed time.Time        // until then all tries go alone
+	width  width
 
 	soon   chan struct{} // see shortly
 	soonAt time.Time
@@ -138,8 +139,11 @@ func (l *lane) lingered(claims bool) (at time.Time, same int) {
 			same++
 		}
 	}
-	if same > 1 {
-		at = later(at, newest.Add(min(linger<<(2*(same-1)), longestLinger)))
+	switch {
+	case same > l.e.lanes.width.spare:
+		at = later(at, newest.Add(longestLinger))
+	case same > 1:
+		at = later(at, newest.Add(linger<<(2*(same-1))))
 	}
 	return at, same
 }
@@ -266,6 +270,8 @@ func (l *lane) land(f *flight, a *Answer, err error) {
 	if f.claims > 0 {
 		l.s.window.hear(f, l.claiming, now, a, err)
 	}
+	held := l.line(f.claims > 0).riders.Len() > 0
+	l.e.lanes.width.hear(now.Sub(f.began), held, a, err)
 	i := slices.Index(l.flights, f)
 	l.flights = slices.Delete(l.flights, i, i+1)
 	l.claiming -= f.claims
