@@ -52,12 +52,13 @@ func (a *archiver) finish() {
 	}
 }
 
-// held returns the last entry that the archive has, as for a member, or 0.
-func (a *archiver) held() uint64 {
+// held returns the entries after which the archive needs the log, as for members.
+func (a *archiver) held() []uint64 {
 	if a == nil {
-		return 0
+		return nil
 	}
-	return a.writer.Archived()
+	now, atNextStart := a.writer.Archived()
+	return []uint64{now, atNextStart}
 }
 
 // status returns the archive's part of a pong.

@@ -19,7 +19,7 @@ const (
 func (n *Node) boundLog(ctx context.Context) {
 	for !beat(ctx, boundLogEvery) {
 		n.store.MeasureCompaction()
-		n.store.KeepLog(append(n.heldByOthers(), n.archiver.held()), n.fsm.now().Time, n.space())
+		n.keepLog()
 		var unmarked error // raft has logged it
 		err := n.store.BoundLog(n.space(), func() { unmarked = await(ctx, n.raft.Load().Snapshot()) })
 		if err != nil {
@@ -29,6 +29,11 @@ func (n *Node) boundLog(ctx context.Context) {
 			sleep(ctx, purgeEvery)
 		}
 	}
+}
+
+// keepLog keeps the entries that other members or the archive lack.
+func (n *Node) keepLog() {
+	n.store.KeepLog(append(n.heldByOthers(), n.archiver.held()...), n.fsm.now().Time, n.space())
 }
 
 // heldByOthers returns, for each other member, an entry that it certainly has, or 0. The

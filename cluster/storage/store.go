@@ -408,15 +408,25 @@ func (s *Store) Sizes() (logBytes, stateBytes int64) {
 	return sizeOf(filepath.Join(s.dir, LogDir)), sizeOf(filepath.Join(s.dir, SnapshotsDir)) + sizeOf(filepath.Join(s.dir, StateDir))
 }
 
-// sizeOf returns the bytes of a file, or of all files in a directory.
+// sizeOf returns the bytes of a file, or of all files in a directory. A file that a checkpoint
+// has linked counts once.
 func sizeOf(path string) (n int64) {
+	counted := map[uint64]bool{}
 	_ = filepath.WalkDir(path, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return nil // it is missing, or just being removed
 		}
-		if st, err := d.Info(); err == nil {
-			n += st.Size()
+		st, err := d.Info()
+		if err != nil {
+			return nil
 		}
+		if file, ok := st.Sys().(*syscall.Stat_t); ok && file.Nlink > 1 {
+			if counted[file.Ino] {
+				return nil
+			}
+			counted[file.Ino] = true
+		}
+		n += st.Size()
 		return nil
 	})
 	return n

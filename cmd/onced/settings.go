@@ -177,7 +177,7 @@ func (s setting) namesPath(value string) bool {
 
 const (
 	archiveUsage     = "directory or s3://bucket/prefix?endpoint=URL&region=NAME for a continuous archive, from which a restore loses about a second (default: no archive)"
-	archiveKeepUsage = "how far back the archive can restore, 1h or more; until then it also has responses that were redacted or have expired"
+	archiveKeepUsage = "age at which bases and segments are removed from the archive, 1h or more; until then it also has responses that were redacted or have expired"
 )
 
 var serverSettings = []setting{

@@ -106,6 +106,9 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reading *readin
 	if cluster.Encryption != nil {
 		fmt.Fprintf(a.stdout, "\n%s\n", encryptionLine(cluster.Encryption))
 	}
+	if line := archiveLine(cluster.Nodes); line != "" {
+		fmt.Fprintf(a.stdout, "\n%s\n", line)
+	}
 	if withoutKeys {
 		fmt.Fprintf(a.stdout, "\nThe uncertain keys cannot be listed, and the counts below may be old: %s\n", unlisted.Problem.Detail)
 	} else if err := a.printWaiting(waiting); err != nil {

@@ -3,13 +3,16 @@ package archive
 import (
 	"context"
 	"errors"
+	"math"
 	"time"
 )
 
 const (
-	firstRetry       = time.Second
-	lastBaseRetry    = time.Minute
-	lastRemovalRetry = 10 * time.Minute
+	firstRetry = time.Second
+	lastRetry  = time.Minute
+	// hurriedRetry is the pause after a failure once there is news. It keeps a target that comes and
+	// goes from causing a checkpoint each second.
+	hurriedRetry = 5 * time.Second
 )
 
 // baseWriter writes bases and removes old objects. One goroutine does both, so that nothing is
@@ -44,9 +47,16 @@ func (s *schedule) failed(longest time.Duration) {
 	s.next = time.Now().Add(s.retry)
 }
 
+// hurry shortens the pause after a failure.
+func (s *schedule) hurry() {
+	if s.retry > hurriedRetry {
+		s.next, s.retry = s.next.Add(hurriedRetry-s.retry), hurriedRetry
+	}
+}
+
 func (w *baseWriter) run(ctx context.Context) {
 	select {
-	case <-w.ledger.wantsBase: // the first run has begun
+	case <-w.ledger.news: // the first run has begun
 	case <-ctx.Done():
 		return
 	}
@@ -55,18 +65,29 @@ func (w *baseWriter) run(ctx context.Context) {
 		if !ok {
 			return // the node has halted
 		}
-		_, anchored := w.ledger.run()
-		if w.base.due() || !anchored && w.base.retry == 0 {
+		if w.baseIsDue() {
 			w.tryBase(ctx, p)
 		}
-		if w.removal.due() {
+		if w.removal.due() || w.crowdsData(ctx) {
 			w.tryRemoval(ctx, p)
 		}
 		pause := min(time.Until(w.base.next), time.Until(w.removal.next))
-		if sleep(ctx, pause, w.ledger.wantsBase) {
+		select {
+		case <-time.After(pause):
+		case <-w.ledger.news:
+			w.base.hurry()
+			w.removal.hurry()
+		case <-ctx.Done():
+		}
+		if ctx.Err() != nil {
 			return
 		}
 	}
+}
+
+func (w *baseWriter) baseIsDue() bool {
+	_, anchored := w.ledger.run()
+	return w.base.due() || !anchored && w.base.retry == 0
 }
 
 func (w *baseWriter) tryBase(ctx context.Context, p Position) {
@@ -82,11 +103,11 @@ func (w *baseWriter) tryBase(ctx context.Context, p Position) {
 	}
 	w.ledger.report(jobBase, err)
 	if err != nil {
-		w.base.failed(min(lastBaseRetry, w.BaseEvery))
+		w.base.failed(min(lastRetry, w.BaseEvery))
 		return
 	}
 	w.base.worked(pause)
-	if w.newest != before {
+	if w.newest != before || w.removal.retry > 0 {
 		w.removal.next = time.Now()
 	}
 }
@@ -116,13 +137,22 @@ func (w *baseWriter) renewBase(ctx context.Context, p Position) (pause time.Dura
 
 // tryRemoval also runs while bases fail: the target may be full.
 func (w *baseWriter) tryRemoval(ctx context.Context, p Position) {
-	err := w.remove(ctx, p.Owner, p.Now.Add(-w.Keep))
+	before := p.Now.Add(-w.Keep)
+	if w.crowdsData(ctx) {
+		before = math.MaxInt64
+	}
+	err := w.remove(ctx, p.Owner, before)
 	if ctx.Err() != nil {
+		return
+	}
+	if errors.Is(err, errGaveWay) {
+		w.ledger.report(jobRemoval, nil)
+		w.removal.worked(0)
 		return
 	}
 	w.ledger.report(jobRemoval, err)
 	if err != nil {
-		w.removal.failed(min(lastRemovalRetry, w.BaseEvery))
+		w.removal.failed(min(lastRetry, w.BaseEvery))
 		return
 	}
 	// The next base should come first. Its removal then takes the place of this one.

@@ -36,8 +36,9 @@ type failure struct {
 // Its lock is never held during I/O.
 type ledger struct {
 	log *slog.Logger
-	// wantsBase holds a value after a run has begun that no base leads up to.
-	wantsBase chan struct{}
+	// news holds a value for the writer of bases: a run has begun that no base leads up to, or the
+	// segments have begun or ceased to fail.
+	news chan struct{}
 
 	mu sync.Mutex
 	// A run is the segments since the start or the last gap. It has all entries after runFrom, up
@@ -51,11 +52,12 @@ type ledger struct {
 	idleUpTo  uint64 // no entry after the run and up to this one decides anything
 
 	behindSince time.Time // zero: the node keeps up with the cluster
+	sentSince   time.Time // of the first try of a segment that is not confirmed yet; zero: none
 	failures    [jobCount]failure
 }
 
 func newLedger(log *slog.Logger) *ledger {
-	return &ledger{log: log, wantsBase: make(chan struct{}, 1), reachSeen: time.Now()}
+	return &ledger{log: log, news: make(chan struct{}, 1), reachSeen: time.Now()}
 }
 
 // anchored reports whether a restore would get to the run, and so to its end.
@@ -66,11 +68,14 @@ func (l *ledger) beginRun(from point) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.runFrom, l.runEnd, l.runSeen = from.index, from, time.Time{}
-	if l.anchored() {
-		return
+	if !l.anchored() {
+		l.tell()
 	}
+}
+
+func (l *ledger) tell() {
 	select {
-	case l.wantsBase <- struct{}{}:
+	case l.news <- struct{}{}:
 	default:
 	}
 }
@@ -79,8 +84,15 @@ func (l *ledger) beginRun(from point) {
 func (l *ledger) extendRun(end point, seen time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.runEnd, l.runSeen = end, seen
+	l.runEnd, l.runSeen, l.sentSince = end, seen, time.Time{}
 	l.followRun()
+}
+
+// sending notes the first try of a segment.
+func (l *ledger) sending() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.sentSince = time.Now()
 }
 
 // idle notes that the node was at index at seen, and had decided nothing after the run.
@@ -155,6 +167,9 @@ func (l *ledger) report(j job, err error) {
 	}
 	l.mu.Unlock()
 
+	if j == jobSegments && (err == nil) != (was.err == nil) {
+		l.tell()
+	}
 	switch {
 	case err != nil && was.err == nil:
 		l.log.Warn("archiving fails, and will be tried again", "part", jobNames[j], "error", err)

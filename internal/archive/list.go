@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"math"
 	"strings"
 
 	"github.com/onced/onced/fsm"
@@ -73,11 +74,13 @@ func DecodeBase(r io.Reader) (*Base, error) {
 		return nil, damaged("it lacks its cluster, its instance or its files")
 	}
 	seen := map[string]bool{}
+	left := int64(math.MaxInt64) // the sum of the sizes must not overflow
 	for _, f := range b.Files {
-		if !isFileName(f.Name) || seen[f.Name] || f.Size < 0 || !isSHA256(f.SHA256) {
+		if !isFileName(f.Name) || seen[f.Name] || f.Size < 0 || f.Size > left || !isSHA256(f.SHA256) {
 			return nil, damaged("its entry for the file %.80q is malformed", f.Name)
 		}
 		seen[f.Name] = true
+		left -= f.Size
 	}
 	return b, nil
 }

@@ -2,11 +2,33 @@ package archive
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"time"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/internal/archive/target"
 )
+
+// removalTurn is how long removal may keep a base waiting. After a long failure, or a lower
+// --archive-keep, it can take hours.
+const removalTurn = time.Minute
+
+var errGaveWay = errors.New("a base is due")
+
+// deleter returns a function that deletes objects, until it has had its turn and a base is due.
+func (w *baseWriter) deleter(ctx context.Context) func(name string) error {
+	var began time.Time
+	return func(name string) error {
+		if began.IsZero() {
+			began = time.Now()
+		}
+		if time.Since(began) >= removalTurn && w.baseIsDue() {
+			return errGaveWay
+		}
+		return w.Target.Delete(ctx, name)
+	}
+}
 
 // remove deletes this node's objects that are older than before, and that no kept base needs.
 // Lists go first, so that after any failure each list that is left still has its files and segments.
@@ -23,8 +45,9 @@ func (w *baseWriter) remove(ctx context.Context, owner Owner, before fsm.Time) e
 	if err != nil || expired == len(names) {
 		return err // without a whole base, anything may still be of use
 	}
+	remove := w.deleter(ctx)
 	for _, name := range names[:expired] {
-		if err := w.Target.Delete(ctx, name.String()); err != nil {
+		if err := remove(name.String()); err != nil {
 			return err
 		}
 	}
@@ -35,7 +58,7 @@ func (w *baseWriter) remove(ctx context.Context, owner Owner, before fsm.Time) e
 		if needed[sum] || fsm.TimeOf(o.Modified) >= before {
 			continue
 		}
-		if err := w.Target.Delete(ctx, o.Name); err != nil {
+		if err := remove(o.Name); err != nil {
 			return err
 		}
 	}
@@ -44,7 +67,7 @@ func (w *baseWriter) remove(ctx context.Context, owner Owner, before fsm.Time) e
 		if n.Last > oldest.Last || n.Time >= before {
 			return nil
 		}
-		return w.Target.Delete(ctx, o.Name)
+		return remove(o.Name)
 	})
 }
 

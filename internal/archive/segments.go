@@ -45,7 +45,7 @@ func (w *segmentWriter) run(ctx context.Context) {
 		if w.bookmark.due() {
 			w.saveBookmark()
 		}
-		if sleep(ctx, w.untilTurn(), nil) {
+		if sleep(ctx, w.untilTurn()) {
 			return
 		}
 	}
@@ -73,7 +73,8 @@ func (w *segmentWriter) catchUp(ctx context.Context, patience time.Duration) err
 	if w.end.index == 0 {
 		w.resume(p)
 	}
-	if w.pending == nil && time.Since(w.wroteAt) < patience && w.isIdle(p) {
+	mayWait := time.Since(w.wroteAt) < patience || w.end.index >= p.Index
+	if w.pending == nil && mayWait && w.isIdle(p) {
 		w.ledger.idle(w.idleUpTo, seen)
 		return nil
 	}
@@ -81,6 +82,7 @@ func (w *segmentWriter) catchUp(ctx context.Context, patience time.Duration) err
 		if err := w.writeNext(ctx, p, seen); err != nil {
 			return err
 		}
+		w.ledger.report(jobSegments, nil) // a backlog can take long
 		if w.bookmark.due() {
 			w.saveBookmark()
 		}
@@ -145,6 +147,10 @@ func (w *segmentWriter) writeNext(ctx context.Context, p Position, seen time.Tim
 			return err
 		}
 		w.pending = &pendingSegment{s.Name(), w.encoder.encode(s), seen.Add(-p.Time.Sub(s.Time))}
+		w.ledger.sending()
+	}
+	if w.crowdsData(ctx) {
+		return errCrowds
 	}
 	s := w.pending
 	if err := w.put(ctx, s.name, bytes.NewReader(s.object), int64(len(s.object))); err != nil {

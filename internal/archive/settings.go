@@ -11,21 +11,26 @@ import (
 	"github.com/onced/onced/internal/archive/target"
 )
 
-// DefaultKeep is how long objects stay, unless Settings say otherwise.
-const DefaultKeep = "48h"
+const (
+	// DefaultKeep is the default of --archive-keep.
+	DefaultKeep = "48h"
+
+	defaultKeep      = 48 * time.Hour
+	defaultBaseEvery = time.Hour
+)
 
 // Settings say where and for how long a node archives.
 type Settings struct {
 	Target    target.Target
-	Keep      time.Duration
-	BaseEvery time.Duration // an hour, except in tests
+	Keep      time.Duration // 0: DefaultKeep
+	BaseEvery time.Duration // for tests; 0: an hour
 }
 
 // ParseSettings checks the values of --archive and --archive-keep, and the time between bases,
 // which only tests give. It returns nil if url is empty. It does no I/O, and no error quotes url.
 func ParseSettings(url, keep, baseEvery, dataDir string) (s *Settings, err error) {
 	s = &Settings{}
-	if s.BaseEvery, err = idem.DurationOf(cmp.Or(baseEvery, "1h")); err != nil || s.BaseEvery <= 0 {
+	if s.BaseEvery, err = idem.DurationOf(cmp.Or(baseEvery, defaultBaseEvery.String())); err != nil || s.BaseEvery <= 0 {
 		return nil, fmt.Errorf("ONCED_ARCHIVE_BASE_EVERY %q: use a duration above zero", baseEvery)
 	}
 	least := time.Hour

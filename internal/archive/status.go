@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -12,6 +13,8 @@ const (
 	warnOfFailure = 10 * time.Second
 	warnOfLag     = time.Minute
 )
+
+var errNoResponse = fmt.Errorf("segments: a write has not ended within %v", warnOfFailure)
 
 // Status says how far a restore from this node's part of the archive would reach.
 type Status struct {
@@ -32,12 +35,22 @@ func (w *Writer) Status() Status {
 	if !l.behindSince.IsZero() {
 		s.Lag = max(s.Lag, time.Since(l.behindSince))
 	}
-	for _, f := range l.failures {
+	for _, f := range l.presentFailures() {
 		if s.Err == nil {
 			s.Err = f.err
 		}
 	}
 	return s
+}
+
+// presentFailures counts a segment as failing from its first try, also while the target has not
+// responded. The ledger must be locked.
+func (l *ledger) presentFailures() [jobCount]failure {
+	all := l.failures
+	if !l.sentSince.IsZero() && time.Since(l.sentSince) >= warnOfFailure {
+		all[jobSegments] = failure{cmp.Or(all[jobSegments].err, errNoResponse), l.sentSince}
+	}
+	return all
 }
 
 // ownLag returns for how long this node has had more than the archive. The ledger must be locked.
@@ -58,7 +71,7 @@ func (w *Writer) Warnings() []idem.Warning {
 	if l.reach.index > 0 {
 		reach = "a restore would end at " + idem.Timestamp(l.reach.time.Std())
 	}
-	for j, f := range l.failures {
+	for j, f := range l.presentFailures() {
 		if f.err == nil || time.Since(f.since) < warnOfFailure {
 			continue
 		}

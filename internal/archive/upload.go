@@ -14,8 +14,13 @@ import (
 	"github.com/onced/onced/internal/pace"
 )
 
-// checkpointTime limits how long a checkpoint keeps files that the state has deleted.
-const checkpointTime = time.Hour
+const (
+	// checkpointTime limits how long a checkpoint keeps files that the state has deleted.
+	checkpointTime = time.Hour
+	// provenAfter is longer than any call to the target that makes no progress. An upload that has
+	// lasted so long ends the warnings about earlier failures.
+	provenAfter = time.Minute
+)
 
 var (
 	errTight   = errors.New("the data disk has less than twice its reserve left, and a base would hold on to more of it")
@@ -39,7 +44,7 @@ func (w *baseWriter) writeBase(ctx context.Context, owner Owner) error {
 	list := checkpoint.List()
 	list.Instance, list.NodeID = owner.Instance, w.nodeID
 	uploaded, err := w.uploadFiles(ctx, checkpoint, list, stored)
-	if err := errors.Join(err, checkpoint.Close()); err != nil {
+	if err := cmp.Or(err, checkpoint.Close()); err != nil {
 		return err
 	}
 	object := list.Encode()
@@ -105,9 +110,13 @@ func (w *baseWriter) limitCheckpoint(ctx context.Context) (limited context.Conte
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		for began := time.Now(); !sleep(limited, time.Second, nil); {
+		for began := time.Now(); !sleep(limited, time.Second); {
 			if w.source.DiskIsTight() {
 				cancel(errTight)
+			}
+			if time.Since(began) >= provenAfter {
+				w.ledger.report(jobBase, nil)
+				w.ledger.report(jobRemoval, nil) // it cannot be tried during a base
 			}
 			if time.Since(began) >= checkpointTime {
 				cancel(errTooLong)
@@ -144,6 +153,6 @@ func (w *baseWriter) uploadFile(ctx context.Context, checkpoint Checkpoint, owne
 	if f.Stamp != "" {
 		w.hashes[f.Stamp] = f.SHA256
 	}
-	sleep(ctx, time.Until(restUntil), nil)
+	sleep(ctx, time.Until(restUntil))
 	return sent, ctx.Err()
 }

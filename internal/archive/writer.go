@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/onced/onced/internal/archive/target"
+	"github.com/onced/onced/internal/fsguard"
 )
 
 const (
@@ -33,6 +34,8 @@ type Writer struct {
 type shared struct {
 	Settings
 	source  Source
+	dataDir string
+	guard   *fsguard.Guard
 	ledger  *ledger
 	log     *slog.Logger
 	written *prometheus.CounterVec
@@ -40,8 +43,8 @@ type shared struct {
 
 // NewWriter reads the bookmark in dataDir. It does not call the target.
 func NewWriter(s Settings, nodeID, dataDir string, source Source, log *slog.Logger) *Writer {
-	s.Keep = cmp.Or(s.Keep, 48*time.Hour)
-	s.BaseEvery = cmp.Or(s.BaseEvery, time.Hour)
+	s.Keep = cmp.Or(s.Keep, defaultKeep)
+	s.BaseEvery = cmp.Or(s.BaseEvery, defaultBaseEvery)
 	w := &Writer{ledger: newLedger(log)}
 	written := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "onced_archive_written_bytes_total",
@@ -56,7 +59,7 @@ func NewWriter(s Settings, nodeID, dataDir string, source Source, log *slog.Logg
 	}, func() float64 { return w.Status().Lag.Seconds() })
 	w.metrics = []prometheus.Collector{written, lag}
 
-	common := shared{Settings: s, source: source, ledger: w.ledger, log: log, written: written}
+	common := shared{Settings: s, source: source, dataDir: dataDir, guard: &fsguard.Guard{}, ledger: w.ledger, log: log, written: written}
 	w.segments.shared = common
 	w.segments.bookmark.open(dataDir, s.Target.String(), log)
 	w.bases = baseWriter{shared: common, nodeID: nodeID, hashes: map[string]string{}}
@@ -82,9 +85,12 @@ func (w *Writer) Finish() {
 	w.segments.saveBookmark()
 }
 
-// Archived returns the entry after which the next start would continue, or 0. The log should keep
-// all later ones.
-func (w *Writer) Archived() uint64 { return w.segments.bookmark.index.Load() }
+// Archived returns the entry after which the segments continue now, and that after which they
+// would at the next start, or 0. The log should keep all later ones.
+func (w *Writer) Archived() (now, atNextStart uint64) {
+	now, _ = w.ledger.run()
+	return now, w.segments.bookmark.index.Load()
+}
 
 // Describe implements prometheus.Collector.
 func (w *Writer) Describe(ch chan<- *prometheus.Desc) {
@@ -119,13 +125,12 @@ func (s *shared) list(ctx context.Context, owner Owner, kind Kind, each func(Nam
 	})
 }
 
-// sleep waits for d, or until wake has a value. It reports whether ctx ended first.
-func sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) (ended bool) {
+// sleep waits for d. It reports whether ctx ended first.
+func sleep(ctx context.Context, d time.Duration) (ended bool) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
-	case <-wake:
 	case <-ctx.Done():
 	}
 	return ctx.Err() != nil
