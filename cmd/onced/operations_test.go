@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -132,6 +133,14 @@ func TestSystemdUnit(t *testing.T) {
 	for _, line := range []string{"ExecStart=/usr/local/bin/onced server --config ", "RestartPreventExitStatus=70 78\n", "Environment=ONCED_DATA_DIR=%S/onced\n", "TimeoutStopSec="} {
 		if !strings.Contains(string(unit), line) {
 			t.Errorf("no %q in the unit", line)
+		}
+	}
+	// systemd looks into each directory that these name, and waits if that hangs.
+	for line := range strings.Lines(string(unit)) {
+		name, _, _ := strings.Cut(line, "=")
+		waits := slices.Contains([]string{"StateDirectory", "ReadWritePaths", "BindPaths", "RequiresMountsFor"}, name)
+		if waits && line != "StateDirectory=onced\n" {
+			t.Errorf("a start must wait only for the data directory, but the unit has %s", line)
 		}
 	}
 }

@@ -20,10 +20,23 @@ storage:
   size: 20Gi
   className: "" # the default class
 
+# A continuous archive, from which a restore loses only seconds (docs/kubernetes.md).
+# It has every response until that is removed from it, also redacted and expired ones.
+archive:
+  # Such as s3://BUCKET/PREFIX?region=eu-west-1. A directory in one of extraVolumeMounts works
+  # too, but Kubernetes starts no pod while it cannot mount that volume.
+  url: ""
+  keep: 48h # how far back a restore can go
+  # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Leave it empty for workload
+  # identity, and set serviceAccount instead.
+  credentialsSecret: ""
+  # A Secret whose ca.crt has signed the certificate of your own S3 server.
+  caSecret: ""
+
 backups:
-  # Each node writes a backup every hour, and keeps up to 48. With this they have a volume
-  # of their own, by which a node also notices that its data is an old snapshot. It cannot
-  # be turned on or off later.
+  # Each node writes a backup every hour, and keeps up to 48. This gives the backups a volume
+  # of their own, which also lets a node notice that its data is an old snapshot. It cannot
+  # be turned on or off later. Keep it even if you turn the backups off.
   volume:
     enabled: true
     size: 50Gi
@@ -40,7 +53,8 @@ backups:
     envFrom: [] # such as [{secretRef: {name: rclone}}]
     serviceAccountName: ""
 
-# Settings of the nodes, such as {log-level: debug, backup-keep: 24}.
+# Settings of the nodes, such as {log-level: debug, backup-keep: 24}. With an archive,
+# {backup-every: 0} turns the scheduled backups off.
 settings: {}
 
 # No two pods share a machine. Turn it off only to try onced on a single machine.
@@ -61,7 +75,8 @@ podSecurityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 
-# The nodes never call the Kubernetes API, and get no token for it.
+# The nodes never call the Kubernetes API, and get no token for it. Use the annotations to
+# give them a cloud role for the archive.
 serviceAccount:
   create: false
   name: "" # empty: the name of the release if it is created, or else the namespace's default
@@ -92,6 +107,9 @@ advertiseFullNames: true
 networkPolicy:
   enabled: false
   callers: [] # NetworkPolicy peers, including Prometheus; empty: everybody
+  # NetworkPolicy egress rules for the way to the archive, such as [{ports: [{port: 443}]}].
+  # With any rule, the nodes may reach only each other, DNS and what the rules allow.
+  egress: [] # empty: this policy does not limit outgoing connections
 
 # For the Prometheus Operator.
 monitoring:

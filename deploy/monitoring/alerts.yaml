@@ -204,9 +204,11 @@ groups:
 
       # Three times --backup-every. If you change that, change this too. Silent while
       # OncedBackupsFail tells.
+      # A large backup takes hours, so a node whose backup makes progress does not count.
       - alert: OncedNoBackup
         expr: >-
-          time() - min by (job) (onced_backup_last_success_seconds) > 3 * 3600 and on (job) onced:leader_known:max == 1
+          time() - min by (job) (onced_backup_last_success_seconds unless time() - onced_backup_progress_seconds < 900) > 3 * 3600
+          and on (job) onced:leader_known:max == 1
           unless on (job) onced_warning{kind="backups_fail"}
         for: 15m
         labels: {severity: ticket}
@@ -236,6 +238,19 @@ groups:
             It keeps fewer than --backup-keep. Give the backups a larger disk, or keep fewer. "onced status" names the node.
           runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedbackupsgiveway
 
+      # A restore uses the objects of all nodes, so the best one counts. A node that is cut off
+      # has nothing new to archive, and would hide that the others cannot.
+      - alert: OncedArchiveBehind
+        expr: min by (job) (onced_archive_lag_seconds and on (job, instance) onced_ready == 1) > 60
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "onced {{ $labels.job }}: a restore from the archive would lose the last {{ $value | humanizeDuration }}"
+          description: >-
+            No node has archived the latest decisions, or none has completed its first base. Callers notice nothing. "onced status"
+            shows how far a restore would reach, and why the archive fails.
+          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedarchivebehind
+
       # The node warns by the certificate's lifetime, which may be an hour or a year.
       - alert: OncedCertificateEnds
         expr: min by (job) (onced_certificate_expires_seconds and on (job, instance) onced_warning{kind="certificate_expires"})
@@ -259,9 +274,12 @@ groups:
             is wrong with the files.
           runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedcertificatesunusable
 
-      # Every warning of onced status that has no alert of its own.
+      # Every warning of onced status that has no alert of its own. Those about the archive
+      # count while OncedArchiveBehind is silent, as when only one node cannot write to it.
       - alert: OncedWarning
-        expr: count by (job, kind) (onced_warning{kind!~"backups_fail|backups_give_way|certificate_expires|certificates_unusable|little_room"})
+        expr: >-
+          count by (job, kind) (onced_warning{kind!~"backups_fail|backups_give_way|certificate_expires|certificates_unusable|little_room"}
+          unless (onced_warning{kind=~"archive_fails|archive_lags"} and on (job) ALERTS{alertname="OncedArchiveBehind"}))
         for: 15m
         labels: {severity: ticket}
         annotations:

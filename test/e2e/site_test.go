@@ -99,7 +99,11 @@ func (s *site) startUnit(i int) {
 	for _, dir := range values("StateDirectory") {
 		s.asRoot(i, "mkdir -p /var/lib/"+dir)
 	}
-	s.proc[i] = nodetest.StartProgram(s.t, "env", append(values("Environment"), values("ExecStart")...)...)
+	s.shell(strings.ReplaceAll(strings.Join(values("ExecStartPre"), " "), "chown onced:", "test -d")[1:]) // without its +
+	// The last arguments are the node's command. The file is optional, and its variables win.
+	const start = `set -a; [ ! -e "$0" ] || . "$0"; exec "$@"`
+	file := strings.TrimPrefix(values("EnvironmentFile")[0], "-")
+	s.proc[i] = nodetest.StartProgram(s.t, "env", slices.Concat(values("Environment"), []string{"sh", "-c", start, file}, values("ExecStart"))...)
 }
 
 // post sends a key until the answer is final, and returns its status and body.

@@ -314,6 +314,56 @@ tests:
           - {labels: 'ALERTS{alertname="OncedCertificatesUnusable",alertstate="firing",job="pay",severity="page"}', value: 1}
           - {labels: 'ALERTS{alertname="OncedWarning",alertstate="firing",job="pay",kind="of_a_later_version",severity="ticket"}', value: 1}
 
+  - name: a backup makes progress for 50 minutes, then stalls; another node is up to date
+    interval: 15s
+    input_series:
+      - *up1
+      - *info1
+      - *ready1
+      - *known1
+      - {series: 'onced_backup_last_success_seconds{job="pay",instance="a"}', values: '-20000x400'}
+      - {series: 'onced_backup_progress_seconds{job="pay",instance="a"}', values: '0+15x200 3000x200'}
+      - {series: 'onced_backup_last_success_seconds{job="pay",instance="b"}', values: '0x400'}
+      - {series: 'onced_backup_progress_seconds{job="pay",instance="b"}', values: '0+15x400'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 1h, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 85m
+        exp_samples: [{labels: 'ALERTS{alertname="OncedNoBackup",alertstate="firing",job="pay",severity="ticket"}', value: 1}]
+
+  - name: one node cannot archive, and the others do; scheduled backups are off
+    interval: 15s
+    input_series:
+      - *up1
+      - *info1
+      - *ready1
+      - *ready2
+      - *known1
+      - &archiveFails {series: 'onced_warning{job="pay",instance="a",kind="archive_fails"}', values: '1x400'}
+      - &archiveLags {series: 'onced_archive_lag_seconds{job="pay",instance="a"}', values: '0+15x400'}
+      - {series: 'onced_archive_lag_seconds{job="pay",instance="b"}', values: '59x400'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 1h
+        exp_samples: [{labels: 'ALERTS{alertname="OncedWarning",alertstate="firing",job="pay",kind="archive_fails",severity="ticket"}', value: 1}]
+
+  - name: only a node that is cut off has archived all that it knows
+    interval: 15s
+    input_series:
+      - *up1
+      - *info1
+      - *ready1
+      - *known1
+      - *archiveFails
+      - *archiveLags
+      - {series: 'onced_ready{job="pay",instance="b"}', values: '0x400'}
+      - {series: 'onced_archive_lag_seconds{job="pay",instance="b"}', values: '0x400'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 5m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 1h
+        exp_samples: [{labels: 'ALERTS{alertname="OncedArchiveBehind",alertstate="firing",job="pay",severity="ticket"}', value: 1}]
+
   - name: OncedNotWatched
     interval: 15s
     input_series:

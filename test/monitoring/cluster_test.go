@@ -20,7 +20,9 @@ type cluster struct {
 	t *testing.T
 }
 
-func startCluster(t *testing.T) *cluster { return &cluster{nodetest.StartCluster(t), t} }
+func startCluster(t *testing.T, flags ...string) *cluster {
+	return &cluster{nodetest.StartCluster(t, flags...), t}
+}
 
 func (c *cluster) address(i int) string { return c.Nodes[i].HTTP }
 

@@ -173,8 +173,8 @@ var rare = []string{
 
 // warningKinds returns the kinds of warnings in the source of a node.
 func warningKinds(t *testing.T) (kinds []string) {
-	for _, file := range []string{"cluster", "internal/backup", "internal/server"} {
-		for _, m := range regexp.MustCompile(`Kind: "(\w+)"`).FindAllStringSubmatch(read(t, "../../"+file+"/warnings.go"), -1) {
+	for _, file := range []string{"cluster/warnings.go", "internal/archive/status.go", "internal/backup/warnings.go", "internal/server/warnings.go"} {
+		for _, m := range regexp.MustCompile(`Kind: "(\w+)"`).FindAllStringSubmatch(read(t, "../../"+file), -1) {
 			kinds = append(kinds, m[1])
 		}
 	}
@@ -185,7 +185,7 @@ func warningKinds(t *testing.T) (kinds []string) {
 // An expression with a wrong name has no result, so its alert would never fire.
 func TestAlertsAndDashboardNameWhatIsThere(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t)
+	c := startCluster(t, "--archive", t.TempDir())
 	c.use()
 	status, text := c.ask(0, "GET", "/metrics", "")
 	if status != 200 {

@@ -2,6 +2,7 @@
 {{- $app := quote $name -}}
 {{- $pods := until (int (max 5 .Values.replicas)) -}}
 {{- $issued := .Values.tlsSecretSuffix -}}
+{{- $archive := .Values.archive | default dict -}}
 {{- $tls := ternary "/etc/onced" "/etc/onced-tls" (not $issued) -}}
 {{- if and .Values.tlsCASecret (not $issued) }}{{ fail "tlsCASecret needs tlsSecretSuffix: the Secrets of onced init have their own ca.crt" }}{{ end -}}
 {{- if hasKey (.Values.podLabels | default dict) "app" }}{{ fail "podLabels: the label app selects the pods, and cannot be set" }}{{ end -}}
@@ -51,6 +52,9 @@ spec:
             {{- if .Values.encryptionSecret }}
             - {name: ONCED_ENCRYPTION_KEY_FILE, value: /etc/onced-encryption/encryption.keys}
             {{- end }}
+            {{- with include "onced.archiveEnv" . }}
+            {{- . | nindent 12 }}
+            {{- end }}
             {{- if .Values.advertiseFullNames }}
             - {name: ONCED_HTTP_ADVERTISE, value: "$(POD_NAME).{{ include "onced.domain" . }}:4747"}
             {{- end }}
@@ -84,6 +88,9 @@ spec:
             {{- if .Values.backups.volume.enabled }}
             - {name: backups, mountPath: /var/lib/onced-backups}
             {{- end }}
+            {{- if $archive.caSecret }}
+            - {name: onced-archive-ca, mountPath: /etc/onced-archive-ca, readOnly: true}
+            {{- end }}
             {{- range $pods }}
             - {name: {{ $name }}-{{ . }}, mountPath: /etc/onced/{{ $name }}-{{ . }}, readOnly: true}
             {{- if $issued }}
@@ -99,6 +106,9 @@ spec:
         {{- end }}
         {{- with .Values.encryptionSecret }}
         - {name: encryption, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
+        {{- end }}
+        {{- with $archive.caSecret }}
+        - {name: onced-archive-ca, secret: {secretName: {{ quote . }}, defaultMode: 0440, optional: true, items: [{key: ca.crt, path: ca.crt}]}}
         {{- end }}
         {{- range .Values.extraVolumes }}
         - {{ toJson . }}

@@ -1,10 +1,12 @@
 // The nodes, and which of them can be stopped.
 
 import { me } from './api.js';
-import { count, h, plural, refresh, span, table } from './dom.js';
+import { at, count, h, plural, refresh, span, table } from './dom.js';
 import { facts } from './parts.js';
 import { picture, warnings } from './watch.js';
 import { tag } from './words.js';
+
+const tolerableLagMs = 5000; // segments are written once a second
 
 const alive = (n) => ['leader', 'follower', 'learner', 'candidate'].includes(n.role);
 const heard = (n) => {
@@ -30,11 +32,32 @@ export function warningCard() {
     h('ul.plain', all.map((w) => h('li', h('b', capital(w.title)), h('p.dim', `Cause: ${w.detail}.`), h('p', `To do: ${w.remedy}.`)))));
 }
 
+// archiveReach says up to when a restore would reach, by the node that has archived the most.
+export function archiveReach() {
+  const all = (picture.cluster?.nodes ?? []).map((n) => n.archive).filter(Boolean);
+  if (!all.length) return '';
+  const [best] = all.sort((a, b) => b.index - a.index || a.lagMs - b.lagMs);
+  if (!best.index) return h('span.hot', 'The archive cannot be restored yet: no base is complete.');
+  const reach = `A restore from the archive reaches ${at(best.time)}`;
+  if (best.lagMs < tolerableLagMs) return `${reach}.`;
+  return h('span.hot', `${reach}, and loses the last ${span(best.lagMs)}.`);
+}
+
+// archived is the state of one node's part of the archive.
+function archived({ archive }) {
+  if (!archive) return '–';
+  if (archive.error) return h('span.hot', { title: archive.error }, 'fails');
+  if (!archive.index) return h('span.hot', 'no base yet');
+  return archive.lagMs < tolerableLagMs ? 'up to date' : h('span.hot', `${span(archive.lagMs)} behind`);
+}
+
 export function nodeTable(all) {
   if (!picture.cluster) return h('p.dim', 'No data yet.');
+  const archives = all && picture.cluster.nodes.some((n) => n.archive);
   const more = (columns) => (all ? columns : []);
   return table('Nodes', [
     'Node', 'Role', ['Behind', 'num'], ['Last contact', 'num'], ['Clock', all ? 'num' : 'num wide'],
+    ...(archives ? [['Archive', 'wide']] : []),
     ...more([['Safe to stop', 'wide'], ['Version', 'wide'], ['Address', 'wide']]),
   ], picture.cluster.nodes.map((n) => h('tr',
     h('td', h('b', n.id), n.id === picture.node && h('span.dim.wide', ' this one')),
@@ -42,6 +65,7 @@ export function nodeTable(all) {
     h('td.num', { title: 'log entries' }, n.lag < 0 ? '–' : count(n.lag)),
     h('td.num', heard(n)),
     h(all ? 'td.num' : 'td.num.wide', clock(n)),
+    archives && h('td.wide', archived(n)),
     more([h('td.wide', stopping(n)), h('td.wide', n.version || '–'), h('td.mono.wide', n.httpAddress || '–')]))));
 }
 
@@ -68,6 +92,7 @@ export default async function nodes() {
         ['Log index', picture.stats && count(picture.stats.appliedIndex)],
         ['Feature level', c.upgrade && `${c.upgrade.active}${c.upgrade.detail ? `: ${c.upgrade.detail}` : ''}`],
         ['Encryption', c.encryption && encryption(c.encryption)],
+        ['Archive', archiveReach()],
         ['You are', me.credentials ? `${me.name}, ${me.role}` : 'not asked for a token: this cluster has no credentials'],
       ])));
   };

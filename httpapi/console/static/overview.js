@@ -2,7 +2,7 @@
 
 import { local, me, space } from './api.js';
 import { age, count, h, now, plural, refresh, table } from './dom.js';
-import { nodeTable, warningCard } from './nodes.js';
+import { archiveReach, nodeTable, warningCard } from './nodes.js';
 import { command, dot } from './parts.js';
 import { forPerson, holds, namespaces, picture, redrivable, uncertain } from './watch.js';
 import { quoted, sentence, statuses, to, tone } from './words.js';
@@ -82,7 +82,8 @@ function waiting(oldest) {
 }
 
 const nodes = () => h('section.card',
-  h('h2', h('a', { href: '#/nodes' }, 'Nodes'), picture.cluster && h('small', `term ${count(picture.cluster.term)}`)), nodeTable(false));
+  h('h2', h('a', { href: '#/nodes' }, 'Nodes'), picture.cluster && h('small', `term ${count(picture.cluster.term)}`)), nodeTable(false),
+  archiveReach() && h('p.more', archiveReach()));
 
 // With many namespaces, those that need attention come first, then the busiest.
 const listed = 25;

@@ -122,6 +122,27 @@ func TestTheNodesPageShowsEncryption(t *testing.T) {
 	open(t, node, "#/nodes").shows("dl", "on, with key 5d0c41e7a9b3f862; key 96a3e8e28f7fdc6b is needed until")
 }
 
+// The node that has archived the most says how far a restore reaches.
+func TestTheReachOfARestoreIsShown(t *testing.T) {
+	for state, want := range map[string]struct{ reach, node string }{
+		"archive":     {"A restore from the archive reaches ", "up to date"},
+		"archive-lag": {", and loses the last 7 min.", "12 min behind"},
+		"no-base":     {"The archive cannot be restored yet", "no base yet"},
+	} {
+		t.Run(state, func(t *testing.T) {
+			t.Parallel()
+			_, node := serve(t, state)
+			open(t, node, "#/").shows(".pair", want.reach)
+			b := open(t, node, "#/nodes")
+			b.shows("dl", want.reach)
+			b.shows("table", want.node)
+			if loses := get[bool](b, `document.querySelector('dl').textContent.includes('loses')`); loses != (state == "archive-lag") {
+				t.Errorf("it says that a restore loses something: %v", loses)
+			}
+		})
+	}
+}
+
 // TestNothingCanBeRecorded: without a majority the form says so, and keeps the typed
 // text until there is one.
 func TestNothingCanBeRecorded(t *testing.T) {

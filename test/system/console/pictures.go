@@ -35,6 +35,8 @@ var pictures = []picture{
 	{"no-majority", "no-majority", "#/", nil},
 	{"warnings", "warnings", "#/", nil},
 	{"nearly-full", "nearly-full", "#/nodes", nil},
+	{"archive", "archive", "#/nodes", nil},
+	{"archive-lag", "archive-lag", "#/", nil},
 	{"keyless", "keyless", "#/nodes", nil},
 	{"thousands", "thousands", "#/", nil},
 	{"uncertain", "thousands", "#/uncertain", []step{click(`.groups tbody input`), chromedp.WaitVisible(chromedp.CSS(`.tray b`))}},

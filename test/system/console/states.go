@@ -25,6 +25,9 @@ var states = map[string]func() *fake{
 	"warnings":    warned,
 	"keyless":     keyless,
 	"nearly-full": nearlyFull,
+	"archive":     func() *fake { return archiving(0, 400*time.Millisecond, 3*time.Minute) },
+	"archive-lag": func() *fake { return archiving(12*time.Minute, 7*time.Minute, 9*time.Minute) },
+	"no-base":     noBase,
 	"held":        held,
 	"redrive":     redrive,
 	"thousands":   thousands,
@@ -81,6 +84,23 @@ func keyless() *fake {
 			Remedy: "add that key to the node's key file; no restart is needed",
 		})
 	}
+	return f
+}
+
+// archiving has nodes whose archives lag by so much. That of the third fails.
+func archiving(lags ...time.Duration) *fake {
+	f := healthy()
+	for i, lag := range lags {
+		f.cluster.Nodes[i].Archive = &idem.ArchiveStatus{Index: 48213 - uint64(lag.Seconds()), Time: ago(lag), LagMs: lag.Milliseconds()}
+	}
+	f.cluster.Nodes[2].Archive.Error = "s3://acme-onced/payments: access denied"
+	return f
+}
+
+// noBase has just turned the archive on at one node.
+func noBase() *fake {
+	f := healthy()
+	f.cluster.Nodes[1].Archive = &idem.ArchiveStatus{LagMs: 3000}
 	return f
 }
 

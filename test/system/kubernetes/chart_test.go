@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -29,18 +30,22 @@ func TestTheManifestIsNotStale(t *testing.T) {
 
 func TestWrongValuesAreNamed(t *testing.T) {
 	for flags, says := range map[string]string{
-		"onced --set image=":                      "image is required: push one with deploy/image.sh",
-		"onced --set replicas=2":                  "at '/replicas': value must be one of 1, 3, 5, 7",
-		"onced --set replicaCount=3":              "'replicaCount' not allowed",
-		"onced --set storage.size=20":             "at '/storage/size'",
-		"onced --set settings.bootstrap=auto":     "'bootstrap' not allowed",
-		"onced --set settings.raft-multiplier=11": "at '/settings/raft-multiplier'",
-		"onced --set backups.upload.enabled=true": "at '/backups/upload/command'",
-		"onced --set podLabels.app=other":         "the label app selects the pods",
-		"onced --set monitoring.alerts=true.yaml": "--set-file",
-		"onced --set fullnameOverride=My.keys":    "at '/fullnameOverride'",
-		"onced --set tlsCASecret=roots":           "tlsCASecret needs tlsSecretSuffix",
-		"my.keys":                                 "the release name must",
+		"onced --set image=":                               "image is required: push one with deploy/image.sh",
+		"onced --set replicas=2":                           "at '/replicas': value must be one of 1, 3, 5, 7",
+		"onced --set replicaCount=3":                       "'replicaCount' not allowed",
+		"onced --set storage.size=20":                      "at '/storage/size'",
+		"onced --set settings.bootstrap=auto":              "'bootstrap' not allowed",
+		"onced --set settings.raft-multiplier=11":          "at '/settings/raft-multiplier'",
+		"onced --set backups.upload.enabled=true":          "at '/backups/upload/command'",
+		"onced --set podLabels.app=other":                  "the label app selects the pods",
+		"onced --set monitoring.alerts=true.yaml":          "--set-file",
+		"onced --set fullnameOverride=My.keys":             "at '/fullnameOverride'",
+		"onced --set tlsCASecret=roots":                    "tlsCASecret needs tlsSecretSuffix",
+		"onced --set archive.url=https://s3.example.com/b": "archive.url must be s3://",
+		"onced --set archive.url=/var/lib/onced/archive":   "archive.url must be s3://",
+		"onced --set archive.url=s3://id:se/cret@b/p":      "archive.url must not contain credentials",
+		"onced --set archive.keep=48":                      "at '/archive/keep'",
+		"my.keys":                                          "the release name must",
 	} {
 		if out, err := inRepository("helm template " + strings.Replace(flags+" ", " ", " deploy/chart --set image=onced:1 ", 1)); err == nil || !strings.Contains(out, says) {
 			t.Errorf("%s: want an error with %q:\n%.500s", flags, says, out)
@@ -97,6 +102,34 @@ func TestIssuedCertificatesReachAllObjects(t *testing.T) {
 	}
 }
 
+func TestTheArchiveReachesThePods(t *testing.T) {
+	for flags, want := range map[string]struct{ has, lacks []string }{
+		"": {lacks: []string{"ARCHIVE", "AWS_"}},
+		`--set 'archive.url=s3://b/p?region=r&endpoint=https://s3:9000' --set archive.credentialsSecret=s3,archive.caSecret=ca,archive.keep=7d,settings.backup-every=0`: {has: []string{
+			"ONCED_ARCHIVE value: s3://b/p?region=r&endpoint=https://s3:9000", "ONCED_ARCHIVE_KEEP value: 7d", `ONCED_BACKUP_EVERY, value: "0"`, "ONCED_BACKUP_DIR",
+			"key: AWS_SECRET_ACCESS_KEY name: s3 optional: true", "AWS_EC2_METADATA_DISABLED", `secretName: "ca"`, "mountPath: /etc/onced-archive-ca,",
+		}},
+		`--set archive.url=s3://b,serviceAccount.create=true,serviceAccount.annotations.role=r`:           {has: []string{`annotations: {"role":"r"}`, `serviceAccountName: "keys"`}, lacks: []string{"AWS_"}},
+		"--set archive.credentialsSecret=s3":                                                              {has: []string{"AWS_ACCESS_KEY_ID"}, lacks: []string{"ONCED_ARCHIVE"}}, // for a drill
+		`--set archive.url=/nfs/onced --set-json 'extraVolumeMounts=[{"name":"nfs","mountPath":"/nfs"}]'`: {has: []string{"ONCED_ARCHIVE value: /nfs/onced"}},
+		"--set archive.url=s3://b,networkPolicy.enabled=true":                                             {has: []string{"policyTypes: [Ingress]"}, lacks: []string{"egress:"}},
+		`--set networkPolicy.enabled=true --set-json 'networkPolicy.egress=[{"ports":[{"port":443}]}]'`: {has: []string{
+			"policyTypes: [Ingress, Egress]", "egress: - ports: [{port: 4747}, {port: 4748}] to:", "{port: 53, protocol: UDP}", `- {"ports":[{"port":443}]}`,
+		}},
+	} {
+		out, err := inRepository("helm template keys deploy/chart --set image=onced:1 " + flags)
+		if err != nil {
+			t.Fatal(out)
+		}
+		out = strings.Join(strings.Fields(out), " ")
+		for _, text := range slices.Concat(want.has, want.lacks) {
+			if has := strings.Contains(out, text); has != slices.Contains(want.has, text) {
+				t.Errorf("%s: %s is there: %v", flags, text, has)
+			}
+		}
+	}
+}
+
 // The upload's probe runs in a network of its own, in which only the test sends.
 func TestAnUploadEndsOnlyWithoutProgress(t *testing.T) {
 	const render = "helm template keys deploy/chart -s templates/backupjob.yaml --set image=onced:1,backups.upload.enabled=true,backups.upload.image=x --set backups.upload.command="
@@ -136,7 +169,7 @@ func TestTheUsualValues(t *testing.T) {
 		}
 	}
 	// helm upgrade --reuse-values leaves out the values that a release did not have.
-	missing := "tlsSecretSuffix=null,tlsCASecret=null,fullnameOverride=null,affinity=null,topologySpreadConstraints=null,serviceAccount=null,extraEnv=null,extraVolumes=null,extraVolumeMounts=null"
+	missing := "tlsSecretSuffix=null,tlsCASecret=null,fullnameOverride=null,affinity=null,topologySpreadConstraints=null,serviceAccount=null,extraEnv=null,extraVolumes=null,extraVolumeMounts=null,archive=null,networkPolicy.egress=null,networkPolicy.enabled=true"
 	if out, err := inRepository("helm template onced deploy/chart --set image=onced:1," + missing); err != nil {
 		t.Error(out)
 	}

@@ -28,7 +28,10 @@ type containerSpec struct {
 		Name, Value string
 		ValueFrom   *struct {
 			FieldRef     struct{ FieldPath string }
-			SecretKeyRef *struct{ Name, Key string }
+			SecretKeyRef *struct {
+				Name, Key string
+				Optional  bool
+			}
 		}
 	}
 	Ports []struct {
@@ -122,10 +125,12 @@ func (c *container) environment(ofImage []string) (map[string]string, error) {
 			env[v.Name] = c.pod.Metadata.Name
 		case from.SecretKeyRef != nil:
 			var s secret
-			if err := c.pod.cluster.api.call("GET", c.pod.inNamespace("secrets/"+from.SecretKeyRef.Name), nil, &s); err != nil || s.Data[from.SecretKeyRef.Key] == nil {
+			err := c.pod.cluster.api.call("GET", c.pod.inNamespace("secrets/"+from.SecretKeyRef.Name), nil, &s)
+			if value := s.Data[from.SecretKeyRef.Key]; value != nil {
+				env[v.Name] = string(value)
+			} else if !from.SecretKeyRef.Optional {
 				return nil, fmt.Errorf("%s: no such key of a Secret: %v", v.Name, err)
 			}
-			env[v.Name] = string(s.Data[from.SecretKeyRef.Key])
 		default:
 			return nil, fmt.Errorf("%s: the rig lacks this kind of valueFrom", v.Name)
 		}
