@@ -204,6 +204,33 @@ func TestRestoreBeginsAGeneration(t *testing.T) {
 	g.must(reserve("order-of-no-hold", "a"))
 }
 
+func TestARestoreKeepsAnEarlierHold(t *testing.T) {
+	t.Parallel()
+	g := newRig(t)
+	g.namespace("moving", nil)
+	g.namespace("opened", nil)
+	g.must(hold("moving"))
+	first := g.now
+	g.pass(time.Hour).restore()
+	g.must(open("opened"))
+	between := keyBorn(g.pass(time.Hour).now, 0)
+	g.pass(time.Hour).entry()
+	second := g.now
+	g.pass(time.Hour).restore()
+	for name, want := range map[string][2]Time{"moving": {first, first}, "default": {first, first.Add(time.Hour)}, "opened": {second, g.now}} {
+		ns, _ := g.m.Namespace(name)
+		if after, ok := ns.UnknownAfter(); !ok || TimeOf(after) != want[0] || ns.HeldSince != want[1] {
+			t.Errorf("%s is held since %v: %s", name, ns.HeldSince.Std(), ns.HoldReason)
+		}
+	}
+	if ns, _ := g.m.Namespace("moving"); !strings.HasSuffix(ns.HoldReason, "it was held before: the first import") {
+		t.Error(ns.HoldReason)
+	}
+	// Both keys were born long after the hold began, and may have run in the second cluster.
+	g.refused("idempotency_key_expired", reserve(between, "a"))
+	g.refused("idempotency_held", reserve(keyBorn(g.now.Add(time.Second), 0), "a"))
+}
+
 // If a restored cluster grants, cancels or calls safe what the old one ran after
 // the backup, a payment is made twice. Keys in every state at the time of the
 // backup continue in every way, and then the backup is restored.
