@@ -10,6 +10,8 @@ import (
 
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/cluster/storage"
+	"github.com/onced/onced/internal/archive/restore"
+	"github.com/onced/onced/internal/archive/target"
 	"github.com/onced/onced/internal/backup"
 	"github.com/onced/onced/internal/cmdline"
 	"github.com/onced/onced/internal/fsguard"
@@ -65,7 +67,7 @@ type trace struct {
 // refuseToFound returns an error if a place that outlives the data has the trace of a cluster,
 // or cannot tell. unknown is the error of a place that was asked before.
 func (c *Config) refuseToFound(ctx context.Context, unknown error) error {
-	for _, look := range []func(context.Context) (trace, error){c.traceInBackups} {
+	for _, look := range []func(context.Context) (trace, error){c.traceInArchive, c.traceInBackups} {
 		t, err := look(ctx)
 		if t.found != "" {
 			return &ConfigError{
@@ -84,6 +86,37 @@ func (c *Config) refuseToFound(ctx context.Context, unknown error) error {
 		fmt.Sprintf("%s has no data in %s, and cannot tell whether a cluster has run before: %v", c.NodeID, c.DataDir, unknown),
 		"repair that, and start the node again: after a loss of its data, an empty start would run every key again\n  " + startAnyway,
 	}
+}
+
+// traceInArchive asks each archive that the settings name. Every error means that it cannot tell.
+func (c *Config) traceInArchive(ctx context.Context) (_ trace, unknown error) {
+	for _, place := range c.archives() {
+		id, err := restore.AnyCluster(ctx, place)
+		if id != "" {
+			return trace{"there is an archive of cluster " + id, place.String()}, nil
+		}
+		if err != nil {
+			unknown = fmt.Errorf("the archive cannot be read: %w", err)
+		}
+	}
+	return trace{}, unknown
+}
+
+// archives returns the node's archive, and those of overridden settings.
+func (c *Config) archives() (places []target.Target) {
+	if c.archive != nil {
+		places = append(places, c.archive.Target)
+	}
+	for _, values := range c.Overridden {
+		place, err := target.Open(values["archive"])
+		if err != nil { // no node can have written there
+			continue
+		}
+		if !slices.ContainsFunc(places, func(known target.Target) bool { return known.String() == place.String() }) {
+			places = append(places, place)
+		}
+	}
+	return places
 }
 
 func (c *Config) traceInBackups(ctx context.Context) (trace, error) {

@@ -3,6 +3,7 @@ package server
 import (
 	"bytes"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -15,6 +16,8 @@ import (
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/internal/archive"
+	"github.com/onced/onced/internal/archive/target/targettest"
 	"github.com/onced/onced/internal/backup"
 	"github.com/onced/onced/internal/nodetest"
 )
@@ -59,6 +62,13 @@ func TestFirstStartLooksAround(t *testing.T) {
 	if err := os.Symlink(unreadable, unreadable); err != nil {
 		t.Fatal(err)
 	}
+	archived, archiveDir := archiveUpTo(7, time.Now()), t.TempDir()
+	firstFile := filepath.Join(archiveDir, archive.Owner{ClusterID: "beef", Instance: "i1"}.File(strings.Repeat("0", 64)).String())
+	if err := errors.Join(os.MkdirAll(filepath.Dir(firstFile), 0o700), os.WriteFile(firstFile, nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	foreign := new(targettest.Memory)
+	foreign.Set("notes.txt", nil)
 	for what, c := range map[string]struct {
 		Config
 		says string
@@ -79,6 +89,16 @@ func TestFirstStartLooksAround(t *testing.T) {
 		"unknown, and a new cluster":    {Config{backups: backup.Plan{Dir: unreadable}, newCluster: true}, "<nil>"},
 		"unknown, and a joiner":         {Config{backups: backup.Plan{Dir: unreadable}, joinToken: "token"}, "<nil>"},
 		"unknown, and a started member": {Config{backups: backup.Plan{Dir: unreadable}, Members: n2.Members}, "<nil>"},
+
+		"an archive":                       {Config{archive: archived}, "archive of cluster c0ffee"},
+		"an archive before backups":        {Config{archive: archived, backups: backups}, "archive of cluster c0ffee"},
+		"an overridden archive":            {Config{Overridden: []map[string]string{{"archive": archiveDir}}}, "archive of cluster beef"},
+		"an archive of no cluster":         {Config{archive: &archive.Settings{Target: foreign}}, "<nil>"},
+		"an archive, and a new cluster":    {Config{archive: archived, newCluster: true}, "<nil>"},
+		"an archive, and a started member": {Config{archive: archived, Members: n2.Members}, "<nil>"},
+		"an unknown archive":               {Config{archive: refusingArchive()}, "cannot tell whether a cluster has run before: the archive cannot be read: permission denied"},
+		"an unknown archive, and backups":  {Config{archive: refusingArchive(), backups: backups}, "backups of cluster c0ffee"},
+		"an unknown archive, and a joiner": {Config{archive: refusingArchive(), joinToken: "token"}, "<nil>"},
 	} {
 		c.DataDir = t.TempDir()
 		if err := c.lookBeforeStart(t.Context(), nil, slog.New(slog.DiscardHandler)); !strings.Contains(fmt.Sprint(err), c.says) {
@@ -86,6 +106,44 @@ func TestFirstStartLooksAround(t *testing.T) {
 		}
 		if left, _ := os.ReadDir(c.DataDir); len(left) > 0 {
 			t.Errorf("%s: %v is in the way of a restore", what, left)
+		}
+	}
+}
+
+// archiveUpTo returns an archive whose listing ends at that index and time.
+func archiveUpTo(index uint64, at time.Time) *archive.Settings {
+	place := new(targettest.Memory)
+	owner := archive.Owner{ClusterID: "c0ffee", Instance: "i1"}
+	place.Set(archive.Name{Owner: owner, Kind: archive.KindBase, Last: index, Time: fsm.TimeOf(at)}.String(), nil)
+	return &archive.Settings{Target: place}
+}
+
+func refusingArchive() *archive.Settings {
+	place := new(targettest.Memory)
+	place.SetHook(targettest.Fail(os.ErrPermission))
+	return &archive.Settings{Target: place}
+}
+
+func TestARestoreWarnsOfANewerArchive(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	for what, c := range map[string]struct {
+		look    Look
+		cluster string
+		says    string
+	}{
+		"it is newer":        {Look{Config: Config{archive: archiveUpTo(8, now)}}, "c0ffee", "cluster c0ffee up to index 8"},
+		"it is as old":       {Look{Config: Config{archive: archiveUpTo(7, now)}}, "c0ffee", ""},
+		"a later cluster":    {Look{Config: Config{archive: archiveUpTo(2, now.Add(time.Second))}}, "beef", "cluster c0ffee up to index 2"},
+		"an earlier cluster": {Look{Config: Config{archive: archiveUpTo(8, now.Add(-time.Second))}}, "beef", ""},
+		"it is unknown":      {Look{Config: Config{archive: refusingArchive()}}, "c0ffee", "may be newer"},
+		"it is the source":   {Look{Config: Config{archive: archiveUpTo(8, now)}, FromArchive: true}, "c0ffee", ""},
+	} {
+		var warned string
+		c.look.Context, c.look.Clock, c.look.Warn = t.Context(), now, func(s string) { warned += s }
+		err := c.look.Approve(cluster.Outline{ClusterID: c.cluster, Index: 7, Time: now})
+		if err != nil || !strings.Contains(warned, c.says) || c.says == "" && warned != "" {
+			t.Errorf("%s: %q, %v", what, warned, err)
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/archive/restore"
 	"github.com/onced/onced/internal/cmdline"
 	"github.com/onced/onced/internal/netaddr"
 )
@@ -27,6 +28,7 @@ type Look struct {
 
 	FarAhead      bool // log time may begin more than a day ahead of the clock
 	IgnoreRunning bool // nodes that run cause a warning, and no refusal
+	FromArchive   bool // the data comes from an archive, so no newer one is looked for
 
 	Outline cluster.Outline // the last one that Approve saw
 }
@@ -64,9 +66,34 @@ func (l *Look) WarnOfNewerBackup(clusterID string, index uint64, at time.Time) {
 	}
 }
 
+// archiveLookLimit keeps a large archive from delaying a restore that does not use it.
+const archiveLookLimit = 15 * time.Second
+
+// warnOfNewerArchive warns if the node's archive goes further than the data.
+func (l *Look) warnOfNewerArchive(o cluster.Outline) {
+	if l.FromArchive || l.Config.archive == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(l.Context, archiveLookLimit)
+	defer cancel()
+	place := l.Config.archive.Target
+	see := "; see: onced backup inspect " + cmdline.Quote(place.String())
+	clusters, err := restore.Scan(ctx, place)
+	if err != nil {
+		l.Warn("the archive may be newer than this data: " + err.Error() + see)
+	}
+	for _, c := range clusters {
+		if c.ID == o.ClusterID && c.End.Index > o.Index || c.ID != o.ClusterID && c.End.Time.Std().After(o.Time) {
+			l.Warn(fmt.Sprintf("the archive is newer than this data: it has cluster %s up to %v%s", c.ID, c.End, see))
+			return
+		}
+	}
+}
+
 func (l *Look) warnOfFiles(o cluster.Outline) {
 	c := &l.Config
 	l.WarnOfNewerBackup(o.ClusterID, o.Index, o.Time)
+	l.warnOfNewerArchive(o)
 	if dir, _ := c.dataElsewhere(l.Context); dir != "" {
 		l.Warn(fmt.Sprintf("%s has data of %s, which may be newer; see: onced recover --data-dir %s", dir, c.NodeID, cmdline.Quote(dir)))
 	}
