@@ -1,12 +1,18 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -17,6 +23,7 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/archive"
+	"github.com/onced/onced/internal/archive/restore"
 	"github.com/onced/onced/internal/archive/target"
 	"github.com/onced/onced/internal/nodetest"
 )
@@ -162,4 +169,202 @@ func TestRestoreFromAnArchive(t *testing.T) {
 	}
 	runCommand(t, nil, "", "backup", "restore", url, "--data-dir", dry, "--cluster-id", former.id).endsWith(t, exitOK, "warning: cluster "+successor.id+" in this archive is newer")
 	runCommand(t, nil, "", "backup", "inspect", url).endsWith(t, exitOK, "rm -r "+url+"/"+former.id+"\n")
+}
+
+// objectsOf returns the paths of an archive's objects of one kind, in the order of their names.
+func objectsOf(t *testing.T, dir string, kind archive.Kind) []string {
+	t.Helper()
+	paths, _ := filepath.Glob(filepath.Join(dir, "*", "*", string(kind), "[^.]*"))
+	if len(paths) == 0 {
+		t.Fatalf("%s has no %s", dir, kind)
+	}
+	return paths
+}
+
+// segmentWith returns the path and the content of the segment that has an entry.
+func segmentWith(t *testing.T, dir string, index uint64) (string, *archive.Segment) {
+	t.Helper()
+	for _, path := range objectsOf(t, dir, archive.KindSegment) {
+		content, _ := os.ReadFile(path)
+		if s, err := archive.DecodeSegment(bytes.NewReader(content)); err == nil && s.Name().First <= index && index <= s.Name().Last {
+			return path, s
+		}
+	}
+	t.Fatalf("no segment has the entry %d", index)
+	return "", nil
+}
+
+func noError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestAnArchiveAfterAMistake(t *testing.T) {
+	t.Parallel()
+	whole := t.TempDir()
+	n := startArchiving(t, t.TempDir(), whole)
+	n.propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "payments"})
+	first, second := n.run("payments", "order-0001"), n.run("payments", "order-0002")
+	_, mistake := n.propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "payments", Force: true})
+	n.propose(&fsm.Command{Op: fsmpb.Op_OP_ENCRYPTION_KEY, EncryptionKey: 0xc0ffee})
+	n.stop()
+	copyOfArchive := func(t *testing.T) string {
+		dir := t.TempDir()
+		noError(t, os.CopyFS(dir, os.DirFS(whole)))
+		return dir
+	}
+
+	t.Run("until", func(t *testing.T) {
+		if _, report := restored(t, whole); slices.Contains(report.Held, "payments") {
+			t.Errorf("the namespace was not removed: %+v", report)
+		}
+		for _, until := range []string{fmt.Sprint(mistake.Index - 1), (mistake.Time - 1).Std().Format(time.RFC3339Nano)} {
+			_, report := restored(t, whole, "--until", until)
+			if report.Index < second.Index || report.Index >= mistake.Index || !slices.Contains(report.Held, "payments") || report.UnknownAfter != report.Time {
+				t.Errorf("--until %s: %+v", until, report)
+			}
+		}
+		for _, until := range []string{"", "0", "yesterday", "2026-12-17T13:00:00"} {
+			notRestored(t, whole, "--until", until).endsWith(t, exitUsage, "use an index, or a time with its zone")
+		}
+		notRestored(t, t.TempDir(), "--until", "7").endsWith(t, exitUsage, "--until is for an archive")
+	})
+	t.Run("the checks of a backup", func(t *testing.T) {
+		runCommand(t, nil, "", "backup", "restore", whole, "--data-dir", t.TempDir()).endsWith(t, exitOK, "LACK the keys 0000000000c0ffee", "onced ns open default ")
+		for _, dryRun := range []string{"--dry-run=false", "--dry-run"} {
+			notRestored(t, whole, dryRun, "--no-hold", "beef").endsWith(t, exitRefused, "of another cluster")
+			notRestored(t, whole, dryRun, "--not-before", time.Now().AddDate(1, 0, 0).Format(time.RFC3339)).endsWith(t, exitRefused, "--far-ahead")
+		}
+	})
+	t.Run("a clock behind what --until leaves out", func(t *testing.T) {
+		dir := copyOfArchive(t)
+		_, s := segmentWith(t, dir, mistake.Index)
+		later := archive.Name{Owner: s.Owner, Kind: archive.KindBase, Last: 1000, Time: s.Time.Add(time.Hour)}
+		noError(t, os.WriteFile(filepath.Join(dir, later.String()), nil, 0o600))
+		notRestored(t, dir, "--until", fmt.Sprint(first.Index)).endsWith(t, exitRefused, "set the clock first")
+	})
+	t.Run("a damaged segment", func(t *testing.T) {
+		dir := copyOfArchive(t)
+		path, s := segmentWith(t, dir, second.Index)
+		noError(t, os.Truncate(path, 20))
+		before := fmt.Sprint(s.Name().First - 1)
+		notRestored(t, dir).endsWith(t, exitRefused, s.Name().String()+" is damaged", "nothing was changed", "--until "+before)
+		runCommand(t, nil, "", "backup", "verify", dir).endsWith(t, exitInternal, s.Name().String()+" is damaged", "is not whole")
+		restored(t, dir, "--until", before)
+	})
+	t.Run("a lost end", func(t *testing.T) {
+		dir := copyOfArchive(t)
+		last, s := segmentWith(t, dir, first.Index)
+		for _, path := range objectsOf(t, dir, archive.KindSegment) {
+			if path > last {
+				noError(t, os.Remove(path))
+			}
+		}
+		if _, report := restored(t, dir); report.UnknownAfter != idem.Timestamp(s.Time.Std()) || len(report.Held) != 2 {
+			t.Errorf("%+v", report)
+		}
+	})
+	t.Run("a damaged file", func(t *testing.T) {
+		dir := copyOfArchive(t)
+		path := objectsOf(t, dir, archive.KindFile)[0]
+		noError(t, os.WriteFile(path, []byte("other"), 0o600))
+		notRestored(t, dir).endsWith(t, exitRefused, filepath.Base(path)+" is damaged", "nothing was changed")
+	})
+	t.Run("a node with another state", func(t *testing.T) {
+		dir := copyOfArchive(t)
+		from, _ := target.Open(dir)
+		content, _ := os.ReadFile(objectsOf(t, dir, archive.KindBase)[0])
+		b, err := archive.DecodeBase(bytes.NewReader(content))
+		noError(t, err)
+		_, s := segmentWith(t, dir, b.Index+1)
+		own := filepath.Join(dir, s.ClusterID, s.Instance)
+		b.Instance, s.Instance, s.StateHash = "0", "0", 1 // it is tried first
+		for name, content := range map[archive.Name][]byte{b.Name(): b.Encode(), s.Name(): s.Encode()} {
+			noError(t, from.Put(t.Context(), name.String(), bytes.NewReader(content), int64(len(content))))
+		}
+		noError(t, os.CopyFS(filepath.Join(dir, s.ClusterID, "0", "files"), os.DirFS(filepath.Join(own, "files"))))
+		dataDir := t.TempDir()
+		runCommand(t, nil, "", "backup", "restore", dir, "--data-dir", dataDir).endsWith(t, exitOK, "another node's objects were used")
+		noError(t, reseed(dataDir).Backup(io.Discard))
+	})
+	t.Run("an interruption", func(t *testing.T) {
+		from, _ := target.Open(whole)
+		clusters, err := restore.Scan(t.Context(), from)
+		noError(t, err)
+		for _, at := range []restore.Step{restore.Fetching, restore.Replaying} {
+			ctx, cancel := context.WithCancel(t.Context())
+			job, dataDir := restore.NewJob(clusters[0]), t.TempDir()
+			job.Progress = func(step restore.Step, _, _ int64) {
+				if step == at {
+					cancel()
+				}
+			}
+			_, _, err := reseed(dataDir).FromArchive(ctx, cluster.Member{ID: "n1", Address: "n1:4748"}, job)
+			cancel()
+			if left, _ := os.ReadDir(dataDir); !errors.Is(err, context.Canceled) || len(left) > 0 {
+				t.Errorf("%s: %v; left: %v", at.Doing, err, left)
+			}
+		}
+	})
+}
+
+func TestAWrongArchiveIsNamedWithoutItsSecret(t *testing.T) {
+	const secret = "a-secret-of-twenty-letters"
+	t.Setenv("AWS_ACCESS_KEY_ID", "operator")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", secret)
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		status, code := http.StatusForbidden, "SignatureDoesNotMatch"
+		if strings.HasPrefix(r.URL.Path, "/missing") {
+			status, code = http.StatusNotFound, "NoSuchBucket"
+		}
+		w.Header().Set("Content-Type", "application/xml")
+		w.Header().Set("X-Amz-Request-Id", "1")
+		w.WriteHeader(status)
+		fmt.Fprintf(w, "<Error><Code>%s</Code><Message>%s</Message></Error>", code, secret)
+	}))
+	defer server.Close()
+	at := "?region=us-east-1&endpoint=" + server.URL
+	for url, says := range map[string]string{
+		"s3://backups/onced" + at:                      "secret access key",
+		"s3://missing/onced" + at:                      "the bucket missing does not exist",
+		"s3://operator:" + secret + "@backups/x" + at:  "it contains credentials",
+		"ftp://operator:" + secret + "@backups/onced":  "URL is not valid",
+		"s3:/operator:" + secret + "@backups/x" + at:   "URL is not valid",
+		"file://" + filepath.Join(t.TempDir(), "none"): "there is no archive at",
+	} {
+		for _, got := range []ran{notRestored(t, url), runCommand(t, nil, "", "backup", "verify", url), runCommand(t, nil, "", "backup", "inspect", url)} {
+			if got.code == exitOK || !strings.Contains(got.stderr, says) || strings.Contains(got.stdout+got.stderr, secret) {
+				t.Errorf("want %q: %+v", says, got)
+			}
+		}
+	}
+}
+
+func TestProgressLine(t *testing.T) {
+	t.Parallel()
+	for want, got := range map[string]string{
+		"fetching the base: 20 MB of 80 MB (25%)":         progressLine(restore.Fetching, 20e6, 80e6),
+		"replaying the log: 1,000 of 2,000 entries (50%)": progressLine(restore.Replaying, 1000, 2000),
+		"checking its records: 0 of 0 records (0%)":       progressLine(restore.Checking, 0, 0),
+	} {
+		if got != want {
+			t.Error(got)
+		}
+	}
+}
+
+func TestRemoveCommand(t *testing.T) {
+	t.Parallel()
+	for url, want := range map[string]string{
+		"/mnt/my archive": "rm -r '/mnt/my archive/c0ffee'",
+		"s3://backups":    "aws s3 rm --recursive 's3://backups/c0ffee/'",
+		"s3://backups/onced/?endpoint=https://s3.example&region=r": "aws s3 rm --recursive 's3://backups/onced/c0ffee/' --endpoint-url 'https://s3.example' --region r",
+	} {
+		if got := removeCommand(url, "c0ffee"); got != want {
+			t.Errorf("%s: %s", url, got)
+		}
+	}
 }

@@ -4,9 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
+	"regexp"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,16 +20,25 @@ import (
 
 // What restore, verify and inspect share when their argument names an archive.
 
+var (
+	// urlPattern also takes a mistyped URL. The error for a missing file would quote its secrets.
+	urlPattern       = regexp.MustCompile(`^(?i:s3:|[a-z0-9+.-]+:/)`)
+	clusterIDPattern = regexp.MustCompile(`^[0-9a-f]{32}$`)
+)
+
 // isArchive reports whether an argument is the URL of an archive, or a directory that holds one.
 func isArchive(arg string) bool {
 	if info, err := os.Stat(arg); err != nil || !info.IsDir() {
-		return err != nil && strings.Contains(arg, "://")
+		return err != nil && urlPattern.MatchString(arg)
 	}
 	clusters, _ := os.ReadDir(arg)
 	for _, c := range clusters {
-		instances, _ := os.ReadDir(filepath.Join(arg, c.Name()))
+		instances, err := os.ReadDir(filepath.Join(arg, c.Name()))
+		if errors.Is(err, fs.ErrPermission) && clusterIDPattern.MatchString(c.Name()) {
+			return true // its listing names the cause
+		}
 		for _, in := range instances {
-			for _, kind := range []archive.Kind{archive.KindBase, archive.KindSegment} {
+			for _, kind := range []archive.Kind{archive.KindBase, archive.KindSegment, archive.KindFile} {
 				if info, err := os.Stat(filepath.Join(arg, c.Name(), in.Name(), string(kind))); err == nil && info.IsDir() {
 					return true
 				}
@@ -39,12 +49,12 @@ func isArchive(arg string) bool {
 }
 
 // scanArchive opens and lists the archive that an argument names.
-func scanArchive(ctx context.Context, arg string) (target.Target, []*restore.Cluster, error) {
+func (a *app) scanArchive(ctx context.Context, arg string) (target.Target, []*restore.Cluster, error) {
 	from, err := target.Open(arg)
 	if err != nil {
 		return nil, nil, usagef("%v", err)
 	}
-	clusters, err := restore.Scan(ctx, from)
+	clusters, err := restore.Scan(ctx, shownListing{from, a.progress()})
 	switch {
 	case err != nil:
 		return nil, nil, unreadArchive(err)
@@ -78,15 +88,38 @@ func refuseArchiveFlags(cmd *cobra.Command, arg string, flags ...string) error {
 // progressInterval is the time between two lines of progress, and before the first.
 const progressInterval = 2 * time.Second
 
-// archiveJob returns a job that shows its progress on standard error.
-func (a *app) archiveJob(c *restore.Cluster) *restore.Job {
-	job := restore.NewJob(c)
+// progress returns a function that writes a line to standard error, if one is due.
+func (a *app) progress() func(line func() string) {
 	last := time.Now()
-	job.Progress = func(step restore.Step, done, total int64) {
+	return func(line func() string) {
 		if time.Since(last) >= progressInterval {
 			last = time.Now()
-			fmt.Fprintln(a.stderr, progressLine(step, done, total))
+			fmt.Fprintln(a.stderr, line())
 		}
+	}
+}
+
+// shownListing shows the progress of a listing: two days of three nodes are half a million objects.
+type shownListing struct {
+	target.Target
+	show func(line func() string)
+}
+
+func (l shownListing) List(ctx context.Context, prefix string, each func(target.Object) error) error {
+	var count int64
+	return l.Target.List(ctx, prefix, func(o target.Object) error {
+		count++
+		l.show(func() string { return "listing the archive: " + grouped(count) + " objects" })
+		return each(o)
+	})
+}
+
+// archiveJob returns a job that shows its progress.
+func (a *app) archiveJob(c *restore.Cluster) *restore.Job {
+	job := restore.NewJob(c)
+	show := a.progress()
+	job.Progress = func(step restore.Step, done, total int64) {
+		show(func() string { return progressLine(step, done, total) })
 	}
 	return job
 }

@@ -41,7 +41,7 @@ type archivedInstance struct {
 }
 
 func (a *app) inspectArchive(ctx context.Context, arg string, out output) error {
-	from, clusters, err := scanArchive(ctx, arg)
+	from, clusters, err := a.scanArchive(ctx, arg)
 	if err != nil {
 		return err
 	}
@@ -71,9 +71,7 @@ func describeArchived(archiveURL string, o restore.Overview) archivedCluster {
 	c := archivedCluster{
 		ClusterID: o.ClusterID, Index: o.Reach.Index, Time: timeOf(o.Reach),
 		EarliestIndex: o.Earliest.Index, EarliestTime: timeOf(o.Earliest), LastIndex: o.End.Index, Bytes: o.Bytes,
-	}
-	for _, gap := range o.Gaps {
-		c.Gaps = append(c.Gaps, [2]uint64{gap.First, gap.Last})
+		Gaps: gapPairs(o.Gaps),
 	}
 	for _, fault := range o.Faults {
 		c.Faults = append(c.Faults, fault.Error())
@@ -94,6 +92,19 @@ func describeArchived(archiveURL string, o restore.Overview) archivedCluster {
 	return c
 }
 
+func gapPairs(gaps []restore.Gap) (pairs [][2]uint64) {
+	for _, gap := range gaps {
+		pairs = append(pairs, [2]uint64{gap.First, gap.Last})
+	}
+	return pairs
+}
+
+func (a *app) printGaps(gaps [][2]uint64) {
+	for _, gap := range gaps {
+		fmt.Fprintf(a.stdout, "No segment has the entries %d to %d. A restore can end before them, or begin at a later base.\n", gap[0], gap[1])
+	}
+}
+
 func timeOf(p restore.Point) string {
 	if p.Index == 0 {
 		return ""
@@ -108,9 +119,7 @@ func (a *app) printArchived(c archivedCluster) error {
 		fmt.Fprintf(a.stdout, "cluster %s: a restore reaches index %d, log time %s; %s\n", c.ClusterID, c.Index, c.Time, backup.SizeText(c.Bytes))
 		fmt.Fprintf(a.stdout, "The earliest --until is index %d, log time %s.\n", c.EarliestIndex, c.EarliestTime)
 	}
-	for _, gap := range c.Gaps {
-		fmt.Fprintf(a.stdout, "The entries %d to %d are missing.\n", gap[0], gap[1])
-	}
+	a.printGaps(c.Gaps)
 	if c.Index > 0 && c.Index < c.LastIndex {
 		fmt.Fprintf(a.stdout, "The archive goes on to index %d, but a restore never passes a gap: it needs --until %d.\n", c.LastIndex, c.Index)
 	}

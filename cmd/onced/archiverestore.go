@@ -24,7 +24,7 @@ func (a *app) chooseArchived(ctx context.Context, arg string, flags *restoreFlag
 			return nil, usagef("--until %s: %v", quote(flags.until), err)
 		}
 	}
-	_, clusters, err := scanArchive(ctx, arg)
+	_, clusters, err := a.scanArchive(ctx, arg)
 	if err != nil {
 		return nil, err
 	}

@@ -20,19 +20,20 @@ type verifyFlags struct {
 
 // verifiedCluster is what verify says about one cluster of an archive.
 type verifiedCluster struct {
-	ClusterID string   `json:"clusterId"`
-	Whole     bool     `json:"whole"`
-	Faults    []string `json:"faults,omitempty"`
-	Refusal   string   `json:"refusal,omitzero"` // of a restore; without it, the fields below describe its state
-	Index     uint64   `json:"index,omitzero"`
-	Time      string   `json:"time,omitzero"`
-	StateHash string   `json:"stateHash,omitzero"`
-	Records   int64    `json:"records"`
+	ClusterID string      `json:"clusterId"`
+	Whole     bool        `json:"whole"`
+	Faults    []string    `json:"faults,omitempty"`
+	Gaps      [][2]uint64 `json:"gaps,omitempty"`   // as in archivedCluster
+	Refusal   string      `json:"refusal,omitzero"` // of a restore; without it, the fields below describe its state
+	Index     uint64      `json:"index,omitzero"`
+	Time      string      `json:"time,omitzero"`
+	StateHash string      `json:"stateHash,omitzero"`
+	Records   int64       `json:"records"`
 }
 
 // verifyArchive verifies each cluster of an archive, or the one that the flags name.
 func (a *app) verifyArchive(ctx context.Context, arg string, flags *verifyFlags) error {
-	from, clusters, err := scanArchive(ctx, arg)
+	from, clusters, err := a.scanArchive(ctx, arg)
 	if err != nil {
 		return err
 	}
@@ -69,7 +70,7 @@ func (a *app) verifyArchive(ctx context.Context, arg string, flags *verifyFlags)
 
 // verifyCluster restores into work before it reads the rest: nodes may remove old objects meanwhile.
 func (a *app) verifyCluster(ctx context.Context, c *restore.Cluster, work string) (verifiedCluster, error) {
-	v := verifiedCluster{ClusterID: c.ID}
+	v := verifiedCluster{ClusterID: c.ID, Gaps: gapPairs(c.Gaps())}
 	job := a.archiveJob(c)
 	got, err := reseed(work).TryArchive(ctx, job, func(*fsm.Machine) error { return nil })
 	refusal, refused := errors.AsType[*restore.Refusal](err)
@@ -97,6 +98,7 @@ func (a *app) printVerified(name string, v verifiedCluster, out output) (err err
 	for _, fault := range v.Faults {
 		fmt.Fprintln(a.stdout, fault)
 	}
+	a.printGaps(v.Gaps)
 	state := fmt.Sprintf("cluster %s, index %d, log time %s, state hash %s, records: %s", v.ClusterID, v.Index, v.Time, v.StateHash, grouped(v.Records))
 	switch {
 	case v.Whole:

@@ -83,7 +83,7 @@ func list(ctx context.Context, from target.Target, prefix string, each func(name
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("the archive %s cannot be listed: %w", from, err)
+		return fmt.Errorf("the archive cannot be read: %w", err)
 	}
 	return nil
 }
@@ -127,7 +127,7 @@ func (c *Cluster) sort() {
 // closeGaps lists a cluster again if it has gaps. A listing of an archive that is being
 // written may miss a segment, and yet have the next.
 func (c *Cluster) closeGaps(ctx context.Context) error {
-	gaps := c.gaps()
+	gaps := c.Gaps()
 	if len(gaps) == 0 {
 		return nil
 	}
@@ -144,8 +144,9 @@ func (c *Cluster) closeGaps(ctx context.Context) error {
 // Gap is a run of entries that no segment has.
 type Gap struct{ First, Last uint64 }
 
-// gaps returns those between the oldest base and the end.
-func (c *Cluster) gaps() (gaps []Gap) {
+// Gaps returns those between the oldest base and the end. One before the newest base only
+// limits --until.
+func (c *Cluster) Gaps() (gaps []Gap) {
 	if len(c.bases) == 0 {
 		return nil
 	}

@@ -58,7 +58,7 @@ func Inspect(ctx context.Context, clusters []*Cluster) ([]Overview, error) {
 }
 
 func (r *reader) inspect(ctx context.Context) (o Overview, err error) {
-	o = Overview{ClusterID: r.ID, End: r.End, Gaps: r.gaps()}
+	o = Overview{ClusterID: r.ID, End: r.End, Gaps: r.Gaps()}
 	if o.Reach, err = r.reachWithout(ctx, ""); err != nil {
 		return o, err
 	}

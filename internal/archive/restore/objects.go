@@ -112,7 +112,7 @@ func (r *reader) note(name archive.Name, err error) error {
 		r.unreadable++
 	}
 	if r.unreadable > mostUnreadable && !isLasting(err) {
-		return fmt.Errorf("the archive %s cannot be read: %w", r.from, err)
+		return fmt.Errorf("the archive cannot be read: %w", err)
 	}
 	return fault
 }
@@ -216,7 +216,7 @@ func (r *reader) copyFile(ctx context.Context, to io.Writer, file archive.Name, 
 	}
 	defer content.Close()
 	sum := sha256.New()
-	buffer := make([]byte, min(size+1, 1<<20))
+	buffer := make([]byte, min(size, 1<<20)+1)
 	read, err := io.CopyBuffer(io.MultiWriter(sum, localWriter{to}), io.LimitReader(content, size+1), buffer)
 	switch {
 	case err != nil:

@@ -142,9 +142,10 @@ func (j *Job) noBase() *Refusal {
 		return &Refusal{Why: "the archive of cluster " + j.ID + " has no base yet", Hint: "restore a backup instead"}
 	}
 	if oldest := pointOf(j.bases[len(j.bases)-1]); !j.Until.includes(oldest) {
-		return &Refusal{Why: fmt.Sprintf("the archive begins at %v, after %v", oldest, j.Until), Hint: "give a later --until, or restore a backup instead"}
+		return &Refusal{Why: fmt.Sprintf("the archive begins at %v, after %v", oldest, j.Until), Hint: fmt.Sprintf("the earliest is --until %d; for an earlier state, restore a backup", oldest.Index)}
 	}
-	return &Refusal{Why: "no base can be used:" + listed(j.allFaults()), Hint: "put these objects back, or restore a backup instead"}
+	faults := j.allFaults()
+	return &Refusal{Why: "no base can be used:" + listed(faults), Hint: tryAgain(faults) + "put these objects back, or restore a backup instead"}
 }
 
 // runFrom is Run for one base. A *Fault means that the base cannot be used.
@@ -175,10 +176,21 @@ func (j *Job) routeFrom(p Point, owner archive.Owner) (route, error) {
 	}
 	gap := j.gapAfter(r.reach.Index, j.usable)
 	why := fmt.Sprintf("the archive lacks the entries %d to %d, and a restore never passes a gap", gap.First, gap.Last)
-	if faults := j.allFaults(); len(faults) > 0 {
+	faults := j.allFaults()
+	if len(faults) > 0 {
 		why += ". These objects cannot be used:" + listed(faults)
 	}
-	return r, endsAt(r.reach, why)
+	refusal := endsAt(r.reach, why)
+	refusal.Hint = tryAgain(faults) + refusal.Hint
+	return r, refusal
+}
+
+// tryAgain begins a hint if an object may be whole: nobody should give up decisions for a timeout.
+func tryAgain(faults []*Fault) string {
+	if slices.ContainsFunc(faults, func(f *Fault) bool { return !isLasting(f.Err) }) {
+		return "what cannot be read may be whole, so repair the access and try again. Only if that is impossible: "
+	}
+	return ""
 }
 
 func (j *Job) install(ctx context.Context, b *archive.Base, to Replica) (*fsm.Machine, error) {
@@ -230,7 +242,7 @@ func (j *Job) fetchFile(ctx context.Context, name archive.Name, size int64, path
 
 // checkState compares a state with its list, and its records with its hash.
 func (j *Job) checkState(ctx context.Context, b *archive.Base, m *fsm.Machine) error {
-	if m.StateHash() != b.StateHash || m.ClusterID() != b.ClusterID || m.Index() > b.Index {
+	if m.StateHash() != b.StateHash || m.ClusterID() != b.ClusterID || m.Index() != b.Index {
 		return fmt.Errorf("%w: its files have the state %016x at index %d, and it names %016x", fsm.ErrDamaged, m.StateHash(), m.Index(), b.StateHash)
 	}
 	total := m.RecordCount()

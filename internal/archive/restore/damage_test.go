@@ -1,0 +1,166 @@
+package restore
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/onced/onced/internal/archive"
+	"github.com/onced/onced/internal/nodetest"
+)
+
+// archiveAtRandom lets that many nodes archive two bases and all entries after the first of them.
+// Their segments end at different entries, and some overlap.
+func (h *history) archiveAtRandom(rnd *rand.Rand, nodes int) {
+	end := uint64(len(h.steps) - 1)
+	for node := range nodes {
+		instance := fmt.Sprint("n", node+1)
+		at := h.base(instance, 1+rnd.Uint64N(5)).Index
+		h.base(instance, 10+rnd.Uint64N(end-9))
+		for at < end {
+			first := at + 1 - rnd.Uint64N(4)/3
+			at = min(end, at+1+rnd.Uint64N(10))
+			h.segment(instance, first, at)
+		}
+	}
+}
+
+func (h *history) randomUntil(rnd *rand.Rand) Until {
+	index := 5 + rnd.IntN(len(h.steps)-5)
+	return []Until{{}, {Index: uint64(index)}, {Time: h.steps[index].Time}}[rnd.IntN(3)]
+}
+
+// lastIncluded returns the index of the state at until, if the archive ends with the entry end.
+func (h *history) lastIncluded(until Until, end uint64) uint64 {
+	for until.Index > 0 && end > until.Index || until.Time > 0 && h.steps[end].Time > until.Time {
+		end--
+	}
+	return h.steps[end].Index
+}
+
+// harms return what becomes of an object; nil: it is removed.
+var harms = []func(rnd *rand.Rand, content, another []byte) []byte{
+	func(*rand.Rand, []byte, []byte) []byte { return nil },
+	func(rnd *rand.Rand, content, _ []byte) []byte {
+		content[rnd.IntN(len(content))] ^= 1 << rnd.IntN(8)
+		return content
+	},
+	func(rnd *rand.Rand, content, _ []byte) []byte { return content[:rnd.IntN(len(content))] },
+	func(_ *rand.Rand, content, _ []byte) []byte { return append(content, 0) },
+	func(_ *rand.Rand, _, another []byte) []byte { return append([]byte{}, another...) },
+}
+
+// harm removes or changes an object, and reports whether it is gone.
+func (h *history) harm(rnd *rand.Rand, name string, how int) (removed bool) {
+	content := h.Bytes(name)
+	others := slices.DeleteFunc(h.Names(""), func(other string) bool { return string(h.Bytes(other)) == string(content) })
+	if len(content) == 0 {
+		content = []byte{1, 2}
+	}
+	content = harms[how](rnd, content, h.Bytes(others[rnd.IntN(len(others))]))
+	if how == 0 {
+		h.Remove(name)
+		return true
+	}
+	h.Set(name, content)
+	return false
+}
+
+// With any one object missing or damaged, a restore is right, or refuses and names what it lacks,
+// or ends where the rest of the archive ends. With a second node's copies it is always right.
+func TestAnyOneObjectMayBeLost(t *testing.T) {
+	t.Parallel()
+	const end = 40
+	h := newHistory(t, end)
+	empty := h.Clone()
+	outcomes := map[string]int{}
+	for seed := range nodetest.Length[uint64](6, 200) {
+		rnd := rand.New(rand.NewPCG(seed, 66))
+		nodes := []int{1, 1, 2, 1, 3, 1}[seed%6]
+		h.Memory = empty.Clone()
+		h.archiveAtRandom(rnd, nodes)
+		whole := h.Memory
+		for _, name := range whole.Names("") {
+			for how := range harms {
+				h.Memory = whole.Clone()
+				removed := h.harm(rnd, name, how)
+				until := h.randomUntil(rnd)
+				outcome, err := h.judge(name, removed, until)
+				if err != nil || nodes > 1 && outcome != "right" {
+					t.Fatalf("seed %d, harm %d to %s, until %+v: %s: %v", seed, how, name, until, outcome, err)
+				}
+				outcomes[outcome]++
+				faults := must(h.job(h, Until{}).Verify(t.Context()))
+				changed := string(h.Bytes(name)) != string(whole.Bytes(name))
+				if found := len(faults) == 1 && faults[0].Object.String() == name; !removed && changed && !found {
+					t.Fatalf("seed %d, harm %d to %s: verify finds %v", seed, how, name, faults)
+				}
+			}
+		}
+	}
+	if len(outcomes) != 3 {
+		t.Errorf("not every outcome was seen: %v", outcomes)
+	}
+}
+
+// judge restores after one object was harmed. The error says why the outcome is not allowed.
+func (h *history) judge(name string, removed bool, until Until) (outcome string, _ error) {
+	object, _ := archive.ParseName(name)
+	end := uint64(len(h.steps) - 1)
+	job := h.job(h, until)
+	got, err := h.run(h.t.Context(), job)
+	refusal, refused := errors.AsType[*Refusal](err)
+	switch {
+	case err == nil && got.Index == h.lastIncluded(until, end):
+		return "right", nil
+	case err == nil && job.End.Index < end && got.Index == h.lastIncluded(until, job.End.Index):
+		return "earlier", nil
+	case !refused:
+		return "wrong", fmt.Errorf("%+v, %v", got, err)
+	}
+	named := strings.Contains(refusal.Why, name)
+	if removed && object.Kind == archive.KindSegment { // nothing knows its name any more
+		named = refusal.Reach+1 >= object.First && refusal.Reach < object.Last && strings.Contains(refusal.Why, fmt.Sprint("entries ", refusal.Reach+1))
+		named = named || until.Index > job.End.Index
+	}
+	if removed && object.Kind == archive.KindBase {
+		named = strings.Contains(refusal.Why, "the archive begins at")
+	}
+	if !named {
+		return "refused", refusal
+	}
+	if refusal.Reach > 0 {
+		h.reaches(Until{Index: refusal.Reach}, h.steps[refusal.Reach].Index)
+	}
+	return "refused", nil
+}
+
+// Whatever happens to its objects, an archive gives a state that the cluster had, or a refusal
+// whose --until works.
+func FuzzRestore(f *testing.F) {
+	f.Add(uint64(1), []byte{0, 0, 7, 1, 20, 2})
+	f.Add(uint64(2), []byte{9, 0, 10, 0, 11, 4, 30, 3, 31, 1})
+	h := newHistory(f, 40)
+	empty := h.Clone()
+	f.Fuzz(func(t *testing.T, seed uint64, harmed []byte) {
+		rnd := rand.New(rand.NewPCG(seed, 66))
+		h.t, h.Memory = t, empty.Clone()
+		h.archiveAtRandom(rnd, 2)
+		for pair := range slices.Chunk(harmed[:min(len(harmed), 16)&^1], 2) {
+			names := h.Names("")
+			h.harm(rnd, names[int(pair[0])%len(names)], int(pair[1])%len(harms))
+		}
+		_, err := h.restore(h.randomUntil(rnd))
+		refusal, refused := errors.AsType[*Refusal](err)
+		if err != nil && !refused {
+			t.Fatal(err)
+		}
+		if refused && refusal.Reach > 0 {
+			h.reaches(Until{Index: refusal.Reach}, h.steps[refusal.Reach].Index)
+		}
+		must(Inspect(t.Context(), must(Scan(t.Context(), h))))
+	})
+}

@@ -1,0 +1,330 @@
+package restore
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"runtime"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/internal/archive"
+	"github.com/onced/onced/internal/archive/target"
+	"github.com/onced/onced/internal/archive/target/targettest"
+)
+
+// reaches fails the test unless a restore ends at that index.
+func (h *history) reaches(until Until, index uint64) Result {
+	h.t.Helper()
+	got, err := h.restore(until)
+	if err != nil || got.Index != index {
+		h.t.Fatalf("until %+v: want index %d: %+v, %v", until, index, got, err)
+	}
+	return got
+}
+
+// refuses fails the test unless a restore is refused with these words, and the --until that it
+// names is reach and works.
+func (h *history) refuses(until Until, reach uint64, says ...string) {
+	h.t.Helper()
+	got, err := h.restore(until)
+	refusal, ok := errors.AsType[*Refusal](err)
+	if !ok || refusal.Reach != reach {
+		h.t.Fatalf("until %+v: want a refusal at %d: %+v, %#v", until, reach, got, err)
+	}
+	if reach > 0 {
+		says = append(says, fmt.Sprint("--until ", reach))
+		h.reaches(Until{Index: reach}, h.steps[reach].Index)
+	}
+	for _, s := range says {
+		if !strings.Contains(refusal.Why+"\n"+refusal.Hint, s) {
+			h.t.Errorf("the refusal lacks %q: %+v", s, *refusal)
+		}
+	}
+}
+
+func TestUntil(t *testing.T) {
+	t.Parallel()
+	h := newHistory(t, 40)
+	h.node("n1", 5, 10, 14, 25, 40)
+	h.base("n1", 20)
+	for index := uint64(5); index <= 40; index++ {
+		s, base := h.steps[index], uint64(5)
+		if index >= 20 {
+			base = 20
+		}
+		if got := h.reaches(Until{Index: index}, s.Index); got.Base.Index != base {
+			t.Errorf("until %d it begins at %d", index, got.Base.Index)
+		}
+		for _, at := range []fsm.Time{s.Time, s.Time + 1} {
+			h.reaches(Until{Time: at}, h.lastIncluded(Until{Time: at}, 40))
+		}
+	}
+	h.reaches(Until{Time: h.steps[40].Time + 1e9}, 40)
+	h.refuses(Until{Index: 41}, 0, "the archive ends at index 40")
+	h.refuses(Until{Index: 4}, 0, "the archive begins at index 5", "--until 5")
+	h.refuses(Until{Time: h.steps[5].Time - 1}, 0, "the archive begins at index 5")
+}
+
+func TestAGapIsNeverPassed(t *testing.T) {
+	t.Parallel()
+	h := newHistory(t, 40)
+	segments := h.node("n1", 5, 10, 14, 25, 40)
+	h.Remove(segments[2].Name().String())
+	h.refuses(Until{}, 14, "entries 15 to 25")
+	h.refuses(Until{Index: 15}, 14)
+	h.refuses(Until{Time: h.steps[30].Time}, 14)
+
+	h.segment("n2", 12, 18)
+	h.refuses(Until{}, 18, "entries 19 to 25")
+
+	h.base("n1", 30)
+	h.reaches(Until{}, 40)
+	h.refuses(Until{Index: 29}, 18)
+}
+
+func TestASegmentThatTheListingMissedIsNoGap(t *testing.T) {
+	t.Parallel()
+	h := newHistory(t, 20)
+	late := h.node("n1", 5, 10, 15, 20)[1]
+	h.Remove(late.Name().String())
+	h.SetHook(func(_ context.Context, op targettest.Op, prefix string) error {
+		if op == targettest.List && prefix != "" {
+			h.Set(late.Name().String(), late.Encode())
+		}
+		return nil
+	})
+	h.reaches(Until{}, 20)
+}
+
+func TestOtherCopiesStandInForDamage(t *testing.T) {
+	t.Parallel()
+	h := newHistory(t, 40)
+	first, second := h.node("n1", 5, 10, 20, 30, 40), h.node("n2", 5, 12, 22, 32, 40)
+	file := h.base("n1", 5).Files[1].SHA256
+	h.damage(ownerOf("n1").File(file))
+	h.damage(first[1].Name())
+	h.damage(second[3].Name())
+	h.Remove(h.base("n2", 5).Name().String())
+	if got := h.reaches(Until{}, 40); len(got.Faults) != 3 {
+		t.Errorf("faults: %v", got.Faults)
+	}
+	h.damage(second[1].Name())
+	h.refuses(Until{}, 12, first[1].Name().String()+" is damaged", second[1].Name().String()+" is damaged")
+	h.damage(ownerOf("n2").File(file))
+	h.refuses(Until{}, 0, "no base can be used", file+" is damaged")
+}
+
+// A node whose disk has lost a record archives files with right checksums.
+func TestTheRecordsOfABaseAreChecked(t *testing.T) {
+	t.Parallel()
+	h := newHistory(t, 40)
+	lacking := slices.DeleteFunc(slices.Clone(h.steps[20].state), func(c fsm.Change) bool { return string(c.Key) == "rdefault\x00order-0002" })
+	bad := h.baseOf("n1", 20, lacking)
+	h.segment("n1", 6, 40)
+	h.refuses(Until{}, 0, bad.Name().String()+" is damaged", "do not add up")
+
+	other := h.baseOf("n1", 22, h.steps[23].state)
+	h.refuses(Until{}, 0, other.Name().String()+" is damaged", "its files have the state")
+
+	h.base("n1", 5)
+	if got := h.reaches(Until{}, 40); got.Base.Index != 5 || len(got.Faults) != 2 {
+		t.Errorf("%+v", got)
+	}
+}
+
+func TestTheHashAfterEachSegmentIsChecked(t *testing.T) {
+	t.Parallel()
+	h := newHistory(t, 40)
+	s := h.node("n1", 5, 10, 14, 20, 40)[2] // the one before has no hash
+	s.StateHash++
+	h.Set(s.Name().String(), s.Encode())
+	h.refuses(Until{}, 10, s.Name().String(), "state hash")
+
+	h.node("n2", 4, 40)
+	if got := h.reaches(Until{}, 40); len(got.Differences) != 1 {
+		t.Errorf("%+v", got)
+	}
+}
+
+func TestALaterVersionIsNoDamage(t *testing.T) {
+	t.Parallel()
+	h := newHistory(t, 20)
+	s := h.node("n1", 5, 10, 20)[1]
+	object := s.Encode()
+	object = object[:len(object)-crc32.Size]
+	object[len("oncedSEGM")]++
+	h.Set(s.Name().String(), binary.BigEndian.AppendUint32(object, crc32.Checksum(object, crc32.MakeTable(crc32.Castagnoli))))
+	h.refuses(Until{}, 0, "a later version of onced")
+}
+
+func TestAnObjectThatCannotBeRead(t *testing.T) {
+	t.Parallel()
+	h := newHistory(t, 60)
+	sick := h.node("n1", 5, 10, 20, 60)[1].Name().String()
+	var failures atomic.Int64
+	h.SetHook(func(_ context.Context, op targettest.Op, name string) error {
+		if name == sick && failures.Add(-1) >= 0 {
+			return errors.New("a timeout")
+		}
+		return nil
+	})
+	failures.Store(tries - 1)
+	h.reaches(Until{}, 60)
+	failures.Store(tries)
+	h.refuses(Until{}, 10, sick+" cannot be read (a timeout)", "try again")
+
+	for index := uint64(6); index < 40; index++ {
+		h.base("n2", index)
+	}
+	h.SetHook(targettest.Fail(errors.New("access is denied"), targettest.Get))
+	if _, err := h.restore(Until{}); !strings.Contains(fmt.Sprint(err), "the archive cannot be read: access is denied") {
+		t.Error(err)
+	}
+}
+
+func TestAnInterruptionIsNoDamage(t *testing.T) {
+	t.Parallel()
+	h := newHistory(t, 20)
+	h.node("n1", 5, 10, 20)
+	for _, at := range h.Names("") {
+		ctx, cancel := context.WithCancel(t.Context())
+		h.SetHook(func(ctx context.Context, op targettest.Op, name string) error {
+			if name != at {
+				return nil
+			}
+			cancel()
+			return targettest.Hang(ctx, op, name)
+		})
+		if _, err := h.run(ctx, h.job(h, Until{})); !errors.Is(err, context.Canceled) {
+			t.Errorf("at %s: %v", at, err)
+		}
+		cancel()
+	}
+}
+
+func TestProgress(t *testing.T) {
+	t.Parallel()
+	h := newHistory(t, 40)
+	h.node("n1", 5, 10, 20, 40)
+	job, last := h.job(h, Until{}), map[Step][2]int64{}
+	job.Progress = func(step Step, done, total int64) {
+		if done < last[step][0] || done > total {
+			t.Errorf("%v: %d of %d after %d", step, done, total, last[step][0])
+		}
+		last[step] = [2]int64{done, total}
+	}
+	must(h.run(t.Context(), job))
+	must(job.Verify(t.Context()))
+	for _, step := range []Step{Fetching, Replaying, ReadingFiles, ReadingSegments} {
+		if got := last[step]; got[0] == 0 || got[0] != got[1] {
+			t.Errorf("%v ends at %d", step, got)
+		}
+	}
+}
+
+// It counts the allocations of the whole process, so it is not parallel.
+func TestMemoryDoesNotGrowWithABase(t *testing.T) {
+	const size = 32 << 20
+	h := newHistory(t, 5)
+	h.addFile(h.base("n1", 5), "large.sst", make([]byte, size))
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	h.reaches(Until{}, 5)
+	must(h.job(h, Until{}).Verify(t.Context()))
+	runtime.ReadMemStats(&after)
+	if used := after.TotalAlloc - before.TotalAlloc; used > size/4 {
+		t.Errorf("a file of %d bytes took %d bytes of memory", size, used)
+	}
+}
+
+// S3 lists 1,000 objects on a page.
+func TestAnArchiveOfSeveralPagesOnS3(t *testing.T) {
+	const entries = 1100
+	h := newHistory(t, entries)
+	h.base("n1", 1)
+	for index := uint64(2); index <= entries; index++ {
+		h.segment("n1", index, index)
+	}
+	server := targettest.StartS3(t)
+	server.Setenv(t)
+	writer := must(target.Open(server.URL("paged")))
+	put := func(ctx context.Context, name string) (any, error) {
+		content := h.Bytes(name)
+		return nil, writer.Put(ctx, name, bytes.NewReader(content), int64(len(content)))
+	}
+	if err := inOrder(t.Context(), h.Names(""), 8, put, func(_ string, _ any, err error) error { return err }); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("AWS_ACCESS_KEY_ID", targettest.ReaderKeyID)
+	got, err := h.run(t.Context(), h.job(must(target.Open(server.URL("paged"))), Until{}))
+	if err != nil || got.Index != entries || got.Segments != entries-1 {
+		t.Errorf("%+v, %v", got, err)
+	}
+}
+
+func TestVerifyWhileANodeRemoves(t *testing.T) {
+	t.Parallel()
+	h := newHistory(t, 40)
+	old := h.node("n1", 5, 20, 40)[0]
+	oldBase, kept := h.base("n1", 5), h.base("n1", 20)
+	h.SetHook(func(_ context.Context, _ targettest.Op, name string) error {
+		if strings.Contains(name, "/files/") {
+			for _, gone := range []archive.Name{oldBase.Name(), oldBase.Owner().File(oldBase.Files[2].SHA256), old.Name()} {
+				h.Remove(gone.String())
+			}
+		}
+		return nil
+	})
+	if faults := must(h.job(h, Until{}).Verify(t.Context())); len(faults) > 0 {
+		t.Error(faults)
+	}
+	needed := kept.Owner().File(kept.Files[2].SHA256)
+	h.Remove(needed.String())
+	if faults := must(h.job(h, Until{}).Verify(t.Context())); len(faults) != 1 || faults[0].Object != needed {
+		t.Error(faults)
+	}
+}
+
+func TestInspect(t *testing.T) {
+	t.Parallel()
+	h := newHistory(t, 40)
+	h.node("n1-old", 5, 10, 20)
+	h.node("n2", 6, 12)
+	h.segment("n1-new", 18, 30)
+	h.segment("n1-new", 35, 40)
+	h.Remove(ownerOf("n1-new").File(h.base("n1-new", 17).Files[2].SHA256).String())
+	check := func(reach uint64, faults int, needed bool) {
+		t.Helper()
+		o := must(Inspect(t.Context(), must(Scan(t.Context(), h))))[0]
+		if o.Earliest.Index != 5 || o.Reach.Index != reach || o.End.Index != 40 || !slices.Equal(o.Gaps, []Gap{{31, 34}}) || len(o.Faults) != faults || o.Left {
+			t.Errorf("%+v", o)
+		}
+		for _, in := range o.Instances {
+			if old := in.ID == "n1-old"; in.Left != old || in.Needed != (old && needed) {
+				t.Errorf("%+v", in)
+			}
+		}
+	}
+	check(30, 1, true)
+	h.base("n1-new", 36)
+	check(40, 0, false)
+}
+
+func FuzzParseUntil(f *testing.F) {
+	for _, text := range []string{"812", "0", "", "-1", "2026-12-17T13:00:00Z", "2026-12-17T13:00:00.25+01:00", "1970-01-01T00:00:00Z", "2026-12-17"} {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		// The zero value would restore all of the archive.
+		if until, err := ParseUntil(text); err == nil && (until.Index > 0) == (until.Time > 0) {
+			t.Errorf("%q gives %+v", text, until)
+		}
+	})
+}
