@@ -255,9 +255,14 @@ func TestAnArchiveOfSeveralPagesOnS3(t *testing.T) {
 	server := targettest.StartS3(t)
 	server.Setenv(t)
 	writer := must(target.Open(server.URL("paged")))
-	put := func(ctx context.Context, name string) (any, error) {
+	put := func(ctx context.Context, name string) (_ any, err error) {
 		content := h.Bytes(name)
-		return nil, writer.Put(ctx, name, bytes.NewReader(content), int64(len(content)))
+		for range 6 { // as a node does: on a busy machine the new server's first writes time out
+			if err = writer.Put(ctx, name, bytes.NewReader(content), int64(len(content))); err == nil {
+				break
+			}
+		}
+		return nil, err
 	}
 	if err := inOrder(t.Context(), h.Names(""), 8, put, func(_ string, _ any, err error) error { return err }); err != nil {
 		t.Fatal(err)
