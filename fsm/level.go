@@ -33,9 +33,9 @@ type feature struct {
 	used  func(c *Command) bool
 }
 
-// features says which operations and fields of a command need a level above 1. A
-// rule that changes without a new operation or field must check Machine.Level where
-// it is applied.
+// features says which operations and fields of a command need a level above 1. Any other change to
+// what an entry does must check Machine.Level where it is applied, even if it mends a fault: a
+// restore applies an archive's old entries with this code, and compares the state hashes.
 var features = []feature{
 	{2, func(c *Command) bool {
 		return c.Op == fsmpb.Op_OP_TOKEN_PUT || c.Op == fsmpb.Op_OP_TOKEN_DELETE || c.Grant != nil || c.Credential != ""
