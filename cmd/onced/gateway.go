@@ -3,9 +3,11 @@ package main
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/onced/onced/internal/fsguard"
 	"github.com/onced/onced/internal/gatewayserver"
 )
 
@@ -81,7 +83,7 @@ closed, other requests get the time that their routes allow, and it exits 0.`,
   onced gateway --config gateway.toml`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return gatewayError(a.runGateway(cmd, configFile))
+			return gatewayError(unlessStopped(a.runGateway(cmd, configFile)))
 		},
 	}
 	addSettingFlags(cmd, gatewaySettings)
@@ -94,11 +96,13 @@ func (a *app) runGateway(cmd *cobra.Command, configFile string) error {
 	if err != nil {
 		return err
 	}
-	c, err := gatewayserver.Load(gatewayserver.Source{
+	source := gatewayserver.Source{
 		File: configFile, Values: values, Token: a.clientToken,
 		Said:    func(name string) bool { return cmd.Flags().Changed(name) || a.getenv(envName(name)) != "" },
 		Nearest: nearest,
-	})
+	}
+	names := strings.TrimPrefix(configFile+" or a secret-file", " or ")
+	c, err := fsguard.Await(cmd.Context(), names, a.startWaits, func() (*gatewayserver.Config, error) { return gatewayserver.Load(source) })
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,9 @@ package main
 
 import (
 	"cmp"
+	"context"
+	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"strings"
@@ -10,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/internal/cmdline"
+	"github.com/onced/onced/internal/fsguard"
 	"github.com/onced/onced/internal/server"
 )
 
@@ -43,20 +47,19 @@ disk is unresponsive, 78 refused to start.`,
 			if configFile == "" {
 				configFile = a.getenv("ONCED_CONFIG")
 			}
-			values, warnings, err := loadSettings(cmd, serverSettings, configFile, a.environ)
+			var warnings []string
+			c, err := fsguard.Await(cmd.Context(), cmp.Or(configFile, "a path in the settings"), a.startWaits, func() (c server.Config, err error) {
+				c, warnings, err = a.serverConfig(cmd, configFile)
+				return c, err
+			})
 			if err != nil {
-				return err
-			}
-			c, err := server.ParseConfig(values)
-			if err != nil {
-				return err
+				return unlessStopped(err)
 			}
 			logger := newLogger(a.stderr, c.LogLevel, c.LogJSON)
 			c.DroppedLines = a.reportDrops(logger)
 			for _, w := range warnings {
 				logger.Warn(w)
 			}
-			a.addSources(&c, cmd, configFile)
 			c.Wall, c.PortPatience = wallClock(), a.portPatience
 			server.TuneProcess(cmd.Context())
 			if err = server.Run(cmd.Context(), c, a.stdout, logger); err != nil && asExit(err) == nil {
@@ -68,6 +71,32 @@ disk is unresponsive, 78 refused to start.`,
 	addSettingFlags(cmd, serverSettings)
 	addConfigFlag(cmd, &configFile)
 	return cmd
+}
+
+// serverConfig reads the settings of a node.
+func (a *app) serverConfig(cmd *cobra.Command, configFile string) (c server.Config, warnings []string, err error) {
+	values, warnings, err := loadSettings(cmd, serverSettings, configFile, a.environ)
+	if err != nil {
+		return c, nil, err
+	}
+	if c, err = server.ParseConfig(values); err != nil {
+		return c, nil, err
+	}
+	a.addSources(&c, cmd, configFile)
+	return c, warnings, nil
+}
+
+// startWaits reports a file that hangs before the settings of the log are known.
+func (a *app) startWaits(err error) {
+	fmt.Fprintf(a.stderr, "the start waits for a file: %v\n", err)
+}
+
+// unlessStopped returns err, or nil if it only says that the process was told to stop.
+func unlessStopped(err error) error {
+	if errors.Is(err, context.Canceled) {
+		return nil
+	}
+	return err
 }
 
 // addSources tells c where its settings came from.

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/onced/onced/internal/fsguard"
 	"github.com/onced/onced/internal/textfile"
 )
 
@@ -19,9 +20,10 @@ const BadTokenFile = "the token file cannot be used, so the previous API token s
 // the file may be half written, so the old one is kept until the new one is accepted, or
 // the old one is refused.
 type Token struct {
-	path string // "": the token is fixed
+	path     string // "": the token is fixed
+	reloader fsguard.Reloader
 
-	mu   sync.Mutex // guards all below
+	mu   sync.Mutex // guards all below, and is never held during a read
 	text string
 	read time.Time
 	bad  bool // the last read failed
@@ -49,12 +51,9 @@ func (t *Token) get(log *slog.Logger) string {
 	if t.path == "" {
 		return t.text
 	}
+	t.refresh(tokenEvery, log)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if time.Since(t.read) >= tokenEvery {
-		t.reload(log)
-		t.paused = false
-	}
 	return t.next()
 }
 
@@ -65,13 +64,35 @@ func (t *Token) next() string {
 	return t.text
 }
 
-func (t *Token) reload(log *slog.Logger) {
-	t.read = time.Now()
-	saved, err := readToken(t.path)
+// refresh reads the file again if it was last read that long ago. It does not wait for a file that hangs.
+func (t *Token) refresh(after time.Duration, log *slog.Logger) {
+	t.mu.Lock()
+	if time.Since(t.read) >= after {
+		t.read = time.Now()
+		if after > 0 {
+			t.paused = false
+		}
+		if err := t.reloader.Overdue(); err != nil {
+			t.noteRead(err, log)
+		}
+		t.reloader.Start(t.path, func() { t.reload(log) })
+	}
+	t.mu.Unlock()
+	t.reloader.Wait()
+}
+
+func (t *Token) noteRead(err error, log *slog.Logger) {
 	if err != nil && !t.bad {
 		log.Warn(BadTokenFile, "file", t.path, "cause", err.Error())
 	}
 	t.bad = err != nil
+}
+
+func (t *Token) reload(log *slog.Logger) {
+	saved, err := readToken(t.path)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.noteRead(err, log)
 	if t.bad || saved == t.candidate {
 		return
 	}
@@ -99,9 +120,9 @@ func (t *Token) refused(sent string, log *slog.Logger) bool {
 	if t.path == "" {
 		return false
 	}
+	t.refresh(0, log)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.reload(log)
 	switch {
 	case sent == t.candidate:
 		if !t.reported {

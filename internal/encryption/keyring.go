@@ -1,11 +1,14 @@
 package encryption
 
 import (
+	"context"
 	"crypto/fips140"
 	"errors"
 	"maps"
 	"sync"
 	"sync/atomic"
+
+	"github.com/onced/onced/internal/fsguard"
 )
 
 // Keyring has the keys of a node. It keeps every key that its file has ever had, so no
@@ -13,6 +16,7 @@ import (
 // for concurrent use.
 type Keyring struct {
 	file      string
+	guard     fsguard.Guard
 	reloading sync.Mutex
 	loaded    atomic.Pointer[loadedKeys]
 }
@@ -35,18 +39,21 @@ func Open(file string) (*Keyring, error) {
 	}
 	r := &Keyring{file: file}
 	r.loaded.Store(&loadedKeys{keys: map[ID]Key{}})
-	r.Reload()
+	r.take(ReadFile(file))
 	if err := r.Fault(); err != nil {
 		return nil, err
 	}
 	return r, nil
 }
 
-// Reload reads the file again. Fault says whether that has failed.
+// Reload reads the file again. Fault says whether that has failed, or has taken too long.
 func (r *Keyring) Reload() {
 	r.reloading.Lock()
 	defer r.reloading.Unlock()
-	keys, err := ReadFile(r.file)
+	r.take(fsguard.Get(context.Background(), &r.guard, r.file, ReadFile))
+}
+
+func (r *Keyring) take(keys []Key, err error) {
 	next := &loadedKeys{keys: maps.Clone(r.current().keys), fault: err}
 	for _, k := range keys {
 		next.keys[k.id] = k

@@ -161,7 +161,7 @@ func Unknown(err error) bool {
 }
 
 // Await is for a call without which a program cannot start. It waits for f until ctx ends, and
-// passes a timeout to waiting each time that the default limit is over.
+// passes a timeout to waiting after three seconds, and then each time that the default limit is over.
 func Await[T any](ctx context.Context, path string, waiting func(error), f func() (T, error)) (T, error) {
 	c := &call{path: path, began: time.Now(), done: make(chan struct{})}
 	var result, none T
@@ -175,7 +175,7 @@ func Await[T any](ctx context.Context, path string, waiting func(error), f func(
 		return result, err
 	case <-time.After(time.Second):
 	}
-	tick := time.NewTicker(DefaultLimit)
+	tick := time.NewTicker(2 * time.Second)
 	defer tick.Stop()
 	for {
 		select {
@@ -183,6 +183,7 @@ func Await[T any](ctx context.Context, path string, waiting func(error), f func(
 			return result, err
 		case <-tick.C:
 			waiting(c.timeout())
+			tick.Reset(DefaultLimit)
 		case <-ctx.Done():
 			return none, ctx.Err()
 		}

@@ -12,6 +12,8 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -20,6 +22,8 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/internal/fsguard"
+	"github.com/onced/onced/internal/pki"
 )
 
 // firstCheck is how long a start or a reload waits for the cluster to check the rules.
@@ -43,22 +47,28 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 	for _, note := range c.notes {
 		logger.Warn(note)
 	}
-	cl, err := c.client(g.logger)
+	cl, err := fsguard.Await(ctx, c.clientFiles(c.tokenFile), g.startWaits, func() (*client.Client, error) { return c.client(g.logger) })
 	if err != nil {
 		return err
 	}
 	defer cl.Close() // it logs each outcome that is not recorded
 	g.client = cl
-	prober, err := c.prober(g.logger)
+	prober, err := fsguard.Await(ctx, c.clientFiles(c.probeToken), g.startWaits, func() (*client.Client, error) { return c.prober(g.logger) })
 	if err != nil {
 		return err
 	}
 	if prober != nil {
 		defer prober.Close()
 	}
-	g.guard, err = gateway.New(gateway.Config{Client: cl, Prober: prober, Rules: c.rules, Logger: g.logger, Observe: g.admin.observe})
+	g.guard, err = fsguard.Await(ctx, "upstream-ca-file or upstream-client-cert", g.startWaits, func() (*gateway.Guard, error) {
+		guard, err := gateway.New(gateway.Config{Client: cl, Prober: prober, Rules: c.rules, Logger: g.logger, Observe: g.admin.observe})
+		if err != nil {
+			return nil, c.ruleError(err)
+		}
+		return guard, nil
+	})
 	if err != nil {
-		return c.ruleError(err)
+		return err
 	}
 	g.admin.guard = g.guard
 	g.admin.registry.MustRegister(unrecordedGauge(cl))
@@ -75,7 +85,7 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 	signal.Notify(hangups, syscall.SIGHUP)
 	defer signal.Stop(hangups)
 
-	public, private, err := g.listen(c)
+	public, private, err := g.listen(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -104,7 +114,7 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 	for {
 		select {
 		case <-hangups:
-			g.reload(ctx, c)
+			g.awaitReload(ctx, c)
 		case err := <-failed:
 			server.Close()
 			admin.Close()
@@ -115,9 +125,19 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 	}
 }
 
+func (g *gatewayProcess) startWaits(err error) {
+	g.logger.Warn("the start waits for a file", "error", err)
+}
+
+// clientFiles names the files that a client with this token file reads.
+func (c *Config) clientFiles(token string) string {
+	files := []string{token, c.trust.caFile, c.trust.clientCert}
+	return strings.Join(slices.DeleteFunc(files, func(name string) bool { return name == "" }), " or ")
+}
+
 // listen opens the ports for callers and for operators.
-func (g *gatewayProcess) listen(c *Config) (public, private net.Listener, err error) {
-	certificate, err := c.certificate(g.logger)
+func (g *gatewayProcess) listen(ctx context.Context, c *Config) (public, private net.Listener, err error) {
+	certificate, err := fsguard.Await(ctx, c.tlsDir, g.startWaits, func() (*pki.Source, error) { return c.certificate(g.logger) })
 	if err != nil {
 		return nil, nil, err
 	}
@@ -164,6 +184,17 @@ func (g *gatewayProcess) check(ctx context.Context, rules []gateway.Rule) error 
 		g.logger.Warn("the cluster does not respond: requests are rejected until it does", "cause", err)
 	}
 	return nil
+}
+
+// awaitReload reloads. If a file hangs, it says so, and returns when the gateway must stop.
+func (g *gatewayProcess) awaitReload(ctx context.Context, old *Config) {
+	waits := func(err error) {
+		g.logger.Warn("the reload waits for a file, and the old rules stay meanwhile", "error", err)
+	}
+	_, _ = fsguard.Await(ctx, "the configuration, or a file that it names", waits, func() (struct{}, error) {
+		g.reload(ctx, old)
+		return struct{}{}, nil
+	})
 }
 
 // reload reads the file again and applies its rules. If there is an error, it logs the

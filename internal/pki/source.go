@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/onced/onced/internal/fsguard"
 )
 
 // BadFiles is logged when the files of a Source can no longer be used.
@@ -34,11 +36,15 @@ type Source struct {
 	check  func(*Loaded) error
 	log    *slog.Logger
 
-	mu     sync.Mutex // guards all below
-	files  Files
+	reloader fsguard.Reloader // only its one running call uses files and seen
+	files    Files
+	seen     [3][]byte // the latest cert, key and CA that were checked
+
+	mu     sync.Mutex // guards all below, and is never held during a read
 	looked time.Time
-	seen   [3][]byte // the latest cert, key and CA that were checked
-	fault  string    // why those cannot be used
+	fault  string // why the latest files cannot be used
+	hangs  bool   // that was logged
+	names  string // of the files in use
 	now    *Loaded
 }
 
@@ -72,7 +78,7 @@ func open(locate func() Files, check func(*Loaded) error, log *slog.Logger) (*So
 	if s.seen, err = s.read(); err == nil {
 		s.now, err = s.judge(s.seen)
 	}
-	s.looked = time.Now()
+	s.looked, s.names = time.Now(), s.files.String()
 	return s, err
 }
 
@@ -85,37 +91,58 @@ func keyOf(cert string) string {
 	return cert
 }
 
-// Get returns the present certificates.
+// Get returns the present certificates. It does not wait for files that hang.
 func (s *Source) Get() *Loaded {
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	if time.Since(s.looked) < lookEvery {
-		return s.now
+	if time.Since(s.looked) >= lookEvery {
+		s.looked = time.Now()
+		s.noteHanging()
+		s.reloader.Start(s.names, s.reload)
 	}
-	s.looked = time.Now()
+	s.mu.Unlock()
+	s.reloader.Wait()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.now
+}
+
+// noteHanging logs once that a reload does not return.
+func (s *Source) noteHanging() {
+	err := s.reloader.Overdue()
+	if err != nil && !s.hangs {
+		s.log.Error(BadFiles, "reason", err.Error())
+	}
+	s.hangs = err != nil
+}
+
+func (s *Source) reload() {
 	found, err := s.read()
 	if err == nil && equal(found, s.seen) {
-		return s.now
+		return
 	}
 	s.seen = found
-	fresh := s.now
+	var fresh *Loaded
 	if err == nil {
 		fresh, err = s.judge(found)
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if err != nil {
 		if said := err.Error(); said != s.fault {
 			s.fault = said
 			s.log.Error(BadFiles, "reason", said)
 		}
-		return s.now
+		return
 	}
-	s.now, s.fault = fresh, ""
-	s.log.Info("new certificates are in use", "files", s.files.String(), "good_until", fresh.NotAfter())
-	return s.now
+	s.now, s.fault, s.names = fresh, "", s.files.String()
+	s.log.Info("new certificates are in use", "files", s.names, "good_until", fresh.NotAfter())
 }
 
 // Fault returns why the files could not be used when they were last read, or "".
 func (s *Source) Fault() string {
+	if err := s.reloader.Overdue(); err != nil {
+		return err.Error()
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.fault
