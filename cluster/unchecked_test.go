@@ -13,7 +13,8 @@ import (
 // shares is a trio whose nodes reach their backup directories through links, which stand for mounts.
 type shares struct {
 	*trio
-	trusted map[string]uint64
+	trusted  map[string]uint64
+	backedUp uint64 // the index of the newest backup
 }
 
 // What a link can lead to.
@@ -32,6 +33,8 @@ func newShares(t *testing.T, size int) *shares {
 	}
 	s.trio = newTrio(t, size, dir, func(cfg *Config) {
 		cfg.BackupDir, cfg.TrustedIndex = filepath.Join(dir, "backups-"+cfg.NodeID, "link"), s.trusted[cfg.NodeID]
+		backedUp := s.backedUp
+		cfg.NewestBackup = func(string) (uint64, error) { return backedUp, nil }
 	})
 	return s
 }
@@ -140,8 +143,27 @@ func TestOldCopiesWaitForTheirWitnessesAndHalt(t *testing.T) {
 	for i := range s.nodes {
 		s.waits(i)
 	}
+	s.mount(0, unmounted) // to repair it
+	if err := s.nodes[0].SaveWitness(); err == nil || s.nodes[0].witness.uncheckedPlace() == nil {
+		t.Fatalf("the empty mount point has cleared the data: %v", err)
+	}
 	s.mount(0, mounted)
 	s.halted(0, "is an old copy")
+}
+
+// While the node ran without its witness, other members wrote backups into the shared directory.
+func TestBackupsOfFormerMembersShowNoOldCopy(t *testing.T) {
+	t.Parallel()
+	s := newShares(t, 1)
+	s.fill("order", 3)
+	n := s.nodes[0]
+	s.mount(0, broken)
+	failOnAny(t, n.id.update(func(id *identity) { id.Unchecked = with(id.Unchecked, backupPlace, 1) }))
+	s.backedUp = n.progress()
+	s.stop(0)
+	s.mount(0, unmounted)
+	s.mustStart(0)
+	s.waitReady()
 }
 
 func TestASingleNodeWaitsForAWitnessThatHangs(t *testing.T) {

@@ -43,9 +43,12 @@ type witnessPlace struct {
 	regular    bool   // it is written at each beat, and not only with a backup
 	process    string // marks what this process has written
 	startedAt  uint64 // where the data ended at the first start that the place has not seen
+	openedAt   uint64 // where it ended at this start
+	alone      bool   // at this start, all backups of the cluster were this node's
 	guard      fsguard.Guard
 
 	checked atomic.Bool // it was read, and does not object to the data
+	failed  atomic.Bool // a read has failed, or has not returned within the limit
 	failure posted[error]
 
 	mu sync.Mutex // held during a read and its write; nothing that serves callers waits for it
@@ -62,6 +65,7 @@ type placeEntry struct {
 func (n *Node) openPlaces(self identity) error {
 	add := func(name, path string, regular bool) {
 		p := &witnessPlace{name: name, path: path, regular: regular, process: rand.Text(), startedAt: self.Progress}
+		p.openedAt, p.alone = self.Progress, self.writesAllBackups()
 		p.guard.Limit = placeLimit
 		if index, unchecked := self.Unchecked[name]; unchecked {
 			p.startedAt = min(p.startedAt, index)
@@ -97,7 +101,14 @@ func (n *Node) openPlaces(self identity) error {
 func (n *Node) checkPlace(ctx context.Context, p *witnessPlace) (map[string]placeEntry, error) {
 	text, err := fsguard.Get(ctx, &p.guard, p.path, os.ReadFile)
 	if fsguard.Unknown(err) {
+		if ctx.Err() == nil {
+			p.failed.Store(true)
+		}
 		return nil, err
+	}
+	if err != nil && p.failed.Load() && !p.checked.Load() && n.greeter.waits.Load() {
+		// Whoever repairs a mount unmounts it first, and the empty mount point says nothing about the data.
+		return nil, fmt.Errorf("%w, after its file system has failed: mount that again, or restart the node if there is no such file", err)
 	}
 	var found map[string]placeEntry
 	if err == nil {
@@ -121,12 +132,14 @@ func (n *Node) checkPlace(ctx context.Context, p *witnessPlace) (map[string]plac
 	if p.name == ownPlace && own.Process == "" {
 		has = self.Progress // another node may share the file, and have heard of this one since
 	}
-	if p.name == backupPlace && !p.checked.Load() && self.writesAllBackups() && n.cfg.NewestBackup != nil {
+	if p.name == backupPlace && !p.checked.Load() && p.alone && n.cfg.NewestBackup != nil {
 		backedUp, err := fsguard.Get(ctx, &p.guard, n.cfg.BackupDir, n.cfg.NewestBackup)
 		if fsguard.Unknown(err) {
 			return nil, err
 		}
-		had = max(had, backedUp)
+		if p.openedAt < backedUp {
+			had = max(had, backedUp)
+		}
 	}
 	if has < had {
 		return nil, &OldCopyError{self.NodeID, had, has}

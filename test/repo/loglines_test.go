@@ -25,6 +25,7 @@ func TestLogLinesThatOperatorsMatch(t *testing.T) {
 		"written by a later version",
 		"Put the old disk back",
 		"is an old copy",
+		"the witness cannot be read",
 		"was removed from the cluster",
 	} {
 		if !strings.Contains(source.String(), line) {

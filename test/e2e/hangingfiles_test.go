@@ -1,0 +1,121 @@
+package e2e
+
+import (
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/onced/onced/internal/manual"
+	"github.com/onced/onced/internal/nodetest"
+)
+
+// hang puts a named pipe in the place of a file. Opening it waits, as on a mount that hangs.
+func hang(t *testing.T, file string) {
+	t.Helper()
+	if err := syscall.Mkfifo(file+".pipe", 0o600); err != nil {
+		t.Fatal(err)
+	}
+	move(t, file+".pipe", file)
+}
+
+func stopsCleanly(t *testing.T, p *nodetest.Process) {
+	t.Helper()
+	p.Signal(syscall.SIGTERM)
+	if code := p.Exit(); code != 0 {
+		t.Errorf("it ended with %d", code)
+	}
+}
+
+func TestTheRunbookForAnUnreadableWitness(t *testing.T) {
+	t.Parallel()
+	l := newLone(t)
+	l.serve()
+	l.must(201, l.reserve("order-0001"))
+	awaitWitness(t, l.backups, l.get(0, "/metrics").raw)
+	l.proc.Kill()
+	witnesses, _ := filepath.Glob(filepath.Join(l.backups, ".witness-*.json"))
+	hang(t, witnesses[0])
+
+	l.start()
+	value := regexp.MustCompile(`--trust-data (n1:\d+)`).FindStringSubmatch(l.proc.Says("the witness cannot be read"))[1]
+	if ready := l.get(0, "/readyz?verbose"); ready.status != 503 || !strings.Contains(string(ready.raw), value) {
+		t.Errorf("/readyz says %s", ready)
+	}
+	l.must(503, l.reserve("order-0002"))
+	stopsCleanly(t, l.proc)
+
+	config := filepath.Join(t.TempDir(), "onced.toml")
+	if err := os.WriteFile(config, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	command := manual.Read(t, "../../docs/OPERATIONS.md").Section("An unreadable witness").Commands()[0]
+	l.serve(strings.Fields(strings.NewReplacer("onced.toml", config, "n1:4711", value).Replace(command))[2:]...)
+	l.must(409, l.reserve("order-0001"))
+	l.must(201, l.reserve("order-0003"))
+	stopsCleanly(t, l.proc)
+}
+
+func TestANodeServesWhileItsCertificatesHang(t *testing.T) {
+	t.Parallel()
+	c := nodetest.StartCluster(t)
+	hang(t, filepath.Join(c.Dir, "n1", "tls", "ca.crt"))
+	c.Procs[0].Says("ca.crt: the file system does not respond")
+	c.Client.CloseIdleConnections()
+	response, err := c.Client.Get(c.URLs()[0] + "/healthz")
+	if err != nil {
+		t.Fatal(err)
+	}
+	response.Body.Close()
+	stopsCleanly(t, c.Procs[0])
+	p := c.Start(0)
+	p.Says("the start waits for a file")
+	stopsCleanly(t, p)
+}
+
+func TestAStartNamesTheFileThatItWaitsFor(t *testing.T) {
+	t.Parallel()
+	for _, line := range []string{"server --config", "gateway --config", "gateway --upstream http://127.0.0.1:1 --endpoints http://127.0.0.1:1 --token-file"} {
+		t.Run(line, func(t *testing.T) {
+			t.Parallel()
+			file := filepath.Join(t.TempDir(), "file.toml")
+			hang(t, file)
+			p := nodetest.Start(t, append(strings.Fields(line), file)...)
+			if said := p.Says("the start waits for a file"); !strings.Contains(said, file) {
+				t.Error(said)
+			}
+			stopsCleanly(t, p)
+		})
+	}
+}
+
+func TestAGatewayServesAndStopsWhileItsFilesHang(t *testing.T) {
+	t.Parallel()
+	n, base := dev(t), nodetest.FreeBlock(t)
+	config, token := filepath.Join(t.TempDir(), "gateway.toml"), filepath.Join(t.TempDir(), "token")
+	for file, text := range map[string]string{config: "[[routes]]\npath = \"/a\"\n", token: "onced_token"} {
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	p := nodetest.Start(t, "gateway", "--config", config, "--token-file", token, "--drain-delay", "0s", "--upstream", "http://"+nodetest.Address(base+2),
+		"--listen", nodetest.Address(base), "--admin-listen", nodetest.Address(base+1), "--endpoints", "http://"+nodetest.Address(n.port[0]))
+	p.Says("gateway on")
+	hang(t, config)
+	hang(t, token)
+	p.Signal(syscall.SIGHUP)
+	p.Says("the reload waits for a file")
+	nodetest.Eventually(t, "the gateway reaches the cluster although its token file hangs", func() bool {
+		hangs := strings.Contains(p.Stderr.String(), token+": the file system does not respond")
+		response, err := http.Get("http://" + nodetest.Address(base+1) + "/readyz")
+		if err != nil {
+			t.Fatal(err)
+		}
+		response.Body.Close()
+		return hangs && response.StatusCode == 200
+	})
+	stopsCleanly(t, p)
+}
