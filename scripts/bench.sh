@@ -21,6 +21,10 @@ while [ $# -gt 0 ] && [[ $1 != -* ]]; do
 	shift
 done
 bench=(bin/bench "${parts[@]}" --commit "$commit" --document docs/BENCHMARKS.md "$@")
+if [[ " ${parts[*]} " =~ \ (archive|backup)\  && " $* " != *" --baseline"* ]]; then
+	released=$(scripts/released.sh 1c407dd)
+	bench+=(--baseline "$released/onced")
+fi
 
 # With exec, signals reach the program that stops the servers.
 [[ " ${parts[*]} " == *" age "* ]] || exec "${bench[@]}"

@@ -28,7 +28,11 @@ const usage = `usage: scripts/bench.sh PART... [FLAGS]
             python3-venv, nodejs, npm, default-jdk and maven.
   scale     these parts, in 35 minutes and 60 GB: %s
   steady    three nodes that remove as many records as they add; 4 minutes
-  large     one node with 150 million records, and its backup; 90 minutes and 40 GB
+  archive   what the archive costs and loses, beside the backups of 0.3.0; 6 minutes
+  large     these three parts of a node that is too large for this machine:
+    depth   the bytes of its state and its bases, in a scale model; 5 minutes
+    count   one node with 700 million thin records; 90 minutes and 40 GB
+    bytes   the first base, a join and a restore of 40 million records; 20 minutes and 35 GB
   upkeep    three nodes with 20 million records: an absence, a rolling restart, a backup
             and a restore; an hour and 25 GB
   age       three nodes whose data turns over twenty times; 5 minutes
@@ -52,7 +56,8 @@ var groups = map[string][]string{
 	"scale":   scale.Together,
 	"targets": append(peers.Parts(), "steady"),
 	"secure":  {"tls"},
-	"backup":  {"large"},
+	"backup":  {"archive"},
+	"large":   {"depth", "count", "bytes"},
 
 	"surge":           scenes.WithGo(),
 	"surge-languages": scenes.WithOtherLanguages(),

@@ -20,6 +20,8 @@ func TestArguments(t *testing.T) {
 		"nodes --nodes 10":            "from 1 to 9",
 		"guard --rounds -1":           "cannot be negative",
 		"twice --cores 0.001":         "--cores must be from 0.01",
+		"large --rounds 1":            "[depth count bytes] [] 1",
+		"count --make-only":           "needs --keep",
 		"size":                        `no part is named "size"`,
 	} {
 		o, parts, err := parse(strings.Fields(args))
@@ -48,7 +50,7 @@ func TestTheTablesAreTheCommands(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	for _, name := range append(peers.Parts(), "machine", "steady", "large", "upkeep", "age", "surge", "surge-machine", "goodput", "gateway-memory") {
+	for _, name := range append(peers.Parts(), "machine", "steady", "archive", "depth", "count", "bytes", "upkeep", "age", "surge", "surge-machine", "goodput", "gateway-memory") {
 		if !slices.Contains(names, name) {
 			t.Errorf("no place for %s", name)
 		}

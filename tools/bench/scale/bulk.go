@@ -2,9 +2,12 @@ package scale
 
 import (
 	"context"
+	endian "encoding/binary"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"time"
@@ -15,54 +18,88 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/onced/onced/client"
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 )
 
-// bulk is a number of records that are written straight into pebble's tables. Calls need
-// hours for 100 million, and much of that goes into sorting them again and again. So the
-// state machine gets their keys in order. A node checks them against the state hash when
-// it starts.
-type bulk int
+// bulk is a state whose records are written straight into pebble's tables. Calls need hours for
+// 100 million, and much of that goes into sorting them again and again. So the state machine gets
+// their keys in order. A node checks them against the state hash when it starts.
+//
+// It grows in steps. Each fills the next slice of the range of keys.
+type bulk struct {
+	Thin  bool  // its records have a short key, and neither a response nor any digest
+	Steps []int // the records of each
 
-// layers returns where each of three runs over the whole range of keys ends. Each lands in
-// a level above the one before, as in a state that has grown.
-func (b bulk) layers() []int { return []int{int(b) / 100 * 82, int(b) / 100 * 98, int(b)} }
-
-// operation returns the operation that made record n.
-func (b bulk) operation(n int) operation {
-	from, to := 0, 0
-	for _, to = range b.layers() {
-		if n < to {
-			break
-		}
-		from = to
-	}
-	step := math.MaxUint64 / uint64(to-from)
-	return operationIn(n, uint64(n-from)*step, step)
+	dir string // a data directory on which no node runs
 }
 
-// expired reports whether the response of record n has expired. Under the default policy that
-// holds for seven records in eight.
-func (b bulk) expired(n int) bool { return n < int(b)/8*7 }
+const (
+	mostSteps  = 1 << 12
+	sliceWidth = 1 << 52 // of the numbers that are the first eight bytes of a key
+)
 
-// age returns how long ago record n was made. No response expires in the next twelve hours,
-// and no record is removed.
-func (b bulk) age(n int) time.Duration {
-	const day = 24 * time.Hour
-	later := 1 - float64(n)/float64(b) // the share of the records that are newer
-	if b.expired(n) {
-		return day + time.Duration(later*float64(6*day))
+func (b *bulk) records() (n int) {
+	for _, records := range b.Steps {
+		n += records
 	}
-	return time.Duration(later * float64(4*day))
+	return n
 }
 
-// load adds the records to the state of a new node.
-func (b bulk) load(ctx context.Context, n *node, say func(string, ...any)) (err error) {
-	dir := filepath.Join(n.Data, storage.StateDir, "1")
+// fullStep returns the records of a step that gives tables of the usual sizes.
+func (b *bulk) fullStep() int {
+	if b.Thin {
+		return 5_000_000
+	}
+	return 1_000_000
+}
+
+// layers returns the records of three runs over the slice of a step. Each lands in a level above
+// the one before, as in a state that has grown. The first has the seven records in eight whose
+// responses have expired under the default policy.
+func (b *bulk) layers(step int) []int {
+	all := b.Steps[step]
+	lowest, highest := all/8*7, all/64
+	return []int{lowest, all - lowest - highest, highest}
+}
+
+// operation returns the operation that made record i of a layer with so many records.
+func (b *bulk) operation(step, layer, records, i int) operation {
+	width := sliceWidth / uint64(records)
+	from := uint64(step)*sliceWidth + uint64(i)*width
+	if !b.Thin {
+		return operationIn(step<<32|layer<<30|i, from, width)
+	}
+	key := endian.BigEndian.AppendUint64(make([]byte, 0, 8), from)[:5]
+	key[4] = key[4]&^3 | byte(layer)
+	return operation{key: hex.EncodeToString(key), attempt: "a"}
+}
+
+// newKeys is the work of callers whose keys fall between those of the records.
+func (b *bulk) newKeys(ctx context.Context, c *client.Client) error {
+	return operationIn(rand.IntN(1<<53), 0, uint64(len(b.Steps))*sliceWidth-1).call(ctx, c, 1)
+}
+
+// oldKeys is the work of callers who repeat keys that have expired.
+func (b *bulk) oldKeys(ctx context.Context, c *client.Client) error {
+	step := rand.IntN(len(b.Steps))
+	records := b.layers(step)[0]
+	old := b.operation(step, 0, records, rand.IntN(records))
+	err := old.call(ctx, c, 0)
+	if errors.Is(err, client.ErrExpired) {
+		return nil
+	}
+	return errors.Join(fmt.Errorf("the expired key %s was not refused", old.key), err)
+}
+
+// loadLastStep adds the records of the last step to the state.
+func (b *bulk) loadLastStep(ctx context.Context) (err error) {
+	dir := filepath.Join(b.dir, storage.StateDir, "1")
 	options := &pebble.Options{DisableWAL: true, ErrorIfNotExists: true, DisableAutomaticCompactions: true, Logger: silent{}}
 	options.Levels[0] = pebble.LevelOptions{FilterPolicy: bloom.FilterPolicy(10), BlockSize: 16 << 10} // as a node has them
 	options.L0StopWritesThreshold = math.MaxInt32                                                      // nothing would end the stop
+	options.DisableTableStats = true
 	options.EnsureDefaults()
 	db, err := pebble.Open(dir, options)
 	if err != nil {
@@ -74,23 +111,22 @@ func (b bulk) load(ctx context.Context, n *node, say func(string, ...any)) (err 
 	if err != nil {
 		return err
 	}
-	w, made, now := writer{m: m}, 0, time.Now()
-	for layer, end := range b.layers() {
-		l.tableBytes = 32 << 20 >> layer
-		for made < end && l.err == nil && ctx.Err() == nil {
-			size := min(entrySize, end-made)
-			if b.expired(made) && !b.expired(made+size) {
-				size = 1 // an entry has records of one age
-			}
-			l.expired = b.expired(made)
-			l.ok(w.commit(now.Add(-b.age(made)), size, func(i int) operation { return b.operation(made + i) }))
-			if made += size; made%5_000_000 < size {
-				say("large: made %s of %s records", sized(made-made%5_000_000), sized(int(b)))
-			}
+	w := writer{m: m}
+	step := len(b.Steps) - 1
+	for layer, records := range b.layers(step) {
+		l.tableBytes = 64 << 20 >> layer
+		l.expired = layer == 0
+		ttl := defaultTTL
+		if l.expired {
+			ttl = time.Second
+		}
+		l.ok(w.setPolicy(time.Now(), ttl, defaultTTL+defaultRetention-ttl))
+		for made := 0; made < records && l.ok(ctx.Err()); made += entrySize {
+			l.ok(w.commit(time.Now(), min(entrySize, records-made), func(i int) operation { return b.operation(step, layer, records, made+i) }))
 		}
 		l.endLayer()
 	}
-	return errors.Join(l.err, ctx.Err(), db.Flush())
+	return errors.Join(l.err, db.Flush())
 }
 
 // loader is an fsm.Engine for new records that come in the order of their keys.

@@ -1,8 +1,8 @@
 package scale
 
 import (
-	"context"
 	"crypto/rand"
+	"crypto/sha256"
 	"encoding/base32"
 	"encoding/base64"
 	endian "encoding/binary"
@@ -22,7 +22,6 @@ import (
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
-	"github.com/onced/onced/idem"
 )
 
 // The data of a node with many records is prepared in this process, by the state machine
@@ -31,27 +30,33 @@ import (
 const (
 	leastPrepared = 100_000 // records; a node with fewer does not log that its filter is full
 	entrySize     = 256     // operations
+
+	defaultTTL       = 24 * time.Hour
+	defaultRetention = 7 * 24 * time.Hour
 )
 
 // operation is a guarded operation with a key of 40 bytes and a response of 64, both random.
 type operation struct {
 	request      int
 	key, attempt string
-	result       string // the response without its quotes
+	correlation  string // a node gives one to each call that has none
+	result       string // the response without its quotes; "": a thin record, which has only its key
 }
 
 // operationIn returns the operation with this request. The first eight bytes of its key are
 // a number from a range.
 func operationIn(request int, from, width uint64) operation {
-	var random [88]byte
+	var random [104]byte
 	pcg := mathrand.NewPCG(uint64(request), uint64(request)*0x9e3779b97f4a7c15)
 	for i := 0; i < len(random); i += 8 {
 		endian.BigEndian.PutUint64(random[i:], pcg.Uint64())
 	}
 	endian.BigEndian.PutUint64(random[:], from+pcg.Uint64()%width)
+	const idLength = 26 // of rand.Text
+	ids := base32.StdEncoding.EncodeToString(random[20:55])
 	return operation{
-		request, hex.EncodeToString(random[:20]), base32.StdEncoding.EncodeToString(random[20:37])[:26],
-		base64.RawURLEncoding.EncodeToString(random[40:86]),
+		request: request, key: hex.EncodeToString(random[:20]), attempt: ids[:idLength], correlation: ids[idLength : 2*idLength],
+		result: base64.RawURLEncoding.EncodeToString(random[55:101]),
 	}
 }
 
@@ -72,26 +77,46 @@ func (w *writer) apply(at time.Time, commands ...*fsm.Command) error {
 	return nil
 }
 
-// commit reserves and commits up to entrySize keys in one entry.
-func (w *writer) commit(at time.Time, keys int, next func(i int) operation) error {
-	token := max(w.m.LastToken()+1, uint64(max(w.m.Now(), fsm.TimeOf(at))))
-	entry := make([]*fsm.Command, 0, 2*keys)
+// commandsFor returns the commands of up to entrySize operations. The commits lack their tokens.
+func (w *writer) commandsFor(keys int, next func(i int) operation) (reserves, commits []*fsm.Command) {
+	both := make([]*fsm.Command, 2*keys)
 	for i := range keys {
 		o, reserve, commit := next(i), &w.commands[2*i], &w.commands[2*i+1]
-		response := []byte(`"` + o.result + `"`)
-		request, _ := idem.Digest(strconv.AppendInt(nil, int64(o.request), 10)) // both are valid JSON
-		outcome, _ := idem.OutcomeDigest("committed", "", response, true)
-		*reserve = fsm.Command{
-			Op: fsmpb.Op_OP_RESERVE, Namespace: fsm.DefaultNamespace, Key: o.key, AttemptId: o.attempt, RequestDigest: request,
-			Holder: "payments-7d9f8b6c5-x2x4q payments[1]",
+		*reserve = fsm.Command{Op: fsmpb.Op_OP_RESERVE, Namespace: fsm.DefaultNamespace, Key: o.key, AttemptId: o.attempt}
+		*commit = fsm.Command{Op: fsmpb.Op_OP_COMMIT, Namespace: fsm.DefaultNamespace, Key: o.key}
+		if o.result != "" {
+			reserve.Holder = "payments-7d9f8b6c5-x2x4q payments[1]"
+			reserve.CorrelationId = o.correlation
+			reserve.RequestDigest = digestOf(strconv.AppendInt(nil, int64(o.request), 10))
+			commit.HasResponse = true
+			commit.Response = []byte(`"` + o.result + `"`)
+			commit.OutcomeDigest = digestOf(commit.Response)
 		}
-		*commit = fsm.Command{
-			Op: fsmpb.Op_OP_COMMIT, Namespace: fsm.DefaultNamespace, Key: o.key, Token: token + uint64(i),
-			HasResponse: true, Response: response, OutcomeDigest: outcome,
-		}
-		entry = append(entry, reserve, commit)
+		both[i], both[keys+i] = reserve, commit
 	}
-	return w.apply(at, entry...)
+	return both[:keys], both[keys:]
+}
+
+// commit reserves and commits up to entrySize keys in one entry.
+func (w *writer) commit(at time.Time, keys int, next func(i int) operation) error {
+	reserves, commits := w.commandsFor(keys, next)
+	token := max(w.m.LastToken()+1, uint64(max(w.m.Now(), fsm.TimeOf(at))))
+	for i, commit := range commits {
+		commit.Token = token + uint64(i)
+	}
+	return w.apply(at, append(reserves, commits...)...)
+}
+
+// digestOf returns a digest of the usual size, without the cost of canonical JSON.
+func digestOf(b []byte) string {
+	sum := sha256.Sum256(b)
+	return "sha256-" + hex.EncodeToString(sum[:])
+}
+
+// setPolicy sets for how long the records of the default namespace are kept from now on.
+func (w *writer) setPolicy(at time.Time, ttl, retention time.Duration) error {
+	policy := &fsmpb.PolicyPatch{TtlUs: new(fsm.Micros(ttl)), RetentionUs: new(fsm.Micros(retention))}
+	return w.apply(at, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: fsm.DefaultNamespace, Policy: policy})
 }
 
 // createNode gives a node the data of an empty cluster of its own that began at that time.
@@ -109,7 +134,7 @@ func createNode(n *node, at time.Time) error {
 }
 
 // changeNode lets f change the state of a node that has not run yet, and begins its log anew.
-func changeNode(ctx context.Context, n *node, f func(*writer, *storage.States) error) (err error) {
+func changeNode(n *node, f func(*writer, *storage.States) error) (err error) {
 	if err := storage.ForgetLog(n.Data); err != nil {
 		return err
 	}
@@ -122,11 +147,6 @@ func changeNode(ctx context.Context, n *node, f func(*writer, *storage.States) e
 	if err != nil {
 		return err
 	}
-	filling := m.Fill()
-	if whole, err := filling.Run(func() bool { return ctx.Err() != nil }); !whole || err != nil {
-		return errors.Join(err, ctx.Err())
-	}
-	m.Filled(filling)
 	if err := f(&writer{m: m}, s.States); err != nil {
 		return err
 	}

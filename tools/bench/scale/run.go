@@ -22,10 +22,13 @@ var alone = map[string]struct {
 	measure func(*runner, context.Context) error
 	rounds  int
 }{
-	"steady": {(*runner).steadyState, 5},
-	"large":  {(*runner).largeNode, 5},
-	"upkeep": {(*runner).upkeep, 1},
-	"age":    {(*runner).age, 1},
+	"steady":  {(*runner).steadyState, 5},
+	"archive": {(*runner).archive, 3},
+	"depth":   {(*runner).depth, 1},
+	"count":   {(*runner).count, 3},
+	"bytes":   {(*runner).bytes, 1},
+	"upkeep":  {(*runner).upkeep, 1},
+	"age":     {(*runner).age, 1},
 }
 
 // Parts returns the names of all parts.
@@ -52,6 +55,9 @@ func publish(ctx context.Context, o setup.Options, name string, whole bool, roun
 	began := time.Now()
 	o.Rounds = cmp.Or(o.Rounds, rounds)
 	ours, err := measureBuild(ctx, o, o.Onced, measure)
+	if errors.Is(err, errOnlyMade) {
+		return nil
+	}
 	body := ours.markdown()
 	if err == nil && o.Against != "" {
 		var theirs figures

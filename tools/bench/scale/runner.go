@@ -14,11 +14,14 @@ import (
 
 // plan says what is measured, and how much of it.
 type plan struct {
-	records []int // the sizes of growth
-	nodes   []int
-	turning int // records of the steady state
-	large   int // records of the large node
-	tended  int // records of the cluster under maintenance
+	records  []int // the sizes of growth
+	nodes    []int
+	turning  int   // records of the steady state
+	thin     int   // records of the part count
+	heavy    int   // records of the part bytes
+	archived int   // records of the part archive
+	modelled []int // records of the models of the part depth
+	tended   int   // records of the cluster under maintenance
 
 	turn         time.Duration // of a young cluster beside those two
 	warmup       time.Duration // before each
@@ -33,12 +36,14 @@ type plan struct {
 
 var (
 	fullPlan = plan{
-		records: []int{1_000_000, 20_000_000}, nodes: []int{1, 3, 5}, turning: 2_000_000, large: 150_000_000, tended: 20_000_000,
+		records: []int{1_000_000, 20_000_000}, nodes: []int{1, 3, 5}, turning: 2_000_000, tended: 20_000_000,
+		thin: 700_000_000, heavy: 40_000_000, archived: 2_000_000, modelled: []int{691_200, 1_382_400}, // 1,000 and 2,000 a second
 		warmup: 2 * time.Second, w1: 10 * time.Second, w2: 5 * time.Second, ttl: 3 * time.Minute,
 		steady: 50 * time.Second, restarts: 3, failovers: 10, handovers: 5, besideSettle: 5 * time.Second, turn: 10 * time.Second,
 	}
 	quickPlan = plan{
-		records: []int{10_000, 100_000}, nodes: []int{1, 3, 5}, turning: leastPrepared, large: leastPrepared, tended: 5 * leastPrepared,
+		records: []int{10_000, 100_000}, nodes: []int{1, 3, 5}, turning: leastPrepared, tended: 5 * leastPrepared,
+		thin: leastPrepared, heavy: leastPrepared, archived: leastPrepared, modelled: []int{leastPrepared},
 		warmup: 500 * time.Millisecond, w1: time.Second, w2: time.Second, ttl: 15 * time.Second,
 		steady: 32 * time.Second, restarts: 1, failovers: 2, handovers: 1, besideSettle: time.Second, turn: 2 * time.Second,
 	}
@@ -72,7 +77,11 @@ func planOf(o setup.Options) plan {
 	}
 	if o.Records != nil {
 		most := max(leastPrepared, slices.Max(o.Records))
-		p.records, p.turning, p.large, p.tended = o.Records, most, most, most
+		p.records, p.turning, p.tended = o.Records, most, most
+		p.thin, p.heavy, p.archived, p.modelled = most, most, most, nil
+		for _, records := range o.Records {
+			p.modelled = append(p.modelled, max(leastPrepared, records))
+		}
 	}
 	if o.Nodes != nil {
 		p.nodes = o.Nodes

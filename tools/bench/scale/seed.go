@@ -150,8 +150,14 @@ func writeSeed(ctx context.Context, dir, file string, n int) (size int64, err er
 
 // openOffline opens a data directory that no node uses.
 func openOffline(dir string, onDamage func(error)) (*storage.Store, error) {
+	return openScaled(dir, 0, onDamage)
+}
+
+// openScaled is openOffline for a model whose levels are so many times smaller.
+func openScaled(dir string, scale int, onDamage func(error)) (*storage.Store, error) {
 	return storage.Open(storage.Options{
 		Dir: dir, Logger: slog.New(slog.DiscardHandler), RaftLogger: hclog.NewNullLogger(), StallAfter: time.Hour, OnDamage: onDamage,
+		StateScale: scale,
 	})
 }
 

@@ -108,7 +108,7 @@ func (r *runner) beginTurning(ctx context.Context, h history) (*cluster, error) 
 	if err := createNode(first, from); err != nil {
 		return nil, err
 	}
-	err = changeNode(ctx, first, func(w *writer, s *storage.States) error { return h.write(ctx, w, s, from) })
+	err = changeNode(first, func(w *writer, s *storage.States) error { return h.write(ctx, w, s, from) })
 	if err != nil {
 		return nil, err
 	}
@@ -118,8 +118,12 @@ func (r *runner) beginTurning(ctx context.Context, h history) (*cluster, error) 
 // write gives a state the history from a time in the past until now, with the sweeps and
 // purges of a node.
 func (h history) write(ctx context.Context, w *writer, s *storage.States, from time.Time) error {
-	policy := &fsmpb.PolicyPatch{TtlUs: new(fsm.Micros(h.ttl)), RetentionUs: new(fsm.Micros(h.retention))}
-	err := w.apply(from, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: fsm.DefaultNamespace, Policy: policy})
+	filling := w.m.Fill() // without a filter, each new key is looked up in the tables
+	if _, err := filling.Run(func() bool { return false }); err != nil {
+		return err
+	}
+	w.m.Filled(filling)
+	err := w.setPolicy(from, h.ttl, h.retention)
 	step, purged := time.Duration(entrySize/h.rate*float64(time.Second)), from
 	for at, n := from, 0; err == nil && time.Since(at) > 0; at, n = at.Add(step), n+1 {
 		err = errors.Join(w.commit(at, entrySize, freshOperation), ctx.Err())

@@ -16,6 +16,7 @@ const (
 	milliseconds unit = "ms"
 	seconds      unit = "s"
 	megabytes    unit = "MB"
+	gigabytes    unit = "GB"
 	perSecond    unit = "/s"
 	times        unit = "x"
 	whole        unit = ""

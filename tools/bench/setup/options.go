@@ -17,6 +17,7 @@ import (
 // Options say what is measured, and where the figures go. A zero leaves the choice to each part.
 type Options struct {
 	Onced, Against string // absolute paths; Against may be ""
+	Baseline       string // the release that the part archive compares with
 	OncedArgs      []string
 	Etcd, Valkey   string
 	Commit         string
@@ -29,6 +30,8 @@ type Options struct {
 	Rounds      int
 	For, Warmup time.Duration
 	Cores       float64
+	MakeFor     time.Duration
+	MakeOnly    bool
 
 	Profiles, Keep, Disks string // folders
 	Document, JSON        string // files
@@ -42,6 +45,7 @@ func (o *Options) Flags() *flag.FlagSet {
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
 	f.StringVar(&o.Onced, "onced", "bin/onced", "the `binary` that is measured")
 	f.StringVar(&o.Against, "against", "", "compare with this `binary` of onced instead of the peers, and with the clients in the folder source beside it")
+	f.StringVar(&o.Baseline, "baseline", "", "the `binary` whose backups the part archive compares with (scripts/bench.sh builds 0.3.0)")
 	f.Func("onced-args", "more `arguments` for each node", func(s string) error {
 		o.OncedArgs = strings.Fields(s)
 		return nil
@@ -52,7 +56,7 @@ func (o *Options) Flags() *flag.FlagSet {
 	f.Func("only", "these `parts`, instead of those named before the flags", names(&o.Only))
 	f.Func("systems", "only these `systems`, named as in the tables", names(&o.Systems))
 	f.IntVar(&o.Callers, "callers", 0, "only the rows with so many callers")
-	f.Func("records", "rising `numbers` of records for growth; one number for steady, large and upkeep", numbers(&o.Records, 1_000, 2_000_000_000))
+	f.Func("records", "rising `numbers` of records for growth and depth; one number for steady, upkeep, archive, count and bytes", numbers(&o.Records, 1_000, 2_000_000_000))
 	f.Func("nodes", "rising `numbers` of nodes for the part nodes", numbers(&o.Nodes, 1, 9))
 	f.BoolVar(&o.Quick, "quick", false, "a trial: one short round with few records")
 	f.IntVar(&o.Rounds, "rounds", 0, "rounds of each measurement")
@@ -60,7 +64,9 @@ func (o *Options) Flags() *flag.FlagSet {
 	f.DurationVar(&o.Warmup, "warmup", 0, "warm-up before each (default 500ms)")
 	f.Float64Var(&o.Cores, "cores", 0, "how much of a core each node gets under a load that does not wait (default: by the part)")
 	f.StringVar(&o.Profiles, "profiles", "", "a `folder` for a CPU profile of the Go callers of each row, or for those of the part profile")
-	f.StringVar(&o.Keep, "keep", "", "a `folder` that keeps the data of the part large for later runs within twelve hours")
+	f.StringVar(&o.Keep, "keep", "", "a `folder` that keeps the records of archive, count and bytes for later runs within a day, which add to them; on the disk of TMPDIR")
+	f.DurationVar(&o.MakeFor, "make-for", 0, "make those records for at most so long, and measure with as many as there are")
+	f.BoolVar(&o.MakeOnly, "make-only", false, "make those records in --keep, and measure nothing")
 	f.StringVar(&o.Disks, "disks", "", "the `folder` with the small disks n1, n2 and n3 of the part age")
 	f.StringVar(&o.Document, "document", "", "the `page` that gets each whole table, except with --quick, --against or --profiles")
 	f.StringVar(&o.JSON, "o", "", "the `file` for the raw figures beside the peers (default: a new one in TMPDIR)")
@@ -69,8 +75,11 @@ func (o *Options) Flags() *flag.FlagSet {
 
 // Complete checks the options after the flags were parsed, and sets those that follow from them.
 func (o *Options) Complete() (err error) {
-	if o.Rounds < 0 || o.For < 0 || o.Warmup < 0 {
-		return errors.New("--rounds, --for and --warmup cannot be negative")
+	if o.Rounds < 0 || o.For < 0 || o.Warmup < 0 || o.MakeFor < 0 {
+		return errors.New("--rounds, --for, --warmup and --make-for cannot be negative")
+	}
+	if o.MakeOnly && o.Keep == "" {
+		return errors.New("--make-only needs --keep")
 	}
 	if o.Cores != 0 && !(o.Cores >= 0.01 && o.Cores <= 1000) {
 		return errors.New("--cores must be from 0.01 to 1000")

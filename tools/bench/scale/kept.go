@@ -1,0 +1,150 @@
+package scale
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"github.com/onced/onced/cluster/storage"
+	"github.com/onced/onced/internal/localcluster"
+)
+
+// A bulk takes long to make, so --keep keeps it. Each step works on hard links to the tables of
+// the one before, and gets its name when it is complete. So a run may end at any moment, and the
+// next one goes on. Nodes run on such copies too, and leave the bulk as it is.
+
+// stepsFile is the bulk as JSON, in its directory.
+const stepsFile = "steps.json"
+
+// errOnlyMade ends a part after its data is made.
+var errOnlyMade = errors.New("the data is made, and nothing was to be measured")
+
+// keptBulk returns a bulk with at least so many records, or with as many as --make-for allows.
+func (r *runner) keptBulk(ctx context.Context, name string, thin bool, records int) (b *bulk, err error) {
+	folder := filepath.Join(cmp.Or(r.Keep, r.Dir), name)
+	if err := os.MkdirAll(folder, 0o700); err != nil {
+		return nil, err
+	}
+	unlock, err := storage.Lock(folder)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, unlock()) }()
+	if b, err = newestBulk(folder, thin); err != nil {
+		return nil, err
+	}
+	making, cancel := context.WithTimeout(ctx, cmp.Or(r.MakeFor, 1000*time.Hour))
+	defer cancel()
+	for b.records() < records {
+		next, err := b.grown(making, folder, min(b.fullStep(), max(records-b.records(), leastPrepared)))
+		if errors.Is(err, context.DeadlineExceeded) && b.records() > 0 {
+			break
+		}
+		if err != nil {
+			return nil, fmt.Errorf("making records after the first %d: %w", b.records(), err)
+		}
+		b = next
+		r.say("%s: made %s of %s records", name, sized(b.records()), sized(records))
+	}
+	if r.MakeOnly {
+		return nil, errOnlyMade
+	}
+	return b, nil
+}
+
+// newestBulk returns the largest complete bulk in a folder, which may be one without records.
+func newestBulk(folder string, thin bool) (*bulk, error) {
+	entries, err := os.ReadDir(folder)
+	if err != nil {
+		return nil, err
+	}
+	most := 0
+	for _, e := range entries {
+		if records, err := strconv.Atoi(e.Name()); err == nil {
+			most = max(most, records)
+		}
+	}
+	b := &bulk{Thin: thin}
+	if most == 0 {
+		return b, nil
+	}
+	b.dir = filepath.Join(folder, strconv.Itoa(most))
+	text, err := os.ReadFile(filepath.Join(b.dir, stepsFile))
+	if err != nil {
+		return nil, err
+	}
+	return b, json.Unmarshal(text, b)
+}
+
+// grown returns a bulk with one more step, and removes b.
+func (b *bulk) grown(ctx context.Context, folder string, records int) (*bulk, error) {
+	if len(b.Steps) == mostSteps {
+		return nil, fmt.Errorf("%s has no room for more than %d steps", folder, mostSteps)
+	}
+	draft := filepath.Join(folder, "draft")
+	if err := os.RemoveAll(draft); err != nil { // left by a run that was killed
+		return nil, err
+	}
+	defer os.RemoveAll(draft)
+	if err := b.copyTo(draft); err != nil {
+		return nil, err
+	}
+	next := &bulk{Thin: b.Thin, Steps: append(b.Steps[:len(b.Steps):len(b.Steps)], records), dir: draft}
+	if err := next.loadLastStep(ctx); err != nil {
+		return nil, err
+	}
+	text, err := json.Marshal(next)
+	if err != nil {
+		return nil, err
+	}
+	if err := os.WriteFile(filepath.Join(draft, stepsFile), text, 0o600); err != nil {
+		return nil, err
+	}
+	next.dir = filepath.Join(folder, strconv.Itoa(next.records()))
+	if err := os.Rename(draft, next.dir); err != nil {
+		return nil, err
+	}
+	return next, os.RemoveAll(b.dir)
+}
+
+// copyTo makes a data directory with the state of b, and without a log.
+func (b *bulk) copyTo(dir string) error {
+	if b.dir == "" {
+		first := &node{Node: localcluster.Node{ID: "n1", Peer: localcluster.Address(1), Data: dir}} // startable replaces the address
+		return errors.Join(createNode(first, time.Now()), storage.ForgetLog(dir))
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	return storage.Copy(b.dir, dir)
+}
+
+// startable lays out nodes of a binary. The first is a cluster of its own with the records of
+// b, and gets more arguments.
+func (r *runner) startable(b *bulk, onced string, nodes int, more ...string) (*cluster, error) {
+	c, err := r.layOut(nodes)
+	if err != nil {
+		return nil, err
+	}
+	c.use(onced)
+	first := c.Members[0]
+	first.Arguments = append(first.Args("--cluster", first.ID+"="+first.Peer), more...)
+	if err := b.copyTo(first.Data); err != nil {
+		return nil, err
+	}
+	return c, changeNode(first, func(*writer, *storage.States) error { return nil })
+}
+
+// use makes all nodes run another binary.
+func (c *cluster) use(onced string) {
+	c.onced = onced
+	for _, n := range c.Members {
+		n.Program = []string{onced}
+	}
+}

@@ -1,0 +1,147 @@
+package scale
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/internal/bench"
+	"github.com/onced/onced/tools/bench/table"
+)
+
+// archiveUnderLoad saturates three young nodes with an archive and three without, in turns. After
+// its turn, the cluster with the archive vanishes under load.
+func (r *runner) archiveUnderLoad(ctx context.Context) error {
+	var k rounds
+	var losses, logged []float64
+	length := r.turn * 2 / 5
+	for round := range 2 * r.Rounds {
+		var with, without turn
+		turns := []func() error{
+			func() (err error) {
+				without, err = r.young(ctx, 3, length)
+				return err
+			},
+			func() (err error) {
+				var lost loss
+				with, lost, err = r.vanishingTurn(ctx, length)
+				losses, logged = append(losses, lost.time.Seconds()), append(logged, lost.archivedBytes)
+				return err
+			},
+		}
+		if round%2 == 1 {
+			slices.Reverse(turns)
+		}
+		for _, take := range turns {
+			if err := take(); err != nil {
+				return err
+			}
+		}
+		k.add(r, with, without)
+	}
+	ratios := k.ratios()
+	r.table.add("peak rate with an archive in a directory, against without", table.Median(ratios), times,
+		fmt.Sprintf("%s against %s; %d rounds: %s", number(medianOf(k.old, turn.rate), perSecond), number(medianOf(k.young, turn.rate), perSecond),
+			len(ratios), table.Range(ratios)))
+	r.table.add("bytes that a node archives for an operation, without bases", table.Median(logged), whole, "")
+	r.table.add("decisions lost when all nodes and disks vanish under load", slices.Max(losses), seconds,
+		fmt.Sprintf("the worst of %d; the median is %s", len(losses), number(table.Median(losses), seconds)))
+	return nil
+}
+
+// loss is what a restore after the end of all nodes has shown.
+type loss struct {
+	time          time.Duration // from the first acknowledged outcome that is missing to the end
+	archivedBytes float64       // of one node, for each operation that was restored
+}
+
+// acknowledged has the operations of which callers were told that they are committed.
+type acknowledged struct {
+	mu   sync.Mutex
+	keys []string
+	at   []time.Time
+}
+
+func (a *acknowledged) newKeys(ctx context.Context, c *client.Client) error {
+	o := freshOperation(0)
+	if err := o.call(ctx, c, 1); err != nil {
+		return err
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.keys, a.at = append(a.keys, o.key), append(a.at, time.Now())
+	return nil
+}
+
+// vanishingTurn measures the peak rate of three nodes with an archive. Then it kills them all
+// under load, deletes their data, and restores the archive.
+func (r *runner) vanishingTurn(ctx context.Context, length time.Duration) (t turn, lost loss, err error) {
+	archive := filepath.Join(r.Dir, "archive-under-load")
+	defer os.RemoveAll(archive)
+	c, err := r.newCluster(ctx, 3, "--archive", archive)
+	if err != nil {
+		return t, lost, err
+	}
+	for _, n := range c.Members {
+		if _, err := awaitLogged(ctx, n, baseArchived); err != nil {
+			return t, lost, err
+		}
+	}
+	if t, err = c.takeTurn(ctx, newKeys, r.warmup, lasting(length)); err != nil {
+		return t, lost, err
+	}
+	var acks acknowledged
+	var ended time.Time
+	_, err = c.beside(ctx, bench.Load{Clients: clients}, acks.newKeys, func(ctx context.Context) error {
+		err := pause(ctx, 3*time.Second+rand.N(time.Second)) // so the end falls anywhere between two segments
+		ended = time.Now()
+		return errors.Join(err, c.signal(syscall.SIGKILL))
+	})
+	if err := errors.Join(err, r.drop(c)); err != nil {
+		return t, lost, err
+	}
+	if c, _, err = r.restored(ctx, r.Onced, archive); err != nil {
+		return t, lost, err
+	}
+	missing, records, err := firstMissing(c.Members[0].Data, acks.keys)
+	if err != nil {
+		return t, lost, err
+	}
+	if missing == 0 {
+		return t, lost, fmt.Errorf("the restore lacks all of the last %s", ended.Sub(acks.at[0]).Round(time.Millisecond))
+	}
+	if missing > 0 {
+		lost.time = max(0, ended.Sub(acks.at[missing]))
+	}
+	bytes, err := bytesIn(archive)
+	lost.archivedBytes = bytes / 3 / float64(records)
+	return t, lost, errors.Join(err, r.drop(c))
+}
+
+// firstMissing returns the position of the first key that is not committed in a data directory,
+// or -1, and the number of its records.
+func firstMissing(dir string, keys []string) (position int, records int64, err error) {
+	s, err := openOffline(dir, func(err error) { panic(err) })
+	if err != nil {
+		return 0, 0, err
+	}
+	defer func() { err = errors.Join(err, s.Close()) }()
+	m, err := s.OpenState()
+	if err != nil {
+		return 0, 0, err
+	}
+	position = slices.IndexFunc(keys, func(key string) bool {
+		record, found := m.Record(fsm.DefaultNamespace, key)
+		return !found || record.Status != fsm.Committed
+	})
+	return position, m.RecordCount(), nil
+}
