@@ -122,8 +122,9 @@ func (b *bulk) loadLastStep(ctx context.Context) (err error) {
 		}
 		l.ok(w.setPolicy(time.Now(), ttl, defaultTTL+defaultRetention-ttl))
 		for made := 0; made < records && l.ok(ctx.Err()); made += entrySize {
-			l.ok(w.commit(time.Now(), min(entrySize, records-made), func(i int) operation { return b.operation(step, layer, records, made+i) }))
+			l.ok(w.plant(time.Now(), min(entrySize, records-made), func(i int) operation { return b.operation(step, layer, records, made+i) }))
 		}
+		l.ok(w.apply(time.Now())) // saves the last of them
 		l.endLayer()
 	}
 	return errors.Join(l.err, db.Flush())

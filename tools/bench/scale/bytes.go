@@ -71,7 +71,7 @@ func (r *runner) archiveAndJoin(ctx context.Context, c *cluster, b *bulk, took f
 	if err := c.Start(ctx, first); err != nil {
 		return err
 	}
-	alone := &cluster{&localcluster.Cluster{Plan: c.Plan, Members: c.Members[:1]}, c.onced}
+	alone := &cluster{Cluster: &localcluster.Cluster{Plan: c.Plan, Members: c.Members[:1]}}
 	var loaded span
 	k, err := alone.beside(ctx, bench.Load{Clients: upkeepCallers, Rate: bytesRate}, b.newKeys, func(ctx context.Context) error {
 		loaded.from = time.Now()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/internal/localcluster"
+	"github.com/onced/onced/tools/bench/peers"
 )
 
 // node is a server, with the arguments that start it.
@@ -16,6 +17,7 @@ type node = localcluster.Member
 type cluster struct {
 	*localcluster.Cluster
 	onced string
+	token string // of the callers; "": it has neither TLS nor tokens
 }
 
 // startTime is how long nodes may take to become ready: the largest must read
@@ -32,6 +34,21 @@ func (r *runner) newCluster(ctx context.Context, nodes int, more ...string) (*cl
 	return c, c.Start(ctx, c.Members...)
 }
 
+// newSecure is newCluster for three nodes with TLS and tokens.
+func (r *runner) newSecure(ctx context.Context, more ...string) (*cluster, error) {
+	dir, err := os.MkdirTemp(r.Dir, "secure-")
+	if err != nil {
+		return nil, err
+	}
+	nodes, token, err := peers.StartSecure(ctx, r.Onced, slices.Concat(r.OncedArgs, more), dir)
+	if err != nil {
+		return nil, err
+	}
+	c := &cluster{Cluster: nodes, onced: r.Onced, token: token}
+	r.clusters = append(r.clusters, c)
+	return c, nil
+}
+
 // layOut gives nodes their ports and directories.
 func (r *runner) layOut(nodes int, more ...string) (*cluster, error) {
 	dir, err := os.MkdirTemp(r.Dir, "cluster-")
@@ -46,7 +63,7 @@ func (r *runner) layOutIn(dir string, nodes int, more ...string) (*cluster, erro
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{localcluster.NewCluster(plan, r.Onced, slices.Concat(r.OncedArgs, more)...), r.Onced}
+	c := &cluster{Cluster: localcluster.NewCluster(plan, r.Onced, slices.Concat(r.OncedArgs, more)...), onced: r.Onced}
 	c.Patience = startTime
 	r.clusters = append(r.clusters, c)
 	return c, nil

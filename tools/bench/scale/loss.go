@@ -18,8 +18,8 @@ import (
 	"github.com/onced/onced/tools/bench/table"
 )
 
-// archiveUnderLoad saturates three young nodes with an archive and three without, in turns. After
-// its turn, the cluster with the archive vanishes under load.
+// archiveUnderLoad saturates three young nodes with an archive and three without, in turns. All have
+// TLS and tokens. After its turn, the cluster with the archive vanishes under load.
 func (r *runner) archiveUnderLoad(ctx context.Context) error {
 	var k rounds
 	var losses, logged []float64
@@ -28,7 +28,7 @@ func (r *runner) archiveUnderLoad(ctx context.Context) error {
 		var with, without turn
 		turns := []func() error{
 			func() (err error) {
-				without, err = r.young(ctx, 3, length)
+				without, err = r.secureTurn(ctx, length)
 				return err
 			},
 			func() (err error) {
@@ -56,6 +56,16 @@ func (r *runner) archiveUnderLoad(ctx context.Context) error {
 	r.table.add("decisions lost when all nodes and disks vanish under load", slices.Max(losses), seconds,
 		fmt.Sprintf("the worst of %d; the median is %s", len(losses), number(table.Median(losses), seconds)))
 	return nil
+}
+
+// secureTurn measures the peak rate of three nodes without an archive.
+func (r *runner) secureTurn(ctx context.Context, length time.Duration) (turn, error) {
+	c, err := r.newSecure(ctx)
+	if err != nil {
+		return turn{}, err
+	}
+	t, err := c.takeTurn(ctx, newKeys, r.warmup, lasting(length))
+	return t, errors.Join(err, r.drop(c))
 }
 
 // loss is what a restore after the end of all nodes has shown.
@@ -87,7 +97,7 @@ func (a *acknowledged) newKeys(ctx context.Context, c *client.Client) error {
 func (r *runner) vanishingTurn(ctx context.Context, length time.Duration) (t turn, lost loss, err error) {
 	archive := filepath.Join(r.Dir, "archive-under-load")
 	defer os.RemoveAll(archive)
-	c, err := r.newCluster(ctx, 3, "--archive", archive)
+	c, err := r.newSecure(ctx, "--archive", archive)
 	if err != nil {
 		return t, lost, err
 	}

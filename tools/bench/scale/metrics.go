@@ -77,6 +77,10 @@ var plainHTTP = &http.Client{Timeout: 10 * time.Second, Transport: &http.Transpo
 
 // ask sends one request, and returns the body of a 2xx answer.
 func ask(ctx context.Context, method, url, body string) (string, error) {
+	return askWith(ctx, plainHTTP, "", method, url, body)
+}
+
+func askWith(ctx context.Context, client *http.Client, token, method, url, body string) (string, error) {
 	req, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
 		return "", err
@@ -84,7 +88,10 @@ func ask(ctx context.Context, method, url, body string) (string, error) {
 	if body != "" {
 		req.Header.Set("Content-Type", "application/json")
 	}
-	res, err := plainHTTP.Do(req)
+	if token != "" {
+		req.Header.Set("Authorization", "Bearer "+token)
+	}
+	res, err := client.Do(req)
 	if err != nil {
 		return "", err
 	}
@@ -98,6 +105,15 @@ func ask(ctx context.Context, method, url, body string) (string, error) {
 
 func scrape(ctx context.Context, url string) (metrics, error) {
 	text, err := ask(ctx, http.MethodGet, url+"/metrics", "")
+	if err != nil {
+		return nil, err
+	}
+	return parseMetrics(text)
+}
+
+// scrape also reads the metrics of a node with TLS and tokens.
+func (c *cluster) scrape(ctx context.Context, n *node) (metrics, error) {
+	text, err := askWith(ctx, c.Client, c.Token, http.MethodGet, n.URL+"/metrics", "")
 	if err != nil {
 		return nil, err
 	}

@@ -60,6 +60,12 @@ func operationIn(request int, from, width uint64) operation {
 	}
 }
 
+func (o operation) requestDigest() string {
+	return digestOf(strconv.AppendInt(nil, int64(o.request), 10))
+}
+
+func (o operation) response() []byte { return []byte(`"` + o.result + `"`) }
+
 func freshOperation(int) operation { return operationIn(mathrand.IntN(1<<53), 0, math.MaxUint64) }
 
 // writer gives a state machine the commands that client.Do causes.
@@ -87,9 +93,9 @@ func (w *writer) commandsFor(keys int, next func(i int) operation) (reserves, co
 		if o.result != "" {
 			reserve.Holder = "payments-7d9f8b6c5-x2x4q payments[1]"
 			reserve.CorrelationId = o.correlation
-			reserve.RequestDigest = digestOf(strconv.AppendInt(nil, int64(o.request), 10))
+			reserve.RequestDigest = o.requestDigest()
 			commit.HasResponse = true
-			commit.Response = []byte(`"` + o.result + `"`)
+			commit.Response = o.response()
 			commit.OutcomeDigest = digestOf(commit.Response)
 		}
 		both[i], both[keys+i] = reserve, commit
@@ -105,6 +111,29 @@ func (w *writer) commit(at time.Time, keys int, next func(i int) operation) erro
 		commit.Token = token + uint64(i)
 	}
 	return w.apply(at, append(reserves, commits...)...)
+}
+
+// plant is commit at a fraction of its cost. Only the first operation is decided, and the others
+// get copies of its record. The next entry saves those.
+func (w *writer) plant(at time.Time, keys int, next func(i int) operation) error {
+	if err := w.commit(at, 1, next); err != nil {
+		return err
+	}
+	first, found := w.m.Record(fsm.DefaultNamespace, next(0).key)
+	if !found {
+		return errors.New("a record that was just committed is missing")
+	}
+	r := *first
+	for i := 1; i < keys; i++ {
+		o := next(i)
+		r.Key, r.AttemptID = o.key, o.attempt
+		if o.result != "" {
+			r.CorrelationID, r.RequestDigest, r.Response = o.correlation, o.requestDigest(), o.response()
+			r.OutcomeDigest = digestOf(r.Response)
+		}
+		w.m.Plant(&r)
+	}
+	return nil
 }
 
 // digestOf returns a digest of the usual size, without the cost of canonical JSON.

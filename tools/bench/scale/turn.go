@@ -70,7 +70,11 @@ func (c *cluster) takeTurn(ctx context.Context, do work, warmup time.Duration, o
 // beside lets callers that share a Go client repeat their work while meanwhile runs. That begins
 // when the first call has succeeded.
 func (c *cluster) beside(ctx context.Context, load bench.Load, do work, meanwhile func(context.Context) error) (*calls, error) {
-	shared, err := client.New(client.WithEndpoints(c.urls()...))
+	options := []client.Option{client.WithEndpoints(c.urls()...)}
+	if c.token != "" {
+		options = append(options, client.WithCAFile(c.CAFile), client.WithToken(c.token))
+	}
+	shared, err := client.New(options...)
 	if err != nil {
 		return &calls{}, err
 	}
@@ -104,7 +108,7 @@ func (c *cluster) watch(ctx context.Context, over ending) (t turn, measured span
 	for ends := false; !ends && err == nil; {
 		err = pause(ctx, 250*time.Millisecond)
 		if err == nil {
-			t.last, err = scrape(ctx, c.Members[0].URL)
+			t.last, err = c.scrape(ctx, c.Members[0])
 		}
 		measured.to = time.Now()
 		t.took = measured.to.Sub(measured.from)
@@ -122,7 +126,7 @@ func (c *cluster) watch(ctx context.Context, over ending) (t turn, measured span
 
 func (c *cluster) processor(ctx context.Context) (seconds float64, err error) {
 	for _, n := range c.Members {
-		m, err := scrape(ctx, n.URL)
+		m, err := c.scrape(ctx, n)
 		if err != nil {
 			return 0, err
 		}
