@@ -28,10 +28,10 @@ const usage = `usage: scripts/bench.sh PART... [FLAGS]
             python3-venv, nodejs, npm, default-jdk and maven.
   scale     these parts, in 35 minutes and 60 GB: %s
   steady    three nodes that remove as many records as they add; 4 minutes
-  archive   what the archive costs and loses, beside the backups of 0.3.0; 6 minutes
+  archive   what the archive costs and loses, beside the backups of 0.3.0; 8 minutes
   large     these three parts of a node that is too large for this machine:
     depth   the bytes of its state and its bases, in a scale model; 5 minutes
-    count   one node with 700 million thin records; 90 minutes and 40 GB
+    count   one node with 700 million thin records; an hour and 45 GB
     bytes   the first base, a join and a restore of 40 million records; 20 minutes and 35 GB
   upkeep    three nodes with 20 million records: an absence, a rolling restart, a backup
             and a restore; an hour and 25 GB

@@ -7,14 +7,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
+	"strings"
 	"time"
 
 	"github.com/onced/onced/tools/bench/host"
 	"github.com/onced/onced/tools/bench/table"
 )
-
-var releaseNumber = regexp.MustCompile(`\d+\.\d+\.\d+`)
 
 // costs are the seconds of processor time that one build needs for a state.
 type costs struct {
@@ -34,6 +32,34 @@ func (r *runner) archive(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// The model counts bytes and the comparison counts processor time, so they can run together.
+	modelling, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var modelled figures
+	modelDone := make(chan error)
+	go func() {
+		var err error
+		modelled, err = r.modelFigures(modelling, r.hourly)
+		modelDone <- err
+	}()
+	if err := r.compareCosts(ctx, b); err != nil {
+		cancel()
+		<-modelDone
+		return err
+	}
+	if err := <-modelDone; err != nil {
+		return fmt.Errorf("the model: %w", err)
+	}
+	for _, f := range modelled {
+		if strings.HasSuffix(f.what, hourlyBase) {
+			r.table.add("in the model of "+f.what, f.value, f.unit, f.note)
+		}
+	}
+	return r.archiveUnderLoad(ctx)
+}
+
+// compareCosts adds the processor times of this build against those of the baseline.
+func (r *runner) compareCosts(ctx context.Context, b *bulk) error {
 	var ours, theirs []costs
 	for range r.Rounds {
 		with, err := r.costsOf(ctx, b, copying{r.Onced, "--archive", recordsChecked, baseArchived})
@@ -51,7 +77,7 @@ func (r *runner) archive(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("the version of the baseline: %w", err)
 	}
-	r.table.add("records", float64(b.records()), whole, "the baseline is release "+releaseNumber.FindString(string(version)))
+	r.table.add("records", float64(b.records()), whole, "the baseline is `"+strings.TrimSpace(string(version))+"`")
 	compare := func(what string, figure func(costs) float64) {
 		var our, their, ratios []float64
 		for i := range ours {
@@ -66,7 +92,7 @@ func (r *runner) archive(ctx context.Context) error {
 	compare("processor time to restore a base with the full check, against a backup", func(c costs) float64 { return c.restore })
 	compare("processor time of a start until the key filter is built, against the baseline", func(c costs) float64 { return c.filter })
 	compare("the same until the records are checked too", func(c costs) float64 { return c.checked })
-	return r.archiveUnderLoad(ctx)
+	return nil
 }
 
 // copying says how a build copies its state.

@@ -2,6 +2,7 @@ package scale
 
 import (
 	"context"
+	"encoding/base64"
 	endian "encoding/binary"
 	"encoding/hex"
 	"errors"
@@ -73,7 +74,11 @@ func (b *bulk) operation(step, layer, records, i int) operation {
 	}
 	key := endian.BigEndian.AppendUint64(make([]byte, 0, 8), from)[:5]
 	key[4] = key[4]&^3 | byte(layer)
-	return operation{key: hex.EncodeToString(key), attempt: "a"}
+	// With the attempt id a record has over 50 bytes. A node's cache for the filters of its tables
+	// goes by the bytes of the state, and would be too small for thinner records.
+	attempt := endian.BigEndian.AppendUint64(make([]byte, 0, 16), rand.Uint64())
+	attempt = endian.BigEndian.AppendUint64(attempt, rand.Uint64())
+	return operation{key: hex.EncodeToString(key), attempt: base64.RawURLEncoding.EncodeToString(attempt)}
 }
 
 // newKeys is the work of callers whose keys fall between those of the records.

@@ -17,7 +17,8 @@ import (
 // stormCallers repeat old keys at once, as a consumer does that reads yesterday's topic again.
 const stormCallers = 256
 
-// count measures what depends on the number of a node's records, and not on their bytes.
+// count measures what depends on the number of a node's records, and not on their bytes. It does
+// not wait for the check of the records, which follows the key filter and takes several times as long.
 func (r *runner) count(ctx context.Context) error {
 	b, err := r.keptBulk(ctx, "thin", true, r.thin)
 	if err != nil {
@@ -41,10 +42,6 @@ func (r *runner) count(ctx context.Context) error {
 		return err
 	}
 	r.say("count: the key filter is built")
-	checked, err := awaitLogged(ctx, n, recordsChecked)
-	if err != nil {
-		return err
-	}
 	var k rounds
 	var storms []turn
 	var stormy []float64
@@ -74,7 +71,6 @@ func (r *runner) count(ctx context.Context) error {
 	r.table.add("new keys in the first minute after that, against later", start.first.rate()/medianOf(k.old, turn.rate), times,
 		fmt.Sprintf("once; %s, p99 %s", number(start.first.rate(), perSecond), number(start.first.p99(), milliseconds)))
 	r.table.add("kill -9 until the key filter is built", built.Sub(start.killed).Seconds(), seconds, "once; under load in the first minute")
-	r.table.add("kill -9 until the records are checked", checked.Sub(start.killed).Seconds(), seconds, "once")
 	r.table.add("new keys beside old duplicates, against without", table.Median(stormy), times, "rounds: "+table.Range(stormy))
 	r.table.add("those duplicates", medianOf(storms, turn.rate), perSecond,
 		fmt.Sprintf("%d callers; p99 %s", stormCallers, number(medianOf(storms, turn.p99), milliseconds)))

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -24,11 +25,16 @@ const (
 	modelBurst = 400
 	// modelEntry is how many operations share an entry, and so their time.
 	modelEntry = 4
+	// modelOfThousand is how many records the model has at 1,000 operations a second.
+	modelOfThousand = 691_200
 
 	keptHours     = int((defaultTTL + defaultRetention) / time.Hour)
 	modelHours    = 12 * 24
 	archivedHours = 48 // the default of --archive-keep; the figures are of the last so many
 )
+
+// hourlyBase ends the name of the figure that the part archive reports too.
+const hourlyBase = "bytes of an hourly base, against the state"
 
 // modelHour is a state at the end of an hour.
 type modelHour struct {
@@ -48,14 +54,26 @@ func (h modelHour) bytes() (sum float64) {
 // depth measures bytes in models of nodes at several rates.
 func (r *runner) depth(ctx context.Context) error {
 	for _, records := range r.modelled {
-		rate := float64(records) * modelScale / (defaultTTL + defaultRetention).Seconds()
-		hours, err := r.model(ctx, filepath.Join(r.Dir, fmt.Sprint("model-", records)), records)
+		all, err := r.modelFigures(ctx, records)
 		if err != nil {
 			return err
 		}
-		reportModel(&r.table, rate, hours[len(hours)-archivedHours-1:])
+		r.table = append(r.table, all...)
 	}
 	return nil
+}
+
+// modelFigures runs the model with so many records.
+func (r *runner) modelFigures(ctx context.Context, records int) (all figures, err error) {
+	dir := filepath.Join(r.Dir, fmt.Sprint("model-", records))
+	defer os.RemoveAll(dir)
+	hours, err := r.model(ctx, dir, records)
+	if err != nil {
+		return nil, err
+	}
+	rate := float64(records) * modelScale / (defaultTTL + defaultRetention).Seconds()
+	reportModel(&all, rate, hours[len(hours)-archivedHours-1:])
+	return all, nil
 }
 
 // reportModel adds the figures of some hours. The first only says what was there before them.
@@ -84,7 +102,7 @@ func reportModel(to *figures, rate float64, hours []modelHour) {
 	to.add(at+"bytes of state for a record", state/records, whole,
 		fmt.Sprintf("%s records in the model; at full size %s, at most %s", number(records/count, whole), real(state/count), real(largest)))
 	to.add(at+"bytes of tables written for an operation", written, whole, "at full size "+number(written*rate/1e6, megabytes)+" a second")
-	to.add(at+"bytes of an hourly base, against the state", fresh/state, times,
+	to.add(at+hourlyBase, fresh/state, times,
 		fmt.Sprintf("at most %s; at full size %s an hour", number(mostFresh, times), real(fresh/count)))
 	to.add(at+fmt.Sprintf("bytes of %.0f hourly bases, against the state", count), archived.bytes()/(state/count), times, "at full size "+real(archived.bytes()))
 }

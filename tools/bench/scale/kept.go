@@ -92,7 +92,7 @@ func (b *bulk) grown(ctx context.Context, folder string, records int) (*bulk, er
 		return nil, err
 	}
 	defer os.RemoveAll(draft)
-	if err := b.copyTo(draft); err != nil {
+	if err := b.giveTo(&node{Node: localcluster.Node{ID: "n1", Peer: localcluster.Address(1), Data: draft}}); err != nil {
 		return nil, err
 	}
 	next := &bulk{Thin: b.Thin, Steps: append(b.Steps[:len(b.Steps):len(b.Steps)], records), dir: draft}
@@ -113,16 +113,15 @@ func (b *bulk) grown(ctx context.Context, folder string, records int) (*bulk, er
 	return next, os.RemoveAll(b.dir)
 }
 
-// copyTo makes a data directory with the state of b, and without a log.
-func (b *bulk) copyTo(dir string) error {
-	if b.dir == "" {
-		first := &node{Node: localcluster.Node{ID: "n1", Peer: localcluster.Address(1), Data: dir}} // startable replaces the address
-		return errors.Join(createNode(first, time.Now()), storage.ForgetLog(dir))
-	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+// giveTo makes a new node a cluster of its own with the state of b, and without a log.
+func (b *bulk) giveTo(n *node) error {
+	if err := errors.Join(createNode(n, time.Now()), storage.ForgetLog(n.Data)); err != nil || b.dir == "" {
 		return err
 	}
-	return storage.Copy(b.dir, dir)
+	if err := os.RemoveAll(filepath.Join(n.Data, storage.StateDir)); err != nil {
+		return err
+	}
+	return storage.Copy(b.dir, n.Data)
 }
 
 // startable lays out nodes of a binary. The first is a cluster of its own with the records of
@@ -135,7 +134,7 @@ func (r *runner) startable(b *bulk, onced string, nodes int, more ...string) (*c
 	c.use(onced)
 	first := c.Members[0]
 	first.Arguments = append(first.Args("--cluster", first.ID+"="+first.Peer), more...)
-	if err := b.copyTo(first.Data); err != nil {
+	if err := b.giveTo(first); err != nil {
 		return nil, err
 	}
 	return c, changeNode(first, func(*writer, *storage.States) error { return nil })

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -115,7 +116,7 @@ func (r *runner) vanishingTurn(ctx context.Context, length time.Duration) (t tur
 		err := pause(ctx, 3*time.Second+rand.N(time.Second)) // so the end falls anywhere between two segments
 		ended = time.Now()
 		return errors.Join(err, c.signal(syscall.SIGKILL))
-	})
+	}, client.WithSettleTimeout(time.Second), client.WithLogger(slog.New(slog.DiscardHandler))) // no node will respond again
 	if err := errors.Join(err, r.drop(c)); err != nil {
 		return t, lost, err
 	}

@@ -1,7 +1,6 @@
 package scale
 
 import (
-	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base32"
 	"encoding/base64"
@@ -157,7 +156,8 @@ func createNode(n *node, at time.Time) error {
 	backup, w := io.Pipe()
 	defer backup.Close()
 	go func() { _, err := empty.m.View().WriteTo(w); w.CloseWithError(err) }()
-	restore := onced.Reseed{DataDir: n.Data, Now: at, NoHold: seedCluster, Logger: slog.New(slog.DiscardHandler), Rand: rand.Reader}
+	ids := mathrand.NewChaCha8([32]byte{}) // always the same, so the state of one such node fits another
+	restore := onced.Reseed{DataDir: n.Data, Now: at, NoHold: seedCluster, Logger: slog.New(slog.DiscardHandler), Rand: ids}
 	_, err := restore.FromBackup(onced.Member{ID: n.ID, Address: n.Peer}, backup)
 	return err
 }

@@ -21,6 +21,7 @@ type plan struct {
 	heavy    int   // records of the part bytes
 	archived int   // records of the part archive
 	modelled []int // records of the models of the part depth
+	hourly   int   // records of the model of the part archive
 	tended   int   // records of the cluster under maintenance
 
 	turn         time.Duration // of a young cluster beside those two
@@ -37,13 +38,13 @@ type plan struct {
 var (
 	fullPlan = plan{
 		records: []int{1_000_000, 20_000_000}, nodes: []int{1, 3, 5}, turning: 2_000_000, tended: 20_000_000,
-		thin: 700_000_000, heavy: 40_000_000, archived: 2_000_000, modelled: []int{691_200, 1_382_400}, // 1,000 and 2,000 a second
+		thin: 700_000_000, heavy: 40_000_000, archived: 1_500_000, modelled: []int{modelOfThousand}, hourly: modelOfThousand,
 		warmup: 2 * time.Second, w1: 10 * time.Second, w2: 5 * time.Second, ttl: 3 * time.Minute,
 		steady: 50 * time.Second, restarts: 3, failovers: 10, handovers: 5, besideSettle: 5 * time.Second, turn: 10 * time.Second,
 	}
 	quickPlan = plan{
 		records: []int{10_000, 100_000}, nodes: []int{1, 3, 5}, turning: leastPrepared, tended: 5 * leastPrepared,
-		thin: leastPrepared, heavy: leastPrepared, archived: leastPrepared, modelled: []int{leastPrepared},
+		thin: leastPrepared, heavy: leastPrepared, archived: leastPrepared, modelled: []int{leastPrepared}, hourly: leastPrepared,
 		warmup: 500 * time.Millisecond, w1: time.Second, w2: time.Second, ttl: 15 * time.Second,
 		steady: 32 * time.Second, restarts: 1, failovers: 2, handovers: 1, besideSettle: time.Second, turn: 2 * time.Second,
 	}

@@ -69,8 +69,8 @@ func (c *cluster) takeTurn(ctx context.Context, do work, warmup time.Duration, o
 
 // beside lets callers that share a Go client repeat their work while meanwhile runs. That begins
 // when the first call has succeeded.
-func (c *cluster) beside(ctx context.Context, load bench.Load, do work, meanwhile func(context.Context) error) (*calls, error) {
-	options := []client.Option{client.WithEndpoints(c.urls()...)}
+func (c *cluster) beside(ctx context.Context, load bench.Load, do work, meanwhile func(context.Context) error, options ...client.Option) (*calls, error) {
+	options = append(options, client.WithEndpoints(c.urls()...))
 	if c.token != "" {
 		options = append(options, client.WithCAFile(c.CAFile), client.WithToken(c.token))
 	}
