@@ -52,6 +52,19 @@ func (k Kind) Check(file string) (names []string, err error) {
 	return names, err
 }
 
+// Bodies returns the bodies of the blocks in a file by their names. Its errors are those of Check.
+func (k Kind) Bodies(file string) (map[string]string, error) {
+	if _, err := k.Check(file); err != nil {
+		return nil, err
+	}
+	_, blocks, err := k.read(file)
+	bodies := map[string]string{}
+	for _, b := range blocks {
+		bodies[b[1]] = b[2]
+	}
+	return bodies, err
+}
+
 // Write replaces the body of a block, which must be in the file once.
 func (k Kind) Write(file, name, body string) error {
 	return k.update(file, name, func(string) string { return body })

@@ -10,6 +10,7 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -19,6 +20,7 @@ import (
 	"github.com/onced/onced/tools/bench/scale"
 	"github.com/onced/onced/tools/bench/scenes"
 	"github.com/onced/onced/tools/bench/setup"
+	"github.com/onced/onced/tools/bench/sizing"
 )
 
 const usage = `usage: scripts/bench.sh PART... [FLAGS]
@@ -36,6 +38,7 @@ const usage = `usage: scripts/bench.sh PART... [FLAGS]
   upkeep    three nodes with 20 million records: an absence, a rolling restart, a backup
             and a restore; an hour and 25 GB
   age       three nodes whose data turns over twenty times; 5 minutes
+  sizing    measures nothing, and calculates the tables of docs/SIZING.md, as every run does
 
 These have a load that does not wait. All but profile need root and control groups of version 1.
 
@@ -93,7 +96,11 @@ func run(args []string) error {
 	if o.Machine, err = host.Describe(o.Dir); err != nil {
 		return err
 	}
-	return errors.Join(peers.Run(ctx, o, parts), scale.Run(ctx, o, parts), scenes.Run(ctx, o, parts))
+	err = errors.Join(peers.Run(ctx, o, parts), scale.Run(ctx, o, parts), scenes.Run(ctx, o, parts))
+	if filepath.Base(o.Document) == "BENCHMARKS.md" {
+		err = errors.Join(err, sizing.Write(o.Document))
+	}
+	return err
 }
 
 // parse returns the options, and the parts that are to be measured.
@@ -115,7 +122,7 @@ func parse(args []string) (o setup.Options, parts []string, err error) {
 	if o.Only != nil {
 		named = o.Only
 	}
-	known := slices.Concat(peers.Parts(), scale.Parts(), scenes.Parts())
+	known := slices.Concat(peers.Parts(), scale.Parts(), scenes.Parts(), []string{"sizing"})
 	for _, name := range named {
 		switch {
 		case groups[name] != nil:

@@ -1,0 +1,47 @@
+package sizing
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+)
+
+// measured has the tables of the page of benchmarks, by the names of their blocks.
+type measured map[string]string
+
+// cell names a figure: the first number after the beginning of a row.
+type cell struct{ block, row string }
+
+// sections are the titles and anchors of the blocks on that page.
+var sections = map[string][2]string{
+	"tls":     {"With TLS and tokens", "with-tls-and-tokens"},
+	"steady":  {"The steady state", "the-steady-state"},
+	"archive": {"The archive", "the-archive"},
+	"depth":   {"Depth", "depth"},
+	"count":   {"Count", "count"},
+	"bytes":   {"Bytes", "bytes"},
+	"large":   {"150 million records", "150-million-records"},
+	"upkeep":  {"Upkeep", "upkeep-at-2000-operations-a-second"},
+}
+
+func link(block string) string {
+	return fmt.Sprintf("[%s](BENCHMARKS.md#%s)", sections[block][0], sections[block][1])
+}
+
+// first returns the first of the figures whose table was measured, and its block. That is "" if
+// none was. A table that lacks its figure is an error, because its row was probably renamed.
+func (m measured) first(cells ...cell) (value float64, block string, err error) {
+	for _, c := range cells {
+		if m[c.block] == "" {
+			continue
+		}
+		_, rest, _ := strings.Cut(m[c.block], "\n| "+c.row+" | ")
+		end := strings.IndexAny(rest, " x/")
+		value, err := strconv.ParseFloat(strings.ReplaceAll(rest[:max(end, 0)], ",", ""), 64)
+		if err != nil {
+			return 0, "", fmt.Errorf("the table %s has no figure for %q", c.block, c.row)
+		}
+		return value, c.block, nil
+	}
+	return 0, "", nil
+}

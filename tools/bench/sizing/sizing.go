@@ -1,0 +1,188 @@
+// Package sizing calculates the tables of docs/SIZING.md from those of docs/BENCHMARKS.md. A row
+// is left out until its benchmark has run.
+package sizing
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"path/filepath"
+	"strconv"
+
+	"github.com/onced/onced/internal/docblock"
+	"github.com/onced/onced/tools/bench/table"
+)
+
+// Page is the name of the page, in the folder of the page of benchmarks.
+const Page = "SIZING.md"
+
+const (
+	keptSeconds     = 8 * 24 * 3600 // a record, under the default policy
+	archivedSeconds = 48 * 3600     // the default of --archive-keep
+
+	diskFactor = 2.1 // two states, and the log that is kept during a join
+	// A node has two key filters while it builds one, and a part of the filters of its tables.
+	// That is 4.5 bytes a record, and the garbage collector takes half as much again.
+	memoryOfRecord = 7
+	otherMemory    = 0.5e9
+)
+
+// rates are the columns, in operations a second.
+var rates = []float64{100, 500, 1000, 2000}
+
+// Write calculates the tables from a page of benchmarks, and writes them into the page beside it.
+func Write(benchmarks string) error {
+	tables, err := Calculate(benchmarks)
+	for name, body := range tables {
+		err = errors.Join(err, docblock.Bench.Write(filepath.Join(filepath.Dir(benchmarks), Page), name, body))
+	}
+	return err
+}
+
+// Calculate returns the tables by the names of their blocks.
+func Calculate(benchmarks string) (map[string]string, error) {
+	bodies, err := docblock.Bench.Bodies(benchmarks)
+	if err != nil {
+		return nil, err
+	}
+	c := &calculation{measured: bodies}
+	tables := map[string]string{"throughput": c.throughput(), "space": c.space(), "times": c.times()}
+	if c.err != nil {
+		return nil, c.err
+	}
+	return tables, nil
+}
+
+type calculation struct {
+	measured measured
+	err      error
+}
+
+// get is measured.first, and keeps its error.
+func (c *calculation) get(cells ...cell) (value float64, block string) {
+	value, block, err := c.measured.first(cells...)
+	c.err = errors.Join(c.err, err)
+	return value, block
+}
+
+func (c *calculation) throughput() string {
+	t := table.New("step", "figure:", "from")
+	peak, block := c.get(cell{"tls", "guarded operation | 64 | onced-tls"})
+	t.Add("operations a second of a new cluster, at most", table.Whole(peak), link(block))
+	factor := func(what string, cells ...cell) {
+		if ratio, block := c.get(cells...); block != "" {
+			peak *= min(ratio, 1)
+			t.Add(what, "× "+table.Number(min(ratio, 1)), link(block))
+		}
+	}
+	const overAll = "the same over all rounds"
+	factor("it removes as many records as it adds", cell{"steady", overAll})
+	factor("it has many records", cell{"count", overAll}, cell{"large", overAll})
+	factor("it writes an archive", cell{"archive", "peak rate with an archive in a directory, against without"})
+	t.Add("operations a second of such a cluster, at most", table.Whole(twoDigits(peak)), "calculated")
+	t.Add("half of that", table.Whole(twoDigits(peak/2)), "calculated")
+	return t.String()
+}
+
+func (c *calculation) space() string {
+	const model = "1,000 a second: "
+	t := newByRate()
+	t.add("records", keptSeconds, count, "8 days of operations")
+	record, depth := c.get(cell{"depth", model + "bytes of state for a record"})
+	if depth == "" {
+		return t.String()
+	}
+	state := keptSeconds * record
+	t.add("state", state, size, fmt.Sprintf("%s: %.0f bytes a record", link(depth), record))
+	t.add("disk", diskFactor*state, size, fmt.Sprintf("%g times the state", diskFactor))
+	memory := c.memoryOfRecord()
+	withOther := func(bytes float64) string { return size(max(1e9, otherMemory+bytes)) }
+	t.add("memory", keptSeconds*memory, withOther, fmt.Sprintf("%s, plus %g bytes a record", size(otherMemory), memory))
+	written, _ := c.get(cell{"depth", model + "bytes of tables written for an operation"})
+	t.add("writes of the state to the disk", written, traffic, link(depth))
+	kept, _ := c.get(cell{"depth", model + "bytes of 48 hourly bases, against the state"})
+	hourly, _ := c.get(cell{"depth", model + "bytes of an hourly base, against the state"})
+	t.add("archive: 48 hours of bases", kept*state, size, link(depth))
+	t.add("archive: traffic of bases", hourly*state/3600, traffic, link(depth))
+	if logged, block := c.get(cell{"archive", "bytes that a node archives for an operation, without bases"}); block != "" {
+		t.add("archive: 48 hours of segments", archivedSeconds*logged, size, link(block))
+		t.add("archive: traffic of segments", logged, traffic, link(block))
+	}
+	return t.String()
+}
+
+// memoryOfRecord returns the constant, or more if a large node has needed more.
+func (c *calculation) memoryOfRecord() float64 {
+	most := float64(memoryOfRecord)
+	for _, block := range []string{"count", "large"} {
+		megabytes, _ := c.get(cell{block, "memory of a node"})
+		if records, _ := c.get(cell{block, "records"}); records >= 100e6 { // with fewer, the other memory decides
+			most = max(most, math.Ceil((1e6*megabytes-otherMemory)/records))
+		}
+	}
+	return most
+}
+
+func (c *calculation) times() string {
+	t := newByRate()
+	add := func(what string, cells ...cell) {
+		if took, block := c.get(cells...); block != "" {
+			records, _ := c.get(cell{block, "records"})
+			t.add(what, keptSeconds*took/records, duration, link(block)+": "+duration(took)+" for "+count(records))
+		}
+	}
+	const ready = "restart under load, kill -9 to ready"
+	add("a start, until the node is ready", cell{"count", ready}, cell{"large", ready})
+	add("a start, until the key filter is built", cell{"bytes", "a start, until the key filter is built"}, cell{"large", "kill -9 until the filter is full"})
+	add("a start, until the records are checked", cell{"bytes", "a start, until the records are checked"})
+	add("the first base of an archive", cell{"bytes", "a start, until the first base is archived"})
+	add("a join", cell{"bytes", "a join, from the new node's start to its vote"}, cell{"upkeep", "a new node joins"})
+	add("a restore from an archive", cell{"bytes", "a restore from the archive, until the node is ready"})
+	add("a backup to a file", cell{"upkeep", "a backup, saved and verified"})
+	add("a restore from that file", cell{"upkeep", "its restore"})
+	return t.String()
+}
+
+// byRate is a table with a column for each rate.
+type byRate struct{ *table.Table }
+
+func newByRate() byRate {
+	columns := []string{"operations a second"}
+	for _, rate := range rates {
+		columns = append(columns, table.Whole(rate)+":")
+	}
+	return byRate{table.New(append(columns, "from")...)}
+}
+
+// add adds a figure that is ofOne at one operation a second, and grows in proportion.
+func (t byRate) add(what string, ofOne float64, format func(float64) string, from string) {
+	cells := []any{what}
+	for _, rate := range rates {
+		cells = append(cells, format(rate*ofOne))
+	}
+	t.Add(append(cells, from)...)
+}
+
+// twoDigits rounds to two significant digits, because no calculation here is more exact.
+func twoDigits(v float64) float64 {
+	rounded, _ := strconv.ParseFloat(strconv.FormatFloat(v, 'e', 1, 64), 64)
+	return rounded
+}
+
+func rounded(v float64, unit string) string { return table.Number(twoDigits(v)) + " " + unit }
+
+func count(n float64) string { return table.Number(n/1e6) + " million" }
+
+func size(bytes float64) string { return rounded(bytes/1e9, "GB") }
+
+func traffic(bytes float64) string { return rounded(bytes/1e6, "MB/s") }
+
+func duration(seconds float64) string {
+	switch {
+	case seconds < 90:
+		return rounded(seconds, "s")
+	case seconds < 90*60:
+		return rounded(seconds/60, "min")
+	}
+	return rounded(seconds/3600, "h")
+}

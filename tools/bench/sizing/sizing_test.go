@@ -1,0 +1,40 @@
+package sizing
+
+import (
+	"maps"
+	"strings"
+	"testing"
+
+	"github.com/onced/onced/internal/docblock"
+)
+
+func TestThePageFollowsTheBenchmarks(t *testing.T) {
+	want, err := Calculate("../../../docs/BENCHMARKS.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := docblock.Bench.Bodies("../../../docs/" + Page)
+	if err != nil || !maps.Equal(got, want) {
+		t.Errorf("the tables of %s are out of date: run scripts/bench.sh sizing (%v)", Page, err)
+	}
+}
+
+func TestTimesGrowWithTheRecords(t *testing.T) {
+	c := &calculation{measured: measured{
+		"upkeep": "\n| records | 6,912,000 | |\n| a new node joins | 36 s | |\n| a backup, saved and verified | 1,080 s | |\n| its restore | 0.5 s | |\n",
+		"bytes":  "",
+	}}
+	got := c.times()
+	for _, want := range []string{"| a join | 6 min | 30 min | 60 min | 2 h |", "| 3 h | 15 h | 30 h | 60 h |", "| 5 s | 25 s | 50 s | 1.7 min |"} {
+		if c.err != nil || !strings.Contains(got, want) {
+			t.Errorf("no %q (%v) in\n%s", want, c.err, got)
+		}
+	}
+	if strings.Contains(got, "archive") {
+		t.Errorf("it has a row that was not measured:\n%s", got)
+	}
+	c.measured["bytes"] = "\n| another row | 1 s | |\n"
+	if c.times(); c.err == nil {
+		t.Error("a table without its rows was accepted")
+	}
+}
