@@ -171,7 +171,8 @@ func (l *loader) Get(key, room []byte) ([]byte, bool) {
 
 func (l *loader) Scan(span fsm.Span, visit func(key, value []byte) bool) {
 	it, err := l.db.NewIter(&pebble.IterOptions{LowerBound: span.From, UpperBound: span.To})
-	if !l.ok(err) {
+	if err != nil { // an earlier error must not leave the iterator open
+		l.ok(err)
 		return
 	}
 	for more := it.First(); more && visit(it.Key(), it.Value()); {
