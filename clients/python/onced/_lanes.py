@@ -3,7 +3,8 @@ tries into batches (docs/API.md, "Batches").
 
 Tries are joined, not calls: budget, retries and fail-over stay with each call. Claims,
 settlements, renewals, reads and give-backs each have a lane with its own connections, so a burst of
-claims cannot hold up the work that is already running. A slow node gets larger requests, not more.
+claims cannot hold up the work that is already running. A slow node gets larger requests, not more:
+each one in progress needs a connection, and the handshakes of many clients would make a late cluster later.
 No thread is started: in a blocking program the first caller of a batch sends it.
 """
 
@@ -24,8 +25,10 @@ from ._slots import Slots
 _CONNECTIONS = {"claims": 24, "settlements": 24, "renewals": 8, "reads": 16, "give-backs": 2}
 _WAITS = 32  # further connections, for reserves that wait at the node. Those beyond it poll
 _JOINED = frozenset(("reserve", "commit", "fail", "release", "doubt", "extend", "abandon"))
-_LINGER = 0.01  # seconds for which a request in progress holds back the next one
-_LINGER_GROWTH, _MOST_LINGERS = 4, 64  # each further request in progress multiplies that, up to this many times
+_LINGER = 0.01  # seconds for which a request in progress holds back a spare one
+_LINGER_GROWTH = 4  # each further request in progress multiplies that
+_MOST_LINGERS = 64  # for which it holds back one that is not spare
+_EARNED_BY, _MOST_SPARE = 32, 3  # so many slow decisions that held others back earn a spare request, up to so many
 _QUEUE_SHARE = 0.75  # of a try's time that it may wait for a connection. With less left, sending it would only add load
 _SHORTEST = 5 * _LINGER  # a try with less time is sent alone
 _MOST_ITEMS, _MOST_BYTES, _LARGEST_ITEM = 128, 96 << 10, 16 << 10
@@ -66,26 +69,26 @@ class Try:
 class _Batch:
     """It ends with its least patient try, so a try joins only if that costs it at most half of its time."""
 
-    def __init__(self, tries: list[Try], mode: str, turn: Any = None) -> None:
-        self.tries, self.mode, self.turn = tries, mode, turn
+    def __init__(self, tries: list[Try], mode: str, flight: _Flight | None = None) -> None:
+        self.tries, self.mode, self.flight = tries, mode, flight
+        self.turn: Any = None  #: the gate at which its sender waits
         self.ends, self.limit, self.size = tries[0].ends, tries[0].limit, 0
 
     def suits(self, one: Try) -> bool:
         return -self.limit / 10 <= one.ends - self.ends <= one.limit / 2
 
+    def wake(self) -> None:
+        if self.turn:
+            self.turn.open()
+
 
 class _Flight:
-    """A request in progress, with the gates of the batches that wait for it."""
+    """A request in progress. That of a batch includes the one for the tries that the node hands back."""
 
-    __slots__ = ("holds_until", "turns")
+    __slots__ = ("began", "decided")
 
-    def __init__(self, others: int, limit: float) -> None:
-        """others: the requests that are in progress already. limit: the seconds that this one has."""
-        linger = _LINGER
-        if others:
-            linger = max(_LINGER, min(_LINGER * min(_LINGER_GROWTH ** others, _MOST_LINGERS), limit / 4))
-        self.holds_until = time.monotonic() + linger
-        self.turns: list[Any] = []
+    def __init__(self) -> None:
+        self.began, self.decided = time.monotonic(), False
 
 
 class Link:
@@ -94,6 +97,7 @@ class Link:
     def __init__(self, world: Any, exchange: Callable[[Try], Awaitable[Answer]], path: str, join: bool) -> None:
         self.world, self.exchange, self.path = world, exchange, path
         self.waits = Slots(world, _WAITS)
+        self.slow = 0  #: decisions that were slow and held others back, since a connection last broke
         self.joins_from = 0.0 if join else float("inf")
         self.lanes = {name: _Lane(self, Slots(world, size)) for name, size in _CONNECTIONS.items()}
 
@@ -102,19 +106,22 @@ class _Lane:
     def __init__(self, link: Link, slots: Slots) -> None:
         self._link, self._world, self._slots = link, link.world, slots
         self._lock = threading.RLock()  # guards all below, and gate, aboard and result of the tries
-        self._flight: _Flight | None = None  # the latest
-        self._flights = 0  # in progress
+        self._flights: list[_Flight] = []  # the oldest first
+        self._parked = False  # a try that may wait at the node was sent at once, and is in progress
         self._open: list[_Batch] = []  # those that tries can still join
 
     async def send(self, one: Try) -> Answer:
-        now, flight = time.monotonic(), None
+        now, flight, parked = time.monotonic(), None, False
         if one.op in _JOINED and now >= self._link.joins_from and len(one.data) <= _LARGEST_ITEM and one.limit >= _SHORTEST:
             with self._lock:
-                if not self._open and (self._flight is None or now >= self._flight.holds_until):
-                    flight = self._take_off(one.limit)
-                else:
+                joins = bool(self._open or now < self._held_until() or one.wait and self._parked)
+                if joins:
                     batch = self._join(one)
-            if flight is None and (answer := await self._ride(one, batch)):
+                elif one.wait:  # it holds nobody back: its age says nothing about the node
+                    parked = self._parked = True
+                else:
+                    flight = self._take_off()
+            if joins and (answer := await self._ride(one, batch)):
                 return answer
         try:
             slots = self._link.waits
@@ -122,12 +129,25 @@ class _Lane:
                 slots, one.wait = self._slots, 0.0
                 await slots.take(one.ends - (1 - _QUEUE_SHARE) * one.limit)
             try:
-                return await self._link.exchange(one)
+                return await self._exchange(one, flight)
             finally:
                 slots.give_back()
         finally:
+            if parked:
+                self._parked = False
             if flight:
                 self._land(flight)
+
+    async def _exchange(self, request: Try, flight: _Flight | None) -> Answer:
+        try:
+            answer = await self._link.exchange(request)
+        except _FAILURES:
+            if time.monotonic() < request.ends:  # it is no timeout, so the connections may all be gone
+                self._link.slow = 0
+            raise
+        if flight:
+            flight.decided = answer.status < 500
+        return answer
 
     def _join(self, one: Try) -> _Batch | None:
         """Adds a try to a batch, and returns that if it is new."""
@@ -137,14 +157,12 @@ class _Lane:
                 batch.tries.append(one)
                 break
         else:
-            batch = new = _Batch([one], "replays-first", self._world.gate())
+            batch = new = _Batch([one], "replays-first")
             self._open.append(batch)
-            if self._flight:
-                self._flight.turns.append(batch.turn)
         batch.size += len(one.data) + _ITEM_OVERHEAD
         if len(batch.tries) >= _MOST_ITEMS or batch.size >= _MOST_BYTES:
             self._open.remove(batch)
-            batch.turn.open()
+            batch.wake()
         return new
 
     async def _ride(self, one: Try, batch: _Batch | None) -> Answer | None:
@@ -171,32 +189,47 @@ class _Lane:
             raise one.result.with_traceback(None)
         return one.result
 
-    def _take_off(self, limit: float) -> _Flight:
-        self._flight = _Flight(self._flights, limit)
-        self._flights += 1
-        return self._flight
+    def _held_until(self) -> float:
+        """Returns when the requests in progress stop holding back another."""
+        if not self._flights:
+            return 0.0
+        others, spare = len(self._flights) - 1, min(self._link.slow // _EARNED_BY, _MOST_SPARE)
+        lingers: int = _LINGER_GROWTH ** others if others < spare else _MOST_LINGERS
+        return self._flights[-1].began + _LINGER * lingers
+
+    def _take_off(self) -> _Flight:
+        self._flights.append(flight := _Flight())
+        return flight
 
     def _land(self, flight: _Flight) -> None:
         with self._lock:
-            self._flights -= 1
-            if self._flight is flight:
-                self._flight = None
-        for turn in flight.turns:
-            turn.open()
+            self._flights.remove(flight)
+            if flight.decided and self._open and time.monotonic() - flight.began >= _LINGER:
+                self._link.slow += 1
+            for batch in self._open:
+                batch.wake()
+
+    async def _await_turn(self, batch: _Batch) -> None:
+        """A node that decides nothing can still replay, so no batch spends more than a quarter of its time here."""
+        while True:
+            with self._lock:
+                due = min(self._held_until(), batch.ends - _QUEUE_SHARE * batch.limit)
+                if batch not in self._open or time.monotonic() >= due:  # one that is not open is full
+                    batch.flight = batch.flight or self._take_off()
+                    return
+                batch.turn = self._world.gate()
+            await batch.turn.wait(due)
 
     async def _carry(self, batch: _Batch) -> None:
         """Sends a batch when its turn has come. Tries can join it until it has a connection."""
-        if batch.turn and (before := self._flight):
-            await batch.turn.wait(min(before.holds_until, batch.ends - _QUEUE_SHARE * batch.limit))
-        flight = None
+        await self._await_turn(batch)
         try:
             await self._slots.take(batch.ends - (1 - _QUEUE_SHARE) * batch.limit)
             try:
                 with self._lock:
-                    flight = self._take_off(batch.limit)
                     tries = self._board(batch)
                 if tries:
-                    self._distribute(batch, await self._link.exchange(self._request(tries, batch.mode)))
+                    self._distribute(batch, await self._exchange(self._request(tries, batch.mode), batch.flight))
             finally:
                 self._slots.give_back()
         except _FAILURES as e:
@@ -206,9 +239,6 @@ class _Lane:
             if self._world.blocking:  # it may be meant for the sender, as from a signal handler
                 raise
             self._dissolve(batch)  # each try meets it again by itself
-        finally:
-            if flight:
-                self._land(flight)
 
     def _board(self, batch: _Batch) -> list[Try]:
         """Drops the tries whose callers have left. One who leaves later must release its claim."""
@@ -244,7 +274,10 @@ class _Lane:
                     again.append(one)
             batch.tries = []
             if again:  # the node has answered the replays, whose callers need not wait for the rest
-                _tell(again[0], _Batch(again, "all"))
+                flight, batch.flight = batch.flight, None
+                if flight:
+                    flight.decided = False
+                _tell(again[0], _Batch(again, "all", flight))
 
     def _refused(self, batch: _Batch, answer: Answer) -> None:
         """Handles a response without results. One item, the size or the route may be the cause."""
@@ -263,7 +296,7 @@ class _Lane:
         self._dissolve(batch)
 
     def _dissolve(self, batch: _Batch, result: Answer | Exception | None = None) -> None:
-        """Gives one result to all tries of a batch that have none yet."""
+        """Gives one result to all tries of a batch that have none yet, and lands it. Every batch ends here."""
         with self._lock:
             if batch in self._open:
                 self._open.remove(batch)
@@ -271,6 +304,9 @@ class _Lane:
             for one in tries:
                 one.unsure = one.aboard and result is None
                 _tell(one, result)
+            flight, batch.flight = batch.flight, None
+            if flight:
+                self._land(flight)
 
 
 def _tell(one: Try, result: Answer | Exception | _Batch | None) -> None:

@@ -143,6 +143,14 @@ class Tracked(Dict[str, Any]):
         self.sent = True
 
 
+class Stranger(Unreadable):
+    """A refusal that is not from a node."""
+
+    def __init__(self, text: str, status: int) -> None:
+        super().__init__(text)
+        self.status = status
+
+
 class _Failures:
     """What the tries of one call have come to."""
 
@@ -485,9 +493,11 @@ def _problem(node: str, answer: Answer) -> Tuple[Refused, float]:
         strange = f"{node} expects TLS: use https://"
     code = {413: "request_too_large", 401: "unauthorized", 403: "forbidden"}.get(answer.status)
     if code:
-        return refused(code, strange), 0.0
+        error = refused(code, strange)
+        error.__cause__ = Stranger(strange, answer.status)
+        return error, 0.0
     if answer.status // 100 != 5 and answer.status != 429:
-        raise Unreadable(strange)
+        raise Stranger(strange, answer.status)
     return refused("idempotency_unavailable", strange, applied="unknown", retry_after=retry_after), retry_after
 
 

@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Any
 
 from ._http import Answer, Unreadable
 from ._log import log
-from ._nodes import Tracked, log_time
+from ._nodes import Stranger, Tracked, log_time
 from ._outbox import is_temporary
-from .errors import Refused
+from .errors import Refused, refused
 
 if TYPE_CHECKING:
     from ._hold import Cluster
@@ -196,16 +196,33 @@ class Unused:
         """Returns after how many seconds to ask again, or 0 if that is not needed."""
         if time.monotonic() >= self._abandons_from:
             try:
-                return await self._abandon(claim, deadline)
+                return await self._abandon_through_proxy(claim, deadline)
             except Refused as e:
-                if e.code not in ("upgrade_needed", "route_not_found") and not (e.code == "invalid_request" and "op must be" in str(e)):
+                if not _is_older(e) and not _proxy_lacks_route(e):
                     raise
                 self._abandons_from = time.monotonic() + _OLD_CLUSTER
         if claim.repeatable and time.monotonic() < claim.until:
             await self._reserve_and_release(claim.reserve, min(deadline, claim.until))
         else:
-            self._drop(claim, "the cluster needs an upgrade for that")
+            self._drop(claim, "the cluster needs an upgrade for that, or its proxy must let abandon pass")
         return 0.0
+
+    async def _abandon_through_proxy(self, claim: _Claim, deadline: float) -> float:
+        """Tells a proxy that lacks the route from one that has no node to send to, which may answer 404 as well.
+        It asks with a reserve without a key, which every node refuses."""
+        try:
+            return await self._abandon(claim, deadline)
+        except Refused as e:
+            if not _proxy_lacks_route(e):
+                raise
+        keyless = Tracked(key="", attemptId=claim.name)
+        keyless.giving_back = True
+        try:
+            await self._cluster.nodes.call("reserve", keyless, deadline, _unclaimed_at)
+        except Refused as e:
+            if is_temporary(e) or _proxy_lacks_route(e):
+                raise refused("idempotency_unavailable", "the proxy reaches no node") from None
+        return await self._abandon(claim, deadline)  # the nodes may have returned just now
 
     async def _abandon(self, claim: _Claim, deadline: float) -> float:
         now = await self._cluster.nodes.call("abandon", claim.body(), deadline, _unclaimed_at)
@@ -233,6 +250,14 @@ class Unused:
         except Refused as e:
             if is_temporary(e):  # any other refusal shows that the attempt holds nothing
                 raise
+
+
+def _is_older(error: Refused) -> bool:
+    return error.code in ("upgrade_needed", "route_not_found") or error.code == "invalid_request" and "op must be" in str(error)
+
+
+def _proxy_lacks_route(error: Refused) -> bool:
+    return isinstance(error.__cause__, Stranger) and error.__cause__.status in (403, 404, 405)
 
 
 def _unclaimed_at(answer: Answer) -> datetime | None:

@@ -106,7 +106,7 @@ class Tasks(unittest.IsolatedAsyncioTestCase):
         for _ in range(60):
             calls.append(self.call())
             await asyncio.sleep(0.015)  # the rate of the load
-        self.assertLessEqual(len(self.front.connections), 5 + (time.monotonic() - began) / 0.64)
+        self.assertLessEqual(len(self.front.connections), 1 + (time.monotonic() - began) / 0.64)
         self.front.go_on()
         await asyncio.gather(*calls)
         self.assertEqual((len(self.runs), len(set(self.runs))), (60, 60))

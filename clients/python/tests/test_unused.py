@@ -4,15 +4,17 @@ import asyncio
 import contextlib
 import json
 import logging
+import os
 import secrets
 import subprocess
 import sys
+import time
 import unittest
 from unittest import mock
 
 import oncedtest
 from onced import AsyncOnced, NotStarted, Refused, Unavailable, Uncertain
-from onced._http import NeverSent
+from onced._http import Answer, NeverSent
 from support import PATIENCE, eventually, soon, warnings
 
 KEY = "order-0001"
@@ -217,6 +219,37 @@ class GivingBack(unittest.TestCase):
 
 class RealNodes(unittest.IsolatedAsyncioTestCase):
     """With the cluster at ONCED_ENDPOINTS, of any release."""
+
+    async def behind_a_proxy(self, status, refuses):
+        """Loses a grant, and returns the operations that follow. The proxy answers with status if refuses(op, those so far)."""
+        async def proxy(*request):
+            op = request[2].rpartition("/")[2]
+            ops.append("keyless" if b'"key":""' in request[4] else op)
+            if len(ops) == 1:
+                await send(*request)
+                call.cancel()
+                await asyncio.Event().wait()
+            return Answer(status, {}, b"<html>", time.monotonic()) if refuses(op, ops[1:]) else await send(*request)
+
+        key, ops, node = secrets.token_hex(8), [], os.environ["ONCED_ENDPOINTS"].split(",")[0]
+        async with AsyncOnced(node, discovery=False, budget=PATIENCE, try_timeout=PATIENCE, settle_timeout=PATIENCE) as client:
+            send, client._transport.send = client._transport.send, proxy
+            call = asyncio.ensure_future(client.once(key=key, lease="10m")(self.fail)())
+            await asyncio.wait([call])
+            await soon(lambda: len(ops) > 1 and not client._cluster.unused._kept)
+            client._transport.send = send
+            self.assertEqual((await client.get(key))["status"], "released")
+        return ops[1:]
+
+    async def test_a_proxy_without_the_route_gets_a_reserve_and_a_release(self):
+        for status in 403, 404, 405:
+            ops = await self.behind_a_proxy(status, lambda op, ops: op == "abandon")
+            self.assertEqual(ops, ["abandon", "keyless", "abandon", "reserve", "release"])
+
+    async def test_a_proxy_that_reaches_no_node_is_an_outage(self):
+        for refused, expected in (1, ["abandon", "keyless", "abandon"]), (3, ["abandon", "keyless"] * 2 + ["abandon"]):
+            ops = await self.behind_a_proxy(404, lambda op, ops, refused=refused: len(ops) <= refused)
+            self.assertEqual(ops[:len(expected)], expected)
 
     async def test_the_claims_of_a_burst_whose_responses_are_lost_are_released(self):
         async def lossy(*request):
