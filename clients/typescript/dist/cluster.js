@@ -39,6 +39,9 @@ export class Cluster {
         this.giveBacks = shared?.giveBacks ?? new GiveBacks({
             namespace: nodes.namespace, background: this.background, settleTimeout,
             abandon: (body, deadline, oneRound) => this.abandon(body, deadline, oneRound),
+            reserveNothing: (attemptId, deadline, oneRound) => this.nodes.call({ op: "reserve", body: { key: "", attemptId }, deadline, oneRound }, () => {
+                throw new Unreadable("the response accepts a reserve without a key");
+            }),
             idle: () => nodes.idle(),
         });
     }

@@ -8,6 +8,7 @@ export class Connections {
         this.send = send;
         this.batches = batches;
         this.aloneUntil = 0;
+        this.slow = 0;
         this.gatherings = 0;
         const quarter = Math.floor(most / 4), eighth = Math.floor(most / 8), one = most < Infinity ? 1 : Infinity;
         this.lanes = {

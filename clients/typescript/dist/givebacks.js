@@ -1,4 +1,6 @@
 import { isTemporary } from "./backlog.js";
+import { refused } from "./errors.js";
+import { Stranger } from "./nodes.js";
 import { now } from "./platform.js";
 import { retries } from "./retries.js";
 import { logError, logKeys, messageOf } from "./warnings.js";
@@ -8,7 +10,11 @@ const ROUND = 1000; // ms after which a round leaves the rest to the next one
 const SILENCE = 5000; // ms that a request may take, and that `flush` waits for a silent cluster
 const UNDATED = 30_000; // ms for which a reserve without a deadline may be under way
 const OLD_FOR = 60_000; // ms for which a cluster that lacks abandon is not asked again
-function lacksAbandon({ code, detail }) {
+function proxyLacksRoute(error) {
+    const { cause } = error;
+    return cause instanceof Stranger && [403, 404, 405].includes(cause.status);
+}
+function isOlder({ code, detail }) {
     return code === "upgrade_needed" || code === "route_not_found" || (code === "invalid_request" && detail.includes("op must be"));
 }
 export class GiveBacks {
@@ -97,15 +103,15 @@ export class GiveBacks {
             if (now() < this.oldUntil)
                 this.inFormerWay(unused);
             else
-                this.judge(unused, await this.cluster.abandon(unused.body, deadline, oneRound));
+                this.judge(unused, await this.abandonThroughProxy(unused, deadline, oneRound));
         }
         catch (e) {
-            if (isTemporary(e)) {
+            if (isTemporary(e) && !proxyLacksRoute(e)) {
                 this.due.delete(unused);
                 this.due.add(unused); // to the end, so that it cannot block the others
                 return false;
             }
-            if (lacksAbandon(e)) {
+            if (proxyLacksRoute(e) || isOlder(e)) {
                 this.oldUntil = now() + OLD_FOR;
                 this.inFormerWay(unused);
             }
@@ -116,6 +122,21 @@ export class GiveBacks {
         this.due.delete(unused);
         this.moved = now();
         return true;
+    }
+    /** Tells a proxy that lacks the route from one that has no node to send to, which may answer 404 as well. */
+    async abandonThroughProxy({ body }, deadline, oneRound) {
+        try {
+            return await this.cluster.abandon(body, deadline, oneRound);
+        }
+        catch (e) {
+            if (!proxyLacksRoute(e))
+                throw e;
+        }
+        await this.cluster.reserveNothing(body.attemptId, deadline, oneRound).catch((e) => {
+            if (isTemporary(e) || proxyLacksRoute(e))
+                throw refused("idempotency_unavailable", "the proxy reaches no node");
+        });
+        return this.cluster.abandon(body, deadline, oneRound); // the nodes may have returned just now
     }
     /** "No such claim" is final only once no try of the reserve can arrive any more. */
     judge(unused, { outcome, time }) {

@@ -20,6 +20,8 @@ export interface Link {
     send(message: Message, timeout: number): InFlight<NodeResponse>;
     /** Until then no batch is sent. */
     aloneUntil: number;
+    /** Counts the decisions that were slow and held others back, since a connection last broke. */
+    slow: number;
     /** Since when responses are being handed out. Their callers are about to make their next calls. */
     gatheringSince?: number;
     /** Sets gatheringSince, until the responses that have arrived are handed out. */

@@ -8,6 +8,7 @@ const OUTCOMES = ["commit", "fail", "release", "doubt"];
 
 export class Connections implements Link {
   aloneUntil = 0;
+  slow = 0;
   gatheringSince?: number;
   private gatherings = 0;
   private readonly lanes: Record<"claims" | "waits" | "outcomes" | "renewals" | "giveBacks" | "others", Lane>;

@@ -2,8 +2,8 @@
 // back for as long as the process lives. Otherwise an operator would have to find out that nothing happened.
 import type { Background } from "./background.js";
 import { isTemporary } from "./backlog.js";
-import type { Refused } from "./errors.js";
-import type { Unanswered } from "./nodes.js";
+import { Refused, refused } from "./errors.js";
+import { Stranger, Unanswered } from "./nodes.js";
 import { now } from "./platform.js";
 import { Retried, retries } from "./retries.js";
 import { logError, logKeys, messageOf } from "./warnings.js";
@@ -31,11 +31,18 @@ export interface Abandoner {
   readonly settleTimeout: number;
   /** Returns the outcome, and the cluster's time in milliseconds. */
   abandon(body: Unused["body"], deadline: number, oneRound: boolean): Promise<{ outcome: string; time: number }>;
+  /** Sends a reserve without a key, which every node refuses. */
+  reserveNothing(attemptId: unknown, deadline: number, oneRound: boolean): Promise<unknown>;
   /** Waits for the requests that the calls have left behind. */
   idle(): Promise<void>;
 }
 
-function lacksAbandon({ code, detail }: Refused): boolean {
+function proxyLacksRoute(error: unknown): boolean {
+  const { cause } = error as Error;
+  return cause instanceof Stranger && [403, 404, 405].includes(cause.status);
+}
+
+function isOlder({ code, detail }: Refused): boolean {
   return code === "upgrade_needed" || code === "route_not_found" || (code === "invalid_request" && detail.includes("op must be"));
 }
 
@@ -122,14 +129,14 @@ export class GiveBacks implements Retried {
   private async send(unused: Unused, deadline: number, oneRound: boolean): Promise<boolean> {
     try {
       if (now() < this.oldUntil) this.inFormerWay(unused);
-      else this.judge(unused, await this.cluster.abandon(unused.body, deadline, oneRound));
+      else this.judge(unused, await this.abandonThroughProxy(unused, deadline, oneRound));
     } catch (e) {
-      if (isTemporary(e)) {
+      if (isTemporary(e) && !proxyLacksRoute(e)) {
         this.due.delete(unused);
         this.due.add(unused); // to the end, so that it cannot block the others
         return false;
       }
-      if (lacksAbandon(e as Refused)) {
+      if (proxyLacksRoute(e) || isOlder(e as Refused)) {
         this.oldUntil = now() + OLD_FOR;
         this.inFormerWay(unused);
       } else {
@@ -139,6 +146,19 @@ export class GiveBacks implements Retried {
     this.due.delete(unused);
     this.moved = now();
     return true;
+  }
+
+  /** Tells a proxy that lacks the route from one that has no node to send to, which may answer 404 as well. */
+  private async abandonThroughProxy({ body }: Unused, deadline: number, oneRound: boolean): ReturnType<Abandoner["abandon"]> {
+    try {
+      return await this.cluster.abandon(body, deadline, oneRound);
+    } catch (e) {
+      if (!proxyLacksRoute(e)) throw e;
+    }
+    await this.cluster.reserveNothing(body.attemptId, deadline, oneRound).catch((e) => {
+      if (isTemporary(e) || proxyLacksRoute(e)) throw refused("idempotency_unavailable", "the proxy reaches no node");
+    });
+    return this.cluster.abandon(body, deadline, oneRound); // the nodes may have returned just now
   }
 
   /** "No such claim" is final only once no try of the reserve can arrive any more. */

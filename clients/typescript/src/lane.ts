@@ -1,5 +1,6 @@
 // A queue of tries of one kind for one node. It limits their connections, and joins those that wait into batches.
 // Tries are joined, not calls: budget, retries and failover stay with each call.
+// A slow node gets larger requests, not more: the handshakes of many clients would make a late cluster later.
 import { BatchMode, batchOf, pauseAfter, resultsOf, retryAlone } from "./batch.js";
 import { Handshakes } from "./handshakes.js";
 import { idleTimer } from "./idletimer.js";
@@ -7,10 +8,12 @@ import { nextTurn, now, onAbort } from "./platform.js";
 import type { Message, NodeResponse } from "./protocol.js";
 import { ConnectTimeout, InFlight, NotSent, aborted } from "./transport.js";
 
-/** How long a request in flight holds back the next batch, in ms. Each further one makes that four times as long, so a slow node gets larger requests. */
+/** How long a request in flight holds back a spare one, in ms. Each further one makes that four times as long. */
 const LINGER = 10;
-/** The longest of these times. It applies to full batches too once half of the connections are busy. The rest then last through an outage, in which replays go on. */
+/** How long it holds back one that is not spare. It applies to full batches too once half of the connections are busy. The rest then last through an outage, in which replays go on. */
 const LONG_LINGER = 500;
+/** So many slow decisions that held others back earn a spare request, up to so many. A distant cluster needs them. */
+const EARNED_BY = 32, MOST_SPARE = 3;
 /** How long a request keeps its connection after its callers have left, in ms. Closing it would cost a slow node another handshake. */
 const LATE = 3000;
 /** If the program was busy for longer than a timeout, a response that has arrived is read first. */
@@ -35,6 +38,8 @@ export interface Link {
   send(message: Message, timeout: number): InFlight<NodeResponse>;
   /** Until then no batch is sent. */
   aloneUntil: number;
+  /** Counts the decisions that were slow and held others back, since a connection last broke. */
+  slow: number;
   /** Since when responses are being handed out. Their callers are about to make their next calls. */
   gatheringSince?: number;
   /** Sets gatheringSince, until the responses that have arrived are handed out. */
@@ -133,9 +138,13 @@ export class Lane {
     const { began } = this, latest = began.length ? began[began.length - 1] : -Infinity;
     if (began.length >= this.connections / 2) return latest + LONG_LINGER;
     if (this.joinable.length >= MOST_ITEMS) return -Infinity;
-    const grown = Math.min(LINGER * 4 ** (began.length - 1), LONG_LINGER, this.joinable[0].message.limit / 4);
-    const linger = grown > LINGER && this.fitting() === this.joinable.length ? grown : LINGER; // waiting cannot make a full batch larger
-    return Math.max(latest + linger, (this.link.gatheringSince ?? -Infinity) + LINGER);
+    const soonest = Math.max(latest, this.link.gatheringSince ?? -Infinity) + LINGER;
+    if (!began.length || this.fitting() < this.joinable.length) return soonest; // waiting cannot make a full batch larger
+    const spare = Math.min(Math.floor(this.link.slow / EARNED_BY), MOST_SPARE);
+    let until = latest + (began.length > spare ? LONG_LINGER : LINGER * 4 ** (began.length - 1));
+    // A node that decides nothing can still replay, so no try spends more than a quarter of its time here.
+    for (const { done, queued, message } of this.joinable) if (!done) until = Math.min(until, queued + message.limit / 4);
+    return Math.max(soonest, until);
   }
 
   /** Returns how many tries fit into the next batch. */
@@ -161,12 +170,17 @@ export class Lane {
   private async carry(tries: Pending[], holdsBack: boolean): Promise<void> {
     const began = now(), joined = tries.length > 1;
     let closed = false; // a duplicate has left while it waited
+    let decided = false;
     this.active++;
     if (holdsBack) this.began.push(began);
     for (let mode = this.mode; (tries = tries.filter((pending) => !pending.done)).length; mode = "all") {
       try {
-        tries = this.handOut(tries, await this.request(tries, mode), mode);
+        const response = await this.request(tries, mode);
+        decided = response.status < 500;
+        tries = this.handOut(tries, response, mode);
       } catch (e) {
+        decided = false;
+        if ((e as Error | undefined)?.name !== "AbortError") this.link.slow = 0; // the connections may all be gone
         closed = tries[0].message.parked > 0 && tries[0].done;
         for (const pending of tries) pending.fail(e);
         if (e instanceof ConnectTimeout && this.moved < began) this.turnAway(e);
@@ -176,7 +190,9 @@ export class Lane {
     if (closed && this.connections < Infinity) await new Promise<void>((rested) => idleTimer(rested, LATE));
     this.active--;
     if (holdsBack) this.began.splice(this.began.indexOf(began), 1);
-    if (joined || (holdsBack && this.joinable.length)) this.link.gather(); // a lone caller is never delayed
+    const held = holdsBack && this.joinable.length > 0;
+    if (held && decided && now() - began >= LINGER) this.link.slow++;
+    if (joined || held) this.link.gather(); // a lone caller is never delayed
     this.advance();
   }
 

@@ -166,6 +166,30 @@ for (const older of [problem(503, "upgrade_needed"), problem(404, "route_not_fou
   });
 }
 
+/** Loses a grant, and returns the operations that follow. The proxy answers with `status` if `refuses(op, how many so far)`. */
+async function behindAProxy(t, status, refuses) {
+  const { url, calls } = await front(t, async ({ op }, pass) => {
+    if (calls.length > 1) return refuses(op, calls.length - 1) ? { status, text: "<html>" } : pass();
+    await pass();
+    return { status: 503, headers: { "Onced-Node": "n1" }, text: JSON.stringify(UNDECIDED[1]) };
+  });
+  const client = onced(url, { discovery: false, budget: 60_000, settleTimeout: 60_000 }), key = newKey();
+  await assert.rejects(client.once({ key }, never), Unavailable);
+  await eventually(async () => (await client.idle(), client.cluster.giveBacks.size === 0));
+  assert.equal((await onced(endpoint, { budget: 60_000 }).get(key)).status, "released");
+  return calls.slice(1).map(({ op, body }) => (body.key ? op : "keyless"));
+}
+
+for (const status of [403, 404, 405]) {
+  test(`a proxy that answers abandon with ${status} gets a reserve and a release`, async (t) => {
+    assert.deepEqual(await behindAProxy(t, status, (op) => op === "abandon"), ["abandon", "keyless", "abandon", "reserve", "release"]);
+  });
+}
+
+test("a proxy that answers 404 while it has no node is an outage", async (t) => {
+  assert.deepEqual(await behindAProxy(t, 404, (_, count) => count <= 3), ["abandon", "keyless", "abandon", "keyless", "abandon"]);
+});
+
 test("an outage costs one request in a round, and each claim beyond the limit is logged", async (t) => {
   const said = errors(t), background = new Background();
   let down = true, asked = 0;

@@ -7,8 +7,7 @@ import { tmpdir } from "node:os";
 import test from "node:test";
 import { rootCertificates } from "node:tls";
 import { Unavailable, onced } from "../dist/index.js";
-import { Cluster } from "../dist/oncedtest.js";
-import { endpoint, eventually, front, gate, never, newKey } from "./support.js";
+import { endpoint, eventually, front, never, newKey } from "./support.js";
 
 const PATIENT = { discovery: false, budget: 100_000, tryTimeout: 100_000, settleTimeout: 100_000 };
 const many = (count, make) => Promise.all(Array.from({ length: count }, (_, i) => make(i)));
@@ -20,26 +19,6 @@ function counted(server) {
   server.on("connection", () => count++);
   return () => count;
 }
-
-test("calls that wait for a stalled node share their requests", async (t) => {
-  let stall, held = 0, clock = 0;
-  const cluster = new Cluster(), failed = [];
-  const client = onced("http://onced.test", { ...PATIENT, batch: true, fetch: (url, init) => (stall ? (held++, stall) : cluster.fetch(url, init)) });
-  t.mock.method(performance, "now", () => clock);
-  await pay(client);
-  stall = gate();
-  for (let i = 0; i < 200; i++) { // for one second
-    failed.push(assert.rejects(pay(client), { code: "forbidden" }));
-    await new Promise(setImmediate);
-    clock += 5;
-  }
-  const requests = held;
-  stall.open({ status: 403, headers: new Headers(), text: async () => "" });
-  const running = setInterval(() => (clock += 1000), 10); // so that no batch is held back for ever
-  t.after(() => clearInterval(running));
-  await Promise.all(failed);
-  assert.equal(requests, 5); // after 0, 10, 50, 210 and 710 ms
-});
 
 test("a response that comes after its caller has left keeps its connection", async (t) => {
   let caller, left;

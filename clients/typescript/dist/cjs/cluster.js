@@ -42,6 +42,9 @@ class Cluster {
         this.giveBacks = shared?.giveBacks ?? new givebacks_js_1.GiveBacks({
             namespace: nodes.namespace, background: this.background, settleTimeout,
             abandon: (body, deadline, oneRound) => this.abandon(body, deadline, oneRound),
+            reserveNothing: (attemptId, deadline, oneRound) => this.nodes.call({ op: "reserve", body: { key: "", attemptId }, deadline, oneRound }, () => {
+                throw new nodes_js_1.Unreadable("the response accepts a reserve without a key");
+            }),
             idle: () => nodes.idle(),
         });
     }

@@ -4,6 +4,7 @@ export declare class Connections implements Link {
     readonly send: Link["send"];
     private readonly batches;
     aloneUntil: number;
+    slow: number;
     gatheringSince?: number;
     private gatherings;
     private readonly lanes;

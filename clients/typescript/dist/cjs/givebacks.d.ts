@@ -1,5 +1,5 @@
 import type { Background } from "./background.js";
-import type { Unanswered } from "./nodes.js";
+import { Unanswered } from "./nodes.js";
 import { Retried } from "./retries.js";
 /** An attempt that may hold a claim. */
 export interface Unused {
@@ -19,6 +19,8 @@ export interface Abandoner {
         outcome: string;
         time: number;
     }>;
+    /** Sends a reserve without a key, which every node refuses. */
+    reserveNothing(attemptId: unknown, deadline: number, oneRound: boolean): Promise<unknown>;
     /** Waits for the requests that the calls have left behind. */
     idle(): Promise<void>;
 }
@@ -47,6 +49,8 @@ export declare class GiveBacks implements Retried {
     private sendAll;
     /** Reports whether the cluster has decided. */
     private send;
+    /** Tells a proxy that lacks the route from one that has no node to send to, which may answer 404 as well. */
+    private abandonThroughProxy;
     /** "No such claim" is final only once no try of the reserve can arrive any more. */
     private judge;
     private inFormerWay;

@@ -2,6 +2,8 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.GiveBacks = void 0;
 const backlog_js_1 = require("./backlog.js");
+const errors_js_1 = require("./errors.js");
+const nodes_js_1 = require("./nodes.js");
 const platform_js_1 = require("./platform.js");
 const retries_js_1 = require("./retries.js");
 const warnings_js_1 = require("./warnings.js");
@@ -11,7 +13,11 @@ const ROUND = 1000; // ms after which a round leaves the rest to the next one
 const SILENCE = 5000; // ms that a request may take, and that `flush` waits for a silent cluster
 const UNDATED = 30_000; // ms for which a reserve without a deadline may be under way
 const OLD_FOR = 60_000; // ms for which a cluster that lacks abandon is not asked again
-function lacksAbandon({ code, detail }) {
+function proxyLacksRoute(error) {
+    const { cause } = error;
+    return cause instanceof nodes_js_1.Stranger && [403, 404, 405].includes(cause.status);
+}
+function isOlder({ code, detail }) {
     return code === "upgrade_needed" || code === "route_not_found" || (code === "invalid_request" && detail.includes("op must be"));
 }
 class GiveBacks {
@@ -100,15 +106,15 @@ class GiveBacks {
             if ((0, platform_js_1.now)() < this.oldUntil)
                 this.inFormerWay(unused);
             else
-                this.judge(unused, await this.cluster.abandon(unused.body, deadline, oneRound));
+                this.judge(unused, await this.abandonThroughProxy(unused, deadline, oneRound));
         }
         catch (e) {
-            if ((0, backlog_js_1.isTemporary)(e)) {
+            if ((0, backlog_js_1.isTemporary)(e) && !proxyLacksRoute(e)) {
                 this.due.delete(unused);
                 this.due.add(unused); // to the end, so that it cannot block the others
                 return false;
             }
-            if (lacksAbandon(e)) {
+            if (proxyLacksRoute(e) || isOlder(e)) {
                 this.oldUntil = (0, platform_js_1.now)() + OLD_FOR;
                 this.inFormerWay(unused);
             }
@@ -119,6 +125,21 @@ class GiveBacks {
         this.due.delete(unused);
         this.moved = (0, platform_js_1.now)();
         return true;
+    }
+    /** Tells a proxy that lacks the route from one that has no node to send to, which may answer 404 as well. */
+    async abandonThroughProxy({ body }, deadline, oneRound) {
+        try {
+            return await this.cluster.abandon(body, deadline, oneRound);
+        }
+        catch (e) {
+            if (!proxyLacksRoute(e))
+                throw e;
+        }
+        await this.cluster.reserveNothing(body.attemptId, deadline, oneRound).catch((e) => {
+            if ((0, backlog_js_1.isTemporary)(e) || proxyLacksRoute(e))
+                throw (0, errors_js_1.refused)("idempotency_unavailable", "the proxy reaches no node");
+        });
+        return this.cluster.abandon(body, deadline, oneRound); // the nodes may have returned just now
     }
     /** "No such claim" is final only once no try of the reserve can arrive any more. */
     judge(unused, { outcome, time }) {
