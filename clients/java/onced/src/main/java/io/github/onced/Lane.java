@@ -8,21 +8,24 @@ import java.util.ArrayList;
 import java.util.Deque;
 import java.util.List;
 import java.util.StringJoiner;
+import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 
 /**
  * A queue of tries of one kind for one node. It limits their connections, and joins those that wait into batches. Tries
- * are joined, not calls: budget, retries and failover stay with each call.
+ * are joined, not calls: budget, retries and failover stay with each call. A slow node gets larger requests, not more:
+ * the handshakes of many clients would make a late cluster later.
  */
 final class Lane {
-    /**
-     * For how many milliseconds a request holds back the next batch. Each further one under way holds it back four times
-     * as long, so a slow node gets larger requests, and not more connections.
-     */
+    /** For how many milliseconds a request holds back a spare one. Each further one makes that four times as long. */
     private static final long LINGER = 10;
-    /** The longest of these. At this pace the connections last through an outage, in which replays go on. */
+    /** The same for one that is not spare. At this pace the connections last through an outage, in which replays go on. */
     private static final long LONG_LINGER = 640;
+    /** So many slow decisions that held others back earn a spare request. A distant cluster needs them. */
+    private static final int EARNED_BY = 32;
+
+    private static final int MOST_SPARE = 3;
 
     private static final int MOST_ITEMS = 128;
     private static final int MOST_CHARACTERS = 64 << 10;
@@ -126,7 +129,7 @@ final class Lane {
             Pending joins = first(joinable);
             Pending lone = first(single);
             boolean alone = loop.now() < link.aloneUntil;
-            long hold = alone || joins == null ? 0 : heldUntil(joins) - loop.now();
+            long hold = alone || joins == null ? 0 : heldUntil() - loop.now();
             boolean gathers = !alone && joinable.size() < MOST_ITEMS && link.gathers(this);
             boolean joined = joins != null && hold <= 0 && !gathers && (lone == null || joins.queued <= lone.queued);
             if (!joined && lone == null) {
@@ -166,15 +169,25 @@ final class Lane {
         return queue.peek();
     }
 
-    private long heldUntil(Pending next) {
+    private long heldUntil() {
         if (began.size() >= Math.max(2, connections / 2)) {
             return began.getLast() + LONG_LINGER;
         }
         if (began.isEmpty() || joinable.size() >= MOST_ITEMS) {
             return 0;
         }
-        long linger = Math.min(LINGER << 2 * Math.min(began.size() - 1, 8), LONG_LINGER);
-        return began.getLast() + Math.min(linger, next.asked.limit() / 4); // a hurried try keeps most of its time
+        long spare = Math.min(link.slow / EARNED_BY, MOST_SPARE);
+        long until = began.getLast() + (began.size() > spare ? LONG_LINGER : LINGER << 2 * (began.size() - 1));
+        int size = 0;
+        for (Pending pending : joinable) {
+            if (!pending.isDone()) {
+                // A node that decides nothing can still replay, so no try spends more than a quarter of its time here.
+                until = Math.min(until, pending.queued + pending.asked.limit() / 4);
+                size += pending.asked.message().body().length();
+            }
+        }
+        long soonest = began.getLast() + LINGER;
+        return size >= MOST_CHARACTERS ? soonest : Math.max(soonest, until); // waiting cannot make a full batch larger
     }
 
     private List<Pending> nextBatch() {
@@ -192,13 +205,19 @@ final class Lane {
         if (holdsBack) {
             began.add(at);
         }
-        request(slot, tries, mode).whenComplete((none, error) -> {
+        request(slot, tries, mode).whenComplete((last, error) -> {
             if (error != null) {
                 tries.stream()
                         .filter(pending -> !single.contains(pending))
                         .forEach(pending -> pending.completeExceptionally(Loop.unwrap(error)));
             }
             slot.release(error == null);
+            boolean held = holdsBack && first(joinable) != null;
+            if (error == null && held && last.status() < 500 && loop.now() - at >= LINGER) {
+                link.slow++;
+            } else if (error != null && !(Loop.unwrap(error) instanceof CancellationException)) {
+                link.slow = 0; // the connections may all be gone
+            }
             if (holdsBack) {
                 began.remove(at);
             }
@@ -206,8 +225,11 @@ final class Lane {
         });
     }
 
-    /** Sends tries with the timeout of the most patient one. The request is late when all of them have given up. */
-    private CompletableFuture<Void> request(Slots.Slot slot, List<Pending> tries, String how) {
+    /**
+     * Sends tries with the timeout of the most patient one, and returns the last response. The request is late when all of
+     * them have given up.
+     */
+    private CompletableFuture<Response> request(Slots.Slot slot, List<Pending> tries, String how) {
         long ends = 0;
         for (Pending pending : tries) {
             pending.ends = pending.end();
@@ -228,7 +250,7 @@ final class Lane {
         tries.forEach(pending -> pending.leaveRequest = leave);
         return sent.thenCompose(response -> {
             List<Pending> again = handOut(tries, response, how);
-            return again.isEmpty() ? CompletableFuture.completedFuture(null) : request(slot, again, "all");
+            return again.isEmpty() ? CompletableFuture.completedFuture(response) : request(slot, again, "all");
         });
     }
 

@@ -20,6 +20,8 @@ final class Link {
     long aloneUntil;
     /** When the node last responded, whatever it said. */
     long responded;
+    /** Counts the decisions that were slow and held others back, since a connection last broke. */
+    long slow;
 
     private final Loop loop;
     private final Protocol protocol;

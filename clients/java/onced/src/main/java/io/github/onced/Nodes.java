@@ -58,6 +58,18 @@ final class Nodes {
                 base, none -> new Link(loop, protocol, base, settings.maxConnections(), settings.batching()));
     }
 
+    /** The cause of an error whose response is not from a node. */
+    static final class Stranger extends IllegalStateException {
+        private static final long serialVersionUID = 1L;
+
+        final int status;
+
+        Stranger(int status, String hint) {
+            super("its response (" + status + ") is not a node's to this call" + hint);
+            this.status = status;
+        }
+    }
+
     /** A call, and what its failed tries have shown. It ends with a response or with a {@link Refused}. */
     final class Exchange {
         private final String op;
@@ -194,26 +206,26 @@ final class Nodes {
             code = switch (status) {
                 case 401 -> "unauthorized";
                 case 403 -> "forbidden";
-                case 404 -> op.equals("abandon") ? "route_not_found" : null; // a proxy may list the routes
                 case 413 -> "request_too_large";
                 default -> status >= 500 || status == 429 ? "idempotency_unavailable" : null;
             };
             String detail = node + " responded with " + status + ", and the response is not from a node of onced";
-            return code == null ? null : Refused.of(new Refused.Problem(code, key, detail, after, null, true), null);
+            return code == null
+                    ? null
+                    : Refused.of(new Refused.Problem(code, key, detail, after, null, true), new Stranger(status, ""));
         }
 
         private void stranger(String node, int status) {
             String hint = status == 400 && node.startsWith("http://") ? "; if it expects TLS, use https://" : "";
-            noResponse(
-                    node,
-                    new IllegalStateException("its response (" + status + ") is not a node's to this call" + hint));
+            Stranger stranger = new Stranger(status, hint);
+            noResponse(node, stranger);
             if (++strangers >= discovery.all.size()) {
                 note(Errors.refused(
                         "idempotency_unavailable",
                         key,
                         "no endpoint is a node of onced, so check the endpoints: " + node + " responded with " + status
                                 + hint,
-                        null));
+                        stranger));
                 giveUp();
             }
         }

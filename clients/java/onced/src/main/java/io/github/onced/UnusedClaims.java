@@ -147,16 +147,41 @@ final class UnusedClaims {
             fallBack(unused);
             return CompletableFuture.completedFuture(null);
         }
+        long deadline = loop.now() + TIMEOUT;
+        CompletableFuture<Response> first = send(unused, deadline);
+        return Loop.then(first, (response, error) -> proxyLacksRoute(error) ? checkProxy(unused, deadline) : first)
+                .whenComplete((response, error) -> read(unused, response, Loop.unwrap(error)));
+    }
+
+    private CompletableFuture<Response> send(Unused unused, long deadline) {
         String body = Json.object()
                 .put("key", unused.key)
                 .put("attemptId", unused.attemptId)
                 .put("generation", unused.tries.generation)
                 .toString();
         return cluster.nodes
-                .call("abandon", unused.key, body, loop.now() + TIMEOUT, r -> OUTCOMES.contains(r.text("outcome")))
+                .call("abandon", unused.key, body, deadline, r -> OUTCOMES.contains(r.text("outcome")))
                 .oneRound(true)
-                .send()
-                .whenComplete((response, error) -> read(unused, response, Loop.unwrap(error)));
+                .send();
+    }
+
+    /**
+     * Tells a proxy that lacks the route from one that has no node to send to, which may respond with 404 as well. It asks
+     * with a reserve without a key, which every node refuses.
+     */
+    private CompletableFuture<Response> checkProxy(Unused unused, long deadline) {
+        String body =
+                Json.object().put("key", "").put("attemptId", unused.attemptId).toString();
+        CompletableFuture<Response> refusal = cluster.nodes
+                .call("reserve", unused.key, body, deadline, any -> false)
+                .oneRound(true)
+                .send();
+        return Loop.then(refusal, (none, error) -> {
+            if (Errors.temporary(error) || proxyLacksRoute(error)) {
+                throw Errors.refused("idempotency_unavailable", unused.key, "the proxy reaches no node", null);
+            }
+            return send(unused, deadline); // the nodes may have returned just now
+        });
     }
 
     private synchronized void read(Unused unused, Response response, Throwable error) {
@@ -167,12 +192,12 @@ final class UnusedClaims {
             unclaimed(unused, Protocol.instant(response.head().time()));
         } else if (error == null) {
             forget(unused);
-        } else if (Errors.temporary(error)) {
+        } else if (Errors.temporary(error) && !proxyLacksRoute(error)) {
             failing = true;
             long told = ((Refused) error).retryAfter().toMillis();
             notBefore = Math.max(notBefore, loop.now() + Math.min(told, LONGEST_PAUSE));
             askAt(unused, loop.now());
-        } else if (isOlder(error)) {
+        } else if (isOlder(error) || proxyLacksRoute(error)) {
             olderUntil = loop.now() + Cluster.OLDER_FOR;
             fallBack(unused);
         } else {
@@ -199,6 +224,12 @@ final class UnusedClaims {
         unused.unclaimed++;
         askAt(unused, loop.now() + Math.min(left, unused.pause));
         unused.pause = Math.min(20 * unused.pause, LONGEST_PAUSE);
+    }
+
+    private static boolean proxyLacksRoute(Throwable error) {
+        return error != null
+                && error.getCause() instanceof Nodes.Stranger proxy
+                && Set.of(403, 404, 405).contains(proxy.status);
     }
 
     private static boolean isOlder(Throwable error) {

@@ -13,8 +13,10 @@ import java.time.Instant;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.BiPredicate;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
@@ -22,6 +24,7 @@ import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.extension.RegisterExtension;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
+import org.junit.jupiter.params.provider.ValueSource;
 
 /** A key whose work never began needs no operator. The node is real, and the test controls the network. */
 @Timeout(300)
@@ -32,6 +35,8 @@ class UnusedClaimsTest {
     static final String AWAY = "{\"status\":503,\"code\":\"idempotency_unavailable\",\"retryAfterMs\":1}";
     /** It asks for a pause beyond the call's budget, so the call ends at once. */
     static final String LOST = AWAY.replace(":1}", ":86400000}");
+
+    static final String NO_ROUTE = "{\"status\":404,\"code\":\"route_not_found\"}";
 
     final Onced other = Rig.patient(cluster.builder()).build();
     final Call call = Rig.call();
@@ -218,11 +223,7 @@ class UnusedClaimsTest {
     }
 
     @ParameterizedTest
-    @CsvSource({
-        "404, route_not_found, none",
-        "409, upgrade_needed, level 6",
-        "400, invalid_request, op must be one of",
-        "404, '', a proxy"
+    @CsvSource({"404, route_not_found, none", "409, upgrade_needed, level 6", "400, invalid_request, op must be one of"
     })
     void anOlderClusterGetsAReserveAndARelease(int status, String code, String detail) throws Exception {
         String refusal = "{\"status\":" + status + ",\"code\":\"" + code + "\",\"detail\":\"" + detail + "\"}";
@@ -241,10 +242,43 @@ class UnusedClaimsTest {
         assertEquals(1, rig.count("abandon"));
     }
 
+    /** Loses a grant, and returns the operations that follow. The proxy gets each, and how many there were. */
+    List<String> behindAProxy(int status, BiPredicate<String, Integer> refuses) throws Exception {
+        use(Rig.patient(cluster.builder()).endpoints(cluster.endpoints().get(0)).discovery(false));
+        List<String> ops = new CopyOnWriteArrayList<>();
+        rig.network = request -> {
+            String op = request.url().substring(request.url().lastIndexOf('/') + 1);
+            ops.add(request.body().contains("\"key\":\"\"") ? "keyless" : op);
+            if (ops.size() == 1) {
+                request.pass();
+                return Rig.reply(503, LOST);
+            }
+            return refuses.test(op, ops.size() - 1) ? Rig.reply(status, "<html>") : request.pass();
+        };
+        isUnavailable(call);
+        Rig.until("released", () -> Rig.status(other, call).equals("released"));
+        return List.copyOf(ops).subList(1, ops.size());
+    }
+
+    @ParameterizedTest
+    @ValueSource(ints = {403, 404, 405})
+    void aProxyWithoutTheRouteGetsAReserveAndARelease(int status) throws Exception {
+        assertEquals(
+                List.of("abandon", "keyless", "abandon", "reserve", "release"),
+                behindAProxy(status, (op, count) -> op.equals("abandon")));
+    }
+
+    @Test
+    void aProxyThatRespondsWith404WhileItHasNoNodeIsAnOutage() throws Exception {
+        assertEquals(
+                List.of("abandon", "keyless", "abandon", "keyless", "abandon"),
+                behindAProxy(404, (op, count) -> count <= 3));
+    }
+
     @Test
     void butNotAfterTheSettleTimeout() throws Exception {
         use(Rig.patient(cluster.builder()).settleTimeout(Duration.ofMillis(1)));
-        loseGrants(request -> rig.count("abandon") == 1 ? Rig.reply(503, AWAY) : Rig.reply(404, ""));
+        loseGrants(request -> rig.count("abandon") == 1 ? Rig.reply(503, AWAY) : Rig.reply(404, NO_ROUTE));
         isUnavailable(call);
         Rig.until("logged", () -> rig.told(call.storedKey()));
         assertEquals(1, rig.count("reserve"));
