@@ -229,7 +229,12 @@ func TestAnArchiveAfterAMistake(t *testing.T) {
 		for _, until := range []string{"", "0", "yesterday", "2026-12-17T13:00:00"} {
 			notRestored(t, whole, "--until", until).endsWith(t, exitUsage, "use an index, or a time with its zone")
 		}
-		notRestored(t, t.TempDir(), "--until", "7").endsWith(t, exitUsage, "--until is for an archive")
+	})
+	t.Run("a directory inside the archive", func(t *testing.T) {
+		inside := filepath.Join(whole, n.id)
+		notRestored(t, inside, "--until", "7").endsWith(t, exitUsage, "--until is for an archive")
+		notRestored(t, inside).endsWith(t, exitRefused, "that the nodes have in --archive")
+		runCommand(t, nil, "", "backup", "verify", inside).endsWith(t, exitInternal, "that the nodes have in --archive")
 	})
 	t.Run("the checks of a backup", func(t *testing.T) {
 		runCommand(t, nil, "", "backup", "restore", whole, "--data-dir", t.TempDir()).endsWith(t, exitOK, "LACK the keys 0000000000c0ffee", "onced ns open default ")

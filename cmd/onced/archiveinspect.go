@@ -143,7 +143,7 @@ func (a *app) printArchived(c archivedCluster) error {
 		}
 	}
 	if c.Remove != "" {
-		fmt.Fprintf(a.stdout, "\nThis cluster is no longer written, and nothing removes it. The newer one may be a drill's. When you need no restore of this one any more:\n  %s\n", c.Remove)
+		fmt.Fprintf(a.stdout, "\nThe archive has a newer cluster, which may be a drill's. If this one no longer runs, nothing removes it. When you need no restore of it any more:\n  %s\n", c.Remove)
 	}
 	return nil
 }

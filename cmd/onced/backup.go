@@ -282,7 +282,10 @@ func (a *app) readBackupArg(ctx context.Context, name string) (*backup.Info, err
 
 // unreadBackup advises an older backup only if this one may be damaged.
 func unreadBackup(name string, err error) error {
-	if _, wrapped := errors.AsType[*backup.WrappedError](err); wrapped || errors.Is(err, syscall.EISDIR) {
+	if errors.Is(err, syscall.EISDIR) {
+		return &exitError{exitInternal, name + ": " + err.Error(), "it holds no archive: name a backup file, or the directory that the nodes have in --archive"}
+	}
+	if _, wrapped := errors.AsType[*backup.WrappedError](err); wrapped {
 		return &exitError{exitInternal, name + ": " + err.Error(), ""}
 	}
 	return &backup.DamagedError{Name: name, Err: err}

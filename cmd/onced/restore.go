@@ -184,7 +184,7 @@ func (a *app) chooseBackup(arg string) (string, error) {
 		fmt.Fprintf(a.stderr, "warning: skipping %s: %v\n", path, why)
 	})
 	if err != nil {
-		return "", &exitError{exitRefused, err.Error(), "nothing was changed"}
+		return "", &exitError{exitRefused, err.Error(), "nothing was changed; for an archive, name the directory that the nodes have in --archive"}
 	}
 	fmt.Fprintf(a.stdout, "the newest intact backup is %s\n", file)
 	return file, nil
