@@ -44,7 +44,7 @@ func (w *baseWriter) writeBase(ctx context.Context, owner Owner) error {
 	list := checkpoint.List()
 	list.Instance, list.NodeID = owner.Instance, w.nodeID
 	uploaded, err := w.uploadFiles(ctx, checkpoint, list, stored)
-	if err := cmp.Or(err, checkpoint.Close()); err != nil {
+	if err := errors.Join(err, checkpoint.Close()); err != nil {
 		return err
 	}
 	object := list.Encode()
