@@ -75,6 +75,9 @@ func (s *site) asRoot(i int, commands string) (out string) {
 		switch strings.TrimSpace(line) {
 		case "systemctl stop onced":
 			s.proc[i].Kill()
+		case "systemctl restart onced":
+			s.proc[i].Kill()
+			s.startUnit(i)
 		case "systemctl start onced":
 			s.startUnit(i)
 		default:

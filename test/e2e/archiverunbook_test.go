@@ -1,0 +1,243 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/internal/archive"
+	"github.com/onced/onced/internal/archive/target/targettest"
+	"github.com/onced/onced/internal/manual"
+	"github.com/onced/onced/internal/nodetest"
+)
+
+// The blocks of "Restore from the archive".
+const (
+	toChangeTheAddress = iota
+	toCopySettings
+	toInstallSettings
+	toRestoreTheArchive
+	toAddTheOthers
+	toImportAndOpen
+)
+
+const withArchive = "set -a; . ./onced-cluster/archive.env; set +a\n"
+
+func (s *site) archiveSteps(block int) string {
+	return blocks(s.t, backupsPage, "Restore from the archive")[block]
+}
+
+// replaced puts a value of the test in the place of an example of the page.
+func replaced(t *testing.T, text, example, value string) string {
+	t.Helper()
+	if !strings.Contains(text, example) {
+		t.Fatalf("no %q in\n%s", example, text)
+	}
+	return strings.ReplaceAll(text, example, value)
+}
+
+// turnOnTheArchive also turns scheduled backups off, and removes those that were written.
+func (s *site) turnOnTheArchive(url string) {
+	page := manual.Read(s.t, backupsPage).Section("Turn on the archive").Introduction().Commands()
+	file := replaced(s.t, page[0], "s3://acme-onced/payments?region=eu-west-1", url)
+	file = replaced(s.t, file, "YOUR_KEY_ID", targettest.AccessKeyID)
+	file = replaced(s.t, file, "YOUR_SECRET", targettest.SecretKey+"\nAWS_EC2_METADATA_DISABLED=true\nONCED_BACKUP_EVERY=0")
+	s.shell(file)
+	for i := range 3 {
+		s.asRoot(i, replaced(s.t, page[1], "10.0.0.1", fmt.Sprint("10.0.0.", i+1)))
+		s.asRoot(i, "rm -f /var/lib/onced-backups/*.onced")
+	}
+	s.awaitArchive()
+}
+
+// metrics returns those of node i.
+func (s *site) metrics(i int) string {
+	return s.shell(asAdmin + fmt.Sprintf(`curl -s --cacert $ONCED_CA_FILE -H "Authorization: Bearer $ONCED_TOKEN" $(echo $ONCED_ENDPOINTS | cut -d, -f%d)/metrics`, i+1))
+}
+
+// awaitArchive returns when each node has archived all that it has applied.
+func (s *site) awaitArchive() {
+	for i := range 3 {
+		nodetest.Eventually(s.t, "the archive has every decision", func() bool { return strings.Contains(s.metrics(i), "\nonced_archive_lag_seconds 0\n") })
+	}
+}
+
+// loseEverything kills all nodes at once, and takes their data and witnesses.
+func (s *site) loseEverything() {
+	for _, p := range s.proc {
+		p.Kill()
+	}
+	for i := range 3 {
+		s.asRoot(i, "rm -r /var/lib/onced /var/lib/onced-backups")
+	}
+}
+
+// restoreWith returns step 3, with further flags where the page wants them.
+func (s *site) restoreWith(flags string) string {
+	return replaced(s.t, s.archiveSteps(toRestoreTheArchive), "'\n", " "+flags+"'\n")
+}
+
+// restoreRefuses follows step 3 up to the start of the node, and returns what it has printed.
+func (s *site) restoreRefuses(flags, why string) string {
+	s.t.Helper()
+	out := s.asRoot(0, replaced(s.t, s.restoreWith(flags), "\nsystemctl start onced", " || echo exit $?"))
+	s.says(out, "exit 78", why, "nothing was changed")
+	return out
+}
+
+// finishRestore follows steps 4 and 5. The new cluster knows at least so many charges, and
+// must replay them without an import.
+func (s *site) finishRestore(known int) {
+	s.proc[0].Says("cluster n1 ready")
+	s.shell(s.archiveSteps(toAddTheOthers))
+	s.join(1, 2)
+	s.says(s.shell(asAdmin+"onced status | sed -n 1p"), "HELD: ", "payments")
+	s.retryAll(true)
+	s.export(known)
+	s.shell(asAdmin + s.archiveSteps(toImportAndOpen))
+	s.retryAll(false)
+}
+
+// All three machines are lost, and the new one for n1 has another address.
+func TestOperationsRestoresFromS3(t *testing.T) {
+	t.Parallel()
+	server := targettest.StartS3(t)
+	s := startSite(t)
+	s.startGateway()
+	s.charge(s.gatewayURL(), 1)
+	s.turnOnTheArchive(server.URL("payments") + "&region=us-east-1")
+	s.charge(s.gatewayURL(), 2)
+	s.awaitArchive()
+	s.says(s.shell(blocks(t, backupsPage, "Check the archive")[0]), "a restore reaches index", ": whole: cluster ")
+	if metrics := s.metrics(0); strings.Contains(metrics, "onced_backup_") || strings.Contains(metrics, "onced_warning{") {
+		t.Errorf("without scheduled backups, an alert could fire:\n%s", metrics)
+	}
+	s.asRoot(0, "ls /var/lib/onced-backups/.witness-*.json")
+	known := len(s.sent)
+
+	s.loseEverything()
+	s.charge(s.service, 3) // as if these had been decided after the last segment
+	s.refusesToStart(1, "onced backup restore")
+	for i := range 3 {
+		s.asRoot(i, "rm -r /etc/onced")
+	}
+
+	s.shell(s.archiveSteps(toChangeTheAddress) + s.archiveSteps(toCopySettings))
+	s.asRoot(0, s.archiveSteps(toInstallSettings)+s.archiveSteps(toRestoreTheArchive))
+	s.finishRestore(known)
+	s.finish()
+	s.awaitArchive() // the new machines archive too
+}
+
+func startRunbookWithArchive(t *testing.T) (s *site, dir string) {
+	nodetest.OnlyLong(t, "TestOperationsRestoresFromS3")
+	t.Parallel()
+	dir = filepath.Join(t.TempDir(), "archive")
+	s = startSite(t)
+	s.turnOnTheArchive(dir)
+	s.startGateway()
+	s.charge(s.gatewayURL(), 1)
+	s.awaitArchive()
+	return s, dir
+}
+
+func (s *site) clusterID() string {
+	return regexp.MustCompile(`"clusterId": ?"(\w+)"`).FindStringSubmatch(s.shell(asAdmin + "onced node ls -o json"))[1]
+}
+
+// A namespace is deleted by mistake. After that restore the cluster is lost, with two ids in the archive.
+func TestRunbookUndoAMistake(t *testing.T) {
+	s, dir := startRunbookWithArchive(t)
+	former := s.clusterID()
+	page := blocks(t, backupsPage, "Undo a mistake")
+	s.shell(asAdmin + "onced ns rm payments --force")
+	s.awaitArchive()
+	out := s.shell(page[0])
+	mistake, err := time.Parse(time.RFC3339, regexp.MustCompile(`\d{4}-\S+Z`).FindString(out))
+	if err != nil {
+		t.Fatalf("%v in\n%s", err, out)
+	}
+	for _, p := range s.proc {
+		p.Kill()
+	}
+	before := mistake.Add(-time.Millisecond).Format(time.RFC3339Nano) // the page's second would also undo the charges
+	steps := s.restoreWith("--until " + before)
+	s.says(steps, replaced(t, page[1], "2026-12-17T13:00:00Z", before))
+	s.asRoot(0, steps)
+	s.finishRestore(len(s.sent))
+	s.charge(s.gatewayURL(), 2)
+	s.awaitArchive()
+
+	current := s.clusterID()
+	s.loseEverything()
+	s.says(s.restoreRefuses("", "the archive has several clusters"), former, current, "--cluster-id")
+	s.asRoot(0, s.restoreWith("--cluster-id "+current))
+	s.finishRestore(len(s.sent))
+	s.finish()
+	s.awaitArchive()
+
+	// Both former clusters are leftovers.
+	left := regexp.MustCompile(`(?m)^ +rm -r .*\n`).FindAllString(s.shell(withArchive+`onced backup inspect "$ONCED_ARCHIVE"`), -1)
+	s.shell(strings.Join(left, ""))
+	if clusters, err := os.ReadDir(dir); err != nil || len(clusters) != 1 || clusters[0].Name() != s.clusterID() {
+		t.Errorf("after %q the archive has %v (%v)", left, clusters, err)
+	}
+	s.shell(blocks(t, backupsPage, "Check the archive")[0])
+}
+
+// No node's copy of some segments is left.
+func TestRunbookGapInTheArchive(t *testing.T) {
+	s, dir := startRunbookWithArchive(t)
+	known := len(s.sent)
+	segments := func() []string {
+		found, _ := filepath.Glob(filepath.Join(dir, "*", "*", string(archive.KindSegment), "[0-9a-f]*"))
+		return found
+	}
+	kept := map[string]bool{}
+	for _, file := range segments() {
+		kept[file] = true
+	}
+	s.charge(s.gatewayURL(), 2)
+	s.awaitArchive()
+	for _, file := range segments() {
+		if !kept[file] {
+			s.shell("rm " + file)
+		}
+	}
+	s.charge(s.gatewayURL(), 3)
+	s.awaitArchive()
+	s.loseEverything()
+
+	check := strings.TrimSpace(blocks(t, backupsPage, "Check the archive")[0])
+	s.says(s.shell(check+" || echo exit $?"), "it needs --until", "exit 1")
+	until := regexp.MustCompile(`--until \d+`).FindString(s.restoreRefuses("", "never passes a gap"))
+	s.asRoot(0, s.restoreWith(until))
+	s.finishRestore(known)
+	s.finish()
+}
+
+// The drill has every key, and writes nothing to the archive.
+func TestRunbookDrill(t *testing.T) {
+	s, dir := startRunbookWithArchive(t)
+	s.shell("mkdir 10.0.0.9; scp onced-cluster/archive.env 10.0.0.9:")
+	there := s.real("cd " + s.dir + "/10.0.0.9; export ONCED_HTTP_ADDR=10.0.0.9:4747 ONCED_PEER_ADDR=10.0.0.9:4748\n")
+	drill := replaced(t, blocks(t, backupsPage, "Practise a restore")[0], "onced server", "exec onced server")
+	node := nodetest.StartProgram(t, "bash", "-ec", "PATH="+filepath.Dir(s.binary)+":"+os.Getenv("PATH")+"\n"+there+drill)
+	node.Says("cluster drill ready")
+
+	const ask = asAdmin + "unset ONCED_CA_FILE; export ONCED_ENDPOINTS=http://10.0.0.9:4747\n"
+	if out := s.shell(ask + "onced key ls -n payments"); strings.Count(out, "committed") != len(s.sent) {
+		t.Errorf("the drill does not have %d keys:\n%s", len(s.sent), out)
+	}
+	if out := s.shell(ask + "onced node ls -o json"); strings.Contains(out, `"archive"`) {
+		t.Errorf("the drill has an archive: %s", out)
+	}
+	if clusters, err := os.ReadDir(dir); err != nil || len(clusters) != 1 {
+		t.Errorf("the archive has %v (%v)", clusters, err)
+	}
+	s.finish()
+}
