@@ -138,8 +138,9 @@ func (h *history) judge(name string, removed bool, until Until) (outcome string,
 	return "refused", nil
 }
 
-// Whatever happens to its objects, an archive gives a state that the cluster had, or a refusal
-// whose --until works.
+// Whatever happens to its objects, an archive gives a state that the cluster had, or a refusal.
+// The --until of a refusal works, unless it meets further damage: then that is named, with an
+// earlier --until or none.
 func FuzzRestore(f *testing.F) {
 	f.Add(uint64(1), []byte{0, 0, 7, 1, 20, 2})
 	f.Add(uint64(2), []byte{9, 0, 10, 0, 11, 4, 30, 3, 31, 1})
@@ -154,12 +155,18 @@ func FuzzRestore(f *testing.F) {
 			h.harm(rnd, names[int(pair[0])%len(names)], int(pair[1])%len(harms))
 		}
 		_, err := h.restore(h.randomUntil(rnd))
-		refusal, refused := errors.AsType[*Refusal](err)
-		if err != nil && !refused {
-			t.Fatal(err)
-		}
-		if refused && refusal.Reach > 0 {
-			h.reaches(Until{Index: refusal.Reach}, h.steps[refusal.Reach].Index)
+		for err != nil {
+			refusal, refused := errors.AsType[*Refusal](err)
+			if !refused {
+				t.Fatal(err)
+			}
+			if refusal.Reach == 0 {
+				break
+			}
+			_, err = h.restore(Until{Index: refusal.Reach})
+			if next, again := errors.AsType[*Refusal](err); again && (next.Reach >= refusal.Reach || !strings.Contains(next.Why, clusterID+"/")) {
+				t.Fatalf("%v\nand with --until %d: %v", refusal, refusal.Reach, next)
+			}
 		}
 		must(Inspect(t.Context(), must(Scan(t.Context(), h))))
 	})

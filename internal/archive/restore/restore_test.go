@@ -257,7 +257,7 @@ func TestAnArchiveOfSeveralPagesOnS3(t *testing.T) {
 	writer := must(target.Open(server.URL("paged")))
 	put := func(ctx context.Context, name string) (_ any, err error) {
 		content := h.Bytes(name)
-		for range 6 { // as a node does: on a busy machine the new server's first writes time out
+		for range 6 { // as a node does: a new server can hold its first uploads until they time out
 			if err = writer.Put(ctx, name, bytes.NewReader(content), int64(len(content))); err == nil {
 				break
 			}
