@@ -191,6 +191,7 @@ type trial struct {
 
 	nameServers map[*Node]*nameServer
 	logReaders  map[*Node]*logReader
+	shares      map[*Node]*share
 }
 
 // equip prepares the nodes before their first start. They get the timeouts that users get.

@@ -44,8 +44,9 @@ type Node struct {
 	args      []string
 	joined    string // the settings from its invitation; "": it is one of the first members
 
-	usualTimeouts bool   // it runs with raft's default timeouts, not the shortest
-	output        string // where its output goes; "": to Log
+	usualTimeouts bool     // it runs with raft's default timeouts, not the shortest
+	output        string   // where its output goes; "": to Log
+	flags         []string // further settings
 
 	limit *cgroup.Group // of its processor time; may be nil
 
@@ -91,6 +92,7 @@ func newNodes(binary, dir string, all []*Node, guest *Node) *Nodes {
 			"--snapshot-threshold", "3000", "--drain-delay", "300ms",
 			"--bootstrap-token-hash", tokenHash(),
 		)
+		n.args = append(n.args, n.flags...)
 		if !n.usualTimeouts {
 			n.args = append(n.args, "--raft-multiplier", "1")
 		}

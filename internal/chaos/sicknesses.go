@@ -40,6 +40,7 @@ var rowTitles = map[string]string{
 	"reads": "disk reads", "writes": "disk writes", "syncs": "syncs", "space": "free space",
 	"peer-port": "the port for nodes", "http-port": "the port for callers", "outwards": "connections outwards",
 	"names": "the name server", "log": "the log's reader", "files": "file descriptors", "processor": "the processor",
+	"backups": "the backup directory", "archive": "the archive's directory",
 }
 
 // System calls, and what strace does to them.
@@ -88,6 +89,12 @@ var sicknesses = []*sickness{
 	{row: "processor", column: slow, about: "1 %", needs: cgroups, inject: throttled},
 	{row: "processor", column: hanging, about: "stopped", inject: signalled(syscall.SIGSTOP)},
 	{row: "processor", column: failing, about: "killed", inject: signalled(syscall.SIGKILL)},
+	{row: "backups", column: slow, about: "writes wait 3 s", equip: useShares, inject: sickShares},
+	{row: "backups", column: hanging, about: "no call returns", equip: useShares, inject: sickShares},
+	{row: "backups", column: failing, about: "ENOTCONN", equip: useShares, inject: sickShares},
+	{row: "archive", column: slow, about: "writes wait 3 s", equip: useShares, inject: sickShares},
+	{row: "archive", column: hanging, about: "no call returns", equip: useShares, inject: sickShares},
+	{row: "archive", column: failing, about: "ENOTCONN", equip: useShares, inject: sickShares},
 }
 
 // sharedSicknesses strike all nodes alike.
@@ -95,6 +102,8 @@ var sharedSicknesses = []*sickness{
 	{row: "nothing", column: "wrong", about: "nothing is wrong; no election", inject: nothingWrong},
 	{row: "syncs", column: slow, about: "all syncs take 150 ms; no election", inject: slowDisks},
 	{row: "election", column: slow, about: "all syncs take 150 ms, and the leader is killed", inject: slowDisks, killsLeader: true},
+	{row: "backups", column: hanging, about: "all backup directories hang; no election", equip: useShares, inject: sickShares},
+	{row: "archive", column: hanging, about: "the archive hangs for all nodes; no election", equip: useShares, inject: sickShares},
 }
 
 // counted returns a proof with the number n, or "" if it is 0.

@@ -1,0 +1,5 @@
+//go:build !linux
+
+package chaos
+
+func newDeadMount(string) (*deadMount, error) { return nil, errNotHere }
