@@ -22,15 +22,19 @@
 #                                a second from 100 clients and 4 gateways; as root
 #   scripts/chaos.sh matrix-surge  15 minutes: the leader's cells under 200 such orders a
 #                                second, PARALLEL (2) at once; as root
-#                                Both pass further arguments on to onced-chaos.
+#   scripts/chaos.sh archive     three minutes of archiving to S3 under faults, with an upgrade;
+#                                then all disks are lost, and the cluster is restored; no root
+#                                These three pass further arguments on to onced-chaos, as --for 10m.
+#   scripts/chaos.sh archive-ci  the same in a minute, with each fault once
 #   scripts/chaos.sh path        six minutes of faults in every tier, from the callers to
 #                                a ledger in PostgreSQL; Linux; --help lists its flags;
 #                                GUARDS=gateway,python,typescript,orm,java chooses tiers
 #   scripts/chaos.sh path-compare  the same with onced, Redis and etcd, in one table
 #   scripts/chaos.sh path-ci     the tests of path, a broken guard, and a shorter run
-#   scripts/chaos.sh long        two hours: four parts of 30 minutes, two of them path;
-#                                PART=links, machine (as root) or path runs only one
-#   scripts/chaos.sh soak        ci, matrix and path repeatedly, for SOAK_MINUTES (60)
+#   scripts/chaos.sh long        two hours and at least 1,000 faults; as root. PART chooses some of
+#                                its parts: orders, links, archive, path, machine, surge, matrix;
+#                                the first four need no root
+#   scripts/chaos.sh soak        ci, archive, matrix and path repeatedly, for SOAK_MINUTES (60)
 #
 # SEED=N sets the first seed; the default is random. DAMAGES is the number of damaged
 # copies in ci. WRITE=1 makes successful runs write their rows into
@@ -68,10 +72,11 @@ figure() { # NAME: a figure in the last verdict
 	sed -n "s/.* $1=\([0-9]*\).*/\1/p" <<<"$line " | grep . || echo 0
 }
 
-run() { # BLOCK LENGTH FAULTS WORKLOAD AT_LEAST [FLAG]: runs until there were AT_LEAST faults, however long that takes
-	local into=() block=$1
-	if [ "${WRITE:-}" = 1 ]; then into=(--update-doc "docs/RELIABILITY.md#runs/$block" ${commit:+--commit "$commit"}); fi
-	echo "=== $block: $2 of $3 under $4, seed $seed"
+run() { # ROW LENGTH FAULTS WORKLOAD AT_LEAST [FLAG]: runs until there were AT_LEAST faults, however long that takes
+	local into=() row=$1 table=runs
+	if [[ ,$3, == *,archive,* ]]; then table=archive; fi
+	if [ "${WRITE:-}" = 1 ]; then into=(--update-doc "docs/RELIABILITY.md#$table/$row" ${commit:+--commit "$commit"}); fi
+	echo "=== $row: $2 of $3 under $4, seed $seed"
 	proof "$work/onced-chaos" run --for "$2" --at-least "$5" --faults "$3" --workload "$4" --seed "$seed" "${@:6}" ${into[@]+"${into[@]}"}
 	operations=$((operations + $(figure operations)))
 	faults=$((faults + $(figure faults)))
@@ -84,8 +89,21 @@ damage() { # TIMES
 	damages=$((damages + $(figure damages)))
 }
 
-whole_path() { # LENGTH
-	proof env SEED="$seed" test/system/path/run.sh path --for "$1"
+archive() { # ROW LENGTH FAULTS AT_LEAST [FLAG]
+	local weed release
+	weed=$(scripts/seaweedfs.sh)
+	release=$(scripts/released.sh 1c407dd)
+	# The row names the release, so its path is relative.
+	run "$1" "$2" "archive,encrypt,$3" mixed "$4" --rest 400ms --weed "$weed" --upgrade-from "${release#"$PWD"/}/onced" "${@:5}"
+}
+archive_faults=kill,kill-all,pause,restart,join,joinkill,removeleader,wipe
+
+surge() { # ROW LENGTH AT_LEAST [FLAG]
+	run "$1" "$2" kill,pause,rolling order-once "$3" --clients 2 --rest 1s --surge 400 --cores 0.4 "${@:4}"
+}
+
+whole_path() { # LENGTH [FLAG]
+	proof env SEED="$seed" test/system/path/run.sh path --for "$@"
 	operations=$((operations + $(figure operations)))
 	faults=$((faults + $(figure faults)))
 }
@@ -108,6 +126,29 @@ matrix() { # FLAG...
 	echo "=== matrix: one node stays sick, seed $seed"
 	proof "$work/onced-chaos" matrix --seed "$seed" --parallel "${PARALLEL:-6}" "$@"
 	faults=$((faults + $(figure faults)))
+}
+
+whole_matrix() {
+	if [ "${WRITE:-}" = 1 ]; then matrix --update-doc docs/RELIABILITY.md#matrix; else matrix; fi
+}
+
+# The lengths add up to two hours. The least numbers of faults add up to 1,000 with the cells
+# of the matrix and the faults of the path.
+long_parts='archive orders links machine surge matrix path'
+long_part() {
+	local check=(--check-within 20m)
+	case $1 in
+	archive) archive long-archive 20m "$archive_faults" 150 "${check[@]}" ;;
+	orders) run orders 30m basic,encrypt,keyless order-once 430 --clients 12 --rest 400ms "${check[@]}" ;;
+	links) run long-links 15m basic,operate,commands mixed 100 --rest 400ms "${check[@]}" ;;
+	machine)
+		need_root_tools
+		run long-machine 20m net,disk,damage,limit,clock mixed 140 --rest 400ms "${check[@]}"
+		;;
+	surge) surge long-surge 10m 70 ;;
+	matrix) whole_matrix ;;
+	path) whole_path 15m --rounds 2 ;;
+	esac
 }
 
 set -o pipefail
@@ -136,12 +177,14 @@ brief)
 	;;
 matrix)
 	$root || { echo "chaos: the matrix needs root" >&2 && exit 2; }
-	if [ "${WRITE:-}" = 1 ]; then matrix --update-doc docs/RELIABILITY.md#matrix; else matrix; fi
+	whole_matrix
 	;;
 surge)
 	$root || { echo "chaos: limiting the nodes needs root" >&2 && exit 2; }
-	run surge 60s kill,pause,rolling order-once 6 --clients 2 --rest 1s --surge 400 --cores 0.4 "${@:2}"
+	surge surge 60s 6 "${@:2}"
 	;;
+archive) archive archive 3m "$archive_faults" 16 "${@:2}" ;;
+archive-ci) archive archive-ci 1s kill,join 10 --clients 16 "${@:2}" ;;
 matrix-surge)
 	$root || { echo "chaos: the matrix needs root" >&2 && exit 2; }
 	shift
@@ -158,18 +201,18 @@ matrix-compare)
 	faults=$(figure faults)
 	;;
 long)
-	for part in ${PART:-machine links path path}; do
-		case $part in
-		links) run long-links 30m basic,operate,commands mixed 150 --rest 400ms --check-within 20m ;;
-		machine)
-			$root || { echo "chaos: the part machine needs root: PART='links path' runs the others" >&2 && exit 2; }
-			need_root_tools
-			run long-machine 30m net,disk,damage,limit,clock mixed 150 --rest 400ms --check-within 20m
-			;;
-		path) whole_path 30m ;;
-		*) echo "chaos: no part is named $part: use links, machine or path" >&2 && exit 2 ;;
-		esac
+	for part in ${PART:-$long_parts}; do
+		[[ " $long_parts " == *" $part "* ]] || { echo "chaos: no part is named $part: use ${long_parts// /, }" >&2 && exit 2; }
+		if [[ $part =~ machine|surge|matrix ]] && ! $root; then
+			echo "chaos: the part $part needs root: PART='archive orders links path' runs the others" >&2
+			exit 2
+		fi
 	done
+	for part in ${PART:-$long_parts}; do long_part "$part"; done
+	if [ -z "${PART:-}" ] && [ "$faults" -lt 1000 ]; then
+		echo "chaos: $faults faults were injected, and at least 1,000 wanted" >&2
+		failed=$((failed + 1))
+	fi
 	;;
 soak)
 	while [ $((SECONDS - began)) -lt $((${SOAK_MINUTES:-60} * 60)) ]; do
@@ -179,6 +222,7 @@ soak)
 		run links 5m basic mixed 0
 		run operate 5m operate mixed 0
 		run commands 5m commands mixed 0
+		archive archive 10m "$archive_faults" 0
 		if $root; then as_root 5m 0 0; fi
 		if $root; then matrix; fi
 		if [ "$(uname)" = Linux ]; then whole_path 10m; fi

@@ -113,6 +113,7 @@ func faultsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "faults",
 		Short:   "List the faults that a run can inject",
+		Long:    faultsHelp,
 		Example: "  onced-chaos faults",
 		Args:    noArgs,
 		Run: func(cmd *cobra.Command, _ []string) {

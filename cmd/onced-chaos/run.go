@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -35,15 +36,7 @@ func runCommand(onced *string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run",
 		Short: "Run nodes, a workload and faults, and give the verdict",
-		Long: `Start nodes on this machine, let clients and faults at them, and hold every
-answer against the contract: each key's calls must be linearizable, log time must
-not fall, an order must be filled once, every acknowledged outcome must be
-replayed the same by every node, and all states must agree. A fault that had no
-effect fails the run, too.
-
-The last line is the verdict. The exit code is 0 only if it begins with PASS. A
-run that fails keeps its history, its logs and, when no order of calls explains
-the answers, a picture; and says what to type to run it again.`,
+		Long:  runHelp,
 		Example: `  onced-chaos run --for 60s --faults basic --workload order-once
   onced-chaos run --for 5m --faults kill,pause,isolate --workload mixed --seed 7 -o json`,
 		Args: noArgs,
@@ -60,6 +53,9 @@ the answers, a picture; and says what to type to run it again.`,
 			if o.Program, err = os.Executable(); err != nil {
 				return err
 			}
+			if err := o.findPrograms(); err != nil {
+				return err
+			}
 			o.Progress = progress(cmd)
 			return o.run(cmd)
 		},
@@ -69,11 +65,14 @@ the answers, a picture; and says what to type to run it again.`,
 	f.IntVar(&o.Nodes, "nodes", 3, "nodes to run, 1 to 9")
 	f.DurationVar(&o.For, "for", time.Minute, "how long load and faults go on")
 	f.IntVar(&o.AtLeast, "at-least", 0, "faults to inject, however long it takes")
-	f.StringVar(&o.faults, "faults", "basic", "faults to inject, by name, or a set: basic, links, net, disk, power, damage, limit, clock, operate, commands (see: onced-chaos faults)")
+	f.StringVar(&o.faults, "faults", "basic", "faults to inject, by name, or a set: basic, links, net, disk, power, damage, limit, clock, operate, commands, archive (see: onced-chaos faults)")
 	f.StringVar(&o.Workload, "workload", chaos.OrderOnce, "what clients do: "+strings.Join(chaos.Workloads, " or "))
 	f.IntVar(&o.Clients, "clients", 24, "clients at work at once")
 	f.DurationVar(&o.Rest, "rest", 0, "how long clients rest between two steps, except when a fault begins; keeps the history of a long run small")
 	addSurgeFlags(cmd, &o.Surge)
+	f.StringVar(&o.Release, "upgrade-from", "", "the onced program of a release: the nodes start with it, and are upgraded between the first faults")
+	f.StringVar(&o.Weed, "weed", "weed", "the SeaweedFS program, which is the S3 server for faults of the archive")
+	f.BoolVar(&o.SkipImport, "skip-import", false, "after the restore, open the namespace without importing what ran; the run must then fail")
 	f.Uint64Var(&o.Seed, "seed", 0, "of workload and faults (default: any)")
 	f.StringVar(&o.Dir, "dir", "", "where data, logs and history go (default: a directory that goes when the run passes)")
 	f.BoolVar(&o.keep, "keep", false, "keep the directory when the run passes, too")
@@ -110,7 +109,32 @@ func (o *runOptions) check() (err error) {
 	if o.Faults, err = chaos.ParseFaults(o.faults); err != nil {
 		return usagef("--faults: %w", err)
 	}
+	switch archives := chaos.NeedArchive(o.Faults); {
+	case o.SkipImport && !archives:
+		return usagef("--skip-import needs a restore: add archive to --faults")
+	case o.Surge.Rate > 0 && archives:
+		return usagef("--surge cannot follow a restore: leave out the faults of the archive")
+	case o.Release != "" && len(o.Faults) == 0:
+		return usagef("--upgrade-from needs --faults")
+	}
 	return checkSurge(o.Surge)
+}
+
+// findPrograms checks that the programs beside onced exist.
+func (o *runOptions) findPrograms() (err error) {
+	if o.Release != "" {
+		if _, err := exec.LookPath(o.Release); err != nil {
+			return usagef("--upgrade-from: %w", err)
+		}
+	}
+	if !chaos.NeedArchive(o.Faults) {
+		return nil
+	}
+	if o.Weed, err = exec.LookPath(o.Weed); err != nil {
+		return usagef("--weed: %w; scripts/seaweedfs.sh installs it, and prints its path", err)
+	}
+	o.Weed, err = filepath.Abs(o.Weed)
+	return err
 }
 
 // again returns the command line that makes this run again.
@@ -125,6 +149,12 @@ func (o *runOptions) again() string {
 	}
 	if o.Plaintext {
 		more += " --plaintext"
+	}
+	if o.Release != "" {
+		more += " --upgrade-from " + o.Release
+	}
+	if o.SkipImport {
+		more += " --skip-import"
 	}
 	return fmt.Sprintf("onced-chaos run --nodes %d --for %v%s --faults %s --workload %s --clients %d%s --seed %d",
 		o.Nodes, o.For, atLeast, o.faults, o.Workload, o.Clients, more+o.Surge.Flags(), o.Seed)
@@ -207,7 +237,7 @@ func (o *runOptions) document(r *chaos.Report) error {
 	file, block, _ := strings.Cut(o.updateDoc, "#")
 	var err error
 	if table, row, isRow := strings.Cut(block, "/"); isRow {
-		err = docblock.Chaos.WriteRow(file, table, chaos.RowHead, r.Row(row))
+		err = docblock.Chaos.WriteRow(file, table, r.RowHead(), r.Row(row))
 	} else {
 		err = docblock.Chaos.Write(file, block, r.Markdown())
 	}

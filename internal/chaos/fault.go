@@ -33,6 +33,7 @@ const (
 	cgroups           // writable control groups
 	certificates      // nodes that speak TLS
 	keyFiles          // nodes that have a file for encryption keys
+	archive           // nodes that archive to an S3 server behind a proxy
 )
 
 // injured is an active fault.
@@ -86,7 +87,7 @@ func between(rng *rand.Rand, lo, hi time.Duration) time.Duration {
 
 // Faults returns all faults, in the order of the documents.
 func Faults() []*Fault {
-	return slices.Concat(processFaults, linkFaults, networkFaults, diskFaults, damageFaults, limitFaults, clockFaults, operateFaults, encryptionFaults, commandFaults)
+	return slices.Concat(processFaults, linkFaults, networkFaults, diskFaults, damageFaults, limitFaults, clockFaults, operateFaults, encryptionFaults, commandFaults, archiveFaults)
 }
 
 // FaultNames returns the names of all faults.
@@ -113,13 +114,14 @@ var faultSets = map[string]func(*Fault) bool{
 	"damage":   func(f *Fault) bool { return slices.Contains(damageFaults, f) },
 	"limit":    func(f *Fault) bool { return slices.Contains(limitFaults, f) },
 	"clock":    func(f *Fault) bool { return f.Needs == clocks },
+	"archive":  func(f *Fault) bool { return f.Needs == archive },
 	"operate": func(f *Fault) bool {
 		return slices.Contains(operateFaults, f) || f.Needs == keyFiles || slices.Contains([]string{"rolling", "wipe"}, f.Name)
 	},
 }
 
 // ParseFaults parses a list of faults and sets: basic, links, net, disk, power,
-// damage, limit, clock, operate, commands.
+// damage, limit, clock, operate, commands, archive.
 func ParseFaults(list string) ([]*Fault, error) {
 	var out []*Fault
 	add := func(f *Fault) {
@@ -141,18 +143,23 @@ func ParseFaults(list string) ([]*Fault, error) {
 			}
 		}
 		if !found {
-			return nil, fmt.Errorf("no fault is named %q: use %s, or a set: basic, links, net, disk, power, damage, limit, clock, operate, commands", name, strings.Join(FaultNames(), ", "))
+			return nil, fmt.Errorf("no fault is named %q: use %s, or a set: basic, links, net, disk, power, damage, limit, clock, operate, commands, archive", name, strings.Join(FaultNames(), ", "))
 		}
 	}
 	if len(out) == 0 {
 		return nil, nil
 	}
-	if has(out, byProxies) && has(out, namespaces) {
-		return nil, fmt.Errorf("faults %s need proxies on loopback and %s network namespaces: make two runs",
-			namesWith(out, byProxies), namesWith(out, namespaces))
+	for _, onLoopback := range []need{byProxies, archive} {
+		if has(out, onLoopback) && has(out, namespaces) {
+			return nil, fmt.Errorf("faults %s need proxies on loopback and %s network namespaces: make two runs",
+				namesWith(out, onLoopback), namesWith(out, namespaces))
+		}
 	}
 	return out, nil
 }
+
+// NeedArchive reports whether a run with these faults has an archive.
+func NeedArchive(faults []*Fault) bool { return has(faults, archive) }
 
 func has(faults []*Fault, n need) bool {
 	return slices.ContainsFunc(faults, func(f *Fault) bool { return f.Needs == n })
@@ -188,6 +195,7 @@ type Injected struct {
 type nemesis struct {
 	*rig
 	faults   []*Fault
+	steps    []*Fault // come first and in their order, with one of the faults between each two
 	rng      *rand.Rand
 	pace     *pace
 	progress func(format string, args ...any)
@@ -204,7 +212,7 @@ func (m *nemesis) run(ctx context.Context, length time.Duration, atLeast int) (d
 		return nil
 	}
 	var deck []*Fault
-	for ctx.Err() == nil && (time.Now().Before(until) || len(done) < atLeast) {
+	for ctx.Err() == nil && (time.Now().Before(until) || len(done) < atLeast || len(m.steps) > 0) {
 		if len(deck) == 0 {
 			deck = append(deck, m.faults...)
 			m.rng.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
@@ -213,8 +221,12 @@ func (m *nemesis) run(ctx context.Context, length time.Duration, atLeast int) (d
 		if pause(ctx, between(m.rng, 300*time.Millisecond, 900*time.Millisecond)) != nil {
 			break
 		}
-		f := deck[0]
-		deck = deck[1:]
+		var f *Fault
+		if len(m.steps) > 0 && len(done)%2 == 0 {
+			f, m.steps = m.steps[0], m.steps[1:]
+		} else {
+			f, deck = deck[0], deck[1:]
+		}
 		m.pace.rush(ctx)
 		i := m.one(ctx, f)
 		done = append(done, i)

@@ -30,6 +30,7 @@ var bites = map[string]string{
 	"join": "TestOperateFaults", "joinkill": "TestOperateFaults", "removeleader": "TestOperateFaults", "olddata": "TestOperateFaults", "renew": "TestOperateFaults",
 	"encrypt": "TestEncryptionFaults", "keyless": "TestEncryptionFaults",
 	"commands-dead": "TestCommandFaults", "commands-paused": "TestCommandFaults", "commands-behind": "TestCommandFaults", "commands-full": "TestAFullDiskTakesNothing",
+	"archivehangs": "TestSpoiltRequestsToS3", "archivefails": "TestSpoiltRequestsToS3", "archivecuts": "TestSpoiltRequestsToS3",
 	"clockahead": "TestTheClockFileMovesTheWall", "clockbehind": "TestTheClockFileMovesTheWall", "clockrestart": "TestTheClockFileMovesTheWall",
 }
 
@@ -72,7 +73,7 @@ func TestParseFaults(t *testing.T) {
 			t.Errorf("%q: %d faults, %v", list, len(got), err)
 		}
 	}
-	for list, says := range map[string]string{"kil": `"kil"`, "delay,loss": "two runs"} {
+	for list, says := range map[string]string{"kil": `"kil"`, "delay,loss": "two runs", "archive,loss": "two runs"} {
 		if _, err := ParseFaults(list); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%q: %v", list, err)
 		}

@@ -23,6 +23,7 @@ type Fill struct {
 	Key     string `json:"key"`
 	Attempt string `json:"attemptId"`
 	Token   string `json:"token"`
+	Time    int64  `json:"time,omitzero"` // by the exchange's clock, in milliseconds
 }
 
 // ServeLedger is the exchange. It is a process of its own, so that nothing that
@@ -74,7 +75,7 @@ func (s *ledgerServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s.next++
-	f.ID = s.next
+	f.ID, f.Time = s.next, time.Now().UnixMilli()
 	line, err := json.Marshal(f)
 	if err == nil {
 		_, err = s.file.Write(append(line, '\n'))

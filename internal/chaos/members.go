@@ -21,6 +21,12 @@ const changeTime = 60 * time.Second
 
 // operate runs a command of onced, as operators do.
 func (c *Nodes) operate(ctx context.Context, args ...string) error {
+	_, err := c.outputOf(ctx, args...)
+	return err
+}
+
+// outputOf is operate, and returns the standard output.
+func (c *Nodes) outputOf(ctx context.Context, args ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, changeTime)
 	defer cancel()
 	endpoints := make([]string, len(c.All))
@@ -33,10 +39,13 @@ func (c *Nodes) operate(ctx context.Context, args ...string) error {
 	if c.All[0].tls != nil {
 		cmd.Env = append(cmd.Env, "ONCED_CA_FILE="+filepath.Join(c.All[0].tlsDir, "ca.crt"))
 	}
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w: %s", strings.Join(args[len(c.All[0].enter)+1:], " "), err, strings.TrimSpace(string(out)))
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w: %s", strings.Join(args[len(c.All[0].enter)+1:], " "), err, strings.TrimSpace(string(out)+stderr.String()))
 	}
-	return nil
+	return out, nil
 }
 
 // admit makes a node join with an empty disk, and waits until it has a vote.
@@ -57,7 +66,7 @@ func (c *Nodes) admit(ctx context.Context, n *Node) error {
 			return err
 		}
 	}
-	n.joined = filepath.Join(folder, "onced.toml")
+	n.joined, n.release = filepath.Join(folder, "onced.toml"), ""
 	if err := c.start(n); err != nil {
 		return err
 	}

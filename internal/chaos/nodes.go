@@ -43,6 +43,7 @@ type Node struct {
 	tlsDir    string      // the folder of its certificates
 	args      []string
 	joined    string // the settings from its invitation; "": it is one of the first members
+	release   string // the program that it runs until its upgrade; "": the one under test
 
 	usualTimeouts bool     // it runs with raft's default timeouts, not the shortest
 	output        string   // where its output goes; "": to Log
@@ -67,6 +68,7 @@ type Nodes struct {
 	members string // the first members, for --cluster
 	http    *http.Client
 	rest    time.Duration // after each look at a node that is not ready
+	archive *archiving    // nil: the nodes have none
 }
 
 // newNodes returns nodes that are not started. The fabric has set their addresses.
@@ -154,13 +156,18 @@ func (c *Nodes) start(n *Node) error {
 	if err := os.MkdirAll(n.Dir, 0o700); err != nil {
 		return err
 	}
-	args := slices.Concat(n.enter, []string{c.binary}, n.args)
+	args := slices.Concat(n.enter, []string{cmp.Or(n.release, c.binary)}, n.args)
 	if n.joined == "" {
 		args = append(args, "--cluster", c.members)
 	} else {
 		args = append(args, "--config", n.joined)
 	}
-	p, err := startProcess(cmp.Or(n.output, n.Log), []string{"CHAOS_CLOCK_FILE=" + n.Clock, "GOTRACEBACK=all"}, args...)
+	env := []string{"CHAOS_CLOCK_FILE=" + n.Clock, "GOTRACEBACK=all"}
+	if c.archive != nil && n.release == "" {
+		flags, variables := c.archive.settings(n)
+		args, env = append(args, flags...), append(env, variables...)
+	}
+	p, err := startProcess(cmp.Or(n.output, n.Log), env, args...)
 	if err != nil {
 		return err
 	}

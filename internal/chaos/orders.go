@@ -49,7 +49,7 @@ func (w *load) orders(ctx context.Context, client int, rng *rand.Rand) {
 		o = w.recent[rng.IntN(len(w.recent))]
 	} else {
 		o = &order{
-			key: newKey(rng, w.seed, true), alive: map[string]bool{},
+			key: newKey(rng, w.seed, !w.plainKeys || rng.IntN(2) == 0), alive: map[string]bool{},
 			request: fmt.Sprintf("%d|place", rng.IntN(1_000_000)),
 		}
 		gateways = 1 + rng.IntN(3)
@@ -79,6 +79,7 @@ type gateway struct {
 	order  *order
 	client int
 	rng    *rand.Rand
+	steady bool // it never dies, hesitates or is refused
 }
 
 // carryOut works until the order has an outcome, or the gateway dies.
@@ -140,7 +141,7 @@ func (g *gateway) op(kind string) *Op {
 // hold does the work of a grant. Within the first 80 % of the lease, counted from
 // when it sent the reserve, it has the order filled, once, and commits.
 func (g *gateway) hold(ctx context.Context, grant *Answer, sent time.Time, lease int64) (again bool) {
-	switch g.rng.IntN(40) {
+	switch g.mishap() {
 	case 0: // dies before it does anything
 		return false
 	case 1, 2: // finds out before it sends the order that it cannot
@@ -172,13 +173,21 @@ func (g *gateway) hold(ctx context.Context, grant *Answer, sent time.Time, lease
 		}
 	}
 	fill, err := g.exchange.fill(context.WithoutCancel(ctx), Fill{NS: "orders", Key: g.order.key, Attempt: grant.AttemptID, Token: grant.Token})
-	if err != nil || g.rng.IntN(40) == 0 {
+	if err != nil || g.mishap() == 0 {
 		return false // dies after it has placed the order
 	}
 	o := g.op(Commit)
 	o.Token, o.Verdict, o.Response = grant.Token, "committed", filled(fill)
 	g.settle(ctx, o)
 	return false
+}
+
+// mishap returns one of 40 numbers, of which the lowest stand for something that goes wrong.
+func (g *gateway) mishap() int {
+	if g.steady {
+		return -1
+	}
+	return g.rng.IntN(40)
 }
 
 // filled returns the response that is recorded for a fill.

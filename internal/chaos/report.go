@@ -35,7 +35,8 @@ type Report struct {
 	AuditSeconds float64 `json:"auditSeconds"`
 	CheckSeconds float64 `json:"checkSeconds"`
 
-	Surge *SurgeReport `json:"surge,omitempty"`
+	Surge   *SurgeReport   `json:"surge,omitempty"`
+	Archive *ArchiveReport `json:"archive,omitempty"`
 
 	Faults  []*Injected `json:"faults"`
 	Reasons []string    `json:"reasons,omitempty"` // why it failed
@@ -80,6 +81,9 @@ func (r *Report) Verdict() string {
 	if r.Surge != nil {
 		line += fmt.Sprintf(" %s recovery_ms=%d", r.Surge, r.Surge.RecoveryMs)
 	}
+	if r.Archive != nil {
+		line += " " + r.Archive.String()
+	}
 	return line
 }
 
@@ -105,13 +109,24 @@ func quantile(sorted []int64, q float64) int64 {
 	return sorted[min(len(sorted)-1, int(q*float64(len(sorted))))]
 }
 
-// RowHead is the head of a table of rows.
-const RowHead = "| run | `onced-chaos run` with | commit | operations | faults | longest time without a write |\n|---|---|---|--:|--:|--:|\n"
+// RowHead returns the head of the table for the run's row. Runs with an archive have their own.
+func (r *Report) RowHead() string {
+	head, rule := "| run | `onced-chaos run` with | commit | operations | faults | longest time without a write |", "|---|---|---|--:|--:|--:|"
+	if r.Archive != nil {
+		head += " restores compared | objects removed | fills to import | orders retried | filled twice |"
+		rule += "--:|--:|--:|--:|--:|"
+	}
+	return head + "\n" + rule + "\n"
+}
 
 // Row returns a run that has passed as one row, for docs/RELIABILITY.md.
 func (r *Report) Row(name string) string {
-	return fmt.Sprintf("| %s | `%s` | %s | %d | %d | %d ms |\n",
+	row := fmt.Sprintf("| %s | `%s` | %s | %d | %d | %d ms |",
 		name, strings.TrimPrefix(r.Command, "onced-chaos run "), r.Commit, r.Operations, len(r.Faults), r.LongestGapMs)
+	if a := r.Archive; a != nil {
+		row += fmt.Sprintf(" %d | %d | %d | %d | %d |", a.Restores, a.Removed, a.Forgotten, a.Retried, r.DoubleGrants)
+	}
+	return row + "\n"
 }
 
 // Markdown returns all figures of a run as tables.

@@ -45,6 +45,12 @@ type Config struct {
 	Dir      string // for data, logs and history; must exist
 	Command  string // the command that repeats this run, for the report
 
+	Release string // the onced that the nodes run at first, and are upgraded from; "": Binary
+
+	// With faults of the archive, the run ends with a disaster.
+	Weed       string // the program of SeaweedFS
+	SkipImport bool   // the operator leaves out a step of the runbook, so the run must fail
+
 	Rest        time.Duration // of each client between two steps, at most; see pace
 	Surge       Surge
 	Plaintext   bool          // no TLS between nodes or with clients
@@ -79,7 +85,11 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	if ctx.Err() != nil {
 		return nil, ErrInterrupted
 	}
-	r.audit(ctx)
+	if r.disaster == nil {
+		r.audit(ctx)
+	} else if err := r.disaster.recover(ctx); err != nil {
+		r.report.wrong("after the disaster: %v", err)
+	}
 	if ctx.Err() != nil {
 		return nil, ErrInterrupted
 	}
@@ -109,6 +119,9 @@ type runner struct {
 	keyless [][2]int64
 	from    int64 // when the load began, on the history's clock
 	to      int64
+
+	disaster     *disaster // nil: the nodes still have their disks
+	afterRestore *Findings // nil: there was no restore
 
 	adapt func(all []*Node, f Fabric) error // changes the nodes before their first start; may be nil
 }
@@ -147,6 +160,14 @@ func (r *runner) open(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	if has(r.Faults, archive) {
+		if err := r.startArchive(ctx); err != nil {
+			return err
+		}
+	}
+	for _, n := range nodes.All {
+		n.release = r.Release
+	}
 	exchange, err := r.startLedger(ctx)
 	if err != nil {
 		return err
@@ -160,15 +181,22 @@ func (r *runner) open(ctx context.Context) (err error) {
 		}
 	}
 	r.load = &load{caller: r.caller, nodes: nodes, exchange: exchange, seed: r.Seed, slots: newSlots(r.Seed), pace: newPace(r.Rest)}
-	return nil
+	r.load.plainKeys = has(r.Faults, archive)
+	if has(r.Faults, archive) && has(r.Faults, keyFiles) { // so that even a short run rotates the key
+		_, err = r.rig.rotate(ctx, rand.New(rand.NewPCG(r.Seed, 0)))
+	}
+	return err
 }
 
 // build creates the network and the disks that the faults need. The last node is
 // the guest.
 func (r *runner) build() ([]*Node, Fabric, error) {
-	if has(r.Faults, clocks) {
-		if movable, err := hasMovableClock(r.Binary); err != nil || !movable {
-			return nil, nil, errors.Join(err, fmt.Errorf("faults %s need an onced that was built with -tags chaos", namesWith(r.Faults, clocks)))
+	for _, special := range []need{clocks, archive} {
+		if !has(r.Faults, special) {
+			continue
+		}
+		if tagged, err := hasMovableClock(r.Binary); err != nil || !tagged {
+			return nil, nil, errors.Join(err, fmt.Errorf("faults %s need an onced that was built with -tags chaos", namesWith(r.Faults, special)))
 		}
 	}
 	if has(r.Faults, certificates) && r.Plaintext {
@@ -259,8 +287,11 @@ func (r *runner) work(ctx context.Context) {
 		after: func(ctx context.Context) error {
 			slow := r.awaitSurgeRecovery(ctx)
 			_, err := audit(ctx, r.caller, r.rig.nodes.All, rng, 20)
-			return errors.Join(slow, err)
+			return errors.Join(slow, err, r.drill(ctx))
 		},
+	}
+	if r.Release != "" {
+		m.steps = upgradeSteps(r.rig.nodes.All)
 	}
 	r.from = r.history.now()
 	r.report.Faults = m.run(ctx, r.For, r.AtLeast)
@@ -268,6 +299,14 @@ func (r *runner) work(ctx context.Context) {
 	// Calls that are under way after the last fault may still get an answer.
 	_ = pause(ctx, time.Second)
 	r.to = r.history.now()
+	// After a fault that has failed the run, the disks stay as evidence.
+	troubled := slices.ContainsFunc(r.report.Faults, func(i *Injected) bool { return i.Trouble != "" })
+	if has(r.Faults, archive) && !troubled {
+		var err error
+		if r.disaster, err = r.loseEverything(ctx); err != nil {
+			r.report.wrong("the disaster: %v", err)
+		}
+	}
 	stop()
 	all.Wait()
 	if r.report.AdminRounds = admin.rounds; r.Workload == Mixed {
@@ -326,6 +365,11 @@ func (r *runner) judge(ctx context.Context) {
 	}
 	f := Check(ctx, r.history.Ops(), fills, Limits{Within: r.CheckWithin, Progress: r.Progress})
 	r.report.take(f)
+	if after := r.afterRestore; after != nil {
+		r.report.LostOutcomes += after.LostOutcomes
+		r.report.DifferingReplays += after.DifferingReplays
+		r.report.Reasons = append(r.report.Reasons, after.Reasons...)
+	}
 	if err := checkUnreadable(r.history.Ops(), r.keyless); err != nil {
 		r.report.wrong("%v", err)
 	}
@@ -413,7 +457,7 @@ func settingOf(program, name string) (string, error) {
 }
 
 // hasMovableClock reports whether a program was built with the tag chaos. Such
-// nodes read their wall clock from a file.
+// nodes read their wall clock from a file, and can trace their state hashes.
 func hasMovableClock(program string) (bool, error) {
 	tags, err := settingOf(program, "-tags")
 	return slices.Contains(strings.Split(tags, ","), "chaos"), err

@@ -37,6 +37,10 @@ type load struct {
 	seed     uint64
 	pace     *pace
 
+	// plainKeys gives half of the orders a key without a creation time. Only such a key can run
+	// again after a restore.
+	plainKeys bool
+
 	ordersMu sync.Mutex // guards recent
 	recent   []*order
 

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"os/signal"
 	"syscall"
@@ -52,6 +53,10 @@ func parse(mode string, args []string) (o options, err error) {
 	flags.StringVar(&o.consumer, "consumer", "", "the class path of the Java consumer (set by the script)")
 	flags.StringVar(&o.commit, "commit", "", "the commit that is tested (set by the script)")
 	flags.StringVar(&o.document, "document", "", "the page that gets the figures (set by the script)")
+	flags.Usage = func() {
+		_, _ = io.WriteString(flags.Output(), help)
+		flags.PrintDefaults()
+	}
 	_ = flags.Parse(args)
 	switch {
 	case flags.NArg() > 0:

@@ -1,0 +1,56 @@
+package main
+
+const runHelp = `Start nodes on this machine, run clients and faults against them, and check every
+response. docs/RELIABILITY.md lists the checks.
+
+The nodes are "onced server" processes on loopback. Proxies between them cut and delay
+their traffic. For faults that need root, each node gets a network namespace or a file
+system of its own. The nodes use the certificates of "onced init", and demand a token.
+
+Clients send each call once, to one node, and record the response in the history. Orders
+are filled by the exchange: a separate process that fills whatever it is asked to, and
+syncs each fill to its ledger. There are two workloads:
+
+  order-once  Gateways compete for orders. They reserve, have the order filled, and commit.
+              Some die before, between or after these steps. A judge settles what they
+              leave behind, from the ledger.
+  mixed       Adds every operation in any order, with right and wrong tokens, requests and
+              versions, with batches and with waits. Leases last from 50 ms, and ttls from
+              200 ms. One namespace asks for redrives, within the rules and against them;
+              the model knows rules 1 to 7, and the simulation checks all eight. In other
+              namespaces an administrator changes policies, redacts, holds and opens.
+
+Faults come one after the other, and each kind comes once before any is repeated. Each
+prints the proof of its effect. After each fault, every node is asked for the latest
+acknowledged outcomes. "onced-chaos faults" lists the faults.
+
+With faults of the archive, the nodes archive to SeaweedFS through a proxy, and a restore is
+rehearsed after each fault. At the end all nodes and disks are destroyed under load, the
+cluster is restored, the missing keys are imported from the ledger, and all orders are
+retried. This needs an onced that was built with -tags chaos.
+
+The calls of --surge are not in the history, and are checked by their effects. With it, the
+nodes have their default timeouts.
+
+The last line is the verdict, and the exit code is 0 only if it begins with PASS. A key that
+the checker cannot decide within --check-within fails the run. A failed run keeps its
+directory, with the history, the nodes' logs and the ledger, and prints the command that
+repeats it. If no order of calls explains the responses, it adds a picture of them.
+"onced-chaos check DIRECTORY" checks a kept history again.`
+
+const faultsHelp = `List the faults that a run can inject. Name them in "onced-chaos run --faults", or name
+one of these sets:
+
+  basic     kills, pauses, restarts, partitions and delays, encrypt and keyless
+  links     delay and reset, which need proxies between the nodes
+  net       partitions, packet loss and interfaces that go down (root)
+  disk      power cuts, and disks that are full, hang, fail or lie (root)
+  power     only the power cuts (root)
+  damage    damaged or deleted data. A node that refuses to start is replaced
+  limit     too few file descriptors, too little processor time or memory (root)
+  clock     a wall clock that is a day off
+  operate   nodes that join, leave or get old data; new certificates and encryption keys
+  commands  leader move, node drain, backup save and node remove, aimed at a sick node.
+            A write must be acknowledged within 10 s after each
+  archive   an S3 server that hangs, fails or cuts uploads. In half of the cases a node is
+            killed meanwhile, and must start without it`

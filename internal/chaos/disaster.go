@@ -1,0 +1,302 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/go-json-experiment/json"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/onced/onced/idem"
+)
+
+// unarchivedOrders is how many new orders are committed after the archive has taken its last
+// object. Without them, the runbook might have nothing to do.
+const unarchivedOrders = 20
+
+// disaster is the end of a run with an archive: all nodes and disks are lost under load, and an
+// operator follows the runbook of docs/backups.md.
+type disaster struct {
+	*runner
+	promised uint64 // by the nodes' status, just before
+	restored restored
+	load     *load // of the restored cluster. It has a history of its own, because the model knows no restore
+}
+
+// loseEverything kills all nodes and deletes their disks. It must be called under load.
+func (r *runner) loseEverything(ctx context.Context) (*disaster, error) {
+	nodes := r.rig.nodes
+	if err := r.awaitRemoval(ctx); err != nil {
+		return nil, err
+	}
+	promised, err := nodes.promisedIndex(ctx)
+	if err != nil {
+		return nil, err
+	}
+	nodes.archive.proxy.spoil(func(*http.Request, *rand.Rand) s3Handler { return swallow })
+	defer nodes.archive.proxy.spoil(nil)
+	if err := r.awaitNewOrders(ctx); err != nil {
+		return nil, err
+	}
+	r.load.pace.rush(ctx)
+	r.to = r.history.now()
+	if _, err := killAll(ctx, r.rig, rand.New(rand.NewPCG(r.Seed, 0))); err != nil {
+		return nil, err
+	}
+	for _, n := range nodes.machines() {
+		// A node that has joined keeps its backups and its witness beside its settings.
+		err = errors.Join(err, os.RemoveAll(n.data()), os.RemoveAll(filepath.Join(nodes.folder, n.ID, "backups")))
+	}
+	r.Progress("all nodes were killed under load, and their disks deleted")
+	return &disaster{runner: r, promised: promised}, err
+}
+
+// awaitRemoval waits until the nodes have removed objects of every kind.
+func (r *runner) awaitRemoval(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, archiveKeep+recoverTime)
+	defer cancel()
+	var deleted map[string]int
+	err := poll(ctx, func() (bool, error) {
+		deleted = r.rig.nodes.archive.proxy.deletions()
+		return min(deleted["bases"], deleted["files"], deleted["segments"]) > 0, nil
+	})
+	r.report.Archive.Removed = deleted["bases"] + deleted["files"] + deleted["segments"]
+	if err != nil {
+		return fmt.Errorf("the nodes have not removed old objects of every kind: %v", deleted)
+	}
+	return nil
+}
+
+// awaitNewOrders waits until unarchivedOrders were granted and committed. Only keys without a
+// creation time count: a restored cluster refuses the others even without the runbook.
+func (r *runner) awaitNewOrders(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, recoverTime)
+	defer cancel()
+	seen, granted, committed := len(r.history.Ops()), map[string]bool{}, 0
+	err := poll(ctx, func() (bool, error) {
+		for _, o := range r.history.Ops()[seen:] {
+			seen++
+			switch {
+			case o.NS != "orders" || birthOf(o.Key) != 0:
+			case o.grants():
+				granted[o.Key] = true
+			case o.Kind == Commit && o.acknowledged() && granted[o.Key]:
+				committed++
+			}
+		}
+		return committed >= unarchivedOrders, nil
+	})
+	if err != nil {
+		return fmt.Errorf("only %d orders were committed in %v while the archive hung", committed, recoverTime)
+	}
+	return nil
+}
+
+// recover restores the cluster, lets the callers retry every order, and checks the outcomes.
+// The clients of the old cluster must have ended.
+func (d *disaster) recover(ctx context.Context) error {
+	history, err := NewHistory(filepath.Join(d.Dir, "history-restored.jsonl"))
+	if err != nil {
+		return err
+	}
+	defer history.Close()
+	caller := &Caller{history: history, http: d.caller.http, timeout: callTime}
+	d.load = &load{caller: caller, nodes: d.rig.nodes, exchange: d.runner.load.exchange}
+	if err := d.restoreCluster(ctx); err != nil {
+		return err
+	}
+	orders := ordersOf(d.history.Ops())
+	if err := d.openNamespace(ctx, orders); err != nil {
+		return err
+	}
+	if err := d.retry(ctx, orders); err != nil {
+		return err
+	}
+	fills, err := ReadLedger(d.fills)
+	if err != nil {
+		return err
+	}
+	d.afterRestore = checkRestored(d.history.Ops(), history.Ops(), fills, d.restored.Index)
+	d.report.Archive.Retried = len(orders)
+	return newHashes().converge(ctx, d.rig.nodes)
+}
+
+// restoreCluster restores the first node, and lets the others join.
+func (d *disaster) restoreCluster(ctx context.Context) (err error) {
+	nodes := d.rig.nodes
+	first := nodes.All[0]
+	if d.restored, err = d.restore(ctx, first, first.data(), d.promised); err != nil {
+		return err
+	}
+	d.Progress("restored index %d from the base of index %d and %d segments: the nodes had that state, %s",
+		d.restored.Index, d.restored.BaseIndex, d.restored.Segments, d.restored.StateHash)
+	if err := errors.Join(nodes.start(first), nodes.awaitReady(ctx, recoverTime, first)); err != nil {
+		return err
+	}
+	for _, n := range nodes.All[1:] {
+		if err := nodes.admit(ctx, n); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ordersOf returns every order that a caller has tried to place, by its key.
+func ordersOf(ops []*Op) map[string]*order {
+	orders := map[string]*order{}
+	for _, o := range ops {
+		if o.NS == "orders" && o.Kind == Reserve && orders[o.Key] == nil {
+			orders[o.Key] = &order{key: o.Key, request: o.Request, alive: map[string]bool{}}
+		}
+	}
+	return orders
+}
+
+// openNamespace imports what the exchange has filled since the hold began, and ends the hold.
+func (d *disaster) openNamespace(ctx context.Context, orders map[string]*order) error {
+	nodes := d.rig.nodes
+	ran, err := d.fillsSinceHold(ctx)
+	if err != nil {
+		return err
+	}
+	if err := d.retryEarly(ctx, ran, orders); err != nil {
+		return err
+	}
+	if !d.SkipImport {
+		if err := d.importFills(ctx, ran); err != nil {
+			return err
+		}
+		d.Progress("imported %d fills from the exchange's book; the restored cluster had refused %d of them as unknown", len(ran), d.report.Archive.Forgotten)
+	}
+	return nodes.operate(ctx, "ns", "open", "orders", "--reason", "all that ran is settled")
+}
+
+func (d *disaster) fillsSinceHold(ctx context.Context) (ran []Fill, err error) {
+	text, err := d.rig.nodes.get(ctx, d.rig.nodes.All[0], "/v1/namespaces/orders")
+	if err != nil {
+		return nil, err
+	}
+	var ns idem.Namespace
+	if err := json.Unmarshal(text, &ns); err != nil {
+		return nil, err
+	}
+	since := parseTime(ns.HeldSince)
+	if since == 0 || since > d.restored.Time.UnixMilli() {
+		return nil, fmt.Errorf("the restored state ends at %v, and the namespace is held since %q", d.restored.Time, ns.HeldSince)
+	}
+	fills, err := ReadLedger(d.fills)
+	for _, f := range fills {
+		if f.Time >= since-mostSkew.Milliseconds() { // the exchange's clock is not log time
+			ran = append(ran, f)
+		}
+	}
+	return ran, err
+}
+
+// retryEarly repeats filled orders before the import, as impatient callers do. None may be granted.
+func (d *disaster) retryEarly(ctx context.Context, ran []Fill, orders map[string]*order) error {
+	rng := rand.New(rand.NewPCG(d.Seed, 1<<43))
+	for _, f := range ran {
+		o := &Op{Client: auditClient, NS: f.NS, Key: f.Key, Kind: Reserve, Request: orders[f.Key].request, AttemptID: newAttempt(rng)}
+		if err := d.load.call(ctx, rng, o); err != nil {
+			return err
+		}
+		if o.grants() {
+			return fmt.Errorf("%s was filled, and the restored cluster granted it again while it was held", f.Key)
+		}
+		if o.Fate == Known && o.Answer.Says == "held" {
+			d.report.Archive.Forgotten++
+		}
+	}
+	if d.report.Archive.Forgotten == 0 {
+		return errors.New("the disaster had no effect: the restored cluster knows every fill")
+	}
+	return nil
+}
+
+// importFills repeats onced import until it takes all keys. It refuses those whose lease still runs.
+func (d *disaster) importFills(ctx context.Context, ran []Fill) error {
+	var rows strings.Builder
+	for _, f := range ran {
+		fmt.Fprintf(&rows, `{"key":%q,"verdict":"committed","response":%s}`+"\n", f.Key, filled(f))
+	}
+	file := filepath.Join(d.Dir, "ran.jsonl")
+	if err := os.WriteFile(file, []byte(rows.String()), 0o600); err != nil {
+		return err
+	}
+	deadline := time.Now().Add(recoverTime)
+	for {
+		err := d.rig.nodes.operate(ctx, "import", "-n", "orders", "--stored", "--from", file)
+		if err == nil || time.Now().After(deadline) || pause(ctx, 500*time.Millisecond) != nil {
+			return err
+		}
+	}
+}
+
+// retry places every order again, through gateways that do not die.
+func (d *disaster) retry(ctx context.Context, orders map[string]*order) error {
+	d.Progress("the namespace is open: the callers retry all %d orders", len(orders))
+	var all errgroup.Group
+	all.SetLimit(24)
+	rng := rand.New(rand.NewPCG(d.Seed, 1<<44))
+	limit := changeTime + time.Duration(len(orders))*10*time.Millisecond
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for _, o := range orders {
+		g := &gateway{load: d.load, order: o, steady: true, rng: rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64()))}
+		all.Go(func() error {
+			g.carryOut(ctx)
+			return ctx.Err()
+		})
+	}
+	if err := all.Wait(); err != nil {
+		return fmt.Errorf("the retries have not ended after %v: %w", limit, err)
+	}
+	return nil
+}
+
+// checkRestored compares the last response for each order in the restored cluster with the
+// exchange's book, and with the outcomes that were acknowledged up to the restored index.
+// Check counts the orders that were filled twice.
+func checkRestored(before, after []*Op, fills []Fill, restoredIndex uint64) *Findings {
+	wanted := map[string]string{} // outcomes, by key
+	for _, o := range before {
+		if o.NS == "orders" && o.acknowledged() && o.Answer.Index <= restoredIndex && o.Answer.Record.settled() && !o.Answer.Unreadable {
+			wanted[o.Key] = o.Answer.Record.outcome()
+		}
+	}
+	isFilled := map[string]bool{}
+	for _, x := range fills {
+		if wanted[x.Key] == "" {
+			wanted[x.Key] = outcome("committed", "", filled(x))
+		}
+		isFilled[x.Key] = true
+	}
+	f := &Findings{}
+	for _, part := range partition(after) {
+		last := part[len(part)-1]
+		want, isDecided := wanted[last.Key]
+		isSettled := last.Fate == Known && last.Answer.Record.settled()
+		switch {
+		case isDecided && !isSettled:
+			f.wrong(&f.LostOutcomes, "orders/%s had the outcome %q, and after the restore: %s", last.Key, want, last)
+		case isDecided && last.Answer.Record.outcome() != want:
+			f.wrong(&f.DifferingReplays, "orders/%s had the outcome %q, and after the restore: %s", last.Key, want, last)
+		case isSettled && (last.Answer.Record.Status == "committed") != isFilled[last.Key]:
+			f.wrong(&f.LostOutcomes, "orders/%s is %s after the restore, and the exchange's book disagrees", last.Key, last.Answer.Record.Status)
+		case isSettled:
+		case last.Fate == Known && last.Answer.Says == "expired" && birthOf(last.Key) != 0:
+			// A UUIDv7 from before a restore never runs. Its caller needs a new key.
+		default:
+			f.wrong(nil, "orders/%s has no outcome after the restore: %s", last.Key, last)
+		}
+	}
+	return f
+}

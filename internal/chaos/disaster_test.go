@@ -1,0 +1,73 @@
+package chaos
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestOutcomesAfterARestoreAreChecked(t *testing.T) {
+	t.Parallel()
+	const plain, uuid = "order-1", "019b6000-0000-7000-8000-000000000000"
+	fill := Fill{ID: 1, NS: "orders", Key: plain, Attempt: "first"}
+	op := func(key, says string, index uint64, record *Seen) []*Op {
+		return []*Op{{NS: "orders", Key: key, Kind: Reserve, Fate: Known, Answer: &Answer{Says: says, Status: 200, Index: index, Record: record}}}
+	}
+	paid, declined := &Seen{Status: "committed", Response: filled(fill)}, &Seen{Status: "failed", ErrorCode: "refused"}
+	for name, c := range map[string]struct {
+		before, after []*Op
+		fills         []Fill
+		wrong         string
+	}{
+		"a fill is replayed":              {nil, op(plain, "replayed", 0, paid), []Fill{fill}, ""},
+		"a fill is unknown":               {nil, op(plain, "held", 0, nil), []Fill{fill}, "had the outcome"},
+		"a fill has lost its response":    {nil, op(plain, "replayed", 0, &Seen{Status: "committed"}), []Fill{fill}, "had the outcome"},
+		"a commit without a fill":         {nil, op(plain, "replayed", 0, paid), nil, "book disagrees"},
+		"a restored failure has changed":  {op(plain, "failed", 100, declined), op(plain, "replayed", 0, &Seen{Status: "failed"}), nil, "had the outcome"},
+		"a later failure may be filled":   {op(plain, "failed", 101, declined), op(plain, "committed", 0, paid), []Fill{fill}, ""},
+		"a restored failure was filled":   {op(plain, "failed", 100, declined), op(plain, "committed", 0, paid), []Fill{fill}, "had the outcome"},
+		"an old UUIDv7 that never ran":    {nil, op(uuid, "expired", 0, nil), nil, ""},
+		"an old UUIDv7 that ran":          {nil, op(uuid, "expired", 0, nil), []Fill{{Key: uuid}}, "had the outcome"},
+		"another key is refused for good": {nil, op(plain, "expired", 0, nil), nil, "no outcome"},
+	} {
+		reasons := strings.Join(checkRestored(c.before, c.after, c.fills, 100).Reasons, "\n")
+		if (reasons == "") != (c.wrong == "") || !strings.Contains(reasons, c.wrong) {
+			t.Errorf("%s: %q, want %q", name, reasons, c.wrong)
+		}
+	}
+}
+
+func TestRestoredStatesAreComparedWithTheTrace(t *testing.T) {
+	t.Parallel()
+	const seven, eight = "0000000000000007", "0000000000000008"
+	dir := t.TempDir()
+	nodes := []*Node{{Log: filepath.Join(dir, "n1.log")}, {Log: filepath.Join(dir, "n2.log")}}
+	var all traces
+	read := func(n *Node, text string) error {
+		if err := os.WriteFile(traceFile(n), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return all.read(nodes)
+	}
+	for _, text := range []string{"7 " + seven + "\n8 0000", "7 " + seven + "\n8 " + eight + "\n"} {
+		if err := read(nodes[0], text); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := all.check(restored{Index: 8, StateHash: eight}, 8); err != nil {
+		t.Error(err)
+	}
+	for says, got := range map[string]restored{
+		"had promised 8":      {Index: 7, StateHash: seven},
+		"the nodes had":       {Index: 8, StateHash: seven},
+		"no node has applied": {Index: 9, StateHash: eight},
+	} {
+		if err := all.check(got, 8); err == nil || !strings.Contains(err.Error(), says) {
+			t.Errorf("%+v: %v, want %q", got, err, says)
+		}
+	}
+	if err := read(nodes[1], "7 "+eight+"\n"); err == nil {
+		t.Error("nodes with different states were not noticed")
+	}
+}
