@@ -14,6 +14,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 	"github.com/spf13/cobra"
 
+	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
 )
@@ -177,6 +178,10 @@ func (a *app) printNamespace(r *apicall.Answer, did string, out output) error {
 	lines := []string{did + "\t" + ns.Name, "version\t" + fmt.Sprint(ns.Version), "created\t" + ns.CreatedAt, "changed\t" + ns.UpdatedAt}
 	if ns.HeldSince != "" {
 		lines = append(lines, "held since\t"+ns.HeldSince+": "+ns.HoldReason)
+	}
+	// A hold begins at the restore, and the keys to import begin long before it.
+	if after, restored := (&fsm.Namespace{HoldReason: ns.HoldReason}).UnknownAfter(); restored {
+		lines = append(lines, "unknown after\t"+idem.Timestamp(after)+": import what ran from this time on")
 	}
 	for _, l := range [][2]string{
 		{"ttl", text(p.TTL)},
