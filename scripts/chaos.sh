@@ -12,7 +12,7 @@
 #   scripts/chaos.sh ci          about ten minutes: all of these; as root also network
 #                                namespaces, disks, 25 power cuts, damage, limits and
 #                                clocks; and starts on 1,000 damaged copies of the data
-#   scripts/chaos.sh brief       the same kinds of faults in a third of the time
+#   scripts/chaos.sh brief       the same, except commands, in a third of the time
 #   scripts/chaos.sh matrix      about ten minutes: one node stays sick, in every way, and
 #                                writes must go on; as root; PARALLEL (6) cells at once
 #   scripts/chaos.sh matrix-ci   a minute: three of those cells, chosen by the seed
@@ -172,7 +172,6 @@ brief)
 	run links 25s basic mixed 7
 	run oversleep 15s oversleep mixed 2 --plaintext
 	run operate 20s operate mixed 5
-	run commands 20s commands mixed 3
 	if $root; then as_root 20s 5 8; else echo "=== network namespaces, disks, limits and clocks: skipped, they need root"; fi
 	;;
 matrix)

@@ -33,5 +33,6 @@ step "mutants" env PART="$(length $((turn % 64))/64 0/1)" scripts/mutants.sh # a
 step "model" model
 step "simulation" simulation
 step "chaos" env DAMAGES="$(length 100 1000)" scripts/chaos.sh "$(length brief ci)"
+step "archive" scripts/chaos.sh "$(length archive-ci archive)" # installs SeaweedFS, and builds the last release
 if $soak; then step "sick nodes" scripts/chaos.sh matrix; fi
 step "whole path" scripts/chaos.sh path-ci

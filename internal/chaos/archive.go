@@ -157,6 +157,8 @@ type restored struct {
 	StateHash string    `json:"stateHash"`
 	BaseIndex uint64    `json:"baseIndex"`
 	Segments  int       `json:"segments"`
+
+	UnknownAfter time.Time `json:"unknownAfter"` // the operator must find out what ran from then on
 }
 
 // restore runs onced backup restore for a node. The state must have the hash that the nodes had

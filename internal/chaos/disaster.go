@@ -11,10 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/go-json-experiment/json"
 	"golang.org/x/sync/errgroup"
-
-	"github.com/onced/onced/idem"
 )
 
 // unarchivedOrders is how many new orders are committed after the archive has taken its last
@@ -159,10 +156,10 @@ func ordersOf(ops []*Op) map[string]*order {
 	return orders
 }
 
-// openNamespace imports what the exchange has filled since the hold began, and ends the hold.
+// openNamespace imports what the exchange has filled since the restored state, and ends the hold.
 func (d *disaster) openNamespace(ctx context.Context, orders map[string]*order) error {
 	nodes := d.rig.nodes
-	ran, err := d.fillsSinceHold(ctx)
+	ran, err := d.recentFills()
 	if err != nil {
 		return err
 	}
@@ -178,22 +175,15 @@ func (d *disaster) openNamespace(ctx context.Context, orders map[string]*order) 
 	return nodes.operate(ctx, "ns", "open", "orders", "--reason", "all that ran is settled")
 }
 
-func (d *disaster) fillsSinceHold(ctx context.Context) (ran []Fill, err error) {
-	text, err := d.rig.nodes.get(ctx, d.rig.nodes.All[0], "/v1/namespaces/orders")
-	if err != nil {
-		return nil, err
-	}
-	var ns idem.Namespace
-	if err := json.Unmarshal(text, &ns); err != nil {
-		return nil, err
-	}
-	since := parseTime(ns.HeldSince)
-	if since == 0 || since > d.restored.Time.UnixMilli() {
-		return nil, fmt.Errorf("the restored state ends at %v, and the namespace is held since %q", d.restored.Time, ns.HeldSince)
+// recentFills returns the fills since the time that the restore has named.
+func (d *disaster) recentFills() (ran []Fill, err error) {
+	since := d.restored.UnknownAfter
+	if since.IsZero() || since.After(d.restored.Time) {
+		return nil, fmt.Errorf("the restored state ends at %v, and the operator is to look for keys from %v on", d.restored.Time, since)
 	}
 	fills, err := ReadLedger(d.fills)
 	for _, f := range fills {
-		if f.Time >= since-mostSkew.Milliseconds() { // the exchange's clock is not log time
+		if f.Time >= since.Add(-mostSkew).UnixMilli() { // the exchange's clock is not log time
 			ran = append(ran, f)
 		}
 	}
