@@ -7,8 +7,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
+	"github.com/onced/onced/client"
 	"github.com/onced/onced/internal/bench"
 	"github.com/onced/onced/internal/localcluster"
 	"github.com/onced/onced/tools/bench/table"
@@ -94,12 +96,17 @@ func (r *runner) archiveAndJoin(ctx context.Context, c *cluster, b *bulk, took f
 		took("a join, from the new node's start to its vote", time.Since(joining))
 		return nil
 	})
+	all := len(k.all)
+	k.all = slices.DeleteFunc(k.all, func(c call) bool { // too slow a machine is a result, and no error
+		return errors.Is(c.err, client.ErrUnavailable) || errors.Is(c.err, client.ErrOverloaded)
+	})
 	t := turn{took: loaded.to.Sub(loaded.from)}
 	if err := errors.Join(err, k.firstFailure(), t.count(k, loaded)); err != nil {
 		return err
 	}
 	r.table.add("guarded operations meanwhile", t.rate(), perSecond,
-		fmt.Sprintf("none failed; p99 %s, worst %s", number(t.p99(), milliseconds), number(ms(table.Quantile(t.latencies, 1)), milliseconds)))
+		fmt.Sprintf("%d of %d got no decision; p99 %s, worst %s", all-len(k.all), all,
+			number(t.p99(), milliseconds), number(ms(table.Quantile(t.latencies, 1)), milliseconds)))
 	return r.reportMemory(c)
 }
 
