@@ -110,8 +110,8 @@ func buildImage(binary, arch string) (v1.Image, error) {
 	return mutate.AppendLayers(image, layer)
 }
 
-// systemRoots returns Mozilla's root certificates in PEM, for a gateway with an https
-// upstream. They come from a Go module, so they do not depend on the machine.
+// systemRoots returns Mozilla's root certificates in PEM, for S3 and for a gateway with an
+// https upstream. They come from a Go module, so they do not depend on the machine.
 func systemRoots() (roots []byte) {
 	for root := range bundle.Roots() {
 		if root.Constraint == nil { // PEM cannot express a partial distrust

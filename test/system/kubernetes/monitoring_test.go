@@ -88,8 +88,8 @@ func fillAQuota(o operator, s *shop) {
 		for _, panel := range dashboard.Panels {
 			for _, target := range panel.Targets {
 				expr := strings.NewReplacer("$job", "onced/onced", "$__rate_interval", "1m").Replace(target.Expr)
-				// These are about faults, which have not happened.
-				mayBeEmpty := strings.HasSuffix(expr, "> 0") || regexp.MustCompile("conflict|overloaded|uncertain_total|resolved_total|replayed").MatchString(expr)
+				// These are about faults, which have not happened, and about the archive, which is off.
+				mayBeEmpty := strings.HasSuffix(expr, "> 0") || regexp.MustCompile("conflict|overloaded|uncertain_total|resolved_total|replayed|archive").MatchString(expr)
 				o.until("the dashboard has "+expr, func() bool { n := series(expr); return n > 0 || n == 0 && mayBeEmpty })
 			}
 		}
