@@ -110,7 +110,7 @@ func (r *Rule) follows(c Caller) error {
 		}
 	case CallerFunction:
 		if r.Caller.Func == nil {
-			return errors.New(`caller "function" needs a middleware with Rule.Caller.Func`)
+			return errors.New(`"function" needs a middleware that has a caller function (in Go, Rule.Caller.Func); a gateway takes header:NAME, whoami:PATH#POINTER or none`)
 		}
 	}
 	return nil

@@ -342,3 +342,38 @@ func TestCaller_Trades(t *testing.T) {
 		b.want(t, user, "", 1)
 	}
 }
+
+// A guard that cannot follow its namespace is told only what would help.
+func TestCaller_RefusalNamesWhatIsNeeded(t *testing.T) {
+	t.Parallel()
+	const middleware = "a middleware that has the caller function"
+	none := gateway.Caller{Kind: gateway.CallerNone}
+	for _, c := range []struct {
+		name, former, now string
+		guard             func(*testing.T) guarding
+		own               gateway.Caller
+		want              string
+	}{
+		{"function, and no rule", "", "function", asProxy, gateway.Caller{}, middleware},
+		{"function, and another rule", "", "function", asProxy, none, middleware},
+		{"a former function", "function", "none", asProxy, none, middleware},
+		{"a header", "", "header:X-User-Id", asProxy, gateway.Caller{}, "--trusted-proxies"},
+		{"a path to ask", "", "whoami:/me#/id", asMiddleware, gateway.Caller{}, "a gateway"},
+		{"a rule that a flag can set", "", "whoami:/me#/id", asProxy, none, "--caller whoami:/me#/id"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			var shop till
+			n := newCluster(t)
+			if c.former != "" {
+				f, _ := asMiddleware(t)(n, shop.ring, gateway.Rule{Caller: byWho})
+				f.is(f.pay("order-0001", "Who: ann"), 200, "")
+			}
+			n.policy(t, "default", fmt.Sprintf(`{"caller":%q}`, c.now))
+			f, _ := c.guard(t)(n, shop.ring, gateway.Rule{Caller: c.own})
+			err := f.guard.Check(t.Context())
+			if policy, ok := errors.AsType[*gateway.PolicyError](err); !ok || !strings.HasPrefix(policy.Command, c.want) {
+				t.Errorf("got %v, want the remedy %q", err, c.want)
+			}
+		})
+	}
+}

@@ -64,16 +64,20 @@ func (n *namespace) agree(ctx context.Context, p *policy, r *Rule) (*policy, err
 	case p.callers.unknown != nil:
 		return nil, &PolicyError{n.Namespace(), "identifies callers in a way that this version does not know: " + p.callers.unknown.Error(), "onced ns set " + n.Namespace() + " --caller RULE"}
 	case own != "" && own != now:
-		return nil, &PolicyError{n.Namespace(), "identifies callers by " + now + ", and this gateway by " + own, "--caller " + now}
+		mend := "--caller " + now
+		if now == CallerFunction { // no flag can supply a function
+			mend = neededToFollow(p.callers.now)
+		}
+		return nil, &PolicyError{n.Namespace(), "identifies callers by " + now + ", and this gateway by " + own, mend}
 	}
 	if err := r.follows(p.callers.now); err != nil {
-		return nil, &PolicyError{n.Namespace(), "identifies callers by " + now + ", and this gateway cannot: " + err.Error(), "--trusted-proxies, or another gateway"}
+		return nil, &PolicyError{n.Namespace(), "identifies callers by " + now + ", and this gateway cannot: " + err.Error(), neededToFollow(p.callers.now)}
 	}
 	for _, former := range p.callers.formers {
 		if err := r.follows(former); err != nil {
 			return nil, &PolicyError{
 				n.Namespace(), "has records from when callers were identified by " + former.String() + ", and this gateway cannot: " + err.Error(),
-				"what that took, until those records are gone; or use a new namespace",
+				neededToFollow(former),
 			}
 		}
 	}
@@ -81,6 +85,18 @@ func (n *namespace) agree(ctx context.Context, p *policy, r *Rule) (*policy, err
 		n.tellCallers(&p.callers, own)
 	}
 	return p, nil
+}
+
+// neededToFollow says what a guard needs that cannot identify callers by c.
+func neededToFollow(c Caller) string {
+	const elsewhere = ". Another service needs a namespace of its own. Do not move the same service there: its retries would run again"
+	switch c.Kind {
+	case CallerFunction:
+		return "a middleware that has the caller function, in place of this guard" + elsewhere
+	case CallerWhoami:
+		return "a gateway, in place of this middleware" + elsewhere
+	}
+	return "--trusted-proxies, and the addresses of the proxies that set " + c.Name
 }
 
 // inTurn lets one request at a time ask the cluster to store a rule, and the others use its result.
