@@ -565,6 +565,13 @@ class Namespaces(unittest.TestCase):
             self.set_rule(rule)
             self.assertEqual((self.post(caller).status, self.handle.call_count), (status, 1), rule)
 
+    def test_a_new_rule_is_recommended_only_if_it_would_help(self):
+        for rule, helps in ("header:X-User-Id", False), ("none", True):
+            self.set_rule(rule)
+            with self.assertLogs("onced") as logged:
+                self.assertEqual(self.post(mock.AsyncMock(return_value=7)).status, 503)
+            self.assertEqual("--caller function" in str(logged.output), helps, logged.output)
+
     def test_no_probe_settles_the_attempt_of_another_caller(self):
         self.set_rule("")
         epoch = run(self.client._cluster.namespace())["callerEpoch"]

@@ -132,6 +132,16 @@ test("records of a caller function do not run again without it", async (t) => {
   }
 });
 
+test("a new caller rule is recommended only if it would help", async (t) => {
+  const said = warnings(t);
+  for (const [caller, helps] of [["header:X-User-Id", false], ["none", true]]) {
+    const client = await newClient();
+    await api("PUT", client.cluster.nodes.namespace, JSON.stringify({ caller }));
+    assert.equal((await idempotent(client, { caller: () => 7 }, never)(request(newKey()))).status, 503);
+    assert.equal(said.at(-1).includes("--caller function"), helps, said.at(-1));
+  }
+});
+
 test("records and refusals have a correlation id", async () => {
   const client = await newClient(), guarded = idempotent(client, { caller: "none", maxBody: 1 }, paid);
   for (const [sent, want] of [["trace 1", /^trace 1$/], ...["", "é", "x".repeat(129)].map((bad) => [bad, /^[\da-f]{32}$/])]) {

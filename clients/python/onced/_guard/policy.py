@@ -62,7 +62,7 @@ class Policies:
         if foreign:
             warn_once('namespace %s names records by the caller rule "%s", so this service with "%s" would run their retries again. '
                       "Serve it by that rule while it has such records, or use another namespace", name, foreign[0], self._rule, level=logging.ERROR)
-        if differs:
+        elif differs:  # beside foreign records, the command would only stop the guards that wrote them
             warn_once('namespace %s tells callers apart by "%s", and this service by "%s". Use another namespace, or: onced ns set %s --caller %s',
                       name, rule, self._rule, name, self._rule, level=logging.ERROR)
         if foreign or differs:

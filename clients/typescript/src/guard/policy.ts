@@ -54,7 +54,7 @@ export class Policies {
       cluster.warn(`namespace ${name} names records by the caller rule "${foreign}", so this service with "${own}" would run their retries again. `
         + "Serve it by that rule while it has such records, or use another namespace");
     }
-    if (differs) cluster.warn(`namespace ${name} identifies callers by "${rule}", and this service by "${own}": use another namespace, or ${command}`);
+    if (differs && !foreign) cluster.warn(`namespace ${name} identifies callers by "${rule}", and this service by "${own}": use another namespace, or ${command}`);
     if (foreign || differs) {
       throw new Refused("idempotency_unavailable", "the service and its namespace identify callers in different ways; nothing was run");
     }
