@@ -216,10 +216,11 @@ func (a *app) printHealth(s *idem.ClusterStatus) {
 		if last := time.Duration(n.LastContactMs) * time.Millisecond; last >= time.Second {
 			heard = span(last) + " ago"
 		}
-		if n.Drained {
+		detail := cmp.Or(n.Sickness, n.Detail)
+		if n.Drained && !strings.HasPrefix(detail, "drained") {
 			role += ", drained"
 		}
-		if detail := cmp.Or(n.Sickness, n.Detail); detail != "" {
+		if detail != "" {
 			role += ", " + detail
 		}
 		lines = append(lines, strings.Join([]string{n.ID, role, ifKnown(n.Lag, ""), heard, orDash(n.Version)}, "\t"))

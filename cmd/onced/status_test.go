@@ -79,6 +79,21 @@ func TestStatusShowsTheNodesWhenNoKeysCanBeListed(t *testing.T) {
 	}
 }
 
+func TestStatusSaysOnceThatANodeIsDrained(t *testing.T) {
+	t.Parallel()
+	for detail, want := range map[string]string{
+		"drained: onced node drain n1 --undo": "follower, drained: onced node drain n1 --undo ",
+		"is being removed":                    "follower, drained, is being removed ",
+		"":                                    "follower, drained ",
+	} {
+		node := newStatusNode(t, `{"leader":"n2","quorum":{"voters":3,"reachable":3,"needed":2},"nodes":[`+
+			`{"id":"n1","role":"follower","voter":true,"drained":true,"detail":"`+detail+`"}]}`)
+		if got := runCommand(t, nil, "", "status", "--endpoints", node); !strings.Contains(got.stdout, want) {
+			t.Errorf("%+v, want %s", got, want)
+		}
+	}
+}
+
 func TestStatusCountsAFullNodeBesideTwoDeadOnes(t *testing.T) {
 	t.Parallel()
 	got := healthLine(&idem.ClusterStatus{Quorum: idem.Quorum{Voters: 3, Needed: 2}, Nodes: []idem.NodeStatus{

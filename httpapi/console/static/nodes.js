@@ -61,7 +61,7 @@ export function nodeTable(all) {
     ...more([['Safe to stop', 'wide'], ['Version', 'wide'], ['Address', 'wide']]),
   ], picture.cluster.nodes.map((n) => h('tr',
     h('td', h('b', n.id), n.id === picture.node && h('span.dim.wide', ' this one')),
-    h('td', tag(n.role), n.drained && h('span.dim', ' drained'), n.detail && h('span.dim', ` ${n.detail}`)),
+    h('td', tag(n.role), n.drained && !n.detail?.startsWith('drained') && h('span.dim', ' drained'), n.detail && h('span.dim', ` ${n.detail}`)),
     h('td.num', { title: 'log entries' }, n.lag < 0 ? '–' : count(n.lag)),
     h('td.num', heard(n)),
     h(all ? 'td.num' : 'td.num.wide', clock(n)),
