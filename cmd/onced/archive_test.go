@@ -124,6 +124,30 @@ func notRestored(t *testing.T, args ...string) ran {
 	return got
 }
 
+// From another site, the nodes of a cluster may be out of reach while it runs.
+func TestARestoreWarnsOfAnArchiveThatGrows(t *testing.T) {
+	t.Parallel()
+	url := t.TempDir()
+	former := startArchiving(t, t.TempDir(), url)
+	former.run("default", "before-0001")
+	warnings := func(meanwhile func()) string {
+		var stderr strings.Builder
+		a := &app{stdout: io.Discard, stderr: &stderr}
+		source, err := a.chooseArchived(t.Context(), url, &restoreFlags{})
+		noError(t, err)
+		meanwhile()
+		source.describe(a, &restoreReport{})
+		return stderr.String()
+	}
+	if got := warnings(func() { former.run("default", "during-0001") }); !strings.Contains(got, former.id+" still runs") {
+		t.Errorf("a running cluster: %q", got)
+	}
+	former.stop()
+	if got := warnings(func() {}); strings.Contains(got, "still runs") {
+		t.Errorf("a stopped cluster: %q", got)
+	}
+}
+
 func TestRestoreFromAnArchive(t *testing.T) {
 	t.Parallel()
 	url := t.TempDir()

@@ -24,10 +24,11 @@ func (a *app) chooseArchived(ctx context.Context, arg string, flags *restoreFlag
 			return nil, usagef("--until %s: %v", quote(flags.until), err)
 		}
 	}
-	_, clusters, err := a.scanArchive(ctx, arg)
+	from, clusters, err := a.scanArchive(ctx, arg)
 	if err != nil {
 		return nil, err
 	}
+	flags.look.FromArchive = from.String()
 	c, err := restore.Choose(clusters, flags.clusterID)
 	if err != nil {
 		return nil, unchanged(err)
@@ -59,6 +60,10 @@ func (s *archiveSource) describe(a *app, report *restoreReport) string {
 	}
 	for _, difference := range s.got.Differences {
 		fmt.Fprintf(a.stderr, "warning: %s; another node's objects were used\n", difference)
+	}
+	if s.job.HasGrown(s.ctx) { // its nodes may be out of this machine's reach
+		fmt.Fprintf(a.stderr, "warning: cluster %s still runs: its archive has grown during this restore. "+
+			"Unless this is a drill, stop all its nodes and restore again, or both clusters grant the same keys\n", s.job.ID)
 	}
 	report.StateHash, report.BaseIndex, report.Segments = stateHashText(s.got.StateHash), s.got.Base.Index, s.got.Segments
 	return fmt.Sprintf("From the archive of cluster %s: base of index %d, then %d segments; state hash %s.\n",

@@ -119,7 +119,6 @@ func (a *app) restore(cmd *cobra.Command, arg string, flags *restoreFlags) error
 // openRestoreSource opens what an argument names. The caller must call done.
 func (a *app) openRestoreSource(cmd *cobra.Command, arg string, flags *restoreFlags) (from restoreSource, done func(), err error) {
 	if isArchive(arg) {
-		flags.look.FromArchive = true
 		from, err = a.chooseArchived(cmd.Context(), arg, flags)
 		return from, func() {}, err
 	}

@@ -132,12 +132,13 @@ func TestARestoreWarnsOfANewerArchive(t *testing.T) {
 		cluster string
 		says    string
 	}{
-		"it is newer":        {Look{Config: Config{archive: archiveUpTo(8, now)}}, "c0ffee", "cluster c0ffee up to index 8"},
-		"it is as old":       {Look{Config: Config{archive: archiveUpTo(7, now)}}, "c0ffee", ""},
-		"a later cluster":    {Look{Config: Config{archive: archiveUpTo(2, now.Add(time.Second))}}, "beef", "cluster c0ffee up to index 2"},
-		"an earlier cluster": {Look{Config: Config{archive: archiveUpTo(8, now.Add(-time.Second))}}, "beef", ""},
-		"it is unknown":      {Look{Config: Config{archive: refusingArchive()}}, "c0ffee", "may be newer"},
-		"it is the source":   {Look{Config: Config{archive: archiveUpTo(8, now)}, FromArchive: true}, "c0ffee", ""},
+		"it is newer":          {Look{Config: Config{archive: archiveUpTo(8, now)}}, "c0ffee", "cluster c0ffee up to index 8"},
+		"it is as old":         {Look{Config: Config{archive: archiveUpTo(7, now)}}, "c0ffee", ""},
+		"a later cluster":      {Look{Config: Config{archive: archiveUpTo(2, now.Add(time.Second))}}, "beef", "cluster c0ffee up to index 2"},
+		"an earlier cluster":   {Look{Config: Config{archive: archiveUpTo(8, now.Add(-time.Second))}}, "beef", ""},
+		"it is unknown":        {Look{Config: Config{archive: refusingArchive()}}, "c0ffee", "may be newer"},
+		"it is the source":     {Look{Config: Config{archive: archiveUpTo(8, now)}, FromArchive: "memory"}, "c0ffee", ""},
+		"a copy is the source": {Look{Config: Config{archive: archiveUpTo(8, now)}, FromArchive: "/mnt/copy"}, "c0ffee", "the archive is newer"},
 	} {
 		var warned string
 		c.look.Context, c.look.Clock, c.look.Warn = t.Context(), now, func(s string) { warned += s }

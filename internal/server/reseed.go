@@ -28,7 +28,10 @@ type Look struct {
 
 	FarAhead      bool // log time may begin more than a day ahead of the clock
 	IgnoreRunning bool // nodes that run cause a warning, and no refusal
-	FromArchive   bool // the data comes from an archive, so no newer one is looked for
+
+	// FromArchive is the URL of the archive that the data comes from, if any. It may be an old copy
+	// of the node's archive, or the one that the node had before.
+	FromArchive string
 
 	Outline cluster.Outline // the last one that Approve saw
 }
@@ -71,7 +74,7 @@ const archiveLookLimit = 15 * time.Second
 
 // warnOfNewerArchive warns if the node's archive goes further than the data.
 func (l *Look) warnOfNewerArchive(o cluster.Outline) {
-	if l.FromArchive || l.Config.archive == nil {
+	if l.Config.archive == nil || l.Config.archive.Target.String() == l.FromArchive {
 		return
 	}
 	ctx, cancel := context.WithTimeout(l.Context, archiveLookLimit)

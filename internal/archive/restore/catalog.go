@@ -141,6 +141,16 @@ func (c *Cluster) closeGaps(ctx context.Context) error {
 	return err
 }
 
+// HasGrown reports whether a node has written a further segment since the scan. It asks only for
+// the next one of each node. An archive that cannot be read has not grown.
+func (c *Cluster) HasGrown(ctx context.Context) (grown bool) {
+	for _, in := range c.instances {
+		next := fmt.Sprintf("%s%020d-", in.owner.Prefix(archive.KindSegment), in.end.Index+1)
+		_ = list(ctx, c.from, next, func(archive.Name, int64) { grown = true })
+	}
+	return grown
+}
+
 // Gap is a run of entries that no segment has.
 type Gap struct{ First, Last uint64 }
 
