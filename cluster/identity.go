@@ -62,8 +62,8 @@ type identity struct {
 	// have no data yet. Until it has, an empty log is not a loss.
 	Joined  uint64 `json:"joined,omitzero"`
 	Joining bool   `json:"joining,omitzero"`
-	// Unchecked has, for each witnessPlace that could not be read when the node took part, where
-	// the data ended then. OldCopy is set once such a place has objected: then the node does not start.
+	// Unchecked has, for each witnessPlace or archive that could not be read when the node took part,
+	// where the data ended then. OldCopy is set once such a place has objected: then the node does not start.
 	Unchecked map[string]uint64 `json:"unchecked,omitempty"`
 	OldCopy   oldCopy           `json:"oldCopy,omitzero"`
 

@@ -164,6 +164,9 @@ func (n *Node) open(ctx context.Context) (err error) {
 	if err := n.openWitness(); err != nil {
 		return err
 	}
+	if err := n.archiver.checkData(ctx); err != nil {
+		return err
+	}
 	n.greeter = &greeter{cfg: n.cfg, id: n.id}
 	unchecked := n.id.get().Initialised && n.witness.uncheckedPlace() != nil
 	n.greeter.waits.Store(unchecked)

@@ -39,6 +39,8 @@ type shared struct {
 	ledger  *ledger
 	log     *slog.Logger
 	written *prometheus.CounterVec
+
+	dataCheck *pendingCheck
 }
 
 // NewWriter reads the bookmark in dataDir. It does not call the target.
@@ -60,6 +62,7 @@ func NewWriter(s Settings, nodeID, dataDir string, source Source, log *slog.Logg
 	w.metrics = []prometheus.Collector{written, lag}
 
 	common := shared{Settings: s, source: source, dataDir: dataDir, guard: &fsguard.Guard{}, ledger: w.ledger, log: log, written: written}
+	common.dataCheck = &pendingCheck{}
 	w.segments.shared = common
 	w.segments.bookmark.open(dataDir, s.Target.String(), log)
 	w.bases = baseWriter{shared: common, nodeID: nodeID, hashes: map[string]string{}}
@@ -107,6 +110,9 @@ func (w *Writer) Collect(ch chan<- prometheus.Metric) {
 }
 
 func (s *shared) put(ctx context.Context, name Name, content io.ReaderAt, size int64) error {
+	if err := s.dataCheck.pass(ctx, s.Target); err != nil {
+		return err
+	}
 	if err := s.Target.Put(ctx, name.String(), content, size); err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/internal/archive/restore"
 	"github.com/onced/onced/internal/backup"
 	"github.com/onced/onced/internal/cmdline"
 	"github.com/onced/onced/internal/fsguard"
@@ -34,6 +35,22 @@ func (c *Config) newestBackupOf(clusterID string) backup.Scheduled {
 	return b
 }
 
+// archivedUpTo returns the last index of a cluster in the node's archive, or 0.
+func (c *Config) archivedUpTo(clusterID string) (uint64, error) {
+	if c.archive == nil {
+		return 0, nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), archiveLookLimit)
+	defer cancel()
+	clusters, err := restore.Scan(ctx, c.archive.Target)
+	for _, found := range clusters {
+		if found.ID == clusterID {
+			return found.End.Index, nil
+		}
+	}
+	return 0, err
+}
+
 // refuseOldCopy asks the other members, and returns the refusal with the best way on.
 func (c *Config) refuseOldCopy(ctx context.Context, certificates *pki.Source, old *cluster.OldCopyError) error {
 	own, _ := cluster.StandingOf(c.DataDir)
@@ -43,7 +60,7 @@ func (c *Config) refuseOldCopy(ctx context.Context, certificates *pki.Source, ol
 
 // wayOn returns what to do with a node whose data is an old copy. It is the first of these
 // that applies, because each loses more than the one before: join a current majority, recover
-// a node with newer data, restore a newer backup, recover this data.
+// a node with newer data, restore the archive or a backup if that is newer, recover this data.
 //
 // A node that responds need not be current. It may have been down for long, or be an old
 // copy too, with a backup directory that could not tell.
@@ -83,13 +100,19 @@ func (c *Config) wayOn(own cluster.Standing, old *cluster.OldCopyError, others [
 
 	gone := cmp.Or(strings.Join(otherIDs(own), ","), "none")
 	where, last := "on ONE of them ", "recover from this data: onced recover"+c.Flags+" --gone "+gone
+	archived, unread := c.archivedUpTo(own.ClusterID)
 	switch b := c.newestBackupOf(own.ClusterID); {
+	case archived > max(old.Has, best.Progress, b.Index):
+		last = "empty the data directory, and restore the archive, which is newer: onced backup restore " + cmdline.Quote(c.archive.Target.String()) + " --cluster-id " + own.ClusterID + c.Flags
 	case best.Progress > old.Has && best.Progress >= b.Index:
 		where, last = "on "+best.NodeID+": ", "onced recover"
 	case b.Index > old.Has:
 		last = "empty the data directory, and restore the newer backup: onced backup restore " + cmdline.Quote(b.Path) + c.Flags
 	}
 	last += "\n  the namespaces are then held, until you have imported what ran since"
+	if unread != nil {
+		last += "\n  the archive may be newer, so look first: onced backup inspect " + cmdline.Quote(c.archive.Target.String())
+	}
 	behind := fmt.Sprintf("the nodes that respond (%s) lack entries too: the newest ends at %d", names, best.Progress)
 	switch {
 	case majority:

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/internal/backup"
@@ -51,6 +52,16 @@ func TestTheWayOnFromAnOldCopy(t *testing.T) {
 		own := cluster.Standing{NodeID: "n1", ClusterID: "c0ffee", Members: x.members}
 		if got := c.wayOn(own, &cluster.OldCopyError{Had: 100, Has: x.index}, x.others); !strings.Contains(got, x.want) {
 			t.Errorf("%q, want %q", got, x.want)
+		}
+	}
+}
+
+func TestAnOldCopyIsSentToANewerArchive(t *testing.T) {
+	c := Config{archive: archiveUpTo(80, time.Now())}
+	own := cluster.Standing{NodeID: "n1", ClusterID: "c0ffee", Members: []cluster.Member{{ID: "n1"}}}
+	for has, want := range map[uint64]string{79: "onced backup restore memory --cluster-id c0ffee", 80: "onced recover --gone none"} {
+		if got := c.wayOn(own, &cluster.OldCopyError{Had: 100, Has: has}, nil); !strings.Contains(got, want) {
+			t.Errorf("%q, want %q", got, want)
 		}
 	}
 }
