@@ -62,6 +62,7 @@ type line struct {
 	riders   list.List // oldest first
 	bytes    int
 	patience time.Duration // the least of its riders since it was last empty
+	wait     time.Duration // likewise, of longestWait
 }
 
 // flight is a request that is under way.
@@ -117,6 +118,9 @@ func (l *lane) line(claims bool) *line {
 func (q *line) add(x *rider) {
 	if q.riders.Len() == 0 || x.patience < q.patience {
 		q.patience = x.patience
+	}
+	if q.riders.Len() == 0 || x.longestWait() < q.wait {
+		q.wait = x.longestWait()
 	}
 	x.place = q.riders.PushBack(x)
 	q.bytes += x.size()
@@ -174,7 +178,7 @@ func (l *lane) due(claims bool) (at time.Time, ok bool) {
 	}
 	// A node that decides nothing can still replay, so no try spends all its time here.
 	oldest := q.riders.Front().Value.(*rider)
-	return earlier(at, l.e.waitEnds(oldest.queued, q.patience)), true
+	return earlier(at, l.e.waitEnds(oldest.queued, q.wait)), true
 }
 
 // advance sends all that is due, and sets the timer for the rest. It needs the lock of the lanes.

@@ -41,6 +41,10 @@ type rider struct {
 
 func (x *rider) size() int { return len(x.body) + itemOverhead }
 
+// longestWait is the patience of x, unless that would leave it no time to be sent. Patience follows
+// from the first try of a call, and each silent node halves the timeout of the next try.
+func (x *rider) longestWait() time.Duration { return min(x.patience, x.limit/2) }
+
 // endsAt returns when the try times out, if e makes no more progress.
 func (x *rider) endsAt(e *endpoint) time.Time {
 	if !x.ends.IsZero() {

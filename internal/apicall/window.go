@@ -21,6 +21,7 @@ type window struct {
 	claims  int           // 0: no limit
 	shrunk  time.Time     // when it last became smaller
 	fastest time.Duration // the quickest decision since then, or since it began to limit; 0: none yet
+	outage  bool          // the last node that responded knew no leader
 }
 
 func (w *window) limits() bool { return w.room(0) < math.MaxInt }
@@ -48,10 +49,13 @@ func (w *window) hear(f *flight, underWay int, now time.Time, a *Answer, err err
 	if !undecided && w.claims > 0 && !f.began.Before(w.shrunk) && (w.fastest == 0 || took < w.fastest) {
 		w.fastest = took
 	}
+	if a != nil {
+		w.outage = a.Header.Get("Onced-Leader") == ""
+	}
 	switch {
+	case w.outage: // timeouts at the other nodes are no congestion, and claims that hang must not keep replays out
+		w.claims = 0
 	case a == nil && !errors.Is(err, context.DeadlineExceeded):
-	case a != nil && a.Header.Get("Onced-Leader") == "":
-		w.claims = 0 // an outage: claims that hang must not keep replays out
 	case f.began.Before(w.shrunk): // it has met the queue of a larger window
 	case undecided && took > f.patience:
 		w.shrink(smallestWindow, now)
