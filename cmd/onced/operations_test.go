@@ -65,7 +65,7 @@ func TestOperationsNamesRealMetrics(t *testing.T) {
 	}
 	text := string(b)
 	// Two nodes, for the figures about peers.
-	endpoints, _ := startDev(t, "--nodes", "2", "--port", strconv.Itoa(freeBlock(t, 2)))
+	endpoints, _ := startDev(t, "--nodes", "2", "--port", strconv.Itoa(freeBlock(t, 2)), "--data-dir", t.TempDir(), "--archive", t.TempDir())
 	if got := runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", endpoints[0]); got.code != exitOK {
 		t.Fatalf("%+v", got)
 	}
