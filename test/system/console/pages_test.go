@@ -134,6 +134,7 @@ func TestTheReachOfARestoreIsShown(t *testing.T) {
 			_, node := serve(t, state)
 			open(t, node, "#/").shows(".pair", want.reach)
 			b := open(t, node, "#/nodes")
+			b.do(chromedp.EmulateViewport(1440, 900)) // a narrow page leaves out columns
 			b.shows("dl", want.reach)
 			b.shows("table", want.node)
 			if loses := get[bool](b, `document.querySelector('dl').textContent.includes('loses')`); loses != (state == "archive-lag") {
