@@ -294,7 +294,7 @@ func (c *cluster) leader() int {
 // no further page. The settings are those that users copy, with TLS and a token.
 func TestOneOutageIsOnePage(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t)
+	c := startCluster(t, "--archive", t.TempDir())
 	c.use()
 	pager := newPager(t)
 	g := c.startGateway("shop", service(t), "127.0.0.1")
