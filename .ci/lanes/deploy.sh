@@ -6,7 +6,7 @@ kubernetes() {
 	ONCED_LONG=$(length 0 1) deploy/test.sh
 }
 
-step "console" scripts/console.sh
+in_turn 1 "console" scripts/console.sh
 step "monitoring" scripts/monitoring.sh
-step "kubernetes" kubernetes
+in_turn 3 "kubernetes" kubernetes
 if $soak; then step "upgrades" scripts/upgrade.sh; fi

@@ -35,4 +35,4 @@ step "simulation" simulation
 step "chaos" env DAMAGES="$(length 100 1000)" scripts/chaos.sh "$(length brief ci)"
 step "archive" scripts/chaos.sh "$(length archive-ci archive)" # installs SeaweedFS, and builds the last release
 if $soak; then step "sick nodes" scripts/chaos.sh matrix; fi
-step "whole path" scripts/chaos.sh path-ci
+in_turn 3 "whole path" scripts/chaos.sh path-ci

@@ -105,12 +105,12 @@ step "packages" packages
 step "s3 server" scripts/seaweedfs.sh
 step "build" build
 step "vet" go vet ./...
-step "other platforms" other_platforms
+in_turn 0 "other platforms" other_platforms
 step "gofumpt" formatted
 step "staticcheck" go tool staticcheck ./...
 step "test" reported "$work/test.log" go test ./... -v
 step "long tests" long_tests
-step "race" race
+in_turn 1 "race" race
 step "benchmark" benchmark
-step "grpc" grpc
+in_turn 0 "grpc" grpc
 if $soak; then step "fuzz" scripts/fuzz.sh 20s; fi

@@ -38,4 +38,4 @@ jobs:
           LANE: ${{ matrix.lane }}
         run: |
           sudo git config --system safe.directory '*'
-          sudo env "PATH=$PATH" .ci/run "$LANE"
+          sudo env "PATH=$PATH" STEPS='.*' .ci/run "$LANE"
