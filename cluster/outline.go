@@ -66,7 +66,7 @@ func (r Reseed) approve(m *fsm.Machine, o *Outline) error {
 
 // RecordVisitor is called for every record of a rehearsal. ended means that its retention
 // ends before the new cluster begins.
-type RecordVisitor func(m *fsm.Machine, record *fsm.Record, ended bool)
+type RecordVisitor = func(m *fsm.Machine, record *fsm.Record, ended bool)
 
 // Rehearse makes the checks of FromBackup, and writes nothing.
 func (r Reseed) Rehearse(self Member, backup io.Reader, each RecordVisitor) error {

@@ -9,7 +9,7 @@ step "java" env ONCED_LONG="$(length 0 1)" scripts/java.sh
 in_turn 3 "spring kafka" env ONCED_LONG="$(length 0 1)" scripts/spring-kafka.sh 3.5 4
 in_turn 0 "conformance" scripts/conformance.sh
 in_turn 2 "generators" scripts/generators.sh
-in_turn 2 "compatibility" env SOME="$(length 1 0)" scripts/compat.sh
+step "compatibility" env SOME="$(length 1 0)" scripts/compat.sh
 in_turn 3 "installs" scripts/installs.sh
 if $soak; then
 	step "kafka example" scripts/spring-kafka.sh example
