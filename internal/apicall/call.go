@@ -120,11 +120,14 @@ func (s *Caller) try(ctx context.Context, p *pacer, r *Request, t *attemptLog, a
 			return s.leaveUnexpected(e, t, p, err)
 		}
 		s.keep(p)
-		s.Token.accepted(a.token)
-		s.learn(e, a)
 		if !t.reads && (!r.Claims || a.Status == http.StatusCreated) { // a replay needs no quorum
 			e.progressed()
 		}
+		if a.repeats {
+			return true, nil
+		}
+		s.Token.accepted(a.token)
+		s.learn(e, a)
 		if !t.reads {
 			s.follow(e, a.Header)
 		}

@@ -33,8 +33,23 @@ type lanes struct {
 	closed time.Time        // until then all tries go alone
 	width  width
 
-	soon   chan struct{} // see shortly
-	soonAt time.Time
+	soon, patient alarm // see shortly
+}
+
+// alarm is a timer that many riders share.
+type alarm struct {
+	rings chan struct{}
+	at    time.Time
+}
+
+// after returns a channel that is closed within d to twice d.
+func (a *alarm) after(now time.Time, d time.Duration) <-chan struct{} {
+	if a.at.Sub(now) < d {
+		rings := make(chan struct{})
+		time.AfterFunc(2*d, func() { close(rings) })
+		a.rings, a.at = rings, now.Add(2*d)
+	}
+	return a.rings
 }
 
 // laneID names a lane. Renewals have one of their own, so that nothing else delays them.
@@ -90,15 +105,13 @@ func (s *Caller) lane(e *endpoint, id laneID) *lane {
 	return l
 }
 
-// shortly returns a channel that is closed within linger to twice linger. Most riders have their
-// answer by then, so they share its timer and need none of their own. It needs the lock.
-func (ls *lanes) shortly(now time.Time) <-chan struct{} {
-	if ls.soonAt.Sub(now) < linger {
-		soon := make(chan struct{})
-		time.AfterFunc(2*linger, func() { close(soon) })
-		ls.soon, ls.soonAt = soon, now.Add(2*linger)
+// shortly returns a channel that is closed well before a try with this limit ends. Most riders have
+// their answer by then, so they share its timer and need none of their own. It needs the lock.
+func (ls *lanes) shortly(now time.Time, limit time.Duration) <-chan struct{} {
+	if limit > 4*stalled {
+		return ls.patient.after(now, stalled)
 	}
-	return ls.soon
+	return ls.soon.after(now, linger)
 }
 
 // closeFor makes all tries go alone for d.
@@ -115,16 +128,21 @@ func (l *lane) line(claims bool) *line {
 	return &l.outcomes
 }
 
-func (q *line) add(x *rider) {
+// add reports whether x makes the line due earlier than before.
+func (q *line) add(x *rider) (sooner bool) {
 	if q.riders.Len() == 0 || x.patience < q.patience {
 		q.patience = x.patience
 	}
-	if q.riders.Len() == 0 || x.longestWait() < q.wait {
+	sooner = q.riders.Len() == 0 || x.longestWait() < q.wait
+	if sooner {
 		q.wait = x.longestWait()
 	}
 	x.place = q.riders.PushBack(x)
 	q.bytes += x.size()
+	return sooner || q.isFull()
 }
+
+func (q *line) isFull() bool { return q.riders.Len() >= batchItems || q.bytes >= batchBytes }
 
 func (q *line) remove(x *rider) {
 	q.riders.Remove(x.place)
@@ -154,8 +172,11 @@ func (l *lane) lingered(claims bool) (at time.Time, same int) {
 
 // isOpen reports whether a try of a kind may leave now, in a request of its own.
 func (l *lane) isOpen(claims bool, now time.Time) bool {
+	if l.line(claims).riders.Len() > 0 {
+		return false
+	}
 	at, same := l.lingered(claims)
-	return l.line(claims).riders.Len() == 0 && !now.Before(at) && l.hasRoom(claims, same)
+	return !now.Before(at) && l.hasRoom(claims, same)
 }
 
 func (l *lane) hasRoom(claims bool, same int) bool {
@@ -173,7 +194,7 @@ func (l *lane) due(claims bool) (at time.Time, ok bool) {
 	switch {
 	case !l.hasRoom(claims, same):
 		return at, false
-	case same < fullFlights && (q.riders.Len() >= batchItems || q.bytes >= batchBytes):
+	case same < fullFlights && q.isFull():
 		return time.Time{}, true
 	}
 	// A node that decides nothing can still replay, so no try spends all its time here.

@@ -95,9 +95,10 @@ func (s *Caller) dispatch(ctx context.Context, e *endpoint, r *Request, deadline
 		ctx: ctx, op: r.Op, body: r.Body, claims: r.Claims, trace: r.Trace,
 		queued: now, limit: limit - r.Wait, patience: patience, done: make(chan struct{}),
 	}
-	l.line(x.claims).add(x)
-	l.advance(now)
-	x.soon = e.lanes.shortly(now)
+	if l.line(x.claims).add(x) || l.timerEnds.IsZero() {
+		l.advance(now)
+	}
+	x.soon = e.lanes.shortly(now, x.limit)
 	e.lanes.mu.Unlock()
 
 	err := l.await(x, r)

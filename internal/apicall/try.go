@@ -76,6 +76,7 @@ type Answer struct {
 	token string // that was sent with the try
 
 	noResult bool // of a batch: none of its calls was decided
+	repeats  bool // it is the leader's, and another call of its batch reads the same headers
 }
 
 func (a *Answer) undecided() bool { return a.Status >= http.StatusInternalServerError || a.noResult }
