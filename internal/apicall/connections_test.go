@@ -66,6 +66,23 @@ func TestATimeoutKeepsItsConnectionAndACancellationClosesIt(t *testing.T) {
 	})
 }
 
+func TestATryThatEndsInItsHandshakeWasNotSent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		transport := &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
+			<-t.Context().Done()
+			return nil, t.Context().Err()
+		}}
+		s, _ := New([]string{"n1"}, Config{Transport: transport, Token: &Token{}, Connections: 4, Log: slog.Default()})
+		defer s.Close()
+		for _, try := range []string{"the first", "one at a node that is known to be late"} {
+			_, err := s.send(t.Context(), s.endpoints.current, &Request{Method: http.MethodPost, Path: "/"}, time.Time{}, time.Second)
+			if !errors.Is(err, context.DeadlineExceeded) || !neverSent(err) {
+				t.Errorf("%s: %v", try, err)
+			}
+		}
+	})
+}
+
 func TestDialsTakeTurnsAndFailTogether(t *testing.T) {
 	for name, c := range map[string]struct {
 		err   error

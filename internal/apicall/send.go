@@ -39,11 +39,30 @@ func (s *Caller) send(ctx context.Context, e *endpoint, r *Request, deadline tim
 	if last := e.timedOut.Load(); r.batch || last != nil && time.Since(*last) < lateRemembered {
 		a, err = s.outliving(ctx, e, header, *r)
 	} else {
-		a, err = s.exchange(context.WithValue(ctx, wantedKey{}, ctx.Done()), s.http, e.base, s.Token.get(s.Log), header, r)
-		e.slots[r.kind()].free()
+		a, err = s.direct(ctx, e, header, r)
 	}
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		e.timedOut.Store(new(time.Now()))
+	}
+	return a, err
+}
+
+// watched returns the context for a request that ends with ctx. Nothing of the request is sent
+// before connected is set.
+func watched(ctx context.Context) (_ context.Context, connected *atomic.Bool) {
+	connected = new(atomic.Bool)
+	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
+	return httptrace.WithClientTrace(context.WithValue(ctx, wantedKey{}, ctx.Done()), trace), connected
+}
+
+// direct is exchange for a request that ends with ctx. If that is during the handshake, it says so:
+// otherwise all callers whom a node could not let in would keep coming, to give back claims.
+func (s *Caller) direct(ctx context.Context, e *endpoint, header http.Header, r *Request) (*Answer, error) {
+	defer e.slots[r.kind()].free()
+	traced, connected := watched(ctx)
+	a, err := s.exchange(traced, s.http, e.base, s.Token.get(s.Log), header, r)
+	if err != nil && ctx.Err() != nil && !connected.Load() {
+		err = stayed(err)
 	}
 	return a, err
 }
@@ -52,14 +71,11 @@ func (s *Caller) send(ctx context.Context, e *endpoint, r *Request, deadline tim
 // cancelled, the connection is closed: so the node sees that the caller has left.
 func (s *Caller) outliving(ctx context.Context, e *endpoint, header http.Header, r Request) (*Answer, error) {
 	var (
-		a         *Answer
-		err       error
-		connected atomic.Bool
+		a   *Answer
+		err error
 	)
 	own, end := context.WithCancel(context.WithoutCancel(ctx))
-	traced := httptrace.WithClientTrace(context.WithValue(own, wantedKey{}, own.Done()), &httptrace.ClientTrace{
-		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
-	})
+	traced, connected := watched(own)
 	done := make(chan struct{})
 	go func() {
 		a, err = s.exchange(traced, s.http, e.base, s.Token.get(s.Log), header, &r)
