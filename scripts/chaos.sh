@@ -20,8 +20,8 @@
 #                                one table; as root; ETCD names the program, or PATH has it
 #   scripts/chaos.sh surge       90 s of kills, pauses and rolling restarts, under 400 orders
 #                                a second from 100 clients and 4 gateways; as root
-#   scripts/chaos.sh matrix-surge  15 minutes: the leader's cells under 200 such orders a
-#                                second, PARALLEL (2) at once; as root
+#   scripts/chaos.sh matrix-surge  25 minutes: the leader's cells under 200 such orders a
+#                                second; as root; PARALLEL (1) at once, with two cores for each
 #   scripts/chaos.sh archive     three minutes of archiving to S3 under faults, with an upgrade;
 #                                then all disks are lost, and the cluster is restored; no root
 #                                These three pass further arguments on to onced-chaos, as --for 10m.
@@ -188,7 +188,7 @@ matrix-surge)
 	$root || { echo "chaos: the matrix needs root" >&2 && exit 2; }
 	shift
 	if [ $# -eq 0 ] || [[ $1 == -* ]]; then set -- '*/*/leader' "$@"; fi
-	PARALLEL=${PARALLEL:-2} matrix --surge 200 --cores 0.4 "$@"
+	PARALLEL=${PARALLEL:-1} matrix --surge 200 --cores 0.4 "$@"
 	;;
 matrix-ci) if $root; then matrix --sample 3; else echo "=== matrix: skipped, it needs root"; fi ;;
 matrix-compare)
