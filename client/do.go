@@ -283,6 +283,7 @@ func (c *Client) claim(ctx context.Context, call *Call, failOpen bool) (*Reserva
 		// Nothing was executed with this attemptId, so the call can start again with a
 		// new one.
 		req.AttemptID, req.Wait = rand.Text(), max(0, time.Until(waitUntil))
+		req.sent.Unsure = false
 		res, err = c.claimWithin(ctx, req, call.ClaimTimeout)
 	}
 	// A call that fails open is about to run, so its claim must not be released.

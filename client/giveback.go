@@ -34,6 +34,7 @@ type unusedClaim struct {
 	reserve  *idem.ReserveRequest
 	failedAt time.Time
 	sent     apicall.Sent
+	refused  bool // a later try of the reserve was refused
 	recheck  time.Duration
 }
 
@@ -55,7 +56,14 @@ func newGiveBacks() *giveBacks {
 // abandon gives back the claim that req may have got although it failed with err.
 func (c *Client) abandon(req ReserveRequest, err error) {
 	p := problemOf(err)
-	if p == nil || !noDecision(err) || p.Applied != idem.AppliedUnknown {
+	if p == nil {
+		return
+	}
+	undecided := noDecision(err) && p.Applied == idem.AppliedUnknown
+	// The refusal of a later try, such as for a rotated token, says nothing about a try without a
+	// response. Only a key that belongs to another request, or has expired, cannot go to that one.
+	refused := !undecided && req.sent.Unsure && !errors.Is(err, ErrConflict) && !errors.Is(err, ErrExpired)
+	if !undecided && !refused {
 		return
 	}
 	p.AttemptID = "" // a retry with it could execute a claim that is released here
@@ -69,7 +77,7 @@ func (c *Client) abandon(req ReserveRequest, err error) {
 		return
 	}
 	req.Request = nil // w points into req, which would keep it in memory
-	c.giveBacks.add(&unusedClaim{c: c, reserve: w, failedAt: time.Now(), sent: *req.sent})
+	c.giveBacks.add(&unusedClaim{c: c, reserve: w, failedAt: time.Now(), sent: *req.sent, refused: refused})
 }
 
 func (g *giveBacks) add(u *unusedClaim) {
@@ -178,12 +186,18 @@ func (u *unusedClaim) abandon(ctx context.Context) (expected time.Duration, err 
 	return expected, err
 }
 
-var errTooLateToRepeat = errors.New("below feature level 6 an unused claim is given back only within the settle timeout")
+var (
+	errTooLateToRepeat = errors.New("below feature level 6 an unused claim is given back only within the settle timeout")
+	errRefusedToRepeat = errors.New("below feature level 6 an unused claim is not given back after a try of its reserve was refused")
+)
 
 // reserveAndRelease is the way below feature level 6. A late reserve could take over the claim of
 // another holder, so it is tried only for the settle timeout.
 func (u *unusedClaim) reserveAndRelease(ctx context.Context) error {
 	c := u.c
+	if u.refused {
+		return errRefusedToRepeat
+	}
 	if time.Since(u.failedAt) >= c.settleTimeout {
 		return errTooLateToRepeat
 	}

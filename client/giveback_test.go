@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"bytes"
+	"errors"
 	"log/slog"
 	"strings"
 	"sync/atomic"
@@ -90,6 +91,62 @@ func TestAProxyThatAnswers404WhileItHasNoNodeIsAnOutage(t *testing.T) {
 		o.endsAfter(5 * time.Minute)
 		o.want(t, key, "released")
 		o.wantLogged(t, false)
+	})
+}
+
+// refusedAfterALostClaim runs test after a call of Do whose first try was granted without a
+// response. All later calls get refusal until the outage is over.
+func refusedAfterALostClaim(t *testing.T, refusal fate, abandon fate, test func(*testing.T, *lostClaim)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		o := &lostClaim{}
+		o.cluster, o.w = newWire()
+		o.c = dial(t, o.w, client.WithLogger(slog.New(slog.NewTextHandler(&o.log, nil))))
+		o.w.fate = func(s sent, nth int) fate {
+			switch {
+			case nth == 1:
+				return fate{lost: true}
+			case !o.over.Load():
+				return refusal
+			case s.op == "abandon":
+				return abandon
+			}
+			return fate{}
+		}
+		_, err := client.Do(t.Context(), o.c, client.Call{Key: key}, mustNotRun(t))
+		if err == nil || errors.Is(err, client.ErrUnavailable) {
+			t.Fatalf("got %v, want a refusal", err)
+		}
+		test(t, o)
+	})
+}
+
+func TestALostClaimIsGivenBackAlthoughItsNextTryIsRefused(t *testing.T) {
+	unauthorized := fate{status: 401, body: `{"type":"x","title":"Unauthorized","status":401,"code":"unauthorized"}`}
+	t.Run("when the token is accepted again", func(t *testing.T) {
+		refusedAfterALostClaim(t, unauthorized, fate{}, func(t *testing.T, o *lostClaim) {
+			o.endsAfter(time.Minute)
+			o.want(t, key, "released")
+			o.wantLogged(t, false)
+		})
+	})
+	t.Run("or logged, if the refusal is final", func(t *testing.T) {
+		forbidden := fate{status: 403, body: `{"type":"x","title":"Forbidden","status":403,"code":"forbidden"}`}
+		refusedAfterALostClaim(t, forbidden, fate{}, func(t *testing.T, o *lostClaim) {
+			o.endsAfter(time.Minute)
+			o.wantLogged(t, true)
+		})
+	})
+	t.Run("but never with another reserve", func(t *testing.T) {
+		older := fate{status: 404, body: `{"type":"x","title":"No route","status":404,"code":"route_not_found"}`}
+		refusedAfterALostClaim(t, unauthorized, older, func(t *testing.T, o *lostClaim) {
+			before := len(o.w.calls("reserve"))
+			o.endsAfter(time.Second)
+			if after := len(o.w.calls("reserve")); after != before {
+				t.Errorf("%d reserves were sent after the refusal", after-before)
+			}
+			o.wantLogged(t, true)
+		})
 	})
 }
 

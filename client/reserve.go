@@ -185,11 +185,18 @@ func (c *Client) reserve(ctx context.Context, w *idem.ReserveRequest, waitUntil 
 		}
 		return err
 	}
-	err = c.api.Call(ctx, r, accept)
+	call := func() error {
+		err := c.api.Call(ctx, r, accept)
+		if sent != nil && r.Unsure {
+			sent.Unsure = true
+		}
+		return err
+	}
+	err = call()
 	if w.SentKey != "" && unknownField(err, "sentKey") {
 		c.noSentKey.note()
 		w.SentKey = ""
-		err = c.api.Call(ctx, r, accept)
+		err = call()
 	}
 	if err != nil {
 		return nil, r.Wait, err

@@ -46,6 +46,7 @@ type Sent struct {
 	Generation uint64    // that was known before the first try
 	Until      time.Time // the latest deadline, in log time
 	Undated    bool      // a try had no deadline
+	Unsure     bool      // a try may have been applied, whatever the later ones were told
 }
 
 // Extend makes until the latest deadline, unless there is a later one.
