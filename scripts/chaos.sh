@@ -20,7 +20,7 @@
 #                                one table; as root; ETCD names the program, or PATH has it
 #   scripts/chaos.sh surge       90 s of kills, pauses and rolling restarts, under 400 orders
 #                                a second from 100 clients and 4 gateways; as root
-#   scripts/chaos.sh matrix-surge  25 minutes: the leader's cells under 200 such orders a
+#   scripts/chaos.sh matrix-surge  30 minutes: the leader's cells under 200 such orders a
 #                                second; as root; PARALLEL (1) at once, with two cores for each
 #   scripts/chaos.sh archive     three minutes of archiving to S3 under faults, with an upgrade;
 #                                then all disks are lost, and the cluster is restored; no root
