@@ -27,6 +27,7 @@ if [ "${ONCED_LONG:-}" = 1 ]; then
 	scripts/released.sh d58780a >/dev/null
 	scripts/released.sh 5d8e1df >/dev/null
 	command -v prometheus >/dev/null || PATH=$PATH:$(scripts/packages.sh unpack prometheus)/usr/bin
+	PATH=$PATH:$(dirname "$(scripts/seaweedfs.sh)")
 else
 	ARCHS=$(go env GOARCH)
 	export ARCHS

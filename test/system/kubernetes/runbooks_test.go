@@ -48,6 +48,7 @@ func TestChart(t *testing.T) {
 		{"three snapshots", false, threeSnapshots},
 		{"data volumes lost", false, loseAllDataVolumes},
 		{"all volumes lost", false, loseAllVolumes},
+		{"archive", false, restoreFromTheArchive},
 		{"encryption", false, encryptAndRotate},
 		{"from nothing", false, startFromNothing}, // last, because the shop does not know the new cluster
 	} {
