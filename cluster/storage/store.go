@@ -322,7 +322,7 @@ func (s *Store) deletable() (uint64, error) {
 		return 0, err
 	}
 	last, _ := s.unkept()
-	last = min(last, s.snaps.needed())
+	last = min(last, s.snaps.needed()-1)
 	if len(snaps) < 2 {
 		return last, nil
 	}

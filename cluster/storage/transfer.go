@@ -16,13 +16,13 @@ const holdLog = 2 * time.Minute
 
 // Transfer is what raft reads when it opens a mark: the present state, on its way to
 // another node. It costs nothing until it begins, because raft opens a snapshot before
-// it knows whether that node can be reached. It holds the log after the mark.
+// it knows whether that node can be reached. It holds the log from the mark on.
 type Transfer struct {
 	snaps *liveSnapshots
 	out   *io.PipeReader // nil until it has begun
 
 	// Guarded by snaps.mu:
-	index     uint64        // the log after it is needed
+	index     uint64        // the log is needed from here on
 	confirmed func() uint64 // nil until the snapshot is installed
 	closest   uint64        // the fewest bytes that the node has lacked
 	closestAt time.Time
@@ -118,7 +118,8 @@ func (s *liveSnapshots) newTransfer(index uint64) *Transfer {
 	return t
 }
 
-// needed returns the lowest index after which a transfer needs the log.
+// needed returns the first entry that a transfer needs. That is the receiver's last one: raft names
+// it in the call that sends the next, and without it sends another snapshot.
 func (s *liveSnapshots) needed() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

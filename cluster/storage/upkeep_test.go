@@ -157,12 +157,21 @@ func TestTheLogIsBoundedInBytes(t *testing.T) {
 	}
 	grow(5, 5, 5, "below the bound")
 	grow(20, 10, 12, "after a burst")
-	transfer := s.snaps.newTransfer(last)
-	grow(20, 20, 20, "during a transfer")
-	has := last - 16
+	has := last
+	canContinue := func(when string) { // raft names the receiver's last entry in the call that sends the next
+		t.Helper()
+		if err := s.Logs.GetLog(has, new(raft.Log)); err != nil {
+			t.Fatalf("%s, the receiver's last entry is gone, so it needs another snapshot: %v", when, err)
+		}
+	}
+	transfer := s.snaps.newTransfer(has)
+	grow(20, 20, 21, "during a transfer")
+	canContinue("after a transfer")
+	has = last - 16
 	transfer.Installed(func() uint64 { return has })
 	must(t, transfer.Close())
-	grow(0, 14, 16, "while the receiver catches up")
+	grow(0, 14, 17, "while the receiver catches up")
+	canContinue("while it catches up")
 	space.Free = 1
 	grow(0, 10, 12, "when room is short")
 	closed(t, s)
