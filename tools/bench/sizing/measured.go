@@ -20,7 +20,6 @@ var sections = map[string][2]string{
 	"depth":   {"Depth", "depth"},
 	"count":   {"Count", "count"},
 	"bytes":   {"Bytes", "bytes"},
-	"large":   {"150 million records", "150-million-records"},
 	"upkeep":  {"Upkeep", "upkeep-at-2000-operations-a-second"},
 }
 

@@ -77,7 +77,7 @@ func (c *calculation) throughput() string {
 	}
 	const overAll = "the same over all rounds"
 	factor("it removes as many records as it adds", cell{"steady", overAll})
-	factor("it has many records", cell{"count", overAll}, cell{"large", overAll})
+	factor("it has many records", cell{"count", overAll})
 	factor("it writes an archive", cell{"archive", "peak rate with an archive in a directory, against without"})
 	t.Add("operations a second of such a cluster, at most", table.Whole(twoDigits(peak)), "calculated")
 	t.Add("half of that", table.Whole(twoDigits(peak/2)), "calculated")
@@ -113,14 +113,12 @@ func (c *calculation) space() string {
 
 // memoryOfRecord returns the constant, or more if a large node has needed more.
 func (c *calculation) memoryOfRecord() float64 {
-	most := float64(memoryOfRecord)
-	for _, block := range []string{"count", "large"} {
-		megabytes, _ := c.get(cell{block, "memory of a node"})
-		if records, _ := c.get(cell{block, "records"}); records >= 100e6 { // with fewer, the other memory decides
-			most = max(most, math.Ceil((1e6*megabytes-otherMemory)/records))
-		}
+	megabytes, _ := c.get(cell{"count", "memory of a node"})
+	records, _ := c.get(cell{"count", "records"})
+	if records < 100e6 { // the other memory decides
+		return memoryOfRecord
 	}
-	return most
+	return max(memoryOfRecord, math.Ceil((1e6*megabytes-otherMemory)/records))
 }
 
 func (c *calculation) times() string {
@@ -131,9 +129,8 @@ func (c *calculation) times() string {
 			t.add(what, keptSeconds*took/records, duration, link(block)+": "+duration(took)+" for "+count(records))
 		}
 	}
-	const ready = "restart under load, kill -9 to ready"
-	add("a start, until the node is ready", cell{"count", ready}, cell{"large", ready})
-	add("a start, until the key filter is built", cell{"bytes", "a start, until the key filter is built"}, cell{"large", "kill -9 until the filter is full"})
+	add("a start, until the node is ready", cell{"count", "restart under load, kill -9 to ready"})
+	add("a start, until the key filter is built", cell{"bytes", "a start, until the key filter is built"})
 	add("a start, until the records are checked", cell{"bytes", "a start, until the records are checked"})
 	add("the first base of an archive", cell{"bytes", "a start, until the first base is archived"})
 	add("a join", cell{"bytes", "a join, from the new node's start to its vote"}, cell{"upkeep", "a new node joins"})
