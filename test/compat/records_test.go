@@ -27,6 +27,12 @@ func (s *site) settle(verb, key string, token any, more string) {
 	s.call("POST", pay+verb, fmt.Sprintf(`{"key":%q,"token":%q%s}`, key, token, more))
 }
 
+// abandon gives back the claim of a key's first attempt.
+func (s *site) abandon(key string) {
+	s.t.Helper()
+	s.call("POST", pay+"abandon", fmt.Sprintf(`{"key":%q,"attemptId":"attempt-1-of-the-test"}`, key))
+}
+
 func (s *site) awaitStatus(key, status string) {
 	nodetest.Eventually(s.t, key+" is "+status, func() bool { return s.call("GET", pay+"records/"+key, "")["status"] == status })
 }
@@ -104,6 +110,16 @@ func (s *site) makeRecords(seen *observed) {
 	s.addKey()
 	run(s.t, s.release.onced(s.t), activate...)
 	finish("fail", "key-second-key", `,"errorCode":"declined","response":{"why":"funds"}`)
+	if level < 6 {
+		return
+	}
+	claim("key-sent", `,"sentKey":"order 7 of café"`)
+	if got := s.call("GET", pay+"records/key-sent", ""); got["sentKey"] == nil {
+		s.t.Fatalf("the record has no sent key: %v", got)
+	}
+	claim("key-abandoned", "")
+	s.abandon("key-abandoned")
+	s.awaitStatus("key-abandoned", "released")
 }
 
 // read returns all that the API shows of the stored data, by path.
@@ -191,6 +207,15 @@ func (s *site) useRecords(seen *observed) {
 		}
 	}
 	s.settle("commit", "key-committed", seen.Tokens["key-committed"], payOutcome) // a repeat, by the outcome's digest
+	if s.release.since("0.3.0") { // from 0.4.0 that digest is keyed
+		s.settle("commit", "key-first-key", seen.Tokens["key-first-key"], payOutcome)
+	}
+	if s.release.since("0.4.0") {
+		expect("key-abandoned", "reserved")
+		expect("key-sent", idem.CodeInFlight)
+		s.abandon("key-sent")
+		expect("key-sent", "reserved")
+	}
 	expect("key-cancelled", idem.CodeCancelled)
 	expect("key-expired", idem.CodeKeyExpired)
 	expect("key-released", "reserved")

@@ -27,6 +27,7 @@ type release struct {
 func all(release) bool           { return true }
 func (r release) rolls() bool    { return !r.migrate }
 func (r release) migrates() bool { return r.migrate }
+func (r release) archives() bool { return r.since("0.4.0") }
 
 // since reports whether r has that version or a later one. Every release has "".
 func (r release) since(version string) bool {

@@ -56,6 +56,9 @@ func (s *site) configure() *site {
 		if s.release.since("0.3.0") {
 			text += "encryption-key-file = \"keys\"\n"
 		}
+		if s.release.archives() {
+			text += "archive = \"archive\"\n"
+		}
 		s.write(fmt.Sprintf("n%d.toml", n), text)
 	}
 	if s.release.since("0.3.0") {

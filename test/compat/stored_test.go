@@ -49,9 +49,20 @@ func (s *site) live() *observed {
 	if !s.release.migrate {
 		run(s.t, program, "backup", "save", s.path("backup.onced"), "--endpoints", s.url(s.via), "--token-file", s.path("token"))
 	}
+	if s.release.archives() {
+		s.awaitArchive()
+	}
 	s.kill()
 	seen.At = time.Now().UTC()
 	return seen
+}
+
+// awaitArchive waits until a restore from the archive would have all that is decided now.
+func (s *site) awaitArchive() {
+	nodetest.Eventually(s.t, "the archive is up to date", func() bool {
+		node := s.call("GET", "cluster", "")["nodes"].([]any)[s.via-1].(object)
+		return node["archive"].(object)["lagMs"] == 0.0
+	})
 }
 
 // check compares every record on each of the nodes, and then goes on using them.
@@ -138,27 +149,34 @@ func TestStoredCluster(t *testing.T) {
 }
 
 func TestStoredBackup(t *testing.T) {
-	eachRelease(t, release.rolls, func(t *testing.T, r release) {
-		program := withClock(t)
-		s, seen := r.unpack(t)
-		must(0, os.RemoveAll(s.data(1)))(t)
-		run(t, "env", "CHAOS_CLOCK_FILE="+s.path("clock"), program, "backup", "restore", s.path("backup.onced"),
-			"--config", s.path("n1.toml"), "--data-dir", s.data(1))
-		s.start(program, 1)
-		held := must(time.Parse(time.RFC3339, s.call("GET", "namespaces/pay", "")["heldSince"].(string)))(t)
-		if held.Sub(seen.At) > 10*time.Minute {
-			t.Fatalf("the restore ignored the site's clock, so the fixture's records will expire: held since %v", held)
+	eachRelease(t, release.rolls, func(t *testing.T, r release) { r.restore(t, "backup.onced") })
+}
+
+func TestStoredArchiveOfACluster(t *testing.T) {
+	eachRelease(t, release.archives, func(t *testing.T, r release) { r.restore(t, "archive") })
+}
+
+// restore makes n1 anew from a file or folder of the fixture, and compares every record.
+func (r release) restore(t *testing.T, source string) {
+	program := withClock(t)
+	s, seen := r.unpack(t)
+	must(0, os.RemoveAll(s.data(1)))(t)
+	run(t, "env", "CHAOS_CLOCK_FILE="+s.path("clock"), program, "backup", "restore", s.path(source),
+		"--config", s.path("n1.toml"), "--data-dir", s.data(1))
+	s.start(program, 1)
+	held := must(time.Parse(time.RFC3339, s.call("GET", "namespaces/pay", "")["heldSince"].(string)))(t)
+	if held.Sub(seen.At) > 10*time.Minute {
+		t.Fatalf("the restore ignored the site's clock, so the fixture's records will expire: held since %v", held)
+	}
+	for path, shown := range seen.Shown { // a restore holds each namespace
+		if strings.HasPrefix(path, "namespaces/") && !strings.Contains(path, "/records/") {
+			seen.Shown[path] = object{"policy": shown.(object)["policy"]}
 		}
-		for path, shown := range seen.Shown { // a restore holds each namespace
-			if strings.HasPrefix(path, "namespaces/") && !strings.Contains(path, "/records/") {
-				seen.Shown[path] = object{"policy": shown.(object)["policy"]}
-			}
-		}
-		if seen.EffectID != "" { // and ends all redrives
-			seen.Shown[pay+"records/key-redriven"].(object)["redrivable"] = nil
-		}
-		s.compare(seen.Shown)
-		s.sameLineage(seen)
-		s.retries(program, seen.Answers)
-	})
+	}
+	if seen.EffectID != "" { // and ends all redrives
+		seen.Shown[pay+"records/key-redriven"].(object)["redrivable"] = nil
+	}
+	s.compare(seen.Shown)
+	s.sameLineage(seen)
+	s.retries(program, seen.Answers)
 }

@@ -56,6 +56,9 @@ func TestWriteLog(t *testing.T) {
 	if Level >= 5 {
 		write(5, entryOfLevel5(t))
 	}
+	if Level >= 6 {
+		write(6, entryOfLevel6(t))
+	}
 	if err := os.WriteFile(os.Getenv("LOG_FILE"), out, 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -144,6 +147,36 @@ func entryOfLevel5(t *testing.T) func(*rand.Rand, *rig) *Entry {
 			e.Commands = append(e.Commands, entryOf(t, g, fmt.Sprint("order-", index, "-", i), reserve).Commands...)
 		}
 		return e
+	}
+}
+
+// entryOfLevel6 abandons claims of all kinds, some of them with a sent key, and commits others
+// with a plain or a keyed digest. The log rises to that level when it has records of level 5.
+func entryOfLevel6(t *testing.T) func(*rand.Rand, *rig) *Entry {
+	return func(rnd *rand.Rand, g *rig) *Entry {
+		pick := func(s ...string) string { return s[rnd.IntN(len(s))] }
+		g.pass(time.Duration(rnd.Int64N(int64(time.Second))))
+		index := g.m.Index()
+		key := fmt.Sprint("order-", index/10)
+		r, known := g.m.Record("default", key)
+		text := fmt.Sprintf(`op: OP_RESERVE attempt_id: "%d" caller_epoch: 1 lease_us: 1000000 redrive_for_us: %s sent_key: %q`,
+			rnd.Uint32(), pick("0", "60000000", "60000000"), pick("", "", "order 7", "order 8"))
+		switch n := rnd.IntN(20); {
+		case index == 0 || index == 155:
+			text = fmt.Sprint("op: OP_LEVEL level: ", 5+index/155)
+		case index == 1:
+			text = "op: OP_ENCRYPTION_KEY encryption_key: 1"
+		case !known || n < 9:
+		case n < 16:
+			text = fmt.Sprintf(`op: OP_ABANDON attempt_id: %q generation: %s`,
+				pick(r.AttemptID, r.AttemptID, r.AttemptID, "another"), pick("0", "0", "0", "0", "1"))
+		case n < 18:
+			text = fmt.Sprintf(`op: OP_DOUBT token: %d`, r.Token)
+		default:
+			text = fmt.Sprintf(`op: OP_COMMIT token: %d outcome_digest: %q has_response: true response: "0123456789" clear_size: 4 encryption_key: 1`,
+				r.Token, pick(aHash, "hmac-0000000000000001-AAAAAAAAAAAAAAAAAAAAAA"))
+		}
+		return entryOf(t, g, key, text)
 	}
 }
 
