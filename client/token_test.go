@@ -75,6 +75,10 @@ func TestTokenFileIsReadAgain(t *testing.T) {
 	if _, err := client.New(client.WithTokenFile(file)); err == nil {
 		t.Error("a file that is not there is taken")
 	}
+	write("Created the token:\n\nsecret-4242\n")
+	if _, err := client.New(client.WithTokenFile(file)); err == nil || !strings.Contains(err.Error(), file+" must contain only the token") {
+		t.Errorf("a file with more than the token: %v", err)
+	}
 	write("one\n")
 	c, err := client.New(client.WithTransport(w), client.WithoutDiscovery(), client.WithTokenFile(file), client.WithEndpoints("https://n1"))
 	if err != nil {

@@ -46,6 +46,9 @@ func (a *app) token(flag string, endpoints []string) (string, error) {
 		return "", nil
 	}
 	if strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		if file != "" {
+			return "", usagef("--token-file %s: the file must contain only the token, which is printable ASCII without spaces", file)
+		}
 		return "", usagef("the API token contains a space, a line break or another invalid character: copy it again")
 	}
 	for _, e := range endpoints {

@@ -144,7 +144,10 @@ func readToken(path string) (string, error) {
 	if text == "" {
 		return "", invalid("WithTokenFile: " + path + " is empty")
 	}
-	return text, checkToken(text)
+	if checkToken(text) != nil {
+		return "", invalid("WithTokenFile: " + path + " must contain only the token, which is printable ASCII without spaces")
+	}
+	return text, nil
 }
 
 func checkToken(text string) error {
