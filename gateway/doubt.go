@@ -3,8 +3,10 @@ package gateway
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"slices"
+	"syscall"
 
 	"github.com/onced/onced/internal/upstream"
 )
@@ -31,6 +33,8 @@ func (u *run) doubtReason(d decision) string {
 		return "a redrive could not be sent, and an earlier attempt may have taken effect"
 	case f.end == noResponse && errors.Is(u.flight.Failed, upstream.ErrTimeout):
 		return fmt.Sprintf("timeout: no complete response within %s", u.rule.Timeout)
+	case f.end == noResponse && closedByPeer(u.flight.Failed):
+		return "no complete response: the service closed the connection"
 	case f.end == noResponse:
 		return fmt.Sprintf("no complete response: %T", u.flight.Failed)
 	case f.end == cutShort:
@@ -51,6 +55,10 @@ func (u *run) doubtReason(d decision) string {
 		reason += "; a redrive says nothing about earlier attempts"
 	}
 	return reason
+}
+
+func closedByPeer(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
 // warnDoubt logs one line for each key that stays uncertain.

@@ -54,7 +54,7 @@ func TestDoubt_ReasonNamesWhatCameBack(t *testing.T) {
 	f.post("/pay", "order-0001", "{}")
 	f.reasonHas("order-0001", "status 507")
 	f.post("/cut", "order-0002", "{}")
-	f.reasonHas("order-0002", "no complete response")
+	f.reasonHas("order-0002", "no complete response: the service closed the connection")
 
 	f, _ = asProxy(t)(newCluster(t), service, gateway.Rule{Timeout: 200 * time.Millisecond})
 	f.postUntilSent("/slow", "order-0001", "{}")
