@@ -181,7 +181,7 @@ func (a *app) printNamespace(r *apicall.Answer, did string, out output) error {
 	}
 	// A hold begins at the restore, and the keys to import begin long before it.
 	if after, restored := (&fsm.Namespace{HoldReason: ns.HoldReason}).UnknownAfter(); restored {
-		lines = append(lines, "unknown after\t"+idem.Timestamp(after)+": import what ran from this time on")
+		lines = append(lines, "unknown after\t"+idem.Timestamp(after)+": import what ran since, beginning some minutes earlier")
 	}
 	for _, l := range [][2]string{
 		{"ttl", text(p.TTL)},

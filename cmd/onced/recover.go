@@ -205,7 +205,7 @@ func (a *app) nextSteps(cmd *cobra.Command, flags *reseedFlags, made cluster.New
 	if len(made.Held) > 0 {
 		fmt.Fprintf(a.stdout, "Held: %s. Unknown and released keys get idempotency_held, and do not run.\n", shortList(made.Held))
 		steps = append(steps,
-			"find what ran since:\tthe charges and orders from "+since+" on, by their key or correlation id",
+			"find what ran since:\tthe charges and orders from some minutes before "+since+" on, by their key or correlation id",
 			// -n is there even for the default namespace. Users with several namespaces
 			// must see to which one the outcomes go when they paste this line.
 			"import them, for each namespace:\tonced import -n "+made.Held[0]+" --from ran.csv",

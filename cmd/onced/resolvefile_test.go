@@ -131,8 +131,9 @@ func TestAnInterruptedResolveIsRepeatedWithTheSameNumber(t *testing.T) {
 	}
 	d.ends(d.resolve(rows[:1], "", "--yes-all", "1"), exitOK)
 	for _, wrong := range []string{"1", "4"} {
-		d.ends(d.resolve(rows, "", "--yes-all", wrong), exitUsage, "would free 2 keys")
+		d.ends(d.resolve(rows, "", "--yes-all", wrong), exitUsage, "would free 2 keys, and the number given is "+wrong)
 	}
+	d.ends(d.resolve(rows, ""), exitUsage, `confirm: \n`, "would free 2 keys, and that number was not confirmed", "--yes-all 2")
 	d.wants("released", "uncertain", "uncertain")
 	d.ends(d.resolve(rows, "", "--yes-all", "3"), exitOK, `resolved +2\n`, `had this verdict already +1\n`)
 	d.wants("released", "released", "released")

@@ -90,13 +90,20 @@ func (b *bulk) confirm(a *app, keys []doubtful) error {
 		}
 		fmt.Fprintf(a.stderr, "\nnot_applied frees these keys: the next caller of each RUNS. If one of them ran, or its request\nis still in flight, that is a double run. Type the number of keys to confirm: ")
 		line, _ := bufio.NewReader(a.stdin).ReadString('\n')
+		if !strings.HasSuffix(line, "\n") { // the input has ended, so the prompt's line is still open
+			fmt.Fprintln(a.stderr)
+		}
 		typed, _ = strconv.Atoi(strings.ReplaceAll(strings.TrimSpace(line), ",", ""))
 	}
 	if typed == n {
 		return nil
 	}
+	given := fmt.Sprint("the number given is ", typed)
+	if typed == 0 {
+		given = "that number was not confirmed"
+	}
 	return &exitError{
-		exitUsage, fmt.Sprintf("nothing has changed: not_applied would free %d keys, and the number given is %d", n, typed),
+		exitUsage, fmt.Sprintf("nothing has changed: not_applied would free %d keys, and %s", n, given),
 		fmt.Sprintf("if all of them certainly did not run, and will not: --yes-all %d", n),
 	}
 }
