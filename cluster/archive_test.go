@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
@@ -167,7 +168,7 @@ func (c *trio) growState(n *Node) {
 			commands[i] = commitCmd(r.Record.Key, r.Record.Token)
 			commands[i].Response = fmt.Appendf(nil, `"%s"`, base64.StdEncoding.EncodeToString(random))
 		}
-		proposeAll(c.t, n, commands...)
+		proposeWithin(c.t, time.Minute, n, commands...) // 3 MB take seconds under the race detector
 	}
 	files, err := n.store.States.Files() // it flushes
 	if err == nil {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -20,7 +21,14 @@ import (
 // proposeAll decides commands that must not be refused.
 func proposeAll(t testing.TB, n *Node, cmds ...*fsm.Command) []fsm.Result {
 	t.Helper()
-	d, err := n.Propose(t.Context(), cmds, 0)
+	return proposeWithin(t, defaultBudget, n, cmds...)
+}
+
+func proposeWithin(t testing.TB, timeout time.Duration, n *Node, cmds ...*fsm.Command) []fsm.Result {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	defer cancel()
+	d, err := n.Propose(ctx, cmds, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
