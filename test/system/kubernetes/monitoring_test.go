@@ -87,6 +87,9 @@ func fillAQuota(o operator, s *shop) {
 	s.unnoticed(o, func() {
 		for _, panel := range dashboard.Panels {
 			for _, target := range panel.Targets {
+				if strings.Contains(target.Expr, "$gateways") {
+					continue // the chart's PodMonitor reads only nodes; test/monitoring checks these panels
+				}
 				expr := strings.NewReplacer("$job", "onced/onced", "$__rate_interval", "1m").Replace(target.Expr)
 				// These are about faults, which have not happened, and about the archive, which is off.
 				mayBeEmpty := strings.HasSuffix(expr, "> 0") || regexp.MustCompile("conflict|overloaded|uncertain_total|resolved_total|replayed|archive").MatchString(expr)
