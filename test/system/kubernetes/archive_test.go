@@ -34,11 +34,19 @@ func startS3(o operator) {
 // restoreFromTheArchive turns the archive on and the backups off, and loses all six volumes.
 func restoreFromTheArchive(o operator, s *shop) {
 	startS3(o)
+	s.forgetOrders()
 	s.unnoticed(o, func() { o.run(commands(o, "Turn on the archive")...) })
 	o.until("no node has scheduled backups", func() bool { return series("onced_backup_last_success_seconds") == 0 })
 	o.until("all nodes archive", func() bool { return series("onced_archive_lag_seconds < 5") == 3 })
-	if n := series(`ALERTS{alertname=~".*(Backup|Archive).*"} or onced_warning{kind=~"(backups|archive|witness).*"}`); n != 0 {
-		o.Errorf("%d alerts and warnings", n)
+	// OncedBackupsGiveWay fires for three hours after an earlier step.
+	for _, expr := range []string{
+		`ALERTS{alertname=~".*Archive.*"}`,
+		`ALERTS{alertname=~".*Backup.*",alertname!="OncedBackupsGiveWay"}`,
+		`onced_warning{kind=~"(backups|archive|witness).*"}`,
+	} {
+		if n := series(expr); n != 0 {
+			o.Errorf("%s has %d series", expr, n)
+		}
 	}
 	o.run(`bin/onced backup verify "$ARCHIVE"`)
 
