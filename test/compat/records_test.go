@@ -207,8 +207,8 @@ func (s *site) useRecords(seen *observed) {
 		}
 	}
 	s.settle("commit", "key-committed", seen.Tokens["key-committed"], payOutcome) // a repeat, by the outcome's digest
-	if s.release.since("0.3.0") { // from 0.4.0 that digest is keyed
-		s.settle("commit", "key-first-key", seen.Tokens["key-first-key"], payOutcome)
+	if s.release.since("0.3.0") {
+		s.settle("commit", "key-first-key", seen.Tokens["key-first-key"], payOutcome) // from 0.4.0 its digest is keyed
 	}
 	if s.release.since("0.4.0") {
 		expect("key-abandoned", "reserved")
