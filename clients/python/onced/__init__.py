@@ -14,7 +14,7 @@ However often ``charge("7", 10)`` is called, and on however many machines, it ru
 other calls get what it returned. See https://github.com/onced/onced.
 """
 
-from ._hold import Attempt, attempt
+from ._current import Attempt, attempt
 from ._keys import stored_key
 from ._probe import Probe
 from ._tx import Database

@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import contextvars
 import functools
 import json
 import os
@@ -20,6 +19,7 @@ from datetime import datetime
 from typing import Any, Awaitable, Callable, Coroutine, Dict, Iterator, Optional, Sequence, Set, Tuple
 
 from . import _keys, _lazy, _unseen, canonical
+from ._current import Attempt, _attempt
 from ._former import Defaulted
 from ._http import Answer, Unreadable
 from ._lease import GONE, Lease
@@ -88,31 +88,6 @@ class Call:
         return call
 
 
-@dataclass
-class Attempt:
-    """What guarded code can find out about its own run: see ``onced.attempt``."""
-
-    key: str
-    token: str  #: a fencing token: pass it on to systems that can compare it
-    number: int  #: 1 for the first attempt with the key
-    previous: Optional[Dict[str, Any]]  #: the attempt before. If it ended "lapsed" it may have run, so check before you start
-    lost: bool = False  #: the lease is lost and somebody else may hold the key: stop
-    ttl: Optional[Duration] = None  #: set it to choose how long this outcome is replayed
-    effect_id: Optional[str] = None  #: with redrive_for: send it with each effect, as the receiver's idempotency key
-    redrives: int = 0  #: how many earlier attempts had this effect id. They may have run, or still be running
-    redrive_until: Optional[datetime] = None  #: until when a retry can redrive the key; None: never
-    correlation_id: Optional[str] = None  #: what operators see in the record, if the call has one: log it
-
-
-_attempt: contextvars.ContextVar[Attempt] = contextvars.ContextVar("onced_attempt")
-
-
-def attempt() -> Attempt:
-    """Returns the attempt that the guarded code runs in. Raises LookupError outside of
-    guarded code."""
-    return _attempt.get()
-
-
 class Cluster:
     """Claims and settles keys, for Onced and AsyncOnced."""
 
@@ -120,7 +95,7 @@ class Cluster:
         """client: is given by a guard, which shares its work in the background."""
         self.nodes, self.world, self.budget, self.settle_timeout = nodes, world, budget, settle_timeout
         self.outbox: Outbox = client.outbox if client else Outbox(self)
-        self.unused: Unused = client.unused if client else Unused(self)
+        self.unused: Unused = client.unused if client else Unused(self, self.outbox)
         self._doubts: Dict[Tuple[int, str], float] = {}  # when attempts were first known to be in doubt
         self.lazy: weakref.WeakSet[Hold] = weakref.WeakSet()  # claims whose callers have the rest of the work
 

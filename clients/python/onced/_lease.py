@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING, Any, Callable
+from typing import Any, Callable
 
+from ._current import Attempt
 from ._http import Answer
 from ._log import log
 from ._nodes import read
+from ._sender import Sender
 from ._values import Duration, written
 from .errors import Refused
-
-if TYPE_CHECKING:
-    from ._hold import Attempt, Cluster
 
 #: The codes with which the cluster says that a claim is gone: another attempt or nobody holds
 #: the key, or it is settled.
@@ -29,7 +28,7 @@ _PAUSED = 0.25  # a try that ends this many seconds after its deadline shows tha
 class Lease:
     """Times count from the moment at which the reserve or the extend was sent."""
 
-    def __init__(self, cluster: Cluster, attempt: Attempt, grant: dict[str, Any], sent: float, asked: Duration | None) -> None:
+    def __init__(self, cluster: Sender, attempt: Attempt, grant: dict[str, Any], sent: float, asked: Duration | None) -> None:
         self.length: float = grant["leaseRemainingMs"] / 1000
         self.exclusive = grant.get("exclusive") is True  #: no other attempt gets the key when the lease ends
         self.on_loss: Callable[[], Any] | None = None  #: stops the work

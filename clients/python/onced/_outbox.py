@@ -8,15 +8,13 @@ import threading
 import time
 import weakref
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ._log import log
 from ._results import OMITTED, Result
+from ._sender import Sender
 from ._values import Verbatim, json_bytes
 from .errors import Refused, Unavailable
-
-if TYPE_CHECKING:
-    from ._hold import Cluster
 
 _MOST_BYTES = 64 << 20  # of responses. Beyond this, an outcome is kept without its response
 _MOST_OUTCOMES = 100_000
@@ -61,7 +59,7 @@ class Outbox:
     """One thread or task sends the outcomes. If it cannot be started, or ends with its event
     loop, the client's next call starts another."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Sender) -> None:
         self._cluster = cluster
         self._reset()
 

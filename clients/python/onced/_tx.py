@@ -12,7 +12,8 @@ import json
 from typing import Any, AsyncContextManager, Awaitable, Callable, Dict, Iterator, List, Optional, Union
 
 from . import _tx_statements as sql
-from ._hold import Call, Cluster, attempt, error_code
+from ._current import attempt
+from ._hold import Call, Cluster, error_code
 from ._lazy import is_lazy
 from ._log import log
 from ._results import OMITTED, Result, not_replayable, result_of

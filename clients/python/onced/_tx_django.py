@@ -9,7 +9,7 @@ from typing import Any, AsyncIterator, Callable
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connections, transaction
 
-from ._hold import Attempt, _attempt, attempt
+from ._current import Attempt, _attempt, attempt
 from ._tx import Database
 from ._tx_adapters import first_text, with_percent
 

@@ -11,16 +11,14 @@ import time
 import weakref
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ._http import Answer, Unreadable
 from ._log import log
 from ._nodes import Stranger, Tracked, log_time
-from ._outbox import is_temporary
+from ._outbox import Outbox, is_temporary
+from ._sender import Sender
 from .errors import Refused, refused
-
-if TYPE_CHECKING:
-    from ._hold import Cluster
 
 _MOST = 100_000
 _TOGETHER = 128
@@ -58,8 +56,8 @@ class Unused:
     """One thread or task sends them, and keeps no program alive. If it ends with its event loop, the
     client's next call starts another."""
 
-    def __init__(self, cluster: Cluster) -> None:
-        self._cluster = cluster
+    def __init__(self, cluster: Sender, outbox: Outbox) -> None:
+        self._cluster, self._outbox = cluster, outbox
         self._abandons_from = 0.0
         self._reset()
 
@@ -143,7 +141,7 @@ class Unused:
         world, rest, size = self._cluster.world, _FIRST_PAUSE, _TOGETHER
         while True:
             outcomes_until = time.monotonic() + _LONGEST_REST
-            while self._cluster.outbox.waiting and time.monotonic() < outcomes_until:
+            while self._outbox.waiting and time.monotonic() < outcomes_until:
                 await world.sleep(_PACE)
             with self._here():
                 if not self._kept:

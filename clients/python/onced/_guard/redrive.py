@@ -6,7 +6,7 @@ import re
 import time
 from typing import Dict, Mapping, Optional, Sequence, Union
 
-from .._hold import Attempt
+from .._current import Attempt
 from .._log import warn_once
 from .._values import Duration, window
 from .answers import NEVER_KEPT
