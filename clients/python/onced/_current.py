@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import contextvars
-from dataclasses import dataclass
+import sys
+from dataclasses import dataclass, fields
 from datetime import datetime
 from typing import Any, Dict, Optional
 
+from ._log import warn_once
 from ._values import Duration
+
+_REMEDY = "only a call with redrive_for has one, and it does not pass to the guarded calls inside"
 
 
 @dataclass
@@ -24,6 +28,47 @@ class Attempt:
     redrives: int = 0  #: how many earlier attempts had this effect id. They may have run, or still be running
     redrive_until: Optional[datetime] = None  #: until when a retry can redrive the key; None: never
     correlation_id: Optional[str] = None  #: what operators see in the record, if the call has one: log it
+
+    def effect_id_with(self, suffix: str = "") -> str:
+        """Returns the effect id and the suffix, with nothing between them. Send it as the receiver's
+        idempotency key, with another suffix for each effect. Raises RuntimeError if there is no id."""
+        effect_id = effect_id_of(self)
+        if not effect_id:
+            # Not NotStarted: the work may have had other effects by now.
+            raise RuntimeError(f"{self.key} has no effect id: {_REMEDY}")
+        return effect_id + suffix
+
+    def __repr__(self) -> str:
+        """Does not read the attributes, so that logging an attempt causes no warning."""
+        shown = ", ".join(f"{field.name}={vars(self)[field.name]!r}" for field in fields(self))
+        return f"Attempt({shown})"
+
+
+def effect_id_of(attempt: Attempt) -> Optional[str]:
+    """Returns the effect id, without a warning if there is none."""
+    effect_id: Optional[str] = vars(attempt).get("effect_id")
+    return effect_id
+
+
+class _EffectId:
+    """Warns once for each line that reads a missing id: in an f-string, it is the same text for every key."""
+
+    def __get__(self, attempt: Optional[Attempt], owner: Optional[type] = None) -> Optional[str]:
+        if attempt is None:
+            return None
+        effect_id = effect_id_of(attempt)
+        if effect_id is None:
+            reader = sys._getframe(1)
+            if reader.f_globals.get("__name__") != "dataclasses" and reader.f_code.co_name != "__eq__":
+                warn_once("%s:%d reads an effect_id that is None: %s. A receiver that gets a key such as 'None-charge' takes all calls for one. "
+                          "Use attempt().effect_id_with(suffix), which fails without an id", reader.f_code.co_filename, reader.f_lineno, _REMEDY)
+        return effect_id
+
+    def __set__(self, attempt: Attempt, effect_id: Optional[str]) -> None:
+        vars(attempt)["effect_id"] = effect_id
+
+
+Attempt.effect_id = _EffectId()  # type: ignore[assignment]
 
 
 _attempt: contextvars.ContextVar[Attempt] = contextvars.ContextVar("onced_attempt")

@@ -19,7 +19,7 @@ from datetime import datetime
 from typing import Any, Awaitable, Callable, Coroutine, Dict, Iterator, Optional, Sequence, Set, Tuple
 
 from . import _keys, _lazy, _unseen, canonical
-from ._current import Attempt, _attempt
+from ._current import Attempt, _attempt, effect_id_of
 from ._former import Defaulted
 from ._http import Answer, Unreadable
 from ._lease import GONE, Lease
@@ -178,7 +178,7 @@ class Cluster:
             hold = Hold(self, told, sent, call)
             hold.attempt.correlation_id = correlation
             hold.reserved = reserve, generation
-            if call.redrive_for is not None and not hold.attempt.effect_id and not call.own_id:
+            if call.redrive_for is not None and not effect_id_of(hold.attempt) and not call.own_id:
                 if (hold.attempt.previous or {}).get("ended") == "lapsed":
                     raise await hold.fail_with(RuntimeError("an earlier attempt may have run with another effect id"))
                 hold.attempt.effect_id = secrets.token_hex(16)

@@ -6,7 +6,7 @@ import re
 import time
 from typing import Dict, Mapping, Optional, Sequence, Union
 
-from .._current import Attempt
+from .._current import Attempt, effect_id_of
 from .._log import warn_once
 from .._values import Duration, window
 from .answers import NEVER_KEPT
@@ -45,7 +45,8 @@ class Redrive:
 
     def headers(self, attempt: Attempt) -> Dict[str, Optional[str]]:
         """Returns what replaces the caller's headers. Without an id only its key stays."""
-        effect = {self._header: attempt.effect_id} if attempt.effect_id or not self._carries_keys else {}
+        effect_id = effect_id_of(attempt)
+        effect = {self._header: effect_id} if effect_id or not self._carries_keys else {}
         return {**effect, RECORD: attempt.key}
 
     def pause(self, attempt: Attempt) -> int:
