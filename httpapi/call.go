@@ -131,11 +131,21 @@ func namespaceError(m state, name string) (*fsm.Namespace, *idem.Error) {
 	ns, ok := m.Namespace(name)
 	switch {
 	case !ok:
-		return nil, &idem.Error{Code: idem.CodeNamespaceNotFound}
+		return nil, missingNamespace(idem.CodeNamespaceNotFound, name)
 	case ns.Retired:
-		return nil, &idem.Error{Code: idem.CodeNamespaceRetired}
+		return nil, missingNamespace(idem.CodeNamespaceRetired, name)
 	}
 	return ns, nil
+}
+
+// missingNamespace returns the error for a namespace that does not exist or is retired. It
+// names the namespace, which a program often takes from its settings.
+func missingNamespace(code idem.Code, name string) *idem.Error {
+	detail := "namespace: " + name + " does not exist: create it first with PUT /v1/namespaces/" + name
+	if code == idem.CodeNamespaceRetired {
+		detail = "namespace: " + name + " was deleted, and its name cannot be used again"
+	}
+	return &idem.Error{Code: code, Detail: detail}
 }
 
 // correlationOf returns the caller's X-Correlation-ID, or a new id if it has sent none

@@ -164,7 +164,7 @@ func newProblem(p *problem, code idem.Code, retryAfter time.Duration) *reply {
 
 // refused answers an operation that the state machine refused.
 func (c *call) refused(it *item, d *fsm.Decision, res *fsm.Result) *reply {
-	p := &problem{detail: refusalDetail(res), key: it.key, operation: it.cmd.GetOperation(), attemptID: it.made, correlationID: it.correlation}
+	p := &problem{detail: refusalDetail(res, it.cmd.GetNamespace()), key: it.key, operation: it.cmd.GetOperation(), attemptID: it.made, correlationID: it.correlation}
 	if res.Code == idem.CodeUnavailable {
 		p.applied = idem.AppliedNo
 		if res.Unknown {
@@ -188,7 +188,11 @@ func (c *call) refused(it *item, d *fsm.Decision, res *fsm.Result) *reply {
 	return rep
 }
 
-func refusalDetail(res *fsm.Result) string {
+func refusalDetail(res *fsm.Result, namespace string) string {
+	missing := res.Code == idem.CodeNamespaceNotFound || res.Code == idem.CodeNamespaceRetired
+	if missing && namespace != "" {
+		return missingNamespace(res.Code, namespace).Detail
+	}
 	if res.Code == idem.CodeCancelled && !neverRan(res) {
 		return "the key was cancelled after an attempt had given its claim back; it never starts again"
 	}

@@ -37,6 +37,7 @@ type devOptions struct {
 	nodes      int
 	port       int // 0: 4747, or the next free block
 	dataDir    string
+	namespaces []string
 	archive    *archive.Settings // nil: none
 	logLevel   string
 	multiplier int
@@ -55,10 +56,14 @@ Node i serves HTTP on PORT+10(i-1), and peer traffic on the next port. Without
 --port it takes the first free block of ports from 4747. With --port, a busy port
 is an error (exit code 78). With --data-dir it keeps the ports of the first start.
 
+--namespace creates namespaces with the default policy before the cluster is reported
+as ready. A namespace that exists in --data-dir keeps its policy.
+
 Ctrl-C stops all nodes gracefully. A second Ctrl-C exits at once.`,
 		Example: `  onced dev
   onced dev --nodes 1 --port 5000
   onced dev --data-dir ./dev-data
+  onced dev --namespace shop,mail
   onced dev -o json          # one line when ready: {"endpoints":[...]}`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -67,6 +72,9 @@ Ctrl-C stops all nodes gracefully. A second Ctrl-C exits at once.`,
 			}
 			if cmd.Flags().Changed("port") && (o.port < 1 || localcluster.HTTPPort(o.port, o.nodes)+1 > 65535) {
 				return usagef("--port %d: use 1 to %d", o.port, 65534-netaddr.PortStep*(o.nodes-1))
+			}
+			if err := o.checkNamespaces(cmd); err != nil {
+				return err
 			}
 			if err := o.readMultiplier(cmd, a.getenv("ONCED_RAFT_MULTIPLIER")); err != nil {
 				return err
@@ -94,6 +102,7 @@ Ctrl-C stops all nodes gracefully. A second Ctrl-C exits at once.`,
 	cmd.Flags().IntVar(&o.nodes, "nodes", 3, "number of nodes, 1 to 5")
 	cmd.Flags().IntVar(&o.port, "port", 0, "HTTP port of the first node (default 4747, or the next free block)")
 	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "data directory (default: in memory)")
+	cmd.Flags().StringSliceVarP(&o.namespaces, "namespace", "n", nil, "namespaces to create at the start, comma-separated")
 	cmd.Flags().StringVar(&archiveURL, "archive", "", archiveUsage)
 	cmd.Flags().StringVar(&archiveKeep, "archive-keep", archive.DefaultKeep, archiveKeepUsage)
 	cmd.Flags().StringVar(&o.logLevel, "log-level", "error", "log level: debug, info, warn or error")
@@ -145,12 +154,15 @@ func (a *app) dev(ctx context.Context, o devOptions, logger *slog.Logger) error 
 				return
 			}
 		}
-		ready <- nil
+		ready <- o.createNamespaces(limit, o.plan(block.Base).URLs())
 	}()
 	select {
 	case err = <-ready:
 		if ctx.Err() != nil {
 			return closeAll(instances)
+		}
+		if refused := asExit(err); refused != nil {
+			return errors.Join(refused, closeAll(instances))
 		}
 		if err == nil {
 			err = a.printReady(block.Base, o, status)
@@ -324,6 +336,9 @@ func (a *app) printStart(base int, o devOptions) error {
 	}
 	if o.dataDir != "" {
 		where = "The data is kept in " + o.dataDir + "."
+	}
+	if len(o.namespaces) > 0 {
+		where += "\nNamespaces: " + strings.Join(o.namespaces, ", ")
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "Starting %s in this process. %s\n\n", nodes, where)

@@ -110,7 +110,10 @@ Start with a local cluster in one process. It prints what to try next:
 		Args:          cobra.ArbitraryArgs,
 		RunE:          groupRun,
 
-		PersistentPreRunE: a.refuseEmptyEndpoints,
+		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
+			a.warnOfNamespaceVariable(cmd)
+			return a.refuseEmptyEndpoints(cmd, args)
+		},
 	}
 	root.SetVersionTemplate("{{.Name}} {{.Version}}\n")
 	root.SetIn(a.stdin)
