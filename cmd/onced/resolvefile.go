@@ -33,6 +33,7 @@ type resolveFile struct {
 	refs    map[triage.Ref]bool        // of keys
 	empty   int                        // rows without a verdict
 	badRows int
+	changed []changedResponse
 }
 
 // run checks the whole file, and then resolves its keys.
@@ -51,6 +52,7 @@ func (f *resolveFile) run(cmd *cobra.Command) error {
 		return &exitError{exitUsage, fmt.Sprintf("nothing has changed: %s rows of the file are wrong", grouped(int64(f.badRows))), "correct them, or leave their verdict empty"}
 	}
 	report := f.plan()
+	f.warnOfResponses()
 	if !f.client.out.json {
 		if err := f.printPlan(report); err != nil {
 			return err
@@ -161,17 +163,18 @@ func compact(value jsontext.Value) string {
 }
 
 // compare finds the keys that are still uncertain as they were exported, and reports each
-// row that the cluster would refuse for lack of --all-attempts.
+// row that the cluster would refuse for lack of --all-attempts. It also notes each response that
+// callers would not get as it is written.
 func (f *resolveFile) compare(ctx context.Context) error {
 	slices.SortStableFunc(f.keys, func(a, b doubtful) int { return cmp.Compare(a.Namespace, b.Namespace) })
 	var current map[string]*idem.Record
-	var held bool
+	var ns *idem.Namespace
 	for i := range f.keys {
 		key := &f.keys[i]
 		if i == 0 || key.Namespace != f.keys[i-1].Namespace {
 			var err error
 			if current, err = f.uncertainIn(ctx, key.Namespace); err == nil {
-				held, err = f.isHeld(ctx, key.Namespace)
+				ns, err = f.namespaceNamed(ctx, key.Namespace)
 			}
 			if err != nil {
 				return f.callError(err, called{verb: "uncertain", namespace: key.Namespace}, f.client.out)
@@ -181,8 +184,11 @@ func (f *resolveFile) compare(ctx context.Context) error {
 		if key.outdated = r == nil || r.Token != key.Token || r.Version != key.Version; !key.outdated {
 			key.hasEffectID = r.EffectID != ""
 			f.rejectIf(key.line, needsAllAttempts(r, key.verdict))
-			if held && key.verdict.Verdict != "committed" {
+			if ns.HeldSince != "" && key.verdict.Verdict != "committed" {
 				f.rejectIf(key.line, errHeldVerdict)
+			}
+			for _, why := range responseChanges(key.verdict.Response, ns) {
+				f.changed = append(f.changed, changedResponse{key.line, key.Namespace, key.Key, why})
 			}
 		}
 	}
@@ -194,14 +200,9 @@ func (f *resolveFile) compare(ctx context.Context) error {
 var errHeldVerdict = errors.New("the namespace is held, as after a restore, so the key may have run after this file was filled in: " +
 	"import the ledger and open the namespace first, then export again")
 
-func (f *resolveFile) isHeld(ctx context.Context, namespace string) (bool, error) {
-	r, err := f.client.do(ctx, f.app, "GET", namespacePath(namespace)+"?consistency=strong", nil, 0)
-	if err != nil {
-		return false, err
-	}
-	var ns idem.Namespace
-	err = unmarshalReply(r, &ns)
-	return ns.HeldSince != "", err
+func (f *resolveFile) namespaceNamed(ctx context.Context, name string) (*idem.Namespace, error) {
+	look := keyLook{app: f.app, client: f.client, reading: reading{consistency: "strong"}}
+	return look.namespace(ctx, name)
 }
 
 func (f *resolveFile) uncertainIn(ctx context.Context, namespace string) (map[string]*idem.Record, error) {

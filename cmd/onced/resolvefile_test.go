@@ -265,3 +265,38 @@ func TestAnUncertainKeyIsFoundByItsRequest(t *testing.T) {
 	d = newDesk(t, uncertainKeys(t, 1))
 	d.ends(d.run("", "uncertain", "--search", "sent 2"), exitOK, "0 of them match", "from feature level 6 on")
 }
+
+func TestResponsesThatAreNotReplayedAsWrittenAreNamed(t *testing.T) {
+	t.Parallel()
+	d := newDesk(t, uncertainKeys(t, 6))
+	d.ends(d.run("", "ns", "set", "default", "--max-response-bytes", "40"), exitOK)
+	long := strings.Repeat("x ", 16)
+	responses := []string{
+		`{"id":"` + long + `"}`, // one byte too many
+		`{ "id": "` + long[1:] + `" }`,
+		`" {\"id\":1}"`,
+		`{"password":"` + long + `"}`, // it fits once it is redacted
+		`"{not JSON"`,
+		`{"id":"` + long + long + `"}`,
+	}
+	var rows []string
+	for i, ref := range d.refs() {
+		rows = append(rows, ref+`,committed,"`+strings.ReplaceAll(responses[i], `"`, `""`)+`"`)
+	}
+	const warnings = `^warning: line 2: order-0001: .*larger than the 40 bytes.*\n` +
+		`warning: line 4: order-0003: .*string with JSON in it.*\n` +
+		`warning: line 5: order-0004: .*REDACTED.*/password.*\n` +
+		`warning: line 7: order-0006: .*larger.*\n$`
+	d.ends(d.resolve(rows, "", "--dry-run", "-o", "json"), exitOK, `"changedResponses":\[\{"line":2,"namespace":"default","key":"order-0001"`)
+	for _, flags := range [][]string{{"--dry-run"}, nil} {
+		got := d.resolve(rows, "", flags...)
+		d.ends(got, exitOK, "cannot be replaced later: 4\n")
+		d.ends(ran{stderr: got.stderr}, exitOK, warnings)
+	}
+	for i, want := range []string{"", compact([]byte(responses[1])), responses[2], `{"password":"[REDACTED]"}`, responses[4], ""} {
+		if r := d.record(fmt.Sprintf("order-%04d", i+1)); string(r.Response) != want {
+			t.Errorf("%s replays %s, want %s", r.Key, r.Response, want)
+		}
+	}
+	d.ends(d.run("key,verdict,response\norder-0007,committed,\"\"\""+long+long+"\"\"\"\n", "import", "--from", "-", "--dry-run", "--reason", "r"), exitOK, "line 2: the response is larger")
+}

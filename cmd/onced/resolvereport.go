@@ -1,6 +1,10 @@
 package main
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/onced/onced/internal/cmdline"
+)
 
 // fileReport says what resolve --from has found in its file, and what it has done.
 type fileReport struct {
@@ -8,6 +12,16 @@ type fileReport struct {
 	Verdicts       map[string]*verdictCount `json:"verdicts"`       // of the keys that are uncertain as they were exported
 	Outdated       int                      `json:"outdated"`       // keys that have been resolved or have changed since
 	WithoutVerdict int                      `json:"withoutVerdict"` // rows
+
+	ChangedResponses []changedResponse `json:"changedResponses,omitempty"`
+}
+
+// changedResponse is a response that callers will not get as the file has it.
+type changedResponse struct {
+	Line      int    `json:"line"`
+	Namespace string `json:"namespace"`
+	Key       string `json:"key"`
+	Why       string `json:"why"`
 }
 
 type verdictCount struct {
@@ -18,7 +32,7 @@ type verdictCount struct {
 
 // plan counts the verdicts before any is sent.
 func (f *resolveFile) plan() *fileReport {
-	report := &fileReport{Verdicts: map[string]*verdictCount{}, WithoutVerdict: f.empty}
+	report := &fileReport{Verdicts: map[string]*verdictCount{}, WithoutVerdict: f.empty, ChangedResponses: f.changed}
 	report.Refused, report.DryRun = []refusedKey{}, f.dryRun
 	for _, verdict := range verdicts {
 		report.Verdicts[verdict] = &verdictCount{}
@@ -41,6 +55,12 @@ func (f *resolveFile) plan() *fileReport {
 	return report
 }
 
+func (f *resolveFile) warnOfResponses() {
+	for _, c := range f.changed {
+		fmt.Fprintf(f.stderr, "warning: line %d: %s: %s\n", c.Line, c.Key, cmdline.Printable(c.Why))
+	}
+}
+
 func (f *resolveFile) printPlan(report *fileReport) error {
 	lines := []string{"VERDICT\tKEYS\tWITH A RESPONSE\tWITH AN EFFECT ID"}
 	for _, verdict := range verdicts {
@@ -50,6 +70,9 @@ func (f *resolveFile) printPlan(report *fileReport) error {
 	lines = append(lines, "")
 	if report.WithoutVerdict > 0 {
 		lines = append(lines, "no verdict, so they stay as they are: "+grouped(int64(report.WithoutVerdict)))
+	}
+	if len(f.changed) > 0 {
+		lines = append(lines, "warnings about responses, which cannot be replaced later: "+grouped(int64(len(f.changed))))
 	}
 	if report.Outdated > 0 {
 		lines = append(lines, "resolved or changed since the export, so they stay as they are: "+grouped(int64(report.Outdated)))

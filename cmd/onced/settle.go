@@ -12,8 +12,6 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
@@ -211,9 +209,8 @@ func (t *telling) read(next outcomefile.Next) (outcomefile.Row, []string, error)
 		t.refuse(row.Key, wrong.Code, fmt.Sprintf("line %d: %s", row.Line, wrong.Detail))
 		return row, nil, nil
 	}
-	var text string
-	if row.Response.Kind() == '"' && json.Unmarshal(row.Response, &text) == nil && strings.IndexAny(text, "{[") == 0 && jsontext.Value(text).IsValid() {
-		t.warn(row, "the response is a string with JSON in it, and is replayed as a string. If that is not meant, export CSV")
+	for _, why := range responseChanges(row.Response, t.ns) {
+		t.warn(row, why)
 	}
 	return row, names, err
 }
