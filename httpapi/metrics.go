@@ -23,6 +23,7 @@ type metrics struct {
 	counters   copyOnWriteMap[series, prometheus.Counter]
 	histograms copyOnWriteMap[string, prometheus.Observer]
 	namespaces names
+	blocked    *blocked
 	handler    http.Handler
 }
 
@@ -37,6 +38,7 @@ func newMetrics(reg *prometheus.Registry, version string) *metrics {
 			Help:    "Request latency by operation, from the headers to the response, excluding time spent waiting for another attempt.",
 			Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 60},
 		}, []string{"operation"})),
+		blocked: newBlocked(reg),
 		handler: promhttp.HandlerFor(reg, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}),
 	}
 	info := register(reg, prometheus.NewGaugeVec(prometheus.GaugeOpts{
@@ -105,6 +107,7 @@ func (c *call) serveMetrics() *reply {
 		return c.refuse(err)
 	}
 	c.srv.metrics.drop(c.srv.metrics.namespaces.rank()...)
+	c.refreshBlocked()
 	c.headers(c.w.Header())
 	c.status, c.outcome, c.sent = http.StatusOK, "ok", true
 	c.srv.metrics.handler.ServeHTTP(c.w, c.r)

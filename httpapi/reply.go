@@ -39,6 +39,9 @@ func (c *call) answer(it *item, d *fsm.Decision, res *fsm.Result) *reply {
 	res = c.repeatOf(it, res)
 	if res.Code != "" {
 		c.knows(res.Code)
+		if it.cmd.GetOp() == fsmpb.Op_OP_RESERVE {
+			c.srv.metrics.noteBlocked(res.Record, d.Moment())
+		}
 		return c.refused(it, d, res)
 	}
 	c.srv.metrics.namespaces.learn(c.namespace)

@@ -14,7 +14,7 @@ if ! command -v prometheus >/dev/null || ! command -v promtool >/dev/null; then
 fi
 
 promtool check rules deploy/monitoring/alerts.yaml
-promtool test rules test/monitoring/alerts_test.yaml
+promtool test rules test/monitoring/alerts_test.yaml test/monitoring/day_test.yaml
 # The same cases, with the labels that the Prometheus Operator and the chart's PodMonitor add.
 mkdir -p bin/test
 sed -E '/series: .*instance="[a-z]"/ {
@@ -22,5 +22,5 @@ sed -E '/series: .*instance="[a-z]"/ {
 	s/instance=("[a-z]")/&,pod=\1,container="onced",endpoint="http"/
 }' test/monitoring/alerts_test.yaml >bin/test/alerts_operator_test.yaml
 promtool test rules bin/test/alerts_operator_test.yaml
-go test -tags prometheus ./test/monitoring -run 'Test(OneOutageIsOnePage|GatewayAlertsFire)$' -count=1 -timeout 300s
+go test -tags prometheus ./test/monitoring -run 'Test(OneOutageIsOnePage|GatewayAlertsFire|ATicketOpensWhenSomebodyWaits)$' -count=1 -timeout 300s
 echo "monitoring: all ok, $((SECONDS - began)) s"

@@ -109,16 +109,40 @@ groups:
             or give it a larger disk. onced_disk_free_bytes shows which node it is.
           runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#onceddiskfull
 
+      # A service with ordinary errors always has such a key, so this one only informs.
       - alert: OncedUncertainOld
         expr: max by (job) (onced_oldest_uncertain_seconds) > 900 and on (job) onced:leader_known:max == 1
         for: 1m
-        labels: {severity: ticket}
+        labels: {severity: info}
         annotations:
           summary: "onced {{ $labels.job }}: a key has been uncertain for {{ $value | humanizeDuration }}"
           description: >-
             Nobody knows whether its work was done, and nobody runs it until a person has found out. Uncertain now:{{ range printf "topk(5, max by (namespace) (onced_records{job='%s',status='uncertain'}) > 0)" $labels.job | query }}
             {{ .Value }} in {{ .Labels.namespace }};{{ end }} "onced uncertain" lists them.
           runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#onceduncertainold
+
+      # A node that is cut off does not hear that the key was settled.
+      - alert: OncedUncertainBlocking
+        expr: max by (job, namespace) (onced_blocking_uncertain_seconds and on (job, instance) onced_leader_known == 1) > 900
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "onced {{ $labels.job }}: a caller of {{ or $labels.namespace \"a namespace\" }} waits for an uncertain key"
+          description: >-
+            The key had needed an operator for {{ $value | humanizeDuration }} when a retry was refused. Every retry is refused
+            until you resolve it. "onced uncertain" lists the keys.
+          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#onceduncertainblocking
+
+      - alert: OncedUncertainOverdue
+        expr: max by (job, namespace) (onced_oldest_uncertain_seconds and on (job, instance) onced_leader_known == 1) > 86400
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "onced {{ $labels.job }}: a key of {{ or $labels.namespace \"a namespace\" }} has been uncertain for {{ $value | humanizeDuration }}"
+          description: >-
+            Its caller may have given up, although the work was done: a customer may have paid for an order that nobody ships.
+            Settle the uncertain keys every day. "onced uncertain" lists them.
+          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#onceduncertainoverdue
 
       # Silent while OncedCanLoseNone or OncedNoMajority reports the same node. A node that
       # is no target, such as a Pending pod, is missed only by the others.

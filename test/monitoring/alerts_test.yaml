@@ -87,7 +87,8 @@ tests:
       - {series: 'onced_voters_reachable{job="pay",instance="b"}', values: '3x120 2x120 stale'}
       # Consequences of the outage, which must not cause alerts of their own.
       - {series: 'onced_write_wait_seconds{job="pay",instance="a"}', values: '0x240 15+15x119 stale'}
-      - {series: 'onced_oldest_uncertain_seconds{job="pay",instance="a",namespace="default"}', values: '0x240 2000x120 stale'}
+      - {series: 'onced_oldest_uncertain_seconds{job="pay",instance="a",namespace="default"}', values: '0x240 90000x120 stale'}
+      - {series: 'onced_blocking_uncertain_seconds{job="pay",instance="a",namespace="default"}', values: '0x240 2000x120 stale'}
       - {series: 'onced_records{job="pay",instance="a",namespace="default",status="uncertain"}', values: '0x240 0+500x120 stale'}
       - {series: 'onced_requests_total{job="pay",instance="a",namespace="default",operation="reserve",outcome="idempotency_unavailable"}', values: '0x240 0+500x120 stale'}
       # Another cluster is healthy, and must not hide the outage.
@@ -249,7 +250,7 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 1h
         exp_samples:
-          - {labels: 'ALERTS{alertname="OncedUncertainOld",alertstate="firing",job="one",severity="ticket"}', value: 1}
+          - {labels: 'ALERTS{alertname="OncedUncertainOld",alertstate="firing",job="one",severity="info"}', value: 1}
           - {labels: 'ALERTS{alertname="OncedLeaderFlaps",alertstate="firing",job="one",severity="ticket"}', value: 1}
           - {labels: 'ALERTS{alertname="OncedSlowCommit",alertstate="firing",job="one",severity="ticket"}', value: 1}
           - {labels: 'ALERTS{alertname="OncedConflicts",alertstate="firing",job="one",namespace="default",severity="ticket"}', value: 1}

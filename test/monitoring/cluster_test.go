@@ -59,7 +59,7 @@ func (c *cluster) must(want int, method, path, body string) string {
 
 // use makes calls of each kind that the metrics distinguish: a key that is granted and
 // settled, a duplicate, a conflict, and one beyond the quota of its namespace. Two keys
-// become uncertain, and a person resolves one of them.
+// become uncertain, a person resolves one of them, and the other is retried.
 func (c *cluster) use() {
 	c.t.Helper()
 	const space = "/v1/namespaces/payments"
@@ -80,6 +80,7 @@ func (c *cluster) use() {
 		_, text := c.ask(0, "GET", "/metrics", "")
 		return strings.Contains(text, `onced_uncertain_total{namespace="payments"}`)
 	})
+	c.must(http.StatusConflict, "POST", space+"/reserve", `{"key":"charge-0002"}`)
 	c.must(http.StatusOK, "PUT", space, `{"maxRecords":1000000,"maxBytes":1000000000}`)
 }
 

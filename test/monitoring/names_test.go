@@ -79,7 +79,7 @@ func TestEachAlertIsExplained(t *testing.T) {
 			continue
 		}
 		alerts = append(alerts, r.Alert)
-		if s := r.Labels["severity"]; s != "page" && s != "ticket" {
+		if s := r.Labels["severity"]; s != "page" && s != "ticket" && s != "info" {
 			t.Errorf("%s: severity %q", r.Alert, s)
 		}
 		if r.Annotations["summary"] == "" || r.Annotations["description"] == "" {

@@ -90,6 +90,11 @@ func (p *pager) told() []string {
 
 func startPrometheus(t *testing.T, c *cluster, pager string, gateways ...*gateway) *prometheus {
 	t.Helper()
+	return startPrometheusWith(t, read(t, "../../deploy/monitoring/alerts.yaml"), c, pager, gateways...)
+}
+
+func startPrometheusWith(t *testing.T, alerts string, c *cluster, pager string, gateways ...*gateway) *prometheus {
+	t.Helper()
 	program, err := exec.LookPath("prometheus")
 	if err != nil {
 		t.Fatal("scripts/monitoring.sh gets Prometheus and runs this test: ", err)
@@ -123,7 +128,7 @@ func startPrometheus(t *testing.T, c *cluster, pager string, gateways ...*gatewa
 		settings = strings.ReplaceAll(settings, from, to)
 	}
 	for name, text := range map[string]string{
-		"prometheus.yml": hasten(t, settings), "alerts.yaml": hasten(t, read(t, "../../deploy/monitoring/alerts.yaml")), "texts.yaml": texts(t),
+		"prometheus.yml": hasten(t, settings), "alerts.yaml": hasten(t, alerts), "texts.yaml": texts(t),
 		"onced.token": token.Secret, "ca.crt": read(t, c.CAFile),
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {

@@ -1,0 +1,37 @@
+//go:build prometheus
+
+package monitoring_test
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+)
+
+// Here a key is old after 2 s in place of 15 minutes. day_test.yaml has the real times,
+// and the end of the first day.
+func TestATicketOpensWhenSomebodyWaits(t *testing.T) {
+	t.Parallel()
+	const space = "/v1/namespaces/default"
+	c := startCluster(t)
+	alerts := strings.ReplaceAll(read(t, "../../deploy/monitoring/alerts.yaml"), ") > 900", ") > 2")
+	p := startPrometheusWith(t, alerts, c, newPager(t).URL)
+	var token string
+	for _, key := range []string{"error-0001", "error-0002", "webhook-0001"} {
+		token = tokenIn(c.must(http.StatusCreated, "POST", space+"/reserve", `{"key":"`+key+`","lease":"10ms"}`))
+	}
+	const old, blocking = "OncedUncertainOld of payments", "OncedUncertainBlocking of payments"
+	p.becomes(old)
+	if tickets := p.query(`ALERTS{severity=~"ticket|page",alertname=~"OncedUncertain.*"}`); len(tickets) > 0 {
+		t.Errorf("nobody has retried, and there is %v", tickets)
+	}
+
+	follower := (c.leader() + 1) % 3
+	if status, answer := c.ask(follower, "POST", space+"/reserve", `{"key":"webhook-0001"}`); status != http.StatusConflict {
+		t.Fatal(status, answer)
+	}
+	p.becomes(old, blocking)
+
+	c.must(http.StatusOK, "POST", space+"/resolve", `{"key":"webhook-0001","token":`+token+`,"verdict":"committed","reason":"in the ledger","actor":"ann"}`)
+	p.becomes(old)
+}
