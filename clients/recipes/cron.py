@@ -4,9 +4,12 @@ for it and get its result."""
 import logging
 import re
 
+from onced import Error
+from sorting import DONE, sort
+
 
 def nightly(client, job, name=""):
-    """Returns a function that gets the date.
+    """Returns a function that gets the date. Its result is None if the job has run and its result was not kept.
 
     name: is part of the keys, so that no other job passes for this one. Never add or change the
         name of one that has run: its keys would change, and its work could run again.
@@ -24,4 +27,12 @@ def nightly(client, job, name=""):
     def nightly(date):
         return job()
 
-    return nightly
+    def run(date):
+        try:
+            return nightly(date)
+        except Error as e:
+            if sort(e) != DONE:
+                raise
+            return None
+
+    return run

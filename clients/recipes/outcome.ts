@@ -1,4 +1,4 @@
-import { Expired, Failed, OncedError, Uncertain } from "onced";
+import { Expired, Failed, OncedError, Refused, Uncertain } from "onced";
 
 /** Codes that no further delivery changes, and that do not say that the work was done. */
 const FOR_A_PERSON = [
@@ -12,6 +12,7 @@ export function outcomeOf(error: unknown): "done" | "failed" | "again" | "person
   if (error instanceof Failed) return "failed";
   if (error instanceof Expired) return error.verdict === "committed" ? "done" : error.verdict === "failed" ? "failed" : "person";
   if (error instanceof Uncertain && error.redriveUntil) return "again";
-  if (error.code === "not_replayable" || error.code === "idempotency_duplicate") return "done";
+  if (error instanceof Refused && error.code === "idempotency_duplicate") return (error.verdict ?? error.record?.status) === "failed" ? "failed" : "done";
+  if (error.code === "not_replayable") return "done";
   return FOR_A_PERSON.includes(error.code) ? "person" : "again";
 }

@@ -1,7 +1,7 @@
 // Tests of the recipes, with a cluster in memory and the PostgreSQL of scripts/postgres.sh.
 import assert from "node:assert/strict";
 import test, { beforeEach } from "node:test";
-import { Expired, Failed, NotStarted, Refused } from "onced";
+import { Expired, Failed, NotStarted, Refused, Uncertain } from "onced";
 import { Cluster } from "onced/oncedtest";
 import pg from "pg";
 import { nightly } from "./cron.js";
@@ -105,6 +105,73 @@ test("steps", async () => {
     await assert.rejects(fulfil(client, "8", steps), { name: "Failed", code: "no_stock" });
   }
   assert.deepEqual(runs, ["charge 7", "ship 7", "mail 7", "charge 8"]);
+});
+
+const IT_RAN = { verdict: "committed", actor: "alice", reason: "checked" }; // as the command sends it, without a response
+
+async function settle(call, key, members) {
+  const { token } = await client.get(key);
+  await client.cluster.settle(call, { resolve: "resolved", commit: "committed", fail: "failed" }[call], { key, token, ...members });
+}
+
+async function orderWithALostMail(order) {
+  const runs = [];
+  const steps = Object.fromEntries(["charge", "mail", "ship"].map((name) => [name, async () => (runs.push(name), name === "mail" && broke())]));
+  const retry = () => fulfil(client, order, steps, { name: "orders" });
+  await assert.rejects(retry(), Uncertain);
+  return { retry, runs };
+}
+
+test("an order goes on after a verdict on its step", async () => {
+  const verdicts = [["resolve", IT_RAN], ["commit", { response: { id: 81 } }], ["commit", { responseOmitted: true }], ["commit", { ttl: "1s" }]];
+  for (const [order, [call, members]] of verdicts.entries()) {
+    const { retry, runs } = await orderWithALostMail(`${order}`);
+    cluster.advance("72h");
+    await settle(call, `workflow-step:orders:mail:${order}`, members);
+    for (const pause of ["72h", "1h", "336h"]) {
+      cluster.advance(pause);
+      await retry();
+    }
+    assert.deepEqual(runs, ["charge", "mail", "ship"]);
+  }
+});
+
+test("a failed step fails the order, also after its ttl", async () => {
+  const { retry, runs } = await orderWithALostMail("7");
+  await settle("fail", "workflow-step:orders:mail:7", { errorCode: "bounced", ttl: "1s" });
+  cluster.advance("1h");
+  await assert.rejects(retry(), Failed);
+  assert.deepEqual([runs, cluster.status("workflow:orders:7")], [["charge", "mail"], "failed"]);
+  assert.equal(outcomeOf(new Refused("idempotency_duplicate", "", { record: { status: "failed" } })), "failed");
+});
+
+test("the window ends before the record of a step", async () => {
+  const { retry, runs } = await orderWithALostMail("7"), redriven = [];
+  for (let day = 1; day <= 30; day++) {
+    cluster.advance("24h");
+    if (await retry().catch(outcomeOf) !== "again") continue;
+    redriven.push(day);
+    assert.equal(cluster.status("workflow-step:orders:charge:7"), "committed");
+  }
+  await settle("resolve", "workflow:orders:7", IT_RAN);
+  await retry();
+  assert.deepEqual([redriven, runs], [[1, 2, 3, 4, 5, 6], ["charge", "mail"]]);
+});
+
+test("resolved work is done", async (t) => {
+  const work = t.mock.fn(broke), people = t.mock.fn(), name = "a";
+  const all = () => Promise.all([
+    nightly(client, "2026-12-18", work, { name }).catch(outcomeOf),
+    consumer(client, work, people, { name })({ id: "7", body: "pay" }),
+    webhook(client, work, people, { name })(new Request("http://shop/", { method: "POST", headers: { "Webhook-Id": "7" } })).then(({ status }) => status),
+  ]);
+  assert.deepEqual(await all(), ["person", true, 503]);
+  for (const key of ["job:a:2026-12-18", "consumer:a:7", "webhook:a:7"]) await settle("resolve", key, IT_RAN);
+  for (const pause of ["1h", "25h"]) {
+    cluster.advance(pause);
+    assert.deepEqual(await all(), [undefined, true, 204]);
+  }
+  assert.deepEqual([work.mock.callCount(), people.mock.callCount()], [3, 2]);
 });
 
 test("webhook", async () => {

@@ -19,7 +19,7 @@ def sort(error: Error) -> str:
     if isinstance(error, Expired):  # without a verdict, the key is too old to tell
         return {"committed": DONE, "failed": FAILED}.get(error.verdict or "", PERSON)
     if isinstance(error, Refused) and error.code == "idempotency_duplicate":
-        return FAILED if (error.record or {}).get("status") == "failed" else DONE
+        return FAILED if (error.verdict or (error.record or {}).get("status")) == "failed" else DONE
     if isinstance(error, Uncertain) and error.redrive_until:  # after the window, the error has none
         return AGAIN
     if error.code == "not_replayable":

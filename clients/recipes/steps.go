@@ -7,6 +7,14 @@ import (
 	"github.com/onced/onced/client"
 )
 
+const (
+	// orderWindow is for how long a retry goes on with an order.
+	orderWindow = 7 * 24 * time.Hour
+	// stepTTL must be longer than orderWindow, or a retry could repeat a step that the
+	// cluster has forgotten.
+	stepTTL = 2 * orderWindow
+)
+
 // Step is one effect of an order. Name is part of its key, so it must never change.
 type Step struct {
 	Name string
@@ -14,8 +22,13 @@ type Step struct {
 }
 
 // Fulfil does the steps of an order in turn, each once. If the program dies between two
-// steps, a retry within 24 hours does the rest. A step that is itself uncertain stops
+// steps, a retry within 7 days does the rest. A step that is itself uncertain stops
 // the order until its key is resolved.
+//
+// After the 7 days the order needs an operator. The verdict not_applied on the order opens
+// a new window at the next retry, so it is safe only if the record of each finished step
+// outlasts that window. Otherwise do the remaining steps by hand, and resolve the order as
+// committed.
 func (name Named) Fulfil(ctx context.Context, c *client.Client, order string, steps []Step) error {
 	if err := name.check("workflow"); err != nil {
 		return err
@@ -24,7 +37,8 @@ func (name Named) Fulfil(ctx context.Context, c *client.Client, order string, st
 	if err != nil {
 		return err
 	}
-	call := client.Call{Key: key, Operation: "fulfil", Request: order, RedriveFor: 24 * time.Hour}
+	// With the ttl of its steps, the record of an order outlasts theirs.
+	call := client.Call{Key: key, Operation: "fulfil", Request: order, RedriveFor: orderWindow, TTL: stepTTL}
 	// A retry runs this function again, so it must have no effect of its own.
 	_, err = client.Do(ctx, c, call, func(ctx context.Context, _ client.Attempt) (bool, error) {
 		for _, step := range steps {
@@ -38,7 +52,7 @@ func (name Named) Fulfil(ctx context.Context, c *client.Client, order string, st
 		}
 		return true, nil
 	})
-	return err
+	return byVerdict(key, err)
 }
 
 // Fulfil is Named.Fulfil without a name. New programs should give theirs one.
@@ -51,8 +65,21 @@ func (name Named) doStep(ctx context.Context, c *client.Client, order string, st
 	if err != nil {
 		return err
 	}
-	// The TTL must outlast the order's window, or a retry could not replay the step.
-	call := client.Call{Key: key, Operation: step.Name, Request: order, TTL: 72 * time.Hour}
+	call := client.Call{Key: key, Operation: step.Name, Request: order, TTL: stepTTL}
 	_, err = client.Do(ctx, c, call, func(ctx context.Context, _ client.Attempt) (bool, error) { return true, step.Do(ctx, order) })
+	return byVerdict(key, err)
+}
+
+// byVerdict takes the error of client.Do. The verdict counts, also if the response is
+// missing, cannot be decoded or has expired.
+func byVerdict(key string, err error) error {
+	switch after(err) {
+	case done:
+		return nil
+	case failed:
+		if _, ok := err.(*client.FailedError); !ok {
+			return &client.FailedError{Key: key, Code: "failed", Replayed: true}
+		}
+	}
 	return err
 }

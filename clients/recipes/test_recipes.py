@@ -7,10 +7,12 @@ from unittest import mock
 import oncedtest
 from batch_import import import_rows
 from cron import nightly
-from onced import Failed, NotStarted, Refused, attempt
+from onced import Failed, NotStarted, Refused, Uncertain, attempt
 from queue_consumer import consumer
 from steps import fulfilment
 from webhook import webhook
+
+IT_RAN = {"verdict": "committed", "actor": "alice", "reason": "checked"}  # as the command sends it, without a response
 
 
 class Recipes(unittest.TestCase):
@@ -108,6 +110,63 @@ class Recipes(unittest.TestCase):
             fulfil(7)
             self.assertRaisesRegex(Failed, "no_stock", fulfil, 8)
         self.assertEqual(runs, [("charge", 7), ("ship", 7), ("charge", 8)])
+
+    def settle(self, call, key, **members):
+        body = {"key": key, "token": self.client.get(key)["token"], **members}
+        self.assertEqual(self.cluster.answer("POST", "/v1/namespaces/default/" + call, body)[0], 200)
+
+    def order_with_a_lost_mail(self):
+        steps = {"charge": mock.Mock(), "mail": mock.Mock(side_effect=TimeoutError), "ship": mock.Mock()}
+        fulfil = fulfilment(self.client, steps, "orders")
+        self.assertRaises(Uncertain, fulfil, 7)
+        return fulfil, lambda: [step.call_count for step in steps.values()]
+
+    def test_an_order_goes_on_after_a_verdict_on_its_step(self):
+        for call, members in ("resolve", IT_RAN), ("commit", {"response": {"id": 81}}), ("commit", {"responseOmitted": True}), ("commit", {"ttl": "1s"}):
+            with self.subTest(members):
+                self.setUp()
+                fulfil, runs = self.order_with_a_lost_mail()
+                self.cluster.advance("72h")
+                self.settle(call, "workflow-step:orders:mail:7", **members)
+                for pause in "72h", "1h", "336h":
+                    self.cluster.advance(pause)
+                    fulfil(7)
+                self.assertEqual(runs(), [1, 1, 1])
+
+    def test_a_failed_step_fails_the_order_also_after_its_ttl(self):
+        fulfil, runs = self.order_with_a_lost_mail()
+        self.settle("fail", "workflow-step:orders:mail:7", errorCode="bounced", ttl="1s")
+        self.cluster.advance("1h")
+        self.assertRaises(Failed, fulfil, 7)
+        self.assertEqual((runs(), self.cluster.status("workflow:orders:7")), ([1, 1, 0], "failed"))
+
+    def test_the_window_ends_before_the_record_of_a_step(self):
+        fulfil, runs = self.order_with_a_lost_mail()
+        redriven = []
+        for day in range(1, 31):
+            self.cluster.advance("24h")
+            with self.assertRaises(Uncertain) as raised:
+                fulfil(7)
+            if raised.exception.token:
+                redriven.append(day)
+                self.assertEqual(self.cluster.status("workflow-step:orders:charge:7"), "committed")
+        self.assertEqual(redriven, [1, 2, 3, 4, 5, 6])
+        self.settle("resolve", "workflow:orders:7", **IT_RAN)
+        fulfil(7)
+        self.assertEqual(runs(), [1, 1, 0])
+
+    def test_resolved_work_is_done(self):
+        work, people = mock.Mock(side_effect=TimeoutError), mock.Mock()
+        job, consume, receive = nightly(self.client, work, "a"), consumer(self.client, work, people, "a"), webhook(self.client, work, people, "a")
+        self.assertRaises(Uncertain, job, "2026-12-18")
+        consume(7, "pay")
+        receive(7, "paid")
+        for key in "job:a:2026-12-18", "consumer:a:7", "webhook:a:7":
+            self.settle("resolve", key, **IT_RAN)
+        for pause in "1h", "25h":
+            self.cluster.advance(pause)
+            self.assertEqual((job("2026-12-18"), consume(7, "pay"), receive(7, "paid")), (None, True, 204))
+        self.assertEqual((work.call_count, people.call_count), (3, 2))
 
     def test_webhook(self):
         runs = []

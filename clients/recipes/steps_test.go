@@ -1,0 +1,166 @@
+package recipes_test
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/clients/recipes"
+	"github.com/onced/onced/oncedtest"
+)
+
+const (
+	day      = 24 * time.Hour
+	orderKey = "workflow:orders:7"
+	mailKey  = "workflow-step:orders:mail:7"
+)
+
+// resolve gives a verdict as the command does. members are those of the JSON body.
+func resolve(t *testing.T, cluster *oncedtest.Cluster, key, members string) {
+	t.Helper()
+	settle(t, cluster, "resolve", key, `"actor":"alice","reason":"checked",`+members)
+}
+
+func settle(t *testing.T, cluster *oncedtest.Cluster, call, key, members string) {
+	t.Helper()
+	record, err := cluster.Client().Get(t.Context(), client.GetRequest{Key: key})
+	if err != nil {
+		t.Fatal(err)
+	}
+	body := `{"key":"` + key + `","token":"` + record.Token + `",` + members + `}`
+	w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "http://127.0.0.1/v1/namespaces/default/"+call, strings.NewReader(body))
+	r.Header.Set("Content-Type", "application/json")
+	if cluster.ServeHTTP(w, r); w.Code != http.StatusOK {
+		t.Fatal(w.Body)
+	}
+}
+
+// stuckOrder is an order whose mail went out without a response.
+type stuckOrder struct {
+	*oncedtest.Cluster
+	retry func() error
+	runs  []string
+}
+
+func newStuckOrder(t *testing.T) *stuckOrder {
+	o := &stuckOrder{Cluster: oncedtest.New(t)}
+	c := o.Client()
+	var steps []recipes.Step
+	for _, name := range []string{"charge", "mail", "ship"} {
+		steps = append(steps, recipes.Step{Name: name, Do: func(context.Context, string) error {
+			if o.runs = append(o.runs, name); name == "mail" {
+				return errBroke
+			}
+			return nil
+		}})
+	}
+	o.retry = func() error {
+		return errors.Join(recipes.Named("orders").Fulfil(t.Context(), c, "7", steps), c.Flush(t.Context()))
+	}
+	if err := o.retry(); !errors.Is(err, client.ErrUncertain) {
+		t.Fatal(err)
+	}
+	return o
+}
+
+func TestAnOrderGoesOnAfterAVerdictOnItsStep(t *testing.T) {
+	t.Parallel()
+	for members, call := range map[string]string{
+		`"verdict":"committed","actor":"alice","reason":"checked"`: "resolve",
+		`"response":{"id":81}`:   "commit", // the recipe expects true
+		`"responseOmitted":true`: "commit",
+		`"ttl":"1s"`:             "commit",
+	} {
+		o := newStuckOrder(t)
+		o.Advance(3 * day)
+		settle(t, o.Cluster, call, mailKey, members)
+		for _, pause := range []time.Duration{3 * day, time.Hour, 14 * day} {
+			o.Advance(pause)
+			if err := o.retry(); err != nil {
+				t.Errorf("%s, after %v: %v", members, pause, err)
+			}
+		}
+		if !slices.Equal(o.runs, []string{"charge", "mail", "ship"}) {
+			t.Errorf("%s: %v", members, o.runs)
+		}
+	}
+}
+
+func TestAFailedStepFailsTheOrderAlsoAfterItsTTL(t *testing.T) {
+	t.Parallel()
+	o := newStuckOrder(t)
+	settle(t, o.Cluster, "fail", mailKey, `"errorCode":"bounced","ttl":"1s"`)
+	o.Advance(time.Hour)
+	if err := o.retry(); !errors.Is(err, client.ErrFailed) || errors.Is(err, client.ErrUncertain) || len(o.runs) != 2 {
+		t.Errorf("%v after %v", err, o.runs)
+	}
+}
+
+func TestTheWindowEndsBeforeTheRecordOfAStep(t *testing.T) {
+	t.Parallel()
+	o := newStuckOrder(t)
+	var redriven []int
+	for days := 1; days <= 30; days++ {
+		o.Advance(day)
+		if _, ran := errors.AsType[*client.UncertainError](o.retry()); !ran {
+			continue
+		}
+		redriven = append(redriven, days)
+		charge, err := o.Client().Get(t.Context(), client.GetRequest{Key: "workflow-step:orders:charge:7"})
+		if err != nil || charge.Status != "committed" {
+			t.Fatalf("the order runs on day %d, when its charge is %+v, %v", days, charge, err)
+		}
+	}
+	resolve(t, o.Cluster, orderKey, `"verdict":"committed"`)
+	if err := o.retry(); err != nil || !slices.Equal(redriven, []int{1, 2, 3, 4, 5, 6}) || !slices.Equal(o.runs, []string{"charge", "mail"}) {
+		t.Errorf("%v, redriven on the days %v, ran %v", err, redriven, o.runs)
+	}
+}
+
+func TestNotAppliedOpensANewWindow(t *testing.T) {
+	t.Parallel()
+	o := newStuckOrder(t)
+	o.Advance(10 * day)
+	resolve(t, o.Cluster, mailKey, `"verdict":"committed"`)
+	resolve(t, o.Cluster, orderKey, `"verdict":"not_applied","allAttempts":true`)
+	if err := o.retry(); err != nil || !slices.Equal(o.runs, []string{"charge", "mail", "ship"}) {
+		t.Errorf("%v after %v", err, o.runs)
+	}
+}
+
+func TestResolvedWorkIsDone(t *testing.T) {
+	t.Parallel()
+	cluster, runs, people := oncedtest.New(t), 0, 0
+	c := cluster.Client()
+	work := func() error { runs++; return errBroke }
+	allDone := func() bool {
+		night := time.Date(2026, 12, 18, 2, 0, 0, 0, time.UTC)
+		_, err := recipes.Named("a").Nightly(t.Context(), c, night, func(context.Context) (string, error) { return "", work() })
+		ack := recipes.Consumer{
+			Client: c, Name: "a", ToPeople: func(recipes.Message, error) { people++ },
+			Handle: func(context.Context, string, client.Attempt) error { return work() },
+		}.Consume(t.Context(), recipes.Message{ID: "7"})
+		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/", nil)
+		r.Header.Set("Webhook-Id", "7")
+		recipes.Named("a").Webhook(c, func([]byte) error { return work() }).ServeHTTP(w, r)
+		return c.Flush(t.Context()) == nil && err == nil && ack && w.Code == http.StatusNoContent
+	}
+	if allDone() {
+		t.Fatal("uncertain work counts as done")
+	}
+	for _, key := range []string{"job:a:2026-12-18", "consumer:a:7", "webhook:a:7"} {
+		resolve(t, cluster, key, `"verdict":"committed"`)
+	}
+	for _, pause := range []time.Duration{time.Hour, 25 * time.Hour} {
+		cluster.Advance(pause)
+		if !allDone() || runs != 3 || people != 1 {
+			t.Errorf("after %v: %d runs, %d for people", pause, runs, people)
+		}
+	}
+}
