@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/client"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // Many clients, each connected to its own node, submit every key several times to a

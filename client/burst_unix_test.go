@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/client"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 var burstCalls = nodetest.Length(1000, 5000)

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/client"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // Real nodes with TLS and a token: 256 callers are cancelled five times, in Do and in

@@ -13,7 +13,7 @@ import (
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // worldClock drives the clocks of several nodes by one true time. The wall clock of

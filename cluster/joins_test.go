@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/fsm/fsmpb"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // A new node either reads the whole log, which does not have it as a member at

@@ -16,7 +16,7 @@ import (
 
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // calmSim opens three nodes in a synctest bubble, on a network without faults,

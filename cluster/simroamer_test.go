@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/fsm"
-	"github.com/onced/onced/internal/randomlog"
+	"github.com/onced/onced/internal/lab/randomlog"
 )
 
 // roamer sends every operation and field of fsm.proto, in namespaces of its own. It expects
@@ -56,7 +56,7 @@ func (r *roamer) send(ctx context.Context) {
 func (r *roamer) finish() {
 	for calls := 0; len(r.sent.Missing()) > 0; calls++ {
 		if calls == 3000 {
-			r.t.Errorf("the simulation never sends %v: teach them to internal/randomlog", r.sent.Missing())
+			r.t.Errorf("the simulation never sends %v: teach them to internal/lab/randomlog", r.sent.Missing())
 			return
 		}
 		r.send(context.Background())

@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func post(t *testing.T, url, key, body string) (status int, answer string, replayed bool) {

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/onced/onced/fsm/fsmpb"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 const committed, failed = fsmpb.Verdict_VERDICT_COMMITTED, fsmpb.Verdict_VERDICT_FAILED

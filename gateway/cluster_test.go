@@ -22,8 +22,8 @@ import (
 	"github.com/onced/onced/gateway"
 	"github.com/onced/onced/httpapi"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/memnode"
-	"github.com/onced/onced/internal/nodetest"
 )
 
 func TestMain(m *testing.M) {

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/gateway"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // Two customers use the same keys through two gateways, in thousands of mixed calls.

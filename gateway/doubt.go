@@ -8,7 +8,7 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/onced/onced/internal/upstream"
+	"github.com/onced/onced/gateway/internal/upstream"
 )
 
 // doubt is the error of a run whose key may become uncertain, with the reason for its record.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/client"
-	"github.com/onced/onced/internal/upstream"
+	"github.com/onced/onced/gateway/internal/upstream"
 	"github.com/onced/onced/internal/warn"
 )
 

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/onced/onced/client"
-	"github.com/onced/onced/internal/upstream"
+	"github.com/onced/onced/gateway/internal/upstream"
 )
 
 // handling is one call of a guarded handler.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/onced/onced/internal/upstream"
+	"github.com/onced/onced/gateway/internal/upstream"
 )
 
 // absolute splits a URL into scheme, host and the rest. Unlike url.Parse it takes the

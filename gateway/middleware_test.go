@@ -17,7 +17,7 @@ import (
 	"github.com/gorilla/mux"
 
 	"github.com/onced/onced/gateway"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // The middleware has the type of gorilla/mux's, and the route variables are available.

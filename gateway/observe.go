@@ -17,8 +17,8 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/gateway/internal/upstream"
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/upstream"
 )
 
 // mostObserved is how many requests are observed at once. Further requests pass

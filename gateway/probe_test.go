@@ -13,7 +13,7 @@ import (
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // shop is a service that knows what happened to its orders. Its answers can be cut off.

@@ -12,8 +12,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/onced/onced/gateway/internal/upstream"
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/upstream"
 )
 
 // ruleKey is the context key of a request's rule.

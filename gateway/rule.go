@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/onced/onced/gateway/internal/upstream"
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/upstream"
 	"github.com/onced/onced/internal/webhook"
 )
 

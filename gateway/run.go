@@ -11,8 +11,8 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/gateway/internal/upstream"
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/upstream"
 )
 
 // run is one guarded request that is executed if it gets the claim.

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/onced/onced/internal/upstream"
+	"github.com/onced/onced/gateway/internal/upstream"
 )
 
 // streamGrace is how long an unguarded response without a length may go on after

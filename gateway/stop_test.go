@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/gateway"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func TestDeadline(t *testing.T) {

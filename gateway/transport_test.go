@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/gateway"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // cutter returns an exchange that executes each order. If the number of an order is a

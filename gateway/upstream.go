@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/onced/onced/gateway/internal/upstream"
 	"github.com/onced/onced/internal/pki"
-	"github.com/onced/onced/internal/upstream"
 )
 
 // DefaultUpstreamIdle is shorter than the time after which common servers close an idle

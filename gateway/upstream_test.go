@@ -15,7 +15,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // member is an instance of a service that can stop, and start again on its port.

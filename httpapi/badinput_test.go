@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // Every form of a missing key is refused; none of them ends up in a shared record.

@@ -23,8 +23,8 @@ import (
 	"github.com/onced/onced/httpapi/plainhttp"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/encryption"
-	"github.com/onced/onced/internal/nodetest"
-	"github.com/onced/onced/internal/openapitest"
+	"github.com/onced/onced/internal/lab/nodetest"
+	"github.com/onced/onced/internal/lab/openapitest"
 )
 
 // fakeNode is a cluster of one node without a log: a state machine, a clock that the

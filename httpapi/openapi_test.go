@@ -12,7 +12,7 @@ import (
 	"github.com/gorilla/mux"
 
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/openapitest"
+	"github.com/onced/onced/internal/lab/openapitest"
 )
 
 func readResponse(t testing.TB, conn net.Conn) *http.Response {

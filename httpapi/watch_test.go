@@ -15,7 +15,7 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/events"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // watching returns an edge whose node reports the events that it applies.

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Prints an example of a Markdown page: a block that is fenced with ```LANGUAGE, or the indented
-# lines after a line that begins with **LANGUAGE. Go tests use internal/manual.
+# lines after a line that begins with **LANGUAGE. Go tests use internal/lab/manual.
 # Usage: scripts/example.sh PAGE[#HEADING] LANGUAGE [N]     the Nth one after that heading; default: 1
 set -eu
 if [ $# -lt 2 ]; then

@@ -65,7 +65,7 @@ long_tests() {
 # Compiles on all processors first: -p 1 would limit that too. The tests of the package cluster take
 # longest, so a commit gets a third of them.
 race() {
-	local packages=(./idem ./fsm ./cluster/internal/transport ./httpapi/... ./internal/apicall ./internal/handshake ./internal/upstream ./client ./gateway) share
+	local packages=(./idem ./fsm ./cluster/internal/transport ./httpapi/... ./internal/apicall ./internal/handshake ./gateway/internal/upstream ./client ./gateway) share
 	export CGO_ENABLED=1
 	go test -race -run '^$' "${packages[@]}"
 	go test -p 1 -short -race -timeout 20m "${packages[@]}"

@@ -18,7 +18,7 @@ import (
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // sizedDisk is a disk in memory that tells how much of its size the folder "state" leaves.

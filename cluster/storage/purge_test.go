@@ -14,7 +14,7 @@ import (
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // A day's responses expire at the rate at which new ones come, and a purge runs every 30 s.

@@ -15,8 +15,8 @@ import (
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
-	"github.com/onced/onced/internal/nodetest"
-	"github.com/onced/onced/internal/randomlog"
+	"github.com/onced/onced/internal/lab/nodetest"
+	"github.com/onced/onced/internal/lab/randomlog"
 )
 
 var (
@@ -33,7 +33,7 @@ func TestReplicasAgreeOnRandomLogs(t *testing.T) {
 	accepted := randomlog.Coverage{}
 	t.Cleanup(func() {
 		if missing := accepted.Missing(); len(missing) > 0 && !t.Failed() {
-			t.Errorf("no accepted command had %v: teach them to internal/randomlog", missing)
+			t.Errorf("no accepted command had %v: teach them to internal/lab/randomlog", missing)
 		}
 	})
 	for seed := *replicaFirst; seed < *replicaFirst+*replicaLogs; seed++ {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/onced/onced/internal/chaos"
+	"github.com/onced/onced/internal/lab/chaos"
 )
 
 func checkCommand() *cobra.Command {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/onced/onced/internal/chaos"
+	"github.com/onced/onced/internal/lab/chaos"
 )
 
 func damageCommand(onced *string) *cobra.Command {

@@ -17,8 +17,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/internal/build"
-	"github.com/onced/onced/internal/chaos"
 	"github.com/onced/onced/internal/cmdline"
+	"github.com/onced/onced/internal/lab/chaos"
 )
 
 // Exit codes.

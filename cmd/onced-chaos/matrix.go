@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/onced/onced/internal/chaos"
-	"github.com/onced/onced/internal/docblock"
+	"github.com/onced/onced/internal/lab/chaos"
+	"github.com/onced/onced/internal/lab/docblock"
 )
 
 // matrixOptions are the flags of matrix.

@@ -17,8 +17,8 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 	"github.com/spf13/cobra"
 
-	"github.com/onced/onced/internal/chaos"
-	"github.com/onced/onced/internal/docblock"
+	"github.com/onced/onced/internal/lab/chaos"
+	"github.com/onced/onced/internal/lab/docblock"
 )
 
 // runOptions are the flags of run.

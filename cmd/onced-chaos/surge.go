@@ -3,8 +3,8 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/onced/onced/internal/chaos"
-	"github.com/onced/onced/internal/surge/gocallers"
+	"github.com/onced/onced/internal/lab/chaos"
+	"github.com/onced/onced/internal/lab/surge/gocallers"
 )
 
 func addSurgeFlags(cmd *cobra.Command, s *chaos.Surge) {

@@ -25,7 +25,7 @@ import (
 	"github.com/onced/onced/internal/archive"
 	"github.com/onced/onced/internal/archive/restore"
 	"github.com/onced/onced/internal/archive/target"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // archivingNode is a cluster of one that writes to an archive.

@@ -21,12 +21,12 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/cmd/onced/internal/server"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/archive"
 	"github.com/onced/onced/internal/cmdline"
 	"github.com/onced/onced/internal/localcluster"
 	"github.com/onced/onced/internal/netaddr"
-	"github.com/onced/onced/internal/server"
 )
 
 // devReadyTime is how long dev waits for its own nodes. On an idle machine they

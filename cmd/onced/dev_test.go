@@ -16,9 +16,9 @@ import (
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/localcluster"
 	"github.com/onced/onced/internal/netaddr"
-	"github.com/onced/onced/internal/nodetest"
 )
 
 // startDev runs dev in this process until the test ends, and gives the

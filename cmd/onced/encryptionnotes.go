@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/onced/onced/cmd/onced/internal/clusterdir"
+	"github.com/onced/onced/cmd/onced/internal/server"
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/clusterdir"
 	"github.com/onced/onced/internal/encryption"
-	"github.com/onced/onced/internal/server"
 )
 
 // What init, node add and the commands for backups say about encryption.

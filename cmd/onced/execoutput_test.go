@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func TestExecOutputWaitsForItsReader(t *testing.T) {

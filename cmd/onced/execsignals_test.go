@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/client"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // A user signal that arrives when the command runs, but exec does not know its process yet,

@@ -11,12 +11,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/cmd/onced/internal/clusterdir"
+	"github.com/onced/onced/cmd/onced/internal/server"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/backup"
-	"github.com/onced/onced/internal/clusterdir"
 	"github.com/onced/onced/internal/errcode"
-	"github.com/onced/onced/internal/server"
 )
 
 // Exit codes of all commands.

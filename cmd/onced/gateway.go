@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/onced/onced/cmd/onced/internal/gatewayserver"
 	"github.com/onced/onced/internal/fsguard"
-	"github.com/onced/onced/internal/gatewayserver"
 )
 
 var gatewaySettings = []setting{

@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/onced/onced/cmd/onced/internal/clusterdir"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/httpapi"
-	"github.com/onced/onced/internal/clusterdir"
 )
 
 // initFlags are the flags of onced init.

@@ -4,7 +4,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/onced/onced/internal/logqueue"
+	"github.com/onced/onced/cmd/onced/internal/logqueue"
 )
 
 // lastLines is how long an exit waits for the reader of each output.

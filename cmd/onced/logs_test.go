@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/localcluster"
-	"github.com/onced/onced/internal/nodetest"
 )
 
 // fullPipe returns the writing end of a pipe that is full, and that nobody reads.

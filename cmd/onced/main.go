@@ -19,10 +19,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/onced/onced/cmd/onced/internal/logqueue"
 	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/build"
 	"github.com/onced/onced/internal/cmdline"
-	"github.com/onced/onced/internal/logqueue"
 )
 
 // app has the input, output and environment of a command, so that tests can supply

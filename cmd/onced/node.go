@@ -11,9 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/onced/onced/cmd/onced/internal/clusterdir"
 	"github.com/onced/onced/httpapi"
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/clusterdir"
 )
 
 func (a *app) nodeCommand() *cobra.Command {

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/onced/onced/cmd/onced/internal/clusterdir"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
-	"github.com/onced/onced/internal/clusterdir"
 	"github.com/onced/onced/internal/pki"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/onced/onced/cmd/onced/internal/server"
 	"github.com/onced/onced/internal/backup"
-	"github.com/onced/onced/internal/server"
 )
 
 const operations = "../../docs/OPERATIONS.md"

@@ -15,12 +15,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/cmd/onced/internal/clusterdir"
+	"github.com/onced/onced/cmd/onced/internal/server"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/archive/restore"
-	"github.com/onced/onced/internal/clusterdir"
 	"github.com/onced/onced/internal/cmdline"
 	"github.com/onced/onced/internal/netaddr"
-	"github.com/onced/onced/internal/server"
 )
 
 func (a *app) recoverCommand() *cobra.Command {

@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/cmd/onced/internal/gatewayserver"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
-	"github.com/onced/onced/internal/gatewayserver"
 )
 
 var verdicts = []string{"committed", "failed", "not_applied"}

@@ -13,9 +13,9 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 	"github.com/spf13/cobra"
 
+	"github.com/onced/onced/cmd/onced/internal/outcomefile"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/cmdline"
-	"github.com/onced/onced/internal/outcomefile"
 	"github.com/onced/onced/internal/triage"
 )
 

@@ -9,10 +9,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/cmd/onced/internal/server"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/backup"
-	"github.com/onced/onced/internal/server"
 )
 
 // restoreFlags are those of onced backup restore.

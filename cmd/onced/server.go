@@ -12,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/onced/onced/cmd/onced/internal/server"
 	"github.com/onced/onced/internal/cmdline"
 	"github.com/onced/onced/internal/fsguard"
-	"github.com/onced/onced/internal/server"
 )
 
 func (a *app) serverCommand() *cobra.Command {

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/onced/onced/internal/server"
+	"github.com/onced/onced/cmd/onced/internal/server"
 )
 
 // serverValues gives the defaults of all settings, changed by "name=value".

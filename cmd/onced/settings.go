@@ -16,10 +16,10 @@ import (
 	"github.com/knadh/koanf/v2"
 	"github.com/spf13/cobra"
 
+	"github.com/onced/onced/cmd/onced/internal/server"
 	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/archive"
 	"github.com/onced/onced/internal/archive/target"
-	"github.com/onced/onced/internal/server"
 	"github.com/onced/onced/internal/textfile"
 )
 

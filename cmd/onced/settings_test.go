@@ -9,7 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/spf13/cobra"
 
-	"github.com/onced/onced/internal/server"
+	"github.com/onced/onced/cmd/onced/internal/server"
 )
 
 // load runs loadSettings as server does, on a command line of its own.

@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/onced/onced/cmd/onced/internal/outcomefile"
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/outcomefile"
 )
 
 // The limits of one call of settle, and the number of calls at once. While a node

@@ -4,7 +4,7 @@ import (
 	"context"
 	"regexp"
 
-	"github.com/onced/onced/internal/outcomefile"
+	"github.com/onced/onced/cmd/onced/internal/outcomefile"
 )
 
 // effectID matches an effect id, also with the suffix of one of several effects.

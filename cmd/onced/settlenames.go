@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/onced/onced/cmd/onced/internal/outcomefile"
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/outcomefile"
 	"github.com/onced/onced/internal/sentkey"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/internal/archive/target/targettest"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func TestAWriterWithARealBucketArchivesOrNamesTheCause(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 type order struct {

@@ -3,7 +3,7 @@ package compat
 import (
 	"testing"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // A cluster of 0.2.0 is upgraded, turns encryption on and rotates. The release's gateway and

@@ -18,7 +18,7 @@ import (
 
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/cluster/storage"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // contents returns the digest of everything in dir but the locks.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 //go:embed releases.txt

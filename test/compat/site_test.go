@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/localcluster"
-	"github.com/onced/onced/internal/nodetest"
 )
 
 const adminToken = "the-admin-token-of-these-tests"

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 var save = flag.Bool("save", false, "keep the killed cluster as the release's fixture; see fixtures.sh")

@@ -13,8 +13,8 @@ import (
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
-	"github.com/onced/onced/internal/nodetest"
-	"github.com/onced/onced/internal/openapitest"
+	"github.com/onced/onced/internal/lab/nodetest"
+	"github.com/onced/onced/internal/lab/openapitest"
 )
 
 // names is a part of the public surface.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/onced/onced/internal/archive"
 	"github.com/onced/onced/internal/archive/target/targettest"
-	"github.com/onced/onced/internal/manual"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/manual"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // The blocks of "Restore from the archive".

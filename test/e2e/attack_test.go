@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // The attacks of strangers who reach a port, and of a caller that wants everything.

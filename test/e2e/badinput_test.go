@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // stored is all that callers can see of what is stored, but counted replays.

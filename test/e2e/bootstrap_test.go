@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/localcluster"
-	"github.com/onced/onced/internal/nodetest"
 )
 
 // manualNodes are three secure nodes with bootstrap = manual.

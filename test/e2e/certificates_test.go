@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/pki"
 )
 

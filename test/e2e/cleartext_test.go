@@ -18,7 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/onced/onced/internal/backup"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // Known text goes through every operation that stores a response, first in clear and then

@@ -10,8 +10,8 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/localcluster"
-	"github.com/onced/onced/internal/nodetest"
 )
 
 type composeService struct {

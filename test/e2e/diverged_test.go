@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // The fault is a real one of 0.1.0: a node that was restarted sweeps differently.

@@ -17,9 +17,9 @@ import (
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/backup"
+	"github.com/onced/onced/internal/lab/manual"
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/localcluster"
-	"github.com/onced/onced/internal/manual"
-	"github.com/onced/onced/internal/nodetest"
 )
 
 const encryptionPage = "../../docs/encryption.md"

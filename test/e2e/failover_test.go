@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // TestKillLeader: kill -9 of the leader under writing clients, again and

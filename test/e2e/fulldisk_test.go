@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/cluster/storage"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func TestPlainTrafficFillsASmallDisk(t *testing.T) { fillSmallDisk(t, 300, false) }

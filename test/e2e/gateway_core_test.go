@@ -12,7 +12,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // The core-idempotency document, row by row, against three nodes and through the

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // onced exec, as a fleet runs it: processes of their own against three nodes.

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // fleet is two gateways in front of an exchange, on three nodes.

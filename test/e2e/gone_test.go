@@ -5,7 +5,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // TestNobodyClaimsAfterLeaving: callers whose reserves wait in the socket of a

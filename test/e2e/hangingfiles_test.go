@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/onced/onced/internal/manual"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/manual"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // hang puts a named pipe in the place of a file. Opening it waits, as on a mount that hangs.

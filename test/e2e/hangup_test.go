@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // request is an operation as it goes over a bare socket.

@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // TestHeldUpLog: what comes while the log stands still is put together: 64

@@ -21,8 +21,8 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/nodetest"
-	"github.com/onced/onced/internal/openapitest"
+	"github.com/onced/onced/internal/lab/nodetest"
+	"github.com/onced/onced/internal/lab/openapitest"
 )
 
 // nodes are the three HTTP ports of a cluster, by 0 to 2.

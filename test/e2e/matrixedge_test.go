@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // TestMatrixSweep is the row "sweep, when due", with namespaces that keep

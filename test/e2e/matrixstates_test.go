@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // subject is one key in one state of the matrix, on its way through one cell.

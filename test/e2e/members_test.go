@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/onced/onced/client"
-	"github.com/onced/onced/internal/manual"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/manual"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // follow does what a page of "Machines come and go" says, in the order that it is

@@ -16,7 +16,7 @@ import (
 
 	"github.com/go-json-experiment/json"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // lone is a cluster of one node, with backups.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // TestB66_TwoOfThreeDown: without a quorum nothing is decided, everything is

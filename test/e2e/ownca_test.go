@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/client"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // The blocks of "Your own CA", and of "Replace the CA".

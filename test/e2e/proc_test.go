@@ -5,8 +5,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/localcluster"
-	"github.com/onced/onced/internal/nodetest"
 )
 
 // dev starts three nodes in memory.

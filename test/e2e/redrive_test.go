@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/client"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // Callers pay 10,000 orders through a gateway. The service fails now and then, and the

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // onced runs a command as the admin of the cluster, and gives all that it prints.

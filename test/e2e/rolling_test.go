@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/localcluster"
-	"github.com/onced/onced/internal/nodetest"
 )
 
 // A load balancer's interval must be well below the nodes' delay, also on a busy machine.

@@ -16,8 +16,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/onced/onced/internal/manual"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/manual"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // blocks gives the commands of a section of a document, block by block.

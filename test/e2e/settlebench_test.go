@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // BenchmarkExportAndResolve times onced uncertain -o csv and onced resolve --from, on three

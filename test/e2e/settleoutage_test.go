@@ -18,8 +18,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/onced/onced/internal/manual"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/manual"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // shopOrder is a customer's payment. Both customers use the same keys.

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // site is an installation as the manual has it: three machines with the systemd unit, and

@@ -12,8 +12,8 @@ import (
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/localcluster"
-	"github.com/onced/onced/internal/nodetest"
 )
 
 var upgradeFrom = flag.String("upgrade.from", "1c407dd", "the releases that TestRollingUpgrade starts from, with spaces between them")

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // cluster is a cluster of three processes, set up with onced init: TLS, tokens and

@@ -22,7 +22,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // faster is the factor by which all durations in the alerts are shortened, so that the

@@ -13,7 +13,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/manual"
+	"github.com/onced/onced/internal/lab/manual"
 )
 
 // The documents are held against the tree: tests that they name exist, links

@@ -16,58 +16,58 @@ import (
 const module = "github.com/onced/onced"
 
 // arrows is every allowed import between the packages of the module, by their
-// top-level folder, or the folder below internal/ and cmd/. A folder that is not
+// top-level folder, or the folder below an internal/, lab/ or cmd/. A folder that is not
 // here has no place in the house yet.
 var arrows = map[string][]string{
-	"idem":                   {},
-	"fsm":                    {"idem"},
-	"cluster":                {"idem", "fsm", "internal/events", "internal/handshake", "internal/pki", "internal/oldrelease", "internal/encryption", "internal/archive", "internal/fsguard"},
-	"httpapi":                {"internal/errcode", "idem", "fsm", "internal/events", "internal/handshake", "internal/sentkey", "internal/encryption", "internal/pace", "internal/triage"},
-	"internal/apicall":       {"idem", "internal/warn", "internal/pki", "internal/textfile", "internal/fsguard"},
-	"client":                 {"idem", "internal/apicall", "internal/pki", "internal/warn", "internal/subsets"},
-	"gateway":                {"internal/errcode", "client", "idem", "internal/warn", "internal/webhook", "internal/sentkey", "internal/upstream", "internal/pki", "internal/subsets"},
-	"internal/upstream":      {"internal/pki"},
-	"internal/webhook":       {},
-	"internal/gatewayserver": {"gateway", "client", "idem", "internal/cmdline", "internal/textfile", "internal/webhook", "internal/pki", "internal/fsguard"},
-	"internal/oldrelease":    {},
-	"internal/pki":           {"internal/fsguard"},
-	"internal/textfile":      {},
-	"internal/handshake":     {},
-	"internal/encryption":    {"internal/textfile", "internal/fsguard"},
-	"internal/sentkey":       {"idem"},
-	"internal/outcomefile":   {"idem"},
-	"internal/triage":        {"idem"},
-	"internal/errcode":       {"idem"},
-	"internal/warn":          {},
-	"internal/pace":          {},
-	"internal/fsguard":       {},
-	"internal/subsets":       {},
-	"internal/backup":        {"idem", "fsm", "cluster", "internal/pace", "internal/fsguard"},
-	"internal/archive":       {"idem", "fsm", "internal/fsguard", "internal/pace", "internal/locals3"},
-	"internal/netaddr":       {},
-	"internal/logqueue":      {},
-	"internal/cmdline":       {"idem"},
-	"internal/server":        {"idem", "fsm", "cluster", "httpapi", "internal/backup", "internal/build", "internal/cmdline", "internal/netaddr", "internal/pki", "internal/encryption", "internal/archive", "internal/fsguard"},
-	"internal/clusterdir":    {"internal/cmdline", "internal/netaddr", "internal/pki", "internal/textfile", "internal/encryption"},
-	"internal/localcluster":  {"internal/netaddr", "internal/pki"},
-	"internal/locals3":       {"internal/localcluster"},
-	"conformance":            {"client", "gateway"},
-	"internal/memnode":       {"idem", "fsm"},
-	"internal/bench":         {"idem", "internal/pki"},
-	"internal/build":         {},
-	"internal/chaos":         {"idem", "client", "internal/pki", "internal/localcluster", "internal/encryption", "internal/cgroup", "internal/surge", "internal/locals3"},
-	"internal/cgroup":        {},
-	"internal/surge":         {"client", "internal/localcluster"},
-	"internal/docblock":      {},
-	"internal/events":        {"idem", "fsm"},
-	"internal/manual":        {},
-	"internal/nodetest":      {"internal/localcluster"},
-	"internal/openapitest":   {},
-	"internal/randomlog":     {"fsm"},
-	"cmd/onced":              {"internal/errcode", "idem", "fsm", "cluster", "httpapi", "client", "gateway", "internal/bench", "internal/build", "internal/gatewayserver", "internal/pki", "internal/backup", "internal/netaddr", "internal/cmdline", "internal/server", "internal/clusterdir", "internal/apicall", "internal/localcluster", "internal/textfile", "internal/sentkey", "internal/logqueue", "internal/outcomefile", "internal/encryption", "internal/triage", "internal/archive", "internal/fsguard"},
-	"cmd/onced-chaos":        {"internal/build", "internal/chaos", "internal/docblock", "internal/cmdline", "internal/surge"},
-	"tools":                  {"internal/errcode", "idem", "client", "fsm", "cluster", "internal/docblock", "internal/oldrelease", "internal/localcluster"},
-	"test":                   {"idem", "fsm", "cluster", "httpapi", "client", "oncedtest", "internal/localcluster", "internal/triage"},
+	"idem":                             {},
+	"fsm":                              {"idem"},
+	"cluster":                          {"idem", "fsm", "internal/events", "internal/handshake", "internal/pki", "internal/oldrelease", "internal/encryption", "internal/archive", "internal/fsguard"},
+	"httpapi":                          {"internal/errcode", "idem", "fsm", "internal/events", "internal/handshake", "internal/sentkey", "internal/encryption", "internal/pace", "internal/triage"},
+	"internal/apicall":                 {"idem", "internal/warn", "internal/pki", "internal/textfile", "internal/fsguard"},
+	"client":                           {"idem", "internal/apicall", "internal/pki", "internal/warn", "internal/subsets"},
+	"gateway":                          {"internal/errcode", "client", "idem", "internal/warn", "internal/webhook", "internal/sentkey", "gateway/internal/upstream", "internal/pki", "internal/subsets"},
+	"gateway/internal/upstream":        {"internal/pki"},
+	"internal/webhook":                 {},
+	"cmd/onced/internal/gatewayserver": {"gateway", "client", "idem", "internal/cmdline", "internal/textfile", "internal/webhook", "internal/pki", "internal/fsguard"},
+	"internal/oldrelease":              {},
+	"internal/pki":                     {"internal/fsguard"},
+	"internal/textfile":                {},
+	"internal/handshake":               {},
+	"internal/encryption":              {"internal/textfile", "internal/fsguard"},
+	"internal/sentkey":                 {"idem"},
+	"cmd/onced/internal/outcomefile":   {"idem"},
+	"internal/triage":                  {"idem"},
+	"internal/errcode":                 {"idem"},
+	"internal/warn":                    {},
+	"internal/pace":                    {},
+	"internal/fsguard":                 {},
+	"internal/subsets":                 {},
+	"internal/backup":                  {"idem", "fsm", "cluster", "internal/pace", "internal/fsguard"},
+	"internal/archive":                 {"idem", "fsm", "internal/fsguard", "internal/pace", "internal/lab/locals3"},
+	"internal/netaddr":                 {},
+	"cmd/onced/internal/logqueue":      {},
+	"internal/cmdline":                 {"idem"},
+	"cmd/onced/internal/server":        {"idem", "fsm", "cluster", "httpapi", "internal/backup", "internal/build", "internal/cmdline", "internal/netaddr", "internal/pki", "internal/encryption", "internal/archive", "internal/fsguard"},
+	"cmd/onced/internal/clusterdir":    {"internal/cmdline", "internal/netaddr", "internal/pki", "internal/textfile", "internal/encryption"},
+	"internal/localcluster":            {"internal/netaddr", "internal/pki"},
+	"internal/lab/locals3":             {"internal/localcluster"},
+	"conformance":                      {"client", "gateway"},
+	"internal/memnode":                 {"idem", "fsm"},
+	"internal/bench":                   {"idem", "internal/pki"},
+	"internal/build":                   {},
+	"internal/lab/chaos":               {"idem", "client", "internal/pki", "internal/localcluster", "internal/encryption", "internal/lab/cgroup", "internal/lab/surge", "internal/lab/locals3"},
+	"internal/lab/cgroup":              {},
+	"internal/lab/surge":               {"client", "internal/localcluster"},
+	"internal/lab/docblock":            {},
+	"internal/events":                  {"idem", "fsm"},
+	"internal/lab/manual":              {},
+	"internal/lab/nodetest":            {"internal/localcluster"},
+	"internal/lab/openapitest":         {},
+	"internal/lab/randomlog":           {"fsm"},
+	"cmd/onced":                        {"internal/errcode", "idem", "fsm", "cluster", "httpapi", "client", "gateway", "internal/bench", "internal/build", "cmd/onced/internal/gatewayserver", "internal/pki", "internal/backup", "internal/netaddr", "internal/cmdline", "cmd/onced/internal/server", "cmd/onced/internal/clusterdir", "internal/apicall", "internal/localcluster", "internal/textfile", "internal/sentkey", "cmd/onced/internal/logqueue", "cmd/onced/internal/outcomefile", "internal/encryption", "internal/triage", "internal/archive", "internal/fsguard"},
+	"cmd/onced-chaos":                  {"internal/build", "internal/lab/chaos", "internal/lab/docblock", "internal/cmdline", "internal/lab/surge"},
+	"tools":                            {"internal/errcode", "idem", "client", "fsm", "cluster", "internal/lab/docblock", "internal/oldrelease", "internal/localcluster"},
+	"test":                             {"idem", "fsm", "cluster", "httpapi", "client", "oncedtest", "internal/localcluster", "internal/triage"},
 	// What a reader copies: a program of its own that links the client or the
 	// middleware.
 	"examples": {"client", "gateway"},
@@ -89,7 +89,7 @@ var barred = map[string][]string{
 	// Decisions about health take plain facts, and know neither raft nor the messages between nodes.
 	"cluster/internal/health": {"github.com/hashicorp/", "google.golang.org/", "net", "context", module + "/cluster/storage", module + "/fsm"},
 	// The product has no fault injector and no checker of histories.
-	"cmd/onced": {module + "/internal/chaos", module + "/internal/nodetest", "github.com/anishathalye/porcupine"},
+	"cmd/onced": {module + "/internal/lab/", "github.com/anishathalye/porcupine"},
 	// The middleware is linked by other people's services, as the client is.
 	"gateway": {
 		"github.com/hashicorp/", "go.etcd.io/", "github.com/gorilla/", "github.com/prometheus/", "github.com/minio/", "google.golang.org/",
@@ -118,8 +118,11 @@ func folder(pkg string) string {
 		return ""
 	}
 	parts := strings.Split(rest, "/")
-	if (parts[0] == "internal" || parts[0] == "cmd") && len(parts) > 1 {
-		return parts[0] + "/" + parts[1]
+	for _, parent := range []string{"cmd/onced/internal/", "gateway/internal/", "internal/lab/", "internal/", "cmd/"} {
+		if below, ok := strings.CutPrefix(rest, parent); ok {
+			name, _, _ := strings.Cut(below, "/")
+			return parent + name
+		}
 	}
 	return parts[0]
 }

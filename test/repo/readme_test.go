@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/onced/onced/internal/manual"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/manual"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // The README and the tutorial are programs: this file runs them. Every fenced

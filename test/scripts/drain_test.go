@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // do sends one call, and returns the answer and its body.

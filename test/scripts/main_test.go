@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func TestMain(m *testing.M) {

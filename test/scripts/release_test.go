@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // TestRelease creates a release for this platform, and uses it like a user would.

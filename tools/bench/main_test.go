@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/onced/onced/internal/docblock"
+	"github.com/onced/onced/internal/lab/docblock"
 	"github.com/onced/onced/tools/bench/peers"
 )
 

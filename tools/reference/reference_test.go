@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 const root = "../.."

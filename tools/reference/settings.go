@@ -30,7 +30,7 @@ func writeSettings(p *page, commands []command, code source) error {
 	flags := flagsOf(commands, "gateway")
 	p.table("key", "of a route", "flag", "meaning")
 	keys := 0
-	for _, declared := range find[*ast.TypeSpec](code["internal/gatewayserver"]...) {
+	for _, declared := range find[*ast.TypeSpec](code["cmd/onced/internal/gatewayserver"]...) {
 		for _, field := range find[*ast.Field](declared) {
 			if field.Tag == nil {
 				continue
@@ -52,7 +52,7 @@ func writeSettings(p *page, commands []command, code source) error {
 		}
 	}
 	if keys == 0 {
-		return errors.New("internal/gatewayserver declares no keys")
+		return errors.New("cmd/onced/internal/gatewayserver declares no keys")
 	}
 	return nil
 }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // ask returns a request that the test handlers recognise by its number.

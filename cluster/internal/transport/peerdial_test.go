@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func TestANodeIsDialledWhileTheNameServerFails(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/onced/onced/cluster/peerpb"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // When all places are taken, the oldest connection without a hello is closed. Those

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/internal/archive"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // archiveAtRandom lets that many nodes archive two bases and all entries after the first of them.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/onced/onced/internal/archive/target"
 	"github.com/onced/onced/internal/fsguard"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func TestDirectorySweepsOnlyAbandonedFilesOfItsOwnFolders(t *testing.T) {

@@ -22,7 +22,7 @@ import (
 
 	"github.com/onced/onced/internal/archive/target"
 	"github.com/onced/onced/internal/archive/target/targettest"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func TestS3(t *testing.T) {

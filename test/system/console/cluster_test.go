@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // cluster is a cluster of three processes with TLS and credentials, set up with onced

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/onced/onced/internal/manual"
+	"github.com/onced/onced/internal/lab/manual"
 )
 
 func inRepository(script string) (string, error) {

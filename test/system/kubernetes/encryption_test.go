@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/onced/onced/internal/manual"
+	"github.com/onced/onced/internal/lab/manual"
 )
 
 func encryptAndRotate(o operator, s *shop) {

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/onced/onced/internal/manual"
+	"github.com/onced/onced/internal/lab/manual"
 	"github.com/onced/onced/test/system/kubernetes/rig"
 )
 

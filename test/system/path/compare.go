@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"regexp"
 
-	"github.com/onced/onced/internal/docblock"
+	"github.com/onced/onced/internal/lab/docblock"
 )
 
 // lockWorks accepts what a lock cannot prevent. Anything else would be a fault of our

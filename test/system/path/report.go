@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/onced/onced/internal/docblock"
+	"github.com/onced/onced/internal/lab/docblock"
 )
 
 var errFailed = errors.New("the run has failed")

@@ -17,7 +17,7 @@ import (
 	"gorm.io/gorm/utils/tests"
 
 	"github.com/onced/onced/client"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/oncedtest"
 )
 

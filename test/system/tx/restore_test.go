@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/onced/onced/client"
-	"github.com/onced/onced/internal/manual"
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/manual"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // runbook returns the commands under a heading of docs/backups.md.

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // The standby is cut off, so each COMMIT waits until it is cancelled, terminated or timed

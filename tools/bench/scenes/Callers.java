@@ -11,7 +11,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.TimeUnit;
 
-/** One Java client under the load that does not wait. internal/surge/program.go describes the input and the output. */
+/** One Java client under the load that does not wait. internal/lab/surge/program.go describes the input and the output. */
 final class Callers {
     private static final CompletableFuture<Void> FINISHED = new CompletableFuture<>();
 

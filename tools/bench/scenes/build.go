@@ -8,7 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 
-	"github.com/onced/onced/internal/surge"
+	"github.com/onced/onced/internal/lab/surge"
 	"github.com/onced/onced/tools/bench/peers"
 )
 
@@ -35,7 +35,7 @@ func (r *runner) goCallers(ctx context.Context, b *build) ([]string, error) {
 	if b.goCallers != "" {
 		return []string{b.goCallers}, nil
 	}
-	const library, command = "internal/surge/gocallers", "internal/surge/gocallers/command"
+	const library, command = "internal/lab/surge/gocallers", "internal/lab/surge/gocallers/command"
 	sources, err := filepath.Glob(filepath.Join(r.root, library, "*.go"))
 	if err != nil {
 		return nil, err

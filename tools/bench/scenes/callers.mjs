@@ -1,4 +1,4 @@
-// One TypeScript client under the load that does not wait. internal/surge/program.go describes the input and the output.
+// One TypeScript client under the load that does not wait. internal/lab/surge/program.go describes the input and the output.
 import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { setImmediate } from "node:timers";

@@ -1,4 +1,4 @@
-"""One Python client under the load that does not wait. internal/surge/program.go describes the input and the output."""
+"""One Python client under the load that does not wait. internal/lab/surge/program.go describes the input and the output."""
 
 from __future__ import annotations
 

@@ -8,7 +8,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/onced/onced/internal/surge"
+	"github.com/onced/onced/internal/lab/surge"
 	"github.com/onced/onced/tools/bench/peers"
 )
 

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/onced/onced/internal/surge"
+	"github.com/onced/onced/internal/lab/surge"
 	"github.com/onced/onced/tools/bench/peers"
 	"github.com/onced/onced/tools/bench/table"
 )

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/onced/onced/internal/cgroup"
+	"github.com/onced/onced/internal/lab/cgroup"
 )
 
 // limits has a control group for each node.

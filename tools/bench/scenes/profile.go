@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/onced/onced/internal/lab/surge"
 	"github.com/onced/onced/internal/localcluster"
-	"github.com/onced/onced/internal/surge"
 )
 
 // profile takes CPU profiles of the nodes and a gateway of this tree. 100 clients and the gateway

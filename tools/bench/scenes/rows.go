@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/onced/onced/internal/docblock"
+	"github.com/onced/onced/internal/lab/docblock"
 	"github.com/onced/onced/tools/bench/table"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/onced/onced/internal/surge"
+	"github.com/onced/onced/internal/lab/surge"
 	"github.com/onced/onced/tools/bench/host"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/onced/onced/internal/nodetest"
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/tools/bench/setup"
 )
 

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/lab/surge"
 	"github.com/onced/onced/internal/localcluster"
-	"github.com/onced/onced/internal/surge"
 	"github.com/onced/onced/tools/bench/peers"
 )
 

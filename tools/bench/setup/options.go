@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/onced/onced/internal/docblock"
+	"github.com/onced/onced/internal/lab/docblock"
 	"github.com/onced/onced/tools/bench/host"
 )
 

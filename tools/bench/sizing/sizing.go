@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"github.com/onced/onced/internal/docblock"
+	"github.com/onced/onced/internal/lab/docblock"
 	"github.com/onced/onced/tools/bench/table"
 )
 

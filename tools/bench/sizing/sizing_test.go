@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/onced/onced/internal/docblock"
+	"github.com/onced/onced/internal/lab/docblock"
 )
 
 func TestThePageFollowsTheBenchmarks(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/onced/onced/internal/locals3"
+	"github.com/onced/onced/internal/lab/locals3"
 )
 
 // The bucket of an S3 server, and its credentials. ReaderKeyID has the same secret, and may only read and list.

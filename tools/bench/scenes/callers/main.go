@@ -5,7 +5,7 @@ import (
 	"log"
 	"os"
 
-	"github.com/onced/onced/internal/surge/gocallers"
+	"github.com/onced/onced/internal/lab/surge/gocallers"
 )
 
 func main() {

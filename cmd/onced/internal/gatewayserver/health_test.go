@@ -1,0 +1,97 @@
+package gatewayserver
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/internal/lab/nodetest"
+	"github.com/onced/onced/oncedtest"
+)
+
+// A gateway in its service's pod is ready with the service, whatever the cluster does.
+func TestHealthWithTheUpstream(t *testing.T) {
+	t.Parallel()
+	noCluster := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) })
+	status := func(g *running, path string) int {
+		res, err := http.Get("http://" + g.admin + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		res.Body.Close()
+		return res.StatusCode
+	}
+
+	var serves atomic.Bool
+	g := start(t, configure(t, noCluster, func(w http.ResponseWriter, _ *http.Request) {
+		if !serves.Load() {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	}, `upstream-ready = "/ready"`))
+	if with, without := status(g, "/healthz?upstream"), status(g, "/healthz"); with != 503 || without != 200 {
+		t.Errorf("while the service is not ready: %d with it, %d without", with, without)
+	}
+	serves.Store(true)
+	nodetest.Eventually(t, "the gateway is ready with its service", func() bool { return status(g, "/healthz?upstream") == 200 })
+
+	address := nodetest.Address(nodetest.FreeBlock(t))
+	c, err := loadText(t, fmt.Sprintf("endpoints = [\"http://%s\"]\nupstream = \"http://%s\"", g.admin, address))
+	if err != nil {
+		t.Fatal(err)
+	}
+	g = start(t, c)
+	if got := status(g, "/healthz?upstream"); got != 503 {
+		t.Errorf("while the service does not listen: %d", got)
+	}
+	service, err := net.Listen("tcp", address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer service.Close()
+	nodetest.Eventually(t, "the gateway is ready with a service that listens", func() bool { return status(g, "/healthz?upstream") == 200 })
+}
+
+// heldCluster counts its calls, and holds them back until resume is closed.
+type heldCluster struct {
+	*oncedtest.Cluster
+	calls  atomic.Int64
+	resume chan struct{}
+}
+
+func (h *heldCluster) RoundTrip(r *http.Request) (*http.Response, error) {
+	h.calls.Add(1)
+	<-h.resume
+	return h.Cluster.RoundTrip(r)
+}
+
+func TestReadiness_SharesOneCallToASlowCluster(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		cluster := &heldCluster{Cluster: oncedtest.New(t), resume: make(chan struct{})}
+		guard, err := gateway.New(gateway.Config{Client: cluster.Client(client.WithTransport(cluster))})
+		if err != nil {
+			t.Fatal(err)
+		}
+		a := &gatewayAdmin{guard: guard}
+		var balancers sync.WaitGroup
+		for range 20 {
+			balancers.Go(func() {
+				if why := a.notReady(t.Context()); why != "" {
+					t.Error(why)
+				}
+			})
+		}
+		synctest.Wait()
+		if calls := cluster.calls.Load(); calls != 1 {
+			t.Errorf("%d calls wait for the cluster", calls)
+		}
+		close(cluster.resume)
+		balancers.Wait()
+	})
+}

@@ -1,0 +1,182 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"time"
+
+	"github.com/onced/onced/internal/lab/cgroup"
+	"github.com/onced/onced/internal/lab/surge"
+)
+
+// Surge adds the load of package surge to a run, beside its workload. The nodes then have their
+// default timeouts.
+type Surge struct {
+	Rate     int // orders a second; 0: there is no such load
+	Clients  int // of the Go library
+	Gateways int
+	Cores    float64 // of each node; 0: no limit. A limit needs root
+}
+
+// Flags returns the flags of onced-chaos that repeat s, each after a space.
+func (s Surge) Flags() string {
+	if s.Rate == 0 {
+		return ""
+	}
+	return fmt.Sprintf(" --surge %d --surge-clients %d --surge-gateways %d --cores %g", s.Rate, s.Clients, s.Gateways, s.Cores)
+}
+
+// SurgeReport has the results of that load.
+type SurgeReport struct {
+	surge.Verdict
+	Orders      int   `json:"orders"`
+	FailedCalls int   `json:"failedCalls"`
+	LateMs      int64 `json:"lateMs"`     // p99 of how late the callers were
+	RecoveryMs  int64 `json:"recoveryMs"` // the longest, from when all nodes were ready after a fault
+}
+
+func (s *SurgeReport) String() string {
+	return fmt.Sprintf("orders=%d failed_calls=%d double=%d lost=%d unsettled=%d lost_leases=%d late_ms=%d",
+		s.Orders, s.FailedCalls, s.Double, s.Lost, s.Unsettled, s.LostLeases, s.LateMs)
+}
+
+const (
+	surgeNamespace = "surge"
+	surgeJobs      = 4
+	surgeRecovery  = 20 * time.Second // after the end of a fault
+)
+
+// surging is the load of a run with a Surge.
+type surging struct {
+	*surge.Load
+	cluster  surge.Cluster
+	from, to time.Time
+}
+
+// prepareForSurge gives the nodes their default timeouts, and each a control group without a limit.
+func (r *runner) prepareForSurge(all []*Node) error {
+	for _, n := range all {
+		n.usualTimeouts = true
+		if r.Surge.Cores == 0 {
+			continue
+		}
+		g, err := cgroup.New("cpu")
+		if err != nil {
+			return fmt.Errorf("--cores needs root and control groups: %w", err)
+		}
+		n.limit = g
+		r.closers = append(r.closers, g.Remove)
+	}
+	return nil
+}
+
+func (r *runner) limitNodes(cores float64) (err error) {
+	for _, n := range r.rig.nodes.machines() {
+		if n.limit != nil {
+			err = errors.Join(err, n.limit.SetCores(cores))
+		}
+	}
+	return err
+}
+
+// startSurge connects the callers, limits the nodes, and lets the orders begin.
+func (r *runner) startSurge(ctx context.Context) error {
+	if r.Surge.Rate == 0 {
+		return nil
+	}
+	nodes := r.rig.nodes
+	if err := nodes.put(ctx, nodes.All[0], "/v1/namespaces/"+surgeNamespace, "{}"); err != nil {
+		return err
+	}
+	s := &surging{Load: surge.New(r.Seed), cluster: r.surgeCluster()}
+	r.surging = s
+	callers := []string{r.Program, "callers"}
+	if err := s.StartClients(ctx, s.cluster, callers, r.Surge.Clients); err != nil {
+		return err
+	}
+	if r.Surge.Gateways > 0 {
+		if _, err := s.StartGateways(ctx, s.cluster, callers, r.Binary, r.Surge.Gateways); err != nil {
+			return err
+		}
+	}
+	if err := s.Connect(ctx); err != nil {
+		return err
+	}
+	if err := s.StartJobs(ctx, surgeJobs); err != nil {
+		return err
+	}
+	r.report.Surge = &SurgeReport{}
+	s.from = s.SetRate(float64(r.Surge.Rate))
+	return r.limitNodes(r.Surge.Cores)
+}
+
+func (r *runner) surgeCluster() surge.Cluster {
+	nodes := r.rig.nodes
+	c := surge.Cluster{
+		CAFile: filepath.Join(nodes.All[0].tlsDir, "ca.crt"), Token: clusterToken, Namespace: surgeNamespace, Dir: r.Dir,
+		AdminToken: clusterToken, HTTP: &http.Client{Timeout: 10 * time.Second, Transport: nodes.http.Transport},
+	}
+	for _, n := range nodes.All {
+		c.Endpoints = append(c.Endpoints, n.url(""))
+	}
+	if f, ok := r.rig.fabric.(*netns); ok {
+		c.Enter = []string{"nsenter", "--net=/var/run/netns/" + f.namespace(len(nodes.machines())), "--"}
+	}
+	return c
+}
+
+// awaitSurgeRecovery returns an error unless the orders succeed promptly again.
+func (r *runner) awaitSurgeRecovery(ctx context.Context) error {
+	if r.surging == nil {
+		return nil
+	}
+	took, recovered := r.surging.AwaitRecovery(ctx, time.Now(), surgeRecovery)
+	r.report.Surge.RecoveryMs = max(r.report.Surge.RecoveryMs, took.Milliseconds())
+	if recovered {
+		return nil
+	}
+	return fmt.Errorf("orders still failed or were slow %v later; the commonest error, %s", surgeRecovery, r.surging.CommonestError())
+}
+
+// stopSurge stops the orders, gives the clients time to settle their keys, and ends them.
+func (r *runner) stopSurge(ctx context.Context) {
+	s := r.surging
+	if s == nil {
+		return
+	}
+	s.to = s.SetRate(0)
+	err := errors.Join(s.Drain(ctx), s.cluster.AwaitSettled(ctx), r.limitNodes(0))
+	s.Close()
+	if err != nil {
+		r.report.wrong("the surge: %v", err)
+	}
+}
+
+// auditSurge compares the effects with the keys in the cluster.
+func (r *runner) auditSurge(ctx context.Context) error {
+	s := r.surging
+	if s == nil {
+		return nil
+	}
+	all := s.Between(s.from, s.to)
+	report := r.report.Surge
+	report.Orders, report.FailedCalls, report.LateMs = all.Orders, all.Failed, all.Late.Milliseconds()
+	verdict, err := s.Audit(ctx, s.cluster)
+	report.Verdict = verdict
+	if verdict.Unsettled > 0 {
+		err = fmt.Errorf("%d keys of the surge need an operator, although no caller died", verdict.Unsettled)
+	}
+	return errors.Join(err, verdict.Err())
+}
+
+// judgeSurge fails a cell if a call failed for an order that was due in the span.
+func (t *trial) judgeSurge(from, to time.Time) {
+	f := t.surging.Between(from, to)
+	if f.Failed > 0 || f.Orders == 0 {
+		t.result.wrong("%d calls of %d orders of the surge failed when all must succeed; the commonest error, %s", f.Failed, f.Orders, t.surging.CommonestError())
+	}
+	t.result.note("%s", t.report.Surge)
+}
