@@ -27,7 +27,7 @@ release: ## archives for four platforms and the clients' packages, in bin/releas
 	scripts/release.sh $(VERSION)
 
 test:
-	$(GO) test ./...
+	$(GO) test ./... && $(GO) test -C test -timeout 30m ./...
 
 race:
 	$(GO) test -race $(RACE)
@@ -38,7 +38,7 @@ lint:
 	$(GO) tool staticcheck ./...
 
 smoke: ## three processes, the leader killed under load, a rolling restart
-	$(GO) test ./test/e2e -count=1 -v -run '^(TestKillLeader|TestRollingRestart)$$'
+	$(GO) test -C test ./e2e -count=1 -v -run '^(TestKillLeader|TestRollingRestart)$$'
 
 mutants: ## each safeguard taken out, and the test that notices
 	scripts/mutants.sh

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/onced/onced/gateway"
-	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func TestDeadline(t *testing.T) {
@@ -31,7 +30,6 @@ func TestDeadline(t *testing.T) {
 }
 
 func TestEndStreams_OfAnyType(t *testing.T) {
-	nodetest.OnlyLong(t, "TestStop_EndsOnlyUnguardedStreams")
 	t.Parallel()
 	f := newFront(t, newQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, "{}")

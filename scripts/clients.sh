@@ -129,7 +129,8 @@ go_tests() {
 	go test ./oncedtest ./clients/recipes -timeout 100s
 }
 
-go build -o "$tmp/" ./cmd/onced ./clients/vectors ./test/clients/machine
+go build -o "$tmp/" ./cmd/onced ./clients/vectors
+go build -C test -o "$tmp/" ./clients/machine
 CLASSPATH=$(scripts/java.sh classpath)
 export CLASSPATH
 vectors python python clients/python/tests/vectors.py
@@ -170,7 +171,7 @@ fakes+=("$said")
 check fakes python clients/fakes.py "$machine" "${fakes[@]}"
 finished
 
-check race go test -tags clients ./test/clients -v -count=1 -timeout 10m -args -keys "${KEYS:-10000}"
+check race go test -C test -tags clients ./clients -v -count=1 -timeout 10m -args -keys "${KEYS:-10000}"
 finished
 cat "$tmp/fakes.log"
 grep -o '[0-9]* keys, .*' "$tmp/race.log"

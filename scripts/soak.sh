@@ -5,5 +5,5 @@
 set -eu
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 .ci/run soak
-ONCED_LONG=1 go test ./test/e2e -count=1 -run '^TestStrangersInTheDoor$' -strangers 10000
+go test -C test -tags long ./e2e -count=1 -run '^TestStrangersInTheDoor$' -strangers 10000
 scripts/chaos.sh soak

@@ -7,4 +7,4 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 releases=$(test/compat/releases.sh)
 if [ "${SOME:-}" = 1 ]; then releases=$(tail -n 1 <<<"$releases"); fi
-ONCED_LONG=1 go test ./test/e2e -count=1 -timeout 30m -v -run '^TestRollingUpgrade$' -upgrade.from "$releases"
+go test -C test -tags long ./e2e -count=1 -timeout 30m -v -run '^TestRollingUpgrade$' -upgrade.from "$releases"

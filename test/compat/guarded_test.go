@@ -187,9 +187,9 @@ func TestMixedVersions(t *testing.T) {
 		s.retries(server, first)
 	}
 	t.Run("new server", func(t *testing.T) {
-		eachRelease(t, all, func(t *testing.T, r release) { mixed(t, r, nodetest.Onced(t), r.onced(t)) })
+		eachBuiltRelease(t, all, func(t *testing.T, r release) { mixed(t, r, nodetest.Onced(t), r.onced(t)) })
 	})
 	t.Run("released server", func(t *testing.T) {
-		eachRelease(t, release.rolls, func(t *testing.T, r release) { mixed(t, r, r.onced(t), nodetest.Onced(t)) })
+		eachBuiltRelease(t, release.rolls, func(t *testing.T, r release) { mixed(t, r, r.onced(t), nodetest.Onced(t)) })
 	})
 }

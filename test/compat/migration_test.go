@@ -65,7 +65,6 @@ func TestOldDataIsRecognised(t *testing.T) {
 const migrate = "../../bin/migrate/migrate"
 
 func TestMigration(t *testing.T) {
-	nodetest.OnlyLong(t, "TestOldDataIsRecognised")
 	run(t, "../../tools/migrate/build.sh")
 	withClock(t)
 	eachRelease(t, release.migrates, func(t *testing.T, r release) {

@@ -1,14 +1,13 @@
 // Package compat checks the two promises against each release of releases.txt: its
-// programs keep working, and its data opens. The tests that build a release run only
-// with ONCED_LONG=1. scripts/compat.sh has the checks that need more than Go.
+// programs keep working, and its data opens. Stored data is checked for every release.
+// Tests that build a release take three of them, and all with the tag long.
+// scripts/compat.sh has the checks that need more than Go.
 package compat
 
 import (
 	_ "embed"
-	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -35,9 +34,7 @@ func (r release) since(version string) bool {
 	return version == "" || strings.Contains(earlier, "\n# "+version+"\n")
 }
 
-// eachRelease runs a test for the wanted releases. SOME=1 takes only the oldest two, and the
-// newest, as CI does when it builds them.
-func eachRelease(t *testing.T, wanted func(release) bool, test func(*testing.T, release)) {
+func releases() []release {
 	var listed []release
 	for line := range strings.Lines(releaseList) {
 		words := strings.Fields(line)
@@ -45,9 +42,23 @@ func eachRelease(t *testing.T, wanted func(release) bool, test func(*testing.T, 
 			listed = append(listed, release{words[0], len(words) > 1, 5810 + 30*len(listed)})
 		}
 	}
-	if os.Getenv("SOME") == "1" {
-		listed = slices.Delete(listed, 2, len(listed)-1)
-	}
+	return listed
+}
+
+// eachRelease runs a test for the wanted releases.
+func eachRelease(t *testing.T, wanted func(release) bool, test func(*testing.T, release)) {
+	runFor(t, releases(), wanted, test)
+}
+
+// eachBuiltRelease is eachRelease for a test that needs the release's program. Without the
+// tag long it takes only the oldest two and the newest, because each build takes a minute.
+func eachBuiltRelease(t *testing.T, wanted func(release) bool, test func(*testing.T, release)) {
+	listed := releases()
+	some := []release{listed[0], listed[1], listed[len(listed)-1]}
+	runFor(t, nodetest.Length(some, listed), wanted, test)
+}
+
+func runFor(t *testing.T, listed []release, wanted func(release) bool, test func(*testing.T, release)) {
 	for _, r := range listed {
 		if wanted(r) {
 			t.Run(r.commit, func(t *testing.T) { test(t, r) })
@@ -57,7 +68,6 @@ func eachRelease(t *testing.T, wanted func(release) bool, test func(*testing.T, 
 
 // onced returns the release's program, which lies beside its folder source.
 func (r release) onced(t *testing.T) string {
-	nodetest.OnlyLong(t, "TestStoredCluster")
 	return filepath.Join(strings.TrimSpace(run(t, "../../scripts/released.sh", r.commit)), "onced")
 }
 

@@ -85,7 +85,6 @@ func (s *site) sameLineage(seen *observed) {
 
 func (s *site) migrateIfNeeded() {
 	if s.release.migrate {
-		nodetest.OnlyLong(s.t, "TestOldDataIsRecognised")
 		run(s.t, "../../scripts/migrate.sh", s.data(1), s.data(2), s.data(3))
 	}
 }
@@ -122,7 +121,7 @@ func withClock(t *testing.T) string {
 }
 
 func TestKilledCluster(t *testing.T) {
-	eachRelease(t, all, func(t *testing.T, r release) {
+	eachBuiltRelease(t, all, func(t *testing.T, r release) {
 		port := nodetest.FreeBlock(t)
 		if *save {
 			r.takePorts(t)

@@ -85,7 +85,7 @@ func TestCommandsAndFlags(t *testing.T) {
 		}
 		kept(t, known, was, now)
 	}
-	eachRelease(t, release.rolls, func(t *testing.T, r release) {
+	eachBuiltRelease(t, release.rolls, func(t *testing.T, r release) {
 		compare(t, "ns set --ttl", r.onced(t), nodetest.Onced(t))
 		folder := filepath.Dir(r.onced(t))
 		run(t, "go", "build", "-C", folder+"/source", "-buildvcs=false", "-o", folder, "./cmd/onced-chaos")
@@ -103,7 +103,7 @@ func inSource(t *testing.T, tree, pattern string) names {
 }
 
 func TestSettings(t *testing.T) {
-	eachRelease(t, release.rolls, func(t *testing.T, r release) {
+	eachBuiltRelease(t, release.rolls, func(t *testing.T, r release) {
 		ofServer := func(program string) names {
 			return matches(`(?m)^([\w-]+) = `, run(t, program, "config", "show", "--data-dir", t.TempDir()))
 		}
@@ -209,7 +209,7 @@ func (a api) add(at string, s *jsonschema.Schema, sent bool) {
 
 // The tests of httpapi hold the server to this document.
 func TestRoutes(t *testing.T) {
-	eachRelease(t, release.rolls, func(t *testing.T, r release) {
+	eachBuiltRelease(t, release.rolls, func(t *testing.T, r release) {
 		was, now := readAPI(t, filepath.Dir(r.onced(t))+"/source"), readAPI(t, "../..")
 		kept(t, "POST /v1/namespaces/{ns}/reserve 201.token", was.offered, now.offered)
 		for _, demand := range now.demanded.without(was.demanded) {
@@ -243,7 +243,7 @@ func scrape(t *testing.T, r release, program string) map[string]names {
 }
 
 func TestMetrics(t *testing.T) {
-	eachRelease(t, release.rolls, func(t *testing.T, r release) {
+	eachBuiltRelease(t, release.rolls, func(t *testing.T, r release) {
 		const pattern = `"(onced_[a-z_]*[a-z])"`
 		kept(t, "onced_request_duration_seconds", inSource(t, filepath.Dir(r.onced(t))+"/source", pattern), inSource(t, "../..", pattern))
 		was := scrape(t, r, r.onced(t))

@@ -134,7 +134,6 @@ func TestOperationsRestoresFromS3(t *testing.T) {
 }
 
 func startRunbookWithArchive(t *testing.T) (s *site, dir string) {
-	nodetest.OnlyLong(t, "TestOperationsRestoresFromS3")
 	t.Parallel()
 	dir = filepath.Join(t.TempDir(), "archive")
 	s = startSite(t)

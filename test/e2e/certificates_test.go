@@ -90,7 +90,6 @@ func (m *machines) load() (end func()) {
 // SECURITY.md prints: no call fails, and both ports show the new ones. A key that
 // does not fit changes nothing.
 func TestCertificatesAreReplacedUnderLoad(t *testing.T) {
-	nodetest.OnlyLong(t, "TestRenew in internal/pki and TestRevokedUnderLoad")
 	t.Parallel()
 	m, _ := startSecure(t)
 	end := m.load()
@@ -139,11 +138,10 @@ func must(b []byte, err error) []byte {
 // Strangers at the inter-node port are refused with one line in the log each, and
 // the cluster does not notice.
 func TestStrangersAtTheInterNodePort(t *testing.T) {
-	nodetest.OnlyLong(t, "TestPeerTLSRefuses")
 	t.Parallel()
 	openssl, err := exec.LookPath("openssl")
 	if err != nil {
-		t.Skip("no openssl")
+		nodetest.Missing(t, "openssl")
 	}
 	m, _ := startSecure(t)
 	m.shell("onced init --client gateway-eu; onced init --dir other n1=10.0.0.1")

@@ -137,7 +137,6 @@ func TestRevokedUnderLoad(t *testing.T) {
 // The nodes keep who may call over a restart, and the first token does not come
 // back once it was removed.
 func TestCredentialsOutliveARestart(t *testing.T) {
-	nodetest.OnlyLong(t, "TestTheFirstToken and TestStorageKeeps")
 	c := guardedTrio(t)
 	token := c.letIn(0, "reader", "read", "payments")
 	root := c.letIn(0, "second", "admin", "*")
@@ -157,7 +156,6 @@ func TestCredentialsOutliveARestart(t *testing.T) {
 // A gateway and onced exec show the token of a file, and go over to the next one
 // when the file is replaced.
 func TestCallersGoOverToANewToken(t *testing.T) {
-	nodetest.OnlyLong(t, "TestTokenFileIsReadAgain and TestTokenRotation")
 	c := guardedTrio(t)
 	file := filepath.Join(t.TempDir(), "token")
 	write := func(token string) {

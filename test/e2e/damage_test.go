@@ -8,8 +8,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-
-	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // refuses wants node i to end by itself, with this code and one sentence that
@@ -36,7 +34,6 @@ func (c *trio) refuses(t *testing.T, i, code int, says ...string) {
 // TestB09_LostData: a member whose data is gone stays out, an emptied log is
 // refused, alone and on two nodes, and putting the old one back heals.
 func TestB09_LostData(t *testing.T) {
-	nodetest.OnlyLong(t, "TestB09_WipedNodeIsRefused, TestB09_EmptiedLogIsRefused and TestB29_DamagedVotes")
 	t.Parallel()
 	c := startTrio(t)
 	const held = `{"key":"damage-key-0001","attemptId":"attempt-0123456789","lease":"10m"}`
@@ -111,7 +108,6 @@ func TestB09_LostData(t *testing.T) {
 // TestFlippedByte: a stored command that is not what was written halts the node
 // that has it, with code 70, and is never applied; the others go on.
 func TestFlippedByte(t *testing.T) {
-	nodetest.OnlyLong(t, "TestB29_FlippedCommand and TestAnUnreadableEntryHalts")
 	t.Parallel()
 	c := startTrio(t)
 	const many = 40

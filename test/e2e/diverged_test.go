@@ -1,3 +1,5 @@
+//go:build long
+
 package e2e
 
 import (
@@ -13,7 +15,6 @@ import (
 
 // The fault is a real one of 0.1.0: a node that was restarted sweeps differently.
 func TestRunbookStatesDiffer(t *testing.T) {
-	nodetest.OnlyLong(t, "TestRecoverGoesPastAStateThatDiffers")
 	t.Parallel()
 	folder, err := exec.Command("../../scripts/released.sh", "d58780a").Output()
 	if err != nil {

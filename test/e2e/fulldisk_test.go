@@ -22,16 +22,6 @@ import (
 
 func TestPlainTrafficFillsASmallDisk(t *testing.T) { fillSmallDisk(t, 300, false) }
 
-func TestPlainTrafficFillsDisksOfManySizes(t *testing.T) {
-	nodetest.OnlyLong(t, "TestPlainTrafficFillsASmallDisk")
-	for _, megabytes := range []int{300, 460, 700} {
-		t.Run(fmt.Sprint(megabytes, " MB that expire"), func(t *testing.T) { fillSmallDisk(t, megabytes, true) })
-	}
-	for _, megabytes := range []int{460, 1500, 4000} {
-		t.Run(fmt.Sprint(megabytes, " MB that are deleted"), func(t *testing.T) { fillSmallDisk(t, megabytes, false) })
-	}
-}
-
 // fillSmallDisk fills a disk with plain traffic. New keys get a clear refusal, the node starts
 // again, an open claim is committed, and it goes on by itself once the records expire or their
 // namespace is deleted.
@@ -75,7 +65,7 @@ func startOnSmallDisk(t *testing.T, megabytes int) *smallDiskNode {
 	dir := t.TempDir()
 	mount := fmt.Sprintf(`mount -t tmpfs -o size=%dm none "$0"`, megabytes)
 	if out, err := exec.Command("unshare", "-rm", "sh", "-c", mount, dir).CombinedOutput(); err != nil {
-		t.Skipf("no small disk can be mounted here: %v %s", err, out)
+		nodetest.Missing(t, fmt.Sprintf("the right to mount a small disk (%v %s)", err, out))
 	}
 	holder := nodetest.StartProgram(t, "unshare", "-rm", "sh", "-c", mount+" && echo mounted && exec sleep 86400", dir)
 	holder.Says("mounted")

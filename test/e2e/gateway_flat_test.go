@@ -1,3 +1,5 @@
+//go:build long
+
 package e2e
 
 import (
@@ -17,7 +19,6 @@ import (
 // A gateway process under concurrent requests: memory and goroutines stay what
 // they are.
 func TestGatewayFlat(t *testing.T) {
-	nodetest.OnlyLong(t, "TestFlatUnderLoad")
 	f := newFleet(t)
 	const long = 12 * time.Second
 	f.http.Transport.(*http.Transport).MaxIdleConnsPerHost = 600

@@ -13,7 +13,6 @@ import (
 // caller that is still there is served. With TLS there would be no reserves in that
 // socket: nobody shakes hands with a stopped node.
 func TestNobodyClaimsAfterLeaving(t *testing.T) {
-	nodetest.OnlyLong(t, "TestWhatWaitedAtAStoppedLeader and TestACallEndsWhenItsCallerLeaves")
 	t.Parallel()
 	const many = 100
 	c := startPlainTrio(t)

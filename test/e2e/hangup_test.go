@@ -50,7 +50,6 @@ func hangUp(conn net.Conn) {
 // nothing; one that hangs up on a reserve finds its claim again by its
 // attemptId, on another node and under another leader.
 func TestB48_HangUp(t *testing.T) {
-	nodetest.OnlyLong(t, "TestB48_HangUp of httpapi and TestB37_SameAttemptAfterALeaderChange")
 	t.Parallel()
 	c := startTrio(t)
 	c.commits(t)

@@ -12,7 +12,6 @@ import (
 // TestHeldUpLog: what comes while the log stands still is put together: 64
 // reserves then cost at most two entries.
 func TestHeldUpLog(t *testing.T) {
-	nodetest.OnlyLong(t, "TestWaitingCommandsShareAnEntry")
 	t.Parallel()
 	// A leader that puts up with silent followers for 1.5 s.
 	c := startTrio(t, "--raft-multiplier", "10")

@@ -89,7 +89,6 @@ func (n *nodes) steady(f func(fault faulter)) {
 
 // TestBatchIndex: a batch is one entry, and its answers say so.
 func TestBatchIndex(t *testing.T) {
-	nodetest.OnlyLong(t, "TestAListIsOneEntry and TestBatch_IsOneDecision")
 	t.Parallel()
 	n := dev(t)
 	for i := range 3 {
@@ -131,7 +130,6 @@ func TestBatchIndex(t *testing.T) {
 // TestLocalReplayCostsNothing: a settled key is answered by the node that is
 // asked, without the leader and the log.
 func TestLocalReplayCostsNothing(t *testing.T) {
-	nodetest.OnlyLong(t, "TestSettledIsAnsweredFromMemory")
 	t.Parallel()
 	n := dev(t)
 	n.policy("rerun-ns", `{"onExpired":"rerun"}`)
@@ -185,7 +183,6 @@ func TestLocalReplayCostsNothing(t *testing.T) {
 // TestParkedDuplicatesCostNothing: duplicates that wait are no entries, however
 // many they are; after the settlement they are all answered from memory.
 func TestParkedDuplicatesCostNothing(t *testing.T) {
-	nodetest.OnlyLong(t, "TestAParkedDuplicateCostsNoEntryAndGetsTheOutcome")
 	t.Parallel()
 	n := dev(t)
 	const each = 30
@@ -231,7 +228,6 @@ func TestParkedDuplicatesCostNothing(t *testing.T) {
 // TestMinIndex: a read that names an index sees at least that, on any node, or
 // says that it cannot.
 func TestMinIndex(t *testing.T) {
-	nodetest.OnlyLong(t, "TestFreshness")
 	t.Parallel()
 	n := dev(t)
 	for k := range 60 {
@@ -256,7 +252,6 @@ func TestMinIndex(t *testing.T) {
 
 // TestB61_RoundRobin: one key asked round the nodes has one history.
 func TestB61_RoundRobin(t *testing.T) {
-	nodetest.OnlyLong(t, "TestWholeLifeThroughEveryNode and TestB49_ResponseIsKeptAsSent")
 	t.Parallel()
 	n := dev(t)
 	for k := range 30 {
@@ -287,7 +282,6 @@ func TestB61_RoundRobin(t *testing.T) {
 
 // TestReplaysAreCounted: the figure comes in through the log, never twice.
 func TestReplaysAreCounted(t *testing.T) {
-	nodetest.OnlyLong(t, "TestReplaysAreCountedOnceOverAllNodes")
 	t.Parallel()
 	n := dev(t)
 	const key = "counted-key-0001"

@@ -6,8 +6,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // profile is one way to come to the states of the matrix: which policy the
@@ -252,7 +250,6 @@ var rows = []row{
 // three nodes, and as an item of a batch, under the two presets and under
 // policies that changed between claim and call.
 func TestMatrix(t *testing.T) {
-	nodetest.OnlyLong(t, "TestMatrix of fsm, TestStatusTableIsWhole and TestErrorTable")
 	t.Parallel()
 	n := dev(t)
 	var asked, group sync.WaitGroup

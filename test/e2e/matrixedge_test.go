@@ -13,7 +13,6 @@ import (
 // things for milliseconds: what is removed, what raises the horizon, and that a
 // claim that is uncertain is never removed.
 func TestMatrixSweep(t *testing.T) {
-	nodetest.OnlyLong(t, "TestHorizon and TestM_UncertainIsNeverSwept")
 	t.Parallel()
 	n := dev(t)
 	const short = `"retention":"1ms","ttl":"1ms"`
@@ -79,7 +78,6 @@ func TestMatrixSweep(t *testing.T) {
 
 // TestBeforeAllColumns is what is refused whatever the state.
 func TestBeforeAllColumns(t *testing.T) {
-	nodetest.OnlyLong(t, "TestBeforeAllRows and TestErrorTable")
 	t.Parallel()
 	n := dev(t)
 	n.policy("gone-ns", `{}`)
@@ -133,7 +131,6 @@ func TestBeforeAllColumns(t *testing.T) {
 // TestQuota: new claims and cancellations alone are refused, exactly at the
 // bound; whoever holds a key goes on.
 func TestQuota(t *testing.T) {
-	nodetest.OnlyLong(t, "TestQuota of fsm and TestQuotaAndResolveAreRefused")
 	t.Parallel()
 	n := dev(t)
 	n.policy("full-ns", `{"maxRecords":3}`)
@@ -165,7 +162,6 @@ func TestQuota(t *testing.T) {
 // TestWaitAcrossNodes: a parked duplicate gets the outcome, the grant after a
 // release, or uncertain when the lease ends, whichever node it waits on.
 func TestWaitAcrossNodes(t *testing.T) {
-	nodetest.OnlyLong(t, "TestAParkedDuplicateCostsNoEntryAndGetsTheOutcome and TestWaitIsPassedOn")
 	t.Parallel()
 	n := dev(t)
 	for i := range 3 {

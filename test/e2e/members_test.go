@@ -94,7 +94,6 @@ func (m *machines) ends(host string) {
 // A disk is lost, a machine is taken out for a while, gets another address, and then all
 // are replaced, with what cluster.md prints, under callers who notice nothing.
 func TestOperationsReplacesMachines(t *testing.T) {
-	nodetest.OnlyLong(t, "TestOperationsAddsNodes, TestMembersComeAndGo and TestNodeMoves")
 	t.Parallel()
 	m := startForPages(t, "10.0.0.4", "10.0.0.5", "10.0.0.6", "10.0.0.9")
 	end := callAll(t, "callers", client.WithEndpoints("https://"+m.host(0)+":4747", "https://"+m.host(1)+":4747", "https://"+m.host(2)+":4747"),

@@ -15,7 +15,6 @@ import (
 // TestB66_TwoOfThreeDown: without a quorum nothing is decided, everything is
 // answered, and what is settled is still replayed.
 func TestB66_TwoOfThreeDown(t *testing.T) {
-	nodetest.OnlyLong(t, "TestB66_NoQuorum and TestUnavailable")
 	t.Parallel()
 	c := startTrio(t)
 	c.policy("rerun-ns", `{"onExpired":"rerun"}`)
@@ -158,7 +157,6 @@ func (c *trio) alone(t *testing.T, i int, held string) {
 // decides nothing that is not so any more. Its callers speak plaintext, since
 // with TLS nothing could wait at its door.
 func TestPausedLeader(t *testing.T) {
-	nodetest.OnlyLong(t, "TestWhatWaitedAtAStoppedLeader")
 	c := startPlainTrio(t)
 	c.policy("rerun-ns", `{"onLeaseExpiry":"rerun"}`)
 	for round := range 3 {

@@ -37,7 +37,7 @@ type company struct {
 // newCompany runs onced init as cluster.md says.
 func newCompany(t *testing.T) *company {
 	if _, err := exec.LookPath("openssl"); err != nil {
-		t.Skip("no openssl")
+		nodetest.Missing(t, "openssl")
 	}
 	c := &company{machines: newMachines(t)}
 	c.cluster = regexp.MustCompile(`for cluster (\S+),`).FindStringSubmatch(c.shell(c.firstSteps()[0]))[1]
@@ -154,7 +154,6 @@ func TestOwnCA(t *testing.T) {
 
 // A cluster goes from onced's CA to another of onced's, to a company's, and to the company's next.
 func TestTheCAIsReplacedUnderLoad(t *testing.T) {
-	nodetest.OnlyLong(t, "TestOwnCA and TestANodeChoosesItsFiles")
 	t.Parallel()
 	c := newCompany(t)
 	c.startAll()

@@ -1,3 +1,5 @@
+//go:build long
+
 package e2e
 
 import (
@@ -22,7 +24,6 @@ import (
 // service, the gateway and the leader are each killed three times. Effects are counted in
 // the service's book.
 func TestRedriveUnderKills(t *testing.T) {
-	nodetest.OnlyLong(t, "TestRedrive_Answers in gateway")
 	t.Run("on", func(t *testing.T) { payUnderKills(t, true) })
 	t.Run("off", func(t *testing.T) { payUnderKills(t, false) })
 }
@@ -33,7 +34,7 @@ func payUnderKills(t *testing.T, redrive bool) {
 	c.policy("payments", `{"lease":"2s","maxLease":"2s"}`) // what a killed gateway's keys wait for
 	base, book := nodetest.FreeBlock(t), filepath.Join(t.TempDir(), "book")
 	startService := func() *nodetest.Process {
-		p := nodetest.StartProgram(t, filepath.Join(nodetest.Build(t, "receiver", "./test/e2e/testdata/receiver"), "receiver"), nodetest.Address(base+10), book)
+		p := nodetest.StartProgram(t, filepath.Join(nodetest.Build(t, "receiver", "./test/e2e/testdata/receiver/main.go"), "main"), nodetest.Address(base+10), book)
 		p.Says("listening")
 		return p
 	}

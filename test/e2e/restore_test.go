@@ -89,7 +89,6 @@ func (c *lost) othersEnd() {
 // All disks are gone. A backup replays what it has, its holders settle, and who came
 // after it has no say.
 func TestRestoreFromABackup(t *testing.T) {
-	nodetest.OnlyLong(t, "TestOperationsBackupsAndRestores, TestFromBackup and TestSuperseded")
 	t.Parallel()
 	c := startLost(t)
 	for _, p := range c.proc {
@@ -116,7 +115,6 @@ func TestRestoreFromABackup(t *testing.T) {
 
 // Two of three disks are gone.
 func TestRecoverOneOfThreeDisks(t *testing.T) {
-	nodetest.OnlyLong(t, "TestOperationsBackupsAndRestores, TestFromSurvivor and TestSuperseded")
 	t.Parallel()
 	c := startLost(t)
 	recover := []string{"recover", "--data-dir", c.data(0)}
@@ -201,7 +199,6 @@ rclone() { if [ "$1" = rcat ]; then cat >uploaded; else cat uploaded; fi; }
 
 // Whenever a restore is killed, there is nothing, and it can be done again, or all.
 func TestKilledRestore(t *testing.T) {
-	nodetest.OnlyLong(t, "TestReplaceIsAllOrNothing and TestB19_HalfABackupIsNone")
 	t.Parallel()
 	n := dev(t)
 	dir := t.TempDir()

@@ -19,7 +19,6 @@ const (
 func (s *site) steps(block int) string { return blocks(s.t, backupsPage, "Under systemd")[block] }
 
 func startRunbook(t *testing.T) *site {
-	nodetest.OnlyLong(t, "TestOperationsBackupsAndRestores, TestFirstStartLooksAround and TestRunningNodesAreAsked")
 	t.Parallel()
 	return startSite(t)
 }

@@ -162,7 +162,7 @@ func payOrders(entrance string, orders []shopOrder, atOnce int) []string {
 
 // Requests may share an id, and a log may have a key in the quotes of its header. It needs sqlite3.
 func TestOutageJoinTakesEachVerdictFromItsOwnRequest(t *testing.T) {
-	nodetest.OnlyLong(t, "TestResolveFromAnExport")
+	nodetest.NeedPrograms(t, "sqlite3")
 	t.Parallel()
 	dir, digest := t.TempDir(), "caller:"+strings.Repeat("a1", 32)
 	for name, text := range map[string]string{
@@ -188,7 +188,7 @@ func TestOutageJoinTakesEachVerdictFromItsOwnRequest(t *testing.T) {
 // Killed gateways and 5xx leave 500 keys uncertain, of which half took effect. The operator has
 // only the service's log, its ledger, and the commands of docs/outage.md. It needs nginx and sqlite3.
 func TestOutageIsSettledAsThePageSays(t *testing.T) {
-	nodetest.OnlyLong(t, "TestResolveFromAnExport")
+	nodetest.NeedPrograms(t, "nginx", "sqlite3")
 	t.Parallel()
 	n := dev(t)
 	endpoints := n.url(0) + "," + n.url(1) + "," + n.url(2)

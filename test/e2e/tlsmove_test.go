@@ -56,7 +56,6 @@ func callAll(t *testing.T, name string, options ...client.Option) (end func()) {
 // A cluster without TLS and tokens becomes one with both in two rolling restarts, as
 // SECURITY.md says, and no call fails.
 func TestFromPlaintextToTLS(t *testing.T) {
-	nodetest.OnlyLong(t, "TestPeerTLSOptional")
 	t.Parallel()
 	c := startPlainTrio(t)
 	bin := nodetest.Onced(t)

@@ -21,7 +21,6 @@ var upgradeFrom = flag.String("upgrade.from", "1c407dd", "the releases that Test
 // The nodes change their program one by one under load: up, down, and up again. Then the
 // feature level rises. No node halts, no request is refused, and no commit is lost.
 func TestRollingUpgrade(t *testing.T) {
-	nodetest.OnlyLong(t, "TestRollingRestart and TestLevels")
 	for commit := range strings.FieldsSeq(*upgradeFrom) {
 		t.Run(commit, func(t *testing.T) {
 			folder, err := exec.Command("../../scripts/released.sh", commit).Output()

@@ -104,33 +104,6 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 	}
 }
 
-// What stands in for an expensive test in short runs must be there.
-func TestCheaperTestsExist(t *testing.T) {
-	t.Parallel()
-	var all []string
-	for _, names := range testsOf(t) {
-		all = append(all, names...)
-	}
-	seen := 0
-	for path, text := range textsOf(t, regexp.MustCompile(`_test\.go$`)) {
-		for _, m := range regexp.MustCompile(`nodetest\.OnlyLong\(t, "(.*)"\)`).FindAllStringSubmatch(text, -1) {
-			seen++
-			names := testName.FindAllString(m[1], -1)
-			if len(names) == 0 {
-				t.Errorf("%s: %q names no test", path, m[1])
-			}
-			for _, name := range names {
-				if !slices.Contains(all, name) {
-					t.Errorf("%s: there is no %s", path, name)
-				}
-			}
-		}
-	}
-	if seen < 10 {
-		t.Errorf("found %d expensive tests", seen)
-	}
-}
-
 var link = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 
 // anchorsOf gives the anchors of a document as GitHub makes them.

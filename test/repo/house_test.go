@@ -43,7 +43,7 @@ var arrows = map[string][]string{
 	"internal/fsguard":                 {},
 	"internal/subsets":                 {},
 	"internal/backup":                  {"idem", "fsm", "cluster", "internal/pace", "internal/fsguard"},
-	"internal/archive":                 {"idem", "fsm", "internal/fsguard", "internal/pace", "internal/lab/locals3"},
+	"internal/archive":                 {"idem", "fsm", "internal/fsguard", "internal/pace", "internal/lab/locals3", "internal/lab/nodetest"},
 	"internal/netaddr":                 {},
 	"cmd/onced/internal/logqueue":      {},
 	"internal/cmdline":                 {"idem"},
@@ -131,7 +131,10 @@ func TestArrows(t *testing.T) {
 	t.Parallel()
 	imports := map[string][]string{} // of each package that the module needs
 	var own []string
-	for _, line := range golistLines(t, "-deps", "-f", "{{.ImportPath}} {{join .Imports \" \"}}", "./...") {
+	const format = `{{.ImportPath}} {{join .Imports " "}}`
+	product := golistLines(t, "-deps", "-f", format, "./...")
+	tests := golistLines(t, "-C", "test", "-f", format, "./...")
+	for _, line := range slices.Concat(product, tests) {
 		words := strings.Fields(line)
 		imports[words[0]] = words[1:]
 		if folder(words[0]) != "" {

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/onced/onced/internal/lab/manual"
-	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // The README and the tutorial are programs: this file runs them. Every fenced
@@ -30,7 +29,7 @@ var updatePages = flag.Bool("update", false, "write what the commands of README.
 
 const (
 	runCommand  = "go run ./cmd/onced dev"
-	testCommand = "go test ./..."
+	testCommand = "go test ./... && go test -C test -timeout 30m ./..."
 	// The other pages say how to build the program, and then use it.
 	buildCommand = "go build -o bin/ ./cmd/onced"
 	devCommand   = "bin/onced dev"
@@ -54,7 +53,6 @@ func TestREADME(t *testing.T) {
 }
 
 func TestTutorial(t *testing.T) {
-	nodetest.OnlyLong(t, "TestREADME and TestAPI")
 	readPage(t, tutorial)
 }
 

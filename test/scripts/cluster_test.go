@@ -34,7 +34,7 @@ type sh struct {
 func newCluster(t *testing.T) *sh {
 	t.Helper()
 	if runtime.GOOS == "windows" {
-		t.Skip("needs bash")
+		nodetest.Missing(t, "bash")
 	}
 	bin := nodetest.Onced(t)
 	dir := filepath.Join(t.TempDir(), "cluster with a space")
@@ -283,7 +283,6 @@ func TestClusterScriptSparesStrangers(t *testing.T) {
 
 // If start fails, it prints the reason from the log.
 func TestClusterScriptStartFails(t *testing.T) {
-	nodetest.OnlyLong(t, "TestListenWaitsForThePort in cmd/onced")
 	t.Parallel()
 	c := newCluster(t)
 	l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(c.port+10)))

@@ -13,12 +13,9 @@ import (
 
 // TestRelease creates a release for this platform, and uses it like a user would.
 func TestRelease(t *testing.T) {
-	if !nodetest.Length(false, true) {
-		t.Skip("builds and links both programs: only with ONCED_LONG=1")
-	}
 	head, err := exec.Command("git", "rev-parse", "HEAD").Output()
 	if err != nil {
-		t.Skipf("a release is made from a Git clone: %v", err)
+		nodetest.Missing(t, "a Git clone: "+err.Error())
 	}
 	commit := strings.TrimSpace(string(head))
 	platform := runtime.GOOS + "/" + runtime.GOARCH

@@ -1,3 +1,5 @@
+//go:build long
+
 package chaos
 
 import (
@@ -10,8 +12,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // lab is a cluster that a test controls.
@@ -25,9 +25,6 @@ type lab struct {
 // newLab starts n nodes. If mkfs is not nil, each has a disk of its own.
 func newLab(t *testing.T, n int, mkfs []string) *lab {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("runs real nodes for seconds")
-	}
 	binary := onced(t)
 	dir := t.TempDir()
 	h, err := NewHistory("")
@@ -151,7 +148,6 @@ func (n *Node) size() (bytes int64) {
 // TestB24_LyingSyncOfAMinority: one node's disk confirms syncs that it has not
 // made, and then loses power. Everything acknowledged is still there.
 func TestB24_LyingSyncOfAMinority(t *testing.T) {
-	nodetest.OnlyLong(t, "TestALyingSyncLosesData and TestLogPowerCuts")
 	t.Parallel()
 	needRoot(t, "mkfs.ext4", "losetup", "xfs_io", "strace")
 	l := newLab(t, 3, []string{})
@@ -181,7 +177,6 @@ func TestB24_LyingSyncOfAMinority(t *testing.T) {
 // If there is none for a long time, the node ends with an explanation. Nothing is
 // lost.
 func TestB31_NoRoomToGrow(t *testing.T) {
-	nodetest.OnlyLong(t, "TestLogWithoutRoom and TestAStopDoesNotWaitForRoom")
 	t.Parallel()
 	needRoot(t, "prlimit")
 	l := newLab(t, 1, nil)
@@ -227,7 +222,6 @@ func TestB31_NoRoomToGrow(t *testing.T) {
 // TestB23_B32_PowerCutAsTheFileGrows: a single node loses power just after its log
 // has grown, on plain ext4 and on ext4 with fast commits.
 func TestB23_B32_PowerCutAsTheFileGrows(t *testing.T) {
-	nodetest.OnlyLong(t, "TestLogPowerCuts")
 	for name, mkfs := range map[string][]string{"plain": {}, "fast_commit": {"-O", "fast_commit"}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

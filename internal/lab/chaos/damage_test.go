@@ -7,24 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-
-	"github.com/onced/onced/internal/lab/nodetest"
 )
-
-// TestDamagedStarts makes a few of the damaged starts of which scripts/chaos.sh ci
-// makes a thousand.
-func TestDamagedStarts(t *testing.T) {
-	nodetest.OnlyLong(t, "TestDamage, TestB29_DamagedLog and TestB29_DamagedVotes")
-	t.Parallel()
-	binary := onced(t)
-	r, err := DamageRun(t.Context(), DamageConfig{Binary: binary, Times: 24, Seed: 3, Dir: t.TempDir(), Progress: t.Logf})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !r.Pass() || r.Harmless == 0 {
-		t.Errorf("%s: %q, %q", r.Verdict(), r.Wrong, r.Silent)
-	}
-}
 
 // TestADamageReportBarks: a run fails because of one wrong answer, of a node that
 // neither serves nor ends, or if no node refused, because then the damage had no

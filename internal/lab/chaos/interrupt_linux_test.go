@@ -1,3 +1,5 @@
+//go:build long
+
 package chaos
 
 import (
@@ -59,9 +61,6 @@ func interrupted(t *testing.T, s syscall.Signal, until string, args ...string) (
 // TestAnInterruptedRunLeavesNothing: whatever a run is doing, a signal ends it with
 // 130. No process, network namespace, mount or loop device remains.
 func TestAnInterruptedRunLeavesNothing(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs real nodes for seconds")
-	}
 	needRoot(t, "ip", "nft", "nsenter", "mkfs.ext4", "losetup", "xfs_io")
 	for until, s := range map[string]syscall.Signal{
 		" for ":        syscall.SIGINT,  // the first fault is over, and the next one is active
@@ -105,7 +104,6 @@ func TestAnInterruptedRunLeavesNothing(t *testing.T) {
 
 // TestAnInterruptedCheckEnds: a signal ends a long check.
 func TestAnInterruptedCheckEnds(t *testing.T) {
-	nodetest.OnlyLong(t, "TestKeptHistories, without a signal")
 	t.Parallel()
 	dir := t.TempDir()
 	f, err := os.Create(filepath.Join(dir, "history.jsonl"))

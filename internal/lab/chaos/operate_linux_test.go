@@ -1,3 +1,5 @@
+//go:build long
+
 package chaos
 
 import (
@@ -5,18 +7,14 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
-
-	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // TestOperateFaults: each fault does what it says, under load, and nothing is lost.
 func TestOperateFaults(t *testing.T) {
-	nodetest.OnlyLong(t, "TestEveryFaultIsDescribedAndBites, TestNodeMoves and TestLearner")
 	injectEach(t, operateFaults)
 }
 
 func TestCommandFaults(t *testing.T) {
-	nodetest.OnlyLong(t, "TestEveryFaultIsDescribedAndBites and TestAMoveToASickNodeStopsNoWrite")
 	faults, err := ParseFaults("commands")
 	if err != nil || len(faults) != 3 {
 		t.Fatal(faults, err)
@@ -25,7 +23,6 @@ func TestCommandFaults(t *testing.T) {
 }
 
 func TestEncryptionFaults(t *testing.T) {
-	nodetest.OnlyLong(t, "TestANodeWithoutItsEncryptionKey")
 	injectEach(t, append(encryptionFaults, encryptionFaults...))
 }
 
@@ -64,7 +61,6 @@ func injectEach(t *testing.T, faults []*Fault) {
 // TestMaintenance compares the answer to "may this node be stopped?" with the
 // truth: it must be no exactly if writes stop when the node is killed.
 func TestMaintenance(t *testing.T) {
-	nodetest.OnlyLong(t, "TestMaintenance of httpapi")
 	t.Parallel()
 	l := newLab(t, 3, nil)
 	rng := rand.New(rand.NewPCG(3, 3))

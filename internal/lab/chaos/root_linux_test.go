@@ -13,19 +13,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/localcluster"
 )
 
 func needRoot(t *testing.T, programs ...string) {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("needs root")
+		nodetest.Missing(t, "root")
 	}
-	for _, p := range programs {
-		if _, err := exec.LookPath(p); err != nil {
-			t.Skip("needs " + p)
-		}
-	}
+	nodetest.NeedPrograms(t, programs...)
 }
 
 func testDisk(t *testing.T) *disk {

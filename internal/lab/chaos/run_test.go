@@ -1,3 +1,5 @@
+//go:build long
+
 package chaos
 
 import (
@@ -20,9 +22,6 @@ func onced(t *testing.T) string {
 
 // TestRun makes a short run on real nodes and checks that its report is consistent.
 func TestRun(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs real nodes for seconds")
-	}
 	dir := t.TempDir()
 	binary := onced(t)
 	faults, err := ParseFaults("kill,pause,isolate,reset,restart")

@@ -1,3 +1,5 @@
+//go:build long
+
 package chaos
 
 import (
@@ -7,9 +9,6 @@ import (
 
 // TestSurge kills a node under a small load from clients and a gateway.
 func TestSurge(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs real nodes for seconds")
-	}
 	binary := onced(t)
 	faults, err := ParseFaults("kill")
 	if err != nil {

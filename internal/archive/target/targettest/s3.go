@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/internal/lab/locals3"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // The bucket of an S3 server, and its credentials. ReaderKeyID has the same secret, and may only read and list.
@@ -42,7 +43,7 @@ func findWeed(t testing.TB) string {
 	path, err := exec.Command(filepath.Join(strings.TrimSpace(string(root)), "scripts", "seaweedfs.sh")).Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		if exit.ExitCode() == 3 {
-			t.Skipf("%s", exit.Stderr)
+			nodetest.Missing(t, "an S3 server: "+string(exit.Stderr))
 		}
 		t.Fatalf("scripts/seaweedfs.sh: %v\n%s", err, exit.Stderr)
 	}

@@ -55,7 +55,7 @@ func serviceExample(t *testing.T, onced, endpoint string) {
 		{[]string{"--mode", "enforce"}, []string{"ch_7", "ch_7", "ch_8", "ch_9", "ch_9", "ch_10", "else"}},
 	} {
 		line := nodetest.Start(t, append([]string{
-			"gateway", "--config", "service.toml", "--endpoints", endpoint, "--upstream", upstream.URL,
+			"gateway", "--config", "../../examples/service.toml", "--endpoints", endpoint, "--upstream", upstream.URL,
 			"--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--drain-delay", "0s",
 		}, c.flags...)...).Says("gateway on")
 		m := regexp.MustCompile(`gateway on (\S+), admin on (\S+):`).FindStringSubmatch(line)

@@ -108,7 +108,7 @@ func TestExamples(t *testing.T) {
 				fmt.Fprint(w, `{"success":true}`)
 			}))
 			defer upstream.Close()
-			p := nodetest.Start(t, "gateway", "--config", file, "--endpoints", endpoint,
+			p := nodetest.Start(t, "gateway", "--config", "../../examples/"+file, "--endpoints", endpoint,
 				"--upstream", upstream.URL, "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--drain-delay", "0s")
 			m := regexp.MustCompile(`gateway on (\S+), admin on (\S+):`).FindStringSubmatch(p.Says("gateway on"))
 			if m == nil {

@@ -1,4 +1,4 @@
-package client_test
+package goclient
 
 import (
 	"context"
@@ -17,7 +17,6 @@ import (
 // Real nodes with TLS and a token: 256 callers are cancelled five times, in Do and in
 // Reserve, and no key stays claimed. Then the quorum goes, and replays are still answered.
 func TestJoinedOnRealNodes(t *testing.T) {
-	nodetest.OnlyLong(t, "TestJoinedCallerLeaves, TestJoinedWithoutQuorum")
 	t.Parallel()
 	nodes := nodetest.StartCluster(t)
 	c, err := client.New(client.WithEndpoints(nodes.URLs()...), client.WithCAFile(nodes.CAFile), client.WithToken(nodes.Token))
@@ -89,7 +88,7 @@ func TestJoinedOnRealNodes(t *testing.T) {
 	ctx, leave := context.WithCancel(t.Context())
 	var replays sync.WaitGroup
 	for i := range 32 {
-		callers.Go(func() { is(t, do(ctx, nth(i)), client.ErrUnavailable) })
+		callers.Go(func() { is(t, do(ctx, fmt.Sprint(key, "-", i)), client.ErrUnavailable) })
 		replays.Go(func() { is(t, do(ctx, key), nil) })
 	}
 	replays.Wait()

@@ -1,4 +1,4 @@
-package client_test
+package goclient
 
 import (
 	"context"
@@ -18,14 +18,11 @@ import (
 // real cluster. Each key has one effect, and all clients get the same value.
 func TestRealCluster(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("runs real nodes")
-	}
 	endpoints := nodetest.Endpoints(nodetest.Dev(t))
 	const keys, copies = 40, 6
 	var effects [keys]atomic.Int32
 	var wg sync.WaitGroup
-	ctx, cancel := contextFor(t, 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	clients := make([]*client.Client, len(endpoints))
 	for i := range clients {

@@ -1,0 +1,21 @@
+//go:build long
+
+package chaos
+
+import (
+	"testing"
+)
+
+// TestDamagedStarts makes a few of the damaged starts of which scripts/chaos.sh ci
+// makes a thousand.
+func TestDamagedStarts(t *testing.T) {
+	t.Parallel()
+	binary := onced(t)
+	r, err := DamageRun(t.Context(), DamageConfig{Binary: binary, Times: 24, Seed: 3, Dir: t.TempDir(), Progress: t.Logf})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !r.Pass() || r.Harmless == 0 {
+		t.Errorf("%s: %q, %q", r.Verdict(), r.Wrong, r.Silent)
+	}
+}

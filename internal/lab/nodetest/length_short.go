@@ -1,0 +1,5 @@
+//go:build !long
+
+package nodetest
+
+const isLong = false

@@ -1,0 +1,37 @@
+// Package goclient tests the Go client against real nodes.
+package goclient
+
+import (
+	"context"
+	"errors"
+	"testing"
+
+	"github.com/onced/onced/client"
+)
+
+const key = "order-0001"
+
+var errBroke = errors.New("connection reset")
+
+func is(t testing.TB, err, target error) {
+	t.Helper()
+	if !errors.Is(err, target) {
+		t.Errorf("the error is %v, want %v", err, target)
+	}
+}
+
+func mustReserve(t testing.TB, c *client.Client, key string) *client.Claim {
+	t.Helper()
+	res, err := c.Reserve(t.Context(), client.ReserveRequest{Key: key})
+	if err != nil || res.Claim == nil {
+		t.Fatalf("reserve %s: %v", key, err)
+	}
+	return res.Claim
+}
+
+func mustNotRun(t testing.TB) func(context.Context, client.Attempt) (int, error) {
+	return func(context.Context, client.Attempt) (int, error) {
+		t.Error("it ran")
+		return 0, nil
+	}
+}
