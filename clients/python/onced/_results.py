@@ -10,7 +10,7 @@ from collections import Counter, OrderedDict, deque
 from types import SimpleNamespace
 from typing import AbstractSet, Any, Dict, Mapping, NamedTuple, Set, Tuple
 
-from . import _models, canonical
+from . import _models, _unloaded, canonical
 from ._log import warn_once
 from ._tags import MARK, decode, entry, scalar, tag
 from ._values import json_bytes
@@ -36,7 +36,7 @@ def result_of(value: Any, operation: str = "", converted: bool = False) -> Resul
         return value
     changed: Set[str] = set()
     try:
-        first, response = _forms(value, changed)
+        first, response = _forms(value, changed, operation)
         data = json_bytes(response)
         if len(data) > _LARGEST:
             raise ValueError(f"it has more than {_LARGEST} bytes")
@@ -50,12 +50,13 @@ def result_of(value: Any, operation: str = "", converted: bool = False) -> Resul
     return Result({"response": response}, decode(response) if converted else first)
 
 
-def _forms(value: Any, changed: Set[str]) -> Tuple[Any, Any]:
+def _forms(value: Any, changed: Set[str], operation: str) -> Tuple[Any, Any]:
     """Returns a value for its first caller, and for its record."""
     try:
         return _json_copy(value), _json_copy(value)
     except _NeedsMore:
         pass
+    _unloaded.warn_of_result(operation, _unloaded.find(value))
     try:
         first = canonical.plain(value)
         json_bytes(first)

@@ -17,6 +17,7 @@ from decimal import Decimal
 from typing import Any
 
 from ._log import warn_once
+from ._unloaded import Unloaded, warn_of_request
 
 Field = tuple[type, str]  #: a class, and the name of one of its attributes
 
@@ -25,7 +26,9 @@ _DATA = (*_BUILT_IN, uuid.UUID, enum.Enum, date, time, timedelta)
 
 
 def warn(operation: str, unseen: set[Field], accepted: Collection[str]) -> None:
-    for kind, name in unseen:
+    unloaded = {field for field in unseen if isinstance(field, Unloaded)}
+    warn_of_request(operation, unloaded, accepted)
+    for kind, name in unseen - unloaded:
         if name not in accepted:
             warn_once("%r does not compare all of %s.%s, which is excluded, masked, private or added by a subclass. A call that differs only "
                       "there is skipped, and gets the first one's result. If it matters, return it from request=; retries of earlier calls "

@@ -19,7 +19,7 @@ from decimal import Decimal
 from types import SimpleNamespace
 from typing import AbstractSet, Any, List, Mapping, Optional, Set
 
-from . import _models, _unseen
+from . import _models, _unloaded, _unseen
 from ._tags import MARK, entry, scalar, tag
 from ._unseen import Field
 
@@ -116,6 +116,7 @@ def _content(value: Any, place: str, unseen: Set[Field]) -> Any:
         _unseen.note_missing(value, fields, unseen)
         value = fields
     elif _models.is_model(value):
+        unseen.update(_unloaded.find(value))
         try:
             return _models.content(value, _models.dump(value), lambda secret: _content(secret, place, unseen), unseen)
         except (TypeError, ValueError):  # such as bytes that are no text

@@ -1,0 +1,74 @@
+"""Finds the declared fields that a model lacks. A row of SQLModel lacks all of them after commit(), and its JSON is {}.
+
+They are not loaded here. That would begin a transaction in the program's session, in which tx could not run, and the
+work would get values that were read before its key was claimed."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections import UserList, deque
+from collections.abc import Collection, Iterable, Mapping, ValuesView
+from types import SimpleNamespace
+from typing import Any, NamedTuple
+
+from ._log import warn_once
+
+_SCALARS = frozenset((str, int, bool, float, type(None)))
+_REMEDY = "A row of SQLModel lacks its fields after commit(): call session.refresh(row) first, or use expire_on_commit=False"
+
+
+class Unloaded(NamedTuple):
+    """A declared field without a value."""
+
+    kind: type
+    name: str
+
+
+def find(value: Any) -> set[Unloaded]:
+    """Returns what the models in a value lack, at any depth."""
+    found: set[Unloaded] = set()
+    visited: dict[int, Any] = {}  # it holds the values, so that no id is used again
+    waiting = [value]
+    while waiting:
+        item = waiting.pop()
+        if type(item) in _SCALARS or id(item) in visited:
+            continue
+        visited[id(item)] = item
+        waiting.extend(_parts(item, found))
+    return found
+
+
+def _parts(value: Any, found: set[Unloaded]) -> Iterable[Any]:
+    kind = type(value)
+    declared = getattr(kind, "model_fields", None) if hasattr(kind, "model_dump_json") else getattr(kind, "__fields__", None)
+    if isinstance(declared, dict) and hasattr(value, "__dict__"):
+        present = vars(value)
+        found.update(Unloaded(kind, name) for name in declared if name not in present)
+        extra = getattr(value, "__pydantic_extra__", None) or {}
+        return [*(item for name, item in present.items() if name in declared), *extra.values()]
+    if isinstance(value, Mapping):
+        return value.values()
+    if isinstance(value, (list, tuple, deque, set, frozenset, UserList, ValuesView)):
+        return value
+    if isinstance(value, SimpleNamespace):
+        return vars(value).values()
+    if dataclasses.is_dataclass(kind):
+        return [getattr(value, field.name, None) for field in dataclasses.fields(kind)]
+    return ()
+
+
+def warn_of_request(operation: str, fields: Iterable[Unloaded], accepted: Collection[str]) -> None:
+    lacking = [field for field in fields if field.name not in accepted]
+    if lacking:
+        warn_once("%r does not compare %s, which the model in its request lacks. A call that differs only there is skipped, and gets the first "
+                  "one's result. %s; retries of earlier calls then get a Conflict. If the fields do not matter, name them in unseen_fields",
+                  operation, _listed(lacking), _REMEDY)
+
+
+def warn_of_result(operation: str, fields: Collection[Unloaded]) -> None:
+    if fields:
+        warn_once("the result of %r is recorded without %s, which its model lacks. %s", operation, _listed(fields), _REMEDY)
+
+
+def _listed(fields: Iterable[Unloaded]) -> str:
+    return ", ".join(sorted(f"{field.kind.__name__}.{field.name}" for field in fields))
