@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import inspect
 import string
+import sys
 from typing import AbstractSet, Any, Callable, Dict, List, Mapping, Optional, Sequence, Union
 
 from . import _keys
@@ -20,6 +21,15 @@ def name_of(function: Any) -> str:
     if isinstance(function, functools.partial) and not hasattr(function, "__name__"):
         return name_of(function.func)
     return str(getattr(function, "__name__", type(function).__name__))
+
+
+def signature_of(function: Callable[..., Any]) -> inspect.Signature:
+    """Does not evaluate the annotations, which may name types that are not defined."""
+    if sys.version_info >= (3, 14):
+        from annotationlib import Format
+
+        return inspect.signature(function, annotation_format=Format.STRING)
+    return inspect.signature(function)
 
 
 def request_of(function: Callable[..., Any], request: Optional[Callable[..., Any]]) -> Callable[..., Any]:
@@ -88,7 +98,7 @@ def _plain_fields(form: str) -> List[str]:
 
 def _by_name(function: Callable[..., Any]) -> Callable[[Sequence[Any], Mapping[str, Any]], Dict[str, Any]]:
     """Returns a function that lists the arguments of a call by name, including defaults."""
-    signature = inspect.signature(function)
+    signature = signature_of(function)
     names = list(signature.parameters)
     ordinary = all(parameter.kind is parameter.POSITIONAL_OR_KEYWORD for parameter in signature.parameters.values())
 

@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any
 
 from . import _models, canonical
+from ._arguments import signature_of
 from ._tags import MARK
 
 _MOST = 1024  # digests: all subsets of 10 fields, or any 3 of 17
@@ -42,7 +43,7 @@ class Defaulted:
         await self._share()
         self._content = canonical._content(request, "request", set())
         await self._search(request, self._content)
-        for name, parameter in inspect.signature(function).parameters.items() if function is not None else ():
+        for name, parameter in signature_of(function).parameters.items() if function is not None else ():
             if name in request and parameter.kind is not parameter.VAR_KEYWORD and self._may_lack(name):
                 self._note(None, name, request[name], _parameter_default(parameter), self._content)
 

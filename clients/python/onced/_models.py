@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import dataclasses
-import inspect
 import json
 import types
 from collections import deque
 from typing import Annotated, Any, Callable, Dict, Mapping, Optional, Set, Tuple, Union, get_args, get_origin
 
 from . import _unseen
+from ._arguments import signature_of
 from ._unseen import Field
 
 _SCALARS = (str, int, bool, float, type(None))
@@ -92,7 +92,7 @@ def _build(model: Any, value: Any) -> Any:
     if not hasattr(model, "model_validate"):
         return model.parse_obj(_by_alias(model, value))
     # Only this option knows aliases that are paths or choices.
-    options = {"by_name": True} if "by_name" in inspect.signature(model.model_validate).parameters else {}
+    options = {"by_name": True} if "by_name" in signature_of(model.model_validate).parameters else {}
     value = _by_alias(model, value)
     try:
         text = json.dumps(value)
