@@ -37,6 +37,23 @@ def default_endpoints(given_empty: bool) -> list[str]:
     return nodes or ["http://127.0.0.1:4747"]
 
 
+class _Unnamed(str):
+    """The namespace of a client whose program has named none."""
+
+
+UNNAMED: str = _Unnamed("default")
+
+
+def namespace_of(given: str) -> str:
+    """Warns of ONCED_NAMESPACE. To obey it would move the keys of programs that are in production."""
+    if given is not UNNAMED:
+        return given
+    if (ignored := env("ONCED_NAMESPACE")) not in (None, "default"):
+        warn_once('ONCED_NAMESPACE is %r, but this client ignores that variable, and uses the namespace "default". Pass namespace= to end this '
+                  "warning. Keys do not move: in another namespace, the retry of an earlier call runs again", ignored)
+    return "default"
+
+
 def check_client(client: object) -> None:
     """Refuses what is passed for a client by mistake. It lets proxies and mocks pass."""
     if client is None or issubclass(type(client), (str, list, tuple, set, dict, type)):

@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Awaitable, Callable, Coroutine, Dict, Iterator, Optional, Sequence, Set, Tuple
 
-from . import _keys, _lazy, _unseen, canonical
+from . import _keys, _lazy, _span, _unseen, canonical
 from ._current import Attempt, _attempt, effect_id_of
 from ._former import Defaulted
 from ._http import Answer, Unreadable
@@ -116,9 +116,20 @@ class Cluster:
         now = time.monotonic()
         return now - self._doubts.setdefault((self.nodes.generation, token), now)
 
-    async def claim(self, call: Call) -> Tuple[Optional["Hold"], Any]:
+    async def claim(self, call: Call, span: Optional[_span.Span] = None) -> Tuple[Optional["Hold"], Any]:
         """Returns a Hold if the caller must do the work, otherwise None and the settled
         record."""
+        if span is None:
+            return await self._claim_asking(call)
+        span.calls(call.key, call.operation)
+        hold, record = await self._claim_asking(call)
+        if hold:
+            span.granted(hold.attempt.number)
+        else:
+            span.replays(record)
+        return hold, record
+
+    async def _claim_asking(self, call: Call) -> Tuple[Optional["Hold"], Any]:
         self.outbox.resume()
         self.unused.resume()
         if call.probe is None:
@@ -133,11 +144,21 @@ class Cluster:
 
     async def once(self, call: Call, work: Callable[[], Awaitable[Any]]) -> Any:
         """Does the work if nobody has done it, and returns the outcome."""
-        hold, record = await self.claim(call)
+        span = _span.start(self.nodes.namespace, call.operation)
+        if span is None:
+            return await self._once(call, work, None)
+        with span.around():
+            return await self._once(call, work, span)
+
+    async def _once(self, call: Call, work: Callable[[], Awaitable[Any]], span: Optional[_span.Span]) -> Any:
+        hold, record = await self.claim(call, span)
         if hold is None:
             return replay(record)
         try:
-            return await hold.work(work)
+            value = await hold.work(work)
+            if span and not hold.settled:  # its caller has the rest of the work
+                span.outcome = "ran"
+            return value
         except Uncertain as doubt:
             record = call.probe and await call.probe.until_known(self, call.key, seconds(call.wait or 0))
             if record and record["attempt"] == hold.attempt.number:  # otherwise it is a later attempt, perhaps by another caller

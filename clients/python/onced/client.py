@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import inspect
 import re
 from typing import TYPE_CHECKING, Any, Awaitable, Callable, Dict, Iterable, Optional, Sequence, TypeVar, Union, overload
 
+from . import _span
 from ._arguments import Key, correlation_of, key_of, name_of, request_of, stored_key_of
-from ._given import default_endpoints, endpoints_of, env
+from ._given import UNNAMED, default_endpoints, endpoints_of, env, namespace_of
 from ._hold import Call, Cluster, Hold
 from ._http import Http, Trust
 from ._keys import Digested
@@ -36,7 +38,7 @@ class _Client:
 
     endpoints: base URLs of nodes, the nearest first: as arguments, in a list, or in one text with
         commas. Default: ``ONCED_ENDPOINTS``.
-    namespace: the namespace of the keys.
+    namespace: the namespace of the keys. ``ONCED_NAMESPACE`` does not set it.
     token, token_file: the credentials. Default: ``ONCED_TOKEN`` or ``ONCED_TOKEN_FILE``. The
         file is read again when it changes. Without TLS a token is sent only to this machine.
     ca_file: the CA certificates for https:// nodes. Default: ``ONCED_CA_FILE``.
@@ -55,7 +57,7 @@ class _Client:
 
     _world: Callable[[], Any]
 
-    def __init__(self, *endpoints: Union[str, Iterable[str]], namespace: str = "default", token: Optional[str] = None,
+    def __init__(self, *endpoints: Union[str, Iterable[str]], namespace: str = UNNAMED, token: Optional[str] = None,
                  token_file: Optional[str] = None, ca_file: Optional[str] = None, certificate: Optional[str] = None, budget: float = 10.0,
                  try_timeout: float = 5.0, settle_timeout: float = 30.0, discovery: bool = True, transport: Any = None,
                  lineage: Optional[str] = None, batch: bool = True) -> None:
@@ -65,7 +67,7 @@ class _Client:
         world = self._world()
         self._transport = transport or Http(world, Trust(ca_file or env("ONCED_CA_FILE"), certificate or env("ONCED_CLIENT_CERT")))
         show = Token(token, None if token else token_file)
-        asked = Nodes(nodes, namespace, show, self._transport, world, try_timeout, discovery and transport is None,
+        asked = Nodes(nodes, namespace_of(namespace), show, self._transport, world, try_timeout, discovery and transport is None,
                       (lineage or "").strip() or env("ONCED_LINEAGE"), batch)
         self._cluster = Cluster(asked, world, budget, settle_timeout)
 
@@ -413,6 +415,7 @@ class _Claimed:
     def __init__(self, cluster: Cluster, call: Call) -> None:
         self._cluster, self._call = cluster, call
         self._hold: Optional[Hold] = None
+        self._span: Optional[_span.Span] = None
         self.response: Any = None  #: the outcome, of this or an earlier attempt
 
     @property
@@ -432,19 +435,39 @@ class _Claimed:
         return self._hold
 
     async def _begin(self) -> None:
-        self._hold, record = await self._cluster.claim(self._call)
-        self.response = None if self._hold else replay(record)
+        span = self._span = _span.start(self._cluster.nodes.namespace, self._call.operation)
+        try:
+            # The span is not current in the block, which may end in another task.
+            with span.active() if span else contextlib.nullcontext():
+                self._hold, record = await self._cluster.claim(self._call, span)
+            self.response = None if self._hold else replay(record)
+        except BaseException as e:
+            self._end_span(e)
+            raise
+
+    def _end_span(self, error: Optional[BaseException]) -> None:
+        span, self._span = self._span, None
+        if span:
+            span.end(error)
 
     async def _commit(self, response: Any) -> None:
         warn_inside_transaction(self._call.operation or "claim")
-        self.response = await self._cluster.world.finish(self._held().commit(response))
+        try:
+            self.response = await self._cluster.world.finish(self._held().commit(response))
+        except BaseException as e:
+            self._end_span(e)
+            raise
 
     async def _end(self, error: Optional[BaseException]) -> None:
         if self._hold is None or self._hold.settled:
-            return
+            return self._end_span(None)
         if error is None:
             self._hold.came_back = "the block ended without a verdict"
-        raise await self._cluster.world.finish(self._hold.fail_with(error or Exception("the block ended without a verdict")))
+        try:
+            raise await self._cluster.world.finish(self._hold.fail_with(error or Exception("the block ended without a verdict")))
+        except BaseException as e:
+            self._end_span(e)
+            raise
 
 
 class Claim(_Claimed):

@@ -16,6 +16,7 @@ import secrets
 from typing import Any, Awaitable, Callable, Dict, List, NamedTuple, Optional, Sequence, Union
 from urllib.parse import unquote
 
+from . import _span
 from ._given import check_client
 from ._guard import answers, stray, thrown
 from ._guard.digest import digested, formerly_digested
@@ -144,12 +145,18 @@ class Guard:
         changes: receives the headers that handle must set for the handler, or remove (None).
         checks: receives what handle must await first if it starts the handler in another task.
         """
-        sent = sent or request
+        span = _span.start(self._namespace)
+        with span.around() if span else contextlib.nullcontext():
+            return await self._serve(request, who, handle, prefix, sent or request, changes, checks, span)
+
+    async def _serve(self, request: Request, who: Callable[[], Awaitable[Any]], handle: Callable[[], Awaitable[Response]], prefix: str,
+                     sent: Request, changes: Optional[Dict[str, Optional[str]]], checks: Optional[List[Callable[[], Awaitable[None]]]],
+                     span: Optional[_span.Span]) -> Response:
         window, correlation = self._redrive.window(unquote(request.path), prefix), correlation_of(sent.headers, self.key_header.spellings)
         try:
-            claim = await self._claim(request, sent, who, prefix, window, correlation)
+            claim = await self._claim(request, sent, who, prefix, window, correlation, span)
         except (Refused, Uncertain, NotStarted) as e:
-            return self._not_run(e, sent, correlation)
+            return self._not_run(e, sent, correlation, span)
         if isinstance(claim, Response):
             return claim
         hold = claim.hold
@@ -172,16 +179,16 @@ class Guard:
                 verdict = self._verdict(claim, sent, response, prefix, thrown.escaped(noted), noted)
         except BaseException as e:
             if hold.settled and isinstance(e, (NotStarted, Uncertain)):  # from confirm
-                return self._not_run(e, sent, correlation)
+                return self._not_run(e, sent, correlation, span)
             if hold.interrupted and isinstance(e, asyncio.CancelledError):
                 # A doubt says that the work has stopped, but a handler in a thread goes on.
                 hold.stop()
                 log.warning("%s: the handler was cancelled, because its claim is lost", hold.attempt.key)
                 raise
             answer = thrown.answer_in(e)
-            await self.world.finish(self._settle(hold, self._verdict(claim, sent, answer, prefix, None, noted) if answer else thrown.unwrapped(e, noted)))
+            await self.world.finish(self._settle(hold, self._verdict(claim, sent, answer, prefix, None, noted) if answer else thrown.unwrapped(e, noted), span))
             raise
-        outcome = await self.world.finish(self._settle(hold, verdict))
+        outcome = await self.world.finish(self._settle(hold, verdict, span))
         response = response.without(GUARD, TTL, "Idempotent-Replayed", "Onced-Outcome")
         response.headers.extend([("Idempotent-Replayed", "false"), ("Onced-Outcome", outcome)])
         pause = self._redrive.pause(hold.attempt)
@@ -220,7 +227,9 @@ class Guard:
             changes["Accept-Encoding"] = "gzip" if answers.accepts(sent, "gzip") else "identity"
         return changes
 
-    def _not_run(self, error: Error, sent: Request, correlation: str) -> Response:
+    def _not_run(self, error: Error, sent: Request, correlation: str, span: Optional[_span.Span]) -> Response:
+        if span:
+            span.raised(error)
         if isinstance(error, Uncertain) and error.token:  # a redrive was granted too late to start
             error = Refused(error.code, "the redrive could not start in time; try again", retry_after=1)
         refusal = problem(error, self._namespace, correlation)
@@ -229,7 +238,7 @@ class Guard:
         return refusal
 
     async def _claim(self, request: Request, sent: Request, who: Callable[[], Awaitable[Any]], prefix: str,
-                     window: Optional[float], correlation: str) -> Union[_Claim, Response]:
+                     window: Optional[float], correlation: str, span: Optional[_span.Span]) -> Union[_Claim, Response]:
         """Returns the claim, or the recorded answer. Other guards and versions may have named
         the same request differently, so some refusals lead to another question."""
         keys = sent_keys(self.key_header.lines(sent.headers), self.key_header.name)
@@ -251,7 +260,7 @@ class Guard:
             call.probe = self._probe.of(keys[0], identity) if self._probe and (policy.rule or not identity) else None
             call.wait = None if self._held_outside(sent, names.key) else self._wait  # the holder waits for this request
             try:
-                hold, record = await self._cluster.claim(call)
+                hold, record = await self._cluster.claim(call, span)
                 break
             except Refused as e:
                 if e.code == "idempotency_caller_changed" and not changed:
@@ -298,7 +307,7 @@ class Guard:
         except Refused:
             return None
 
-    async def _settle(self, hold: Hold, verdict: Union[BaseException, Result]) -> str:
+    async def _settle(self, hold: Hold, verdict: Union[BaseException, Result], span: Optional[_span.Span]) -> str:
         """Records an answer or an error, and returns the name of the outcome."""
         async def say(hold: Hold) -> Any:
             try:
@@ -315,7 +324,10 @@ class Guard:
                     self.world.start(say(hold.through(self._client._cluster)))
         elif isinstance(told, Uncertain):
             log.warning("%s", told)
-        return next((name for kind, name in _OUTCOMES if isinstance(told, kind)), "committed")
+        outcome = next((name for kind, name in _OUTCOMES if isinstance(told, kind)), "committed")
+        if span:
+            span.outcome = outcome
+        return outcome
 
     def _record_name(self, key: str) -> str:
         return hashlib.sha256(f"{self._namespace}\n{key}".encode()).hexdigest()

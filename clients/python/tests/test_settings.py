@@ -14,6 +14,7 @@ from onced._http import Answer, NeverSent
 from onced._token import Token
 from onced._values import written
 from onced.web import Guard
+from support import warnings
 
 A, B = "http://127.0.0.1:22001", "http://127.0.0.1:22002"
 
@@ -41,6 +42,12 @@ class Settings(unittest.TestCase):
                 self.assertRaisesRegex(TypeError, "^endpoints: ", kind, wrong)
             for blank in "", ",", [""]:
                 self.assertRaisesRegex(ValueError, "no base URL", kind, blank)
+
+    def test_the_variable_for_the_namespace_is_not_obeyed(self):
+        for variable, options, warns in ("shop", {}, 1), ("shop", {"namespace": "default"}, 0), ("default", {}, 0), (" ", {}, 0):
+            with mock.patch.dict("os.environ", ONCED_NAMESPACE=variable), warnings() as heard:
+                self.assertEqual([kind(A, **options)._cluster.nodes.namespace for kind in (Onced, AsyncOnced)], ["default"] * 2)
+            self.assertEqual(["ONCED_NAMESPACE is 'shop'" in line for line in heard], [True] * warns)
 
     def test_an_empty_list_never_means_the_default_address(self):
         with mock.patch.dict("os.environ", ONCED_ENDPOINTS=""):

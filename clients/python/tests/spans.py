@@ -1,0 +1,100 @@
+"""The spans of calls, with OpenTelemetry's SDK and the cluster at ONCED_ENDPOINTS."""
+
+import asyncio
+import hashlib
+import io
+import os
+import secrets
+import unittest
+import wsgiref.util
+
+from onced import AsyncOnced, Error, Failed, NotStarted, Onced
+from onced.wsgi import Idempotent
+from opentelemetry import trace
+from opentelemetry.sdk.trace import TracerProvider
+from opentelemetry.sdk.trace.export import SimpleSpanProcessor
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+
+ENDPOINTS = os.environ["ONCED_ENDPOINTS"]
+exported = InMemorySpanExporter()
+
+
+def setUpModule():
+    with Onced(ENDPOINTS, budget=60) as client:  # a call before the SDK is set up must not turn the spans off
+        client.once(key=secrets.token_hex(8), operation="early")(lambda: 1)()
+    provider = TracerProvider()
+    provider.add_span_processor(SimpleSpanProcessor(exported))
+    trace.set_tracer_provider(provider)
+
+
+def outcomes():
+    return [(span.attributes["onced.outcome"], span.attributes["onced.replayed"], span.status.is_ok) for span in exported.get_finished_spans()]
+
+
+class Spans(unittest.TestCase):
+    def setUp(self):
+        exported.clear()
+        self.key = secrets.token_hex(8)
+        self.client = self.enterContext(Onced(ENDPOINTS, budget=60))
+
+    def test_a_replay_links_to_the_work(self):
+        inside = []
+        charge = self.client.once(key=self.key, operation="charge")(lambda: inside.append(trace.get_current_span().get_span_context()))
+        with trace.get_tracer("shop").start_as_current_span("request") as request:
+            charge()
+        charge()
+        work, _, replay = exported.get_finished_spans()
+        self.assertEqual((work.name, work.parent, [work.context]), ("onced charge", request.get_span_context(), inside))
+        want = {"onced.namespace": "default", "onced.operation": "charge", "onced.key_hash": hashlib.sha256(self.key.encode()).hexdigest()[:16],
+                "onced.attempt": 1, "onced.outcome": "committed", "onced.replayed": False}
+        self.assertEqual([dict(work.attributes), dict(replay.attributes)], [want, {**want, "onced.replayed": True}])
+        self.assertEqual([link.context.span_id for link in replay.links], [work.context.span_id])
+
+    def test_errors_are_outcomes_without_their_text(self):
+        def work(key, error):
+            raise error
+
+        guarded = self.client.once(key="{key}", request=lambda key, error: 1)(work)
+        for key, error in ("a", NotStarted("Ann")), ("a", Failed("Ann")), ("a", None), ("b", OSError("Ann")):
+            self.assertRaises(Error, guarded, self.key + key, error)
+        self.assertRaises(Error, self.client.once(key=self.key + "a", operation="other")(self.fail))
+        self.assertEqual(outcomes(), [("released", False, False), ("failed", False, False), ("failed", True, False), ("uncertain", False, False),
+                                      ("idempotency_key_conflict", False, False)])
+        self.assertNotIn("Ann", "".join(span.to_json() for span in exported.get_finished_spans()))
+
+    def test_asyncio(self):
+        async def main():
+            async with AsyncOnced(ENDPOINTS, budget=60) as client:
+                charge = client.once(key=self.key + "{order}", operation="charge")(lambda order: asyncio.sleep(0))
+                await asyncio.gather(*map(charge, range(3)))
+                return [await client.get(f"{self.key}{order}") for order in range(3)]
+
+        records = asyncio.run(main())
+        self.assertEqual(outcomes(), [("committed", False, True)] * 3)
+        self.assertEqual({record["traceparent"].split("-")[2] for record in records}, {f"{span.context.span_id:016x}" for span in exported.get_finished_spans()})
+
+    def test_a_block(self):
+        for _ in range(2):
+            with self.client.claim(self.key) as claim:
+                if claim.mine:
+                    claim.commit(1)
+        with self.assertRaises(Error), self.client.claim(self.key + "b"):
+            pass
+        self.assertEqual(outcomes(), [("committed", False, True), ("committed", True, True), ("uncertain", False, False)])
+
+    def test_the_middleware(self):
+        def app(environ, start_response):
+            start_response(environ["HTTP_X_STATUS"], [])
+            return [b""]
+
+        guarded = Idempotent(app, client=self.client, caller="none", uncertain_statuses=[])
+        for status, path in ("429 Busy", "/pay"), ("200 OK", "/pay"), ("200 OK", "/pay"), ("200 OK", "/refund"):
+            environ = {"REQUEST_METHOD": "POST", "PATH_INFO": path, "SCRIPT_NAME": "", "HTTP_IDEMPOTENCY_KEY": self.key, "HTTP_X_STATUS": status, "wsgi.input": io.BytesIO()}
+            wsgiref.util.setup_testing_defaults(environ)
+            list(guarded(environ, lambda *_: None))
+        self.assertEqual(outcomes(), [("released", False, False), ("committed", False, True), ("committed", True, True), ("idempotency_key_conflict", False, False)])
+        self.assertEqual(exported.get_finished_spans()[0].name, "onced POST /pay")
+
+
+if __name__ == "__main__":
+    unittest.main()
