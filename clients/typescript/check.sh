@@ -23,7 +23,8 @@ if [ "$ONCED_FRAMEWORKS" = current ]; then # the oldest set has no compiler
 	cp "$here"/../recipes/{*.ts,recipes.test.js} "$here/test/types.ts" .
 	cp types.ts required.cts
 	tsc --strict --skipLibCheck --target es2022 --module node16 --types node ./*.ts required.cts
-	cp "$here/test/compatible.ts" .
+	cp "$here"/test/{optional,compatible}.ts .
+	tsc --strict --exactOptionalPropertyTypes --noEmit --skipLibCheck --target es2022 --module node16 --types node optional.ts
 	echo '{"compilerOptions": {"types": []}, "files": ["compatible.ts"]}' >tsconfig.json
 	tsc --strict --noEmit --lib es2020 --module node16
 	tests+=("$tmp/recipes.test.js")

@@ -3,6 +3,7 @@ import { Backlog, Outcome } from "./backlog.js";
 import { GiveBacks } from "./givebacks.js";
 import { Hold } from "./hold.js";
 import { Answer, Nodes } from "./nodes.js";
+import { Span } from "./span.js";
 import type { Attempt, Call, KeyRecord } from "./types.js";
 import type { Warn } from "./warnings.js";
 /** A call with what only this package sets. */
@@ -66,8 +67,9 @@ export declare class Cluster {
     once<T>(call: Call, run: (attempt: Attempt) => T | Promise<T>): Promise<T>;
     /** Like once, for work that settles its key itself. */
     withHold(call: Call, work: (hold: Hold) => Promise<unknown>): Promise<unknown>;
+    private claimAndWork;
     /** Returns a Hold if the caller must do the work, otherwise the record. */
-    claim(call: Claim): Promise<Claimed>;
+    claim(call: Claim, span?: Span): Promise<Claimed>;
     private claimAsking;
     private claimOnce;
     private take;

@@ -2,6 +2,7 @@ import { Background } from "./background.js";
 import { Backlog, isTemporary } from "./backlog.js";
 import { digest } from "./canonical.js";
 import { ms, written } from "./duration.js";
+import { effectIdOf } from "./effectid.js";
 import { Conflict, Expired, NotStarted, Refused, Unavailable, Uncertain, refused } from "./errors.js";
 import { formerForms } from "./former.js";
 import { GiveBacks } from "./givebacks.js";
@@ -15,6 +16,7 @@ import { holder, merged, now, randomId, randomIdAtOnce, sleep } from "./platform
 import { settler, untilKnown } from "./probe.js";
 import { requestDigest, requestDigestAtOnce } from "./request.js";
 import { retries } from "./retries.js";
+import { traced } from "./span.js";
 const LARGEST = 1 << 20; // bytes that a node accepts
 const LAST_TRY = 1000; // ms that idle gives the outcomes that are not recorded yet
 const MOST_DOUBTS = 20_000; // attempts that are remembered
@@ -89,8 +91,11 @@ export class Cluster {
         return this.withHold(call, (hold) => hold.work(run));
     }
     /** Like once, for work that settles its key itself. */
-    async withHold(call, work) {
-        const claimed = await this.claim(call), warn = this.warnAbout(call.operation);
+    withHold(call, work) {
+        return traced(this.nodes.namespace, call?.operation, (span) => this.claimAndWork(call, work, span));
+    }
+    async claimAndWork(call, work, span) {
+        const claimed = await this.claim(call, span), warn = this.warnAbout(call.operation);
         if ("record" in claimed) {
             if (mayBeRounded(claimed.record.response))
                 warnRounded(claimed.response(), warn);
@@ -113,8 +118,18 @@ export class Cluster {
         }
     }
     /** Returns a Hold if the caller must do the work, otherwise the record. */
-    claim(call) {
-        return call.probe ? this.claimAsking(call, call.probe) : this.claimOnce(call);
+    claim(call, span) {
+        const claim = call.probe ? this.claimAsking(call, call.probe) : this.claimOnce(call);
+        if (!span)
+            return claim;
+        span.calls(call.key, call.operation);
+        return claim.then((claimed) => {
+            if ("hold" in claimed)
+                span.granted(claimed.hold.attempt.number);
+            else
+                span.replays(claimed.record);
+            return claimed;
+        });
     }
     async claimAsking(call, probe) {
         settler(this, probe); // throws at once if the probe is not valid
@@ -165,7 +180,7 @@ export class Cluster {
             if (granted.body.outcome === "replayed")
                 return { record: granted.body.record, response: () => memberText(memberText(granted.text(), "record"), "response") };
             const hold = new Hold(this, granted, call);
-            if (call.redriveFor !== undefined && !hold.attempt.effectId && !call.idOptional) {
+            if (call.redriveFor !== undefined && !effectIdOf(hold.attempt) && !call.idOptional) {
                 hold.attempt.effectId = await randomId();
                 this.warn(`${hold.attempt.key} runs with the random effectId ${hold.attempt.effectId}, which its record does not keep`, hold.attempt.effectId);
             }

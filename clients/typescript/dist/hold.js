@@ -1,5 +1,6 @@
 import { isTemporary } from "./backlog.js";
 import { ms, written } from "./duration.js";
+import { warningOfMissingId } from "./effectid.js";
 import { Failed, NotReplayable, NotStarted, Uncertain, Unrecorded, isVerdict, refused } from "./errors.js";
 import { Verbatim, numbersOf } from "./jsontext.js";
 import { reasonOf } from "./naming.js";
@@ -55,10 +56,9 @@ export class Hold {
         this.sent = granted.sent;
         this.generation = cluster.nodes.generation;
         const fields = Object.defineProperty({ key: record.key, token, number: attempt, previous: previousAttempt }, HOLD, { value: this });
-        this.attempt = Object.defineProperty(fields, "signal", Hold.signal);
-        if (effectId)
-            Object.assign(this.attempt, { effectId, redriveUntil, redrives });
+        const own = Object.defineProperty(fields, "signal", Hold.signal);
         this.warn = cluster.warnAbout(call.operation);
+        this.attempt = effectId ? Object.assign(own, { effectId, redriveUntil, redrives }) : warningOfMissingId(own, this.warn);
     }
     controller() {
         if (this.lost)

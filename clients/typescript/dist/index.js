@@ -19,12 +19,14 @@ import { Nodes } from "./nodes.js";
 import { env, merged, now } from "./platform.js";
 import { askOnce } from "./probe.js";
 import { checkWork, resultOf } from "./result.js";
+import { activeTraceparent } from "./span.js";
 import { TokenFile, tokenOf } from "./token.js";
 import { Transaction } from "./tx.js";
 import { adapt } from "./txadapters.js";
 import { warnInsideTx } from "./txnested.js";
 import { warnings } from "./warnings.js";
 export { Conflict, Expired, Failed, InFlight, NotReplayable, NotStarted, OncedError, Refused, Unavailable, Uncertain, Unrecorded } from "./errors.js";
+export { effectIdWith } from "./effectid.js";
 export { keyOf } from "./keys.js";
 export { recorded } from "./result.js";
 export { version } from "./version.js";
@@ -40,10 +42,15 @@ export class Client {
         const { namespace, tryTimeout, discovery, lineage, traceparent } = options;
         this.cluster = new Cluster(new Nodes({
             endpoints: nodes, namespace: namespace ?? "default", token: file ? new TokenFile(file, warn) : text ? { get: () => text } : undefined, ...networkOf(options),
-            tryTimeout: tryTimeout ?? 5000, discovery: discovery ?? true, lineage: lineage?.trim() || env("ONCED_LINEAGE"), traceparent,
+            tryTimeout: tryTimeout ?? 5000, discovery: discovery ?? true, lineage: lineage?.trim() || env("ONCED_LINEAGE"), traceparent: traceparent ?? activeTraceparent,
         }), options.budget ?? 10_000, options.settleTimeout ?? 30_000, warn);
         if (namespace === "")
             this.cluster.warn('the namespace is empty, so every call is refused: name one, or leave the option out for "default"');
+        const ignored = namespace === undefined || namespace === null ? env("ONCED_NAMESPACE") : undefined;
+        if (ignored && ignored !== "default") {
+            this.cluster.warn(`ONCED_NAMESPACE is ${JSON.stringify(ignored)}, but this client ignores that variable, and uses the namespace "default". `
+                + "Set the option namespace to end this warning. Keys do not move: in another namespace, the retry of an earlier call runs again");
+        }
         if (Object.hasOwn(options, "endpoints"))
             this.cluster.warn("the option endpoints is ignored: they come first, as in onced(endpoints, options)");
         if (typeof options === "string" || Array.isArray(options)) {

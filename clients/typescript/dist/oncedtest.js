@@ -79,7 +79,7 @@ export class Cluster {
     }
     /** Returns a client of the cluster. */
     client(options = {}) {
-        return onced("http://127.0.0.1", { discovery: false, lineage: LINEAGE, ...options, batch: false, fetch: (url, init) => this.fetch(url, init) });
+        return onced("http://127.0.0.1", { ...options, discovery: options.discovery ?? false, lineage: options.lineage ?? LINEAGE, batch: false, fetch: (url, init) => this.fetch(url, init) });
     }
     /**
      * Moves the cluster's clock forward, so that leases and outcomes can expire. Clients use the

@@ -2,6 +2,7 @@ import { Background } from "./background.js";
 import { Backlog, Outcome, isTemporary } from "./backlog.js";
 import { digest } from "./canonical.js";
 import { ms, written } from "./duration.js";
+import { effectIdOf } from "./effectid.js";
 import { Conflict, Expired, NotStarted, Refused, Unavailable, Uncertain, refused } from "./errors.js";
 import { formerForms } from "./former.js";
 import { GiveBacks } from "./givebacks.js";
@@ -15,6 +16,7 @@ import { holder, merged, now, randomId, randomIdAtOnce, sleep } from "./platform
 import { settler, untilKnown } from "./probe.js";
 import { requestDigest, requestDigestAtOnce } from "./request.js";
 import { retries } from "./retries.js";
+import { Span, traced } from "./span.js";
 import type { Attempt, Call, KeyRecord } from "./types.js";
 import type { Warn } from "./warnings.js";
 
@@ -122,8 +124,12 @@ export class Cluster {
   }
 
   /** Like once, for work that settles its key itself. */
-  async withHold(call: Call, work: (hold: Hold) => Promise<unknown>): Promise<unknown> {
-    const claimed = await this.claim(call), warn = this.warnAbout(call.operation);
+  withHold(call: Call, work: (hold: Hold) => Promise<unknown>): Promise<unknown> {
+    return traced(this.nodes.namespace, call?.operation, (span) => this.claimAndWork(call, work, span));
+  }
+
+  private async claimAndWork(call: Call, work: (hold: Hold) => Promise<unknown>, span?: Span): Promise<unknown> {
+    const claimed = await this.claim(call, span), warn = this.warnAbout(call.operation);
     if ("record" in claimed) {
       if (mayBeRounded(claimed.record.response)) warnRounded(claimed.response(), warn);
       return replay(claimed.record, warn);
@@ -141,8 +147,15 @@ export class Cluster {
   }
 
   /** Returns a Hold if the caller must do the work, otherwise the record. */
-  claim(call: Claim): Promise<Claimed> {
-    return call.probe ? this.claimAsking(call, call.probe) : this.claimOnce(call);
+  claim(call: Claim, span?: Span): Promise<Claimed> {
+    const claim = call.probe ? this.claimAsking(call, call.probe) : this.claimOnce(call);
+    if (!span) return claim;
+    span.calls(call.key, call.operation);
+    return claim.then((claimed) => {
+      if ("hold" in claimed) span.granted(claimed.hold.attempt.number);
+      else span.replays(claimed.record);
+      return claimed;
+    });
   }
 
   private async claimAsking(call: Claim, probe: NonNullable<Claim["probe"]>): Promise<Claimed> {
@@ -184,7 +197,7 @@ export class Cluster {
       const granted = await this.negotiate(call, reserve, tries, deadline, waitUntil);
       if (granted.body.outcome === "replayed") return { record: granted.body.record, response: () => memberText(memberText(granted.text(), "record"), "response") };
       const hold = new Hold(this, granted, call);
-      if (call.redriveFor !== undefined && !hold.attempt.effectId && !call.idOptional) {
+      if (call.redriveFor !== undefined && !effectIdOf(hold.attempt) && !call.idOptional) {
         hold.attempt.effectId = await randomId();
         this.warn(`${hold.attempt.key} runs with the random effectId ${hold.attempt.effectId}, which its record does not keep`, hold.attempt.effectId);
       }

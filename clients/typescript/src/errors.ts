@@ -23,13 +23,13 @@ export class OncedError extends Error {
 /**
  * The work certainly did not start and will not. The next caller runs it. A refused connection
  * is such a case; a timeout after sending is not. With `unbound`, the next caller may use the
- * key for another request: this one was refused before it had any meaning, for example because
- * the caller was not signed in.
+ * key for another request: this one was refused without any effect, for example because its
+ * card was declined or its caller was not signed in.
  */
 export class NotStarted extends OncedError {
   readonly unbound: boolean;
 
-  constructor(message = "the work did not start: the next caller runs it", options: { cause?: unknown; unbound?: boolean } = {}) {
+  constructor(message = "the work did not start: the next caller runs it", options: { cause?: unknown; unbound?: boolean | undefined } = {}) {
     super("not_started", message, options);
     this.unbound = options.unbound ?? false;
   }
@@ -48,7 +48,7 @@ export class Failed extends OncedError {
    */
   readonly allAttempts: boolean;
 
-  constructor(code = "failed", readonly response?: unknown, options?: { cause?: unknown; allAttempts?: boolean }) {
+  constructor(code = "failed", readonly response?: unknown, options?: { cause?: unknown; allAttempts?: boolean | undefined }) {
     super(/^[ -~]{1,128}$/.test(code) ? code : "failed", code, options);
     this.allAttempts = options?.allAttempts ?? false;
   }

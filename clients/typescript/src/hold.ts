@@ -1,6 +1,7 @@
 import type { Background } from "./background.js";
 import { Outcome, isTemporary } from "./backlog.js";
 import { ms, written } from "./duration.js";
+import { warningOfMissingId } from "./effectid.js";
 import { Failed, NotReplayable, NotStarted, OncedError, Refused, Uncertain, Unrecorded, isVerdict, refused } from "./errors.js";
 import { Verbatim, numbersOf } from "./jsontext.js";
 import { reasonOf } from "./naming.js";
@@ -88,9 +89,9 @@ export class Hold {
     this.sent = granted.sent;
     this.generation = cluster.nodes.generation;
     const fields = Object.defineProperty({ key: record.key, token, number: attempt, previous: previousAttempt }, HOLD, { value: this });
-    this.attempt = Object.defineProperty(fields, "signal", Hold.signal) as Attempt;
-    if (effectId) Object.assign(this.attempt, { effectId, redriveUntil, redrives });
+    const own = Object.defineProperty(fields, "signal", Hold.signal) as Attempt;
     this.warn = cluster.warnAbout(call.operation);
+    this.attempt = effectId ? Object.assign(own, { effectId, redriveUntil, redrives }) : warningOfMissingId(own, this.warn);
   }
 
   private controller(): AbortController {

@@ -87,7 +87,7 @@ export class Cluster {
 
   /** Returns a client of the cluster. */
   client(options: Options = {}): Client {
-    return onced("http://127.0.0.1", { discovery: false, lineage: LINEAGE, ...options, batch: false, fetch: (url, init) => this.fetch(url, init) });
+    return onced("http://127.0.0.1", { ...options, discovery: options.discovery ?? false, lineage: options.lineage ?? LINEAGE, batch: false, fetch: (url, init) => this.fetch(url, init) });
   }
 
   /**

@@ -6,49 +6,49 @@ export interface Call<C = ProbingClient> {
   /** Identifies the call: 8 to 256 of `A-Z a-z 0-9 . _ : -`. `keyOf` makes one of any text. */
   key: string;
   /** The kind of work. */
-  operation?: string;
+  operation?: string | undefined;
   /** The names that `operation` had before it was renamed. Their records count as its own. */
-  formerOperations?: readonly string[];
+  formerOperations?: readonly string[] | undefined;
   /**
    * The names of the fields that `request` has gained, at any depth. A record that lacks one counts
    * as the same while the field is null. In any other field, null differs from absence.
    */
-  addedFields?: readonly string[];
+  addedFields?: readonly string[] | undefined;
   /**
    * What the caller wants done. The same key with another request is a Conflict. Only its
    * digest is sent.
    */
   request?: unknown;
   /** How long the outcome is replayed. The default is set in the namespace. */
-  ttl?: Duration;
+  ttl?: Duration | undefined;
   /**
    * How long the key stays claimed if this program dies. The default is set in the namespace.
    */
-  lease?: Duration;
+  lease?: Duration | undefined;
   /** How long to wait if another call is in progress. Without it InFlight is thrown at once. */
-  wait?: Duration;
+  wait?: Duration | undefined;
   /**
    * Finds out what happened if the key is uncertain. It is asked for as long as `wait` says,
    * and at least once, before Uncertain is thrown.
    */
-  probe?: Probe<C>;
+  probe?: Probe<C> | undefined;
   /**
    * For how long after the first attempt a retry may run an uncertain key again: 1 s to 30
    * days. Every effect of the work must go to a receiver that runs the attempt's `effectId`
    * once, and remembers it for longer than this. Otherwise the effect can happen twice.
    */
-  redriveFor?: Duration;
+  redriveFor?: Duration | undefined;
   /** The id by which your logs know this request: 1 to 128 printable ASCII characters. The record shows it. */
-  correlationId?: string;
+  correlationId?: string | undefined;
   /**
    * The text that `keyOf` has made the key of. The record shows it to operators until it is settled.
    * The cluster's log and backups have it in clear.
    */
-  sentKey?: string;
+  sentKey?: string | undefined;
   /** Ends the claim and the wait. Work that has started can check its own signal. */
-  signal?: AbortSignal;
+  signal?: AbortSignal | undefined;
   /** Members of the reserve that only web frameworks need. */
-  more?: Record<string, unknown>;
+  more?: Record<string, unknown> | undefined;
 }
 
 /** What guarded code can find out about its own run. */
@@ -58,7 +58,7 @@ export interface Attempt {
   token: string;
   /** 1 for the first attempt with the key. */
   number: number;
-  /** With `redriveFor`: the id by which the receiver recognises this effect in every attempt. */
+  /** With `redriveFor`: the id by which the receiver recognises this effect in every attempt. Send it with `effectIdWith`. */
   effectId?: string;
   /** How many earlier attempts had the same `effectId`. */
   redrives?: number;
@@ -72,7 +72,7 @@ export interface Attempt {
    */
   signal: AbortSignal;
   /** Set it to choose how long this outcome is replayed. */
-  ttl?: Duration;
+  ttl?: Duration | undefined;
 }
 
 /** Some members of a key's record as in the API (docs/API.md). */
@@ -107,13 +107,13 @@ export interface Finding {
    * `committed` or `failed` if the work has ended, `not_applied` if it never started. Anything
    * else settles nothing.
    */
-  verdict?: string;
+  verdict?: string | undefined;
   /** What callers get. */
   response?: unknown;
   /** Only with `failed`. */
-  errorCode?: string;
+  errorCode?: string | undefined;
   /** The service will refuse the key, and its `effectId` if it has one, from now on. */
-  final?: boolean;
+  final?: boolean | undefined;
 }
 
 /**
@@ -135,18 +135,18 @@ export interface Probe<C = ProbingClient> {
    * this client's first question. By default such an answer never counts, because a key that is
    * released too early runs twice.
    */
-  finalAfter?: Duration;
+  finalAfter?: Duration | undefined;
   /** Who settles the key, for the audit trail. */
-  name?: string;
+  name?: string | undefined;
   /** Sent to the URL, such as credentials. */
-  headers?: Record<string, string>;
+  headers?: Record<string, string> | undefined;
   /** Set by the web middleware: the key that the caller sent, and the caller's identity. */
-  asked?: { key: string; caller: string };
+  asked?: { key: string; caller: string } | undefined;
   /**
    * The client that settles the key, with the role operator. By default it is the client that
    * makes the call.
    */
-  client?: C;
+  client?: C | undefined;
 }
 
 /** What a probe needs of a cluster. */

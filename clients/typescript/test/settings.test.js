@@ -161,3 +161,13 @@ test("a namespace stays one segment of the path", async (t) => {
   onced(A, { namespace: "" });
   assert.match(said.join(), /namespace is empty/);
 });
+
+test("ONCED_NAMESPACE is not obeyed, and a warning says so", (t) => {
+  const said = warnings(t);
+  t.after(() => delete process.env.ONCED_NAMESPACE);
+  for (const [variable, namespace, warns] of [["shop", undefined, 1], ["shop", "default", 0], ["shop", "shop", 0], ["default", undefined, 0], [" ", undefined, 0]]) {
+    process.env.ONCED_NAMESPACE = variable;
+    assert.equal(onced(A, { namespace }).cluster.nodes.namespace, namespace ?? "default");
+    assert.equal(said.splice(0).filter((line) => line.includes('ONCED_NAMESPACE is "shop"')).length, warns);
+  }
+});

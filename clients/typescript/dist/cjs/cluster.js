@@ -5,6 +5,7 @@ const background_js_1 = require("./background.js");
 const backlog_js_1 = require("./backlog.js");
 const canonical_js_1 = require("./canonical.js");
 const duration_js_1 = require("./duration.js");
+const effectid_js_1 = require("./effectid.js");
 const errors_js_1 = require("./errors.js");
 const former_js_1 = require("./former.js");
 const givebacks_js_1 = require("./givebacks.js");
@@ -18,6 +19,7 @@ const platform_js_1 = require("./platform.js");
 const probe_js_1 = require("./probe.js");
 const request_js_1 = require("./request.js");
 const retries_js_1 = require("./retries.js");
+const span_js_1 = require("./span.js");
 const LARGEST = 1 << 20; // bytes that a node accepts
 const LAST_TRY = 1000; // ms that idle gives the outcomes that are not recorded yet
 const MOST_DOUBTS = 20_000; // attempts that are remembered
@@ -92,8 +94,11 @@ class Cluster {
         return this.withHold(call, (hold) => hold.work(run));
     }
     /** Like once, for work that settles its key itself. */
-    async withHold(call, work) {
-        const claimed = await this.claim(call), warn = this.warnAbout(call.operation);
+    withHold(call, work) {
+        return (0, span_js_1.traced)(this.nodes.namespace, call?.operation, (span) => this.claimAndWork(call, work, span));
+    }
+    async claimAndWork(call, work, span) {
+        const claimed = await this.claim(call, span), warn = this.warnAbout(call.operation);
         if ("record" in claimed) {
             if ((0, hold_js_1.mayBeRounded)(claimed.record.response))
                 (0, hold_js_1.warnRounded)(claimed.response(), warn);
@@ -116,8 +121,18 @@ class Cluster {
         }
     }
     /** Returns a Hold if the caller must do the work, otherwise the record. */
-    claim(call) {
-        return call.probe ? this.claimAsking(call, call.probe) : this.claimOnce(call);
+    claim(call, span) {
+        const claim = call.probe ? this.claimAsking(call, call.probe) : this.claimOnce(call);
+        if (!span)
+            return claim;
+        span.calls(call.key, call.operation);
+        return claim.then((claimed) => {
+            if ("hold" in claimed)
+                span.granted(claimed.hold.attempt.number);
+            else
+                span.replays(claimed.record);
+            return claimed;
+        });
     }
     async claimAsking(call, probe) {
         (0, probe_js_1.settler)(this, probe); // throws at once if the probe is not valid
@@ -168,7 +183,7 @@ class Cluster {
             if (granted.body.outcome === "replayed")
                 return { record: granted.body.record, response: () => (0, jsontext_js_1.memberText)((0, jsontext_js_1.memberText)(granted.text(), "record"), "response") };
             const hold = new hold_js_1.Hold(this, granted, call);
-            if (call.redriveFor !== undefined && !hold.attempt.effectId && !call.idOptional) {
+            if (call.redriveFor !== undefined && !(0, effectid_js_1.effectIdOf)(hold.attempt) && !call.idOptional) {
                 hold.attempt.effectId = await (0, platform_js_1.randomId)();
                 this.warn(`${hold.attempt.key} runs with the random effectId ${hold.attempt.effectId}, which its record does not keep`, hold.attempt.effectId);
             }

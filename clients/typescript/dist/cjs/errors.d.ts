@@ -16,14 +16,14 @@ export declare class OncedError extends Error {
 /**
  * The work certainly did not start and will not. The next caller runs it. A refused connection
  * is such a case; a timeout after sending is not. With `unbound`, the next caller may use the
- * key for another request: this one was refused before it had any meaning, for example because
- * the caller was not signed in.
+ * key for another request: this one was refused without any effect, for example because its
+ * card was declined or its caller was not signed in.
  */
 export declare class NotStarted extends OncedError {
     readonly unbound: boolean;
     constructor(message?: string, options?: {
         cause?: unknown;
-        unbound?: boolean;
+        unbound?: boolean | undefined;
     });
 }
 /**
@@ -41,7 +41,7 @@ export declare class Failed extends OncedError {
     readonly allAttempts: boolean;
     constructor(code?: string, response?: unknown | undefined, options?: {
         cause?: unknown;
-        allAttempts?: boolean;
+        allAttempts?: boolean | undefined;
     });
 }
 /**

@@ -24,8 +24,8 @@ exports.OncedError = OncedError;
 /**
  * The work certainly did not start and will not. The next caller runs it. A refused connection
  * is such a case; a timeout after sending is not. With `unbound`, the next caller may use the
- * key for another request: this one was refused before it had any meaning, for example because
- * the caller was not signed in.
+ * key for another request: this one was refused without any effect, for example because its
+ * card was declined or its caller was not signed in.
  */
 class NotStarted extends OncedError {
     constructor(message = "the work did not start: the next caller runs it", options = {}) {

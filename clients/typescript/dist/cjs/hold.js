@@ -6,6 +6,7 @@ exports.warnRounded = warnRounded;
 exports.replay = replay;
 const backlog_js_1 = require("./backlog.js");
 const duration_js_1 = require("./duration.js");
+const effectid_js_1 = require("./effectid.js");
 const errors_js_1 = require("./errors.js");
 const jsontext_js_1 = require("./jsontext.js");
 const naming_js_1 = require("./naming.js");
@@ -62,10 +63,9 @@ class Hold {
         this.sent = granted.sent;
         this.generation = cluster.nodes.generation;
         const fields = Object.defineProperty({ key: record.key, token, number: attempt, previous: previousAttempt }, HOLD, { value: this });
-        this.attempt = Object.defineProperty(fields, "signal", Hold.signal);
-        if (effectId)
-            Object.assign(this.attempt, { effectId, redriveUntil, redrives });
+        const own = Object.defineProperty(fields, "signal", Hold.signal);
         this.warn = cluster.warnAbout(call.operation);
+        this.attempt = effectId ? Object.assign(own, { effectId, redriveUntil, redrives }) : (0, effectid_js_1.warningOfMissingId)(own, this.warn);
     }
     controller() {
         if (this.lost)

@@ -18,6 +18,7 @@ import type { Connection, Pool } from "./txpg.js";
 import type { Attempt, Call as CallOf, KeyRecord, Probe as ProbeOf } from "./types.js";
 export { Conflict, Expired, Failed, InFlight, NotReplayable, NotStarted, OncedError, Refused, Unavailable, Uncertain, Unrecorded } from "./errors.js";
 export type { Duration } from "./duration.js";
+export { effectIdWith } from "./effectid.js";
 export { keyOf } from "./keys.js";
 export type { Fetch } from "./platform.js";
 export { recorded } from "./result.js";
@@ -31,7 +32,7 @@ export { version } from "./version.js";
 export type Call = CallOf<Client>;
 /** A call of `tx`. Without `isolation`, the database's default applies. */
 export type TxCall = Call & {
-    isolation?: Isolation;
+    isolation?: Isolation | undefined;
 };
 /** Asks the service that does the work what happened to an uncertain key, and settles the key. */
 export type Probe = ProbeOf<Client>;
@@ -40,55 +41,55 @@ export type Endpoints = string | readonly string[];
 /** How to reach the cluster. */
 export interface Options {
     /** The namespace of the keys. Default: "default". */
-    namespace?: string;
+    namespace?: string | undefined;
     /**
      * The credentials. Default: `ONCED_TOKEN`. Without TLS the token is sent only to this
      * machine.
      */
-    token?: string;
+    token?: string | undefined;
     /**
      * For Node: a file with the token, which is read again when it changes. Default:
      * `ONCED_TOKEN_FILE`.
      */
-    tokenFile?: string;
+    tokenFile?: string | undefined;
     /** For Node: a file with the CA certificates for https:// nodes. Default: `ONCED_CA_FILE`. */
-    caFile?: string;
+    caFile?: string | undefined;
     /** For Node: a client certificate, with its key next to it. Default: `ONCED_CLIENT_CERT`. */
-    certificate?: string;
+    certificate?: string | undefined;
     /** How many milliseconds a call may take to be decided. Default: 10,000. */
-    budget?: number;
+    budget?: number | undefined;
     /** After how many milliseconds the next node is tried. Default: 5,000. */
-    tryTimeout?: number;
+    tryTimeout?: number | undefined;
     /**
      * For how many milliseconds a call waits until its outcome is recorded. After that it throws
      * `Unrecorded`, and the client goes on in the background. Default: 30,000.
      */
-    settleTimeout?: number;
+    settleTimeout?: number | undefined;
     /**
      * The lineage of the cluster, as `onced status` shows it. Nodes of any other are not used. "any"
      * turns the check off. Default: `ONCED_LINEAGE`, or else that of the first node that responds.
      */
-    lineage?: string;
+    lineage?: string | undefined;
     /**
      * Whether concurrent calls are joined into batches. A call on an idle client is sent at once.
      * Default: true with Node's own fetch or with `caFile`. If fetch is passed or replaced, as in
      * Next, the default is false, so that it sees each call.
      */
-    batch?: boolean;
+    batch?: boolean | undefined;
     /** The most requests in flight to one node; at least 8. Further calls queue. Default: 64. */
-    maxConnections?: number;
+    maxConnections?: number | undefined;
     /**
      * Whether the client asks the nodes for the other nodes of the cluster, and uses them after
      * the endpoints. Default: true.
      */
-    discovery?: boolean;
+    discovery?: boolean | undefined;
     /**
      * Returns the current span in the format of the header `traceparent`. The record keeps the
-     * span of the call that did the work.
+     * span of the call that did the work. Default: the active span of OpenTelemetry.
      */
-    traceparent?: () => string | undefined;
+    traceparent?: (() => string | undefined) | undefined;
     /** Sends the calls instead of the global fetch. */
-    fetch?: Fetch;
+    fetch?: Fetch | undefined;
 }
 /** The options of Client.wrap. */
 export interface Wrapping<A extends unknown[]> extends Omit<Call, "key" | "request" | "redriveFor" | "correlationId" | "sentKey"> {
@@ -98,14 +99,14 @@ export interface Wrapping<A extends unknown[]> extends Omit<Call, "key" | "reque
      * Returns what the caller wants done. It is not needed for a function with a single object as
      * its argument: then that object is the request.
      */
-    request?: (...args: A) => unknown;
+    request?: ((...args: A) => unknown) | undefined;
     /** Returns the id by which your logs know a call, or is the id of all calls. The record shows it. */
-    correlationId?: string | ((...args: A) => string | undefined);
+    correlationId?: string | ((...args: A) => string | undefined) | undefined;
     /**
      * Whether an unsettled record shows operators the text of a key that had to be hashed. The cluster's
      * log and backups then have it in clear. Default: false, since it may hold an address.
      */
-    keepSentKey?: boolean;
+    keepSentKey?: boolean | undefined;
 }
 /** The details of a resolution. */
 export interface Resolution {
@@ -115,14 +116,14 @@ export interface Resolution {
     /** What callers get. */
     response?: unknown;
     /** Only with `failed`. */
-    code?: string;
+    code?: string | undefined;
     /**
      * Allows `not_applied` before the lease has ended. It means that nothing the holder has sent
      * can still take effect.
      */
-    sure?: boolean;
+    sure?: boolean | undefined;
     /** For a key with an `effectId`: the verdict holds for every attempt with that id. */
-    allAttempts?: boolean;
+    allAttempts?: boolean | undefined;
 }
 /**
  * A client of the cluster. Create one and reuse it, because it remembers which node answers.
@@ -170,7 +171,7 @@ export declare class Client {
     commit(key: string, token: string, response?: unknown): Promise<void>;
     /** Records that the work of an uncertain attempt has failed, and must not be tried again. */
     fail(key: string, token: string, code: string, response?: unknown, options?: {
-        allAttempts?: boolean;
+        allAttempts?: boolean | undefined;
     }): Promise<void>;
     /** Records that the work of an uncertain attempt was not done, and will not be. */
     release(key: string, token: string): Promise<void>;

@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.onced = exports.Client = exports.version = exports.recorded = exports.keyOf = exports.Unrecorded = exports.Uncertain = exports.Unavailable = exports.Refused = exports.OncedError = exports.NotStarted = exports.NotReplayable = exports.InFlight = exports.Failed = exports.Expired = exports.Conflict = void 0;
+exports.onced = exports.Client = exports.version = exports.recorded = exports.keyOf = exports.effectIdWith = exports.Unrecorded = exports.Uncertain = exports.Unavailable = exports.Refused = exports.OncedError = exports.NotStarted = exports.NotReplayable = exports.InFlight = exports.Failed = exports.Expired = exports.Conflict = void 0;
 /**
  * Do something only once: a charge, an e-mail, a job.
  *
@@ -22,6 +22,7 @@ const nodes_js_1 = require("./nodes.js");
 const platform_js_1 = require("./platform.js");
 const probe_js_1 = require("./probe.js");
 const result_js_1 = require("./result.js");
+const span_js_1 = require("./span.js");
 const token_js_1 = require("./token.js");
 const tx_js_1 = require("./tx.js");
 const txadapters_js_1 = require("./txadapters.js");
@@ -39,6 +40,8 @@ Object.defineProperty(exports, "Refused", { enumerable: true, get: function () {
 Object.defineProperty(exports, "Unavailable", { enumerable: true, get: function () { return errors_js_2.Unavailable; } });
 Object.defineProperty(exports, "Uncertain", { enumerable: true, get: function () { return errors_js_2.Uncertain; } });
 Object.defineProperty(exports, "Unrecorded", { enumerable: true, get: function () { return errors_js_2.Unrecorded; } });
+var effectid_js_1 = require("./effectid.js");
+Object.defineProperty(exports, "effectIdWith", { enumerable: true, get: function () { return effectid_js_1.effectIdWith; } });
 var keys_js_2 = require("./keys.js");
 Object.defineProperty(exports, "keyOf", { enumerable: true, get: function () { return keys_js_2.keyOf; } });
 var result_js_2 = require("./result.js");
@@ -57,10 +60,15 @@ class Client {
         const { namespace, tryTimeout, discovery, lineage, traceparent } = options;
         this.cluster = new cluster_js_1.Cluster(new nodes_js_1.Nodes({
             endpoints: nodes, namespace: namespace ?? "default", token: file ? new token_js_1.TokenFile(file, warn) : text ? { get: () => text } : undefined, ...(0, network_js_1.networkOf)(options),
-            tryTimeout: tryTimeout ?? 5000, discovery: discovery ?? true, lineage: lineage?.trim() || (0, platform_js_1.env)("ONCED_LINEAGE"), traceparent,
+            tryTimeout: tryTimeout ?? 5000, discovery: discovery ?? true, lineage: lineage?.trim() || (0, platform_js_1.env)("ONCED_LINEAGE"), traceparent: traceparent ?? span_js_1.activeTraceparent,
         }), options.budget ?? 10_000, options.settleTimeout ?? 30_000, warn);
         if (namespace === "")
             this.cluster.warn('the namespace is empty, so every call is refused: name one, or leave the option out for "default"');
+        const ignored = namespace === undefined || namespace === null ? (0, platform_js_1.env)("ONCED_NAMESPACE") : undefined;
+        if (ignored && ignored !== "default") {
+            this.cluster.warn(`ONCED_NAMESPACE is ${JSON.stringify(ignored)}, but this client ignores that variable, and uses the namespace "default". `
+                + "Set the option namespace to end this warning. Keys do not move: in another namespace, the retry of an earlier call runs again");
+        }
         if (Object.hasOwn(options, "endpoints"))
             this.cluster.warn("the option endpoints is ignored: they come first, as in onced(endpoints, options)");
         if (typeof options === "string" || Array.isArray(options)) {

@@ -82,7 +82,7 @@ class Cluster {
     }
     /** Returns a client of the cluster. */
     client(options = {}) {
-        return (0, index_js_1.onced)("http://127.0.0.1", { discovery: false, lineage: LINEAGE, ...options, batch: false, fetch: (url, init) => this.fetch(url, init) });
+        return (0, index_js_1.onced)("http://127.0.0.1", { ...options, discovery: options.discovery ?? false, lineage: options.lineage ?? LINEAGE, batch: false, fetch: (url, init) => this.fetch(url, init) });
     }
     /**
      * Moves the cluster's clock forward, so that leases and outcomes can expire. Clients use the

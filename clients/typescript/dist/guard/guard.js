@@ -1,6 +1,8 @@
 import { ms } from "../duration.js";
+import { effectIdOf } from "../effectid.js";
 import { Conflict, InFlight, OncedError, Refused } from "../errors.js";
 import { merged, sha256 } from "../platform.js";
+import { traced } from "../span.js";
 import { warnings } from "../warnings.js";
 import { digested, formerlyDigested } from "./digest.js";
 import { acceptable, accepts } from "./encoding.js";
@@ -80,15 +82,19 @@ export class Guard {
      * Answers a request: with handle if it is the first, otherwise with the recorded answer. If
      * handle was called, its answer goes to the caller with the headers in `first`.
      */
-    async serve(request, of, handle) {
+    serve(request, of, handle) {
+        return traced(this.cluster.nodes.namespace, undefined, (span) => this.answer(request, of, handle, span));
+    }
+    async answer(request, of, handle, span) {
         const outer = runOf(of);
         let run, correlationId;
         try {
             const sender = await this.senderOf(request, of);
             correlationId = correlationOf(request.headers, this.keyHeader, sender.identity);
-            run = await this.admit(request, of, sender, correlationId);
+            run = await this.admit(request, of, sender, correlationId, span);
         }
         catch (e) {
+            span?.threw(e);
             const answer = this.refusal(e, correlationId ?? correlationOf(request.headers, this.keyHeader));
             if (e instanceof InFlight && e.key) {
                 if (await this.heldBySender(request, e.key))
@@ -107,10 +113,14 @@ export class Guard {
             answer = await handle(run);
         }
         catch (e) {
-            await this.tracked(run.failed(e));
+            const outcome = await this.tracked(run.failed(e));
+            if (span)
+                span.outcome = outcome;
             throw e;
         }
         const first = await this.tracked(run.answered(answer));
+        if (span)
+            span.outcome = first.find(([name]) => name === "Onced-Outcome")?.[1];
         if (run.omitted) {
             const gets = this.rules.onOmitted === "refuse" ? '409 (onOmitted is "refuse")' : 'an empty body, or 409 with onOmitted: "refuse"';
             this.warn(`the response to ${request.method} ${request.path.slice(0, 200)} is larger than the namespace's maxResponseBytes, so a retry gets ${gets}`, "omitted");
@@ -135,8 +145,9 @@ export class Guard {
         if (this.rules.redriveFor === undefined)
             return;
         changes.set(RECORD, hold.attempt.key);
-        if (hold.attempt.effectId || !replacesKey(this.rules))
-            changes.set(effectHeaderOf(this.rules), hold.attempt.effectId);
+        const effectId = effectIdOf(hold.attempt);
+        if (effectId || !replacesKey(this.rules))
+            changes.set(effectHeaderOf(this.rules), effectId);
     }
     /** Reports whether a gateway that forwarded the request says that it holds this record. */
     async heldBySender({ headers }, key) {
@@ -156,7 +167,7 @@ export class Guard {
         return { readings, identity };
     }
     /** Returns a Run if the handler must run, otherwise the recorded answer. Throws refusals. */
-    async admit(request, of, { readings, identity }, correlationId) {
+    async admit(request, of, { readings, identity }, correlationId, span) {
         const { rules } = this, keepSentKey = rules.keepSentKey ?? !isCredential(identity, request.headers, this.keyHeader);
         const call = {
             correlationId, sentKey: keepSentKey ? readings[readings.length - 1] : undefined, // as UTF-8, if it is
@@ -172,7 +183,7 @@ export class Guard {
             const probe = rules.probe && (policy.rule || !identity) ? { ...rules.probe, asked: { key: readings[0], caller: identity } } : undefined;
             const wait = this.heldBy(runOf(of), key) || (await this.heldBySender(request, key)) ? 0 : rules.wait;
             try {
-                return await this.claim(request, merged(call, { key, more, probe, wait }), hashes, policy);
+                return await this.claim(request, merged(call, { key, more, probe, wait }), hashes, policy, span);
             }
             catch (e) {
                 if (e.code !== "idempotency_caller_changed" || tries === 3)
@@ -182,11 +193,11 @@ export class Guard {
         }
     }
     /** Claims a key. An existing record may have another spelling of the path, or another of the hashes. */
-    async claim(request, call, hashes, policy) {
+    async claim(request, call, hashes, policy, span) {
         let { operation } = call, claimed, conflict, spellings = [];
         while (!claimed) {
             try {
-                claimed = await this.cluster.claim(merged(call, { operation, more: merged(call.more ?? {}, { credentialHash: hashes[0] }) }));
+                claimed = await this.cluster.claim(merged(call, { operation, more: merged(call.more ?? {}, { credentialHash: hashes[0] }) }), span);
             }
             catch (e) {
                 if (e.code === "idempotency_other_credentials" && hashes.length > 1) {

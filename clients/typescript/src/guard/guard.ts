@@ -1,8 +1,10 @@
 import type { Claim, Claimed, Cluster } from "../cluster.js";
 import { ms } from "../duration.js";
+import { effectIdOf } from "../effectid.js";
 import { Conflict, InFlight, OncedError, Refused } from "../errors.js";
 import type { Client } from "../index.js";
 import { merged, sha256 } from "../platform.js";
+import { Span, traced } from "../span.js";
 import type { KeyRecord } from "../types.js";
 import { warnings } from "../warnings.js";
 import { digested, formerlyDigested } from "./digest.js";
@@ -91,14 +93,19 @@ export class Guard<R> {
    * Answers a request: with handle if it is the first, otherwise with the recorded answer. If
    * handle was called, its answer goes to the caller with the headers in `first`.
    */
-  async serve(request: Incoming, of: R, handle: (run: Run) => Promise<Outgoing>): Promise<Served> {
+  serve(request: Incoming, of: R, handle: (run: Run) => Promise<Outgoing>): Promise<Served> {
+    return traced(this.cluster.nodes.namespace, undefined, (span) => this.answer(request, of, handle, span));
+  }
+
+  private async answer(request: Incoming, of: R, handle: (run: Run) => Promise<Outgoing>, span?: Span): Promise<Served> {
     const outer = runOf(of);
     let run: Run | Outgoing, correlationId: string | undefined;
     try {
       const sender = await this.senderOf(request, of);
       correlationId = correlationOf(request.headers, this.keyHeader, sender.identity);
-      run = await this.admit(request, of, sender, correlationId);
+      run = await this.admit(request, of, sender, correlationId, span);
     } catch (e) {
+      span?.threw(e);
       const answer = this.refusal(e, correlationId ?? correlationOf(request.headers, this.keyHeader));
       if (e instanceof InFlight && e.key) {
         if (await this.heldBySender(request, e.key)) answer.headers.push(["Onced-Guard", header(request.headers, "Onced-Guard")]);
@@ -113,10 +120,12 @@ export class Guard<R> {
     try {
       answer = await handle(run);
     } catch (e) {
-      await this.tracked(run.failed(e));
+      const outcome = await this.tracked(run.failed(e));
+      if (span) span.outcome = outcome;
       throw e;
     }
     const first = await this.tracked(run.answered(answer));
+    if (span) span.outcome = first.find(([name]) => name === "Onced-Outcome")?.[1];
     if (run.omitted) {
       const gets = this.rules.onOmitted === "refuse" ? '409 (onOmitted is "refuse")' : 'an empty body, or 409 with onOmitted: "refuse"';
       this.warn(`the response to ${request.method} ${request.path.slice(0, 200)} is larger than the namespace's maxResponseBytes, so a retry gets ${gets}`, "omitted");
@@ -138,7 +147,8 @@ export class Guard<R> {
     for (const [name] of headers) if (name === RECORD || name === "Onced_record") changes.set(name, undefined);
     if (this.rules.redriveFor === undefined) return;
     changes.set(RECORD, hold.attempt.key);
-    if (hold.attempt.effectId || !replacesKey(this.rules)) changes.set(effectHeaderOf(this.rules), hold.attempt.effectId);
+    const effectId = effectIdOf(hold.attempt);
+    if (effectId || !replacesKey(this.rules)) changes.set(effectHeaderOf(this.rules), effectId);
   }
 
   /** Reports whether a gateway that forwarded the request says that it holds this record. */
@@ -161,7 +171,7 @@ export class Guard<R> {
   }
 
   /** Returns a Run if the handler must run, otherwise the recorded answer. Throws refusals. */
-  private async admit(request: Incoming, of: R, { readings, identity }: Sender, correlationId: string): Promise<Run | Outgoing> {
+  private async admit(request: Incoming, of: R, { readings, identity }: Sender, correlationId: string, span?: Span): Promise<Run | Outgoing> {
     const { rules } = this, keepSentKey = rules.keepSentKey ?? !isCredential(identity, request.headers, this.keyHeader);
     const call = {
       correlationId, sentKey: keepSentKey ? readings[readings.length - 1] : undefined, // as UTF-8, if it is
@@ -177,7 +187,7 @@ export class Guard<R> {
       const probe = rules.probe && (policy.rule || !identity) ? { ...rules.probe, asked: { key: readings[0], caller: identity } } : undefined;
       const wait = this.heldBy(runOf(of), key) || (await this.heldBySender(request, key)) ? 0 : rules.wait;
       try {
-        return await this.claim(request, merged(call, { key, more, probe, wait }), hashes, policy);
+        return await this.claim(request, merged(call, { key, more, probe, wait }), hashes, policy, span);
       } catch (e) {
         if ((e as Refused).code !== "idempotency_caller_changed" || tries === 3) throw e;
         this.policies.forget(policy);
@@ -186,11 +196,11 @@ export class Guard<R> {
   }
 
   /** Claims a key. An existing record may have another spelling of the path, or another of the hashes. */
-  private async claim(request: Incoming, call: Claim, hashes: (string | undefined)[], policy: Policy): Promise<Run | Outgoing> {
+  private async claim(request: Incoming, call: Claim, hashes: (string | undefined)[], policy: Policy, span?: Span): Promise<Run | Outgoing> {
     let { operation } = call, claimed: Claimed | undefined, conflict: Conflict | undefined, spellings: string[] = [];
     while (!claimed) {
       try {
-        claimed = await this.cluster.claim(merged(call, { operation, more: merged(call.more ?? {}, { credentialHash: hashes[0] }) }));
+        claimed = await this.cluster.claim(merged(call, { operation, more: merged(call.more ?? {}, { credentialHash: hashes[0] }) }), span);
       } catch (e) {
         if ((e as Refused).code === "idempotency_other_credentials" && hashes.length > 1) {
           hashes = hashes.slice(1);

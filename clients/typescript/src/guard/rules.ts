@@ -13,51 +13,51 @@ export interface Rules<R> {
    */
   caller: "none" | ((request: R) => string | number | null | undefined | Promise<string | number | null | undefined>);
   /** The guarded methods. Default: POST, PUT, PATCH and DELETE, for which "*" and "ALL" stand too. */
-  methods?: string[];
+  methods?: string[] | undefined;
   /**
    * Whether a request without a key is refused. If false, it passes unguarded. Default: true.
    */
-  keyRequired?: boolean;
+  keyRequired?: boolean | undefined;
   /** The request header that has the key. Default: Idempotency-Key. */
-  keyHeader?: string;
+  keyHeader?: string | undefined;
   /**
    * What a duplicate gets if the first response was larger than the namespace's
    * `maxResponseBytes`: its status without a body ("replay", the default), or 409
    * `idempotency_duplicate` ("refuse"). Some SDKs take an empty body for a failure.
    */
-  onOmitted?: "replay" | "refuse";
+  onOmitted?: "replay" | "refuse" | undefined;
   /**
    * Statuses that leave the key uncertain. By default 401, 403, 407, 425 and 429 release it, which is
    * wrong if the handler passes them on from another service after its effect. Any list, even an
    * empty one, ends the warning about that.
    */
-  uncertainStatuses?: readonly number[];
+  uncertainStatuses?: readonly number[] | undefined;
   /**
    * Whether an unsettled record shows operators the key as it was sent, where the stored key is a
    * digest. Default: true, unless `caller` returns the value of a header that looks like a credential.
    */
-  keepSentKey?: boolean;
+  keepSentKey?: boolean | undefined;
   /** How long an answer is replayed. */
-  ttl?: Duration;
+  ttl?: Duration | undefined;
   /** How long a duplicate waits for the first answer. Default: it gets 409 at once. */
-  wait?: Duration;
+  wait?: Duration | undefined;
   /**
    * Finds out what happened to a request whose handler threw an error or died, when the request
    * is repeated. It gets the key that was sent, and `caller`: as members of the record, or in
    * the URL. Its `response` is JSON, or an answer as in docs/gateways.md.
    */
-  probe?: Probe;
+  probe?: Probe | undefined;
   /** How long a key stays claimed if the program dies. Default: 40 s. */
-  lease?: Duration;
+  lease?: Duration | undefined;
   /**
    * For how long a retry may run the handler again if its outcome is uncertain. Every effect of
    * the handler must go to a receiver that runs the effect id once. Set it only on such routes.
    */
-  redriveFor?: Duration;
+  redriveFor?: Duration | undefined;
   /** The request header in which the handler finds the effect id. Default: Idempotency-Key. */
-  effectHeader?: string;
+  effectHeader?: string | undefined;
   /** The largest body that is guarded. Default: 1 MiB. */
-  maxBody?: number;
+  maxBody?: number | undefined;
 }
 
 export const CHANGING = ["POST", "PUT", "PATCH", "DELETE"];

@@ -39,6 +39,7 @@ export declare class Guard<R> {
      * handle was called, its answer goes to the caller with the headers in `first`.
      */
     serve(request: Incoming, of: R, handle: (run: Run) => Promise<Outgoing>): Promise<Served>;
+    private answer;
     /** Lets Client.idle wait for an outcome whose caller may have gone. */
     private tracked;
     private prepare;

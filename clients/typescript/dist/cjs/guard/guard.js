@@ -2,8 +2,10 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.Guard = void 0;
 const duration_js_1 = require("../duration.js");
+const effectid_js_1 = require("../effectid.js");
 const errors_js_1 = require("../errors.js");
 const platform_js_1 = require("../platform.js");
+const span_js_1 = require("../span.js");
 const warnings_js_1 = require("../warnings.js");
 const digest_js_1 = require("./digest.js");
 const encoding_js_1 = require("./encoding.js");
@@ -83,15 +85,19 @@ class Guard {
      * Answers a request: with handle if it is the first, otherwise with the recorded answer. If
      * handle was called, its answer goes to the caller with the headers in `first`.
      */
-    async serve(request, of, handle) {
+    serve(request, of, handle) {
+        return (0, span_js_1.traced)(this.cluster.nodes.namespace, undefined, (span) => this.answer(request, of, handle, span));
+    }
+    async answer(request, of, handle, span) {
         const outer = (0, run_js_1.runOf)(of);
         let run, correlationId;
         try {
             const sender = await this.senderOf(request, of);
             correlationId = (0, naming_js_1.correlationOf)(request.headers, this.keyHeader, sender.identity);
-            run = await this.admit(request, of, sender, correlationId);
+            run = await this.admit(request, of, sender, correlationId, span);
         }
         catch (e) {
+            span?.threw(e);
             const answer = this.refusal(e, correlationId ?? (0, naming_js_1.correlationOf)(request.headers, this.keyHeader));
             if (e instanceof errors_js_1.InFlight && e.key) {
                 if (await this.heldBySender(request, e.key))
@@ -110,10 +116,14 @@ class Guard {
             answer = await handle(run);
         }
         catch (e) {
-            await this.tracked(run.failed(e));
+            const outcome = await this.tracked(run.failed(e));
+            if (span)
+                span.outcome = outcome;
             throw e;
         }
         const first = await this.tracked(run.answered(answer));
+        if (span)
+            span.outcome = first.find(([name]) => name === "Onced-Outcome")?.[1];
         if (run.omitted) {
             const gets = this.rules.onOmitted === "refuse" ? '409 (onOmitted is "refuse")' : 'an empty body, or 409 with onOmitted: "refuse"';
             this.warn(`the response to ${request.method} ${request.path.slice(0, 200)} is larger than the namespace's maxResponseBytes, so a retry gets ${gets}`, "omitted");
@@ -138,8 +148,9 @@ class Guard {
         if (this.rules.redriveFor === undefined)
             return;
         changes.set(RECORD, hold.attempt.key);
-        if (hold.attempt.effectId || !(0, rules_js_1.replacesKey)(this.rules))
-            changes.set((0, rules_js_1.effectHeaderOf)(this.rules), hold.attempt.effectId);
+        const effectId = (0, effectid_js_1.effectIdOf)(hold.attempt);
+        if (effectId || !(0, rules_js_1.replacesKey)(this.rules))
+            changes.set((0, rules_js_1.effectHeaderOf)(this.rules), effectId);
     }
     /** Reports whether a gateway that forwarded the request says that it holds this record. */
     async heldBySender({ headers }, key) {
@@ -159,7 +170,7 @@ class Guard {
         return { readings, identity };
     }
     /** Returns a Run if the handler must run, otherwise the recorded answer. Throws refusals. */
-    async admit(request, of, { readings, identity }, correlationId) {
+    async admit(request, of, { readings, identity }, correlationId, span) {
         const { rules } = this, keepSentKey = rules.keepSentKey ?? !(0, naming_js_1.isCredential)(identity, request.headers, this.keyHeader);
         const call = {
             correlationId, sentKey: keepSentKey ? readings[readings.length - 1] : undefined, // as UTF-8, if it is
@@ -175,7 +186,7 @@ class Guard {
             const probe = rules.probe && (policy.rule || !identity) ? { ...rules.probe, asked: { key: readings[0], caller: identity } } : undefined;
             const wait = this.heldBy((0, run_js_1.runOf)(of), key) || (await this.heldBySender(request, key)) ? 0 : rules.wait;
             try {
-                return await this.claim(request, (0, platform_js_1.merged)(call, { key, more, probe, wait }), hashes, policy);
+                return await this.claim(request, (0, platform_js_1.merged)(call, { key, more, probe, wait }), hashes, policy, span);
             }
             catch (e) {
                 if (e.code !== "idempotency_caller_changed" || tries === 3)
@@ -185,11 +196,11 @@ class Guard {
         }
     }
     /** Claims a key. An existing record may have another spelling of the path, or another of the hashes. */
-    async claim(request, call, hashes, policy) {
+    async claim(request, call, hashes, policy, span) {
         let { operation } = call, claimed, conflict, spellings = [];
         while (!claimed) {
             try {
-                claimed = await this.cluster.claim((0, platform_js_1.merged)(call, { operation, more: (0, platform_js_1.merged)(call.more ?? {}, { credentialHash: hashes[0] }) }));
+                claimed = await this.cluster.claim((0, platform_js_1.merged)(call, { operation, more: (0, platform_js_1.merged)(call.more ?? {}, { credentialHash: hashes[0] }) }), span);
             }
             catch (e) {
                 if (e.code === "idempotency_other_credentials" && hashes.length > 1) {

@@ -1,0 +1,55 @@
+// The effect id with a suffix, a missing effect id, and a decline.
+import assert from "node:assert/strict";
+import test from "node:test";
+import { Conflict, NotStarted, Uncertain, effectIdWith } from "../dist/index.js";
+import { Cluster } from "../dist/oncedtest.js";
+import { attemptOf, idempotent } from "../dist/web.js";
+import { newKey, request, throws, warnings } from "./support.js";
+
+test("a redrive sends the same id and suffix", async (t) => {
+  const said = warnings(t), cluster = new Cluster(), call = { key: newKey(), redriveFor: "1h" }, sent = [];
+  for (let n = 0; n < 2; n++) {
+    await assert.rejects(cluster.client().once(call, (attempt) => {
+      sent.push([attempt.effectId, effectIdWith(attempt), effectIdWith(attempt, "-mail")]);
+      throw new Error("timeout");
+    }), Uncertain);
+    cluster.advance("5s");
+  }
+  const [[id]] = sent;
+  assert.match(id, /^[\da-f]{32}$/);
+  assert.deepEqual([sent, said], [Array(2).fill([id, id, `${id}-mail`]), []]);
+});
+
+test("without an id, the key is not released", async () => {
+  const cluster = new Cluster(), key = newKey();
+  const { cause } = await cluster.client().once({ key }, (attempt) => effectIdWith(attempt, "-charge")).catch((e) => e);
+  assert.deepEqual([cause.constructor, cluster.status(key)], [Error, "uncertain"]);
+  assert.match(cause.message, /redriveFor/);
+  assert.throws(() => effectIdWith(undefined, "-charge"), /no effect id/);
+  assert.throws(() => effectIdWith({ key, effectId: "a" }, null), TypeError);
+});
+
+test("reading a missing id warns once, and nothing else does", async (t) => {
+  const said = warnings(t), client = new Cluster().client();
+  const seen = await client.once({ key: newKey() }, (attempt) => ["effectId" in attempt, JSON.stringify(attempt).includes("effectId"), { ...attempt }.signal.aborted]);
+  assert.deepEqual([seen, said], [[false, false, false], []]);
+  for (const own of ["a", "b"]) assert.equal(await client.once({ key: newKey() }, ({ effectId }) => effectId ?? own), own);
+  assert.equal(said.length, 1);
+  assert.match(said[0], /redriveFor/);
+});
+
+test("a handler is warned too", async (t) => {
+  const said = warnings(t);
+  await idempotent(new Cluster().client(), { caller: "none" }, (sent) => new Response(`${attemptOf(sent).effectId}-charge`))(request(newKey()));
+  assert.match(said.join(), /undefined-charge/);
+});
+
+test("a decline frees the key for another card", async () => {
+  const client = new Cluster().client();
+  for (const unbound of [true, false]) {
+    const key = newKey();
+    await assert.rejects(client.once({ key, request: "first" }, throws(new NotStarted("declined", { unbound }))), NotStarted);
+    const second = await client.once({ key, request: "second" }, () => "paid").catch((e) => e.constructor);
+    assert.equal(second, unbound ? "paid" : Conflict);
+  }
+});
