@@ -94,7 +94,7 @@ type Attempt struct {
 	Previous *idem.PreviousAttempt
 
 	// EffectID is the id to send to the receiver, with Call.RedriveFor. All attempts
-	// at one effect have the same.
+	// at one effect have the same. Send it with EffectIDWith.
 	EffectID string
 	// Redrives counts the earlier attempts with this id. If there are any, NotStarted
 	// and Failed leave the key uncertain; see AllAttempts.

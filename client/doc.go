@@ -11,7 +11,9 @@
 //			case errors.Is(err, bank.ErrRefusedConnection):
 //				return receipt, client.NotStarted(err) // certainly not paid: the next attempt pays
 //			case errors.Is(err, bank.ErrDeclined):
-//				return receipt, client.Failed("declined", err) // final: every retry gets this error
+//				return receipt, client.Unbound(err) // not paid: the next attempt may have another card
+//			case errors.Is(err, bank.ErrProhibited):
+//				return receipt, client.Failed("prohibited", err) // final: nobody can pay this order
 //			}
 //			return receipt, err // nil: paid. Any other error: nobody knows, and nobody pays again.
 //		})

@@ -9,6 +9,7 @@ import (
 // WithEnvironment takes what no other option sets from the variables that the onced
 // command reads: ONCED_ENDPOINTS (comma-separated), ONCED_TOKEN or ONCED_TOKEN_FILE,
 // ONCED_CA_FILE, ONCED_CLIENT_CERT and ONCED_LINEAGE. An empty variable counts as unset.
+// ONCED_NAMESPACE only causes a warning: use WithNamespace.
 func WithEnvironment() Option {
 	return func(c *config) error {
 		c.environment = true
@@ -20,6 +21,11 @@ func WithEnvironment() Option {
 func (c *config) readEnvironment() error {
 	if list := strings.TrimSpace(os.Getenv("ONCED_ENDPOINTS")); len(c.endpoints) == 0 && list != "" {
 		c.endpoints, c.listed = strings.Fields(strings.ReplaceAll(list, ",", " ")), true
+	}
+	// To obey the variable would move the keys of programs that are in production.
+	if ignored := strings.TrimSpace(os.Getenv("ONCED_NAMESPACE")); !c.named && ignored != "" && ignored != c.namespace {
+		c.Log.Warn("this client ignores ONCED_NAMESPACE: use WithNamespace to end this warning. Keys do not move: in another namespace, the retry of an earlier call runs again",
+			"ignored", ignored, "namespace", c.namespace)
 	}
 	for _, v := range []struct {
 		name   string

@@ -31,6 +31,7 @@ type config struct {
 	apicall.Config
 	endpoints     []string
 	namespace     string
+	named         bool // an option has set the namespace
 	holder        string
 	settleTimeout time.Duration
 	ownTransport  bool
@@ -69,7 +70,7 @@ func WithLineage(lineage string) Option {
 // WithNamespace sets the namespace of all calls. The default is "default".
 func WithNamespace(name string) Option {
 	return func(c *config) error {
-		c.namespace = name
+		c.namespace, c.named = name, true
 		return asError(idem.CheckNamespace(name))
 	}
 }

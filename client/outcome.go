@@ -61,9 +61,10 @@ func NotStarted(err error) error {
 	return &notStarted{err: err}
 }
 
-// Unbound marks an error like NotStarted, for a request that was refused before it had
-// any meaning, typically because its credentials were wrong. The next attempt may use
-// the key for a different request.
+// Unbound marks an error like NotStarted, for a request that was refused without any
+// effect, as for a declined card or wrong credentials. The next attempt may use the key
+// for a different request. So put the card and the id of the customer's submission into
+// the request, never into the key.
 func Unbound(err error) error {
 	if err == nil {
 		err = errors.New("no cause given")
@@ -72,7 +73,7 @@ func Unbound(err error) error {
 }
 
 // Failed marks an error of a run that has failed for good and must not be retried:
-// declined, not allowed, no such account. The failure is recorded with code, 1 to 128
+// not allowed, or no such order. The failure is recorded with code, 1 to 128
 // printable ASCII characters, and every later call gets a *FailedError with that code.
 // err itself is not recorded. If code is not valid, "failed" is recorded.
 func Failed(code string, err error) error { return FailedWith(code, err, nil) }

@@ -14,7 +14,7 @@ import (
 
 // AllAttempts marks an error of Failed or FailedWith as true for every attempt with
 // this Attempt.EffectID. Use it for a failure that the receiver has stored under the
-// id, such as a declined card. Without it, a failure in a redrive leaves the key
+// id. Without it, a failure in a redrive leaves the key
 // uncertain, because an earlier attempt may have succeeded. Any other error is
 // returned as it is.
 func AllAttempts(err error) error {

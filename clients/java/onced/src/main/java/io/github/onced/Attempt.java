@@ -2,6 +2,7 @@ package io.github.onced;
 
 import java.time.Duration;
 import java.time.Instant;
+import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletionStage;
 
@@ -40,6 +41,14 @@ public interface Attempt {
      * if the call has no {@link Call#redriveFor}.
      */
     String effectId();
+
+    /**
+     * Returns the {@link #effectId} and the suffix, with nothing between them. Send it as the receiver's idempotency
+     * key, with another suffix for each effect. Throws {@link IllegalStateException} if there is no id.
+     */
+    default String effectIdWith(String suffix) {
+        return effectId() + Objects.requireNonNull(suffix, "the suffix is null");
+    }
 
     /** Returns how many earlier attempts had the same effect id. */
     int redrives();

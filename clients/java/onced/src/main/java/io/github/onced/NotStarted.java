@@ -37,7 +37,7 @@ public final class NotStarted extends OncedException {
 
     /**
      * Returns a copy that also lets the next call use the key for another request. It is for a request that was refused
-     * before it had any meaning, for example because its caller was not signed in.
+     * without any effect, for example because its card was declined or its caller was not signed in.
      */
     public NotStarted unbound() {
         return new NotStarted(key(), getMessage(), getCause(), true);

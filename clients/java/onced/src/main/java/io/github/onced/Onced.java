@@ -285,7 +285,7 @@ public final class Onced implements AutoCloseable {
     public static final class Builder {
         private final Map<String, String> environment;
         private List<String> endpoints;
-        private String namespace = "default";
+        private String namespace;
         private Codec codec = JacksonCodec.STANDARD;
         private String token;
         private Path tokenFile;
@@ -434,6 +434,7 @@ public final class Onced implements AutoCloseable {
                 log.warn("the keys are in memory, which is only for tests: another process runs the same work again");
                 return new Onced(new Loop(), log, new Memory(), memorySettings(), codec, executor);
             }
+            warnOfIgnoredNamespace(log);
             boolean given = token != null || tokenFile != null;
             String text = given ? token : variable("ONCED_TOKEN");
             text = text == null || text.isEmpty()
@@ -445,10 +446,20 @@ public final class Onced implements AutoCloseable {
             return new Onced(new Loop(), log, new Http(text, file, tls, log), settings, codec, executor);
         }
 
+        /** To obey the variable would move the keys of programs that are in production. */
+        private void warnOfIgnoredNamespace(Log log) {
+            String ignored = variable("ONCED_NAMESPACE");
+            if (namespace == null && ignored != null && !ignored.equals("default")) {
+                log.warn("ONCED_NAMESPACE is \"" + ignored + "\", but this client ignores that variable, and uses the "
+                        + "namespace \"default\". Call namespace on the builder to end this warning. Keys do not move: "
+                        + "in another namespace, the retry of an earlier call runs again");
+            }
+        }
+
         private Settings memorySettings() {
             return new Builder(Map.of())
                     .endpoints(Memory.ENDPOINT)
-                    .namespace(namespace)
+                    .namespace(Objects.requireNonNullElse(namespace, "default"))
                     .tryTimeout(Duration.ofMinutes(1)) // a debugger may stop all threads
                     .budget(Duration.ofMinutes(1))
                     .discovery(false)
@@ -479,7 +490,7 @@ public final class Onced implements AutoCloseable {
             }
             return new Settings(
                     nodes,
-                    namespace,
+                    Objects.requireNonNullElse(namespace, "default"),
                     hasToken,
                     expected,
                     budget.toMillis(),

@@ -1,0 +1,31 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/oncedtest"
+)
+
+func TestEffectIDWith(t *testing.T) {
+	t.Parallel()
+	c := oncedtest.New(t).Client()
+	for _, suffix := range []string{"", "-charge"} {
+		var id string
+		send := func(_ context.Context, a client.Attempt) (string, error) {
+			id = a.EffectID
+			return a.EffectIDWith(suffix)
+		}
+		out, err := client.Do(t.Context(), c, client.Call{Key: "redriven" + suffix, RedriveFor: time.Hour}, send)
+		if err != nil || len(id) != 32 || out.Value != id+suffix {
+			t.Errorf("with the id %q: %q, %v", id, out.Value, err)
+		}
+		_, err = client.Do(t.Context(), c, client.Call{Key: "ordinary" + suffix}, send)
+		if _, uncertain := errors.AsType[*client.UncertainError](err); !uncertain || !errors.Is(err, client.ErrNoEffectID) {
+			t.Errorf("without an id: %v", err)
+		}
+	}
+}
