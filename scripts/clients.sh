@@ -124,6 +124,24 @@ examples() {
 	SAID
 }
 
+# What needs the newest Python, SQLModel or an SDK of OpenTelemetry, and the tests of the
+# Python client that need no framework.
+newest() {
+	local name
+	for name in spans test_annotations test_unloaded test_effect_ids test_calls test_deploys; do
+		python "clients/python/tests/$name.py"
+	done
+	node --test clients/typescript/test/spans.js
+}
+
+# The tests that need no package, on the oldest Python. SET=oldest runs all tests there.
+oldest_python() {
+	local name
+	for name in test_effect_ids test_calls test_lanes; do
+		scripts/frameworks.sh oldest-python python "clients/python/tests/$name.py"
+	done
+}
+
 go_tests() {
 	go test ./client -run TestVectors -timeout 100s
 	go test ./oncedtest ./clients/recipes -timeout 100s
@@ -152,6 +170,8 @@ if [ "$ONCED_FRAMEWORKS" = current ]; then
 	check examples examples
 	vectors other-languages ruby_ examples/ruby/vectors.rb
 	finished
+	check newest scripts/frameworks.sh newest bash -euc "$(declare -f newest); newest"
+	check oldest-python oldest_python
 	check tx-python python clients/python/tests/postgres.py
 fi
 check typescript clients/typescript/check.sh

@@ -5,7 +5,9 @@
 #   scripts/frameworks.sh oldest node --test clients/typescript/test/client.js
 #
 # "current" uses this machine's Python (3.11 or later) and Node (20 or later). "oldest"
-# gets Python 3.9 and Node 18 from conda-forge, and needs micromamba for that.
+# gets Python 3.9 and Node 18 from conda-forge, and needs micromamba for that. "newest" gets Python
+# 3.15 from there, and has only SQLModel and the SDKs of OpenTelemetry. "oldest-python" is
+# Python 3.9 without any package.
 # "orms" is like "current", with the database libraries of scripts/transactions.sh.
 # DEBIAN="haproxy caddy" also provides those Debian packages, without installing them.
 # Everything is downloaded once, into $ONCED_CACHE (default: ~/.cache/onced).
@@ -13,11 +15,11 @@
 # To change a pin, edit requirements.in or package.json in scripts/frameworks/SET and run
 #   uv pip compile --python-version 3.11 --no-header --no-annotate requirements.in -o requirements.txt
 #   npm install --package-lock-only --omit-lockfile-registry-resolved
-# there (with 3.9 for the oldest set).
+# there (with 3.9 for the oldest set, and 3.15 for the newest).
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-if [ $# -lt 2 ] || [[ ! $1 =~ ^(current|oldest|orms)$ ]]; then
-	echo "usage: scripts/frameworks.sh current|oldest|orms COMMAND..." >&2
+if [ $# -lt 2 ] || [[ ! $1 =~ ^(current|oldest|oldest-python|newest|orms)$ ]]; then
+	echo "usage: scripts/frameworks.sh current|oldest|oldest-python|newest|orms COMMAND..." >&2
 	exit 2
 fi
 export ONCED_FRAMEWORKS=$1
@@ -45,10 +47,10 @@ cached() {
 
 runtimes() {
 	command -v micromamba >/dev/null || {
-		echo "frameworks: the oldest set needs micromamba on PATH"
+		echo "frameworks: the $ONCED_FRAMEWORKS set needs micromamba on PATH"
 		exit 1
 	}
-	micromamba create -q -y -p "$dir/env" -c conda-forge python=3.9 nodejs=18
+	micromamba create -q -y -p "$dir/env" -c conda-forge "${versions[@]}"
 }
 
 python_packages() {
@@ -68,10 +70,17 @@ for package in ${DEBIAN:-}; do
 	PATH=$PATH:$dir/usr/bin:$dir/usr/sbin
 	export LD_LIBRARY_PATH=${LD_LIBRARY_PATH:+$LD_LIBRARY_PATH:}$dir/usr/lib/$HOSTTYPE-linux-gnu:$dir/lib/$HOSTTYPE-linux-gnu
 done
-if [ "$ONCED_FRAMEWORKS" = oldest ]; then
-	cached runtimes "3.9 18"
+case $ONCED_FRAMEWORKS in
+oldest) versions=(python=3.9 nodejs=18) ;;
+oldest-python) versions=(python=3.9) ;;
+newest) versions=(python=3.15) ;;
+*) versions=() ;;
+esac
+if [ ${#versions[@]} -gt 0 ]; then
+	cached runtimes "${versions[*]}"
 	PATH=$dir/env/bin:$PATH
 fi
+[ "$ONCED_FRAMEWORKS" != oldest-python ] || PYTHONPATH=$root/clients/python exec "$@"
 cached python_packages "$(python3 -V && cat "$pins/requirements.txt")"
 PATH=$dir/bin:$PATH
 cached node_packages "$(cat "$pins/package-lock.json")"
