@@ -221,7 +221,7 @@ paths:
             example:
               key: order-20261130-0001
               token: "1796052345678901"
-              errorCode: card_declined
+              errorCode: out_of_stock
       responses:
         "200":
           description: "Recorded."
@@ -247,7 +247,7 @@ paths:
                   key: order-20261130-0001
                   operation: payments.charge
                   status: failed
-                  errorCode: card_declined
+                  errorCode: out_of_stock
                   attempt: 1
                   version: 2
                   createdAt: "2026-11-30T10:00:00.000Z"
@@ -816,7 +816,7 @@ paths:
               actor: ada
               outcomes:
                 - {key: order-20261130-0001, verdict: committed, response: {chargeId: ch_1}}
-                - {key: order-20261130-0002, verdict: failed, errorCode: card_declined}
+                - {key: order-20261130-0002, verdict: failed, errorCode: out_of_stock}
       responses:
         "200":
           description: "How many outcomes were recorded, and which were refused."

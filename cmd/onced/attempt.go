@@ -151,15 +151,15 @@ changes nothing.
 
 If the work certainly did not start, use onced release. If it may have run (a
 timeout after the request was sent), use onced doubt.`,
-		Example: `  onced fail order-0001 --token 1700000000000001 --error-code card_declined
-  onced fail order-0001 --token 1700000000000001 --error-code card_declined --response @response.json`,
+		Example: `  onced fail order-0001 --token 1700000000000001 --error-code out_of_stock
+  onced fail order-0001 --token 1700000000000001 --error-code out_of_stock --response @response.json`,
 		Args: oneKey,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := needToken(token, args[0]); err != nil {
 				return err
 			}
 			if errorCode == "" {
-				return usagef("--error-code is required, for example: --error-code card_declined")
+				return usagef("--error-code is required, for example: --error-code out_of_stock")
 			}
 			body := idem.SettleRequest{Key: &args[0], Token: &token, ErrorCode: errorCode, AllAttempts: allAttempts}
 			if cmd.Flags().Changed("response") {

@@ -51,7 +51,7 @@ The file is a table with a header row (such as CSV), JSON lines or a JSON array.
 has at most 2 MiB:
 
   key,verdict,response                 {"key":"order-0001","verdict":"committed","response":{"id":7}}
-  order-0001,committed,"{""id"":7}"    {"key":"order-0002","verdict":"failed","errorCode":"declined"}
+  order-0001,committed,"{""id"":7}"    {"key":"order-0002","verdict":"failed","errorCode":"out_of_stock"}
   order-0002,failed,
 
 verdict is committed or failed. response (JSON) and errorCode are optional. key is the
