@@ -16,7 +16,7 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-var upgradeFrom = flag.String("upgrade.from", "1c407dd", "the releases that TestRollingUpgrade starts from, with spaces between them")
+var upgradeFrom = flag.String("upgrade.from", "cb519185", "the releases that TestRollingUpgrade starts from, with spaces between them")
 
 // The nodes change their program one by one under load: up, down, and up again. Then the
 // feature level rises. No node halts, no request is refused, and no commit is lost.
