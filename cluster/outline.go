@@ -94,8 +94,12 @@ func (r Reseed) Rehearse(self Member, backup io.Reader, each RecordVisitor) erro
 	}
 }
 
-// ends reports whether the retention of a record of m ends before the new cluster begins.
+// ends reports whether the retention of a record of m ends before the new cluster begins, which
+// then removes it.
 func (r Reseed) ends(m *fsm.Machine, record *fsm.Record) bool {
+	if ns, ok := m.Namespace(record.Namespace); ok && ns.Keeps(record) {
+		return false
+	}
 	return m.Now() < record.RetainedUntil && record.RetainedUntil <= fsm.TimeOf(r.Now)
 }
 

@@ -178,7 +178,7 @@ func (a *raftFSM) observe(e *fsm.Entry, results []fsm.Result, took time.Duration
 	h := a.others
 	if i := slices.IndexFunc(e.Commands, func(c *fsm.Command) bool { return c.GetOp() == fsmpb.Op_OP_SWEEP }); i >= 0 {
 		h = a.swept
-		a.removal.Store(int64(took) / int64(len(results)+results[i].Removed))
+		a.removal.Store(int64(took) / int64(len(results)+results[i].Swept()))
 	}
 	if h != nil {
 		h.Observe(took.Seconds())

@@ -183,7 +183,8 @@ func (p *coldPlan) sweep(c *Command) {
 	now, left := p.now(), budgetOf(limit)
 	for o, first := range p.m.store.firsts {
 		if o.kind == kindRemoval && first <= now {
-			p.reads = append(p.reads, p.reader(false).removals(Span{o.at(int64(first)), o.span().To}, left))
+			policy := &p.m.spaces[o.namespace].ns.Policy
+			p.reads = append(p.reads, p.reader(false).removals(Span{o.at(int64(first)), o.span().To}, policy, left))
 		}
 	}
 	for o := range p.m.store.claims {
@@ -280,8 +281,9 @@ func (c coldReader) response(r *Record) []ColdRead {
 }
 
 // removals returns the read of what is due in the removal index. A sweep also needs the counts of
-// the minutes in which the outcomes ended, and the records that a fingerprint may point to.
-func (c coldReader) removals(span Span, left *atomic.Int64) ColdRead {
+// the minutes in which the outcomes ended, the records that a fingerprint may point to, and those
+// that it keeps without a prepared form.
+func (c coldReader) removals(span Span, policy *Policy, left *atomic.Int64) ColdRead {
 	return func(src Source) (next []ColdRead) {
 		var last Time
 		src.Scan(span, func(place, value []byte) bool {
@@ -289,8 +291,8 @@ func (c coldReader) removals(span Span, left *atomic.Int64) ColdRead {
 			if Time(due) > c.now {
 				return false
 			}
-			x := readRemoval(value)
-			if x.fingerprint {
+			x, prepared := splitRemoval(value)
+			if x.fingerprint || policy.keeps(x.status) && len(prepared) == 0 {
 				next = append(next, c.record(namespace, string(key)))
 			}
 			if at := x.expires / minute; at != last && isSettled(x.status) {

@@ -13,7 +13,7 @@ import (
 )
 
 // ttlOver reports whether r is settled and its outcome is no longer replayed.
-func ttlOver(r *Record, now Time) bool { return r.Settled() && now >= r.ExpiresAt }
+func ttlOver(r *Record, now Time) bool { return r.Settled() && (now >= r.ExpiresAt || r.Kept) }
 
 // mayRerun reports whether a key may run again once the ttl of its outcome is over.
 // Both the policy of its claim and the present one must allow it.
@@ -30,7 +30,8 @@ func mayTakeOver(r *Record, ns *Namespace) bool {
 // sweep removes what is over, at most as many records as the command's limit. First
 // come outcomes, releases and cancellations, in each namespace in the order of
 // their removal times, and then lapsed claims under onLeaseExpiry rerun. The end of
-// a ttl needs no sweep: it follows from the time alone.
+// a ttl needs no sweep: it follows from the time alone. What a namespace keeps for ever
+// is rewritten instead, and counts towards the same limit.
 //
 // An uncertain claim that may not be taken over is in none of these indexes: it is
 // never removed, and costs a sweep nothing. A sweep works on the state before its
@@ -42,9 +43,9 @@ func (m *Machine) sweep(c *Command) Result {
 	}
 	res := Result{Outcome: OutcomeSwept}
 	for _, part := range []func(left int, res *Result){m.sweepDue, m.sweepLapsed} {
-		part(left-res.Removed, &res)
+		part(left-res.Swept(), &res)
 	}
-	res.Changed = res.Removed > 0
+	res.Changed = res.Swept() > 0
 	return res
 }
 
@@ -68,9 +69,7 @@ func (m *Machine) sweepDue(left int, res *Result) {
 		if left == 0 && res.More {
 			return
 		}
-		removed := m.sweepSpace(d.sp, left, res)
-		left -= removed
-		res.Removed += removed
+		left -= m.sweepSpace(d.sp, left, res)
 	}
 }
 
@@ -78,12 +77,13 @@ func (m *Machine) sweepDue(left int, res *Result) {
 // removal index as one span. An engine is slow with many small spans.
 const sweptAsSpan = 256
 
-// sweepSpace removes due records of one namespace, but no more than most. store.firsts
-// may lead here although nothing is due, and does so on some replicas only. Such a visit
-// must change nothing.
+// sweepSpace removes or keeps due records of one namespace, but no more than most, and returns
+// their number. store.firsts may lead here although nothing is due, and does so on some
+// replicas only. Such a visit must change nothing.
 func (m *Machine) sweepSpace(sp *namespaceState, most int, res *Result) int {
 	type due struct {
-		place []byte
+		place    []byte
+		prepared packed
 		removal
 	}
 	var batch []due
@@ -102,7 +102,8 @@ func (m *Machine) sweepSpace(sp *namespaceState, most int, res *Result) int {
 			gapless = gapless && !skip
 			return skip
 		}
-		batch = append(batch, due{append(m.store.alloc(len(place)), place...), readRemoval(value)})
+		x, prepared := splitRemoval(value)
+		batch = append(batch, due{m.store.clone(place), m.store.clone(prepared), x})
 		return true
 	})
 	if !anyDue {
@@ -116,6 +117,16 @@ func (m *Machine) sweepSpace(sp *namespaceState, most int, res *Result) int {
 	for i := range batch {
 		x := &batch[i]
 		_, _, key := splitTimed(x.place)
+		if sp.ns.Policy.keeps(x.status) {
+			m.count(sp, &x.removal, -1)
+			m.keep(sp, string(key), x.prepared)
+			if !asSpan {
+				m.store.set(x.place, nil)
+			}
+			res.Kept++
+			continue
+		}
+		res.Removed++
 		horizon = max(horizon, m.horizon(sp, string(key), &x.removal))
 		if x.fingerprint {
 			m.remove(sp, m.get(sp, string(key)))
@@ -164,7 +175,7 @@ func (m *Machine) sweepLapsed(left int, res *Result) {
 
 // removal has everything that is needed to remove a record. It is stored in the
 // removal index, so that a sweep reads nothing else: old records are spread over
-// the whole disk.
+// the whole disk. Under keepForever the packed kept form follows it, for the same reason.
 type removal struct {
 	hash        uint64
 	size        int64
@@ -175,12 +186,14 @@ type removal struct {
 	status      Status
 	rerun       bool // claimed under onExpired rerun
 	fingerprint bool // a fingerprint may point to it
+	kept        bool // it only counts, and is in no index
 }
 
 func removalOf(r *Record, hash uint64) removal {
 	return removal{
 		hash: hash, size: Size(r), created: r.CreatedAt, keyBorn: r.KeyBorn, expires: r.ExpiresAt,
 		epoch: r.CallerEpoch, status: r.Status, rerun: r.RerunOnExpired, fingerprint: r.Fingerprint != "",
+		kept: r.Kept,
 	}
 }
 
@@ -202,6 +215,12 @@ func (x *removal) append(b []byte) []byte {
 }
 
 func readRemoval(b []byte) removal {
+	x, _ := splitRemoval(b)
+	return x
+}
+
+// splitRemoval also returns the kept form that follows, if there is one. That is a part of b.
+func splitRemoval(b []byte) (removal, packed) {
 	x := removal{hash: binary.LittleEndian.Uint64(b)}
 	d := unpacker{b[8:]}
 	flags := d.uint()
@@ -211,7 +230,7 @@ func readRemoval(b []byte) removal {
 	x.expires = x.created + d.time()
 	x.keyBorn = d.time()
 	x.epoch = uint32(d.uint())
-	return x
+	return x, d.b
 }
 
 // NextDue returns when the next sweep has something to do, or a slightly earlier

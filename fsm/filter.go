@@ -117,7 +117,8 @@ type Filling struct {
 	size int64 // records in the view
 	read atomic.Int64
 
-	indexedIDs uint64 // the sum of the hashes that ReadIndexes has put into the filter
+	withKept   []string // the namespaces that have kept records
+	indexedIDs uint64   // the sum of the hashes that ReadIndexes has put into the filter
 }
 
 // FilteringSource is a Source with filters of its own. A machine uses them until a Fill has
@@ -144,7 +145,7 @@ func (f *Filling) TakeLate() (add func()) {
 // Fill starts to read a machine. The caller must hold the machine's write lock for
 // Fill, release it while the filling reads, and hold it again for Filled.
 func (m *Machine) Fill() *Filling {
-	f := &Filling{view: m.View(), size: m.RecordCount()}
+	f := &Filling{view: m.View(), size: m.RecordCount(), withKept: m.spacesWithKept()}
 	m.store.filling = f
 	return f
 }
@@ -158,8 +159,9 @@ func (f *Filling) Run(stop func() bool) (whole bool, err error) {
 }
 
 // ReadIndexes is Run without reading settled records. Each has an entry in the removal index,
-// with its key and its hash, and all others are in the index of pending claims. Their hashes
-// must add up to the state hash, which proves that the filter lacks no record.
+// with its key and its hash, and all others are in the index of pending claims. Only kept
+// records are in no index, so it reads the namespaces that have some. The hashes must add up to
+// the state hash, which proves that the filter lacks no record.
 //
 // If it returns true and no error, the caller must call CheckRecords, before or after Filled.
 func (f *Filling) ReadIndexes(stop func() bool) (whole bool, err error) {
@@ -176,6 +178,14 @@ func (f *Filling) ReadIndexes(stop func() bool) (whole bool, err error) {
 		}
 		return p.count(id, p.hashRecord(id, claim))
 	})
+	for _, name := range f.withKept {
+		f.view.state.Scan(order{kindRecord, name}.span(), func(key, value []byte) bool {
+			if !packed(value).kept() {
+				return p.skip()
+			}
+			return p.count(key[1:], p.hashRecord(key[1:], value))
+		})
+	}
 	whole, err = f.finish(p, "index entries")
 	f.indexedIDs = p.ids
 	if !whole || err != nil {
@@ -245,6 +255,7 @@ type pass struct {
 	records int64
 	sum     uint64 // their part of the state hash
 	ids     uint64 // the sum of the hashes of their ids
+	skipped int
 	stopped bool
 
 	batch  []uint64
@@ -264,6 +275,14 @@ func (p *pass) count(id []byte, hash uint64) bool {
 	p.ids += idHash
 	p.batch = append(p.batch, idHash)
 	if len(p.batch) == passBatch {
+		return p.flush()
+	}
+	return !p.stopped
+}
+
+// skip passes over a record that is counted elsewhere, and reports whether the pass goes on.
+func (p *pass) skip() bool {
+	if p.skipped++; p.skipped%passBatch == 0 {
 		return p.flush()
 	}
 	return !p.stopped
@@ -303,11 +322,18 @@ func (m *Machine) Filled(f *Filling) {
 }
 
 // FilterIsStale reports whether the machine needs a new Fill: it has no filter yet,
-// or most keys in its filter were removed.
+// most keys in its filter were removed, or kept records have outgrown it.
 func (m *Machine) FilterIsStale() bool {
 	s := m.store
 	if s.absent == nil {
 		return true
 	}
+	if len(s.absent.layers) > mostLayers && len(m.spacesWithKept()) > 0 {
+		return true
+	}
 	return s.absent.keys > staleAt(m.RecordCount())
 }
+
+// mostLayers limits the filter of a state that keeps its keys. It never stops growing, and
+// removes too little to make its filter stale. A new filter has one layer for all of them.
+const mostLayers = 4

@@ -266,7 +266,11 @@ func audit(tb testing.TB, m *Machine) {
 		if f := m.store.absent; f != nil && !f.has(hashOf(id[1:])) {
 			tb.Fatalf("the filter calls %s absent", r.Key)
 		}
-		if r.Status != Pending {
+		if r.Kept {
+			if form := keptForm(r); !bytes.Equal(appendRecord(nil, &form), appendRecord(nil, r)) {
+				tb.Fatalf("%s is kept with more than its kept form: %+v", r.Key, r)
+			}
+		} else if r.Status != Pending {
 			key := removalKey(nil, r)
 			orders[string(key)] = true
 			if got, ok := e.Get(key, nil); !ok || readRemoval(got) != x {
@@ -340,6 +344,13 @@ func audit(tb testing.TB, m *Machine) {
 			tb.Fatalf("%s: opened again it counts %+v and not %+v", name, o, sp)
 		}
 		auditExpiries(tb, again, name, want[name].ends.added)
+	}
+	indexed := again.Fill()
+	if whole, err := indexed.ReadIndexes(func() bool { return false }); !whole || err != nil {
+		tb.Fatal(err)
+	}
+	if whole, err := indexed.CheckRecords(func() bool { return false }); !whole || err != nil {
+		tb.Fatal(err)
 	}
 	f := again.Fill()
 	if whole, err := f.Run(func() bool { return false }); !whole || err != nil {

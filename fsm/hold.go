@@ -93,7 +93,7 @@ func (m *Machine) mayHaveRun(ns *Namespace, key string, r *Record, told int64) b
 // mayBeGone reports whether r means nothing any more: the former cluster may have
 // removed it and granted its key anew.
 func (m *Machine) mayBeGone(ns *Namespace, r *Record) bool {
-	return r.Status != Pending && m.now >= r.RetainedUntil && m.mayHaveRun(ns, r.Key, r, 0)
+	return r.Status != Pending && pastRetention(ns, r, m.now) && m.mayHaveRun(ns, r.Key, r, 0)
 }
 
 // mayBeSpent reports whether the claim of r may have been given back since the

@@ -43,7 +43,7 @@ func (m *Machine) settleUnclaimed(sp *namespaceState, c *Command, s *fsmpb.Settl
 	}
 	r := m.get(sp, s.Key)
 	// An outcome whose key may run again says nothing about a later run.
-	over := r != nil && r.Settled() && (ttlOver(r, m.now) && mayRerun(r, sp.ns) || m.now >= r.RetainedUntil)
+	over := r != nil && r.Settled() && (ttlOver(r, m.now) && mayRerun(r, sp.ns) || pastRetention(sp.ns, r, m.now))
 	switch {
 	case r == nil && m.bornAhead(sp.ns, s.Key, 0):
 		return false, idem.CodeKeyInvalid, bornAheadText
@@ -71,7 +71,7 @@ func (m *Machine) settleUnclaimed(sp *namespaceState, c *Command, s *fsmpb.Settl
 		OutcomeDigest: s.OutcomeDigest, Redacted: s.Redacted, ErrorCode: s.ErrorCode,
 		EncryptionKey: s.EncryptionKey, ClearSize: s.ClearSize,
 	}, verdict)
-	n.Unbound = unbound
+	n.Unbound = unbound && !n.Kept
 	if r == nil {
 		if res, full := overQuota(sp, n); full {
 			return false, res.Code, res.Detail

@@ -11,7 +11,7 @@ import (
 // its active level. The log raises that level only when every node knows the next
 // one. Until then nothing new is used, so the previous version can read all data
 // and continue with it. Every version works at every level from 1.
-const Level = 6
+const Level = 7
 
 // ClosedLevel is the highest level that gains no more rules. An existing cluster
 // rises beyond it only if a person asks for that.
@@ -26,6 +26,9 @@ const (
 
 // SentKeyLevel is the level from which a claim keeps its key as the caller sent it.
 const SentKeyLevel = 6
+
+// unbindLevel is the level from which a resolve can unbind a key.
+const unbindLevel = 7
 
 // feature is an operation or field that came after level 1.
 type feature struct {
@@ -51,6 +54,8 @@ var features = []feature{
 	{EncryptionLevel, usesEncryption},
 	{SentKeyLevel, func(c *Command) bool { return c.SentKey != "" }},
 	{6, func(c *Command) bool { return c.Op == fsmpb.Op_OP_ABANDON || c.Generation != 0 }},
+	{7, func(c *Command) bool { return c.Policy != nil && c.Policy.KeepForever != nil }},
+	{unbindLevel, func(c *Command) bool { return c.Op == fsmpb.Op_OP_RESOLVE && c.Unbound }},
 }
 
 // LevelOf returns the level that a command needs.

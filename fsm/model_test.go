@@ -55,6 +55,7 @@ type modelRecord struct {
 	effect                          uint64 // the first token with its effect id; 0: none
 	byVerdict                       bool   // released by not_applied
 	encryptionKey                   uint64 // of its response
+	kept                            bool   // for ever
 }
 
 type model struct {
@@ -123,6 +124,31 @@ var modelBorn = func() map[string]Time {
 	return out
 }()
 
+// removable reports whether the retention of r is over, and nothing keeps it.
+func (d *model) removable(ns string, r *modelRecord) bool {
+	return d.now >= r.gone && !r.kept && (r.state == 'R' || !d.policy[ns].KeepForever)
+}
+
+// keep leaves of r what stays for ever.
+func (r *modelRecord) keepForEver() {
+	was := *r
+	*r = modelRecord{
+		kept: true, state: was.state, operation: was.operation, out: was.out, token: was.token, claims: was.claims,
+		created: was.created, settled: was.settled, exp: was.exp, ttl: was.ttl,
+	}
+	if was.state == 'K' {
+		r.effect, r.from, r.until, r.redrives = was.effect, was.from, was.until, was.redrives
+	}
+}
+
+// noteOutcome ends the change of r to an outcome. A kept record stays kept, and replays nothing.
+func (d *model) noteOutcome(r *modelRecord) {
+	if r.kept {
+		r.exp = d.now
+		r.keepForEver()
+	}
+}
+
 // handsOn reports whether the next claim may get the effect id of r.
 func (d *model) handsOn(r *modelRecord) bool {
 	return d.level >= 4 && r.state == 'R' && !r.byVerdict && r.effect != 0
@@ -178,7 +204,7 @@ func (d *model) call(c *Command) string {
 	column := d.column(c.Namespace, key)
 	lost := d.mayHaveRun(c.Namespace, key)
 	starts := c.Op == fsmpb.Op_OP_RESERVE || c.Op == fsmpb.Op_OP_CANCEL
-	if lost && starts && r != nil && r.state != 'P' && d.now >= r.gone {
+	if lost && starts && r != nil && r.state != 'P' && d.removable(c.Namespace, r) {
 		column = d.absent(c.Namespace, key)
 	}
 	out := modelOutcome(c)
@@ -220,6 +246,12 @@ func (d *model) call(c *Command) string {
 	}
 	if row == "notapplied" && c.AllAttempts && r != nil && d.handsOn(r) {
 		r.byVerdict, r.effect, r.from, r.until = true, 0, 0, 0
+	}
+	if row == "notapplied" && column == 'R' && c.Unbound && !r.unbound && d.level >= 7 {
+		if d.handsOn(r) {
+			return "uncertain"
+		}
+		r.unbound = true
 	}
 	if !changes {
 		return answer
@@ -280,8 +312,9 @@ func (d *model) call(c *Command) string {
 		r.lease, r.doubted, r.unbound = 0, false, false
 		r.state, r.out, r.settled, r.exp = 'S', out, d.now, d.now.Add(r.ttl)
 		r.encryptionKey = c.EncryptionKey
-		d.needed[c.EncryptionKey] = max(d.needed[c.EncryptionKey], r.exp)
 		r.gone = r.exp.Add(r.keep)
+		d.noteOutcome(r)
+		d.needed[r.encryptionKey] = max(d.needed[r.encryptionKey], r.exp)
 	case "R":
 		r.lease, r.doubted, r.unbound = 0, false, c.Unbound
 		r.state, r.settled, r.gone, r.byVerdict = 'R', d.now, d.now.Add(r.ttl), row == "notapplied"
@@ -346,9 +379,9 @@ func (d *model) settle(ns, key string, commits bool, digest string) string {
 		return "key_invalid"
 	case column == 'P':
 		return "in_flight"
-	case (column == 'S' || column == 'E') && d.now < r.gone && strings.HasPrefix(r.out, verdict):
+	case (column == 'S' || column == 'E') && !d.removable(ns, r) && strings.HasPrefix(r.out, verdict):
 		return "stands"
-	case (column == 'S' || column == 'E') && d.now < r.gone:
+	case (column == 'S' || column == 'E') && !d.removable(ns, r):
 		return "already_settled"
 	case d.level >= 4 && r != nil && r.state != 'S' && r.redrives > 0 && !commits:
 		return "uncertain"
@@ -359,6 +392,7 @@ func (d *model) settle(ns, key string, commits bool, digest string) string {
 	r.lease, r.doubted, r.unbound = 0, false, r.unbound || r.token == 0
 	r.state, r.out, r.settled, r.exp = 'S', verdict+digest, d.now, d.now.Add(r.ttl)
 	r.gone = r.exp.Add(r.keep)
+	d.noteOutcome(r)
 	return "settled"
 }
 
@@ -381,8 +415,8 @@ func modelOutcome(c *Command) string {
 	return fmt.Sprint(verdict, c.OutcomeDigest)
 }
 
-// sweep removes everything that is due.
-func (d *model) sweep() (removed int) {
+// sweep removes or keeps everything that is due.
+func (d *model) sweep() (removed, kept int) {
 	rise := map[string]Time{}
 	for id, r := range d.recs {
 		ns, key, _ := strings.Cut(id, "/")
@@ -390,7 +424,11 @@ func (d *model) sweep() (removed int) {
 		switch column := d.column(ns, key); {
 		case column == 'P' || column == 'U' || column == 'D' || column == 'L' && d.leases < r.lease.Add(r.ttl+r.keep):
 			continue
-		case column != 'L' && d.now < r.gone:
+		case column != 'L' && d.now < r.gone, r.kept:
+			continue
+		case column != 'L' && !d.removable(ns, r):
+			r.keepForEver()
+			kept++
 			continue
 		case (r.state == 'S' || r.state == 'C' || r.state == 'K') && !lax:
 			rise[ns] = max(rise[ns], r.created, modelBorn[key])
@@ -401,7 +439,7 @@ func (d *model) sweep() (removed int) {
 	for ns, h := range rise {
 		d.horizon[ns] = max(d.horizon[ns], h)
 	}
-	return removed
+	return removed, kept
 }
 
 func TestMachineAgainstModel(t *testing.T) {
@@ -431,6 +469,10 @@ func TestMachineAgainstModel(t *testing.T) {
 		d.level = rapid.SampledFrom([]uint32{Level, Level, Level, 3}).Draw(rt, "level")
 		g.must(&Command{Op: fsmpb.Op_OP_LEVEL, Level: d.level})
 		setPolicy := func(ns string, patch *fsmpb.PolicyPatch) {
+			patch = proto.CloneOf(patch)
+			if reruns := patch.GetRerunOnExpired() || patch.GetRerunOnLeaseExpiry(); d.level >= 7 {
+				patch.KeepForever = new(!reruns && rapid.IntRange(0, 3).Draw(rt, "keep") > 0)
+			}
 			g.namespace(ns, patch)
 			d.policy[ns], _ = ApplyPatch(d.policy[ns], patch)
 			d.now = g.now
@@ -443,7 +485,10 @@ func TestMachineAgainstModel(t *testing.T) {
 		// Some of those release often, as a holder does that is wrong about its work.
 		keys, windows, spaces := keys, []int64{0}, []string{"default", "team"}
 		ops, fewestSteps := []fsmpb.Op{1, 1, 1, 1, 2, 3, 4, 5, 6, 7, 15}, 1
-		switch rapid.IntRange(0, 3).Draw(rt, "theme") {
+		switch rapid.IntRange(0, 4).Draw(rt, "theme") {
+		case 4: // keys that outlive their retention
+			ops, spaces, keys, fewestSteps = []fsmpb.Op{1, 1, 1, 2, 2, 3, 4, 6, 11, 7, 11}, spaces[:1], keys[:3], 50
+			setPolicy(spaces[0], policies[0])
 		case 0:
 			ops, spaces, fewestSteps = []fsmpb.Op{1, 4, 1, 4, 1, 7, 1, 4, 7, 1, 15}, spaces[:1], 50
 			fallthrough
@@ -463,13 +508,17 @@ func TestMachineAgainstModel(t *testing.T) {
 			}
 			d.now, d.leases = g.now, g.lease()
 			ns := nsGen.Draw(rt, "ns")
-			switch kind := rapid.IntRange(0, 15).Draw(rt, "kind"); kind {
+			kind := rapid.IntRange(0, 15).Draw(rt, "kind")
+			if kind < len(ops) && ops[kind] == fsmpb.Op_OP_SWEEP {
+				kind = 12
+			}
+			switch kind {
 			case 11:
 				setPolicy(ns, policies[rapid.IntRange(0, 3).Draw(rt, "policy")])
 			case 12:
 				res := g.must(sweep(MaxSweep))
-				if removed := d.sweep(); res.Removed != removed || res.More {
-					rt.Fatalf("sweep: %+v, the model %d", res, removed)
+				if removed, kept := d.sweep(); res.Removed != removed || res.Kept != kept || res.More {
+					rt.Fatalf("sweep: %+v, the model %d and %d", res, removed, kept)
 				}
 			case 13:
 				if rapid.Bool().Draw(rt, "hold") {
@@ -607,6 +656,7 @@ func compareModel(rt *rapid.T, d *model, m *Machine) {
 			state: letter, attempt: r.AttemptID, digest: r.RequestDigest, operation: r.Operation, token: r.Token,
 			claims: r.Attempt, created: r.CreatedAt, lease: r.LeaseEnd,
 			laxLease: r.RerunOnLeaseExpiry, laxExpired: r.RerunOnExpired, gone: r.RetainedUntil, encryptionKey: r.EncryptionKey,
+			kept: r.Kept,
 		}
 		if e := r.Effect; e != nil {
 			got.from, got.until, got.redrives = e.From, e.Until, e.Redrives

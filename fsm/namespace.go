@@ -228,7 +228,7 @@ type namespaceState struct {
 	sum     uint64 // of the hashes of its records and fingerprints
 	records int64
 	bytes   int64
-	count   [6]int64         // by stored status
+	count   [6]int64         // by stored status, and at keptCount
 	epochs  map[uint32]int64 // by the caller rule that formed the key
 	ends    expiries
 
@@ -250,8 +250,13 @@ func (sp *namespaceState) add(x *removal, n int64) {
 	if sp.epochs[x.epoch] += n; sp.epochs[x.epoch] == 0 {
 		delete(sp.epochs, x.epoch)
 	}
+	expires := x.expires
+	if x.kept {
+		sp.count[keptCount] += n
+		expires = 0 // all in one count, because a count for each minute would stay for ever too
+	}
 	if isSettled(x.status) {
-		sp.ends.add(x.expires, x.status, n)
+		sp.ends.add(expires, x.status, n)
 	}
 }
 

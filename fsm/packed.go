@@ -28,6 +28,20 @@ const (
 	flagEncrypted // the last free bit
 )
 
+// statusKept stands in the flags of a kept record. Its status follows them in a byte.
+const statusKept = flagStatus
+
+// kept reports whether the record is kept for ever.
+func (b packed) kept() bool { return binary.LittleEndian.Uint16(b)&flagStatus == statusKept }
+
+// usualRetainedUntil returns what the RetainedUntil of r is stored as a difference to.
+func usualRetainedUntil(r *Record) Time {
+	if r.Kept {
+		return 0
+	}
+	return r.ExpiresAt.Add(r.Retention)
+}
+
 // The bits of the byte that says what ends the fields about the claim.
 const (
 	followsResolution byte = 1 << iota
@@ -63,7 +77,11 @@ func pack(b []byte, r *Record) packed {
 			flags |= f.bit
 		}
 	}
-	b = binary.LittleEndian.AppendUint16(b, flags)
+	if r.Kept {
+		b = append(binary.LittleEndian.AppendUint16(b, flags|statusKept), byte(r.Status))
+	} else {
+		b = binary.LittleEndian.AppendUint16(b, flags)
+	}
 	b = packDuration(b, r.TTL)
 	b = packDuration(b, r.Retention)
 	b = binary.AppendUvarint(b, r.Version)
@@ -74,7 +92,7 @@ func pack(b []byte, r *Record) packed {
 	b = binary.AppendVarint(b, int64(r.LeaseEnd))
 	b = binary.AppendVarint(b, int64(r.SettledAt-r.ClaimedAt))
 	b = binary.AppendVarint(b, int64(r.ExpiresAt-r.SettledAt.Add(r.TTL)))
-	b = binary.AppendVarint(b, int64(r.RetainedUntil-r.ExpiresAt.Add(r.Retention)))
+	b = binary.AppendVarint(b, int64(r.RetainedUntil-usualRetainedUntil(r)))
 	b = binary.AppendVarint(b, int64(r.Token-uint64(r.ClaimedAt)))
 	b = packText(b, r.Operation)
 	b = packText(b, r.RequestDigest)
@@ -175,6 +193,9 @@ func unpackInto(r *Record, b packed, namespace, key string) {
 		CallerEpoch:        1,
 	}
 	d := unpacker{b[2:]}
+	if b.kept() {
+		r.Kept, r.Status = true, Status(d.take(1)[0])
+	}
 	r.TTL = d.duration()
 	r.Retention = d.duration()
 	r.Version = d.uint()
@@ -185,7 +206,7 @@ func unpackInto(r *Record, b packed, namespace, key string) {
 	r.LeaseEnd = LeaseTime(d.time())
 	r.SettledAt = r.ClaimedAt + d.time()
 	r.ExpiresAt = r.SettledAt.Add(r.TTL) + d.time()
-	r.RetainedUntil = r.ExpiresAt.Add(r.Retention) + d.time()
+	r.RetainedUntil = usualRetainedUntil(r) + d.time()
 	r.Token = uint64(r.ClaimedAt + d.time())
 
 	// The texts that every record has share one allocation.

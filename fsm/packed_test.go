@@ -43,7 +43,7 @@ func anyRecord(rt *rapid.T) *Record {
 		ExpiresAt: at("expires"), RetainedUntil: at("retained"), TTL: span("ttl"), Retention: span("retention"),
 		RerunOnLeaseExpiry: flag.Draw(rt, "l"), RerunOnExpired: flag.Draw(rt, "e"),
 		HasResponse: flag.Draw(rt, "h"), ResponseOmitted: flag.Draw(rt, "o"), NotApplied: flag.Draw(rt, "n"),
-		OutcomeDigest: text("outcome"),
+		OutcomeDigest: text("outcome"), Kept: flag.Draw(rt, "kept"),
 	}
 	if b := text("response"); b != "" && r.HasResponse {
 		r.Response, r.ResponseSize, r.ResponseHash = []byte(b), int64(len(b)), hashOf([]byte(b))
@@ -90,6 +90,7 @@ func TestPack(t *testing.T) {
 			rt.Fatal(cmp.Diff(got, r))
 		}
 		x := removalOf(r, rapid.Uint64().Draw(rt, "hash"))
+		x.kept = false // a kept record is not in the index
 		if got := readRemoval(x.append(nil)); got != x {
 			rt.Fatal(cmp.Diff(got, x))
 		}

@@ -26,6 +26,7 @@ type Policy struct {
 	FingerprintWindow  time.Duration
 	BirthLead          time.Duration // how far ahead of log time a key's creation time may be
 	Caller             string        // how gateways tell callers apart; "": they do not
+	KeepForever        bool          // outcomes and cancellations stay after their retention
 }
 
 // Limits of every policy.
@@ -60,7 +61,7 @@ func Preset(name string) (Policy, bool) {
 }
 
 // ApplyPatch returns p with the changes of patch: first the preset, then single
-// members. If the patch is refused, it returns p unchanged and a *FieldError. The
+// members. A preset leaves keepForever as it is. If the patch is refused, it returns p unchanged and a *FieldError. The
 // ranges are: ttl 1ms to 365 days, retention 0 to 365 days, maxLease 1ms to 365
 // days, lease 1ms to maxLease, maxResponseBytes 0 to 256 KiB, maxRecords and
 // maxBytes from 0 (no limit), fingerprintWindow 0 to 24h, birthLead 1ms to 24h.
@@ -74,6 +75,7 @@ func ApplyPatch(p Policy, patch *fsmpb.PolicyPatch) (Policy, error) {
 		if n, ok = Preset(*patch.Preset); !ok {
 			return p, &FieldError{"preset", "must be strict or gateway"}
 		}
+		n.KeepForever = p.KeepForever
 	}
 	for _, f := range []struct {
 		name     string
@@ -119,6 +121,7 @@ func ApplyPatch(p Policy, patch *fsmpb.PolicyPatch) (Policy, error) {
 		{patch.RerunOnExpired, &n.RerunOnExpired},
 		{patch.RejectDuplicates, &n.RejectDuplicates},
 		{patch.Redact, &n.Redact},
+		{patch.KeepForever, &n.KeepForever},
 	} {
 		if f.value != nil {
 			*f.to = *f.value
@@ -137,7 +140,29 @@ func ApplyPatch(p Policy, patch *fsmpb.PolicyPatch) (Policy, error) {
 		}
 		return p, &FieldError{field, fmt.Sprintf("lease (%v) is longer than maxLease (%v)", n.Lease, n.MaxLease)}
 	}
+	if err := n.contradiction(p); err != nil {
+		return p, err
+	}
 	return n, nil
+}
+
+// contradiction refuses a policy that both keeps keys for ever and lets them run again. It
+// names the member that came second. before is the policy that p would replace.
+func (p *Policy) contradiction(before Policy) error {
+	var reruns, instead []string
+	if p.RerunOnExpired {
+		reruns, instead = append(reruns, "onExpired"), append(instead, "onExpired to reject")
+	}
+	if p.RerunOnLeaseExpiry {
+		reruns, instead = append(reruns, "onLeaseExpiry"), append(instead, "onLeaseExpiry to uncertain")
+	}
+	switch {
+	case !p.KeepForever || len(reruns) == 0:
+		return nil
+	case before.KeepForever:
+		return &FieldError{reruns[0], "rerun lets a key run again, which contradicts keepForever: use another namespace for such keys, or turn keepForever off"}
+	}
+	return &FieldError{"keepForever", "contradicts " + strings.Join(reruns, ": rerun and ") + ": rerun, under which a key can run again: also set " + strings.Join(instead, " and ")}
 }
 
 // FieldError names the refused member, as the API spells it.
@@ -179,6 +204,7 @@ func (p Policy) changes(now Policy) string {
 	say("fingerprintWindow", idem.FormatDuration(p.FingerprintWindow), idem.FormatDuration(now.FingerprintWindow))
 	say("birthLead", idem.FormatDuration(p.BirthLead), idem.FormatDuration(now.BirthLead))
 	say("caller", strconv.Quote(p.Caller), strconv.Quote(now.Caller))
+	say("keepForever", strconv.FormatBool(p.KeepForever), strconv.FormatBool(now.KeepForever))
 	return strings.Join(list, ", ")
 }
 
@@ -194,6 +220,7 @@ func policyToProto(p *Policy) *fsmpb.Policy {
 		RejectDuplicates: p.RejectDuplicates, Redact: p.Redact,
 		MaxResponseBytes: p.MaxResponseBytes, MaxRecords: p.MaxRecords, MaxBytes: p.MaxBytes,
 		FingerprintWindowUs: Micros(p.FingerprintWindow), Caller: p.Caller, BirthLeadUs: lead,
+		KeepForever: p.KeepForever,
 	}
 }
 
@@ -209,5 +236,6 @@ func policyFromProto(p *fsmpb.Policy) Policy {
 		RejectDuplicates: p.GetRejectDuplicates(), Redact: p.GetRedact(),
 		MaxResponseBytes: p.GetMaxResponseBytes(), MaxRecords: p.GetMaxRecords(), MaxBytes: p.GetMaxBytes(),
 		FingerprintWindow: Duration(p.GetFingerprintWindowUs()), Caller: p.GetCaller(), BirthLead: lead,
+		KeepForever: p.GetKeepForever(),
 	}
 }

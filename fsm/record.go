@@ -40,7 +40,8 @@ type Record struct {
 	LeaseExpiresAt Time // for people; LeaseEnd decides
 	SettledAt      Time // when it was settled, released or cancelled
 	ExpiresAt      Time // end of the ttl; 0 while pending
-	RetainedUntil  Time // when it is removed; 0 while pending
+	RetainedUntil  Time // when it is removed or kept; 0 while pending, and once it is kept
+	Kept           bool // it stays for ever, and has only the fields of keptForm
 
 	// For a pending claim. From LeaseEnd on nobody holds it.
 	LeaseEnd     LeaseTime
@@ -161,6 +162,7 @@ func (m *Machine) take(sp *namespaceState, r *Record) {
 func (m *Machine) put(sp *namespaceState, r *Record) {
 	x := m.store.slot(sp.ns.Name, r.Key)
 	x.now, x.removal, x.dirty = r, removalOf(r, m.hashRecord(r)), true
+	x.toKeep = sp.ns.Policy.keeps(r.Status)
 	m.count(sp, &x.removal, 1)
 	if r.EncryptionKey != 0 && r.ExpiresAt > m.now {
 		m.encryption.need(r.EncryptionKey, r.ExpiresAt)

@@ -86,7 +86,8 @@ func appendRecordFrame(b []byte, r *Record) []byte {
 		b = appendPart(b, 70, marshalled(effectToProto(r.Effect)))
 	}
 	b = appendFixedField(b, 100, r.EncryptionKey)
-	return appendTextField(b, 110, r.SentKey)
+	b = appendTextField(b, 110, r.SentKey)
+	return appendBoolField(b, 120, r.Kept)
 }
 
 // readRecordFrame parses what appendRecordFrame wrote. It refuses unknown fields.
@@ -226,6 +227,8 @@ func readLaterField(f *fields, r *Record) {
 		r.EncryptionKey = f.fixed()
 	case 110:
 		r.SentKey = f.string()
+	case 120:
+		r.Kept = f.bool()
 	default:
 		f.unknown()
 	}
@@ -281,6 +284,7 @@ func recordToProto(p *fsmpb.Record, r *Record) {
 	p.Holder = r.Holder
 	p.Probe = r.Probe
 	p.SentKey = r.SentKey
+	p.Kept = r.Kept
 	p.Traceparent = r.Traceparent
 	p.CredentialDigest = r.CredentialDigest
 	p.KeyBornUs = int64(r.KeyBorn)
@@ -336,6 +340,7 @@ func recordFromProto(p *fsmpb.Record) *Record {
 		Holder:             p.Holder,
 		Probe:              p.Probe,
 		SentKey:            p.SentKey,
+		Kept:               p.Kept,
 		Traceparent:        p.Traceparent,
 		CredentialDigest:   p.CredentialDigest,
 		KeyBorn:            Time(p.KeyBornUs),

@@ -52,12 +52,12 @@ func (m *Machine) SkipGenerations(clock Time) {
 }
 
 // RemovedBy counts the settled records whose retention ends after the machine's time,
-// and no later than at.
+// and no later than at, unless their namespace keeps them.
 func (m *Machine) RemovedBy(at Time) (records int64) {
 	m.names.Scan(func(ns *Namespace) bool {
-		m.store.engine.Scan(order{kindRemoval, ns.Name}.span(), func(place, _ []byte) bool {
+		m.store.engine.Scan(order{kindRemoval, ns.Name}.span(), func(place, value []byte) bool {
 			_, due, _ := splitTimed(place)
-			if m.now < Time(due) && Time(due) <= at {
+			if m.now < Time(due) && Time(due) <= at && !ns.Policy.keeps(readRemoval(value).status) {
 				records++
 			}
 			return Time(due) <= at

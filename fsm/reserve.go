@@ -281,7 +281,7 @@ func (m *Machine) ReplayWithin(c *Command, now Time, budget *int) (Result, bool)
 		return Result{}, false
 	}
 	r := m.store.read(c.Namespace, c.Key, false)
-	if r == nil || !r.Settled() || r.RerunOnExpired || now >= r.ExpiresAt || differs(r, c) != "" {
+	if r == nil || !r.Settled() || r.RerunOnExpired || ttlOver(r, now) || differs(r, c) != "" {
 		return Result{}, false
 	}
 	if !pointersFit(r, budget) { // an entry reads the record only once for all its commands

@@ -31,6 +31,8 @@ func (m *Machine) resolve(sp *namespaceState, r *Record, c *Command) Result {
 		return res
 	case verdict == Released && c.AllAttempts && m.keepsEffect(r):
 		return m.dropEffect(sp, r, c)
+	case r.Status == Released && verdict == Released && m.unbinds(c) && !r.Unbound:
+		return m.unbind(sp, r, c)
 	case r.Status == Released && verdict == Released:
 		return Result{Outcome: OutcomeResolved, Record: r}
 	case r.Status == Cancelled && verdict == Released:
@@ -47,7 +49,7 @@ func (m *Machine) resolve(sp *namespaceState, r *Record, c *Command) Result {
 	} else {
 		m.recordOutcome(sp, r, c, verdict)
 	}
-	m.trail(c, "resolve", verdictText(verdict))
+	m.trail(c, "resolve", m.resolvedText(c, verdict))
 	return Result{Outcome: OutcomeResolved, Record: r, Changed: true}
 }
 
@@ -61,9 +63,42 @@ func (m *Machine) dropEffect(sp *namespaceState, r *Record, c *Command) Result {
 	r.Version++
 	r.Resolution = m.resolutionOf(r, c)
 	r.NotApplied, r.Effect = true, nil
+	r.Unbound = r.Unbound || m.unbinds(c)
 	m.put(sp, r)
-	m.trail(c, "resolve", verdictText(Released))
+	m.trail(c, "resolve", m.resolvedText(c, Released))
 	return Result{Outcome: OutcomeResolved, Record: r, Changed: true}
+}
+
+// unbinds reports whether the resolve c lets the next claim have another request.
+func (m *Machine) unbinds(c *Command) bool { return c.Unbound && m.Level() >= unbindLevel }
+
+// unbind lets the next claim of a released key have another request. While the key has an
+// effect id to hand on, the work may have run under that id, so the verdict must cover it.
+func (m *Machine) unbind(sp *namespaceState, r *Record, c *Command) Result {
+	if res, stale := staleVersion(c, r); stale {
+		return res
+	}
+	if res, no := refuseNo(r, c, Released); no && m.keepsEffect(r) {
+		return res
+	}
+	m.take(sp, r)
+	r.Version++
+	resolution := m.resolutionOf(r, c)
+	if r.Resolution != nil {
+		resolution.UncertainSince = r.Resolution.UncertainSince
+	}
+	r.Resolution, r.Unbound = resolution, true
+	m.put(sp, r)
+	m.trail(c, "resolve", m.resolvedText(c, Released))
+	return Result{Outcome: OutcomeResolved, Record: r, Changed: true}
+}
+
+// resolvedText returns what the audit trail says of the resolve c.
+func (m *Machine) resolvedText(c *Command, verdict Status) string {
+	if verdict == Released && m.unbinds(c) {
+		return verdictText(verdict) + ", unbound"
+	}
+	return verdictText(verdict)
 }
 
 // resolutionOf returns who decided the outcome, or nil if that is the holder.
@@ -89,7 +124,7 @@ func verdictText(verdict Status) string {
 // without response or error code, agrees with any outcome of that kind.
 func sameOutcome(r *Record, c *Command) bool {
 	alone := !c.HasResponse && !c.ResponseOmitted && c.ErrorCode == ""
-	return alone || r.OutcomeDigest == c.OutcomeDigest
+	return alone || r.hasOutcome(c.OutcomeDigest)
 }
 
 // cancel makes sure that a key that may still arrive can never start.

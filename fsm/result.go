@@ -55,11 +55,15 @@ type Result struct {
 	Namespace *Namespace // for namespace commands
 
 	Removed int  // sweep: removed records
+	Kept    int  // sweep: records that were due, and are now kept for ever
 	More    bool // sweep: more records are due
 
 	Recorded  int                // settle: new outcomes; the others were already known
 	Unsettled []*fsmpb.Unsettled // settle: keys that were refused
 }
+
+// Swept returns how many records a sweep has removed or kept.
+func (r *Result) Swept() int { return r.Removed + r.Kept }
 
 // Decision is the answer of the log, or of this node's memory, to a list of
 // commands.
@@ -160,7 +164,7 @@ func (r *Result) Proto() *fsmpb.Result {
 		Outcome: r.Outcome, Code: string(r.Code), Detail: r.Detail,
 		Resumed: r.Resumed, Changed: r.Changed,
 		LeaseRemainingUs: Micros(r.LeaseRemaining), RetryAfterUs: Micros(r.RetryAfter),
-		Removed: uint32(r.Removed), More: r.More, Recorded: uint32(r.Recorded), Unsettled: r.Unsettled,
+		Removed: uint32(r.Removed), Kept: uint32(r.Kept), More: r.More, Recorded: uint32(r.Recorded), Unsettled: r.Unsettled,
 	}
 	if r.Record != nil {
 		p.Record = new(fsmpb.Record)
@@ -184,7 +188,7 @@ func ResultFromProto(p *fsmpb.Result) Result {
 		Outcome: p.GetOutcome(), Code: idem.Code(p.GetCode()), Detail: p.GetDetail(),
 		Resumed: p.GetResumed(), Changed: p.GetChanged(),
 		LeaseRemaining: Duration(p.GetLeaseRemainingUs()), RetryAfter: Duration(p.GetRetryAfterUs()),
-		Removed: int(p.GetRemoved()), More: p.GetMore(), Recorded: int(p.GetRecorded()), Unsettled: p.GetUnsettled(),
+		Removed: int(p.GetRemoved()), Kept: int(p.GetKept()), More: p.GetMore(), Recorded: int(p.GetRecorded()), Unsettled: p.GetUnsettled(),
 	}
 	if p.GetRecord() != nil {
 		r.Record = recordFromProto(p.Record)

@@ -18,7 +18,7 @@ func (m *Machine) settle(sp *namespaceState, r *Record, c *Command, verdict Stat
 		outcome = OutcomeFailed
 	}
 	if r.Settled() {
-		if r.Status == verdict && r.OutcomeDigest == c.OutcomeDigest {
+		if r.Status == verdict && r.hasOutcome(c.OutcomeDigest) {
 			return Result{Outcome: outcome, Record: r}
 		}
 		return refuseSettled(r)
@@ -65,6 +65,10 @@ func (m *Machine) setOutcome(sp *namespaceState, r *Record, c *Command, verdict 
 		r.HasResponse, r.Response = true, c.Response
 		r.ResponseSize, r.ResponseHash = int64(len(c.Response)), hashOf(c.Response)
 		r.EncryptionKey = c.EncryptionKey
+	}
+	if r.Kept { // a cancellation whose work did run; it no longer knows the request to replay for
+		r.ExpiresAt = m.now
+		*r = keptForm(r)
 	}
 }
 

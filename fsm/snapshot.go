@@ -444,6 +444,8 @@ func (x *restorer) readRecord(payload []byte) error {
 		return damaged("record without a namespace")
 	case r.Status < Pending || r.Status > Cancelled:
 		return damaged("record of unknown status %d", r.Status)
+	case r.Kept && !mayBeKept(r.Status):
+		return damaged("kept record of status %d", r.Status)
 	}
 	if !rises(&x.record, appendID(nil, r.Namespace, r.Key)) {
 		return damaged("records out of order")
@@ -451,7 +453,7 @@ func (x *restorer) readRecord(payload []byte) error {
 	if x.latest != nil && x.latest.Namespace != r.Namespace {
 		m.spaces[x.latest.Namespace].ends.save(m.store, x.latest.Namespace, m.now) // that frees most of their memory
 	}
-	it := &slot{id: string(x.record), now: r, removal: removalOf(r, m.hashRecord(r))}
+	it := &slot{id: string(x.record), now: r, removal: removalOf(r, m.hashRecord(r)), toKeep: sp.ns.Policy.keeps(r.Status)}
 	m.count(sp, &it.removal, 1)
 	m.store.write(it, m.now)
 	x.latest = r

@@ -114,7 +114,7 @@ func appendRecord(b []byte, r *Record) []byte {
 	b = appendTime(b, r.KeyBorn)
 	b = appendUint(b, uint64(r.CallerEpoch))
 	b = appendBools(b, r.RerunOnLeaseExpiry, r.RerunOnExpired, r.HasResponse, r.ResponseOmitted,
-		r.NotApplied, r.Unbound, r.Previous != nil, r.Resolution != nil)
+		r.NotApplied, r.Unbound, r.Previous != nil, r.Resolution != nil, r.Kept)
 	b = appendUint(b, uint64(r.ResponseSize))
 	b = appendUint(b, r.ResponseHash) // stays when the response is removed at the end of the ttl
 	b = appendUint(b, r.Replays)
@@ -171,7 +171,7 @@ func appendNamespace(b []byte, ns *Namespace) []byte {
 	b = append(b, 'N')
 	b = appendString(b, ns.Name)
 	b = appendUint(b, ns.Version)
-	b = appendBools(b, ns.Retired, p.RerunOnLeaseExpiry, p.RerunOnExpired, p.RejectDuplicates, p.Redact)
+	b = appendBools(b, ns.Retired, p.RerunOnLeaseExpiry, p.RerunOnExpired, p.RejectDuplicates, p.Redact, p.KeepForever)
 	b = appendTime(b, ns.Horizon)
 	b = appendTime(b, ns.CreatedAt)
 	b = appendTime(b, ns.UpdatedAt)

@@ -18,6 +18,9 @@ type NamespaceStats struct {
 	Cancelled int64
 	Expired   int64 // committed or failed, and the ttl has ended; exact to the minute
 
+	ExpiredFailed int64 // of Expired, those that failed
+	Kept          int64 // of Expired and Cancelled, those that are kept for ever
+
 	// Of the uncertain claims with redriveFor, those that a retry may still settle, and
 	// those that it may not. Only the oldest claims are looked at: see mostEffects.
 	Redrivable, NotRedrivable int64
@@ -79,6 +82,7 @@ func (c *Census) count(m *Machine, sp *namespaceState) NamespaceStats {
 	st.Committed -= expired.committed
 	st.Failed -= expired.failed
 	st.Expired = expired.committed + expired.failed
+	st.ExpiredFailed, st.Kept = expired.failed, sp.count[keptCount]
 	if pending := sp.count[Pending]; pending > 0 {
 		c.sortUncertain(m, sp.ns, &st)
 		m.countHeld(sp, c.now.Lease, &st)
@@ -213,6 +217,8 @@ func (s *NamespaceStats) add(o NamespaceStats) {
 	s.Released += o.Released
 	s.Cancelled += o.Cancelled
 	s.Expired += o.Expired
+	s.ExpiredFailed += o.ExpiredFailed
+	s.Kept += o.Kept
 	s.Redrivable += o.Redrivable
 	s.NotRedrivable += o.NotRedrivable
 	if s.OldestUncertain == 0 || o.OldestUncertain != 0 && o.OldestUncertain < s.OldestUncertain {

@@ -39,6 +39,7 @@ type slot struct {
 	was, now *Record // before the entry, and now; nil: absent
 	removal  removal // that of now
 	dirty    bool
+	toKeep   bool   // under the present policy a sweep would keep now
 	stored   Record // what was points to; it is reused, so only copies may leave the entry
 }
 
@@ -117,12 +118,7 @@ func (s *store) slot(namespace, key string) *slot {
 	if x != nil {
 		return x
 	}
-	if n := len(s.spare); n > 0 {
-		x, s.spare = s.spare[n-1], s.spare[:n-1]
-	} else {
-		x = new(slot)
-	}
-	x.id = string(s.room)
+	x = s.newSlot(string(s.room))
 	var b packed
 	if r := s.fresh[x.id]; r != nil {
 		delete(s.fresh, x.id)
@@ -134,6 +130,17 @@ func (s *store) slot(namespace, key string) *slot {
 		unpackInto(&x.stored, b, namespace, key)
 		x.was, x.now = &x.stored, &x.stored
 	}
+	return x
+}
+
+// newSlot adds an empty slot to those of the entry.
+func (s *store) newSlot(id string) (x *slot) {
+	if n := len(s.spare); n > 0 {
+		x, s.spare = s.spare[n-1], s.spare[:n-1]
+	} else {
+		x = new(slot)
+	}
+	x.id = id
 	s.slots[x.id] = x
 	s.used = append(s.used, x)
 	return x
@@ -154,6 +161,15 @@ func (s *store) removeBlind(namespace string, key []byte) {
 	s.slots[string(id)] = nil
 	s.set(record, nil)
 	s.recent.drop(id)
+}
+
+// replaceBlind stores a kept record without reading the one that it replaces, which the entry
+// must not have used. The place of that one in the removal index is left to the caller.
+func (s *store) replaceBlind(kept *Record) *slot {
+	s.room = appendID(s.room[:0], kept.Namespace, kept.Key)
+	x := s.newSlot(string(s.room))
+	x.was, x.now, x.dirty = kept, kept, true // neither has anything else that write would remove
+	return x
 }
 
 // removeAll removes all records of a namespace, and what belongs to them, as
@@ -186,7 +202,7 @@ func (s *store) end(now Time, meta []byte) {
 			continue
 		}
 		switch id, b := s.write(x, now); {
-		case b == nil:
+		case b == nil || x.now.Kept:
 			s.recent.drop(id)
 		case x.was == nil && x.now.Status == Pending: // a new id, so recent has no older record
 			if len(s.fresh) == mostFresh {
@@ -229,9 +245,9 @@ func (s *store) write(x *slot, now Time) (id []byte, value packed) {
 		return record[1:], nil
 	}
 	s.room = pack(s.room[:0], r)
-	value = append(s.alloc(len(s.room)), s.room...)
+	value = s.clone(s.room)
 	s.set(record, value)
-	s.orders(r, x.removal.append(s.alloc(64)), timed)
+	s.orders(r, s.removalValue(x), timed)
 	if len(r.Response) > 0 && !sameResponse(x.was, r) {
 		s.set(responseKey(s.alloc(timed), r), r.Response)
 		s.expect(order{kindResponse, r.Namespace}, r.ExpiresAt)
@@ -248,9 +264,22 @@ func (s *store) write(x *slot, now Time) (id []byte, value packed) {
 	return record[1:], value
 }
 
+// removalValue returns what the removal index has for the record of x.
+func (s *store) removalValue(x *slot) []byte {
+	s.room = x.removal.append(s.room[:0])
+	if x.toKeep {
+		kept := keptForm(x.now)
+		s.room = pack(s.room, &kept)
+	}
+	return s.clone(s.room)
+}
+
 // orders buffers the entries of r in the time indexes. If value is nil, it removes
 // them. length is the length of their keys.
 func (s *store) orders(r *Record, value []byte, length int) {
+	if r.Kept {
+		return
+	}
 	if r.Status != Pending {
 		s.set(removalKey(s.alloc(length), r), value)
 		if value != nil {
@@ -279,6 +308,9 @@ func (s *store) alloc(n int) []byte {
 	s.arena = s.arena[:from+n]
 	return s.arena[from : from : from+n]
 }
+
+// clone returns a copy of b that is valid until the end of the entry.
+func (s *store) clone(b []byte) []byte { return append(s.alloc(len(b)), b...) }
 
 func appendID(b []byte, namespace, key string) []byte {
 	b = append(b, namespace...)

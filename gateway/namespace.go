@@ -50,6 +50,7 @@ type policy struct {
 	limit   int64 // maxResponseBytes
 	replays bool
 	reruns  bool // an expired key may be executed again
+	keeps   bool // keys are kept for ever
 	callers callerRules
 
 	ttl, retention time.Duration
@@ -137,6 +138,7 @@ func policyOf(ns *idem.Namespace) *policy {
 		p.limit = *ns.Policy.MaxResponseBytes
 	}
 	p.reruns = ns.Policy.OnExpired != nil && *ns.Policy.OnExpired == "rerun"
+	p.keeps = ns.Policy.KeepForever != nil && *ns.Policy.KeepForever
 	if ns.Policy.TTL != nil && ns.Policy.Retention != nil {
 		p.ttl, _ = time.ParseDuration(*ns.Policy.TTL)
 		p.retention, _ = time.ParseDuration(*ns.Policy.Retention)

@@ -99,7 +99,7 @@ func (g *Guard) checkWebhooks(set *ruleset) error {
 // remembers returns a *PolicyError if a namespace could forget an event that the rule's
 // sender may still deliver.
 func (r *Rule) remembers(namespace string, p *policy) error {
-	if r.sender == nil {
+	if r.sender == nil || p.keeps {
 		return nil
 	}
 	var problems []string

@@ -198,6 +198,15 @@ func (c *call) seesSecrets(status string) bool {
 	return c.by.Role >= fsm.RoleAdmin || c.by.Role >= fsm.RoleOperator && status == statusUncertain
 }
 
+// seesSecretsOf is seesSecrets for one record. An operator still sees them after not_applied,
+// because it needs the token to unbind the key.
+func (c *call) seesSecretsOf(v *recordView) bool {
+	if v.rec.NotApplied && !v.rec.Unbound {
+		return c.seesSecrets(statusUncertain)
+	}
+	return c.seesSecrets(v.status)
+}
+
 // watches returns nil if the caller may see the state of the whole node: it calls over
 // loopback without a proxy in between, or it may read all namespaces.
 func (c *call) watches() *idem.Error {

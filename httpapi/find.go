@@ -60,7 +60,7 @@ func (c *call) serveFind() *reply {
 						bare.Response, r = nil, &bare
 					}
 					view := machineView(m, r, now, false)
-					view.secret = c.seesSecrets(view.status)
+					view.secret = c.seesSecretsOf(&view)
 					page.records = append(page.records, view)
 				})
 			})

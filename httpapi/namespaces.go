@@ -205,7 +205,7 @@ func (c *call) changeNamespace(cmd *fsm.Command) *reply {
 // policyPatch checks each part of a policy on its own. Whether the parts fit together,
 // the state machine checks, because it knows the policy that they change.
 func policyPatch(p *idem.Policy) (*fsmpb.PolicyPatch, *idem.Error) {
-	patch := &fsmpb.PolicyPatch{Preset: p.Preset, Redact: p.Redact, MaxResponseBytes: p.MaxResponseBytes, MaxRecords: p.MaxRecords, MaxBytes: p.MaxBytes, Caller: p.Caller}
+	patch := &fsmpb.PolicyPatch{Preset: p.Preset, Redact: p.Redact, MaxResponseBytes: p.MaxResponseBytes, MaxRecords: p.MaxRecords, MaxBytes: p.MaxBytes, Caller: p.Caller, KeepForever: p.KeepForever}
 	if p.Preset != nil {
 		if _, ok := fsm.Preset(*p.Preset); !ok {
 			return nil, invalid("preset must be strict or gateway")
@@ -232,6 +232,9 @@ func policyPatch(p *idem.Policy) (*fsmpb.PolicyPatch, *idem.Error) {
 	} {
 		if d.value == nil {
 			continue
+		}
+		if d.name == "retention" && idem.MeansForever(*d.value) {
+			return nil, invalid("retention must be a duration: to keep keys for ever, set keepForever to true")
 		}
 		v, err := idem.ParseDuration(d.name, *d.value, d.shortest, fsm.MaxTTL)
 		if err != nil {
@@ -293,6 +296,10 @@ func namespaceView(ns *fsm.Namespace, level uint32) *idem.Namespace {
 	if level >= fsm.CallerInUseLevel {
 		inUse = &ns.CallerInUse
 	}
+	var keepForever *bool // never false, so that a saved policy cannot turn it off later
+	if p.KeepForever {
+		keepForever = &p.KeepForever
+	}
 	return &idem.Namespace{
 		Name: ns.Name, Version: ns.Version, CreatedAt: stamp(ns.CreatedAt), UpdatedAt: stamp(ns.UpdatedAt),
 		CallerEpoch: ns.CallerEpoch, FormerCallers: formers, HeldSince: stamp(ns.HeldSince), HoldReason: ns.HoldReason,
@@ -305,6 +312,7 @@ func namespaceView(ns *fsm.Namespace, level uint32) *idem.Namespace {
 			Redact:           &p.Redact,
 			MaxResponseBytes: &p.MaxResponseBytes, MaxRecords: &p.MaxRecords, MaxBytes: &p.MaxBytes,
 			FingerprintWindow: duration(p.FingerprintWindow), BirthLead: duration(p.BirthLead), Caller: &p.Caller,
+			KeepForever: keepForever,
 		},
 	}
 }

@@ -2329,6 +2329,7 @@ components:
         reason: {type: string, minLength: 1, maxLength: 1024}
         actor: {type: string, minLength: 1, maxLength: 256}
         sure: {type: [boolean, "null"], description: "With not_applied, after a doubt and before the lease ends: the holder's request certainly takes no effect any more."}
+        unbound: {type: [boolean, "null"], description: "With not_applied, also if the key is already released: the next claim may have another request or operation. Needs feature level 7."}
         expectedVersion: {$ref: "#/components/schemas/VersionOrNull"}
         correlationId: {$ref: "#/components/schemas/CorrelationIDOrNull"}
         allAttempts: {type: [boolean, "null"], description: "The verdict covers every attempt with the effectId. Needed for a failure after a redrive, and for not_applied on any record with an effectId."}
@@ -2500,7 +2501,9 @@ components:
         ttl: {$ref: "#/components/schemas/Duration", description: "While pending: how long the outcome will be replayed."}
         settledAt: {$ref: "#/components/schemas/Time", description: "When it was settled, released or cancelled."}
         expiresAt: {$ref: "#/components/schemas/Time"}
-        retainedUntil: {$ref: "#/components/schemas/Time"}
+        retainedUntil: {$ref: "#/components/schemas/Time", description: "The end of its retention. Absent once it is kept for ever."}
+        keptForever: {type: boolean, description: "It is never removed. While it still has retainedUntil, that holds only if the namespace has keepForever at that time, and only reads say it."}
+        unbound: {type: boolean, description: "In reads, with status released: the next claim may have another request or operation."}
         replays: {type: integer, minimum: 0}
         lastReplayedAt: {$ref: "#/components/schemas/Time"}
         holder: {type: string, description: Who claimed it; for the holder and the admin role.}
@@ -2631,6 +2634,7 @@ components:
         fingerprintWindow: {$ref: "#/components/schemas/DurationOrNull"}
         birthLead: {$ref: "#/components/schemas/DurationOrNull", description: "How far the creation time of a key may be ahead of the cluster's time, at most 24h."}
         caller: {type: [string, "null"], maxLength: 512, description: "How gateways identify callers: header:NAME, whoami:PATH#POINTER, function or none. If it is empty, they do not."}
+        keepForever: {type: [boolean, "null"], description: "Committed, failed and cancelled keys stay for ever after their retention. A preset does not change it, and false removes no key that is already kept. Not together with onExpired or onLeaseExpiry rerun. Needs feature level 7."}
     Policy:
       type: object
       additionalProperties: false
@@ -2649,6 +2653,7 @@ components:
         fingerprintWindow: {$ref: "#/components/schemas/Duration"}
         birthLead: {$ref: "#/components/schemas/Duration"}
         caller: {type: string}
+        keepForever: {type: boolean, description: "Absent while it is off."}
     Namespace:
       type: object
       additionalProperties: false
@@ -2682,6 +2687,7 @@ components:
       required: [removed, more]
       properties:
         removed: {type: integer, minimum: 0, description: How many records it removed.}
+        kept: {type: integer, minimum: 1, description: "How many records were due, and are now kept for ever."}
         more: {type: boolean, description: More records are due and were left to the next sweep.}
         dropped: {type: integer, minimum: 0, deprecated: true, description: The former name of `removed`.}
         tombstoned: {type: integer, minimum: 0, deprecated: true, description: "Always 0: the end of a ttl needs no sweep."}
@@ -2871,6 +2877,8 @@ components:
               expired: {type: integer}
               bytes: {type: integer}
               redrivable: {type: integer, minimum: 1, description: "Of the uncertain records, those that a retry may still settle."}
+              expiredFailed: {type: integer, minimum: 1, description: "Of the expired records, those that failed."}
+              kept: {type: integer, minimum: 1, description: "Of the expired and cancelled records, those that are kept for ever."}
         held:
           type: array
           description: The held namespaces that the caller may see; absent if there is none.

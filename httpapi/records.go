@@ -45,7 +45,7 @@ func (c *call) serveRecord() *reply {
 			return
 		}
 		view = machineView(m, rec, now, false)
-		view.secret = c.seesSecrets(view.status)
+		view.secret = c.seesSecretsOf(&view)
 	})
 	if err != nil {
 		return c.refuse(err)
@@ -176,8 +176,10 @@ type recordView struct {
 	over     bool // the ttl has ended: the response is not shown
 	secret   bool // show the attemptId and the token
 
-	redrivable bool
-	leaseRuns  bool // set only in the list of uncertain records
+	keptForever bool
+	unbound     bool // set only in reads
+	redrivable  bool
+	leaseRuns   bool // set only in the list of uncertain records
 }
 
 // Statuses that are derived from the time and not stored.
@@ -201,7 +203,7 @@ func viewStatus(r *fsm.Record, now fsm.Moment) (status, verdict string) {
 	switch {
 	case r.UncertainAt(now.Lease):
 		return statusUncertain, ""
-	case r.Settled() && now.Time >= r.ExpiresAt:
+	case r.Settled() && (now.Time >= r.ExpiresAt || r.Kept):
 		return statusExpired, status
 	}
 	return status, ""
@@ -209,7 +211,7 @@ func viewStatus(r *fsm.Record, now fsm.Moment) (status, verdict string) {
 
 // viewOf returns r as of now. secret adds the attemptId and the token.
 func viewOf(r *fsm.Record, now fsm.Moment, secret bool) recordView {
-	v := recordView{rec: r, secret: secret}
+	v := recordView{rec: r, secret: secret, keptForever: r.Kept}
 	v.status, v.verdict = viewStatus(r, now)
 	v.over = v.status == statusExpired
 	return v
@@ -227,6 +229,10 @@ func machineView(m state, r *fsm.Record, now fsm.Moment, secret bool) recordView
 	v := viewOf(r, now, secret)
 	v.status, v.verdict, v.takeover = m.ViewStatus(r, now)
 	v.redrivable = m.Redrivable(r, now)
+	v.unbound = r.Status == fsm.Released && r.Unbound
+	if ns, ok := m.Namespace(r.Namespace); ok {
+		v.keptForever = ns.Keeps(r)
+	}
 	return v
 }
 
@@ -266,6 +272,8 @@ func (v *recordView) write(e *encoder) {
 	}
 	e.timeIf(`"expiresAt":`, r.ExpiresAt)
 	e.timeIf(`"retainedUntil":`, r.RetainedUntil)
+	e.flag(`"keptForever":`, v.keptForever)
+	e.flag(`"unbound":`, v.unbound)
 	e.number(`"replays":`, r.Replays)
 	e.timeIf(`"lastReplayedAt":`, r.LastReplayedAt)
 	if v.secret {

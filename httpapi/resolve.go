@@ -45,6 +45,7 @@ type resolveBody struct {
 	Actor       *string        `json:"actor"`
 	Sure        bool           `json:"sure"` // not_applied is certain, although the lease has not ended
 	AllAttempts bool           `json:"allAttempts"`
+	Unbound     bool           `json:"unbound"` // with not_applied: the next claim may be for another request
 }
 
 type resolveItem struct {
@@ -69,6 +70,9 @@ func decodeResolve(c *call, in *input, it *item) *idem.Error {
 	}
 	if it.cmd.Sure = b.Sure; b.Sure && (b.Verdict == nil || *b.Verdict != "not_applied") {
 		return invalid("sure is allowed only with verdict not_applied")
+	}
+	if it.cmd.Unbound = b.Unbound; b.Unbound && (b.Verdict == nil || *b.Verdict != "not_applied") {
+		return invalid("unbound is allowed only with verdict not_applied")
 	}
 	it.cmd.AllAttempts = b.AllAttempts
 	verdict := ""

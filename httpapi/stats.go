@@ -20,7 +20,9 @@ type NamespaceStats struct {
 	Expired   int64 `json:"expired"`
 	Bytes     int64 `json:"bytes"`
 
-	Redrivable int64 `json:"redrivable,omitzero"` // of Uncertain, those that a retry may still settle
+	Redrivable    int64 `json:"redrivable,omitzero"`    // of Uncertain, those that a retry may still settle
+	ExpiredFailed int64 `json:"expiredFailed,omitzero"` // of Expired, those that failed
+	Kept          int64 `json:"kept,omitzero"`          // of Expired and Cancelled, those that are kept for ever
 }
 
 // Hold is a namespace that grants no key without a record.
@@ -66,6 +68,7 @@ func (c *call) serveStats() *reply {
 		body.Namespaces[name] = NamespaceStats{
 			Pending: s.Pending, Uncertain: s.Uncertain, Committed: s.Committed, Failed: s.Failed,
 			Released: s.Released, Cancelled: s.Cancelled, Expired: s.Expired, Bytes: s.Bytes, Redrivable: s.Redrivable,
+			ExpiredFailed: s.ExpiredFailed, Kept: s.Kept,
 		}
 	}
 	for _, ns := range held {

@@ -13,8 +13,9 @@ type sweepBody struct {
 
 // sweepAnswer is what one sweep did.
 type sweepAnswer struct {
-	Removed int  `json:"removed"` // records
-	More    bool `json:"more"`    // more records are due; the next sweep removes them
+	Removed int  `json:"removed"`       // records
+	Kept    int  `json:"kept,omitzero"` // records that were due, and are now kept for ever
+	More    bool `json:"more"`          // more records are due; the next sweep removes them
 	formerSweep
 }
 
@@ -36,6 +37,6 @@ func (c *call) serveSweep() *reply {
 		return rep
 	}
 	rep = res.reply()
-	rep.body = &sweepAnswer{res.result.Removed, res.result.More, c.formerSweepOf(rep.index, res.result.Removed, res.result.More)}
+	rep.body = &sweepAnswer{res.result.Removed, res.result.Kept, res.result.More, c.formerSweepOf(rep.index, res.result.Removed, res.result.More)}
 	return rep
 }

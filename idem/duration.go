@@ -42,6 +42,15 @@ func ReadDuration(field string, v jsontext.Value, min, max time.Duration) (d tim
 
 var days = regexp.MustCompile(`[0-9.]+d`)
 
+// MeansForever reports whether s is a word that people try for a duration without an end.
+func MeansForever(s string) bool {
+	switch strings.ToLower(s) {
+	case "forever", "for ever", "never", "always", "inf", "infinite", "infinity", "unlimited":
+		return true
+	}
+	return false
+}
+
 // DurationOf is time.ParseDuration with one more unit: "d", a day of 24 hours.
 func DurationOf(s string) (time.Duration, error) {
 	plain := s

@@ -63,7 +63,7 @@ type SettleRequest struct {
 	ExpectedVersion *uint64        `json:"expectedVersion,omitzero"`
 	Lease           string         `json:"lease,omitempty"`
 	TTL             string         `json:"ttl,omitempty"`    // commit, fail: replaces the ttl of the claim
-	Unbound         bool           `json:"unbound,omitzero"` // release: the next claim may be for a different request
+	Unbound         bool           `json:"unbound,omitzero"` // release, resolve with not_applied: the next claim may be for a different request
 	Sure            bool           `json:"sure,omitzero"`    // resolve: not_applied is certain, although the lease has not ended
 	Reason          string         `json:"reason,omitempty"`
 	Verdict         string         `json:"verdict,omitempty"`
@@ -138,6 +138,8 @@ type Record struct {
 	SettledAt      string      `json:"settledAt,omitempty"`
 	ExpiresAt      string      `json:"expiresAt,omitempty"`
 	RetainedUntil  string      `json:"retainedUntil,omitempty"`
+	KeptForever    bool        `json:"keptForever,omitzero"` // it is never removed; while it has RetainedUntil, that depends on the policy
+	Unbound        bool        `json:"unbound,omitzero"`     // in reads, with status released: the next claim may be for a different request
 	Replays        uint64      `json:"replays"`
 	LastReplayedAt string      `json:"lastReplayedAt,omitempty"`
 	Holder         string      `json:"holder,omitempty"`  // who has claimed it; for callers that may see the token
@@ -202,8 +204,9 @@ type Policy struct {
 	MaxRecords        *int64  `json:"maxRecords,omitzero"`
 	MaxBytes          *int64  `json:"maxBytes,omitzero"`
 	FingerprintWindow *string `json:"fingerprintWindow,omitempty"`
-	BirthLead         *string `json:"birthLead,omitempty"` // how far in the future a key may have been created
-	Caller            *string `json:"caller,omitempty"`    // how gateways identify callers; "" if they do not
+	BirthLead         *string `json:"birthLead,omitempty"`  // how far in the future a key may have been created
+	Caller            *string `json:"caller,omitempty"`     // how gateways identify callers; "" if they do not
+	KeepForever       *bool   `json:"keepForever,omitzero"` // keys stay after their retention; nodes leave it out while it is off
 }
 
 // Namespace is a namespace and its policy.

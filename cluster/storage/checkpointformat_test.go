@@ -18,6 +18,7 @@ var checkpointDigests = map[[2]uint32]string{
 	{1, 4}: "632ca9ebaec9939e152ad8b0",
 	{1, 5}: "fcbf1b5dd8c0a97cedb4b271",
 	{1, 6}: "b91fc7100f90d00bdf0807b6",
+	{1, 7}: "ca47ba0e1c8d6d81e0d02d20",
 }
 
 // A node takes another's files as they are if both name the same format. So the format

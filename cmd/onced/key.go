@@ -153,7 +153,10 @@ func recordLines(r *idem.Record, now time.Time) []string {
 		add("uncertain since", s.UncertainSince)
 	}
 	add("replayed until", r.ExpiresAt)
-	add("kept until", r.RetainedUntil)
+	add("kept until", keptUntil(r))
+	if r.Unbound {
+		add("unbound", "the next claim may have another request")
+	}
 	if r.Replays > 0 {
 		add("replays", fmt.Sprintf("%d, last %s", r.Replays, r.LastReplayedAt))
 	}

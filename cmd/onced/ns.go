@@ -55,7 +55,7 @@ func (a *app) nsLsCommand() *cobra.Command {
 				}
 				p := ns.Policy
 				lines = append(lines, strings.Join([]string{
-					ns.Name, text(p.TTL), text(p.Retention), text(p.Lease), text(p.OnLeaseExpiry),
+					ns.Name, text(p.TTL), retentionText(&p), text(p.Lease), text(p.OnLeaseExpiry),
 					text(p.OnExpired), text(p.OnDuplicate), quota(p.MaxRecords), fmt.Sprint(ns.Version), orDash(ns.HeldSince),
 				}, "\t"))
 			}
@@ -186,6 +186,7 @@ func (a *app) printNamespace(r *apicall.Answer, did string, out output) error {
 	for _, l := range [][2]string{
 		{"ttl", text(p.TTL)},
 		{"retention", text(p.Retention)},
+		{"keepForever", map[bool]string{true: "on", false: "off"}[keepsForever(&p)]},
 		{"lease", text(p.Lease)},
 		{"maxLease", text(p.MaxLease)},
 		{"onLeaseExpiry", text(p.OnLeaseExpiry)},
@@ -207,6 +208,9 @@ func (a *app) printNamespace(r *apicall.Answer, did string, out output) error {
 			formers[i] = callerRule(&ns.FormerCallers[i])
 		}
 		lines = append(lines, "former callers\t"+strings.Join(formers, ", ")+" (records are left of them)")
+	}
+	if r.Status == http.StatusCreated && !keepsForever(&p) {
+		lines = append(lines, "", forgetsLine(&ns))
 	}
 	return table(a.stdout, lines...)
 }
@@ -278,7 +282,7 @@ func policyNumber(name, usage string, member func(*idem.Policy) **int64) policyF
 }
 
 var policyFlags = []policyFlag{
-	policyText("preset", "reset the policy, except for the caller rule, to strict or gateway; then apply the other flags", func(p *idem.Policy) **string { return &p.Preset }, "strict", "gateway"),
+	policyText("preset", "reset the policy, except for the caller rule and --keep-forever, to strict or gateway; then apply the other flags", func(p *idem.Policy) **string { return &p.Preset }, "strict", "gateway"),
 	policyText("ttl", "how long an outcome is replayed after it is settled, such as 24h", func(p *idem.Policy) **string { return &p.TTL }),
 	policyText("retention", "how long the verdict is kept after the ttl", func(p *idem.Policy) **string { return &p.Retention }),
 	policyText("lease", "default lease of a reserve", func(p *idem.Policy) **string { return &p.Lease }),
@@ -307,24 +311,33 @@ func (a *app) nsSetCommand() *cobra.Command {
 		client   apiClient
 		policy   string
 		expected uint64
+		yes      bool
 	)
 	cmd := &cobra.Command{
 		Use:   "set NAME",
 		Short: "Create a namespace, or update its policy",
 		Long: `Create a namespace, or update its policy. Without --preset, settings that you do not
 name keep their values. --preset resets them to the preset's values, except for the
-caller rule: only --caller changes that.
+caller rule and --keep-forever: only their own flags change those.
 
 The update applies only if the policy has not changed since the command read it, so
 concurrent updates cannot overwrite each other (exit code 5).
 
-A key keeps the ttl, retention and rerun rules that it was reserved under.
+A key keeps the ttl, retention and rerun rules that it was reserved under. After its
+ttl and retention it is forgotten, and can run again.
+
+--keep-forever prevents that, also for the keys that the namespace already has: after
+the ttl, a repeat is rejected as expired for ever. Failed keys then stay failed, quotas
+never drain, and former caller rules never end. If the namespace has any of those, the
+command shows them and asks first. --keep-forever=false turns it off, but only deleting
+the namespace removes a key that is already kept. See docs/keep-forever.md.
 
 --on-lease-expiry rerun lets the next caller run when the holder's lease expires.
 The holder may have run too, so the work can run twice. Keep the value uncertain
 unless a double run is harmless.`,
 		Example: `  onced ns set payments                     # a new namespace has the preset strict
   onced ns set payments --ttl 72h --max-records 1000000
+  onced ns set shop --keep-forever          # an order's key never runs again
   onced ns set orders --preset gateway
   onced ns set orders --caller header:X-User-Id
   onced ns set orders --policy '{"ttl":"10m","redact":true}'
@@ -339,11 +352,11 @@ unless a double run is harmless.`,
 			c := called{verb: "ns set", namespace: name}
 			did := "changed"
 			pinned := cmd.Flags().Changed("expected-version")
-			if !pinned || p.Preset != nil {
+			ns := idem.Namespace{Name: name}
+			if !pinned || p.Preset != nil || keepsForever(p) {
 				r, err := client.do(cmd.Context(), a, "GET", namespacePath(name), nil, 0)
 				switch problem, _ := errors.AsType[*apicall.Refusal](err); {
 				case err == nil:
-					var ns idem.Namespace
 					if err := unmarshalReply(r, &ns); err != nil {
 						return err
 					}
@@ -356,6 +369,12 @@ unless a double run is harmless.`,
 				case problem != nil && problem.Problem.Code == idem.CodeNamespaceNotFound:
 				default:
 					return a.callError(err, c, client.out)
+				}
+			}
+			if keepsForever(p) && !keepsForever(&ns.Policy) {
+				question := keepQuestion{a, &client, &ns, p}
+				if err := question.ask(cmd.Context(), yes); err != nil {
+					return err
 				}
 			}
 			body, err := marshalBody(p)
@@ -381,6 +400,8 @@ unless a double run is harmless.`,
 			_ = cmd.RegisterFlagCompletionFunc(f.name, cobra.FixedCompletions(f.words, cobra.ShellCompDirectiveNoFileComp))
 		}
 	}
+	flags.Bool("keep-forever", false, "never forget a committed, failed or cancelled key; --keep-forever=false turns it off")
+	flags.BoolVar(&yes, "yes", false, "confirm --keep-forever without a question")
 	flags.StringVar(&policy, "policy", "", "policy with the API's field names, or the output of ns get -o json: JSON, @FILE, or - for standard input")
 	flags.Uint64Var(&expected, "expected-version", 0, "update only if the policy has this version (default: the version just read)")
 	client.addFlags(cmd)
@@ -407,6 +428,13 @@ func (a *app) policyOf(cmd *cobra.Command, text string) (*idem.Policy, error) {
 		if err := f.set(p, value); err != nil {
 			return nil, err
 		}
+	}
+	if cmd.Flags().Changed("keep-forever") {
+		keep, _ := cmd.Flags().GetBool("keep-forever")
+		p.KeepForever = &keep
+	}
+	if p.Retention != nil && idem.MeansForever(*p.Retention) {
+		return nil, &exitError{exitUsage, "retention " + quote(*p.Retention) + ": use a duration, of at most 365d", "to keep keys for ever, use: --keep-forever"}
 	}
 	return apicall.PolicyInHours(*p), nil
 }

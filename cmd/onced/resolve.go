@@ -26,7 +26,7 @@ func (a *app) resolveCommand() *cobra.Command {
 		namespace, token, verdict, reason   string
 		actor, response, errorCode          string
 		responseFlag, codeFlag, verdictFlag = "response", "error-code", "verdict"
-		sure, allAttempts                   bool
+		sure, allAttempts, unbound          bool
 		version                             uint64
 		ask                                 probing
 		all                                 resolveAll
@@ -57,6 +57,10 @@ has come back since you looked. Every resolve is written to the audit trail.
 
 If the key has an effect id, look for that id at the receiver. not_applied then
 needs --all-attempts, and so does failed after a redrive.
+
+After not_applied the key still belongs to its request: another request, such as one with
+another card, is a conflict. --unbound lifts that. Give it with not_applied, or repeat
+the same command with it later.
 
 --probe asks the service and records its verdict. The service responds with
 {"verdict":"committed","response":{...}}, see docs/probes.md.
@@ -95,6 +99,9 @@ It is safe to run the command again.`,
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			changed := cmd.Flags().Changed
+			if unbound && (len(args) == 0 || verdict != "not_applied") {
+				return usagef("--unbound requires one KEY and --verdict not_applied")
+			}
 			if changed("from") {
 				file := &resolveFile{app: a, client: &client, bulk: all.bulk, path: from}
 				file.common = idem.SettleRequest{Reason: reason, Actor: actor, AllAttempts: allAttempts}
@@ -142,7 +149,7 @@ It is safe to run the command again.`,
 				}
 				return e
 			}
-			body := idem.SettleRequest{Verdict: verdict, Reason: reason, Actor: actor, ErrorCode: errorCode, Sure: sure, AllAttempts: allAttempts}
+			body := idem.SettleRequest{Verdict: verdict, Reason: reason, Actor: actor, ErrorCode: errorCode, Sure: sure, AllAttempts: allAttempts, Unbound: unbound}
 			if changed(responseFlag) {
 				var err error
 				if body.Response, err = a.jsonArgument("--response", response); err != nil {
@@ -170,6 +177,7 @@ It is safe to run the command again.`,
 	flags.StringVar(&response, responseFlag, "", "response to record with committed or failed: JSON, @FILE, or - for standard input")
 	flags.StringVar(&errorCode, codeFlag, "", "machine-readable code of the failure, with failed")
 	flags.BoolVar(&sure, "sure", false, "allow not_applied before the lease expires; confirms that no sent request can still take effect")
+	flags.BoolVar(&unbound, "unbound", false, "with not_applied: the next claim of the key may have another request")
 	addAllAttemptsFlag(cmd, &allAttempts)
 	flags.StringVar(&ask.url, "probe", "", "URL at which the service reports the key's outcome, instead of --verdict")
 	flags.StringVar(&ask.headerFile, "probe-header-file", "", "file with headers for the probe request, such as Authorization: Bearer TOKEN")

@@ -15,7 +15,8 @@ func (a *app) sweepCommand() *cobra.Command {
 		Use:   "sweep",
 		Short: "Delete records that are past their retention now",
 		Long: `Delete the records that are past their retention. The leader does this automatically;
-run it by hand to free room under a quota sooner. Uncertain keys are never deleted.`,
+run it by hand to free room under a quota sooner. Uncertain keys are never deleted,
+and neither are the keys of a namespace that keeps them for ever.`,
 		Example: "  onced sweep\n  onced sweep --limit 10000",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -41,12 +42,17 @@ run it by hand to free room under a quota sooner. Uncertain keys are never delet
 			}
 			var swept struct {
 				Removed int  `json:"removed"`
+				Kept    int  `json:"kept"`
 				More    bool `json:"more"`
 			}
 			if err := unmarshalReply(r, &swept); err != nil {
 				return err
 			}
-			table(a.stdout, "removed\t"+fmt.Sprint(swept.Removed))
+			lines := []string{"removed\t" + fmt.Sprint(swept.Removed)}
+			if swept.Kept > 0 {
+				lines = append(lines, "kept for ever\t"+fmt.Sprint(swept.Kept))
+			}
+			table(a.stdout, lines...)
 			if swept.More {
 				_, err = fmt.Fprintln(a.stderr, "there is more: repeat, or --limit N (at most 10000)")
 			}

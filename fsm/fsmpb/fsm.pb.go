@@ -602,7 +602,7 @@ type Command struct {
 	FormerKeys []string `protobuf:"bytes,34,rep,name=former_keys,json=formerKeys,proto3" json:"former_keys,omitempty"`
 	// When the key was created, if the key itself does not carry that.
 	KeyBornUs int64 `protobuf:"varint,35,opt,name=key_born_us,json=keyBornUs,proto3" json:"key_born_us,omitempty"`
-	// OP_RELEASE: the next claim may be for another request.
+	// OP_RELEASE, and OP_RESOLVE with not_applied: the next claim may be for another request.
 	Unbound bool `protobuf:"varint,36,opt,name=unbound,proto3" json:"unbound,omitempty"`
 	// OP_RESOLVE: not_applied is certain, although the lease still runs.
 	Sure bool `protobuf:"varint,37,opt,name=sure,proto3" json:"sure,omitempty"`
@@ -1325,6 +1325,7 @@ type PolicyPatch struct {
 	FingerprintWindowUs *int64                 `protobuf:"varint,13,opt,name=fingerprint_window_us,json=fingerprintWindowUs,proto3,oneof" json:"fingerprint_window_us,omitempty"`
 	Caller              *string                `protobuf:"bytes,14,opt,name=caller,proto3,oneof" json:"caller,omitempty"`
 	BirthLeadUs         *int64                 `protobuf:"varint,20,opt,name=birth_lead_us,json=birthLeadUs,proto3,oneof" json:"birth_lead_us,omitempty"`
+	KeepForever         *bool                  `protobuf:"varint,30,opt,name=keep_forever,json=keepForever,proto3,oneof" json:"keep_forever,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -1464,6 +1465,13 @@ func (x *PolicyPatch) GetBirthLeadUs() int64 {
 	return 0
 }
 
+func (x *PolicyPatch) GetKeepForever() bool {
+	if x != nil && x.KeepForever != nil {
+		return *x.KeepForever
+	}
+	return false
+}
+
 // Policy is a whole policy, as it is stored in a snapshot.
 type Policy struct {
 	state               protoimpl.MessageState `protogen:"open.v1"`
@@ -1482,6 +1490,7 @@ type Policy struct {
 	Caller              string                 `protobuf:"bytes,13,opt,name=caller,proto3" json:"caller,omitempty"`
 	// 0: 24 hours.
 	BirthLeadUs   int64 `protobuf:"varint,20,opt,name=birth_lead_us,json=birthLeadUs,proto3" json:"birth_lead_us,omitempty"`
+	KeepForever   bool  `protobuf:"varint,30,opt,name=keep_forever,json=keepForever,proto3" json:"keep_forever,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1612,6 +1621,13 @@ func (x *Policy) GetBirthLeadUs() int64 {
 		return x.BirthLeadUs
 	}
 	return 0
+}
+
+func (x *Policy) GetKeepForever() bool {
+	if x != nil {
+		return x.KeepForever
+	}
+	return false
 }
 
 // Node is what a node announces about itself through the log.
@@ -1975,7 +1991,9 @@ type Record struct {
 	// The id of the key that the response is encrypted under; 0: it is clear.
 	EncryptionKey uint64 `protobuf:"fixed64,100,opt,name=encryption_key,json=encryptionKey,proto3" json:"encryption_key,omitempty"`
 	// While pending: the key as the caller sent it.
-	SentKey       string `protobuf:"bytes,110,opt,name=sent_key,json=sentKey,proto3" json:"sent_key,omitempty"`
+	SentKey string `protobuf:"bytes,110,opt,name=sent_key,json=sentKey,proto3" json:"sent_key,omitempty"`
+	// A sweep has kept it for ever instead of removing it.
+	Kept          bool `protobuf:"varint,120,opt,name=kept,proto3" json:"kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2351,6 +2369,13 @@ func (x *Record) GetSentKey() string {
 		return x.SentKey
 	}
 	return ""
+}
+
+func (x *Record) GetKept() bool {
+	if x != nil {
+		return x.Kept
+	}
+	return false
 }
 
 // Effect is what the attempts of a claim with redrive_for_us share.
@@ -3427,8 +3452,10 @@ type Result struct {
 	More             bool           `protobuf:"varint,11,opt,name=more,proto3" json:"more,omitempty"`
 	// OP_SETTLE: how many outcomes were recorded, and the keys that were refused. The
 	// others had the same outcome already.
-	Recorded      uint32       `protobuf:"varint,20,opt,name=recorded,proto3" json:"recorded,omitempty"`
-	Unsettled     []*Unsettled `protobuf:"bytes,21,rep,name=unsettled,proto3" json:"unsettled,omitempty"`
+	Recorded  uint32       `protobuf:"varint,20,opt,name=recorded,proto3" json:"recorded,omitempty"`
+	Unsettled []*Unsettled `protobuf:"bytes,21,rep,name=unsettled,proto3" json:"unsettled,omitempty"`
+	// OP_SWEEP: records that were due, and are now kept for ever.
+	Kept          uint32 `protobuf:"varint,30,opt,name=kept,proto3" json:"kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3552,6 +3579,13 @@ func (x *Result) GetUnsettled() []*Unsettled {
 		return x.Unsettled
 	}
 	return nil
+}
+
+func (x *Result) GetKept() uint32 {
+	if x != nil {
+		return x.Kept
+	}
+	return 0
 }
 
 // Unsettled is a key of an OP_SETTLE whose outcome was not recorded.
@@ -3838,7 +3872,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x06Secret\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12\x1c\n" +
 	"\n" +
-	"ends_at_us\x18\x02 \x01(\x03R\bendsAtUs\"\xe6\x06\n" +
+	"ends_at_us\x18\x02 \x01(\x03R\bendsAtUs\"\x9f\a\n" +
 	"\vPolicyPatch\x12\x1b\n" +
 	"\x06preset\x18\x01 \x01(\tH\x00R\x06preset\x88\x01\x01\x12\x1a\n" +
 	"\x06ttl_us\x18\x02 \x01(\x03H\x01R\x05ttlUs\x88\x01\x01\x12&\n" +
@@ -3858,7 +3892,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\tmax_bytes\x18\f \x01(\x03H\vR\bmaxBytes\x88\x01\x01\x127\n" +
 	"\x15fingerprint_window_us\x18\r \x01(\x03H\fR\x13fingerprintWindowUs\x88\x01\x01\x12\x1b\n" +
 	"\x06caller\x18\x0e \x01(\tH\rR\x06caller\x88\x01\x01\x12'\n" +
-	"\rbirth_lead_us\x18\x14 \x01(\x03H\x0eR\vbirthLeadUs\x88\x01\x01B\t\n" +
+	"\rbirth_lead_us\x18\x14 \x01(\x03H\x0eR\vbirthLeadUs\x88\x01\x01\x12&\n" +
+	"\fkeep_forever\x18\x1e \x01(\bH\x0fR\vkeepForever\x88\x01\x01B\t\n" +
 	"\a_presetB\t\n" +
 	"\a_ttl_usB\x0f\n" +
 	"\r_retention_usB\v\n" +
@@ -3874,7 +3909,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"_max_bytesB\x18\n" +
 	"\x16_fingerprint_window_usB\t\n" +
 	"\a_callerB\x10\n" +
-	"\x0e_birth_lead_us\"\xfd\x03\n" +
+	"\x0e_birth_lead_usB\x0f\n" +
+	"\r_keep_forever\"\xa0\x04\n" +
 	"\x06Policy\x12\x15\n" +
 	"\x06ttl_us\x18\x01 \x01(\x03R\x05ttlUs\x12!\n" +
 	"\fretention_us\x18\x02 \x01(\x03R\vretentionUs\x12\x19\n" +
@@ -3892,7 +3928,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\tmax_bytes\x18\v \x01(\x03R\bmaxBytes\x122\n" +
 	"\x15fingerprint_window_us\x18\f \x01(\x03R\x13fingerprintWindowUs\x12\x16\n" +
 	"\x06caller\x18\r \x01(\tR\x06caller\x12\"\n" +
-	"\rbirth_lead_us\x18\x14 \x01(\x03R\vbirthLeadUs\"\x92\x01\n" +
+	"\rbirth_lead_us\x18\x14 \x01(\x03R\vbirthLeadUs\x12!\n" +
+	"\fkeep_forever\x18\x1e \x01(\bR\vkeepForever\"\x92\x01\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\binstance\x18\x02 \x01(\tR\binstance\x12!\n" +
@@ -3914,7 +3951,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x05ended\x18\x02 \x01(\tR\x05ended\x12\"\n" +
 	"\rclaimed_at_us\x18\x03 \x01(\x03R\vclaimedAtUs\x12-\n" +
 	"\x13lease_expires_at_us\x18\x04 \x01(\x03R\x10leaseExpiresAtUs\x12%\n" +
-	"\x0ecorrelation_id\x18\x05 \x01(\tR\rcorrelationId\"\xc7\r\n" +
+	"\x0ecorrelation_id\x18\x05 \x01(\tR\rcorrelationId\"\xdb\r\n" +
 	"\x06Record\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x1c\n" +
@@ -3971,7 +4008,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\vtraceparent\x18= \x01(\tR\vtraceparent\x12,\n" +
 	"\x06effect\x18F \x01(\v2\x14.onced.fsm.v1.EffectR\x06effect\x12%\n" +
 	"\x0eencryption_key\x18d \x01(\x06R\rencryptionKey\x12\x19\n" +
-	"\bsent_key\x18n \x01(\tR\asentKey\"\x88\x01\n" +
+	"\bsent_key\x18n \x01(\tR\asentKey\x12\x12\n" +
+	"\x04kept\x18x \x01(\bR\x04kept\"\x88\x01\n" +
 	"\x06Effect\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x17\n" +
 	"\afrom_us\x18\x02 \x01(\x03R\x06fromUs\x12\x19\n" +
@@ -4082,7 +4120,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\raudit_entries\x18\x05 \x01(\x04R\fauditEntries\x12\x16\n" +
 	"\x06sha256\x18\x06 \x01(\fR\x06sha256\x12\x1c\n" +
 	"\tresponses\x18\a \x01(\x04R\tresponses\x12 \n" +
-	"\vcredentials\x18\b \x01(\x04R\vcredentials\"\xd7\x03\n" +
+	"\vcredentials\x18\b \x01(\x04R\vcredentials\"\xeb\x03\n" +
 	"\x06Result\x12/\n" +
 	"\aoutcome\x18\x01 \x01(\x0e2\x15.onced.fsm.v1.OutcomeR\aoutcome\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x16\n" +
@@ -4097,7 +4135,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	" \x01(\rR\aremoved\x12\x12\n" +
 	"\x04more\x18\v \x01(\bR\x04more\x12\x1a\n" +
 	"\brecorded\x18\x14 \x01(\rR\brecorded\x125\n" +
-	"\tunsettled\x18\x15 \x03(\v2\x17.onced.fsm.v1.UnsettledR\tunsettled\"I\n" +
+	"\tunsettled\x18\x15 \x03(\v2\x17.onced.fsm.v1.UnsettledR\tunsettled\x12\x12\n" +
+	"\x04kept\x18\x1e \x01(\rR\x04kept\"I\n" +
 	"\tUnsettled\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x16\n" +

@@ -22,8 +22,22 @@ func (g *Generator) putNamespace(m *fsm.Machine, c *fsm.Command) {
 		FingerprintWindowUs: sometimes(g, g.duration()), BirthLeadUs: sometimes(g, g.duration()),
 		Caller: sometimes(g, pick(g, "", "none", "header:A", "header:B")),
 	}
+	g.keepForever(m, c)
 	if ns, ok := m.Namespace(c.Namespace); ok && g.oneIn(8) {
 		c.ExpectedVersion = ns.Version
+	}
+}
+
+// keepForever turns it on and off, and mostly without a contradiction. A kept key is never
+// granted again, so it leaves the busier namespace alone.
+func (g *Generator) keepForever(m *fsm.Machine, c *fsm.Command) {
+	if g.Level < 7 || c.Namespace == Namespaces(m)[0] {
+		return
+	}
+	keep := !g.oneIn(3)
+	c.Policy.KeepForever = rarely(g, 4, nil, &keep)
+	if keep && !g.oneIn(8) {
+		c.Policy.RerunOnExpired, c.Policy.RerunOnLeaseExpiry = new(false), new(false)
 	}
 }
 

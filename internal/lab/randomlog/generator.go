@@ -211,6 +211,7 @@ func (g *Generator) settle(m *fsm.Machine, c *fsm.Command) {
 	c.TtlUs, c.AllAttempts = rarely(g, 3, g.duration(), 0), g.oneIn(2)
 	if c.Op == fsmpb.Op_OP_RESOLVE {
 		c.Verdict, c.Sure = pick(g, s.Verdict, fsmpb.Verdict_VERDICT_NOT_APPLIED), g.oneIn(2)
+		c.Unbound = g.Level >= 7 && c.Verdict == fsmpb.Verdict_VERDICT_NOT_APPLIED && g.oneIn(2)
 	}
 }
 

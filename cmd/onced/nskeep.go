@@ -1,0 +1,170 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"fmt"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/httpapi"
+	"github.com/onced/onced/idem"
+)
+
+// keepsForever reports whether p has keepForever on.
+func keepsForever(p *idem.Policy) bool { return p.KeepForever != nil && *p.KeepForever }
+
+// retentionText says for how long a namespace keeps a verdict after the ttl.
+func retentionText(p *idem.Policy) string {
+	if keepsForever(p) {
+		return "forever"
+	}
+	return text(p.Retention)
+}
+
+// forgetsLine says when a namespace that does not keep its keys forgets one, and how to keep them.
+func forgetsLine(ns *idem.Namespace) string {
+	p := &ns.Policy
+	after, _ := idem.DurationOf(text(p.TTL)) // a node has formatted it
+	keep := "onced ns set " + ns.Name + " --keep-forever"
+	if text(p.OnExpired) == "rerun" {
+		keep += " --on-expired reject"
+	} else {
+		retention, _ := idem.DurationOf(text(p.Retention))
+		after += retention
+	}
+	if text(p.OnLeaseExpiry) == "rerun" {
+		keep += " --on-lease-expiry uncertain"
+	}
+	return "A key is forgotten " + idem.FormatDuration(after) + " after it is settled, and can then run again. To keep keys for ever: " + keep
+}
+
+// keepQuestion asks before keepForever makes something permanent that would otherwise end.
+type keepQuestion struct {
+	*app
+	client *apiClient
+	ns     *idem.Namespace // before the change; it has only its name if it is new
+	patch  *idem.Policy
+}
+
+// ask shows what becomes permanent. If there is anything, it returns an error unless the user
+// agrees, or has agreed with --yes.
+func (q *keepQuestion) ask(ctx context.Context, yes bool) error {
+	lines, err := q.recordLines(ctx)
+	if err != nil {
+		return err
+	}
+	lines = append(lines, q.quotaLines()...)
+	if len(lines) == 0 {
+		return nil
+	}
+	fmt.Fprintf(q.stderr, "If %s keeps its keys for ever:\n- %s\n", q.ns.Name, strings.Join(lines, "\n- "))
+	if yes {
+		return nil
+	}
+	fmt.Fprint(q.stderr, "Only deleting the namespace removes a kept key. Type yes to confirm: ")
+	line, _ := bufio.NewReader(q.stdin).ReadString('\n')
+	if !strings.HasSuffix(line, "\n") { // the input has ended, so the prompt's line is still open
+		fmt.Fprintln(q.stderr)
+	}
+	if typed := strings.ToLower(strings.TrimSpace(line)); typed == "yes" || typed == "y" {
+		return nil
+	}
+	return &exitError{exitUsage, "nothing has changed: --keep-forever was not confirmed", "to confirm it without a question, add --yes"}
+}
+
+// quotaLines names the quotas that the namespace has after the change.
+func (q *keepQuestion) quotaLines() (lines []string) {
+	before := q.ns.Policy
+	if q.patch.Preset != nil { // no preset has a quota
+		before = idem.Policy{}
+	}
+	for _, quota := range []struct {
+		name, flag string
+		limit      *int64
+	}{
+		{"maxRecords", "--max-records", cmp.Or(q.patch.MaxRecords, before.MaxRecords)},
+		{"maxBytes", "--max-bytes", cmp.Or(q.patch.MaxBytes, before.MaxBytes)},
+	} {
+		if quota.limit != nil && *quota.limit > 0 {
+			lines = append(lines, fmt.Sprintf("The quota %s %d never drains. Once it is reached, every new key is rejected until you raise %s.", quota.name, *quota.limit, quota.flag))
+		}
+	}
+	return lines
+}
+
+// recordLines names the failed keys and the former caller rules.
+func (q *keepQuestion) recordLines(ctx context.Context) (lines []string, err error) {
+	if q.ns.Version == 0 {
+		return nil, nil
+	}
+	var stats struct {
+		Namespaces map[string]httpapi.NamespaceStats `json:"namespaces"`
+	}
+	if err := q.get(ctx, "/v1/stats", &stats); err != nil {
+		return nil, err
+	}
+	counts, counted := stats.Namespaces[q.ns.Name]
+	_, cut := stats.Namespaces[fsm.OtherNamespaces]
+	if failed := counts.Failed + counts.ExpiredFailed; failed > 0 {
+		examples, err := q.someFailedKeys(ctx)
+		if err != nil {
+			return nil, err
+		}
+		lines = append(lines, "Failed keys stay failed, and can never be used again. There are now "+grouped(failed)+examples)
+	} else if !counted && cut {
+		lines = append(lines, "Failed keys stay failed, and can never be used again. The cluster has too many namespaces to count them.")
+	}
+	var formers []string
+	if counts.Bytes > 0 && q.patch.Caller != nil && callerRule(q.patch.Caller) != callerRule(q.ns.Policy.Caller) {
+		formers = append(formers, callerRule(q.ns.Policy.Caller))
+	}
+	for i := range q.ns.FormerCallers {
+		formers = append(formers, callerRule(&q.ns.FormerCallers[i]))
+	}
+	if len(formers) > 0 {
+		lines = append(lines, "These former caller rules never end, so gateways must go on applying them: "+strings.Join(formers, ", ")+".")
+	}
+	return lines, nil
+}
+
+// someFailedKeys returns the end of a sentence with the first few failed keys. It reads one
+// page of each status that they can have, so it may find none.
+func (q *keepQuestion) someFailedKeys(ctx context.Context) (string, error) {
+	var keys []string
+	for _, status := range []string{"failed", "expired"} {
+		var page idem.RecordList
+		query := url.Values{"status": {status}, "limit": {strconv.Itoa(largestPage)}}
+		if err := q.get(ctx, namespacePath(q.ns.Name, "records")+"?"+query.Encode(), &page); err != nil {
+			return "", err
+		}
+		for _, r := range page.Records {
+			if cmp.Or(r.Verdict, r.Status) == "failed" && len(keys) < shownKeys {
+				keys = append(keys, r.Key)
+			}
+		}
+	}
+	if len(keys) == 0 {
+		return ".", nil
+	}
+	return ", such as: " + strings.Join(keys, ", "), nil
+}
+
+func (q *keepQuestion) get(ctx context.Context, path string, into any) error {
+	r, err := q.client.do(ctx, q.app, "GET", path, nil, 0)
+	if err != nil {
+		return q.callError(err, called{verb: "ns set", namespace: q.ns.Name}, q.client.out)
+	}
+	return unmarshalReply(r, into)
+}
+
+// keptUntil says until when a record is kept, or returns "" for a pending one.
+func keptUntil(r *idem.Record) string {
+	if r.KeptForever {
+		return "for ever"
+	}
+	return r.RetainedUntil
+}
