@@ -273,6 +273,8 @@ func TestAPI(t *testing.T) { readPage(t, "docs/API.md") }
 
 func TestFirstImport(t *testing.T) { readPage(t, "docs/first-import.md") }
 
+func TestKeepForever(t *testing.T) { readPage(t, "docs/keep-forever.md") }
+
 // table gives the rows of the table that follows a comment which begins with
 // mark; each cell as the texts in it that are set as code.
 func table(t *testing.T, file, mark string) (rows [][][]string) {
