@@ -1,8 +1,11 @@
-// Command once charges a card once for each key, however often it is run:
+// Command once charges an order once, and lets another card pay it after a decline:
 //
 //	onced dev
-//	go run ./examples/once -key card-0001
-//	go run ./examples/once -key card-0001
+//	go run ./examples/once -key order-0001 -submission form-1 -card empty
+//	go run ./examples/once -key order-0001 -submission form-2
+//	go run ./examples/once -key order-0001 -submission form-2
+//
+// The key is remembered for 8 days, and for ever after: onced ns set default --keep-forever
 package main
 
 import (
@@ -18,7 +21,9 @@ import (
 )
 
 type order struct {
-	Amount int `json:"amount"`
+	Amount     int    `json:"amount"`
+	Card       string `json:"card,omitempty"`
+	Submission string `json:"submission,omitempty"`
 }
 
 type receipt struct {
@@ -27,9 +32,12 @@ type receipt struct {
 
 // charge stands for the call that must not happen twice.
 func charge(_ context.Context, o order) (receipt, error) {
+	if o.Card == "empty" {
+		// A decline is no outcome of the order: the key is free for any other request.
+		return receipt{}, client.Unbound(errors.New("the card is declined"))
+	}
 	if o.Amount <= 0 {
-		// Declined for good: this is recorded, and everybody who repeats the call gets
-		// it.
+		// No card can pay this order. That is recorded, and every repeat gets it.
 		return receipt{}, client.Failed("amount_invalid", errors.New("the amount must be above zero"))
 	}
 	return receipt{ChargeID: fmt.Sprintf("ch_%d", time.Now().UnixNano())}, nil
@@ -39,6 +47,8 @@ func main() {
 	endpoints := flag.String("endpoints", "", "nodes of the cluster, comma-separated (default $ONCED_ENDPOINTS)")
 	key := flag.String("key", "order-0001", "names the order")
 	amount := flag.Int("amount", 10, "what to charge")
+	card := flag.String("card", "", "the card; the card \"empty\" is declined")
+	submission := flag.String("submission", "", "the id of the payment form that the customer sent")
 	flag.Parse()
 
 	options := []client.Option{client.WithEnvironment()}
@@ -50,7 +60,7 @@ func main() {
 		log.Fatal(err)
 	}
 	defer c.Close()
-	o := order{*amount}
+	o := order{Amount: *amount, Card: *card, Submission: *submission}
 	out, err := client.Do(context.Background(), c, client.Call{Key: *key, Operation: "payments.charge", Request: o, Wait: 10 * time.Second},
 		func(ctx context.Context, a client.Attempt) (receipt, error) { return charge(ctx, o) })
 
@@ -58,8 +68,10 @@ func main() {
 	switch {
 	case err == nil:
 		fmt.Printf("%s replayed=%t\n", out.Value.ChargeID, out.Replayed)
+	case errors.Is(err, client.ErrNotStarted):
+		fmt.Println("not charged, try again:", err)
 	case errors.As(err, &failed):
-		fmt.Printf("declined: %s replayed=%t\n", failed.Code, failed.Replayed)
+		fmt.Printf("failed: %s replayed=%t\n", failed.Code, failed.Replayed)
 	case errors.Is(err, client.ErrUncertain), errors.Is(err, client.ErrUnrecorded):
 		fmt.Println("it may have been charged: look, then onced resolve", *key)
 	default:

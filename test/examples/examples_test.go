@@ -64,8 +64,12 @@ func TestExamples(t *testing.T) {
 		if got := run("-key", "order-0001", "-amount", "11"); !strings.Contains(got, "idempotency_key_conflict") {
 			t.Errorf("another amount: %q", got)
 		}
+		declined, paid := run("-key", "order-0003", "-submission", "form-1", "-card", "empty"), run("-key", "order-0003", "-submission", "form-2")
+		if !strings.Contains(declined, "the card is declined") || !strings.HasPrefix(paid, "ch_") {
+			t.Errorf("a decline: %q, then %q", declined, paid)
+		}
 		for _, want := range []string{"replayed=false", "replayed=true"} {
-			if got := run("-key", "order-0002", "-amount", "0"); got != "declined: amount_invalid "+want+"\n" {
+			if got := run("-key", "order-0002", "-amount", "0"); got != "failed: amount_invalid "+want+"\n" {
 				t.Errorf("%q", got)
 			}
 		}
