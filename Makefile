@@ -1,11 +1,9 @@
-# What people type. Nothing here needs more than Go, but for fuzz (bash),
-# mutants and release (bash and git) and generate (protoc 3.21 or newer).
+# What people type. Nothing here needs more than Go, but for lint and fuzz (bash),
+# race, mutants and release (bash and git) and generate (protoc 3.21 or newer).
 
 GO ?= go
 # The Go that go.mod names; GOTOOLCHAIN=local would ignore it.
 build: export GOTOOLCHAIN = $(shell sed -n 's/^toolchain //p' go.mod)
-# Where concurrency lives; the rest gains little under the race detector.
-RACE := ./idem ./fsm ./cluster ./httpapi ./client ./gateway
 
 # How long each fuzz target runs.
 FUZZTIME ?= 20s
@@ -30,12 +28,12 @@ test:
 	$(GO) test ./... && $(GO) test -C test -timeout 30m ./...
 
 race:
-	$(GO) test -race $(RACE)
+	STEPS=race .ci/run go
 
 lint:
-	$(GO) vet ./...
+	scripts/lint-go.sh vet
 	@bad=$$($(GO) tool gofumpt -l .) && test -z "$$bad" || { echo "not formatted, run: go tool gofumpt -w ."; echo "$$bad"; exit 1; }
-	$(GO) tool staticcheck ./...
+	scripts/lint-go.sh staticcheck
 
 smoke: ## three processes, the leader killed under load, a rolling restart
 	$(GO) test -C test ./e2e -count=1 -v -run '^(TestKillLeader|TestRollingRestart)$$'

@@ -121,8 +121,12 @@ require (
 	mvdan.cc/gofumpt v0.12.0 // indirect
 )
 
-// It has no Go, and ./... would warn of its links.
-ignore ./scripts
+ignore (
+	// Tools that the tests install there can have Go files.
+	./bin
+	// It has no Go, and ./... would warn of its links.
+	./scripts
+)
 
 tool (
 	golang.org/x/exp/cmd/apidiff

@@ -3,6 +3,7 @@
 # plane. It needs Linux, root, micromamba, iproute2, nftables and util-linux, and installs
 # the rest from conda-forge, once. Logs go to bin/kubernetes-logs.
 # Usage: deploy/test.sh [FLAGS OF go test]
+#        deploy/test.sh --chart     only the image and what the chart renders, without a control plane
 # Without ONCED_LONG=1 it runs the install and one failure, and builds one architecture.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -22,6 +23,10 @@ fi
 
 GOTOOLCHAIN=$(sed -n 's/^toolchain //p' go.mod)
 export GOTOOLCHAIN CGO_ENABLED=0 PATH=$tools/bin:$PATH:/usr/sbin
+if [ "${1:-}" = --chart ]; then
+	go test -C deploy -count 1 ./...
+	exec go test -C test/system -count 1 ./kubernetes -run "^($(sed -n 's/^func \(Test\w*\).*/\1/p' test/system/kubernetes/chart_test.go | paste -s -d '|'))\$"
+fi
 # The tests have no network, and their steps have time limits, so what they build is compiled here first.
 if [ "${ONCED_LONG:-}" = 1 ]; then
 	scripts/released.sh d58780a >/dev/null
@@ -33,8 +38,7 @@ else
 	export ARCHS
 fi
 for arch in "$(go env GOARCH)" ${ARCHS:-amd64 arm64}; do GOARCH=$arch go build -trimpath -o /dev/null ./cmd/onced; done
-go vet -C deploy ./...
-go vet -C test/system ./kubernetes/...
+go test -C test/system -c -o /dev/null ./kubernetes
 rm -rf bin/kubernetes-logs
 go test -C deploy -count 1 ./...
 go test -C test/system -count 1 -timeout 150m ./kubernetes/... "$@"

@@ -15,11 +15,12 @@
 #   scripts/chaos.sh brief       the same, except commands, in a third of the time
 #   scripts/chaos.sh matrix      about ten minutes: one node stays sick, in every way, and
 #                                writes must go on; as root; PARALLEL (6) cells at once
-#   scripts/chaos.sh matrix-ci   a minute: three of those cells, chosen by the seed
+#   scripts/chaos.sh matrix-ci   a minute: three of those cells: the leader's reads, syncs and port
 #   scripts/chaos.sh matrix-compare  four minutes: a sick leader in onced and in etcd, in
 #                                one table; as root; ETCD names the program, or PATH has it
 #   scripts/chaos.sh surge       90 s of kills, pauses and rolling restarts, under 400 orders
 #                                a second from 100 clients and 4 gateways; as root
+#   scripts/chaos.sh surge-ci    the same with each fault once
 #   scripts/chaos.sh matrix-surge  30 minutes: the leader's cells under 200 such orders a
 #                                second; as root; PARALLEL (1) at once, with two cores for each
 #   scripts/chaos.sh archive     three minutes of archiving to S3 under faults, with an upgrade;
@@ -31,6 +32,7 @@
 #                                GUARDS=gateway,python,typescript,orm,java chooses tiers
 #   scripts/chaos.sh path-compare  the same with onced, Redis and etcd, in one table
 #   scripts/chaos.sh path-ci     the tests of path, a broken guard, and a shorter run
+#   scripts/chaos.sh path-brief  the tests of path, an upgrade, and a kill in every tier
 #   scripts/chaos.sh long        two hours and at least 1,000 faults; as root. PART chooses some of
 #                                its parts: orders, links, archive, path, machine, surge, matrix;
 #                                the first four need no root
@@ -45,7 +47,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 mode=${1:-quick}
 seed=${SEED:-$RANDOM}
-case $mode in path | path-compare | path-ci) SEED=$seed exec test/system/path/run.sh "$@" ;; esac
+case $mode in path | path-compare | path-ci | path-brief) SEED=$seed exec test/system/path/run.sh "$@" ;; esac
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 root=false
@@ -182,6 +184,10 @@ surge)
 	$root || { echo "chaos: limiting the nodes needs root" >&2 && exit 2; }
 	surge surge 60s 6 "${@:2}"
 	;;
+surge-ci)
+	$root || { echo "chaos: limiting the nodes needs root" >&2 && exit 2; }
+	surge surge-ci 1s 3
+	;;
 archive) archive archive 3m "$archive_faults" 16 "${@:2}" ;;
 archive-ci) archive archive-ci 1s kill,join 10 --clients 16 "${@:2}" ;;
 matrix-surge)
@@ -190,7 +196,10 @@ matrix-surge)
 	if [ $# -eq 0 ] || [[ $1 == -* ]]; then set -- '*/*/leader' "$@"; fi
 	PARALLEL=${PARALLEL:-1} matrix --surge 200 --cores 0.4 "$@"
 	;;
-matrix-ci) if $root; then matrix --sample 3; else echo "=== matrix: skipped, it needs root"; fi ;;
+matrix-ci)
+	$root || { echo "chaos: the matrix needs root" >&2 && exit 2; }
+	matrix reads/hanging/leader syncs/slow/leader peer-port/hanging/leader
+	;;
 matrix-compare)
 	$root || { echo "chaos: the comparison needs root" >&2 && exit 2; }
 	need_root_tools

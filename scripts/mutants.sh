@@ -4,7 +4,7 @@
 # a mutant that does not apply or does not build.
 # Usage: scripts/mutants.sh [--list] [NAME...]
 #        scripts/mutants.sh --build FILE NAME     builds onced with one mutant
-# PART=1/4 runs every fourth mutant, starting with the first.
+#        scripts/mutants.sh --apply               only checks that each patch applies
 #
 # A mutant is a patch, PACKAGE/testdata/mutants/NAME.patch. The lines above the diff say
 # what the product does without the safeguard, and which tests of PACKAGE must notice:
@@ -52,10 +52,10 @@ if [ "${1:-}" = --build ]; then
 	exit
 fi
 
-list=
+list= only_apply=
 if [ "${1:-}" = --list ]; then list=yes && shift; fi
-began=$SECONDS total=0 caught=0 seen=0
-part=${PART:-0/1}
+if [ "${1:-}" = --apply ]; then only_apply=yes && shift; fi
+began=$SECONDS total=0 caught=0 applied=0
 while read -r patch; do
 	name=$(basename "$patch" .patch)
 	if [ $# -gt 0 ]; then
@@ -68,14 +68,10 @@ while read -r patch; do
 		printf '%-15s %-17s %-26s %s\n' "$name" "$package" "$tests" "$what"
 		continue
 	fi
-	# Apply every patch, whatever the part, so that changed code is noticed at once.
-	if ! patched; then
-		total=$((total + 1))
-		continue
-	fi
-	seen=$((seen + 1))
-	[ $((seen % ${part#*/})) -eq "${part%/*}" ] || continue
 	total=$((total + 1))
+	patched || continue
+	applied=$((applied + 1))
+	[ -z "$only_apply" ] || continue
 	since=$SECONDS
 	# Most of the time goes into compiling, so the package is not optimised.
 	if ! go test -overlay "$tmp/overlay" -vet=off -gcflags='-N -l -dwarf=false' -ldflags='-s -w' -c -o "$tmp/test" "$package" >"$log" 2>&1; then
@@ -97,5 +93,10 @@ while read -r patch; do
 	echo "$name: caught by $by in $((SECONDS - since)) s ($what)"
 done < <(find . -path ./bin -prune -o -path '*/testdata/mutants/*.patch' -print | LC_ALL=C sort)
 [ -z "$list" ] || exit 0
+if [ -n "$only_apply" ]; then
+	echo "$applied of $total mutants apply"
+	[ "$total" -gt 0 ] && [ "$applied" -eq "$total" ]
+	exit
+fi
 echo "$caught of $total mutants caught in $((SECONDS - began)) s"
 [ "$total" -gt 0 ] && [ "$caught" -eq "$total" ]

@@ -14,6 +14,12 @@ fail() {
 	exit 1
 }
 
+# apt fails if another one is updating its lists, so callers of this script queue.
+lock_apt() {
+	exec 8<"${BASH_SOURCE[0]}"
+	flock 8
+}
+
 install() {
 	local pair missing=()
 	for pair; do
@@ -23,8 +29,9 @@ install() {
 	if [ "$EUID" -ne 0 ] || ! command -v apt-get >/dev/null; then
 		fail "programs are missing. On Debian, run as root: apt-get install ${missing[*]}"
 	fi
+	lock_apt
 	apt-get update -qq >&2
-	DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=300 install -y -qq "${missing[@]}" >/dev/null
+	DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=300 install -y -qq "${missing[@]}" >/dev/null 8<&-
 }
 
 unpack() {
@@ -34,6 +41,7 @@ unpack() {
 	flock 9
 	if [ ! -e "$folder/complete" ]; then
 		command -v apt-get >/dev/null || fail "install what Debian calls $1, and put it on the PATH"
+		lock_apt
 		rm -rf "$folder"
 		mkdir "$folder"
 		cd "$folder"

@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
-# Runs all of .ci/run at full length, which takes about an hour and a half on two
-# processors, and then scripts/chaos.sh soak for SOAK_MINUTES (60). Both include the run that
-# restores from the archive. Run it before a release, and after changes to storage or consensus.
+# Runs .ci/run soak, which takes hours, and then scripts/chaos.sh soak for SOAK_MINUTES (60).
+# Run it before a release, and after changes to storage or consensus.
 set -eu
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 .ci/run soak

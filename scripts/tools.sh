@@ -20,6 +20,9 @@ node/generators) pins=test/generators/package.json ;;
 	;;
 esac
 folder=${ONCED_TOOLS:-$PWD/bin/tools}/$1${2:+-$2}
+mkdir -p "$(dirname "$folder")"
+exec 9>"$folder.lock"
+flock 9
 if ! cmp -s "$pins" "$folder/installed"; then
 	rm -rf "$folder"
 	mkdir -p "$folder"
@@ -29,7 +32,6 @@ if ! cmp -s "$pins" "$folder/installed"; then
 	else
 		cp "$pins" "$folder"
 		npm install --prefix "$folder" --loglevel error --no-audit --no-fund --ignore-scripts
-		find "$folder" -name '*.go' -delete # ./... would take them for ours
 	fi >&2
 	cp "$pins" "$folder/installed"
 fi

@@ -27,5 +27,4 @@ classpath() {
 classpath boot3 test-compile
 classpath boot4 compile -Pboot4
 
-go vet -C test/system/tx ./...
 go test -C test/system/tx -count=1 -parallel 2 -timeout 40m . "$@"

@@ -1,18 +1,29 @@
 # The lane clients of .ci/run: the clients and guards of all languages, and the programs of
 # earlier releases.
 
-step "runtimes" scripts/packages.sh install curl=curl python3=python3-venv node=nodejs npm=npm
-step "lint" scripts/lint.sh
+downloads() {
+	scripts/packages.sh install curl=curl python3=python3-venv node=nodejs npm=npm
+	DEBIAN="redis-server ruby nginx haproxy caddy" scripts/frameworks.sh current true
+	DEBIAN=pgbouncer scripts/frameworks.sh orms true
+	scripts/tools.sh python
+	scripts/tools.sh node
+	scripts/java.sh with scripts/kafka.sh --jars
+}
+
+first "downloads" downloads
+aside "lint" scripts/lint.sh
+await "downloads"
 step "clients" env KEYS="$(length 2000 10000)" scripts/clients.sh
-in_turn 2 "transactions" env ONCED_LONG="$(length 0 1)" scripts/transactions.sh
 step "java" env ONCED_LONG="$(length 0 1)" scripts/java.sh
-in_turn 3 "spring kafka" env ONCED_LONG="$(length 0 1)" scripts/spring-kafka.sh 3.5 4
-in_turn 0 "conformance" scripts/conformance.sh
-in_turn 2 "generators" scripts/generators.sh
+step "transactions" env ONCED_LONG="$(length 0 1)" scripts/transactions.sh
+step "spring kafka" env ONCED_LONG="$(length 0 1)" scripts/spring-kafka.sh 3.5
+step "conformance" scripts/conformance.sh
 step "compatibility" env SOME="$(length 1 0)" scripts/compat.sh
-in_turn 3 "installs" scripts/installs.sh
+step "installs" scripts/installs.sh
 if $soak; then
+	step "spring kafka on boot 4" env ONCED_LONG=1 scripts/spring-kafka.sh 4
 	step "kafka example" scripts/spring-kafka.sh example
+	step "generators" scripts/generators.sh
 	step "all pairs of guards" env ONCED_LONG=1 scripts/conformance.sh
 	step "oldest frameworks" env SET=oldest sh -c 'scripts/clients.sh && scripts/conformance.sh guards'
 fi

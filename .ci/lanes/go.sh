@@ -1,7 +1,7 @@
 # The lane go of .ci/run: the linters and the tests of the Go modules.
 
-# The tutorial is told with curl, and strangers at a port come with openssl. An outage is settled with
-# nginx and sqlite3. The others make faults, as root.
+# The tutorial is told with curl, and unauthenticated peers come with openssl. An outage is
+# settled from nginx's log. The others make faults, as root.
 packages() {
 	scripts/packages.sh install curl=curl openssl=openssl gcc=gcc nginx=nginx-light sqlite3=sqlite3
 	[ "$EUID" -ne 0 ] || scripts/packages.sh install ip=iproute2 nft=nftables nsenter=util-linux mkfs.ext4=e2fsprogs xfs_io=xfsprogs strace=strace
@@ -20,9 +20,17 @@ build() {
 	}
 }
 
+# The tests would build these themselves, while others wait for an election.
+releases() {
+	scripts/released.sh e7d9c7e
+	scripts/released.sh 946f7a5
+	scripts/released.sh "$(test/compat/releases.sh | tail -n 1)"
+	tools/migrate/build.sh
+}
+
 formatted() {
 	local bad
-	bad=$(go tool gofumpt -l .)
+	bad=$(git ls-tree -d --name-only HEAD | xargs go tool gofumpt -l) # not the releases in bin
 	if [ -n "$bad" ]; then
 		echo "not formatted, run: go tool gofumpt -w ."
 		echo "$bad"
@@ -30,87 +38,50 @@ formatted() {
 	fi
 }
 
-# reported LOG COMMAND...: runs a verbose go test, and prints its result.
-reported() {
-	local log=$1
-	shift
-	"$@" >"$log" 2>&1 || {
-		awk -f .ci/failures.awk "$log" | tail -n 300
-		return 1
-	}
-	grep -E '^(ok|FAIL|\?)' "$log" || true
-	echo "$(grep -c -E '^\s*--- PASS' "$log") tests passed, $(grep -c -E '^\s*--- SKIP' "$log" || true) skipped"
+# The command that the README tells a new user to type.
+readme_tests() {
+	local command
+	command=$(grep -m 1 '^go test ' README.md)
+	echo "$command"
+	bash -c "$command"
 }
 
-# skipped LOG: prints the tests that were skipped without a reason in .ci/skips.
-skipped() { grep -E '^\s*--- SKIP' "$1" | grep -v -F -f .ci/skips | awk '{ sub("/.*", "", $3); print $3 }' | sort -u; }
-
-# Runs what the step test has skipped, except the tests in .ci/slow; the soak runs every test.
 # Packages go one after the other: what runs real processes wants the cores alone.
 long_tests() {
-	local wanted=. left
-	if ! $soak; then
-		[ -f "$work/test.log" ] || { echo "the step test must run first" >&2 && return 1; }
-		wanted="^($(skipped "$work/test.log" | grep -v -x -F -f .ci/slow | paste -s -d '|'))\$"
-	fi
-	reported "$work/long.log" env ONCED_LONG=1 SOME="$(length 1 0)" go test -p 1 -v -timeout "$(length 25m 60m)" -run "$wanted" ./...
-	left=$(skipped "$work/long.log")
-	if [ -n "$left" ] && [ "$EUID" -eq 0 ]; then
-		echo "skipped without a reason in .ci/skips:"
-		echo "$left"
-		return 1
-	fi
+	go test -tags long -p 1 -timeout 60m ./...
+	go test -C test -tags long -p 1 -timeout 120m ./...
 }
 
-# Compiles on all processors first: -p 1 would limit that too. The tests of the package cluster take
-# longest, so a commit gets a third of them.
+# Every package of the product, except those that TestPurity keeps free of goroutines. The
+# soak takes them too.
 race() {
-	local packages=(./idem ./fsm ./cluster/internal/transport ./httpapi/... ./internal/apicall ./internal/handshake ./gateway/internal/upstream ./client ./gateway) share
-	export CGO_ENABLED=1
-	go test -race -run '^$' "${packages[@]}"
-	go test -p 1 -short -race -timeout 20m "${packages[@]}"
-	go test -race -c -o "$work/race" ./cluster
-	cd cluster
-	share=$("$work/race" -test.list '^(Test|Fuzz)' | awk -v turn="$turn" -v parts="$(length 3 1)" '(NR + turn) % parts == 0' | paste -s -d '|')
-	[ -n "$share" ]
-	"$work/race" -test.short -test.timeout 20m -test.run "^($share)\$"
+	local packages
+	mapfile -t packages < <(go list ./... | grep -v -E "$(length '/(idem|fsm|health|tools)(/|$)' '/tools/')")
+	CGO_ENABLED=1 go test -race "-short=$(length true false)" -timeout 60m "${packages[@]}"
 }
 
-benchmark() {
-	local staticcheck
-	staticcheck=$(go tool -n staticcheck)
-	cd tools/bench
-	go vet ./...
-	"$staticcheck" ./...
-	go test "-short=$(length true false)" ./...
-}
-
-grpc() {
-	go vet -C test/system ./grpc/...
-	go test -C test/system ./grpc/...
-}
-
-# Each platform compiles everything again, so a commit gets the one that differs in both
-# system and processor.
+# Each platform compiles everything again.
 other_platforms() {
-	local platform module
-	for platform in darwin/arm64 $(length '' 'darwin/amd64 linux/arm64'); do
-		for module in . deploy tools/bench test/system; do
-			GOOS=${platform%/*} GOARCH=${platform#*/} go vet -C "$module" ./...
-		done
+	local platform
+	for platform in darwin/arm64 darwin/amd64 linux/arm64; do
+		GOOS=${platform%/*} GOARCH=${platform#*/} scripts/lint-go.sh vet
 	done
 }
 
+first "s3 server" scripts/seaweedfs.sh
+aside "gofumpt" formatted
+aside "vet" scripts/lint-go.sh vet
+aside "staticcheck" scripts/lint-go.sh staticcheck
 step "packages" packages
-step "s3 server" scripts/seaweedfs.sh
 step "build" build
-step "vet" go vet ./...
-in_turn 0 "other platforms" other_platforms
-step "gofumpt" formatted
-step "staticcheck" go tool staticcheck ./...
-step "test" reported "$work/test.log" go test ./... -v
-step "long tests" long_tests
-in_turn 1 "race" race
-step "benchmark" benchmark
-in_turn 0 "grpc" grpc
-if $soak; then step "fuzz" scripts/fuzz.sh 20s; fi
+step "releases" releases
+await "s3 server"
+step "test" readme_tests
+step "race" race
+step "grpc" go test -C test/system ./grpc/...
+if $soak; then
+	step "long tests" long_tests
+	step "other platforms" other_platforms
+	step "benchmark" go test -C tools/bench ./...
+	step "fuzz" scripts/fuzz.sh 20s
+fi

@@ -1,10 +1,13 @@
-# One job for each lane of .ci/run. This file is checked with actionlint, and has not run on GitHub yet.
+# One job for each lane of .ci/run: the gate for each commit, and the soak at night.
+# This file is checked with actionlint, and has not run on GitHub yet.
 name: CI
 
 on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 1 * * *"
 
 permissions:
   contents: read
@@ -13,7 +16,7 @@ jobs:
   lane:
     name: ${{ matrix.lane }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: ${{ github.event_name == 'schedule' && 360 || 60 }}
     strategy:
       fail-fast: false
       matrix:
@@ -31,11 +34,11 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 20
-      - if: matrix.lane != 'clients'
-        uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v2
       # As root, because the lanes install packages and make network namespaces.
       - env:
           LANE: ${{ matrix.lane }}
+          SOAK: ${{ github.event_name == 'schedule' && 'soak' || '' }}
         run: |
           sudo git config --system safe.directory '*'
-          sudo env "PATH=$PATH" STEPS='.*' .ci/run "$LANE"
+          sudo env "PATH=$PATH" .ci/run ${SOAK:+"$SOAK"} "$LANE"

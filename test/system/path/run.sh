@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The modes path, path-compare and path-ci of scripts/chaos.sh: gets their programs, and
+# The modes path, path-compare, path-ci and path-brief of scripts/chaos.sh: gets their programs, and
 # runs them.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
@@ -43,9 +43,12 @@ path-compare)
 	etcd=$(scripts/etcd.sh)
 	GUARDS=gateway PATH=$PATH:${etcd%/*} DEBIAN="nginx redis-server" run "$@"
 	;;
+path-brief)
+	go test -C test/system/path .
+	run path --for 0s --outage 0s --faults kill,hangup
+	;;
 path-ci)
-	staticcheck=$(go tool -n staticcheck)
-	(cd test/system/path && go vet . && "$staticcheck" . && go test .)
+	go test -C test/system/path .
 	chmod 711 "$work" # the failed run leaves its folder here
 	TMPDIR=$work MUTANT=cutisunsent GUARDS=gateway run path --for 0s --outage 0s --rate 40 --rounds 5 --faults reset:service >"$work/mutant" || true
 	if ! grep -q '^FAIL .* double=[1-9]' "$work/mutant"; then

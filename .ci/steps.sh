@@ -1,0 +1,143 @@
+# Runs the steps of .ci/run. The lanes declare them, each as NAME COMMAND...
+#
+#   step    runs when the step before it has ended.
+#   beside  runs together with the next step. It is for a step that mostly waits.
+#   first   runs in a second queue, from the start. It is for downloads.
+#   aside   follows in that queue at the lowest priority, so it takes only processor time that
+#           the steps leave. It is for linters, and never for anything with a timeout.
+#
+# await NAME holds the later steps back until that download has ended.
+
+work=$(mktemp -d)
+names=() kinds=() commands=() running=()
+trap 'end_steps; rm -rf "$work"' EXIT
+trap 'exit 130' INT TERM HUP
+
+declare_step() { # KIND NAME COMMAND...
+	[[ $2 =~ ^(${STEPS:-.*})$ ]] || return 0
+	kinds+=("$1")
+	names+=("$2")
+	commands+=("$(printf '%q ' "${@:3}")")
+}
+step() { declare_step step "$@"; }
+beside() { declare_step beside "$@"; }
+aside() { declare_step aside "$@"; }
+first() { declare_step first "$@"; }
+await() { declare_step await "$1"; }
+
+end_steps() {
+	local pid
+	for pid in "${running[@]}"; do kill -TERM -- "-$pid" 2>/dev/null || true; done
+	wait
+}
+
+# in_background COMMAND...: starts it in a process group of its own, so that all of it can be ended.
+in_background() {
+	set -m
+	"$@" </dev/null &
+	set +m
+	running+=($!)
+}
+
+# perform INDEX: runs a step, and writes its exit code, seconds and processor seconds to a file.
+perform() {
+	local began=$SECONDS code=0 processor
+	(
+		trap - EXIT
+		eval "${commands[$1]}"
+	) & # as a condition, it would ignore set -e
+	wait $! || code=$?
+	times >"$work/$1.times"
+	processor=$(awk -F '[ms ]+' 'END { printf "%.0f", 60 * ($1 + $3) + $2 + $4 }' "$work/$1.times")
+	echo "$code $((SECONDS - began)) $processor" >"$work/$1.part"
+	mv "$work/$1.part" "$work/$1.result"
+}
+
+perform_quietly() { perform "$1" >"$work/$1.log" 2>&1; }
+
+perform_asides() {
+	local kind i
+	for kind in first aside; do
+		if [ "$kind" = aside ]; then renice -n 19 -p "$BASHPID" >/dev/null; fi
+		for i in "${!names[@]}"; do
+			[ "${kinds[i]}" = "$kind" ] || continue
+			perform_quietly "$i" &
+			wait $!
+		done
+	done
+}
+
+# report: prints the verdict of each step that has ended since the last call.
+report() {
+	local i code seconds
+	for i in "${!names[@]}"; do
+		[[ -f $work/$i.result && ! -f $work/$i.reported ]] || continue
+		touch "$work/$i.reported"
+		if [ -s "$work/$i.log" ]; then echo "=== ${names[i]}" && cat "$work/$i.log"; fi
+		read -r code seconds _ <"$work/$i.result"
+		if [ "$code" -eq 0 ]; then
+			echo "=== ${names[i]}: ok, $seconds s"
+			continue
+		fi
+		echo "=== ${names[i]}: FAILED after $seconds s"
+		failed+=("${names[i]}")
+	done
+	[[ ${#failed[@]} -eq 0 || ${KEEP_GOING:-} = 1 ]] || conclude
+}
+
+await_step() { # NAME
+	local i
+	for i in "${!names[@]}"; do
+		[[ ${kinds[i]} != await && ${names[i]} = "$1" ]] || continue
+		until [ -f "$work/$i.result" ]; do
+			kill -0 "$asides" 2>/dev/null || [ -f "$work/$i.result" ] || { echo "ci: $1 was ended" >&2 && exit 1; }
+			sleep 0.5
+		done
+	done
+}
+
+# conclude: prints the table, and ends the run. A step without a result fails it.
+conclude() {
+	local i code seconds processor verdict passed=true
+	printf '\n%-24s %-7s %-8s %8s %12s\n' name runs result seconds 'processor s'
+	for i in "${!names[@]}"; do
+		[ "${kinds[i]}" != await ] || continue
+		verdict='not run' seconds=- processor=-
+		if [ -f "$work/$i.result" ]; then
+			read -r code seconds processor <"$work/$i.result"
+			if [ "$code" -eq 0 ]; then verdict=ok; else verdict=FAILED; fi
+		fi
+		[ "$verdict" = ok ] || passed=false
+		printf '%-24s %-7s %-8s %8s %12s\n' "${names[i]}" "${kinds[i]}" "$verdict" "$seconds" "$processor"
+	done
+	$passed || { echo "=== FAILED after $SECONDS s, with SEED=$SEED" && exit 1; }
+	echo "=== all ok, $SECONDS s"
+	exit 0
+}
+
+run_steps() {
+	local i asides failed=() together=()
+	[ ${#names[@]} -gt 0 ] || { echo "ci: no step of these lanes is named ${STEPS:-}" >&2 && exit 2; }
+	in_background perform_asides
+	asides=$!
+	for i in "${!names[@]}"; do
+		case ${kinds[i]} in
+		await) await_step "${names[i]}" ;;
+		beside)
+			in_background perform_quietly "$i"
+			together+=($!)
+			;;
+		step)
+			echo "=== ${names[i]}"
+			in_background perform "$i"
+			wait $! "${together[@]}" || true
+			together=()
+			running=("$asides")
+			;;
+		esac
+		report
+	done
+	wait
+	report
+	conclude
+}

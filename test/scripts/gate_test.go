@@ -1,0 +1,70 @@
+package scripts_test
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/onced/onced/internal/lab/nodetest"
+)
+
+// runSteps runs a lane with the runner of .ci/run, in an empty folder.
+func runSteps(t *testing.T, lane string, env ...string) (out string, passed bool) {
+	t.Helper()
+	nodetest.NeedPrograms(t, "bash", "renice")
+	runner, err := filepath.Abs("../../.ci/steps.sh")
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.Command("bash", "-eu", "-c", `. "$0"`+"\n"+lane+"\nrun_steps", runner)
+	cmd.Dir = t.TempDir()
+	cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "SEED=1"}, env...)
+	printed, err := cmd.CombinedOutput()
+	return string(printed), err == nil
+}
+
+func TestTheGateFailsWithAnyKindOfStep(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"step", "beside", "first", "aside"} {
+		lane := "broken() { echo the cause; false; echo unreachable; }\n" + kind + " broken broken\nstep later true"
+		out, passed := runSteps(t, lane, "KEEP_GOING=1")
+		table := regexp.MustCompile(`(?m)^broken +` + kind + ` +FAILED .*\nlater +step +ok `)
+		if passed || !table.MatchString(out) || !strings.Contains(out, "the cause") || strings.Contains(out, "unreachable") {
+			t.Errorf("a failed %s: passed is %t\n%s", kind, passed, out)
+		}
+	}
+}
+
+func TestTheGateStopsAtAFailure(t *testing.T) {
+	t.Parallel()
+	out, passed := runSteps(t, "aside endless sleep 1000\nstep broken false\nstep later true")
+	if passed || !regexp.MustCompile(`(?m)^later +step +not run `).MatchString(out) {
+		t.Errorf("passed is %t\n%s", passed, out)
+	}
+}
+
+// The pipe blocks each of its two steps until the other one runs.
+func TestTheGateKeepsTheOrderOfItsSteps(t *testing.T) {
+	t.Parallel()
+	out, passed := runSteps(t, `mkfifo pipe
+aside lint test -f downloaded
+first download touch downloaded
+await download
+step use test -f downloaded
+beside writer sh -c 'echo >pipe && touch written'
+step reader cat pipe
+step after test -f written`)
+	if !passed || strings.Count(out, ": ok, ") != 6 {
+		t.Errorf("passed is %t\n%s", passed, out)
+	}
+}
+
+func TestTheGateRefusesAnUnknownStep(t *testing.T) {
+	t.Parallel()
+	if out, passed := runSteps(t, "step race true", "STEPS=rice"); passed || !strings.Contains(out, "rice") {
+		t.Errorf("passed is %t\n%s", passed, out)
+	}
+}
