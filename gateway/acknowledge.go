@@ -42,7 +42,7 @@ func (u *run) withhold(outcome string) {
 }
 
 func (u *run) unacknowledged(why string, args ...any) *idem.Error {
-	u.g.log.Warn("a webhook is not acknowledged", append([]any{
+	u.log().Warn("a webhook is not acknowledged", append([]any{
 		"rule", u.rule.Name, "namespace", u.ns.Namespace(), "key", digest(u.call.Key), "correlation", u.call.CorrelationID, "cause", why,
 	}, args...)...)
 	return &idem.Error{Code: CodeNotAcknowledged, Detail: why, Key: u.call.Key}

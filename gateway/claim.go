@@ -191,7 +191,7 @@ func (c *claim) logRefusal(why string, cause error) {
 	if errors.Is(cause, client.ErrWrongCluster) {
 		why = "an endpoint belongs to another cluster"
 	}
-	c.g.log.Warn("refused: "+why, "rule", c.rule.Name, "cause", cause)
+	c.g.logOf(c.in.r).Warn("refused: "+why, "rule", c.rule.Name, "cause", cause)
 }
 
 // named is a key as it is called under one caller rule, with the hash that decides who

@@ -69,7 +69,7 @@ func (u *run) warnDoubt(namespace string) {
 	}
 	facts := []any{"rule", u.rule.Name, "namespace", namespace, "key", digest(u.key), "correlation", u.call.CorrelationID, "cause", cause}
 	if u.redrivable {
-		u.g.log.Info("a key is uncertain, and its caller's retry can settle it", append(facts, "until", u.handling.attempt.RedriveUntil)...)
+		u.log().Info("a key is uncertain, and its caller's retry can settle it", append(facts, "until", u.handling.attempt.RedriveUntil)...)
 		return
 	}
 	facts = append(facts, "next", "onced uncertain -n "+namespace+" -o json shows the key with this correlationId; "+
@@ -78,7 +78,7 @@ func (u *run) warnDoubt(namespace string) {
 		facts = append(facts, "setting", "if the service responds with 409 only when it refuses a request for good and without effect, "+
 			"and never to a repeat of a request that has run or is running, set "+u.statusSetting(http.StatusConflict, Fail))
 	}
-	u.g.log.Warn("a key is uncertain: its request may have had its effect, and will not run again until the key is resolved", facts...)
+	u.log().Warn("a key is uncertain: its request may have had its effect, and will not run again until the key is resolved", facts...)
 }
 
 // ordinaryConflict reports whether a key is uncertain only because nothing says what the service's

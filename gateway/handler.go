@@ -85,7 +85,7 @@ func (u *run) handle(r *http.Request) {
 	defer func() {
 		if v := recover(); v != nil {
 			if h.thrown = v; v != http.ErrAbortHandler {
-				u.g.log.Error("the handler panicked", "rule", u.rule.Name, "panic", v, "stack", string(debug.Stack()))
+				u.log().Error("the handler panicked", "rule", u.rule.Name, "panic", v, "stack", string(debug.Stack()))
 			}
 		}
 	}()

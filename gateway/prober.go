@@ -238,7 +238,7 @@ func (p *prober) settle(ctx context.Context, q *pursuit, ns *namespace, rules *r
 			if rec != nil {
 				correlation = rec.CorrelationID
 			}
-			p.g.log.Warn("a key stays uncertain for now: the probe keeps retrying, and an operator can resolve it sooner",
+			p.g.logOfRecord(rec).Warn("a key stays uncertain for now: the probe keeps retrying, and an operator can resolve it sooner",
 				"rule", rule.Name, "namespace", ns.Namespace(), "key", digest(key), "correlation", correlation, "cause", err)
 		}
 		q.awaited = q.awaited && pause < probePatience

@@ -94,7 +94,7 @@ func (g *Guard) warnOfProxy(res *http.Response) bool {
 func (g *Guard) upstreamFailed(w http.ResponseWriter, r *http.Request, err error) {
 	if f := upstream.CallOf(r.Context()); f != nil {
 		if f.Failed = err; upstream.Unsent(err) {
-			g.log.Warn("the upstream is unreachable; the request was not sent", "rule", ruleOf(r).Name, "cause", err)
+			g.logOf(r).Warn("the upstream is unreachable; the request was not sent", "rule", ruleOf(r).Name, "cause", err)
 		}
 		return
 	}
@@ -107,7 +107,7 @@ func (g *Guard) upstreamFailed(w http.ResponseWriter, r *http.Request, err error
 		status = http.StatusGatewayTimeout
 	}
 	if r.Context().Err() == nil {
-		g.log.Warn("the upstream did not respond", "rule", ruleOf(r).Name, "cause", err)
+		g.logOf(r).Warn("the upstream did not respond", "rule", ruleOf(r).Name, "cause", err)
 	}
 	e := &idem.Error{Code: CodeUpstreamFailed, Detail: "the upstream did not respond"}
 	if upstream.Safe(r.Method) {

@@ -29,6 +29,7 @@ type run struct {
 	ran      bool
 	key      string // key of the record
 	attempt  uint32 // number of the attempt
+	span     context.Context // has the trace span of the attempt
 	handling *handling
 	flight   *upstream.Call
 	facts    facts
@@ -49,7 +50,7 @@ func (u *run) finish() { u.late = time.AfterFunc(settleWait, func() { u.settled 
 // run calls the handler and returns the outcome for the cluster.
 func (u *run) run(ctx context.Context, a client.Attempt) (jsontext.Value, error) {
 	defer u.finish()
-	u.key, u.attempt = a.Key, a.Number
+	u.key, u.attempt, u.span = a.Key, a.Number, ctx
 	u.ran, u.facts.end = true, noResponse // until the result is known
 	u.flight = &upstream.Call{Body: u.in.body, Timeout: u.rule.Timeout}
 	u.handling = &handling{attempt: a, mark: newMark(u.ns.Namespace(), a.Key)}
@@ -242,7 +243,7 @@ func (u *run) setTTL(a client.Attempt) {
 	}
 	ttl, err := idem.ParseDuration("Onced-TTL", u.rec.ttl, time.Millisecond, maxTTL)
 	if err != nil {
-		u.g.log.Warn("the Onced-TTL header of a response is malformed: the default ttl applies", "rule", u.rule.Name, "cause", err)
+		u.log().Warn("the Onced-TTL header of a response is malformed: the default ttl applies", "rule", u.rule.Name, "cause", err)
 		return
 	}
 	a.SetTTL(ttl)

@@ -220,11 +220,11 @@ func (u *run) conclude(w http.ResponseWriter, ev *Event, settled bool, err error
 		}
 	case !settled:
 		outcome = "unrecorded"
-		u.g.log.Error("an outcome is known and not recorded yet: the cluster does not respond", "rule", u.rule.Name, "key", digest(u.key),
+		u.log().Error("an outcome is known and not recorded yet: the cluster does not respond", "rule", u.rule.Name, "key", digest(u.key),
 			"namespace", u.ns.Namespace(), "correlation", u.call.CorrelationID, "outcome", past(action))
 	case errors.Is(err, client.ErrUnrecorded):
 		outcome = "unrecorded"
-		u.g.log.Error("an outcome is known and was not recorded", "rule", u.rule.Name, "key", digest(u.key), "cause", err)
+		u.log().Error("an outcome is known and was not recorded", "rule", u.rule.Name, "key", digest(u.key), "cause", err)
 	}
 	u.give(w, ev, outcome, refuse)
 }

@@ -66,7 +66,7 @@ func (g *Guard) warnStray(q *http.Request, place, why string, args ...any) {
 	at = at[:min(len(at), 200)]
 	route := oneOfMany.ReplaceAllStringFunc(at, func(segment string) string { return cmp.Or(apiVersion.FindString(segment), "/*") })
 	if g.strays.First(method, cmp.Or(exactPattern(q), route), place) {
-		g.log.Warn("unguarded request: it has the "+place+", "+why, append([]any{"method", method, "path", at}, args...)...)
+		g.logOf(q).Warn("unguarded request: it has the "+place+", "+why, append([]any{"method", method, "path", at}, args...)...)
 	}
 }
 

@@ -16,3 +16,11 @@ func IsTraceparent(s string) bool {
 	}
 	return version != "ff" && strings.Trim(trace, "0") != "" && strings.Trim(span, "0") != ""
 }
+
+// TraceID returns the trace id in a traceparent, or "" if that is not valid.
+func TraceID(traceparent string) string {
+	if !IsTraceparent(traceparent) {
+		return ""
+	}
+	return traceparent[3:35]
+}
