@@ -63,7 +63,7 @@ var weakest = map[string]string{
 	"audit": "admin somewhere", "token_list": "admin somewhere", "token_add": "admin somewhere", "token_rotate": "admin somewhere", "token_delete": "admin somewhere",
 	"node_add": "admin *", "node_remove": "admin *", "node_drain": "admin *", "leader_move": "admin *", "maintenance": "read somewhere",
 	"namespace_delete": "admin *", "sweep": "admin *", "backup": "admin *", "upgrade": "admin *", "encryption": "admin *", "bootstrap": "admin *",
-	"uncertain": "read somewhere", "find": "read somewhere", "activity": "read somewhere", "events": "read somewhere", "whoami": "read somewhere", "story": "read",
+	"uncertain": "read somewhere", "find": "read somewhere", "search": "read somewhere", "activity": "read somewhere", "events": "read somewhere", "whoami": "read somewhere", "story": "read",
 	"healthz": "", "openapi": "", "console": "", "readyz": "", "metrics": "",
 }
 

@@ -1336,6 +1336,77 @@ paths:
         "421": {$ref: "#/components/responses/Problem"}
         "500": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
+  /v1/search:
+    get:
+      tags: [watch]
+      operationId: search
+      summary: Search keys, operations and request ids for a text
+      description: >-
+        Scans the records of all namespaces that the caller may read, by namespace and key. One call looks at 200,000 records at most,
+        and stops after about 250 ms. So a page may be empty although later pages have matches. Follow nextCursor, at any node, until
+        it is absent. A record that is created behind the cursor meanwhile is not found.
+      parameters:
+        - name: text
+          in: query
+          required: true
+          description: >-
+            Any part of a key, an operation or a correlationId. Letter case, and spaces at its ends, do not count. It has no
+            wildcards. Bytes other than printable ASCII match their percent-encoding, as in a path.
+          schema: {type: string, minLength: 1, maxLength: 256}
+          example: "20261130"
+        - name: namespace
+          in: query
+          description: Search only this namespace.
+          schema: {type: string}
+        - name: status
+          in: query
+          description: Only records with this status.
+          schema: {enum: [pending, uncertain, committed, failed, released, cancelled, expired]}
+        - name: prefix
+          in: query
+          description: Scan only the keys that begin with it.
+          schema: {type: string, maxLength: 256}
+        - name: limit
+          in: query
+          description: The largest number of records on the page.
+          schema: {type: integer, minimum: 1, maximum: 1000, default: 100}
+        - name: cursor
+          in: query
+          description: The nextCursor of the previous page.
+          schema: {type: string}
+        - $ref: "#/components/parameters/consistency"
+        - $ref: "#/components/parameters/minIndex"
+        - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/lineage"
+        - $ref: "#/components/parameters/correlation"
+      responses:
+        "200":
+          description: The matches of one part of the scan, without fencing tokens. Large responses are left out.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/SearchPage"}
+              example:
+                records:
+                  - namespace: payments
+                    key: order-20261130-0001
+                    operation: payments.charge
+                    status: uncertain
+                    attempt: 1
+                    version: 1
+                    createdAt: "2026-11-30T10:00:00.000Z"
+                    uncertainSince: "2026-11-30T10:00:30.000Z"
+                    replays: 0
+                scanned: 200000
+                total: 1000000
+                nextCursor: payments~order-20261130-9000
+        "400": {$ref: "#/components/responses/Problem"}
+        "401": {$ref: "#/components/responses/Problem"}
+        "403": {$ref: "#/components/responses/Problem"}
+        "404": {$ref: "#/components/responses/Problem"}
+        "410": {$ref: "#/components/responses/Problem"}
+        "421": {$ref: "#/components/responses/Problem"}
+        "500": {$ref: "#/components/responses/Problem"}
+        "503": {$ref: "#/components/responses/Problem"}
   /v1/activity:
     get:
       tags: [watch]
@@ -2533,6 +2604,15 @@ components:
       properties:
         records: {type: array, items: {$ref: "#/components/schemas/Record"}}
         nextCursor: {type: string}
+    SearchPage:
+      type: object
+      additionalProperties: false
+      required: [records, scanned]
+      properties:
+        records: {type: array, items: {$ref: "#/components/schemas/Record"}}
+        scanned: {type: integer, description: The number of records that this call has looked at.}
+        total: {type: integer, description: On the first page only. The number of records in the namespaces that are searched.}
+        nextCursor: {type: string, description: Absent when the search is complete.}
     Problem:
       type: object
       additionalProperties: false

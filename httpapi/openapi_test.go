@@ -172,6 +172,9 @@ func TestOpenAPIAnswersInTrouble(t *testing.T) {
 				if m.name == "find" {
 					path += "?key=order-20261130-0001"
 				}
+				if m.name == "search" {
+					path += "?text=order&namespace=" + namespace
+				}
 				if m.name == "uncertain" || m.name == "events" {
 					path += "?namespace=" + namespace
 				}

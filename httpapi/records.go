@@ -75,14 +75,8 @@ func (c *call) serveRecords() *reply {
 		return c.refuse(err)
 	}
 	list := fsm.ListOptions{Status: c.query["status"], Prefix: c.query["prefix"], After: c.query["cursor"], Limit: limit}
-	if list.Status != "" && !viewStatuses[list.Status] {
-		return c.refuse(invalid("status must be pending, uncertain, committed, failed, released, cancelled or expired"))
-	}
-	if _, given := c.query["status"]; given && list.Status == "" {
-		return c.refuse(invalid("status is empty"))
-	}
-	if !keyPart(list.Prefix) {
-		return c.refuse(invalid("prefix is not the beginning of a valid key"))
+	if err := c.checkRecordFilters(); err != nil {
+		return c.refuse(err)
 	}
 	if _, given := c.query["cursor"]; given && (list.After == "" || !keyPart(list.After)) {
 		return c.refuse(invalid("cursor must be the nextCursor of an earlier page"))
@@ -118,6 +112,19 @@ func (c *call) serveRecords() *reply {
 		return c.readRefused(missing, index, at)
 	}
 	return &reply{status: http.StatusOK, outcome: "ok", body: page, index: index, at: at, waits: waits}
+}
+
+// checkRecordFilters checks the parameters status and prefix.
+func (c *call) checkRecordFilters() *idem.Error {
+	switch status, given := c.query["status"]; {
+	case given && status == "":
+		return invalid("status is empty")
+	case given && !viewStatuses[status]:
+		return invalid("status must be pending, uncertain, committed, failed, released, cancelled or expired")
+	case !keyPart(c.query["prefix"]):
+		return invalid("prefix is not the beginning of a valid key")
+	}
+	return nil
 }
 
 // list runs f on a view of the state, as fresh as o asks. Only one listing runs at a

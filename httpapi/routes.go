@@ -85,6 +85,7 @@ func (s *Server) table() []*route {
 		}}},
 		{"/v1/uncertain", []method{get("uncertain", (*call).serveUncertain, "namespace", "operation", "pattern", "holder", "search", "olderThan", "limit", "cursor", "consistency", "minIndex")}},
 		{"/v1/find", []method{get("find", (*call).serveFind, "key", "sent", "caller", "consistency", "minIndex")}},
+		{"/v1/search", []method{get("search", (*call).serveSearch, "text", "namespace", "status", "prefix", "limit", "cursor", "consistency", "minIndex")}},
 		{"/v1/activity", []method{get("activity", (*call).serveActivity)}},
 		{EventsPath, []method{get("events", (*call).serveEvents, "namespace", "kind", "key")}},
 		{"/v1/whoami", []method{get("whoami", (*call).serveWhoami)}},

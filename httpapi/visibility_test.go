@@ -289,7 +289,7 @@ func TestListingsTakeTurns(t *testing.T) {
 	t.Parallel()
 	e := newEdge(t)
 	e.srv.listing <- struct{}{} // another listing is running
-	for _, path := range []string{"/v1/namespaces", "/v1/namespaces/default/records"} {
+	for _, path := range []string{"/v1/namespaces", "/v1/namespaces/default/records", "/v1/search?text=order"} {
 		e.do("GET", path, "", "Onced-Timeout", "20ms").problem(503, idem.CodeOverloaded).says("busy with other listings")
 	}
 	e.post("reserve", `{"key":"order-key-0001"}`).ok(201)

@@ -138,7 +138,7 @@ func TestWatchersSeeTheirNamespacesAlone(t *testing.T) {
 	}
 	e.node.advance(time.Minute)
 	e.do("POST", "/v1/namespaces/b/reserve", `{"key":"order-0002"}`, bearing(root)...).ok(201)
-	for _, path := range []string{"/v1/uncertain", "/v1/find?key=order-0001", "/v1/activity"} {
+	for _, path := range []string{"/v1/uncertain", "/v1/find?key=order-0001", "/v1/search?text=order", "/v1/activity"} {
 		g := e.do("GET", path, "", mine...).ok(200)
 		if strings.Contains(g.raw, `"b"`) || strings.Contains(g.raw, "of-b") || !strings.Contains(g.raw, `"a"`) {
 			t.Errorf("%s: %s", path, g.raw)

@@ -145,7 +145,7 @@ func (a *app) problemHint(p *apicall.Refusal, c called) string {
 		return a.repeatHint(c, p.Problem.Applied != idem.AppliedNo)
 	case idem.CodeKeyMissing, idem.CodeKeyInvalid:
 		if c.verb == "get" {
-			return "a key is 8 to 256 of A-Z a-z 0-9 . _ : -; for a key that a client sent to a gateway: onced key get --sent KEY"
+			return "a key is 8 to 256 of A-Z a-z 0-9 . _ : -; for a key that a client sent to a gateway: onced key get --sent KEY; for an order number: onced key ls --search TEXT"
 		}
 		return "a key is 8 to 256 of A-Z a-z 0-9 . _ : -"
 	case idem.CodeKeyConflict:
@@ -189,7 +189,7 @@ func (a *app) problemHint(p *apicall.Refusal, c called) string {
 			return "does the namespace have a caller rule (onced ns get " + cmp.Or(c.namespace, "NAME") + ")? Then name the caller: --caller-id ID; an uncertain key needs none: onced key get --search KEY"
 		}
 		if c.verb == "resolve" || c.verb == "get" {
-			return "list the keys: " + c.command("key ls") + "; for a key that a client sent to a gateway: onced key get --sent KEY; for the request id of an uncertain key: onced key get --search ID"
+			return "list the keys: " + c.command("key ls") + "; for a key that a client sent to a gateway: onced key get --sent KEY; for a part of a key, a path or a request id: onced key ls --search TEXT"
 		}
 		return "reserve it first: " + c.onKey("reserve", c.key)
 	case idem.CodeUnauthorized:

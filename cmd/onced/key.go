@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"net/http"
@@ -50,7 +49,11 @@ do not allow, or if the namespace has a caller rule. Use --sent to look up a key
 the client sent it.
 
 --search finds an uncertain key by the key as it was sent, or by the request id,
-without the caller. If several match, it lists them.`,
+without the caller. If several match, it lists them. To search all records, and for
+a part of a text, use onced key ls --search.
+
+An HTTP response that a gateway or middleware has recorded is shown as text, with its
+own status. -o json has it as it is stored.`,
 		Example: `  onced key get order-0001
   onced key get order-0001 -n payments -o json
   onced key get --sent 'a+b/c=='
@@ -134,7 +137,11 @@ func recordLines(r *idem.Record, now time.Time) []string {
 	if r.ResponseUnreadable != "" {
 		response = "(not shown: " + r.ResponseUnreadable + ")"
 	}
-	add("response", response)
+	if asHTTP := httpResponseLines(r.Response); asHTTP != nil {
+		lines = append(lines, asHTTP...)
+	} else {
+		add("response", response)
+	}
 	add("token", r.Token)
 	lines = append(lines, effectLines(r.EffectID, r.RedriveUntil, r.Redrives)...)
 	add("attempt", fmt.Sprint(r.Attempt))
@@ -161,6 +168,7 @@ func recordLines(r *idem.Record, now time.Time) []string {
 		add("replays", fmt.Sprintf("%d, last %s", r.Replays, r.LastReplayedAt))
 	}
 	add("correlation", r.CorrelationID)
+	add("trace", idem.TraceID(r.Traceparent))
 	return lines
 }
 
@@ -318,7 +326,7 @@ func (l *keyLook) printChoices(record *idem.Record) error {
 		text += "\n# ask the service, which usually knows\n" + resolve("--probe "+cmdline.Quote(record.Probe)+" --actor \"$USER\"")
 	}
 	for _, choice := range []struct{ verdict, meaning string }{
-		{"committed", "it ran; add the response to replay: --response '{...}'"},
+		{"committed", "it ran; add the response to replay: --response '{...}'\n# it cannot be added later: without one, a retry gets 409 idempotency_duplicate or NotReplayable"},
 		{"failed", "it did not run, and must never run"},
 		{"not_applied", "it did not run AND WILL NOT: the next caller runs"},
 	} {
@@ -342,17 +350,25 @@ func (a *app) keyLsCommand() *cobra.Command {
 		client                    apiClient
 		reading                   reading
 		namespace, status, prefix string
+		search, cursor            string
 		limit                     int
 		all                       bool
 	)
 	cmd := &cobra.Command{
 		Use:     "ls",
 		Aliases: []string{"list"},
-		Short:   "List the keys of a namespace, in key order",
+		Short:   "List the keys of a namespace, or search all records for a text",
 		Long: `List the keys of a namespace, in key order. Fencing tokens are not listed: onced key get
-shows that of one key. For the keys that need an operator, use onced uncertain.`,
+shows that of one key. For the keys that need an operator, use onced uncertain.
+
+--search lists the records that have a text anywhere in their key, operation or request
+id, in upper or lower case. Without -n it looks in all namespaces that the API token may
+read. It reads every record, and leaves most of the node's time to other calls. It
+reports its progress on stderr. After Ctrl-C, an error or the limit, --cursor goes on
+from where it stopped. With -o json, the search is complete if there is no nextCursor.`,
 		Example: `  onced key ls --status pending            # keys in flight
   onced key ls -n payments --prefix order- --limit 20
+  onced key ls --search 7001               # an order number, a path or a request id
   onced key ls --all -o json | jq -r '.records[].key'`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -365,6 +381,22 @@ shows that of one key. For the keys that need an operator, use onced uncertain.`
 				}
 				limit = 1<<63 - 1
 			}
+			if cmd.Flags().Changed("search") {
+				if strings.TrimSpace(search) == "" {
+					return usagef("--search is empty: give the text to look for")
+				}
+				if err := refuseEmpty(cmd, "namespace", "cursor"); err != nil {
+					return err
+				}
+				scan := &keyScan{app: a, client: &client, reading: &reading, text: search, status: status, prefix: prefix, cursor: cursor, limit: limit}
+				if cmd.Flags().Changed("namespace") {
+					scan.namespace = namespace
+				}
+				return scan.run(cmd.Context())
+			}
+			if err := refuseFlags(cmd, "requires --search", "cursor"); err != nil {
+				return err
+			}
 			return a.listKeys(cmd.Context(), &client, &reading, namespace, queryOf("status", status, "prefix", prefix), limit)
 		},
 	}
@@ -373,6 +405,8 @@ shows that of one key. For the keys that need an operator, use onced uncertain.`
 	addNamespaceFlag(cmd, &namespace)
 	flags.StringVar(&status, "status", "", strings.Join(recordStatuses, ", "))
 	flags.StringVar(&prefix, "prefix", "", "filter by key prefix")
+	flags.StringVar(&search, "search", "", "text to look for in keys, operations and request ids; without -n, in all namespaces")
+	flags.StringVar(&cursor, "cursor", "", "with --search: go on from where an earlier search has stopped")
 	flags.IntVar(&limit, "limit", 100, "maximum number of keys to list")
 	flags.BoolVar(&all, "all", false, "list all keys, without a limit")
 	reading.addFlag(cmd)
@@ -390,6 +424,7 @@ type recordPage struct {
 // listKeys prints up to limit records. It prints each page as soon as it arrives,
 // because a namespace may have millions of records.
 func (a *app) listKeys(ctx context.Context, client *apiClient, reading *reading, namespace string, query url.Values, limit int) error {
+	var list recordsJSON
 	for printed := 0; ; {
 		query.Set("limit", strconv.Itoa(min(limit-printed, largestPage)))
 		r, err := reading.get(ctx, a, client, namespacePath(namespace, "records"), query)
@@ -404,7 +439,7 @@ func (a *app) listKeys(ctx context.Context, client *apiClient, reading *reading,
 		printed += len(page.Records)
 		last := page.NextCursor == "" || printed >= limit
 		if client.out.json {
-			err = a.printRecordsJSON(page, first, last)
+			err = list.add(a.stdout, page.Records)
 		} else {
 			err = a.printRecords(page, r.Time(), first)
 		}
@@ -414,6 +449,7 @@ func (a *app) listKeys(ctx context.Context, client *apiClient, reading *reading,
 		if last {
 			switch {
 			case client.out.json:
+				return list.end(a.stdout, page.NextCursor)
 			case printed == 0:
 				fmt.Fprintln(a.stderr, "no such keys in "+namespace)
 			case page.NextCursor != "":
@@ -439,29 +475,6 @@ func (a *app) printRecords(page recordPage, now time.Time, first bool) error {
 		lines = append(lines, recordRow(&record, now))
 	}
 	return listing(a.stdout, lines...)
-}
-
-// printRecordsJSON prints a page as JSON. All pages together are one idem.RecordList.
-func (a *app) printRecordsJSON(page recordPage, first, last bool) error {
-	var b bytes.Buffer
-	if first {
-		b.WriteString(`{"records":[`)
-	}
-	for i, raw := range page.Records {
-		if i > 0 || !first {
-			b.WriteByte(',')
-		}
-		b.Write(raw)
-	}
-	if last {
-		b.WriteByte(']')
-		if page.NextCursor != "" {
-			fmt.Fprintf(&b, `,"nextCursor":%s`, quote(page.NextCursor)) // it is a key, so printable ASCII
-		}
-		b.WriteString("}\n")
-	}
-	_, err := a.stdout.Write(b.Bytes())
-	return err
 }
 
 // recordRow returns a record's line in a list.

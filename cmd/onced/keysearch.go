@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/onced/onced/internal/triage"
 )
@@ -19,9 +20,9 @@ func (l *keyLook) search(ctx context.Context, namespace, text string) error {
 	case found == 0 && l.reading.leaderless != nil:
 		return l.callError(l.reading.leaderless, called{verb: "uncertain", namespace: namespace}, l.client.out)
 	case found == 0 && page.Total == 0:
-		return &exitError{exitNotFound, "there is no uncertain key to search", "for a settled key: onced key get --sent KEY"}
+		return &exitError{exitNotFound, "there is no uncertain key to search", "search all records with: onced key ls --search TEXT; for a settled key: onced key get --sent KEY"}
 	case found == 0:
-		return &exitError{exitNotFound, fmt.Sprintf("none of the %s uncertain keys has the name %s", grouped(page.Total), quote(text)), list.whyNone(page)}
+		return &exitError{exitNotFound, fmt.Sprintf("none of the %s uncertain keys has the name %s", grouped(page.Total), quote(text)), strings.TrimSpace(list.whyNone(page) + "\n  search all records with: onced key ls --search TEXT")}
 	case found > 1 && l.client.out.json:
 		return &exitError{exitUsage, fmt.Sprintf("%d uncertain keys match", found), "list them: onced uncertain --search TEXT -o json"}
 	case found > 1:

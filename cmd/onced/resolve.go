@@ -43,6 +43,7 @@ statement, the exchange's order list). Then give a verdict:
   failed        it ran and failed permanently, or it must never run
   not_applied   it did not run AND WILL NOT: the key is free, the next caller runs
 
+` + withoutResponse + `
 DANGER: a wrong not_applied causes a double run. The holder must be dead or cut off
 from the affected system, and none of its requests may still be in flight. onced cannot
 check that for you. If you are unsure, wait, or use failed, which runs nothing.
@@ -159,6 +160,7 @@ It is safe to run the command again.`,
 			if all.namespace != "" {
 				return all.run(cmd.Context(), a, &client, body)
 			}
+			a.warnOfBareCommit(&body)
 			body.Key, body.Token = &args[0], &token
 			if version != 0 {
 				body.ExpectedVersion = &version

@@ -72,6 +72,7 @@ func (all *resolveAll) run(ctx context.Context, a *app, client *apiClient, verdi
 			return err
 		}
 	}
+	a.warnOfBareCommit(&verdict)
 	if !all.dryRun {
 		if err := all.confirm(a, keys); err != nil {
 			return err

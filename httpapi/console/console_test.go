@@ -54,8 +54,8 @@ func TestThePageIsWhole(t *testing.T) {
 	if len(files) != len(seen) {
 		t.Errorf("there are %d files, and %d are used: %v", len(files), len(seen), seen)
 	}
-	if size > 120_000 {
-		t.Errorf("the console has %d bytes: keep it under 120 kB", size)
+	if size > 130_000 {
+		t.Errorf("the console has %d bytes: keep it under 130 kB", size)
 	}
 	if got := get("/console/index.html", ""); got.Code != http.StatusNotFound {
 		t.Errorf("the page is there twice: %d", got.Code)

@@ -54,6 +54,7 @@ var shapes = []struct{ call, members string }{
 	{"GET /v1/audit", "entries"},
 	{"GET /v1/uncertain", "total"},
 	{"GET /v1/find", "records"},
+	{"GET /v1/search", "records scanned"},
 	{"GET /v1/whoami", "credentials role"},
 	{"GET /v1/tokens", "tokens"},
 	{"POST /v1/tokens", "role secrets"},

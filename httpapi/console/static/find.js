@@ -1,38 +1,15 @@
-// The search for a key in all namespaces.
+// The search for a key or a text in all namespaces.
 
-import { local, read, record } from './api.js';
-import { age, h, plural, table } from './dom.js';
+import { read } from './api.js';
+import { h, plural } from './dom.js';
 import { entry } from './parts.js';
-import { namespaces } from './watch.js';
-import { keyLink, tag, to } from './words.js';
-
-const atOnce = 20; // namespaces, and keys of each
-
-// beginning finds keys with a prefix, and whether there are more.
-async function beginning(prefix) {
-  const found = [];
-  const left = namespaces();
-  let rest = false;
-  const search = async ([name]) => {
-    let cursor;
-    do {
-      const page = await local(record(name), { prefix, limit: atOnce, cursor }).catch((e) => {
-        if (e.status === 400) return { records: [] }; // no stored key has such characters
-        throw e;
-      });
-      found.push(...page.records);
-      cursor = page.nextCursor;
-    } while (cursor && !found.length); // a short page need not be the last
-    rest ||= Boolean(cursor);
-  };
-  while (left.length && !found.length) await Promise.all(left.splice(0, atOnce).map(search));
-  return [found, rest || left.length > 0];
-}
+import { results, search } from './search.js';
+import { to } from './words.js';
 
 // named finds the records of a key, as it was sent or as it is stored.
 async function named(text, caller) {
   const ask = (query) => read('find', query).then((page) => page.records, (e) => {
-    if (e.status === 400 && !caller) return []; // no key, but maybe a prefix
+    if (e.status === 400 && !caller) return []; // no key, but maybe a part of one
     throw e;
   });
   const found = await Promise.all([ask({ sent: text, caller }), caller ? [] : ask({ key: text }), caller ? [] : uncertainAs(text)]);
@@ -57,31 +34,28 @@ const form = (text, caller) => h('form.tools', {
     e.preventDefault();
     location.hash = to('find', [e.target.elements.sent.value], { caller: e.target.elements.caller.value });
   },
-}, entry('Key as sent', 'sent', text), entry('Sent by', 'caller', caller), h('button', { type: 'submit' }, 'Find'));
+}, entry('Key or text', 'sent', text), entry('Sent by', 'caller', caller), h('button', { type: 'submit' }, 'Find'));
 
-const help = () => h('p.dim', 'If the namespace has a caller rule, fill in “Sent by”: the id that its caller rule gives, such as a',
-  ' user’s number. An uncertain key is also found without it, and by its request id. Keys are case-sensitive. A key is deleted after its ttl and retention.');
+const help = () => h('p.dim', 'Give a key, or any part of a key, an operation or a request id, such as an order number.',
+  ' Under a caller rule a key is stored as a digest: give all of it as it was sent, and in “Sent by” the id that the rule gives, such as a',
+  ' user’s number. A record that was removed after its ttl and retention is not found.');
 
-// find looks for this key in all namespaces, then for keys with this prefix.
+// find opens the one record that has this name. Otherwise, or with ?all, it scans for the text.
 export default async function find([text = ''], query) {
   const caller = query.get('caller') ?? '';
   const page = (...card) => h('div.stack', form(text, caller), h('section.card', card));
   if (!text) return { title: 'Find a key', body: page(help()) };
   const records = await named(text, caller);
-  if (records.length === 1) {
+  if (records.length === 1 && !query.has('all')) {
     location.replace(to('key', [records[0].namespace, records[0].key]));
     return null;
   }
-  const [found, rest] = records.length || caller ? [records] : await beginning(text);
   const asked = [h('span.mono', text), caller && [' from ', h('span.mono', caller)]];
-  if (!found.length) {
-    return { title: 'No such key', body: page(h('p', 'No key in the namespaces that you may see is ', asked, caller ? '.' : ', or starts with it.'), help()) };
+  if (caller && !records.length) {
+    return { title: 'No such key', body: page(h('p', 'No key in the namespaces that you may see is ', asked, '.'), help()) };
   }
-  return {
-    title: `${rest ? 'Some of the keys: ' : ''}${plural(found.length, 'key')}`,
-    note: [records.length ? 'In more than one namespace or mode, or from several callers: ' : 'These begin with ', asked],
-    body: page(table('Keys found', ['Key', 'Namespace', 'Status', ['Request id', 'wide'], ['Reserved', 'wide']], found.map((r) => h('tr',
-      h('td', keyLink(r.namespace, r.key)), h('td', r.namespace), h('td', tag(r.status)),
-      h('td.wide.mono', r.correlationId || '–'), h('td.wide', age(r.createdAt)))))),
-  };
+  if (caller) return { title: plural(records.length, 'key'), note: ['In more than one namespace or mode: ', asked], body: page(results(records)) };
+  const { body, stop, found } = await search(text, records);
+  const title = found === null ? 'Search' : (found && plural(found, 'key')) || 'No such key';
+  return { title, note: ['Records with ', asked], body: page(body, help()), left: stop };
 }

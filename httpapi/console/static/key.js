@@ -3,6 +3,7 @@
 import { local, may, read, record, space } from './api.js';
 import { age, at, clock, count, h, now, plural, put } from './dom.js';
 import { command, dot, facts, reread } from './parts.js';
+import { recorded } from './response.js';
 import { settleOne } from './verdict.js';
 import { chapter, quoted, tag, to, told } from './words.js';
 
@@ -37,13 +38,13 @@ const story = (r, events) => h('section.card', h('h2', 'History'),
   h('ol.story', events.map(line), coming(r).map(([t, words]) => h('li.later', dot(), h('p', words), when(t)))));
 
 // response is hidden until asked for: somebody may be looking over the user's shoulder.
-function response(r) {
+function response(r, http) {
   if (r.responseUnreadable) return h('p.dim', `There is a response, but ${r.responseUnreadable}.`);
   if (r.responseOmitted) return h('p.dim', 'There was a response. It was too large to store, or it was redacted.');
   if (r.response === undefined) return h('p.dim', 'No response was recorded with it.');
   const place = h('div');
   const shown = () => [
-    h('pre', { tabindex: 0, 'aria-label': 'Response' }, JSON.stringify(r.response, null, 2)),
+    h('pre', { tabindex: 0, 'aria-label': 'Response' }, http?.text ?? JSON.stringify(r.response, null, 2)),
     r.redacted && h('p.dim', `Redacted before it was stored: ${r.redacted.join(', ')}`),
   ];
   const button = h('button', {
@@ -59,11 +60,13 @@ function response(r) {
   return [h('div.foot', button, h('span.dim', 'It may contain personal data.')), place];
 }
 
-function answer(r, policy) {
-  const [words, status] = told(r, policy);
+// answer shows the status that the retry's caller sees: a guard replays the one that it recorded.
+function answer(r, policy, http) {
+  const [words, ofNode] = told(r, policy);
+  const status = (ofNode === 200 && http?.status) || ofNode;
   const settled = ['committed', 'failed'].includes(r.status);
   return h('section.card', h('h2', 'Response to a retry now', h('small', `HTTP ${status}`)), h('p', words),
-    settled && [h('p.dim', 'With another request under this key it is a conflict, and nothing of the first is shown.'), response(r)]);
+    settled && [h('p.dim', 'With another request under this key it is a conflict, and nothing of the first is shown.'), response(r, http)]);
 }
 
 // The service chose the probe's address: only a web address becomes a link.
@@ -81,6 +84,7 @@ const about = (r) => h('section.card.ids', h('h2', 'Details'), facts([
 const further = (namespace, key) => h('section.card', h('h2', 'From a terminal'),
   command(`onced key get ${quoted(key)} -n ${quoted(namespace)}`),
   h('p', h('a', { href: to('live', [], { namespace, key }) }, 'Follow this key'),
+    ' · ', h('a', { href: to('find', [key], { all: 1 }) }, 'Records that mention it'),
     may('admin') && [' · ', h('a', { href: to('audit', [], { namespace, key }) }, 'Audit entries')]));
 
 // watched says that the key has changed since it was drawn. It keeps what is typed.
@@ -104,6 +108,7 @@ export default async function key([namespace, name]) {
     read(`${record(namespace, name)}/events`),
     local(space(namespace)),
   ]);
+  const http = await recorded(r.response);
   const form = r.status === 'uncertain' && settleOne(r);
   const [says, look] = watched(r);
   return {
@@ -113,7 +118,7 @@ export default async function key([namespace, name]) {
     note: [h('a', { href: to('keys', [namespace]) }, namespace), r.operation && ` · ${r.operation}`],
     body: [says, h('div.sides',
       h('div.stack', outlook(r), story(r, events), form || about(r)),
-      h('div.stack', answer(r, policy), form && about(r), further(namespace, name)))],
+      h('div.stack', answer(r, policy, http), form && about(r), further(namespace, name)))],
     changed() {
       form?.changed?.();
       look();

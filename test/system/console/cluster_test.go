@@ -130,6 +130,7 @@ func TestConsoleOfACluster(t *testing.T) {
 	t.Run("a held namespace is in the headline", c.hold)
 	t.Run("a key that waits for a retry is freed for all attempts", c.redrive)
 	t.Run("a key is found by what was sent and who sent it", c.findSent)
+	t.Run("an order is found by its number, and its response is readable", c.findOrder)
 	t.Run("keys are grouped, searched and exported as on the command line", c.export)
 	t.Run("thousands are settled together", c.settleMany)
 	t.Run("events come as they happen", c.follow)

@@ -82,6 +82,7 @@ func (f *fake) handler() http.Handler {
 	route("GET /v1/find", func(r *http.Request, by idem.Identity) any {
 		return map[string]any{"records": f.matching(by, func(x *record) bool { return x.Key == r.FormValue("key") })}
 	})
+	route("GET /v1/search", f.search)
 	route("GET /v1/audit", f.trail)
 	route("GET /v1/namespaces/{ns}", func(r *http.Request, _ idem.Identity) any {
 		return map[string]any{"name": r.PathValue("ns"), "policy": f.policies[r.PathValue("ns")]}
@@ -175,6 +176,24 @@ func (f *fake) matching(by idem.Identity, is func(*record) bool) []*record {
 		}
 	}
 	return list
+}
+
+// search scans 1,000 records for each page.
+func (f *fake) search(r *http.Request, by idem.Identity) any {
+	all := f.matching(by, func(*record) bool { return true })
+	at, _ := strconv.Atoi(r.FormValue("cursor"))
+	limit, _ := strconv.Atoi(r.FormValue("limit"))
+	found, from := []*record{}, at
+	for ; at < min(len(all), from+1000) && len(found) < limit; at++ {
+		if x := all[at]; strings.Contains(x.Key+"\n"+x.Operation+"\n"+x.CorrelationID, r.FormValue("text")) {
+			found = append(found, x)
+		}
+	}
+	page := map[string]any{"records": found, "scanned": at - from, "total": len(all)}
+	if at < len(all) {
+		page["nextCursor"] = strconv.Itoa(at)
+	}
+	return page
 }
 
 // pageOf returns the part of a list that limit and cursor select.

@@ -216,32 +216,6 @@ func TestNamesThatMislead(t *testing.T) {
 	b.shows("main td", "pay  1")
 }
 
-// TestASearchLooksEverywhere: the search includes the last of hundreds of namespaces,
-// and a failed search does not say that the key does not exist.
-func TestASearchLooksEverywhere(t *testing.T) {
-	t.Parallel()
-	var broken atomic.Bool
-	f, node := through(t, "calm", func(w http.ResponseWriter, r *http.Request) bool {
-		if !broken.Load() || !strings.HasSuffix(r.URL.Path, "/records") {
-			return false
-		}
-		w.Header().Set("Onced-Node", "n1")
-		w.WriteHeader(http.StatusServiceUnavailable)
-		return true
-	})
-	f.mu.Lock()
-	for i := range 200 {
-		f.namespace(fmt.Sprintf("shop-%03d", i))
-	}
-	f.add("shop-199", "basket-00001", "orders.place", "committed", time.Minute)
-	f.mu.Unlock()
-	b := open(t, node, "#/find/basket-")
-	b.shows("main", "basket-00001")
-	broken.Store(true)
-	get[string](b, `location.hash = '#/find/basket-0'`)
-	b.shows("main h1", "Could not load this page")
-}
-
 // TestATabThatIsOpenedAgainAsksAnew: the token survives a reload, but not a tab that
 // was closed and is restored later.
 func TestATabThatIsOpenedAgainAsksAnew(t *testing.T) {

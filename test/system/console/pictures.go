@@ -55,6 +55,8 @@ var pictures = []picture{
 	{"redrive-over", "redrive", "#/key/payments/charge-20391", []step{click(`.risk`)}},
 	{"keys", "healthy", "#/keys", nil},
 	{"keys-payments", "healthy", "#/keys/payments", nil},
+	{"found", "healthy", "#/find/2039", nil},
+	{"search-stopped", "thousands", "#/find/charge", nil},
 	{"found-none", "healthy", "#/find/order-nobody-knows", nil},
 	{"nodes", "one-down", "#/nodes", nil},
 	{"live", "healthy", "#/live", nil},

@@ -1,0 +1,225 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/cmdline"
+)
+
+// keyScan is key ls --search: it follows the pages of a search, and prints what they find.
+type keyScan struct {
+	*app
+	client  *apiClient
+	reading *reading
+
+	text, namespace, status, prefix string
+	cursor                          string // where the scan goes on; "": at its beginning
+	limit                           int
+
+	found          int
+	scanned, total int64
+	exact          []idem.Record // printed before the scan
+	rows           alignedRows
+	list           recordsJSON
+}
+
+// searchPage is a page of GET /v1/search.
+type searchPage struct {
+	recordPage
+	Scanned int64 `json:"scanned"`
+	Total   int64 `json:"total"`
+}
+
+func (s *keyScan) run(ctx context.Context) error {
+	resumed := s.cursor != ""
+	if !s.client.out.json && !resumed {
+		if err := s.printExact(ctx); err != nil {
+			return err
+		}
+	}
+	progress := scanProgress{told: time.Now()}
+	for {
+		page, at, err := s.next(ctx)
+		if err != nil {
+			return s.stopped(err)
+		}
+		if err := s.print(page, at); err != nil {
+			return err
+		}
+		s.cursor, s.scanned, s.total = page.NextCursor, s.scanned+page.Scanned, max(s.total, page.Total)
+		if s.cursor == "" || s.found >= s.limit {
+			return s.conclude(resumed)
+		}
+		if progress.due(s.scanned, s.total) {
+			fmt.Fprintf(s.stderr, "searched %s so far\n", s.extent())
+		}
+	}
+}
+
+func (s *keyScan) query() url.Values {
+	limit := strconv.Itoa(min(s.limit-s.found, largestPage))
+	return queryOf("text", s.text, "namespace", s.namespace, "status", s.status, "prefix", s.prefix, "cursor", s.cursor, "limit", limit)
+}
+
+func (s *keyScan) next(ctx context.Context) (*searchPage, time.Time, error) {
+	r, err := s.reading.get(ctx, s.app, s.client, "/v1/search", s.query())
+	if err != nil {
+		return nil, time.Time{}, err
+	}
+	page := &searchPage{}
+	return page, r.Time(), unmarshalReply(r, page)
+}
+
+// printExact prints the records whose key is the text, so that nobody waits for the scan to
+// reach them. If they cannot be read, the scan finds them or reports the error.
+func (s *keyScan) printExact(ctx context.Context) error {
+	key := strings.TrimSpace(s.text)
+	if idem.CheckKey(key) != nil || !strings.HasPrefix(key, s.prefix) {
+		return nil
+	}
+	look := keyLook{app: s.app, client: s.client, reading: *s.reading}
+	found, at, _ := look.find(ctx, key)
+	*s.reading = look.reading
+	s.exact = slices.DeleteFunc(found, func(r idem.Record) bool {
+		return s.namespace != "" && s.namespace != r.Namespace || s.status != "" && s.status != r.Status
+	})
+	return s.printRows(s.exact, at)
+}
+
+func (s *keyScan) print(page *searchPage, at time.Time) error {
+	s.found += len(page.Records)
+	if s.client.out.json {
+		return s.list.add(s.stdout, page.Records)
+	}
+	var records []idem.Record
+	for _, raw := range page.Records {
+		r, err := readRecord(raw)
+		if err != nil {
+			return err
+		}
+		if !slices.ContainsFunc(s.exact, func(e idem.Record) bool { return e.Namespace == r.Namespace && e.Key == r.Key }) {
+			records = append(records, r)
+		}
+	}
+	return s.printRows(records, at)
+}
+
+func (s *keyScan) printRows(records []idem.Record, at time.Time) error {
+	if len(records) == 0 {
+		return nil
+	}
+	var rows [][]string
+	if s.rows.widths == nil {
+		rows = append(rows, []string{"NAMESPACE", "KEY", "STATUS", "REQUEST ID", "OPERATION"})
+	}
+	for _, r := range records {
+		rows = append(rows, []string{r.Namespace, r.Key, statusText(&r, at), orDash(r.CorrelationID), orDash(r.Operation)})
+	}
+	return table(s.stdout, s.rows.lines(rows)...)
+}
+
+// extent says how many records the scan has looked at.
+func (s *keyScan) extent() string {
+	if s.total > s.scanned && s.prefix == "" {
+		return fmt.Sprintf("%s of %s records", grouped(s.scanned), grouped(s.total))
+	}
+	return grouped(s.scanned) + " records"
+}
+
+func (s *keyScan) howToGoOn() string {
+	return "to go on from there, repeat the command with --cursor " + cmdline.Quote(s.cursor)
+}
+
+// conclude ends a scan that has reached its end or its limit. Only a whole scan of a current
+// state may say that nothing matches.
+func (s *keyScan) conclude(resumed bool) error {
+	switch {
+	case s.client.out.json:
+		return s.list.end(s.stdout, s.cursor)
+	case s.cursor != "":
+		fmt.Fprintf(s.stderr, "\nstopped at the limit, after %s; there may be more: use a longer text, --limit N or --all\n  %s\n", s.extent(), s.howToGoOn())
+	case s.found+len(s.exact) > 0:
+		fmt.Fprintln(s.stderr, "\nthe search is complete; inspect a record with: onced key get KEY -n NAMESPACE")
+	case s.reading.leaderless != nil:
+		return s.callError(s.reading.leaderless, called{verb: "key ls", namespace: s.namespace}, s.client.out)
+	case resumed:
+		fmt.Fprintln(s.stderr, "the search is complete, and has found nothing after the cursor")
+	default:
+		fmt.Fprintf(s.stderr, "no match for %s in the key, operation or request id of %s records\n", quote(s.text), grouped(s.scanned))
+		fmt.Fprintln(s.stderr, "  a guard may have stored the key as a digest; look it up with: onced key get --sent KEY --caller-id ID")
+	}
+	return nil
+}
+
+// stopped returns the error of a scan that cannot go on. JSON that has begun is completed,
+// with the cursor.
+func (s *keyScan) stopped(err error) error {
+	out := s.client.out
+	if s.list.begun {
+		if err := s.list.end(s.stdout, s.cursor); err != nil {
+			return err
+		}
+		out.json = false
+	}
+	explained := s.callError(err, called{verb: "key ls", namespace: s.namespace}, out)
+	exit, ok := errors.AsType[*exitError](explained)
+	if !ok {
+		return explained
+	}
+	if refusedWith(err, idem.CodeRouteNotFound) {
+		exit.code = exitFor(idem.CodeUpgradeNeeded, 0)
+		exit.msg = "the node that responded cannot search: its version is too old"
+		exit.hint = "name only upgraded nodes in --endpoints or ONCED_ENDPOINTS; see their versions with: onced node ls"
+	}
+	if s.cursor != "" && !refusedWith(err, idem.CodeInvalidRequest) {
+		exit.msg = fmt.Sprintf("the search is not complete, after %s: %s", s.extent(), exit.msg)
+		exit.hint = strings.TrimSpace(exit.hint + "\n  " + s.howToGoOn())
+	}
+	return exit
+}
+
+// scanProgress says when a scan reports its progress: after each tenth, and every few seconds.
+type scanProgress struct {
+	tenths int64
+	told   time.Time
+}
+
+func (p *scanProgress) due(scanned, total int64) bool {
+	tenths := min(10, 10*scanned/max(total, 1))
+	if tenths == p.tenths && time.Since(p.told) < 5*time.Second {
+		return false
+	}
+	p.tenths, p.told = tenths, time.Now()
+	return true
+}
+
+// alignedRows lays out a table that is printed in parts. A column never gets narrower.
+type alignedRows struct{ widths []int }
+
+func (a *alignedRows) lines(rows [][]string) []string {
+	if a.widths == nil {
+		a.widths = make([]int, len(rows[0]))
+	}
+	for _, row := range rows {
+		for i, cell := range row {
+			a.widths[i] = max(a.widths[i], len(cell))
+		}
+	}
+	lines := make([]string, len(rows))
+	for n, row := range rows {
+		last := len(row) - 1
+		for i, cell := range row[:last] {
+			lines[n] += fmt.Sprintf("%-*s  ", a.widths[i], cell)
+		}
+		lines[n] += row[last]
+	}
+	return lines
+}

@@ -1,0 +1,122 @@
+package main
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/go-json-experiment/json"
+
+	"github.com/onced/onced/idem"
+)
+
+// pagedNode responds with the page for each cursor, and with refusal where it has none.
+func pagedNode(t *testing.T, pages map[string]string, refusal http.HandlerFunc) string {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Onced-Node", "n1")
+		page, ok := pages[r.FormValue("cursor")]
+		if r.URL.Path == "/v1/find" {
+			page, ok = `{"records":[`+uncertainBody+`]}`, true
+		}
+		if !ok {
+			refusal(w, r)
+			return
+		}
+		io.WriteString(w, page)
+	}))
+	t.Cleanup(s.Close)
+	return "--endpoints=" + s.URL
+}
+
+func refusing(status int, body string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(status)
+		io.WriteString(w, body)
+	}
+}
+
+const emptyFirstPage = `{"records":[],"scanned":4000,"total":9000,"nextCursor":"a~k1"}`
+
+func listIn(t *testing.T, got ran) (list idem.RecordList) {
+	t.Helper()
+	if err := json.Unmarshal([]byte(got.stdout), &list); err != nil {
+		t.Fatalf("%v: %+v", err, got)
+	}
+	return list
+}
+
+func TestSearchGoesOnAfterEmptyPages(t *testing.T) {
+	t.Parallel()
+	node := pagedNode(t, map[string]string{
+		"":     emptyFirstPage,
+		"a~k1": `{"records":[` + uncertainBody + `],"scanned":4000,"nextCursor":"a~k2"}`,
+		"a~k2": `{"records":[],"scanned":1000}`,
+	}, nil)
+	for _, text := range []string{"0001", "order-0001"} {
+		got := runCommand(t, nil, "", "key", "ls", "--search", text, node)
+		if got.code != exitOK || strings.Count(got.stdout, "order-0001") != 1 || !strings.Contains(got.stderr, "searched 4,000 of 9,000 records so far") {
+			t.Errorf("%s: %+v", text, got)
+		}
+	}
+	for _, more := range []string{"--search=0001", "--status=uncertain"} {
+		if list := listIn(t, runCommand(t, nil, "", "key", "ls", more, "-o=json", node)); len(list.Records) != 1 || list.NextCursor != "" {
+			t.Errorf("%s: %+v", more, list)
+		}
+	}
+}
+
+func TestUnfinishedSearchNeverSaysNoMatch(t *testing.T) {
+	t.Parallel()
+	old := refusing(404, `{"code":"route_not_found","status":404}`)
+	withoutLeader := func(w http.ResponseWriter, r *http.Request) {
+		if r.FormValue("consistency") != "local" {
+			refusing(503, unavailableBody)(w, r)
+			return
+		}
+		io.WriteString(w, `{"records":[],"scanned":1}`)
+	}
+	first := map[string]string{"": emptyFirstPage}
+	for _, c := range []struct {
+		node string
+		code int
+		says string
+	}{
+		{pagedNode(t, nil, old), exitConflict, "its version is too old"},
+		{pagedNode(t, first, old), exitConflict, "its version is too old"},
+		{pagedNode(t, first, refusing(503, unavailableBody)), exitUnavailable, "not complete, after 4,000 of 9,000 records"},
+		{pagedNode(t, first, withoutLeader), exitUnavailable, "idempotency_unavailable"},
+	} {
+		for _, format := range []string{"-o=text", "-o=json"} {
+			got := runCommand(t, nil, "", "key", "ls", "--search=7001", format, c.node)
+			if got.code != c.code || !strings.Contains(got.stderr, c.says) || strings.Contains(got.stderr, "no match") || strings.Contains(got.stdout, `"records":[]}`) {
+				t.Errorf("want %q: %+v", c.says, got)
+			}
+		}
+	}
+}
+
+func TestInterruptedSearchSaysWhereToGoOn(t *testing.T) {
+	t.Parallel()
+	for _, format := range []string{"-o=text", "-o=json"} {
+		ctx, interrupt := context.WithCancel(t.Context())
+		node := pagedNode(t, map[string]string{"": emptyFirstPage}, func(_ http.ResponseWriter, r *http.Request) {
+			interrupt()
+			<-r.Context().Done()
+		})
+		var stdout, stderr syncBuffer
+		a := &app{stdout: &stdout, stderr: &stderr}
+		got := ran{a.run(ctx, "key", "ls", "--search=order-0001", format, node), stdout.String(), stderr.String()}
+		if got.code != exitInterrupted || !strings.Contains(got.stderr, "a~k1") {
+			t.Errorf("%+v", got)
+		}
+		if format == "-o=json" && listIn(t, got).NextCursor != "a~k1" {
+			t.Errorf("the JSON has no cursor: %+v", got)
+		}
+		if format == "-o=text" && !strings.Contains(got.stdout, "order-0001") {
+			t.Errorf("an exact key waits for the scan: %+v", got)
+		}
+	}
+}

@@ -1,0 +1,22 @@
+package main
+
+import (
+	"fmt"
+
+	"github.com/onced/onced/idem"
+)
+
+// withoutResponse says what callers get for a key that was committed without a response.
+const withoutResponse = `Without --response none is recorded, and none can be added later. A retry does not run, and gets:
+  from a gateway or middleware  409 idempotency_duplicate; a webhook is acknowledged
+  from a client library         the error NotReplayable (in Go, ErrReplay) in place of the result
+  from onced exec               exit code 0, and no output
+`
+
+// warnOfBareCommit says what callers will get, before a commit without a response. It asks
+// nothing, because scripts run the same command.
+func (a *app) warnOfBareCommit(verdict *idem.SettleRequest) {
+	if verdict.Verdict == "committed" && verdict.Response == nil {
+		fmt.Fprint(a.stderr, withoutResponse+"\n")
+	}
+}

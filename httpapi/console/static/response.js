@@ -1,0 +1,52 @@
+// An HTTP response as a gateway or a middleware records it. onced key get reads the same.
+
+const members = ['status', 'headers', 'headersBase64', 'body', 'bodyBase64'];
+const largest = 1 << 20; // bytes of a compressed body that is shown as text
+
+// A guard splits base64 with spaces, so that redaction leaves it alone. atob skips them.
+const bytes = (coded) => Uint8Array.from(atob(coded), (c) => c.charCodeAt(0));
+
+function utf8(data) {
+  try {
+    return new TextDecoder('utf-8', { fatal: true }).decode(data);
+  } catch {
+    return null;
+  }
+}
+
+async function unzipped(data) {
+  const reader = new Blob([data]).stream().pipeThrough(new DecompressionStream('gzip')).getReader();
+  const parts = [];
+  for (let size = 0; size <= largest;) {
+    const { done, value } = await reader.read();
+    if (done) return new Blob(parts).arrayBuffer();
+    parts.push(value);
+    size += value.length;
+  }
+  return data;
+}
+
+async function bodyText({ body, bodyBase64 }, headers) {
+  if (body != null) return body;
+  if (bodyBase64 == null) return '(the body was not recorded)';
+  const data = bytes(bodyBase64);
+  const zipped = headers.some((line) => line.toLowerCase() === 'content-encoding: gzip');
+  const text = utf8(zipped ? await unzipped(data).catch(() => data) : data);
+  return text === null || text.includes('\0') ? `(${data.length} bytes that are not text)` : text;
+}
+
+// recorded returns the status and the text of a guard's response, or null for any other.
+export async function recorded(r) {
+  if (!Number.isInteger(r?.status) || r.status < 200 || r.status > 599 || Object.keys(r).some((name) => !members.includes(name))) return null;
+  if (!(r.headers ?? r.headersBase64 ?? r.bodyBase64) || typeof (r.body ?? r.bodyBase64 ?? '') !== 'string') return null;
+  if (!Array.isArray(r.headers ?? []) || r.headers?.some((pair) => !Array.isArray(pair) || pair.length !== 2)) return null;
+  try {
+    const headers = [
+      ...(r.headers ?? []).map((pair) => pair.join(': ')),
+      ...(r.headersBase64 ?? []).map((coded) => utf8(bytes(coded)) ?? atob(coded)),
+    ];
+    return { status: r.status, text: [`HTTP ${r.status}`, ...headers, '', await bodyText(r, headers)].join('\n') };
+  } catch {
+    return null; // it only looks like one
+  }
+}
