@@ -1,9 +1,9 @@
 # The lane go of .ci/run: the linters and the tests of the Go modules.
 
 # The tutorial is told with curl, and unauthenticated peers come with openssl. An outage is
-# settled from nginx's log. The others make faults, as root.
+# settled with nginx, jq and PostgreSQL. The others make faults, as root.
 packages() {
-	scripts/packages.sh install curl=curl openssl=openssl gcc=gcc nginx=nginx-light sqlite3=sqlite3
+	scripts/packages.sh install curl=curl openssl=openssl gcc=gcc nginx=nginx-light jq=jq psql=postgresql
 	[ "$EUID" -ne 0 ] || scripts/packages.sh install ip=iproute2 nft=nftables nsenter=util-linux mkfs.ext4=e2fsprogs xfs_io=xfsprogs strace=strace
 }
 

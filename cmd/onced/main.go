@@ -136,7 +136,7 @@ Start with a local cluster in one process. It prints what to try next:
 		cmd.GroupID = "use"
 		root.AddCommand(cmd)
 	}
-	for _, cmd := range []*cobra.Command{a.statusCommand(), a.uncertainCommand(), a.resolveCommand(), a.consoleCommand(), a.eventsCommand(), a.auditCommand()} {
+	for _, cmd := range []*cobra.Command{a.statusCommand(), a.uncertainCommand(), a.reconcileCommand(), a.resolveCommand(), a.consoleCommand(), a.eventsCommand(), a.auditCommand()} {
 		cmd.GroupID = "call"
 		root.AddCommand(cmd)
 	}

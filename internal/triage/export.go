@@ -66,9 +66,9 @@ func row(r *idem.Record, leased bool) []string {
 	}
 	return []string{
 		ref.String(), "", "",
-		cell(r.Namespace), cell(r.Key), cell(r.SentKey), cell(r.CorrelationID), cell(r.Operation), cell(r.DoubtReason),
+		Cell(r.Namespace), Cell(r.Key), Cell(r.SentKey), Cell(r.CorrelationID), Cell(r.Operation), Cell(r.DoubtReason),
 		r.CreatedAt, r.UncertainSince, leaseEnd,
-		strconv.Itoa(int(r.Attempt)), strconv.Itoa(int(r.Redrives)), cell(r.EffectID), redriveEnd, cell(r.Holder),
+		strconv.Itoa(int(r.Attempt)), strconv.Itoa(int(r.Redrives)), Cell(r.EffectID), redriveEnd, Cell(r.Holder),
 	}
 }
 
@@ -82,6 +82,9 @@ var (
 	// innerFormula matches where a formula would begin in a spreadsheet that splits lines at
 	// semicolons, whatever the quotes say.
 	innerFormula = regexp.MustCompile(`;([ "]*[-=+@'])`)
+
+	// markedFormula matches what asText makes of innerFormula.
+	markedFormula = regexp.MustCompile(`;'([ "]*[-=+@'])`)
 )
 
 // asText adds the apostrophes that keep a stranger's text from being evaluated.
@@ -96,6 +99,21 @@ func asText(text string) string {
 	return marked
 }
 
+// Unmarked returns a cell of an export without the apostrophes that keep it text.
+func Unmarked(cell string) string {
+	return markedFormula.ReplaceAllString(strings.TrimPrefix(cell, "'"), ";$1")
+}
+
+// JSONCell is Cell for a response. An apostrophe would change the value, so a semicolon
+// before a formula, which can only be in a string, becomes an escape.
+func JSONCell(compact []byte) string {
+	if len(compact) == 0 {
+		return ""
+	}
+	text := innerFormula.ReplaceAllString(string(compact), `\u003b$1`)
+	return `"` + strings.ReplaceAll(text, `"`, `""`) + `"`
+}
+
 func anyMarked(texts []string) bool {
 	for _, text := range texts {
 		if asText(text) != text {
@@ -105,9 +123,9 @@ func anyMarked(texts []string) bool {
 	return false
 }
 
-// cell returns text as a field of one line. Unlike encoding/csv it also quotes semicolons,
-// at which LibreOffice splits by default.
-func cell(text string) string {
+// Cell returns text as a field of one line, which a spreadsheet keeps as text. Unlike
+// encoding/csv it also quotes semicolons, at which LibreOffice splits by default.
+func Cell(text string) string {
 	text = asText(strings.Map(visible, text))
 	if !strings.ContainsAny(text, `,;"`) && !strings.HasSuffix(text, " ") {
 		return text

@@ -97,7 +97,7 @@ func TestStrangersTextStaysText(t *testing.T) {
 			t.Errorf("%q becomes %q", text, got)
 		}
 	}
-	if got := cell(`a;=b,"c"`); got != `"a;'=b,""c"""` {
+	if got := Cell(`a;=b,"c"`); got != `"a;'=b,""c"""` {
 		t.Errorf("a formula after a semicolon becomes %s", got)
 	}
 }

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"encoding/csv"
 	"fmt"
 	"io"
 	"net"
@@ -10,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -46,10 +46,11 @@ func shopOrders(n int) (orders []shopOrder) {
 
 // brokenShop is a service that knows nothing of onced. It books each payment that it gets, unless it is broken.
 type brokenShop struct {
-	mu          sync.Mutex
-	fault       string // "": none; "5xx"; "hang"
-	log, ledger [][]string
-	payments    map[int][]string // the ids of each order's payments
+	mu       sync.Mutex
+	fault    string // "": none; "5xx"; "hang"
+	arrived  int
+	ledger   [][]string       // customer, key and payment
+	payments map[int][]string // the ids of each order's payments
 }
 
 func (s *brokenShop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -58,7 +59,7 @@ func (s *brokenShop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	order := shopOrder{number, r.Header.Get("X-User-Id"), r.Header.Get("Idempotency-Key")}
 	s.mu.Lock()
 	fault, payment := s.fault, fmt.Sprint("p_", len(s.ledger))
-	s.log = append(s.log, []string{r.Header.Get("X-Request-Id"), order.customer, order.key})
+	s.arrived++
 	if fault == "" || order.takesEffect() {
 		s.ledger = append(s.ledger, []string{order.customer, order.key, payment})
 		s.payments[number] = append(s.payments[number], payment)
@@ -83,21 +84,25 @@ func (s *brokenShop) set(fault string) {
 func (s *brokenShop) requests() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.log)
+	return s.arrived
 }
 
-func (s *brokenShop) save(t *testing.T, dir string) {
+// dump returns the SQL that puts the ledger into PostgreSQL. The orders without a payment are there as abandoned.
+func (s *brokenShop) dump(orders []shopOrder) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for name, rows := range map[string][][]string{"log.csv": s.log, "ledger.csv": s.ledger} {
-		var text strings.Builder
-		if err := csv.NewWriter(&text).WriteAll(rows); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text.String()), 0o600); err != nil {
-			t.Fatal(err)
+	var sql strings.Builder
+	sql.WriteString("CREATE TABLE payments (customer_id text, idempotency_key text, id text, state text, created_at timestamptz DEFAULT now());\n")
+	sql.WriteString("COPY payments (customer_id, idempotency_key, id, state) FROM STDIN;\n")
+	for _, row := range s.ledger {
+		fmt.Fprintf(&sql, "%s\tcompleted\n", strings.Join(row, "\t"))
+	}
+	for _, o := range orders {
+		if len(s.payments[o.number]) == 0 {
+			fmt.Fprintf(&sql, "%s\t%s\tnone\tabandoned\n", o.customer, o.key)
 		}
 	}
+	return sql.String() + "\\.\n"
 }
 
 const shopNginx = `daemon off; master_process off; pid nginx.pid; error_log stderr crit;
@@ -106,6 +111,7 @@ http {
   access_log off;
   client_body_temp_path temp; proxy_temp_path temp; fastcgi_temp_path temp; uwsgi_temp_path temp; scgi_temp_path temp;
   map $http_authorization $customer { "Bearer of-alice" alice; "Bearer of-bob" bob; }
+  %s
   upstream gateways { server %s max_fails=0; server %s max_fails=0; }
   server {
     listen %s;
@@ -113,19 +119,20 @@ http {
       proxy_pass http://gateways;
       proxy_http_version 1.1;
       proxy_set_header X-User-Id $customer;
-      proxy_set_header X-Request-Id $request_id;
+      %s
     }
   }
 }
 `
 
-func startShopNginx(t *testing.T, listen, first, second string) {
+// startShopNginx adds the two blocks of settings to its own.
+func startShopNginx(t *testing.T, listen, first, second, inHTTP, inLocation string) {
 	program, err := exec.LookPath("nginx")
 	if err != nil {
 		program = "/usr/sbin/nginx"
 	}
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil, shopNginx, first, second, listen), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil, shopNginx, inHTTP, first, second, listen, inLocation), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	nodetest.StartProgram(t, program, "-p", dir, "-c", "nginx.conf", "-e", "stderr")
@@ -160,41 +167,15 @@ func payOrders(entrance string, orders []shopOrder, atOnce int) []string {
 	return answers
 }
 
-// Requests may share an id, and a log may have a key in the quotes of its header. It needs sqlite3.
-func TestOutageJoinTakesEachVerdictFromItsOwnRequest(t *testing.T) {
-	nodetest.NeedPrograms(t, "sqlite3")
-	t.Parallel()
-	dir, digest := t.TempDir(), "caller:"+strings.Repeat("a1", 32)
-	for name, text := range map[string]string{
-		"open.csv": "ref,key,sentKey,correlationId,leaseRunsUntil,effectId\n" +
-			"lost,order-0001,,flow,,\nrefused,'00000002,,flow,,\nquoted," + digest + ",order-0004,r4,,\nunnamed," + digest + ",,r5,,\n",
-		"log.csv":    "request_id,customer,key\nflow,alice,00000002\nflow,alice,order-0003\n" + `r4,bob,"""order-0004"""` + "\nr5,bob,order-0005\n",
-		"ledger.csv": "customer,key,payment_id\nalice,order-0003,p3\n" + `bob,"""order-0004""",p4` + "\n",
-	} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	join := manual.Read(t, "../../docs/outage.md").Section("3. Join the export with the ledger")
-	sh := exec.Command("bash", "-euc", strings.Join(join.Commands(), "")+"tr -d '\\r' < verdicts.csv")
-	sh.Dir = dir
-	got, err := sh.CombinedOutput()
-	want := "ref,verdict,response\nlost,,\nrefused,not_applied,\n" + `quoted,committed,"{""paymentId"":""p4""}"` + "\nunnamed,not_applied,\n"
-	if err != nil || string(got) != want {
-		t.Errorf("%v: got\n%s\nwant\n%s", err, got, want)
-	}
-}
-
 // Killed gateways and 5xx leave 500 keys uncertain, of which half took effect. The operator has
-// only the service's log, its ledger, and the commands of docs/outage.md. It needs nginx and sqlite3.
+// only nginx's log, a ledger in PostgreSQL, and the commands of docs/outage.md.
 func TestOutageIsSettledAsThePageSays(t *testing.T) {
-	nodetest.NeedPrograms(t, "nginx", "sqlite3")
+	nodetest.NeedPrograms(t, "nginx", "jq", "psql")
 	t.Parallel()
 	n := dev(t)
 	endpoints := n.url(0) + "," + n.url(1) + "," + n.url(2)
 	n.does([]string{"ns", "set", "payments", "--caller", "header:X-User-Id"})
 	shop := &brokenShop{payments: map[int][]string{}}
-	shop.log, shop.ledger = [][]string{{"request_id", "customer", "key"}}, [][]string{{"customer", "key", "payment_id"}}
 	service := httptest.NewServer(shop)
 	t.Cleanup(service.Close)
 	port := nodetest.FreePorts(t, 5)
@@ -209,9 +190,23 @@ func TestOutageIsSettledAsThePageSays(t *testing.T) {
 		return both
 	}
 	gateways := startGateways()
-	startShopNginx(t, entrance, nodetest.Address(port), nodetest.Address(port+1))
+	dir, page := t.TempDir(), manual.Read(t, "../../docs/outage.md")
+	tables := page.Section("The tables from nginx and PostgreSQL")
+	here := strings.NewReplacer("/var/log/nginx", dir).Replace
+	startShopNginx(t, entrance, nodetest.Address(port), nodetest.Address(port+1), tables.Blocks()[0].Text, here(tables.Blocks()[1].Text))
 
-	orders := shopOrders(500)
+	all := shopOrders(504)
+	orders, before, after := all[:500], all[500:502], all[502:]
+	sent := 0
+	logged := func(requests int) { // nginx writes a line after its response
+		sent += requests
+		nodetest.Eventually(t, "nginx has logged all requests", func() bool {
+			text, _ := os.ReadFile(filepath.Join(dir, "onced.log"))
+			return strings.Count(string(text), "\n") == sent
+		})
+	}
+	payOrders(entrance, before, 1)
+	logged(len(before))
 	shop.set("5xx")
 	for i, answer := range payOrders(entrance, orders[:400], 16) {
 		if answer != "500 " {
@@ -221,22 +216,22 @@ func TestOutageIsSettledAsThePageSays(t *testing.T) {
 	shop.set("hang")
 	var held sync.WaitGroup
 	held.Go(func() { payOrders(entrance, orders[400:], 100) })
-	nodetest.Eventually(t, "the service has all requests", func() bool { return shop.requests() == 1+len(orders) })
+	nodetest.Eventually(t, "the service has all requests", func() bool { return shop.requests() == len(before)+len(orders) })
 	for _, g := range gateways {
 		g.Signal(syscall.SIGKILL)
 		g.Exit()
 	}
 	held.Wait()
+	logged(len(orders))
 	shop.set("")
 	startGateways()
 	nodetest.Eventually(t, "all keys are uncertain", func() bool {
 		return strings.HasPrefix(string(n.get(0, "/v1/uncertain?limit=1").raw), `{"total":500,`)
 	})
 
-	dir, page := t.TempDir(), manual.Read(t, "../../docs/outage.md")
-	follow := func(heading, typed string, says ...string) {
+	run := func(heading, typed string, says []string, command ...string) {
 		t.Helper()
-		sh := exec.Command("bash", "-euc", strings.Join(page.Section(heading).Commands(), ""))
+		sh := exec.Command(command[0], command[1:]...)
 		sh.Dir, sh.Stdin = dir, strings.NewReader(typed)
 		sh.Env = []string{"ONCED_ENDPOINTS=" + endpoints, "HOME=" + dir, "PATH=" + filepath.Dir(nodetest.Onced(t)) + ":" + os.Getenv("PATH")}
 		out, err := sh.CombinedOutput()
@@ -249,17 +244,29 @@ func TestOutageIsSettledAsThePageSays(t *testing.T) {
 			}
 		}
 	}
+	follow := func(heading, typed string, says ...string) {
+		t.Helper()
+		run(heading, typed, says, "bash", "-euc", strings.Join(page.Section(heading).Commands(), ""))
+	}
 	follow("1. See what is open", "", "500 uncertain: payments 500", "POST /orders/*/pay", "SENT AS", "=1+1")
 	follow("2. Wait for the leases, and export", "", "exported 500 of 500")
-	shop.save(t, dir)
-	follow("3. Join the export with the ledger", "")
+	payOrders(entrance, slices.Concat(after, before), 1) // two new orders, and two replays
+	logged(len(after) + len(before))
+	postgres, err := filepath.Abs("../../scripts/postgres.sh")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const load = `DATABASE_URL=$ONCED_TEST_POSTGRES; psql -Xq -v ON_ERROR_STOP=1 "$DATABASE_URL"; `
+	run("the tables", shop.dump(orders), []string{"505 log.csv"}, postgres, "bash", "-euc", load+here(strings.Join(tables.Commands(), ""))+"wc -l log.csv")
+	const join = "3. Join the export with the ledger"
+	follow(join, "", page.Section(join).Blocks()[1].Text)
 	const check = "4. Check, and resolve"
 	follow(check, "251\n", page.Section(check).Blocks()[1].Text, "nothing is uncertain")
 
-	answers := payOrders(entrance, orders, 16)
+	answers := payOrders(entrance, all, 16)
 	shop.mu.Lock()
 	defer shop.mu.Unlock()
-	for i, o := range orders {
+	for i, o := range all {
 		if paid := shop.payments[o.number]; len(paid) != 1 || answers[i] != fmt.Sprintf(`200 {"paymentId":%q}`, paid[0]) {
 			t.Errorf("%+v has the payments %q, and its retry got %s", o, paid, answers[i])
 		}

@@ -66,6 +66,9 @@ func (k *kind) setMembers(r *Row, object []byte) error {
 	var seen []string
 	for _, name := range slices.Sorted(maps.Keys(members)) {
 		col, value := column(name), members[name]
+		if k.ignores(col) && k.further {
+			r.further = append(r.further, member{name: name, json: value})
+		}
 		if k.ignores(col) {
 			continue
 		}
@@ -81,6 +84,9 @@ func (k *kind) setMembers(r *Row, object []byte) error {
 		if err := k.set(r, col, text); err != nil {
 			return fmt.Errorf("has a member %.40q; %w", name, err)
 		}
+	}
+	if missing := k.lacks(seen); !k.hasVerdicts() && len(missing) > 0 {
+		return fmt.Errorf("has no member %q", missing[0])
 	}
 	return nil
 }

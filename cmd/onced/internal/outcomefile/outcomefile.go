@@ -1,6 +1,6 @@
 // Package outcomefile reads the outcomes of keys from what databases and spreadsheets
-// export: those to import, and the verdicts on uncertain keys. It holds one row at a time,
-// and refuses a key that it would have to guess.
+// export: those to import, the verdicts on uncertain keys, and the tables that verdicts are
+// taken from. It holds one row at a time, and refuses a key that it would have to guess.
 package outcomefile
 
 import (
@@ -26,6 +26,9 @@ type Row struct {
 	Namespace          string // in the markers of Tx
 	Ref                string // in a file of verdicts, in place of the key
 	Line               int
+
+	cells   [5]string // in an export, a log or a ledger: the columns of kind.only
+	further []member  // in a ledger: the other columns
 }
 
 // LineError says that a row is not an outcome. The rows after it can be read.
@@ -59,8 +62,8 @@ const titleLines = 20
 
 var (
 	jsonStream = regexp.MustCompile(`^\s*(\[\s*([{\]]|$)|\{\s*$)`)
-	// What tools print around rows: nothing, a rule, or a count.
-	decoration = regexp.MustCompile(`(?i)^([-+|,;"\s]*|[\s"(]*(\d[\d,.]* (rows?|records?)( in set| affected| selected)?( \([\d.]+ sec\))?|(copy|total|total rows|rows|row count|count)[:,;"\s]+\d+( rows?)?)[).,;"\s]*)$`)
+	// What tools print around rows: nothing, a rule, a code fence, or a count.
+	decoration = regexp.MustCompile(`(?i)^([-+|,;"\s]*|\x60{3}\w*\s*|[\s"(]*(\d[\d,.]* (rows?|records?)( in set| affected| selected)?( \([\d.]+ sec\))?|(copy|total|total rows|rows|row count|count)[:,;"\s]+\d+( rows?)?)[).,;"\s]*)$`)
 	anOutcome  = regexp.MustCompile(`(?i)(^|[,;|\t:])[ "]*(committed|failed|not_applied)[ "]*([,;|\t}\r\n]|$)`)
 )
 
@@ -72,8 +75,8 @@ func (k *kind) open(r io.Reader) (Next, error) {
 	if err != nil {
 		return nil, err
 	}
-	titles := 0
-	for ; titles <= titleLines; s.skip() {
+	var titles []title
+	for ; len(titles) <= titleLines; s.skip() {
 		line, err := s.peek()
 		if errors.Is(err, io.EOF) {
 			break
@@ -87,8 +90,8 @@ func (k *kind) open(r io.Reader) (Next, error) {
 			return k.jsonLines(s), nil
 		case decoration.Match(line):
 			continue
-		case anOutcome.Match(line):
-			return nil, fmt.Errorf("line %d is an outcome, and no line above it names the columns, as in %s,verdict,response", s.lines+1, k.id)
+		case k.hasVerdicts() && anOutcome.Match(line):
+			return nil, fmt.Errorf("line %d is an outcome, and no line above it names the columns, as in %s,verdict,response", s.lines+1, k.needs[0])
 		}
 		t, err := k.newTable(s, string(line))
 		if err != nil {
@@ -96,11 +99,11 @@ func (k *kind) open(r io.Reader) (Next, error) {
 		}
 		if t != nil {
 			s.skip()
-			return t.next, nil
+			return t.next, t.refuseRowsAmong(titles)
 		}
-		titles++
+		titles = append(titles, title{s.lines + 1, string(line)})
 	}
-	if titles == 0 {
+	if len(titles) == 0 {
 		return nil, errors.New("the file is empty")
 	}
 	return nil, fmt.Errorf("the first line %w", k.missingColumns())

@@ -21,7 +21,8 @@ type table struct {
 	header    string
 	separator string
 	columns   []string
-	aligned   bool // cells are padded with spaces, between bars
+	titles    []string // the columns as the header spells them
+	aligned   bool     // cells are padded with spaces, between bars
 }
 
 // newTable returns nil if header is some other line.
@@ -32,12 +33,13 @@ func (k *kind) newTable(s *source, header string) (*table, error) {
 		for _, name := range names {
 			t.columns = append(t.columns, column(name))
 		}
-		key, verdict := slices.Contains(t.columns, k.id), slices.Contains(t.columns, "verdict")
-		if len(names) < 2 || !key && !verdict {
+		missing := k.lacks(t.columns)
+		if len(names) < 2 || len(missing) == len(k.needs) {
 			continue
 		}
+		t.titles = names
 		for i, col := range t.columns {
-			if col == "" || k.ignores(col) {
+			if col == "" || k.ignores(col) && !k.further {
 				continue
 			}
 			if err := k.set(new(Row), col, ""); err != nil {
@@ -47,7 +49,7 @@ func (k *kind) newTable(s *source, header string) (*table, error) {
 				return nil, fmt.Errorf("names the column %q twice", col)
 			}
 		}
-		if !key || !verdict {
+		if len(missing) > 0 {
 			return nil, k.missingColumns()
 		}
 		t.aligned = strings.Contains(header, " | ")
@@ -74,7 +76,7 @@ func (t *table) names() []string {
 // padded adds the empty cells that some spreadsheets drop from the end of a row. A line
 // without its end may have been cut short, and gets none.
 func (t *table) padded(cells []string, lineEnds bool) []string {
-	if t.only == nil || !lineEnds || len(cells) >= len(t.columns) {
+	if t.only == nil || t.evidence || !lineEnds || len(cells) >= len(t.columns) {
 		return cells
 	}
 	return append(cells, make([]string, len(t.columns)-len(cells))...)
@@ -89,7 +91,7 @@ func (t *table) next() (Row, error) {
 		}
 		line := strings.TrimRight(string(text), "\r\n")
 		lineEnds := len(line) < len(text)
-		if line == t.header || decoration.MatchString(line) {
+		if t.isHeader(line) || decoration.MatchString(line) && !t.isEvidence(line) {
 			continue
 		}
 		if cells, ok := t.unquoted(line); ok {
@@ -109,6 +111,9 @@ func (t *table) next() (Row, error) {
 		return t.checked(&r, strings.Count(strings.Join(cells, ""), "\n"), t.fill(&r, t.padded(cells, lineEnds), false))
 	}
 }
+
+// isHeader reports whether a line repeats the header, as in files that were concatenated.
+func (t *table) isHeader(line string) bool { return strings.TrimPrefix(line, "\ufeff") == t.header }
 
 // unquoted returns the cells of a line, unless one of them is quoted.
 func (t *table) unquoted(line string) ([]string, bool) {
@@ -149,6 +154,9 @@ var (
 func (t *table) fill(r *Row, cells []string, escapes bool) (fault error) {
 	if len(cells) < len(t.columns) || strings.Join(cells[len(t.columns):], "") != "" {
 		return fmt.Errorf("wrong number of fields: %d, and the header has %d", len(cells), len(t.columns))
+	}
+	if t.evidence {
+		return t.fillEvidence(r, cells, escapes)
 	}
 	for i, col := range t.columns {
 		var err error

@@ -8,7 +8,7 @@ import (
 )
 
 var verdicts = &kind{
-	id:    "ref",
+	needs: []string{"ref", "verdict"},
 	only:  []string{"ref", "verdict", "response", "errorcode"},
 	set:   (*Row).setVerdict,
 	check: (*Row).checkVerdict,

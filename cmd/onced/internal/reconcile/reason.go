@@ -1,0 +1,42 @@
+package reconcile
+
+// Reason says why a key has its verdict, or has none.
+type Reason string
+
+// The reasons for a verdict.
+const (
+	inLedger    Reason = "the ledger has it"
+	notInLedger Reason = "the ledger lacks it"
+)
+
+// A record is not tied to a request.
+const (
+	hasEffectID  Reason = "it has an effect id: look that up at the receiver"
+	notInLog     Reason = "the log lacks its request id"
+	sharedID     Reason = "its request id belongs to several keys, customers or routes"
+	notARequest  Reason = "its operation is not the request's route: it may be a wrapped call"
+	otherKey     Reason = "its key is not the key that the log has for its request id"
+	lostCustomer Reason = "the log's customer is empty, or a spreadsheet's rounded number or error"
+	sharedIntent Reason = "another uncertain key has the same customer and key"
+)
+
+// The ledger has something that may or may not be the effect.
+const (
+	nearMatch     Reason = "the ledger has a similar key or customer"
+	nearRequest   Reason = "the ledger's row may belong to a request with a similar key or customer"
+	otherCustomer Reason = "the ledger has the key under another customer"
+	keyless       Reason = "the ledger has a row without a key that may be this one"
+	severalRows   Reason = "the ledger has several different rows for it"
+	usedAgain     Reason = "another request has succeeded with this key"
+)
+
+// The ledger lacks the key, and that proves nothing.
+const (
+	leaseRuns        Reason = "its lease still ran at the export: export again"
+	staleLog         Reason = "the log is older than the export, or is a pipe: save it again"
+	staleLedger      Reason = "the ledger is older than the export, or is a pipe: save it again"
+	missesSuccesses  Reason = "the ledger lacks requests of this route that succeeded"
+	noSuccessBefore  Reason = "no new request of this route succeeded before the first uncertain one: begin both tables earlier"
+	noSuccessAfter   Reason = "no new request of this route succeeded after the last uncertain one: wait for one, and save both tables again"
+	notAuthoritative Reason = "the ledger lacks it, and --ledger-is-authoritative was not given"
+)

@@ -1,0 +1,392 @@
+package reconcile
+
+import (
+	"cmp"
+	"encoding/csv"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/cmd/onced/internal/outcomefile"
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/triage"
+)
+
+const payments = "POST /payments"
+
+var exported = time.Date(2026, 5, 3, 4, 10, 0, 0, time.UTC)
+
+// outage is the three tables of a service.
+type outage struct {
+	records     []idem.Record
+	log, ledger [][]string
+}
+
+func (o *outage) request(customer, key, route, status string) (id string) {
+	id = fmt.Sprint("request-", len(o.log))
+	o.log = append(o.log, []string{id, customer, key, route, status})
+	return id
+}
+
+func (o *outage) book(customer, key string) {
+	o.ledger = append(o.ledger, []string{customer, key, fmt.Sprint("p", len(o.ledger))})
+}
+
+func (o *outage) succeed(customer, key, route string) {
+	o.request(customer, key, route, "201")
+	o.book(customer, key)
+}
+
+// fail adds a request that leaves its key uncertain, in a namespace with a caller rule.
+func (o *outage) fail(customer, key, route string) {
+	o.records = append(o.records, idem.Record{
+		Namespace: "shop", Key: idem.StoredKey(key, customer), SentKey: key, Token: "1700000000000001", Version: 2,
+		Operation: route, CorrelationID: o.request(customer, key, route, "500"),
+	})
+}
+
+// oneKey returns an outage in which the ledger proves that a key of alice did not run.
+func oneKey(key string) *outage {
+	o := &outage{}
+	o.succeed("carol", "b", payments)
+	o.fail("alice", key, payments)
+	o.succeed("carol", "c", payments)
+	return o
+}
+
+func tableOf(header string, rows [][]string) string {
+	var text strings.Builder
+	text.WriteString(header + "\n")
+	_ = csv.NewWriter(&text).WriteAll(rows)
+	return text.String()
+}
+
+func (o *outage) files() (export, log, ledger string) {
+	var text strings.Builder
+	_, _ = triage.Export(&text, o.records, exported)
+	return text.String(), tableOf("request_id,customer,key,route,status", o.log), tableOf("customer,key,payment_id", o.ledger)
+}
+
+func inputOf(export, log, ledger string) Input {
+	file := func(name, text string) File { return File{strings.NewReader(text), name, exported} }
+	return Input{file("open.csv", export), file("log.csv", log), file("ledger.csv", ledger), true}
+}
+
+func mustRun(t testing.TB, in Input) *Result {
+	t.Helper()
+	result, err := Run(in)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return result
+}
+
+// wants checks the reason of each key, and that only two reasons come with a verdict.
+func wants(t *testing.T, in Input, reasons ...Reason) *Result {
+	t.Helper()
+	result := mustRun(t, in)
+	var got []Reason
+	for _, row := range result.Rows {
+		got = append(got, row.Reason)
+		if row.Verdict != map[Reason]string{inLedger: "committed", notInLedger: "not_applied"}[row.Reason] {
+			t.Errorf("%+v", row)
+		}
+	}
+	if !slices.Equal(got, reasons) {
+		t.Errorf("got %q, want %q", got, reasons)
+	}
+	return result
+}
+
+// change is one difference from oneKey("order-0001"), and the reasons that it leads to.
+type change struct {
+	name    string
+	make    func(o *outage)
+	reasons []Reason
+}
+
+func is(reasons ...Reason) []Reason { return reasons }
+
+func tryChanges(t *testing.T, changes []change) {
+	for _, c := range changes {
+		t.Run(c.name, func(t *testing.T) {
+			o := oneKey("order-0001")
+			c.make(o)
+			wants(t, inputOf(o.files()), c.reasons...)
+		})
+	}
+}
+
+func TestOnlyTheRequestsOwnRecordGetsAVerdict(t *testing.T) {
+	inner := func(key, operation string) func(o *outage) {
+		return func(o *outage) {
+			r := o.records[0]
+			r.Namespace, r.Key, r.SentKey, r.Operation = "payouts", key, "", operation
+			o.records = append(o.records, r)
+		}
+	}
+	tryChanges(t, []change{
+		{"nothing", func(*outage) {}, is(notInLedger)},
+		{"no sent key", func(o *outage) { o.records[0].SentKey = "" }, is(notInLedger)},
+		{"no caller rule", func(o *outage) { o.records[0].Key, o.records[0].SentKey = "order-0001", "" }, is(notInLedger)},
+		{"key-mode", func(o *outage) { o.records[0].Key = idem.StoredKey("order-0001:live", "alice") }, is(notInLedger)},
+		{"a header in quotes", func(o *outage) { o.log[1][2] = `"order-0001"`; o.book("alice", `"order-0001"`) }, is(inLedger)},
+		{"an id that the export marks", func(o *outage) { o.log[1][0], o.records[0].CorrelationID = "007;=;'a", "007;=;'a" }, is(notInLedger)},
+		{"another name for the caller", func(o *outage) { o.log[1][1] = "alice@example.com" }, is(notInLedger)},
+		{"a named operation", func(o *outage) {
+			o.records[0].Operation, o.log[0][3], o.log[1][3], o.log[2][3] = "pay", "pay", "pay", "pay"
+		}, is(notInLedger)},
+		{"a row twice", func(o *outage) { o.records = append(o.records, o.records[0]) }, is(notInLedger)},
+		{"another name, and no sent key", func(o *outage) { o.log[1][1], o.records[0].SentKey = "alice@example.com", "" }, is(otherKey)},
+		{"the log has another key", func(o *outage) { o.log[1][2] = "order-0002" }, is(otherKey)},
+		{"a rounded customer", func(o *outage) { o.log[1][1] = "1.2E+19"; o.book("1.2E+19", "order-0001") }, is(lostCustomer)},
+		{"no customer", func(o *outage) { o.log[1][1] = ""; o.book("", "order-0001") }, is(lostCustomer)},
+		{"an effect id", func(o *outage) { o.records[0].EffectID = "e1" }, is(hasEffectID)},
+		{"another id", func(o *outage) { o.log[1][0] = "other" }, is(notInLog)},
+		{"no id", func(o *outage) { o.log[1][0], o.records[0].CorrelationID = "", "" }, is(notInLog)},
+		{"one id for two customers", func(o *outage) {
+			o.log = slices.Insert(o.log, 2, []string{"request-1", "bob", "order-0001", payments, "500"})
+		}, is(sharedID)},
+		{"a wrapped call", inner(idem.StoredKey("payout:a@example.com", ""), "pay_out"), is(notInLedger, notARequest)},
+		{"a wrapped call with the request's key", inner("order-0001", "pay_out"), is(notInLedger, notARequest)},
+		{"a wrapped call without an operation", inner("order-0001", ""), is(notInLedger, notARequest)},
+		{"a guard behind the service", inner("transfer-0001", "POST /transfers"), is(notInLedger, otherKey)},
+		{"a guard behind the service, with the same key", inner("order-0001", "POST /transfers"), is(sharedIntent, sharedIntent)},
+	})
+}
+
+func TestCommittedNeedsItsOwnEffect(t *testing.T) {
+	tryChanges(t, []change{
+		{"booked", func(o *outage) { o.book("alice", "order-0001") }, is(inLedger)},
+		{"the response was lost", func(o *outage) { o.book("alice", "order-0001"); o.log[1][4] = "201" }, is(inLedger)},
+		{"a row twice", func(o *outage) { o.book("alice", "order-0001"); o.ledger = append(o.ledger, o.ledger[2]) }, is(inLedger)},
+		{"two effects", func(o *outage) { o.book("alice", "order-0001"); o.book("alice", "order-0001") }, is(severalRows)},
+		{"the key was used elsewhere", func(o *outage) { o.succeed("alice", "order-0001", "POST /refunds") }, is(usedAgain)},
+		{"the ledger has lowered another key", func(o *outage) {
+			o.request("alice", "ORDER-0001", payments, "201")
+			o.book("alice", "order-0001")
+		}, is(nearRequest)},
+	})
+}
+
+func TestTheLedgerMustProveItselfForTheRoute(t *testing.T) {
+	routes := func(proven, open string) func(o *outage) {
+		return func(o *outage) { o.log[0][3], o.log[1][3], o.log[2][3] = proven, open, proven }
+	}
+	tryChanges(t, []change{
+		{"it begins late", func(o *outage) { o.ledger = o.ledger[1:] }, is(missesSuccesses)},
+		{"it ends early", func(o *outage) { o.ledger = o.ledger[:1] }, is(missesSuccesses)},
+		{"it has a gap", func(o *outage) { o.request("bob", "order-0002", payments, "303") }, is(missesSuccesses)},
+		{"the request itself succeeded", func(o *outage) { o.log[1][4] = "200" }, is(missesSuccesses)},
+		{"it lacks another route", func(o *outage) { o.request("bob", "order-0002", "POST /refunds", "201") }, is(notInLedger)},
+		{"it lacks what had no effect", func(o *outage) {
+			for _, status := range []string{"307", "4.02E+02", "404.0", "409 Conflict", "503", "", "-"} {
+				o.request("bob", "order-0002", payments, status)
+			}
+			o.request("bob", "", payments, "200")
+		}, is(notInLedger)},
+		{"both begin late", func(o *outage) { o.log, o.ledger = o.log[1:], o.ledger[1:] }, is(noSuccessBefore)},
+		{"both end early", func(o *outage) { o.log, o.ledger = o.log[:2], o.ledger[:1] }, is(noSuccessAfter)},
+		{"only a replay follows", func(o *outage) { o.log[2][2], o.ledger = "b", o.ledger[:1] }, is(noSuccessAfter)},
+		{"an earlier attempt", func(o *outage) {
+			o.log = slices.Insert(o.log, 0, []string{"first", "alice", "order-0001", payments, "500"})
+		}, is(noSuccessBefore)},
+		{"a later key", func(o *outage) { o.fail("bob", "order-0002", payments) }, is(noSuccessAfter, noSuccessAfter)},
+		{"ids in the path", routes("POST /orders/7/pay?a=1", "POST /orders/ord_8c1f22/pay"), is(notInLedger)},
+		{"another route", routes("POST /refunds", payments), is(noSuccessBefore)},
+		{"a digit in a route's name", routes("POST /pay/b2b", "POST /pay/p2p"), is(noSuccessBefore)},
+	})
+	o := oneKey("order-0001")
+	o.request("bob", "order-0002", payments, "201")
+	o.request("bob", "order-0003", "POST /refunds", "201")
+	if got := mustRun(t, inputOf(o.files())).Misses; !slices.Equal(got, []Miss{{5, "bob", "order-0002", payments}}) {
+		t.Errorf("the misses are %v", got)
+	}
+}
+
+func TestNotAppliedNeedsTheOperatorsWordAndFreshFiles(t *testing.T) {
+	o := oneKey("order-0001")
+	o.fail("bob", "order-0002", payments)
+	o.book("bob", "order-0002")
+	o.succeed("carol", "d", payments)
+	for _, c := range []struct {
+		change func(in *Input)
+		want   Reason
+	}{
+		{func(*Input) {}, notInLedger}, // with equal times
+		{func(in *Input) { in.Authoritative = false }, notAuthoritative},
+		{func(in *Input) { in.Log.Saved = exported.Add(-1) }, staleLog},
+		{func(in *Input) { in.Ledger.Saved = exported.Add(-1) }, staleLedger},
+		{func(in *Input) { in.Ledger.Saved = time.Time{} }, staleLedger},
+		{func(in *Input) { in.Export.Saved = time.Time{} }, staleLog},
+	} {
+		in := inputOf(o.files())
+		c.change(&in)
+		wants(t, in, c.want, inLedger)
+	}
+	o.records[0].LeaseRuns, o.records[1].LeaseRuns = true, true
+	wants(t, inputOf(o.files()), leaseRuns, inLedger)
+}
+
+func TestANearMatchGivesNoVerdict(t *testing.T) {
+	const uuid = "0A1B2C3D-04E5-4F60-8172-93A4B5C6D7E8"
+	for key, booked := range map[string][]string{
+		uuid:                   {strings.ToLower(uuid), strings.ReplaceAll(uuid, "-", ""), "{" + uuid + "}", uuid[:32], "urn:uuid:" + uuid},
+		"order-0001":           {`"order-0001"`, `order-0001"`, `\x22order-0001\x22`, " order-0001\u00a0", "order–0001", "'order-0001", "order_1", "00order-0001", "<b>order-0001</b>", "\x1b[1morder-0001\x1b[0m", "order-0001:live", "pay_order-0001", "order-0001-charge"},
+		"order-0001:test":      {"order-0001"},
+		"2026-007":             {"2026-7"},
+		"00123":                {"123", "123.0", "123,00", `="00123"`, "1.23E+02"},
+		"1234567":              {"1,234,567", "1 234 567,00"},
+		"12.50":                {"12.5"},
+		"12345678901234567890": {"1.23457E+19", "1,23E+19", "'1.2E+19", "12345700000000000000", "12345678901234500000", "12345678901234600000", "12345678901234567168", "1.2345678901234567e+19"},
+		"9999999999999999":     {"1E+16", "10000000000000000"},
+		"9007199254740993":     {"9007199254740992"},
+		"1e5":                  {"100000", "1.00E+05"},
+		"=1+1":                 {"2"},
+		"Dec-25":               {"25-Dec", "12/25/2026", "46381"},
+		"2026-05-03":           {"03.05.2026"},
+		"Müller-1":             {"MÃ¼ller-1", "M?ller-1", "Mu\u0308ller-1", "Muller-1", "M%C3%BCller-1", `M\u00fcller-1`},
+		"YWJj+/==":             {"YWJj%2B%2F%3D%3D", "YWJj /"},
+	} {
+		for _, spelling := range booked {
+			t.Run(spelling, func(t *testing.T) {
+				o := oneKey(key)
+				o.book("alice", spelling)
+				if row := wants(t, inputOf(o.files()), nearMatch).Rows[0]; row.LedgerLine != 4 {
+					t.Errorf("%+v", row)
+				}
+			})
+		}
+	}
+	tryChanges(t, []change{
+		{"the customer", func(o *outage) { o.book("Alice ", "order-0001") }, is(nearMatch)},
+		{"as a retry spelled it", func(o *outage) { o.request("alice", "ORDER-1", payments, "500"); o.book("alice", "ORDER-1") }, is(nearMatch)},
+		{"an unknown customer", func(o *outage) { o.book("1.2E+19", "order-0001") }, is(otherCustomer)},
+		{"no key", func(o *outage) { o.book("alice", "NULL") }, is(keyless)},
+		{"no key, and a rounded customer", func(o *outage) { o.log[1][1] = "123456789012345"; o.book("1.23457E+14", "") }, is(keyless)},
+		{"an error for a key", func(o *outage) { o.book("", "#NAME?") }, is(keyless)},
+		{"the log names the wrong customer", func(o *outage) {
+			o.log[1][1] = "anonymous"
+			o.request("alice", "order-0001", payments, "503")
+			o.book("alice", "order-0001")
+		}, is(otherCustomer)},
+		{"a retry under another name", func(o *outage) { o.request("a", "order-0001", payments, "409"); o.book("a", "order-0001") }, is(otherCustomer)},
+		{"another customer's own key", func(o *outage) { o.succeed("bob", "order-0001", payments) }, is(notInLedger)},
+		{"effects from before the log", func(o *outage) {
+			for _, key := range []string{"order-000", "order-00011", "order-0010", "1", "2026-05-03"} {
+				o.book("alice", key)
+			}
+			o.book("bob", "")
+		}, is(notInLedger)},
+	})
+	o := oneKey("12345678901234567890")
+	o.book("alice", "12345678901234567891")
+	wants(t, inputOf(o.files()), notInLedger)
+}
+
+func TestTablesAsPeopleSaveThem(t *testing.T) {
+	export, log, _ := oneKey("order-0001").files()
+	const text = `{"payment id":"007"}`
+	for ledger, response := range map[string]string{
+		"\ufeffsep=;\r\nLedger of May\r\n\r\nKey;Customer;payment id;\r\nb;carol;1;\r\norder-0001;alice;007;\r\n;;;\r\n":       text,
+		" customer |    key     | payment id\n----------+------------+---\n alice    | order-0001 | 007\n(1 row)\n":            text,
+		"customer,key,payment id\ncarol,b,1\n\ufeffcustomer,key,payment id\nalice,order-0001,007":                              text,
+		"customer\tkey\tid\tnote\nalice\torder-0001\t7\t\\N\n":                                                                 `{"id":"7","note":null}`,
+		"customer,key,note\nalice,order-0001,\"two\nlines\"\n":                                                                 `{"note":"two\nlines"}`,
+		"customer,key,paid,response\nalice,order-0001,May,\"{\n\"\"a\"\": 1.10,\n\"\"b\"\": [1, 2, 3]}\"\n":                    `{"a":1.10,"b":[1,2,3]}`,
+		`[{"customer":"alice","key":"order-0001","id":7,"card":{"last":"4242"}},{"customer":4711,"key":12345678901234567890}]`: `{"card":{"last":"4242"},"id":7}`,
+		"```csv\ncustomer,key\nalice,order-0001\n```\n":                                                                        "",
+	} {
+		if row := wants(t, inputOf(export, log, ledger), inLedger).Rows[0]; string(row.Response) != response {
+			t.Errorf("%q has the response %s", ledger, row.Response)
+		}
+	}
+	o := &outage{}
+	o.fail("total", "7", payments)
+	export, log, _ = o.files()
+	wants(t, inputOf(export, log, "customer,key\ntotal,7\n"), inLedger) // elsewhere that is a count of rows
+}
+
+func TestARowThatCannotBeReadStopsEverything(t *testing.T) {
+	export, log, ledger := oneKey("order-0001").files()
+	for _, c := range []struct{ export, log, ledger, want string }{
+		{ledger: ledger + "order-0001,p9\n", want: "ledger.csv: line 4: wrong number of fields"},
+		{ledger: ledger + "alice,order-00", want: "ledger.csv: line 4: wrong number of fields"},
+		{ledger: ledger + "bob,\"x,p8\nalice,order-0001,p9\n", want: "ledger.csv: lines 4 to 5"},
+		{ledger: ledger + "bob,\"x,p8\nalice,order-0001\",p9\n", want: "ledger.csv: line 4: the key or the customer has a line break"},
+		{ledger: ledger + "bob,x,\"p8\nalice,order-0001,p9\"\n", want: "lines 4 to 5, of which none was read: column 3 has a line break"},
+		{ledger: ledger + "key,customer,payment_id\norder-0001,alice,p9\n", want: "line 4: a second header"},
+		{ledger: "alice,order-0001,p9\n" + ledger, want: "line 1 looks like a row"},
+		{ledger: ledger + "M\xfcller,x,p9\n", want: "line 4: the text is not UTF-8"},
+		{ledger: ledger + "alice,order-0001,1.2E+19\n", want: "line 4: the payment_id 1.2E+19 looks like"},
+		{ledger: "customer,key,response\nalice,order-0001,paid\n", want: "line 2: response is not JSON"},
+		{ledger: "user,key\n", want: "line 1 must name the columns, customer and key among them"},
+		{ledger: `{"customer":"alice","id":"order-0001"}`, want: `line 1: has no member "key"`},
+		{ledger: `[{"customer":"carol","key":"b"},`, want: "ledger.csv: line 1: "},
+		{ledger: "\n", want: "ledger.csv: the file is empty"},
+		{ledger: log, want: "ledger.csv: line 2: this is a log"},
+		{log: log + "r9,bob,x,POST /payments,OK\n", want: `log.csv: line 5: the status is "OK"`},
+		{log: log + "r9,\"bob\r\",x,POST /payments,200\n", want: "log.csv: line 5: the key or the customer has a line break"},
+		{log: "request_id,customer,key\n", want: "route and status among them"},
+		{export: strings.Replace(export, "/shop/", "/shoq/", 1), want: "open.csv: line 2: "},
+		{export: strings.Replace(export, "effectId", "x", 1), want: "effectId among them"},
+	} {
+		result, err := Run(inputOf(cmp.Or(c.export, export), cmp.Or(c.log, log), cmp.Or(c.ledger, ledger)))
+		if result != nil || err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("want %q: %v", c.want, err)
+		}
+	}
+}
+
+// readBack returns the CSV of a result, and checks that resolve --from reads the same verdicts from it.
+func readBack(t *testing.T, result *Result) string {
+	t.Helper()
+	var text strings.Builder
+	if err := result.WriteCSV(&text); err != nil {
+		t.Fatal(err)
+	}
+	next, err := outcomefile.OpenVerdicts(strings.NewReader(text.String()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range result.Rows {
+		got, err := next()
+		if err != nil || got.Ref != want.Ref || got.Verdict != want.Verdict || strings.ReplaceAll(string(got.Response), `\u003b`, ";") != strings.ReplaceAll(string(want.Response), `\u003b`, ";") {
+			t.Fatalf("%+v is read as %+v: %v", want, got, err)
+		}
+	}
+	if _, err := next(); err != io.EOF {
+		t.Fatalf("after the last row: %v", err)
+	}
+	return text.String()
+}
+
+func TestCellsStayTextInASpreadsheet(t *testing.T) {
+	o := &outage{}
+	o.fail("007", "=1+1", "POST /a;=b")
+	o.ledger = [][]string{{"007", "=1+1", "x;=cmd"}}
+	const want = `,committed,"{""payment_id"":""x\u003b=cmd""}",the ledger has it,request-0,'007,'=1+1,"POST /a;'=b",2,2` + "\n"
+	if got := readBack(t, mustRun(t, inputOf(o.files()))); !strings.HasSuffix(got, want) {
+		t.Error(got)
+	}
+}
+
+// Whatever the files hold, the output can be resolved, and no key whose row is in the ledger is freed.
+func FuzzRun(f *testing.F) {
+	export, log, ledger := oneKey("order-0001").files()
+	f.Add(export, log, ledger, "")
+	f.Add(export, log, ledger+"bob,x,\"p8\n", "carol,d,p9\"\n")
+	f.Add(export, log, `{"customer":"alice","key":"order-0001","response":[1]}`, "")
+	f.Fuzz(func(t *testing.T, anyExport, anyLog, before, after string) {
+		if result, err := Run(inputOf(anyExport, anyLog, before+after)); err == nil {
+			readBack(t, result)
+		}
+		result, err := Run(inputOf(export, log, ledger+before+"\nalice,order-0001,p7\n"+after))
+		if err == nil && result.Rows[0].Verdict == "not_applied" {
+			t.Fatal("a paid key is freed")
+		}
+	})
+}

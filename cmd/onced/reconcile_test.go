@@ -1,0 +1,52 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+)
+
+func TestReconcileWritesAFileToResolve(t *testing.T) {
+	t.Parallel()
+	d := newDesk(t, routeKeys(t))
+	dir, saved := t.TempDir(), time.Now()
+	save := func(name, text string, age time.Duration) string {
+		path := filepath.Join(dir, name)
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Chtimes(path, saved, saved.Add(-age)); err != nil {
+			t.Fatal(err)
+		}
+		return path
+	}
+	export := save("open.csv", d.run("", "uncertain", "-o", "csv").stdout, 0)
+	log := save("log.csv", `request_id,customer,key,route,status
+before,alice,order-0100,POST /orders/100/pay,201
+request-1,alice,order-0001,POST /orders/1/pay,500
+request-2,alice,order-0002,POST /orders/2/pay,500
+after,alice,order-0101,POST /orders/101/pay,201
+`, 0)
+	const begins, ends = "customer,key,id\nalice,order-0100,p1\nalice,order-0001,p2\n", "alice,order-0101,p3\n"
+	reconcile := func(ledger string, age time.Duration, flags ...string) ran {
+		args := []string{"reconcile", export, "--log", log, "--ledger", save("ledger.csv", ledger, age)}
+		return runCommand(t, nil, "", append(args, flags...)...)
+	}
+	const word = "--ledger-is-authoritative"
+	d.ends(reconcile(begins+ends, 0), exitOK, `\n1 +committed .*\n29 +none +the log lacks.*\n1 +none .*`+word+` was not given\n$`)
+	d.ends(reconcile(begins+ends, time.Second, word), exitOK, `\n1 +none +the ledger is older`)
+	d.ends(reconcile(begins, 0, word), exitOK, `the ledger lacks: 1\n.*\n5 +POST /orders/\*/pay +alice +order-0101\n$`)
+	bad := reconcile(begins+"alice\n"+ends, 0, word)
+	if d.ends(bad, exitUsage, "no verdicts were written: .*ledger.csv: line 4: "); bad.stdout != "" {
+		t.Errorf("it wrote %s", bad.stdout)
+	}
+	d.ends(runCommand(t, nil, "", "reconcile", export, "--log", log), exitUsage, "--ledger are required")
+
+	verdicts := reconcile(begins+ends, 0, word).stdout
+	d.ends(d.run(verdicts, "resolve", "--from", "-", "--reason", "the ledger", "--actor", "alice", "--yes-all", "1"), exitOK)
+	d.wants("committed", "released", "uncertain")
+	if got := string(d.record("order-0001").Response); got != `{"id":"p2"}` {
+		t.Errorf("the response is %s", got)
+	}
+}
