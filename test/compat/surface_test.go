@@ -20,10 +20,11 @@ import (
 // names is a part of the public surface.
 type names map[string]bool
 
+// matches returns the texts of the pattern's last group.
 func matches(pattern, text string) names {
 	found := names{}
 	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
-		found[m[1]] = true
+		found[m[len(m)-1]] = true
 	}
 	return found
 }
@@ -109,7 +110,8 @@ func TestSettings(t *testing.T) {
 		}
 		kept(t, "node-id", ofServer(r.onced(t)), ofServer(nodetest.Onced(t)))
 		tree := filepath.Dir(r.onced(t)) + "/source"
-		for known, pattern := range map[string]string{"key-mode": `toml:"([a-z-]+)`, "ONCED_ENDPOINTS": `"(ONCED_[A-Z_]+)["=]`} {
+		const key = `(toml:|\skey: +)"([a-z-]+)` // a field's tag, or a row of the gateway's options
+		for known, pattern := range map[string]string{"key-mode": key, "ONCED_ENDPOINTS": `"(ONCED_[A-Z_]+)["=]`} {
 			kept(t, known, inSource(t, tree, pattern), inSource(t, "../..", pattern))
 		}
 	})

@@ -1,17 +1,14 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"go/ast"
-	"reflect"
 	"slices"
-	"strings"
 )
 
-// writeSettings explains a key of the gateway's file by the comment of its field, or
-// else by the help of the flag of the same name.
+// writeSettings explains a key of the gateway's file by the help of its flag, or else by
+// the usage in its row.
 func writeSettings(p *page, commands []command, code source) error {
 	p.add("# Settings",
 		"A flag (`--node-id`) is also a variable (`ONCED_NODE_ID`) and a key of the TOML file that `--config` names\n"+
@@ -29,32 +26,40 @@ func writeSettings(p *page, commands []command, code source) error {
 		"file, and comma-separated in a flag. [Gateways](../gateways.md) explains how to use them.")
 	flags := flagsOf(commands, "gateway")
 	p.table("key", "of a route", "flag", "meaning")
-	keys := 0
-	for _, declared := range find[*ast.TypeSpec](code["cmd/onced/internal/gatewayserver"]...) {
-		for _, field := range find[*ast.Field](declared) {
-			if field.Tag == nil {
-				continue
-			}
-			key, _, _ := strings.Cut(reflect.StructTag(text(field.Tag)).Get("toml"), ",")
-			if key == "" || key == "-" || key == "routes" {
-				continue
-			}
-			meaning := cmp.Or(field.Doc.Text(), field.Comment.Text())
-			i := slices.IndexFunc(flags, func(f flag) bool { return f.name == key })
-			if i >= 0 {
-				meaning = cmp.Or(meaning, flags[i].usage)
-			}
-			if meaning == "" {
-				return fmt.Errorf("the gateway's key %s has no flag: explain it in a comment at its field of %s", key, declared.Name)
-			}
-			p.row(literal(key), yesNo(declared.Name.Name == "routeFile"), yesNo(i >= 0), plain(meaning))
-			keys++
-		}
+	rows := optionRows(code["cmd/onced/internal/gatewayserver"])
+	if len(rows) == 0 {
+		return errors.New("cmd/onced/internal/gatewayserver has no table of options")
 	}
-	if keys == 0 {
-		return errors.New("cmd/onced/internal/gatewayserver declares no keys")
+	for _, row := range rows {
+		key := text(row["key"])
+		if row["usage"] == nil {
+			return fmt.Errorf("the gateway's option %s has no usage", key)
+		}
+		meaning := text(row["usage"])
+		i := slices.IndexFunc(flags, func(f flag) bool { return f.name == key })
+		if i >= 0 {
+			meaning = flags[i].usage // it has the default too
+		}
+		p.row(literal(key), yesNo(row["route"] != nil), yesNo(i >= 0), plain(meaning))
 	}
 	return nil
+}
+
+// optionRows returns the fields of each row of the variable options.
+func optionRows(files []*ast.File) (rows []map[string]ast.Expr) {
+	for _, declared := range find[*ast.ValueSpec](files...) {
+		if declared.Names[0].Name != "options" {
+			continue
+		}
+		for _, element := range find[*ast.CompositeLit](declared)[0].Elts {
+			row := map[string]ast.Expr{}
+			for _, field := range find[*ast.KeyValueExpr](element) {
+				row[lastName(field.Key)] = field.Value
+			}
+			rows = append(rows, row)
+		}
+	}
+	return rows
 }
 
 func yesNo(yes bool) string {

@@ -1,13 +1,10 @@
 package gatewayserver
 
 import (
-	"encoding"
 	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
-	"net"
-	"strconv"
 	"strings"
 	"time"
 
@@ -68,29 +65,25 @@ func Load(from Source) (*Config, error) {
 	if err != nil {
 		return nil, refusef("--config %s: %v", configFile, err)
 	}
-	for name, fromFile := range map[string]string{
-		"listen": f.Listen, "admin-listen": f.AdminListen, "endpoints": strings.Join(f.Endpoints, ","), "token-file": f.TokenFile,
-		"ca-file": f.CAFile, "client-cert": f.ClientCert, "probe-token-file": f.ProbeTokenFile,
-		"lineage": f.Lineage, "tls-dir": f.TLSDir, "drain-delay": f.DrainDelay, "log-level": f.LogLevel, "log-format": f.LogFormat,
-	} {
-		if fromFile != "" && !from.Said(name) {
-			values[name] = fromFile
+	for _, o := range options {
+		if inFile := f.top[o.key]; o.process != nil && inFile != nil && !from.Said(o.key) {
+			values[o.key] = flagText(inFile)
 		}
 	}
-	if (f.Endpoints != nil || from.Said("endpoints")) && len(cmdline.List(values["endpoints"])) == 0 {
+	if (f.top["endpoints"] != nil || from.Said("endpoints")) && len(cmdline.List(values["endpoints"])) == 0 {
 		return nil, refusef("endpoints: the list is empty: name the nodes, or leave the setting out to use %s", client.DefaultEndpoint)
 	}
-	for name, fromFile := range map[string]*bool{"batching": f.Batching, "discovery": f.Discovery} {
-		if fromFile != nil && !from.Said(name) {
-			values[name] = strconv.FormatBool(*fromFile)
+	if err := f.top.override(values); err != nil {
+		return nil, err
+	}
+	c := &Config{source: from, notes: notes, leastDrain: defaultLeastDrain}
+	for _, o := range inHelpOrder() {
+		if o.process == nil {
+			continue
 		}
-	}
-	if err := f.routeFile.fromValues(values); err != nil {
-		return nil, err
-	}
-	c := &Config{source: from, notes: notes, leastDrain: defaultLeastDrain, listen: values["listen"], admin: values["admin-listen"], trust: trust{values["ca-file"], values["client-cert"]}}
-	if err := c.parse(values); err != nil {
-		return nil, err
+		if err := o.process.set(c, "--"+o.key, values[o.key]); err != nil {
+			return nil, err
+		}
 	}
 	c.token = from.Token(c.tokenFile)
 	var lines []int
@@ -119,138 +112,63 @@ func Load(from Source) (*Config, error) {
 	return c, nil
 }
 
-// fromValues replaces the file's settings for all routes with those from flags and
+// override replaces the file's settings for all routes with those from flags and
 // environment.
-func (r *routeFile) fromValues(values map[string]string) error {
-	if v := values["namespace"]; v != "" {
-		r.Namespace = &v
-	}
+func (s section) override(values map[string]string) error {
 	if values["upstream"] != "" {
-		r.Upstreams = nil
+		delete(s, "upstreams")
 	}
-	if v := values["probe"]; v != "" {
-		r.Probe = &v
-	}
-	if v := values["methods"]; v != "" {
-		r.Methods = cmdline.List(v)
-	}
-	for name, set := range map[string]func(string) error{
-		"upstream":         func(s string) error { return scalar(&r.Upstream, s) },
-		"mode":             func(s string) error { r.Mode = &modeText{}; return r.Mode.mode.UnmarshalText([]byte(s)) },
-		"upstreams":        func(s string) error { return list(&r.Upstreams, s) },
-		"connect-wait":     func(s string) error { return scalar(&r.ConnectWait, s) },
-		"upstream-idle":    func(s string) error { return scalar(&r.UpstreamIdle, s) },
-		"upstream-ready":   func(s string) error { r.UpstreamReady = &s; return nil },
-		"redrive-for":      func(s string) error { return scalar(&r.RedriveFor, s) },
-		"effect-header":    func(s string) error { r.EffectHeader = &s; return nil },
-		"secret-file":      func(s string) error { r.SecretFile = &s; return nil },
-		"key-required":     func(s string) error { return boolean(&r.KeyRequired, s) },
-		"keep-sent-key":    func(s string) error { return boolean(&r.KeepSentKey, s) },
-		"ignore":           func(s string) error { return list(&r.Ignore, s) },
-		"ttl":              func(s string) error { return scalar(&r.TTL, s) },
-		"preset":           func(s string) error { return scalar(&r.Preset, s) },
-		"on-duplicate":     func(s string) error { return scalar(&r.OnDuplicate, s) },
-		"on-omitted":       func(s string) error { return scalar(&r.OnOmitted, s) },
-		"ignore-query":     func(s string) error { r.IgnoreQuery = cmdline.List(s); return nil },
-		"upstream-timeout": func(s string) error { return scalar(&r.UpstreamTimeout, s) },
-		"caller":           func(s string) error { return scalar(&r.Caller, s) },
-		"trusted-proxies":  func(s string) error { return list(&r.TrustedProxies, s) },
-		"key":              func(s string) error { return list(&r.Key, s) },
-		"soft-fail":        func(s string) error { return list(&r.SoftFail, s) },
-
-		"upstream-ca-file":     func(s string) error { r.UpstreamCAFile = &s; return nil },
-		"upstream-client-cert": func(s string) error { r.UpstreamClientCert = &s; return nil },
-
-		"probe-status":      func(s string) error { return list(&r.ProbeStatus, s) },
-		"probe-final-after": func(s string) error { return scalar(&r.ProbeFinalAfter, s) },
-		"probe-header-file": func(s string) error { return scalar(&r.ProbeHeaderFile, s) },
-	} {
-		if v := values[name]; v != "" {
-			if err := set(v); err != nil {
-				return refusef("--%s: %v", name, err)
-			}
+	for _, o := range options {
+		if o.route == nil || values[o.key] == "" {
+			continue
 		}
-	}
-	return nil
-}
-
-func boolean(dst **bool, s string) error {
-	if s != "true" && s != "false" {
-		return fmt.Errorf("%q: use true or false", s)
-	}
-	*dst = new(s == "true")
-	return nil
-}
-
-func scalar[T any, P interface {
-	*T
-	encoding.TextUnmarshaler
-}](dst **T, s string) error {
-	v := new(T)
-	if err := P(v).UnmarshalText([]byte(s)); err != nil {
-		return err
-	}
-	*dst = v
-	return nil
-}
-
-func list[T any, P interface {
-	*T
-	encoding.TextUnmarshaler
-}](dst *[]T, s string) error {
-	*dst = nil
-	for _, part := range cmdline.List(s) {
-		v := new(T)
-		if err := P(v).UnmarshalText([]byte(part)); err != nil {
-			return err
+		value, err := o.route.fromFlag(values[o.key])
+		if err != nil {
+			return refusef("--%s: %v", o.key, err)
 		}
-		*dst = append(*dst, *v)
+		s[o.key] = value
 	}
 	return nil
 }
 
-// parse checks and stores the settings that are not about rules.
-func (c *Config) parse(values map[string]string) error {
-	for _, l := range []struct{ flag, address string }{{"--listen", c.listen}, {"--admin-listen", c.admin}} {
-		if _, _, err := net.SplitHostPort(l.address); err != nil {
-			return refusef("%s %s: use host:port, as in 127.0.0.1:4780", l.flag, strconv.Quote(l.address))
-		}
-	}
-	c.endpoints = cmdline.List(values["endpoints"])
+func (c *Config) setEndpoints(_, value string) error {
+	c.endpoints = cmdline.List(value)
 	if len(c.endpoints) == 0 {
 		c.endpoints = []string{client.DefaultEndpoint}
 	}
-	if c.lineage = values["lineage"]; c.lineage != "" {
-		if err := idem.CheckLineage(c.lineage); err != nil {
-			return refusef("--lineage: %v", err)
-		}
+	return nil
+}
+
+func (c *Config) setLineage(flag, value string) error {
+	if c.lineage = value; value == "" {
+		return nil
 	}
-	for name, on := range map[string]*bool{"batching": &c.batching, "discovery": &c.discovery} {
-		v := values[name]
-		if v != "" && v != "true" && v != "false" {
-			return refusef("--%s %s: use true or false", name, strconv.Quote(v))
-		}
-		*on = v != "false"
+	if err := idem.CheckLineage(value); err != nil {
+		return refusef("%s: %v", flag, err)
 	}
-	c.tlsDir = values["tls-dir"]
-	c.tokenFile, c.probeToken = values["token-file"], values["probe-token-file"]
-	var err error
-	if c.drainDelay, err = idem.DurationOf(values["drain-delay"]); err != nil || c.drainDelay < 0 || c.drainDelay > time.Minute {
-		return refusef("--drain-delay %s: use a duration from 0s to 1m", strconv.Quote(values["drain-delay"]))
+	return nil
+}
+
+func (c *Config) setDrainDelay(flag, value string) (err error) {
+	if c.drainDelay, err = idem.DurationOf(value); err != nil || c.drainDelay < 0 || c.drainDelay > time.Minute {
+		return refusef("%s %q: use a duration from 0s to 1m", flag, value)
 	}
-	switch level := values["log-level"]; level {
+	return nil
+}
+
+func (c *Config) setLogLevel(flag, value string) error {
+	switch value {
 	case "debug", "info", "warn", "error":
-		_ = c.LogLevel.UnmarshalText([]byte(level))
-	default:
-		return refusef("--log-level %s: use debug, info, warn or error", strconv.Quote(level))
+		return c.LogLevel.UnmarshalText([]byte(value))
 	}
-	switch format := values["log-format"]; format {
-	case "text":
-	case "json":
-		c.LogJSON = true
-	default:
-		return refusef("--log-format %s: use text or json", strconv.Quote(format))
+	return refusef("%s %q: use debug, info, warn or error", flag, value)
+}
+
+func (c *Config) setLogFormat(flag, value string) error {
+	if value != "text" && value != "json" {
+		return refusef("%s %q: use text or json", flag, value)
 	}
+	c.LogJSON = value == "json"
 	return nil
 }
 

@@ -157,3 +157,25 @@ func TestLoad_KeepSentKey(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestOptions_EachRowIsComplete(t *testing.T) {
+	seen := map[string]bool{"routes": true}
+	for _, o := range options {
+		if seen[o.key] || o.usage == "" || (o.route == nil) == (o.process == nil) {
+			t.Fatalf("%s needs a key of its own, a usage, and either route or process", o.key)
+		}
+		seen[o.key] = true
+		if o.flag != 0 && o.route != nil {
+			_, _ = o.route.fromFlag("x") // it panics if a flag cannot have the row's type
+		}
+	}
+}
+
+func TestLoad_WrongTypeListsNoOtherKey(t *testing.T) {
+	for _, text := range []string{"\naccounts = [[]]", "\nlisten = {}", "[[routes]]\nmax-body = []", "\nroutes = 1"} {
+		_, err := loadText(t, text)
+		if err == nil || !strings.Contains(err.Error(), "line 2: ") || strings.Contains(err.Error(), "keep-sent-key") {
+			t.Errorf("%q: %v", text, err)
+		}
+	}
+}

@@ -24,19 +24,16 @@ func (m *modeText) UnmarshalText(b []byte) error {
 
 // modernize moves former settings to their present places, and returns a note on each.
 func (f *gatewayFile) modernize() (notes []string, err error) {
-	routes := []*routeFile{&f.routeFile}
-	for i := range f.Routes {
-		routes = append(routes, &f.Routes[i])
-	}
-	for _, r := range routes {
-		if r.Mode == nil || r.Mode.keyMode == nil {
+	for _, s := range append([]section{f.top}, f.routes...) {
+		mode, keyMode := valueOf[*modeText](s, "mode"), valueOf[*string](s, "key-mode")
+		if mode == nil || mode.keyMode == nil {
 			continue
 		}
-		pointer := *r.Mode.keyMode
-		if r.KeyMode != nil && *r.KeyMode != pointer {
-			return nil, fmt.Errorf("mode = %q and key-mode = %q are the same setting: keep the one that the keys were made with, as key-mode", pointer, *r.KeyMode)
+		pointer := *mode.keyMode
+		if keyMode != nil && *keyMode != pointer {
+			return nil, fmt.Errorf("mode = %q and key-mode = %q are the same setting: keep the one that the keys were made with, as key-mode", pointer, *keyMode)
 		}
-		r.Mode, r.KeyMode = nil, &pointer
+		s["mode"], s["key-mode"] = nil, &pointer
 		notes = append(notes, fmt.Sprintf("mode = %[1]q is now written key-mode = %[1]q; rename it, and do not delete it: it is part of each key", pointer))
 	}
 	return notes, nil

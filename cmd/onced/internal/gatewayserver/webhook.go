@@ -17,16 +17,16 @@ import (
 func (f *gatewayFile) intoWebhooks(rules []gateway.Rule) error {
 	used := false
 	for i := range rules {
-		route := &routeFile{}
-		if len(f.Routes) > 0 {
-			route = &f.Routes[i]
+		route := section{}
+		if len(f.routes) > 0 {
+			route = f.routes[i]
 		}
 		if err := f.intoWebhook(route, &rules[i]); err != nil {
 			return &gateway.RuleError{Index: i, Err: err}
 		}
 		used = used || rules[i].Webhook != nil && rules[i].Webhook.Secrets != nil
 	}
-	if f.SecretFile != nil && !used {
+	if f.top["secret-file"] != nil && !used {
 		return errNoSender
 	}
 	return nil
@@ -34,11 +34,11 @@ func (f *gatewayFile) intoWebhooks(rules []gateway.Rule) error {
 
 var errNoSender = errors.New("secret-file: no signature is checked without a preset that knows the sender: use one of " + webhook.Presets())
 
-func (f *gatewayFile) intoWebhook(route *routeFile, rule *gateway.Rule) error {
-	sender := webhook.Find(string(*first(route.Preset, f.Preset, new(presetText))))
-	file := first(route.SecretFile, f.SecretFile)
+func (f *gatewayFile) intoWebhook(route section, rule *gateway.Rule) error {
+	sender := webhook.Find(f.presetOf(route))
+	file := cmp.Or(valueOf[*string](route, "secret-file"), valueOf[*string](f.top, "secret-file"))
 	switch {
-	case (sender == nil || sender.Unverified) && route.SecretFile != nil:
+	case (sender == nil || sender.Unverified) && route["secret-file"] != nil:
 		return errNoSender
 	case sender == nil:
 		return nil
@@ -50,7 +50,7 @@ func (f *gatewayFile) intoWebhook(route *routeFile, rule *gateway.Rule) error {
 	}
 	// A key above the routes may be meant for other routes, or be what this one has used so
 	// far. A wrong guess would lose events, or run them twice.
-	if route.Preset != nil && route.Key == nil {
+	if route["preset"] != nil && route["key"] == nil {
 		for _, k := range rule.Keys {
 			if !slices.Contains(sender.IDs, k.String()) && !strings.Contains(strings.ToLower(k.Name), "idempotency") {
 				return fmt.Errorf("key: %s is set for all routes, and %s has its own: give this route key = [%q], or the key that it has used so far", k, sender.Preset, sender.IDs[0])
