@@ -183,7 +183,7 @@ func (d *disaster) recentFills() (ran []Fill, err error) {
 	}
 	fills, err := ReadLedger(d.fills)
 	for _, f := range fills {
-		if f.Time >= since.Add(-mostSkew).UnixMilli() { // the exchange's clock is not log time
+		if f.NS == "orders" && f.Time >= since.Add(-mostSkew).UnixMilli() { // the exchange's clock is not log time
 			ran = append(ran, f)
 		}
 	}

@@ -29,6 +29,7 @@ type Report struct {
 	Changes          int    `json:"changes"`     // nodes that joined or left
 	ChangeGapMs      int64  `json:"changeGapMs"` // LongestGapMs during these changes
 	AdminRounds      int    `json:"adminRounds"` // of policy changes, a redaction and a hold
+	KeptRepeats      int    `json:"keptRepeats"` // of keys that are kept for ever, refused after their retention
 	WorstSkewMs      int64  `json:"worstSkewMs"` // difference between log time and this host's clock
 
 	LoadSeconds  float64 `json:"loadSeconds"`
@@ -142,6 +143,9 @@ func (r *Report) Markdown() string {
 	line("| nodes, workload, load | %d, %s, %.0f s |", r.Nodes, r.Workload, r.LoadSeconds)
 	line("| client operations, all checked | %d on %d keys |", r.Operations, r.Keys)
 	line("| orders filled at the exchange | %d |", r.Fills)
+	if r.KeptRepeats > 0 {
+		line("| repeats of kept keys, refused after their retention | %d |", r.KeptRepeats)
+	}
 	line("| acknowledged outcomes, each replayed by every node after a stop of all | %d |", r.Audited)
 	line("| indexes at which the states of two nodes or more were compared | %d |", r.Hashes)
 	line("| longest time without an acknowledged write | %d ms |", r.LongestGapMs)

@@ -90,6 +90,7 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	} else if err := r.disaster.recover(ctx); err != nil {
 		r.report.wrong("after the disaster: %v", err)
 	}
+	r.closeShop(ctx)
 	if ctx.Err() != nil {
 		return nil, ErrInterrupted
 	}
@@ -112,6 +113,7 @@ type runner struct {
 	ledger  *localcluster.Process
 	fills   string // the ledger's file
 	load    *load
+	shop    *shop    // nil unless the workload is Mixed
 	surging *surging // nil without a Surge
 	hashes  *hashes
 	closers []func() error
@@ -182,6 +184,11 @@ func (r *runner) open(ctx context.Context) (err error) {
 	}
 	r.load = &load{caller: r.caller, nodes: nodes, exchange: exchange, seed: r.Seed, slots: newSlots(r.Seed), pace: newPace(r.Rest)}
 	r.load.plainKeys = has(r.Faults, archive)
+	if r.Workload == Mixed {
+		if r.shop, err = r.newShop(); err != nil {
+			return err
+		}
+	}
 	if has(r.Faults, archive) && has(r.Faults, keyFiles) { // so that even a short run rotates the key
 		_, err = r.rig.rotate(ctx, rand.New(rand.NewPCG(r.Seed, 0)))
 	}
@@ -280,6 +287,7 @@ func (r *runner) work(ctx context.Context) {
 	admin := &administrator{nodes: r.rig.nodes, rng: rand.New(rand.NewPCG(r.Seed, 1<<41)), rest: max(r.Rest/8, 20*time.Millisecond)}
 	if r.Workload == Mixed {
 		all.Go(func() { admin.run(load) })
+		all.Go(func() { r.shop.run(load, max(r.Rest/8, 20*time.Millisecond)) })
 	}
 	rng := rand.New(rand.NewPCG(r.Seed, 0))
 	m := &nemesis{

@@ -5,8 +5,11 @@ package chaos
 import (
 	"context"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -74,5 +77,29 @@ func TestRun(t *testing.T) {
 	}
 	if info, err := os.Stat(picture); err != nil || info.Size() < 1000 {
 		t.Errorf("no picture: %v", err)
+	}
+}
+
+// TestRunFindsAForgottenKey runs nodes whose sweep ignores keepForever.
+func TestRunFindsAForgottenKey(t *testing.T) {
+	mutant := filepath.Join(t.TempDir(), "onced")
+	if out, err := exec.Command("../../../scripts/mutants.sh", "--build", mutant, "sweepforgets").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	faults, err := ParseFaults("kill")
+	if err != nil {
+		t.Fatal(err)
+	}
+	report, err := Run(t.Context(), Config{
+		Binary: mutant, Program: onced(t) + "-chaos", Nodes: 3, For: 6 * time.Second, Faults: faults, Workload: Mixed, Clients: 2, Seed: 1, Dir: t.TempDir(), Progress: t.Logf,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	filledTwice := func(reason string) bool {
+		return strings.HasPrefix(reason, keptNS+"/") && strings.Contains(reason, "was filled")
+	}
+	if report.Pass || report.DoubleGrants == 0 || !slices.ContainsFunc(report.Reasons, filledTwice) {
+		t.Errorf("%s: %q", report.Verdict(), report.Reasons)
 	}
 }

@@ -22,7 +22,7 @@ const (
 	// Mixed: every operation, in any order, with right and wrong tokens, requests
 	// and versions. It uses hot and cold keys in namespaces with short leases and
 	// ttls. It also places orders, and an administrator changes policies, redacts, holds
-	// and opens.
+	// and opens. A shop repeats its orders in a namespace that keeps its keys for ever.
 	Mixed = "mixed"
 )
 
