@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"flag"
+	"fmt"
 	"math/rand/v2"
 	"runtime/debug"
 	"syscall"
@@ -46,6 +47,7 @@ type turnover struct {
 	filler
 	s      *diskState
 	random *rand.ChaCha8
+	named  bool // claims have an operation, and a UUID as request id
 }
 
 func (t *turnover) run(b *testing.B, operations int) {
@@ -78,6 +80,13 @@ func (t *turnover) operate(keys int) {
 			Op: fsmpb.Op_OP_RESERVE, Namespace: fsm.DefaultNamespace, Key: key, Holder: "payments-7d9f8b6c5-x2x4q payments[1]",
 			AttemptId: base64.RawURLEncoding.EncodeToString(r[20:39]), RequestDigest: "sha256-" + hex.EncodeToString(r[40:72]),
 		})
+		if t.named {
+			var id [16]byte
+			_, _ = t.random.Read(id[:])
+			claim := reserves.Commands[len(reserves.Commands)-1]
+			claim.Operation = "POST /v1/orders/pay"
+			claim.CorrelationId = fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
+		}
 		commits.Commands = append(commits.Commands, &fsm.Command{
 			Op: fsmpb.Op_OP_COMMIT, Namespace: fsm.DefaultNamespace, Key: key, HasResponse: true,
 			Response: base64.RawURLEncoding.AppendEncode(nil, r[72:120]), OutcomeDigest: "sha256-" + hex.EncodeToString(r[120:]),

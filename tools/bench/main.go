@@ -30,6 +30,7 @@ const usage = `usage: scripts/bench.sh PART... [FLAGS]
             python3-venv, nodejs, npm, default-jdk and maven.
   scale     these parts, in 35 minutes and 60 GB: %s
   steady    three nodes that remove as many records as they add; 4 minutes
+  keeping   the same if they keep their keys for ever; 3 minutes
   archive   what the archive costs and loses, beside the backups of 0.3.0; 8 minutes
   large     these three parts of a node that is too large for this machine:
     depth   the bytes of its state and its bases, in a scale model; 5 minutes

@@ -50,7 +50,7 @@ func TestTheTablesAreTheCommands(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	for _, name := range append(peers.Parts(), "machine", "steady", "archive", "depth", "count", "bytes", "upkeep", "age", "surge", "surge-machine", "goodput", "gateway-memory") {
+	for _, name := range append(peers.Parts(), "machine", "steady", "keeping", "archive", "depth", "count", "bytes", "upkeep", "age", "surge", "surge-machine", "goodput", "gateway-memory") {
 		if !slices.Contains(names, name) {
 			t.Errorf("no place for %s", name)
 		}

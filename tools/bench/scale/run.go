@@ -23,6 +23,7 @@ var alone = map[string]struct {
 	rounds  int
 }{
 	"steady":  {(*runner).steadyState, 5},
+	"keeping": {(*runner).keeping, 5},
 	"archive": {(*runner).archive, 3},
 	"depth":   {(*runner).depth, 1},
 	"count":   {(*runner).count, 3},

@@ -75,7 +75,12 @@ func (r *runner) steadyState(ctx context.Context) error {
 
 // newTurning starts three nodes with size records, of which so many become due each second.
 func (r *runner) newTurning(ctx context.Context, size int, due float64) (*cluster, error) {
-	c, err := r.beginTurning(ctx, history{rate: due, ttl: lifetime(size, due)})
+	return r.joinTurning(ctx, history{rate: due, ttl: lifetime(size, due)})
+}
+
+// joinTurning starts three nodes with the state that h leaves.
+func (r *runner) joinTurning(ctx context.Context, h history) (*cluster, error) {
+	c, err := r.beginTurning(ctx, h)
 	r.say("steady: the other nodes join")
 	for i := 1; i < 3 && err == nil; i++ {
 		err = c.join(ctx, c.Members[i])
@@ -92,6 +97,9 @@ func lifetime(size int, rate float64) time.Duration {
 type history struct {
 	rate           float64 // operations a second
 	ttl, retention time.Duration
+
+	newestLevel bool // otherwise the feature level is that of a restore
+	keepForever bool // it needs newestLevel
 }
 
 // beginTurning lays out three nodes, and starts the first with the state that h leaves.
@@ -124,6 +132,10 @@ func (h history) write(ctx context.Context, w *writer, s *storage.States, from t
 	}
 	w.m.Filled(filling)
 	err := w.setPolicy(from, h.ttl, h.retention)
+	if err == nil && h.newestLevel {
+		err = w.apply(from, &fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level},
+			&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: fsm.DefaultNamespace, Policy: &fsmpb.PolicyPatch{KeepForever: &h.keepForever}})
+	}
 	step, purged := time.Duration(entrySize/h.rate*float64(time.Second)), from
 	for at, n := from, 0; err == nil && time.Since(at) > 0; at, n = at.Add(step), n+1 {
 		err = errors.Join(w.commit(at, entrySize, freshOperation), ctx.Err())
