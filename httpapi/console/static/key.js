@@ -4,6 +4,7 @@ import { local, may, read, record, space } from './api.js';
 import { age, at, clock, count, h, now, plural, put } from './dom.js';
 import { command, dot, facts, reread } from './parts.js';
 import { recorded } from './response.js';
+import { unbindForm } from './unbind.js';
 import { settleOne } from './verdict.js';
 import { chapter, quoted, tag, to, told } from './words.js';
 
@@ -12,7 +13,8 @@ function coming(r) {
   const later = [];
   if (r.status === 'pending') later.push([r.leaseExpiresAt, 'The lease ends. Without an outcome the key is uncertain then']);
   if (['committed', 'failed'].includes(r.status)) later.push([r.expiresAt, 'The outcome is replayed until then']);
-  if (r.retainedUntil) later.push([r.retainedUntil, 'The record is removed']);
+  if (r.keptForever) later.push(['', r.retainedUntil ? 'The key will be kept for ever, unless the namespace’s policy changes' : 'The key is kept for ever, and never runs again']);
+  else if (r.retainedUntil) later.push([r.retainedUntil, 'The record is removed']);
   if (r.redrivable) later.push([r.redriveUntil, 'The window for retries ends. Without an outcome it needs an operator then']);
   else if (r.status === 'uncertain' && !r.takeover) later.push(['', 'It stays uncertain until it is resolved']);
   return later.filter(([t]) => !t || Date.parse(t) > now());
@@ -109,7 +111,7 @@ export default async function key([namespace, name]) {
     local(space(namespace)),
   ]);
   const http = await recorded(r.response);
-  const form = r.status === 'uncertain' && settleOne(r);
+  const form = r.status === 'uncertain' ? settleOne(r) : unbindForm(r);
   const [says, look] = watched(r);
   return {
     title: name,

@@ -36,7 +36,7 @@ function rules({ policy: p, heldSince, holdReason }) {
     h('p', h('b', `Held since ${at(heldSince)}: `), `keys that the cluster does not know are refused. ${holdReason ?? ''}`));
   return [held, h('p.lead',
     `An outcome is ${p.onDuplicate === 'reject' ? 'kept' : 'replayed'} for ${p.ttl}. `,
-    p.onExpired === 'rerun' ? 'After that the key may run again. ' : `After that the key is refused for ${p.retention}. `,
+    p.onExpired === 'rerun' ? 'After that the key may run again. ' : `After that the key is refused for ${p.keepForever ? 'ever' : p.retention}. `,
     `A holder has ${p.lease} unless it asks for more; `,
     p.onLeaseExpiry === 'rerun' ? h('b', 'then the next caller takes over, and the work can run twice.') : 'then the key is uncertain.')];
 }

@@ -17,12 +17,12 @@ const inShort = { committed: 'it ran', failed: 'it must not run', not_applied: '
 // held: the holder reported a doubt, but may still be working, as its lease runs.
 const held = (r) => Date.parse(r.leaseExpiresAt) > now();
 
-function field(name, label, help, input) {
+export function field(name, label, help, input) {
   if (help) input.setAttribute('aria-describedby', `${name}-help`);
   return h('div.field', h('label', { for: name }, label), input, help && h('small', { id: `${name}-help` }, help));
 }
 
-const input = (name, attributes) => h('input', { id: name, name, autocomplete: 'off', required: true, ...attributes });
+export const input = (name, attributes) => h('input', { id: name, name, autocomplete: 'off', required: true, ...attributes });
 
 // The other fields of each verdict.
 const details = {
@@ -46,6 +46,8 @@ const details = {
           records.some(held) && ` ${runs}: it may be at work now.`)),
       field('sure', one ? 'Type the key to confirm' : `Type the number of keys to confirm: ${sure}`, '',
         input('sure', { 'data-is': sure, spellcheck: 'false', inputmode: one ? 'text' : 'numeric' })),
+      one && h('div.field', h('label.choice', input('unbound', { type: 'checkbox', required: false }), h('b', 'Also allow another request'),
+        h('small', 'Such as another card after a decline. Otherwise that is a conflict.'))),
     ];
   },
 };
@@ -64,22 +66,24 @@ function everyAttempt(records, verdict) {
 
 // judgement reads the form and returns what to send for a record. If the holder has
 // returned since the record was read, nothing is resolved.
-function judgement({ verdict, reason, actor, response, errorCode }) {
+function judgement({ verdict, reason, actor, response, errorCode, unbound }) {
   const said = { verdict: verdict.value, reason: reason.value.trim(), actor: actor.value.trim() };
   if (said.verdict === 'committed' && response.value.trim()) said.response = exact(response.value);
   if (said.verdict === 'failed') said.errorCode = errorCode.value.trim();
+  if (unbound?.checked) said.unbound = true;
   return (r) => ({
     key: r.key, token: r.token, expectedVersion: r.version, ...said,
     ...(said.verdict === 'not_applied' && held(r) && { sure: true }), ...(ofAll(r, said.verdict) && { allAttempts: true }),
   });
 }
 
-function inShell(r, { verdict, reason, actor, response, errorCode, allAttempts }) {
+function inShell(r, { verdict, reason, actor, response, errorCode, allAttempts, unbound }) {
   const words = ['onced', 'resolve', r.key, '-n', r.namespace, '--token', r.token, '--expected-version', r.version, '--verdict', verdict.value];
   if (response?.value.trim()) words.push('--response', response.value.trim());
   if (errorCode) words.push('--error-code', errorCode.value || 'CODE');
   if (verdict.value === 'not_applied' && held(r)) words.push('--sure');
   if (allAttempts?.checked) words.push('--all-attempts');
+  if (unbound?.checked) words.push('--unbound');
   return [...words, '--reason', reason.value || 'REASON', '--actor', actor.value || 'NAME'].map(quoted).join(' ');
 }
 

@@ -96,16 +96,18 @@ const answers = {
   failed: ['It failed permanently. Every caller gets the recorded failure.', 200],
   expired: ['It is over, and the outcome is no longer kept. Do not run it.', 410],
   released: ['You may run it: the previous claim was released.', 201],
+  unbound: ['You may run it, with any request: the previous claim was released.', 201],
   cancelled: ['It was cancelled and never starts.', 409],
   takeover: ['You may run it. The attempt before may have run, too: this namespace lets the next caller take over.', 201],
   redrive: ['If it asks with redriveFor and the same credentials: run it again, under the same effect id. Others must not run it.', '201 or 409'],
   rerun: ['You may run it: its outcome has expired, and this namespace runs such keys again.', 201],
   reject: ['It is done already. This namespace does not replay outcomes.', 409],
 };
-export function told({ status, takeover, redrivable }, policy) {
+export function told({ status, takeover, redrivable, keptForever, unbound }, policy) {
   if (redrivable) return answers.redrive;
   if (takeover) return answers.takeover;
-  if (status === 'expired' && policy.onExpired === 'rerun') return answers.rerun;
+  if (unbound) return answers.unbound;
+  if (status === 'expired' && policy.onExpired === 'rerun' && !keptForever) return answers.rerun;
   if (['committed', 'failed'].includes(status) && policy.onDuplicate === 'reject') return answers.reject;
   return answers[status] ?? [status, ''];
 }

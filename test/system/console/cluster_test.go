@@ -86,9 +86,11 @@ func (c *cluster) leave(namespace, operation, holder string, keys ...string) {
 	}
 }
 
-func (c *cluster) namespace(name string) {
+func (c *cluster) namespace(name string) { c.namespaceWith(name, "{}") }
+
+func (c *cluster) namespaceWith(name, policy string) {
 	c.t.Helper()
-	r, _ := http.NewRequest(http.MethodPut, c.url(0)+"/v1/namespaces/"+name, strings.NewReader("{}"))
+	r, _ := http.NewRequest(http.MethodPut, c.url(0)+"/v1/namespaces/"+name, strings.NewReader(policy))
 	r.Header.Set("Content-Type", "application/json")
 	r.Header.Set("Authorization", "Bearer "+c.Token)
 	answer, err := c.Client.Do(r)
@@ -133,6 +135,8 @@ func TestConsoleOfACluster(t *testing.T) {
 	t.Run("an order is found by its number, and its response is readable", c.findOrder)
 	t.Run("keys are grouped, searched and exported as on the command line", c.export)
 	t.Run("thousands are settled together", c.settleMany)
+	t.Run("a kept key says so", c.keep)
+	t.Run("a key is unbound, with the verdict or after it", c.unbind)
 	t.Run("events come as they happen", c.follow)
 	t.Run("onced console speaks for the browser", c.door)
 	t.Run("a new leader shows, and a node that is killed", c.lead)

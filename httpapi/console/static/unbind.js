@@ -1,0 +1,34 @@
+// The form to unbind a key that a verdict has freed.
+
+import { may, post, space } from './api.js';
+import { h, put } from './dom.js';
+import { problem, reread } from './parts.js';
+import { field, input } from './verdict.js';
+
+export function unbindForm(r) {
+  if (r.status !== 'released' || r.unbound || !r.resolution || !r.token || !may('operator')) return '';
+  const fault = h('div');
+  const button = h('button.main', { type: 'submit' }, 'Unbind the key');
+  const submit = async (e) => {
+    e.preventDefault();
+    const { reason, actor } = e.target.elements;
+    button.disabled = true;
+    put(fault);
+    try {
+      await post(`${space(r.namespace)}/resolve`, {
+        key: r.key, token: r.token, expectedVersion: r.version, verdict: 'not_applied', unbound: true,
+        reason: reason.value.trim(), actor: actor.value.trim(),
+      });
+      reread(fault);
+    } catch (x) {
+      put(fault, problem(x));
+    }
+    button.disabled = false;
+  };
+  return h('section.card', h('h2', 'Allow another request'),
+    h('form.judge', { onsubmit: submit },
+      h('div.field', h('p', 'The key is free, but only for the same request. Unbind it if the caller must send another one, such as another card after a decline.')),
+      field('reason', 'Why?', 'For the audit trail.', input('reason', { maxlength: 1024, placeholder: 'the card was declined' })),
+      field('actor', 'Your name', '', input('actor', { maxlength: 128, value: sessionStorage.getItem('onced.actor') ?? '', autocomplete: 'name' })),
+      fault, h('div.foot', button)));
+}
