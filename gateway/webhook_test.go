@@ -273,6 +273,7 @@ func TestWebhook_SetUp(t *testing.T) {
 		{"stripe", "", "--retention 744h", 0},
 		{"stripe", `{"retention":"719h"}`, "--retention 744h", 0},
 		{"stripe", `{"retention":"720h"}`, "<nil>", 0},
+		{"stripe", `{"retention":"0s","keepForever":true}`, "<nil>", 0},
 	} {
 		rule := hookRule(c.sender)
 		if rule.Namespace, rule.TTL = fmt.Sprint("hooks", i), c.ttl; c.policy != "" {

@@ -103,6 +103,10 @@ func (w *archiveWriter) callsOnKeys() {
 	w.do("order-doubted", `op: OP_RESOLVE token: %d verdict: VERDICT_COMMITTED outcome_digest: "o" reason: "it was charged"`, doubted)
 	w.do("order-redriven", `op: OP_DOUBT token: %d`, w.reserve("order-redriven", `redrive_for_us: 600000000 caller_epoch: 1`))
 	w.reserve("order-redriven", `redrive_for_us: 600000000 caller_epoch: 1`)
+	declined := w.reserve("order-unbound", "")
+	w.do("order-unbound", `op: OP_DOUBT token: %d`, declined)
+	w.do("order-unbound", `op: OP_RESOLVE token: %d verdict: VERDICT_NOT_APPLIED sure: true reason: "declined"`, declined)
+	w.do("order-unbound", `op: OP_RESOLVE token: %d verdict: VERDICT_NOT_APPLIED unbound: true reason: "another card"`, declined)
 	w.do("order-cancelled", `op: OP_CANCEL`)
 	w.reserve("order-abandoned", "")
 	w.do("order-abandoned", `op: OP_ABANDON request_digest: "sha256-0" attempt_id: "attempt-%012d"`, w.index)
@@ -137,9 +141,13 @@ func (w *archiveWriter) callsOnNamespaces() {
 	w.do("", `op: OP_NAMESPACE_OPEN namespace: "moved" reason: "imported"`)
 	w.noteHash()
 	w.do("", `op: OP_NAMESPACE_DELETE namespace: "moved" force: true`)
+	w.do("", `op: OP_NAMESPACE_PUT namespace: "shop" policy {ttl_us: 60000000 retention_us: 60000000}`)
+	w.do("order-earlier", `op: OP_COMMIT namespace: "shop" token: %d outcome_digest: "o"`, w.reserve("order-earlier", `namespace: "shop"`))
+	w.do("", `op: OP_NAMESPACE_PUT namespace: "shop" policy {keep_forever: true}`)
+	w.do("order-kept", `op: OP_COMMIT namespace: "shop" token: %d outcome_digest: "o"`, w.reserve("order-kept", `namespace: "shop"`))
 	w.now = w.now.Add(10 * time.Minute)
-	if w.do("", `op: OP_SWEEP limit: 100`).Removed == 0 {
-		w.t.Error("the sweep has removed nothing")
+	if swept := w.do("", `op: OP_SWEEP limit: 100`); swept.Removed == 0 || swept.Kept != 2 {
+		w.t.Errorf("the sweep has removed %d records, and kept %d", swept.Removed, swept.Kept)
 	}
 	w.reserve("order-running", "")
 }
