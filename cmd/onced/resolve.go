@@ -76,7 +76,8 @@ the columns verdict and response, and give the file to --from. Only the column r
 names a key. An optional column errorCode is read too, and all others are ignored.
 A row without a verdict changes nothing. The whole file is checked before the first
 change. A key that has changed since the export is skipped and listed (exit code 5).
-It is safe to run the command again.`,
+It is safe to run the command again. A response that would not be replayed as written
+is named, in the dry run too. onced reconcile writes such a file from a ledger.`,
 		Example: `  onced key get order-0001                 # status uncertain, its token
   onced resolve order-0001 --token 1700000000000001 --verdict committed \
     --response '{"chargeId":"ch_81"}' --reason 'found in the statement' --actor alice

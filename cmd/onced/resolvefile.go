@@ -52,7 +52,7 @@ func (f *resolveFile) run(cmd *cobra.Command) error {
 		return &exitError{exitUsage, fmt.Sprintf("nothing has changed: %s rows of the file are wrong", grouped(int64(f.badRows))), "correct them, or leave their verdict empty"}
 	}
 	report := f.plan()
-	f.warnOfResponses()
+	f.warnOfResponses(report)
 	if !f.client.out.json {
 		if err := f.printPlan(report); err != nil {
 			return err

@@ -118,7 +118,7 @@ func TestAFileFreesNoKeyOfAHeldNamespace(t *testing.T) {
 	d.ends(d.run("", "ns", "hold", "default", "--reason", "restored", "--actor", "alice"), exitOK)
 	d.ends(d.resolve([]string{ref[0] + ",committed,", ref[1] + ",not_applied,"}, "", "--yes-all", "1"), exitUsage, "line 3: the namespace is held")
 	d.wants("uncertain", "uncertain")
-	d.ends(d.resolve([]string{ref[0] + ",committed,"}, ""), exitOK)
+	d.ends(d.resolve([]string{ref[0] + ",committed,"}, ""), exitOK, "For a committed row without a response none is recorded")
 	d.wants("committed", "uncertain")
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/onced/onced/internal/cmdline"
 )
@@ -55,7 +56,10 @@ func (f *resolveFile) plan() *fileReport {
 	return report
 }
 
-func (f *resolveFile) warnOfResponses() {
+func (f *resolveFile) warnOfResponses(report *fileReport) {
+	if count := report.Verdicts["committed"]; count.WithResponse < count.Keys {
+		fmt.Fprintln(f.stderr, strings.Replace(withoutResponse, "Without --response", "For a committed row without a response", 1))
+	}
 	for _, c := range f.changed {
 		fmt.Fprintf(f.stderr, "warning: line %d: %s: %s\n", c.Line, c.Key, cmdline.Printable(c.Why))
 	}

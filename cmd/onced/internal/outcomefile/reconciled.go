@@ -132,6 +132,9 @@ func (e Effect) Response() (jsontext.Value, error) {
 	if len(response) == 0 {
 		return nil, nil
 	}
+	if rewritten.Match(response) { // a file of verdicts could not have it
+		return nil, fmt.Errorf("the response %.40s looks like a spreadsheet's rounded number: export it as text", response)
+	}
 	outcome := Row{}
 	outcome.Verdict, outcome.Response = "committed", response
 	if err := outcome.checkOutcome(); err != nil {

@@ -323,6 +323,7 @@ func TestARowThatCannotBeReadStopsEverything(t *testing.T) {
 		{ledger: ledger + "M\xfcller,x,p9\n", want: "line 4: the text is not UTF-8"},
 		{ledger: ledger + "alice,order-0001,1.2E+19\n", want: "line 4: the payment_id 1.2E+19 looks like"},
 		{ledger: "customer,key,response\nalice,order-0001,paid\n", want: "line 2: response is not JSON"},
+		{ledger: `{"customer":"alice","key":"order-0001","response":1E+5}`, want: "line 1: the response 1E+5 looks like"},
 		{ledger: "user,key\n", want: "line 1 must name the columns, customer and key among them"},
 		{ledger: `{"customer":"alice","id":"order-0001"}`, want: `line 1: has no member "key"`},
 		{ledger: `[{"customer":"carol","key":"b"},`, want: "ledger.csv: line 1: "},
