@@ -4,6 +4,7 @@ import (
 	"context"
 	"io/fs"
 	"os"
+	"sync"
 )
 
 // chunk is the most that one call reads or writes, so that the limit is one on progress.
@@ -19,6 +20,8 @@ type File struct {
 	buffer  []byte // a call that was given up must not touch the caller's
 	givenUp error
 	closed  bool
+
+	listing sync.Mutex // an os.File may be closed during any call, except one that reads a directory
 }
 
 // OpenFile is os.OpenFile. The calls of the file end with ctx.
@@ -51,7 +54,7 @@ func on[T any](f *File, call func() (T, error)) (T, error) {
 	o, err := run(f.ctx, f.guard, f.Name(), func(string) (outcome, error) {
 		value, err := call()
 		return outcome{value, err}, nil
-	}, func(outcome) { _ = f.file.Close() })
+	}, func(outcome) { _ = f.closeFile() })
 	if err != nil {
 		f.givenUp = err
 		return none, err
@@ -101,6 +104,16 @@ func (f *File) Sync() error {
 	return err
 }
 
+// ReadDir runs read on an open directory, as one guarded call. The directory stays open until
+// read returns, even if the call is given up.
+func ReadDir[T any](f *File, read func(dir *os.File) (T, error)) (T, error) {
+	return on(f, func() (T, error) {
+		f.listing.Lock()
+		defer f.listing.Unlock()
+		return read(f.file)
+	})
+}
+
 // Close closes the file. It does not wait if a call was given up, or the context has ended.
 // It may be called twice.
 func (f *File) Close() error {
@@ -108,9 +121,15 @@ func (f *File) Close() error {
 		return nil
 	}
 	f.closed = true
-	_, err := on(f, func() (struct{}, error) { return struct{}{}, f.file.Close() })
+	_, err := on(f, func() (struct{}, error) { return struct{}{}, f.closeFile() })
 	if f.givenUp != nil {
-		go f.file.Close()
+		go f.closeFile()
 	}
 	return err
+}
+
+func (f *File) closeFile() error {
+	f.listing.Lock()
+	defer f.listing.Unlock()
+	return f.file.Close()
 }

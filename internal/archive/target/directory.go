@@ -180,11 +180,7 @@ func (d *directory) List(ctx context.Context, prefix string, each func(Object) e
 
 // readFolder calls each for the wanted entries of a folder, and follows links. A missing folder is empty.
 func (d *directory) readFolder(ctx context.Context, folder string, wanted func(name string) bool, each func(fs.FileInfo) error) error {
-	var handle *os.File
-	guarded, err := d.guard.Open(ctx, folder, func(folder string) (_ *os.File, err error) {
-		handle, err = os.OpenFile(folder, os.O_RDONLY|syscall.O_DIRECTORY, 0)
-		return handle, err
-	})
+	guarded, err := d.guard.OpenFile(ctx, folder, os.O_RDONLY|syscall.O_DIRECTORY, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -193,7 +189,7 @@ func (d *directory) readFolder(ctx context.Context, folder string, wanted func(n
 	}
 	for err == nil {
 		var batch []fs.FileInfo
-		batch, err = fsguard.Get(ctx, &d.guard, folder, func(string) ([]fs.FileInfo, error) { return readBatch(handle, wanted) })
+		batch, err = fsguard.ReadDir(guarded, func(dir *os.File) ([]fs.FileInfo, error) { return readBatch(dir, wanted) })
 		if err == io.EOF {
 			return guarded.Close()
 		}
