@@ -1,7 +1,7 @@
 """Compares the fakes for unit tests with the real state machine: python3 fakes.py MACHINE
 FAKE...
 
-Thousands of random calls, with jumps of the clock between them, go to all servers. Each
+Thousands of random calls in two namespaces, with jumps of the clock between them, go to all servers. Each
 server must answer like the machine. Set SEED for other calls.
 """
 
@@ -12,9 +12,10 @@ import random
 import sys
 from urllib.parse import urlsplit
 
-KEYS = 6  # at a time; they are replaced by new ones after a while
+KEYS = 4  # at a time in each namespace; they are replaced by new ones after a while
 CALLS = 5000
-JUMPS = ["1ms", "1s", "20s", "31s", "30m", "25h"]
+JUMPS = ["1ms", "1s", "20s", "31s", "30m", "25h"] * 3 + ["193h"]
+NAMESPACES = ["default", "shop"]  # the second is created by its first use, and keeps its keys for ever at times
 
 
 class Server:
@@ -31,15 +32,15 @@ class Server:
         text = answer.read()
         return answer.status, json.loads(text) if text else {}
 
-    def play(self, op, body, attempt):
-        token = self.tokens.get((body["key"], attempt), "1")
+    def play(self, namespace, op, body, attempt):
+        token = self.tokens.get((namespace, body["key"], attempt), "1")
         if op == "get":
-            return self.get(body["key"], token)
+            return self.get(namespace, body["key"], token)
         if op not in ("reserve", "abandon"):
             body = dict(body, token=token)
-        status, told = self.post("/v1/namespaces/default/" + op, body)
+        status, told = self.post(f"/v1/namespaces/{namespace}/{op}", body)
         if "token" in told:
-            self.tokens[body["key"], told["attempt"]] = told["token"]
+            self.tokens[namespace, body["key"], told["attempt"]] = told["token"]
         record = told.get("record") or {}
         seen = {name: told.get(name) for name in ("outcome", "code", "attempt", "resumed", "verdict", "redrives")}
         seen.update(self.effect(told))
@@ -53,11 +54,11 @@ class Server:
     def effect(self, told):
         return {"effect": told.get("effectId") and self.effects.setdefault(told["effectId"], len(self.effects)), "window": "redriveUntil" in told}
 
-    def caller_in_use(self):
-        return self.post("/v1/namespaces/default", {}, "GET")[1]["callerInUse"]
+    def caller_in_use(self, namespace):
+        return self.post("/v1/namespaces/" + namespace, {}, "GET")[1]["callerInUse"]
 
-    def get(self, key, token):
-        status, told = self.post("/v1/namespaces/default/records/" + key, {}, "GET")
+    def get(self, namespace, key, token):
+        status, told = self.post(f"/v1/namespaces/{namespace}/records/{key}", {}, "GET")
         seen = {name: told.get(name) for name in ("code", "status", "response", "errorCode", "attempt")}
         uncertain = told["status"] == "uncertain"
         if uncertain:
@@ -67,7 +68,7 @@ class Server:
 
 def call(dice, key, attempts):
     """Returns a random call."""
-    redriven = key[-1] in "012"  # these keys are seldom settled, so that they have many attempts
+    redriven = key[-1] in "01"  # these keys are seldom settled, so that they have many attempts
     weights = [16, 0.3, 1, 2, 4, 8, 1, 3, 3] if redriven else [10, 2, 1, 3, 3, 1, 2, 3, 3]
     op = dice.choices(["reserve", "commit", "fail", "release", "extend", "doubt", "resolve", "get", "abandon"], weights)[0]
     body = {"key": key}
@@ -99,7 +100,7 @@ def call(dice, key, attempts):
             body["sure"] = True
     if (op == "fail" or op == "resolve" and body["verdict"] != "committed") and dice.random() < 0.3:
         body["allAttempts"] = True
-    if op == "release" and dice.random() < 0.3:
+    if (op == "release" or body.get("verdict") == "not_applied") and dice.random() < 0.3:
         body["unbound"] = True
     return op, body, dice.choices([attempts, attempts - 1], [9, 1])[0]
 
@@ -108,7 +109,13 @@ def main():
     seed = int(os.environ.get("SEED", "1"))
     dice, servers = random.Random(seed), [Server(url) for url in sys.argv[1:]]
     attempts, log, seen, redrives = {}, {}, set(), 0
+    for server in servers:
+        server.play("shop", "reserve", {"key": "its-first-key", "attemptId": "its-first-attempt"}, 0)
     for n in range(CALLS):
+        if n % 100 == 50:
+            policy = {"keepForever": dice.random() < 0.7}
+            for server in servers:
+                assert server.post("/v1/namespaces/shop", policy, "PUT")[0] == 200
         if dice.random() < 0.1:
             jump = dice.choice(JUMPS)
             for server in servers:
@@ -117,18 +124,20 @@ def main():
                 lines.append(jump)
             continue
         key = f"key-{seed}-{n // 150}-{dice.randrange(KEYS)}"
-        op, body, attempt = call(dice, key, attempts.get(key, 0))
-        answers = [server.play(op, body, attempt) for server in servers]
+        namespace = dice.choice(NAMESPACES)
+        name = namespace, key
+        op, body, attempt = call(dice, key, attempts.get(name, 0))
+        answers = [server.play(namespace, op, body, attempt) for server in servers]
         if "callerEpoch" in body or n % 100 == 0:
             for server, answer in zip(servers, answers):
-                answer[1]["callerInUse"] = server.caller_in_use()
+                answer[1]["callerInUse"] = server.caller_in_use(namespace)
         redrives += bool(op == "reserve" and answers[0][1]["redrives"] and not answers[0][1]["resumed"])
-        attempts[key] = answers[0][1]["attempt"] or attempts.get(key, 0)
-        log.setdefault(key, []).append(f"{op} {str(body)[:200]} of attempt {attempt}: {str(answers[0])[:200]}")
+        attempts[name] = answers[0][1]["attempt"] or attempts.get(name, 0)
+        log.setdefault(name, []).append(f"{op} {str(body)[:200]} of attempt {attempt}: {str(answers[0])[:200]}")
         seen.add((op, answers[0][1]["code"] or answers[0][1]["outcome"]))
         for server, answer in zip(servers[1:], answers[1:]):
             if answer != answers[0]:
-                sys.exit("\n".join([*log[key], f"SEED={seed}: {server.url} answers", str(answer)[:400], "and the state machine", str(answers[0])[:400]]))
+                sys.exit("\n".join([*log[name], f"SEED={seed}: {server.url} answers", str(answer)[:400], "and the state machine", str(answers[0])[:400]]))
     print(f"{CALLS} calls to {len(servers) - 1} fakes, {len(seen)} kinds of answers, {redrives} redrives, all as the state machine has them")
 
 

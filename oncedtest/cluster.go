@@ -6,8 +6,10 @@
 //	shop := NewShop(cluster.Client())
 //	shop.Pay(order)
 //	cluster.Advance(25 * time.Hour) // the receipt is no longer replayed
+//	cluster.Advance(7 * 24 * time.Hour) // the key is forgotten, unless KeepForever was called
 //
-// There are fakes with the same rules for Python and TypeScript.
+// A namespace is created on its first use, with the default policy. There are fakes with
+// the same rules for Python, TypeScript and Java.
 package oncedtest
 
 import (
@@ -58,13 +60,28 @@ func (c *Cluster) Client(opts ...client.Option) *client.Client {
 	return made
 }
 
-// Advance moves the cluster's clock forward, so that leases and outcomes can expire.
-// Clients use the real clock, and keep renewing the leases of runs in progress.
+// Advance moves the cluster's clock forward, so that leases and outcomes expire, and keys
+// are forgotten. Clients use the real clock, and keep renewing the leases of runs in
+// progress.
 func (c *Cluster) Advance(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.now = c.now.Add(max(0, d))
+	c.sweep()
 	c.node.Wake()
+}
+
+// sweep does what the leader of a real cluster does in the background. mu must be held.
+func (c *Cluster) sweep() {
+	for {
+		due, ok := c.machine.NextDue()
+		if !ok || due > fsm.TimeOf(c.now) {
+			return
+		}
+		if !c.node.Apply(&fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: 100}).More {
+			return
+		}
+	}
 }
 
 // SetDown(true) makes the cluster answer every call as if it had no quorum, until
@@ -76,7 +93,10 @@ func (c *Cluster) SetDown(down bool) {
 }
 
 // ServeHTTP serves the cluster's API, for clients that are not written in Go.
-func (c *Cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) { c.handler.ServeHTTP(w, r) }
+func (c *Cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	c.createOnFirstUse(r)
+	c.handler.ServeHTTP(w, r)
+}
 
 // RoundTrip implements http.RoundTripper, so that a Cluster can be used with
 // client.WithTransport.
@@ -88,7 +108,7 @@ func (c *Cluster) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	defer in.Body.Close()
 	answer := httptest.NewRecorder()
-	c.handler.ServeHTTP(answer, in)
+	c.ServeHTTP(answer, in)
 	_, _ = io.Copy(io.Discard, in.Body)
 	if err := r.Context().Err(); err != nil {
 		return nil, err

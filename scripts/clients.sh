@@ -128,7 +128,7 @@ examples() {
 # Python client that need no framework.
 newest() {
 	local name
-	for name in spans test_annotations test_unloaded test_effect_ids test_calls test_deploys; do
+	for name in spans test_annotations test_unloaded test_effect_ids test_lifetimes test_calls test_deploys; do
 		python "clients/python/tests/$name.py"
 	done
 	node --test clients/typescript/test/spans.js
@@ -137,7 +137,7 @@ newest() {
 # The tests that need no package, on the oldest Python. SET=oldest runs all tests there.
 oldest_python() {
 	local name
-	for name in test_effect_ids test_calls test_lanes; do
+	for name in test_effect_ids test_lifetimes test_calls test_lanes; do
 		scripts/frameworks.sh oldest-python python "clients/python/tests/$name.py"
 	done
 }

@@ -69,12 +69,20 @@ func (n *Node) decide(cmds []*fsm.Command) (*fsm.Decision, <-chan struct{}, erro
 	if err := n.fault(cmds); err != nil {
 		return nil, nil, err
 	}
-	now, index := n.moment(), n.machine.Index()+1
-	results := n.machine.Apply(index, &fsm.Entry{TimeUs: int64(now.Time), LeaseTimeUs: int64(now.Lease), Commands: cmds})
-	if results[0].Code != idem.CodeInFlight {
+	decision := n.apply(cmds)
+	if decision.Results[0].Code != idem.CodeInFlight {
 		n.Wake()
 	}
-	return &fsm.Decision{Index: index, Time: now.Time, Lease: now.Lease, Results: results}, n.changed, nil
+	return decision, n.changed, nil
+}
+
+// Apply applies a command of the node's own, which no fault refuses. mu must be held.
+func (n *Node) Apply(cmd *fsm.Command) fsm.Result { return n.apply([]*fsm.Command{cmd}).Results[0] }
+
+func (n *Node) apply(cmds []*fsm.Command) *fsm.Decision {
+	now, index := n.moment(), n.machine.Index()+1
+	results := n.machine.Apply(index, &fsm.Entry{TimeUs: int64(now.Time), LeaseTimeUs: int64(now.Lease), Commands: cmds})
+	return &fsm.Decision{Index: index, Time: now.Time, Lease: now.Lease, Results: results}
 }
 
 // Unavailable returns the error of a node without a quorum.

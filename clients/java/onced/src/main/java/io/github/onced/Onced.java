@@ -300,6 +300,7 @@ public final class Onced implements AutoCloseable {
         private int maxConnections = 48;
         private Executor executor;
         private boolean inMemory;
+        private MemoryCluster memory;
 
         Builder(Map<String, String> environment) {
             this.environment = environment;
@@ -322,12 +323,16 @@ public final class Onced implements AutoCloseable {
 
         /** Sets the namespace of the keys. The default is "default". */
         public Builder namespace(String name) {
+            namespace = checkNamespace(name);
+            return this;
+        }
+
+        static String checkNamespace(String name) {
             if (name == null || !name.matches("[a-z0-9][a-z0-9._-]{0,62}")) {
                 throw new IllegalArgumentException(
                         "a namespace has up to 63 lower-case letters, digits and . _ -, unlike \"" + name + "\"");
             }
-            namespace = name;
-            return this;
+            return name;
         }
 
         /** Sets how results are written and read. The default is a mapper of Jackson that keeps digits and zones. */
@@ -416,11 +421,16 @@ public final class Onced implements AutoCloseable {
 
         /**
          * Sets whether the client keeps its keys in its own memory, and calls no cluster. <b>This is only for tests</b>:
-         * another client, or a restart, runs the work again.
+         * another client, or a restart, runs the work again. Its time stands still: see {@link MemoryCluster}.
          */
         public Builder inMemory(boolean on) {
             inMemory = on;
             return this;
+        }
+
+        Builder memory(MemoryCluster cluster) {
+            memory = cluster;
+            return inMemory(true);
         }
 
         /**
@@ -432,7 +442,9 @@ public final class Onced implements AutoCloseable {
             Log log = new Log();
             if (inMemory) {
                 log.warn("the keys are in memory, which is only for tests: another process runs the same work again");
-                return new Onced(new Loop(), log, new Memory(), memorySettings(), codec, executor);
+                Settings settings = memorySettings();
+                MemoryCluster keys = memory == null ? new MemoryCluster() : memory;
+                return new Onced(new Loop(), log, keys.namespace(settings.namespace()), settings, codec, executor);
             }
             warnOfIgnoredNamespace(log);
             boolean given = token != null || tokenFile != null;

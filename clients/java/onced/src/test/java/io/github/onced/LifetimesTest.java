@@ -1,0 +1,117 @@
+package io.github.onced;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.ObjectMapper;
+import java.io.IOException;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+
+/** Plays clients/vectors/lifetimes.json with the cluster in memory. */
+@Timeout(300)
+class LifetimesTest {
+    final Rig rig = new Rig(Onced.builder().endpoints(Memory.ENDPOINT)); // only for its log
+
+    @AfterEach
+    void close() {
+        rig.close();
+    }
+
+    static JsonNode vectors(String name) throws IOException {
+        JsonNode list = new ObjectMapper()
+                .readTree(Path.of("../../vectors/lifetimes.json").toFile())
+                .path(name);
+        assertFalse(list.isEmpty());
+        return list;
+    }
+
+    /** Returns which attempt ran, and what the caller got. */
+    static List<String> call(MemoryCluster cluster, int number, JsonNode step, Map<String, Integer> effects) {
+        Call call =
+                Call.key(step.path("key").asText()).request(step.path("request").asText());
+        if (step.has("ttlMs")) {
+            call = call.ttl(Duration.ofMillis(step.path("ttlMs").asLong()));
+        }
+        if (step.has("redriveForMs")) {
+            call = call.redriveFor(Duration.ofMillis(step.path("redriveForMs").asLong()));
+        }
+        List<String> ran = new ArrayList<>();
+        String gets;
+        try (Onced onced =
+                cluster.builder().namespace(step.path("namespace").asText()).build()) {
+            gets = "value "
+                    + onced.once(call, Integer.class, attempt -> {
+                        ran.add("attempt " + attempt.number());
+                        if (step.has("redriveForMs")) {
+                            effects.putIfAbsent(attempt.effectId(), effects.size() + 1);
+                            ran.add("effect " + effects.get(attempt.effectId()));
+                        }
+                        return switch (step.path("ends").asText()) {
+                            case "returns" -> number;
+                            case "fails" -> throw new Failed("prohibited");
+                            case "not_started" -> throw new NotStarted();
+                            case "unbound" -> throw new NotStarted().unbound();
+                            default -> throw new IOException();
+                        };
+                    });
+        } catch (Expired e) {
+            gets = (e.code() + " " + e.verdict().orElse("")).strip();
+        } catch (OncedException e) {
+            gets = e.code();
+        }
+        return List.of(String.join(", ", ran), gets);
+    }
+
+    @Test
+    void itAnswersAsTheStateMachineDoes() throws IOException {
+        for (JsonNode story : vectors("cases")) {
+            MemoryCluster cluster = new MemoryCluster();
+            story.path("keepForever").forEach(name -> cluster.keepForever(name.asText()));
+            Map<String, Integer> effects = new HashMap<>();
+            for (int number = 0; number < story.path("steps").size(); number++) {
+                JsonNode step = story.path("steps").get(number);
+                if (step.has("advanceMs")) {
+                    cluster.advance(Duration.ofMillis(step.path("advanceMs").asLong()));
+                    continue;
+                }
+                List<String> want =
+                        List.of(step.path("ran").asText(), step.path("gets").asText());
+                assertEquals(want, call(cluster, number, step, effects), story.path("name") + ", step " + number);
+            }
+        }
+    }
+
+    /** Returns whether a call in a new cluster causes a warning. */
+    boolean warns(String text, MemoryCluster cluster, Work<Object> work) {
+        rig.logged.clear();
+        try (Onced onced = cluster.builder().build()) {
+            onced.once(Rig.call(), Object.class, work);
+        }
+        return rig.logged.stream().anyMatch(line -> line.contains(text));
+    }
+
+    @Test
+    void itWarnsOfWhatItDoesNotImitate() throws IOException {
+        for (JsonNode result : vectors("results")) {
+            boolean warned = warns("does not redact", new MemoryCluster(), attempt -> result.get("value"));
+            assertEquals(result.path("redacted").asBoolean(), warned, result.toString());
+        }
+        for (int length : List.of(65_534, 65_535)) { // and two quotes
+            assertEquals(length > 65_534, warns("NotReplayable", new MemoryCluster(), attempt -> "x".repeat(length)));
+        }
+        MemoryCluster cluster = new MemoryCluster();
+        assertEquals(true, warns("leases never end", cluster, attempt -> {
+            cluster.advance(Duration.ofHours(1));
+            return 1;
+        }));
+    }
+}

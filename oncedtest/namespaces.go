@@ -1,0 +1,48 @@
+package oncedtest
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/idem"
+)
+
+// KeepForever lets a namespace never forget a key, as onced ns set NAME --keep-forever
+// does. It panics if the name is not valid, or the namespace's policy forbids that.
+func (c *Cluster) KeepForever(namespace string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := c.put(namespace, &fsmpb.PolicyPatch{KeepForever: new(true)}); err != nil {
+		panic(fmt.Sprintf("oncedtest: KeepForever(%q): %v", namespace, err))
+	}
+}
+
+// createOnFirstUse creates the namespace of a request, unless the request itself creates
+// or deletes it. A namespace that was deleted stays deleted.
+func (c *Cluster) createOnFirstUse(r *http.Request) {
+	rest, named := strings.CutPrefix(r.URL.Path, "/v1/namespaces/")
+	if !named || r.Method != http.MethodGet && r.Method != http.MethodPost {
+		return
+	}
+	name, _, _ := strings.Cut(rest, "/")
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, exists := c.machine.Namespace(name); !exists && !c.down {
+		_ = c.put(name, &fsmpb.PolicyPatch{}) // the API then refuses the request for the same reason
+	}
+}
+
+// put creates or changes a namespace. mu must be held.
+func (c *Cluster) put(name string, policy *fsmpb.PolicyPatch) error {
+	if err := idem.CheckNamespace(name); err != nil {
+		return err
+	}
+	result := c.node.Apply(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: name, Policy: policy})
+	if result.Code != "" {
+		return &idem.Error{Code: result.Code, Detail: result.Detail}
+	}
+	return nil
+}

@@ -1,0 +1,49 @@
+package oncedtest_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/oncedtest"
+)
+
+// Middleware reads the policy before it claims a key.
+func TestNamespaceIsCreatedByItsFirstRead(t *testing.T) {
+	t.Parallel()
+	ns, err := oncedtest.New(t).Client(client.WithNamespace("shop")).GetNamespace(t.Context())
+	if err != nil || ns.Name != "shop" {
+		t.Errorf("%+v, %v", ns, err)
+	}
+}
+
+func TestKeepForeverNamesWhatIsWrong(t *testing.T) {
+	t.Parallel()
+	defer func() {
+		if said := fmt.Sprint(recover()); !strings.Contains(said, `KeepForever("My Shop")`) {
+			t.Error(said)
+		}
+	}()
+	oncedtest.New(t).KeepForever("My Shop")
+}
+
+func TestAdvanceForgetsMoreKeysThanOneSweepDoes(t *testing.T) {
+	t.Parallel()
+	cluster := oncedtest.New(t)
+	c := cluster.Client()
+	key := func(n int) string { return fmt.Sprintf("order-%06d", n) }
+	for n := range 250 {
+		if _, err := client.Do(t.Context(), c, client.Call{Key: key(n)}, func(context.Context, client.Attempt) (int, error) { return n, nil }); err != nil {
+			t.Fatal(err)
+		}
+	}
+	cluster.SetDown(true) // the time passes all the same
+	cluster.Advance(8 * day)
+	cluster.SetDown(false)
+	if _, err := c.Get(t.Context(), client.GetRequest{Key: key(249)}); !errors.Is(err, client.ErrNotFound) {
+		t.Error(err)
+	}
+}
