@@ -1,4 +1,4 @@
-"""A FastAPI service that places each order once.
+"""A FastAPI service that places each order once, with the middleware. For payments, see the shop beside it, in shop.py.
 
 While `onced dev` runs, in the root of the repository:
 
@@ -10,6 +10,8 @@ Send this twice. Both responses are {"order":1,...}, and GET /placed returns 1:
 
     curl http://127.0.0.1:8080/orders -H 'Authorization: Bearer alice-secret' \\
         -H 'Idempotency-Key: fastapi-0001' -H 'Content-Type: application/json' -d '{"amount":10}'
+
+A key is remembered for 8 days, and for ever after: onced ns set shop-fastapi --keep-forever
 """
 
 from __future__ import annotations

@@ -1,0 +1,58 @@
+#!/usr/bin/env bash
+# Starts the shop of docs/payments.md with three nodes, its database and a mock provider.
+# Ctrl-C stops them, and deletes their data. It needs Go, and Python 3.11 or newer.
+# The shop listens on PORT (8080), the provider on PORT+1, and the nodes from PORT+10 to PORT+31.
+set -eu
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+port=${PORT:-8080}
+
+go build -o bin/ ./cmd/onced
+python=python3
+if ! python3 -c 'import fastapi, stripe, uvicorn; stripe.StripeClient("").v1' 2>/dev/null; then
+	python=bin/shop/bin/python
+	[ -x $python ] || python3 -m venv bin/shop
+	$python -m pip install -q --disable-pip-version-check -c scripts/frameworks/current/requirements.txt fastapi requests stripe uvicorn
+fi
+
+data=$(mktemp -d)
+finish() {
+	# The shop stops first, so that it can still record its outcomes.
+	for pid in $started; do kill "$pid" 2>/dev/null && wait "$pid" || true; done
+	rm -rf "$data"
+}
+started=
+trap finish EXIT
+trap exit INT TERM
+
+# start NAME TEXT COMMAND...: starts a program, and waits until it has printed TEXT.
+start() {
+	local log=$data/$1.log text=$2
+	shift 2
+	: >"$log"
+	"$@" >>"$log" 2>&1 &
+	started="$! $started"
+	until grep -q "$text" "$log"; do
+		kill -0 $! 2>/dev/null || {
+			cat "$log" >&2
+			exit 1
+		}
+		sleep 0.1
+	done
+}
+
+unset ONCED_TOKEN ONCED_TOKEN_FILE ONCED_LINEAGE ONCED_NAMESPACE ONCED_CA_FILE ONCED_CLIENT_CERT # those of another cluster
+export ONCED_ENDPOINTS=http://127.0.0.1:$((port + 10)),http://127.0.0.1:$((port + 20)),http://127.0.0.1:$((port + 30))
+export SHOP_PROVIDER=http://127.0.0.1:$((port + 1)) SHOP_DATABASE=$data/shop.db
+export PYTHONPATH=clients/python:clients/recipes PYTHONDONTWRITEBYTECODE=1
+
+start cluster endpoints bin/onced dev --port $((port + 10)) -o json
+bin/onced ns set shop --keep-forever >/dev/null
+start provider listening $python examples/fastapi/provider.py $((port + 1))
+start shop 'Uvicorn running' $python -m uvicorn --app-dir examples/fastapi app:app --port "$port"
+shop=$!
+
+echo "shop      http://127.0.0.1:$port, with its log in $data/shop.log"
+echo "provider  $SHOP_PROVIDER/effects"
+echo "console   http://127.0.0.1:$((port + 10))"
+echo "Ctrl-C stops the shop."
+wait $shop

@@ -1,0 +1,94 @@
+"""Does what docs/payments.md says. Only the ports are changed, and ages and random ids are not compared.
+
+scripts/frameworks.sh current scripts/java.sh with python examples/fastapi/tests/test_page.py
+"""
+
+import os
+import re
+import signal
+import subprocess
+import sys
+import tempfile
+import textwrap
+import unittest
+from pathlib import Path
+
+import rig
+
+BLOCKS = re.findall(r"^```(\w+)\n(.*?)^```$", (rig.ROOT / "docs/payments.md").read_text(), re.M | re.S)
+
+
+def blocks(language):
+    return [text for marked, text in BLOCKS if marked == language]
+
+
+def masked(output):
+    """Drops what differs between runs: ages, random request ids, and the widths of columns."""
+    output = re.sub(r"(?<=committed) (\S+ )+ |\b[A-Z2-7]{26}\b", " ", output)
+    return re.sub(" +", " ", output)
+
+
+class Page(unittest.TestCase):
+    maxDiff = None
+
+    @classmethod
+    def setUpClass(cls):
+        cls.folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
+        cls.port = rig.free_ports(32)
+        cls.env = rig.environment(PORT=str(cls.port))
+        del cls.env["PYTHONPATH"]
+        cls.script = subprocess.Popen(blocks("sh")[0].split(), cwd=rig.ROOT, env=cls.env, stdout=subprocess.PIPE, text=True, start_new_session=True)
+        cls.addClassCleanup(cls.stop)
+        assert "Ctrl-C stops the shop.\n" in cls.script.stdout, "the shop did not start"
+
+    @classmethod
+    def stop(cls):
+        cls.script.terminate()
+        cls.script.communicate(timeout=rig.PATIENCE)
+        try:
+            os.killpg(cls.script.pid, signal.SIGKILL)
+        except ProcessLookupError:
+            return
+        raise AssertionError("the script left a process behind")
+
+    def output(self, *command, **env):
+        done = subprocess.run(command, cwd=rig.ROOT, env={**self.env, **env}, capture_output=True, text=True, timeout=5 * rig.PATIENCE)
+        self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+        return done.stdout
+
+    def test_commands(self):
+        script = "echo ---\n".join(blocks("sh")[1:])
+        script = re.sub(r"127\.0\.0\.1:(80\d\d)", lambda found: f"127.0.0.1:{int(found[1]) - 8080 + self.port}", script)
+        self.assertEqual(masked(self.output("bash", "-ec", script)), masked("---\n".join(blocks("text"))))
+
+    def test_python_is_that_of_the_shop(self):
+        for text, file, depth in zip(blocks("python"), ("shop.py", "test_shop.py"), (8, 4), strict=True):
+            self.assertIn(textwrap.indent(text, " " * depth), (rig.EXAMPLE / file).read_text())
+
+    def test_unit_tests(self):
+        self.output(sys.executable, "examples/fastapi/test_shop.py", PYTHONPATH="clients/python:clients/recipes")
+
+    def assert_takes_a_payment(self, language, file, *command):
+        """The program around the page's function sends a declined form, a good one twice, and a third."""
+        (function,) = blocks(language)
+        program = self.folder / file
+        program.write_text((Path(__file__).parent / "testdata" / f"{file}.txt").read_text().replace("FUNCTION\n", function))
+        output = self.output(*command, program, ONCED_ENDPOINTS=f"http://127.0.0.1:{self.port + 10}")
+        told = re.fullmatch(r"provider ([0-9a-f]{32}) charge:\w+\ndeclined\nprovider ([0-9a-f]{32}) charge:\w+\npi_1\npi_1\nconflict\n", output)
+        self.assertTrue(told and told[1] != told[2], output)
+
+    def test_go(self):
+        self.assert_takes_a_payment("go", "charge.go", "go", "run")
+
+    def test_typescript(self):
+        (self.folder / "node_modules").mkdir()
+        (self.folder / "node_modules/onced").symlink_to(rig.ROOT / "clients/typescript")
+        self.assert_takes_a_payment("js", "charge.mjs", "node")
+
+    def test_java(self):
+        classpath = os.environ.get("CLASSPATH") or subprocess.check_output(["scripts/java.sh", "classpath"], cwd=rig.ROOT, text=True).strip()
+        self.assert_takes_a_payment("java", "Charge.java", "java", "-cp", classpath)
+
+
+if __name__ == "__main__":
+    unittest.main()
