@@ -157,13 +157,14 @@ func TestCaller_Whoami(t *testing.T) {
 func TestCaller_WhoamiFails(t *testing.T) {
 	t.Parallel()
 	for name, answer := range map[string]http.HandlerFunc{
-		"a fault":   func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(500) },
-		"no JSON":   func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "<p>alice") },
-		"nobody":    func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"id":null}`) },
-		"an object": func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"id":{}}`) },
-		"no member": func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{}`) },
-		"empty":     func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"id":""}`) },
-		"zero":      func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"id":0}`) },
+		"a fault":             func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(500) },
+		"an error with an id": func(w http.ResponseWriter, _ *http.Request) { http.Error(w, `{"id":"error-7"}`, 500) },
+		"no JSON":             func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "<p>alice") },
+		"nobody":              func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"id":null}`) },
+		"an object":           func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"id":{}}`) },
+		"no member":           func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{}`) },
+		"empty":               func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"id":""}`) },
+		"zero":                func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"id":0}`) },
 		"a zero UUID": func(w http.ResponseWriter, _ *http.Request) {
 			fmt.Fprint(w, `{"id":"00000000-0000-0000-0000-000000000000"}`)
 		},

@@ -85,6 +85,9 @@ func TestKeyOptional(t *testing.T) {
 			t.Errorf("%s: %d runs", name, runs.Load())
 		}
 	}
+	inBody := newFront(t, upstream, gateway.Rule{KeyOptional: true, Keys: []gateway.KeySource{{Kind: "body", Name: "/key"}}})
+	first := inBody.is(inBody.post("/x?status=201", "", `{"key":"order-0001"}`), 201, "")
+	inBody.same(first, inBody.post("/x?status=201", "", `{"key":"order-0001"}`))
 	// Without a key there is nothing to guard, so a large body passes too.
 	f := newFront(t, upstream, gateway.Rule{KeyOptional: true, MaxRequestBody: 10})
 	f.is(f.post("/x?status=201", "", strings.Repeat("x", 1000), "Content-Type", "text/plain"), 201, "")
