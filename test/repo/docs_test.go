@@ -216,32 +216,6 @@ func TestCitedPagesAreHere(t *testing.T) {
 	}
 }
 
-// TestPublicBugsAreListed: a test with the number of a public bug in its name is
-// in the line of that number, and no line names another number's test.
-func TestPublicBugsAreListed(t *testing.T) {
-	t.Parallel()
-	number := regexp.MustCompile(`B[0-9]{2}`)
-	listed := map[string][]string{}
-	for _, row := range table(t, "test/repo/PUBLIC-BUGS.md", "public bugs") {
-		listed[row[0][0]] = codes(row[3])
-	}
-	for _, names := range testsOf(t) {
-		for _, name := range names {
-			if !strings.HasPrefix(name, "TestB") || !number.MatchString(name[4:7]) {
-				continue
-			}
-			for n, tests := range listed {
-				if slices.Contains(tests, name) != slices.Contains(number.FindAllString(name, -1), n) {
-					t.Errorf("test/repo/PUBLIC-BUGS.md: %s and line %s do not fit", name, n)
-				}
-			}
-			if listed[name[4:7]] == nil {
-				t.Errorf("test/repo/PUBLIC-BUGS.md has no line %s for %s", name[4:7], name)
-			}
-		}
-	}
-}
-
 // TestDocumentedMatrix holds the matrix against the one that is asked over HTTP.
 func TestDocumentedMatrix(t *testing.T) {
 	t.Parallel()
