@@ -28,7 +28,6 @@ const usage = `usage: scripts/bench.sh PART... [FLAGS]
   peers     these parts, in 15 minutes: %s
             They need etcd 3.7 and Valkey 9.1 or newer, and Debian's postgresql, nginx,
             python3-venv, nodejs, npm, default-jdk and maven.
-  scale     these parts, in 35 minutes and 60 GB: %s
   steady    three nodes that remove as many records as they add; 4 minutes
   keeping   the same if they keep their keys for ever; 3 minutes
   archive   what the archive costs and loses, beside the backups of 0.3.0; 8 minutes
@@ -57,7 +56,6 @@ All data goes to TMPDIR, which must be on a disk.
 // groups are names for several parts, or other names for one.
 var groups = map[string][]string{
 	"peers":   peers.Parts(),
-	"scale":   scale.Together,
 	"targets": append(peers.Parts(), "steady"),
 	"secure":  {"tls"},
 	"backup":  {"archive"},
@@ -108,7 +106,7 @@ func run(args []string) error {
 func parse(args []string) (o setup.Options, parts []string, err error) {
 	flags := o.Flags()
 	flags.Usage = func() {
-		fmt.Fprintf(flags.Output(), usage, strings.Join(peers.Parts(), ", "), strings.Join(scale.Together, ", "),
+		fmt.Fprintf(flags.Output(), usage, strings.Join(peers.Parts(), ", "),
 			strings.Join(scenes.WithGo(), ", "), strings.Join(scenes.WithOtherLanguages(), ", "))
 		flags.PrintDefaults()
 	}

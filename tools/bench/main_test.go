@@ -15,9 +15,9 @@ func TestArguments(t *testing.T) {
 		"guard steady --rounds 2":     "[guard steady] [] 2",
 		"--quick secure":              "[tls] [] 1",
 		"peers --only replay,gateway": "[replay gateway] [] 0",
-		"nodes --nodes 1,3,5":         "[nodes] [1 3 5] 0",
-		"nodes --nodes 3,1":           "not a rising list",
-		"nodes --nodes 10":            "from 1 to 9",
+		"depth --records 1000,3000":   "[depth] [1000 3000] 0",
+		"depth --records 3000,1000":   "not a rising list",
+		"depth --records 10":          "from 1000 to",
 		"guard --rounds -1":           "cannot be negative",
 		"twice --cores 0.001":         "--cores must be from 0.01",
 		"large --rounds 1":            "[depth count bytes] [] 1",
@@ -25,7 +25,7 @@ func TestArguments(t *testing.T) {
 		"size":                        `no part is named "size"`,
 	} {
 		o, parts, err := parse(strings.Fields(args))
-		got := fmt.Sprint(parts, o.Nodes, o.Rounds)
+		got := fmt.Sprint(parts, o.Records, o.Rounds)
 		if err != nil {
 			got = err.Error()
 		}

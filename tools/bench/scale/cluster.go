@@ -94,9 +94,3 @@ func (c *cluster) term(ctx context.Context) (term float64, err error) {
 	}
 	return term, nil
 }
-
-// appliedIndex returns the log index that a node has applied.
-func appliedIndex(ctx context.Context, n *node) (float64, error) {
-	m, err := scrape(ctx, n.URL)
-	return m.sum("onced_applied_index"), err
-}

@@ -39,3 +39,9 @@ func awaitLogged(ctx context.Context, n *node, message string) (at time.Time, er
 	}, n)
 	return at, err
 }
+
+// logTime parses time=2026-11-30T22:18:33.908Z at the start of a line.
+func logTime(line string) (time.Time, error) {
+	text, _, _ := strings.Cut(strings.TrimPrefix(line, "time="), " ")
+	return time.Parse(time.RFC3339Nano, text)
+}

@@ -4,10 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"maps"
-	"math"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -24,12 +21,6 @@ func parseMetrics(text string) (metrics, error) {
 	return parser.TextToMetricFamilies(strings.NewReader(text))
 }
 
-// where returns the series of a metric that have a label with this value.
-func (m metrics) where(name, label, value string) []*dto.Metric {
-	matches := func(l *dto.LabelPair) bool { return l.GetName() == label && l.GetValue() == value }
-	return slices.DeleteFunc(slices.Clone(m[name].GetMetric()), func(s *dto.Metric) bool { return !slices.ContainsFunc(s.Label, matches) })
-}
-
 // sum returns the sum of all series of a gauge or a counter.
 func (m metrics) sum(name string) float64 { return sumOf(m[name].GetMetric()) }
 
@@ -38,37 +29,6 @@ func sumOf(series []*dto.Metric) (sum float64) {
 		sum += s.GetGauge().GetValue() + s.GetCounter().GetValue()
 	}
 	return sum
-}
-
-// applied is a histogram of how long log entries of one kind took to apply, by upper
-// bounds of buckets: the difference between two scrapes.
-type applied map[float64]float64
-
-func (m metrics) applied(entry string) applied {
-	a := applied{}
-	for _, s := range m.where("onced_apply_duration_seconds", "entry", entry) {
-		for _, bucket := range s.GetHistogram().GetBucket() {
-			a[bucket.GetUpperBound()] = float64(bucket.GetCumulativeCount())
-		}
-	}
-	return a
-}
-
-func (a applied) add(b applied, times float64) {
-	for le, v := range b {
-		a[le] += times * v
-	}
-}
-
-// quantile returns, in seconds, the smallest bound that a fraction q of the entries did
-// not exceed. Without entries it returns infinity, which nobody takes for a good figure.
-func (a applied) quantile(q float64) float64 {
-	for _, le := range slices.Sorted(maps.Keys(a)) {
-		if a[le] > 0 && a[le] >= q*a[math.Inf(1)] {
-			return le
-		}
-	}
-	return math.Inf(1)
 }
 
 // plainHTTP opens a connection for each request, because a kept connection would not

@@ -1,5 +1,5 @@
-// Package scale measures onced with different numbers of records and nodes, over time, and
-// during failures. It starts real processes with their data on a disk.
+// Package scale measures onced with many records, over time, and during maintenance.
+// It starts real processes with their data on a disk.
 package scale
 
 import (
@@ -14,11 +14,8 @@ import (
 	"github.com/onced/onced/tools/bench/setup"
 )
 
-// Together are the parts that share the table scale, which is printed and not published.
-var Together = []string{"sweep", "growth", "nodes", "hotkey", "failover"}
-
-// alone are the parts that have a table of their own, with their rounds.
-var alone = map[string]struct {
+// known are the parts, with their rounds. Each has a table of its own.
+var known = map[string]struct {
 	measure func(*runner, context.Context) error
 	rounds  int
 }{
@@ -33,26 +30,21 @@ var alone = map[string]struct {
 }
 
 // Parts returns the names of all parts.
-func Parts() []string { return slices.Concat(Together, slices.Sorted(maps.Keys(alone))) }
+func Parts() []string { return slices.Sorted(maps.Keys(known)) }
 
 // Run measures those of the parts that are its own, and publishes their tables.
 func Run(ctx context.Context, o setup.Options, parts []string) (err error) {
-	chosen := slices.DeleteFunc(slices.Clone(Together), func(name string) bool { return !slices.Contains(parts, name) })
-	if len(chosen) > 0 {
-		together := func(r *runner, ctx context.Context) error { return r.all(ctx, chosen) }
-		err = publish(ctx, o, "scale", false, 3, together)
-	}
 	for _, name := range parts {
-		part, known := alone[name]
-		if known && ctx.Err() == nil {
-			err = errors.Join(err, publish(ctx, o, name, true, part.rounds, part.measure))
+		part, ours := known[name]
+		if ours && ctx.Err() == nil {
+			err = errors.Join(err, publish(ctx, o, name, part.rounds, part.measure))
 		}
 	}
 	return err
 }
 
 // publish measures one table, with --against once for each build.
-func publish(ctx context.Context, o setup.Options, name string, whole bool, rounds int, measure func(*runner, context.Context) error) error {
+func publish(ctx context.Context, o setup.Options, name string, rounds int, measure func(*runner, context.Context) error) error {
 	began := time.Now()
 	o.Rounds = cmp.Or(o.Rounds, rounds)
 	ours, err := measureBuild(ctx, o, o.Onced, measure)
@@ -71,7 +63,7 @@ func publish(ctx context.Context, o setup.Options, name string, whole bool, roun
 	if err != nil {
 		err = fmt.Errorf("the part %s failed: %w", name, err)
 	}
-	return errors.Join(err, o.Publish(name, setting+body, whole && err == nil))
+	return errors.Join(err, o.Publish(name, setting+body, err == nil))
 }
 
 // measureBuild returns the figures of one binary. In every case it ends all its processes.

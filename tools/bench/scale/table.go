@@ -87,12 +87,3 @@ func sized(n int) string {
 	}
 	return fmt.Sprint(n)
 }
-
-// longestStep returns the longest time between two consecutive moments.
-func longestStep(moments []time.Duration) (longest time.Duration) {
-	slices.Sort(moments)
-	for i := 1; i < len(moments); i++ {
-		longest = max(longest, moments[i]-moments[i-1])
-	}
-	return longest
-}

@@ -22,9 +22,9 @@ type Options struct {
 	Etcd, Valkey   string
 	Commit         string
 
-	Only, Systems  []string
-	Callers        int
-	Records, Nodes []int
+	Only, Systems []string
+	Callers       int
+	Records       []int
 
 	Quick       bool
 	Rounds      int
@@ -56,8 +56,7 @@ func (o *Options) Flags() *flag.FlagSet {
 	f.Func("only", "these `parts`, instead of those named before the flags", names(&o.Only))
 	f.Func("systems", "only these `systems`, named as in the tables", names(&o.Systems))
 	f.IntVar(&o.Callers, "callers", 0, "only the rows with so many callers")
-	f.Func("records", "rising `numbers` of records for growth and depth; one number for steady, upkeep, archive, count and bytes", numbers(&o.Records, 1_000, 2_000_000_000))
-	f.Func("nodes", "rising `numbers` of nodes for the part nodes", numbers(&o.Nodes, 1, 9))
+	f.Func("records", "rising `numbers` of records for depth; one number for steady, upkeep, archive, count and bytes", numbers(&o.Records, 1_000, 2_000_000_000))
 	f.BoolVar(&o.Quick, "quick", false, "a trial: one short round with few records")
 	f.IntVar(&o.Rounds, "rounds", 0, "rounds of each measurement")
 	f.DurationVar(&o.For, "for", 0, "length of each measurement beside the peers (default 2s); of an overload, a step of goodput, or a profile")
