@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // Here a key is old after 2 s in place of 15 minutes. day_test.yaml has the real times,
@@ -20,9 +22,13 @@ func TestATicketOpensWhenSomebodyWaits(t *testing.T) {
 	for _, key := range []string{"error-0001", "error-0002", "webhook-0001"} {
 		token = tokenIn(c.must(http.StatusCreated, "POST", space+"/reserve", `{"key":"`+key+`","lease":"10ms"}`))
 	}
-	const old, blocking = "OncedUncertainOld of payments", "OncedUncertainBlocking of payments"
-	p.becomes(old)
-	if tickets := p.query(`ALERTS{severity=~"ticket|page",alertname=~"OncedUncertain.*"}`); len(tickets) > 0 {
+	const (
+		old    = `ALERTS{alertname="OncedUncertainOld",alertstate="firing",severity="info"}`
+		ticket = `ALERTS{alertname="OncedUncertainBlocking",severity="ticket",namespace="default"`
+	)
+	holds := func(expr string) func() bool { return func() bool { return len(p.query(expr)) > 0 } }
+	nodetest.Eventually(t, "the keys are old", holds(old))
+	if tickets := p.query(`max_over_time(ALERTS{severity=~"ticket|page",alertname=~"OncedUncertain.*"}[1h])`); len(tickets) > 0 {
 		t.Errorf("nobody has retried, and there is %v", tickets)
 	}
 
@@ -30,8 +36,8 @@ func TestATicketOpensWhenSomebodyWaits(t *testing.T) {
 	if status, answer := c.ask(follower, "POST", space+"/reserve", `{"key":"webhook-0001"}`); status != http.StatusConflict {
 		t.Fatal(status, answer)
 	}
-	p.becomes(old, blocking)
+	nodetest.Eventually(t, "a ticket opens", holds(ticket+`,alertstate="firing"}`))
 
 	c.must(http.StatusOK, "POST", space+"/resolve", `{"key":"webhook-0001","token":`+token+`,"verdict":"committed","reason":"in the ledger","actor":"ann"}`)
-	p.becomes(old)
+	nodetest.Eventually(t, "the ticket closes, although all nodes are scraped and other keys stay", holds(old+` and on () sum(up{job="payments"}) == 3 unless on () `+ticket+`}`))
 }
