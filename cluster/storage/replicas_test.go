@@ -29,11 +29,14 @@ var (
 // fsm.proto must be in a command that was accepted.
 func TestReplicasAgreeOnRandomLogs(t *testing.T) {
 	t.Parallel()
-	var mu sync.Mutex // guards accepted
-	accepted := randomlog.Coverage{}
+	var mu sync.Mutex // guards accepted and kept
+	accepted, kept := randomlog.Coverage{}, 0
 	t.Cleanup(func() {
 		if missing := accepted.Missing(); len(missing) > 0 && !t.Failed() {
 			t.Errorf("no accepted command had %v: teach them to internal/lab/randomlog", missing)
+		}
+		if t.Logf("%d records were kept for ever", kept); kept == 0 && !t.Failed() {
+			t.Error("no sweep has kept a record")
 		}
 	})
 	for seed := *replicaFirst; seed < *replicaFirst+*replicaLogs; seed++ {
@@ -45,6 +48,7 @@ func TestReplicasAgreeOnRandomLogs(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			maps.Copy(accepted, used)
+			kept += s.kept
 		})
 	}
 }
@@ -70,6 +74,7 @@ type replicaSet struct {
 	log      [][]byte
 	first    *fsm.Machine // in memory, and never disturbed
 	others   []*replica
+	kept     int // records that sweeps have kept for ever
 }
 
 func newReplicaSet(t *testing.T, seed uint64) *replicaSet {
@@ -112,6 +117,7 @@ func (s *replicaSet) run(entries int) randomlog.Coverage {
 		s.log = append(s.log, data)
 		want := s.applyNext(s.first)
 		for i, res := range want {
+			s.kept += res.Kept
 			if s.commands.Saw(res); res.Code == "" {
 				accepted.Add(e.Commands[i])
 			}

@@ -85,7 +85,7 @@ func (t *telling) standing(ctx context.Context, key string) (string, error) {
 	if open && record.Redrives > 0 {
 		return statusRedriven, err
 	}
-	if open || record.Status == "expired" && reruns {
+	if open || record.Status == "expired" && reruns && !record.KeptForever {
 		return "", err
 	}
 	return cmp.Or(record.Verdict, record.Status), err

@@ -248,7 +248,8 @@ var All = []*Entry{
 		Node:   &NodeResponse{429, "Quota exceeded", "the namespace is full: new claims are refused until records expire; replays and settlements still work", 5 * time.Second},
 		Guard:  &GuardResponse{429, "Quota exceeded"},
 		Causes: "The namespace has reached maxRecords or maxBytes. New claims are refused. Replays and settlements still work.",
-		Remedy: "Wait until records expire, shorten the retention, or raise the quota with onced ns set NAME --max-records N.",
+		Remedy: "Wait until records expire, shorten the retention, or raise the quota with onced ns set NAME --max-records N. " +
+			"If the namespace keeps its keys for ever, only raising it helps.",
 	},
 	{
 		Code: idem.CodeOverloaded, Exit: ExitUnavailable,

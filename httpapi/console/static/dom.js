@@ -86,6 +86,7 @@ export function span(ms) {
 
 export const at = (t) => new Date(t).toLocaleString('en-GB', {
   day: 'numeric', month: 'short', hour: '2-digit', minute: '2-digit', second: '2-digit', timeZoneName: 'short',
+  ...(new Date(t).getFullYear() < new Date(now()).getFullYear() && { year: 'numeric' }), // a kept key may be years old
 });
 
 // clock is a time of day, with the date unless that is today.
