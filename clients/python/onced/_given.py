@@ -37,21 +37,11 @@ def default_endpoints(given_empty: bool) -> list[str]:
     return nodes or ["http://127.0.0.1:4747"]
 
 
-class _Unnamed(str):
-    """The namespace of a client whose program has named none."""
-
-
-UNNAMED: str = _Unnamed("default")
-
-
-def namespace_of(given: str) -> str:
-    """Warns of ONCED_NAMESPACE. To obey it would move the keys of programs that are in production."""
-    if given is not UNNAMED:
-        return given
-    if (ignored := env("ONCED_NAMESPACE")) not in (None, "default"):
-        warn_once('ONCED_NAMESPACE is %r, but this client ignores that variable, and uses the namespace "default". Pass namespace= to end this '
-                  "warning. Keys do not move: in another namespace, the retry of an earlier call runs again", ignored)
-    return "default"
+def warn_of_ignored_namespace(namespace: str) -> None:
+    """To obey ONCED_NAMESPACE would move the keys of programs that are in production."""
+    if namespace == "default" and (ignored := env("ONCED_NAMESPACE")) not in (None, "default"):
+        warn_once('ONCED_NAMESPACE is %r, but this client ignores that variable, and uses the namespace "default". Unset the variable, or pass its '
+                  "value as namespace=. Keys do not move: in another namespace, the retry of an earlier call runs again", ignored)
 
 
 def check_client(client: object) -> None:

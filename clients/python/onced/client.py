@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Awaitable, Callable, Dict, Iterable, Opti
 
 from . import _span
 from ._arguments import Key, correlation_of, key_of, name_of, request_of, stored_key_of
-from ._given import UNNAMED, default_endpoints, endpoints_of, env, namespace_of
+from ._given import default_endpoints, endpoints_of, env, warn_of_ignored_namespace
 from ._hold import Call, Cluster, Hold
 from ._http import Http, Trust
 from ._keys import Digested
@@ -57,17 +57,18 @@ class _Client:
 
     _world: Callable[[], Any]
 
-    def __init__(self, *endpoints: Union[str, Iterable[str]], namespace: str = UNNAMED, token: Optional[str] = None,
+    def __init__(self, *endpoints: Union[str, Iterable[str]], namespace: str = "default", token: Optional[str] = None,
                  token_file: Optional[str] = None, ca_file: Optional[str] = None, certificate: Optional[str] = None, budget: float = 10.0,
                  try_timeout: float = 5.0, settle_timeout: float = 30.0, discovery: bool = True, transport: Any = None,
                  lineage: Optional[str] = None, batch: bool = True) -> None:
         nodes = endpoints_of(endpoints) or default_endpoints(given_empty=bool(endpoints))
         if token is None and token_file is None:
             token, token_file = env("ONCED_TOKEN"), env("ONCED_TOKEN_FILE")
+        warn_of_ignored_namespace(namespace)
         world = self._world()
         self._transport = transport or Http(world, Trust(ca_file or env("ONCED_CA_FILE"), certificate or env("ONCED_CLIENT_CERT")))
         show = Token(token, None if token else token_file)
-        asked = Nodes(nodes, namespace_of(namespace), show, self._transport, world, try_timeout, discovery and transport is None,
+        asked = Nodes(nodes, namespace, show, self._transport, world, try_timeout, discovery and transport is None,
                       (lineage or "").strip() or env("ONCED_LINEAGE"), batch)
         self._cluster = Cluster(asked, world, budget, settle_timeout)
 

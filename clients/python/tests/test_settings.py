@@ -44,9 +44,9 @@ class Settings(unittest.TestCase):
                 self.assertRaisesRegex(ValueError, "no base URL", kind, blank)
 
     def test_the_variable_for_the_namespace_is_not_obeyed(self):
-        for variable, options, warns in ("shop", {}, 1), ("shop", {"namespace": "default"}, 0), ("default", {}, 0), (" ", {}, 0):
+        for variable, options, warns in ("shop", {}, 1), ("shop", {"namespace": "shop"}, 0), ("default", {}, 0), (" ", {}, 0):
             with mock.patch.dict("os.environ", ONCED_NAMESPACE=variable), warnings() as heard:
-                self.assertEqual([kind(A, **options)._cluster.nodes.namespace for kind in (Onced, AsyncOnced)], ["default"] * 2)
+                self.assertEqual([kind(A, **options)._cluster.nodes.namespace for kind in (Onced, AsyncOnced)], [options.get("namespace", "default")] * 2)
             self.assertEqual(["ONCED_NAMESPACE is 'shop'" in line for line in heard], [True] * warns)
 
     def test_an_empty_list_never_means_the_default_address(self):
