@@ -5,6 +5,8 @@ downloads() {
 	scripts/packages.sh install curl=curl python3=python3-venv node=nodejs npm=npm
 	DEBIAN="redis-server ruby nginx haproxy caddy" scripts/frameworks.sh current true
 	DEBIAN=pgbouncer scripts/frameworks.sh orms true
+	scripts/frameworks.sh newest true
+	scripts/frameworks.sh oldest-python true
 	scripts/tools.sh python
 	scripts/tools.sh node
 	scripts/java.sh with scripts/kafka.sh --jars
@@ -14,6 +16,7 @@ first "downloads" downloads
 aside "lint" scripts/lint.sh
 await "downloads"
 step "clients" env KEYS="$(length 2000 10000)" scripts/clients.sh
+step "shop" scripts/frameworks.sh current scripts/java.sh with python -m unittest discover -s examples/fastapi/tests
 step "java" env ONCED_LONG="$(length 0 1)" scripts/java.sh
 step "transactions" env ONCED_LONG="$(length 0 1)" scripts/transactions.sh
 step "spring kafka" env ONCED_LONG="$(length 0 1)" scripts/spring-kafka.sh 3.5

@@ -52,12 +52,17 @@ long_tests() {
 	go test -C test -tags long -p 1 -timeout 120m ./...
 }
 
-# Every package of the product, except those that TestPurity keeps free of goroutines. The
-# soak takes them too.
+# Prints the packages that start goroutines or have locks. TestPurity keeps goroutines out of fsm.
+concurrent_packages() {
+	git grep -l -E '^\s*go [a-z]|\.Go\(|AfterFunc\(|^\s*(import )?"sync' -- '*.go' ':!*_test.go' ':!*testdata/*' ':!'{fsm,test,tools,deploy,conformance} |
+		xargs dirname | sort -u | sed 's|^|./|'
+}
+
+# -short leaves out what the detector cannot run: damaged files that bbolt maps, and tests of sizes.
 race() {
 	local packages
-	mapfile -t packages < <(go list ./... | grep -v -E "$(length '/(idem|fsm|health|tools)(/|$)' '/tools/')")
-	CGO_ENABLED=1 go test -race "-short=$(length true false)" -timeout 60m "${packages[@]}"
+	mapfile -t packages < <(if $soak; then go list ./...; else concurrent_packages; fi)
+	CGO_ENABLED=1 go test -race -short -tags "$(length '' long)" -timeout "$(length 20m 120m)" "${packages[@]}"
 }
 
 # Each platform compiles everything again.

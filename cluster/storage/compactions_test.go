@@ -128,6 +128,9 @@ func TestTheLogUsesRoomThatACompactionHasBorrowed(t *testing.T) {
 // On a disk of 400 MB, the state grows to several times the reserve. No compaction may need more
 // than that reserve.
 func TestCompactionsFitIntoTheReserve(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it measures sizes, which takes minutes under the race detector")
+	}
 	t.Parallel()
 	const total = 400 << 20
 	disk, random, borrowed := newSizedDisk(total), rand.NewChaCha8([32]byte{}), new(borrowedRoom)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func opened(t *testing.T, files vfs.FS) *diskState {
@@ -75,7 +76,11 @@ func (f flushing) Commit(changes []fsm.Change, cleared ...fsm.Span) {
 // never stopped. All results must be those of a state machine in memory.
 func TestPowerCuts(t *testing.T) {
 	t.Parallel()
-	for seed := range 4 {
+	seeds, length := 4, 600
+	if testing.Short() {
+		seeds, length = 1, nodetest.Length(200, 600)
+	}
+	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			rnd := rand.New(rand.NewPCG(uint64(seed), 7))
@@ -86,7 +91,7 @@ func TestPowerCuts(t *testing.T) {
 			var entries []*fsm.Entry
 			var hashes []uint64
 			cuts := 0
-			for i := range 600 {
+			for i := range length {
 				e := l.entry()
 				entries = append(entries, e)
 				want := twin.Apply(uint64(i+1), proto.CloneOf(e))

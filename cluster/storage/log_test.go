@@ -137,6 +137,10 @@ func (c *cutter) cut() {
 func TestLogPowerCuts(t *testing.T) {
 	t.Parallel()
 	var cuts atomic.Int64
+	rounds := nodetest.Length(30, 60)
+	if testing.Short() {
+		rounds = nodetest.Length(4, 30)
+	}
 	t.Run("seeds", func(t *testing.T) {
 		for seed := range nodetest.Length[uint64](2, 6) {
 			t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -145,7 +149,7 @@ func TestLogPowerCuts(t *testing.T) {
 				disk := newDisk(t)
 				began := false
 				var m logModel
-				for round := range nodetest.Length(30, 60) {
+				for round := range rounds {
 					c := &cutter{disk: disk, rnd: rand.New(rand.NewPCG(seed, uint64(round)))}
 					c.left.Store(1 + rnd.Int64N(250))
 					l := openLog(t, errorfs.Wrap(disk, c), began)
@@ -241,6 +245,9 @@ func (m *logModel) check(t *testing.T, l *Log, when string) {
 // B21: the log occupies space for what is live, not for everything that was written
 // (consul#21875, vault#11072).
 func TestB21_TheLogGivesRoomBack(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it measures sizes, which takes minutes under the race detector")
+	}
 	t.Parallel()
 	l := openLog(t, vfs.NewMem(), false)
 	defer l.Close()
