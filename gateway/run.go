@@ -27,8 +27,8 @@ type run struct {
 	late    *time.Timer
 
 	ran      bool
-	key      string // key of the record
-	attempt  uint32 // number of the attempt
+	key      string          // key of the record
+	attempt  uint32          // number of the attempt
 	span     context.Context // has the trace span of the attempt
 	handling *handling
 	flight   *upstream.Call

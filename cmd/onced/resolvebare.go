@@ -7,7 +7,8 @@ import (
 )
 
 // withoutResponse says what callers get for a key that was committed without a response.
-const withoutResponse = `Without --response none is recorded, and none can be added later. A retry does not run, and gets:
+const withoutResponse = `A commit without --response records none, and none can be added later.
+A retry does not run either way. Without a response it gets:
   from a gateway or middleware  409 idempotency_duplicate; a webhook is acknowledged
   from a client library         the error NotReplayable (in Go, ErrReplay) in place of the result
   from onced exec               exit code 0, and no output

@@ -8,7 +8,7 @@ import { tag, to } from './words.js';
 const atOnce = 100; // records, after which the scan waits for the user
 
 const row = (r) => h('tr',
-  h('td', h('a.row.mono', { href: to('key', [r.namespace, r.key]) }, r.key)), h('td', r.namespace), h('td', tag(r.status)),
+  h('td', h('a.row.mono', { href: to('key', [r.namespace, r.key]) }, r.key)), h('td', r.namespace), h('td', tag(r.status), r.verdict && h('span.dim', ` was ${r.verdict}`)),
   h('td.wide', r.operation || '–'), h('td.wide.mono', r.correlationId || '–'), h('td.wide', age(r.createdAt)));
 
 export const results = (rows) => table('Keys found',

@@ -27,10 +27,10 @@ export const input = (name, attributes) => h('input', { id: name, name, autocomp
 // The other fields of each verdict.
 const details = {
   committed(records) {
-    const bare = h('p.box.warn.bare', h('b', 'A response cannot be added later.'), ' Without one, a retry does not run: a gateway or middleware',
+    const bare = h('p.box.warn.bare', h('b', 'A response cannot be added later.'), ' A retry never runs, but without one a gateway or middleware',
       ' responds 409 idempotency_duplicate, and a client library reports NotReplayable (in Go, ErrReplay). A webhook is acknowledged, and onced exec exits with 0.');
     const oninput = ({ target }) => { bare.hidden = Boolean(target.value.trim()); };
-    return [field('response', 'Response to replay', `JSON${records.length > 1 ? ', the same for all' : ''}.`,
+    return [field('response', 'Response to replay', `JSON${records.length > 1 ? ', the same for all' : ''}. Leave it empty if there is no response.`,
       h('textarea', { id: 'response', name: 'response', rows: 2, spellcheck: 'false', placeholder: '{"chargeId":"ch_81"}', oninput })), bare];
   },
 
