@@ -11,16 +11,16 @@ import (
 
 func (c *cluster) keep(t *testing.T) {
 	c.t = t
-	c.namespaceWith("shop", `{"keepForever":true,"ttl":"1ms","retention":"0s"}`)
+	c.namespaceWith("forever", `{"keepForever":true,"ttl":"1ms","retention":"0s"}`)
 	var grant idem.Answer
-	c.call(0, "/v1/namespaces/shop/reserve", map[string]string{"key": "paid-7001", "operation": "POST /orders/7001/pay"}, &grant)
-	c.call(0, "/v1/namespaces/shop/commit", map[string]string{"key": "paid-7001", "token": grant.Token}, nil)
+	c.call(0, "/v1/namespaces/forever/reserve", map[string]string{"key": "paid-7001", "operation": "POST /orders/7001/pay"}, &grant)
+	c.call(0, "/v1/namespaces/forever/commit", map[string]string{"key": "paid-7001", "token": grant.Token}, nil)
 	nodetest.Eventually(t, "a sweep has kept the key", func() bool {
 		var record idem.Record
-		c.call(0, "/v1/namespaces/shop/records/paid-7001", nil, &record)
+		c.call(0, "/v1/namespaces/forever/records/paid-7001", nil, &record)
 		return record.KeptForever && record.RetainedUntil == ""
 	})
-	b := open(t, c.url(0), "#/keys/shop")
+	b := open(t, c.url(0), "#/keys/forever")
 	b.tokenIs(c.Token)
 	b.shows("main", "After that the key is refused for ever.")
 	b.do(click(`a[href$="paid-7001"]`))
