@@ -23,13 +23,14 @@ a CSV file for onced resolve --from, with a reason for each key. This needs no c
 and changes nothing. Export first, then save the log, and then the ledger:
 
   --log      request_id,customer,key,route,status   the guarded requests, oldest first
-  --ledger   customer,key                           the completed effects
+  --ledger   customer,key                           the completed effects, even if refunded
 
 The ledger's further columns become the response. A column named response is the
 whole response, as JSON. Both files may have any format that onced import reads.
 
 A key is committed if its request id leads to one customer and key, that key is the
-record's own, and the ledger has it.
+record's own, no other route has used it, and the ledger has it. The route must be the
+record's operation, except for ids and a prefix.
 
 A key that the ledger lacks is not_applied only if all of this holds:
   - You give --ledger-is-authoritative.

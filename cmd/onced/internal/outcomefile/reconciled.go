@@ -117,6 +117,15 @@ func indexOf(members []member, name string) int {
 	return slices.IndexFunc(members, func(m member) bool { return column(m.name) == name })
 }
 
+// Text returns a further column as it is written, or nothing if the ledger lacks that column.
+func (e Effect) Text(column string) string {
+	i := indexOf(e.further, column)
+	if i < 0 {
+		return ""
+	}
+	return string(e.further[i].json) + e.further[i].text
+}
+
 // Response returns the further columns as a compact JSON object, in which the cells of a table
 // are strings. A column named response is the whole response instead. Without columns it is nil.
 func (e Effect) Response() (jsontext.Value, error) {

@@ -17,6 +17,8 @@ func (j *join) decide(r *record) Row {
 		row.Reason = sharedIntent
 	case found.otherSuccess > 0:
 		row.Reason, row.LogLine = usedAgain, found.otherSuccess
+	case id.route.borrows > 0:
+		row.Reason, row.LogLine = borrowedKeys, id.route.borrows
 	case found.line > 0:
 		j.decideFound(&row, id)
 	default:
@@ -32,6 +34,10 @@ func (j *join) decideFound(row *Row, id *requestID) {
 	switch similar := j.search.unbooked[id.name.folded()]; {
 	case found.otherRow > 0:
 		row.Reason, row.LedgerLine = severalRows, found.otherRow
+	case found.unfinished:
+		row.Reason = unfinished
+	case id.intent.lineOff(id.route) > 0:
+		row.Reason, row.LogLine = usedElsewhere, id.intent.lineOff(id.route)
 	case similar > 0:
 		row.Reason, row.LogLine = nearRequest, similar
 	default:

@@ -3,7 +3,6 @@ package reconcile
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -65,11 +64,9 @@ func (j *join) tieRecords() {
 	}
 }
 
-// guardOperation matches the operation that a guard records, unless its route names another.
-var guardOperation = regexp.MustCompile(`^[A-Z]+ (/|sha256)`)
-
 // tie returns why r is not the record of the request with its id, or nothing if it is. A
-// wrapped call inherits the id of the request that makes it, and may even use the same key.
+// wrapped call, or a guard behind the service, inherits the id of the request that leads to
+// it, and may even use the same key.
 func (r *record) tie(id *requestID) Reason {
 	switch {
 	case r.hasEffectID:
@@ -78,7 +75,7 @@ func (r *record) tie(id *requestID) Reason {
 		return notInLog
 	case id.shared:
 		return sharedID
-	case !guardOperation.MatchString(r.operation) && (r.operation == "" || routeOf(r.operation) != id.route.name):
+	case !isOperationOf(r.operation, id.route.name):
 		return notARequest
 	}
 	sent := sentkey.Key{Sent: id.name.key(), Caller: id.name.customer()}

@@ -18,8 +18,36 @@ func (n name) key() string      { return string(n[strings.IndexByte(string(n), '
 type intent struct {
 	firstLine int
 	inLedger  bool
-	admitted  bool     // not all of its requests were refused, so it may have an effect of its own
 	open      *finding // nil unless a record is tied to it
+
+	// The first request that was not refused, and the first such request on another route.
+	// Each may have an effect of its own.
+	admitted, elsewhere use
+
+	succeededOn *route // the first
+}
+
+// use is a line of the log. It is zero if there is no such line.
+type use struct {
+	route *route
+	line  int
+}
+
+func (in *intent) admit(u use) {
+	switch {
+	case in.admitted.line == 0:
+		in.admitted = u
+	case in.elsewhere.line == 0 && u.route != in.admitted.route:
+		in.elsewhere = u
+	}
+}
+
+// lineOff returns the line of an admitted request on another route than r, or 0.
+func (in *intent) lineOff(r *route) int {
+	if in.admitted.route != r {
+		return in.admitted.line
+	}
+	return in.elsewhere.line
 }
 
 // requestID is what the log says about the request id of a record.
@@ -59,8 +87,10 @@ func (j *join) readLog() error {
 			in = &intent{firstLine: request.Line}
 			j.intents[n] = in
 		}
-		in.admitted = in.admitted || !refused(request.Status)
 		on := j.route(request.Route)
+		if !refused(request.Status) {
+			in.admit(use{on, request.Line})
+		}
 		id := j.byID[request.ID]
 		if id != nil {
 			id.shared = id.shared || id.intent != nil && (id.intent != in || id.route != on)

@@ -14,7 +14,7 @@ const (
 	hasEffectID  Reason = "it has an effect id: look that up at the receiver"
 	notInLog     Reason = "the log lacks its request id"
 	sharedID     Reason = "its request id belongs to several keys, customers or routes"
-	notARequest  Reason = "its operation is not the request's route: it may be a wrapped call"
+	notARequest  Reason = "its operation is not the log's route: it may be a wrapped call, or a guard behind your service"
 	otherKey     Reason = "its key is not the key that the log has for its request id"
 	lostCustomer Reason = "the log's customer is empty, or a spreadsheet's rounded number or error"
 	sharedIntent Reason = "another uncertain key has the same customer and key"
@@ -28,6 +28,9 @@ const (
 	keyless       Reason = "the ledger has a row without a key that may be this one"
 	severalRows   Reason = "the ledger has several different rows for it"
 	usedAgain     Reason = "another request has succeeded with this key"
+	usedElsewhere Reason = "another route has used this key, so the ledger's row may be that route's"
+	borrowedKeys  Reason = "this route uses the keys of another route: keep only one of them in both tables"
+	unfinished    Reason = "the ledger's row has a state or status that is not a completed effect's"
 )
 
 // The ledger lacks the key, and that proves nothing.
@@ -36,7 +39,7 @@ const (
 	staleLog         Reason = "the log is older than the export, or is a pipe: save it again"
 	staleLedger      Reason = "the ledger is older than the export, or is a pipe: save it again"
 	missesSuccesses  Reason = "the ledger lacks requests of this route that succeeded"
-	noSuccessBefore  Reason = "no new request of this route succeeded before the first uncertain one: begin both tables earlier"
+	noSuccessBefore  Reason = "no new request of this route succeeded before the first uncertain one: begin both tables earlier, or write * for the ids in its path"
 	noSuccessAfter   Reason = "no new request of this route succeeded after the last uncertain one: wait for one, and save both tables again"
 	notAuthoritative Reason = "the ledger lacks it, and --ledger-is-authoritative was not given"
 )

@@ -153,9 +153,43 @@ func TestOnlyTheRequestsOwnRecordGetsAVerdict(t *testing.T) {
 		{"a wrapped call", inner(idem.StoredKey("payout:a@example.com", ""), "pay_out"), is(notInLedger, notARequest)},
 		{"a wrapped call with the request's key", inner("order-0001", "pay_out"), is(notInLedger, notARequest)},
 		{"a wrapped call without an operation", inner("order-0001", ""), is(notInLedger, notARequest)},
-		{"a guard behind the service", inner("transfer-0001", "POST /transfers"), is(notInLedger, otherKey)},
-		{"a guard behind the service, with the same key", inner("order-0001", "POST /transfers"), is(sharedIntent, sharedIntent)},
+		{"a guard behind the service", inner("transfer-0001", payments), is(notInLedger, otherKey)},
+		{"a guard behind the service, with the same key", inner("order-0001", "POST /transfers"), is(notInLedger, notARequest)},
+		{"only that guard's namespace is exported", func(o *outage) { o.records[0].Operation = "POST /transfers" }, is(notARequest)},
+		{"a guard behind the service, with the same key and path", inner("order-0001", payments), is(sharedIntent, sharedIntent)},
 	})
+}
+
+func TestTheOperationMustBeTheLoggedRoute(t *testing.T) {
+	for _, c := range []struct {
+		operation, logged string
+		want              Reason
+	}{
+		{"POST /", "POST /", notInLedger},
+		{"POST /7", "POST /7", notInLedger},
+		{payments, "POST /api/v1/payments/?a=/b", notInLedger},
+		{"POST /v1/payments", "/payments", notInLedger},
+		{payments, "post https://shop.example:443/payments HTTP/1.1", notInLedger},
+		{"POST /payments ?0123456789abcdef", "POST /payments?shop=1", notInLedger},
+		{"pay ?0123456789abcdef", "pay", notInLedger},
+		{"POST /accounts/alice/pay", "POST /accounts/*/pay", notInLedger},
+		{"POST /orders/7/pay", "POST /orders/{id}/pay", notInLedger},
+		{"POST /%7Eshop/pay", "POST /~shop/pay", notInLedger},
+		{"POST sha256:" + strings.Repeat("0", 64), payments, notInLedger},
+		{"PUT /payments", payments, notARequest},
+		{"POST /orders/7/refund", "POST /orders/7/pay", notARequest},
+		{"POST /transfers/7", "POST /orders/7", notARequest},
+		{"POST /transfers", "POST /orders/7", notARequest},
+		{"POST /transfers", "POST /", notARequest},
+		{"POST /transfers", "pay", notARequest},
+	} {
+		t.Run(c.operation+" as "+c.logged, func(t *testing.T) {
+			o := oneKey("order-0001")
+			o.records[0].Operation = c.operation
+			o.log[0][3], o.log[1][3], o.log[2][3] = c.logged, c.logged, c.logged
+			wants(t, inputOf(o.files()), c.want)
+		})
+	}
 }
 
 func TestCommittedNeedsItsOwnEffect(t *testing.T) {
@@ -165,6 +199,31 @@ func TestCommittedNeedsItsOwnEffect(t *testing.T) {
 		{"a row twice", func(o *outage) { o.book("alice", "order-0001"); o.ledger = append(o.ledger, o.ledger[2]) }, is(inLedger)},
 		{"two effects", func(o *outage) { o.book("alice", "order-0001"); o.book("alice", "order-0001") }, is(severalRows)},
 		{"the key was used elsewhere", func(o *outage) { o.succeed("alice", "order-0001", "POST /refunds") }, is(usedAgain)},
+		{"a request elsewhere may have had the effect", func(o *outage) {
+			o.request("alice", "order-0001", "POST /refunds", "500")
+			o.book("alice", "order-0001")
+		}, is(usedElsewhere)},
+		{"an earlier one may have had it", func(o *outage) {
+			o.request("bob", "order-0002", "POST /refunds", "504")
+			o.book("bob", "order-0002")
+			o.fail("bob", "order-0002", payments)
+		}, is(noSuccessAfter, usedElsewhere)},
+		{"a request elsewhere was refused", func(o *outage) {
+			o.request("alice", "order-0001", "POST /refunds", "422")
+			o.book("alice", "order-0001")
+		}, is(inLedger)},
+		{"a redirect added the final slash", func(o *outage) {
+			o.request("alice", "order-0001", payments+"/", "308")
+			o.book("alice", "order-0001")
+		}, is(inLedger)},
+		{"refunds have the keys of their payments", func(o *outage) {
+			o.request("carol", "b", "POST /refunds", "201")
+			o.book("bob", "paid-before-the-log")
+			o.fail("bob", "paid-before-the-log", "POST /refunds")
+			o.fail("bob", "paid-before-the-ledger", "POST /refunds")
+			o.succeed("carol", "d", payments)
+			o.request("carol", "d", "POST /refunds", "201")
+		}, is(notInLedger, borrowedKeys, borrowedKeys)},
 		{"the ledger has lowered another key", func(o *outage) {
 			o.request("alice", "ORDER-0001", payments, "201")
 			o.book("alice", "order-0001")
@@ -172,9 +231,27 @@ func TestCommittedNeedsItsOwnEffect(t *testing.T) {
 	})
 }
 
+func TestARowThatSaysItFailedCommitsNothing(t *testing.T) {
+	export, log, _ := oneKey("order-0001").files()
+	for ledger, want := range map[string]Reason{
+		"customer,key,state\nalice,order-0001,failed\n":                    unfinished,
+		"customer,key,Status,response\nalice,order-0001,PENDING,{}\n":      unfinished,
+		"customer,key,status\nalice,order-0001,402\n":                      unfinished,
+		`{"customer":"alice","key":"order-0001","status":"card_declined"}`: unfinished,
+		"customer,key,state\nalice,order-0001,completed\n":                 inLedger,
+		"customer,key,state\nalice,order-0001,refunded\n":                  inLedger,
+		"customer,key,status,note\nalice,order-0001,201,failed once\n":     inLedger,
+	} {
+		t.Run(ledger, func(t *testing.T) { wants(t, inputOf(export, log, ledger), want) })
+	}
+}
+
 func TestTheLedgerMustProveItselfForTheRoute(t *testing.T) {
 	routes := func(proven, open string) func(o *outage) {
-		return func(o *outage) { o.log[0][3], o.log[1][3], o.log[2][3] = proven, open, proven }
+		return func(o *outage) {
+			o.log[0][3], o.log[1][3], o.log[2][3] = proven, open, proven
+			o.records[0].Operation = open
+		}
 	}
 	tryChanges(t, []change{
 		{"it begins late", func(o *outage) { o.ledger = o.ledger[1:] }, is(missesSuccesses)},

@@ -14,6 +14,10 @@ type route struct {
 
 	firstMiss             int // the line of a success that the ledger lacks
 	seenBefore, seenAfter bool
+
+	// borrows is the line of a success whose key had already succeeded on another route, as when
+	// a refund has the key of its payment. A row of the ledger then says nothing about this route.
+	borrows int
 }
 
 func (j *join) route(logged string) *route {
@@ -29,10 +33,14 @@ func (j *join) route(logged string) *route {
 // shortWord matches a segment that may name a route even if it has a digit: p2p, mt103.
 var shortWord = regexp.MustCompile(`^([A-Za-z][A-Za-z0-9]{0,7})?$`)
 
-// routeOf returns a logged route without its query, and with * for each id. It takes fewer
-// segments for ids than triage.Pattern does, because one route must not vouch for another.
+// routeOf returns a logged route without its query and final slash, and with * for each id. It takes
+// fewer segments for ids than triage.Pattern does, because one route must not vouch for another.
 func routeOf(logged string) string {
 	path, _, _ := strings.Cut(logged, "?")
+	path = strings.TrimSpace(path)
+	if !strings.HasSuffix(path, " /") {
+		path = strings.TrimSuffix(path, "/")
+	}
 	segments := strings.Split(path, "/")
 	for i := 1; i < len(segments); i++ {
 		if !shortWord.MatchString(segments[i]) {
@@ -58,6 +66,12 @@ func (j *join) proveRoutes() (misses []Miss) {
 			open.otherSuccess = s.line
 		}
 		r := s.route
+		if s.intent.succeededOn == nil {
+			s.intent.succeededOn = r
+		}
+		if s.intent.succeededOn != r && r.borrows == 0 {
+			r.borrows = s.line
+		}
 		switch {
 		case r.firstOpen == 0:
 		case !s.intent.inLedger:
