@@ -249,6 +249,7 @@ func (r *rig) stop() {
 }
 
 func (r *rig) pass(d time.Duration) {
+	r.node.with(func() {}) // orders what the test has read before what the writer does next
 	time.Sleep(d)
 	synctest.Wait()
 }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -22,12 +23,13 @@ import (
 type machineNode struct {
 	*fsm.Machine
 	id   string
-	err  error
+	err  atomic.Value // of reads
 	busy bool
 }
 
 func (n *machineNode) Read(context.Context, fsm.ReadOptions, func(*fsm.Machine, fsm.Moment)) (uint64, fsm.Time, error) {
-	return 0, 0, n.err
+	err, _ := n.err.Load().(error)
+	return 0, 0, err
 }
 
 func (n *machineNode) ID() string { return n.id }
@@ -141,7 +143,8 @@ func TestSpoiledBackupsAreNoticed(t *testing.T) {
 			t.Errorf("%s: %v, before %v", what, after, before)
 		}
 	}
-	s.through, n.err = nil, context.DeadlineExceeded
+	s.through = nil
+	n.err.Store(context.DeadlineExceeded)
 	if _, err := s.save(t.Context()); err == nil || !strings.Contains(err.Error(), "no quorum") {
 		t.Errorf("without a majority: %v", err)
 	}

@@ -34,7 +34,7 @@ func TestFailingBackupsAreAWarning(t *testing.T) {
 			t.Fatal(err)
 		}
 		after(time.Hour, "")
-		n.err = context.DeadlineExceeded
+		n.err.Store(context.DeadlineExceeded)
 		after(time.Hour, "") // a lost majority is not a fault of the backups
 		after(2*time.Hour, "backups_fail: none has been finished since")
 	})
