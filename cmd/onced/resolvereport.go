@@ -58,7 +58,7 @@ func (f *resolveFile) plan() *fileReport {
 
 func (f *resolveFile) warnOfResponses(report *fileReport) {
 	if count := report.Verdicts["committed"]; count.WithResponse < count.Keys {
-		fmt.Fprintln(f.stderr, strings.Replace(withoutResponse, "Without --response", "For a committed row without a response", 1))
+		fmt.Fprintln(f.stderr, strings.Replace(withoutResponse, "A commit without --response records none", "For a committed row without a response none is recorded", 1))
 	}
 	for _, c := range f.changed {
 		fmt.Fprintf(f.stderr, "warning: line %d: %s: %s\n", c.Line, c.Key, cmdline.Printable(c.Why))
