@@ -328,6 +328,9 @@ Keys are listed in their stored form, which onced import --stored accepts.`,
 				if out.json {
 					return a.printJSON(c)
 				}
+				if c.Verdict != "" {
+					c.Status += ", was " + c.Verdict
+				}
 				lines = append(lines, strings.Join([]string{c.Namespace, c.Key, orDash(c.Before), c.Status, c.At, orDash(c.Operation), orDash(c.CorrelationID)}, "\t"))
 				if len(lines) == largestPage {
 					err, lines = table(a.stdout, lines...), nil

@@ -17,7 +17,8 @@ type Change struct {
 	Key           string `json:"key"`
 	Before        string `json:"before,omitzero"` // status in the older backup; "": it was not there
 	Status        string `json:"status"`
-	At            string `json:"at"` // when it was last claimed, settled, cancelled or freed
+	Verdict       string `json:"verdict,omitzero"` // how an expired key ended
+	At            string `json:"at"`               // when it was last claimed, settled, cancelled or freed
 	Operation     string `json:"operation,omitzero"`
 	CorrelationID string `json:"correlationId,omitzero"`
 }
@@ -68,7 +69,7 @@ func Diff(oldName string, older io.Reader, newName string, newer io.Reader, each
 		was := old
 		if err != nil || old.Namespace != r.Namespace || old.Key != r.Key {
 			was = nil
-		} else if old.Token == r.Token && old.Version == r.Version && old.Status == r.Status {
+		} else if unchanged(old, r) {
 			continue
 		}
 		if err := each(changed(before.Machine(), after.Machine(), was, r)); err != nil {
@@ -77,12 +78,22 @@ func Diff(oldName string, older io.Reader, newName string, newer io.Reader, each
 	}
 }
 
+// unchanged reports whether nothing was done with a key. The sweep that keeps a record for ever
+// raises its version, but that is no work of a caller or an operator.
+func unchanged(old, r *fsm.Record) bool {
+	version := old.Version
+	if r.Kept && !old.Kept {
+		version++
+	}
+	return old.Token == r.Token && version == r.Version && old.Status == r.Status
+}
+
 func changed(before, m *fsm.Machine, was, r *fsm.Record) Change {
 	c := Change{
 		Namespace: r.Namespace, Key: r.Key, At: idem.Timestamp(max(r.ClaimedAt, r.SettledAt).Std()),
 		Operation: r.Operation, CorrelationID: r.CorrelationID,
 	}
-	c.Status, _, _ = m.ViewStatus(r, m.Moment())
+	c.Status, c.Verdict, _ = m.ViewStatus(r, m.Moment())
 	if was != nil {
 		c.Before, _, _ = before.ViewStatus(was, before.Moment())
 	}
