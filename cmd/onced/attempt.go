@@ -150,7 +150,10 @@ replays the failure, and the work does not run again. Repeating the same fail
 changes nothing.
 
 If the work certainly did not start, use onced release. If it may have run (a
-timeout after the request was sent), use onced doubt.`,
+timeout after the request was sent), use onced doubt.
+
+Do not fail an order's key for a declined card: no other card could pay the order.
+Use onced release --unbound.`,
 		Example: `  onced fail order-0001 --token 1700000000000001 --error-code out_of_stock
   onced fail order-0001 --token 1700000000000001 --error-code out_of_stock --response @response.json`,
 		Args: oneKey,
@@ -200,7 +203,8 @@ work certainly did not run. After a timeout or a broken connection use onced
 doubt instead, which prevents a second run.
 
 The next reserve must be for the same request. --unbound lifts that rule: use it
-if the request was rejected before processing, such as for a missing login.`,
+if the request was rejected without any effect, such as for a declined card or a
+missing login.`,
 		Example: `  onced release order-0001 --token 1700000000000001
   onced release order-0001 --token 1700000000000001 --reason 'the exchange was closed'`,
 		Args: oneKey,
@@ -347,11 +351,13 @@ func (a *app) settle(cmd *cobra.Command, client *apiClient, c called, body any, 
 	if err != nil {
 		return a.callError(err, c, client.out)
 	}
-	return a.printAnswer(r, c, client.out)
+	return a.printAnswer(r, c, client.out, func(record *idem.Record) bool {
+		return a.willKeep(cmd.Context(), client, record)
+	})
 }
 
 // printAnswer prints the answer to a call of the data plane.
-func (a *app) printAnswer(r *apicall.Answer, c called, out output) error {
+func (a *app) printAnswer(r *apicall.Answer, c called, out output, keptForever func(*idem.Record) bool) error {
 	var answer idem.Answer
 	if err := unmarshalReply(r, &answer); err != nil {
 		return err
@@ -384,26 +390,47 @@ func (a *app) printAnswer(r *apicall.Answer, c called, out output) error {
 			lines = append(lines, fmt.Sprintf("before\tattempt %d %s, claimed %s: check whether it ran", p.Attempt, p.Ended, p.ClaimedAt))
 		}
 		table(a.stdout, lines...)
-		run, no := "run it", c.command(fmt.Sprintf("release %s --token %s", key, answer.Token))+"   # it certainly did not run"
-		if answer.EffectID != "" {
-			run = "run it with the effect id"
-		}
-		if answer.Redrives > 0 {
-			run = "an earlier attempt may have run, so the key must not be released; " + run
-			no = c.onKey("fail", key, "--token", answer.Token, "--error-code declined --all-attempts") + "   # the receiver has stored a failure for the id"
-		}
-		fmt.Fprintf(a.stdout, "\n%s, then:\n  %s   # it ran\n  %s\n  %s   # the outcome is unknown\n", run,
-			c.command(fmt.Sprintf("commit %s --token %s --response '{\"ok\":true}'", key, answer.Token)), no,
-			c.command(fmt.Sprintf("doubt %s --token %s --reason 'timed out'", key, answer.Token)))
+		a.printNextSteps(&answer, c, key)
 		return nil
 	}
 	if answer.LeaseRemaining != "" {
 		lines = append(lines, "lease\t"+answer.LeaseRemaining)
 	}
 	if answer.Record != nil {
+		answer.Record.KeptForever = keptForever(answer.Record)
 		lines = append(lines, recordLines(answer.Record, r.Time())...)
 	}
 	return table(a.stdout, lines...)
+}
+
+// printNextSteps prints the commands that can end a granted attempt. None of them bars a key
+// for good unless its comment says so: a declined card must leave its order payable.
+func (a *app) printNextSteps(answer *idem.Answer, c called, key string) {
+	step := func(verb, meaning string, flags ...string) {
+		flags = append([]string{"--token", answer.Token}, flags...)
+		line := c.command(verb + " " + key + " " + strings.Join(flags, " "))
+		if strings.HasPrefix(key, "-") {
+			line = c.onKey(verb, key, flags...)
+		}
+		fmt.Fprintf(a.stdout, "  %s   # %s\n", line, meaning)
+	}
+	run := "run it"
+	if answer.EffectID != "" {
+		run = "run it with the effect id"
+	}
+	if answer.Redrives > 0 {
+		run = "an earlier attempt may have run, so the key must not be released; " + run
+	}
+	fmt.Fprintf(a.stdout, "\n%s, then:\n", run)
+	step("commit", "it ran", `--response '{"ok":true}'`)
+	if answer.Redrives == 0 {
+		step("release", "it certainly did not run")
+		step("release", "it was declined, and another request may follow, such as another card", "--unbound")
+	} else {
+		step("doubt", "it was declined; an operator can then allow another card: "+c.onKey("key get", key), "--reason declined")
+		step("fail", "the receiver has stored a failure for the id, and no request may ever use this key again", "--error-code prohibited --all-attempts")
+	}
+	step("doubt", "the outcome is unknown", "--reason 'timed out'")
 }
 
 // needToken returns a usage error if the token is missing.

@@ -138,7 +138,11 @@ func (a *app) repeatHint(c called, unknown bool) string {
 func (a *app) problemHint(p *apicall.Refusal, c called) string {
 	look := "inspect the key: " + c.onKey("key get", c.key)
 	if p.Problem.Code == idem.CodeUncertain && strings.Contains(p.Problem.Detail, "allAttempts") && (c.verb == "fail" || c.verb == "resolve") {
-		return "if the receiver confirms this for the effect id, add --all-attempts; " + look
+		hint := "if the receiver confirms this for the effect id, add --all-attempts; " + look
+		if c.verb == "fail" {
+			hint += "\n  not for a declined card, because no other card could follow: use onced doubt, and then onced resolve --verdict not_applied --unbound"
+		}
+		return hint
 	}
 	switch p.Problem.Code {
 	case idem.CodeUnavailable, idem.CodeOverloaded:
@@ -149,7 +153,14 @@ func (a *app) problemHint(p *apicall.Refusal, c called) string {
 		}
 		return "a key is 8 to 256 of A-Z a-z 0-9 . _ : -"
 	case idem.CodeKeyConflict:
-		return "use another key for another request; " + look
+		return "use another key only for other work, not to pay the same order with another card; " + look +
+			"\n  if it is released, and the receiver confirms that nothing ran, an operator can allow another request: " +
+			c.onKey("resolve", c.key, "--token TOKEN --verdict not_applied --all-attempts --unbound --reason WHY --actor YOU")
+	case idem.CodeKeyExpired:
+		if p.Problem.Verdict != "" {
+			return "its verdict is " + p.Problem.Verdict + "; " + look
+		}
+		return look
 	case idem.CodeInFlight:
 		switch c.verb {
 		case "reserve":
@@ -170,7 +181,7 @@ func (a *app) problemHint(p *apicall.Refusal, c called) string {
 	case idem.CodeNamespaceRetired:
 		return "a deleted namespace's name cannot be reused: choose another; list namespaces with: onced ns ls"
 	case idem.CodeNamespaceNotEmpty:
-		return "let its records expire, or delete them and their outcomes: onced ns rm " + c.namespace + " --force"
+		return "let its records expire (kept keys never do), or delete them, so that their work can run again: onced ns rm " + c.namespace + " --force"
 	case idem.CodeAttemptSpent:
 		return "this attempt held the key before and lost it: omit --attempt-id to start a new attempt"
 	case idem.CodeOtherCredentials:
@@ -182,7 +193,7 @@ func (a *app) problemHint(p *apicall.Refusal, c called) string {
 			return "the policy was changed concurrently: review it, then set it again: onced ns get " + c.namespace
 		}
 		return look
-	case idem.CodeStaleToken, idem.CodeAlreadySettled, idem.CodeDuplicate, idem.CodeCancelled, idem.CodeKeyExpired:
+	case idem.CodeStaleToken, idem.CodeAlreadySettled, idem.CodeDuplicate, idem.CodeCancelled:
 		return look
 	case idem.CodeNotFound:
 		if c.verb == "get --sent" {
@@ -217,7 +228,7 @@ func (a *app) problemHint(p *apicall.Refusal, c called) string {
 		return "check the name: onced ns ls; create the namespace with: onced ns set " + c.namespace
 	}
 	if p.Problem.Code == idem.CodeQuotaExceeded {
-		return "the namespace is full: onced sweep, or raise its quota: onced ns set " + c.namespace + " --max-records N"
+		return "the namespace is full: onced sweep (which frees no kept key), or raise its quota: onced ns set " + c.namespace + " --max-records N"
 	}
 	if p.Problem.Code == idem.CodeInvalidRequest || p.Status == http.StatusInternalServerError {
 		return ""

@@ -214,7 +214,7 @@ func execRefused(err error, o execOptions, child *execChild) error {
 		return &exitError{exitExecFailed, fmt.Sprintf("nothing ran: %v", err), ""}
 	}
 	sentence := fmt.Sprintf("nothing ran: %s (%s)", cmp.Or(p.Detail, "it was refused"), p.Code)
-	hint := child.problemHint(&apicall.Refusal{Problem: idem.Problem{Code: p.Code}}, called{verb: "exec", namespace: o.namespace, key: o.key})
+	hint := child.problemHint(&apicall.Refusal{Problem: idem.Problem{Code: p.Code, Verdict: p.Verdict}}, called{verb: "exec", namespace: o.namespace, key: o.key})
 	switch p.Code {
 	case idem.CodeUncertain:
 		sentence = "an earlier run started, and its outcome is unknown (" + string(p.Code) + ")"

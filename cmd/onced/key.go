@@ -327,8 +327,8 @@ func (l *keyLook) printChoices(record *idem.Record) error {
 	}
 	for _, choice := range []struct{ verdict, meaning string }{
 		{"committed", "it ran; add the response to replay: --response '{...}'\n# it cannot be added later: without one, a retry gets 409 idempotency_duplicate or NotReplayable"},
-		{"failed", "it did not run, and must never run"},
-		{"not_applied", "it did not run AND WILL NOT: the next caller runs"},
+		{"failed", "it did not run, and must never run, not even with another request. Not for a declined card"},
+		{"not_applied", "it did not run AND WILL NOT (to allow another card after a decline, add --unbound): the next caller runs"},
 	} {
 		if record.EffectID != "" && choice.verdict != "committed" {
 			choice.verdict += " --all-attempts"

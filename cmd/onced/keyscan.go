@@ -152,6 +152,9 @@ func (s *keyScan) conclude(resumed bool) error {
 		return s.callError(s.reading.leaderless, called{verb: "key ls", namespace: s.namespace}, s.client.out)
 	case resumed:
 		fmt.Fprintln(s.stderr, "the search is complete, and has found nothing after the cursor")
+	case s.status != "":
+		fmt.Fprintf(s.stderr, "no match for %s with the status %s\n", quote(s.text), s.status)
+		fmt.Fprintln(s.stderr, "  search again without --status: after its ttl, a committed or failed key has the status expired")
 	default:
 		fmt.Fprintf(s.stderr, "no match for %s in the key, operation or request id of %s records\n", quote(s.text), grouped(s.scanned))
 		fmt.Fprintln(s.stderr, "  a guard may have stored the key as a digest; look it up with: onced key get --sent KEY --caller-id ID")

@@ -161,6 +161,20 @@ func (q *keepQuestion) get(ctx context.Context, path string, into any) error {
 	return unmarshalReply(r, into)
 }
 
+// willKeep reports whether the record in the answer to a write is kept for ever. Such an answer
+// does not reflect the policy, so that is read. The write has succeeded even if the read fails.
+func (a *app) willKeep(ctx context.Context, client *apiClient, record *idem.Record) bool {
+	if record.KeptForever || record.RetainedUntil == "" || record.Status == "released" {
+		return record.KeptForever
+	}
+	r, err := client.do(ctx, a, "GET", namespacePath(record.Namespace), nil, 0)
+	if err != nil {
+		return false
+	}
+	var ns idem.Namespace
+	return unmarshalReply(r, &ns) == nil && keepsForever(&ns.Policy)
+}
+
 // keptUntil says until when a record is kept, or returns "" for a pending one.
 func keptUntil(r *idem.Record) string {
 	if r.KeptForever {

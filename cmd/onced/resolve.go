@@ -46,7 +46,10 @@ statement, the exchange's order list). Then give a verdict:
 ` + withoutResponse + `
 DANGER: a wrong not_applied causes a double run. The holder must be dead or cut off
 from the affected system, and none of its requests may still be in flight. onced cannot
-check that for you. If you are unsure, wait, or use failed, which runs nothing.
+check that for you. If you are unsure, wait: nobody runs an uncertain key.
+
+failed cannot be undone. If the key is an order, nobody can pay that order while the key
+is remembered. So a declined card or an outage of the bank is not_applied.
 
 A stopped holder may have sent a request that still takes effect. So not_applied is
 rejected until the lease expires (exit code 6), unless you add --sure.
@@ -82,10 +85,10 @@ is named, in the dry run too. onced reconcile writes such a file from a ledger.`
   onced resolve order-0001 --token 1700000000000001 --verdict committed \
     --response '{"chargeId":"ch_81"}' --reason 'found in the statement' --actor alice
   onced resolve order-0001 --token 1700000000000001 --verdict failed \
-    --error-code never_arrived --reason 'not in the statement after 2 days' --actor alice
+    --error-code order_withdrawn --reason 'not charged, and called off' --actor alice
   onced resolve order-0001 --probe http://127.0.0.1:8080/orders/by-key/order-0001 --actor alice
   onced resolve --all-of payments --operation charges.create --older-than 10m \
-    --verdict failed --reason 'the bank was down' --actor alice --dry-run
+    --verdict not_applied --reason 'the bank took nothing' --actor alice --dry-run
   onced resolve --from open.csv --reason 'statement of 3 May' --actor alice --dry-run`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			switch hasFile := cmd.Flags().Changed("from"); {

@@ -81,7 +81,7 @@ func (t *telling) standing(ctx context.Context, key string) (string, error) {
 	}
 	record, err := readRecord(r.Body)
 	reruns := t.ns.Policy.OnExpired != nil && *t.ns.Policy.OnExpired == "rerun"
-	open := slices.Contains([]string{"uncertain", "released"}, record.Status)
+	open := slices.Contains([]string{"uncertain", "released", "cancelled"}, record.Status)
 	if open && record.Redrives > 0 {
 		return statusRedriven, err
 	}

@@ -8,7 +8,7 @@ import { quoted } from './words.js';
 
 const choices = [
   ['committed', 'It ran', 'You have seen its effect. Callers get the outcome that you enter.'],
-  ['failed', 'It did not run, and must not', 'Callers are told that it failed. Nobody runs it.'],
+  ['failed', 'It did not run, and must not', 'Callers are told that it failed. Nobody runs it, not even with another card: do not choose this for a decline.'],
   ['not_applied', 'It did not run and will not: free the key', 'The next caller runs it.'],
 ];
 
