@@ -48,13 +48,20 @@ func isArchive(arg string) bool {
 	return false
 }
 
-// scanArchive opens and lists the archive that an argument names.
+// scanArchive opens the archive that an argument names, and lists all of it.
 func (a *app) scanArchive(ctx context.Context, arg string) (target.Target, []*restore.Cluster, error) {
+	return scanWith(ctx, arg, func(ctx context.Context, from target.Target) ([]*restore.Cluster, error) {
+		return restore.Scan(ctx, shownListing{from, a.progress()})
+	})
+}
+
+// scanWith opens the archive that an argument names, and lists it with scan.
+func scanWith(ctx context.Context, arg string, scan func(context.Context, target.Target) ([]*restore.Cluster, error)) (target.Target, []*restore.Cluster, error) {
 	from, err := target.Open(arg)
 	if err != nil {
 		return nil, nil, usagef("%v", err)
 	}
-	clusters, err := restore.Scan(ctx, shownListing{from, a.progress()})
+	clusters, err := scan(ctx, from)
 	switch {
 	case err != nil:
 		return nil, nil, unreadArchive(err)

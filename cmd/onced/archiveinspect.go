@@ -26,6 +26,8 @@ type archivedCluster struct {
 	Faults        []string           `json:"faults,omitempty"`
 	Instances     []archivedInstance `json:"instances"`
 	Remove        string             `json:"remove,omitzero"` // the command, if no node writes here any more
+
+	ListedAfter uint64 `json:"listedAfter,omitzero"` // gaps, counts and sizes leave out segments before this index
 }
 
 type archivedInstance struct {
@@ -41,7 +43,7 @@ type archivedInstance struct {
 }
 
 func (a *app) inspectArchive(ctx context.Context, arg string, out output) error {
-	from, clusters, err := a.scanArchive(ctx, arg)
+	from, clusters, err := scanWith(ctx, arg, restore.ScanNewest)
 	if err != nil {
 		return err
 	}
@@ -71,7 +73,7 @@ func describeArchived(archiveURL string, o restore.Overview) archivedCluster {
 	c := archivedCluster{
 		ClusterID: o.ClusterID, Index: o.Reach.Index, Time: timeOf(o.Reach),
 		EarliestIndex: o.Earliest.Index, EarliestTime: timeOf(o.Earliest), LastIndex: o.End.Index, Bytes: o.Bytes,
-		Gaps: gapPairs(o.Gaps),
+		Gaps: gapPairs(o.Gaps), ListedAfter: o.ListedAfter,
 	}
 	for _, fault := range o.Faults {
 		c.Faults = append(c.Faults, fault.Error())
@@ -120,6 +122,9 @@ func (a *app) printArchived(c archivedCluster) error {
 		fmt.Fprintf(a.stdout, "The earliest --until is index %d, log time %s.\n", c.EarliestIndex, c.EarliestTime)
 	}
 	a.printGaps(c.Gaps)
+	if c.ListedAfter > 0 {
+		fmt.Fprintf(a.stdout, "Gaps, counts and sizes leave out the many segments before index %d. onced backup verify checks those too.\n", c.ListedAfter)
+	}
 	if c.Index > 0 && c.Index < c.LastIndex {
 		fmt.Fprintf(a.stdout, "The archive goes on to index %d, but a restore never passes a gap: it needs --until %d.\n", c.LastIndex, c.Index)
 	}

@@ -63,24 +63,14 @@ func (w *baseWriter) newestBase(ctx context.Context, owner Owner) (point, error)
 
 // followSegments returns where the segments after from end, or have their first gap.
 func (w *baseWriter) followSegments(ctx context.Context, owner Owner, from point) (point, error) {
-	type span struct {
-		first uint64
-		end   point
-	}
-	var spans []span
-	err := w.list(ctx, owner, KindSegment, func(n Name, _ target.Object) error {
-		if n.Last > from.index {
-			spans = append(spans, span{n.First, point{n.Last, n.Time}})
-		}
-		return nil
-	})
+	segments, _, err := SegmentsAfter(ctx, w.Target, owner, from.index)
 	if err != nil {
 		return point{}, err
 	}
-	slices.SortFunc(spans, func(a, b span) int { return cmp.Compare(a.first, b.first) })
-	for _, s := range spans {
-		if s.first <= from.index+1 && s.end.index > from.index {
-			from = s.end
+	slices.SortFunc(segments, func(a, b Listed) int { return cmp.Compare(a.Name.First, b.Name.First) })
+	for _, s := range segments {
+		if s.Name.First <= from.index+1 && s.Name.Last > from.index {
+			from = point{s.Name.Last, s.Name.Time}
 		}
 	}
 	return from, nil

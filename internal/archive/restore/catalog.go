@@ -10,6 +10,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
@@ -33,11 +34,14 @@ func (p Point) String() string {
 type Cluster struct {
 	ID  string
 	End Point // the last entry that any object names
+	// Written is when the last object with that entry was stored, by the target's clock.
+	Written time.Time
 
 	from      target.Target
 	instances map[string]*instance
 	bases     []archive.Name // newest first
 	segments  []archive.Name // by their first entries
+	part      *part          // nil after Scan, which lists everything
 }
 
 // instance is the part of one data directory.
@@ -51,20 +55,18 @@ type instance struct {
 // Scan lists an archive, and returns its clusters. The one that ends last comes first.
 func Scan(ctx context.Context, from target.Target) ([]*Cluster, error) {
 	byID := map[string]*Cluster{}
-	err := list(ctx, from, "", func(name archive.Name, size int64) {
+	err := list(ctx, from, "", func(name archive.Name, o target.Object) {
 		c := byID[name.ClusterID]
 		if c == nil {
 			c = &Cluster{ID: name.ClusterID, from: from, instances: map[string]*instance{}}
 			byID[c.ID] = c
 		}
-		c.add(name, size)
+		c.add(name, o)
 	})
 	if err != nil {
 		return nil, err
 	}
-	clusters := slices.SortedFunc(maps.Values(byID), func(a, b *Cluster) int {
-		return cmp.Or(cmp.Compare(b.End.Time, a.End.Time), cmp.Compare(a.ID, b.ID))
-	})
+	clusters := slices.SortedFunc(maps.Values(byID), lastFirst)
 	for _, c := range clusters {
 		c.sort()
 		if err := c.closeGaps(ctx); err != nil {
@@ -74,31 +76,35 @@ func Scan(ctx context.Context, from target.Target) ([]*Cluster, error) {
 	return clusters, nil
 }
 
+func lastFirst(a, b *Cluster) int {
+	return cmp.Or(cmp.Compare(b.End.Time, a.End.Time), cmp.Compare(a.ID, b.ID))
+}
+
 // list calls each for the objects that a node may have written.
-func list(ctx context.Context, from target.Target, prefix string, each func(name archive.Name, size int64)) error {
+func list(ctx context.Context, from target.Target, prefix string, each func(archive.Name, target.Object)) error {
 	err := from.List(ctx, prefix, func(o target.Object) error {
 		if name, ok := archive.ParseName(o.Name); ok {
-			each(name, o.Size)
+			each(name, o)
 		}
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("the archive cannot be read: %w", err)
+		return unreadable(err)
 	}
 	return nil
 }
 
-func (c *Cluster) add(name archive.Name, size int64) {
+func (c *Cluster) add(name archive.Name, o target.Object) {
 	in := c.instances[name.Instance]
 	if in == nil {
 		in = &instance{owner: name.Owner, files: map[string]int64{}}
 		c.instances[name.Instance] = in
 	}
-	in.bytes += size
+	in.bytes += o.Size
 	name.Owner = in.owner // with the constants below, a name keeps no text of its own
 	switch name.Kind {
 	case archive.KindFile:
-		in.files[name.SHA256] = size
+		in.files[name.SHA256] = o.Size
 		return
 	case archive.KindBase:
 		name.Kind = archive.KindBase
@@ -109,6 +115,9 @@ func (c *Cluster) add(name archive.Name, size int64) {
 	}
 	if name.Last >= in.end.Index {
 		in.end = pointOf(name)
+	}
+	if name.Last > c.End.Index || name.Last == c.End.Index && o.Modified.After(c.Written) {
+		c.Written = o.Modified
 	}
 	if name.Last >= c.End.Index {
 		c.End = pointOf(name)
@@ -131,10 +140,10 @@ func (c *Cluster) closeGaps(ctx context.Context) error {
 	if len(gaps) == 0 {
 		return nil
 	}
-	err := list(ctx, c.from, c.ID+"/", func(name archive.Name, size int64) {
+	err := list(ctx, c.from, c.ID+"/", func(name archive.Name, o target.Object) {
 		inside := func(g Gap) bool { return name.First <= g.Last && name.Last >= g.First }
 		if name.Kind == archive.KindSegment && slices.ContainsFunc(gaps, inside) {
-			c.add(name, size)
+			c.add(name, o)
 		}
 	})
 	c.sort()
@@ -146,7 +155,7 @@ func (c *Cluster) closeGaps(ctx context.Context) error {
 func (c *Cluster) HasGrown(ctx context.Context) (grown bool) {
 	for _, in := range c.instances {
 		next := fmt.Sprintf("%s%020d-", in.owner.Prefix(archive.KindSegment), in.end.Index+1)
-		_ = list(ctx, c.from, next, func(archive.Name, int64) { grown = true })
+		_ = list(ctx, c.from, next, func(archive.Name, target.Object) { grown = true })
 	}
 	return grown
 }
@@ -154,13 +163,13 @@ func (c *Cluster) HasGrown(ctx context.Context) (grown bool) {
 // Gap is a run of entries that no segment has.
 type Gap struct{ First, Last uint64 }
 
-// Gaps returns those between the oldest base and the end. One before the newest base only
-// limits --until.
+// Gaps returns those between the oldest base, or ListedAfter, and the end. One before the newest
+// base only limits --until.
 func (c *Cluster) Gaps() (gaps []Gap) {
 	if len(c.bases) == 0 {
 		return nil
 	}
-	reached := c.bases[len(c.bases)-1].Last
+	reached := max(c.bases[len(c.bases)-1].Last, c.ListedAfter())
 	for _, s := range c.segments {
 		if s.First > reached+1 {
 			gaps = append(gaps, Gap{reached + 1, s.First - 1})

@@ -25,6 +25,8 @@ type Overview struct {
 	Instances []Instance
 	Bytes     int64
 	Left      bool // it ended before another cluster began, or long before another's end
+
+	ListedAfter uint64 // if not 0, gaps, counts and sizes leave out segments before this index
 }
 
 // Instance describes what one data directory has archived.
@@ -58,10 +60,11 @@ func Inspect(ctx context.Context, clusters []*Cluster) ([]Overview, error) {
 }
 
 func (r *reader) inspect(ctx context.Context) (o Overview, err error) {
-	o = Overview{ClusterID: r.ID, End: r.End, Gaps: r.Gaps()}
+	o = Overview{ClusterID: r.ID, End: r.End}
 	if o.Reach, err = r.reachWithout(ctx, ""); err != nil {
 		return o, err
 	}
+	o.Gaps, o.ListedAfter = r.Gaps(), r.ListedAfter()
 	oldest, err := r.firstWhole(ctx, slices.Backward(r.bases), "")
 	if err != nil {
 		return o, err
@@ -101,6 +104,9 @@ func (r *reader) inspect(ctx context.Context) (o Overview, err error) {
 func (r *reader) reachWithout(ctx context.Context, instance string) (Point, error) {
 	base, err := r.firstWhole(ctx, slices.All(r.bases), instance)
 	if err != nil || base == (archive.Name{}) {
+		return Point{}, err
+	}
+	if err := r.needSegmentsAfter(ctx, base.Last); err != nil {
 		return Point{}, err
 	}
 	others := func(s archive.Name) bool { return s.Instance != instance }

@@ -35,6 +35,7 @@ func contract(t *testing.T, fresh func(*testing.T) target.Target) {
 	for name, check := range map[string]func(*testing.T, target.Target){
 		"stores, replaces and deletes": storesReplacesAndDeletes,
 		"lists by prefix":              listsByPrefix,
+		"lists a part":                 listsAPart,
 		"lists in pages":               listsInPages,
 		"a failed put leaves nothing":  failedPutLeavesNothing,
 		"memory does not grow":         memoryDoesNotGrow,
@@ -79,6 +80,25 @@ func listsByPrefix(t *testing.T, to target.Target) {
 	calls := 0
 	if err := to.List(t.Context(), "", func(target.Object) error { calls++; return io.EOF }); err != io.EOF || calls != 1 {
 		t.Fatalf("a listing that is stopped returned %v after %d calls", err, calls)
+	}
+}
+
+func listsAPart(t *testing.T, to target.Target) {
+	all := []string{"a/b/01-x", "a/b/02-x", "a/b/10-x", "a/c/1", "a/top", "b/1"}
+	for _, name := range all {
+		put(t, to, name, []byte(name))
+	}
+	for prefix, want := range map[string][]string{"": {"a", "b"}, "a/": {"b", "c"}, "a/b/": nil, "none/": nil} {
+		if got, err := target.Folders(t.Context(), to, prefix); err != nil || !slices.Equal(got, want) {
+			t.Errorf("the folders of %q: %q, %v", prefix, got, err)
+		}
+	}
+	for after, want := range map[string][]string{"a/b/00": all[:3], "a/b/02": all[1:3], "a/b/02-x": all[2:3], "a/b/11": nil} {
+		var got []string
+		must(t, target.ListAfter(t.Context(), to, "a/b/", after, func(o target.Object) error { got = append(got, o.Name); return nil }))
+		if slices.Sort(got); !slices.Equal(got, want) {
+			t.Errorf("after %q: %q", after, got)
+		}
 	}
 }
 

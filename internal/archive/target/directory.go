@@ -159,19 +159,40 @@ func (d *directory) Get(ctx context.Context, name string) (io.ReadCloser, error)
 }
 
 func (d *directory) List(ctx context.Context, prefix string, each func(Object) error) error {
+	return d.ListAfter(ctx, prefix, "", each)
+}
+
+// isListed reports whether an entry of a folder can be a part of the archive.
+// Only root may read lost+found, which a mount has at its top.
+func isListed(name string) bool { return !strings.HasPrefix(name, ".") && name != "lost+found" }
+
+func (d *directory) Folders(ctx context.Context, prefix string) (names []string, err error) {
+	if prefix != "" && CheckName(strings.TrimSuffix(prefix, "/")) != nil {
+		return nil, nil
+	}
+	err = d.readFolder(ctx, filepath.Join(d.root, prefix), isListed, func(info fs.FileInfo) error {
+		if info.IsDir() {
+			names = append(names, info.Name())
+		}
+		return nil
+	})
+	return names, err
+}
+
+func (d *directory) ListAfter(ctx context.Context, prefix, after string, each func(Object) error) error {
 	folder, begins := path.Split(prefix)
 	if folder != "" && CheckName(strings.TrimSuffix(folder, "/")) != nil {
 		return nil
 	}
 	wanted := func(name string) bool {
-		// Only root may read lost+found, which a mount has at its top.
-		return strings.HasPrefix(name, begins) && !strings.HasPrefix(name, ".") && name != "lost+found"
+		mayBeAfter := folder+name > after || strings.HasPrefix(after, folder+name) // the latter may be a folder
+		return strings.HasPrefix(name, begins) && isListed(name) && mayBeAfter
 	}
 	return d.readFolder(ctx, filepath.Join(d.root, folder), wanted, func(info fs.FileInfo) error {
 		switch {
 		case info.IsDir():
-			return d.List(ctx, folder+info.Name()+"/", each)
-		case info.Mode().IsRegular():
+			return d.ListAfter(ctx, folder+info.Name()+"/", after, each)
+		case info.Mode().IsRegular() && folder+info.Name() > after:
 			return each(Object{Name: folder + info.Name(), Size: info.Size(), Modified: info.ModTime()})
 		}
 		return nil

@@ -152,15 +152,38 @@ func (d *download) Read(p []byte) (int, error) {
 func (d *download) Close() error { return d.body.Close() }
 
 func (b *bucket) List(ctx context.Context, prefix string, each func(Object) error) error {
+	return b.ListAfter(ctx, prefix, "", each)
+}
+
+func (b *bucket) Folders(ctx context.Context, prefix string) (names []string, err error) {
+	err = b.call(ctx, "list", prefix, func() error {
+		for found := range b.client.ListObjectsIter(ctx, b.bucket, minio.ListObjectsOptions{Prefix: b.prefix + prefix}) {
+			if found.Err != nil {
+				return found.Err
+			}
+			name, isFolder := strings.CutSuffix(strings.TrimPrefix(found.Key, b.prefix+prefix), "/")
+			if isFolder && CheckName(name) == nil {
+				names = append(names, name)
+			}
+		}
+		return ctx.Err()
+	})
+	return names, err
+}
+
+func (b *bucket) ListAfter(ctx context.Context, prefix, after string, each func(Object) error) error {
 	var stopped error
 	err := b.call(ctx, "list", prefix, func() error {
 		options := minio.ListObjectsOptions{Prefix: b.prefix + prefix, Recursive: true}
+		if after != "" {
+			options.StartAfter = b.prefix + after
+		}
 		for found := range b.client.ListObjectsIter(ctx, b.bucket, options) {
 			if found.Err != nil {
 				return found.Err
 			}
 			name := strings.TrimPrefix(found.Key, b.prefix)
-			if CheckName(name) != nil {
+			if CheckName(name) != nil || name <= after {
 				continue // such as the marker that a console makes for a folder
 			}
 			if stopped = each(Object{Name: name, Size: found.Size, Modified: found.LastModified}); stopped != nil {

@@ -42,7 +42,7 @@ func (c *Config) archivedUpTo(clusterID string) (uint64, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), archiveLookLimit)
 	defer cancel()
-	clusters, err := restore.Scan(ctx, c.archive.Target)
+	clusters, err := restore.ScanNewest(ctx, c.archive.Target)
 	for _, found := range clusters {
 		if found.ID == clusterID {
 			return found.End.Index, nil
@@ -102,6 +102,9 @@ func (c *Config) wayOn(own cluster.Standing, old *cluster.OldCopyError, others [
 	where, last := "on ONE of them ", "recover from this data: onced recover"+c.Flags+" --gone "+gone
 	archived, unread := c.archivedUpTo(own.ClusterID)
 	switch b := c.newestBackupOf(own.ClusterID); {
+	case unread != nil: // any other way might forget outcomes that the archive has
+		where, last = "", fmt.Sprintf("find out whether the archive is newer (%v): onced backup inspect %s", unread, cmdline.Quote(c.archive.Target.String()))+
+			"\n  once it can be read, start this node again: it then says what to do. If the archive is lost for good, see \"An old copy of the data\" in docs/backups.md"
 	case archived > max(old.Has, best.Progress, b.Index):
 		last = "empty the data directory, and restore the archive, which is newer: onced backup restore " + cmdline.Quote(c.archive.Target.String()) + " --cluster-id " + own.ClusterID + c.Flags
 	case best.Progress > old.Has && best.Progress >= b.Index:
@@ -109,9 +112,8 @@ func (c *Config) wayOn(own cluster.Standing, old *cluster.OldCopyError, others [
 	case b.Index > old.Has:
 		last = "empty the data directory, and restore the newer backup: onced backup restore " + cmdline.Quote(b.Path) + c.Flags
 	}
-	last += "\n  the namespaces are then held, until you have imported what ran since"
-	if unread != nil {
-		last += "\n  the archive may be newer, so look first: onced backup inspect " + cmdline.Quote(c.archive.Target.String())
+	if unread == nil {
+		last += "\n  the namespaces are then held, until you have imported what ran since"
 	}
 	behind := fmt.Sprintf("the nodes that respond (%s) lack entries too: the newest ends at %d", names, best.Progress)
 	switch {

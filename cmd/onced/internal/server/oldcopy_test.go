@@ -65,3 +65,16 @@ func TestAnOldCopyIsSentToANewerArchive(t *testing.T) {
 		}
 	}
 }
+
+func TestAnUnreadArchiveRecommendsNothingThatForgets(t *testing.T) {
+	c := Config{archive: refusingArchive()}
+	three := []cluster.Member{{ID: "n1"}, {ID: "n2"}, {ID: "n3"}}
+	behind := cluster.Standing{NodeID: "n3", ClusterID: "c0ffee", Started: true, Members: three, Progress: 90}
+	own := cluster.Standing{NodeID: "n1", ClusterID: "c0ffee", Members: three}
+	for _, others := range [][]cluster.Standing{nil, {behind}} {
+		got := c.wayOn(own, &cluster.OldCopyError{Had: 100, Has: 80}, others)
+		if !strings.Contains(got, "onced backup inspect") || strings.Contains(got, "onced recover") || strings.Contains(got, "backup restore") {
+			t.Error(got)
+		}
+	}
+}

@@ -81,7 +81,7 @@ func (l *Look) warnOfNewerArchive(o cluster.Outline) {
 	defer cancel()
 	place := l.Config.archive.Target
 	see := "; see: onced backup inspect " + cmdline.Quote(place.String())
-	clusters, err := restore.Scan(ctx, place)
+	clusters, err := restore.ScanNewest(ctx, place)
 	if err != nil {
 		l.Warn("the archive may be newer than this data: " + err.Error() + see)
 	}
