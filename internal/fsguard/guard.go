@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -27,18 +28,28 @@ var ErrTimeout = errors.New("the file system does not respond")
 //
 // A call does not begin while one that was given up on the same path is still under way. So a
 // late write or rename never overtakes its successor, and a loop that retries holds one thread.
+//
+// That ends when the path leads to another mount, as after umount -l. The earlier call may then
+// still take effect, so write to a temporary file with a unique name, and rename it in a second call.
 type Guard struct {
 	Limit time.Duration // of each call; zero means DefaultLimit
 
 	mu    sync.Mutex
-	calls map[*call]struct{} // those that have not returned
+	calls map[*call]struct{} // those that have not returned, unless their mount is detached
+
+	mounts     atomic.Pointer[mounts]
+	readMounts func() string // for tests
 }
 
 type call struct {
 	path    string
 	began   time.Time
 	done    chan struct{}
+	ended   bool
 	givenUp bool
+
+	mounts   *mounts                // when it began
+	realPath atomic.Pointer[string] // without symbolic links; set once it is given up
 }
 
 // Do calls f, which uses path, and waits for it until the limit or the end of ctx. As f may
@@ -71,14 +82,15 @@ func run[T any](ctx context.Context, g *Guard, path string, f func(string) (T, e
 			g.mu.Lock()
 		}
 		delete(g.calls, c)
+		c.ended = true
 		close(c.done)
 		g.mu.Unlock()
 	}()
 	err = g.await(ctx, c)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if _, underWay := g.calls[c]; underWay {
-		c.givenUp = true
+	if !c.ended {
+		c.giveUp()
 		return none, err
 	}
 	return result, failure
@@ -87,10 +99,12 @@ func run[T any](ctx context.Context, g *Guard, path string, f func(string) (T, e
 // begin registers a call, once no call that was given up is in its way.
 func (g *Guard) begin(ctx context.Context, path string) (*call, error) {
 	for ctx.Err() == nil {
+		now := g.presentMounts()
 		g.mu.Lock()
+		g.forgetDetached(now)
 		earlier := g.inTheWay(path)
 		if earlier == nil {
-			c := &call{path: path, began: time.Now(), done: make(chan struct{})}
+			c := &call{path: path, began: time.Now(), done: make(chan struct{}), mounts: now}
 			if g.calls == nil {
 				g.calls = map[*call]struct{}{}
 			}
@@ -141,8 +155,10 @@ func (c *call) timeout() error {
 // Overdue returns a timeout if a call has been under way for longer than after, and nil
 // otherwise. It makes no call itself.
 func (g *Guard) Overdue(after time.Duration) error {
+	now := g.presentMounts()
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	g.forgetDetached(now)
 	for c := range g.calls {
 		if time.Since(c.began) > after {
 			return c.timeout()
