@@ -18,6 +18,7 @@ import (
 type archiver struct {
 	node   *Node
 	writer *archive.Writer
+	looks  archiveLooks
 }
 
 var _ archive.Source = (*archiver)(nil)
@@ -29,6 +30,7 @@ func newArchiver(n *Node) *archiver {
 	}
 	a := &archiver{node: n}
 	a.writer = archive.NewWriter(*n.cfg.Archive, n.cfg.NodeID, n.cfg.DataDir, a, n.log)
+	a.writer.Guard(a.admit)
 	return a
 }
 
@@ -40,7 +42,7 @@ func (a *archiver) start() {
 	a.node.task(a.writer.Run)
 	a.node.task(func(ctx context.Context) {
 		for !beat(ctx, time.Second) {
-			a.node.SetWarnings("archive", a.writer.Warnings()...)
+			a.node.SetWarnings("archive", slices.Concat(a.writer.Warnings(), a.lookWarnings())...)
 		}
 	})
 }

@@ -2,59 +2,147 @@ package cluster
 
 import (
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/internal/archive"
 	"github.com/onced/onced/internal/archive/target/targettest"
 )
 
+// machine runs a cluster of one node on one data directory after another.
+type machine struct {
+	*testing.T
+	dir    string
+	to     *targettest.Memory
+	halts  chan *HaltError
+	change func(*Config)
+}
+
+func newMachine(t *testing.T) *machine {
+	return &machine{t, t.TempDir(), &targettest.Memory{}, make(chan *HaltError, 8), func(*Config) {}}
+}
+
+var targetIsAway = targettest.Fail(errors.New("the target is away"))
+
+func (m *machine) run(data string, work func(*Node)) error {
+	m.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		m.Fatal(err)
+	}
+	defer l.Close()
+	cfg := Config{
+		NodeID: "n1", DataDir: filepath.Join(m.dir, data), Listener: l, Multiplier: 2,
+		Archive: &archive.Settings{Target: m.to}, OnHalt: func(e *HaltError) { m.halts <- e },
+	}
+	m.change(&cfg)
+	n, err := Open(m.Context(), cfg)
+	if err != nil {
+		return err
+	}
+	work(n)
+	return n.Close(m.Context())
+}
+
+func (m *machine) await(what string, done func() bool) {
+	m.Helper()
+	for end := time.Now().Add(time.Minute); !done(); time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(end) {
+			m.Fatalf("in vain: %s", what)
+		}
+	}
+}
+
+func (m *machine) archived(key string) func(*Node) {
+	return func(n *Node) {
+		m.to.SetHook(nil)
+		settled(m.T, n, key)
+		index := n.fsm.index()
+		m.await(key+" is archived", func() bool { return n.archiver.writer.Status().Index >= index })
+	}
+}
+
+func (m *machine) must(err error) {
+	m.Helper()
+	if err != nil || len(m.halts) > 0 {
+		m.Fatalf("%v; halts: %d", err, len(m.halts))
+	}
+}
+
+func (m *machine) haltsWith(words string) {
+	m.Helper()
+	m.await("the node halts", func() bool { return len(m.halts) > 0 })
+	if halt := <-m.halts; !strings.Contains(halt.Error(), words) {
+		m.Errorf("the node halts with %v", halt)
+	}
+}
+
+func (m *machine) warns(n *Node, kind string, want bool) {
+	m.Helper()
+	m.await("the warning "+kind+" comes or goes", func() bool {
+		return want == slices.ContainsFunc(n.warnings.all(), func(w *peerpb.Warning) bool { return w.Kind == kind })
+	})
+}
+
+// No caller comes, so the node has nothing to archive.
+func TestAnIdleNodeAsksItsArchiveAgain(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	m.must(m.run("data", m.archived("first-0001")))
+	m.must(os.CopyFS(filepath.Join(m.dir, "snapshot"), os.DirFS(filepath.Join(m.dir, "data"))))
+	m.to.SetHook(targetIsAway)
+	m.must(m.run("data", func(n *Node) {
+		m.warns(n, "archive_unread", true)
+		m.to.SetHook(nil)
+		m.warns(n, "archive_unread", false)
+		m.archived("second-0001")(n)
+	}))
+	m.to.SetHook(targetIsAway)
+	_ = m.run("snapshot", func(n *Node) {
+		m.warns(n, "archive_unread", true)
+		m.to.SetHook(nil)
+		m.haltsWith("is an old copy")
+	})
+}
+
+// The archive is a share that is not mounted at first. Its URL is always the same.
+func TestAnEmptyArchiveDoesNotHideOlderObjects(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	share := m.to
+	m.must(m.run("data", m.archived("first-0001")))
+	m.must(os.CopyFS(filepath.Join(m.dir, "snapshot"), os.DirFS(filepath.Join(m.dir, "data"))))
+	m.must(m.run("data", m.archived("second-0001")))
+	for _, data := range []string{"data", "snapshot"} {
+		m.to = &targettest.Memory{}
+		m.must(m.run(data, func(n *Node) {
+			for i := range 10 { // it gets further than the lost data
+				settled(t, n, fmt.Sprintf("other-%04d", i))
+			}
+			m.archived("third-0001")(n)
+		}))
+		m.must(m.run(data, func(*Node) {})) // its own objects are no older ones
+	}
+	m.to = share
+	if _, old := errors.AsType[*OldCopyError](m.run("snapshot", func(*Node) {})); !old {
+		t.Error("the snapshot was not refused")
+	}
+	m.must(m.run("data", func(*Node) {}))
+}
+
 // A snapshot of a whole machine takes the witness back too, but not the archive.
 func TestTheArchiveKnowsAnOldCopy(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	var to targettest.Memory
-	away := targettest.Fail(errors.New("the target is away"))
-	halts := make(chan *HaltError, 8)
-	run := func(data string, work func(*Node)) error {
-		t.Helper()
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close()
-		n, err := Open(t.Context(), Config{
-			NodeID: "n1", DataDir: filepath.Join(dir, data), Listener: l, Multiplier: 2,
-			Archive: &archive.Settings{Target: &to}, OnHalt: func(e *HaltError) { halts <- e },
-		})
-		if err != nil {
-			return err
-		}
-		work(n)
-		return n.Close(t.Context())
-	}
-	archived := func(key string) func(*Node) {
-		return func(n *Node) {
-			to.SetHook(nil)
-			settled(t, n, key)
-			index := n.fsm.index()
-			for end := time.Now().Add(time.Minute); n.archiver.writer.Status().Index < index; time.Sleep(20 * time.Millisecond) {
-				if time.Now().After(end) {
-					t.Fatalf("%s is not archived: %+v", key, n.archiver.writer.Status())
-				}
-			}
-		}
-	}
-	must := func(err error) {
-		t.Helper()
-		if err != nil || len(halts) > 0 {
-			t.Fatalf("%v; halts: %d", err, len(halts))
-		}
-	}
+	m := newMachine(t)
+	dir, to, away, halts, run, archived := m.dir, m.to, targetIsAway, m.halts, m.run, m.archived
+	must := m.must
 	refused := func(data string) {
 		t.Helper()
 		if _, old := errors.AsType[*OldCopyError](run(data, func(*Node) {})); !old {

@@ -71,6 +71,8 @@ type Config struct {
 	// TrustedIndex lets a node whose data ends at exactly this index start although its
 	// witness cannot be read; 0: none.
 	TrustedIndex uint64
+	// WitnessDisposable says that the witnesses do not outlive a restart, so a missing one means nothing.
+	WitnessDisposable bool
 
 	// Archive says where this node keeps a continuous copy of its state; nil: nowhere. It needs DataDir.
 	Archive *archive.Settings

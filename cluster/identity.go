@@ -20,6 +20,7 @@ import (
 
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/internal/history"
 )
 
 const identityFile = "identity.json"
@@ -62,10 +63,14 @@ type identity struct {
 	// have no data yet. Until it has, an empty log is not a loss.
 	Joined  uint64 `json:"joined,omitzero"`
 	Joining bool   `json:"joining,omitzero"`
-	// Unchecked has, for each witnessPlace or archive that could not be read when the node took part,
-	// where the data ended then. OldCopy is set once such a place has objected: then the node does not start.
+	// Unchecked has, for each witnessPlace or archive that could not be compared when the node took part,
+	// where the data ended then, or else allSeen. OldCopy is set once such a place has objected: then the
+	// node does not start.
 	Unchecked map[string]uint64 `json:"unchecked,omitempty"`
 	OldCopy   oldCopy           `json:"oldCopy,omitzero"`
+	// Witnesses has a note for each witnessPlace that the node has written.
+	Witnesses   map[string]history.WitnessNote `json:"witnesses,omitempty"`
+	EmptyStarts history.EmptyStarts            `json:"emptyStarts,omitempty"`
 
 	// The fields below are not in the file.
 	Knows    uint32   `json:"-"` // the highest feature level of this version
@@ -80,7 +85,7 @@ func (id identity) clone() identity {
 		id.Instances = map[string]string{}
 	}
 	id.Came, id.Removed = maps.Clone(id.Came), maps.Clone(id.Removed)
-	id.Unchecked = maps.Clone(id.Unchecked)
+	id.Unchecked, id.Witnesses = maps.Clone(id.Unchecked), maps.Clone(id.Witnesses)
 	return id
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/internal/events"
+	"github.com/onced/onced/internal/history"
 )
 
 // Node is one member of the cluster. Close it once. All methods are safe for
@@ -164,11 +165,13 @@ func (n *Node) open(ctx context.Context) (err error) {
 	if err := n.openWitness(); err != nil {
 		return err
 	}
-	if err := n.archiver.checkData(ctx); err != nil {
+	n.archiver.firstLook(ctx)
+	decision := n.decide(false)
+	if err := n.refusal(decision); err != nil {
 		return err
 	}
 	n.greeter = &greeter{cfg: n.cfg, id: n.id}
-	unchecked := n.id.get().Initialised && n.witness.uncheckedPlace() != nil
+	unchecked := n.id.get().Initialised && decision.Action == history.Wait
 	n.greeter.waits.Store(unchecked)
 	n.net = transport.Open(n.cfg.port(), portOwner{n.greeter, n}, n.log, hlog)
 	n.peers = newPeerMonitor(n)
@@ -183,8 +186,9 @@ func (n *Node) open(ctx context.Context) (err error) {
 			return err
 		}
 		n.keepPlaces()
+		n.archiver.keepLooking()
 		if !unchecked {
-			return n.join()
+			return n.joinCleared()
 		}
 		n.heedRefusals()
 		n.task(n.joinUnchecked)
@@ -194,6 +198,7 @@ func (n *Node) open(ctx context.Context) (err error) {
 		return err
 	}
 	n.keepPlaces()
+	n.archiver.keepLooking()
 	done, err := n.firstStart(round)
 	if err != nil || done {
 		return err

@@ -2,34 +2,32 @@ package cluster
 
 import (
 	"context"
-	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/internal/history"
 )
 
-// A start with a witness that cannot be read. The data may be an old copy, and so may that of
+// A start with a witness that is missing or cannot be read. The data may be an old copy, and so may that of
 // every other node. So the node takes part only if the cluster has shown that it decides without it.
 
 const askLeaderEvery = 250 * time.Millisecond
 
-// oldCopy is an OldCopyError in the identity.
-type oldCopy struct {
-	Had uint64 `json:"had"`
-	Has uint64 `json:"has"`
-}
+// allSeen in identity.Unchecked says that a place has seen every start. Version 0.4.0 deletes such an
+// entry before it writes to that place, and so rewrites the identity without the notes that it does
+// not keep up. After a rollback and another upgrade, those would take its writes for a loss.
+const allSeen = math.MaxUint64
 
-// uncheckedPlace returns a place that has not been read since the start, or nil.
-func (w *witness) uncheckedPlace() *witnessPlace {
-	for _, p := range w.places {
-		if !p.checked.Load() {
-			return p
-		}
+// unseen returns where the data ended at the first start that a place has not seen, which may be this one.
+func (id identity) unseen(place string) uint64 {
+	if index, unchecked := id.Unchecked[place]; unchecked {
+		return min(id.Progress, index)
 	}
-	return nil
+	return id.Progress
 }
 
 // joinUnchecked waits until the node may take part, and then joins.
@@ -37,13 +35,9 @@ func (n *Node) joinUnchecked(ctx context.Context) {
 	if !n.awaitClearance(ctx) {
 		return
 	}
-	err := n.noteUnchecked()
-	if err == nil {
-		n.starting.Store("")
-		n.greeter.waits.Store(false)
-		n.net.Serve(n.servePeer)
-		err = n.join()
-	}
+	n.starting.Store("")
+	n.net.Serve(n.servePeer)
+	err := n.joinCleared()
 	if halt, ok := firstHalt(err).(*HaltError); ok {
 		n.halt(halt)
 	} else if err != nil {
@@ -51,34 +45,44 @@ func (n *Node) joinUnchecked(ctx context.Context) {
 	}
 }
 
+// joinCleared notes what has not seen this start, and joins.
+func (n *Node) joinCleared() error {
+	err := n.noteUnchecked()
+	if err != nil && n.greeter.waits.Load() {
+		return err
+	}
+	if err != nil { // a full disk must not keep the node down
+		n.log.Warn("cannot note this start: after another restart, an old copy of the data may go unnoticed", "error", err)
+	}
+	n.greeter.waits.Store(false)
+	return n.join()
+}
+
 // awaitClearance reports whether the witness, a leader or the operator has cleared the data. It
 // returns false when the node closes or halts.
 func (n *Node) awaitClearance(ctx context.Context) bool {
-	self := n.id.get()
-	known := slices.Concat(self.Members, n.cfg.Members)
+	known := slices.Concat(n.id.get().Members, n.cfg.Members)
+	leader := ""
 	for said := false; !n.isHalted(); said = true {
-		p := n.witness.uncheckedPlace()
-		if p == nil {
+		d := n.decide(leader != "")
+		switch {
+		case d.Action == history.Refuse:
+			n.haltIfRefused("a witness")
+			return false
+		case d.Action == history.Serve && d.Reason == "":
 			n.log.Info("the witness was read, and does not object to this node's data")
 			return true
-		}
-		if n.cfg.TrustedIndex != 0 && n.cfg.TrustedIndex == self.Progress {
-			n.log.Warn("starting without the witness, because of trust-data: if this data is an old copy, keys run twice", "error", p.failure.get())
+		case d.Action == history.Serve:
+			n.log.Warn(d.Reason)
 			return true
 		}
-		why := fmt.Sprintf("the witness cannot be read, so this node's data may be an old copy (%v): waiting for the witness, or for a majority that runs without this node. "+
-			"If you are sure that the data was not put back from a snapshot, start the node with --trust-data %s:%d", p.failure.get(), self.NodeID, self.Progress)
+		why := d.Reason + ": " + d.Remedy
 		n.starting.Store(why)
 		if !said {
 			n.log.Warn(why)
 		}
-		var leader string
 		leader, known = n.findVoucher(ctx, known)
-		if leader != "" && !n.isHalted() {
-			n.log.Info("starting without the witness: a majority runs without this node, and its leader accepts the data", "leader", leader)
-			return true
-		}
-		if sleep(ctx, askLeaderEvery) {
+		if leader == "" && sleep(ctx, askLeaderEvery) {
 			break
 		}
 	}
@@ -133,31 +137,18 @@ func (n *Node) noteUnchecked() error {
 	n.witness.checking.Lock()
 	defer n.witness.checking.Unlock()
 	return n.id.update(func(id *identity) {
+		paths := map[string]string{}
 		for _, p := range n.witness.places {
-			if !p.checked.Load() {
-				id.Unchecked = with(id.Unchecked, p.name, p.startedAt)
+			paths[p.name] = p.path
+			if p.evidence.get().State != history.Compared {
+				id.Unchecked = with(id.Unchecked, p.name, p.startedAt.Load())
+			}
+		}
+		for name, note := range id.Witnesses {
+			if note.Path != paths[name] { // the node goes on without that file, which must clear no later start
+				note.Path = ""
+				id.Witnesses[name] = note
 			}
 		}
 	})
-}
-
-// noteChecked records that a place does not object. That must be durable before the place is
-// written, or the next start would take the node's own progress for a loss.
-func (n *Node) noteChecked(p *witnessPlace) error {
-	n.witness.checking.Lock()
-	defer n.witness.checking.Unlock()
-	if err := n.id.update(func(id *identity) { delete(id.Unchecked, p.name) }); err != nil {
-		return err
-	}
-	p.checked.Store(true)
-	return nil
-}
-
-// rememberOld makes every later start refuse the data, also if the witness is away again. It
-// returns old, with any failure to do so.
-func (n *Node) rememberOld(old *OldCopyError) error {
-	if err := n.id.update(func(id *identity) { id.OldCopy = oldCopy{old.Had, old.Has} }); err != nil {
-		return fmt.Errorf("%w. Its next start may not remember this: %w", old, err)
-	}
-	return old
 }

@@ -13,8 +13,9 @@ import (
 // shares is a trio whose nodes reach their backup directories through links, which stand for mounts.
 type shares struct {
 	*trio
-	trusted  map[string]uint64
-	backedUp uint64 // the index of the newest backup
+	trusted    map[string]uint64
+	disposable bool
+	backedUp   uint64 // the index of the newest backup
 }
 
 // What a link can lead to.
@@ -33,6 +34,7 @@ func newShares(t *testing.T, size int) *shares {
 	}
 	s.trio = newTrio(t, size, dir, func(cfg *Config) {
 		cfg.BackupDir, cfg.TrustedIndex = filepath.Join(dir, "backups-"+cfg.NodeID, "link"), s.trusted[cfg.NodeID]
+		cfg.WitnessDisposable = s.disposable
 		backedUp := s.backedUp
 		cfg.NewestBackup = func(string) (uint64, error) { return backedUp, nil }
 	})
@@ -144,7 +146,7 @@ func TestOldCopiesWaitForTheirWitnessesAndHalt(t *testing.T) {
 		s.waits(i)
 	}
 	s.mount(0, unmounted) // to repair it
-	if err := s.nodes[0].SaveWitness(); err == nil || s.nodes[0].witness.uncheckedPlace() == nil {
+	if err := s.nodes[0].SaveWitness(); err == nil || s.nodes[0].witness.places[0].settled() {
 		t.Fatalf("the empty mount point has cleared the data: %v", err)
 	}
 	s.mount(0, mounted)
@@ -159,7 +161,7 @@ func TestBackupsOfFormerMembersShowNoOldCopy(t *testing.T) {
 	n := s.nodes[0]
 	s.mount(0, broken)
 	failOnAny(t, n.id.update(func(id *identity) { id.Unchecked = with(id.Unchecked, backupPlace, 1) }))
-	s.backedUp = n.progress()
+	s.backedUp, s.disposable = n.progress(), true
 	s.stop(0)
 	s.mount(0, unmounted)
 	s.mustStart(0)
@@ -188,6 +190,7 @@ func TestAWitnessThatComesLateStillShowsAnOldCopy(t *testing.T) {
 		restarts bool
 	}{
 		"mounted late":            {unmounted, false},
+		"mounted after a restart": {unmounted, true},
 		"overruled":               {broken, false},
 		"overruled and restarted": {broken, true},
 	} {
@@ -197,20 +200,23 @@ func TestAWitnessThatComesLateStillShowsAnOldCopy(t *testing.T) {
 			s.goBack(t)
 			s.mount(0, c.atStart)
 			s.mustStart(0)
-			if c.atStart == broken {
-				s.waits(0)
-				s.trusted["n1"] = s.nodes[0].progress()
-				s.stop(0)
-				s.mustStart(0)
-			}
+			s.waits(0)
+			s.trusted["n1"] = s.nodes[0].progress()
+			s.stop(0)
+			s.mustStart(0)
 			s.waitReady()
 			for i := range 40 {
 				settled(t, s.nodes[0], fmt.Sprintf("again-%04d", i))
 			}
 			if c.restarts {
+				_ = s.nodes[0].SaveWitness() // below the mount point, it makes a new one
 				s.stop(0)
 				s.mustStart(0)
-				s.waits(0) // the operator's word was for one start
+				if c.atStart == broken {
+					s.waits(0) // the operator's word was for one start
+				} else {
+					s.waitReady()
+				}
 				s.stop(0)
 				s.mount(0, mounted)
 				s.refusedStart(0, "is an old copy")
@@ -236,8 +242,44 @@ func TestAShareThatComesAndGoesStopsNobody(t *testing.T) {
 		}
 	}
 	s.stop(0)
-	s.mount(0, unmounted)
+	s.mount(0, unmounted) // the file that is left there clears nothing
 	s.mustStart(0)
+	s.waits(0)
+	s.mount(0, mounted)
+	s.waitReady()
+}
+
+func TestVolumesThatAreReplacedOneByOneStopNoColdStart(t *testing.T) {
+	t.Parallel()
+	s := newShares(t, 3)
+	for i := range s.nodes {
+		failOnAny(t, s.nodes[i].SaveWitness())
+		s.stop(i)
+		s.mount(i, unmounted)
+		s.mustStart(i)
+		s.waitReady()
+		failOnAny(t, s.nodes[i].SaveWitness())
+	}
+	s.close()
+	s.mustStart(0, 1, 2)
+	s.waitReady()
+}
+
+func TestARegularWitnessOutweighsAMissingOne(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	file, backups := filepath.Join(dir, "witness.json"), filepath.Join(dir, "backups")
+	s := &shares{trio: newTrio(t, 1, dir, func(cfg *Config) { cfg.WitnessFile, cfg.BackupDir = file, backups })}
+	restartWithout := func(path string) {
+		n := s.nodes[0]
+		failOnAny(t, n.SaveWitness(), n.savePlace(t.Context(), n.witness.places[0], true))
+		s.stop(0)
+		failOnAny(t, os.RemoveAll(path), s.start(0))
+	}
+	restartWithout(backups)
+	s.waitReady()
+	restartWithout(file)
+	s.waits(0)
 }
 
 func TestNodesMayShareAWitnessFile(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/cluster/storage"
+	"github.com/onced/onced/internal/history"
 )
 
 // witnessFile is where a node keeps what it knows of all nodes' disks. It is in the
@@ -27,8 +28,10 @@ type witness struct {
 	path  string               // of the file in the data directory; empty: there is none
 	saved map[string]witnessed // what that file has
 
+	loss history.Loss // that the file showed at the start
+
 	places   []*witnessPlace // outside the data directory
-	checking sync.Mutex      // keeps their field checked and identity.Unchecked in step
+	checking sync.Mutex      // keeps their evidence and identity.Unchecked in step
 
 	mu    sync.Mutex
 	nodes map[string]witnessed
@@ -124,8 +127,8 @@ func (w *witness) save() error {
 	return err
 }
 
-// openWitness reads what this node knew, and refuses its own data if that is older,
-// or of a cluster that was replaced.
+// openWitness reads what this node knew, and its witnesses outside the data directory. It refuses
+// data that is older, or of a cluster that was replaced.
 func (n *Node) openWitness() error {
 	path := ""
 	if n.cfg.WitnessFile == "" && n.cfg.DataDir != "" {
@@ -140,20 +143,15 @@ func (n *Node) openWitness() error {
 	if err := checkSuccessor(self); err != nil {
 		return err
 	}
-	if old := self.OldCopy; old.Had > 0 {
-		return storage.Refusef("%w", &OldCopyError{self.NodeID, old.Had, old.Has})
-	}
-	if err := n.openPlaces(self); err != nil {
-		return err
-	}
 	had := w.index(self.NodeID, self.Instance)
 	if self.writesAllBackups() {
 		had = max(had, n.cfg.BackedUp)
 	}
-	if self.Initialised && self.Progress < had {
-		return storage.Refusef("%w", &OldCopyError{self.NodeID, had, self.Progress})
+	if self.Initialised {
+		w.loss = history.Compare(had, self.Progress)
 	}
-	return nil
+	n.openPlaces(self)
+	return n.refusal(n.decide(false))
 }
 
 // writesAllBackups reports whether nobody else can have written a backup of this cluster. A node

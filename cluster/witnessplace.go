@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -13,10 +14,12 @@ import (
 	"time"
 
 	"github.com/go-json-experiment/json"
+	"github.com/google/renameio/v2"
 
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/fsguard"
+	"github.com/onced/onced/internal/history"
 )
 
 // The time limits of a witness outside the data directory.
@@ -24,6 +27,8 @@ const (
 	placeAtStart = 3 * time.Second  // then the start goes on without it
 	placeLimit   = 30 * time.Second // of each call
 	placeAtStop  = time.Second
+	// noteIndexEvery is how often the identity learns how far a place has been written.
+	noteIndexEvery = 10 * time.Minute
 )
 
 // The names of the places, as identity.Unchecked has them.
@@ -42,34 +47,51 @@ type witnessPlace struct {
 	name, path string
 	regular    bool   // it is written at each beat, and not only with a backup
 	process    string // marks what this process has written
-	startedAt  uint64 // where the data ended at the first start that the place has not seen
-	openedAt   uint64 // where it ended at this start
+	openedAt   uint64 // where the data ended at this start
 	alone      bool   // at this start, all backups of the cluster were this node's
 	guard      fsguard.Guard
 
-	checked atomic.Bool // it was read, and does not object to the data
-	failed  atomic.Bool // a read has failed, or has not returned within the limit
-	failure posted[error]
+	startedAt atomic.Uint64 // where the data ended at the first start that the noted file has not seen
+	evidence  posted[history.Witness]
+	failed    atomic.Bool // a read has failed, or has not returned within the limit
+	failure   posted[error]
 
-	mu sync.Mutex // held during a read and its write; nothing that serves callers waits for it
+	mu      sync.Mutex // held during a read and its write; nothing that serves callers waits for it
+	notedAt time.Time  // of history.WitnessNote.Index
 }
 
-// placeEntry is a witnessed in a place. Only the entry of the node that wrote the file has a Process.
+// settled reports whether the place has told all that it can about this start.
+func (p *witnessPlace) settled() bool {
+	state := p.evidence.get().State
+	return state == history.Compared || state == history.New
+}
+
+// placeEntry is a witnessed in a place. Only the entry of the node that wrote the file has a Process,
+// and the id of the file.
 type placeEntry struct {
 	Instance string `json:"instance"`
 	Process  string `json:"process,omitzero"`
+	FileID   string `json:"fileId,omitzero"`
 	Index    uint64 `json:"index"`
 }
 
-// openPlaces reads the places for the first time. One that cannot be read stays unchecked.
-func (n *Node) openPlaces(self identity) error {
+func fileID(entries map[string]placeEntry) (id string) {
+	for _, entry := range entries {
+		id = max(id, entry.FileID)
+	}
+	return id
+}
+
+// openPlaces reads the places for the first time.
+func (n *Node) openPlaces(self identity) {
 	add := func(name, path string, regular bool) {
-		p := &witnessPlace{name: name, path: path, regular: regular, process: rand.Text(), startedAt: self.Progress}
+		if absolute, err := filepath.Abs(path); err == nil {
+			path = absolute
+		}
+		p := &witnessPlace{name: name, path: path, regular: regular, process: rand.Text()}
 		p.openedAt, p.alone = self.Progress, self.writesAllBackups()
 		p.guard.Limit = placeLimit
-		if index, unchecked := self.Unchecked[name]; unchecked {
-			p.startedAt = min(p.startedAt, index)
-		}
+		p.startedAt.Store(self.unseen(name))
 		n.witness.places = append(n.witness.places, p)
 	}
 	if n.cfg.WitnessFile != "" {
@@ -80,72 +102,85 @@ func (n *Node) openPlaces(self identity) error {
 	}
 	for _, p := range n.witness.places {
 		ctx, cancel := context.WithTimeout(n.ctx, placeAtStart)
-		_, err := n.checkPlace(ctx, p)
-		if errors.Is(err, context.DeadlineExceeded) {
-			err = fmt.Errorf("%s: %w", p.path, fsguard.ErrTimeout)
-		}
+		_, _, err := n.checkPlace(ctx, p)
 		cancel()
-		if old, ok := errors.AsType[*OldCopyError](err); ok {
-			if _, ranUnchecked := self.Unchecked[p.name]; ranUnchecked {
-				err = n.rememberOld(old)
-			}
-			return storage.Refusef("%w", err)
-		}
 		p.failure.post(err)
 	}
-	return nil
 }
 
-// checkPlace reads a place, and adds what it knows to the witness. It returns the content, or an
-// *OldCopyError, or why the content is unknown. A file that is missing, forbidden or malformed is empty.
-func (n *Node) checkPlace(ctx context.Context, p *witnessPlace) (map[string]placeEntry, error) {
+// checkPlace reads a place, posts its evidence, and adds what it knows to the witness. It returns the
+// content and its state, or an *OldCopyError, or why the content is unknown.
+func (n *Node) checkPlace(ctx context.Context, p *witnessPlace) (map[string]placeEntry, history.WitnessState, error) {
+	found, w, err := n.readPlace(ctx, p)
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = fmt.Errorf("%s: %w", p.path, fsguard.ErrTimeout)
+	}
+	if err != nil {
+		w = history.Witness{State: history.Failing, Problem: err.Error()}
+	}
+	w.Regular = p.regular
+	if w.Loss != (history.Loss{}) {
+		p.evidence.post(w)
+		return nil, w.State, &OldCopyError{n.cfg.NodeID, w.Loss.Had, w.Loss.Has}
+	}
+	n.witness.add(found)
+	n.witness.checking.Lock()
+	defer n.witness.checking.Unlock()
+	if w.State == history.Compared {
+		// That must be durable before the place is written, or the next start would take the node's own progress for a loss.
+		if err := n.id.update(func(id *identity) { id.Unchecked = with(id.Unchecked, p.name, allSeen) }); err != nil {
+			return nil, w.State, err
+		}
+	}
+	if !p.settled() && p.evidence.get().Loss == (history.Loss{}) {
+		p.evidence.post(w)
+	}
+	return found, w.State, err
+}
+
+// readPlace returns the content of a place and what that shows, or why it is unknown.
+func (n *Node) readPlace(ctx context.Context, p *witnessPlace) (found map[string]placeEntry, w history.Witness, err error) {
 	text, err := fsguard.Get(ctx, &p.guard, p.path, os.ReadFile)
 	if fsguard.Unknown(err) {
 		if ctx.Err() == nil {
 			p.failed.Store(true)
 		}
-		return nil, err
+		return nil, w, err
 	}
-	if err != nil && p.failed.Load() && !p.checked.Load() && n.greeter.waits.Load() {
+	if err != nil && p.failed.Load() && !p.settled() && n.greeter.waits.Load() {
 		// Whoever repairs a mount unmounts it first, and the empty mount point says nothing about the data.
-		return nil, fmt.Errorf("%w, after its file system has failed: mount that again, or restart the node if there is no such file", err)
+		return nil, w, fmt.Errorf("%w, after its file system has failed: mount that again, or restart the node if there is no such file", err)
 	}
-	var found map[string]placeEntry
-	if err == nil {
-		err = json.Unmarshal(text, &found)
-	}
+	problem := p.path + " is not the file that this node has written last"
 	if err != nil {
-		found = nil
-		if !p.checked.Load() && !errors.Is(err, os.ErrNotExist) {
-			n.log.Warn("cannot use the witness file: relying on the other nodes to notice old data", "file", p.path, "error", err)
-		}
+		problem = err.Error()
+	} else if err := json.Unmarshal(text, &found); err != nil {
+		found, problem = nil, p.path+" is malformed: "+err.Error()
 	}
 	self := n.id.get()
 	own := found[self.NodeID]
 	if own.Instance != self.Instance {
 		own = placeEntry{}
 	}
-	if own.Process == p.process {
-		return found, nil
+	heard := p.name == ownPlace && own.Process == "" // another node may share the file, and have heard of this one since
+	file := history.WitnessFile{ID: fileID(found), Index: own.Index, Current: own.Process == p.process || heard}
+	w = self.Witnesses[p.name].Judge(p.path, file, p.startedAt.Load())
+	w.Problem = problem
+	if heard {
+		w.Loss = history.Compare(own.Index, self.Progress)
 	}
-	had, has := own.Index, p.startedAt
-	if p.name == ownPlace && own.Process == "" {
-		has = self.Progress // another node may share the file, and have heard of this one since
-	}
-	if p.name == backupPlace && !p.checked.Load() && p.alone && n.cfg.NewestBackup != nil {
+	// Once the node runs, members that join may write backups there too.
+	early := !p.settled() && (n.raft.Load() == nil || p.evidence.get().State == history.Failing)
+	if p.name == backupPlace && !file.Current && early && p.alone && n.cfg.NewestBackup != nil {
 		backedUp, err := fsguard.Get(ctx, &p.guard, n.cfg.BackupDir, n.cfg.NewestBackup)
 		if fsguard.Unknown(err) {
-			return nil, err
+			return nil, w, err
 		}
-		if p.openedAt < backedUp {
-			had = max(had, backedUp)
+		if backedUp > w.Loss.Had {
+			w.Loss = cmp.Or(history.Compare(backedUp, p.openedAt), w.Loss)
 		}
 	}
-	if has < had {
-		return nil, &OldCopyError{self.NodeID, had, has}
-	}
-	n.witness.add(found)
-	return found, n.noteChecked(p)
+	return found, w, nil
 }
 
 // savePlace checks a place, and with write brings it up to date. The node halts if the place shows
@@ -153,49 +188,99 @@ func (n *Node) checkPlace(ctx context.Context, p *witnessPlace) (map[string]plac
 func (n *Node) savePlace(ctx context.Context, p *witnessPlace, write bool) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	found, err := n.checkPlace(ctx, p)
-	if old, ok := errors.AsType[*OldCopyError](err); ok {
-		why := fmt.Errorf("%s could be read only now, and shows that %w. Start the node again: it then says what to do", p.path, n.rememberOld(old))
-		n.fsm.stop(&HaltError{ExitCode: ExitRefused, Err: why})
+	found, state, err := n.checkPlace(ctx, p)
+	if _, old := errors.AsType[*OldCopyError](err); old {
+		n.haltIfRefused(p.path)
 	}
 	if err != nil || !write {
 		return err
 	}
+	if n.greeter.waits.Load() {
+		return errors.New("the node waits for its witness")
+	}
+	if state != history.Compared {
+		if err := n.adoptPlace(ctx, p, found, state); err != nil {
+			return err
+		}
+	}
 	n.noteProgress()
+	self := n.id.get()
 	entries := map[string]placeEntry{}
 	for id, disk := range n.witness.known() {
-		entry := placeEntry{Instance: disk.Instance, Index: disk.Index}
-		if id == n.cfg.NodeID {
-			entry.Process = p.process
-		}
-		entries[id] = entry
+		entries[id] = placeEntry{Instance: disk.Instance, Index: disk.Index}
 	}
-	if found != nil && maps.Equal(entries, found) {
+	own := placeEntry{self.Instance, p.process, self.Witnesses[p.name].ID, entries[self.NodeID].Index}
+	entries[self.NodeID] = own
+	if maps.Equal(entries, found) {
 		return nil
 	}
-	return p.write(ctx, entries)
+	due := time.Since(p.notedAt) >= noteIndexEvery
+	if err := p.write(ctx, entries, due); err != nil || !due {
+		return err
+	}
+	p.notedAt = time.Now()
+	return n.id.update(func(id *identity) {
+		note := id.Witnesses[p.name]
+		note.Index = own.Index
+		id.Witnesses[p.name] = note
+	})
 }
 
-func (p *witnessPlace) write(ctx context.Context, entries map[string]placeEntry) error {
+// adoptPlace makes the file that is there the node's witness, or creates one. The file comes before
+// the note, so that no crash leaves a note of a file that never was.
+func (n *Node) adoptPlace(ctx context.Context, p *witnessPlace, found map[string]placeEntry, state history.WitnessState) error {
+	self := n.id.get()
+	file := fileID(found)
+	if file == "" || file == self.Witnesses[p.name].ID { // the latter is an earlier copy
+		file = rand.Text()
+		// Without an index: until the note is stored, progress in an unknown file would look like a loss.
+		if err := p.write(ctx, map[string]placeEntry{self.NodeID: {self.Instance, p.process, file, 0}}, true); err != nil {
+			return err
+		}
+	}
+	if state == history.Missing {
+		n.log.Warn("the witness is not the one that this node has written last: going on with the one that is there now. If a share is not mounted, mount it", "file", p.path)
+	}
+	n.witness.checking.Lock()
+	defer n.witness.checking.Unlock()
+	left := p.startedAt.Load()
+	if p.evidence.get().State == history.Compared {
+		left = self.Progress
+	}
+	err := n.id.update(func(id *identity) {
+		id.Witnesses = with(id.Witnesses, p.name, id.Witnesses[p.name].Adopt(p.path, file, left))
+		id.Unchecked = with(id.Unchecked, p.name, allSeen)
+	})
+	if err != nil {
+		return err
+	}
+	p.startedAt.Store(self.Progress)
+	p.evidence.post(history.Witness{State: history.Compared, Regular: p.regular})
+	p.notedAt = time.Time{}
+	return nil
+}
+
+// write replaces the file. With durably, a power cut does not bring back the one before.
+func (p *witnessPlace) write(ctx context.Context, entries map[string]placeEntry, durably bool) error {
 	text, err := json.Marshal(entries, json.Deterministic(true))
 	if err != nil {
 		return err
 	}
+	dir := filepath.Dir(p.path)
 	return p.guard.Do(ctx, p.path, func() error {
 		if p.name == backupPlace {
-			if err := os.MkdirAll(filepath.Dir(p.path), 0o700); err != nil {
+			if err := os.MkdirAll(dir, 0o700); err != nil {
 				return err
 			}
 		}
-		f, err := os.OpenFile(p.path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-		if err != nil {
+		// The temporary file has a name of its own, because an earlier call may still hang on a former mount.
+		if err := renameio.WriteFile(p.path, text, 0o600, renameio.WithTempDir(dir)); err != nil {
 			return err
 		}
-		_, err = f.Write(text)
-		if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-			return err
+		if durably {
+			_ = storage.SyncDir(dir) // some network file systems have no such call
 		}
-		return os.Rename(f.Name(), p.path)
+		return nil
 	})
 }
 
@@ -210,14 +295,14 @@ func (n *Node) SaveWitness() error {
 	return nil
 }
 
-// keepPlaces reads each place until it is checked. Once the node takes part, it keeps the
+// keepPlaces reads each place until it is settled. Once the node takes part, it keeps the
 // regular ones up to date.
 func (n *Node) keepPlaces() {
 	for _, p := range n.witness.places {
 		n.task(func(ctx context.Context) { n.warnOfPlace(ctx, p) })
 		n.task(func(ctx context.Context) {
 			writes := func() bool { return p.regular && n.raft.Load() != nil }
-			for !beat(ctx, pingEvery) && (p.regular || !p.checked.Load()) {
+			for !beat(ctx, pingEvery) && (p.regular || !p.settled()) {
 				p.failure.post(n.savePlace(ctx, p, writes()))
 			}
 			if writes() {

@@ -40,7 +40,7 @@ type shared struct {
 	log     *slog.Logger
 	written *prometheus.CounterVec
 
-	dataCheck *pendingCheck
+	admit func(context.Context, Name) error // see Writer.Guard
 }
 
 // NewWriter reads the bookmark in dataDir. It does not call the target.
@@ -62,7 +62,7 @@ func NewWriter(s Settings, nodeID, dataDir string, source Source, log *slog.Logg
 	w.metrics = []prometheus.Collector{written, lag}
 
 	common := shared{Settings: s, source: source, dataDir: dataDir, guard: &fsguard.Guard{}, ledger: w.ledger, log: log, written: written}
-	common.dataCheck = &pendingCheck{}
+	common.admit = func(context.Context, Name) error { return nil }
 	w.segments.shared = common
 	w.segments.bookmark.open(dataDir, s.Target.String(), log)
 	w.bases = baseWriter{shared: common, nodeID: nodeID, hashes: map[string]string{}}
@@ -110,7 +110,7 @@ func (w *Writer) Collect(ch chan<- prometheus.Metric) {
 }
 
 func (s *shared) put(ctx context.Context, name Name, content io.ReaderAt, size int64) error {
-	if err := s.dataCheck.pass(ctx, s.Target); err != nil {
+	if err := s.admit(ctx, name); err != nil {
 		return err
 	}
 	if err := s.Target.Put(ctx, name.String(), content, size); err != nil {

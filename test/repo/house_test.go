@@ -21,7 +21,8 @@ const module = "github.com/onced/onced"
 var arrows = map[string][]string{
 	"idem":                             {},
 	"fsm":                              {"idem"},
-	"cluster":                          {"idem", "fsm", "internal/events", "internal/handshake", "internal/pki", "internal/oldrelease", "internal/encryption", "internal/archive", "internal/fsguard"},
+	"cluster":                          {"idem", "fsm", "internal/events", "internal/handshake", "internal/pki", "internal/oldrelease", "internal/encryption", "internal/archive", "internal/fsguard", "internal/history"},
+	"internal/history":                 {"idem", "fsm"},
 	"httpapi":                          {"internal/errcode", "idem", "fsm", "internal/events", "internal/handshake", "internal/sentkey", "internal/encryption", "internal/pace", "internal/triage"},
 	"internal/apicall":                 {"idem", "internal/warn", "internal/pki", "internal/textfile", "internal/fsguard"},
 	"client":                           {"idem", "internal/apicall", "internal/pki", "internal/warn", "internal/subsets"},
@@ -184,11 +185,11 @@ func TestArrows(t *testing.T) {
 	}
 }
 
-// TestPurity holds idem, fsm and health free of clocks, randomness, environment, files,
+// TestPurity holds idem, fsm, health and history free of clocks, randomness, environment, files,
 // logs and network: the same commands must give the same bytes everywhere.
 func TestPurity(t *testing.T) {
 	t.Parallel()
-	for _, dir := range []string{"idem", "fsm", "cluster/internal/health"} {
+	for _, dir := range []string{"idem", "fsm", "cluster/internal/health", "internal/history"} {
 		files, err := filepath.Glob(filepath.Join(dir, "*.go"))
 		if err != nil || len(files) == 0 {
 			t.Fatalf("no files in %s: %v", dir, err)

@@ -13,7 +13,7 @@ func TestLogLinesThatOperatorsMatch(t *testing.T) {
 	var source strings.Builder
 	literal := regexp.MustCompile(`"(?:\\.|[^"\\\n])*"`)
 	for file, text := range textsOf(t, regexp.MustCompile(`\.go$`)) {
-		if strings.Contains(file, "cluster/") && !strings.HasSuffix(file, "_test.go") {
+		if (strings.Contains(file, "cluster/") || strings.Contains(file, "internal/history/")) && !strings.HasSuffix(file, "_test.go") {
 			source.WriteString(strings.Join(literal.FindAllString(text, -1), "\n"))
 		}
 	}

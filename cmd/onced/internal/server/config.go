@@ -35,6 +35,7 @@ type Config struct {
 	manualBootstrap   bool   // empty nodes wait for onced bootstrap
 	offline           bool   // Run opens nothing, and only waits
 	witnessFile       string
+	witnessDisposable bool
 	trustedIndex      uint64 // data that ends here needs no witness; 0: none
 	keyFile           string // "": the node has no encryption keys
 	tlsDir            string // "": no TLS
@@ -139,7 +140,7 @@ func ParseConfig(values map[string]string) (Config, error) {
 
 // setStart parses the settings that say whether and how the node starts.
 func (c *Config) setStart(values map[string]string) (err error) {
-	for name, to := range map[string]*bool{"new-cluster": &c.newCluster, "offline": &c.offline} {
+	for name, to := range map[string]*bool{"new-cluster": &c.newCluster, "offline": &c.offline, "witness-disposable": &c.witnessDisposable} {
 		if *to, err = strconv.ParseBool(cmp.Or(values[name], "false")); err != nil {
 			return refusef("--%s %s: use true or false", name, strconv.Quote(values[name]))
 		}

@@ -79,6 +79,7 @@ func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) erro
 				return b.Index, err
 			},
 			TrustedIndex:      c.trustedIndex,
+			WitnessDisposable: c.witnessDisposable,
 			Listener:          peers,
 			PeerAdvertise:     c.PeerAdvertise,
 			HTTPAdvertise:     c.HTTPAdvertise,

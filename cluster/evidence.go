@@ -1,0 +1,71 @@
+package cluster
+
+import (
+	"fmt"
+
+	"github.com/onced/onced/cluster/storage"
+	"github.com/onced/onced/internal/history"
+)
+
+// Whether this node's data is current. The witnesses and the archive post what they have found,
+// history.Decide judges it, and this file carries out the decision.
+
+// oldCopy is a history.Loss in the identity.
+type oldCopy struct {
+	Had uint64 `json:"had"`
+	Has uint64 `json:"has"`
+}
+
+// decide judges the evidence as it is now. It waits for no source.
+func (n *Node) decide(vouched bool) history.Decision {
+	self := n.id.get()
+	e := history.Evidence{
+		NodeID: self.NodeID, Index: self.Progress, Running: n.raft.Load() != nil, OthersAreMajority: self.othersAreMajority(),
+		Remembered: history.Loss(self.OldCopy), Archive: n.archiver.evidence(), Vouched: vouched,
+		Disposable: n.cfg.WitnessDisposable, TrustedIndex: n.cfg.TrustedIndex,
+		// The file in the data directory goes back with the data, so it can object, but clears nothing.
+		Witnesses: []history.Witness{{State: history.New, Loss: n.witness.loss}},
+	}
+	for _, p := range n.witness.places {
+		e.Witnesses = append(e.Witnesses, p.evidence.get())
+	}
+	return history.Decide(e)
+}
+
+func (id identity) othersAreMajority() bool {
+	voters, others := 0, 0
+	for _, m := range id.Members {
+		if m.Learner {
+			continue
+		}
+		voters++
+		if m.ID != id.NodeID {
+			others++
+		}
+	}
+	return others > voters/2
+}
+
+// refusal returns the error of a decision to refuse, or else nil. It makes every later start refuse
+// the data too, because the source may be away then.
+func (n *Node) refusal(d history.Decision) error {
+	if d.Action != history.Refuse {
+		return nil
+	}
+	var why error = &OldCopyError{n.cfg.NodeID, d.Loss.Had, d.Loss.Has}
+	if err := n.id.update(func(id *identity) { id.OldCopy = oldCopy(d.Loss) }); err != nil {
+		why = fmt.Errorf("%w. Its next start may not remember this: %w", why, err)
+	}
+	return storage.Refusef("%w", why)
+}
+
+// haltIfRefused stops a node that is open already, if what source has just posted refuses its data.
+// It returns the refusal.
+func (n *Node) haltIfRefused(source string) error {
+	err := n.refusal(n.decide(false))
+	if err != nil {
+		why := fmt.Errorf("%s could be read only now, and shows that %w. Start the node again: it then says what to do", source, err)
+		n.fsm.stop(&HaltError{ExitCode: ExitRefused, Err: why})
+	}
+	return err
+}

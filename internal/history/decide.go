@@ -1,0 +1,137 @@
+// Package history decides whether the data of a node is the current history of its cluster. It
+// takes plain facts, and does no I/O. The node collects the facts, and stores the notes.
+package history
+
+import (
+	"fmt"
+	"slices"
+)
+
+// Evidence is all that a node knows about its data.
+type Evidence struct {
+	NodeID string
+	Index  uint64 // where its log ends
+	// Running means that it takes part already. Then it no longer waits for anything.
+	Running bool
+	// OthersAreMajority means that the other voters could decide without it.
+	OthersAreMajority bool
+
+	Remembered Loss // what a source has shown earlier
+	Witnesses  []Witness
+	Archive    Archive
+	// Vouched means that a leader has committed an entry without this node, and accepts its data.
+	Vouched bool
+
+	Disposable   bool   // --witness-disposable
+	TrustedIndex uint64 // --trust-data; 0: none
+}
+
+// Loss says that the node had confirmed entry Had, while its data ended at Has. It is zero if
+// nothing was lost.
+type Loss struct{ Had, Has uint64 }
+
+// Compare returns the loss of data that ended at has, if the node had confirmed had.
+func Compare(had, has uint64) Loss {
+	if had <= has {
+		return Loss{}
+	}
+	return Loss{had, has}
+}
+
+// Action is what a node does with its data.
+type Action int
+
+// The actions.
+const (
+	Serve Action = iota
+	Wait
+	Refuse // a running node halts
+)
+
+// Way is something that an operator can do to end a wait or a refusal.
+type Way int
+
+// The ways out.
+const (
+	RepairWitness Way = iota // bring back the file that the node has written last
+	StartOthers              // let a majority run without this node
+	DeclareDisposable
+	TrustData
+	ReplaceData // join again, restore or recover; the command line says which loses least
+)
+
+// Decision is the result of Decide.
+type Decision struct {
+	Action Action
+	// Reason says why the node waits, or why it serves although a witness is away. It is empty
+	// for a loss, and if nothing is amiss.
+	Reason string
+	Remedy string // Ways, in words
+	Ways   []Way  // each of them ends this wait or refusal
+	Loss   Loss   // the cause of a refusal
+	// Unverified means that the node serves without having read its archive. It must warn, ask
+	// again, and write nothing there.
+	Unverified bool
+}
+
+// Decide returns what the node must do. Proof of a loss outweighs everything. Without proof, only
+// a witness can make the node wait, so that an outage of the archive never keeps a cluster down.
+func Decide(e Evidence) Decision {
+	if loss := e.loss(); loss != (Loss{}) {
+		return Decision{Action: Refuse, Loss: loss, Ways: []Way{ReplaceData}}
+	}
+	d := Decision{Action: Serve, Unverified: e.Archive.Unread}
+	lacking := e.lacking()
+	switch {
+	case e.Running || len(lacking) == 0:
+	case e.Vouched:
+		d.Reason = "starting without the witness: a majority runs without this node, and its leader accepts the data"
+	case e.TrustedIndex != 0 && e.TrustedIndex == e.Index:
+		d.Reason = "starting without the witness, because of trust-data: if this data is an old copy, keys run twice"
+	default:
+		return e.wait(lacking)
+	}
+	return d
+}
+
+func (e Evidence) loss() Loss {
+	losses := []Loss{e.Remembered, e.Archive.Loss}
+	for _, w := range e.Witnesses {
+		losses = append(losses, w.Loss)
+	}
+	for _, loss := range losses {
+		if loss != (Loss{}) {
+			return loss
+		}
+	}
+	return Loss{}
+}
+
+// lacking returns the witnesses that the node cannot do without.
+func (e Evidence) lacking() (lacking []Witness) {
+	outweighed := slices.ContainsFunc(e.Witnesses, func(w Witness) bool { return w.Regular && w.State == Compared })
+	for _, w := range e.Witnesses {
+		if w.State == Failing || w.State == Missing && !outweighed && !e.Disposable {
+			lacking = append(lacking, w)
+		}
+	}
+	return lacking
+}
+
+func (e Evidence) wait(lacking []Witness) Decision {
+	d := Decision{Action: Wait, Ways: []Way{RepairWitness}}
+	d.Reason = fmt.Sprintf("the witness cannot be read, so this node's data may be an old copy (%s)", lacking[0].Problem)
+	d.Remedy = "waiting for the witness"
+	if e.OthersAreMajority {
+		d.Ways = append(d.Ways, StartOthers)
+		d.Remedy += ", or for a majority that runs without this node"
+	}
+	d.Remedy += ". Mount or repair its file system. "
+	if !slices.ContainsFunc(lacking, func(w Witness) bool { return w.State == Failing }) {
+		d.Ways = append(d.Ways, DeclareDisposable)
+		d.Remedy += "If that is emptied at every start, set --witness-disposable. "
+	}
+	d.Ways = append(d.Ways, TrustData)
+	d.Remedy += fmt.Sprintf("If you are sure that the data was not put back from a snapshot, start the node with --trust-data %s:%d", e.NodeID, e.Index)
+	return d
+}

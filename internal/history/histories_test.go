@@ -1,0 +1,179 @@
+package history
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/fsm"
+)
+
+// judge holds a decision against what has really happened. Each way in which an old copy may serve
+// is a limit that guarantee 7 names.
+func (w *world) judge(s *site, n *node, e Evidence, d Decision) {
+	f := n.visible()
+	witnessKnows := !n.hanging && !f.log.begins(n.log)
+	archiveKnows := !w.away && n.lacks(w.store()) && !n.staleArchive
+	ownWitness := !n.hanging && (n.wrote == nil || n.wrote == f && f.id == n.note.ID)
+	switch {
+	case d.Action == Refuse && !n.old:
+		w.fail("%s refuses current data: %+v", n.id, e)
+	case d.Action == Refuse:
+		w.seen[fmt.Sprint("refused; running: ", e.Running)]++
+	case witnessKnows || archiveKnows:
+		w.fail("%s does not refuse an old copy: %+v, %+v", n.id, e, n.data)
+	case d.Action == Wait && (ownWitness || s.decides()):
+		w.fail("%s waits without need: %+v", n.id, e)
+	case d.Action == Wait:
+		w.seen["waited"]++
+	case !e.Running && !ownWitness && !s.decides() && n.trusted == 0:
+		w.fail("%s serves without its witness: %+v", n.id, e)
+	}
+}
+
+// lost returns the orders that a log lacks.
+func (w *world) lost(l log) (orders []fsm.Time) {
+	for _, at := range w.ran {
+		if !slices.Contains(l, entry{at, true}) {
+			orders = append(orders, at)
+		}
+	}
+	return orders
+}
+
+// operate does what the messages say, until production decides.
+func (w *world) operate() {
+	s := w.production
+	w.startAll(s)
+	for _, n := range s.nodes {
+		if n.up && n.action == Wait && w.rand.IntN(2) == 0 {
+			n.hanging, n.unmounted = false, n.wrote == n.mountPoint
+		}
+	}
+	w.settle(s)
+	for _, n := range s.nodes {
+		if n.up && n.action == Wait && !s.decides() { // even a wrong word must be found out later
+			n.up, n.trusted = false, n.log.index()
+			w.start(s, n)
+		}
+	}
+	w.settle(s)
+	if slices.ContainsFunc(s.nodes, func(n *node) bool { return n.remembered != Loss{} }) {
+		w.recover()
+	}
+	if !w.production.decides() {
+		w.fail("no way out")
+	}
+}
+
+func (w *world) startAll(s *site) {
+	for _, i := range w.rand.Perm(len(s.nodes)) {
+		w.start(s, s.nodes[i])
+	}
+	w.settle(s)
+}
+
+// recover makes a new production from a disk, and imports what ran since.
+func (w *world) recover() {
+	former := w.production
+	former.powerOff()
+	from := slices.Clone(w.anyNode().log)
+	for _, at := range w.lost(from) {
+		from = append(from, entry{at, true})
+	}
+	w.production = w.newSite(len(former.nodes), append(from, entry{at: w.pass(time.Second)}))
+	w.startAll(w.production)
+}
+
+func (w *world) takeSnapshots() {
+	for _, n := range w.production.nodes {
+		n.snapshot, n.shareSnapshot = new(n.data), *n.share
+	}
+}
+
+// goBack puts the snapshots back. After such an accident, the network is often not up yet.
+func (w *world) goBack(sharesToo bool) {
+	if w.production.nodes[0].snapshot == nil {
+		return
+	}
+	w.production.powerOff()
+	w.away, w.unmounted = w.rand.IntN(3) == 0, w.rand.IntN(3) == 0
+	for _, n := range w.production.nodes {
+		n.data, n.unmounted = *n.snapshot, w.rand.IntN(2) == 0
+		n.old = true
+		if sharesToo {
+			*n.share = n.shareSnapshot
+		}
+	}
+	w.operate()
+}
+
+func (w *world) anyNode() *node { return w.production.nodes[w.rand.IntN(len(w.production.nodes))] }
+
+var events = []struct {
+	name   string
+	weight int
+	happen func(*world)
+}{
+	{"an order runs", 6, func(w *world) { w.commit(w.production, true) }},
+	{"idle", 1, func(w *world) { w.pass(time.Hour) }},
+	{"power loss", 2, func(w *world) { w.production.powerOff() }},
+	{"the power is back", 3, func(w *world) { w.startAll(w.production) }},
+	{"a node stops", 1, func(w *world) { w.anyNode().up = false }},
+	{"a node starts", 2, func(w *world) { w.start(w.production, w.anyNode()) }},
+	{"the operator acts", 3, (*world).operate},
+	{"snapshots are taken", 1, (*world).takeSnapshots},
+	{"the disks go back to their snapshots", 2, func(w *world) { w.goBack(false) }},
+	{"the machines go back to their snapshots", 1, func(w *world) { w.goBack(true) }},
+	{"a share comes or goes", 2, func(w *world) { n := w.anyNode(); n.unmounted = !n.unmounted }},
+	{"all shares come or go", 2, func(w *world) {
+		unmounted := w.rand.IntN(2) == 0
+		for _, n := range w.production.nodes {
+			n.unmounted, n.hanging = unmounted, false
+		}
+	}},
+	{"a share hangs or recovers", 1, func(w *world) { n := w.anyNode(); n.hanging = !n.hanging }},
+	{"a volume is replaced", 1, func(w *world) { *w.anyNode().share = file{} }},
+	{"the bucket comes or goes", 3, func(w *world) { w.away = !w.away }},
+	{"the archive's share comes or goes", 3, func(w *world) { w.unmounted = !w.unmounted }},
+}
+
+// someEvents leaves out a third of the kinds of events. A rare order of a few is then likely in some history.
+func (w *world) someEvents() []int {
+	choices := []int{0}
+	for i, e := range events {
+		if w.rand.IntN(3) > 0 {
+			choices = append(choices, slices.Repeat([]int{i}, e.weight)...)
+		}
+	}
+	return choices
+}
+
+func TestRandomHistories(t *testing.T) {
+	t.Parallel()
+	seen := map[string]int{}
+	for seed := range uint64(900) {
+		w := &world{t: t, rand: rand.New(rand.NewPCG(seed, 0)), seen: seen, bucket: newStore(), mountPoint: newStore()}
+		size := []int{1, 3, 5}[seed%3]
+		w.story = []string{fmt.Sprintf("seed %d, %d nodes", seed, size)}
+		w.production = w.newSite(size, log{{at: w.pass(time.Second)}})
+		w.operate()
+		w.takeSnapshots()
+		choices := w.someEvents()
+		for range 30 {
+			e := events[choices[w.rand.IntN(len(choices))]]
+			w.story = append(w.story, e.name)
+			e.happen(w)
+			w.settle(w.production)
+		}
+		w.operate()
+	}
+	t.Log(seen)
+	for _, outcome := range []string{"waited", "refused; running: false", "refused; running: true"} {
+		if seen[outcome] < 20 {
+			t.Errorf("too few histories have %q: %v", outcome, seen)
+		}
+	}
+}
