@@ -13,6 +13,9 @@ func (m *Machine) abandon(sp *namespaceState, c *Command) Result {
 		return refuse(idem.CodeInvalidRequest, "attemptId: is empty")
 	}
 	r := m.recordOfAttempt(sp, c)
+	if r == nil && c.Generation < m.generation && m.Level() >= earlyAbandonLevel {
+		return Result{Outcome: OutcomeUnclaimed} // its reserve may still arrive, and claim in this generation
+	}
 	if c.Generation != m.generation && !m.claimedSinceRestore(r) {
 		// The key may have gone on to another attempt in the history that was lost.
 		return refuse(idem.CodeStaleToken, "the cluster was restored after this attempt began, so an operator must settle its key")

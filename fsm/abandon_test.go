@@ -70,6 +70,7 @@ func TestM_AbandonTouchesNoOtherAttempt(t *testing.T) {
 func TestM_AbandonIsRefusedAfterARestore(t *testing.T) {
 	t.Parallel()
 	g := newRig(t)
+	g.must(&Command{Op: fsmpb.Op_OP_LEVEL, Level: Level})
 	before, after := reserve(key1, "a"), reserve("order-00000002", "b")
 	g.must(before)
 	g.restore()
@@ -77,6 +78,30 @@ func TestM_AbandonIsRefusedAfterARestore(t *testing.T) {
 	g.pass(time.Second).must(after)
 	g.refused(idem.CodeStaleToken, abandonOf(before))
 	g.abandons(abandonOf(after), OutcomeReleased)
+}
+
+// A new client knows no generation, and an older one may know that before the last restore.
+func TestAnAbandonMayOvertakeItsReserveAfterARestore(t *testing.T) {
+	t.Parallel()
+	for _, level := range []uint32{earlyAbandonLevel - 1, earlyAbandonLevel} {
+		for known := range uint64(2) {
+			g := newRig(t)
+			g.must(&Command{Op: fsmpb.Op_OP_LEVEL, Level: level})
+			g.restore()
+			g.restore()
+			g.pass(time.Second).must(open("default"))
+			late := reserve(key1, "a")
+			early := abandonOf(late)
+			early.Generation = known
+			if level < earlyAbandonLevel {
+				g.refused(idem.CodeStaleToken, early)
+			} else {
+				g.abandons(early, OutcomeUnclaimed)
+			}
+			g.pass(time.Second).must(late)
+			g.abandons(early, OutcomeReleased)
+		}
+	}
 }
 
 func TestSentKeyIsKeptUntilTheAttemptIsSettled(t *testing.T) {

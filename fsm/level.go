@@ -22,6 +22,7 @@ const (
 	keptEffectLevel   = 4 // a release keeps the effect id
 	barePointersLevel = 4 // a record without a response has no pointers to redacted values
 	strictImportLevel = 4 // an import cannot fail a redriven key
+	earlyAbandonLevel = 7 // after a restore, an abandon that overtakes its reserve is not refused
 )
 
 // SentKeyLevel is the level from which a claim keeps its key as the caller sent it.

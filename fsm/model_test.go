@@ -63,6 +63,7 @@ type model struct {
 	leases  LeaseTime
 	last    uint64
 	level   uint32
+	restore uint64 // its generation; 0: it was never restored
 	policy  map[string]Policy
 	horizon map[string]Time
 	held    map[string]Time         // since when; 0: not held
@@ -338,7 +339,9 @@ func (d *model) abandon(c *Command) string {
 	key := d.key(c)
 	r := d.recs[c.Namespace+"/"+key]
 	switch {
-	case c.Generation != 0:
+	case c.Generation < d.restore && d.level >= 7 && (r == nil || r.attempt != c.AttemptId):
+		return "unclaimed"
+	case c.Generation != d.restore:
 		return "stale_token"
 	case r == nil || r.attempt != c.AttemptId || r.state != 'P' && r.state != 'R':
 		return "unclaimed"
@@ -466,7 +469,12 @@ func TestMachineAgainstModel(t *testing.T) {
 			policy: map[string]Policy{}, horizon: map[string]Time{}, held: map[string]Time{},
 			recs: map[string]*modelRecord{}, latest: map[string]string{}, needed: map[uint64]Time{},
 		}
-		d.level = rapid.SampledFrom([]uint32{Level, Level, Level, 3}).Draw(rt, "level")
+		d.level = rapid.SampledFrom([]uint32{Level, Level, Level, 6, 3}).Draw(rt, "level")
+		if rapid.IntRange(0, 2).Draw(rt, "restored") == 0 { // long ago, while it was empty, and without a hold
+			g.m.FenceRestore(0, "", false)
+			d.restore, d.last = 1, uint64(time.Hour.Microseconds())
+			d.horizon["team"] = 1
+		}
 		g.must(&Command{Op: fsmpb.Op_OP_LEVEL, Level: d.level})
 		setPolicy := func(ns string, patch *fsmpb.PolicyPatch) {
 			patch = proto.CloneOf(patch)
@@ -581,7 +589,7 @@ func TestMachineAgainstModel(t *testing.T) {
 					c.Key = key
 				}
 				if d.level >= 6 && c.Op == fsmpb.Op_OP_RESERVE && rapid.IntRange(0, 5).Draw(rt, "abandon") == 5 {
-					c.Op, c.Generation = fsmpb.Op_OP_ABANDON, rapid.SampledFrom([]uint64{0, 0, 0, 1}).Draw(rt, "generation")
+					c.Op, c.Generation = fsmpb.Op_OP_ABANDON, rapid.SampledFrom([]uint64{d.restore, d.restore, 0, d.restore + 1}).Draw(rt, "generation")
 				}
 				if ops[kind] == fsmpb.Op_OP_RESERVE && rapid.IntRange(0, 3).Draw(rt, "fp") == 0 {
 					c.Key, c.Fingerprint = "", "trade:x"

@@ -185,6 +185,9 @@ func (g *Generator) abandon(m *fsm.Machine, c *fsm.Command) {
 		c.AttemptId = r.AttemptID
 	}
 	c.Generation = rarely(g, 4, m.Generation()+1, m.Generation())
+	if m.Generation() > 0 && g.oneIn(3) {
+		c.Generation = 0 // as from a new client
+	}
 	if g.oneIn(4) {
 		c.Key, c.FormerKeys = g.key(), []string{c.Key}
 	}
