@@ -1,6 +1,7 @@
 package target
 
 import (
+	"bytes"
 	"context"
 	"crypto/md5"
 	"encoding/base64"
@@ -81,8 +82,28 @@ func (b *bucket) Put(ctx context.Context, name string, content io.ReaderAt, size
 		if err == nil && stored.ETag == "" {
 			return errNotS3
 		}
+		// A locked bucket refuses a second write, also if the response to the first was lost.
+		if status := minio.ToErrorResponse(err).StatusCode; status/100 == 4 && b.has(ctx, name, size, digest.Sum(nil)) {
+			return nil
+		}
 		return err
 	})
+}
+
+// has reports whether an object has that size and MD5. It reads the object, because the ETag of
+// an encrypted one is not its MD5.
+func (b *bucket) has(ctx context.Context, name string, size int64, sum []byte) bool {
+	body, info, _, err := b.client.GetObject(ctx, b.bucket, b.prefix+name, minio.GetObjectOptions{})
+	if err != nil {
+		return false
+	}
+	defer body.Close()
+	if info.Size != size {
+		return false
+	}
+	digest := md5.New()
+	_, err = io.Copy(digest, body)
+	return err == nil && bytes.Equal(digest.Sum(nil), sum)
 }
 
 func (b *bucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {

@@ -38,6 +38,7 @@ func TestS3(t *testing.T) {
 	for name, check := range map[string]func(*testing.T, *targettest.S3){
 		"a cut upload is never visible": cutUploadIsNeverVisible,
 		"a cut download is resumed":     cutDownloadIsResumed,
+		"a locked bucket":               lockedBucket,
 		"a server that hangs":           serverThatHangs,
 		"credentials":                   findsCredentials,
 		"certificates":                  checksCertificates,
@@ -117,6 +118,33 @@ func cutDownloadIsResumed(t *testing.T, server *targettest.S3) {
 	put(t, direct, "a", random(1_000_001))
 	if _, err := io.ReadAll(object); err == nil {
 		t.Fatal("a download was resumed in another object")
+	}
+}
+
+func refuse(w http.ResponseWriter, status int, code string) {
+	w.Header().Set("Content-Type", "application/xml")
+	w.WriteHeader(status)
+	fmt.Fprintf(w, "<Error><Code>%s</Code><Message>%[1]s</Message></Error>", code)
+}
+
+// The bucket replaces no object, and its response to the first write is lost.
+func lockedBucket(t *testing.T, server *targettest.S3) {
+	var written atomic.Bool
+	locked := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.Method != http.MethodPut:
+			proxyTo(server).ServeHTTP(w, r)
+		case written.Swap(true):
+			refuse(w, http.StatusForbidden, "RetentionPolicyNotMet")
+		default:
+			proxyTo(server).ServeHTTP(httptest.NewRecorder(), r)
+			panic(http.ErrAbortHandler)
+		}
+	})
+	to := open(t, locked.URL("locked"))
+	put(t, to, "a", []byte("first"))
+	for name, content := range map[string]string{"a": "other", "b": "first"} {
+		wantCause(t, name, to.Put(t.Context(), name, strings.NewReader(content), 5), "RetentionPolicyNotMet")
 	}
 }
 

@@ -26,6 +26,7 @@ type Target interface {
 	// Put stores the first size bytes of content, and replaces an object of that name.
 	// The object appears whole or not at all, and is durable once Put returns nil.
 	// After an error it may exist all the same. Memory does not grow with size.
+	// If a bucket replaces no object, one that is there with the same content counts as stored.
 	Put(ctx context.Context, name string, content io.ReaderAt, size int64) error
 	// Get opens an object. The error is fs.ErrNotExist only if that object is missing.
 	Get(ctx context.Context, name string) (io.ReadCloser, error)
