@@ -13,6 +13,10 @@ const (
 	// hurriedRetry is the pause after a failure once there is news. It keeps a target that comes and
 	// goes from causing a checkpoint each second.
 	hurriedRetry = 5 * time.Second
+
+	// The newest base is compared with the target this often. Each time costs three requests or more.
+	checkEvery     = time.Minute
+	idleCheckEvery = 10 * time.Minute
 )
 
 // baseWriter writes bases and removes old objects. One goroutine does both, so that nothing is
@@ -26,6 +30,9 @@ type baseWriter struct {
 	// newest is the newest base that was whole when it was last looked at.
 	newest   point
 	surveyed bool
+	// checked is when it was last compared with the target. The run then ended at checkedAt.
+	checked   time.Time
+	checkedAt uint64
 
 	base, removal schedule
 }
@@ -60,10 +67,14 @@ func (w *baseWriter) run(ctx context.Context) {
 	case <-ctx.Done():
 		return
 	}
+	w.checked = time.Now()
 	for {
 		p, ok := w.source.Position()
 		if !ok {
 			return // the node has halted
+		}
+		if w.newest.index > 0 && w.untilCheck() <= 0 {
+			w.checkBase(ctx, p)
 		}
 		if w.baseIsDue() {
 			w.tryBase(ctx, p)
@@ -72,6 +83,9 @@ func (w *baseWriter) run(ctx context.Context) {
 			w.tryRemoval(ctx, p)
 		}
 		pause := min(time.Until(w.base.next), time.Until(w.removal.next))
+		if w.newest.index > 0 {
+			pause = min(pause, w.untilCheck())
+		}
 		select {
 		case <-time.After(pause):
 		case <-w.ledger.news:

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -82,6 +83,71 @@ func TestABaseReplacesFilesThatAreMissingOrCut(t *testing.T) {
 		r.memory.Set(fileOf(r.node.tables["b"]), []byte("table"))
 		r.node.decide()
 		r.pass(time.Hour)
+		r.wantAll()
+	})
+}
+
+func TestALostBaseIsNoticedAndReplaced(t *testing.T) {
+	for name, lose := range map[string]func(r *rig){
+		"the prefix is emptied": func(r *rig) {
+			for _, name := range r.memory.Names("") {
+				r.memory.Remove(name)
+			}
+		},
+		"a file is deleted":           func(r *rig) { r.memory.Remove(fileOf(r.node.tables["a"])) },
+		"a file is in cold storage":   func(r *rig) { r.memory.Freeze(fileOf(r.node.tables["a"])) },
+		"the list is in cold storage": func(r *rig) { r.memory.Freeze(r.names(KindBase)[0].String()) },
+	} {
+		for _, within := range []time.Duration{checkEvery, idleCheckEvery} {
+			t.Run(fmt.Sprint(name, " ", within), func(t *testing.T) {
+				withRig(t, func(r *rig) {
+					r.start()
+					r.pass(90 * time.Second)
+					lose(r)
+					r.memory.SetHook(func(_ context.Context, op targettest.Op, name string) error {
+						if op == targettest.Put && strings.HasPrefix(name, me.Prefix(KindBase)) {
+							return errAway
+						}
+						return nil
+					})
+					if within == checkEvery {
+						r.node.decide()
+					}
+					r.pass(within)
+					if s := r.Status(); s.Index != 0 || s.Lag == 0 {
+						r.Errorf("the status vouches for what is gone: %+v", s)
+					}
+					r.memory.SetHook(nil)
+					r.pass(lastRetry)
+					r.wantAll()
+				})
+			})
+		}
+	}
+}
+
+func TestTheCheckOfAWholeBaseCostsLittle(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.start()
+		checksIn := func(minutes int, each func() uint64, fault error) int64 {
+			var checks atomic.Int64
+			r.memory.SetHook(func(_ context.Context, op targettest.Op, name string) error {
+				if op == targettest.List && name == me.Prefix(KindBase) {
+					checks.Add(1)
+					return fault
+				}
+				return nil
+			})
+			for range minutes {
+				each()
+				r.pass(time.Minute)
+			}
+			return checks.Load()
+		}
+		idle, busy, failing := checksIn(30, r.node.tick, nil), checksIn(10, r.node.decide, nil), checksIn(10, r.node.decide, errAway)
+		if idle != 3 || busy != 10 || failing != 10 || r.node.checkpoints != 1 {
+			r.Errorf("checks: %d idle, %d busy, %d failing; %d bases", idle, busy, failing, r.node.checkpoints)
+		}
 		r.wantAll()
 	})
 }

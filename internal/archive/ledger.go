@@ -50,6 +50,7 @@ type ledger struct {
 	reach     point
 	reachSeen time.Time
 	idleUpTo  uint64 // no entry after the run and up to this one decides anything
+	decided   uint64 // the end of the last segment that decides something
 
 	behindSince time.Time // zero: the node keeps up with the cluster
 	sentSince   time.Time // of the first try of a segment that is not confirmed yet; zero: none
@@ -132,6 +133,26 @@ func (l *ledger) surveyed(reach point, expected uint64) {
 		l.runFrom = l.runEnd.index
 	}
 	l.followRun()
+}
+
+// lost notes that the base is gone, so that a restore would reach nothing.
+func (l *ledger) lost() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.reach, l.runFrom = point{}, l.runEnd.index
+}
+
+// deciding notes that the segment which ends at index does more than tell the time.
+func (l *ledger) deciding(index uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.decided = index
+}
+
+func (l *ledger) decidedAfter(index uint64) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.decided > index
 }
 
 // run returns the last entry of the run, or 0 before the first run, and whether a restore would

@@ -83,6 +83,9 @@ func (w *baseWriter) chooseBases(ctx context.Context, names []Name, stored store
 			break
 		}
 		list, err := GetBase(ctx, w.Target, name)
+		if errors.Is(err, target.ErrCold) {
+			continue // it is as good as missing
+		}
 		if err != nil {
 			return 0, nil, fmt.Errorf("nothing is removed while a list cannot be read (delete it if it is damaged): %w", err)
 		}

@@ -148,6 +148,9 @@ func (w *segmentWriter) writeNext(ctx context.Context, p Position, seen time.Tim
 		}
 		w.pending = &pendingSegment{s.Name(), w.encoder.encode(s), seen.Add(-p.Time.Sub(s.Time))}
 		w.ledger.sending()
+		if slices.ContainsFunc(s.Entries, func(l raft.Log) bool { return decides(&l) }) {
+			w.ledger.deciding(w.pending.name.Last)
+		}
 	}
 	if w.crowdsData(ctx) {
 		return errCrowds

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io/fs"
 	"slices"
+	"time"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/internal/archive/target"
@@ -28,6 +29,28 @@ func (w *baseWriter) survey(ctx context.Context, owner Owner) error {
 	w.newest, w.surveyed = base, true
 	w.ledger.surveyed(reach, expected)
 	return nil
+}
+
+// checkBase compares the newest base with the target, from which somebody may have deleted it.
+// If it is gone, the status says so and a new base is due.
+func (w *baseWriter) checkBase(ctx context.Context, p Position) {
+	w.checked = time.Now()
+	w.checkedAt, _ = w.ledger.run()
+	base, err := w.newestBase(ctx, p.Owner)
+	if err != nil || base == w.newest {
+		return // the next segment or base reports a target that fails
+	}
+	w.newest, w.surveyed = point{}, false
+	w.ledger.lost()
+}
+
+// untilCheck returns when checkBase is due. Once a minute it must be asked again.
+func (w *baseWriter) untilCheck() time.Duration {
+	every := idleCheckEvery
+	if w.ledger.decidedAfter(w.checkedAt) {
+		every = checkEvery
+	}
+	return min(checkEvery, every-time.Since(w.checked))
 }
 
 // newestBase returns the place of the newest base, or zero if there is none or it is not whole.
@@ -69,7 +92,7 @@ func (w *baseWriter) followSegments(ctx context.Context, owner Owner, from point
 	}
 	slices.SortFunc(segments, func(a, b Listed) int { return cmp.Compare(a.Name.First, b.Name.First) })
 	for _, s := range segments {
-		if s.Name.First <= from.index+1 && s.Name.Last > from.index {
+		if !s.Object.Cold && s.Name.First <= from.index+1 && s.Name.Last > from.index {
 			from = point{s.Name.Last, s.Name.Time}
 		}
 	}
@@ -101,6 +124,7 @@ func (w *baseWriter) listFiles(ctx context.Context, owner Owner) (storedFiles, e
 
 func (s storedFiles) has(f File) bool {
 	o, found := s[f.SHA256]
+	found = found && !o.Cold
 	return found && o.Size == f.Size
 }
 

@@ -44,6 +44,9 @@ type Cluster struct {
 	part      *part          // nil after Scan, which lists everything
 }
 
+// unknownSize stands for the size of a file in cold storage. Only a read shows whether it was thawed.
+const unknownSize = -1
+
 // instance is the part of one data directory.
 type instance struct {
 	owner archive.Owner
@@ -105,6 +108,9 @@ func (c *Cluster) add(name archive.Name, o target.Object) {
 	switch name.Kind {
 	case archive.KindFile:
 		in.files[name.SHA256] = o.Size
+		if o.Cold {
+			in.files[name.SHA256] = unknownSize
+		}
 		return
 	case archive.KindBase:
 		name.Kind = archive.KindBase

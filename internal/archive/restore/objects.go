@@ -16,6 +16,7 @@ import (
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/internal/archive"
+	"github.com/onced/onced/internal/archive/target"
 )
 
 const (
@@ -41,6 +42,8 @@ func (f *Fault) Error() string {
 	name := f.Object.String()
 	why := strings.TrimPrefix(f.Err.Error(), name+": ")
 	switch {
+	case errors.Is(f.Err, target.ErrCold):
+		return name + " is in cold storage"
 	case f.missing():
 		return name + " is missing"
 	case errors.Is(f.Err, fsm.ErrDamaged):
@@ -166,7 +169,7 @@ func (r *reader) wholeBase(ctx context.Context, name archive.Name) (*archive.Bas
 func (r *reader) checkSize(ctx context.Context, file archive.Name, want int64) error {
 	return r.try(ctx, file, func() error {
 		size, listed := r.instances[file.Instance].files[file.SHA256]
-		if !listed { // it may have been written during the listing
+		if !listed || size == unknownSize { // it may have been written during the listing
 			content, err := r.from.Get(ctx, file.String())
 			if err != nil {
 				return err

@@ -189,6 +189,21 @@ func TestAnObjectThatCannotBeRead(t *testing.T) {
 	}
 }
 
+func TestColdStorageIsNamed(t *testing.T) {
+	t.Parallel()
+	h := newHistory(t, 20)
+	segment := h.node("n1", 5, 10, 15, 20)[1].Name().String()
+	h.Freeze(segment)
+	h.refuses(Until{}, 10, segment+" is in cold storage")
+	if faults := must(h.job(h, Until{}).Verify(t.Context())); len(faults) != 1 {
+		t.Error(faults)
+	}
+	h.Freeze(ownerOf("n1").File(h.base("n1", 5).Files[1].SHA256).String())
+	if o := inspected(t, ScanNewest, h); o.Reach.Index != 0 || !strings.Contains(fmt.Sprint(o.Faults), "is in cold storage") {
+		t.Errorf("%+v", o)
+	}
+}
+
 func TestAnInterruptionIsNoDamage(t *testing.T) {
 	t.Parallel()
 	h := newHistory(t, 20)

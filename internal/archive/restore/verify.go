@@ -2,12 +2,14 @@ package restore
 
 import (
 	"context"
+	"errors"
 	"io"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/onced/onced/internal/archive"
+	"github.com/onced/onced/internal/archive/target"
 )
 
 // Verify reads every list, every file that a list names, and every segment, of all nodes. It
@@ -31,7 +33,7 @@ func (j *Job) Verify(ctx context.Context) ([]*Fault, error) {
 	}
 	return slices.DeleteFunc(j.allFaults(), func(f *Fault) bool {
 		_, isNeeded := needed[f.Object]
-		return f.missing() && !isNeeded
+		return f.missing() && !isNeeded && !errors.Is(f.Err, target.ErrCold)
 	}), nil
 }
 

@@ -207,7 +207,8 @@ func (b *bucket) ListAfter(ctx context.Context, prefix, after string, each func(
 			if CheckName(name) != nil || name <= after {
 				continue // such as the marker that a console makes for a folder
 			}
-			if stopped = each(Object{Name: name, Size: found.Size, Modified: found.LastModified}); stopped != nil {
+			cold := found.StorageClass == "GLACIER" || found.StorageClass == "DEEP_ARCHIVE"
+			if stopped = each(Object{Name: name, Size: found.Size, Modified: found.LastModified, Cold: cold}); stopped != nil {
 				return nil
 			}
 		}

@@ -289,3 +289,28 @@ func wantCause(t *testing.T, call string, err error, want string) {
 		t.Errorf("%s looks like a missing object: %v", call, err)
 	}
 }
+
+func TestAnObjectInColdStorageIsMissing(t *testing.T) {
+	server := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if !r.URL.Query().Has("list-type") {
+			refuse(w, http.StatusForbidden, "InvalidObjectState")
+			return
+		}
+		w.Header().Set("Content-Type", "application/xml")
+		fmt.Fprint(w, "<ListBucketResult>")
+		for _, class := range []string{"DEEP_ARCHIVE", "GLACIER", "GLACIER_IR", "STANDARD"} {
+			fmt.Fprintf(w, "<Contents><Key>a/%s</Key><StorageClass>%[1]s</StorageClass></Contents>", class)
+		}
+		fmt.Fprint(w, "</ListBucketResult>")
+	})
+	server.Setenv(t)
+	from := open(t, server.URL("a")+"&region=us-east-1")
+	cold := map[string]bool{}
+	must(t, from.List(t.Context(), "", func(o target.Object) error { cold[o.Name] = o.Cold; return nil }))
+	if got := fmt.Sprint(cold); got != "map[DEEP_ARCHIVE:true GLACIER:true GLACIER_IR:false STANDARD:false]" {
+		t.Error(got)
+	}
+	if _, err := from.Get(t.Context(), "GLACIER"); !errors.Is(err, fs.ErrNotExist) || !errors.Is(err, target.ErrCold) {
+		t.Error(err)
+	}
+}

@@ -28,6 +28,8 @@ func (b *bucket) explain(ctx context.Context, verb, name string, err error) erro
 		return fmt.Errorf("%s: %w", what, ctx.Err())
 	case verb == "read" && minio.ToErrorResponse(err).Code == minio.NoSuchKey:
 		return fmt.Errorf("%s: %w", what, fs.ErrNotExist)
+	case verb == "read" && minio.ToErrorResponse(err).Code == "InvalidObjectState":
+		return fmt.Errorf("%s: %w", what, ErrCold)
 	}
 	// A server may repeat what it was sent, and may send many lines.
 	cause := strings.Join(strings.Fields(b.keys.redact(b.cause(verb, err))), " ")

@@ -15,7 +15,16 @@ type Object struct {
 	Name     string
 	Size     int64
 	Modified time.Time // by the target's clock
+	Cold     bool      // it is in cold storage, so Get fails with ErrCold unless it was thawed
 }
+
+// ErrCold is in the error of Get for an object in cold storage. It counts as fs.ErrNotExist.
+var ErrCold error = coldError{}
+
+type coldError struct{}
+
+func (coldError) Error() string        { return "it is in cold storage" }
+func (coldError) Is(target error) bool { return target == fs.ErrNotExist }
 
 // Target is the place of an archive. It is safe for concurrent use.
 //

@@ -59,6 +59,7 @@ type Memory struct {
 type object struct {
 	content  []byte // never changed
 	modified time.Time
+	cold     bool
 }
 
 var _ target.Target = (*Memory)(nil)
@@ -91,7 +92,16 @@ func (m *Memory) Set(name string, content []byte) {
 	if m.objects == nil {
 		m.objects = map[string]object{}
 	}
-	m.objects[name] = object{bytes.Clone(content), time.Now()}
+	m.objects[name] = object{content: bytes.Clone(content), modified: time.Now()}
+}
+
+// Freeze moves an object to cold storage.
+func (m *Memory) Freeze(name string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	o := m.objects[name]
+	o.cold = true
+	m.objects[name] = o
 }
 
 // Remove removes an object.
@@ -150,6 +160,9 @@ func (m *Memory) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	if !found {
 		return nil, &fs.PathError{Op: "get", Path: name, Err: fs.ErrNotExist}
 	}
+	if o.cold {
+		return nil, target.ErrCold
+	}
 	return io.NopCloser(bytes.NewReader(o.content)), nil
 }
 
@@ -163,7 +176,7 @@ func (m *Memory) List(ctx context.Context, prefix string, each func(target.Objec
 		if !found {
 			continue
 		}
-		if err := each(target.Object{Name: name, Size: int64(len(o.content)), Modified: o.modified}); err != nil {
+		if err := each(target.Object{Name: name, Size: int64(len(o.content)), Modified: o.modified, Cold: o.cold}); err != nil {
 			return err
 		}
 	}
