@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -53,6 +54,28 @@ func (a *app) scanArchive(ctx context.Context, arg string) (target.Target, []*re
 	return scanWith(ctx, arg, func(ctx context.Context, from target.Target) ([]*restore.Cluster, error) {
 		return restore.Scan(ctx, shownListing{from, a.progress()})
 	})
+}
+
+// scanPatiently is scanArchive for a command that an operator watches.
+func (a *app) scanPatiently(ctx context.Context, arg string) (target.Target, []*restore.Cluster, error) {
+	return scanWith(ctx, arg, func(ctx context.Context, from target.Target) ([]*restore.Cluster, error) {
+		show := a.progress()
+		return a.patience().Scan(ctx, from, func(objects int64) { show(func() string { return listingLine(objects) }) })
+	})
+}
+
+// patience says what fails at once, and then every ten seconds.
+func (a *app) patience() restore.Patience {
+	var mu sync.Mutex
+	var last time.Time
+	return func(cause error) {
+		mu.Lock()
+		defer mu.Unlock()
+		if time.Since(last) >= 10*time.Second {
+			last = time.Now()
+			fmt.Fprintf(a.stderr, "warning: %v; trying again until you interrupt\n", cause)
+		}
+	}
 }
 
 // scanWith opens the archive that an argument names, and lists it with scan.
@@ -116,9 +139,13 @@ func (l shownListing) List(ctx context.Context, prefix string, each func(target.
 	var count int64
 	return l.Target.List(ctx, prefix, func(o target.Object) error {
 		count++
-		l.show(func() string { return "listing the archive: " + grouped(count) + " objects" })
+		l.show(func() string { return listingLine(count) })
 		return each(o)
 	})
+}
+
+func listingLine(objects int64) string {
+	return "listing the archive: " + grouped(objects) + " objects"
 }
 
 // archiveJob returns a job that shows its progress.

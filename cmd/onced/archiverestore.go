@@ -24,7 +24,7 @@ func (a *app) chooseArchived(ctx context.Context, arg string, flags *restoreFlag
 			return nil, usagef("--until %s: %v", quote(flags.until), err)
 		}
 	}
-	from, clusters, err := a.scanArchive(ctx, arg)
+	from, clusters, err := a.scanPatiently(ctx, arg)
 	if err != nil {
 		return nil, err
 	}
@@ -40,7 +40,7 @@ func (a *app) chooseArchived(ctx context.Context, arg string, flags *restoreFlag
 		fmt.Fprintf(a.stderr, "warning: the archive ends at %v, before %v\n", c.End, until)
 	}
 	job := a.archiveJob(c)
-	job.Until = until
+	job.Until, job.Patience = until, a.patience()
 	return &archiveSource{ctx: ctx, job: job}, nil
 }
 

@@ -67,7 +67,9 @@ func (e localError) Unwrap() error { return e.error }
 // reader reads the objects of one cluster, and remembers which of them cannot be used.
 type reader struct {
 	*Cluster
-	pause time.Duration // see firstPause
+	// Patience is nil for a job that runs unattended, and so must end.
+	Patience Patience
+	pause    time.Duration // see firstPause
 
 	mu         sync.Mutex
 	faults     map[archive.Name]*Fault
@@ -111,11 +113,12 @@ func (r *reader) note(name archive.Name, err error) error {
 	defer r.mu.Unlock()
 	fault := &Fault{name, err}
 	r.faults[name] = fault
-	if !isLasting(err) {
-		r.unreadable++
+	if isLasting(err) || r.isAwaited(fault) {
+		return fault
 	}
-	if r.unreadable > mostUnreadable && !isLasting(err) {
-		return fmt.Errorf("the archive cannot be read: %w", err)
+	r.unreadable++
+	if r.unreadable > mostUnreadable {
+		return unreadable(err)
 	}
 	return fault
 }
@@ -196,11 +199,15 @@ func (r *reader) withCopyOf(b *archive.Base, f archive.File, use func(archive.Na
 	}
 	for _, id := range slices.Sorted(maps.Keys(r.instances)) {
 		other := r.instances[id]
-		if _, has := other.files[f.SHA256]; !has {
+		if _, has := other.files[f.SHA256]; !has || other.owner == b.Owner() {
 			continue
 		}
-		if err := use(other.owner.File(f.SHA256)); !isFault(err) {
+		err := use(other.owner.File(f.SHA256))
+		if !isFault(err) {
 			return err
+		}
+		if r.isAwaited(err) && !r.isAwaited(own) {
+			own = err // this copy may be whole
 		}
 	}
 	return own

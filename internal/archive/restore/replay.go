@@ -29,7 +29,7 @@ var errTargetReached = errors.New("the next entry is after the target")
 func (r *replay) run(ctx context.Context) error {
 	owner := r.base.Owner
 	for {
-		route, err := r.routeFrom(r.at, owner)
+		route, err := r.routeFrom(ctx, r.at, owner)
 		if err != nil {
 			return err
 		}

@@ -99,6 +99,21 @@ func (j *Job) Run(ctx context.Context, to Replica) (Result, error) {
 	if j.Until.Index > j.End.Index {
 		return Result{}, &Refusal{Why: fmt.Sprintf("the archive ends at %v, before %v", j.End, j.Until), Hint: "to restore all of it, leave out --until"}
 	}
+	for {
+		var passedOver error
+		result, err := j.tryBases(ctx, to, func(fault error) { passedOver = fault })
+		if _, isRefusal := errors.AsType[*Refusal](err); !isRefusal || passedOver == nil {
+			return result, err
+		}
+		if err := j.waitFor(ctx, passedOver); err != nil { // that base may do better
+			return Result{}, err
+		}
+	}
+}
+
+// tryBases is Run, with one try for each base. It calls passOver with the fault of each base
+// that it leaves although it may be whole.
+func (j *Job) tryBases(ctx context.Context, to Replica, passOver func(error)) (Result, error) {
 	var differing []archive.Owner
 	var differences []string
 	var best *Refusal
@@ -113,6 +128,8 @@ func (j *Job) Run(ctx context.Context, to Replica) (Result, error) {
 		case err == nil:
 			result.Faults, result.Differences = j.allFaults(), differences
 			return result, nil
+		case j.isAwaited(err):
+			passOver(err)
 		case isFault(err):
 		case isDifference:
 			differing = append(differing, name.Owner)
@@ -150,11 +167,15 @@ func (j *Job) noBase() *Refusal {
 
 // runFrom is Run for one base. A *Fault means that the base cannot be used.
 func (j *Job) runFrom(ctx context.Context, name archive.Name, to Replica) (Result, error) {
-	b, err := j.wholeBase(ctx, name)
+	var b *archive.Base
+	err := j.withBase(ctx, name, nil, func() (err error) {
+		b, err = j.wholeBase(ctx, name)
+		return err
+	})
 	if err != nil {
 		return Result{}, err
 	}
-	if _, err := j.routeFrom(pointOf(name), name.Owner); err != nil { // before the long part
+	if _, err := j.routeFrom(ctx, pointOf(name), name.Owner); err != nil { // before the long part
 		return Result{}, err
 	}
 	m, err := j.install(ctx, b, to)
@@ -169,12 +190,16 @@ func (j *Job) runFrom(ctx context.Context, name archive.Name, to Replica) (Resul
 }
 
 // routeFrom returns the segments from p to the target, or refuses the gap on the way.
-func (j *Job) routeFrom(p Point, owner archive.Owner) (route, error) {
-	r := j.route(p, owner, j.Until, j.usable)
-	if r.complete {
+// If only segments that may be whole can close the gap, it returns them after a pause.
+func (j *Job) routeFrom(ctx context.Context, p Point, owner archive.Owner) (route, error) {
+	if r := j.route(p, owner, j.Until, j.usable); r.complete {
 		return r, nil
 	}
-	gap := j.gapAfter(r.reach.Index, j.usable)
+	r := j.route(p, owner, j.Until, j.mayBeUsable)
+	if r.complete {
+		return r, j.waitFor(ctx, j.awaitedFault(archive.KindSegment))
+	}
+	gap := j.gapAfter(r.reach.Index, j.mayBeUsable)
 	why := fmt.Sprintf("the archive lacks the entries %d to %d, and a restore never passes a gap", gap.First, gap.Last)
 	faults := j.allFaults()
 	if len(faults) > 0 {
@@ -217,9 +242,10 @@ func (j *Job) fetchFiles(ctx context.Context, b *archive.Base, dir string) error
 	var done int64
 	total := b.Size()
 	fetch := func(ctx context.Context, f archive.File) (struct{}, error) {
-		return struct{}{}, j.withCopyOf(b, f, func(name archive.Name) error {
+		fetchCopy := func(name archive.Name) error {
 			return j.try(ctx, name, func() error { return j.fetchFile(ctx, name, f.Size, filepath.Join(dir, f.Name)) })
-		})
+		}
+		return struct{}{}, j.withBase(ctx, b.Name(), b, func() error { return j.withCopyOf(b, f, fetchCopy) })
 	}
 	return inOrder(ctx, b.Files, filesAtOnce, fetch, func(f archive.File, _ struct{}, err error) error {
 		done += f.Size

@@ -2,6 +2,7 @@ package target
 
 import (
 	"context"
+	"hash/maphash"
 	"slices"
 	"strings"
 )
@@ -14,15 +15,16 @@ type narrower interface {
 
 // ListAfter is Target.List for the objects whose names sort after a name.
 func ListAfter(ctx context.Context, in Target, prefix, after string, each func(Object) error) error {
-	if n, ok := in.(narrower); ok {
-		return n.ListAfter(ctx, prefix, after, each)
-	}
-	return in.List(ctx, prefix, func(o Object) error {
-		if o.Name <= after {
+	later := func(o Object) error {
+		if o.Name <= after { // a server may ignore where a listing is to begin
 			return nil
 		}
 		return each(o)
-	})
+	}
+	if n, ok := in.(narrower); ok {
+		return n.ListAfter(ctx, prefix, after, later)
+	}
+	return in.List(ctx, prefix, later)
 }
 
 // Folders returns the sorted names of the folders directly below prefix, which is empty or ends
@@ -40,4 +42,38 @@ func Folders(ctx context.Context, in Target, prefix string) (names []string, err
 	}
 	slices.Sort(names)
 	return slices.Compact(names), err
+}
+
+// ListResuming is Target.List. After an error it calls again, and goes on unless that returns an
+// error too. each gets every object once.
+func ListResuming(ctx context.Context, in Target, prefix string, each func(Object) error, again func(error) error) error {
+	// A bucket resumes after the last name, unless its listing has turned out not to be sorted.
+	b, resumes := in.(*bucket)
+	var last string
+	var stopped error
+	seen, seed := map[uint64]bool{}, maphash.MakeSeed() // the names would take ten times the memory
+	once := func(o Object) error {
+		id := maphash.String(seed, o.Name)
+		if seen[id] {
+			return nil
+		}
+		seen[id] = true
+		resumes, last = resumes && o.Name > last, o.Name
+		stopped = each(o)
+		return stopped
+	}
+	for {
+		var err error
+		if resumes {
+			err = b.ListAfter(ctx, prefix, last, once)
+		} else {
+			err = in.List(ctx, prefix, once)
+		}
+		if err == nil || stopped != nil {
+			return err
+		}
+		if err := again(err); err != nil {
+			return err
+		}
+	}
 }

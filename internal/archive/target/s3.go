@@ -204,7 +204,7 @@ func (b *bucket) ListAfter(ctx context.Context, prefix, after string, each func(
 				return found.Err
 			}
 			name := strings.TrimPrefix(found.Key, b.prefix)
-			if CheckName(name) != nil || name <= after {
+			if CheckName(name) != nil {
 				continue // such as the marker that a console makes for a folder
 			}
 			cold := found.StorageClass == "GLACIER" || found.StorageClass == "DEEP_ARCHIVE"

@@ -265,6 +265,9 @@ func wrongSettingsNameTheCause(t *testing.T, server *targettest.S3) {
 			setenv(t, c.variables)
 			for call, err := range everyCall(t.Context(), open(t, cmp.Or(c.url, server.URL("wrong")))) {
 				wantCause(t, call, err, c.want)
+				if target.IsRefusal(err) == (name == "closed port") {
+					t.Errorf("%s: a restore would wait for a wrong setting, or not for an outage: %v", call, err)
+				}
 			}
 		})
 	}
@@ -312,5 +315,41 @@ func TestAnObjectInColdStorageIsMissing(t *testing.T) {
 	}
 	if _, err := from.Get(t.Context(), "GLACIER"); !errors.Is(err, fs.ErrNotExist) || !errors.Is(err, target.ErrCold) {
 		t.Error(err)
+	}
+}
+
+func TestThrottlingIsNoRefusal(t *testing.T) {
+	for status, code := range map[int]string{400: "RequestTimeout", 429: "TooManyRequests", 500: "InternalError", 503: "SlowDown"} {
+		server := serve(t, func(w http.ResponseWriter, _ *http.Request) { refuse(w, status, code) })
+		server.Setenv(t)
+		_, err := open(t, server.URL("a")+"&region=us-east-1").Get(t.Context(), "a")
+		if wantCause(t, "get", err, code); target.IsRefusal(err) {
+			t.Errorf("a restore would not wait for: %v", err)
+		}
+	}
+}
+
+func TestAListingResumesAtThePageThatFailed(t *testing.T) {
+	server := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Has("continuation-token") {
+			refuse(w, http.StatusConflict, "OperationAborted")
+			return
+		}
+		next := map[string]string{"": "a/1", "a/1": "a/2", "a/2": "a/3"}[r.URL.Query().Get("start-after")]
+		w.Header().Set("Content-Type", "application/xml")
+		fmt.Fprintf(w, "<ListBucketResult><IsTruncated>%t</IsTruncated><NextContinuationToken>more</NextContinuationToken>"+
+			"<Contents><Key>%s</Key></Contents></ListBucketResult>", next != "a/3", next)
+	})
+	server.Setenv(t)
+	var got string
+	each := func(o target.Object) error { got += o.Name; return nil }
+	again := func(err error) error {
+		if got += "!"; len(got) > 10 {
+			return err
+		}
+		return nil
+	}
+	if err := target.ListResuming(t.Context(), open(t, server.URL("a")+"&region=us-east-1"), "", each, again); err != nil || got != "1!2!3" {
+		t.Errorf("%q, %v", got, err)
 	}
 }

@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+	"net/http"
 	"net/url"
 	"strings"
+	"syscall"
 
 	"github.com/minio/minio-go/v7"
 )
@@ -33,7 +35,33 @@ func (b *bucket) explain(ctx context.Context, verb, name string, err error) erro
 	}
 	// A server may repeat what it was sent, and may send many lines.
 	cause := strings.Join(strings.Fields(b.keys.redact(b.cause(verb, err))), " ")
-	return fmt.Errorf("%s: %.400s", what, cause)
+	explained := fmt.Errorf("%s: %.400s", what, cause)
+	if isRefused(err) {
+		return refusal{explained}
+	}
+	return explained
+}
+
+// refusal is an error that only other settings or permissions can end.
+type refusal struct{ error }
+
+// IsRefusal reports whether waiting is of no use after an error of a target, as with a wrong
+// bucket or a missing permission.
+func IsRefusal(err error) bool {
+	_, refused := errors.AsType[refusal](err)
+	return refused || errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.EISDIR)
+}
+
+func isRefused(err error) bool {
+	if response, ok := errors.AsType[minio.ErrorResponse](err); ok {
+		status := response.StatusCode
+		busy := status == http.StatusRequestTimeout || status == http.StatusTooManyRequests || response.Code == "RequestTimeout"
+		return status >= 300 && status < 500 && !busy
+	}
+	_, noCredentials := errors.AsType[credentialsError](err)
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	_, noBundle := errors.AsType[refusal](err)
+	return noCredentials || untrusted || noBundle || errors.Is(err, errNotS3) || errors.Is(err, http.ErrSchemeMismatch)
 }
 
 // permissions names what a policy must allow for each operation.

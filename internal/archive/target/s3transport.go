@@ -43,11 +43,11 @@ func (t *transport) load(ctx context.Context) (*http.Transport, error) {
 	if file := os.Getenv("AWS_CA_BUNDLE"); file != "" {
 		certificates, err := fsguard.Get(ctx, &t.guard, file, os.ReadFile)
 		if err != nil {
-			return nil, fmt.Errorf("cannot read AWS_CA_BUNDLE: %w", err)
+			return nil, refusal{fmt.Errorf("cannot read AWS_CA_BUNDLE: %w", err)}
 		}
 		inner.TLSClientConfig.RootCAs = x509.NewCertPool()
 		if !inner.TLSClientConfig.RootCAs.AppendCertsFromPEM(certificates) {
-			return nil, fmt.Errorf("AWS_CA_BUNDLE names %s, which has no certificate in PEM format", file)
+			return nil, refusal{fmt.Errorf("AWS_CA_BUNDLE names %s, which has no certificate in PEM format", file)}
 		}
 	}
 	t.inner.CompareAndSwap(nil, inner)
