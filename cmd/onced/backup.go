@@ -291,63 +291,6 @@ func unreadBackup(name string, err error) error {
 	return &backup.DamagedError{Name: name, Err: err}
 }
 
-func (a *app) backupDiffCommand() *cobra.Command {
-	var sent sentFlags
-	var out output
-	cmd := &cobra.Command{
-		Use:   "diff OLD NEW",
-		Short: "List the keys that changed between two backups",
-		Long: `List the keys that were reserved, settled or released between two backups of a
-cluster. NEW may also be the data directory of a stopped node, which shows what ran
-since the backup as far as that node knows.
-
-Keys are listed in their stored form, which onced import --stored accepts.`,
-		Example: `  onced backup diff monday.onced tuesday.onced
-  onced backup diff payments.onced /var/lib/onced -o json`,
-		Args: cobra.ExactArgs(2),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := sent.read(cmd); err != nil {
-				return err
-			}
-			sought := append(sent.Sought(), sent.Shared().Sought()...)
-			before, err := a.openBackup(cmd.Context(), args[0])
-			if err != nil {
-				return err
-			}
-			defer before.Close()
-			after, err := a.openBackup(cmd.Context(), args[1])
-			if err != nil {
-				return err
-			}
-			defer after.Close()
-			lines := []string{"NAMESPACE\tKEY\tBEFORE\tSTATUS\tAT\tOPERATION\tCORRELATION"}
-			err = backup.Diff(args[0], before, args[1], after, func(c backup.Change) (err error) {
-				if sent.Sent != "" && !slices.Contains(sought, c.Key) {
-					return nil
-				}
-				if out.json {
-					return a.printJSON(c)
-				}
-				if c.Verdict != "" {
-					c.Status += ", was " + c.Verdict
-				}
-				lines = append(lines, strings.Join([]string{c.Namespace, c.Key, orDash(c.Before), c.Status, c.At, orDash(c.Operation), orDash(c.CorrelationID)}, "\t"))
-				if len(lines) == largestPage {
-					err, lines = table(a.stdout, lines...), nil
-				}
-				return err
-			})
-			if err != nil || out.json {
-				return err
-			}
-			return table(a.stdout, lines...)
-		},
-	}
-	sent.addFlags(cmd, "filter by key, as a client sent it to a gateway")
-	out.addFlag(cmd)
-	return cmd
-}
-
 // openBackup opens a backup file. If path is the data directory of a stopped node, it
 // makes a backup of that and returns it as a stream.
 func (a *app) openBackup(ctx context.Context, path string) (io.ReadCloser, error) {

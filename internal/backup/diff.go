@@ -21,6 +21,39 @@ type Change struct {
 	At            string `json:"at"`               // when it was last claimed, settled, cancelled or freed
 	Operation     string `json:"operation,omitzero"`
 	CorrelationID string `json:"correlationId,omitzero"`
+
+	stored    fsm.Status
+	errorCode string
+}
+
+// UnknownVerdict is the verdict of an attempt that may have run. An import refuses it, so that
+// nobody opens the namespace without a look at that key.
+const UnknownVerdict = "unknown"
+
+// ImportRow is a line of a file for onced import --stored.
+type ImportRow struct {
+	Namespace string `json:"namespace"`
+	Key       string `json:"key"`
+	Verdict   string `json:"verdict"`
+	ErrorCode string `json:"errorCode,omitzero"`
+}
+
+// ImportRow returns the line that keeps the key from running in a cluster with the older state.
+func (c Change) ImportRow() (row ImportRow, needed bool) {
+	row = ImportRow{Namespace: c.Namespace, Key: c.Key}
+	switch c.stored {
+	case fsm.Committed:
+		row.Verdict = "committed"
+	case fsm.Failed:
+		row.Verdict, row.ErrorCode = "failed", c.errorCode
+	case fsm.Cancelled: // it must never start, and an import cannot cancel
+		row.Verdict, row.ErrorCode = "failed", "cancelled"
+		return row, c.Before != "cancelled"
+	case fsm.Pending:
+		row.Verdict = UnknownVerdict
+		return row, c.Before != "pending" && c.Before != "uncertain" // that cluster asks about it by itself
+	}
+	return row, row.Verdict != ""
 }
 
 // DamagedError says that a file is not a whole backup.
@@ -33,25 +66,70 @@ func (e *DamagedError) Error() string {
 	return fmt.Sprintf("%s is not a backup, or it is damaged: %v", e.Name, e.Err)
 }
 
-// Diff calls each for every record that is new or changed in the newer backup. It reads
-// both at the same time, because both are sorted by namespace and key.
-func Diff(oldName string, older io.Reader, newName string, newer io.Reader, each func(Change) error) error {
-	before, err := fsm.NewSnapshotReader(older)
+// Baseline is the backup that another is compared with.
+type Baseline struct {
+	name   string
+	reader *fsm.SnapshotReader
+	first  *fsm.Record
+	err    error // io.EOF if there is no record
+}
+
+// ReadBaseline reads a backup up to its first record.
+func ReadBaseline(name string, r io.Reader) (*Baseline, error) {
+	reader, err := fsm.NewSnapshotReader(r)
 	if err != nil {
-		return &DamagedError{oldName, err}
+		return nil, &DamagedError{name, err}
 	}
+	first, err := reader.Next()
+	if err != nil && !errors.Is(err, io.EOF) {
+		return nil, &DamagedError{name, err}
+	}
+	return &Baseline{name, reader, first, err}, nil
+}
+
+// HasNamespace reports whether the backup has a namespace of that name.
+func (b *Baseline) HasNamespace(name string) bool {
+	_, has := b.reader.Machine().Namespace(name)
+	return has
+}
+
+// unknownAfter returns the earliest time from which a restore has left a namespace held, or 0.
+func (b *Baseline) unknownAfter() (earliest fsm.Time) {
+	for _, ns := range b.reader.Machine().HeldNamespaces() {
+		if at, restored := ns.UnknownAfter(); restored && (earliest == 0 || fsm.TimeOf(at) < earliest) {
+			earliest = fsm.TimeOf(at)
+		}
+	}
+	return earliest
+}
+
+// ComparesWith returns the id of the cluster that knows what the backup lacks: the one that it was
+// restored from while a namespace is held for that, and otherwise its own.
+func (b *Baseline) ComparesWith() string {
+	m := b.reader.Machine()
+	if ancestors := strings.Fields(m.RestoredFrom()); len(ancestors) > 0 && b.unknownAfter() != 0 {
+		return ancestors[0]
+	}
+	return m.ClusterID()
+}
+
+// Diff calls each for every record that is new or changed in the newer backup. It reads
+// both at the same time, because both are sorted by namespace and key. So it works only once.
+func (b *Baseline) Diff(newName string, newer io.Reader, each func(Change) error) error {
+	oldName, before := b.name, b.reader
 	after, err := fsm.NewSnapshotReader(newer)
 	if err != nil {
 		return &DamagedError{newName, err}
 	}
 	switch old, next := before.Machine(), after.Machine(); {
 	case slices.Contains(strings.Fields(next.RestoredFrom()), old.ClusterID()): // their indexes cannot be compared
+	case slices.Contains(strings.Fields(old.RestoredFrom()), next.ClusterID()):
 	case old.ClusterID() != next.ClusterID():
-		return fmt.Errorf("%s is of cluster %s, %s of cluster %s: compare two of the same, or name last the one that was restored from the other", oldName, old.ClusterID(), newName, next.ClusterID())
+		return fmt.Errorf("%s is of cluster %s, %s of cluster %s: compare two of the same, or two of which one was restored from the other", oldName, old.ClusterID(), newName, next.ClusterID())
 	case old.Index() > next.Index():
 		return fmt.Errorf("%s is older than %s: name the older one first", newName, oldName)
 	}
-	old, err := before.Next()
+	old, err := b.first, b.err
 	for {
 		r, err2 := after.Next()
 		if errors.Is(err2, io.EOF) {
@@ -91,7 +169,7 @@ func unchanged(old, r *fsm.Record) bool {
 func changed(before, m *fsm.Machine, was, r *fsm.Record) Change {
 	c := Change{
 		Namespace: r.Namespace, Key: r.Key, At: idem.Timestamp(max(r.ClaimedAt, r.SettledAt).Std()),
-		Operation: r.Operation, CorrelationID: r.CorrelationID,
+		Operation: r.Operation, CorrelationID: r.CorrelationID, stored: r.Status, errorCode: r.ErrorCode,
 	}
 	c.Status, c.Verdict, _ = m.ViewStatus(r, m.Moment())
 	if was != nil {

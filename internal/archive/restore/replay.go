@@ -65,6 +65,9 @@ func (r *replay) apply(ctx context.Context, s *archive.Segment) error {
 		case !whole && r.isAfterTarget(l):
 			return errTargetReached
 		}
+		if r.BeforeEntry != nil {
+			r.BeforeEntry(l, r.machine)
+		}
 		if err := r.to.Apply(l); err != nil {
 			return endsAt(r.at, fmt.Sprintf("%s: %v", s.Name(), err))
 		}

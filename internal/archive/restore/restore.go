@@ -27,6 +27,10 @@ type Replica interface {
 // Job is one restore or verification.
 type Job struct {
 	Until Until
+	// Since, if not 0, makes the job begin at a base that is not later.
+	Since fsm.Time
+	// BeforeEntry is called with each entry, and the state that it is applied to. It may be nil.
+	BeforeEntry func(*raft.Log, *fsm.Machine)
 	// Progress is called often, with one of the steps. It may be nil.
 	Progress func(step Step, done, total int64)
 
@@ -118,7 +122,7 @@ func (j *Job) tryBases(ctx context.Context, to Replica, passOver func(error)) (R
 	var differences []string
 	var best *Refusal
 	for _, name := range j.bases {
-		if !j.Until.includes(pointOf(name)) || slices.Contains(differing, name.Owner) {
+		if !j.Until.includes(pointOf(name)) || j.Since != 0 && name.Time > j.Since || slices.Contains(differing, name.Owner) {
 			continue
 		}
 		result, err := j.runFrom(ctx, name, to)
