@@ -1,6 +1,9 @@
 package target
 
-import "time"
+import (
+	"context"
+	"time"
+)
 
 // SetLimit sets how long a call of a target may make no progress.
 func SetLimit(t Target, limit time.Duration) {
@@ -10,4 +13,18 @@ func SetLimit(t Target, limit time.Duration) {
 	case *bucket:
 		t.transport.limit = limit
 	}
+}
+
+// HostOf returns the host to which a bucket with a region sends its requests. It sends none.
+func HostOf(ctx context.Context, t Target) (string, error) {
+	b := t.(*bucket)
+	var host string
+	err := b.call(ctx, "read", "a", func() error {
+		signed, err := b.client.PresignedGetObject(ctx, b.bucket, "a", time.Minute, nil)
+		if err == nil {
+			host = signed.Host
+		}
+		return err
+	})
+	return host, err
 }

@@ -25,6 +25,7 @@ type bucket struct {
 	client    minio.Core
 	keys      *keys
 	transport *transport
+	newRegion bool // see newRegionHost
 }
 
 func openBucket(at location) (Target, error) {
@@ -41,7 +42,12 @@ func openBucket(at location) (Target, error) {
 		return nil, errors.New("the archive's URL is not valid: the endpoint has no valid host")
 	}
 	// As the AWS tools do, because only the plain host names lead to a private endpoint.
-	client.SetS3EnableDualstack(isTrue("AWS_USE_DUALSTACK_ENDPOINT"))
+	dualstack := isTrue("AWS_USE_DUALSTACK_ENDPOINT")
+	client.SetS3EnableDualstack(dualstack)
+	if host := newRegionHost(at, dualstack); host != "" {
+		client.SetS3TransferAccelerate(host) // the only host that the library takes as it is
+		b.newRegion = true
+	}
 	b.client = minio.Core{Client: client}
 	return b, nil
 }

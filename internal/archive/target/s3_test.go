@@ -353,3 +353,22 @@ func TestAListingResumesAtThePageThatFailed(t *testing.T) {
 		t.Errorf("%q, %v", got, err)
 	}
 }
+
+func TestEachRegionHasItsOwnHost(t *testing.T) {
+	new(targettest.S3).Setenv(t)
+	for url, want := range map[string]string{
+		"s3://acme?region=us-east-1":                              "acme.s3.us-east-1.amazonaws.com",
+		"s3://acme?region=eu-west-1":                              "acme.s3.eu-west-1.amazonaws.com",
+		"s3://ac.me?region=eu-west-1":                             "s3.eu-west-1.amazonaws.com",
+		"s3://acme?region=xx-north-9":                             "acme.s3.xx-north-9.amazonaws.com",
+		"s3://acme?region=cn-south-9":                             "acme.s3.cn-south-9.amazonaws.com.cn",
+		"s3://acme?endpoint=https://s3.xx-north-9.amazonaws.com":  "acme.s3.xx-north-9.amazonaws.com",
+		"s3://acme?region=xx-north-9&endpoint=https://s3.example": "s3.example",
+	} {
+		if got, err := target.HostOf(t.Context(), open(t, url)); got != want || err != nil {
+			t.Errorf("%s goes to %s: %v", url, got, err)
+		}
+	}
+	_, err := target.HostOf(t.Context(), open(t, "s3://ac.me?region=xx-north-9"))
+	wantCause(t, "a dot", err, "must have no dot")
+}

@@ -75,6 +75,9 @@ func (b *bucket) cause(verb string, err error) string {
 	if !ok {
 		return fmt.Sprintf("the endpoint %s: %s", b.endpoint, connectionCause(err))
 	}
+	if b.newRegion && strings.Contains(b.bucket, ".") {
+		return "in a region that is newer than this version of onced, the name of the bucket must have no dot"
+	}
 	source := b.keys.source()
 	switch response.Code {
 	case minio.NoSuchBucket:
