@@ -372,3 +372,19 @@ func TestEachRegionHasItsOwnHost(t *testing.T) {
 	_, err := target.HostOf(t.Context(), open(t, "s3://ac.me?region=xx-north-9"))
 	wantCause(t, "a dot", err, "must have no dot")
 }
+
+// If it may not ask for the region, the library tries us-east-1.
+func TestAPolicyWithoutTheLocationIsNamed(t *testing.T) {
+	server := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Has("location") {
+			refuse(w, http.StatusForbidden, "AccessDenied")
+			return
+		}
+		w.Header().Set("X-Amz-Bucket-Region", "eu-west-1")
+		refuse(w, http.StatusMovedPermanently, "PermanentRedirect")
+	})
+	server.Setenv(t)
+	for call, err := range everyCall(t.Context(), open(t, server.URL("a"))) {
+		wantCause(t, call, err, "add region=eu-west-1 to the URL, or allow s3:GetBucketLocation")
+	}
+}

@@ -1,6 +1,7 @@
 package target
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -95,6 +96,9 @@ func (b *bucket) cause(verb string, err error) string {
 	}
 	if response.Region != "" && b.region != "" && response.Region != b.region {
 		return fmt.Sprintf("the bucket is in the region %s, not in %s", response.Region, b.region)
+	}
+	if response.StatusCode == http.StatusMovedPermanently && b.region == "" {
+		return fmt.Sprintf("the bucket is in another region: add region=%s to the URL, or allow s3:GetBucketLocation", cmp.Or(response.Region, "NAME"))
 	}
 	return fmt.Sprintf("%s responded with %d %s: %s", b.endpoint, response.StatusCode, response.Code, response.Error())
 }
