@@ -74,6 +74,7 @@ other_platforms() {
 }
 
 first "s3 server" scripts/seaweedfs.sh
+first "second s3 server" scripts/rclone.sh
 aside "gofumpt" formatted
 aside "vet" scripts/lint-go.sh vet
 aside "staticcheck" scripts/lint-go.sh staticcheck

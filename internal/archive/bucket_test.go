@@ -12,13 +12,19 @@ import (
 )
 
 func TestAWriterWithARealBucketArchivesOrNamesTheCause(t *testing.T) {
-	server := targettest.StartS3(t)
+	t.Run("SeaweedFS", func(t *testing.T) { archivesOrNamesTheCause(t, targettest.StartS3(t), "s3:PutObject") })
+	t.Run("rclone", func(t *testing.T) {
+		archivesOrNamesTheCause(t, targettest.StartRclone(t), "does not know the access key")
+	})
+}
+
+func archivesOrNamesTheCause(t *testing.T, server *targettest.S3, readerIsTold string) {
 	const wrongSecret = "a-wrong-secret-of-some-length"
 	for name, c := range map[string]struct{ bucket, keyID, secret, cause string }{
 		"all is right":    {targettest.Bucket, targettest.AccessKeyID, targettest.SecretKey, ""},
 		"a wrong bucket":  {"no-such-bucket", targettest.AccessKeyID, targettest.SecretKey, "the bucket no-such-bucket does not exist"},
 		"a wrong secret":  {targettest.Bucket, targettest.AccessKeyID, wrongSecret, "the secret access key from"},
-		"a read-only key": {targettest.Bucket, targettest.ReaderKeyID, targettest.SecretKey, "s3:PutObject"},
+		"a read-only key": {targettest.Bucket, targettest.ReaderKeyID, targettest.SecretKey, readerIsTold},
 	} {
 		t.Run(name, func(t *testing.T) {
 			server.Setenv(t)

@@ -261,13 +261,17 @@ func TestMemoryDoesNotGrowWithABase(t *testing.T) {
 
 // S3 lists 1,000 objects on a page.
 func TestAnArchiveOfSeveralPagesOnS3(t *testing.T) {
+	t.Run("SeaweedFS", func(t *testing.T) { restoresSeveralPages(t, targettest.StartS3(t), targettest.ReaderKeyID) })
+	t.Run("rclone", func(t *testing.T) { restoresSeveralPages(t, targettest.StartRclone(t), targettest.AccessKeyID) })
+}
+
+func restoresSeveralPages(t *testing.T, server *targettest.S3, readerKeyID string) {
 	const entries = 1100
 	h := newHistory(t, entries)
 	h.base("n1", 1)
 	for index := uint64(2); index <= entries; index++ {
 		h.segment("n1", index, index)
 	}
-	server := targettest.StartS3(t)
 	server.Setenv(t)
 	writer := must(target.Open(server.URL("paged")))
 	put := func(ctx context.Context, name string) (_ any, err error) {
@@ -282,10 +286,16 @@ func TestAnArchiveOfSeveralPagesOnS3(t *testing.T) {
 	if err := inOrder(t.Context(), h.Names(""), 8, put, func(_ string, _ any, err error) error { return err }); err != nil {
 		t.Fatal(err)
 	}
-	t.Setenv("AWS_ACCESS_KEY_ID", targettest.ReaderKeyID)
+	t.Setenv("AWS_ACCESS_KEY_ID", readerKeyID)
 	got, err := h.run(t.Context(), h.job(must(target.Open(server.URL("paged"))), Until{}))
 	if err != nil || got.Index != entries || got.Segments != entries-1 {
 		t.Errorf("%+v, %v", got, err)
+	}
+	newest, all, err := archive.SegmentsAfter(t.Context(), must(target.Open(server.URL("paged"))), ownerOf("n1"), entries-5)
+	listed := len(newest)
+	later := slices.DeleteFunc(newest, func(l archive.Listed) bool { return l.Name.Last <= entries-5 })
+	if err != nil || all || listed > 1000 || len(later) != 5 {
+		t.Errorf("%d of %d segments are after a late index: %v", len(later), listed, err)
 	}
 }
 

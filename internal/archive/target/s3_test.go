@@ -25,8 +25,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func TestS3(t *testing.T) {
-	server := targettest.StartS3(t)
+func bucketContract(t *testing.T, server *targettest.S3) {
 	server.Setenv(t)
 	t.Setenv("HOME", t.TempDir())
 	prefixes := 0
@@ -35,6 +34,25 @@ func TestS3(t *testing.T) {
 		// Each prefix begins with the next, which must not see its objects.
 		return open(t, server.URL(strings.Repeat("p", 20-prefixes)))
 	})
+}
+
+func TestRclone(t *testing.T) {
+	server := targettest.StartRclone(t)
+	bucketContract(t, server)
+	for name, check := range map[string]func(*testing.T, *targettest.S3){
+		"a cut upload leaves no part": cutUploadLeavesNoPart,
+		"a cut download is resumed":   cutDownloadIsResumed,
+		"a locked bucket":             lockedBucket,
+		"credentials":                 findsCredentials,
+		"certificates":                checksCertificates,
+	} {
+		t.Run(name, func(t *testing.T) { check(t, server) })
+	}
+}
+
+func TestS3(t *testing.T) {
+	server := targettest.StartS3(t)
+	bucketContract(t, server)
 	for name, check := range map[string]func(*testing.T, *targettest.S3){
 		"a cut upload is never visible": cutUploadIsNeverVisible,
 		"a cut download is resumed":     cutDownloadIsResumed,
@@ -76,7 +94,26 @@ func limited(body io.ReadCloser, size int64) io.ReadCloser {
 }
 
 func cutUploadIsNeverVisible(t *testing.T, server *targettest.S3) {
-	direct := open(t, server.URL("cut"))
+	direct := cutUploads(t, server)
+	wantNames(t, direct, "", "old")
+	if got := get(t, direct, "old"); string(got) != "before" {
+		t.Fatalf("the earlier object now has %d bytes", len(got))
+	}
+}
+
+// rclone also removes the object that a cut upload was to replace. A node sends that one again.
+func cutUploadLeavesNoPart(t *testing.T, server *targettest.S3) {
+	must(t, cutUploads(t, server).List(t.Context(), "", func(o target.Object) error {
+		if o.Name != "old" || o.Size != int64(len("before")) {
+			t.Errorf("a part is visible: %+v", o)
+		}
+		return nil
+	}))
+}
+
+// cutUploads cuts the upload of a new object, and of one that replaces the object old.
+func cutUploads(t *testing.T, server *targettest.S3) (direct target.Target) {
+	direct = open(t, server.URL("cut"))
 	put(t, direct, "old", []byte("before"))
 	// A proxy that buffers may pass on what it has got as a whole request.
 	for name, looksWhole := range map[string]bool{"old": false, "new": true} {
@@ -93,10 +130,7 @@ func cutUploadIsNeverVisible(t *testing.T, server *targettest.S3) {
 			t.Fatalf("%s: a cut upload succeeded", name)
 		}
 	}
-	wantNames(t, direct, "", "old")
-	if got := get(t, direct, "old"); string(got) != "before" {
-		t.Fatalf("the earlier object now has %d bytes", len(got))
-	}
+	return direct
 }
 
 func cutDownloadIsResumed(t *testing.T, server *targettest.S3) {

@@ -1,4 +1,4 @@
-// Package locals3 runs a real S3 server on loopback, for tests and fault runs.
+// Package locals3 runs real S3 servers on loopback, for tests and fault runs.
 package locals3
 
 import (
@@ -25,7 +25,7 @@ const (
 	SecretKey   = "test/secret+of/the/server/on/loopback"
 )
 
-// Server is a SeaweedFS server on loopback that demands credentials.
+// Server is an S3 server on loopback that demands credentials.
 type Server struct {
 	Endpoint string // http://127.0.0.1:PORT
 	Process  *localcluster.Process
@@ -74,16 +74,33 @@ func Start(ctx context.Context, weed, dir string) (*Server, error) {
 	for i, part := range []string{"s3", "master", "volume", "filer"} {
 		cmd.Args = append(cmd.Args, "-"+part+".port="+strconv.Itoa(port+2*i), "-"+part+".port.grpc="+strconv.Itoa(port+2*i+1))
 	}
+	return start(ctx, "SeaweedFS", cmd, dir, port)
+}
+
+// StartRclone is Start for the S3 server of rclone, which scripts/rclone.sh finds. It does not know ReaderKeyID.
+func StartRclone(ctx context.Context, rclone, dir string) (*Server, error) {
+	port, err := localcluster.FreePorts(1)
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Mkdir(filepath.Join(dir, "buckets"), 0o700); err != nil {
+		return nil, err
+	}
+	cmd := exec.Command(rclone, "serve", "s3", "buckets", "--addr", localcluster.Address(port), "--auth-key", AccessKeyID+","+SecretKey)
+	return start(ctx, "rclone", cmd, dir, port)
+}
+
+func start(ctx context.Context, name string, cmd *exec.Cmd, dir string, port int) (*Server, error) {
 	cmd.Dir = dir
 	cmd.Env = []string{"HOME=" + dir, "TMPDIR=" + dir, "AWS_EC2_METADATA_DISABLED=true"}
-	process, err := localcluster.StartLogged(filepath.Join(dir, "weed.log"), cmd)
+	process, err := localcluster.StartLogged(filepath.Join(dir, filepath.Base(cmd.Path)+".log"), cmd)
 	if err != nil {
 		return nil, err
 	}
 	address := localcluster.Address(port)
 	if err := makeBucket(ctx, address, process); err != nil {
 		process.Kill()
-		return nil, fmt.Errorf("SeaweedFS does not start: %w", err)
+		return nil, fmt.Errorf("%s does not start: %w", name, err)
 	}
 	return &Server{Endpoint: "http://" + address, Process: process}, nil
 }

@@ -19,14 +19,14 @@ const (
 	SecretKey   = locals3.SecretKey
 )
 
-// S3 is a SeaweedFS server on loopback that demands credentials.
+// S3 is a server on loopback that demands credentials.
 type S3 = locals3.Server
 
-// StartS3 starts a server with an empty bucket, until the test ends. That takes some seconds,
+// StartS3 starts SeaweedFS with an empty bucket, until the test ends. That takes some seconds,
 // so share it among subtests. The test is skipped if scripts/seaweedfs.sh cannot install it.
 func StartS3(t testing.TB) *S3 {
 	t.Helper()
-	server, err := locals3.Start(t.Context(), findWeed(t), t.TempDir())
+	server, err := locals3.Start(t.Context(), findProgram(t, "seaweedfs.sh"), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,18 +34,29 @@ func StartS3(t testing.TB) *S3 {
 	return server
 }
 
-func findWeed(t testing.TB) string {
+// StartRclone is StartS3 for the server of rclone, which does not know ReaderKeyID.
+func StartRclone(t testing.TB) *S3 {
+	t.Helper()
+	server, err := locals3.StartRclone(t.Context(), findProgram(t, "rclone.sh"), t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(server.Process.Kill)
+	return server
+}
+
+func findProgram(t testing.TB, script string) string {
 	t.Helper()
 	root, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "github.com/onced/onced").Output()
 	if err != nil {
 		t.Fatalf("cannot find the repository: %v", err)
 	}
-	path, err := exec.Command(filepath.Join(strings.TrimSpace(string(root)), "scripts", "seaweedfs.sh")).Output()
+	path, err := exec.Command(filepath.Join(strings.TrimSpace(string(root)), "scripts", script)).Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		if exit.ExitCode() == 3 {
 			nodetest.Missing(t, "an S3 server: "+string(exit.Stderr))
 		}
-		t.Fatalf("scripts/seaweedfs.sh: %v\n%s", err, exit.Stderr)
+		t.Fatalf("scripts/%s: %v\n%s", script, err, exit.Stderr)
 	}
 	if err != nil {
 		t.Fatal(err)
