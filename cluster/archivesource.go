@@ -40,9 +40,10 @@ func (a *archiver) start() {
 		return
 	}
 	a.node.task(a.writer.Run)
+	a.node.task(a.node.keepRuns)
 	a.node.task(func(ctx context.Context) {
 		for !beat(ctx, time.Second) {
-			a.node.SetWarnings("archive", slices.Concat(a.writer.Warnings(), a.lookWarnings())...)
+			a.node.SetWarnings("archive", slices.Concat(a.writer.Warnings(), a.lookWarnings(), a.rivalWarnings())...)
 		}
 	})
 }

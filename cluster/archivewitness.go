@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -51,6 +52,7 @@ func (a *archiver) firstLook(ctx context.Context) {
 	n := a.node
 	self := n.id.get()
 	if !self.Initialised || self.ClusterID == "" {
+		n.note(func(id *identity) { id.Unchecked = with(id.Unchecked, archivePlace, allSeen) })
 		return
 	}
 	bookmark := a.writer.Bookmark(self.owner())
@@ -82,11 +84,22 @@ func (a *archiver) keepLooking() {
 	if a == nil {
 		return
 	}
+	n := a.node
+	a.repeat(lookEvery, func() bool { return a.evidence().Unread || n.mayHaveMissed() }, func(ctx context.Context) {
+		if a.lookAndHeed(ctx) == nil && a.lookAtFamily(ctx) == nil && n.raft.Load() != nil { // lookWarnings reports a failure
+			_ = a.announce(ctx) // the next object tries again, and reports it
+		}
+	})
+	a.repeat(rivalsEvery, func() bool { return false }, a.lookForRivals)
+}
+
+// repeat calls look after pauses that grow to longest, and at each lookSoon while it is urgent.
+func (a *archiver) repeat(longest time.Duration, urgent func() bool, look func(context.Context)) {
 	a.node.task(func(ctx context.Context) {
 		began := time.Now()
 		for last := began; !beat(ctx, lookSoon) && !a.node.isHalted(); {
-			if a.evidence().Unread || time.Since(last) >= min(time.Since(began)/10, lookEvery) {
-				_ = a.lookAndHeed(ctx) // lookWarnings reports a failure
+			if urgent() || time.Since(last) >= min(time.Since(began)/10, longest) {
+				look(ctx)
 				last = time.Now()
 			}
 		}
@@ -175,6 +188,9 @@ func (a *archiver) admit(ctx context.Context, name archive.Name) error {
 			return err
 		}
 	}
+	if err := a.admitInFamily(ctx); err != nil {
+		return err
+	}
 	starts := a.node.id.get().EmptyStarts
 	if slices.Equal(starts, starts.Writing(name.Last, name.Time)) {
 		return nil
@@ -185,11 +201,11 @@ func (a *archiver) admit(ctx context.Context, name archive.Name) error {
 // lookWarnings returns what an operator must know about the looks. It waits for nothing.
 func (a *archiver) lookWarnings() []idem.Warning {
 	place := a.node.cfg.Archive.Target
-	if err := a.looks.failure.get(); err != nil && a.node.decide(false).Unverified {
+	if err := cmp.Or(a.looks.failure.get(), a.node.family.failure.get()); err != nil && a.node.decide(false).Unverified {
 		return []idem.Warning{{
 			Kind: "archive_unread", Summary: "old data would go unnoticed",
 			Detail: "the node has started without reading the archive, so it does not know whether its data is current: " + err.Error(),
-			Remedy: fmt.Sprintf("make %s readable; the node asks each second. If its data may have been put back from a snapshot, stop it now", place),
+			Remedy: fmt.Sprintf("make %s readable; the node asks each second. If its data was put back from a snapshot, or its cluster was restored elsewhere, stop it now", place),
 		}}
 	}
 	if a.looks.emptied.Load() && a.writer.Status().Index == 0 {

@@ -73,6 +73,8 @@ type Config struct {
 	TrustedIndex uint64
 	// WitnessDisposable says that the witnesses do not outlive a restart, so a missing one means nothing.
 	WitnessDisposable bool
+	// IgnoredSuccessors are clusters in the archive that have not replaced this one, whatever it shows.
+	IgnoredSuccessors []string
 
 	// Archive says where this node keeps a continuous copy of its state; nil: nowhere. It needs DataDir.
 	Archive *archive.Settings

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/onced/onced/cluster/storage"
@@ -21,7 +22,7 @@ func (n *Node) decide(vouched bool) history.Decision {
 	self := n.id.get()
 	e := history.Evidence{
 		NodeID: self.NodeID, Index: self.Progress, Running: n.raft.Load() != nil, OthersAreMajority: self.othersAreMajority(),
-		Remembered: history.Loss(self.OldCopy), Archive: n.archiver.evidence(), Vouched: vouched,
+		Remembered: history.Loss(self.OldCopy), Archive: n.archiver.evidence(), Family: n.family.evidence.get(), Vouched: vouched,
 		Disposable: n.cfg.WitnessDisposable, TrustedIndex: n.cfg.TrustedIndex,
 		// The file in the data directory goes back with the data, so it can object, but clears nothing.
 		Witnesses: []history.Witness{{State: history.New, Loss: n.witness.loss}},
@@ -46,14 +47,21 @@ func (id identity) othersAreMajority() bool {
 	return others > voters/2
 }
 
-// refusal returns the error of a decision to refuse, or else nil. It makes every later start refuse
-// the data too, because the source may be away then.
+// refusal returns the error of a decision to refuse, or else nil. It stores what later starts must remember.
 func (n *Node) refusal(d history.Decision) error {
 	if d.Action != history.Refuse {
 		return nil
 	}
 	var why error = &OldCopyError{n.cfg.NodeID, d.Loss.Had, d.Loss.Has}
-	if err := n.id.update(func(id *identity) { id.OldCopy = oldCopy(d.Loss) }); err != nil {
+	remember := func(id *identity) { id.OldCopy = oldCopy(d.Loss) }
+	if len(d.Successors) > 0 {
+		why = errors.New(d.Reason + ". " + d.Remedy)
+		remember = func(id *identity) { id.Successors = d.Successors }
+	}
+	if !d.Remember {
+		return storage.Refusef("%w", why)
+	}
+	if err := n.id.update(remember); err != nil {
 		why = fmt.Errorf("%w. Its next start may not remember this: %w", why, err)
 	}
 	return storage.Refusef("%w", why)
@@ -63,9 +71,13 @@ func (n *Node) refusal(d history.Decision) error {
 // It returns the refusal.
 func (n *Node) haltIfRefused(source string) error {
 	err := n.refusal(n.decide(false))
-	if err != nil {
-		why := fmt.Errorf("%s could be read only now, and shows that %w. Start the node again: it then says what to do", source, err)
-		n.fsm.stop(&HaltError{ExitCode: ExitRefused, Err: why})
+	if err == nil {
+		return nil
 	}
+	why := err
+	if _, old := errors.AsType[*OldCopyError](err); old {
+		why = fmt.Errorf("%s could be read only now, and shows that %w. Start the node again: it then says what to do", source, err)
+	}
+	n.fsm.stop(&HaltError{ExitCode: ExitRefused, Err: why})
 	return err
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/google/renameio/v2"
 
 	"github.com/onced/onced/cluster/storage"
+	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/internal/history"
 )
@@ -71,6 +72,13 @@ type identity struct {
 	// Witnesses has a note for each witnessPlace that the node has written.
 	Witnesses   map[string]history.WitnessNote `json:"witnesses,omitempty"`
 	EmptyStarts history.EmptyStarts            `json:"emptyStarts,omitempty"`
+	// Origin is zero in a cluster that was founded, or restored by version 0.4.0 or older.
+	Origin origin       `json:"origin,omitzero"`
+	Runs   history.Runs `json:"runs,omitzero"`
+	// LogAhead is how far log time is ahead of the clock, as after --not-before.
+	LogAhead fsm.Time `json:"logAheadUs,omitzero"`
+	// Successors were found in the archive. Unlike Successor, they can be overruled.
+	Successors []history.Birth `json:"successors,omitempty"`
 
 	// The fields below are not in the file.
 	Knows    uint32   `json:"-"` // the highest feature level of this version
@@ -142,7 +150,8 @@ type identityStore struct {
 	progress func() uint64 // returns identity.Progress; nil: 0
 	witness  *witness      // identity.Witness
 
-	identityMu sync.Mutex // guards current, and the order of writes
+	writing    sync.Mutex // orders the updates; get does not wait for their disk
+	identityMu sync.Mutex // guards current
 	current    identity
 }
 
@@ -230,8 +239,8 @@ func (s *identityStore) get() identity {
 // update changes the identity, durably before it returns. After an error nothing
 // has changed. If f changes nothing, nothing is written.
 func (s *identityStore) update(f func(*identity)) error {
-	s.identityMu.Lock()
-	defer s.identityMu.Unlock()
+	s.writing.Lock()
+	defer s.writing.Unlock()
 	next := s.current.clone()
 	f(&next)
 	if reflect.DeepEqual(next.clone(), s.current.clone()) {
@@ -242,6 +251,8 @@ func (s *identityStore) update(f func(*identity)) error {
 			return fmt.Errorf("cluster: %s cannot be written: %w", s.path, err)
 		}
 	}
+	s.identityMu.Lock()
+	defer s.identityMu.Unlock()
 	s.current = next.clone()
 	return nil
 }

@@ -37,6 +37,8 @@ type Node struct {
 	peers     *peerMonitor
 	count     *replayCounter
 	witness   *witness
+	runs      runLog
+	family    familyLooks
 	archiver  *archiver                 // nil without Config.Archive
 	raft      atomic.Pointer[raft.Raft] // nil until the node has joined the others
 
@@ -170,7 +172,11 @@ func (n *Node) open(ctx context.Context) (err error) {
 	if err := n.refusal(decision); err != nil {
 		return err
 	}
+	n.openRuns()
 	n.greeter = &greeter{cfg: n.cfg, id: n.id}
+	if n.archiver != nil {
+		n.greeter.runs = &n.runs
+	}
 	unchecked := n.id.get().Initialised && decision.Action == history.Wait
 	n.greeter.waits.Store(unchecked)
 	n.net = transport.Open(n.cfg.port(), portOwner{n.greeter, n}, n.log, hlog)
@@ -183,6 +189,9 @@ func (n *Node) open(ctx context.Context) (err error) {
 	defer cancel()
 	if n.id.get().Initialised {
 		if err := n.askWitnesses(round); err != nil {
+			return err
+		}
+		if err := n.checkFamily(ctx); err != nil {
 			return err
 		}
 		n.keepPlaces()

@@ -31,6 +31,8 @@ type Outline struct {
 
 	Continues time.Time // log time of the new cluster
 	Ended     int64     // records whose retention ends between Time and Continues
+
+	forked time.Time // see Reseed.Forked
 }
 
 // Approver can refuse a Reseed before anything is changed.
@@ -58,10 +60,15 @@ func (r Reseed) approve(m *fsm.Machine, o *Outline) error {
 	for _, k := range m.EncryptionKeys(fsm.TimeOf(o.Continues)) {
 		o.NeededKeys = append(o.NeededKeys, encryption.ID(k.ID))
 	}
-	if r.Approver == nil {
-		return nil
+	if r.Approver != nil {
+		if err := r.Approver.Approve(*o); err != nil {
+			return err
+		}
 	}
-	return r.Approver.Approve(*o)
+	if r.Forked != nil {
+		o.forked = r.Forked(*o)
+	}
+	return nil
 }
 
 // RecordVisitor is called for every record of a rehearsal. ended means that its retention

@@ -17,6 +17,7 @@ type greeter struct {
 	cfg      Config
 	id       *identityStore
 	mustHalt atomic.Pointer[func(why string)] // nil until the node joins the others, or waits to
+	runs     *runLog                          // nil without an archive
 	waits    atomic.Bool                      // for its witness
 }
 
@@ -37,6 +38,9 @@ func (g *greeter) Answer(kind byte, hello *peerpb.Hello) *peerpb.HelloReply {
 	}
 	if reply.Refused == "" && kind == transport.ConnRaft && g.waits.Load() {
 		reply.Refused = self.NodeID + " waits for its witness"
+	}
+	if reply.Refused == "" && g.runs != nil {
+		reply.Runs = runsPB(g.runs.get())
 	}
 	return reply
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/internal/history"
 )
 
 // Reseed makes a new cluster of one node, from a backup, from an archive, or from a disk
@@ -37,6 +38,9 @@ type Reseed struct {
 	Rand    io.Reader
 
 	Approver Approver // may be nil
+	// Forked returns the time from which other clusters have decided what the data lacks, or zero. It
+	// is called after the Approver, and may be nil.
+	Forked func(Outline) time.Time
 }
 
 // NewCluster describes the result of a Reseed.
@@ -49,7 +53,7 @@ type NewCluster struct {
 	// StateHash is the one that the former cluster had at Index.
 	StateHash uint64
 	Held      []string // the held namespaces; none with NoHold
-	// UnknownAfter is Time, or earlier if a namespace was still held from an earlier restore.
+	// UnknownAfter is Time, or earlier after a fork, or if a namespace was still held from an earlier restore.
 	UnknownAfter time.Time
 
 	DiffersAt uint64 // see Survivor
@@ -253,7 +257,7 @@ func (r Reseed) catchUp(draft string, then func(*fsm.Machine) error) (left Survi
 // seed creates the data of a new cluster of o.Self in draft, with the state that load
 // returns.
 func (r Reseed) seed(draft string, o Outline, load func(*storage.Store) (*fsm.Machine, error)) (made NewCluster, err error) {
-	self := o.Self
+	self, began := o.Self, time.Now()
 	made = NewCluster{ID: randomHex(r.Rand, 16), NodeID: self.ID}
 	id := identity{
 		ClusterID: made.ID, NodeID: self.ID, Instance: randomHex(r.Rand, 16), Initialised: true, Members: []Member{self},
@@ -270,11 +274,17 @@ func (r Reseed) seed(draft string, o Outline, load func(*storage.Store) (*fsm.Ma
 		}
 		made.Former, made.Index, made.Time = m.ClusterID(), m.Index(), m.Now().Std()
 		made.StateHash = m.StateHash()
+		id.Origin.Fork = history.Fork{Index: m.Index(), Time: m.Now(), Made: fsm.TimeOf(began)}
 		m.SkipGenerations(fsm.TimeOf(time.Now())) // not r.Now, which may be far ahead
 		m.FenceRestore(fsm.TimeOf(r.Now), made.ID, r.NoHold == "")
 		id.RestoredFrom, id.FormerMembers = m.RestoredFrom(), o.Members
 		id.rise(m.Level(), r.Version)
+		id.LogAhead = max(0, m.Now()-fsm.TimeOf(time.Now()))
 		made.UnknownAfter = made.Time
+		if !o.forked.IsZero() && o.forked.Before(made.Time) {
+			made.UnknownAfter = o.forked
+			m.HoldFrom(o.forked)
+		}
 		if r.NoHold == "" {
 			for _, ns := range m.HeldNamespaces() {
 				made.Held = append(made.Held, ns.Name)

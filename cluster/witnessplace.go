@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/go-json-experiment/json"
-	"github.com/google/renameio/v2"
 
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/idem"
@@ -219,11 +218,12 @@ func (n *Node) savePlace(ctx context.Context, p *witnessPlace, write bool) error
 		return err
 	}
 	p.notedAt = time.Now()
-	return n.id.update(func(id *identity) {
+	_ = n.id.update(func(id *identity) { // on a full disk, the earlier index stays
 		note := id.Witnesses[p.name]
 		note.Index = own.Index
 		id.Witnesses[p.name] = note
 	})
+	return nil
 }
 
 // adoptPlace makes the file that is there the node's witness, or creates one. The file comes before
@@ -266,15 +266,31 @@ func (p *witnessPlace) write(ctx context.Context, entries map[string]placeEntry,
 	if err != nil {
 		return err
 	}
-	dir := filepath.Dir(p.path)
-	return p.guard.Do(ctx, p.path, func() error {
+	// A call that hangs on a former mount may go on much later. So it has a file of its own, and renames nothing.
+	dir, temporary := filepath.Dir(p.path), p.path+"."+rand.Text()+".new"
+	err = p.guard.Do(ctx, p.path, func() error {
 		if p.name == backupPlace {
 			if err := os.MkdirAll(dir, 0o700); err != nil {
 				return err
 			}
 		}
-		// The temporary file has a name of its own, because an earlier call may still hang on a former mount.
-		if err := renameio.WriteFile(p.path, text, 0o600, renameio.WithTempDir(dir)); err != nil {
+		f, err := os.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		if err != nil {
+			return err
+		}
+		_, err = f.Write(text)
+		if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+			_ = os.Remove(temporary)
+			return err
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return p.guard.Do(ctx, p.path, func() error {
+		if err := os.Rename(temporary, p.path); err != nil {
+			_ = os.Remove(temporary)
 			return err
 		}
 		if durably {

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/onced/onced/idem"
 )
 
 // The reason of a hold after a restore has the time of the last known decision between these.
@@ -26,6 +28,21 @@ func (ns *Namespace) holdAfterRestore(now Time, known string) {
 	}
 	ns.hold(now, reason)
 	ns.HeldSince = cmp.Or(before.HeldSince, ns.HeldSince)
+}
+
+// HoldFrom makes the holds of a restore name an earlier time, because another cluster has decided
+// since then. Like FenceRestore, which comes first, it is for a state that no node has started on.
+func (m *Machine) HoldFrom(forked time.Time) {
+	m.names.Copy().Scan(func(ns *Namespace) bool {
+		if after, restored := ns.UnknownAfter(); restored && forked.Before(after) {
+			n := *ns
+			_, rest, _ := strings.Cut(n.HoldReason, unknownEnd)
+			n.HoldReason = unknownBegin + idem.Timestamp(forked) + unknownEnd + rest
+			m.putNamespace(&n)
+		}
+		return true
+	})
+	m.save()
 }
 
 // UnknownAfter returns the time of the last known decision, if a restore holds ns.

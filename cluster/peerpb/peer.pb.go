@@ -130,7 +130,7 @@ func (x Refusal_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Refusal_Reason.Descriptor instead.
 func (Refusal_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{15, 0}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{17, 0}
 }
 
 type Member struct {
@@ -387,6 +387,7 @@ type HelloReply struct {
 	Halt          bool   `protobuf:"varint,14,opt,name=halt,proto3" json:"halt,omitempty"`
 	RestoredFrom  string `protobuf:"bytes,20,opt,name=restored_from,json=restoredFrom,proto3" json:"restored_from,omitempty"` // as in Hello
 	Progress      uint64 `protobuf:"varint,21,opt,name=progress,proto3" json:"progress,omitempty"`                            // the last log entry that this node has; 0 up to version 0.2.0
+	Runs          *Runs  `protobuf:"bytes,22,opt,name=runs,proto3" json:"runs,omitempty"`                                     // absent without an archive, and up to version 0.4.0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -533,6 +534,134 @@ func (x *HelloReply) GetProgress() uint64 {
 	return 0
 }
 
+func (x *HelloReply) GetRuns() *Runs {
+	if x != nil {
+		return x.Runs
+	}
+	return nil
+}
+
+// Runs is a history.Runs: when this node's cluster has run, by its wall clock.
+type Runs struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	UntilUs       int64                  `protobuf:"varint,1,opt,name=until_us,json=untilUs,proto3" json:"until_us,omitempty"`
+	Pauses        []*Pause               `protobuf:"bytes,2,rep,name=pauses,proto3" json:"pauses,omitempty"`
+	ArchivedUs    int64                  `protobuf:"varint,3,opt,name=archived_us,json=archivedUs,proto3" json:"archived_us,omitempty"`
+	Outlived      []string               `protobuf:"bytes,4,rep,name=outlived,proto3" json:"outlived,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Runs) Reset() {
+	*x = Runs{}
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Runs) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Runs) ProtoMessage() {}
+
+func (x *Runs) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Runs.ProtoReflect.Descriptor instead.
+func (*Runs) Descriptor() ([]byte, []int) {
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Runs) GetUntilUs() int64 {
+	if x != nil {
+		return x.UntilUs
+	}
+	return 0
+}
+
+func (x *Runs) GetPauses() []*Pause {
+	if x != nil {
+		return x.Pauses
+	}
+	return nil
+}
+
+func (x *Runs) GetArchivedUs() int64 {
+	if x != nil {
+		return x.ArchivedUs
+	}
+	return 0
+}
+
+func (x *Runs) GetOutlived() []string {
+	if x != nil {
+		return x.Outlived
+	}
+	return nil
+}
+
+type Pause struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	FromUs        int64                  `protobuf:"varint,1,opt,name=from_us,json=fromUs,proto3" json:"from_us,omitempty"`
+	ToUs          int64                  `protobuf:"varint,2,opt,name=to_us,json=toUs,proto3" json:"to_us,omitempty"` // 0: it lasts
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Pause) Reset() {
+	*x = Pause{}
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Pause) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Pause) ProtoMessage() {}
+
+func (x *Pause) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Pause.ProtoReflect.Descriptor instead.
+func (*Pause) Descriptor() ([]byte, []int) {
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Pause) GetFromUs() int64 {
+	if x != nil {
+		return x.FromUs
+	}
+	return 0
+}
+
+func (x *Pause) GetToUs() int64 {
+	if x != nil {
+		return x.ToUs
+	}
+	return 0
+}
+
 type Request struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // names the request on its connection
@@ -551,7 +680,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[3]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -563,7 +692,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[3]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -576,7 +705,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{3}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Request) GetId() uint64 {
@@ -704,7 +833,7 @@ type Propose struct {
 
 func (x *Propose) Reset() {
 	*x = Propose{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[4]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -716,7 +845,7 @@ func (x *Propose) String() string {
 func (*Propose) ProtoMessage() {}
 
 func (x *Propose) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[4]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -729,7 +858,7 @@ func (x *Propose) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Propose.ProtoReflect.Descriptor instead.
 func (*Propose) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{4}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Propose) GetCommands() []*fsmpb.Command {
@@ -780,7 +909,7 @@ type Basis struct {
 
 func (x *Basis) Reset() {
 	*x = Basis{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[5]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -792,7 +921,7 @@ func (x *Basis) String() string {
 func (*Basis) ProtoMessage() {}
 
 func (x *Basis) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[5]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -805,7 +934,7 @@ func (x *Basis) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Basis.ProtoReflect.Descriptor instead.
 func (*Basis) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{5}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Basis) GetCommands() uint32 {
@@ -846,7 +975,7 @@ type Fence struct {
 
 func (x *Fence) Reset() {
 	*x = Fence{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[6]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -858,7 +987,7 @@ func (x *Fence) String() string {
 func (*Fence) ProtoMessage() {}
 
 func (x *Fence) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[6]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -871,7 +1000,7 @@ func (x *Fence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fence.ProtoReflect.Descriptor instead.
 func (*Fence) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{6}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Fence) GetBudgetUs() int64 {
@@ -891,7 +1020,7 @@ type Ping struct {
 
 func (x *Ping) Reset() {
 	*x = Ping{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[7]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -903,7 +1032,7 @@ func (x *Ping) String() string {
 func (*Ping) ProtoMessage() {}
 
 func (x *Ping) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[7]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -916,7 +1045,7 @@ func (x *Ping) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ping.ProtoReflect.Descriptor instead.
 func (*Ping) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{7}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Ping) GetOffersSnapshot() bool {
@@ -937,7 +1066,7 @@ type Join struct {
 
 func (x *Join) Reset() {
 	*x = Join{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[8]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -949,7 +1078,7 @@ func (x *Join) String() string {
 func (*Join) ProtoMessage() {}
 
 func (x *Join) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[8]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -962,7 +1091,7 @@ func (x *Join) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Join.ProtoReflect.Descriptor instead.
 func (*Join) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{8}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Join) GetNode() *fsmpb.Node {
@@ -993,7 +1122,7 @@ type Joined struct {
 
 func (x *Joined) Reset() {
 	*x = Joined{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[9]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1005,7 +1134,7 @@ func (x *Joined) String() string {
 func (*Joined) ProtoMessage() {}
 
 func (x *Joined) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[9]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1018,7 +1147,7 @@ func (x *Joined) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Joined.ProtoReflect.Descriptor instead.
 func (*Joined) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{9}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Joined) GetRefused() string {
@@ -1067,7 +1196,7 @@ type Lead struct {
 
 func (x *Lead) Reset() {
 	*x = Lead{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[10]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1079,7 +1208,7 @@ func (x *Lead) String() string {
 func (*Lead) ProtoMessage() {}
 
 func (x *Lead) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[10]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1092,7 +1221,7 @@ func (x *Lead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lead.ProtoReflect.Descriptor instead.
 func (*Lead) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{10}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Lead) GetTo() string {
@@ -1120,7 +1249,7 @@ type Accuse struct {
 
 func (x *Accuse) Reset() {
 	*x = Accuse{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[11]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1132,7 +1261,7 @@ func (x *Accuse) String() string {
 func (*Accuse) ProtoMessage() {}
 
 func (x *Accuse) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[11]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1145,7 +1274,7 @@ func (x *Accuse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Accuse.ProtoReflect.Descriptor instead.
 func (*Accuse) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{11}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Accuse) GetLeader() string {
@@ -1173,7 +1302,7 @@ type Verdict struct {
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[12]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1185,7 +1314,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[12]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1198,7 +1327,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{12}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Verdict) GetComplains() bool {
@@ -1233,7 +1362,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[13]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1245,7 +1374,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[13]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1258,7 +1387,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{13}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Response) GetId() uint64 {
@@ -1385,7 +1514,7 @@ type Decision struct {
 
 func (x *Decision) Reset() {
 	*x = Decision{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[14]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1397,7 +1526,7 @@ func (x *Decision) String() string {
 func (*Decision) ProtoMessage() {}
 
 func (x *Decision) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[14]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1410,7 +1539,7 @@ func (x *Decision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Decision.ProtoReflect.Descriptor instead.
 func (*Decision) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{14}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Decision) GetIndex() uint64 {
@@ -1466,7 +1595,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[15]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1478,7 +1607,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[15]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1491,7 +1620,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{15}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Refusal) GetReason() Refusal_Reason {
@@ -1524,7 +1653,7 @@ type Unknown struct {
 
 func (x *Unknown) Reset() {
 	*x = Unknown{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[16]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1536,7 +1665,7 @@ func (x *Unknown) String() string {
 func (*Unknown) ProtoMessage() {}
 
 func (x *Unknown) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[16]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1549,7 +1678,7 @@ func (x *Unknown) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unknown.ProtoReflect.Descriptor instead.
 func (*Unknown) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{16}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Unknown) GetDetail() string {
@@ -1591,7 +1720,7 @@ type Pong struct {
 
 func (x *Pong) Reset() {
 	*x = Pong{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[17]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1603,7 +1732,7 @@ func (x *Pong) String() string {
 func (*Pong) ProtoMessage() {}
 
 func (x *Pong) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[17]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1616,7 +1745,7 @@ func (x *Pong) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pong.ProtoReflect.Descriptor instead.
 func (*Pong) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{17}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Pong) GetNodeId() string {
@@ -1786,7 +1915,7 @@ type Archive struct {
 
 func (x *Archive) Reset() {
 	*x = Archive{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[18]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1798,7 +1927,7 @@ func (x *Archive) String() string {
 func (*Archive) ProtoMessage() {}
 
 func (x *Archive) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[18]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1811,7 +1940,7 @@ func (x *Archive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Archive.ProtoReflect.Descriptor instead.
 func (*Archive) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{18}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Archive) GetIndex() uint64 {
@@ -1855,7 +1984,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[19]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1867,7 +1996,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_peerpb_peer_proto_msgTypes[19]
+	mi := &file_cluster_peerpb_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1880,7 +2009,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{19}
+	return file_cluster_peerpb_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Warning) GetKind() string {
@@ -1938,7 +2067,7 @@ const file_cluster_peerpb_peer_proto_rawDesc = "" +
 	"\vknown_index\x18\r \x01(\x04R\n" +
 	"knownIndex\x12#\n" +
 	"\rrestored_from\x18\x14 \x01(\tR\frestoredFrom\x12#\n" +
-	"\rhighest_level\x18\x1e \x01(\rR\fhighestLevel\"\xe1\x03\n" +
+	"\rhighest_level\x18\x1e \x01(\rR\fhighestLevel\"\x8a\x04\n" +
 	"\n" +
 	"HelloReply\x12\x18\n" +
 	"\arefused\x18\x01 \x01(\tR\arefused\x12\x1d\n" +
@@ -1959,7 +2088,17 @@ const file_cluster_peerpb_peer_proto_rawDesc = "" +
 	"knownIndex\x12\x12\n" +
 	"\x04halt\x18\x0e \x01(\bR\x04halt\x12#\n" +
 	"\rrestored_from\x18\x14 \x01(\tR\frestoredFrom\x12\x1a\n" +
-	"\bprogress\x18\x15 \x01(\x04R\bprogress\"\xb5\x02\n" +
+	"\bprogress\x18\x15 \x01(\x04R\bprogress\x12'\n" +
+	"\x04runs\x18\x16 \x01(\v2\x13.onced.peer.v1.RunsR\x04runs\"\x8c\x01\n" +
+	"\x04Runs\x12\x19\n" +
+	"\buntil_us\x18\x01 \x01(\x03R\auntilUs\x12,\n" +
+	"\x06pauses\x18\x02 \x03(\v2\x14.onced.peer.v1.PauseR\x06pauses\x12\x1f\n" +
+	"\varchived_us\x18\x03 \x01(\x03R\n" +
+	"archivedUs\x12\x1a\n" +
+	"\boutlived\x18\x04 \x03(\tR\boutlived\"5\n" +
+	"\x05Pause\x12\x17\n" +
+	"\afrom_us\x18\x01 \x01(\x03R\x06fromUs\x12\x13\n" +
+	"\x05to_us\x18\x02 \x01(\x03R\x04toUs\"\xb5\x02\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x122\n" +
 	"\apropose\x18\x02 \x01(\v2\x16.onced.peer.v1.ProposeH\x00R\apropose\x12,\n" +
@@ -2095,64 +2234,68 @@ func file_cluster_peerpb_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_peerpb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_cluster_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_cluster_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_cluster_peerpb_peer_proto_goTypes = []any{
 	(Room)(0),             // 0: onced.peer.v1.Room
 	(Refusal_Reason)(0),   // 1: onced.peer.v1.Refusal.Reason
 	(*Member)(nil),        // 2: onced.peer.v1.Member
 	(*Hello)(nil),         // 3: onced.peer.v1.Hello
 	(*HelloReply)(nil),    // 4: onced.peer.v1.HelloReply
-	(*Request)(nil),       // 5: onced.peer.v1.Request
-	(*Propose)(nil),       // 6: onced.peer.v1.Propose
-	(*Basis)(nil),         // 7: onced.peer.v1.Basis
-	(*Fence)(nil),         // 8: onced.peer.v1.Fence
-	(*Ping)(nil),          // 9: onced.peer.v1.Ping
-	(*Join)(nil),          // 10: onced.peer.v1.Join
-	(*Joined)(nil),        // 11: onced.peer.v1.Joined
-	(*Lead)(nil),          // 12: onced.peer.v1.Lead
-	(*Accuse)(nil),        // 13: onced.peer.v1.Accuse
-	(*Verdict)(nil),       // 14: onced.peer.v1.Verdict
-	(*Response)(nil),      // 15: onced.peer.v1.Response
-	(*Decision)(nil),      // 16: onced.peer.v1.Decision
-	(*Refusal)(nil),       // 17: onced.peer.v1.Refusal
-	(*Unknown)(nil),       // 18: onced.peer.v1.Unknown
-	(*Pong)(nil),          // 19: onced.peer.v1.Pong
-	(*Archive)(nil),       // 20: onced.peer.v1.Archive
-	(*Warning)(nil),       // 21: onced.peer.v1.Warning
-	(*fsmpb.Command)(nil), // 22: onced.fsm.v1.Command
-	(*fsmpb.Node)(nil),    // 23: onced.fsm.v1.Node
-	(*fsmpb.Result)(nil),  // 24: onced.fsm.v1.Result
+	(*Runs)(nil),          // 5: onced.peer.v1.Runs
+	(*Pause)(nil),         // 6: onced.peer.v1.Pause
+	(*Request)(nil),       // 7: onced.peer.v1.Request
+	(*Propose)(nil),       // 8: onced.peer.v1.Propose
+	(*Basis)(nil),         // 9: onced.peer.v1.Basis
+	(*Fence)(nil),         // 10: onced.peer.v1.Fence
+	(*Ping)(nil),          // 11: onced.peer.v1.Ping
+	(*Join)(nil),          // 12: onced.peer.v1.Join
+	(*Joined)(nil),        // 13: onced.peer.v1.Joined
+	(*Lead)(nil),          // 14: onced.peer.v1.Lead
+	(*Accuse)(nil),        // 15: onced.peer.v1.Accuse
+	(*Verdict)(nil),       // 16: onced.peer.v1.Verdict
+	(*Response)(nil),      // 17: onced.peer.v1.Response
+	(*Decision)(nil),      // 18: onced.peer.v1.Decision
+	(*Refusal)(nil),       // 19: onced.peer.v1.Refusal
+	(*Unknown)(nil),       // 20: onced.peer.v1.Unknown
+	(*Pong)(nil),          // 21: onced.peer.v1.Pong
+	(*Archive)(nil),       // 22: onced.peer.v1.Archive
+	(*Warning)(nil),       // 23: onced.peer.v1.Warning
+	(*fsmpb.Command)(nil), // 24: onced.fsm.v1.Command
+	(*fsmpb.Node)(nil),    // 25: onced.fsm.v1.Node
+	(*fsmpb.Result)(nil),  // 26: onced.fsm.v1.Result
 }
 var file_cluster_peerpb_peer_proto_depIdxs = []int32{
 	2,  // 0: onced.peer.v1.Hello.members:type_name -> onced.peer.v1.Member
 	2,  // 1: onced.peer.v1.HelloReply.members:type_name -> onced.peer.v1.Member
-	6,  // 2: onced.peer.v1.Request.propose:type_name -> onced.peer.v1.Propose
-	8,  // 3: onced.peer.v1.Request.fence:type_name -> onced.peer.v1.Fence
-	9,  // 4: onced.peer.v1.Request.ping:type_name -> onced.peer.v1.Ping
-	10, // 5: onced.peer.v1.Request.join:type_name -> onced.peer.v1.Join
-	12, // 6: onced.peer.v1.Request.lead:type_name -> onced.peer.v1.Lead
-	13, // 7: onced.peer.v1.Request.accuse:type_name -> onced.peer.v1.Accuse
-	22, // 8: onced.peer.v1.Propose.commands:type_name -> onced.fsm.v1.Command
-	7,  // 9: onced.peer.v1.Propose.bases:type_name -> onced.peer.v1.Basis
-	23, // 10: onced.peer.v1.Join.node:type_name -> onced.fsm.v1.Node
-	2,  // 11: onced.peer.v1.Joined.members:type_name -> onced.peer.v1.Member
-	7,  // 12: onced.peer.v1.Lead.basis:type_name -> onced.peer.v1.Basis
-	16, // 13: onced.peer.v1.Response.decision:type_name -> onced.peer.v1.Decision
-	17, // 14: onced.peer.v1.Response.refusal:type_name -> onced.peer.v1.Refusal
-	18, // 15: onced.peer.v1.Response.unknown:type_name -> onced.peer.v1.Unknown
-	19, // 16: onced.peer.v1.Response.pong:type_name -> onced.peer.v1.Pong
-	11, // 17: onced.peer.v1.Response.joined:type_name -> onced.peer.v1.Joined
-	14, // 18: onced.peer.v1.Response.verdict:type_name -> onced.peer.v1.Verdict
-	24, // 19: onced.peer.v1.Decision.results:type_name -> onced.fsm.v1.Result
-	1,  // 20: onced.peer.v1.Refusal.reason:type_name -> onced.peer.v1.Refusal.Reason
-	0,  // 21: onced.peer.v1.Pong.room:type_name -> onced.peer.v1.Room
-	21, // 22: onced.peer.v1.Pong.warnings:type_name -> onced.peer.v1.Warning
-	20, // 23: onced.peer.v1.Pong.archive:type_name -> onced.peer.v1.Archive
-	24, // [24:24] is the sub-list for method output_type
-	24, // [24:24] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	5,  // 2: onced.peer.v1.HelloReply.runs:type_name -> onced.peer.v1.Runs
+	6,  // 3: onced.peer.v1.Runs.pauses:type_name -> onced.peer.v1.Pause
+	8,  // 4: onced.peer.v1.Request.propose:type_name -> onced.peer.v1.Propose
+	10, // 5: onced.peer.v1.Request.fence:type_name -> onced.peer.v1.Fence
+	11, // 6: onced.peer.v1.Request.ping:type_name -> onced.peer.v1.Ping
+	12, // 7: onced.peer.v1.Request.join:type_name -> onced.peer.v1.Join
+	14, // 8: onced.peer.v1.Request.lead:type_name -> onced.peer.v1.Lead
+	15, // 9: onced.peer.v1.Request.accuse:type_name -> onced.peer.v1.Accuse
+	24, // 10: onced.peer.v1.Propose.commands:type_name -> onced.fsm.v1.Command
+	9,  // 11: onced.peer.v1.Propose.bases:type_name -> onced.peer.v1.Basis
+	25, // 12: onced.peer.v1.Join.node:type_name -> onced.fsm.v1.Node
+	2,  // 13: onced.peer.v1.Joined.members:type_name -> onced.peer.v1.Member
+	9,  // 14: onced.peer.v1.Lead.basis:type_name -> onced.peer.v1.Basis
+	18, // 15: onced.peer.v1.Response.decision:type_name -> onced.peer.v1.Decision
+	19, // 16: onced.peer.v1.Response.refusal:type_name -> onced.peer.v1.Refusal
+	20, // 17: onced.peer.v1.Response.unknown:type_name -> onced.peer.v1.Unknown
+	21, // 18: onced.peer.v1.Response.pong:type_name -> onced.peer.v1.Pong
+	13, // 19: onced.peer.v1.Response.joined:type_name -> onced.peer.v1.Joined
+	16, // 20: onced.peer.v1.Response.verdict:type_name -> onced.peer.v1.Verdict
+	26, // 21: onced.peer.v1.Decision.results:type_name -> onced.fsm.v1.Result
+	1,  // 22: onced.peer.v1.Refusal.reason:type_name -> onced.peer.v1.Refusal.Reason
+	0,  // 23: onced.peer.v1.Pong.room:type_name -> onced.peer.v1.Room
+	23, // 24: onced.peer.v1.Pong.warnings:type_name -> onced.peer.v1.Warning
+	22, // 25: onced.peer.v1.Pong.archive:type_name -> onced.peer.v1.Archive
+	26, // [26:26] is the sub-list for method output_type
+	26, // [26:26] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_cluster_peerpb_peer_proto_init() }
@@ -2160,7 +2303,7 @@ func file_cluster_peerpb_peer_proto_init() {
 	if File_cluster_peerpb_peer_proto != nil {
 		return
 	}
-	file_cluster_peerpb_peer_proto_msgTypes[3].OneofWrappers = []any{
+	file_cluster_peerpb_peer_proto_msgTypes[5].OneofWrappers = []any{
 		(*Request_Propose)(nil),
 		(*Request_Fence)(nil),
 		(*Request_Ping)(nil),
@@ -2168,7 +2311,7 @@ func file_cluster_peerpb_peer_proto_init() {
 		(*Request_Lead)(nil),
 		(*Request_Accuse)(nil),
 	}
-	file_cluster_peerpb_peer_proto_msgTypes[13].OneofWrappers = []any{
+	file_cluster_peerpb_peer_proto_msgTypes[15].OneofWrappers = []any{
 		(*Response_Decision)(nil),
 		(*Response_Refusal)(nil),
 		(*Response_Unknown)(nil),
@@ -2182,7 +2325,7 @@ func file_cluster_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_peerpb_peer_proto_rawDesc), len(file_cluster_peerpb_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   20,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -25,6 +25,7 @@ import (
 	"github.com/onced/onced/internal/archive"
 	"github.com/onced/onced/internal/archive/restore"
 	"github.com/onced/onced/internal/archive/target"
+	"github.com/onced/onced/internal/history"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
@@ -192,7 +193,21 @@ func TestRestoreFromAnArchive(t *testing.T) {
 		t.Errorf("the namespace was still held from %s: %+v", report.Time, again)
 	}
 	runCommand(t, nil, "", "backup", "restore", url, "--data-dir", dry, "--cluster-id", former.id).endsWith(t, exitOK, "warning: cluster "+successor.id+" in this archive is newer")
-	runCommand(t, nil, "", "backup", "inspect", url).endsWith(t, exitOK, "rm -r "+url+"/"+former.id+"\n")
+	notRestored(t, url).endsWith(t, exitRefused, "made from "+former.id+" at index", "it has a base")
+
+	wantInspect := func(words string, want bool) {
+		t.Helper()
+		r := runCommand(t, nil, "", "backup", "inspect", url)
+		if strings.Contains(r.stdout, words) != want {
+			t.Errorf("want %q: %t, in\n%s", words, want, r.stdout)
+		}
+	}
+	wantInspect("rm -r", false)
+	for _, path := range slices.Concat(objectsOf(t, url, archive.KindBase), objectsOf(t, url, archive.KindSegment)) {
+		noError(t, os.Chtimes(path, time.Time{}, time.Now().Add(-history.Silence)))
+	}
+	wantInspect("rm -r "+url+"/"+former.id+"\n", true)
+	wantInspect("import first", false)
 }
 
 // objectsOf returns the paths of an archive's objects of one kind, in the order of their names.

@@ -6,11 +6,13 @@ import (
 	"net/url"
 	"path"
 	"strings"
+	"time"
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/archive/restore"
 	"github.com/onced/onced/internal/backup"
 	"github.com/onced/onced/internal/cmdline"
+	"github.com/onced/onced/internal/history"
 )
 
 // archivedCluster is what inspect says about one cluster of an archive.
@@ -26,6 +28,13 @@ type archivedCluster struct {
 	Faults        []string           `json:"faults,omitempty"`
 	Instances     []archivedInstance `json:"instances"`
 	Remove        string             `json:"remove,omitzero"` // the command, if no node writes here any more
+	// ImportFirst comes with Remove: no other cluster has all that this one has decided.
+	ImportFirst bool `json:"importFirst,omitzero"`
+
+	Parent    string `json:"parent,omitzero"`
+	ForkIndex uint64 `json:"forkIndex,omitzero"` // the last entry of the parent that it has
+	ForkTime  string `json:"forkTime,omitzero"`
+	origin    string // the same in words
 
 	ListedAfter uint64 `json:"listedAfter,omitzero"` // gaps, counts and sizes leave out segments before this index
 }
@@ -51,9 +60,16 @@ func (a *app) inspectArchive(ctx context.Context, arg string, out output) error 
 	if err != nil {
 		return unreadArchive(err)
 	}
+	family, err := restore.Family(ctx, from, clusters)
+	if err != nil {
+		return unreadArchive(err)
+	}
 	var all []archivedCluster
-	for _, o := range overviews {
-		all = append(all, describeArchived(from.String(), o))
+	for i, o := range overviews {
+		o.Left = o.Left && time.Since(clusters[i].Written) >= history.Silence
+		c := describeArchived(from.String(), o)
+		c.addFamily(family)
+		all = append(all, c)
 	}
 	if out.json {
 		return a.printJSON(map[string]any{"clusters": all})
@@ -94,6 +110,15 @@ func describeArchived(archiveURL string, o restore.Overview) archivedCluster {
 	return c
 }
 
+func (c *archivedCluster) addFamily(family history.Clusters) {
+	self := family.Get(c.ClusterID)
+	c.ImportFirst = c.Remove != "" && !family.Inherited(self)
+	if len(self.Ancestors) > 0 {
+		c.Parent, c.origin = self.Ancestors[0], restore.Origin(self)
+		c.ForkIndex, c.ForkTime = self.Fork.Index, timeOf(restore.Point{Index: self.Fork.Index, Time: self.Fork.Time})
+	}
+}
+
 func gapPairs(gaps []restore.Gap) (pairs [][2]uint64) {
 	for _, gap := range gaps {
 		pairs = append(pairs, [2]uint64{gap.First, gap.Last})
@@ -121,6 +146,9 @@ func (a *app) printArchived(c archivedCluster) error {
 		fmt.Fprintf(a.stdout, "cluster %s: a restore reaches index %d, log time %s; %s\n", c.ClusterID, c.Index, c.Time, backup.SizeText(c.Bytes))
 		fmt.Fprintf(a.stdout, "The earliest --until is index %d, log time %s.\n", c.EarliestIndex, c.EarliestTime)
 	}
+	if c.origin != "" {
+		fmt.Fprintf(a.stdout, "It was %s.\n", c.origin)
+	}
 	a.printGaps(c.Gaps)
 	if c.ListedAfter > 0 {
 		fmt.Fprintf(a.stdout, "Gaps, counts and sizes leave out the many segments before index %d. onced backup verify checks those too.\n", c.ListedAfter)
@@ -147,9 +175,14 @@ func (a *app) printArchived(c archivedCluster) error {
 			fmt.Fprintf(a.stdout, "\nInstance %s is no longer written, but keep it: a restore needs it.\n", in.Instance)
 		}
 	}
-	if c.Remove != "" {
-		fmt.Fprintf(a.stdout, "\nThe archive has a newer cluster, which may be a drill's. If this one no longer runs, nothing removes it. When you need no restore of it any more:\n  %s\n", c.Remove)
+	if c.Remove == "" {
+		return nil
 	}
+	fmt.Fprintln(a.stdout, "\nThis cluster has written nothing for two hours, and the archive has a newer one, which may be a drill's. An idle cluster writes nothing either.")
+	if c.ImportFirst {
+		fmt.Fprintln(a.stdout, "It may have decisions that the others lack. Unless it was a drill, import first what ran there.")
+	}
+	fmt.Fprintf(a.stdout, "If it no longer runs, nothing removes it. When you need no restore of it any more:\n  %s\n", c.Remove)
 	return nil
 }
 

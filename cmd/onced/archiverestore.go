@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/internal/archive/restore"
@@ -29,11 +30,14 @@ func (a *app) chooseArchived(ctx context.Context, arg string, flags *restoreFlag
 		return nil, err
 	}
 	flags.look.FromArchive = from.String()
-	c, err := restore.Choose(clusters, flags.clusterID)
+	if flags.look.Family, err = restore.Family(ctx, from, clusters); err != nil {
+		return nil, unreadArchive(err)
+	}
+	c, err := restore.Choose(clusters, flags.clusterID, flags.look.Family...)
 	if err != nil {
 		return nil, unchanged(err)
 	}
-	if newest := clusters[0]; newest != c {
+	if newest := clusters[0]; newest != c && !slices.Contains(flags.look.Copies, newest.ID) {
 		fmt.Fprintf(a.stderr, "warning: cluster %s in this archive is newer, up to %v. If it has granted real keys, they are forgotten too\n", newest.ID, newest.End)
 	}
 	if until.Time > c.End.Time {

@@ -38,7 +38,11 @@ func (a *app) verifyArchive(ctx context.Context, arg string, flags *verifyFlags)
 		return err
 	}
 	if flags.clusterID != "" {
-		c, err := restore.Choose(clusters, flags.clusterID)
+		family, err := restore.Family(ctx, from, clusters)
+		if err != nil {
+			return unreadArchive(err)
+		}
+		c, err := restore.Choose(clusters, flags.clusterID, family...)
 		if err != nil {
 			return unreadArchive(err)
 		}

@@ -141,6 +141,7 @@ func (f *reseedFlags) add(cmd *cobra.Command, shown ...string) {
 	cmd.Flags().StringVar(&f.notBefore, "not-before", "", "a TIME later than anything that the former cluster did, such as 2026-12-17T13:00:00Z (default: now)")
 	cmd.Flags().BoolVar(&f.look.FarAhead, "far-ahead", false, "accept a --not-before that is more than a day ahead of the clock")
 	cmd.Flags().BoolVar(&f.look.IgnoreRunning, "ignore-running", false, "continue even if the former cluster, or one restored from it, is still running")
+	cmd.Flags().StringSliceVar(&f.look.Copies, "copy", nil, "`ID` of a cluster in the archive that is a drill or a test copy, so that nothing that it decided must be imported")
 	cmd.Flags().StringVar(&f.noHold, "no-hold", "", "test data only: do not hold namespaces, so keys can run again; give the id of the former cluster")
 }
 
@@ -157,7 +158,7 @@ func (f *reseedFlags) reseed(a *app, cmd *cobra.Command) (c server.Config, r clu
 	a.addSources(&c, cmd, f.config)
 	f.look.Context, f.look.Config, f.look.Clock = cmd.Context(), c, r.Now
 	f.look.Warn = func(s string) { fmt.Fprintln(a.stderr, "warning:", s) }
-	r.NoHold, r.Approver = f.noHold, &f.look
+	r.NoHold, r.Approver, r.Forked = f.noHold, &f.look, f.look.Forked
 	if f.notBefore != "" {
 		at, err := time.Parse(time.RFC3339, f.notBefore)
 		if err != nil {
@@ -214,6 +215,9 @@ func (a *app) nextSteps(cmd *cobra.Command, flags *reseedFlags, made cluster.New
 	}
 	for i, step := range steps {
 		steps[i] = fmt.Sprintf("  %d  %s", i+1, step)
+	}
+	if cmd.Name() == "restore" {
+		steps = slices.Insert(steps, 1, "     if this is a drill:\tadd --archive '' to that, or it counts as the successor of a cluster that is down")
 	}
 	return table(a.stdout, steps...)
 }

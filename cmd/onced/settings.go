@@ -211,6 +211,7 @@ var serverSettings = []setting{
 	{name: "offline", value: "false", isBool: true, usage: "open neither data nor ports, and wait: keeps a container running for onced backup restore or onced recover"},
 	{name: "new-cluster", value: "false", isBool: true, usage: "start empty even if backups or another data directory exist; every key may run again"},
 	{name: "trust-data", usage: "NODE:INDEX,... as printed by nodes that wait for a missing or unreadable witness: they start without it, if their data ends at that index; keys run twice if it is an old copy"},
+	{name: "ignore-successor", usage: "ID,... of restored clusters in the archive, as printed by a node that refuses to start beside them: it starts, and remembers that; keys run twice if they had real callers"},
 	{name: "log-level", value: "info", usage: "log level: debug, info, warn or error"},
 	{name: "log-format", value: "text", usage: "log format: text or json"},
 	{name: "bootstrap-token-hash", usage: "SHA-256 of the first admin's API token, in hexadecimal; ignored once there is an admin. Like TLS, it turns on authentication (onced token)"},

@@ -39,7 +39,7 @@ type EmptyStarts []Start
 // With adds a start.
 func (starts EmptyStarts) With(s Start) EmptyStarts {
 	all := append(slices.Clone(starts), s)
-	return all[max(0, len(all)-keptStarts):]
+	return newest(all, keptStarts)
 }
 
 // Writing returns what the node must have stored before it archives an object, so that it does not

@@ -5,6 +5,9 @@ package history
 import (
 	"fmt"
 	"slices"
+	"strings"
+
+	"github.com/onced/onced/idem"
 )
 
 // Evidence is all that a node knows about its data.
@@ -19,6 +22,7 @@ type Evidence struct {
 	Remembered Loss // what a source has shown earlier
 	Witnesses  []Witness
 	Archive    Archive
+	Family     Family
 	// Vouched means that a leader has committed an entry without this node, and accepts its data.
 	Vouched bool
 
@@ -57,30 +61,40 @@ const (
 	StartOthers              // let a majority run without this node
 	DeclareDisposable
 	TrustData
+	IgnoreSuccessor
 	ReplaceData // join again, restore or recover; the command line says which loses least
 )
 
 // Decision is the result of Decide.
 type Decision struct {
 	Action Action
-	// Reason says why the node waits, or why it serves although a witness is away. It is empty
-	// for a loss, and if nothing is amiss.
+	// Reason says why the node waits or refuses, or why it serves although a witness is away. It is
+	// empty for a loss, and if nothing is amiss.
 	Reason string
 	Remedy string // Ways, in words
 	Ways   []Way  // each of them ends this wait or refusal
-	Loss   Loss   // the cause of a refusal
+	// The cause of a refusal is one of these.
+	Loss       Loss
+	Successors []Birth
+	// Remember means that the node must store the cause, because the next start may not find it. Otherwise
+	// the operator can still put back the files that are lacking.
+	Remember bool
 	// Unverified means that the node serves without having read its archive. It must warn, ask
 	// again, and write nothing there.
 	Unverified bool
 }
 
-// Decide returns what the node must do. Proof of a loss outweighs everything. Without proof, only
+// Decide returns what the node must do. A loss or a successor outweighs everything. Otherwise only
 // a witness can make the node wait, so that an outage of the archive never keeps a cluster down.
 func Decide(e Evidence) Decision {
 	if loss := e.loss(); loss != (Loss{}) {
-		return Decision{Action: Refuse, Loss: loss, Ways: []Way{ReplaceData}}
+		plain := slices.ContainsFunc(e.Witnesses, func(w Witness) bool { return w.State != Missing && w.Loss.Had > e.Index })
+		return Decision{Action: Refuse, Loss: loss, Remember: e.Running || loss.Has < e.Index || !plain, Ways: []Way{ReplaceData}}
 	}
-	d := Decision{Action: Serve, Unverified: e.Archive.Unread}
+	if successors := e.Family.Successors(); len(successors) > 0 {
+		return e.replaced(successors)
+	}
+	d := Decision{Action: Serve, Unverified: e.Archive.Unread || e.Family.Unread}
 	lacking := e.lacking()
 	switch {
 	case e.Running || len(lacking) == 0:
@@ -116,6 +130,23 @@ func (e Evidence) lacking() (lacking []Witness) {
 		}
 	}
 	return lacking
+}
+
+func (e Evidence) replaced(successors []Birth) Decision {
+	d := Decision{Action: Refuse, Successors: successors, Remember: true, Ways: []Way{ReplaceData, IgnoreSuccessor}}
+	ids := slices.Clone(e.Family.Ignored) // the flag replaces the one that is set
+	var names []string
+	for _, b := range successors {
+		ids = append(ids, b.ID)
+		names = append(names, fmt.Sprintf("%s (started at %s)", b.ID, idem.Timestamp(b.Date.Std())))
+	}
+	d.Reason = "the archive has a successor of this cluster: " + strings.Join(names, " and ") + " was restored or recovered while this node was down, and both would run the same keys"
+	d.Remedy = fmt.Sprintf("To have %s in the new cluster: empty its data directory, and add it there with onced node add. ", e.NodeID)
+	if e.OthersAreMajority {
+		d.Remedy += "If the other nodes were running at that time, start them, and then this one again. "
+	}
+	d.Remedy += "If you are sure that the new cluster has never had real callers, as in a drill, start this node with --ignore-successor " + strings.Join(ids, ",")
+	return d
 }
 
 func (e Evidence) wait(lacking []Witness) Decision {

@@ -19,6 +19,18 @@ func vary(all []Evidence, n int, change func(e *Evidence, i int)) (varied []Evid
 	return varied
 }
 
+// The node was down from 10 to 20.
+var paused = Runs{}.Stopped(10).Running(20).Running(30)
+
+// Those of families with a cluster "new" have a successor.
+var families = []Family{
+	{Own: paused, Unread: true},
+	{Own: paused, Births: []Birth{{"unknown", 0}, {"before", 5}, {"after", 25}, {"just now", 35}}},
+	{Own: paused, Births: []Birth{{"drill", 15}}, Peers: []Runs{paused, {Until: 16}}},
+	{Own: paused, Births: []Birth{{"new", 15}}, Peers: []Runs{paused, {}, {Until: 14}, {Archived: 14}}},
+	{Own: paused, Births: []Birth{{"new", 15}, {"drill", 16}, {"newer", 17}}, Ignored: []string{"drill"}},
+}
+
 func allEvidence(nodes int) []Evidence {
 	lost := Loss{Had: 9, Has: 7}
 	witnesses := []Witness{{State: Failing}}
@@ -36,6 +48,7 @@ func allEvidence(nodes int) []Evidence {
 		})
 	}
 	all = vary(all, 3, func(e *Evidence, i int) { e.Archive = []Archive{{}, {Unread: true}, {Loss: lost}}[i] })
+	all = vary(all, len(families), func(e *Evidence, i int) { e.Family = families[i] })
 	all = vary(all, 2, func(e *Evidence, i int) { e.Remembered = []Loss{{}, lost}[i] })
 	all = vary(all, 2, func(e *Evidence, i int) { e.Running = i == 1 })
 	all = vary(all, 2, func(e *Evidence, i int) { e.Disposable = i == 1 })
@@ -67,6 +80,8 @@ func follow(t *testing.T, e Evidence, d Decision, way Way, nodes int) Evidence {
 		e.Disposable = true
 	case TrustData:
 		_, _ = fmt.Sscan(says("--trust-data n1:"), &e.TrustedIndex)
+	case IgnoreSuccessor:
+		e.Family.Ignored = strings.Split(says("--ignore-successor "), ",")
 	case ReplaceData: // a new data directory has no notes, and another instance
 		e = Evidence{NodeID: e.NodeID, Witnesses: []Witness{{State: New}}}
 	}
@@ -83,7 +98,7 @@ func TestEveryCombinationOfEvidence(t *testing.T) {
 			lost := e.Remembered.Had+e.Archive.Loss.Had > 0 || slices.ContainsFunc(e.Witnesses, func(w Witness) bool { return w.Loss.Had > 0 })
 			want := Serve
 			switch {
-			case lost:
+			case lost, len(e.Family.Births) > 0 && e.Family.Births[0].ID == "new":
 				want = Refuse
 			case e.Running, e.Vouched, e.TrustedIndex == 7:
 			case has(Failing):
@@ -92,14 +107,34 @@ func TestEveryCombinationOfEvidence(t *testing.T) {
 				want = Wait
 			}
 			d := Decide(e)
-			if d.Action != want || (len(d.Ways) == 0) != (want == Serve) || want == Serve && d.Unverified != e.Archive.Unread {
+			if d.Action != want || (len(d.Ways) == 0) != (want == Serve) || want == Serve && d.Unverified != (e.Archive.Unread || e.Family.Unread) {
 				t.Fatalf("%d nodes, %+v: %+v, want action %d", nodes, e, d, want)
 			}
 			for _, way := range d.Ways {
-				if after := Decide(follow(t, e, d, way, nodes)); after.Action != Serve {
+				next := follow(t, e, d, way, nodes)
+				after := Decide(next)
+				if way == IgnoreSuccessor && after.Action == Wait { // a second obstacle, with ways of its own
+					after = Decide(follow(t, next, after, TrustData, nodes))
+				}
+				if after.Action != Serve {
 					t.Fatalf("%d nodes, %+v: way %d leads to %+v", nodes, e, way, after)
 				}
 			}
+		}
+	}
+}
+
+func TestALossIsRememberedUnlessTheNextStartMustFindIt(t *testing.T) {
+	t.Parallel()
+	lost := Loss{Had: 9, Has: 7}
+	for name, e := range map[string]Evidence{
+		"":                     {Index: 7, Witnesses: []Witness{{State: Compared, Loss: lost}}},
+		"another file":         {Index: 7, Witnesses: []Witness{{State: Missing, Loss: lost}}},
+		"the archive":          {Index: 7, Archive: Archive{Loss: lost}},
+		"the node has gone on": {Index: 8, Witnesses: []Witness{{State: Compared, Loss: lost}}},
+	} {
+		if d := Decide(e); d.Remember != (name != "") {
+			t.Errorf("%q: %+v", name, d)
 		}
 	}
 }

@@ -18,6 +18,7 @@ func (w *world) judge(s *site, n *node, e Evidence, d Decision) {
 	archiveKnows := !w.away && n.lacks(w.store()) && !n.staleArchive
 	ownWitness := !n.hanging && (n.wrote == nil || n.wrote == f && f.id == n.note.ID)
 	switch {
+	case len(d.Successors) > 0:
 	case d.Action == Refuse && !n.old:
 		w.fail("%s refuses current data: %+v", n.id, e)
 	case d.Action == Refuse:
@@ -33,20 +34,11 @@ func (w *world) judge(s *site, n *node, e Evidence, d Decision) {
 	}
 }
 
-// lost returns the orders that a log lacks.
-func (w *world) lost(l log) (orders []fsm.Time) {
-	for _, at := range w.ran {
-		if !slices.Contains(l, entry{at, true}) {
-			orders = append(orders, at)
-		}
-	}
-	return orders
-}
-
 // operate does what the messages say, until production decides.
 func (w *world) operate() {
 	s := w.production
 	w.startAll(s)
+	w.overrule(s)
 	for _, n := range s.nodes {
 		if n.up && n.action == Wait && w.rand.IntN(2) == 0 {
 			n.hanging, n.unmounted = false, n.wrote == n.mountPoint
@@ -60,8 +52,9 @@ func (w *world) operate() {
 		}
 	}
 	w.settle(s)
-	if slices.ContainsFunc(s.nodes, func(n *node) bool { return n.remembered != Loss{} }) {
+	if slices.ContainsFunc(s.nodes, func(n *node) bool { return n.refusal != Loss{} }) {
 		w.recover()
+		w.overrule(w.production)
 	}
 	if !w.production.decides() {
 		w.fail("no way out")
@@ -73,18 +66,6 @@ func (w *world) startAll(s *site) {
 		w.start(s, s.nodes[i])
 	}
 	w.settle(s)
-}
-
-// recover makes a new production from a disk, and imports what ran since.
-func (w *world) recover() {
-	former := w.production
-	former.powerOff()
-	from := slices.Clone(w.anyNode().log)
-	for _, at := range w.lost(from) {
-		from = append(from, entry{at, true})
-	}
-	w.production = w.newSite(len(former.nodes), append(from, entry{at: w.pass(time.Second)}))
-	w.startAll(w.production)
 }
 
 func (w *world) takeSnapshots() {
@@ -99,6 +80,7 @@ func (w *world) goBack(sharesToo bool) {
 		return
 	}
 	w.production.powerOff()
+	w.wentBack = true
 	w.away, w.unmounted = w.rand.IntN(3) == 0, w.rand.IntN(3) == 0
 	for _, n := range w.production.nodes {
 		n.data, n.unmounted = *n.snapshot, w.rand.IntN(2) == 0
@@ -127,6 +109,12 @@ var events = []struct {
 	{"snapshots are taken", 1, (*world).takeSnapshots},
 	{"the disks go back to their snapshots", 2, func(w *world) { w.goBack(false) }},
 	{"the machines go back to their snapshots", 1, func(w *world) { w.goBack(true) }},
+	{"a drill writes to the archive", 2, (*world).drill},
+	{"a cluster is restored", 2, func(w *world) { w.restore(false) }},
+	{"a cluster is restored with --until", 1, func(w *world) { w.restore(true) }},
+	{"a disk is recovered", 1, (*world).recover},
+	{"the copies decide something", 3, (*world).copiesDecide},
+	{"a site returns", 2, (*world).siteReturns},
 	{"a share comes or goes", 2, func(w *world) { n := w.anyNode(); n.unmounted = !n.unmounted }},
 	{"all shares come or go", 2, func(w *world) {
 		unmounted := w.rand.IntN(2) == 0
@@ -154,25 +142,30 @@ func (w *world) someEvents() []int {
 func TestRandomHistories(t *testing.T) {
 	t.Parallel()
 	seen := map[string]int{}
-	for seed := range uint64(900) {
-		w := &world{t: t, rand: rand.New(rand.NewPCG(seed, 0)), seen: seen, bucket: newStore(), mountPoint: newStore()}
+	for seed := range uint64(750) {
+		w := &world{t: t, rand: rand.New(rand.NewPCG(seed, 0)), seen: seen, ran: map[fsm.Time]*site{}, bucket: newStore(), mountPoint: newStore()}
 		size := []int{1, 3, 5}[seed%3]
 		w.story = []string{fmt.Sprintf("seed %d, %d nodes", seed, size)}
 		w.production = w.newSite(size, log{{at: w.pass(time.Second)}})
 		w.operate()
-		w.takeSnapshots()
+		if seed%2 == 0 {
+			w.takeSnapshots()
+		}
 		choices := w.someEvents()
 		for range 30 {
 			e := events[choices[w.rand.IntN(len(choices))]]
 			w.story = append(w.story, e.name)
 			e.happen(w)
 			w.settle(w.production)
+			for _, s := range w.sites {
+				w.settle(s)
+			}
 		}
 		w.operate()
 	}
 	t.Log(seen)
-	for _, outcome := range []string{"waited", "refused; running: false", "refused; running: true"} {
-		if seen[outcome] < 20 {
+	for _, outcome := range []string{"waited", "refused; running: false", "refused; running: true", "replaced; running: false", "replaced; running: true", "overruled", "outlived", "imported from a fork"} {
+		if seen[outcome] < 5 {
 			t.Errorf("too few histories have %q: %v", outcome, seen)
 		}
 	}

@@ -92,5 +92,5 @@ func (n WitnessNote) Adopt(path, id string, left uint64) WitnessNote {
 	if n.ID != id {
 		former = append(former, FormerWitness{n.ID, left})
 	}
-	return WitnessNote{Path: path, ID: id, Former: former[max(0, len(former)-keptWitnesses):]}
+	return WitnessNote{Path: path, ID: id, Former: newest(former, keptWitnesses)}
 }

@@ -42,6 +42,8 @@ type data struct {
 	unarchived  uint64 // the same for the archive
 	emptyStarts EmptyStarts
 	remembered  Loss
+	runs        Runs
+	successors  []Birth
 
 	// What only the model knows.
 	wrote    *file // last
@@ -61,10 +63,13 @@ type node struct {
 	unmounted, hanging bool
 
 	action           Action // of the process
+	fresh            bool   // nothing was logged since its start
 	up, compared     bool
 	archive          Archive
 	started, trusted uint64
 	start            Start
+	refusal          Loss
+	ignored          []string
 }
 
 func (n *node) serves() bool { return n.up && n.action == Serve }
@@ -77,8 +82,15 @@ func (n *node) visible() *file {
 }
 
 type site struct {
-	id    string
+	Cluster
 	nodes []*node
+
+	// What only the model knows.
+	born  fsm.Time
+	drill bool
+	// present has, by the id of each later cluster, the nodes that were with a majority at its date.
+	present         map[string][]*node
+	down, overruled map[string]bool
 }
 
 func (s *site) serving() (nodes []*node) {
@@ -94,10 +106,11 @@ func (s *site) decides() bool { return len(s.serving()) > len(s.nodes)/2 }
 
 // store is an archive, or the mount point below one.
 type store struct {
-	objects map[*node][]log
+	objects   map[*node][]log
+	announced map[*site]bool
 }
 
-func newStore() *store { return &store{objects: map[*node][]log{}} }
+func newStore() *store { return &store{map[*node][]log{}, map[*site]bool{}} }
 
 type world struct {
 	t     *testing.T
@@ -107,7 +120,9 @@ type world struct {
 	seen  map[string]int // how often each outcome occurred, in all histories
 
 	production *site
-	ran        []fsm.Time // the orders
+	sites      []*site
+	ran        map[fsm.Time]*site // the orders that a restore must not forget
+	wentBack   bool
 
 	bucket, mountPoint *store
 	away, unmounted    bool
@@ -131,7 +146,10 @@ func (w *world) pass(d time.Duration) fsm.Time {
 }
 
 func (w *world) newSite(size int, from log) *site {
-	s := &site{id: fmt.Sprint("c", w.pass(time.Second))}
+	s := &site{born: w.pass(time.Second), present: map[string][]*node{}, down: map[string]bool{}, overruled: map[string]bool{}}
+	s.ID = fmt.Sprint("c", len(w.sites))
+	w.sites = append(w.sites, s)
+	from = append(slices.Clone(from), entry{at: s.born})
 	for i := range size {
 		s.nodes = append(s.nodes, &node{id: fmt.Sprint("n", i+1), data: data{log: from}, share: &file{}, mountPoint: &file{}})
 	}
@@ -150,10 +168,10 @@ func (w *world) start(s *site, n *node) {
 		return
 	}
 	w.pass(time.Second)
-	n.up, n.action, n.compared = true, Wait, false
+	n.up, n.fresh, n.action, n.compared = true, true, Wait, false
 	n.started = orElse(n.unseen, n.log.index())
 	n.start, n.archive = Start{Has: orElse(n.unarchived, n.log.index())}, Archive{Unread: true}
-	n.unarchived = n.start.Has
+	n.unarchived, n.runs = n.start.Has, n.runs.Stopped(n.log.end())
 	w.beat(s, n)
 }
 
@@ -172,16 +190,26 @@ func (w *world) beat(s *site, n *node) {
 	e := Evidence{
 		NodeID: n.id, Index: n.log.index(), Running: n.serves(), OthersAreMajority: len(s.nodes) > 1,
 		Remembered: n.remembered, Witnesses: []Witness{witness}, Archive: n.archive, Vouched: s.decides(), TrustedIndex: n.trusted,
+		Family: w.lookAtFamily(s, n),
 	}
 	d := Decide(e)
 	w.judge(s, n, e, d)
-	n.action, n.remembered = d.Action, d.Loss
+	w.judgeFamily(s, n, e, d)
+	n.action, n.refusal, n.runs = d.Action, d.Loss, e.Family.Learned()
+	if d.Remember || d.Action != Refuse {
+		n.remembered, n.successors = d.Loss, d.Successors
+	}
 	n.up = d.Action != Refuse
 	if witness.State == Compared {
 		n.compared, n.unseen = true, 0
 	}
 	if !n.serves() {
 		return
+	}
+	if s.decides() {
+		n.runs = n.runs.Running(w.now)
+	} else {
+		n.runs = n.runs.Stopped(0)
 	}
 	if !n.compared {
 		n.unseen = n.started
@@ -190,6 +218,7 @@ func (w *world) beat(s *site, n *node) {
 		w.writeWitness(n, witness.State)
 	}
 	if !d.Unverified && !w.away {
+		w.announce(s)
 		w.archive(n)
 	}
 }
@@ -256,13 +285,13 @@ func (w *world) commit(s *site, order bool) {
 	if !s.decides() {
 		return
 	}
-	newest := slices.MaxFunc(s.serving(), func(a, b *node) int { return int(a.log.end() - b.log.end()) }).log
-	next := append(slices.Clone(newest), entry{w.pass(time.Second), order})
+	longest := slices.MaxFunc(s.serving(), func(a, b *node) int { return int(a.log.end() - b.log.end()) }).log
+	next := append(slices.Clone(longest), entry{w.pass(time.Second), order})
 	for _, n := range s.serving() {
-		n.log = next
+		n.log, n.fresh = next, false
 	}
 	if order {
-		w.ran = append(w.ran, next.end())
+		w.ran[next.end()] = s
 	}
 }
 
@@ -272,7 +301,9 @@ func (w *world) settle(s *site) {
 		for _, n := range s.nodes {
 			w.beat(s, n)
 		}
-		w.commit(s, false)
+		if slices.ContainsFunc(s.serving(), func(n *node) bool { return n.fresh }) {
+			w.commit(s, false) // otherwise an idle cluster logs nothing
+		}
 	}
 	for _, n := range s.nodes {
 		w.beat(s, n)
@@ -281,6 +312,6 @@ func (w *world) settle(s *site) {
 
 func (s *site) powerOff() {
 	for _, n := range s.nodes {
-		n.up, n.trusted = false, 0
+		n.up, n.trusted, n.ignored = false, 0, nil
 	}
 }

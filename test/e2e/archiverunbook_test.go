@@ -179,10 +179,13 @@ func TestRunbookUndoAMistake(t *testing.T) {
 	s.finish()
 	s.awaitArchive()
 
-	// Both former clusters are leftovers.
-	left := regexp.MustCompile(`(?m)^ +rm -r .*\n`).FindAllString(s.shell(withArchive+`onced backup inspect "$ONCED_ARCHIVE"`), -1)
+	// Two hours later, both former clusters are leftovers. The first has the mistake, which the others lack.
+	s.shell("find " + dir + "/" + former + " " + dir + "/" + current + " -type f -exec touch -d '2 hours ago' {} +")
+	out = s.shell(withArchive + `onced backup inspect "$ONCED_ARCHIVE"`)
+	s.says(out, "import first")
+	left := regexp.MustCompile(`(?m)^ +rm -r .*\n`).FindAllString(out, -1)
 	s.shell(strings.Join(left, ""))
-	if clusters, err := os.ReadDir(dir); err != nil || len(clusters) != 1 || clusters[0].Name() != s.clusterID() {
+	if clusters, err := os.ReadDir(dir); err != nil || len(clusters) != 2 || clusters[0].Name() != s.clusterID() && clusters[1].Name() != s.clusterID() {
 		t.Errorf("after %q the archive has %v (%v)", left, clusters, err)
 	}
 	s.shell(blocks(t, backupsPage, "Check the archive")[0])

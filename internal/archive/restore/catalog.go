@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/onced/onced/fsm"
@@ -186,22 +185,6 @@ func (c *Cluster) Gaps() (gaps []Gap) {
 		gaps = append(gaps, Gap{reached + 1, c.End.Index})
 	}
 	return gaps
-}
-
-// Choose returns the cluster with that id. Without an id there must be only one,
-// because the newest may be that of a drill.
-func Choose(clusters []*Cluster, id string) (*Cluster, error) {
-	var lines []string
-	for _, c := range clusters {
-		if c.ID == id || id == "" && len(clusters) == 1 {
-			return c, nil
-		}
-		lines = append(lines, fmt.Sprintf("\n  %s, up to %v", c.ID, c.End))
-	}
-	if id != "" {
-		return nil, &Refusal{Why: fmt.Sprintf("the archive has no cluster %q, only:%s", id, strings.Join(lines, "")), Hint: "give one of these to --cluster-id"}
-	}
-	return nil, &Refusal{Why: "the archive has several clusters, and the newest may be that of a drill:" + strings.Join(lines, ""), Hint: "choose one with --cluster-id ID"}
 }
 
 // AnyCluster returns the id of a cluster that has an object in the archive, or "" if

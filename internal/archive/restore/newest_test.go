@@ -140,7 +140,15 @@ func BenchmarkListing(b *testing.B) {
 				b.ReportMetric(float64(from.pages.Load())/float64(b.N), "pages/op")
 			})
 		}
-		measure("start", func() { must(ScanNewest(b.Context(), from)) })
-		measure("inspect", func() { inspected(b, ScanNewest, from) })
+		end := uint64(5 + hours*3600*20)
+		measure("start", func() { // after a crash, with a relative that may be a successor
+			must(archive.Around(b.Context(), from, ownerOf("n0"), end-200, end))
+			must(archive.ReadFamily(b.Context(), from))
+			must(ScanNewest(b.Context(), from))
+		})
+		measure("inspect", func() {
+			inspected(b, ScanNewest, from)
+			must(archive.ReadFamily(b.Context(), from))
+		})
 	}
 }

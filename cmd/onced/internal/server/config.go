@@ -36,6 +36,7 @@ type Config struct {
 	offline           bool   // Run opens nothing, and only waits
 	witnessFile       string
 	witnessDisposable bool
+	ignoredSuccessors []string
 	trustedIndex      uint64 // data that ends here needs no witness; 0: none
 	keyFile           string // "": the node has no encryption keys
 	tlsDir            string // "": no TLS
@@ -143,6 +144,12 @@ func (c *Config) setStart(values map[string]string) (err error) {
 	for name, to := range map[string]*bool{"new-cluster": &c.newCluster, "offline": &c.offline, "witness-disposable": &c.witnessDisposable} {
 		if *to, err = strconv.ParseBool(cmp.Or(values[name], "false")); err != nil {
 			return refusef("--%s %s: use true or false", name, strconv.Quote(values[name]))
+		}
+	}
+	c.ignoredSuccessors = cmdline.List(values["ignore-successor"])
+	for _, id := range c.ignoredSuccessors {
+		if len(id) != 32 || strings.Trim(id, "0123456789abcdef") != "" {
+			return refusef("--ignore-successor %s: use the id of a cluster, as the refusal prints it", strconv.Quote(id))
 		}
 	}
 	for _, item := range cmdline.List(values["trust-data"]) {

@@ -15,6 +15,7 @@ import (
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/archive/restore"
 	"github.com/onced/onced/internal/cmdline"
+	"github.com/onced/onced/internal/history"
 	"github.com/onced/onced/internal/netaddr"
 )
 
@@ -32,6 +33,8 @@ type Look struct {
 	// FromArchive is the URL of the archive that the data comes from, if any. It may be an old copy
 	// of the node's archive, or the one that the node had before.
 	FromArchive string
+	Family      history.Clusters // of that archive
+	Copies      []string         // clusters whose decisions were not real
 
 	Outline cluster.Outline // the last one that Approve saw
 }

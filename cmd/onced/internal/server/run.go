@@ -80,6 +80,7 @@ func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) erro
 			},
 			TrustedIndex:      c.trustedIndex,
 			WitnessDisposable: c.witnessDisposable,
+			IgnoredSuccessors: c.ignoredSuccessors,
 			Listener:          peers,
 			PeerAdvertise:     c.PeerAdvertise,
 			HTTPAdvertise:     c.HTTPAdvertise,

@@ -1,0 +1,174 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/go-json-experiment/json"
+
+	"github.com/onced/onced/internal/lab/nodetest"
+)
+
+// merchant charges orders at clusters that share one archive, and counts the charges.
+type merchant struct {
+	*testing.T
+	archive string
+	charges map[string]int
+}
+
+func (c *merchant) newSite() *lone {
+	l := newLone(c.T)
+	l.flags = append(l.flags, "--archive", c.archive)
+	return l
+}
+
+func (c *merchant) charge(l *lone, key string) {
+	c.Helper()
+	a := l.reserve(key)
+	if a.status != 201 {
+		return
+	}
+	if c.charges[key]++; c.charges[key] > 1 {
+		c.Errorf("%s was charged twice", key)
+	}
+	var claim struct {
+		Token string `json:"token"`
+	}
+	_ = json.Unmarshal(a.raw, &claim)
+	l.must(200, l.do(0, "POST", "/v1/namespaces/default/commit", fmt.Sprintf(`{"key":%q,"token":%q}`, key, claim.Token)))
+}
+
+func (c *merchant) archived(l *lone) {
+	c.Helper()
+	nodetest.Eventually(c, "the archive has all decisions", func() bool {
+		return strings.Contains(string(l.get(0, "/metrics").raw), "\nonced_archive_lag_seconds 0\n")
+	})
+}
+
+type restoreSaid struct {
+	ClusterID       string `json:"clusterId"`
+	FormerClusterID string `json:"formerClusterId"`
+	Time            string `json:"time"`
+	UnknownAfter    string `json:"unknownAfter"`
+}
+
+func (c *merchant) restore(l *lone, more ...string) (said restoreSaid) {
+	c.Helper()
+	p := nodetest.Start(c, append(append([]string{"backup", "restore", c.archive, "-o", "json"}, l.flags...), more...)...)
+	if p.Exit() != 0 || json.Unmarshal([]byte(p.Stdout.String()), &said) != nil {
+		c.Fatal(p.Stderr.String())
+	}
+	return said
+}
+
+// A short form of TestRandomHistories: a drill, an unmounted share, a lost site that returns, and a
+// drill during an outage.
+func TestAHistoryOfOneMerchant(t *testing.T) {
+	t.Parallel()
+	c := &merchant{t, t.TempDir(), map[string]int{}}
+	production, staging, far := c.newSite(), c.newSite(), c.newSite()
+	production.serve()
+	c.charge(production, "order-0001")
+	c.archived(production)
+
+	// A drill writes to the archive. Production warns, and starts again.
+	drill := c.restore(staging)
+	staging.serve()
+	c.archived(staging)
+	c.charge(production, "order-0002")
+	for _, l := range []*lone{production, staging} {
+		nodetest.Eventually(t, "both warn", func() bool { return strings.Contains(string(l.get(0, "/metrics").raw), `kind="second_history"`) })
+	}
+	staging.proc.Kill()
+	c.archived(production)
+	awaitWitness(t, production.backups, production.get(0, "/metrics").raw)
+	production.proc.Kill()
+
+	move(t, production.backups, production.backups+".away")
+	production.start()
+	production.proc.Says("the witness cannot be read")
+	production.must(503, production.reserve("order-0003"))
+	move(t, production.backups+".away", production.backups)
+	production.proc.Says("ready, leader")
+	c.archived(production)
+	production.proc.Kill()
+
+	// The site is lost. Whoever restores the drill is told to import from the fork.
+	if wrong := c.restore(c.newSite(), "--cluster-id", drill.ClusterID); wrong.UnknownAfter != drill.Time {
+		t.Errorf("the drill was made at %s: %+v", drill.Time, wrong)
+	}
+	successor := c.restore(far, "--cluster-id", drill.FormerClusterID, "--copy", drill.ClusterID)
+	if successor.UnknownAfter != successor.Time {
+		t.Errorf("a copy needs no import: %+v", successor)
+	}
+	far.serve()
+	far.does([]string{"ns", "open", "default", "--reason", "nothing ran"})
+	for _, key := range []string{"order-0001", "order-0002", "order-0003"} {
+		c.charge(far, key)
+	}
+	c.archived(far)
+
+	production.start()
+	if code := production.proc.Exit(); code != 78 || !strings.Contains(production.proc.Stderr.String(), "--ignore-successor "+successor.ClusterID+"\n") {
+		t.Errorf("the former site ends with %d: %s", code, production.proc.Stderr.String())
+	}
+
+	// A drill while the cluster is down looks like its successor. The printed flag is needed once.
+	far.proc.Kill()
+	if err := os.RemoveAll(staging.data); err != nil {
+		t.Fatal(err)
+	}
+	c.restore(staging, "--cluster-id", successor.ClusterID)
+	staging.serve()
+	c.archived(staging)
+	staging.proc.Kill()
+	far.start()
+	far.proc.Exit()
+	far.serve(strings.Fields(regexp.MustCompile(`--ignore-successor \w+`).FindString(far.proc.Stderr.String()))...)
+	far.proc.Kill()
+	far.serve()
+	for _, key := range []string{"order-0003", "order-0004"} {
+		c.charge(far, key)
+	}
+	if len(c.charges) != 4 {
+		t.Errorf("charges: %v", c.charges)
+	}
+}
+
+// Version 0.4.0 writes the witness and the archive without the notes of a later one. It has also
+// restored a copy, whose fork nobody knows.
+func TestAWitnessAndAnArchiveSurviveARollback(t *testing.T) {
+	t.Parallel()
+	folder, err := exec.Command("../../scripts/released.sh", "cb519185").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	older, newer := filepath.Join(strings.TrimSpace(string(folder)), "onced"), nodetest.Onced(t)
+	c := &merchant{t, t.TempDir(), map[string]int{}}
+	production, staging := c.newSite(), c.newSite()
+	serve := func(l *lone, program, key string) {
+		l.proc = nodetest.StartProgram(t, program, append([]string{"server"}, l.flags...)...)
+		l.proc.Says("ready, leader")
+		c.charge(l, key)
+		c.archived(l)
+		awaitWitness(t, l.backups, l.get(0, "/metrics").raw)
+		l.proc.Kill()
+	}
+	serve(production, older, "order-0001")
+	if p := nodetest.StartProgram(t, older, append([]string{"backup", "restore", c.archive}, staging.flags...)...); p.Exit() != 0 {
+		t.Fatal(p.Stderr.String())
+	}
+	serve(staging, newer, "order-0001")
+	staging.does([]string{"backup", "inspect", c.archive}, "at an unknown point")
+	serve(production, newer, "order-0002")
+	serve(production, older, "order-0003")
+	serve(production, newer, "order-0003")
+	if len(c.charges) != 3 {
+		t.Errorf("charges: %v", c.charges)
+	}
+}
