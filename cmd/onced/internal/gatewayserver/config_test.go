@@ -179,3 +179,18 @@ func TestLoad_WrongTypeListsNoOtherKey(t *testing.T) {
 		}
 	}
 }
+
+func TestLoad_NamesTheLineOfAnUnquotedDate(t *testing.T) {
+	for _, value := range []string{"1979-05-27", "07:32:00", "1979-05-27T07:32:00", "1979-05-27T07:32:00Z", "[1979-05-27]"} {
+		for _, o := range options {
+			_, err := loadText(t, "# a gateway\n"+o.key+" = "+value+"\n")
+			if err == nil || !strings.Contains(err.Error(), "line ") {
+				t.Errorf("%s = %s: %v", o.key, value, err)
+			}
+		}
+	}
+	_, err := loadText(t, "upstream = 'http://a.example'\n[[routes]]\naccounts = 1979-05-27\n")
+	if err == nil || !strings.Contains(err.Error(), "line 3: a TOML date") {
+		t.Error(err)
+	}
+}

@@ -97,7 +97,7 @@ func readGatewayFile(name string, nearest func(string, []string) string) (*gatew
 	}
 	d := toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields()
 	document := newDocument()
-	err = d.Decode(document.Interface())
+	err = decode(d, document)
 	var unknown *toml.StrictMissingError
 	var malformed *toml.DecodeError
 	switch {
@@ -122,6 +122,23 @@ func readGatewayFile(name string, nearest func(string, []string) string) (*gatew
 		return nil, nil, refusef("--config %s, line %d: %s", name, line, reason+invisible(text, line))
 	}
 	return nil, nil, refusef("--config %s, line %d: %s", name, lineOf(text, err), reasonOf(err))
+}
+
+var errDate = errors.New("a TOML date or time is not a valid value for this key: put it in quotes")
+
+// decode turns the library's panic at a date or a time into an error. A running gateway reads
+// the file again at SIGHUP, and must survive that.
+func decode(d *toml.Decoder, document reflect.Value) (err error) {
+	defer func() {
+		switch cause := recover(); {
+		case cause == nil:
+		case strings.HasPrefix(fmt.Sprint(cause), "reflect.Set: value of type"):
+			err = errDate
+		default:
+			err = fmt.Errorf("the TOML library cannot read this: %v", cause)
+		}
+	}()
+	return d.Decode(document.Interface())
 }
 
 // reasonOf returns the library's message. That may quote the types of newDocument, which have
@@ -153,7 +170,7 @@ var wrongType = regexp.MustCompile(`^cannot decode TOML (\w+) into`)
 func lineOf(text []byte, want error) int {
 	lines := bytes.SplitAfter(text, []byte("\n"))
 	for n := range lines {
-		err := toml.Unmarshal(bytes.Join(lines[:n+1], nil), newDocument().Interface())
+		err := decode(toml.NewDecoder(bytes.NewReader(bytes.Join(lines[:n+1], nil))), newDocument())
 		if err != nil && err.Error() == want.Error() {
 			return n + 1
 		}
