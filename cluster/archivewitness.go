@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -201,7 +200,11 @@ func (a *archiver) admit(ctx context.Context, name archive.Name) error {
 // lookWarnings returns what an operator must know about the looks. It waits for nothing.
 func (a *archiver) lookWarnings() []idem.Warning {
 	place := a.node.cfg.Archive.Target
-	if err := cmp.Or(a.looks.failure.get(), a.node.family.failure.get()); err != nil && a.node.decide(false).Unverified {
+	err := a.looks.failure.get()
+	if err == nil {
+		err = a.node.family.failure.get()
+	}
+	if err != nil && a.node.decide(false).Unverified {
 		return []idem.Warning{{
 			Kind: "archive_unread", Summary: "old data would go unnoticed",
 			Detail: "the node has started without reading the archive, so it does not know whether its data is current: " + err.Error(),
