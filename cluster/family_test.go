@@ -75,12 +75,18 @@ func TestADrillDoesNotStopAClusterThatWasRunning(t *testing.T) {
 	var to targettest.Memory
 	c := newTrio(t, 3, t.TempDir(), archiving(&to))
 	m := &machine{T: t}
+	for _, n := range c.nodes { // a node notes the end of its pause a moment after it is ready
+		m.await("the node runs", func() bool { return !n.runs.get().Paused() })
+	}
 	c.agree()
 	away := c.follower()
 	c.stop(away)
 	running := c.nodes[(away+1)%3]
 	date := bear(t, &to, "drill", running.Lineage())
-	m.await("the others have run since", func() bool { return running.runs.get().Until > date })
+	m.await("the others have run since", func() bool { return running.runs.get().Until > date || running.isHalted() })
+	if running.isHalted() {
+		t.Fatal(running.why.Load())
+	}
 	m.warns(running, "second_history", true)
 	c.close()
 
