@@ -52,9 +52,13 @@ if [ "${1:-}" = --build ]; then
 	exit
 fi
 
-list= only_apply=
+list='' only_apply=''
 if [ "${1:-}" = --list ]; then list=yes && shift; fi
 if [ "${1:-}" = --apply ]; then only_apply=yes && shift; fi
+for name; do
+	[ -n "$(find . -path ./bin -prune -o -path "*/testdata/mutants/$name.patch" -print)" ] ||
+		{ echo "no mutant is named $name: see scripts/mutants.sh --list" >&2 && exit 2; }
+done
 began=$SECONDS total=0 caught=0 applied=0
 while read -r patch; do
 	name=$(basename "$patch" .patch)
