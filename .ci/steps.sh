@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Runs the steps of .ci/run. The lanes declare them, each as NAME COMMAND...
 #
 #   step    runs when the step before it has ended.
@@ -8,9 +9,13 @@
 #
 # await NAME holds the later steps back until that download has ended.
 
+set -o pipefail
+shopt -s inherit_errexit
+
 work=$(mktemp -d)
+grace=20 # seconds in which a step may clean up after SIGTERM
 names=() kinds=() commands=() running=()
-trap 'end_steps; rm -rf "$work"' EXIT
+trap 'trap "" INT TERM HUP; end_groups "${running[@]}"; rm -rf "$work"' EXIT
 trap 'exit 130' INT TERM HUP
 
 declare_step() { # KIND NAME COMMAND...
@@ -25,10 +30,14 @@ aside() { declare_step aside "$@"; }
 first() { declare_step first "$@"; }
 await() { declare_step await "$1"; }
 
-end_steps() {
-	local pid
-	for pid in "${running[@]}"; do kill -TERM -- "-$pid" 2>/dev/null || true; done
-	wait
+# end_groups PID...: ends these process groups. The leader of one is gone long before the others.
+end_groups() {
+	local pid deadline=$((SECONDS + grace))
+	for pid; do kill -TERM -- "-$pid" 2>/dev/null || true; done
+	for pid; do
+		while kill -0 -- "-$pid" 2>/dev/null && [ "$SECONDS" -lt "$deadline" ]; do sleep 0.1; done
+		kill -KILL -- "-$pid" 2>/dev/null || true
+	done
 }
 
 # in_background COMMAND...: starts it in a process group of its own, so that all of it can be ended.
@@ -51,6 +60,14 @@ perform() {
 	processor=$(awk -F '[ms ]+' 'END { printf "%.0f", 60 * ($1 + $3) + $2 + $4 }' "$work/$1.times")
 	echo "$code $((SECONDS - began)) $processor" >"$work/$1.part"
 	mv "$work/$1.part" "$work/$1.result"
+}
+
+# finish INDEX: waits for a step, and ends what it has left behind. If it was killed together with
+# perform, it has no result yet.
+finish() {
+	wait "${groups[$1]}" || true
+	end_groups "${groups[$1]}"
+	[ -f "$work/$1.result" ] || echo "1 - -" >"$work/$1.result"
 }
 
 perform_quietly() { perform "$1" >"$work/$1.log" 2>&1; }
@@ -111,13 +128,26 @@ conclude() {
 		printf '%-24s %-7s %-8s %8s %12s\n' "${names[i]}" "${kinds[i]}" "$verdict" "$seconds" "$processor"
 	done
 	$passed || { echo "=== FAILED after $SECONDS s, with SEED=$SEED" && exit 1; }
-	echo "=== all ok, $SECONDS s"
+	echo "=== all ok, $SECONDS s${STEPS:+, but only with STEPS=$STEPS}"
 	exit 0
 }
 
+# A misspelt name must not pass because another one is right.
+check_filter() {
+	local wanted pattern name
+	IFS='|' read -r -a wanted <<<"${STEPS:-.*}"
+	for pattern in "${wanted[@]}"; do
+		for name in "${names[@]}"; do
+			if [[ $name =~ ^($pattern)$ ]]; then continue 2; fi
+		done
+		echo "ci: no step of these lanes is named $pattern: see .ci/lanes, where some are only in the soak" >&2
+		exit 2
+	done
+}
+
 run_steps() {
-	local i asides failed=() together=()
-	[ ${#names[@]} -gt 0 ] || { echo "ci: no step of these lanes is named ${STEPS:-}" >&2 && exit 2; }
+	local i j asides failed=() groups=()
+	check_filter
 	in_background perform_asides
 	asides=$!
 	for i in "${!names[@]}"; do
@@ -125,19 +155,25 @@ run_steps() {
 		await) await_step "${names[i]}" ;;
 		beside)
 			in_background perform_quietly "$i"
-			together+=($!)
+			groups[i]=$!
 			;;
 		step)
 			echo "=== ${names[i]}"
 			in_background perform "$i"
-			wait $! "${together[@]}" || true
-			together=()
+			groups[i]=$!
+			for j in "${!groups[@]}"; do finish "$j"; done
+			groups=()
 			running=("$asides")
 			;;
 		esac
 		report
 	done
-	wait
+	for j in "${!groups[@]}"; do finish "$j"; done
+	running=("$asides")
+	while kill -0 "$asides" 2>/dev/null; do
+		report
+		sleep 0.2
+	done
 	report
 	conclude
 }

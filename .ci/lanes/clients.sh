@@ -1,3 +1,4 @@
+# shellcheck shell=bash disable=SC2154 # .ci/run sets soak and work
 # The lane clients of .ci/run: the clients and guards of all languages, and the programs of
 # earlier releases.
 

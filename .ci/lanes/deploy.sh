@@ -1,3 +1,4 @@
+# shellcheck shell=bash disable=SC2154 # .ci/run sets soak and work
 # The lane deploy of .ci/run: what operators use.
 
 chart() {

@@ -1,3 +1,4 @@
+# shellcheck shell=bash disable=SC2154 # .ci/run sets soak and work
 # The lane faults of .ci/run: mutants, the model, the simulation, and faults on real processes.
 
 # The machine beside its model, for five million operations, by two processes.

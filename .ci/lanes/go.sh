@@ -1,3 +1,4 @@
+# shellcheck shell=bash disable=SC2154 # .ci/run sets soak and work
 # The lane go of .ci/run: the linters and the tests of the Go modules.
 
 # The tutorial is told with curl, and unauthenticated peers come with openssl. An outage is
@@ -14,10 +15,10 @@ build() {
 	go build -o "$work/onced" ./cmd/onced
 	built=$(go version "$work/onced" | sed 's/.*: //')
 	echo "built with $built, go.mod names $GOTOOLCHAIN"
-	[ -n "$GOTOOLCHAIN" ] && printf '%s\n' "$GOTOOLCHAIN" "$built" | sort -V -C || {
+	if [ -z "$GOTOOLCHAIN" ] || ! printf '%s\n' "$GOTOOLCHAIN" "$built" | sort -V -C; then
 		echo "the binary was built with an older Go than the toolchain line of go.mod names" >&2
 		return 1
-	}
+	fi
 }
 
 # The tests would build these themselves, while others wait for an election.
@@ -60,8 +61,9 @@ concurrent_packages() {
 
 # -short leaves out what the detector cannot run: damaged files that bbolt maps, and tests of sizes.
 race() {
-	local packages
-	mapfile -t packages < <(if $soak; then go list ./...; else concurrent_packages; fi)
+	local list packages
+	list=$(if $soak; then go list ./...; else concurrent_packages; fi)
+	mapfile -t packages <<<"$list"
 	CGO_ENABLED=1 go test -race -short -tags "$(length '' long)" -timeout "$(length 20m 120m)" "${packages[@]}"
 }
 
@@ -82,6 +84,7 @@ step "packages" packages
 step "build" build
 step "releases" releases
 await "s3 server"
+await "second s3 server"
 step "test" readme_tests
 step "race" race
 step "grpc" go test -C test/system ./grpc/...

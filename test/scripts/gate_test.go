@@ -64,7 +64,43 @@ step after test -f written`)
 
 func TestTheGateRefusesAnUnknownStep(t *testing.T) {
 	t.Parallel()
-	if out, passed := runSteps(t, "step race true", "STEPS=rice"); passed || !strings.Contains(out, "rice") {
+	for _, filter := range []string{"rice", "vet|rice"} {
+		if out, passed := runSteps(t, "step vet true\nstep race true", "STEPS="+filter); passed || !strings.Contains(out, "rice") {
+			t.Errorf("%s: passed is %t\n%s", filter, passed, out)
+		}
+	}
+}
+
+func TestTheGateSeesEachWayToFail(t *testing.T) {
+	t.Parallel()
+	for _, body := range []string{"false | cat", "x=$(false; echo)", "kill 0"} {
+		out, passed := runSteps(t, "broken() { "+body+"; }\nstep broken broken\nstep later true")
+		if passed || !regexp.MustCompile(`(?m)^broken +step +FAILED .*\nlater +step +not run `).MatchString(out) {
+			t.Errorf("%s: passed is %t\n%s", body, passed, out)
+		}
+	}
+}
+
+// The child ignores SIGTERM, and has the output open: runSteps returns only when it is gone.
+func TestTheGateEndsWhatAStepLeavesBehind(t *testing.T) {
+	t.Parallel()
+	out, passed := runSteps(t, `grace=1
+step careless sh -c 'trap "" TERM; (sleep 60; echo survived) &'`)
+	if !passed || strings.Contains(out, "survived") {
+		t.Errorf("passed is %t\n%s", passed, out)
+	}
+}
+
+// The runner removes $work as the last thing that it does.
+func TestTheGateLetsAnInterruptedStepCleanUp(t *testing.T) {
+	t.Parallel()
+	out, passed := runSteps(t, `tidy() {
+	trap 'sleep 1; test -d "$work" && echo cleaned; exit' TERM
+	kill $$
+	while :; do sleep 0.1 || true; done
+}
+step tidy tidy`)
+	if passed || !strings.Contains(out, "cleaned") {
 		t.Errorf("passed is %t\n%s", passed, out)
 	}
 }
