@@ -9,6 +9,7 @@ import (
 	"os"
 
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/internal/archive"
 	"github.com/onced/onced/internal/archive/restore"
 	"github.com/onced/onced/internal/backup"
 )
@@ -28,6 +29,15 @@ func (a *app) diffArchive(ctx context.Context, old *backup.Baseline, arg string,
 	c, err := restore.Choose(clusters, cmp.Or(flags.clusterID, old.ComparesWith()))
 	if err != nil {
 		return unreadArchive(err)
+	}
+	announced, err := archive.ReadFamily(ctx, from)
+	if err != nil {
+		return unreadArchive(err)
+	}
+	for _, lack := range old.Lacks(restore.WithEnds(announced, clusters)) {
+		if lack.ID != c.ID {
+			fmt.Fprintf(a.stderr, "warning: this list may lack what cluster %s has decided. Unless that is a drill or a test copy, run this again with --cluster-id %[1]s, and import those keys too\n", lack.ID)
+		}
 	}
 	work, err := os.MkdirTemp(flags.workDir, "onced-diff-")
 	if err != nil {

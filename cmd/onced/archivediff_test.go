@@ -61,3 +61,28 @@ func TestDiffListsWhatAnUndoneMistakeForgets(t *testing.T) {
 	diff(unrelated).endsWith(t, exitInternal, "has no cluster", other.id)
 	diff(unrelated, "--cluster-id", other.id).endsWith(t, exitInternal, "compare two of the same")
 }
+
+func TestDiffNamesAndListsASiblingThatHasRunKeys(t *testing.T) {
+	t.Parallel()
+	url := t.TempDir()
+	parent := startArchiving(t, t.TempDir(), url)
+	parent.run("default", "mail-known")
+	parent.stop()
+	siblingDir, _ := restored(t, url, "--no-hold", parent.id)
+	sibling := startArchiving(t, siblingDir, url)
+	sibling.run("default", "mail-of-sibling")
+	sibling.stop()
+	dataDir, _ := restored(t, url, "--cluster-id", parent.id)
+	startArchiving(t, dataDir, url).stop()
+
+	diff := func(args ...string) ran {
+		return runCommand(t, nil, "", append([]string{"backup", "diff", dataDir, "--for-import", "default"}, args...)...)
+	}
+	diff(url).endsWith(t, exitOK, "to import: 0", "again with --cluster-id "+sibling.id)
+	for _, args := range [][]string{{url, "--cluster-id", sibling.id}, {siblingDir}} {
+		got := diff(args...)
+		if got.stdout != `{"namespace":"default","key":"mail-of-sibling","verdict":"committed"}`+"\n" || strings.Contains(got.stderr, "--cluster-id") {
+			t.Errorf("with %v: %+v", args, got)
+		}
+	}
+}

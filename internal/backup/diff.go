@@ -4,11 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/history"
 )
 
 // Change is a record that differs between the backups.
@@ -113,6 +113,18 @@ func (b *Baseline) ComparesWith() string {
 	return m.ClusterID()
 }
 
+// Lacks returns the relatives in an archive that have decided what the backup does not know.
+func (b *Baseline) Lacks(family history.Clusters) []history.Lack {
+	own := clusterOf(b.reader.Machine())
+	self := family.Get(own.ID)
+	self.Ancestors = own.Ancestors
+	return family.Lacks(self, nil)
+}
+
+func clusterOf(m *fsm.Machine) history.Cluster {
+	return history.Cluster{Birth: history.Birth{ID: m.ClusterID()}, Ancestors: strings.Fields(m.RestoredFrom())}
+}
+
 // Diff calls each for every record that is new or changed in the newer backup. It reads
 // both at the same time, because both are sorted by namespace and key. So it works only once.
 func (b *Baseline) Diff(newName string, newer io.Reader, each func(Change) error) error {
@@ -122,10 +134,9 @@ func (b *Baseline) Diff(newName string, newer io.Reader, each func(Change) error
 		return &DamagedError{newName, err}
 	}
 	switch old, next := before.Machine(), after.Machine(); {
-	case slices.Contains(strings.Fields(next.RestoredFrom()), old.ClusterID()): // their indexes cannot be compared
-	case slices.Contains(strings.Fields(old.RestoredFrom()), next.ClusterID()):
-	case old.ClusterID() != next.ClusterID():
-		return fmt.Errorf("%s is of cluster %s, %s of cluster %s: compare two of the same, or two of which one was restored from the other", oldName, old.ClusterID(), newName, next.ClusterID())
+	case !clusterOf(old).Related(clusterOf(next)):
+		return fmt.Errorf("%s is of cluster %s, %s of cluster %s: compare two of the same, or two that were restored from one another or from the same", oldName, old.ClusterID(), newName, next.ClusterID())
+	case old.ClusterID() != next.ClusterID(): // their indexes cannot be compared
 	case old.Index() > next.Index():
 		return fmt.Errorf("%s is older than %s: name the older one first", newName, oldName)
 	}

@@ -44,7 +44,7 @@ var arrows = map[string][]string{
 	"internal/pace":                    {},
 	"internal/fsguard":                 {},
 	"internal/subsets":                 {},
-	"internal/backup":                  {"idem", "fsm", "cluster", "internal/pace", "internal/fsguard"},
+	"internal/backup":                  {"idem", "fsm", "cluster", "internal/pace", "internal/fsguard", "internal/history"},
 	"internal/archive":                 {"idem", "fsm", "internal/fsguard", "internal/pace", "internal/lab/locals3", "internal/lab/nodetest", "internal/history"},
 	"internal/netaddr":                 {},
 	"cmd/onced/internal/logqueue":      {},
