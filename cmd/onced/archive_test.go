@@ -412,3 +412,21 @@ func TestRemoveCommand(t *testing.T) {
 		}
 	}
 }
+
+func TestRecoverWarnsOfANewerArchiveBeforeItChangesAnything(t *testing.T) {
+	t.Parallel()
+	url, dataDir, stale := t.TempDir(), t.TempDir(), t.TempDir()
+	startArchiving(t, dataDir, url).stop()
+	if err := os.CopyFS(stale, os.DirFS(dataDir)); err != nil {
+		t.Fatal(err)
+	}
+	n := startArchiving(t, dataDir, url)
+	n.run("default", "mail-sent")
+	n.stop()
+	for dir, want := range map[string]bool{stale: true, dataDir: false} {
+		got := runCommand(t, nil, "", "recover", "--data-dir", dir, "--archive", url)
+		if got.endsWith(t, exitOK); strings.Contains(got.stderr, "the archive is newer") != want {
+			t.Errorf("want a warning: %t; %+v", want, got)
+		}
+	}
+}

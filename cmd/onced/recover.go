@@ -57,6 +57,7 @@ Also use it when only an old copy of the data is left, such as a snapshot of the
 				}
 				a.warnOfDifference(left.DiffersAt)
 				flags.look.WarnOfNewerBackup(left.ClusterID, left.Index, left.Time)
+				flags.look.WarnOfNewerArchive(cluster.Outline{ClusterID: left.ClusterID, Index: left.Index, Time: left.Time})
 				return a.showSurvivor(cmd, left)
 			}
 			made, err := r.FromSurvivor(cmdline.List(gone))

@@ -75,8 +75,8 @@ func (l *Look) WarnOfNewerBackup(clusterID string, index uint64, at time.Time) {
 // archiveLookLimit keeps a large archive from delaying a restore that does not use it.
 const archiveLookLimit = 15 * time.Second
 
-// warnOfNewerArchive warns if the node's archive goes further than the data.
-func (l *Look) warnOfNewerArchive(o cluster.Outline) {
+// WarnOfNewerArchive warns if the node's archive goes further than the data.
+func (l *Look) WarnOfNewerArchive(o cluster.Outline) {
 	if l.Config.archive == nil || l.Config.archive.Target.String() == l.FromArchive {
 		return
 	}
@@ -99,7 +99,7 @@ func (l *Look) warnOfNewerArchive(o cluster.Outline) {
 func (l *Look) warnOfFiles(o cluster.Outline) {
 	c := &l.Config
 	l.WarnOfNewerBackup(o.ClusterID, o.Index, o.Time)
-	l.warnOfNewerArchive(o)
+	l.WarnOfNewerArchive(o)
 	if dir, _ := c.dataElsewhere(l.Context); dir != "" {
 		l.Warn(fmt.Sprintf("%s has data of %s, which may be newer; see: onced recover --data-dir %s", dir, c.NodeID, cmdline.Quote(dir)))
 	}
