@@ -8,6 +8,7 @@ import (
 
 	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
+	"github.com/onced/onced/internal/history"
 )
 
 // newHandshake returns the hello of this node to the node at addr.
@@ -229,6 +230,6 @@ func superseded(self identity, hello speaker) (why string) {
 	if self.ClusterID == "" || !slices.Contains(strings.Fields(hello.GetRestoredFrom()), self.ClusterID) {
 		return ""
 	}
-	return fmt.Sprintf("%s is in cluster %s, which was restored or recovered from that of this node, %s: both would run the same keys. Do not start %s again. To have it in the new cluster: empty its data directory, and add it there with onced node add",
-		hello.GetNodeId(), hello.GetClusterId(), self.ClusterID, self.NodeID)
+	return fmt.Sprintf("%s is in cluster %s, which was restored or recovered from that of this node, %s: both would run the same keys. Do not start %s again. %s",
+		hello.GetNodeId(), hello.GetClusterId(), self.ClusterID, self.NodeID, history.HowToRejoin(self.NodeID))
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/storage"
+	"github.com/onced/onced/internal/history"
 	"github.com/onced/onced/internal/pki"
 )
 
@@ -68,6 +69,6 @@ func checkSuccessor(id identity) error {
 	if id.Successor == "" {
 		return nil
 	}
-	return storage.Refusef("cluster %s was restored or recovered from that of this node, %s: both would run the same keys. To have %s in the new cluster: empty its data directory, and add it there with onced node add. If the new cluster was a mistake, stop it permanently, and run onced recover on this data",
-		id.Successor, id.ClusterID, id.NodeID)
+	return storage.Refusef("cluster %s was restored or recovered from that of this node, %s: both would run the same keys. %s. If the new cluster was a mistake, stop it permanently, and run onced recover on this data",
+		id.Successor, id.ClusterID, history.HowToRejoin(id.NodeID))
 }

@@ -132,6 +132,14 @@ func (e Evidence) lacking() (lacking []Witness) {
 	return lacking
 }
 
+// HowToRejoin tells how a node of a replaced cluster gets into the new one. Its data may be the only
+// record of what it has run since the fork, so the import comes first.
+func HowToRejoin(nodeID string) string {
+	return "This data may have keys that the new cluster lacks, so first import those: save a backup of the new cluster, " +
+		"and list them with onced backup diff BACKUP DATA-DIR --for-import NAMESPACE. " +
+		"To have " + nodeID + " in the new cluster, then empty its data directory, and add it there with onced node add"
+}
+
 func (e Evidence) replaced(successors []Birth) Decision {
 	d := Decision{Action: Refuse, Successors: successors, Remember: true, Ways: []Way{ReplaceData, IgnoreSuccessor}}
 	ids := slices.Clone(e.Family.Ignored) // the flag replaces the one that is set
@@ -140,8 +148,12 @@ func (e Evidence) replaced(successors []Birth) Decision {
 		ids = append(ids, b.ID)
 		names = append(names, fmt.Sprintf("%s (started at %s)", b.ID, idem.Timestamp(b.Date.Std())))
 	}
-	d.Reason = "the archive has a successor of this cluster: " + strings.Join(names, " and ") + " was restored or recovered while this node was down, and both would run the same keys"
-	d.Remedy = fmt.Sprintf("To have %s in the new cluster: empty its data directory, and add it there with onced node add. ", e.NodeID)
+	verb := " was"
+	if len(names) > 1 {
+		verb = " were"
+	}
+	d.Reason = "the archive has a successor of this cluster: " + strings.Join(names, " and ") + verb + " restored or recovered while this node was down, and both would run the same keys"
+	d.Remedy = HowToRejoin(e.NodeID) + ". "
 	if e.OthersAreMajority {
 		d.Remedy += "If the other nodes were running at that time, start them, and then this one again. "
 	}

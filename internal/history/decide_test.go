@@ -151,3 +151,12 @@ func TestAnEarlierCopyOfTheWitnessClearsNothing(t *testing.T) {
 		t.Errorf("a changed path: %+v", got)
 	}
 }
+
+func TestAReplacedNodeIsToldToImportBeforeItsDataIsEmptied(t *testing.T) {
+	t.Parallel()
+	remedy := Evidence{NodeID: "n1"}.replaced([]Birth{{ID: "new", Date: 1}}).Remedy
+	before, _, empties := strings.Cut(remedy, "empty its data directory")
+	if !empties || !strings.Contains(before, "--for-import") {
+		t.Error(remedy)
+	}
+}
