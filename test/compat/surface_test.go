@@ -96,7 +96,7 @@ func TestCommandsAndFlags(t *testing.T) {
 
 // inSource finds names in the Go source of a tree. Not all show in a running program.
 func inSource(t *testing.T, tree, pattern string) names {
-	args := []string{"-rhoE", "--include=*.go", "--exclude=*_test.go", "--exclude-dir=chaos", "--exclude-dir=bench", pattern}
+	args := []string{"-rhoE", "--include=*.go", "--exclude=*_test.go", "--exclude-dir=chaos", "--exclude-dir=bench", "--exclude-dir=nodetest", pattern}
 	for _, folder := range []string{"client", "cluster", "cmd", "gateway", "httpapi", "internal"} {
 		args = append(args, filepath.Join(tree, folder))
 	}

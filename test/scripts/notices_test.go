@@ -16,7 +16,9 @@ func TestNoticesCoverEveryModule(t *testing.T) {
 	if err != nil || len(info.Deps) == 0 {
 		t.Fatal("no modules: ", err)
 	}
-	out, err := exec.Command("../../scripts/notices.sh", program).CombinedOutput()
+	cmd := exec.Command("scripts/notices.sh", program)
+	cmd.Dir = "../.." // the module that built the program
+	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %s", err, out[max(0, len(out)-500):])
 	}
