@@ -64,7 +64,8 @@ race() {
 	local list packages
 	list=$(if $soak; then go list ./...; else concurrent_packages; fi)
 	mapfile -t packages <<<"$list"
-	CGO_ENABLED=1 go test -race -short -tags "$(length '' long)" -timeout "$(length 20m 120m)" "${packages[@]}"
+	# By default each process waits a second at its exit, and the commands' tests start hundreds.
+	GORACE=atexit_sleep_ms=0 CGO_ENABLED=1 go test -race -short -tags "$(length '' long)" -timeout "$(length 20m 120m)" "${packages[@]}"
 }
 
 # Each platform compiles everything again.
