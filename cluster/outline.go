@@ -32,11 +32,17 @@ type Outline struct {
 	Continues time.Time // log time of the new cluster
 	Ended     int64     // records whose retention ends between Time and Continues
 
-	forked time.Time // see Reseed.Forked
+	forked time.Time // see ForkFinder
 }
 
 // Approver can refuse a Reseed before anything is changed.
 type Approver interface{ Approve(Outline) error }
+
+// ForkFinder knows the relatives of the data that a Reseed starts from.
+type ForkFinder interface {
+	// Forked returns the time from which other clusters have decided what the data lacks, or zero.
+	Forked(Outline) time.Time
+}
 
 // approve returns an error if a new cluster must not start with m. It adds to o what m
 // knows.
@@ -65,8 +71,8 @@ func (r Reseed) approve(m *fsm.Machine, o *Outline) error {
 			return err
 		}
 	}
-	if r.Forked != nil {
-		o.forked = r.Forked(*o)
+	if r.Forks != nil {
+		o.forked = r.Forks.Forked(*o)
 	}
 	return nil
 }

@@ -38,9 +38,8 @@ type Reseed struct {
 	Rand    io.Reader
 
 	Approver Approver // may be nil
-	// Forked returns the time from which other clusters have decided what the data lacks, or zero. It
-	// is called after the Approver, and may be nil.
-	Forked func(Outline) time.Time
+	// Forks is asked after the Approver, and may be nil.
+	Forks ForkFinder
 }
 
 // NewCluster describes the result of a Reseed.

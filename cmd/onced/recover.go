@@ -159,7 +159,7 @@ func (f *reseedFlags) reseed(a *app, cmd *cobra.Command) (c server.Config, r clu
 	a.addSources(&c, cmd, f.config)
 	f.look.Context, f.look.Config, f.look.Clock = cmd.Context(), c, r.Now
 	f.look.Warn = func(s string) { fmt.Fprintln(a.stderr, "warning:", s) }
-	r.NoHold, r.Approver, r.Forked = f.noHold, &f.look, f.look.Forked
+	r.NoHold, r.Approver, r.Forks = f.noHold, &f.look, &f.look
 	if f.notBefore != "" {
 		at, err := time.Parse(time.RFC3339, f.notBefore)
 		if err != nil {

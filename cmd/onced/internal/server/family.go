@@ -16,7 +16,7 @@ import (
 // familyLookLimit is short, because Approve has waited for the same archive, and has warned if it is away.
 const familyLookLimit = 3 * time.Second
 
-// Forked is cluster.Reseed.Forked. It warns of each relative whose decisions the data lacks.
+// Forked implements cluster.ForkFinder. It warns of each relative whose decisions the data lacks.
 func (l *Look) Forked(o cluster.Outline) (earliest time.Time) {
 	family := l.Family
 	if l.FromArchive == "" {
