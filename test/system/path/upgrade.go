@@ -12,7 +12,7 @@ import (
 )
 
 // The feature levels of the release and of this version.
-const firstLevel, lastLevel = 5, 6
+const firstLevel, lastLevel = 6, 7
 
 func (r *rig) binaryOf(old bool) string {
 	if old {
