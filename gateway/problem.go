@@ -105,14 +105,14 @@ func retryable(e *idem.Error) bool {
 	return e.Code.Retryable()
 }
 
-// writeProblem sends a problem. If status is 0, the status of the code is used.
-func writeProblem(w http.ResponseWriter, status int, e *idem.Error, correlation string) {
+// writeProblem sends a problem. rule may be nil. If status is 0, the status of the code is used.
+func (s *ruleset) writeProblem(w http.ResponseWriter, rule *Rule, status int, e *idem.Error, correlation string) {
 	text := responseFor(e.Code)
 	if status == 0 {
 		status = text.Status
 	}
 	p := problem{
-		Type: "https://onced.dev/problems/" + string(e.Code), Title: text.Title, Status: status, Detail: strings.ToValidUTF8(e.Detail, "?"),
+		Type: s.problemType(rule, e.Code), Title: text.Title, Status: status, Detail: strings.ToValidUTF8(e.Detail, "?"),
 		Code: e.Code, Retryable: retryable(e), SafeNewKey: e.Code.SafeNewKey(),
 		Key: e.Key, Verdict: e.Verdict, CorrelationID: correlation,
 	}

@@ -48,7 +48,7 @@ func (g *Guard) Proxy() http.Handler {
 		ErrorHandler:   g.upstreamFailed,
 	}
 	nowhere := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		writeProblem(w, 0, &idem.Error{Code: idem.CodeRouteNotFound, Detail: "the gateway has no route for this path"}, r.Header.Get(correlationHeader))
+		g.rules.Load().writeProblem(w, nil, 0, &idem.Error{Code: idem.CodeRouteNotFound, Detail: "the gateway has no route for this path"}, r.Header.Get(correlationHeader))
 	})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		g.serve(w, r, proxy, nowhere, false)
@@ -114,7 +114,7 @@ func (g *Guard) upstreamFailed(w http.ResponseWriter, r *http.Request, err error
 		e.Applied = idem.AppliedNo
 	}
 	g.allowPage(w.Header(), received(r), ruleOf(r))
-	writeProblem(w, status, e, r.Header.Get(correlationHeader))
+	g.rules.Load().writeProblem(w, ruleOf(r), status, e, r.Header.Get(correlationHeader))
 }
 
 // copyBuffers are the buffers through which answers are copied. They pass from caller

@@ -86,6 +86,11 @@ type Rule struct {
 	// its stored key is a digest. nil: yes, unless the caller's header looks like a credential.
 	KeepSentKey *bool
 
+	// ProblemType is the URL of your documentation, which the guard's own errors give as their
+	// "type". {code} in it stands for the error's code. A request that matches no rule gets that
+	// of the first rule that has one. "": https://onced.dev/problems/{code}, which is no page.
+	ProblemType string
+
 	Webhook *Webhook // the sender whose deliveries the rule receives; nil: requests are no webhooks
 	// IgnoreQuery names the parameters that may differ between the deliveries of a webhook,
 	// such as a token that is rotated. Any other difference means another endpoint.
@@ -251,6 +256,9 @@ func (r Rule) complete() (Rule, error) {
 		if err := idem.CheckNamespace(r.Namespace); err != nil {
 			return r, err
 		}
+	}
+	if err := checkProblemType(r.ProblemType); err != nil {
+		return r, fmt.Errorf("problem-type: %w", err)
 	}
 	r.pace = &pace{}
 	if r.SoftFailAction == 0 {

@@ -53,7 +53,7 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 		if !middleware {
 			g.allowPage(w.Header(), r, rule)
 		}
-		writeProblem(w, status, e, w.Header().Get(correlationHeader))
+		set.writeProblem(w, rule, status, e, w.Header().Get(correlationHeader))
 	}
 	if r.Method == "PRI" { // an HTTP/2 preface on an HTTP/1.1 connection
 		refuse(0, &idem.Error{Code: idem.CodeInvalidRequest, Detail: "HTTP/2 without TLS is not supported"})

@@ -9,8 +9,9 @@ import (
 
 func writeErrors(p *page, _ program, _ source) error {
 	p.add("# Errors and exit codes",
-		"The `type` of a problem is `https://onced.dev/problems/CODE`: a name, not a page. `onced explain CODE` prints the\n"+
-			"texts below. [HTTP API](../API.md#errors) explains `retryable` and `safeNewKey`.",
+		"The `type` of a problem is `https://onced.dev/problems/CODE`: a name, not a page. A gateway can\n"+
+			"[link to your own documentation](../gateways.md#link-errors-to-your-documentation) instead, so programs should read `code`.\n"+
+			"`onced explain CODE` prints the texts below. [HTTP API](../API.md#errors) explains `retryable` and `safeNewKey`.",
 		"## Answers of a node")
 	p.table("code", "status", "retryable", "safeNewKey", "exit code")
 	for _, e := range errcode.All {

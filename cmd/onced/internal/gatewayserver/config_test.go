@@ -143,6 +143,19 @@ func TestAdmin_UnrecordedOutcomes(t *testing.T) {
 	cluster.SetDown(false)
 }
 
+func TestLoad_ProblemType(t *testing.T) {
+	const file = "upstream = 'http://127.0.0.1:1'\nproblem-type = 'https://top.example/#{code}'\n" +
+		"[[routes]]\npath = '/a'\nproblem-type = 'https://a.example/'\n[[routes]]\npath = '/b'\n"
+	c, err := loadText(t, file)
+	if err != nil || c.rules[0].ProblemType != "https://a.example/" || c.rules[1].ProblemType != "https://top.example/#{code}" {
+		t.Fatalf("%+v, %v", c, err)
+	}
+	c, err = loadText(t, file, "problem-type", "https://flag.example/a,b")
+	if err != nil || c.rules[0].ProblemType != "https://a.example/" || c.rules[1].ProblemType != "https://flag.example/a,b" {
+		t.Fatalf("%+v, %v", c, err)
+	}
+}
+
 func TestLoad_KeepSentKey(t *testing.T) {
 	const file = "upstream = 'http://127.0.0.1:1'\n[[routes]]\npath = '/a'\nkeep-sent-key = true\n[[routes]]\npath = '/b'\n"
 	c, err := loadText(t, file)

@@ -112,7 +112,7 @@ func readGatewayFile(name string, nearest func(string, []string) string) (*gatew
 		if near := nearest(last, keysToSuggest()); near != "" {
 			return nil, nil, &ConfigError{msg, "did you mean: " + near}
 		}
-		return nil, nil, &ConfigError{msg, "the keys are in docs/gateways.md"}
+		return nil, nil, &ConfigError{msg, "the keys are in docs/reference/settings.md#gateway"}
 	case errors.As(err, &malformed):
 		line, _ := malformed.Position()
 		reason := reasonOf(malformed)

@@ -210,6 +210,11 @@ var options = []option{
 		route: one(func(r *gateway.Rule, v gateway.Omitted) { r.OnOmitted = v }),
 	},
 	{
+		key: "problem-type", flag: 30, hint: 7,
+		usage: "URL of your documentation, which the gateway's own errors give as their type; {code} stands for the error's code, as in https://shop.example/errors#{code} (default: https://onced.dev/problems/{code}, which is no page)",
+		route: one(func(r *gateway.Rule, v string) { r.ProblemType = v }),
+	},
+	{
 		key:   "wait",
 		usage: "how long a duplicate waits under on-duplicate wait (default: connect-wait + upstream-timeout + 10 s)",
 		route: one(func(r *gateway.Rule, v durationText) { r.Wait = time.Duration(v) }),
@@ -226,7 +231,7 @@ var options = []option{
 	},
 	{
 		key:   "headers",
-		usage: "keep only these headers of an answer (default: all but a few)",
+		usage: "keep only these headers of a response (default: all but a few)",
 		route: list(func(r *gateway.Rule, v []string) { r.Headers = v }),
 	},
 	{
