@@ -104,7 +104,10 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 	}
 }
 
-var link = regexp.MustCompile(`\]\(([^)\s]+)\)`)
+var (
+	link        = regexp.MustCompile(`\]\(([^)\s]+)\)`)
+	namedAnchor = regexp.MustCompile(`<a id="([^"]+)"></a>`)
+)
 
 // anchorsOf gives the anchors of a document as GitHub makes them.
 func anchorsOf(t *testing.T, file string) (anchors []string) {
@@ -120,6 +123,9 @@ func anchorsOf(t *testing.T, file string) (anchors []string) {
 			return -1
 		}, strings.ToLower(heading))
 		anchors = append(anchors, kept)
+	}
+	for _, m := range namedAnchor.FindAllStringSubmatch(prose(t, file), -1) {
+		anchors = append(anchors, m[1])
 	}
 	return anchors
 }
@@ -147,28 +153,32 @@ func TestDocumentLinksLeadSomewhere(t *testing.T) {
 	}
 }
 
-// Released programs, alerts and client packages cite these, so they must stay.
+// Released programs, alerts, packages and pages cite these, so they must stay. If a section
+// moves, keep its heading with a link. If it is renamed, put <a id="old-name"></a> above it.
 func TestReleasedLinksLeadSomewhere(t *testing.T) {
 	t.Parallel()
-	for page, anchors := range map[string][]string{
-		"OPERATIONS":      {"an-uncertain-key-at-night", "monitoring"},
-		"RELIABILITY":     {"runs", "the-whole-path"},
-		"SIZING":          {"sizes-and-limits"},
-		"client":          {"the-leader-and-batches"},
-		"client-details":  {"python", "typescript"},
-		"cluster":         {"upgrade"},
-		"compatibility":   {"what-is-checked"},
-		"gateways":        {"let-the-service-say-it", "onced-exec"},
-		"guards":          {"what-every-guard-does"},
-		"other-languages": {"writing-to-the-leader"},
-		"probes":          {"probes-ask-the-service-what-happened"},
-		"redrive":         {"transactions"},
-		"transactions":    {"transactions"},
-		"tutorial":        {"from-any-language-three-calls"},
-	} {
-		for _, anchor := range anchors {
-			if !slices.Contains(anchorsOf(t, "docs/"+page+".md"), anchor) {
-				t.Errorf("the page %s has lost its heading #%s", page, anchor)
+	list, err := os.ReadFile("test/repo/testdata/released-links.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, links, _ := strings.Cut(string(list), "\n")
+	for released := range strings.FieldsSeq(links) {
+		file, anchor, _ := strings.Cut(released, "#")
+		if anchors := anchorsOf(t, file); anchor != "" && !slices.Contains(anchors, anchor) {
+			t.Errorf("%s has lost its heading #%s", file, anchor)
+		}
+	}
+}
+
+var printedLink = regexp.MustCompile(`\b(docs/[\w/-]+\.md)#([\w-]+)`)
+
+// The headings that today's messages, help texts, alerts and packages point at exist.
+func TestPrintedLinksLeadSomewhere(t *testing.T) {
+	t.Parallel()
+	for path, text := range textsOf(t, regexp.MustCompile(`\.(go|py|ts|java|js|md|yaml|toml|service)$`)) {
+		for _, m := range printedLink.FindAllStringSubmatch(text, -1) {
+			if !strings.HasSuffix(path, "_test.go") && !slices.Contains(anchorsOf(t, m[1]), m[2]) {
+				t.Errorf("%s: %s has no heading #%s", path, m[1], m[2])
 			}
 		}
 	}
