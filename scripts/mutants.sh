@@ -83,7 +83,7 @@ while read -r patch; do
 		tail -n 5 "$log"
 		continue
 	fi
-	if (cd "$package" && "$tmp/test" -test.short -test.failfast -test.timeout 120s -test.run "$tests") >"$log" 2>&1 </dev/null; then
+	if (cd "$package" && "$tmp/test" -test.failfast -test.timeout 120s -test.run "$tests") >"$log" 2>&1 </dev/null; then
 		echo "$name: NOT CAUGHT by $tests ($what)"
 		continue
 	fi
