@@ -17,7 +17,8 @@ time_was_up() {
 }
 
 for package in $(grep -rl --include='*_test.go' --exclude-dir={bin,node_modules} '^func Fuzz' . | sed 's|/[^/]*$||' | sort -u); do
-	for target in $(go test -list '^Fuzz' "$package" | grep '^Fuzz' || true); do
+	listed=$(go test -list '^Fuzz' "$package") # a package that does not build ends the run
+	for target in $(grep '^Fuzz' <<<"$listed" || true); do
 		if [ $# -gt 0 ]; then
 			case " $* " in *" $target "*) ;; *) continue ;; esac
 		fi
