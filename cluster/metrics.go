@@ -38,7 +38,7 @@ func newCollector(n *Node) *collector {
 	add("onced_node_info", "Always 1, labelled with this node's id, as in the peer label of other metrics.", "node")
 	add("onced_voters", "Number of voting nodes.")
 	add("onced_voters_reachable", "Voting nodes that have responded to this node recently, including itself.")
-	add("onced_voters_counted", "Voting nodes that the cluster can rely on, as in onced status: they respond, keep up, and have room for new keys.")
+	add("onced_voters_counted", "Voting nodes that the cluster can rely on, as in onced status: they respond, keep up, and have free space for new keys.")
 	add("onced_warning", "1 for each warning that onced status lists for this node; absent without one.", "kind")
 	add("onced_leader_changes_total", "Leader changes seen by this node, including a leader after a time without one.")
 	add("onced_applied_index", "Last log index applied to this node's state machine.")

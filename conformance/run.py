@@ -1,4 +1,4 @@
-"""Checks HTTP guards against the rules in docs/guards.md, by counting the runs of their handler.
+"""Checks HTTP guards against the rules in conformance/RULES.md, by counting the runs of their handler.
 
 conformance/README.md specifies the service that COMMAND must start.
 """

@@ -63,5 +63,5 @@ func (c *claim) otherBodyAdvice() string {
 		copies = "let the sender post JSON: " + ignoreNeedsJSON
 	}
 	return "one of the two may be forged. If copies of an event differ, " + copies +
-		"; if two events share an id, join more fields in the key of a new route (docs/webhooks.md)"
+		"; if two events share an id, join more fields in the key of a new route (docs/webhook-routes.md#other-senders)"
 }

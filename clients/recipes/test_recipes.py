@@ -1,7 +1,11 @@
 """Tests of the recipes, with a cluster in memory. That of the transaction is in clients/python/tests/postgres.py."""
 
+import contextlib
+import io
+import re
 import threading
 import unittest
+from pathlib import Path
 from unittest import mock
 
 import oncedtest
@@ -209,6 +213,21 @@ class Recipes(unittest.TestCase):
             import_rows(self.client, "june.csv", rows, book)
         self.assertEqual(import_rows(self.client, "june.csv", rows, book), [rows[1]])
         self.assertEqual(booked, ["0001", "0003"])
+
+
+class Pages(unittest.TestCase):
+    def run_last_example(self, page):
+        text = (Path(__file__).parents[2] / "docs" / page).read_text(encoding="utf-8")
+        program, printed = {}, io.StringIO()
+        with mock.patch("onced.Onced", oncedtest.Cluster().client), contextlib.redirect_stdout(printed):
+            exec(re.findall(r"^```python\n(.*?)^```$", text, re.M | re.S)[-1], program)
+        return program, printed.getvalue()
+
+    def test_queues(self):
+        self.assertEqual(self.run_last_example("queues.md")[1], "booked 10\nacknowledge: True\nacknowledge: True\n")
+
+    def test_change_a_function(self):
+        self.assertEqual(self.run_last_example("change-a-function.md")[0]["runs"], ["old"])
 
 
 if __name__ == "__main__":

@@ -15,7 +15,7 @@ func (a *app) sweepCommand() *cobra.Command {
 		Use:   "sweep",
 		Short: "Delete records that are past their retention now",
 		Long: `Delete the records that are past their retention. The leader does this automatically;
-run it by hand to free room under a quota sooner. Uncertain keys are never deleted,
+run it by hand to free space under a quota sooner. Uncertain keys are never deleted,
 and neither are the keys of a namespace that keeps them for ever.`,
 		Example: "  onced sweep\n  onced sweep --limit 10000",
 		Args:    cobra.NoArgs,

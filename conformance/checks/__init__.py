@@ -1,4 +1,4 @@
-"""The checks, by the rules of docs/guards.md. Importing a module adds its checks to the list."""
+"""The checks, by the rules of conformance/RULES.md. Importing a module adds its checks to the list."""
 
 from . import answers, callers, extras, keys, naming, nesting, once, options, outcomes, pairs, policy, redrive, requests, routes, rules, sdks
 

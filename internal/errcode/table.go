@@ -94,7 +94,7 @@ var All = []*Entry{
 		Guard:  &GuardResponse{422, "Idempotency key used with other credentials"},
 		Causes: "The key was first used with other credentials. Only those credentials get its response.",
 		Remedy: "Send the credentials of the first request, or use a new key for another customer's request. " +
-			"If your customers choose their own keys, set a caller rule, so that each has separate keys (docs/gateways.md).",
+			"If your customers choose their own keys, set a caller rule, so that each has separate keys (docs/gateways.md#tell-customers-apart).",
 	},
 	{
 		Code: idem.CodeCallerChanged, Exit: ExitConflict,

@@ -12,15 +12,15 @@ func writeErrors(p *page, _ program, _ source) error {
 		"The `type` of a problem is `https://onced.dev/problems/CODE`: a name, not a page. A gateway can\n"+
 			"[link to your own documentation](../gateways.md#link-errors-to-your-documentation) instead, so programs should read `code`.\n"+
 			"`onced explain CODE` prints the texts below. [HTTP API](../API.md#errors) explains `retryable` and `safeNewKey`.",
-		"## Answers of a node")
+		`<a id="answers-of-a-node"></a>`, "## Responses of a node")
 	p.table("code", "status", "retryable", "safeNewKey", "exit code")
 	for _, e := range errcode.All {
 		if e.Node != nil {
 			p.row(codeLink(string(e.Code)), strconv.Itoa(e.Node.Status), yesNo(e.Code.Retryable()), yesNo(e.Code.SafeNewKey()), strconv.Itoa(e.Exit))
 		}
 	}
-	p.add("## Answers of a gateway", "The first caller gets `idempotency_uncertain` with 502 or 504\n"+
-		"([when](../gateways.md#what-a-response-does-to-the-key)). After any 503 the same request can succeed later.")
+	p.add(`<a id="answers-of-a-gateway"></a>`, "## Responses of a gateway", "The first caller gets `idempotency_uncertain` with 502 or 504\n"+
+		"([when](../gateway-rules.md#without-a-complete-response)). After any 503 the same request can succeed later.")
 	p.table("code", "status")
 	for _, e := range errcode.All {
 		if e.Guard != nil {
@@ -50,7 +50,7 @@ const exitCodes = `## Exit codes
 | 7 | uncertain, or held |
 | 8 | denied, or over quota |
 | 9 | expired |
-| 10 | done, but the answer could not be written. Standard error has the token of a claim |
+| 10 | done, but the output could not be written. Standard error has the token of a claim |
 | 130 | interrupted |
 
 [onced exec](../exec.md) has codes of its own.
@@ -63,5 +63,5 @@ const exitCodes = `## Exit codes
 | 1 | an internal error, or the HTTP port failed | read the last line, restart, report it |
 | 70 | halted: damaged data, an unknown log entry, or a state that differs from the leader's | keep its data: see [A damaged node](../OPERATIONS.md#a-damaged-node) |
 | 71 | the disk failed or hung, or a leadership transfer is stuck | repair the disk if the last line blames it, and restart |
-| 78 | refused to start: wrong settings, a busy port, or a data directory that is in use, another node's, emptied or an old copy. Or the node was removed, or its cluster was restored elsewhere | correct what the last line names. Never answer it with an empty directory |
+| 78 | refused to start: wrong settings, a busy port, or a data directory that is in use, another node's, emptied or an old copy. Or the node was removed, or its cluster was restored elsewhere | correct what the last line names. Never fix it with an empty directory |
 | 130 | a second signal | nothing is lost |`

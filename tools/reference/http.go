@@ -134,7 +134,7 @@ func (a api) route(title string, operation node) {
 	}
 	for status, response := range operation.at("responses").members() {
 		if response = a.follow(response); len(response.at("content", "application/problem+json").Content) == 0 {
-			a.row("answer "+status, a.contentOf(response), response.description())
+			a.row("response "+status, a.contentOf(response), response.description())
 		}
 	}
 }

@@ -1,9 +1,13 @@
 """Tests the recipe mcp_tool.py with the client of the MCP SDK."""
 
 import asyncio
+import contextlib
+import io
 import pathlib
+import re
 import sys
 import unittest
+from unittest import mock
 
 import mcp
 import onced
@@ -48,6 +52,15 @@ class Tool(unittest.IsolatedAsyncioTestCase):
                 self.assertTrue(told.is_error)
                 self.assertRegex(told.content[0].text, advice)
                 self.assertNotIn("secret", told.content[0].text)
+
+
+class Page(unittest.TestCase):
+    def test_the_example_prints_what_the_page_shows(self):
+        page = (pathlib.Path(__file__).parents[4] / "docs" / "agent-tools.md").read_text(encoding="utf-8")
+        blocks, printed = dict(re.findall(r"^```(\w+)\n(.*?)^```$", page, re.M | re.S)), io.StringIO()
+        with mock.patch("onced.AsyncOnced", oncedtest.Cluster().async_client), contextlib.redirect_stdout(printed):
+            exec(blocks["python"], {})
+        self.assertEqual(printed.getvalue(), blocks["text"])
 
 
 if __name__ == "__main__":
