@@ -149,6 +149,21 @@ func BenchmarkRelay(b *testing.B) {
 	}
 }
 
+// BenchmarkQueueOfFew pushes and takes a claim and an outcome, as a node with few callers does.
+func BenchmarkQueueOfFew(b *testing.B) {
+	proposals := []*proposal{reserveOf(b.Context(), "order-1"), newProposal(b.Context(), []*fsm.Command{commitCmd("order-2", 1)})}
+	q := newFairQueue(maxWaiting)
+	var batch []*proposal
+	b.ReportAllocs()
+	for b.Loop() {
+		for _, p := range proposals {
+			p.state.Store(proposalWaiting)
+			q.push(p)
+			batch = q.take(batch[:0], maxEntryCommands, maxEntryBytes)
+		}
+	}
+}
+
 // BenchmarkQueue pushes and takes proposals, a batch at a time.
 func BenchmarkQueue(b *testing.B) {
 	for _, storm := range []bool{false, true} {

@@ -132,8 +132,7 @@ func (n *Node) proposeEntries(ctx context.Context, cmds []*fsm.Command, response
 	}
 	all := &fsm.Decision{}
 	for len(cmds) > 0 {
-		part := cmds[:entryPrefix(cmds)]
-		d, err := n.retry(ctx, part, responses)
+		part, d, err := n.decidePrefix(ctx, cmds[:entryPrefix(cmds)], responses)
 		switch whole := len(all.Results) == 0 && len(part) == len(cmds); {
 		case whole && err != nil: // a nil *idem.Error would be a non-nil error
 			return nil, err
@@ -168,6 +167,22 @@ func entryPrefix(cmds []*fsm.Command) int {
 		}
 	}
 	return len(cmds)
+}
+
+// decidePrefix decides commands that fit into one entry, and returns those that it has tried. While
+// claims queue up, that is only the outcomes at the beginning of the list, so that they neither
+// wait with its claims nor are refused with them.
+func (n *Node) decidePrefix(ctx context.Context, cmds []*fsm.Command, responses int) ([]*fsm.Command, *fsm.Decision, *idem.Error) {
+	outcomes := leadingOutcomes(cmds)
+	mixed := outcomes > 0 && outcomes < len(cmds)
+	if via := n.via(); !mixed || !via.queue.claimsExceed(via.most) {
+		d, err := n.retry(ctx, cmds, responses)
+		if !mixed || err == nil || err.Code != idem.CodeOverloaded { // after an election, the queue fills at once
+			return cmds, d, err
+		}
+	}
+	d, err := n.retry(ctx, cmds[:outcomes], responses)
+	return cmds[:outcomes], d, err
 }
 
 // setDeadline gives commands without a token the deadline of their call, in log
@@ -289,10 +304,14 @@ func (n *Node) pause(ctx context.Context, d time.Duration, changed <-chan struct
 // proposeOnce proposes once: here if this node leads, otherwise through the leader.
 // Without commands it gets an index for a strong read.
 func (n *Node) proposeOnce(ctx context.Context, cmds []*fsm.Command) outcome {
-	via := n.forwarder
-	if n.isLeader() {
-		via = n.batch
-	}
 	n.progressWatch.expect()
-	return via.submit(ctx, newProposal(ctx, cmds))
+	return n.via().submit(ctx, newProposal(ctx, cmds))
+}
+
+// via returns the batcher for this node's own calls.
+func (n *Node) via() *batcher {
+	if n.isLeader() {
+		return n.batch
+	}
+	return n.forwarder
 }

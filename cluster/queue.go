@@ -5,82 +5,48 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-const (
-	// maxSameKey limits the reserves of one key in a batch with other commands, and
-	// maxSameAlone those in a batch of their own.
-	maxSameKey   = 2
-	maxSameAlone = 32
-	// The reserves of one key may fill at most 1/sameKeyShare of the queue.
-	sameKeyShare = 4
-	// commandBytes is how many bytes count as one command.
-	commandBytes = 16 << 10
-)
+// commandBytes is how many bytes count as one command.
+const commandBytes = 16 << 10
 
-// fairQueue holds the proposals that wait for a batch. It serves the namespaces in
-// turn. When it is full, it refuses those that hold more than their share, so that
-// a flood in one namespace does not keep the others out.
+// fairQueue holds the proposals that wait for a batch, in two classes. Each class has its own
+// limit, and is divided by namespace, and then by credential.
 //
-// A forwarded message has the calls of many namespaces, which the follower's own queue
-// has chosen in turn. So each follower has a lane, with room of its own.
+// Outcomes and renewals go first, because their work has run or is running. Anybody with a token
+// can send false ones, so the others may fill the first half of every second batch.
 //
-// It also limits the reserves of one key in a batch. If all of them were answered
-// at once, all their callers would ask again at once, and everybody else's next
-// call would wait behind hundreds of theirs.
+// A forwarded message goes first, too, whatever it holds. The follower's own queue has chosen
+// its calls by the same rules, and the follower sends no more outcomes until it has a response.
+// A follower has few messages under way, so they cannot pile up in front of anything.
 type fairQueue struct {
-	most int // commands, over all namespaces
+	most int // commands in one class
 
-	mu    sync.Mutex
-	lanes map[string]*queueLane // the namespaces that have something waiting
-	turn  []*queueLane          // the same, next first
-	spare *queueLane            // an empty one, for reuse
-	held  int                   // commands; a strong read counts as one
-	mixed bool                  // the last batch was more than reserves of one key
+	mu        sync.Mutex
+	urgent    share // outcomes, renewals and forwarded messages
+	others    share // claims, strong reads and all else
+	forwarded int   // the part of urgent.held that followers have sent
+	othersDue bool  // the last batch left some of the others out in favour of urgent ones
+	mixed     bool  // the last batch was more than reserves of one key
+	spare     spareShares
 
 	some chan struct{} // holds a value while something may be waiting
 }
 
-// queueLane holds the waiting proposals of one namespace.
-type queueLane struct {
-	namespace string
-	line      fifo             // ready to be taken, oldest first
-	inLine    map[string]int   // reserves in line, by key
-	behind    map[string]*fifo // more reserves of a key that has its limit in line
-	held      int
-}
-
-// fifo is a list of proposals that reuses its memory.
-type fifo struct {
-	items []*proposal
-	head  int
-}
-
-func (f *fifo) len() int         { return len(f.items) - f.head }
-func (f *fifo) push(p *proposal) { f.items = append(f.items, p) }
-func (f *fifo) first() *proposal { return f.items[f.head] }
-func (f *fifo) drop() *proposal {
-	p := f.items[f.head]
-	f.items[f.head] = nil
-	if f.head++; f.head == len(f.items) {
-		f.items, f.head = f.items[:0], 0
-	}
-	return p
-}
-
 func newFairQueue(most int) *fairQueue {
-	return &fairQueue{most: most, lanes: map[string]*queueLane{}, some: make(chan struct{}, 1)}
+	return &fairQueue{most: most, some: make(chan struct{}, 1)}
 }
 
 // weight is what a proposal counts towards the limits. Large commands count as several,
-// so that a queue is limited in bytes, too.
+// so that a queue is limited in bytes, too. A strong read counts as one.
 func (p *proposal) weight() int { return max(1, len(p.cmds), p.bytes/commandBytes) }
 
-// forwardedLane begins the name of a follower's lane. No namespace has such a name.
+// forwardedLane begins the name of a follower's share. No namespace has such a name.
 const forwardedLane = "node/"
 
-// namespace returns the name of the lane that a proposal waits in. All commands of a call
+// namespace returns the name of the share that a proposal waits in. All commands of a call
 // are of one namespace.
 func (p *proposal) namespace() string {
 	if p.forwarder != "" {
@@ -92,134 +58,115 @@ func (p *proposal) namespace() string {
 	return p.cmds[0].Namespace
 }
 
-// reserves returns the key or fingerprint if p is a single reserve, and ""
-// otherwise.
-func (p *proposal) reserves() string {
-	if len(p.cmds) != 1 || p.cmds[0].Op != fsmpb.Op_OP_RESERVE {
-		return ""
+// leadingOutcomes returns how many commands at the beginning of a list are outcomes or renewals.
+// These have a fencing token, so their claim is decided already. An abandon is none of them: it
+// must not overtake the reserve that it takes back.
+func leadingOutcomes(cmds []*fsm.Command) int {
+	for i, c := range cmds {
+		switch c.Op {
+		case fsmpb.Op_OP_COMMIT, fsmpb.Op_OP_FAIL, fsmpb.Op_OP_RELEASE, fsmpb.Op_OP_DOUBT, fsmpb.Op_OP_EXTEND:
+		default:
+			return i
+		}
 	}
-	if p.cmds[0].Key == "" {
-		return p.cmds[0].Fingerprint
-	}
-	return p.cmds[0].Key
+	return len(cmds)
 }
 
-// push adds p, or returns false if there is no room.
+// classOf returns the class that p waits in.
+func (q *fairQueue) classOf(p *proposal) *share {
+	if p.forwarder != "" || len(p.cmds) > 0 && leadingOutcomes(p.cmds) == len(p.cmds) {
+		return &q.urgent
+	}
+	return &q.others
+}
+
+// push adds p, or returns false if the queue is full for it.
 func (q *fairQueue) push(p *proposal) bool {
+	class, name, w := q.classOf(p), p.namespace(), p.weight()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	name, w := p.namespace(), p.weight()
-	l := q.lanes[name]
-	if !q.hasRoom(l, p) {
+	if p.forwarder != "" && !q.admitsMessage(name, w) || p.forwarder == "" && !q.admitsCall(class, p) {
 		return false
 	}
-	if l == nil {
-		l = q.open(name)
-	}
-	if !l.push(p, q.most/sameKeyShare) {
+	namespace := class.open(name, &q.spare)
+	credential := namespace.open(p.basis.Credential, &q.spare)
+	ready, ok := credential.line.push(p, q.most/sameKeyShare)
+	if !ok {
 		return false
 	}
-	l.held += w
-	q.held += w
+	credential.count(w, ready)
+	if p.forwarder != "" {
+		q.forwarded += w
+	}
 	q.signal()
 	return true
 }
 
-// hasRoom reports whether p may join its lane l, which is nil if it is empty. When the
-// queue is full, a namespace may still fill its even share of most, while the queue holds
-// less than twice most. A follower may always fill half of most, which is more than the
-// messages that it has under way.
-func (q *fairQueue) hasRoom(l *queueLane, p *proposal) bool {
+// admitsCall reports whether a call of this node may join its class. When the class is full,
+// a namespace may still fill its even share of most, while the class holds less than twice most.
+// Beyond that, a call can only replace others of its own namespace.
+func (q *fairQueue) admitsCall(class *share, p *proposal) bool {
 	w := p.weight()
-	have, lanes := 0, len(q.lanes)+1
-	if l != nil {
-		have, lanes = l.held, len(q.lanes)
+	held := class.held + w
+	if class == &q.urgent {
+		held -= q.forwarded
 	}
-	switch {
-	case p.forwarder != "":
-		return have+w <= q.most/2
-	case q.held+w <= q.most:
+	if held <= q.most {
 		return true
 	}
-	return have+w <= q.most/lanes && q.held+w <= 2*q.most
+	namespace, namespaces := class.find(p.namespace()), len(class.parts)
+	if namespace == nil {
+		namespaces++
+	}
+	if namespace.holds()+w <= q.most/namespaces && held <= 2*q.most {
+		return true
+	}
+	return namespace.holds() > 0 && displace(namespace, p)
 }
 
-// open starts the lane of a namespace.
-func (q *fairQueue) open(name string) *queueLane {
-	l := q.spare
-	if q.spare = nil; l == nil {
-		l = &queueLane{inLine: map[string]int{}}
-	}
-	l.namespace = name
-	q.lanes[name] = l
-	q.turn = append(q.turn, l)
-	return l
-}
-
-// push adds p to the line, or behind the others of its key. There may be no more
-// than most of those.
-func (l *queueLane) push(p *proposal, most int) bool {
-	key := p.reserves()
-	if key == "" {
-		l.line.push(p)
-		return true
-	}
-	b := l.behind[key]
-	if b == nil && l.inLine[key] < maxSameKey {
-		l.inLine[key]++
-		l.line.push(p)
-		return true
-	}
-	if b == nil {
-		if l.behind == nil {
-			l.behind = map[string]*fifo{}
-		}
-		b = &fifo{}
-		l.behind[key] = b
-	}
-	if b.len() >= most {
+// displace refuses the newest calls of the credential that holds most of a namespace's share,
+// so that p fits. It does so only if that credential then still has about as much as that of p.
+func displace(namespace *share, p *proposal) bool {
+	w := p.weight()
+	largest := slices.MaxFunc(namespace.parts, func(a, b *share) int { return a.held - b.held })
+	keeps := largest.held - w
+	if keeps < namespace.find(p.basis.Credential).holds()+w {
 		return false
 	}
-	b.push(p)
+	for largest.held > keeps {
+		newest, ready := largest.line.dropNewest()
+		largest.count(-newest.weight(), -ready)
+		if newest.take() {
+			newest.end(outcome{fate: rejected, err: errOverloaded})
+		}
+	}
 	return true
 }
 
-// advance moves reserves that wait behind others of their key to the end of the
-// line, as many as one batch takes. It drops those that were given up, and returns
-// their number.
-func (l *queueLane) advance(mixed bool) (gone int) {
-	for key, b := range l.behind {
-		most := maxSameKey
-		if !mixed && l.line.len() == l.inLine[key] {
-			most = maxSameAlone
+// admitsMessage reports whether a follower may add a message of weight w. It may always fill half
+// of most, which is more than it has under way. Messages that it has given up do not count.
+func (q *fairQueue) admitsMessage(name string, w int) bool {
+	follower := q.urgent.find(name)
+	for follower.holds()+w > q.most/2 {
+		if follower.holds() == 0 {
+			return false
 		}
-		for b.len() > 0 && l.inLine[key] < most {
-			p := b.drop()
-			if p.state.Load() == proposalGivenUp {
-				gone++
-				continue
-			}
-			l.inLine[key]++
-			l.line.push(p)
+		messages := follower.next()
+		if messages.line.first().state.Load() != proposalGivenUp {
+			return false
 		}
-		if b.len() == 0 {
-			delete(l.behind, key)
-		}
+		q.drop(messages)
 	}
-	l.held -= gone
-	return gone
+	return true
 }
 
-// drop removes the first proposal of the line.
-func (l *queueLane) drop() *proposal {
-	p := l.line.drop()
-	if key := p.reserves(); key != "" {
-		if l.inLine[key]--; l.inLine[key] == 0 {
-			delete(l.inLine, key)
-		}
+// drop removes the first proposal of a credential.
+func (q *fairQueue) drop(credential *share) {
+	p := credential.line.drop()
+	credential.count(-p.weight(), -1)
+	if p.forwarder != "" {
+		q.forwarded -= p.weight()
 	}
-	l.held -= p.weight()
-	return p
 }
 
 func (q *fairQueue) signal() {
@@ -229,57 +176,71 @@ func (q *fairQueue) signal() {
 	}
 }
 
-// take moves waiting proposals into batch and marks them as taken. It serves the
-// namespaces in turn, the oldest proposal of each first. It stops at a proposal
-// that does not fit into the batch, because a proposal is never split. It drops
-// those that were given up or are too late.
+// growingBatch is a batch while it is taken.
+type growingBatch struct {
+	proposals       []*proposal
+	commands, bytes int
+}
+
+// take moves waiting proposals into batch and marks them as taken. It drops those that were
+// given up or are too late.
 func (q *fairQueue) take(batch []*proposal, most, mostBytes int) []*proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for _, l := range q.turn {
-		q.held -= l.advance(q.mixed || len(q.turn) > 1 || len(l.behind) > 1)
+	q.advance()
+	b := growingBatch{proposals: batch}
+	if q.othersDue {
+		q.fill(&b, &q.others, most/2, mostBytes/2)
 	}
-	commands, bytes := 0, 0
-	for more := true; more; {
-		more = false
-		for i, l := range q.turn {
-			if l.line.len() == 0 {
-				continue
-			}
-			p := l.line.first()
-			if len(batch) > 0 && (commands+len(p.cmds) > most || bytes+p.bytes > mostBytes) {
-				if i > 0 {
-					q.turn = slices.Concat(q.turn[i:], q.turn[:i])
-				}
-				more = false
-				break
-			}
-			more = true
-			l.drop()
-			q.held -= p.weight()
-			if p.take() {
-				batch = append(batch, p)
-				commands += len(p.cmds)
-				bytes += p.bytes
-			}
-		}
-	}
-	if len(batch) > 0 {
+	before := len(b.proposals)
+	q.fill(&b, &q.urgent, most, mostBytes)
+	overtaken := len(b.proposals) > before
+	q.fill(&b, &q.others, most, mostBytes)
+	q.othersDue = !q.othersDue && overtaken && q.others.ready > 0
+
+	if batch = b.proposals; len(batch) > 0 {
 		key := batch[0].reserves()
 		q.mixed = key == "" || slices.ContainsFunc(batch, func(p *proposal) bool { return p.reserves() != key })
 	}
-	q.turn = slices.DeleteFunc(q.turn, func(l *queueLane) bool {
-		if l.held > 0 {
-			return false
-		}
-		delete(q.lanes, l.namespace)
-		q.spare = l
-		return true
-	})
-	if len(q.turn) > 0 {
+	q.urgent.tidy(&q.spare)
+	q.others.tidy(&q.spare)
+	if q.urgent.held+q.others.held > 0 {
 		q.signal()
 	}
 	return batch
+}
+
+// advance lets reserves move up that wait behind others of their key.
+func (q *fairQueue) advance() {
+	for _, namespace := range q.others.parts {
+		mixed := q.mixed || q.urgent.held > 0 || len(q.others.parts) > 1 || len(namespace.parts) > 1
+		for _, credential := range namespace.parts {
+			moved, gone := credential.line.advance(mixed)
+			credential.count(-gone, moved)
+		}
+	}
+}
+
+// fill adds proposals of a class to b. It stops at one that does not fit, because a proposal is
+// never split. That one is then the next of its class.
+func (q *fairQueue) fill(b *growingBatch, class *share, most, mostBytes int) {
+	for class.ready > 0 {
+		namespace := class.next()
+		credential := namespace.next()
+		p := credential.line.first()
+		if len(b.proposals) > 0 && (b.commands+len(p.cmds) > most || b.bytes+p.bytes > mostBytes) {
+			return
+		}
+		q.drop(credential)
+		if !p.take() {
+			continue
+		}
+		b.proposals = append(b.proposals, p)
+		b.commands += len(p.cmds)
+		b.bytes += p.bytes
+		class.charge(p.weight())
+		namespace.charge(p.weight())
+	}
 }
 
 // wait waits for proposals and takes a batch. The batch is empty if ctx ends first.
@@ -300,5 +261,12 @@ func (q *fairQueue) wait(ctx context.Context, batch []*proposal, most, mostBytes
 func (q *fairQueue) waiting() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.held
+	return q.urgent.held + q.others.held
+}
+
+// claimsExceed reports whether more than so many commands wait in the class of claims.
+func (q *fairQueue) claimsExceed(commands int) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.others.held > commands
 }

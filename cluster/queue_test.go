@@ -73,8 +73,8 @@ func TestQueueNeverHoldsTwiceItsBound(t *testing.T) {
 			sum += p.weight()
 		}
 	}
-	if sum == 0 || q.waiting() != 0 || len(q.lanes) != 0 || len(q.turn) != 0 {
-		t.Errorf("took %d, %d left in %d lanes", sum, q.waiting(), len(q.lanes))
+	if sum == 0 || q.waiting() != 0 || len(q.others.parts) != 0 {
+		t.Errorf("took %d, %d left in %d lanes", sum, q.waiting(), len(q.others.parts))
 	}
 }
 
@@ -157,8 +157,8 @@ func TestAStormOnOneKeyTakesFewPlaces(t *testing.T) {
 			t.Errorf("only %d of 31 others are in the first batch", len(batch)-storm)
 		}
 	}
-	if next != 200 || len(q.lanes) != 0 {
-		t.Errorf("%d of 200 were taken, %d lanes are left", next, len(q.lanes))
+	if next != 200 || len(q.others.parts) != 0 {
+		t.Errorf("%d of 200 were taken, %d lanes are left", next, len(q.others.parts))
 	}
 }
 
@@ -189,8 +189,8 @@ func TestAStormOnOneKeyDoesNotFillTheQueue(t *testing.T) {
 	}
 	first := q.take(nil, maxEntryCommands, maxEntryBytes)
 	second := q.take(nil, maxEntryCommands, maxEntryBytes)
-	if len(first) != 500 || len(second) != 0 || q.waiting() != 0 || len(q.lanes) != 0 {
-		t.Errorf("%d and %d taken, %d still wait in %d lanes; want 500, and those who left gone", len(first), len(second), q.waiting(), len(q.lanes))
+	if len(first) != 500 || len(second) != 0 || q.waiting() != 0 || len(q.others.parts) != 0 {
+		t.Errorf("%d and %d taken, %d still wait in %d lanes; want 500, and those who left gone", len(first), len(second), q.waiting(), len(q.others.parts))
 	}
 }
 
