@@ -44,9 +44,11 @@ These have a load that does not wait. All but profile need root and control grou
 
   surge            these parts, in 8 minutes: %s
   surge-languages  these parts, in 15 minutes: %s
+  fleets           many separate connections, in 11 minutes: %s
+  fleets-compared  those that are meant for --against, in 7 minutes with it: %s
   goodput          goodput against offered load, beside etcd; 7 minutes
   gateway-memory   a gateway under twice its capacity; 5 minutes
-  profile          CPU profiles of the nodes and a gateway, into --profiles; 30 seconds
+  profile          CPU profiles of the nodes, the callers and a gateway, into --profiles; 30 seconds
 
 To compare any part with a release: --against "$(scripts/released.sh COMMIT)/onced".
 All data goes to TMPDIR, which must be on a disk.
@@ -63,6 +65,8 @@ var groups = map[string][]string{
 
 	"surge":           scenes.WithGo(),
 	"surge-languages": scenes.WithOtherLanguages(),
+	"fleets":          scenes.WithFleets(),
+	"fleets-compared": scenes.BesideRelease(),
 }
 
 func main() {
@@ -107,7 +111,8 @@ func parse(args []string) (o setup.Options, parts []string, err error) {
 	flags := o.Flags()
 	flags.Usage = func() {
 		fmt.Fprintf(flags.Output(), usage, strings.Join(peers.Parts(), ", "),
-			strings.Join(scenes.WithGo(), ", "), strings.Join(scenes.WithOtherLanguages(), ", "))
+			strings.Join(scenes.WithGo(), ", "), strings.Join(scenes.WithOtherLanguages(), ", "),
+			strings.Join(scenes.WithFleets(), ", "), strings.Join(scenes.BesideRelease(), ", "))
 		flags.PrintDefaults()
 	}
 	firstFlag := slices.IndexFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "-") })

@@ -56,13 +56,20 @@ func (g *Group) Add(pid int) error { return g.Set("cgroup.procs", strconv.Itoa(p
 
 // SetCores gives a group of the controller cpu so much of a core in every 100 ms, as the limit
 // of a container does. 0 lifts the limit.
-func (g *Group) SetCores(cores float64) error {
-	const period = 100_000 // the kernel's default, in microseconds
-	quota := int(cores * period)
+func (g *Group) SetCores(cores float64) error { return g.SetCoresPer(cores, 100*time.Millisecond) }
+
+// SetCoresPer is SetCores with another period. With a short one, a process runs slowly instead of
+// in bursts, as on a small machine.
+func (g *Group) SetCoresPer(cores float64, period time.Duration) error {
+	const leastQuota = 1000 // that the kernel accepts, in microseconds
 	if cores == 0 {
-		quota = -1
+		return g.Set("cpu.cfs_quota_us", "-1")
 	}
-	return g.Set("cpu.cfs_quota_us", strconv.Itoa(quota))
+	quota := max(cores*float64(period.Microseconds()), leastQuota)
+	if err := g.Set("cpu.cfs_period_us", fmt.Sprintf("%.0f", quota/cores)); err != nil {
+		return err
+	}
+	return g.Set("cpu.cfs_quota_us", fmt.Sprintf("%.0f", quota))
 }
 
 // Remove removes the group, whose processes must have left or ended.

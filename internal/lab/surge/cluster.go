@@ -42,7 +42,7 @@ func (c Cluster) environment(program int) []string {
 // Get decodes what the first node that responds has at a path.
 func (c Cluster) Get(ctx context.Context, path string, into any) (err error) {
 	for _, endpoint := range c.Endpoints {
-		err = c.getAt(ctx, endpoint+path, into)
+		err = c.request(ctx, http.MethodGet, endpoint+path, "", into)
 		if err == nil {
 			break
 		}
@@ -50,18 +50,34 @@ func (c Cluster) Get(ctx context.Context, path string, into any) (err error) {
 	return err
 }
 
-func (c Cluster) getAt(ctx context.Context, url string, into any) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+// Tenant creates a namespace and a token that may write to it. It returns the cluster as the
+// callers of that namespace see it.
+func (c Cluster) Tenant(ctx context.Context, namespace string) (Cluster, error) {
+	var made struct {
+		Secret string `json:"secret"`
+	}
+	if err := c.request(ctx, http.MethodPut, c.Endpoints[0]+"/v1/namespaces/"+namespace, "{}", &made); err != nil {
+		return c, err
+	}
+	token := fmt.Sprintf(`{"name":%q,"role":"write","namespaces":[%[1]q]}`, namespace)
+	err := c.request(ctx, http.MethodPost, c.Endpoints[0]+"/v1/tokens", token, &made)
+	c.Namespace, c.Token = namespace, made.Secret
+	return c, err
+}
+
+func (c Cluster) request(ctx context.Context, method, url, body string, into any) error {
+	req, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
 		return err
 	}
 	req.Header.Set("Authorization", "Bearer "+c.AdminToken)
+	req.Header.Set("Content-Type", "application/json")
 	res, err := c.HTTP.Do(req)
 	if err != nil {
 		return err
 	}
 	defer res.Body.Close()
-	if res.StatusCode != http.StatusOK {
+	if res.StatusCode/100 != 2 {
 		return fmt.Errorf("%s: %s", url, res.Status)
 	}
 	return json.UnmarshalRead(res.Body, into)

@@ -14,12 +14,15 @@ type Figures struct {
 	Goodput float64       // orders a second whose first response arrived in the span
 	Failed  int           // calls, with duplicates and retries
 	Late    time.Duration // p99 of the time from when an order was due until its client was called
+
+	// The times from when an order was due until its first call ended, well or not.
+	Median, P99, Longest time.Duration
 }
 
-// Between returns the figures of a span. Failed and Late are complete after Drain.
+// Between returns the figures of a span. Failed and the times are complete after Drain.
 func (l *Load) Between(from, to time.Time) (f Figures) {
 	within := func(t time.Time) bool { return !t.Before(from) && t.Before(to) }
-	var late []time.Duration
+	var late, took []time.Duration
 	done := 0
 	l.mu.Lock()
 	for _, o := range l.orders {
@@ -30,6 +33,9 @@ func (l *Load) Between(from, to time.Time) (f Figures) {
 			f.Failed += o.failed
 			late = append(late, o.late)
 		}
+		if within(o.due) && !o.replied.IsZero() {
+			took = append(took, o.replied.Sub(o.due))
+		}
 	}
 	l.mu.Unlock()
 	seconds := to.Sub(from).Seconds()
@@ -39,6 +45,10 @@ func (l *Load) Between(from, to time.Time) (f Figures) {
 	if f.Orders > 0 {
 		slices.Sort(late)
 		f.Late = late[f.Orders*99/100]
+	}
+	if n := len(took); n > 0 {
+		slices.Sort(took)
+		f.Median, f.P99, f.Longest = took[n/2], took[n*99/100], took[n-1]
 	}
 	return f
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // StartClients adds clients of the Go library. callers is the command line of a program that
-// runs gocallers.Main.
+// runs gocallers.Main. With its flag --plain, the clients are plain HTTP callers instead.
 func (l *Load) StartClients(ctx context.Context, c Cluster, callers []string, clients int) error {
 	line := append(slices.Clone(callers), "--clients", strconv.Itoa(clients))
 	return l.Start(ctx, c, Program{Line: line, Clients: clients}, 1)

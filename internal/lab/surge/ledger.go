@@ -70,6 +70,7 @@ type Verdict struct {
 	Double     int `json:"double"`     // whose work ran more than once
 	Lost       int `json:"lost"`       // see Ledger.Judge
 	Unsettled  int `json:"unsettled"`  // that are pending or uncertain, and so need an operator
+	NoOutcome  int `json:"noOutcome"`  // those of the unsettled keys whose work ran
 	LostLeases int `json:"lostLeases"` // of jobs
 
 	Examples []string `json:"examples,omitempty"` // a few of the double and lost keys
@@ -103,6 +104,9 @@ func (l *Ledger) Judge(statuses map[string]string) Verdict {
 		}
 		if unsettled {
 			v.Unsettled++
+		}
+		if unsettled && ran {
+			v.NoOutcome++
 		}
 		switch {
 		case e.runs > 1:

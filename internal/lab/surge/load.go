@@ -215,14 +215,19 @@ func (l *Load) CallEach(ctx context.Context, within time.Duration) error {
 }
 
 // Capacity returns the orders a second that callers complete if each waits for its response.
+// If there are more clients than callers, each caller goes from one client to the next.
 func (l *Load) Capacity(ctx context.Context, callers int, warmup, length time.Duration) (float64, error) {
 	from := time.Now().Add(warmup)
 	to := from.Add(length)
+	step := 0
+	if l.Clients() > callers {
+		step = callers
+	}
 	var all sync.WaitGroup
 	for i := range callers {
 		all.Go(func() {
-			for ctx.Err() == nil && time.Now().Before(to) {
-				l.newOrder(i%l.Clients(), time.Now())()
+			for client := i; ctx.Err() == nil && time.Now().Before(to); client += step {
+				l.newOrder(client%l.Clients(), time.Now())()
 			}
 		})
 	}

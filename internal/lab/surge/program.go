@@ -122,6 +122,14 @@ func (l *Load) launch(c Cluster, program Program) (*process, error) {
 	return p, nil
 }
 
+// Programs returns the processes that have the clients.
+func (l *Load) Programs() (all []*localcluster.Process) {
+	for _, p := range l.programs {
+		all = append(all, p.Process)
+	}
+	return all
+}
+
 // failure returns an error if the program or one of its gateways has ended.
 func (p *process) failure() error {
 	p.mu.Lock()

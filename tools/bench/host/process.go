@@ -100,3 +100,13 @@ func Memory(pid int) (now, peak float64, err error) {
 	status, err := p.NewStatus()
 	return float64(status.VmRSS), float64(status.VmHWM), err
 }
+
+// OpenFiles returns the number of files and sockets that a process has open.
+func OpenFiles(pid int) (float64, error) {
+	p, err := procfs.NewProc(pid)
+	if err != nil {
+		return 0, err
+	}
+	n, err := p.FileDescriptorsLen()
+	return float64(n), err
+}

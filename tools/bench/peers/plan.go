@@ -123,6 +123,7 @@ var besidePeers = plan{
 	{"gateway", 1, []turn{{nameGateway, firstRequest}, {nameGateway, replay}, {nameNginx, firstRequest}}},
 	{"gateway", 64, []turn{{nameGateway, firstRequest}, {nameGateway, replay}, {nameNginx, firstRequest}}},
 	{"apart", 64, []turn{{nameOnced, guardApart}, {nameEtcd, guardApart}}},
+	{"apart", 64, []turn{{nameOncedTLS, guardApart}, {nameEtcdTLS, guardApart}}},
 	{"tls", 1, []turn{{nameGoTLS, guard}}},
 	{"tls", 64, []turn{{nameOncedTLS, guard}, {nameEtcdTLS, guard}, {nameOnced, guard}, {nameGoTLS, guard}}},
 	{"tls", 64, []turn{{nameOncedTLS, replay}, {nameOnced, replay}}},

@@ -55,6 +55,7 @@ var ratios = []ratio{
 	{"gateway", "gateway's CPU for a first request, against nginx", serverCPU, row{nameGateway, firstRequest, 64}, row{nameNginx, firstRequest, 64}},
 	{"gateway", "gateway's CPU for a replay, against nginx", serverCPU, row{nameGateway, replay, 64}, row{nameNginx, firstRequest, 64}},
 	{"apart", "operations a second, against etcd", rate, row{nameOnced, guardApart, 64}, row{nameEtcd, guardApart, 64}},
+	{"apart", "operations a second, against etcd with TLS", rate, row{nameOncedTLS, guardApart, 64}, row{nameEtcdTLS, guardApart, 64}},
 	{"tls", "operations a second, against etcd with TLS", rate, row{nameOncedTLS, guard, 64}, row{nameEtcdTLS, guard, 64}},
 	{"tls", "server CPU of an operation, against no TLS and no token", serverCPU, row{nameOncedTLS, guard, 64}, row{nameOnced, guard, 64}},
 	{"tls", "server CPU of a replay, against no TLS and no token", serverCPU, row{nameOncedTLS, replay, 64}, row{nameOnced, replay, 64}},

@@ -25,6 +25,7 @@ const (
 type build struct {
 	name, onced, tree string
 
+	profiles  bool   // its programs take CPU profiles
 	goCallers string // the path of that program, once it is built
 	classPath string // of the callers in Java, likewise
 }
@@ -44,6 +45,11 @@ func (r *runner) goCallers(ctx context.Context, b *build) ([]string, error) {
 	for _, source := range sources {
 		files[filepath.Join(b.tree, library, filepath.Base(source))] = source
 	}
+	tags := ""
+	if b.profiles {
+		tags = "profile"
+		files[filepath.Join(b.tree, command, "profile_build.go")] = filepath.Join(r.root, "cmd/onced/profile_build.go")
+	}
 	overlay, err := json.Marshal(map[string]any{"Replace": files})
 	if err != nil {
 		return nil, err
@@ -52,7 +58,7 @@ func (r *runner) goCallers(ctx context.Context, b *build) ([]string, error) {
 	if err := os.WriteFile(program+".json", overlay, 0o600); err != nil {
 		return nil, err
 	}
-	if err := goBuild(ctx, b.tree, "-overlay", program+".json", "-o", program, "./"+command); err != nil {
+	if err := goBuild(ctx, b.tree, "-tags", tags, "-overlay", program+".json", "-o", program, "./"+command); err != nil {
 		return nil, err
 	}
 	b.goCallers = program

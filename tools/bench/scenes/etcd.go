@@ -46,7 +46,7 @@ func (r *runner) climbEtcd(ctx context.Context, cores float64, c *curve) error {
 	if err := l.Connect(ctx); err != nil {
 		return err
 	}
-	if err := nodes.impose(cluster.Pids, cores); err != nil {
+	if err := nodes.impose(cluster.Pids, cores, asContainer); err != nil {
 		return err
 	}
 	return r.climb(ctx, l, nodes, c)

@@ -105,7 +105,7 @@ func (r *runner) climbOnced(ctx context.Context, b *build, cores float64, c *cur
 		if err := r.climb(ctx, l, s.limits, c); err != nil {
 			return err
 		}
-		_, _, err = s.audit(ctx)
+		_, err = s.audit(ctx)
 		return err
 	})
 }

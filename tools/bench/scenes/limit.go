@@ -3,29 +3,81 @@ package scenes
 import (
 	"errors"
 	"fmt"
+	"runtime"
+	"slices"
+	"time"
 
 	"github.com/onced/onced/internal/lab/cgroup"
+	"github.com/onced/onced/internal/lab/surge"
+	"github.com/onced/onced/internal/localcluster"
 )
 
-// limits has a control group for each node.
+// The periods in which a process gets its share.
+const (
+	asContainer    = 100 * time.Millisecond
+	asSmallMachine = 20 * time.Millisecond
+)
+
+// limits has a control group for each node, and may have one for the callers.
 type limits []*cgroup.Group
 
 // impose gives each process so much of a core. 0 is no limit, and needs no root.
-func (l *limits) impose(pids []int, cores float64) error {
+func (l *limits) impose(pids []int, cores float64, period time.Duration) error {
 	if cores == 0 {
 		return nil
 	}
 	for _, pid := range pids {
-		g, err := cgroup.New("cpu")
-		if err != nil {
-			return fmt.Errorf("limiting the nodes needs root and control groups: %w", err)
-		}
-		*l = append(*l, g)
-		if err := errors.Join(g.SetCores(cores), g.Add(pid)); err != nil {
+		if err := l.add(cores, period, pid); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// add puts processes into a new group.
+func (l *limits) add(cores float64, period time.Duration, pids ...int) error {
+	g, err := cgroup.New("cpu")
+	if err != nil {
+		return fmt.Errorf("a share of the processors needs root and control groups: %w", err)
+	}
+	*l = append(*l, g)
+	err = g.SetCoresPer(cores, period)
+	for _, pid := range pids {
+		err = errors.Join(err, g.Add(pid))
+	}
+	return err
+}
+
+// share gives each node so much of a core, and the callers of a load together what is left. So
+// neither can take the processors from the other. The first groups are the nodes', in their order.
+func (s *stage) share(l *surge.Load, cores float64, period time.Duration) error {
+	if cores == 0 {
+		return nil
+	}
+	var nodes, callers []int
+	for _, m := range s.nodes.Members {
+		nodes = append(nodes, m.Pid())
+	}
+	for _, p := range slices.Concat(l.Programs(), s.gateways) {
+		callers = append(callers, p.Pid())
+	}
+	if err := s.limits.impose(nodes, cores, period); err != nil {
+		return err
+	}
+	left := float64(runtime.NumCPU()) - cores*float64(len(nodes))
+	return s.limits.add(max(left, cores), period, callers...)
+}
+
+// keepShares gives a node its share again when it is restarted.
+func (s *stage) keepShares() {
+	launch := s.nodes.Launch
+	s.nodes.Launch = func(m *localcluster.Member, line []string) (*localcluster.Process, error) {
+		p, err := launch(m, line)
+		if err != nil || len(s.limits) == 0 {
+			return p, err
+		}
+		return p, s.limits[slices.Index(s.nodes.Members, m)].Add(p.Pid())
+	}
 }
 
 func (l limits) lift() (err error) {

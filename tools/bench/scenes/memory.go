@@ -76,8 +76,8 @@ func (s *stage) overloadGateway(ctx context.Context, t *table.Table) (string, er
 	if err := s.cluster.AwaitSettled(ctx); err != nil {
 		return "", err
 	}
-	unsettled, _, err := s.audit(ctx)
-	return fmt.Sprintf("The capacity of %s was %s a second, and %d keys were left for an operator.", s.build.name, table.Whole(reached), unsettled), err
+	verdict, err := s.audit(ctx)
+	return fmt.Sprintf("The capacity of %s was %s a second, and %d keys were left for an operator.", s.build.name, table.Whole(reached), verdict.Unsettled), err
 }
 
 func watchMemory(ctx context.Context, pid int, length time.Duration) (memorySpan, error) {

@@ -33,9 +33,11 @@ var figures = []figure{capacity, offered, goodput, failedCalls, newConnections, 
 // result has the figures of one run. It lacks those that its scene does not have.
 type result map[figure]float64
 
-func (res result) String() string {
+func (res result) String() string { return res.text(figures) }
+
+func (res result) text(order []figure) string {
 	var all []string
-	for _, f := range figures {
+	for _, f := range order {
 		if v, measured := res[f]; measured {
 			all = append(all, fmt.Sprintf("%s: %s", f, number(v)))
 		}
@@ -59,14 +61,27 @@ func number(v float64) string {
 	return table.Number(v)
 }
 
-// cell returns the median of a figure, and the worst run if that differs.
-func cell(f figure, runs []result) string {
-	var values []float64
+// ratio returns a against b, or a dash if that says nothing.
+func ratio(a, b float64) string {
+	if b == 0 || math.IsInf(a+b, 0) {
+		return "–"
+	}
+	return fmt.Sprintf("%.2f x", a/b)
+}
+
+// valuesOf returns a figure from each run that has it.
+func valuesOf(f figure, runs []result) (values []float64) {
 	for _, res := range runs {
 		if v, measured := res[f]; measured {
 			values = append(values, v)
 		}
 	}
+	return values
+}
+
+// cell returns the median of a figure, and the worst run if that differs.
+func cell(f figure, runs []result) string {
+	values := valuesOf(f, runs)
 	if len(values) == 0 {
 		return "–"
 	}

@@ -1,5 +1,5 @@
 // Package scenes measures onced under the load of package surge, which does not wait: a killed
-// leader, more orders than fit, and a crowd of new callers.
+// leader, more orders than fit, a crowd of new callers, and fleets of separate connections.
 package scenes
 
 import (
@@ -41,7 +41,7 @@ func partsOf(scenes []scene) (parts []string) {
 
 // Parts returns the names of all parts.
 func Parts() []string {
-	parts := slices.Concat(WithGo(), WithOtherLanguages())
+	parts := slices.Concat(WithGo(), WithOtherLanguages(), WithFleets(), BesideRelease())
 	for _, a := range alone {
 		parts = append(parts, a.part)
 	}
@@ -61,6 +61,8 @@ type runner struct {
 	root   string // of the repository
 	builds []*build
 	seed   uint64 // of the last load
+
+	profiling *build // once it is built
 }
 
 // Run measures those of the parts that are its own. Each is published when it ends. One that
@@ -100,6 +102,9 @@ func Run(ctx context.Context, o setup.Options, parts []string) error {
 	if len(rows) > 0 {
 		fmt.Println(surgeHead + strings.Join(rows, ""))
 		failed = append(failed, r.Publish("surge-machine", r.setting()+"\n", true))
+	}
+	for _, sc := range slices.Concat(fleetScenarios, comparedScenarios) {
+		measure(sc.part, func() error { return r.measureScenario(ctx, sc) })
 	}
 	for _, a := range alone {
 		measure(a.part, func() error { return a.measure(r, ctx) })

@@ -79,13 +79,13 @@ func (r *runner) playOnce(ctx context.Context, b *build, sc scene) (result, erro
 		if err := s.cluster.AwaitSettled(ctx); err != nil {
 			return err
 		}
-		unsettled, lostLeases, err := s.audit(ctx)
+		verdict, err := s.audit(ctx)
 		if err != nil {
 			return err
 		}
 		termAfter, err := s.term(ctx)
 		res[elections] = termAfter - termBefore
-		res[unsettledKeys] = float64(unsettled)
+		res[unsettledKeys] = float64(verdict.Unsettled)
 		res[failedCalls] = float64(l.Between(from, to).Failed)
 		for _, each := range s.loads {
 			res[lateness] = max(res[lateness], milliseconds(each.Between(from, to).Late))
@@ -93,7 +93,7 @@ func (r *runner) playOnce(ctx context.Context, b *build, sc scene) (result, erro
 		if sc.callers == gateways {
 			delete(res, newConnections) // they would include those of the gateways' callers
 		} else {
-			res[leasesLost] = float64(lostLeases)
+			res[leasesLost] = float64(verdict.LostLeases)
 		}
 		if res[failedCalls] > 0 {
 			say("  the commonest error, %s", l.CommonestError())

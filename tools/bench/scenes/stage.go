@@ -3,6 +3,7 @@ package scenes
 import (
 	"context"
 	"errors"
+	"net"
 	"os"
 	"time"
 
@@ -15,12 +16,16 @@ import (
 // stage is a new cluster with TLS and tokens, and its callers.
 type stage struct {
 	*runner
-	build    *build
-	nodes    *localcluster.Cluster
-	cluster  surge.Cluster
-	limits   limits
-	loads    []*surge.Load
-	gateways []*localcluster.Process
+	part      string
+	build     *build
+	nodes     *localcluster.Cluster
+	cluster   surge.Cluster
+	limits    limits
+	loads     []*surge.Load
+	tenants   map[*surge.Load]surge.Cluster // where the keys of a fleet are
+	profiled  map[string]*localcluster.Process
+	gateways  []*localcluster.Process
+	listeners []net.Listener // of slow links
 }
 
 // onStage calls play with a stage, and then ends everything on it.
@@ -37,9 +42,13 @@ func (r *runner) onStage(ctx context.Context, b *build, play func(*stage) error)
 	s := &stage{runner: r, build: b, nodes: nodes, cluster: surge.Cluster{
 		Endpoints: nodes.URLs(), CAFile: nodes.CAFile, Token: token, Namespace: "default", Dir: dir, AdminToken: nodes.Token, HTTP: nodes.Client,
 	}}
+	s.tenants = map[*surge.Load]surge.Cluster{}
 	defer func() {
 		s.closeLoads()
 		s.limits.removeAfter(nodes.Kill)
+		for _, l := range s.listeners {
+			l.Close()
+		}
 	}()
 	return play(s)
 }
@@ -81,7 +90,7 @@ func (s *stage) addLoad(ctx context.Context, callers string, count int) (*surge.
 // warmups are how long callers work before a scene, for their compilers.
 var warmups = map[string]time.Duration{typeScript: 2 * time.Second, java: 8 * time.Second}
 
-// connectedLoad adds a load, connects its clients, and then limits the nodes.
+// connectedLoad adds a load, connects its clients, and then shares out the processors.
 func (s *stage) connectedLoad(ctx context.Context, callers string, count int, cores float64) (*surge.Load, error) {
 	l, err := s.addLoad(ctx, callers, count)
 	if err != nil {
@@ -95,11 +104,7 @@ func (s *stage) connectedLoad(ctx context.Context, callers string, count int, co
 			return nil, err
 		}
 	}
-	var pids []int
-	for _, m := range s.nodes.Members {
-		pids = append(pids, m.Pid())
-	}
-	return l, s.limits.impose(pids, cores)
+	return l, s.share(l, cores, asContainer)
 }
 
 func (s *stage) term(ctx context.Context) (float64, error) {
@@ -120,18 +125,23 @@ func (s *stage) drain(ctx context.Context) (err error) {
 }
 
 // audit ends the callers, lifts the limits, and judges all keys. A double or lost effect is an error.
-func (s *stage) audit(ctx context.Context) (unsettled, lostLeases int, err error) {
+func (s *stage) audit(ctx context.Context) (all surge.Verdict, err error) {
 	s.closeLoads()
 	if err := s.limits.lift(); err != nil {
-		return 0, 0, err
+		return all, err
 	}
 	for _, l := range s.loads {
-		v, err := l.Audit(ctx, s.cluster)
-		if err := errors.Join(err, v.Err()); err != nil {
-			return 0, 0, err
+		cluster, other := s.tenants[l]
+		if !other {
+			cluster = s.cluster
 		}
-		unsettled += v.Unsettled
-		lostLeases += v.LostLeases
+		v, err := l.Audit(ctx, cluster)
+		if err := errors.Join(err, v.Err()); err != nil {
+			return all, err
+		}
+		all.Unsettled += v.Unsettled
+		all.NoOutcome += v.NoOutcome
+		all.LostLeases += v.LostLeases
 	}
-	return unsettled, lostLeases, nil
+	return all, nil
 }

@@ -62,7 +62,7 @@ func (o *Options) Flags() *flag.FlagSet {
 	f.DurationVar(&o.For, "for", 0, "length of each measurement beside the peers (default 2s); of an overload, a step of goodput, or a profile")
 	f.DurationVar(&o.Warmup, "warmup", 0, "warm-up before each (default 500ms)")
 	f.Float64Var(&o.Cores, "cores", 0, "how much of a core each node gets under a load that does not wait (default: by the part)")
-	f.StringVar(&o.Profiles, "profiles", "", "a `folder` for a CPU profile of the Go callers of each row, or for those of the part profile")
+	f.StringVar(&o.Profiles, "profiles", "", "a `folder` for a CPU profile of the Go callers of each row, or for those of the nodes and callers in the parts profile, fleets and fleets-compared")
 	f.StringVar(&o.Keep, "keep", "", "a `folder` that keeps the records of archive, count and bytes for later runs within a day, which add to them; on the disk of TMPDIR")
 	f.DurationVar(&o.MakeFor, "make-for", 0, "make those records for at most so long, and measure with as many as there are")
 	f.BoolVar(&o.MakeOnly, "make-only", false, "make those records in --keep, and measure nothing")

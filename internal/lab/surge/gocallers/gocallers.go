@@ -1,11 +1,12 @@
-// Package gocallers is the surge.Program for Go: clients of the library, or HTTP callers of
-// gateways with their service. The benchmark also builds it in the tree of a release. So it
-// imports only the package client, and uses only what 0.3.0 has.
+// Package gocallers is the surge.Program for Go: clients of the library, plain HTTP callers of the
+// nodes, or HTTP callers of gateways with their service. The benchmark also builds it in the tree
+// of a release. So it imports only the package client, and uses only what 0.3.0 has.
 package gocallers
 
 import (
 	"bufio"
 	"context"
+	"crypto/rand"
 	"errors"
 	"flag"
 	"fmt"
@@ -23,7 +24,10 @@ import (
 // claimTimeout is the gateway's default.
 const claimTimeout = 3 * time.Second
 
-// errInFlight means that a gateway has said that another call holds the key.
+// hurriedDeadline is the time that a hurried call has left.
+const hurriedDeadline = 100 * time.Millisecond
+
+// errInFlight means that a gateway or a node has said that another call holds the key.
 var errInFlight = errors.New("in flight")
 
 type call struct {
@@ -44,6 +48,10 @@ type program struct {
 func Main(args []string, input io.Reader, output io.Writer) error {
 	flags := flag.NewFlagSet("callers", flag.ContinueOnError)
 	clients := flags.Int("clients", 0, "the `number` of clients, each with connections of its own")
+	claimWithin := flags.Duration("claim-timeout", claimTimeout, "the ClaimTimeout of their calls; 0 is the library's default")
+	hurriedEvery := flags.Duration("hurried-every", 0, "each client also makes a call with a deadline of 100 ms so often")
+	plain := flags.Bool("plain", false, "the clients are services that use no client library")
+	careful := flags.Bool("careful", false, "those have at most 8 reserves in progress, and repeat a commit for 30 s")
 	gateways := flags.String("gateways", "", "call the gateways at these `addresses` instead")
 	service := flags.String("service", "", "the `address` on which their service listens")
 	if err := flags.Parse(args); err != nil {
@@ -52,10 +60,13 @@ func Main(args []string, input io.Reader, output io.Writer) error {
 	p := &program{lines: make(chan string, 1<<16), finished: make(chan struct{})}
 	var callers []caller
 	var err error
-	if *gateways != "" {
+	switch {
+	case *gateways != "":
 		callers, err = p.gatewayCallers(*service, strings.Split(*gateways, ","))
-	} else {
-		callers, err = p.libraryCallers(*clients)
+	case *plain:
+		callers, err = p.plainCallers(*clients, *careful)
+	default:
+		callers, err = p.libraryCallers(*clients, *claimWithin, *hurriedEvery)
 	}
 	if err != nil {
 		return err
@@ -121,10 +132,16 @@ func (p *program) answer(c call, through caller) {
 	p.lines <- fmt.Sprintf("%s %s %d %s", outcome, c.id, began, text)
 }
 
-// work is the effect of a call. ctx ends if its lease is lost.
-func (p *program) work(ctx context.Context, c call) string {
+// effect notes that a call has run, and returns its response.
+func (p *program) effect(c call) string {
 	p.lines <- "ran " + c.id + " " + c.key
 	time.Sleep(c.work)
+	return fmt.Sprintf("%062s", c.id)
+}
+
+// work is the effect of a call that may be a job. ctx ends if its lease is lost.
+func (p *program) work(ctx context.Context, c call) string {
+	response := p.effect(c)
 	if c.lease > 0 {
 		select {
 		case <-p.finished:
@@ -132,15 +149,23 @@ func (p *program) work(ctx context.Context, c call) string {
 			p.lines <- "lost " + c.id
 		}
 	}
-	return fmt.Sprintf("%062s", c.id)
+	return response
+}
+
+func endpoints() ([]string, error) {
+	list := os.Getenv("ONCED_ENDPOINTS")
+	if list == "" {
+		return nil, errors.New("ONCED_ENDPOINTS is not set")
+	}
+	return strings.Split(list, ","), nil
 }
 
 // libraryCallers returns clients that begin with different nodes.
-func (p *program) libraryCallers(count int) (callers []caller, err error) {
-	if os.Getenv("ONCED_ENDPOINTS") == "" {
-		return nil, errors.New("ONCED_ENDPOINTS is not set")
+func (p *program) libraryCallers(count int, claimWithin, hurriedEvery time.Duration) (callers []caller, err error) {
+	endpoints, err := endpoints()
+	if err != nil {
+		return nil, err
 	}
-	endpoints := strings.Split(os.Getenv("ONCED_ENDPOINTS"), ",")
 	for i := range count {
 		first := i % len(endpoints)
 		library, err := client.New(client.WithEndpoints(slices.Concat(endpoints[first:], endpoints[:first])...), client.WithEnvironment(),
@@ -148,8 +173,11 @@ func (p *program) libraryCallers(count int) (callers []caller, err error) {
 		if err != nil {
 			return nil, err
 		}
+		if hurriedEvery > 0 {
+			go p.hurry(library, hurriedEvery)
+		}
 		callers = append(callers, func(c call) (string, error) {
-			guarded := client.Call{Key: c.key, Operation: "order", ClaimTimeout: claimTimeout, Wait: c.wait, Lease: c.lease}
+			guarded := client.Call{Key: c.key, Operation: "order", ClaimTimeout: claimWithin, Wait: c.wait, Lease: c.lease}
 			got, err := client.Do(context.Background(), library, guarded, func(ctx context.Context, _ client.Attempt) (string, error) {
 				return p.work(ctx, c), nil
 			})
@@ -157,4 +185,20 @@ func (p *program) libraryCallers(count int) (callers []caller, err error) {
 		})
 	}
 	return callers, nil
+}
+
+// hurry makes calls with a short deadline until the jobs end. They have no effect, and their
+// results do not count.
+func (p *program) hurry(library *client.Client, every time.Duration) {
+	nothing := func(context.Context, client.Attempt) (bool, error) { return true, nil }
+	for ticks := time.Tick(every); ; {
+		select {
+		case <-p.finished:
+			return
+		case <-ticks:
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), hurriedDeadline)
+		_, _ = client.Do(ctx, library, client.Call{Key: "hurried-" + rand.Text()}, nothing)
+		cancel()
+	}
 }

@@ -1,0 +1,194 @@
+package gocallers
+
+import (
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	mathrand "math/rand/v2"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"sync/atomic"
+	"time"
+)
+
+// What a plain service is like.
+const (
+	plainThreads = 200             // calls in progress; it turns further ones away
+	plainTimeout = 2 * time.Second // of a try, with its handshake
+	plainTries   = 3               // each at the next node
+
+	carefulReserves  = 8 // in progress
+	carefulCommitFor = 30 * time.Second
+)
+
+// service calls the HTTP API without a client library: it has no batches, no window and no
+// retry budget, renews no lease, and abandons no claim.
+type service struct {
+	nodes    []*pool
+	path     string // of the namespace
+	token    string
+	timeout  time.Duration
+	last     atomic.Int64 // the node that responded last
+	threads  chan struct{}
+	reserves chan struct{} // nil unless the service is careful
+}
+
+// answer has what a service reads in the body of a response.
+type answer struct {
+	Code   string
+	Token  string
+	Record struct{ Response string }
+}
+
+// plainCallers returns services that begin with different nodes. A careful one has few reserves
+// in progress, and repeats a commit for long.
+func (p *program) plainCallers(count int, careful bool) (callers []caller, err error) {
+	endpoints, err := endpoints()
+	if err != nil {
+		return nil, err
+	}
+	trust, err := trusted(os.Getenv("ONCED_CA_FILE"))
+	if err != nil {
+		return nil, err
+	}
+	for i := range count {
+		s, err := newService(endpoints, trust, careful)
+		if err != nil {
+			return nil, err
+		}
+		s.last.Store(int64(i % len(endpoints)))
+		callers = append(callers, func(c call) (string, error) {
+			return s.guard(c, func() string { return p.effect(c) })
+		})
+	}
+	return callers, nil
+}
+
+func trusted(file string) (*x509.CertPool, error) {
+	roots := x509.NewCertPool()
+	if file == "" {
+		return roots, nil
+	}
+	pem, err := os.ReadFile(file)
+	roots.AppendCertsFromPEM(pem)
+	return roots, err
+}
+
+func newService(endpoints []string, trust *x509.CertPool, careful bool) (*service, error) {
+	s := &service{
+		path: "/v1/namespaces/" + os.Getenv("SURGE_NAMESPACE"), token: os.Getenv("ONCED_TOKEN"),
+		timeout: plainTimeout, threads: make(chan struct{}, plainThreads),
+	}
+	if careful {
+		s.reserves = make(chan struct{}, carefulReserves)
+	}
+	for _, endpoint := range endpoints {
+		at, err := url.Parse(endpoint)
+		if err != nil {
+			return nil, err
+		}
+		node := &pool{address: at.Host}
+		if at.Scheme == "https" {
+			// X25519 is what OpenSSL 3.0 and Java 21 choose.
+			node.tls = &tls.Config{RootCAs: trust, ServerName: at.Hostname(), CurvePreferences: []tls.CurveID{tls.X25519}}
+		}
+		s.nodes = append(s.nodes, node)
+	}
+	return s, nil
+}
+
+// guard reserves the key, runs the work if it gets the key, and commits.
+func (s *service) guard(c call, work func() string) (string, error) {
+	select {
+	case s.threads <- struct{}{}:
+		defer func() { <-s.threads }()
+	default:
+		return "", errors.New("no thread is free")
+	}
+	status, got, err := s.reserve(c)
+	switch {
+	case err != nil:
+		return "", fmt.Errorf("reserve: %w", err)
+	case status == http.StatusOK:
+		return got.Record.Response, nil
+	case got.Code == "idempotency_in_flight":
+		return "", errInFlight
+	case status != http.StatusCreated:
+		return "", fmt.Errorf("reserve: %d %s", status, got.Code)
+	}
+	result := work()
+	if err := s.commit(c.key, got.Token, result); err != nil {
+		return "", fmt.Errorf("commit: %w", err)
+	}
+	return result, nil
+}
+
+func (s *service) reserve(c call) (int, answer, error) {
+	if s.reserves != nil {
+		select {
+		case s.reserves <- struct{}{}:
+			defer func() { <-s.reserves }()
+		case <-time.After(s.timeout):
+			return 0, answer{}, errors.New("too many are in progress")
+		}
+	}
+	fields := map[string]string{"key": c.key, "operation": "order", "attemptId": rand.Text()}
+	if c.wait > 0 {
+		fields["wait"] = c.wait.String()
+	}
+	return s.post("/reserve", fields, s.timeout+c.wait)
+}
+
+func (s *service) commit(key, token, result string) error {
+	fields := map[string]string{"key": key, "token": token, "response": result}
+	giveUp := time.Now().Add(carefulCommitFor)
+	status, got, err := s.post("/commit", fields, s.timeout)
+	for err != nil && s.reserves != nil && time.Now().Before(giveUp) {
+		time.Sleep(mathrand.N(time.Second))
+		status, got, err = s.post("/commit", fields, s.timeout)
+	}
+	if err == nil && status != http.StatusOK {
+		return fmt.Errorf("%d %s", status, got.Code)
+	}
+	return err
+}
+
+// post tries one node after the other without a pause, until one responds with a status below 500.
+func (s *service) post(route string, fields map[string]string, timeout time.Duration) (status int, got answer, err error) {
+	body, err := json.Marshal(fields)
+	if err != nil {
+		return 0, got, err
+	}
+	first := int(s.last.Load())
+	for try := range plainTries {
+		node := (first + try) % len(s.nodes)
+		status, got, err = s.try(s.nodes[node], route, body, timeout)
+		if err == nil {
+			s.last.Store(int64(node))
+			break
+		}
+	}
+	return status, got, err
+}
+
+func (s *service) try(node *pool, route string, body []byte, timeout time.Duration) (status int, got answer, err error) {
+	const form = "POST %s%s HTTP/1.1\r\nHost: %s\r\nAuthorization: Bearer %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s"
+	request := fmt.Appendf(nil, form, s.path, route, node.address, s.token, len(body), body)
+	res, err := node.send(request, time.Now().Add(timeout))
+	if failure, ok := errors.AsType[*net.OpError](err); ok {
+		err = failure.Err // without the ports, so that equal errors are counted together
+	}
+	if err != nil {
+		return 0, got, err
+	}
+	err = json.Unmarshal(res.body, &got)
+	if res.status >= http.StatusInternalServerError {
+		err = fmt.Errorf("%d %s", res.status, got.Code)
+	}
+	return res.status, got, err
+}

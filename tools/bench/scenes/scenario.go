@@ -1,0 +1,138 @@
+package scenes
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/onced/onced/tools/bench/table"
+)
+
+// scenario is a part with a table of its own, which has a row for each figure.
+type scenario struct {
+	part, title string
+	cores       float64 // of each node; 0: no limit
+	play        func(ctx context.Context, s *stage, cores float64, res result) error
+}
+
+var fleetScenarios = []scenario{
+	{"plain-restart", "Rolling restart under plain callers at a third of their capacity", 0.25, rollingRestart},
+	{"plain-threefold", "Plain callers at three times their capacity", 0.1, flood(plainServices, 3)},
+	{"clients-twice", "1,000 Go clients at twice their capacity", 0.1, flood(separateClients, 2)},
+	{"plain-fivefold", "Plain callers at five times their capacity", 0.1, flood(plainServices, 5)},
+	{"careful-threefold", "Careful plain callers at three times their capacity", 0.1, flood(carefulServices, 3)},
+	{"hurried", "Steady calls beside hurried ones, on a cluster 120 ms away", 0, besideHurried},
+	{"leader-hangs", "The leader hangs under Go clients with their defaults", 0, leaderHangs},
+}
+
+var comparedScenarios = []scenario{
+	{"clients-rate", "1,000 Go clients that wait for their responses", 0.25, waitingClients},
+	{"newcomers-far", "New callers of a busy cluster whose nodes are 120 ms apart", 0, newcomers((*stage).moveNodesApart)},
+	{"newcomers-slow-disks", "New callers of a busy cluster whose syncs take 110 ms", 0, newcomers((*stage).slowDisks)},
+}
+
+// WithFleets returns the scenarios of many separate connections whose figures stand alone.
+func WithFleets() []string { return scenarioParts(fleetScenarios) }
+
+// BesideRelease returns those whose figures are meant to be compared with another build.
+func BesideRelease() []string { return scenarioParts(comparedScenarios) }
+
+func scenarioParts(all []scenario) (parts []string) {
+	for _, sc := range all {
+		parts = append(parts, sc.part)
+	}
+	return parts
+}
+
+const (
+	noOutcome       figure = "keys that ran and have no outcome"
+	otherLeasesLost figure = "leases that another namespace lost, of 4"
+	otherFailed     figure = "failed calls of that namespace"
+	probesFailed    figure = "readiness probes that failed"
+	slowestProbe    figure = "slowest readiness probe, ms"
+	statusFailed    figure = "calls of `onced status` that failed"
+	slowestStatus   figure = "slowest `onced status`, ms"
+	peakMemory      figure = "peak memory of a node, MiB"
+	peakFiles       figure = "peak of open files at a node"
+	restartTook     figure = "seconds for the three restarts"
+	waitingRate     figure = "orders a second"
+	leaderCPU       figure = "leader's CPU for an order, µs"
+	followerCPU     figure = "a follower's CPU for an order, µs"
+	callersCPU      figure = "callers' CPU for an order, µs"
+	medianAlone     figure = "median time of a call alone, ms"
+	medianTime      figure = "median time of a call, ms"
+	againstAlone    figure = "median time against alone"
+	p99Time         figure = "p99 of the time of a call, ms"
+	longestCall     figure = "longest call, ms"
+	busyRate        figure = "orders a second of the busy callers"
+)
+
+// scenarioFigures is the order of the rows.
+var scenarioFigures = []figure{
+	capacity, offered, goodput, waitingRate, medianAlone, medianTime, againstAlone, p99Time, longestCall, busyRate,
+	failedCalls, noOutcome, unsettledKeys, elections, otherLeasesLost, otherFailed, recovery, restartTook,
+	probesFailed, slowestProbe, statusFailed, slowestStatus, peakMemory, peakFiles, newConnections,
+	leaderCPU, followerCPU, callersCPU, lateness,
+}
+
+// measureScenario plays a scenario with the builds in turn, each time on a new cluster, and
+// publishes its table.
+func (r *runner) measureScenario(ctx context.Context, sc scenario) (err error) {
+	builds := slices.Clone(r.builds)
+	if r.Profiles != "" && builds[0].name == nameOnced {
+		if builds[0], err = r.profilingBuild(ctx); err != nil {
+			return err
+		}
+	}
+	cores := cmp.Or(r.Cores, sc.cores)
+	runs := make([][]result, len(builds))
+	for round := range r.rounds() {
+		for i, b := range builds {
+			res := result{}
+			err := r.onStage(ctx, b, func(s *stage) error {
+				s.part = sc.part
+				return sc.play(ctx, s, cores, res)
+			})
+			if err != nil {
+				return fmt.Errorf("%s: %w", b.name, err)
+			}
+			say("%s, %s, run %d: %s", sc.part, b.name, round+1, res.text(scenarioFigures))
+			runs[i] = append(runs[i], res)
+		}
+	}
+	method := fmt.Sprintf("Medians of %d.", r.rounds())
+	if cores > 0 {
+		method = fmt.Sprintf("Each node has %g of a core. %s", cores, method)
+	}
+	fmt.Printf("%s:\n\n", sc.title)
+	return r.Publish(sc.part, fmt.Sprintf("%s\n%s %s\n", scenarioTable(runs), r.setting(), method), true)
+}
+
+// scenarioTable has the runs of one build, or compares those of two.
+func scenarioTable(builds [][]result) *table.Table {
+	columns := []string{"figure", "median:", "runs:"}
+	if len(builds) > 1 {
+		columns = append(columns, "the other build:", "its runs:", "against it:")
+	}
+	t := table.New(columns...)
+	for _, f := range scenarioFigures {
+		if _, measured := builds[0][0][f]; !measured {
+			continue
+		}
+		cells := []any{f}
+		var medians []float64
+		for _, runs := range builds {
+			values := valuesOf(f, runs)
+			medians = append(medians, table.Median(values))
+			spread := slices.Compact([]string{number(slices.Min(values)), number(slices.Max(values))})
+			cells = append(cells, number(table.Median(values)), strings.Join(spread, " to "))
+		}
+		if len(medians) > 1 {
+			cells = append(cells, ratio(medians[0], medians[1]))
+		}
+		t.Add(cells...)
+	}
+	return t
+}
