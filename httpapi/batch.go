@@ -84,9 +84,6 @@ func (a *batchAnswer) write(e *encoder) {
 // list is refused as a whole. A malformed item gets its own 400, and the others are
 // still decided. If there is no decision, each item that was proposed gets that error.
 func (c *call) serveBatch() *reply {
-	if c.srv.unwritten.room(c.namespace) == 0 {
-		return c.refuse(overloadedByReaders)
-	}
 	b, err := c.body(false)
 	defer b.free()
 	if err != nil {
@@ -105,6 +102,9 @@ func (c *call) serveBatch() *reply {
 	}
 	if len(b.items) == 0 {
 		return c.refuse(invalid(fmt.Sprintf("operations has 0 items, 1 to %d are allowed", MaxBatchOperations)))
+	}
+	if !c.admitResponse(b.items) {
+		return c.refuse(overloadedByReaders)
 	}
 	c.slab = make([]fsm.Command, len(b.items))
 	items := make([]item, len(b.items))

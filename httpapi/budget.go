@@ -16,12 +16,14 @@ type budget struct {
 	mu      sync.Mutex
 	total   int
 	held    map[string]int             // by namespace; only those that hold something
-	waiting map[string][]*budgetWaiter // by namespace, oldest first
+	waiting map[string][]*budgetWaiter // by namespace, next first
 }
 
 type budgetWaiter struct {
-	bytes   int
-	granted chan struct{}
+	credential string
+	round      int // each credential has at most one waiter in a round
+	bytes      int
+	granted    chan struct{}
 }
 
 func newBudget(limit int) *budget {
@@ -73,12 +75,12 @@ func (b *budget) add(namespace string, bytes int) bool {
 	return b.free(namespace) >= 0
 }
 
-// acquire waits until it can reserve all bytes, behind earlier calls of the same namespace.
-// It returns false if ctx ends first.
-func (b *budget) acquire(ctx context.Context, namespace string, bytes int) bool {
-	w := &budgetWaiter{bytes: bytes, granted: make(chan struct{})}
+// acquire waits until it can reserve all bytes. The credentials of a namespace are served
+// round-robin. It returns false if ctx ends first.
+func (b *budget) acquire(ctx context.Context, namespace, credential string, bytes int) bool {
+	w := &budgetWaiter{credential: credential, bytes: bytes, granted: make(chan struct{})}
 	b.mu.Lock()
-	b.waiting[namespace] = append(b.waiting[namespace], w)
+	b.waiting[namespace] = w.join(b.waiting[namespace])
 	b.grant(namespace)
 	b.mu.Unlock()
 	if w.isGranted() { // without starting the timer of ctx
@@ -97,6 +99,23 @@ func (b *budget) acquire(ctx context.Context, namespace string, bytes int) bool 
 	b.waiting[namespace] = slices.DeleteFunc(b.waiting[namespace], func(other *budgetWaiter) bool { return other == w })
 	b.grant(namespace)
 	return false
+}
+
+// join adds w to a line, at the end of the first round after its credential's other waiters.
+func (w *budgetWaiter) join(line []*budgetWaiter) []*budgetWaiter {
+	for i, other := range line {
+		if i == 0 {
+			w.round = other.round
+		}
+		if other.credential == w.credential {
+			w.round = other.round + 1
+		}
+	}
+	place := len(line)
+	for place > 0 && line[place-1].round > w.round {
+		place--
+	}
+	return slices.Insert(line, place, w)
 }
 
 func (w *budgetWaiter) isGranted() bool {

@@ -38,7 +38,7 @@ func TestCallsWaitForABudgetBehindTheirOwnNamespace(t *testing.T) {
 		leaves, leave := context.WithCancel(t.Context())
 		got := make(chan string, 3)
 		ask := func(ctx context.Context, name, namespace string, bytes int) {
-			go func() { got <- fmt.Sprint(name, " ", b.acquire(ctx, namespace, bytes)) }()
+			go func() { got <- fmt.Sprint(name, " ", b.acquire(ctx, namespace, "", bytes)) }()
 			synctest.Wait()
 		}
 		expect := func(want ...string) {

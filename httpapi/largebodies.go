@@ -32,10 +32,11 @@ func (b *body) admit(c *call) error {
 	}
 	ctx := c.context(0, true)
 	defer ctx.end()
-	if !c.srv.bodies.acquire(ctx, c.namespace, size) {
+	memory := c.bodyBudget(b.data)
+	if !memory.acquire(ctx, c.namespace, ctx.basis.Credential, size) {
 		return errNoRoomForBody
 	}
-	b.counted, b.countedIn, b.countedFor = size, c.srv.bodies, c.namespace
+	b.counted, b.countedIn, b.countedFor = size, memory, c.namespace
 	return nil
 }
 

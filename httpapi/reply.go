@@ -168,7 +168,7 @@ func (c *call) send(rep *reply) {
 	e := encoderPool.Get().(*encoder)
 	waits := rep.waits // bytes of this answer that are counted as unwritten
 	defer func() {
-		c.srv.unwritten.give(c.namespace, waits)
+		c.responseBudget().give(c.namespace, waits)
 		if cap(e.b) <= largestRoom {
 			*e = encoder{b: e.b[:0]}
 			encoderPool.Put(e)
@@ -176,13 +176,13 @@ func (c *call) send(rep *reply) {
 	}()
 	if b, ok := rep.body.(*batchAnswer); ok {
 		e.joined = c.joined != ""
-		waits = b.fit(e, c.srv.unwritten, c.namespace)
+		waits = b.fit(e, c.responseBudget(), c.namespace)
 		c.readResponses(rep, b, waits)
 	}
 	rep, contentType := c.encode(e, rep)
 	if more := len(e.b) - waits; len(e.b) >= largeAnswer {
 		waits += more
-		withinShare := c.srv.unwritten.add(c.namespace, more)
+		withinShare := c.responseBudget().add(c.namespace, more)
 		if !withinShare && rep.repeatable(c.r) {
 			*e = encoder{b: e.b[:0]}
 			rep, contentType = c.encode(e, c.refuse(overloadedByReaders))

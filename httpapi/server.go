@@ -125,6 +125,8 @@ type Server struct {
 	bodies    *budget        // bytes of large request bodies
 	unwritten *budget        // bytes of large answers that their readers have not taken yet
 	partTime  time.Duration  // for a caller to read a part of a large answer
+
+	outcomeBodies, outcomeResponses *budget // as bodies and unwritten, for outcomes and renewals
 }
 
 // New returns the handler of the API. It starts no goroutines and registers its
@@ -136,6 +138,7 @@ func New(o Options) *Server {
 		openAPI: sync.OnceValues(openAPIDocument), bodyTime: bodyTimeout,
 		listing: make(chan struct{}, 1), partTime: partTimeout,
 		bodies: newBudget(maxBodies), unwritten: newBudget(maxUnwritten),
+		outcomeBodies: newBudget(maxOutcomeBodies), outcomeResponses: newBudget(maxOutcomeResponses),
 		backup: make(chan struct{}, 1), backupTime: backupStall,
 		readers: readers{each: map[string]int{}, end: make(chan struct{}), turn: make(chan struct{}, 1)},
 	}
