@@ -15,13 +15,16 @@ func (g *Guard) LimitWaiting(count, bytes int) { g.waiting.most, g.waiting.mostB
 func (g *Guard) Waiting() int {
 	g.waiting.mu.Lock()
 	defer g.waiting.mu.Unlock()
-	return g.waiting.count
+	return g.waiting.all.count
 }
 
-// Occupy counts as a claim that waits for the cluster, until leave is called.
-func (g *Guard) Occupy() (leave func()) {
-	g.waiting.enter(0)
-	return func() { g.waiting.leave(0) }
+// Occupy counts as a claim that waits for the cluster, until leave is called. It returns nil if
+// the claim is refused.
+func (g *Guard) Occupy(namespace string, size int) (leave func()) {
+	if !g.waiting.enter(namespace, size) {
+		return nil
+	}
+	return func() { g.waiting.leave(namespace, size) }
 }
 
 // AsGateway is Proxy with a handler in place of the upstream.

@@ -127,7 +127,7 @@ func New(cfg Config) (*Guard, error) {
 	if g.log == nil {
 		g.log = warn.Default()
 	}
-	g.waiting = waitingClaims{most: mostWaiting, mostBytes: mostWaitingBytes, log: g.log}
+	g.waiting = waitingClaims{most: mostWaiting, mostBytes: mostWaitingBytes, log: g.log, each: map[string]waitingLoad{}}
 	g.fleet, g.stopping = upstream.NewFleet(g.log), newStopping()
 	if g.observe == nil {
 		g.observe = func(Event) {}

@@ -24,39 +24,64 @@ const (
 // waitingClaims bounds the memory of a gateway whose cluster does not keep up. It counts a request
 // only while the cluster is asked for its claim. Outcomes, renewals and duplicates that wait for
 // another attempt never pass through it.
+//
+// When the limit is reached, a namespace may still fill its even share of it, while all together
+// hold less than twice the limit. So a flood in one namespace does not keep the others out.
 type waitingClaims struct {
 	most, mostBytes int
 	log             *slog.Logger
 
-	mu           sync.Mutex // guards all below
-	count, bytes int
-	warned       time.Time
+	mu     sync.Mutex // guards all below
+	all    waitingLoad
+	each   map[string]waitingLoad // the namespaces that have a claim waiting
+	warned time.Time
 }
 
-// enter admits a claim whose body has this size. A lone one is admitted whatever its size.
-func (w *waitingClaims) enter(size int) bool {
+// waitingLoad is a number of claims, and the size of their bodies.
+type waitingLoad struct{ count, bytes int }
+
+// admits reports whether one more claim stays within limits. A lone one does whatever its size.
+func (l waitingLoad) admits(size, most, mostBytes int) bool {
+	return l.count == 0 || l.count < most && l.bytes+size <= mostBytes
+}
+
+// enter admits a claim whose body has this size.
+func (w *waitingClaims) enter(namespace string, size int) bool {
 	w.mu.Lock()
-	count, bytes := w.count, w.bytes
-	admitted := count == 0 || count < w.most && bytes+size <= w.mostBytes
+	all, own, namespaces := w.all, w.each[namespace], max(1, len(w.each))
+	withinShare := own.admits(size, w.most/namespaces, w.mostBytes/namespaces)
+	admitted := all.admits(size, w.most, w.mostBytes) || withinShare && all.admits(size, 2*w.most, 2*w.mostBytes)
 	warn := !admitted && time.Since(w.warned) > shedWarningPause
 	if admitted {
-		w.count, w.bytes = count+1, bytes+size
+		w.count(namespace, 1, size)
 	}
 	if warn {
 		w.warned = time.Now()
 	}
 	w.mu.Unlock()
 	if warn {
-		w.log.Warn("requests are refused at once, because too many wait for the cluster", "waiting", count, "bytes", bytes,
+		w.log.Warn("requests are refused at once, because too many wait for the cluster",
+			"namespace", namespace, "waiting", all.count, "bytes", all.bytes,
 			"next", "check onced status: the cluster is unreachable, or has more load than it can take")
 	}
 	return admitted
 }
 
-func (w *waitingClaims) leave(size int) {
+func (w *waitingClaims) leave(namespace string, size int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.count, w.bytes = w.count-1, w.bytes-size
+	w.count(namespace, -1, -size)
+}
+
+// count adds claims and bytes, which may be negative, to a namespace. The caller holds mu.
+func (w *waitingClaims) count(namespace string, claims, bytes int) {
+	w.all = waitingLoad{w.all.count + claims, w.all.bytes + bytes}
+	own := w.each[namespace]
+	if own.count+claims == 0 {
+		delete(w.each, namespace)
+		return
+	}
+	w.each[namespace] = waitingLoad{own.count + claims, own.bytes + bytes}
 }
 
 // enter counts the claim as waiting for the cluster until leave, or returns its refusal. Only a
@@ -65,7 +90,7 @@ func (c *claim) enter() *idem.Error {
 	if !c.bounded {
 		return nil
 	}
-	if c.waits = c.g.waiting.enter(len(c.in.body)); c.waits {
+	if c.waits = c.g.waiting.enter(c.ns.Namespace(), len(c.in.body)); c.waits {
 		return nil
 	}
 	c.shed = true
@@ -79,7 +104,7 @@ func (c *claim) enter() *idem.Error {
 func (c *claim) leave() {
 	if c.waits {
 		c.waits = false
-		c.g.waiting.leave(len(c.in.body))
+		c.g.waiting.leave(c.ns.Namespace(), len(c.in.body))
 	}
 }
 

@@ -189,11 +189,38 @@ func TestWaitingClaims_ThroughTheProxy(t *testing.T) {
 	var shop till
 	f, _ := asProxy(t)(newCluster(t), shop.ring, gateway.Rule{})
 	f.guard.LimitWaiting(1, 1000)
-	leave := f.guard.Occupy()
+	leave := f.guard.Occupy("default", 0)
 	f.is(f.post("/pay", "order-0001", "{}"), 503, "overloaded")
 	f.is(f.send("GET", "/", "", ""), 200, "")
 	f.want(t, "order-0001", "")
 	leave()
 	f.is(f.post("/pay", "order-0001", "{}"), 200, "")
 	shop.ran(t, 2)
+}
+
+func TestWaitingClaims_OfOneNamespaceKeepNoOtherOut(t *testing.T) {
+	t.Parallel()
+	for name, size := range map[string]int{"by their number": 1, "by their size": 100} {
+		var shop till
+		f, _ := asProxy(t)(newCluster(t), shop.ring, gateway.Rule{})
+		f.guard.LimitWaiting(120, 1200)
+		flood := func(namespace string) (admitted int) {
+			for f.guard.Occupy(namespace, size) != nil {
+				admitted++
+			}
+			return admitted
+		}
+		first, second := flood("first"), flood("second")
+		if first != min(120, 1200/size) || second != first/2 {
+			t.Errorf("%s: %d claims of the first flood wait, and %d of the second", name, first, second)
+		}
+		f.is(f.post("/pay", "order-0001", "{}"), 200, "")
+		shop.ran(t, 1)
+		for i := range 100 {
+			flood(fmt.Sprint("more-", i))
+		}
+		if waiting := f.guard.Waiting(); waiting > 2*first {
+			t.Errorf("%s: %d claims wait", name, waiting)
+		}
+	}
 }
