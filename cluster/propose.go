@@ -269,7 +269,7 @@ func (n *Node) retry(ctx context.Context, cmds []*fsm.Command, responses int) (*
 		if errors.Is(o.err, errOverloaded) && !lost {
 			return nil, overloaded()
 		}
-		if !n.pause(ctx, pause, changed) {
+		if !n.pause(ctx, retryPause(o.err, pause), changed) {
 			break
 		}
 	}
@@ -281,6 +281,15 @@ func (n *Node) retry(ctx context.Context, cmds []*fsm.Command, responses int) (*
 		cause = n.whyNot()
 	}
 	return nil, unavailable(f, n.blameFullDisks(cause))
+}
+
+// retryPause returns the pause after a try that has failed with err. While no leader is known it is
+// long, and a new leader ends it at once. Thousands of calls that polled would starve the election.
+func retryPause(err error, usual time.Duration) time.Duration {
+	if errors.Is(err, errNoLeader) {
+		return time.Second
+	}
+	return usual
 }
 
 // pause waits before another try, for d or until the leader changes. It reports

@@ -73,7 +73,7 @@ func (n *Node) fence(ctx context.Context) (uint64, fsm.Time, error) {
 		if errors.Is(o.err, errOverloaded) {
 			return 0, 0, overloaded()
 		}
-		if !n.pause(ctx, pause, changed) {
+		if !n.pause(ctx, retryPause(o.err, pause), changed) {
 			break
 		}
 	}
