@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/cmd/onced/internal/draining"
 	"github.com/onced/onced/gateway"
 	"github.com/onced/onced/internal/fsguard"
 	"github.com/onced/onced/internal/pki"
@@ -31,6 +32,8 @@ const firstCheck = 3 * time.Second
 
 // gatewayProcess is a running gateway.
 type gatewayProcess struct {
+	connections draining.Connections
+
 	logger *slog.Logger
 	client *client.Client
 	guard  *gateway.Guard
@@ -98,9 +101,10 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 	defer endProbes()
 	errorLog := slog.NewLogLogger(g.logger.Handler(), slog.LevelDebug)
 	server := &http.Server{
-		Handler: g.handler(), ReadHeaderTimeout: 5 * time.Second, IdleTimeout: 60 * time.Second,
+		Handler: g.guard.Proxy(), ReadHeaderTimeout: 5 * time.Second, IdleTimeout: 60 * time.Second,
 		MaxHeaderBytes: 64 << 10, ErrorLog: errorLog,
 	}
+	g.connections.Of(server)
 	admin := &http.Server{Handler: g.admin.handler(), ReadHeaderTimeout: 5 * time.Second, ErrorLog: errorLog}
 	failed := make(chan error, 2)
 	for s, l := range map[*http.Server]net.Listener{server: public, admin: private} {
@@ -154,18 +158,6 @@ func (g *gatewayProcess) listen(ctx context.Context, c *Config) (public, private
 		public = tls.NewListener(public, listenerTLS(certificate))
 	}
 	return public, private, nil
-}
-
-// handler serves the callers. Once the gateway is about to stop, each answer ends its
-// connection.
-func (g *gatewayProcess) handler() http.Handler {
-	proxy := g.guard.Proxy()
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if g.admin.going.Load() {
-			w.Header().Set("Connection", "close")
-		}
-		proxy.ServeHTTP(w, r)
-	})
 }
 
 // check asks the cluster whether the rules can work. If the cluster does not answer,

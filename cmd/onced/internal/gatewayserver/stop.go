@@ -15,6 +15,7 @@ const defaultLeastDrain = 40 * time.Second
 // stop waits until the requests in progress have ended and their outcomes are recorded.
 func (g *gatewayProcess) stop(server, admin *http.Server, c *Config) error {
 	defer admin.Close()
+	g.connections.Begin(c.drainDelay)
 	g.admin.going.Store(true)
 	g.logger.Info("stopping: not ready from now on, serving for the drain delay", "delay", c.drainDelay)
 	<-time.After(c.drainDelay)
