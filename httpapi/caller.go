@@ -5,6 +5,8 @@ import (
 	"net"
 	"sync"
 	"syscall"
+
+	"github.com/onced/onced/internal/hangup"
 )
 
 // callerKey is the context key of a call's caller.
@@ -40,7 +42,7 @@ func withCaller(ctx context.Context, c net.Conn) context.Context {
 		return ctx
 	}
 	x := &caller{conn: conn, raw: c}
-	x.look = func(fd uintptr) { x.gone = hungUp(fd) }
+	x.look = func(fd uintptr) { x.gone = hangup.OnSocket(fd) }
 	return context.WithValue(ctx, callerKey{}, x)
 }
 

@@ -16,6 +16,7 @@ var (
 	typeProblem = []string{"application/problem+json"}
 	typeText    = []string{"text/plain; charset=utf-8"}
 	noStore     = []string{"no-store"}
+	isTrue      = []string{"true"}
 )
 
 // lines holds the values of an answer's headers. Each header needs a slice of one
@@ -43,6 +44,9 @@ func (c *call) headers(h http.Header) {
 	c.lines.set(h, "Onced-Node", c.srv.node.ID())
 	if leader := c.srv.node.Leader(); leader != "" {
 		c.lines.set(h, "Onced-Leader", leader)
+	}
+	if c.srv.crowded != nil && c.srv.crowded() {
+		h["Onced-Crowded"] = isTrue
 	}
 	if tag := c.srv.node.MembersTag(); tag != "" {
 		c.lines.set(h, "Onced-Members", tag)

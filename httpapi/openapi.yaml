@@ -59,6 +59,7 @@ paths:
             Onced-Node: {$ref: "#/components/headers/Onced-Node"}
             Onced-Leader: {$ref: "#/components/headers/Onced-Leader"}
             Onced-Members: {$ref: "#/components/headers/Onced-Members"}
+            Onced-Crowded: {$ref: "#/components/headers/Onced-Crowded"}
             Onced-Generation: {$ref: "#/components/headers/Onced-Generation"}
             Onced-Lineage: {$ref: "#/components/headers/Onced-Lineage"}
           content:
@@ -91,6 +92,7 @@ paths:
             Onced-Node: {$ref: "#/components/headers/Onced-Node"}
             Onced-Leader: {$ref: "#/components/headers/Onced-Leader"}
             Onced-Members: {$ref: "#/components/headers/Onced-Members"}
+            Onced-Crowded: {$ref: "#/components/headers/Onced-Crowded"}
             Onced-Generation: {$ref: "#/components/headers/Onced-Generation"}
             Onced-Lineage: {$ref: "#/components/headers/Onced-Lineage"}
           content:
@@ -166,6 +168,7 @@ paths:
             Onced-Node: {$ref: "#/components/headers/Onced-Node"}
             Onced-Leader: {$ref: "#/components/headers/Onced-Leader"}
             Onced-Members: {$ref: "#/components/headers/Onced-Members"}
+            Onced-Crowded: {$ref: "#/components/headers/Onced-Crowded"}
             Onced-Generation: {$ref: "#/components/headers/Onced-Generation"}
             Onced-Lineage: {$ref: "#/components/headers/Onced-Lineage"}
           content:
@@ -235,6 +238,7 @@ paths:
             Onced-Node: {$ref: "#/components/headers/Onced-Node"}
             Onced-Leader: {$ref: "#/components/headers/Onced-Leader"}
             Onced-Members: {$ref: "#/components/headers/Onced-Members"}
+            Onced-Crowded: {$ref: "#/components/headers/Onced-Crowded"}
             Onced-Generation: {$ref: "#/components/headers/Onced-Generation"}
             Onced-Lineage: {$ref: "#/components/headers/Onced-Lineage"}
           content:
@@ -304,6 +308,7 @@ paths:
             Onced-Node: {$ref: "#/components/headers/Onced-Node"}
             Onced-Leader: {$ref: "#/components/headers/Onced-Leader"}
             Onced-Members: {$ref: "#/components/headers/Onced-Members"}
+            Onced-Crowded: {$ref: "#/components/headers/Onced-Crowded"}
             Onced-Generation: {$ref: "#/components/headers/Onced-Generation"}
             Onced-Lineage: {$ref: "#/components/headers/Onced-Lineage"}
           content:
@@ -372,6 +377,7 @@ paths:
             Onced-Node: {$ref: "#/components/headers/Onced-Node"}
             Onced-Leader: {$ref: "#/components/headers/Onced-Leader"}
             Onced-Members: {$ref: "#/components/headers/Onced-Members"}
+            Onced-Crowded: {$ref: "#/components/headers/Onced-Crowded"}
             Onced-Generation: {$ref: "#/components/headers/Onced-Generation"}
             Onced-Lineage: {$ref: "#/components/headers/Onced-Lineage"}
           content:
@@ -439,6 +445,7 @@ paths:
             Onced-Node: {$ref: "#/components/headers/Onced-Node"}
             Onced-Leader: {$ref: "#/components/headers/Onced-Leader"}
             Onced-Members: {$ref: "#/components/headers/Onced-Members"}
+            Onced-Crowded: {$ref: "#/components/headers/Onced-Crowded"}
             Onced-Generation: {$ref: "#/components/headers/Onced-Generation"}
             Onced-Lineage: {$ref: "#/components/headers/Onced-Lineage"}
           content:
@@ -507,6 +514,7 @@ paths:
             Onced-Node: {$ref: "#/components/headers/Onced-Node"}
             Onced-Leader: {$ref: "#/components/headers/Onced-Leader"}
             Onced-Members: {$ref: "#/components/headers/Onced-Members"}
+            Onced-Crowded: {$ref: "#/components/headers/Onced-Crowded"}
             Onced-Generation: {$ref: "#/components/headers/Onced-Generation"}
             Onced-Lineage: {$ref: "#/components/headers/Onced-Lineage"}
           content:
@@ -560,6 +568,7 @@ paths:
             Onced-Node: {$ref: "#/components/headers/Onced-Node"}
             Onced-Leader: {$ref: "#/components/headers/Onced-Leader"}
             Onced-Members: {$ref: "#/components/headers/Onced-Members"}
+            Onced-Crowded: {$ref: "#/components/headers/Onced-Crowded"}
             Onced-Generation: {$ref: "#/components/headers/Onced-Generation"}
             Onced-Lineage: {$ref: "#/components/headers/Onced-Lineage"}
           content:
@@ -630,6 +639,7 @@ paths:
             Onced-Node: {$ref: "#/components/headers/Onced-Node"}
             Onced-Leader: {$ref: "#/components/headers/Onced-Leader"}
             Onced-Members: {$ref: "#/components/headers/Onced-Members"}
+            Onced-Crowded: {$ref: "#/components/headers/Onced-Crowded"}
             Onced-Generation: {$ref: "#/components/headers/Onced-Generation"}
             Onced-Lineage: {$ref: "#/components/headers/Onced-Lineage"}
           content:
@@ -694,6 +704,7 @@ paths:
             Onced-Node: {$ref: "#/components/headers/Onced-Node"}
             Onced-Leader: {$ref: "#/components/headers/Onced-Leader"}
             Onced-Members: {$ref: "#/components/headers/Onced-Members"}
+            Onced-Crowded: {$ref: "#/components/headers/Onced-Crowded"}
             Onced-Generation: {$ref: "#/components/headers/Onced-Generation"}
             Onced-Lineage: {$ref: "#/components/headers/Onced-Lineage"}
           content:
@@ -2137,6 +2148,9 @@ components:
     Onced-Members:
       description: Changes when a node comes, goes or gets another HTTP address. Then GET /v1/cluster lists the nodes anew.
       schema: {type: string}
+    Onced-Crowded:
+      description: Present while the node has no processor time to spare. A caller that does not batch may then move to a random node, and should stay there for minutes.
+      schema: {type: string, enum: ["true"]}
     Onced-Generation:
       description: Rises with each restore or recovery; absent if there was none. Ignore a response with a lower number than you have seen, or with none, because it comes from a node that was left behind.
       schema: {type: string, pattern: "^[1-9][0-9]*$"}

@@ -53,6 +53,9 @@ type Options struct {
 	// Lineage returns the lineage of the cluster, or "" while the node does not know it.
 	// nil: the node is in memory, and has idem.DevLineage.
 	Lineage func() string
+	// Crowded is called for each response, and reports whether the node has no processor time to spare.
+	// The response then says so, and callers that do not batch spread over all nodes. nil: it never is.
+	Crowded func() bool
 	Keyring *encryption.Keyring // the node's encryption keys; nil: none
 	Events  *events.Log         // the events that this node records; nil: none
 	Version string
@@ -100,6 +103,7 @@ type Node interface {
 type Server struct {
 	node     Node
 	lineage  func() string
+	crowded  func() bool
 	log      *slog.Logger
 	timeout  time.Duration
 	newID    func() string
@@ -133,7 +137,7 @@ type Server struct {
 // metrics.
 func New(o Options) *Server {
 	s := &Server{
-		node: o.Node, lineage: o.Lineage, log: o.Logger, timeout: o.RequestTimeout,
+		node: o.Node, lineage: o.Lineage, crowded: o.Crowded, log: o.Logger, timeout: o.RequestTimeout,
 		newID: o.NewID, version: o.Version, now: o.Now,
 		openAPI: sync.OnceValues(openAPIDocument), bodyTime: bodyTimeout,
 		listing: make(chan struct{}, 1), partTime: partTimeout,

@@ -17,6 +17,7 @@ import (
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/netaddr"
+	"github.com/onced/onced/internal/pki"
 )
 
 // consoleDoor lets one browser on this machine use the API with the token of the user
@@ -50,7 +51,7 @@ func (a *app) newConsoleDoor(client *apiClient) (*consoleDoor, error) {
 	if err != nil {
 		return nil, err
 	}
-	transport, lineage := apicall.NewTransport(certificates, client.timeout), client.trust.wantedLineage(a)
+	transport, lineage := apicall.NewTransport(certificates, client.timeout, pki.OperatorProtocol), client.trust.wantedLineage(a)
 	transport.ResponseHeaderTimeout = client.timeout + time.Second
 	nodes := &anyNode{through: transport}
 	for _, e := range endpoints {

@@ -38,7 +38,7 @@ func shownByNodes(ctx context.Context, round apicall.Round, nodes []idem.NodeSta
 }
 
 func shownAt(ctx context.Context, round apicall.Round, bases []string) clusterdir.Shown {
-	transport := apicall.NewTransport(round.Certificates, 0)
+	transport := apicall.NewTransport(round.Certificates, 0, pki.OperatorProtocol)
 	transport.DisableKeepAlives = true
 	ctx, cancel := context.WithTimeout(ctx, round.Timeout)
 	defer cancel()

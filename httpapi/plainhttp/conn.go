@@ -30,7 +30,7 @@ type conn struct {
 	raw    net.Conn
 	net    net.Conn           // the connection to read and write: raw, or TLS on top of it; changes once, with mu held
 	cancel context.CancelFunc // cancels the contexts of this connection's calls
-	place  place
+	place  *place
 	req    request
 	resp   response
 	in     []byte // data that was read but not served yet
@@ -47,8 +47,9 @@ type conn struct {
 	watcher *hangUp // watches the caller of the current call; nil: nobody does
 }
 
-func newConn(s *Server, base context.Context, c net.Conn) *conn {
-	x := &conn{server: s, raw: c, net: c, in: make([]byte, 0, firstRoom), place: place{server: s, conn: c}}
+func newConn(s *Server, base context.Context, p *place) *conn {
+	c := p.conn
+	x := &conn{server: s, raw: c, net: c, in: make([]byte, 0, firstRoom), place: p}
 	if s.http.ConnContext != nil {
 		base = s.http.ConnContext(base, c)
 	}
@@ -88,7 +89,7 @@ func (c *conn) serve() {
 		case what == foreign:
 			_ = c.net.SetReadDeadline(time.Time{})
 			handed = true
-			c.server.others.give(&begun{Conn: c.net, read: bytes.Clone(c.in), tls: c.req.TLS, place: &c.place})
+			c.server.others.give(&begun{Conn: c.net, read: bytes.Clone(c.in), tls: c.req.TLS, place: c.place})
 			return
 		case what == partial || !c.begin():
 			return
@@ -97,6 +98,7 @@ func (c *conn) serve() {
 			c.used = true
 			c.place.settle()
 		}
+		c.place.visit.Request(&c.req.Request)
 		ok := c.call()
 		more := c.end()
 		c.in = append(c.in[:copy(c.in, c.in[n:])], more...)

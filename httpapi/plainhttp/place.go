@@ -5,12 +5,15 @@ import (
 	"net"
 	"sync/atomic"
 	"time"
+
+	"github.com/onced/onced/internal/admission"
 )
 
 // place is a connection's share of MaxConns.
 type place struct {
 	server  *Server
 	conn    net.Conn
+	visit   *admission.Visit
 	settled atomic.Bool // a complete request has arrived
 
 	// idleSince is when the last response was sent, in Unix nanoseconds; or inCall, or replaced.

@@ -85,6 +85,7 @@ func receive(s *http.Server) {
 				panic(http.ErrAbortHandler)
 			}
 			b.place.settle()
+			b.place.visit.Request(r)
 			if b.tls != nil {
 				r.TLS = b.tls
 			}

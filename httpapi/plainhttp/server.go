@@ -17,10 +17,12 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/onced/onced/internal/admission"
 	"github.com/onced/onced/internal/handshake"
 )
 
@@ -37,12 +39,16 @@ type Server struct {
 	// Streams are paths whose answers are sent while they are written. Only net/http
 	// can do that, so it serves them. Streams must be set before Serve.
 	Streams []string
+	// Pause returns the time between two new connections of one kind of caller; 0 or nil: no
+	// limit. Open connections are not affected. Pause must be set before Serve.
+	Pause func() time.Duration
 
 	http    *http.Server
 	handler http.Handler
 	tls     *tls.Config // nil: no TLS. net/http sets a TLSConfig of its own on its server
 
 	handshakes handshake.Turns
+	gate       admission.Gate
 
 	closing atomic.Bool // set with mu held; read for each answer
 
@@ -68,6 +74,7 @@ type Server struct {
 // offer HTTP/2, callers use TLS.
 func New(s *http.Server) *Server {
 	x := &Server{http: s, handler: s.Handler, tls: s.TLSConfig, conns: map[*conn]bool{}, drained: make(chan struct{}), called: make(chan struct{}, 1)}
+	x.gate.Pause, x.gate.AwaitHandshakes, x.gate.Patience = x.pause, x.handshakes.AwaitIdle, s.ReadHeaderTimeout
 	receive(s)
 	return x
 }
@@ -106,12 +113,7 @@ func (s *Server) Serve(l net.Listener) error {
 			continue
 		}
 		pause = 0
-		x := newConn(s, base, c)
-		if !s.keep(x) {
-			_ = c.Close()
-			continue
-		}
-		go x.serve()
+		s.accept(base, c)
 	}
 }
 
@@ -140,6 +142,7 @@ func (s *Server) Close() error {
 
 // close starts the shutdown and returns the remaining connections.
 func (s *Server) close() (left []*conn) {
+	s.gate.Close()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.closing.Swap(true) {
@@ -160,7 +163,7 @@ func (s *Server) close() (left []*conn) {
 func (s *Server) keep(c *conn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closing.Load() || !s.enter(&c.place) {
+	if s.closing.Load() {
 		return false
 	}
 	s.conns[c] = true
@@ -178,7 +181,14 @@ func (s *Server) drop(c *conn) {
 
 // watchEvery is how often watch looks at the calls. A call that has lasted this long at
 // the next look gets a watcher for its caller, so that is after one to two periods.
-const watchEvery = 25 * time.Millisecond
+// Where the kernel is asked right before a claim is logged, a watcher only ends a long wait. A short
+// period would there give each call of a slow node a goroutine, and make the node slower still.
+var watchEvery = func() time.Duration {
+	if runtime.GOOS == "linux" {
+		return 500 * time.Millisecond
+	}
+	return 25 * time.Millisecond
+}()
 
 // watch starts to watch the callers of long calls. Most calls end sooner and cost
 // nothing. If there are no calls, watch pauses: on an idle node its ticks caused a

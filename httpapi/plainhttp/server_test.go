@@ -369,7 +369,7 @@ func TestShutdownWhileAResponseIsSent(t *testing.T) {
 	caller, served := net.Pipe() // a write lasts until all of it is read
 	defer caller.Close()
 	_ = caller.SetDeadline(time.Now().Add(20 * time.Second))
-	c := newConn(s, t.Context(), served)
+	c := newConn(s, t.Context(), &place{server: s, conn: served})
 	if !s.keep(c) {
 		t.Fatal("the connection was refused")
 	}

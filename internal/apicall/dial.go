@@ -16,13 +16,13 @@ import (
 const nextAddress = 250 * time.Millisecond
 
 // NewTransport returns a transport for calls to nodes. dialTime limits the name lookup, and
-// then each connection attempt; 0: only the call's own deadline does.
-func NewTransport(certificates *pki.Source, dialTime time.Duration) *http.Transport {
+// then each connection attempt; 0: only the call's own deadline does. TLS offers the protocols after HTTP/1.1.
+func NewTransport(certificates *pki.Source, dialTime time.Duration, protocols ...string) *http.Transport {
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	plain := &net.Dialer{KeepAlive: 15 * time.Second}
 	d := &racingDialer{dialTime, net.DefaultResolver.LookupNetIP, plain.DialContext}
 	t.DialContext = d.DialContext
-	certificates.Use(t, d)
+	certificates.Use(t, d, protocols...)
 	if proxy := t.Proxy; proxy != nil {
 		t.Proxy = func(r *http.Request) (*url.URL, error) {
 			if onlyThere(r.URL.Host) { // such an endpoint may get an API token without TLS

@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/go-json-experiment/json"
@@ -89,7 +90,11 @@ func (o Round) Do(ctx context.Context, r *Request) (*Answer, error) {
 
 // Ask sends r to one endpoint, and returns whatever it answers.
 func (o Round) Ask(ctx context.Context, base string, r *Request) (*Answer, error) {
-	transport := NewTransport(o.Certificates, 0)
+	var protocols []string
+	if !strings.HasSuffix(r.Path, "/reserve") { // scripts that claim keys must not crowd operators out
+		protocols = []string{pki.OperatorProtocol}
+	}
+	transport := NewTransport(o.Certificates, 0, protocols...)
 	transport.DisableKeepAlives = true
 	client := httpClient(transport)
 	patience := o.Timeout + time.Second // the second is for the network

@@ -49,6 +49,20 @@ func (t *Turns) take(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
+// AwaitIdle waits until a turn is free that no handshake wants.
+func (t *Turns) AwaitIdle() {
+	t.mu.Lock()
+	if t.taken < share() {
+		t.mu.Unlock()
+		return
+	}
+	turn := make(chan struct{})
+	t.waiting.PushBack(turn)
+	t.mu.Unlock()
+	<-turn
+	t.give()
+}
+
 func (t *Turns) give() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -49,9 +49,14 @@ func (s *Source) ClientConfig() *tls.Config {
 	return c
 }
 
+// OperatorProtocol is offered as an application protocol (ALPN) by commands for operators, so that
+// a crowded node can tell them from other callers before the handshake. No server selects it.
+const OperatorProtocol = "onced-operator"
+
 // Use makes t open each TLS connection with the certificates that s has then. A
-// failed handshake is an error of the dial: nothing of a request was sent.
-func (s *Source) Use(t *http.Transport, dialer Dialer) {
+// failed handshake is an error of the dial: nothing of a request was sent. The application
+// protocols are offered after HTTP/1.1.
+func (s *Source) Use(t *http.Transport, dialer Dialer, protocols ...string) {
 	t.TLSClientConfig = s.ClientConfig() // for connections through a proxy
 	t.ForceAttemptHTTP2 = false
 	t.DialTLSContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -60,6 +65,7 @@ func (s *Source) Use(t *http.Transport, dialer Dialer) {
 			return nil, err
 		}
 		config := s.ClientConfig()
+		config.NextProtos = append(config.NextProtos, protocols...)
 		config.ServerName, _, _ = net.SplitHostPort(addr)
 		c := tls.Client(raw, config)
 		ctx, cancel := context.WithTimeout(ctx, t.TLSHandshakeTimeout)

@@ -33,8 +33,8 @@ func (s *server) do(method, path, body string, header ...string) (*http.Response
 	return res, string(b), err
 }
 
-// After SIGTERM a node reports that it is not ready, and continues to serve. It also
-// accepts new connections, but keeps none of them open.
+// After SIGTERM a node reports that it is not ready, and continues to serve. It closes the
+// connections that were open, and keeps new ones for a while.
 func TestB34_DrainServesOn(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, nodetest.FreeBlock(t), "--data-dir", t.TempDir(), "--drain-delay", "60s")
@@ -43,6 +43,7 @@ func TestB34_DrainServesOn(t *testing.T) {
 		t.Fatal(res, body, err)
 	}
 	s.Signal(syscall.SIGTERM)
+	closed := false
 	nodetest.Eventually(t, "/readyz answers 503 after SIGTERM", func() bool {
 		res, body, err := s.do("GET", "/readyz", "")
 		if err != nil {
@@ -51,16 +52,15 @@ func TestB34_DrainServesOn(t *testing.T) {
 		if res.StatusCode == 503 && !strings.Contains(body, "staying: the node is about to stop") {
 			t.Errorf("draining: %s", body)
 		}
-		return res.StatusCode == 503
+		closed = closed || res.Close
+		return res.StatusCode == 503 && closed
 	})
-	// The first 503 may be the answer to a call that started before the signal. Every
-	// later call closes its connection.
-	if res, body, err := s.do("GET", "/readyz", ""); err != nil || res.StatusCode != 503 || !res.Close {
+	if res, body, err := s.do("GET", "/readyz", ""); err != nil || res.StatusCode != 503 || res.Close {
 		t.Errorf("while draining: %v %s %v", res, body, err)
 	}
 	for n := range 3 {
 		res, body, err := s.do("POST", "/v1/namespaces/default/reserve", fmt.Sprintf(`{"key":"order-000%d"}`, n))
-		if err != nil || res.StatusCode != 201 || !res.Close {
+		if err != nil || res.StatusCode != 201 || res.Close {
 			t.Errorf("while draining: %v %s %v", res, body, err)
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/onced/onced/httpapi"
 	"github.com/onced/onced/httpapi/plainhttp"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/admission"
 	"github.com/onced/onced/internal/build"
 )
 
@@ -69,9 +70,11 @@ func Open(ctx context.Context, c Options) (*Instance, error) {
 		credentials = node.Credentials
 	}
 	c.warnOfAccess(node.Credentials().HasAdmin())
+	meter := new(admission.Meter)
 	api := httpapi.New(httpapi.Options{
 		Node:           going,
 		Lineage:        node.Lineage,
+		Crowded:        meter.Respond,
 		Keyring:        c.Cluster.Keyring,
 		Credentials:    credentials,
 		Peer:           func(r *http.Request) string { return holderOf(c.Cluster.TLS, r) },
@@ -85,7 +88,7 @@ func Open(ctx context.Context, c Options) (*Instance, error) {
 	})
 	i := &Instance{node: node, drain: going, serveErr: make(chan error, 1), metrics: registry}
 	server := httpapi.NewHTTPServer(api)
-	server.Handler = closing(&going.going, server.Handler)
+	going.connections.Of(server)
 	server.ErrorLog = slog.NewLogLogger(c.Logger.Handler(), slog.LevelWarn)
 	base, cut := context.WithCancel(context.WithoutCancel(ctx))
 	i.cut = cut
@@ -98,6 +101,8 @@ func Open(ctx context.Context, c Options) (*Instance, error) {
 	i.server = plainhttp.New(server)
 	i.server.PlaintextToo = c.httpPlaintext
 	i.server.MaxConns = mostCallers()
+	i.server.Pause = func() time.Duration { return meter.Read().Pause() }
+	registerAdmission(registry, meter, i.server)
 	i.server.Streams = httpapi.Streams
 	go func() {
 		if err := i.server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {

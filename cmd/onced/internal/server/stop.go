@@ -4,11 +4,10 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"net/http"
-	"sync/atomic"
 	"time"
 
 	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/cmd/onced/internal/draining"
 	"github.com/onced/onced/httpapi"
 )
 
@@ -63,7 +62,7 @@ func (i *Instance) stop(delay time.Duration, halted <-chan *cluster.HaltError, l
 // fails.
 func (i *Instance) leave(delay time.Duration) {
 	ready := i.notReady() == ""
-	i.drain.begin()
+	i.drain.begin(delay)
 	if !ready || delay <= 0 {
 		return
 	}
@@ -99,31 +98,17 @@ func closeNode(node *cluster.Node, handOver time.Duration) error {
 }
 
 // drain lets a node announce that it will stop. After begin, /readyz answers 503 and
-// each answer closes its connection, but calls are served as before. When the node
+// responses close their connections, but calls are served as before. When the node
 // stops accepting, load balancers and clients that check /readyz already use other
 // nodes, so nobody meets a closed port.
-//
-// http.Server.SetKeepAlivesEnabled(false) cannot do this: it closes idle connections at
-// once, and loses calls that are on their way.
 type drain struct {
 	*cluster.Node
-	going atomic.Bool
+	connections draining.Connections
 }
 
 var _ httpapi.CompleteNode = (*drain)(nil)
 
-func (d *drain) begin() {
-	d.going.Store(true)
+func (d *drain) begin(delay time.Duration) {
+	d.connections.Begin(delay)
 	d.Node.Drain()
-}
-
-// closing returns a handler that calls h, and closes the connection after each answer
-// once going is true.
-func closing(going *atomic.Bool, h http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if going.Load() {
-			w.Header().Set("Connection", "close")
-		}
-		h.ServeHTTP(w, r)
-	})
 }

@@ -1,0 +1,32 @@
+package server
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/onced/onced/httpapi/plainhttp"
+	"github.com/onced/onced/internal/admission"
+)
+
+// registerAdmission adds the metrics that show a crowded node.
+func registerAdmission(registry *prometheus.Registry, meter *admission.Meter, server *plainhttp.Server) {
+	registry.MustRegister(
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "onced_processor_wait_seconds",
+			Help: "Time that work has waited for a processor, for each response of about the last half second.",
+		}, func() float64 { return meter.Read().Wait.Seconds() }),
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "onced_connections_waiting",
+			Help: "New connections to the API that the node has not admitted yet.",
+		}, func() float64 {
+			waiting, _ := server.Admission()
+			return float64(waiting)
+		}),
+		prometheus.NewCounterFunc(prometheus.CounterOpts{
+			Name: "onced_connections_dropped_total",
+			Help: "New connections to the API that ended before the node admitted them.",
+		}, func() float64 {
+			_, dropped := server.Admission()
+			return float64(dropped)
+		}),
+	)
+}

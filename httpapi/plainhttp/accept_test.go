@@ -1,0 +1,78 @@
+package plainhttp
+
+import (
+	"bufio"
+	"crypto/tls"
+	"io"
+	"net"
+	"net/http"
+	"testing"
+	"time"
+)
+
+func TestACrowdedServerPacesOnlyNewConnections(t *testing.T) {
+	t.Parallel()
+	for name, secure := range map[string]bool{"TLS": true, "plaintext": false} {
+		t.Run(name, func(t *testing.T) {
+			own, pool := certificate(t)
+			settings := &http.Server{Handler: http.NotFoundHandler()}
+			if secure {
+				settings.TLSConfig = &tls.Config{Certificates: []tls.Certificate{own}}
+			}
+			s := New(settings)
+			s.Pause = func() time.Duration { return time.Hour }
+			l, err := net.Listen("tcp", "127.0.0.1:0")
+			if err != nil {
+				t.Fatal(err)
+			}
+			go func() { _ = s.Serve(l) }()
+			defer s.Close()
+			connect := func() net.Conn {
+				c := dial(t, l.Addr().String())
+				_ = c.SetDeadline(time.Now().Add(time.Minute))
+				if secure {
+					return tls.Client(c, &tls.Config{RootCAs: pool, ServerName: "127.0.0.1"})
+				}
+				return c
+			}
+			reserve := func(c net.Conn) error {
+				_, _ = io.WriteString(c, "POST /v1/namespaces/a/reserve HTTP/1.1\r\nHost: x\r\n\r\n")
+				_, err := http.ReadResponse(bufio.NewReader(c), nil)
+				return err
+			}
+			var open net.Conn
+			for range fewCallers + 1 { // so few are never paced
+				open = connect()
+				if err := reserve(open); err != nil {
+					t.Fatal(err)
+				}
+			}
+			const newcomers, burst = 10, 4
+			results := make(chan error, newcomers)
+			for range newcomers {
+				c := connect()
+				go func() { results <- reserve(c) }()
+			}
+			for range burst {
+				if err := <-results; err != nil {
+					t.Fatal(err)
+				}
+			}
+			eventually(t, func() bool {
+				waiting, _ := s.Admission()
+				return waiting == newcomers-burst
+			})
+			if err := reserve(open); err != nil {
+				t.Error("on an open connection:", err)
+			}
+			if err := s.Shutdown(t.Context()); err != nil {
+				t.Error(err)
+			}
+			for range newcomers - burst {
+				if <-results == nil {
+					t.Error("a connection did not wait")
+				}
+			}
+		})
+	}
+}

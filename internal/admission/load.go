@@ -1,0 +1,122 @@
+package admission
+
+import (
+	"math"
+	"runtime/metrics"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Load says how much work waits for this process's processors. Time that a call spends on the
+// network or on a disk is no load, so a distant cluster or a slow disk is not crowded.
+type Load struct {
+	Runnable float64       // the mean number of goroutines that wait for a processor
+	Wait     time.Duration // their waiting time, divided by the number of responses
+}
+
+const (
+	// A process on a busy machine waits too, but with few goroutines.
+	manyRunnable = 8
+
+	// From busyWait on, callers gain more by using other nodes than forwarding costs them.
+	busyWait = 2 * time.Millisecond
+
+	// From crowdedWait on, new connections are paced. A call waits for a processor several times,
+	// and so does a heartbeat. So the pause rises steeply, with the cube of the wait: it is 4 ms
+	// at 25 ms, and 256 ms at 100 ms.
+	crowdedWait  = 25 * time.Millisecond
+	firstPause   = 4 * time.Millisecond
+	longestPause = time.Second
+)
+
+// Crowded reports whether the process has no time to spare.
+func (l Load) Crowded() bool { return l.Runnable >= manyRunnable && l.Wait >= busyWait }
+
+// Pause returns the time between two new connections of one kind; 0: no limit.
+func (l Load) Pause() time.Duration {
+	if l.Runnable < manyRunnable || l.Wait < crowdedWait {
+		return 0
+	}
+	factor := math.Pow(float64(l.Wait)/float64(crowdedWait), 3)
+	return time.Duration(min(factor*float64(firstPause), float64(longestPause)))
+}
+
+const (
+	meterEvery = 50 * time.Millisecond
+	// meterMemory is the time after which a wait counts 1/e as much. It spans several log entries,
+	// because all callers of an entry become runnable at once, and none between two entries.
+	meterMemory = 400 * time.Millisecond
+	// sampledOneIn is the share of waits that Go's runtime records.
+	sampledOneIn = 8
+)
+
+// Meter measures the Load, from the scheduling latencies that Go's runtime records. It does nothing
+// between two calls of Read. Its zero value is ready for use.
+type Meter struct {
+	last atomic.Pointer[reading]
+
+	responses atomic.Int64
+
+	mu            sync.Mutex // guards all below
+	sample        [1]metrics.Sample
+	total, recent waits
+}
+
+type reading struct {
+	Load
+	at time.Time
+}
+
+// waits sums up the times for which goroutines have waited, and the responses that came of it.
+type waits struct{ seconds, responses float64 }
+
+// Respond counts a response, and reports whether it should say that the node is crowded.
+func (m *Meter) Respond() (crowded bool) {
+	m.responses.Add(1)
+	return m.Read().Crowded()
+}
+
+// Read returns the current load. It is cheap enough for every request.
+func (m *Meter) Read() Load {
+	last := m.last.Load()
+	if last != nil && time.Since(last.at) < meterEvery {
+		return last.Load
+	}
+	if m.mu.TryLock() {
+		m.note(m.measure(), time.Now())
+		m.mu.Unlock()
+	}
+	if last = m.last.Load(); last == nil {
+		return Load{}
+	}
+	return last.Load
+}
+
+// measure returns all waits since the process began.
+func (m *Meter) measure() (total waits) {
+	total.responses = float64(m.responses.Load())
+	m.sample[0].Name = "/sched/latencies:seconds"
+	metrics.Read(m.sample[:])
+	histogram := m.sample[0].Value.Float64Histogram()
+	for i, count := range histogram.Counts {
+		total.seconds += float64(count) * sampledOneIn * max(0, histogram.Buckets[i])
+	}
+	return total
+}
+
+// note takes the waits since the last reading as if they were spread evenly over that time.
+func (m *Meter) note(total waits, now time.Time) {
+	next := &reading{at: now}
+	if last := m.last.Load(); last != nil && now.After(last.at) {
+		age := float64(now.Sub(last.at)) / float64(meterMemory)
+		kept := math.Exp(-age)
+		weight := (1 - kept) / age
+		m.recent.responses = kept*m.recent.responses + weight*(total.responses-m.total.responses)
+		m.recent.seconds = kept*m.recent.seconds + weight*(total.seconds-m.total.seconds)
+		next.Runnable = m.recent.seconds / meterMemory.Seconds()
+		next.Wait = time.Duration(m.recent.seconds / max(1, m.recent.responses) * float64(time.Second))
+	}
+	m.total = total
+	m.last.Store(next)
+}

@@ -1,0 +1,74 @@
+package admission
+
+import (
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// loadAfter returns the load after 5 s with so much waiting and so many responses in each second.
+func loadAfter(m *Meter, start time.Time, perSecond waits) Load {
+	for i := range 100 {
+		total := waits{m.total.seconds + perSecond.seconds/20, m.total.responses + perSecond.responses/20}
+		m.note(total, start.Add(time.Duration(i)*time.Second/20))
+	}
+	return m.last.Load().Load
+}
+
+func TestWhatIsCrowded(t *testing.T) {
+	for name, c := range map[string]struct {
+		perSecond   waits
+		crowded     bool
+		least, most time.Duration
+	}{
+		"idle":                          {},
+		"fast and busy":                 {perSecond: waits{20, 50_000}},
+		"a few calls on a busy machine": {perSecond: waits{3, 10}},
+		"no time to spare":              {perSecond: waits{50, 5000}, crowded: true},
+		"late":                          {perSecond: waits{50, 1000}, crowded: true, least: 25 * time.Millisecond, most: 40 * time.Millisecond},
+		"very late":                     {perSecond: waits{500, 100}, crowded: true, least: time.Second, most: time.Second},
+	} {
+		var m Meter
+		start := time.Now()
+		l := loadAfter(&m, start, c.perSecond)
+		if l.Crowded() != c.crowded || l.Pause() < c.least || l.Pause() > c.most {
+			t.Errorf("%s: %+v, crowded %t, pause %s", name, l, l.Crowded(), l.Pause())
+		}
+		m.note(m.total, start.Add(8*time.Second))
+		if l = m.last.Load().Load; l.Crowded() || l.Pause() > 0 {
+			t.Errorf("%s: three idle seconds later the load is %+v", name, l)
+		}
+	}
+}
+
+func TestTheMeterSeesTheScheduler(t *testing.T) {
+	var m Meter
+	var stop atomic.Bool
+	var workers sync.WaitGroup
+	for range 200 * runtime.GOMAXPROCS(0) {
+		workers.Go(func() {
+			for !stop.Load() {
+				for began := time.Now(); time.Since(began) < 200*time.Microsecond; {
+					m.Read()
+				}
+				m.Respond()
+				runtime.Gosched()
+			}
+		})
+	}
+	eventually(t, "a crowded process", func() bool { return m.Read().Crowded() })
+	stop.Store(true)
+	workers.Wait()
+	eventually(t, "a calm process", func() bool { return !m.Read().Crowded() })
+}
+
+func eventually(t *testing.T, what string, ok func() bool) {
+	t.Helper()
+	for end := time.Now().Add(20 * time.Second); !ok(); time.Sleep(time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatal("waited in vain for", what)
+		}
+	}
+}

@@ -1,0 +1,8 @@
+//go:build !unix
+
+package admission
+
+import "syscall"
+
+// peek cannot look into a socket here. It returns one byte that stands for an unknown TLS caller.
+func peek(_ syscall.RawConn, b []byte, _ bool) (n int, later bool) { return copy(b, "\x16"), false }
