@@ -53,7 +53,7 @@ func (l *lane) carry(ctx context.Context, riders []*rider, path string) (again [
 	a.noResult = !slices.ContainsFunc(results, func(r result) bool { return r.Status < http.StatusInternalServerError })
 	answers := make([]Answer, len(riders))
 	leftOut := bytes.Contains(a.Body, leftOutMark)
-	fromLeader, repeats := a.Named() && a.Header.Get("Onced-Node") == a.Header.Get("Onced-Leader"), false
+	fromLeader, repeats := leads(a.Header), false
 	l.e.lanes.mu.Lock()
 	defer l.e.lanes.mu.Unlock()
 	for i, x := range riders {
@@ -69,7 +69,7 @@ func (l *lane) carry(ctx context.Context, riders []*rider, path string) (again [
 			}
 			x.alone = true
 		} else {
-			answers[i] = Answer{Status: res.Status, Header: a.Header, Body: res.Body, Replayed: res.Replayed, Sent: a.Sent, token: a.token}
+			answers[i] = Answer{Status: res.Status, Header: a.Header, Body: res.Body, Replayed: res.Replayed, Sent: a.Sent, token: a.token, batched: len(riders)}
 			answers[i].repeats = repeats
 			repeats = repeats || fromLeader && res.Status/100 == 2 && !x.gone
 			x.answer, x.alone = &answers[i], leftOut && bytes.Contains(res.Body, leftOutMark)

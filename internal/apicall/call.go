@@ -14,6 +14,9 @@ import (
 // shortestTry is the shortest timeout of a try, unless the budget is shorter.
 const shortestTry = 250 * time.Millisecond
 
+// hurriedTry is the timeout below which a try that times out says little about its node.
+const hurriedTry = time.Second
+
 // Limited gives ctx a deadline if it has none: the budget plus the time that the node
 // may let the call wait.
 func (s *Caller) Limited(ctx context.Context, wait time.Duration) (context.Context, context.CancelFunc) {
@@ -104,8 +107,9 @@ func (s *Caller) try(ctx context.Context, p *pacer, r *Request, t *attemptLog, a
 		}
 		// If the caller cancelled ctx, the endpoint is not to blame. If the budget has
 		// ended it may be: otherwise calls with a short budget would always end at the
-		// same silent node.
-		if !errors.Is(ctx.Err(), context.Canceled) && !errors.Is(err, errQueued) {
+		// same silent node. But a hurried call must not drive the others from a node that works.
+		hurried := limit < hurriedTry && errors.Is(err, context.DeadlineExceeded) && e.decidedWithin(hurriedTry)
+		if !errors.Is(ctx.Err(), context.Canceled) && !errors.Is(err, errQueued) && !hurried {
 			if limit >= shortestTry {
 				s.endpoints.shun(e)
 				s.endpoints.unreachable(e)
@@ -130,6 +134,7 @@ func (s *Caller) try(ctx context.Context, p *pacer, r *Request, t *attemptLog, a
 		s.learn(e, a)
 		if !t.reads {
 			s.follow(e, a.Header)
+			s.moveIfCrowded(e, a)
 		}
 		return true, nil
 	}

@@ -23,6 +23,8 @@ type endpoint struct {
 	progress atomic.Pointer[time.Time] // when the log last decided a call to it; nil: never
 	timedOut atomic.Pointer[time.Time] // when a request to it last timed out; nil: never
 
+	liveness liveness
+
 	discovered bool
 	unproven   atomic.Bool // calls do not use it; see proof.go
 
@@ -44,6 +46,8 @@ type endpoints struct {
 	current *endpoint // the preferred one: it answered last
 	leader  *endpoint // writes try it first; nil: none
 	search  search
+	spread  spread
+	batched time.Time // when the last large batch was sent
 }
 
 func newEndpoints(urls []string) (*endpoints, error) {
@@ -77,16 +81,17 @@ func parseEndpoint(s string) (*endpoint, error) {
 func (e *endpoint) same(o *endpoint) bool { return e.base == o.base }
 
 // order returns the endpoints in the order in which a call tries them, the preferred
-// one first. For a write the leader comes before it, if led is set.
+// one first. For a write the leader, or the client's own choice, comes before it if led is set.
 func (s *endpoints) order(write bool) (list []*endpoint, led bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	all := append(append(make([]*endpoint, 0, 8), s.given...), s.learned...)
 	i := max(0, slices.Index(all, s.current))
 	list = append(append(make([]*endpoint, 0, len(all)), all[i:]...), all[:i]...)
-	if i = slices.Index(list, s.leader); write && i > 0 {
+	first := s.forWrites()
+	if i = slices.Index(list, first); write && i > 0 {
 		copy(list[1:], list[:i])
-		list[0], led = s.leader, true
+		list[0], led = first, true
 	}
 	return list, led
 }
@@ -130,6 +135,9 @@ func (s *endpoints) learn(told []*endpoint) {
 	s.learned = learned
 	if !s.has(s.leader) {
 		s.leader = nil
+	}
+	if !s.has(s.spread.to) {
+		s.spread.to = nil
 	}
 	if !s.has(s.current) {
 		s.current = s.given[0]
@@ -190,6 +198,9 @@ func (s *endpoints) leave(e *endpoint) {
 	defer s.mu.Unlock()
 	if s.leader == e {
 		s.leader = nil
+	}
+	if s.spread.to == e {
+		s.spread.to = nil
 	}
 	if s.current != e {
 		return

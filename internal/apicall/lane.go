@@ -74,17 +74,16 @@ type lane struct {
 
 // line holds the tries of one kind that wait for a request.
 type line struct {
-	riders   list.List // oldest first
-	bytes    int
-	patience time.Duration // the least of its riders since it was last empty
-	wait     time.Duration // likewise, of longestWait
+	riders list.List // oldest first
+	bytes  int
+	wait   time.Duration // the least longestWait of its riders since it was last empty
 }
 
 // flight is a request that is under way.
 type flight struct {
 	began    time.Time
 	claims   int
-	patience time.Duration // the least of its claims
+	patience time.Duration // the most of its claims
 
 	// Of a batch.
 	stalled bool // the lane was stalled when it left
@@ -130,9 +129,6 @@ func (l *lane) line(claims bool) *line {
 
 // add reports whether x makes the line due earlier than before.
 func (q *line) add(x *rider) (sooner bool) {
-	if q.riders.Len() == 0 || x.patience < q.patience {
-		q.patience = x.patience
-	}
 	sooner = q.riders.Len() == 0 || x.longestWait() < q.wait
 	if sooner {
 		q.wait = x.longestWait()
@@ -264,7 +260,10 @@ func (l *lane) depart(claims bool, now time.Time) {
 		room := max(1, l.s.window.room(l.claiming))
 		take(&l.claims, l.claims.riders.Back, room)
 		slices.Reverse(riders[outcomes:])
-		f.claims, f.patience = len(riders)-outcomes, l.claims.patience
+		f.claims = len(riders) - outcomes
+		for _, x := range riders[outcomes:] {
+			f.patience = max(f.patience, x.patience)
+		}
 	}
 	var ctx context.Context
 	ctx, f.cancel = context.WithCancelCause(context.Background())

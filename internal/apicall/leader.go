@@ -40,17 +40,18 @@ func (s *Caller) follow(e *endpoint, h http.Header) {
 	}
 }
 
-// findLeader returns the candidate that leads, unless it is much further away than from.
+// findLeader returns the candidate that leads, unless it is crowded, or much further away than from.
 func (s *Caller) findLeader(ctx context.Context, from *endpoint, candidates []*endpoint) *endpoint {
 	for _, e := range candidates {
-		if leads, _ := s.probe(ctx, e); !leads {
+		if a := s.probe(ctx, e); !a.fromLeader() || a.crowded() {
 			continue
 		}
 		near := probeTimeout
 		for range 5 { // on a busy machine a single round trip says little
-			_, took := s.probe(ctx, from)
-			near = min(near, took)
-			if leads, far := s.probe(ctx, e); leads && far <= near+detour {
+			if a := s.probe(ctx, from); a != nil {
+				near = min(near, a.took)
+			}
+			if far := s.probe(ctx, e); far.fromLeader() && far.took <= near+detour {
 				return e
 			}
 		}
@@ -58,16 +59,26 @@ func (s *Caller) findLeader(ctx context.Context, from *endpoint, candidates []*e
 	return nil
 }
 
-func (s *Caller) probe(ctx context.Context, e *endpoint) (leads bool, took time.Duration) {
+// probed is a node's response to a probe.
+type probed struct {
+	*Answer
+	took     time.Duration
+	balanced bool // the endpoint is a balancer
+}
+
+func (p *probed) fromLeader() bool { return p != nil && !p.balanced && leads(p.Header) }
+
+// probe returns nil if no node responds at e.
+func (s *Caller) probe(ctx context.Context, e *endpoint) *probed {
 	a, err := s.send(ctx, e, &Request{Method: http.MethodGet, Path: "/healthz"}, time.Time{}, probeTimeout)
 	if err != nil || a.Status != http.StatusOK || !a.Named() {
-		return false, probeTimeout
+		return nil
 	}
 	s.endpoints.mu.Lock()
 	defer s.endpoints.mu.Unlock()
 	e.unproven.Store(false)
 	e.answeredAs(a.Header.Get("Onced-Node"))
-	return !e.balancer() && e.node == a.Header.Get("Onced-Leader"), time.Since(a.Sent)
+	return &probed{a, time.Since(a.Sent), e.balancer()}
 }
 
 func (e *endpoint) answeredAs(node string) {
@@ -95,7 +106,7 @@ func (s *endpoints) candidates(e *endpoint, node, leader string, members *discov
 	if s.leader == e {
 		s.leader = nil
 	}
-	if leader == "" || e != s.current || s.leader != nil || e.balancer() {
+	if leader == "" || e != s.current || s.leader != nil || e.balancer() || s.spreading() {
 		return nil
 	}
 	now := time.Now()
@@ -122,6 +133,11 @@ func (s *endpoints) found(leader *endpoint) {
 	if leader != nil && s.has(leader) && !s.current.balancer() {
 		s.leader, s.search.pause = leader, 0
 	}
+	s.endSearch()
+}
+
+// endSearch sets the time of the next search. It needs the lock.
+func (s *endpoints) endSearch() {
 	pause := min(max(2*s.search.pause, searchAgain), searchSeldom)
 	s.search = search{pause: pause, next: time.Now().Add(pause)}
 }

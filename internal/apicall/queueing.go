@@ -36,6 +36,12 @@ func (e *endpoint) progressed() {
 	}
 }
 
+// decidedWithin reports whether the log has decided a call to e in the last d.
+func (e *endpoint) decidedWithin(d time.Duration) bool {
+	last := e.progress.Load()
+	return last != nil && time.Since(*last) < d
+}
+
 // waitEnds returns when a wait that began at since has seen no progress for limit.
 func (e *endpoint) waitEnds(since time.Time, limit time.Duration) time.Time {
 	if last := e.progress.Load(); last != nil {

@@ -21,6 +21,9 @@ const lateRemembered = time.Minute
 // send makes one try at e with the timeout limit. deadline is how long the caller waits
 // for the whole call.
 func (s *Caller) send(ctx context.Context, e *endpoint, r *Request, deadline time.Time, limit time.Duration) (a *Answer, err error) {
+	if r.Method != http.MethodGet && e.liveness.isDeposed() {
+		return nil, stayed(errDeposed)
+	}
 	if s.Connections > 0 {
 		if limit, err = e.takeSlot(ctx, r, s.Connections, limit); err != nil {
 			return nil, err
@@ -33,13 +36,21 @@ func (s *Caller) send(ctx context.Context, e *endpoint, r *Request, deadline tim
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	if s.Connections == 0 { // the connections are those of the program's own transport
-		return s.exchange(ctx, s.http, e.base, s.Token.get(s.Log), header, r)
+	if r.Wait == 0 && limit > suspectAfter {
+		var stop func()
+		ctx, stop = s.untilDeposed(ctx, e)
+		defer stop()
 	}
-	if last := e.timedOut.Load(); r.batch || last != nil && time.Since(*last) < lateRemembered {
+	switch last := e.timedOut.Load(); {
+	case s.Connections == 0: // the connections are those of the program's own transport
+		a, err = s.exchange(ctx, s.http, e.base, s.Token.get(s.Log), header, r)
+	case r.batch || last != nil && time.Since(*last) < lateRemembered:
 		a, err = s.outliving(ctx, e, header, *r)
-	} else {
+	default:
 		a, err = s.direct(ctx, e, header, r)
+	}
+	if err == nil {
+		e.liveness.hear(a)
 	}
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		e.timedOut.Store(new(time.Now()))

@@ -76,6 +76,7 @@ type Answer struct {
 	late  bool
 	token string // that was sent with the try
 
+	batched  int  // calls in its request; 0: it was no batch
 	noResult bool // of a batch: none of its calls was decided
 	repeats  bool // it is the leader's, and another call of its batch reads the same headers
 }

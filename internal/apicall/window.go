@@ -11,6 +11,11 @@ import (
 const (
 	smallestWindow = 2
 	largestWindow  = fullFlights * batchItems
+
+	// A caller's deadline says nothing about the cluster. So the window is at least as patient as a
+	// gateway. Nor is a time a sign of congestion if it was quick for another caller in the last quickKept.
+	leastPatience = 375 * time.Millisecond
+	quickKept     = 2 * time.Second
 )
 
 // window limits the claims that each lane has under way while the cluster is congested. Without it
@@ -22,6 +27,20 @@ type window struct {
 	shrunk  time.Time     // when it last became smaller
 	fastest time.Duration // the quickest decision since then, or since it began to limit; 0: none yet
 	outage  bool          // the last node that responded knew no leader
+
+	quick   time.Duration // the longest of the recent decisions that were within their own patience
+	quickAt time.Time
+}
+
+// patienceFor returns how long f may take before that is a sign of congestion.
+func (w *window) patienceFor(f *flight, decided bool, now time.Time) time.Duration {
+	if now.Sub(w.quickAt) > quickKept {
+		w.quick = 0
+	}
+	if took := now.Sub(f.began); decided && took <= f.patience && took >= w.quick {
+		w.quick, w.quickAt = took, now
+	}
+	return max(f.patience, leastPatience, w.quick+w.quick/4)
 }
 
 func (w *window) limits() bool { return w.room(0) < math.MaxInt }
@@ -44,8 +63,8 @@ func (w *window) room(underWay int) int {
 func (w *window) hear(f *flight, underWay int, now time.Time, a *Answer, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	took := now.Sub(f.began)
 	undecided := a == nil || a.undecided()
+	took, patience := now.Sub(f.began), w.patienceFor(f, !undecided, now)
 	if !undecided && w.claims > 0 && !f.began.Before(w.shrunk) && (w.fastest == 0 || took < w.fastest) {
 		w.fastest = took
 	}
@@ -57,17 +76,17 @@ func (w *window) hear(f *flight, underWay int, now time.Time, a *Answer, err err
 		w.claims = 0
 	case a == nil && !errors.Is(err, context.DeadlineExceeded):
 	case f.began.Before(w.shrunk): // it has met the queue of a larger window
-	case undecided && took > f.patience:
+	case undecided && took > patience:
 		w.shrink(smallestWindow, now)
 	case undecided:
-	case took > 2*f.patience && w.claims == 0: // the next decisions show whether it gets slower
+	case took > 2*patience && w.claims == 0: // the next decisions show whether it gets slower
 		w.claims, w.fastest = underWay+underWay/4+smallestWindow, took
-	case took > 2*f.patience && took > w.fastest+w.fastest/4:
+	case took > 2*patience && took > w.fastest+w.fastest/4:
 		w.shrink(underWay/2, now)
 	case w.claims == 0:
 	case w.claims >= largestWindow:
 		w.claims = 0
-	case took > f.patience:
+	case took > patience:
 		w.claims += 1 + f.claims/4
 	default:
 		w.claims += f.claims

@@ -1,0 +1,59 @@
+package client_test
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/client"
+)
+
+func TestHurriedCallsLeaveTheOthersAlone(t *testing.T) {
+	for name, c := range map[string]struct {
+		namespace         string
+		distance, hurried time.Duration
+	}{
+		"another namespace":  {"quotes", 120 * ms, 100 * ms},
+		"the same namespace": {"default", 120 * ms, 100 * ms},
+		"a slow cluster":     {"quotes", 600 * ms, 550 * ms},
+		"two tries":          {"quotes", 600 * ms, time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			surgeTest(t, func(t *testing.T, l *limited) {
+				l.w.policy(t, "quotes", `{}`)
+				l.w.fate = func(sent, int) fate { return fate{after: c.distance} }
+				steady := func(first int) (sum time.Duration) {
+					var mu sync.Mutex
+					offer(600, 10*ms, func(i int) error {
+						began := time.Now()
+						mustReserve(t, l.c, nth(first+i))
+						mu.Lock()
+						defer mu.Unlock()
+						sum += time.Since(began)
+						return nil
+					})
+					return sum / 600
+				}
+				alone := steady(0)
+				other, _ := l.c.In(c.namespace)
+				var hurried sync.WaitGroup
+				hurried.Go(func() {
+					offer(30, 200*ms, func(i int) error {
+						ctx, cancel := context.WithTimeout(t.Context(), c.hurried)
+						defer cancel()
+						_, err := other.Reserve(ctx, client.ReserveRequest{Key: nth(5000 + i)})
+						return err
+					})
+				})
+				if beside := steady(1000); beside > alone+alone/5 {
+					t.Errorf("a call takes %s alone, and %s beside hurried ones", alone, beside)
+				}
+				hurried.Wait()
+				if _, err := l.c.GetNamespace(t.Context()); err != nil || l.w.calls("default")[0].host != "n1" {
+					t.Errorf("the client has moved to %v: %v", hosts(l.w.calls("default")), err)
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,151 @@
+package client_test
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/httpapi"
+	"github.com/onced/onced/idem"
+)
+
+// fleet is a cluster that n1 leads, and many clients that each make one call at a time.
+type fleet struct {
+	t       *testing.T
+	w       *wire
+	clients []*client.Client
+	crowded atomic.Bool // the leader
+	keys    atomic.Int64
+}
+
+func newFleet(t *testing.T, size int, opts ...client.Option) *fleet {
+	n, w := newWire()
+	f := &fleet{t: t, w: w}
+	leader := new(atomic.Value)
+	leader.Store("n1")
+	for _, id := range []string{"n1", "n2", "n3"} {
+		n.members = append(n.members, idem.NodeStatus{ID: id, HTTPAddress: id})
+		crowded := func() bool { return id == "n1" && f.crowded.Load() }
+		w.nodes[id] = httpapi.New(httpapi.Options{Node: ledNode{clusterNode{n, id}, leader}, Crowded: crowded})
+	}
+	w.nodes["balancer"] = w.nodes["n1"]
+	for range size {
+		c, err := client.New(append(opts, client.WithTransport(w))...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { c.Close() })
+		f.clients = append(f.clients, c)
+	}
+	return f
+}
+
+// write lets each client make a write in each of n seconds. It returns the hosts of the last writes.
+func (f *fleet) write(n int) (last []string, counts map[string]int) {
+	counts = map[string]int{}
+	for second := range n {
+		for _, c := range f.clients {
+			mustReserve(f.t, c, fmt.Sprint("order-", 10000+f.keys.Add(1)))
+			if second == n-1 {
+				calls := f.w.calls("reserve")
+				last = append(last, calls[len(calls)-1].host)
+				counts[calls[len(calls)-1].host]++
+			}
+		}
+		time.Sleep(time.Second)
+	}
+	return last, counts
+}
+
+func TestClientsSpreadFromACrowdedLeaderAndStay(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 90, client.WithEndpoints("n1"))
+		if _, counts := f.write(3); counts["n1"] != 90 {
+			t.Fatalf("while the leader has time, writes go to %v", counts)
+		}
+		f.crowded.Store(true)
+		chosen, counts := f.write(4)
+		if min(counts["n1"], counts["n2"], counts["n3"]) < 5 { // by chance less than once in a billion runs
+			t.Errorf("writes go to %v", counts)
+		}
+		for _, crowded := range []bool{true, false} {
+			f.crowded.Store(crowded)
+			if now, _ := f.write(12); fmt.Sprint(now) != fmt.Sprint(chosen) {
+				t.Errorf("the clients have moved from %v to %v", chosen, now)
+			}
+		}
+		time.Sleep(10 * time.Minute)
+		if _, counts := f.write(1); counts["n1"] != 90 {
+			t.Errorf("ten minutes later writes go to %v", counts)
+		}
+	})
+}
+
+func TestWhoDoesNotSpread(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		given     string
+		followers fate
+	}{
+		"behind a balancer":     {given: "balancer"},
+		"distant followers":     {given: "n1", followers: fate{after: 60 * ms}},
+		"unreachable followers": {given: "n1", followers: fate{silent: true}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFleet(t, 20, client.WithEndpoints(c.given))
+				f.w.fate = func(s sent, _ int) fate { return map[string]fate{"n2": c.followers, "n3": c.followers}[s.host] }
+				f.crowded.Store(true)
+				f.write(10)
+				for _, s := range f.w.calls("reserve") {
+					if s.host != c.given {
+						t.Fatalf("a write went to %s", s.host)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestAClientThatBatchesStaysAtTheLeader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 10, client.WithEndpoints("n1"))
+		f.w.fate = func(sent, int) fate { return fate{after: ms} }
+		f.crowded.Store(true)
+		var callers sync.WaitGroup
+		for range f.clients {
+			c := dial(t, f.w, client.WithBatching())
+			for range 16 {
+				callers.Go(func() {
+					for range 10 {
+						mustReserve(t, c, fmt.Sprint("order-", 10000+f.keys.Add(1)))
+					}
+				})
+			}
+		}
+		callers.Wait()
+		if probes := f.w.calls("healthz"); len(probes) > 0 {
+			t.Errorf("the clients have looked at %v", hosts(probes))
+		}
+	})
+}
+
+func TestACrowdedLeaderIsNotFollowed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 1, client.WithEndpoints("n2"))
+		f.crowded.Store(true)
+		f.write(20)
+		for _, s := range f.w.calls("reserve") {
+			if s.host != "n2" {
+				t.Fatalf("a write went to %s", s.host)
+			}
+		}
+	})
+}
