@@ -21,6 +21,9 @@ const (
 	// A client batches if it has sent a largeBatch within batchRemembered.
 	largeBatch      = 4
 	batchRemembered = 10 * time.Second
+	// sameRegion is how much further away the chosen node may be. It is more than detour, because
+	// both ends are busy while it is measured.
+	sameRegion = 20 * time.Millisecond
 	// crowdedRemembered is how long a node that has said so is expected to be late.
 	crowdedRemembered = 10 * time.Second
 )
@@ -52,14 +55,15 @@ func (s *Caller) moveIfCrowded(e *endpoint, a *Answer) {
 	}
 }
 
-// isNear reports whether e responds, and is not much further away than from.
+// isNear reports whether e knows a leader, and is not much further away than from. It sends
+// nothing to from, where that could take another connection.
 func (s *Caller) isNear(ctx context.Context, e, from *endpoint) bool {
-	if s.probe(ctx, e) == nil { // this also opens the connection
-		return false
-	}
-	for range 2 {
-		far, near := s.probe(ctx, e), s.probe(ctx, from)
-		if far != nil && far.Header.Get("Onced-Leader") != "" && (near == nil || far.took <= near.took+detour) {
+	for range 4 { // the first includes the handshake
+		a := s.probe(ctx, e)
+		if a == nil || a.Header.Get("Onced-Leader") == "" {
+			return false
+		}
+		if e.liveness.roundTrip() <= from.liveness.roundTrip()+sameRegion {
 			return true
 		}
 	}
