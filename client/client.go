@@ -52,7 +52,8 @@ type shared struct {
 // After a few writes have passed a follower, the Client looks for the leader among its
 // endpoints (GET /healthz, in the background). It then sends writes there, unless the
 // leader is more than 5 ms further away. It never leaves a load balancer for a
-// discovered address.
+// discovered address. If a node says that it is crowded, a Client whose calls are not batched
+// sends its writes to a random node nearby for the next minutes.
 func New(opts ...Option) (*Client, error) {
 	cfg, err := newConfig(opts)
 	if err != nil {

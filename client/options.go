@@ -112,7 +112,8 @@ func WithBudget(d time.Duration) Option {
 
 // WithTryTimeout limits one try at one node. After that the next node is tried. With
 // several nodes a try gets at most half of the remaining budget, so that one silent
-// node cannot use up all of it.
+// node cannot use up all of it. A try at a silent leader ends sooner, as soon as another
+// node names a new leader.
 func WithTryTimeout(d time.Duration) Option {
 	return positive("WithTryTimeout", d, func(c *config) { c.TryTimeout = d })
 }
