@@ -12,6 +12,7 @@ func addSurgeFlags(cmd *cobra.Command, s *chaos.Surge) {
 	f.IntVar(&s.Rate, "surge", 0, "also place so many orders a second, however slowly the cluster responds")
 	f.IntVar(&s.Clients, "surge-clients", 100, "Go clients that place them")
 	f.IntVar(&s.Gateways, "surge-gateways", 4, "gateways that place them")
+	f.IntVar(&s.Plain, "surge-plain", 0, "under --surge, place so many more orders a second through 20 services that use no client library")
 	f.Float64Var(&s.Cores, "cores", 0, "how much of a core each node gets under --surge; needs root (default: no limit)")
 }
 
@@ -23,6 +24,10 @@ func checkSurge(s chaos.Surge) error {
 		return usagef("--surge-clients %d: use 1 or more", s.Clients)
 	case s.Gateways < 0:
 		return usagef("--surge-gateways %d: use 0 or more", s.Gateways)
+	case s.Plain < 0:
+		return usagef("--surge-plain %d: use 0 or more", s.Plain)
+	case s.Plain > 0 && s.Rate == 0:
+		return usagef("--surge-plain needs --surge")
 	case s.Cores != 0 && !(s.Cores >= 0.01 && s.Cores <= 1000):
 		return usagef("--cores %g: use 0.01 to 1000", s.Cores)
 	case s.Cores != 0 && s.Rate == 0:

@@ -226,7 +226,7 @@ func (t *trial) run(ctx context.Context) error {
 	}
 	t.stopSurge(ctx)
 	t.audit(ctx)
-	if t.surging != nil {
+	if len(t.surges) > 0 {
 		t.judgeSurge(t.steady[0], t.steady[1])
 	}
 	t.end()

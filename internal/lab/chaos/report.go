@@ -37,6 +37,7 @@ type Report struct {
 	CheckSeconds float64 `json:"checkSeconds"`
 
 	Surge   *SurgeReport   `json:"surge,omitempty"`
+	Plain   *SurgeReport   `json:"plain,omitempty"` // of the surge's plain HTTP callers
 	Archive *ArchiveReport `json:"archive,omitempty"`
 
 	Faults  []*Injected `json:"faults"`
@@ -82,6 +83,10 @@ func (r *Report) Verdict() string {
 	if r.Surge != nil {
 		line += fmt.Sprintf(" %s recovery_ms=%d", r.Surge, r.Surge.RecoveryMs)
 	}
+	if p := r.Plain; p != nil {
+		line += fmt.Sprintf(" plain_orders=%d plain_failed_calls=%d plain_double=%d plain_lost=%d plain_no_outcome=%d plain_recovery_ms=%d",
+			p.Orders, p.FailedCalls, p.Double, p.Lost, p.NoOutcome, p.RecoveryMs)
+	}
 	if r.Archive != nil {
 		line += " " + r.Archive.String()
 	}
@@ -120,7 +125,7 @@ func (r *Report) RowHead() string {
 	return head + "\n" + rule + "\n"
 }
 
-// Row returns a run that has passed as one row, for docs/RELIABILITY.md.
+// Row returns a run that has passed as one row, for cmd/onced-chaos/README.md.
 func (r *Report) Row(name string) string {
 	row := fmt.Sprintf("| %s | `%s` | %s | %d | %d | %d ms |",
 		name, strings.TrimPrefix(r.Command, "onced-chaos run "), r.Commit, r.Operations, len(r.Faults), r.LongestGapMs)

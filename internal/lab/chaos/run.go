@@ -113,8 +113,8 @@ type runner struct {
 	ledger  *localcluster.Process
 	fills   string // the ledger's file
 	load    *load
-	shop    *shop    // nil unless the workload is Mixed
-	surging *surging // nil without a Surge
+	shop    *shop      // nil unless the workload is Mixed
+	surges  []*surging // none without a Surge
 	hashes  *hashes
 	closers []func() error
 	changes [][2]int64 // see rig
@@ -427,8 +427,8 @@ func (r *runner) close() {
 
 // end ends all processes, and removes networks and disks.
 func (r *runner) end() {
-	if r.surging != nil {
-		r.surging.Close()
+	for _, s := range r.surges {
+		s.Close()
 	}
 	if r.rig != nil {
 		_ = r.rig.fabric.Heal()

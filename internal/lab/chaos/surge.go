@@ -18,6 +18,7 @@ type Surge struct {
 	Rate     int // orders a second; 0: there is no such load
 	Clients  int // of the Go library
 	Gateways int
+	Plain    int     // more orders a second, from plain HTTP callers
 	Cores    float64 // of each node; 0: no limit. A limit needs root
 }
 
@@ -26,7 +27,7 @@ func (s Surge) Flags() string {
 	if s.Rate == 0 {
 		return ""
 	}
-	return fmt.Sprintf(" --surge %d --surge-clients %d --surge-gateways %d --cores %g", s.Rate, s.Clients, s.Gateways, s.Cores)
+	return fmt.Sprintf(" --surge %d --surge-clients %d --surge-gateways %d --surge-plain %d --cores %g", s.Rate, s.Clients, s.Gateways, s.Plain, s.Cores)
 }
 
 // SurgeReport has the results of that load.
@@ -45,14 +46,18 @@ func (s *SurgeReport) String() string {
 
 const (
 	surgeNamespace = "surge"
+	plainNamespace = "surge-plain"
+	plainServices  = 20
 	surgeJobs      = 4
 	surgeRecovery  = 20 * time.Second // after the end of a fault
 )
 
-// surging is the load of a run with a Surge.
+// surging is a load of a run with a Surge.
 type surging struct {
 	*surge.Load
 	cluster  surge.Cluster
+	report   *SurgeReport
+	settles  bool // its callers leave no key pending or uncertain
 	from, to time.Time
 }
 
@@ -87,12 +92,11 @@ func (r *runner) startSurge(ctx context.Context) error {
 	if r.Surge.Rate == 0 {
 		return nil
 	}
-	nodes := r.rig.nodes
-	if err := nodes.put(ctx, nodes.All[0], "/v1/namespaces/"+surgeNamespace, "{}"); err != nil {
+	s, err := r.addSurge(ctx, surgeNamespace)
+	if err != nil {
 		return err
 	}
-	s := &surging{Load: surge.New(r.Seed), cluster: r.surgeCluster()}
-	r.surging = s
+	s.settles = true
 	callers := []string{r.Program, "callers"}
 	if err := s.StartClients(ctx, s.cluster, callers, r.Surge.Clients); err != nil {
 		return err
@@ -108,15 +112,47 @@ func (r *runner) startSurge(ctx context.Context) error {
 	if err := s.StartJobs(ctx, surgeJobs); err != nil {
 		return err
 	}
-	r.report.Surge = &SurgeReport{}
+	if err := r.startPlainCallers(ctx); err != nil {
+		return err
+	}
+	r.report.Surge = s.report
 	s.from = s.SetRate(float64(r.Surge.Rate))
 	return r.limitNodes(r.Surge.Cores)
 }
 
-func (r *runner) surgeCluster() surge.Cluster {
+// startPlainCallers starts a load in a namespace of its own, because plain callers give up, and
+// may leave keys for an operator.
+func (r *runner) startPlainCallers(ctx context.Context) error {
+	if r.Surge.Plain == 0 {
+		return nil
+	}
+	s, err := r.addSurge(ctx, plainNamespace)
+	if err != nil {
+		return err
+	}
+	if err := s.StartClients(ctx, s.cluster, []string{r.Program, "callers", "--plain"}, plainServices); err != nil {
+		return err
+	}
+	if err := s.Connect(ctx); err != nil {
+		return err
+	}
+	r.report.Plain = s.report
+	s.from = s.SetRate(float64(r.Surge.Plain))
+	return nil
+}
+
+// addSurge creates a namespace, and a load for it that has no clients yet.
+func (r *runner) addSurge(ctx context.Context, namespace string) (*surging, error) {
+	nodes := r.rig.nodes
+	s := &surging{Load: surge.New(r.Seed + uint64(len(r.surges))), cluster: r.surgeCluster(namespace), report: &SurgeReport{}}
+	r.surges = append(r.surges, s)
+	return s, nodes.put(ctx, nodes.All[0], "/v1/namespaces/"+namespace, "{}")
+}
+
+func (r *runner) surgeCluster(namespace string) surge.Cluster {
 	nodes := r.rig.nodes
 	c := surge.Cluster{
-		CAFile: filepath.Join(nodes.All[0].tlsDir, "ca.crt"), Token: clusterToken, Namespace: surgeNamespace, Dir: r.Dir,
+		CAFile: filepath.Join(nodes.All[0].tlsDir, "ca.crt"), Token: clusterToken, Namespace: namespace, Dir: r.Dir,
 		AdminToken: clusterToken, HTTP: &http.Client{Timeout: 10 * time.Second, Transport: nodes.http.Transport},
 	}
 	for _, n := range nodes.All {
@@ -130,53 +166,57 @@ func (r *runner) surgeCluster() surge.Cluster {
 
 // awaitSurgeRecovery returns an error unless the orders succeed promptly again.
 func (r *runner) awaitSurgeRecovery(ctx context.Context) error {
-	if r.surging == nil {
-		return nil
+	from := time.Now()
+	for _, s := range r.surges {
+		took, recovered := s.AwaitRecovery(ctx, from, surgeRecovery)
+		s.report.RecoveryMs = max(s.report.RecoveryMs, took.Milliseconds())
+		if !recovered {
+			return fmt.Errorf("orders in %s still failed or were slow %v later; the commonest error, %s", s.cluster.Namespace, surgeRecovery, s.CommonestError())
+		}
 	}
-	took, recovered := r.surging.AwaitRecovery(ctx, time.Now(), surgeRecovery)
-	r.report.Surge.RecoveryMs = max(r.report.Surge.RecoveryMs, took.Milliseconds())
-	if recovered {
-		return nil
-	}
-	return fmt.Errorf("orders still failed or were slow %v later; the commonest error, %s", surgeRecovery, r.surging.CommonestError())
+	return nil
 }
 
 // stopSurge stops the orders, gives the clients time to settle their keys, and ends them.
 func (r *runner) stopSurge(ctx context.Context) {
-	s := r.surging
-	if s == nil {
-		return
+	for _, s := range r.surges {
+		s.to = s.SetRate(0)
 	}
-	s.to = s.SetRate(0)
-	err := errors.Join(s.Drain(ctx), s.cluster.AwaitSettled(ctx), r.limitNodes(0))
-	s.Close()
-	if err != nil {
+	var err error
+	for _, s := range r.surges {
+		err = errors.Join(err, s.Drain(ctx))
+		if s.settles {
+			err = errors.Join(err, s.cluster.AwaitSettled(ctx))
+		}
+		s.Close()
+	}
+	if err := errors.Join(err, r.limitNodes(0)); err != nil {
 		r.report.wrong("the surge: %v", err)
 	}
 }
 
 // auditSurge compares the effects with the keys in the cluster.
-func (r *runner) auditSurge(ctx context.Context) error {
-	s := r.surging
-	if s == nil {
-		return nil
+func (r *runner) auditSurge(ctx context.Context) (errs error) {
+	for _, s := range r.surges {
+		all := s.Between(s.from, s.to)
+		s.report.Orders, s.report.FailedCalls, s.report.LateMs = all.Orders, all.Failed, all.Late.Milliseconds()
+		verdict, err := s.Audit(ctx, s.cluster)
+		s.report.Verdict = verdict
+		if s.settles && verdict.Unsettled > 0 {
+			err = fmt.Errorf("%d keys of the surge need an operator, although no caller died", verdict.Unsettled)
+		}
+		errs = errors.Join(errs, err, verdict.Err())
 	}
-	all := s.Between(s.from, s.to)
-	report := r.report.Surge
-	report.Orders, report.FailedCalls, report.LateMs = all.Orders, all.Failed, all.Late.Milliseconds()
-	verdict, err := s.Audit(ctx, s.cluster)
-	report.Verdict = verdict
-	if verdict.Unsettled > 0 {
-		err = fmt.Errorf("%d keys of the surge need an operator, although no caller died", verdict.Unsettled)
-	}
-	return errors.Join(err, verdict.Err())
+	return errs
 }
 
 // judgeSurge fails a cell if a call failed for an order that was due in the span.
 func (t *trial) judgeSurge(from, to time.Time) {
-	f := t.surging.Between(from, to)
-	if f.Failed > 0 || f.Orders == 0 {
-		t.result.wrong("%d calls of %d orders of the surge failed when all must succeed; the commonest error, %s", f.Failed, f.Orders, t.surging.CommonestError())
+	for _, s := range t.surges {
+		f := s.Between(from, to)
+		if f.Failed > 0 || f.Orders == 0 {
+			t.result.wrong("%d calls of %d orders of the surge failed when all must succeed; the commonest error, %s", f.Failed, f.Orders, s.CommonestError())
+		}
+		t.result.note("%s", s.report)
 	}
-	t.result.note("%s", t.report.Surge)
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// TestSurge kills a node under a small load from clients and a gateway.
+// TestSurge kills a node under a small load from clients, a gateway and plain callers.
 func TestSurge(t *testing.T) {
 	binary := onced(t)
 	faults, err := ParseFaults("kill")
@@ -16,12 +16,12 @@ func TestSurge(t *testing.T) {
 	}
 	report, err := Run(t.Context(), Config{
 		Binary: binary, Program: binary + "-chaos", Nodes: 3, For: time.Millisecond, AtLeast: 1, Faults: faults, Workload: OrderOnce,
-		Clients: 1, Rest: 200 * time.Millisecond, Surge: Surge{Rate: 20, Clients: 2, Gateways: 1}, Seed: 1, Dir: t.TempDir(), Progress: t.Logf,
+		Clients: 1, Rest: 200 * time.Millisecond, Surge: Surge{Rate: 20, Clients: 2, Gateways: 1, Plain: 20}, Seed: 1, Dir: t.TempDir(), Progress: t.Logf,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s := report.Surge; !report.Pass || s.Orders < 10 || s.Effects < 10 {
+	if s := report.Surge; !report.Pass || s.Orders < 10 || s.Effects < 10 || report.Plain.Effects < 10 {
 		t.Errorf("%s: %v", report.Verdict(), report.Reasons)
 	}
 }

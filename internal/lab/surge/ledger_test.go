@@ -38,5 +38,8 @@ func TestJudge(t *testing.T) {
 		if v.Double != c.double || v.Lost != c.lost || v.Unsettled != c.unsettled || (v.Err() != nil) != (c.double+c.lost > 0) {
 			t.Errorf("%s: %+v", name, v)
 		}
+		if (v.NoOutcome == 1) != (name == "an outcome not recorded") {
+			t.Errorf("%s: %d keys ran and have no outcome", name, v.NoOutcome)
+		}
 	}
 }

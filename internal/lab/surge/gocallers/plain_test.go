@@ -1,0 +1,145 @@
+package gocallers
+
+import (
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+const granted = `{"token":"7"}`
+
+// nodes are three servers with one handler. They count their connections, and note each request
+// as the node's letter and the route.
+type nodes struct {
+	urls        []string
+	connections atomic.Int64
+
+	mu   sync.Mutex
+	seen []string
+}
+
+func startNodes(t *testing.T, respond func(seen string, r *http.Request) (int, string)) *nodes {
+	n := &nodes{}
+	for _, name := range []string{"a", "b", "c"} {
+		server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			_, _ = io.Copy(io.Discard, r.Body)
+			seen := name + " " + path.Base(r.URL.Path)
+			n.mu.Lock()
+			n.seen = append(n.seen, seen)
+			n.mu.Unlock()
+			status, body := respond(seen, r)
+			w.WriteHeader(status)
+			_, _ = io.WriteString(w, body)
+		}))
+		server.Config.ConnState = func(_ net.Conn, state http.ConnState) {
+			if state == http.StateNew {
+				n.connections.Add(1)
+			}
+		}
+		server.Start()
+		t.Cleanup(server.Close)
+		n.urls = append(n.urls, server.URL)
+	}
+	return n
+}
+
+func (n *nodes) service(t *testing.T, careful bool) *service {
+	s, err := newService(n.urls, nil, careful)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.timeout = time.Minute
+	return s
+}
+
+func (n *nodes) saw(t *testing.T, want ...string) {
+	t.Helper()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if !slices.Equal(n.seen, want) {
+		t.Errorf("the nodes saw %q, want %q", n.seen, want)
+	}
+}
+
+func TestAPlainServiceKeepsItsConnectionToTheNodeThatResponded(t *testing.T) {
+	n := startNodes(t, func(seen string, _ *http.Request) (int, string) {
+		return map[string]int{"a reserve": 503, "b reserve": 201, "b commit": 200}[seen], granted
+	})
+	s := n.service(t, false)
+	for range 2 {
+		if got, err := s.guard(call{key: "k"}, func() string { return "done" }); got != "done" || err != nil {
+			t.Fatal(got, err)
+		}
+	}
+	n.saw(t, "a reserve", "b reserve", "b commit", "b reserve", "b commit")
+	if got := n.connections.Load(); got != 2 {
+		t.Errorf("%d connections, want 2", got)
+	}
+}
+
+func TestAPlainServiceRunsTheWorkOnlyWithAGrant(t *testing.T) {
+	for _, c := range []struct {
+		status     int
+		body, want string
+		fails      bool
+	}{
+		{200, `{"record":{"response":"first"}}`, "first", false},
+		{409, `{"code":"idempotency_in_flight"}`, "", true},
+		{409, `{"code":"idempotency_uncertain"}`, "", true},
+		{503, `{}`, "", true},
+		{201, `{"token":`, "", true},
+	} {
+		n := startNodes(t, func(string, *http.Request) (int, string) { return c.status, c.body })
+		got, err := n.service(t, false).guard(call{key: "k"}, func() string {
+			t.Errorf("%s: the work ran", c.body)
+			return ""
+		})
+		if got != c.want || (err != nil) != c.fails {
+			t.Errorf("%s: %q, %v", c.body, got, err)
+		}
+	}
+}
+
+func TestOnlyACarefulServiceRepeatsACommitBeyondItsTries(t *testing.T) {
+	for _, careful := range []bool{false, true} {
+		var commits atomic.Int64
+		n := startNodes(t, func(seen string, _ *http.Request) (int, string) {
+			if seen == "a reserve" {
+				return 201, granted
+			}
+			if commits.Add(1) <= plainTries {
+				return 503, "{}"
+			}
+			return 200, "{}"
+		})
+		_, err := n.service(t, careful).guard(call{key: "k"}, func() string { return "done" })
+		if (err == nil) != careful {
+			t.Errorf("careful %v: %v after %d commits", careful, err, commits.Load())
+		}
+	}
+}
+
+func TestATimeoutClosesThePlainConnection(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	near, far := net.Pipe()
+	p := &pool{address: listener.Addr().String(), idle: []*connection{{Conn: near}}}
+	if _, err := p.send([]byte("request"), time.Now()); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Fatal(err)
+	}
+	if _, err := far.Read(make([]byte, 1)); err != io.EOF || len(p.idle) > 0 {
+		t.Errorf("the node read %v, and %d connections are kept", err, len(p.idle))
+	}
+}
