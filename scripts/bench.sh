@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the benchmark of tools/bench on this machine, and writes each whole table into
-# docs/BENCHMARKS.md. Compare only figures from the same run.
+# the README.md beside its code, and the main figures into docs/BENCHMARKS.md. Compare only figures from the same run.
 # Usage: scripts/bench.sh PART... [FLAGS]            --help lists both
 #        scripts/bench.sh release COMMIT [FLAGS]     the parts guard and replay, against a release
 set -eu
@@ -10,8 +10,7 @@ if [ "${1:-}" = release ]; then
 	released=$(scripts/released.sh "${2:?name the commit of a release}")
 	set -- guard replay --against "$released/onced" "${@:3}"
 fi
-commit=$(git rev-parse --short=12 HEAD 2>/dev/null || echo unknown)
-if [ -n "$(git status --porcelain -- '*.go' go.mod clients 2>/dev/null)" ]; then commit="$commit and changes"; fi
+commit=$(scripts/code-commit.sh)
 go build -o bin/ ./cmd/onced
 go build -C tools/bench -o "$PWD/bin/bench" .
 

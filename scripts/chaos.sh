@@ -19,7 +19,8 @@
 #   scripts/chaos.sh matrix-compare  four minutes: a sick leader in onced and in etcd, in
 #                                one table; as root; ETCD names the program, or PATH has it
 #   scripts/chaos.sh surge       90 s of kills, pauses and rolling restarts, under 400 orders
-#                                a second from 100 clients and 4 gateways; as root
+#                                a second from 100 clients and 4 gateways, and 100 from plain
+#                                HTTP callers; as root
 #   scripts/chaos.sh surge-ci    the same with each fault once
 #   scripts/chaos.sh matrix-surge  30 minutes: the leader's cells under 200 such orders a
 #                                second; as root; PARALLEL (1) at once, with two cores for each
@@ -40,6 +41,7 @@
 #
 # SEED=N sets the first seed; the default is random. DAMAGES is the number of damaged
 # copies in ci. WRITE=1 makes successful runs write their rows into
+# cmd/onced-chaos/README.md or test/system/path/README.md, and the parts of long also into
 # docs/RELIABILITY.md. A failed run keeps its directory, and prints the command that
 # repeats it.
 set -eu
@@ -59,6 +61,7 @@ go build -tags chaos -o "$work/" ./cmd/onced ./cmd/onced-chaos
 commit=
 if [ "${WRITE:-}" = 1 ] && ! go version -m "$work/onced" | grep -q vcs.revision; then commit=$(git rev-parse --short=12 HEAD); fi
 
+page=cmd/onced-chaos/README.md
 runs=0 failed=0 operations=0 faults=0 powercuts=0 damages=0
 proof() { # runs a command whose last line is a verdict
 	local code=0
@@ -77,7 +80,7 @@ figure() { # NAME: a figure in the last verdict
 run() { # ROW LENGTH FAULTS WORKLOAD AT_LEAST [FLAG]: runs until there were AT_LEAST faults, however long that takes
 	local into=() row=$1 table=runs
 	if [[ ,$3, == *,archive,* ]]; then table=archive; fi
-	if [ "${WRITE:-}" = 1 ]; then into=(--update-doc "docs/RELIABILITY.md#$table/$row" ${commit:+--commit "$commit"}); fi
+	if [ "${WRITE:-}" = 1 ]; then into=(--update-doc "$page#$table/$row" ${commit:+--commit "$commit"}); fi
 	echo "=== $row: $2 of $3 under $4, seed $seed"
 	proof "$work/onced-chaos" run --for "$2" --at-least "$5" --faults "$3" --workload "$4" --seed "$seed" "${@:6}" ${into[@]+"${into[@]}"}
 	operations=$((operations + $(figure operations)))
@@ -101,7 +104,7 @@ archive() { # ROW LENGTH FAULTS AT_LEAST [FLAG]
 archive_faults=kill,kill-all,pause,restart,join,joinkill,removeleader,wipe
 
 surge() { # ROW LENGTH AT_LEAST [FLAG]
-	run "$1" "$2" kill,pause,rolling order-once "$3" --clients 2 --rest 1s --surge 400 --cores 0.4 "${@:4}"
+	run "$1" "$2" kill,pause,rolling order-once "$3" --clients 2 --rest 1s --surge 400 --surge-plain 100 --cores 0.4 "${@:4}"
 }
 
 whole_path() { # LENGTH [FLAG]
@@ -131,7 +134,7 @@ matrix() { # FLAG...
 }
 
 whole_matrix() {
-	if [ "${WRITE:-}" = 1 ]; then matrix --update-doc docs/RELIABILITY.md#matrix; else matrix; fi
+	if [ "${WRITE:-}" = 1 ]; then matrix --update-doc "$page#matrix"; else matrix; fi
 }
 
 # The lengths add up to two hours. The least numbers of faults add up to 1,000 with the cells
@@ -151,6 +154,14 @@ long_part() {
 	matrix) whole_matrix ;;
 	path) whole_path 15m --rounds 2 ;;
 	esac
+}
+
+summarize() { # PART, which has just run
+	local processor machine
+	[ "${WRITE:-}" = 1 ] && [ "${line%% *}" = PASS ] || return 0
+	processor=$(sed -n '/^model name/{s/.*: //p;q}' /proc/cpuinfo)
+	machine="${processor:-$(uname -m)}, $(nproc) cores, $(uname -sr)"
+	"$work/onced-chaos" summary docs/RELIABILITY.md "$(scripts/code-commit.sh)" "$machine" "$1" "$line"
 }
 
 set -o pipefail
@@ -204,7 +215,7 @@ matrix-compare)
 	$root || { echo "chaos: the comparison needs root" >&2 && exit 2; }
 	need_root_tools
 	etcd=${ETCD:-$(scripts/etcd.sh)}
-	if [ "${WRITE:-}" = 1 ]; then set -- "$@" --update-doc docs/RELIABILITY.md#matrix-compare; fi
+	if [ "${WRITE:-}" = 1 ]; then set -- "$@" --update-doc "$page#matrix-compare"; fi
 	proof "$work/onced-chaos" compare --etcd "$etcd" "${@:2}"
 	faults=$(figure faults)
 	;;
@@ -216,7 +227,10 @@ long)
 			exit 2
 		fi
 	done
-	for part in ${PART:-$long_parts}; do long_part "$part"; done
+	for part in ${PART:-$long_parts}; do
+		long_part "$part"
+		summarize "$part"
+	done
 	if [ -z "${PART:-}" ] && [ "$faults" -lt 1000 ]; then
 		echo "chaos: $faults faults were injected, and at least 1,000 wanted" >&2
 		failed=$((failed + 1))

@@ -1,7 +1,7 @@
 package main
 
 const runHelp = `Start nodes on this machine, run clients and faults against them, and check every
-response. docs/RELIABILITY.md lists the checks.
+response. cmd/onced-chaos/README.md lists the checks.
 
 The nodes are "onced server" processes on loopback. Proxies between them cut and delay
 their traffic. For faults that need root, each node gets a network namespace or a file

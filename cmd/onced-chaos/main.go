@@ -62,7 +62,7 @@ program, or else the one in PATH.`,
 	root.SetErr(stderr)
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError{err} })
 	onced := root.PersistentFlags().String("onced", "", "the onced program to test (default: beside this program, or in PATH)")
-	root.AddCommand(runCommand(onced), matrixCommand(onced), compareCommand(onced), damageCommand(onced), faultsCommand(), checkCommand(), ledgerCommand(), callersCommand())
+	root.AddCommand(runCommand(onced), matrixCommand(onced), compareCommand(onced), damageCommand(onced), faultsCommand(), checkCommand(), ledgerCommand(), callersCommand(), summaryCommand())
 	cmdline.AcceptDays(root)
 	cmd, err := root.ExecuteContextC(ctx)
 	_, misuse := errors.AsType[usageError](err)

@@ -1,5 +1,5 @@
 // Command bench measures onced on this machine: beside its peers or another build, and by its
-// size. scripts/bench.sh runs it, and docs/BENCHMARKS.md has the method. It needs Linux.
+// size. scripts/bench.sh runs it, and README.md has the method. It needs Linux.
 package main
 
 import (
@@ -10,7 +10,6 @@ import (
 	"log"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -99,9 +98,9 @@ func run(args []string) error {
 	if o.Machine, err = host.Describe(o.Dir); err != nil {
 		return err
 	}
-	err = errors.Join(peers.Run(ctx, o, parts), scale.Run(ctx, o, parts), scenes.Run(ctx, o, parts))
-	if filepath.Base(o.Document) == "BENCHMARKS.md" {
-		err = errors.Join(err, sizing.Write(o.Document))
+	err = errors.Join(peers.Run(ctx, o.In("peers"), parts), scale.Run(ctx, o.In("scale"), parts), scenes.Run(ctx, o.In("scenes"), parts))
+	if o.Summary != "" {
+		err = errors.Join(err, sizing.Write(o.Root()))
 	}
 	return err
 }

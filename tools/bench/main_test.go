@@ -1,13 +1,17 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/onced/onced/internal/lab/docblock"
 	"github.com/onced/onced/tools/bench/peers"
+	"github.com/onced/onced/tools/bench/scenes"
 )
 
 func TestArguments(t *testing.T) {
@@ -44,15 +48,43 @@ func TestOnlyWholeRunsOfThisBuildAreWritten(t *testing.T) {
 	}
 }
 
-// A table in the document was neither changed by hand, nor is it missing.
+// A table in a page was neither changed by hand, nor is it missing.
 func TestTheTablesAreTheCommands(t *testing.T) {
-	names, err := docblock.Bench.Check("../../docs/BENCHMARKS.md")
-	if err != nil {
-		t.Error(err)
-	}
-	for _, name := range append(peers.Parts(), "machine", "steady", "keeping", "archive", "depth", "count", "bytes", "upkeep", "age", "surge", "surge-machine", "goodput", "gateway-memory") {
-		if !slices.Contains(names, name) {
-			t.Errorf("no place for %s", name)
+	for page, want := range map[string][]string{
+		"../../docs/BENCHMARKS.md": {"summary"},
+		"peers/README.md":          append(peers.Parts(), "machine"),
+		"scale/README.md":          {"steady", "keeping", "archive", "depth", "count", "bytes", "upkeep", "age"},
+		"scenes/README.md":         slices.Concat(scenes.WithFleets(), scenes.BesideRelease(), []string{"surge", "surge-machine", "goodput", "gateway-memory"}),
+	} {
+		names, err := docblock.Bench.Check(page)
+		if err != nil {
+			t.Error(err)
 		}
+		for _, name := range want {
+			if !slices.Contains(names, name) {
+				t.Errorf("%s has no place for %s", page, name)
+			}
+		}
+	}
+}
+
+func TestTablesGoBesideTheirCodeAndHeadlinesIntoTheSummary(t *testing.T) {
+	root := t.TempDir()
+	summary := filepath.Join(root, "docs/BENCHMARKS.md")
+	text, err := os.ReadFile("../../docs/BENCHMARKS.md")
+	if err := errors.Join(err, os.Mkdir(filepath.Dir(summary), 0o700), os.WriteFile(summary, text, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	o, _, err := parse([]string{"hurried", "--commit", "abc", "--document", summary})
+	if o = o.In("scenes"); err != nil || o.Document != filepath.Join(root, "tools/bench/scenes/README.md") {
+		t.Fatalf("the tables go to %s: %v", o.Document, err)
+	}
+	if err := o.Headline("a figure", "7", "its-section"); err != nil {
+		t.Fatal(err)
+	}
+	bodies, err := docblock.Bench.Bodies(summary)
+	const row = "|---|--:|---|\n| a figure | 7 | [method](../tools/bench/scenes/README.md#its-section) |\n"
+	if got := bodies["summary"]; err != nil || !strings.Contains(got, "`abc`") || !strings.HasSuffix(got, row) {
+		t.Errorf("%v:\n%s", err, got)
 	}
 }

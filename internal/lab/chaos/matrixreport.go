@@ -36,7 +36,7 @@ func (r *MatrixReport) Verdict() string {
 	return fmt.Sprintf("%s seed=%d faults=%d failed=%d longest_gap_ms=%d", word, r.Seed, len(r.Results), len(r.Failed()), longest.Milliseconds())
 }
 
-// Markdown returns the longest times without a write as tables, for docs/RELIABILITY.md.
+// Markdown returns the longest times without a write as tables, for cmd/onced-chaos/README.md.
 func (r *MatrixReport) Markdown() string {
 	gaps := map[string]string{}
 	var rows []*sickness

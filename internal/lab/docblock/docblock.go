@@ -90,6 +90,19 @@ func (k Kind) WriteRow(file, name, head, row string) error {
 	})
 }
 
+// WriteRowUnder is WriteRow for a head that says what all rows have in common, such as their
+// commit. If the block has another head, its rows are removed first.
+func (k Kind) WriteRowUnder(file, name, head, row string) error {
+	bodies, err := k.Bodies(file)
+	if err == nil && !strings.HasPrefix(bodies[name], head) {
+		err = k.Write(file, name, "")
+	}
+	if err != nil {
+		return err
+	}
+	return k.WriteRow(file, name, head, row)
+}
+
 func (k Kind) update(file, name string, change func(body string) string) error {
 	page, blocks, err := k.read(file)
 	if err != nil {

@@ -66,3 +66,18 @@ func TestSpoiledPagesAreLeftAlone(t *testing.T) {
 		holds(t, file, page)
 	}
 }
+
+func TestAnotherHeadRemovesTheRowsUnderTheOldOne(t *testing.T) {
+	file := saved(t, pageWith(""))
+	for _, step := range [][3]string{
+		{"commit 1\n", "| x | 1 |\n", "commit 1\n| x | 1 |\n"},
+		{"commit 1\n", "| y | 2 |\n", "commit 1\n| x | 1 |\n| y | 2 |\n"},
+		{"commit 1\n", "| x | 3 |\n", "commit 1\n| x | 3 |\n| y | 2 |\n"},
+		{"commit 2\n", "| y | 4 |\n", "commit 2\n| y | 4 |\n"},
+	} {
+		if err := Bench.WriteRowUnder(file, "a", step[0], step[1]); err != nil {
+			t.Fatal(err)
+		}
+		holds(t, file, pageWith(step[2]))
+	}
+}

@@ -1,7 +1,7 @@
 package main
 
-const help = `Runs the whole path from callers to a ledger under faults. docs/RELIABILITY.md has the
-tiers, the counts of the verdict and the results.
+const help = `Runs the whole path from callers to a ledger under faults. test/system/path/README.md
+has the tiers, the counts of the verdict and the results.
 
 The guards ask three nodes, with TLS and tokens, and their leases last 2 s.
 

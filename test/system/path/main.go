@@ -1,6 +1,6 @@
 // Command chaospath runs the whole path from a caller to a ledger under faults, and lets
 // the ledger judge. It needs Linux. Start it with scripts/chaos.sh path, which provides
-// its programs; docs/RELIABILITY.md describes the run.
+// its programs; README.md describes the run.
 package main
 
 import (

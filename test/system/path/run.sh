@@ -24,7 +24,7 @@ run() { # MODE FLAG...
 	else
 		go build -ldflags=-s -o "$work/onced" ./cmd/onced
 		if [ "$1" = path ]; then found=$(scripts/released.sh cb519185) && flags+=(--release "$found") || return 2; fi
-		if [ "${WRITE:-}" = 1 ]; then flags+=(--document docs/RELIABILITY.md); fi
+		if [ "${WRITE:-}" = 1 ]; then flags+=(--document test/system/path/README.md); fi
 	fi
 	if takes_part orm; then
 		found=$(scripts/frameworks.sh orms sh -c 'command -v python3') && flags+=(--orm-python "$found") || return 2

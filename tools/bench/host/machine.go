@@ -57,6 +57,9 @@ func Connections() (float64, error) {
 	return *counts.PassiveOpens, nil
 }
 
-func (m Machine) String() string {
-	return fmt.Sprintf("%s, %d cores, %.0f GiB, Linux %s, %s, %s; load average before the run %s", m.CPU, m.Cores, m.MemoryGiB, m.Kernel, m.FileSystem, m.Go, m.Load)
+// Name describes the machine without its load.
+func (m Machine) Name() string {
+	return fmt.Sprintf("%s, %d cores, %.0f GiB, Linux %s, %s, %s", m.CPU, m.Cores, m.MemoryGiB, m.Kernel, m.FileSystem, m.Go)
 }
+
+func (m Machine) String() string { return m.Name() + "; load average before the run " + m.Load }

@@ -164,7 +164,7 @@ func TestTurns(t *testing.T) {
 	}
 }
 
-const benchmarks = "../../../docs/BENCHMARKS.md"
+const benchmarks = "README.md"
 
 func TestAnOldPeerIsRefused(t *testing.T) {
 	for said, accepted := range map[string]bool{"3.4.23": false, "3.6.16": false, "unknown": false, "3.7.1": true, "3.10.0": true, "4.0.0-rc.1": true} {

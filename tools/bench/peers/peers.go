@@ -50,7 +50,7 @@ func Run(ctx context.Context, o setup.Options, parts []string) error {
 		if err != nil {
 			c.Figures = c.Figures[:before]
 		} else {
-			err = c.publish(part)
+			err = errors.Join(c.publish(part), c.headlines(part))
 		}
 		if err != nil {
 			failed = append(failed, fmt.Errorf("the part %s failed: %w", part, err))
@@ -231,4 +231,24 @@ func (c *comparison) publish(name string) error {
 		err = errors.Join(err, c.options.Publish(name, b.body, b.whole))
 	}
 	return err
+}
+
+// headlines puts the rate of 64 callers with TLS into the summary, alone and against etcd.
+func (c *comparison) headlines(part string) error {
+	h, has := map[string]struct {
+		callers, anchor string
+		work            work
+	}{
+		"tls":   {"64 callers that share a Go client", "with-tls-and-tokens", guard},
+		"apart": {"64 callers with a Go client each", "callers-that-share-no-client", guardApart},
+	}[part]
+	against := ratio{of: rate, ours: row{nameOncedTLS, h.work, 64}, peer: row{nameEtcdTLS, h.work, 64}}
+	values := against.values(c.rounds(part))
+	if !has || len(values) == 0 {
+		return nil
+	}
+	ours, _ := c.medianOf(part, against.ours)
+	return errors.Join(
+		c.options.Headline(h.callers+": operations a second", table.Whole(ours.OpsPerSecond), h.anchor),
+		c.options.Headline(h.callers+": rate against etcd", fmt.Sprintf("%.2f x", table.Median(values)), h.anchor))
 }

@@ -64,8 +64,8 @@ func (r *report) figuresOf(part string) (figures []figure, whole bool) {
 // be measured singly.
 func (r *report) partTables(part string) string {
 	figures, _ := r.figuresOf(part)
-	return fmt.Sprintf("%s\n%s\n%s, commit `%s`; rounds: %d, each %s s after %s s of warm-up. %s",
-		r.figureTable(part), r.ratioTable(part), r.Date, r.Commit, r.Rounds, table.Number(r.Seconds), table.Number(r.Warmup), errorLines(figures))
+	return fmt.Sprintf("%s\n%s\n%s, commit `%s`, %s; rounds: %d, each %s s after %s s of warm-up. %s",
+		r.figureTable(part), r.ratioTable(part), r.Date, r.Commit, r.Machine.Name(), r.Rounds, table.Number(r.Seconds), table.Number(r.Warmup), errorLines(figures))
 }
 
 // ratioTable lists the ratios of a part.

@@ -3,6 +3,7 @@ package scenes
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -23,12 +24,25 @@ const (
 var multiples = []float64{0.5, 1, 2, 3, 5}
 
 // point is one step of one run.
-type point struct{ capacity, offered, goodput, lateMs float64 }
+type point struct {
+	capacity, offered, goodput, lateMs float64
+
+	highest float64 // goodput of any step of the run
+}
 
 // curve has the runs of a system, each with a point for each multiple.
 type curve struct {
 	name string
 	runs [][]point
+}
+
+// add adds a run, and notes its highest goodput in each of its points.
+func (c *curve) add(run []point) {
+	best := slices.MaxFunc(run, func(a, b point) int { return cmp.Compare(a.goodput, b.goodput) })
+	for i := range run {
+		run[i].highest = best.goodput
+	}
+	c.runs = append(c.runs, run)
 }
 
 // values returns a figure of one step, from each run.
@@ -47,6 +61,7 @@ func offeredRate(p point) float64  { return p.offered }
 func goodputRate(p point) float64  { return p.goodput }
 func offeredShare(p point) float64 { return p.offered / p.capacity }
 func goodputShare(p point) float64 { return p.goodput / p.capacity }
+func keptShare(p point) float64    { return p.goodput / p.highest }
 
 // goodput measures the curves of onced and etcd in turn.
 func (r *runner) goodput(ctx context.Context) error {
@@ -81,15 +96,27 @@ func (r *runner) goodput(ctx context.Context) error {
 	}
 	body := fmt.Sprintf("![Goodput against offered load](images/goodput.svg)\n\n%s\n%s Each node has %g of a core. Medians of %d.\n",
 		curveTable(curves), r.setting(), cores, r.rounds())
-	return r.Publish("goodput", body, withEtcd)
+	return errors.Join(r.Publish("goodput", body, withEtcd), r.goodputHeadlines(curves))
+}
+
+// goodputHeadlines says how much of its highest goodput each system keeps under the highest load.
+func (r *runner) goodputHeadlines(curves []curve) (err error) {
+	last := len(multiples) - 1
+	for _, c := range curves {
+		figure := fmt.Sprintf("%s, %d clients at %g times the capacity: goodput against the highest of the run", c.name, curveClients, multiples[last])
+		err = errors.Join(err, r.Headline(figure, fmt.Sprintf("%.2f", c.median(last, keptShare)), "goodput-against-offered-load"))
+	}
+	return err
 }
 
 func curveTable(curves []curve) *table.Table {
-	t := table.New("system", "load against capacity:", "offered a second:", "goodput a second:", "goodput against capacity:", "runs:", "callers late, p99 ms:")
+	t := table.New("system", "load against capacity:", "offered a second:", "goodput a second:", "goodput against capacity:", "runs:",
+		"against the highest goodput of the run:", "runs:", "callers late, p99 ms:")
 	for _, c := range curves {
 		for step, times := range multiples {
 			late := slices.Max(c.values(step, func(p point) float64 { return p.lateMs }))
-			t.Add(c.name, times, c.median(step, offeredRate), c.median(step, goodputRate), c.median(step, goodputShare), table.Range(c.values(step, goodputShare)), late)
+			t.Add(c.name, times, c.median(step, offeredRate), c.median(step, goodputRate), c.median(step, goodputShare), table.Range(c.values(step, goodputShare)),
+				c.median(step, keptShare), table.Range(c.values(step, keptShare)), late)
 		}
 	}
 	return t
@@ -132,10 +159,10 @@ func (r *runner) climb(ctx context.Context, l *surge.Load, nodes limits, c *curv
 	said := fmt.Sprintf("goodput, %s: capacity %.0f a second; against that", c.name, reached)
 	for _, span := range spans {
 		f := l.Between(span[0], span[1])
-		run = append(run, point{reached, f.Offered, f.Goodput, milliseconds(f.Late)})
+		run = append(run, point{capacity: reached, offered: f.Offered, goodput: f.Goodput, lateMs: milliseconds(f.Late)})
 		said += fmt.Sprintf(" %.2f", f.Goodput/reached)
 	}
 	say("%s", said)
-	c.runs = append(c.runs, run)
+	c.add(run)
 	return nil
 }

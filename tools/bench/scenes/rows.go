@@ -46,7 +46,7 @@ func (res result) text(order []figure) string {
 }
 
 var surgeHead = func() string {
-	titles, rules := "| scene | cores of a node |", "|---|--:|"
+	titles, rules := "| scenario | cores of a node |", "|---|--:|"
 	for _, f := range figures {
 		titles += " " + string(f) + " |"
 		rules += "--:|"

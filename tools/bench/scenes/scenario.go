@@ -3,6 +3,7 @@ package scenes
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -77,6 +78,15 @@ var scenarioFigures = []figure{
 	leaderCPU, followerCPU, callersCPU, lateness,
 }
 
+// headlines are the figures that also go into the summary, by part.
+var headlines = map[string][]figure{
+	"plain-restart":     {failedCalls, noOutcome},
+	"plain-threefold":   {goodput, noOutcome, otherLeasesLost},
+	"careful-threefold": {goodput, noOutcome},
+	"clients-twice":     {goodput, otherLeasesLost},
+	"leader-hangs":      {longestCall},
+}
+
 // measureScenario plays a scenario with the builds in turn, each time on a new cluster, and
 // publishes its table.
 func (r *runner) measureScenario(ctx context.Context, sc scenario) (err error) {
@@ -107,7 +117,12 @@ func (r *runner) measureScenario(ctx context.Context, sc scenario) (err error) {
 		method = fmt.Sprintf("Each node has %g of a core. %s", cores, method)
 	}
 	fmt.Printf("%s:\n\n", sc.title)
-	return r.Publish(sc.part, fmt.Sprintf("%s\n%s %s\n", scenarioTable(runs), r.setting(), method), true)
+	err = r.Publish(sc.part, fmt.Sprintf("%s\n%s %s\n", scenarioTable(runs), r.setting(), method), true)
+	for _, f := range headlines[sc.part] {
+		median := number(table.Median(valuesOf(f, runs[0])))
+		err = errors.Join(err, r.Headline(fmt.Sprintf("%s: %s", sc.title, f), median, "many-separate-connections"))
+	}
+	return err
 }
 
 // scenarioTable has the runs of one build, or compares those of two.

@@ -113,3 +113,56 @@ func TestCurves(t *testing.T) {
 		}
 	}
 }
+
+func TestGoodputIsComparedWithTheHighestOfItsOwnRun(t *testing.T) {
+	c := curve{name: "onced"}
+	for _, goodputs := range [][]float64{{50, 100, 200, 180, 100}, {500, 1000, 900, 800, 700}, {5, 10, 10, 10, 9}} {
+		var run []point
+		for _, g := range goodputs {
+			run = append(run, point{capacity: goodputs[1], goodput: g})
+		}
+		c.add(run)
+	}
+	const last = "| onced | 5 | 0 | 100 | 0.9 | 0.70 to 1.00 | 0.7 | 0.50 to 0.90 | 0 |\n"
+	if got := curveTable([]curve{c}).String(); !strings.HasSuffix(got, last) {
+		t.Errorf("got\n%swant at its end\n%s", got, last)
+	}
+}
+
+// TestScenarios plays each scenario at a tiny size. It checks the results, not the speed.
+func TestScenarios(t *testing.T) {
+	for _, sc := range slices.Concat(fleetScenarios, comparedScenarios) {
+		if sc.part == "plain-fivefold" {
+			continue // it has the same code as plain-threefold
+		}
+		t.Run(sc.part, func(t *testing.T) {
+			if _, err := exec.LookPath("strace"); err != nil && sc.part == "newcomers-slow-disks" {
+				t.Skipf("strace is not installed: %v", err)
+			}
+			r := tinyRunner(t)
+			r.For = time.Second
+			res := result{}
+			if err := r.onStage(t.Context(), r.builds[0], func(s *stage) error { return sc.play(t.Context(), s, 0, res) }); err != nil {
+				t.Fatal(err)
+			}
+			for _, f := range append(headlines[sc.part], failedCalls) {
+				if _, measured := res[f]; !measured {
+					t.Errorf("it has not measured the %s", f)
+				}
+			}
+			// An order is two calls, and each needs a round trip or a sync.
+			if slowed := sc.part == "hurried" || strings.HasPrefix(sc.part, "newcomers"); slowed && res[medianTime] < 2*milliseconds(syncTakes) {
+				t.Errorf("the cluster was not slowed: %s", res.text(scenarioFigures))
+			}
+		})
+	}
+}
+
+func TestAScenarioIsComparedByItsMedians(t *testing.T) {
+	ours := []result{{waitingRate: 300, failedCalls: 0}, {waitingRate: 1200, failedCalls: 0}, {waitingRate: 600, failedCalls: 0}}
+	theirs := []result{{waitingRate: 400, failedCalls: 0}}
+	const want = "| orders a second | 600 | 300 to 1,200 | 400 | 400 | 1.50 x |\n| failed calls | 0 | 0 | 0 | 0 | – |\n"
+	if got := scenarioTable([][]result{ours, theirs}).String(); !strings.HasSuffix(got, want) {
+		t.Errorf("got\n%swant at its end\n%s", got, want)
+	}
+}

@@ -35,6 +35,7 @@ type Options struct {
 
 	Profiles, Keep, Disks string // folders
 	Document, JSON        string // files
+	Summary               string // docs/BENCHMARKS.md, if that is the Document
 
 	Dir     string // for all data of the run
 	Machine host.Machine
@@ -67,7 +68,7 @@ func (o *Options) Flags() *flag.FlagSet {
 	f.DurationVar(&o.MakeFor, "make-for", 0, "make those records for at most so long, and measure with as many as there are")
 	f.BoolVar(&o.MakeOnly, "make-only", false, "make those records in --keep, and measure nothing")
 	f.StringVar(&o.Disks, "disks", "", "the `folder` with the small disks n1, n2 and n3 of the part age")
-	f.StringVar(&o.Document, "document", "", "the `page` that gets each whole table, except with --quick, --against or --profiles")
+	f.StringVar(&o.Document, "document", "", "the `page` that gets each whole table, except with --quick, --against or --profiles; with docs/BENCHMARKS.md they go beside their code, and it gets the main figures")
 	f.StringVar(&o.JSON, "o", "", "the `file` for the raw figures beside the peers (default: a new one in TMPDIR)")
 	return f
 }
@@ -89,6 +90,9 @@ func (o *Options) Complete() (err error) {
 	if o.Quick || o.Against != "" || o.Profiles != "" {
 		o.Document = ""
 	}
+	if filepath.Base(o.Document) == "BENCHMARKS.md" {
+		o.Summary = o.Document
+	}
 	if o.Against != "" {
 		if o.Against, err = filepath.Abs(o.Against); err != nil {
 			return err
@@ -105,6 +109,35 @@ func (o *Options) Publish(name, body string, whole bool) error {
 		return nil
 	}
 	return docblock.Bench.Write(o.Document, name, body)
+}
+
+// Root returns the folder of the repository that has the Summary.
+func (o *Options) Root() string { return filepath.Join(filepath.Dir(o.Summary), "..") }
+
+// Page returns the page with the tables of a package of the benchmark.
+func Page(root, pkg string) string { return filepath.Join(root, "tools/bench", pkg, "README.md") }
+
+// In returns the options for a package of the benchmark. With a Summary, its tables go into its own page.
+func (o Options) In(pkg string) Options {
+	if o.Summary != "" {
+		o.Document = Page(o.Root(), pkg)
+	}
+	return o
+}
+
+// Headline puts a figure into the Summary, with a link to its section in the Document. Figures of
+// another commit or machine are removed from there.
+func (o *Options) Headline(figure, measured, anchor string) error {
+	if o.Summary == "" {
+		return nil
+	}
+	page, err := filepath.Rel(filepath.Dir(o.Summary), o.Document)
+	if err != nil {
+		return err
+	}
+	head := fmt.Sprintf("All figures are of commit `%s`, on this machine: %s.\n\n| figure | measured | |\n|---|--:|---|\n", o.Commit, o.Machine.Name())
+	row := fmt.Sprintf("| %s | %s | [method](%s#%s) |\n", figure, measured, page, anchor)
+	return docblock.Bench.WriteRowUnder(o.Summary, "summary", head, row)
 }
 
 func names(into *[]string) func(string) error {

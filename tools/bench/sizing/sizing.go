@@ -1,15 +1,17 @@
-// Package sizing calculates the tables of docs/SIZING.md from those of docs/BENCHMARKS.md. A row
+// Package sizing calculates the tables of docs/SIZING.md from those of the benchmark. A row
 // is left out until its benchmark has run.
 package sizing
 
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"path/filepath"
 	"strconv"
 
 	"github.com/onced/onced/internal/lab/docblock"
+	"github.com/onced/onced/tools/bench/setup"
 	"github.com/onced/onced/tools/bench/table"
 )
 
@@ -30,20 +32,24 @@ const (
 // rates are the columns, in operations a second.
 var rates = []float64{100, 500, 1000, 2000}
 
-// Write calculates the tables from a page of benchmarks, and writes them into the page beside it.
-func Write(benchmarks string) error {
-	tables, err := Calculate(benchmarks)
+// Write calculates the tables from the pages of the benchmark in a repository, and writes them into Page.
+func Write(root string) error {
+	tables, err := Calculate(root)
 	for name, body := range tables {
-		err = errors.Join(err, docblock.Bench.Write(filepath.Join(filepath.Dir(benchmarks), Page), name, body))
+		err = errors.Join(err, docblock.Bench.Write(filepath.Join(root, "docs", Page), name, body))
 	}
 	return err
 }
 
 // Calculate returns the tables by the names of their blocks.
-func Calculate(benchmarks string) (map[string]string, error) {
-	bodies, err := docblock.Bench.Bodies(benchmarks)
-	if err != nil {
-		return nil, err
+func Calculate(root string) (map[string]string, error) {
+	bodies := measured{}
+	for _, pkg := range []string{"peers", "scale"} {
+		more, err := docblock.Bench.Bodies(setup.Page(root, pkg))
+		if err != nil {
+			return nil, err
+		}
+		maps.Copy(bodies, more)
 	}
 	c := &calculation{measured: bodies}
 	tables := map[string]string{"throughput": c.throughput(), "space": c.space(), "times": c.times()}

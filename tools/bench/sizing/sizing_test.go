@@ -9,7 +9,7 @@ import (
 )
 
 func TestThePageFollowsTheBenchmarks(t *testing.T) {
-	want, err := Calculate("../../../docs/BENCHMARKS.md")
+	want, err := Calculate("../../..")
 	if err != nil {
 		t.Fatal(err)
 	}
