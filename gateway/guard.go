@@ -120,7 +120,7 @@ func New(cfg Config) (*Guard, error) {
 		preflights: memory[permission]{age: preflightAge, most: preflightsKept},
 		passwords:  memory[[sha256.Size]byte]{age: passwordAge, most: passwordsKept},
 	}
-	g.prober = prober{g: g, pursued: map[doubted]*pursuit{}}
+	g.prober = prober{g: g, pursued: map[doubted]*pursuit{}, each: map[string]int{}}
 	if g.resolver = cfg.Prober; g.resolver == nil {
 		g.resolver = g.client
 	}

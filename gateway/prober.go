@@ -26,6 +26,8 @@ const (
 	// keys are asked about repeatedly; the next search finds the others.
 	askedAtOnce = 8
 	mostPursued = 10_000
+	// ownPursued is how many keys a namespace may have pursued even then.
+	ownPursued = 1_000
 	// searchEvery is the shortest pause between two searches for uncertain keys. With
 	// many keys a search keeps a node busy, so a gateway spends at most about
 	// 1/searchShare of the time on it.
@@ -46,6 +48,7 @@ type prober struct {
 	mu      sync.Mutex      // guards all below
 	ctx     context.Context // nil unless Guard.Probe is running
 	pursued map[doubted]*pursuit
+	each    map[string]int // how many of those a namespace has
 	alive   sync.WaitGroup
 }
 
@@ -182,25 +185,32 @@ func (p *prober) pursue(ns *namespace, rule *Rule, key string, awaited bool) *pu
 		}
 		return q
 	}
-	most := mostPursued
-	if !awaited {
-		most /= 2 // leave room for new keys: some old ones may never be settled
-	}
 	rules := p.g.rules.Load()
-	if p.ctx == nil || p.ctx.Err() != nil || len(p.pursued) >= most || !rules.has(rule) {
+	if p.ctx == nil || p.ctx.Err() != nil || !p.admits(id.namespace, awaited) || !rules.has(rule) {
 		return nil
 	}
 	q := &pursuit{wake: make(chan struct{}, 1), ended: make(chan struct{}), awaited: awaited}
 	p.pursued[id] = q
+	p.each[id.namespace]++
 	ctx := p.ctx
 	p.alive.Go(func() {
 		q.record = p.settle(ctx, q, ns, rules, rule, key)
 		p.mu.Lock()
 		delete(p.pursued, id)
+		p.each[id.namespace]--
 		p.mu.Unlock()
 		close(q.ended)
 	})
 	return q
+}
+
+// admits reports whether another key of a namespace may be pursued. The caller holds mu.
+func (p *prober) admits(namespace string, awaited bool) bool {
+	most, own := mostPursued, ownPursued
+	if !awaited { // keep places for new keys: some old ones may never be settled
+		most, own = most/2, own/2
+	}
+	return len(p.pursued) < most || p.each[namespace] < own
 }
 
 // settle asks about a key until it is settled, and returns its record. It gives up when
