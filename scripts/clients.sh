@@ -169,6 +169,7 @@ if [ "$ONCED_FRAMEWORKS" = current ]; then
 	check mypy mypy --cache-dir "$tmp/mypy" --config-file clients/python/pyproject.toml clients/python/{onced,oncedtest,tests/returned.py}
 	check examples examples
 	vectors other-languages ruby_ examples/ruby/vectors.rb
+	check ruby ruby_ examples/ruby/traffic_test.rb
 	finished
 	check newest scripts/frameworks.sh newest bash -euc "$(declare -f newest); newest"
 	check oldest-python oldest_python

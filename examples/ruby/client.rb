@@ -1,8 +1,10 @@
 # A client that follows the rules of docs/other-languages.md.
 require "json"
 require "net/http"
+require "openssl"
 require "securerandom"
 require "time"
+require_relative "traffic"
 
 class Onced
   class NotStarted < StandardError; end # the work surely did not start, and will not
@@ -17,6 +19,8 @@ class Onced
   Answer = Struct.new(:status, :body, :sent)
 
   SAFE = %r{\A(https://|http://(localhost|127\.0\.0\.1|\[::1\])(:\d+)?\z)} # nobody reads a token on the way
+  CONNECTIONS = Connections.new # these two belong to the process, however many clients it has
+  RESERVES = Reserves.new
 
   def initialize(*nodes, token: nil, lineage: nil)
     raise ArgumentError, "a token needs https" if token && !nodes.all?(SAFE)
@@ -28,7 +32,7 @@ class Onced
     attempt = SecureRandom.hex(16)
     ask = { key:, operation:, request:, wait:, attemptId: attempt }.compact
     begin
-      claim = call("reserve", ask)
+      claim = reserve(ask, 10)
     rescue Refused => e
       raise unless e.code == "idempotency_attempt_spent" # its answer was lost for long, and nothing ran
       return once(key, operation:, request:, wait:, &work)
@@ -46,6 +50,13 @@ class Onced
   end
 
   private
+
+  # A reserve that gets no place in time was never sent, so there is nothing to release.
+  def reserve(ask, budget)
+    ends = now + budget
+    claim = RESERVES.admit(budget - 1, ask.key?(:wait)) { call("reserve", ask, ends - now) }
+    claim or raise Refused, "idempotency_unavailable"
+  end
 
   def run(key, claim)
     mine = { key:, token: claim.body["token"] }
@@ -74,9 +85,11 @@ class Onced
     value
   end
 
-  # The work is a fact: it is recorded without its response if that is too large.
+  # The work is a fact: it is recorded without its response if that is too large, or no JSON.
   def settle(op, mine, response)
     call(op, mine.merge(response:), 30)
+  rescue JSON::GeneratorError
+    settle_without(op, mine)
   rescue Refused => e
     return settle_without(op, mine) if e.code == "request_too_large"
     Thread.new { call("doubt", mine, 30) } if e.unknown
@@ -95,7 +108,7 @@ class Onced
 
   # A claim whose answer never came may have been granted. Nothing ran under it.
   def give_back(ask)
-    claim = call("reserve", ask.except(:wait), 30)
+    claim = reserve(ask.except(:wait), 30)
     call("release", { key: ask[:key], token: claim.body["token"] }, 30) if claim.status == 201
   end
 
@@ -104,8 +117,7 @@ class Onced
   def call(op, body, budget = 10)
     ends, pause, unknown, strange, later = now + budget, 0.05, false, 0, Hash.new(0)
     loop do
-      @nodes.size.times do
-        node = @nodes.first
+      @nodes.each do |node|
         if now >= later[node]
           begin
             answer = post(node, op, body, [5, (ends - now) / [@nodes.size, 2].min].min, ends)
@@ -114,13 +126,13 @@ class Onced
             raise Refused, code unless %w[idempotency_unavailable overloaded internal].include?(code)
             unknown ||= answer.body["applied"] != "no"
             later[node] = answer.sent + answer.body["retryAfterMs"].to_i / 1000.0
-          rescue Errno::ECONNREFUSED, Net::OpenTimeout # nothing was sent
-          rescue IOError, SystemCallError, Timeout::Error, JSON::ParserError, Net::HTTPBadResponse => e
+          rescue Errno::ECONNREFUSED, Net::OpenTimeout, SocketError # nothing was sent
+          rescue IOError, SystemCallError, Timeout::Error, JSON::ParserError, Net::HTTPBadResponse, OpenSSL::SSL::SSLError => e
             unknown = true
             later[node] = now + e.message[/\Aretry after (\d+)/, 1].to_i
           end
         end
-        @nodes.rotate! # the next one; the one that answers is asked first from then on
+        @nodes = (@nodes - [node]) + [node] # the one that responds is asked first from then on
       end
       wait = [later.values_at(*@nodes).min - now, 0].max + rand * pause
       raise Refused.new("idempotency_unavailable", unknown) if now + wait >= ends
@@ -137,11 +149,8 @@ class Onced
     # Until when it is wanted, in the cluster's time: a node that stood still claims nothing for nobody.
     headers["Onced-Deadline"] = (@time + (ends - @heard)).utc.iso8601(3) if @time && op == "reserve"
     sent = now
-    http = Net::HTTP.new(uri.host, uri.port)
-    http.use_ssl = uri.scheme == "https"
-    http.max_retries = 0
-    http.open_timeout = http.read_timeout = limit + body[:wait].to_i
-    reply = http.post(uri.path, JSON.generate(body), headers)
+    text = JSON.generate(body)
+    reply = CONNECTIONS.with(uri, limit + body[:wait].to_i) { |http| http.post(uri.path, text, headers) }
     raise IOError, "retry after #{reply["Retry-After"]}" if !reply["Onced-Node"]
     @lineage ||= reply["Onced-Lineage"]
     raise IOError, "this node belongs to another cluster" unless [nil, @lineage].include?(reply["Onced-Lineage"])
