@@ -49,7 +49,7 @@ func (n *Node) watchRoom(ctx context.Context) {
 		case space.Short() && !was:
 			n.log.Warn("the disk is nearly full: only the reserve is left", "free", space.Free, "reserve", space.Reserve())
 		case was && !space.Short():
-			n.log.Info("the disk has room again", "free", space.Free)
+			n.log.Info("the disk has free space again", "free", space.Free)
 		}
 		was = space.Short()
 		n.facts.disk.post(diskFacts{
@@ -104,7 +104,7 @@ func (n *Node) commitWithoutClaims(ctx context.Context, term uint64, batch []*pr
 	var places []int
 	refusal := fsm.Result{
 		Code: idem.CodeUnavailable, RetryAfter: retryAfter,
-		Detail: "the disk is nearly full on " + short + ": new keys are refused until records expire or room is made; commits and replays go on",
+		Detail: "the disk is nearly full on " + short + ": new keys are refused until records expire or space is freed; commits and replays go on",
 	}
 	full := n.fullDisks()
 	if full != "" {

@@ -353,7 +353,7 @@ func witnessWarnings(path string, err error) []idem.Warning {
 	return []idem.Warning{{
 		Kind: "witness_fails", Summary: "old data would go unnoticed",
 		Detail: "the node cannot note how far its log has got, so it might start on a snapshot of its data: " + err.Error(),
-		Remedy: "make sure that " + filepath.Dir(path) + " responds, is writable and has room; until then, keep a majority of the nodes running",
+		Remedy: "make sure that " + filepath.Dir(path) + " responds, is writable and has free space; until then, keep a majority of the nodes running",
 	}}
 }
 

@@ -37,7 +37,7 @@ func (r *Rule) statusForSender(status int, e *idem.Error) int {
 func (u *run) withhold(outcome string) {
 	status := u.rec.status
 	if u.problem == nil && (status/100 == 2 && outcome != "committed" || status/100 == 3 || status == http.StatusGone) {
-		u.problem = u.unacknowledged(fmt.Sprintf("the service answered %d, and the key is %s", status, outcome))
+		u.problem = u.unacknowledged(fmt.Sprintf("the service returned %d, and the key is %s", status, outcome))
 	}
 }
 

@@ -203,7 +203,7 @@ func (o *observation) run(context.Context, client.Attempt) (jsontext.Value, erro
 	}
 	d := o.rule.decide(f)
 	o.ev.Would = past(d.action)
-	err := fmt.Errorf("the answer was %d", o.answer.status)
+	err := fmt.Errorf("the response was %d", o.answer.status)
 	switch d.action {
 	case Commit:
 		return nil, nil

@@ -287,7 +287,7 @@ func (all *witnesses) of(operation string, lag time.Duration) string {
 // vouch returns an error unless the service knows a request that it has executed.
 func (all *witnesses) vouch(ctx context.Context, question client.Question, operation string, lag time.Duration) error {
 	if question.URL = all.of(operation, lag); question.URL == "" {
-		return errors.New("the service does not know this key, and this gateway has no executed request of the same kind yet to check that answer with")
+		return errors.New("the service does not know this key, and this gateway has no executed request of the same kind yet to check that response with")
 	}
 	found, err := question.Ask(ctx, nil)
 	if err == nil && found.Verdict != "committed" && found.Verdict != "failed" {

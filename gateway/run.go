@@ -114,7 +114,7 @@ func (u *run) failure(d decision) (int, *idem.Error) {
 	case end == notSent:
 		return 0, &idem.Error{Code: CodeUpstreamUnreachable, Detail: "nothing was sent: the upstream cannot be reached; the key was released", RetryAfter: time.Second}
 	case end == cutShort:
-		return http.StatusBadGateway, uncertain("the answer ended before its Content-Length")
+		return http.StatusBadGateway, uncertain("the response ended before its Content-Length")
 	case end == noResponse:
 		status := http.StatusBadGateway
 		if errors.Is(u.flight.Failed, upstream.ErrTimeout) {
@@ -165,11 +165,11 @@ func (u *run) reason(d decision) error {
 	case end == cutShort:
 		return io.ErrUnexpectedEOF
 	case d.otherAttempt:
-		return fmt.Errorf("the answer to a redrive was %d, which says nothing about earlier attempts", u.rec.status)
+		return fmt.Errorf("the response to a redrive was %d, which says nothing about earlier attempts", u.rec.status)
 	case end == blocked:
 		return errors.New("a second guard has refused the request")
 	}
-	return fmt.Errorf("the answer was %d", u.facts.status)
+	return fmt.Errorf("the response was %d", u.facts.status)
 }
 
 // reportedBy returns what an error of client.Do says has become of the key, or 0.

@@ -103,7 +103,7 @@ func (g *Guard) ask(via http.RoundTripper, question *http.Request, pointer jsont
 	case err != nil:
 		return "", silent(err.Error())
 	case res.StatusCode != http.StatusOK:
-		return "", silent("it answered " + res.Status)
+		return "", silent("it returned " + res.Status)
 	case len(body) > whoamiSize || !jsontext.Value(body).IsValid():
 		return "", silent("its response is not JSON, or is too large")
 	}

@@ -484,7 +484,7 @@ paths:
     post:
       tags: [data]
       operationId: abandon
-      summary: Give back a claim that a reserve without a decision may have made
+      summary: Abandon a claim that a reserve without a decision may have made
       description: >-
         Only for an attempt whose work never began and never will. It releases that attempt's own claim, or doubts it if it is a redrive.
         It never makes a claim. The outcome unclaimed is final only if Onced-Time is later than the Onced-Deadline of every try of the reserve,
@@ -861,7 +861,7 @@ paths:
       operationId: batch
       summary: Many operations in one quorum round trip
       description: >-
-        A list of independent operations. They are executed in order, each sees the effects of those before it, and each is answered as if it had been sent alone. The batch is not atomic.
+        A list of independent operations. They are executed in order, each sees the effects of those before it, and each gets the response that it would get alone. The batch is not atomic.
         A malformed item gets its own 400, and the others are still executed. If there is no decision, each item gets its own 503.
         The headers Idempotency-Key and If-Match are not allowed with a batch, and the field wait only with joined.
       parameters:
@@ -870,7 +870,7 @@ paths:
           description: >-
             For clients that join the calls of unrelated callers. The items have no order, and each gets its own correlation id.
             A reserve may have wait, deadline and traceparent. An item that would hold up or fail the others is handed back with status 307, unapplied.
-            With replays-first, a batch that contains replays is answered at once, and all other items are handed back.
+            With replays-first, a batch that contains replays gets its response at once, and all other items are returned to be sent again.
           schema: {enum: [replays-first, all]}
         - $ref: "#/components/parameters/timeout"
         - $ref: "#/components/parameters/lineage"
@@ -3047,7 +3047,7 @@ components:
               drained: {type: boolean, description: "The node does not lead, and callers are sent to other nodes."}
               sickness: {type: string, description: "What is wrong with a node that runs, as far as that is known. Such a voter does not count."}
               catchingUp: {type: boolean, description: "The node has a vote, but is too far behind to confirm a write."}
-              nearlyFull: {type: boolean, description: The node's disk has no room for new keys.}
+              nearlyFull: {type: boolean, description: The node's disk has no free space for new keys.}
               encryptionKeys: {type: array, items: {type: string}, description: "The ids of the keys in the node's key file, in order."}
               lacksEncryptionKey: {type: boolean, description: "The node lacks the current encryption key, so it grants no claim."}
               archive: {$ref: "#/components/schemas/Archive"}

@@ -107,7 +107,7 @@ func checkNode(ctx context.Context, round apicall.Round, endpoint, path string) 
 	}
 	result.OK, result.Detail, result.Checks = r.Status == http.StatusOK, body.Reason, body.Checks
 	if !result.OK && result.Detail == "" {
-		result.Detail = fmt.Sprintf("answered %d", r.Status)
+		result.Detail = fmt.Sprintf("returned %d", r.Status)
 	}
 	return result
 }

@@ -153,8 +153,8 @@ func refuseConsole(w http.ResponseWriter, why string) {
 // can show it.
 func noNodeAnswers(w http.ResponseWriter, _ *http.Request, err error) {
 	body, _ := json.Marshal(idem.Problem{
-		Type: "about:blank", Title: "No node answers", Status: http.StatusServiceUnavailable, Code: idem.CodeUnavailable,
-		Detail: fmt.Sprintf("no node answers: %v", rootCause(err)), Retryable: true, Applied: idem.AppliedUnknown,
+		Type: "about:blank", Title: "No node responds", Status: http.StatusServiceUnavailable, Code: idem.CodeUnavailable,
+		Detail: fmt.Sprintf("no node responds: %v", rootCause(err)), Retryable: true, Applied: idem.AppliedUnknown,
 	})
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.WriteHeader(http.StatusServiceUnavailable)

@@ -84,7 +84,7 @@ func (a *app) printNodes(s idem.ClusterStatus) {
 	table(a.stdout, lines...)
 	switch q := s.Quorum; {
 	case s.Leader == nil:
-		fmt.Fprintf(a.stdout, "\nno leader: %d of %d votes reachable, %d needed; writes answer 503\n", q.Reachable, q.Voters, q.Needed)
+		fmt.Fprintf(a.stdout, "\nno leader: %d of %d votes reachable, %d needed; writes get 503\n", q.Reachable, q.Voters, q.Needed)
 	case s.WritesStalled != "":
 		fmt.Fprintf(a.stdout, "\nleader %s, term %d; %d of %d votes reachable, but %s\n", *s.Leader, s.Term, q.Reachable, q.Voters, s.WritesStalled)
 	default:

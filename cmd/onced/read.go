@@ -76,7 +76,7 @@ func (r *reading) local(ctx context.Context, a *app, client *apiClient, path str
 		r.told = true
 		why := ""
 		if r.leaderless != nil {
-			why = "no leader answers, and "
+			why = "no leader responds, and "
 		}
 		fmt.Fprintf(a.stderr, "MAY BE OLD: %sthis is what one node knows\n\n", why)
 	}

@@ -69,7 +69,7 @@ func (s *Schedule) Warnings() []idem.Warning {
 	defer h.mu.Unlock()
 	recently := 3*s.Every + max(15*time.Minute, 2*h.took) // a large backup takes hours
 	var warnings []idem.Warning
-	fail := idem.Warning{Kind: "backups_fail", Summary: "backups fail", Remedy: "make sure that " + s.Dir + " is writable, responds, and has room for two backups and 256 MiB"}
+	fail := idem.Warning{Kind: "backups_fail", Summary: "backups fail", Remedy: "make sure that " + s.Dir + " is writable, responds, and has free space for two backups and 256 MiB"}
 	switch hangs := s.guard.Overdue(fsguard.DefaultLimit); {
 	case hangs != nil:
 		fail.Detail = hangs.Error()
@@ -84,7 +84,7 @@ func (s *Schedule) Warnings() []idem.Warning {
 	if !h.gaveWay.IsZero() && time.Since(h.gaveWay) < recently {
 		warnings = append(warnings, idem.Warning{
 			Kind: "backups_give_way", Summary: "old backups are deleted early",
-			Detail: fmt.Sprintf("the disk of %s has no room for %d backups", s.Dir, s.Keep),
+			Detail: fmt.Sprintf("the disk of %s has too little free space for %d backups", s.Dir, s.Keep),
 			Remedy: "enlarge that disk, lower --backup-keep, or set --backup-compression zstd",
 		})
 	}

@@ -70,7 +70,7 @@ func eachResult(answer []byte, n int, got func(i, status int, body []byte)) erro
 	at := begin(answer)
 	for i := range n {
 		if at < 0 || len(answer) < at+3 {
-			return &failure{codeBadAnswer, fmt.Errorf("a batch of %d was answered with %d results", n, i)}
+			return &failure{codeBadAnswer, fmt.Errorf("a batch of %d got %d results", n, i)}
 		}
 		status, err := strconv.Atoi(string(answer[at : at+3]))
 		if err != nil {

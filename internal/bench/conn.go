@@ -138,7 +138,7 @@ func (c *conn) close() {
 	}
 }
 
-var errNotHTTP = &failure{codeBadAnswer, errors.New("the answer is not one of HTTP/1.1 with a Content-Length")}
+var errNotHTTP = &failure{codeBadAnswer, errors.New("the response is not one of HTTP/1.1 with a Content-Length")}
 
 // read reads one answer. last means that the server will close the connection after
 // it.
@@ -231,7 +231,7 @@ func asFailure(err error) error {
 // refusal is the code of an answer that is not a success.
 type refusal string
 
-func (r refusal) Error() string { return "the answer was " + string(r) }
+func (r refusal) Error() string { return "the response was " + string(r) }
 
 // Code returns the name of the refusal in the results.
 func (r refusal) Code() string { return string(r) }

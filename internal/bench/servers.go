@@ -51,7 +51,7 @@ func get(ctx context.Context, certificates *pki.Source, token, url string) (http
 	defer res.Body.Close()
 	b, err := io.ReadAll(io.LimitReader(res.Body, 16<<20))
 	if err == nil && res.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s answered %d", url, res.StatusCode)
+		err = fmt.Errorf("%s returned %d", url, res.StatusCode)
 	}
 	return res.Header, b, err
 }
@@ -114,7 +114,7 @@ func Answering(ctx context.Context, certificates *pki.Source, endpoints []string
 		if err == nil && header.Get("Onced-Node") != "" {
 			return nil
 		}
-		cause = cmp.Or(err, fmt.Errorf("the answer of %s has no header Onced-Node", e))
+		cause = cmp.Or(err, fmt.Errorf("the response of %s has no header Onced-Node", e))
 	}
 	return fmt.Errorf("%w: %w", ErrNoAnswer, cause)
 }

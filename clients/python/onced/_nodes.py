@@ -404,7 +404,7 @@ class Nodes:
             known = self._usable()
             self._prove()
             await self._newly_proven(known, time.monotonic() + PROOF_TIMEOUT if len(known) == 1 else 0.0)
-            self._leave(node, "it does not answer", False)
+            self._leave(node, "it does not respond", False)
 
     async def _leads(self, node: str) -> Tuple[Optional[bool], float]:
         try:

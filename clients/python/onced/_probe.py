@@ -158,7 +158,7 @@ class Probe:
         finally:
             http.close()
         if answer.status != 200 or len(answer.body) > _LARGEST:
-            raise ValueError(f"it answered {answer.status}, with {len(answer.body)} bytes")
+            raise ValueError(f"it returned {answer.status}, with {len(answer.body)} bytes")
         found: Dict[str, Any] = json.loads(answer.body)
         if answer.headers.get("Age", "0") != "0" and found["verdict"] != "committed":
             raise ValueError("its response comes from a cache, and may be stale: turn off caching for the path")

@@ -173,7 +173,7 @@ class Guard:
                 response, verdict = self._in_a_row(correlation), NotStarted(unbound=True)
             elif len(response.body) < (response.length() or 0) and sent.method.upper() != "HEAD":
                 hold.came_back = f"the response was {response.status}, and ended before its Content-Length"
-                verdict = Refused("idempotency_uncertain", "the answer ended before its Content-Length", retry_after=self._redrive.pause(hold.attempt))
+                verdict = Refused("idempotency_uncertain", "the response ended before its Content-Length", retry_after=self._redrive.pause(hold.attempt))
                 response = problem(verdict, self._namespace, correlation, 502)
             else:
                 verdict = self._verdict(claim, sent, response, prefix, thrown.escaped(noted), noted)
@@ -213,7 +213,7 @@ class Guard:
         if any(isinstance(e, Early) for e in noted):
             return verdict
         if self._statuses.is_uncertain(status):
-            return Exception(f"the answer was {status}")
+            return Exception(f"the response was {status}")
         if status in RELEASING and not claim.hold.attempt.redrives:
             self._statuses.warn_of_release(sent.method.upper(), sent.path, status)
         return verdict
@@ -359,7 +359,7 @@ def _judge(claim: _Claim, request: Request, response: Response, prefix: str, sai
         return Failed(f"http_{status}", claim.recorded(response), all_attempts=stored)
     if 200 <= status < (300 if attempt.redrives else 400):
         return Result({"response": claim.recorded(response)}, None)
-    return Exception(f"the answer was {status}")
+    return Exception(f"the response was {status}")
 
 
 def _ttl(header: str) -> Optional[float]:

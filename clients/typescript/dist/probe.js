@@ -31,7 +31,7 @@ export async function askOnce(cluster, key, probe, patience) {
     const ask = async () => (typeof probe.ask === "string" ? question(probe.ask, probe, asked, late.signal) : probe.ask(asked));
     const over = async () => {
         await sleep(patience, late.signal);
-        throw new Error("it does not answer");
+        throw new Error("it does not respond");
     };
     let found;
     try {
@@ -82,7 +82,7 @@ async function question(template, probe, record, signal) {
     const answer = await fetch(url, { headers, signal, redirect: "manual", cache: "no-store" });
     const text = await answer.text();
     if (answer.status !== 200 || text.length > LARGEST)
-        throw new Error(`it answered ${answer.status}, with ${text.length} characters`);
+        throw new Error(`it returned ${answer.status}, with ${text.length} characters`);
     const found = JSON.parse(text);
     if ((answer.headers.get("Age") ?? "0") !== "0" && found?.verdict !== "committed") {
         throw new Error("its response comes from a cache, and may be stale: turn off caching for the path");

@@ -144,7 +144,7 @@ func (in *instance) askReady(ctx context.Context) error {
 	defer res.Body.Close()
 	_, _ = io.CopyN(io.Discard, res.Body, 64<<10) // or the service may log a broken connection
 	if res.StatusCode/100 != 2 {
-		return errors.New("it answered " + res.Status)
+		return errors.New("it returned " + res.Status)
 	}
 	return nil
 }

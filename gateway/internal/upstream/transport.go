@@ -229,7 +229,7 @@ type Call struct {
 }
 
 // ErrTimeout is the cause of a context that ended because the upstream was too slow.
-var ErrTimeout = errors.New("the upstream did not answer in time")
+var ErrTimeout = errors.New("the upstream did not respond in time")
 
 type callKey struct{}
 

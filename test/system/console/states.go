@@ -60,7 +60,7 @@ func warned() *fake {
 	for _, id := range []string{"n1", "n2"} {
 		f.cluster.Warnings = append(f.cluster.Warnings, idem.Warning{
 			Node: id, Kind: "backups_fail", Summary: "backups fail", Detail: "mkdir /var/lib/onced-backups: permission denied",
-			Remedy: "make sure that /var/lib/onced-backups is writable, responds, and has room for two backups and 256 MiB",
+			Remedy: "make sure that /var/lib/onced-backups is writable, responds, and has free space for two backups and 256 MiB",
 		})
 	}
 	f.cluster.Warnings = append(f.cluster.Warnings, idem.Warning{

@@ -93,26 +93,26 @@ export class Run {
         if (isVerdict(thrown) && !success)
             return thrown instanceof Failed && refusal ? new Failed(thrown.code, recorded, { allAttempts: thrown.allAttempts }) : thrown;
         if (this.isCut(answer))
-            return new Error("the answer ended before its Content-Length");
+            return new Error("the response ended before its Content-Length");
         if (this.escaped !== undefined && (refusal || isSlashRedirect(this.request, answer))) {
             const name = this.escaped.constructor?.name ?? "an error";
             this.cluster.warn(`${name} left a handler and became a ${status}. The work may have run, so its key is uncertain. If this error is a refusal, `
                 + "catch it in the handler, and throw NotStarted, Failed or the framework's HTTP error (in Express, one of http-errors)");
-            return new Error(`the answer was ${status}, after ${name}`);
+            return new Error(`the response was ${status}, after ${name}`);
         }
         const { statuses } = this.guard;
         if (statuses.doubts(status))
-            return new Error(`the answer was ${status}`);
+            return new Error(`the response was ${status}`);
         if (statuses.releases(status) && !this.hold.attempt.redrives) {
             const route = this.route?.() ?? routeOf(this.request.path);
             statuses.warnOfRelease(`${this.request.method} ${route.slice(0, 200)}`, status);
         }
         if (statuses.releases(status) || isSlashRedirect(this.request, answer))
-            return new NotStarted(`the answer was ${status}`, { unbound: status < 425 });
+            return new NotStarted(`the response was ${status}`, { unbound: status < 425 });
         if (refusal && status !== 408 && status !== 409)
             return new Failed(`http_${status}`, recorded, { allAttempts: header(headers, "Idempotent-Replayed") === "true" });
         // In a redrive, a redirect says nothing about the earlier attempts.
-        return success || (status >= 300 && status < 400 && !this.hold.attempt.redrives) ? undefined : new Error(`the answer was ${status}`);
+        return success || (status >= 300 && status < 400 && !this.hold.attempt.redrives) ? undefined : new Error(`the response was ${status}`);
     }
     isCut({ status, headers, body }) {
         return hasBody(status) && this.request.method !== "HEAD" && body.length < (declaredLength(headers) ?? 0);

@@ -77,7 +77,7 @@ export class Held {
       return true;
     });
     this.replace("end", (...args) => {
-      if (this.head && !this.body && response.statusCode >= 500 && response.statusCode !== this.head.status) this.fail(new Error("the handler failed in the middle of its answer"));
+      if (this.head && !this.body && response.statusCode >= 500 && response.statusCode !== this.head.status) this.fail(new Error("the handler failed in the middle of its response"));
       this.take(args);
       for (const done of args) if (typeof done === "function") response.once("finish", () => done());
       this.ended = true;

@@ -54,7 +54,7 @@ class Held {
         });
         this.replace("end", (...args) => {
             if (this.head && !this.body && response.statusCode >= 500 && response.statusCode !== this.head.status)
-                this.fail(new Error("the handler failed in the middle of its answer"));
+                this.fail(new Error("the handler failed in the middle of its response"));
             this.take(args);
             for (const done of args)
                 if (typeof done === "function")
