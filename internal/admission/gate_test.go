@@ -168,20 +168,24 @@ func TestAMonitorDoesNotWait(t *testing.T) {
 		b.log.Lock()
 		defer b.log.Unlock()
 		for _, path := range paths {
-			b.visits[name].Request(httptest.NewRequest("GET", path, nil))
+			r := httptest.NewRequest("GET", path, nil)
+			r.Header.Set("User-Agent", name)
+			b.visits[name].Request(r)
 		}
 	}
 	b.pause.Store(0)
 	request("kubelet", 2, "/readyz")
 	request("client", 3, "/healthz", "/v1/namespaces/a/reserve")
 	request("client again", 3, "/healthz")
+	request("onced-go", 4, "/healthz")
 	b.pause.Store(int64(time.Hour))
 	b.flood(1)
+	b.connect("onced-go again", 4, b.library)
 	b.connect("client once more", 3, b.library)
 	for i := range 3 * burst {
 		request(fmt.Sprint("probe", i), 2, "/readyz")
 	}
-	b.wantWaiting(2)
+	b.wantWaiting(3)
 }
 
 func TestACallerThatHasLeftGetsNoHandshake(t *testing.T) {

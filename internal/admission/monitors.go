@@ -73,7 +73,8 @@ func (v *Visit) Request(r *http.Request) {
 	if v == nil || v.calls {
 		return
 	}
-	v.calls = strings.HasPrefix(r.URL.Path, "/v1/")
+	// The project's clients probe nodes that they do not call yet.
+	v.calls = strings.HasPrefix(r.URL.Path, "/v1/") || strings.HasPrefix(r.UserAgent(), "onced")
 	if v.calls || !v.probed {
 		v.probed = true
 		v.monitors.note(v.source, v.calls)
