@@ -65,6 +65,15 @@ func TestACrowdedServerPacesOnlyNewConnections(t *testing.T) {
 			if err := reserve(open); err != nil {
 				t.Error("on an open connection:", err)
 			}
+			if !secure {
+				for _, header := range []string{"", "Te: x\r\n"} { // the second is served by net/http
+					c := connect()
+					_, _ = io.WriteString(c, "POST /v1/namespaces/a/commit HTTP/1.1\r\nHost: x\r\n"+header+"\r\n")
+					if res, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil || !res.Close {
+						t.Errorf("an outcome must be served, and its connection closed: %v, %v", res, err)
+					}
+				}
+			}
 			if err := s.Shutdown(t.Context()); err != nil {
 				t.Error(err)
 			}

@@ -261,7 +261,9 @@ func (c *conn) call() (ok bool) {
 }
 
 // last reports whether the connection ends after the current answer.
-func (c *conn) last() bool { return c.resp.closes() || c.server.closing.Load() }
+func (c *conn) last() bool {
+	return c.resp.closes() || c.server.closing.Load() || c.place.visit.Brief()
+}
 
 // handle calls the handler. It returns false after a panic, which ends only this
 // connection.

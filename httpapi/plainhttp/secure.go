@@ -86,6 +86,9 @@ func receive(s *http.Server) {
 			}
 			b.place.settle()
 			b.place.visit.Request(r)
+			if b.place.visit.Brief() {
+				w.Header().Set("Connection", "close")
+			}
 			if b.tls != nil {
 				r.TLS = b.tls
 			}

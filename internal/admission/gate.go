@@ -19,8 +19,6 @@ import (
 const (
 	mostWaiting = 8192 // beyond that the oldest is closed
 	mostKinds   = 16
-	// urgentPause is the longest pause between two urgent connections.
-	urgentPause = 10 * time.Millisecond
 	// lookEvery is how often the pause is asked for while connections wait.
 	lookEvery = 20 * time.Millisecond
 	// group is how many connections begin together. One by one, each call would get a log entry of its own.
@@ -55,11 +53,12 @@ type Gate struct {
 
 type arrival struct {
 	Entrant
-	raw     syscall.RawConn
-	address netip.Addr
-	at      time.Time
-	tls     bool
-	kind    kind
+	raw      syscall.RawConn
+	address  netip.Addr
+	at       time.Time
+	tls      bool
+	kind     kind
+	overtook bool // it was admitted as urgent while others were paced
 
 	inAll  *list.Element // nil once it has left the gate
 	queue  *queue        // nil until it has sent something
@@ -195,7 +194,7 @@ func (g *Gate) admit(arrived <-chan struct{}) {
 		g.AwaitHandshakes()
 		due, more := g.take(time.Now(), g.Pause())
 		for _, a := range due {
-			a.Begin(&Visit{monitors: &g.monitors, source: source{a.address, a.kind}})
+			a.Begin(&Visit{monitors: &g.monitors, source: source{a.address, a.kind}, overtook: a.overtook})
 		}
 		if !more {
 			return
@@ -218,19 +217,16 @@ func (g *Gate) take(now time.Time, pause time.Duration) (due []*arrival, more bo
 	defer g.mu.Unlock()
 	g.expire(now)
 	for k, q := range g.queues {
-		if k.urgent() {
-			q.earn(now, min(pause, urgentPause))
-		} else {
-			q.earn(now, pause)
-		}
+		q.earn(now, k.pause(pause))
 		if q.empty() && q.credit == burst {
 			delete(g.queues, k)
 		}
 	}
 	for before := -1; before < len(due) && len(due) < group; {
 		before, more = len(due), false
-		for _, q := range g.queues {
-			if a := g.takeOne(q, pause > 0); a != nil {
+		for k, q := range g.queues {
+			if a := g.takeOne(q, k.pause(pause) > 0); a != nil {
+				a.overtook = pause > 0 && k.urgent()
 				due = append(due, a)
 			}
 			more = more || !q.empty()

@@ -3,6 +3,7 @@ package admission
 import (
 	"bytes"
 	"hash/fnv"
+	"time"
 
 	"github.com/onced/onced/internal/pki"
 )
@@ -22,6 +23,21 @@ const (
 )
 
 func (k kind) urgent() bool { return k <= settling }
+
+// urgentPause is the longest pause between two connections of monitors, or of operators.
+const urgentPause = 10 * time.Millisecond
+
+// pause returns the time between two connections of this kind, when it is usual for the others.
+// Outcomes need no limit: there are no more of them than claims.
+func (k kind) pause(usual time.Duration) time.Duration {
+	switch {
+	case k == settling:
+		return 0
+	case k.urgent():
+		return min(usual, urgentPause)
+	}
+	return usual
+}
 
 // peekBytes is enough for a request line, and for a TLS ClientHello up to its keys.
 const peekBytes = 512

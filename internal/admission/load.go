@@ -28,13 +28,18 @@ const (
 	crowdedWait  = 25 * time.Millisecond
 	firstPause   = 4 * time.Millisecond
 	longestPause = time.Second
+
+	// The pause falls no faster than this, and ends below shortestPause. Thousands may be waiting,
+	// and the load shows only after some time how many of them the node can take.
+	pauseHalves   = 125 * time.Millisecond
+	shortestPause = 500 * time.Microsecond
 )
 
 // Crowded reports whether the process has no time to spare.
 func (l Load) Crowded() bool { return l.Runnable >= manyRunnable && l.Wait >= busyWait }
 
-// Pause returns the time between two new connections of one kind; 0: no limit.
-func (l Load) Pause() time.Duration {
+// pause returns the time between two new connections that this load calls for; 0: no limit.
+func (l Load) pause() time.Duration {
 	if l.Runnable < manyRunnable || l.Wait < crowdedWait {
 		return 0
 	}
@@ -52,7 +57,7 @@ const (
 )
 
 // Meter measures the Load, from the scheduling latencies that Go's runtime records. It does nothing
-// between two calls of Read. Its zero value is ready for use.
+// unless it is asked. Its zero value is ready for use.
 type Meter struct {
 	last atomic.Pointer[reading]
 
@@ -65,7 +70,8 @@ type Meter struct {
 
 type reading struct {
 	Load
-	at time.Time
+	pause time.Duration
+	at    time.Time
 }
 
 // waits sums up the times for which goroutines have waited, and the responses that came of it.
@@ -78,19 +84,24 @@ func (m *Meter) Respond() (crowded bool) {
 }
 
 // Read returns the current load. It is cheap enough for every request.
-func (m *Meter) Read() Load {
+func (m *Meter) Read() Load { return m.read().Load }
+
+// Pause returns the time between two new connections of one kind; 0: no limit.
+func (m *Meter) Pause() time.Duration { return m.read().pause }
+
+func (m *Meter) read() *reading {
 	last := m.last.Load()
 	if last != nil && time.Since(last.at) < meterEvery {
-		return last.Load
+		return last
 	}
 	if m.mu.TryLock() {
 		m.note(m.measure(), time.Now())
 		m.mu.Unlock()
 	}
 	if last = m.last.Load(); last == nil {
-		return Load{}
+		return new(reading)
 	}
-	return last.Load
+	return last
 }
 
 // measure returns all waits since the process began.
@@ -105,6 +116,15 @@ func (m *Meter) measure() (total waits) {
 	return total
 }
 
+// fallen returns what is left of a pause after some time.
+func fallen(pause, after time.Duration) time.Duration {
+	left := time.Duration(float64(pause) * math.Exp2(-float64(after)/float64(pauseHalves)))
+	if left < shortestPause {
+		return 0
+	}
+	return left
+}
+
 // note takes the waits since the last reading as if they were spread evenly over that time.
 func (m *Meter) note(total waits, now time.Time) {
 	next := &reading{at: now}
@@ -116,6 +136,7 @@ func (m *Meter) note(total waits, now time.Time) {
 		m.recent.seconds = kept*m.recent.seconds + weight*(total.seconds-m.total.seconds)
 		next.Runnable = m.recent.seconds / meterMemory.Seconds()
 		next.Wait = time.Duration(m.recent.seconds / max(1, m.recent.responses) * float64(time.Second))
+		next.pause = max(next.Load.pause(), fallen(last.pause, now.Sub(last.at)))
 	}
 	m.total = total
 	m.last.Store(next)

@@ -9,12 +9,12 @@ import (
 )
 
 // loadAfter returns the load after 5 s with so much waiting and so many responses in each second.
-func loadAfter(m *Meter, start time.Time, perSecond waits) Load {
+func loadAfter(m *Meter, start time.Time, perSecond waits) *reading {
 	for i := range 100 {
 		total := waits{m.total.seconds + perSecond.seconds/20, m.total.responses + perSecond.responses/20}
 		m.note(total, start.Add(time.Duration(i)*time.Second/20))
 	}
-	return m.last.Load().Load
+	return m.last.Load()
 }
 
 func TestWhatIsCrowded(t *testing.T) {
@@ -33,11 +33,15 @@ func TestWhatIsCrowded(t *testing.T) {
 		var m Meter
 		start := time.Now()
 		l := loadAfter(&m, start, c.perSecond)
-		if l.Crowded() != c.crowded || l.Pause() < c.least || l.Pause() > c.most {
-			t.Errorf("%s: %+v, crowded %t, pause %s", name, l, l.Crowded(), l.Pause())
+		if l.Crowded() != c.crowded || l.pause < c.least || l.pause > c.most {
+			t.Errorf("%s: %+v, crowded %t, pause %s", name, l, l.Crowded(), l.pause)
+		}
+		m.note(waits{m.total.seconds, m.total.responses + 1e6}, start.Add(5*time.Second))
+		if next := m.last.Load(); next.pause < l.pause/2 {
+			t.Errorf("%s: the pause falls from %s to %s at once", name, l.pause, next.pause)
 		}
 		m.note(m.total, start.Add(8*time.Second))
-		if l = m.last.Load().Load; l.Crowded() || l.Pause() > 0 {
+		if l = m.last.Load(); l.Crowded() || l.pause > 0 {
 			t.Errorf("%s: three idle seconds later the load is %+v", name, l)
 		}
 	}

@@ -66,7 +66,12 @@ type Visit struct {
 	monitors      *monitors
 	source        source
 	probed, calls bool
+	overtook      bool
 }
+
+// Brief reports whether the connection must end after the current request. It was admitted before
+// others because of what it seemed to be, and must not stay to carry claims.
+func (v *Visit) Brief() bool { return v != nil && v.overtook && v.calls }
 
 // Request takes note of a request on the connection.
 func (v *Visit) Request(r *http.Request) {

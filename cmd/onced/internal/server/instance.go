@@ -101,7 +101,7 @@ func Open(ctx context.Context, c Options) (*Instance, error) {
 	i.server = plainhttp.New(server)
 	i.server.PlaintextToo = c.httpPlaintext
 	i.server.MaxConns = mostCallers()
-	i.server.Pause = func() time.Duration { return meter.Read().Pause() }
+	i.server.Pause = meter.Pause
 	registerAdmission(registry, meter, i.server)
 	i.server.Streams = httpapi.Streams
 	go func() {
