@@ -52,6 +52,9 @@ func (e *entrant) Conn() net.Conn { return e.place.conn }
 
 func (e *entrant) Begin(visit *admission.Visit) {
 	e.place.visit = visit
+	if tcp, ok := e.place.conn.(*net.TCPConn); ok {
+		_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true}) // the listener may have left that to us
+	}
 	c := newConn(e.place.server, e.base, &e.place)
 	if !c.server.keep(c) {
 		c.cancel()

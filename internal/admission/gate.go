@@ -65,16 +65,17 @@ type arrival struct {
 	inHost *list.Element
 }
 
-// Enter takes a new connection, and does not wait.
+// Enter takes a new connection, and does not wait. The goroutine that accepts connections gets no
+// more processor time than any call, so Enter does as little as it can: if that goroutine fell
+// behind, probes would wait in the kernel's queue, behind the whole flood.
 func (g *Gate) Enter(e Entrant) {
 	a, ok := newArrival(e)
 	if !ok {
 		e.Begin(nil)
 		return
 	}
-	if !g.add(a) {
-		e.Close()
-		return
+	if excess := g.add(a); excess != nil {
+		excess.Close()
 	}
 	if !g.sort(a, false) {
 		go g.sort(a, true)
@@ -95,15 +96,15 @@ func newArrival(e Entrant) (*arrival, bool) {
 	return a, err == nil
 }
 
-func (g *Gate) add(a *arrival) bool {
+// add returns the connection for which there is no place, or nil. The caller must close it.
+func (g *Gate) add(a *arrival) (excess *arrival) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.closed {
-		return false
-	}
 	a.inAll = g.all.PushBack(a)
-	g.expire(a.at)
-	return true
+	if !g.closed && g.all.Len() <= mostWaiting {
+		return nil
+	}
+	return g.dropOldest()
 }
 
 // sort puts a into the queue of its kind. It returns false if a has sent nothing, and wait is false.
@@ -125,14 +126,15 @@ func (g *Gate) sort(a *arrival, wait bool) bool {
 		k = monitoring
 	}
 	g.mu.Lock()
-	defer g.mu.Unlock()
-	switch {
-	case a.inAll == nil:
-	case n == 0:
+	ended := a.inAll != nil && n == 0
+	if ended {
 		g.remove(a)
-		a.Close()
-	default:
+	} else if a.inAll != nil {
 		g.push(a, k)
+	}
+	g.mu.Unlock()
+	if ended {
+		a.Close()
 	}
 	return true
 }
@@ -167,40 +169,46 @@ func (g *Gate) remove(a *arrival) {
 	}
 }
 
-// drop closes a connection whose caller has not been served.
-func (g *Gate) drop(a *arrival) {
+// dropOldest removes a connection, which the caller must close.
+func (g *Gate) dropOldest() *arrival {
+	a := g.all.Front().Value.(*arrival)
 	if a.queue != nil {
 		g.dropped++
 	}
 	g.remove(a)
-	a.Close()
+	return a
 }
 
-// expire closes the connections that have waited too long, or are too many.
-func (g *Gate) expire(now time.Time) {
-	for g.all.Len() > 0 {
-		oldest := g.all.Front().Value.(*arrival)
-		late := g.Patience > 0 && now.Sub(oldest.at) > g.Patience
-		if !late && g.all.Len() <= mostWaiting && !g.closed {
-			return
-		}
-		g.drop(oldest)
+// closeOlder closes the connections that have arrived before t, or all if the gate is closed.
+func (g *Gate) closeOlder(t time.Time) {
+	var old []*arrival
+	g.mu.Lock()
+	for g.all.Len() > 0 && (g.closed || g.all.Front().Value.(*arrival).at.Before(t)) {
+		old = append(old, g.dropOldest())
+	}
+	g.mu.Unlock()
+	for _, a := range old {
+		a.Close()
 	}
 }
 
 // admit begins connections until none is waiting.
 func (g *Gate) admit(arrived <-chan struct{}) {
 	for {
+		if g.Patience > 0 {
+			g.closeOlder(time.Now().Add(-g.Patience))
+		}
 		g.AwaitHandshakes()
 		due, more := g.take(time.Now(), g.Pause())
+		again := len(due) >= group
 		for _, a := range due {
-			a.Begin(&Visit{monitors: &g.monitors, source: source{a.address, a.kind}, overtook: a.overtook})
+			again = !g.begin(a) || again
 		}
 		if !more {
 			return
 		}
-		if len(due) >= group {
-			runtime.Gosched() // their handshakes queue for a processor
+		if again {
+			runtime.Gosched() // the handshakes queue for a processor
 			continue
 		}
 		select {
@@ -210,12 +218,26 @@ func (g *Gate) admit(arrived <-chan struct{}) {
 	}
 }
 
+// begin returns false if the caller has left, and gets no handshake. Without TLS it is still
+// served, because it may have sent an outcome.
+func (g *Gate) begin(a *arrival) bool {
+	if !a.tls || !hangup.Happened(a.raw) {
+		a.Begin(&Visit{monitors: &g.monitors, source: source{a.address, a.kind}, overtook: a.overtook})
+		return true
+	}
+	g.mu.Lock()
+	g.dropped++
+	a.queue.credit++
+	g.mu.Unlock()
+	a.Close()
+	return false
+}
+
 // take removes the connections that may begin now, one of each kind after the other. If more is
 // false, none is left, and admit must end.
 func (g *Gate) take(now time.Time, pause time.Duration) (due []*arrival, more bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.expire(now)
 	for k, q := range g.queues {
 		q.earn(now, k.pause(pause))
 		if q.empty() && q.credit == burst {
@@ -225,7 +247,8 @@ func (g *Gate) take(now time.Time, pause time.Duration) (due []*arrival, more bo
 	for before := -1; before < len(due) && len(due) < group; {
 		before, more = len(due), false
 		for k, q := range g.queues {
-			if a := g.takeOne(q, k.pause(pause) > 0); a != nil {
+			if a := q.take(k.pause(pause) > 0); a != nil {
+				g.remove(a)
 				a.overtook = pause > 0 && k.urgent()
 				due = append(due, a)
 			}
@@ -238,24 +261,6 @@ func (g *Gate) take(now time.Time, pause time.Duration) (due []*arrival, more bo
 	return due, more
 }
 
-// takeOne returns nil if no connection of q may begin now. A caller that has left gets no
-// handshake. Without TLS it is still served, because it may have sent an outcome.
-func (g *Gate) takeOne(q *queue, paced bool) *arrival {
-	for !q.empty() && q.credit >= 1 {
-		a := q.next()
-		if a.tls && hangup.Happened(a.raw) {
-			g.drop(a)
-			continue
-		}
-		if paced {
-			q.credit--
-		}
-		g.remove(a)
-		return a
-	}
-	return nil
-}
-
 // Counts returns how many connections wait now, and how many were closed after waiting in vain.
 func (g *Gate) Counts() (waiting int, dropped uint64) {
 	g.mu.Lock()
@@ -266,7 +271,7 @@ func (g *Gate) Counts() (waiting int, dropped uint64) {
 // Close closes the connections that wait, and all that enter later.
 func (g *Gate) Close() {
 	g.mu.Lock()
-	defer g.mu.Unlock()
 	g.closed = true
-	g.expire(time.Now())
+	g.mu.Unlock()
+	g.closeOlder(time.Now())
 }

@@ -214,14 +214,21 @@ func TestASilentConnectionBeginsWhenItSpeaks(t *testing.T) {
 	b.await(&b.ended, "mute")
 }
 
+func TestAConnectionWaitsOnlySoLong(t *testing.T) {
+	b := newBench(t)
+	b.Patience = 100 * time.Millisecond
+	for i := range burst + 1 {
+		b.connect(fmt.Sprint(i), 1, b.library)
+	}
+	b.connect("silent", 1, nil)
+	eventually(t, "the end of all waits", func() bool { return len(b.copyOf(&b.begun))+len(b.copyOf(&b.ended)) == burst+2 })
+}
+
 func TestWaitingIsBounded(t *testing.T) {
 	b := newBench(t)
-	b.Patience = time.Hour
 	b.flood(3)
 	b.connect("silent", 1, nil)
-	b.mu.Lock()
-	b.expire(time.Now().Add(2 * time.Hour))
-	b.mu.Unlock()
+	b.closeOlder(time.Now().Add(time.Second))
 	b.wantWaiting(0)
 
 	crowd := b.connect("crowd", 1, b.library)

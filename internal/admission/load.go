@@ -23,11 +23,12 @@ const (
 	busyWait = 2 * time.Millisecond
 
 	// From crowdedWait on, new connections are paced. A call waits for a processor several times,
-	// and so does a heartbeat. So the pause rises steeply, with the cube of the wait: it is 4 ms
-	// at 25 ms, and 256 ms at 100 ms.
+	// and so does a heartbeat. So the pause rises steeply, with the fourth power of the wait: it
+	// is 4 ms at 25 ms, and 1 s at 100 ms. Connections that are admitted stay, so their number must
+	// almost stop growing long before calls time out.
 	crowdedWait  = 25 * time.Millisecond
 	firstPause   = 4 * time.Millisecond
-	longestPause = time.Second
+	longestPause = 4 * time.Second
 
 	// The pause falls no faster than this, and ends below shortestPause. Thousands may be waiting,
 	// and the load shows only after some time how many of them the node can take.
@@ -43,7 +44,7 @@ func (l Load) pause() time.Duration {
 	if l.Runnable < manyRunnable || l.Wait < crowdedWait {
 		return 0
 	}
-	factor := math.Pow(float64(l.Wait)/float64(crowdedWait), 3)
+	factor := math.Pow(float64(l.Wait)/float64(crowdedWait), 4)
 	return time.Duration(min(factor*float64(firstPause), float64(longestPause)))
 }
 

@@ -27,8 +27,8 @@ func TestWhatIsCrowded(t *testing.T) {
 		"fast and busy":                 {perSecond: waits{20, 50_000}},
 		"a few calls on a busy machine": {perSecond: waits{3, 10}},
 		"no time to spare":              {perSecond: waits{50, 5000}, crowded: true},
-		"late":                          {perSecond: waits{50, 1000}, crowded: true, least: 25 * time.Millisecond, most: 40 * time.Millisecond},
-		"very late":                     {perSecond: waits{500, 100}, crowded: true, least: time.Second, most: time.Second},
+		"late":                          {perSecond: waits{50, 1000}, crowded: true, least: 55 * time.Millisecond, most: 70 * time.Millisecond},
+		"very late":                     {perSecond: waits{500, 100}, crowded: true, least: longestPause, most: longestPause},
 	} {
 		var m Meter
 		start := time.Now()

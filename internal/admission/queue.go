@@ -50,8 +50,15 @@ func (q *queue) remove(a *arrival) {
 
 func (q *queue) empty() bool { return q.hosts.Len() == 0 }
 
-// next returns the connection whose turn it is, and passes the turn on. q must not be empty.
-func (q *queue) next() *arrival {
+// take returns the connection whose turn it is, which the caller must remove. It returns nil if
+// none may begin now.
+func (q *queue) take(paced bool) *arrival {
+	if q.empty() || q.credit < 1 {
+		return nil
+	}
+	if paced {
+		q.credit--
+	}
 	h := q.hosts.Front().Value.(*host)
 	q.hosts.MoveToBack(h.inQueue)
 	return h.waiting.Back().Value.(*arrival)
