@@ -43,8 +43,8 @@ These have a load that does not wait. All but profile need root and control grou
 
   surge            these parts, in 8 minutes: %s
   surge-languages  these parts, in 15 minutes: %s
-  fleets           many separate connections, in 11 minutes: %s
-  fleets-compared  those that are meant for --against, in 7 minutes with it: %s
+  fleets           many separate connections, in about 15 minutes: %s
+  fleets-compared  those that are meant for --against, in about 7 minutes with it: %s
   goodput          goodput against offered load, beside etcd; 7 minutes
   gateway-memory   a gateway under twice its capacity; 5 minutes
   profile          CPU profiles of the nodes, the callers and a gateway, into --profiles; 30 seconds

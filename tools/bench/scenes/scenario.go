@@ -34,6 +34,9 @@ var comparedScenarios = []scenario{
 	{"newcomers-slow-disks", "New callers of a busy cluster whose syncs take 110 ms", 0, newcomers((*stage).slowDisks)},
 }
 
+// nodeFlags are the settings that differ from a node's defaults, by part.
+var nodeFlags = map[string][]string{"plain-restart": {"--drain-delay", "5s"}} // as in the Helm chart
+
 // WithFleets returns the scenarios of many separate connections whose figures stand alone.
 func WithFleets() []string { return scenarioParts(fleetScenarios) }
 
@@ -104,7 +107,7 @@ func (r *runner) measureScenario(ctx context.Context, sc scenario) (err error) {
 			err := r.onStage(ctx, b, func(s *stage) error {
 				s.part = sc.part
 				return sc.play(ctx, s, cores, res)
-			})
+			}, nodeFlags[sc.part]...)
 			if err != nil {
 				return fmt.Errorf("%s: %w", b.name, err)
 			}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/onced/onced/idem"
@@ -28,14 +29,14 @@ type stage struct {
 	listeners []net.Listener // of slow links
 }
 
-// onStage calls play with a stage, and then ends everything on it.
-func (r *runner) onStage(ctx context.Context, b *build, play func(*stage) error) error {
+// onStage calls play with a stage, and then ends everything on it. The nodes also get flags.
+func (r *runner) onStage(ctx context.Context, b *build, play func(*stage) error, flags ...string) error {
 	dir, err := os.MkdirTemp(r.Dir, "stage-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	nodes, token, err := peers.StartSecure(ctx, b.onced, r.OncedArgs, dir)
+	nodes, token, err := peers.StartSecure(ctx, b.onced, slices.Concat(flags, r.OncedArgs), dir)
 	if err != nil {
 		return err
 	}
