@@ -270,7 +270,7 @@ func TestTheQueueAllocatesNothing(t *testing.T) {
 	}
 }
 
-// The leader's disk hangs while claims fill the queue of every node. Outcomes and renewals are
+// All nodes hang in an entry while claims fill the queue of every node. Outcomes and renewals are
 // admitted at each, also at the beginning of a list with a claim, and are decided before the flood.
 func TestOutcomesPassAFloodAtEveryNode(t *testing.T) {
 	inWard(t, 3, func(t *testing.T, w *ward) {
@@ -287,8 +287,8 @@ func TestOutcomesPassAFloodAtEveryNode(t *testing.T) {
 			}
 		}
 		w.agree()
-		for _, bed := range w.beds {
-			bed.hang.shut()
+		for i := range w.beds {
+			w.beds[i].hang.shut()
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -330,8 +330,8 @@ func TestOutcomesPassAFloodAtEveryNode(t *testing.T) {
 			}
 		}
 		synctest.Wait()
-		for _, bed := range w.beds {
-			bed.hang.open()
+		for i := range w.beds {
+			w.beds[i].hang.open()
 		}
 		calls.Wait()
 		slices.Sort(floodAt)

@@ -37,7 +37,7 @@ type call struct {
 	keyedDigests   bool            // looked up with it
 	responses      []sentResponse  // those that were put into commands
 	joined         string          // the parameter of a batch; "": its items come from one caller
-	passesReaders  bool              // a batch of outcomes that was admitted although slow readers hold the buffer
+	passesReaders  bool            // a batch of outcomes that was admitted although slow readers hold the buffer
 
 	lines   lines
 	slab    []fsm.Command // preallocated commands of a batch that are still unused
