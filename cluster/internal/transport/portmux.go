@@ -149,12 +149,12 @@ func (n *Network) accept() {
 	for {
 		c, err := n.cfg.Listener.Accept()
 		if err != nil {
-			if n.ctx.Err() != nil {
+			if n.ctx.Err() != nil || errors.Is(err, net.ErrClosed) { // a node that halts closes its port first
 				return
 			}
 			// For example too many open files: the next one may work.
 			n.log.Error("inter-node port does not accept", "error", err)
-			if sleep(n.ctx, 50*time.Millisecond) || errors.Is(err, net.ErrClosed) {
+			if sleep(n.ctx, 50*time.Millisecond) {
 				return
 			}
 			continue

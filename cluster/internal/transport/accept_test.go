@@ -1,0 +1,22 @@
+package transport
+
+import (
+	"log/slog"
+	"net"
+	"testing"
+)
+
+func TestAPortThatItsOwnerClosedIsNoError(t *testing.T) {
+	t.Parallel()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = l.Close()
+	var log lockedBuffer
+	n := &Network{cfg: Config{Listener: l}, ctx: t.Context(), log: slog.New(slog.NewTextHandler(&log, nil))}
+	n.accept()
+	if log.String() != "" {
+		t.Error(log.String())
+	}
+}
