@@ -206,7 +206,7 @@ func (a *archiver) rivalWarnings() (warnings []idem.Warning) {
 	}
 	if len(relatives) > 0 {
 		warnings = append(warnings, idem.Warning{
-			Kind: "second_history", Summary: "a copy of this cluster runs",
+			Kind: "second_history", Summary: "a copy of this cluster runs elsewhere, as noticed", // "on n1" follows
 			Detail: fmt.Sprintf("cluster %s comes from the same data as this one, and has written to the archive within two hours: both grant the same keys", list(relatives)),
 			Remedy: "if one of them is a drill or a test copy, start it with --archive ''. If both have callers, stop one, and import what it has run into the other",
 		})

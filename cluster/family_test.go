@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/archive"
 	"github.com/onced/onced/internal/archive/target/targettest"
 	"github.com/onced/onced/internal/history"
@@ -88,6 +89,12 @@ func TestADrillDoesNotStopAClusterThatWasRunning(t *testing.T) {
 		t.Fatal(running.why.Load())
 	}
 	m.warns(running, "second_history", true)
+	warning := running.archiver.rivalWarnings()[0]
+	warning.Node = "n1"
+	health := (&idem.ClusterStatus{Warnings: []idem.Warning{warning}}).Assess()
+	if said := health.Summary + health.Detail; !strings.Contains(said, "runs elsewhere, as noticed on n1") {
+		t.Errorf("the status must not say that the copy runs on n1: %s", said)
+	}
 	c.close()
 
 	to.SetHook(targettest.Fail(errors.New("read only"), targettest.Put))
