@@ -94,7 +94,7 @@ const answers = {
   uncertain: ['It may or may not have run. Do not run it.', 409],
   committed: ['It ran. Every caller gets the recorded outcome.', 200],
   failed: ['It failed permanently. Every caller gets the recorded failure.', 200],
-  expired: ['It is over, and the outcome is no longer kept. Do not run it.', 410],
+  expired: ['It is over, and its response is no longer replayed. Do not run it.', 410],
   released: ['You may run it: the previous claim was released.', 201],
   unbound: ['You may run it, with any request: the previous claim was released.', 201],
   cancelled: ['It was cancelled and never starts.', 409],

@@ -27,7 +27,7 @@ func (c *cluster) keep(t *testing.T) {
 	b.shows("main", "The key is kept for ever")
 	b.shows("main", "HTTP 410")
 	b.shows("main", "It ran, and its outcome was committed")
-	if strings.Contains(b.text(), "is removed") {
+	if strings.Contains(b.text(), "is removed") || strings.Contains(b.text(), "no longer kept") {
 		t.Errorf("the page says:\n%s", b.text())
 	}
 }
