@@ -14,7 +14,7 @@ export declare class Cluster {
     private readonly namespaces;
     private readonly keeping;
     private readonly warn;
-    constructor({ keepForever }?: ClusterOptions);
+    constructor({ keepForever, ...others }?: ClusterOptions);
     /** Returns a client of the cluster. */
     client(options?: Options): Client;
     /**

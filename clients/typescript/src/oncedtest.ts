@@ -43,7 +43,8 @@ export class Cluster {
   private readonly keeping: boolean | string[];
   private readonly warn = warnings();
 
-  constructor({ keepForever = false }: ClusterOptions = {}) {
+  constructor({ keepForever = false, ...others }: ClusterOptions = {}) {
+    for (const name of Object.keys(others)) this.warn(`a cluster in memory ignores the option ${name}: its only option is keepForever`);
     this.keeping = typeof keepForever === "boolean" ? keepForever : [keepForever].flat();
     this.namespace("default");
   }

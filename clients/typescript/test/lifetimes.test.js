@@ -41,6 +41,14 @@ test("it warns of what a real cluster redacts, and of another policy", async (t)
   assert.deepEqual(said.map((line) => line.includes("ignores ttl")), [true]);
 });
 
+test("it warns of a misspelt option", (t) => {
+  const said = warnings(t);
+  new Cluster({ keepForever: true });
+  assert.deepEqual(said, []);
+  new Cluster({ keepForEver: true });
+  assert.deepEqual(said.map((line) => line.includes("ignores the option keepForEver")), [true]);
+});
+
 test("which namespaces keep their keys", async () => {
   for (const [keepForever, want] of [[true, ["expired", "expired"]], ["shop", [undefined, "expired"]], [undefined, [undefined, undefined]]]) {
     const cluster = new Cluster({ keepForever });

@@ -30,12 +30,14 @@ const STATUS = {
 };
 /** A cluster in memory. */
 class Cluster {
-    constructor({ keepForever = false } = {}) {
+    constructor({ keepForever = false, ...others } = {}) {
         /** Set it to make the cluster answer every call as if it had no quorum. */
         this.down = false;
         this.clock = { now: Date.now(), lastToken: 0 };
         this.namespaces = new Map();
         this.warn = (0, warnings_js_1.warnings)();
+        for (const name of Object.keys(others))
+            this.warn(`a cluster in memory ignores the option ${name}: its only option is keepForever`);
         this.keeping = typeof keepForever === "boolean" ? keepForever : [keepForever].flat();
         this.namespace("default");
     }
