@@ -14,34 +14,36 @@ import (
 	"github.com/onced/onced/internal/backup"
 )
 
-// diffArchive compares old with the state at the end of an archive.
-func (a *app) diffArchive(ctx context.Context, old *backup.Baseline, arg string, flags *diffFlags, each func(backup.Change) error) (err error) {
+// diffArchive compares old with the state at the end of an archive. It reports whether it has warned
+// that the list may lack keys.
+func (a *app) diffArchive(ctx context.Context, old *backup.Baseline, arg string, flags *diffFlags, each func(backup.Change) error) (incomplete bool, err error) {
 	var until restore.Until
 	if flags.until != "" {
 		if until, err = restore.ParseUntil(flags.until); err != nil {
-			return usagef("--until %s: %v", quote(flags.until), err)
+			return false, usagef("--until %s: %v", quote(flags.until), err)
 		}
 	}
 	from, clusters, err := a.scanPatiently(ctx, arg)
 	if err != nil {
-		return err
+		return false, err
 	}
 	c, err := restore.Choose(clusters, cmp.Or(flags.clusterID, old.ComparesWith()))
 	if err != nil {
-		return unreadArchive(err)
+		return false, unreadArchive(err)
 	}
 	announced, err := archive.ReadFamily(ctx, from)
 	if err != nil {
-		return unreadArchive(err)
+		return false, unreadArchive(err)
 	}
 	for _, lack := range old.Lacks(restore.WithEnds(announced, clusters)) {
 		if lack.ID != c.ID {
+			incomplete = true
 			fmt.Fprintf(a.stderr, "warning: this list may lack what cluster %s has decided. Unless that is a drill or a test copy, run this again with --cluster-id %[1]s, and import those keys too\n", lack.ID)
 		}
 	}
 	work, err := os.MkdirTemp(flags.workDir, "onced-diff-")
 	if err != nil {
-		return &exitError{exitInternal, "no directory for the trial restore: " + err.Error(), "name one with --work-dir"}
+		return false, &exitError{exitInternal, "no directory for the trial restore: " + err.Error(), "name one with --work-dir"}
 	}
 	defer os.RemoveAll(work)
 
@@ -55,16 +57,17 @@ func (a *app) diffArchive(ctx context.Context, old *backup.Baseline, arg string,
 	}
 	got, err := compare(removed.Since)
 	if _, refused := errors.AsType[*restore.Refusal](err); refused || removed.Since == 0 {
+		incomplete = true
 		fmt.Fprintln(a.stderr, "warning: not all entries since the first state can be replayed, so the list may lack the keys of a namespace that was removed")
 		if refused {
 			got, err = compare(0)
 		}
 	}
 	if err != nil {
-		return unreadArchive(err)
+		return false, unreadArchive(err)
 	}
 	fmt.Fprintf(a.stderr, "compared with cluster %s up to %v; the archive does not know what ran later\n", c.ID, got.Point)
-	return nil
+	return incomplete, nil
 }
 
 // diffMachine reports the changes in m, and then those that went with a namespace.

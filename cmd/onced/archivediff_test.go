@@ -79,8 +79,10 @@ func TestDiffNamesAndListsASiblingThatHasRunKeys(t *testing.T) {
 		return runCommand(t, nil, "", append([]string{"backup", "diff", dataDir, "--for-import", "default"}, args...)...)
 	}
 	diff(url).endsWith(t, exitOK, "to import: 0", "again with --cluster-id "+sibling.id)
-	for _, args := range [][]string{{url, "--cluster-id", sibling.id}, {siblingDir}} {
+	diff(url, "--strict").endsWith(t, exitInternal, "to import: 0", "again with --cluster-id "+sibling.id, "may lack keys that have run")
+	for _, args := range [][]string{{url, "--cluster-id", sibling.id, "--strict"}, {siblingDir}} {
 		got := diff(args...)
+		got.endsWith(t, exitOK)
 		if got.stdout != `{"namespace":"default","key":"mail-of-sibling","verdict":"committed"}`+"\n" || strings.Contains(got.stderr, "--cluster-id") {
 			t.Errorf("with %v: %+v", args, got)
 		}

@@ -16,6 +16,7 @@ type diffFlags struct {
 	out                       output
 	forImport                 string
 	clusterID, until, workDir string
+	strict                    bool
 }
 
 func (a *app) backupDiffCommand() *cobra.Command {
@@ -44,6 +45,7 @@ outcome gets the verdict "unknown", which you must replace or remove.`,
 	cmd.Flags().StringVar(&flags.clusterID, "cluster-id", "", "of an archive: the cluster to compare with (default: that of OLD, or the one that it was just restored from)")
 	cmd.Flags().StringVar(&flags.until, "until", "", "of an archive: the index or the log time of the last decision to compare with")
 	cmd.Flags().StringVar(&flags.workDir, "work-dir", "", "directory for the trial restore of an archive (default: $TMPDIR or /tmp)")
+	cmd.Flags().BoolVar(&flags.strict, "strict", false, "of an archive: write the list, but exit with status 1 if a warning says that it may lack keys")
 	flags.out.addFlag(cmd)
 	return cmd
 }
@@ -68,15 +70,22 @@ func (a *app) diff(cmd *cobra.Command, oldName, newName string, flags *diffFlags
 		return err
 	}
 	list := a.newChangeList(flags)
+	incomplete := false
 	if isArchive(newName) {
-		err = a.diffArchive(cmd.Context(), old, newName, flags, list.add)
+		incomplete, err = a.diffArchive(cmd.Context(), old, newName, flags, list.add)
 	} else {
 		err = a.diffBackup(cmd, old, newName, list.add)
 	}
 	if err != nil {
 		return err
 	}
-	return list.end(old)
+	if err := list.end(old); err != nil {
+		return err
+	}
+	if incomplete && flags.strict {
+		return &exitError{exitInternal, "the list may lack keys that have run", "follow the warnings above before you open the namespace"}
+	}
+	return nil
 }
 
 func (a *app) diffBackup(cmd *cobra.Command, old *backup.Baseline, name string, each func(backup.Change) error) error {
