@@ -1,5 +1,6 @@
 # shellcheck shell=bash disable=SC2154 # .ci/run sets soak and work
-# The lane faults of .ci/run: mutants, the model, the simulation, and faults on real processes.
+# The lane faults of .ci/run: mutants, the model, the simulation, faults on real processes, and
+# an hour without faults.
 
 # The machine beside its model, for five million operations, by two processes.
 model() {
@@ -39,6 +40,7 @@ await "runtimes"
 step "whole path" scripts/chaos.sh "$(length path-brief path-ci)"
 if $soak; then
 	step "whole path, long" scripts/chaos.sh path
+	beside "steady life" scripts/bench.sh life --document '' -o bin/life.jsonl
 	step "mutants" scripts/mutants.sh
 	step "model" model
 	step "simulation" simulation

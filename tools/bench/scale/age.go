@@ -64,7 +64,7 @@ func (r *runner) age(ctx context.Context) error {
 	uneven := judge(samples, &r.table)
 	r.table.add("guarded operations", float64(len(k.all)), whole, fmt.Sprintf("%d turnovers in %d s; none failed", turnovers, len(samples)))
 	if r.Document != "" {
-		err = os.WriteFile(filepath.Join(filepath.Dir(r.Document), "images", "ageing.svg"), plot(samples), 0o644)
+		err = os.WriteFile(filepath.Join(filepath.Dir(r.Document), "images", "ageing.svg"), ageChart(samples).svg(), 0o644)
 	}
 	return errors.Join(uneven, err)
 }

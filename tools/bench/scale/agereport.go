@@ -38,6 +38,15 @@ func curvesOf(samples []sample) (disk, memory, p99 curves) {
 	return disk, memory, p99
 }
 
+func ageChart(samples []sample) chart {
+	disk, memory, p99 := curvesOf(samples)
+	length := float64(len(samples))
+	return chart{
+		title: "Disk, memory and p99 during the ageing run", panels: []curves{disk, memory, p99}, columns: 1, length: length, unit: "s",
+		greyFrom: 0.5, greyTo: 0.5 + float64(awayFor)/length, greyMeans: fmt.Sprintf("n%d is away", away+1),
+	}
+}
+
 func (f curves) most() float64 { return slices.Max(slices.Concat(f.lines...)) }
 
 // quarter returns the mean of the nth quarter of a line.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -78,4 +79,14 @@ func (c *cluster) scrape(ctx context.Context, n *node) (metrics, error) {
 		return nil, err
 	}
 	return parseMetrics(text)
+}
+
+// sumIn returns the sum of the series of one namespace.
+func (m metrics) sumIn(name, namespace string) float64 {
+	elsewhere := func(s *dto.Metric) bool {
+		return !slices.ContainsFunc(s.GetLabel(), func(l *dto.LabelPair) bool {
+			return l.GetName() == "namespace" && l.GetValue() == namespace
+		})
+	}
+	return sumOf(slices.DeleteFunc(slices.Clone(m[name].GetMetric()), elsewhere))
 }

@@ -27,6 +27,7 @@ var known = map[string]struct {
 	"bytes":   {(*runner).bytes, 1},
 	"upkeep":  {(*runner).upkeep, 1},
 	"age":     {(*runner).age, 1},
+	"life":    {(*runner).life, 1},
 }
 
 // Parts returns the names of all parts.
@@ -57,9 +58,15 @@ func publish(ctx context.Context, o setup.Options, name string, rounds int, meas
 		theirs, err = measureBuild(ctx, o, o.Against, measure)
 		body = ours.against(theirs)
 	}
-	setting := fmt.Sprintf("Measured %s at `%s`, in %s: %s. Callers and nodes share this machine; default settings "+
-		"unless a line says otherwise; key 40 bytes, response 64. Medians of %d.\n\n",
-		began.UTC().Format(time.DateOnly), o.Commit, time.Since(began).Round(time.Second), o.Machine, o.Rounds)
+	load := fmt.Sprintf("; default settings unless a line says otherwise; key 40 bytes, response 64. Medians of %d", o.Rounds)
+	if name == "age" || name == "life" {
+		load = "" // their sections describe their loads and settings
+	}
+	if name == "life" && o.Document != "" && err == nil {
+		body += "\n" + lifePicture
+	}
+	setting := fmt.Sprintf("Measured %s at `%s`, in %s: %s. Callers and nodes share this machine%s.\n\n",
+		began.UTC().Format(time.DateOnly), o.Commit, time.Since(began).Round(time.Second), o.Machine, load)
 	if err != nil {
 		err = fmt.Errorf("the part %s failed: %w", name, err)
 	}

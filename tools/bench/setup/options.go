@@ -60,7 +60,7 @@ func (o *Options) Flags() *flag.FlagSet {
 	f.Func("records", "rising `numbers` of records for depth; one number for steady, upkeep, archive, count and bytes", numbers(&o.Records, 1_000, 2_000_000_000))
 	f.BoolVar(&o.Quick, "quick", false, "a trial: one short round with few records")
 	f.IntVar(&o.Rounds, "rounds", 0, "rounds of each measurement")
-	f.DurationVar(&o.For, "for", 0, "length of each measurement beside the peers (default 2s); of an overload, a step of goodput, or a profile")
+	f.DurationVar(&o.For, "for", 0, "length of each measurement beside the peers (default 2s); of an overload, a step of goodput, a profile, or the part life")
 	f.DurationVar(&o.Warmup, "warmup", 0, "warm-up before each (default 500ms)")
 	f.Float64Var(&o.Cores, "cores", 0, "how much of a core each node gets under a load that does not wait (default: by the part)")
 	f.StringVar(&o.Profiles, "profiles", "", "a `folder` for a CPU profile of the Go callers of each row, or for those of the nodes and callers in the parts profile, fleets and fleets-compared")
@@ -69,7 +69,7 @@ func (o *Options) Flags() *flag.FlagSet {
 	f.BoolVar(&o.MakeOnly, "make-only", false, "make those records in --keep, and measure nothing")
 	f.StringVar(&o.Disks, "disks", "", "the `folder` with the small disks n1, n2 and n3 of the part age")
 	f.StringVar(&o.Document, "document", "", "the `page` that gets each whole table, except with --quick, --against or --profiles; with docs/BENCHMARKS.md they go beside their code, and it gets the main figures")
-	f.StringVar(&o.JSON, "o", "", "the `file` for the raw figures beside the peers (default: a new one in TMPDIR)")
+	f.StringVar(&o.JSON, "o", "", "the `file` for the raw figures beside the peers (default: a new one in TMPDIR), or for the samples of the part life")
 	return f
 }
 

@@ -1,0 +1,290 @@
+package scale
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/onced/onced/client"
+)
+
+const (
+	beat         = time.Second // the calls of one beat begin together, and so share log entries
+	shortPerBeat = 11
+	keptPerBeat  = 5
+	lifeSizes    = 12 // responses of 64 bytes to 128 KiB
+
+	// storyTime is less than the ttl, so a repeat within a story is always replayed.
+	storyTime = lifeTTL - 5*time.Second
+)
+
+// effects counts how often the work of each key has run.
+type effects struct {
+	mu   sync.Mutex
+	runs map[string]int
+}
+
+func (e *effects) add(key string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.runs[key]++
+}
+
+// doubles returns the keys that ran more than once.
+func (e *effects) doubles() (keys []string) {
+	for key, runs := range e.runs {
+		if runs > 1 {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// story is what happens to one key, or on one connection. It is told the number of its beat.
+type story func(ctx context.Context, number int) error
+
+// living is the fixed load of the part life.
+type living struct {
+	cluster  *cluster
+	short    *client.Client // of a service that stays connected
+	kept     *client.Client
+	operator *client.Client
+	effects  effects
+
+	mu       sync.Mutex // guards all below
+	keptKeys []string   // in the order of their commits
+	stories  int
+	failures []error
+}
+
+// run begins the stories of each beat until ctx ends, and then lets those finish that have begun.
+func (l *living) run(ctx context.Context) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	tick := time.Tick(beat)
+	for number := 0; ; number++ {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick:
+		}
+		for i := range shortPerBeat {
+			running.Go(func() { l.tell(ctx, l.replayed, number*shortPerBeat+i) })
+		}
+		for range keptPerBeat {
+			running.Go(func() { l.tell(ctx, l.keptForEver, number) })
+		}
+		running.Go(func() { l.tell(ctx, l.awaited, number) })
+		others := []story{l.released, l.repeatedLate, l.failed, l.watched, l.released, l.resolved, l.hungUp}
+		running.Go(func() { l.tell(ctx, others[number%len(others)], number) })
+	}
+}
+
+func (l *living) tell(ctx context.Context, s story, number int) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storyTime)
+	defer cancel()
+	err := s(ctx, number)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.stories++
+	if err != nil {
+		l.failures = append(l.failures, err)
+	}
+}
+
+// work returns a run that has its effect, and the response text.
+func (l *living) work(text string) func(context.Context, client.Attempt) (string, error) {
+	return func(_ context.Context, a client.Attempt) (string, error) {
+		l.effects.add(a.Key)
+		return text, nil
+	}
+}
+
+// do makes a call, and checks that its response is text.
+func (l *living) do(ctx context.Context, c *client.Client, call client.Call, text string) error {
+	got, err := client.Do(ctx, c, call, l.work(text))
+	if err == nil && got.Value != text {
+		return fmt.Errorf("the key %s got the response of another", call.Key)
+	}
+	return err
+}
+
+func newCall() client.Call { return client.Call{Key: rand.Text(), Operation: "orders.pay"} }
+
+// letters returns a text that cannot be compressed, and that has nothing to redact.
+func letters(n int) string {
+	text := make([]byte, n)
+	_, _ = rand.Read(text)
+	for i, b := range text {
+		text[i] = 'a' + b%26
+	}
+	return string(text)
+}
+
+// expect returns an error unless err is want.
+func expect(err, want error) error {
+	if errors.Is(err, want) {
+		return nil
+	}
+	return fmt.Errorf("got %v, want %v", err, want)
+}
+
+// replayed runs a new key, and repeats every fourth.
+func (l *living) replayed(ctx context.Context, number int) error {
+	call, text := newCall(), letters(smallestResponse<<(number%lifeSizes))
+	if err := l.do(ctx, l.short, call, text); err != nil || number%4 != 0 {
+		return err
+	}
+	return l.do(ctx, l.short, call, text)
+}
+
+func (l *living) keptForEver(ctx context.Context, _ int) error {
+	call := newCall()
+	if err := l.do(ctx, l.kept, call, call.Key); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.keptKeys = append(l.keptKeys, call.Key)
+	return nil
+}
+
+// keptSoFar returns the kept keys, oldest first.
+func (l *living) keptSoFar() []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.keptKeys
+}
+
+// repeatedLate repeats a kept key of half the present age.
+func (l *living) repeatedLate(ctx context.Context, _ int) error {
+	keys := l.keptSoFar()
+	if len(keys) == 0 {
+		return nil
+	}
+	return l.repeatKept(ctx, l.kept, keys[len(keys)/2])
+}
+
+// repeatKept repeats a kept key, which must be replayed or refused.
+func (l *living) repeatKept(ctx context.Context, c *client.Client, key string) error {
+	call := newCall()
+	call.Key = key
+	got, err := client.Do(ctx, c, call, l.work("again"))
+	if err == nil && got.Value == key {
+		return nil
+	}
+	return expect(err, client.ErrExpired)
+}
+
+// released gives a key back before its effect, and then runs it.
+func (l *living) released(ctx context.Context, _ int) error {
+	call := newCall()
+	_, err := client.Do(ctx, l.short, call, func(context.Context, client.Attempt) (string, error) {
+		return "", client.NotStarted(errors.New("connection refused"))
+	})
+	return errors.Join(expect(err, client.ErrNotStarted), l.do(ctx, l.short, call, call.Key))
+}
+
+// ended has an effect that ends with cause. The call and its repeat must both get want.
+func (l *living) ended(ctx context.Context, call client.Call, cause, want error) error {
+	_, first := client.Do(ctx, l.short, call, func(context.Context, client.Attempt) (string, error) {
+		l.effects.add(call.Key)
+		return "", cause
+	})
+	return errors.Join(expect(first, want), expect(l.do(ctx, l.short, call, ""), want))
+}
+
+func (l *living) failed(ctx context.Context, _ int) error {
+	return l.ended(ctx, newCall(), client.Failed("declined", errors.New("the card was declined")), client.ErrFailed)
+}
+
+// resolved leaves a key uncertain, until an operator gives the verdict.
+func (l *living) resolved(ctx context.Context, _ int) error {
+	call := newCall()
+	if err := l.ended(ctx, call, errors.New("timeout"), client.ErrUncertain); err != nil {
+		return err
+	}
+	record, err := l.operator.Get(ctx, client.GetRequest{Key: call.Key})
+	if err != nil {
+		return err
+	}
+	_, err = l.operator.Resolve(ctx, client.ResolveRequest{
+		Key: call.Key, Token: record.Token, Verdict: "committed", Response: call.Key, Reason: "it is in the ledger", Actor: "bench",
+	})
+	return errors.Join(err, l.do(ctx, l.short, call, call.Key))
+}
+
+// awaited holds a key while a duplicate waits for it, on a connection that it opens for that.
+// Every other duplicate leaves before the outcome.
+func (l *living) awaited(ctx context.Context, number int) error {
+	visitor, err := l.visit(l.node(number), shortNamespace)
+	if err != nil {
+		return err
+	}
+	defer visitor.Close()
+	call := newCall()
+	call.Wait = storyTime
+	waiting, leave := context.WithCancel(ctx)
+	defer leave()
+	var duplicate sync.WaitGroup
+	var waited error
+	_, err = client.Do(ctx, l.short, call, func(ctx context.Context, _ client.Attempt) (string, error) {
+		l.effects.add(call.Key)
+		duplicate.Go(func() { waited = l.do(waiting, visitor, call, call.Key) })
+		err := pause(ctx, beat/2)
+		if number%2 == 0 {
+			leave()
+		}
+		return call.Key, err
+	})
+	duplicate.Wait()
+	if errors.Is(waited, context.Canceled) {
+		return err
+	}
+	return errors.Join(err, waited)
+}
+
+// watched opens the stream of events, as the console does, and leaves it.
+func (l *living) watched(ctx context.Context, number int) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, l.node(number).URL+"/v1/events", nil)
+	if err != nil {
+		return err
+	}
+	req.Header.Set("Authorization", "Bearer "+l.cluster.Token)
+	res, err := l.cluster.Client.Do(req)
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	if res.StatusCode != http.StatusOK {
+		return fmt.Errorf("the stream of events: %s", res.Status)
+	}
+	_, err = io.CopyN(io.Discard, res.Body, 1000)
+	return err
+}
+
+// hungUp connects and says nothing, as the check of a load balancer does.
+func (l *living) hungUp(ctx context.Context, number int) error {
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", l.node(number).HTTP)
+	if err != nil {
+		return err
+	}
+	return conn.Close()
+}
+
+func (l *living) node(number int) *node { return l.cluster.Members[number%len(l.cluster.Members)] }
+
+// visit returns a new client of one node, with a holder of its own. It has no log: a client
+// that is closed right after it has left a call says each time that it could not make sure of its claim.
+func (l *living) visit(n *node, namespace string) (*client.Client, error) {
+	return client.New(client.WithEndpoints(n.URL), client.WithoutDiscovery(), client.WithNamespace(namespace),
+		client.WithCAFile(l.cluster.CAFile), client.WithToken(l.cluster.token), client.WithHolder(rand.Text()),
+		client.WithLogger(slog.New(slog.DiscardHandler)))
+}
