@@ -46,7 +46,8 @@ var quantities = []quantity{
 	{name: "objects on the heap", low: 15_000, high: 150_000, garbage: true, of: func(r reading) float64 { return r.Objects }},
 	{name: "goroutines", low: 25, high: 75, of: func(r reading) float64 { return r.Goroutines }},
 	{name: "open files", low: 25, high: 75, of: func(r reading) float64 { return r.Files }},
-	{name: "disk", unit: megabytes, low: 20, high: 60, perKept: keptFiles + keptCopies, of: func(r reading) float64 { return r.Disk }},
+	// The log reuses five files, which grow to 16 MiB and never shrink.
+	{name: "disk", unit: megabytes, low: 30, high: 60, perKept: keptFiles + keptCopies, of: func(r reading) float64 { return r.Disk }},
 	{name: "state on that disk", unit: megabytes, low: 5, high: 15, perKept: keptFiles, of: func(r reading) float64 { return r.State }},
 	{name: "archive", unit: megabytes, low: 20, high: 60, perKept: keptCopies, of: func(r reading) float64 { return r.Archive }},
 	{name: "records of the short retention", low: 200, high: 600, of: func(r reading) float64 { return r.Records }},

@@ -89,7 +89,7 @@ func TestUnhealthyLivesFail(t *testing.T) {
 		{"growth of objects on the heap on n2: the low", func(r *reading, hour float64) { r.Objects += 54_000 * hour }},
 		{"growth of goroutines on n2: the low", func(r *reading, hour float64) { r.Goroutines += 60 * hour }},
 		{"growth of open files on n2: the low", func(r *reading, hour float64) { r.Files += 60 * hour }},
-		{"growth of disk on n2: the low", func(r *reading, hour float64) { r.Disk += 70 * hour }},
+		{"growth of disk on n2: the low", func(r *reading, hour float64) { r.Disk += 90 * hour }},
 		{"growth of state on that disk on n2: the low", func(r *reading, hour float64) { r.State += 18 * hour }},
 		{"growth of archive on n2: the low", func(r *reading, hour float64) { r.Archive += 50 * hour }},
 		{"growth of records of the short retention on n2: the low", func(r *reading, hour float64) { r.Records += 450 * hour }},
@@ -97,7 +97,7 @@ func TestUnhealthyLivesFail(t *testing.T) {
 		// A cache without a bound, a leak that begins late, and teeth that become ever higher.
 		{"growth of heap on n2", func(r *reading, hour float64) { r.Heap += 200 * math.Sqrt(hour) }},
 		{"growth of goroutines on n2: the high", func(r *reading, hour float64) { r.Goroutines += max(0, 1000*(hour-0.85)) }},
-		{"growth of disk on n2: the high", func(r *reading, hour float64) { r.Disk += 300 * hour * math.Mod(30*hour, 1) }},
+		{"growth of disk on n2: the high", func(r *reading, hour float64) { r.Disk += 250 * hour * math.Mod(30*hour, 1) }},
 
 		{"too few snapshots on n2: 0", func(r *reading, hour float64) { r.Snapshot = min(hour, 0.25) }},
 		{"too few times that bases were removed on n2: 2", func(r *reading, hour float64) { r.OldestBase = fmt.Sprint(math.Ceil(3 * hour)) }},
