@@ -12,6 +12,7 @@ import (
 
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/cmd/onced/internal/clusterdir"
+	"github.com/onced/onced/cmd/onced/internal/listen"
 	"github.com/onced/onced/cmd/onced/internal/server"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
@@ -77,8 +78,8 @@ func asExit(err error) *exitError {
 	if e, ok := errors.AsType[*server.ConfigError](err); ok {
 		return &exitError{exitRefused, e.Message, e.Hint}
 	}
-	if e, ok := errors.AsType[*server.ListenError](err); ok {
-		return busy(e.Flag, e.Address, e.Err)
+	if e, ok := errors.AsType[*listen.Error](err); ok {
+		return listenExit(e)
 	}
 	if e, ok := errors.AsType[*clusterdir.Error](err); ok {
 		codes := [...]int{clusterdir.Failed: exitInternal, clusterdir.Invalid: exitUsage, clusterdir.Exists: exitConflict, clusterdir.Missing: exitNotFound}
@@ -181,10 +182,10 @@ func rootCause(err error) error {
 // anything.
 func quote(s string) string { return strconv.Quote(s) }
 
-func busy(flag, address string, err error) *exitError {
+func listenExit(e *listen.Error) *exitError {
 	return &exitError{
 		exitRefused,
-		fmt.Sprintf("%s %s cannot be listened on: %v", flag, address, rootCause(err)),
-		"stop the process that uses that port, or choose another with " + flag,
+		fmt.Sprintf("%s %s cannot be listened on: %v", e.Flag, e.Address, rootCause(e.Err)),
+		e.Hint(),
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/cmd/onced/internal/gatewayserver"
+	"github.com/onced/onced/cmd/onced/internal/listen"
 	"github.com/onced/onced/internal/fsguard"
 )
 
@@ -82,8 +83,8 @@ func gatewayError(err error) error {
 	if e, ok := errors.AsType[*gatewayserver.ConfigError](err); ok {
 		return &exitError{exitRefused, e.Message, e.Hint}
 	}
-	if e, ok := errors.AsType[*gatewayserver.ListenError](err); ok {
-		return busy(e.Flag, e.Address, e.Err)
+	if e, ok := errors.AsType[*listen.Error](err); ok {
+		return listenExit(e)
 	}
 	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
 		return err

@@ -22,6 +22,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/cmd/onced/internal/draining"
+	"github.com/onced/onced/cmd/onced/internal/listen"
 	"github.com/onced/onced/gateway"
 	"github.com/onced/onced/internal/fsguard"
 	"github.com/onced/onced/internal/pki"
@@ -145,12 +146,15 @@ func (g *gatewayProcess) listen(ctx context.Context, c *Config) (public, private
 	if err != nil {
 		return nil, nil, err
 	}
-	if public, err = net.Listen("tcp", c.listen); err != nil {
-		return nil, nil, &ListenError{"--listen", c.listen, err}
+	waits := func(why string) { g.logger.Warn(why) }
+	public, err = listen.Port{Flag: "--listen", Address: c.listen, Say: waits}.Open(ctx)
+	if err != nil {
+		return nil, nil, err
 	}
-	if private, err = net.Listen("tcp", c.admin); err != nil {
+	private, err = listen.Port{Flag: "--admin-listen", Address: c.admin, Say: waits}.Open(ctx)
+	if err != nil {
 		public.Close()
-		return nil, nil, &ListenError{"--admin-listen", c.admin, err}
+		return nil, nil, err
 	}
 	if certificate != nil {
 		g.admin.registry.MustRegister(certificateEnd(certificate))

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/cmd/onced/internal/listen"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/backup"
 	"github.com/onced/onced/internal/build"
@@ -42,20 +43,28 @@ func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) erro
 	if err != nil {
 		return unlessStopped(err)
 	}
+	say := func(s string) { fmt.Fprintln(out, s) }
+	apiPort := listen.Port{Flag: "--http-addr", Address: c.httpAddr, Patience: c.PortPatience, Say: say}
+	peerPort := listen.Port{Flag: "--peer-addr", Address: c.peerAddr, Patience: c.PortPatience, Say: say}
+	// The checks before the start ask other nodes, so they need the network.
+	for _, port := range []listen.Port{apiPort, peerPort} {
+		if err := port.AwaitAddress(ctx); err != nil {
+			return unlessStopped(err)
+		}
+	}
 	if err := c.lookBeforeStart(ctx, certificates, logger); err != nil {
 		return err
 	}
 	// If the HTTP port is busy, the command fails here, before anything is opened. The
 	// port is bound for good once the node is open.
-	say := func(s string) { fmt.Fprintln(out, s) }
-	api, err := listen(ctx, "--http-addr", c.httpAddr, c.PortPatience, say)
+	api, err := apiPort.Open(ctx)
 	if err != nil {
-		return err
+		return unlessStopped(err)
 	}
 	api.Close()
-	peers, err := listen(ctx, "--peer-addr", c.peerAddr, c.PortPatience, say)
+	peers, err := peerPort.Open(ctx)
 	if err != nil {
-		return err
+		return unlessStopped(err)
 	}
 	defer peers.Close()
 	own, _ := cluster.StandingOf(c.DataDir) // cluster.Open says what is wrong with it
@@ -98,7 +107,7 @@ func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) erro
 		httpPlaintext:  c.httpPlaintext,
 		Logger:         logger,
 		ListenHTTP: func() (net.Listener, error) {
-			return listen(ctx, "--http-addr", c.httpAddr, c.PortPatience, say)
+			return apiPort.Open(ctx)
 		},
 	})
 	if old, ok := errors.AsType[*cluster.OldCopyError](err); ok {

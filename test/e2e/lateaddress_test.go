@@ -1,0 +1,71 @@
+package e2e
+
+import (
+	"os/exec"
+	"strconv"
+	"syscall"
+	"testing"
+
+	"github.com/onced/onced/internal/lab/nodetest"
+)
+
+// bootingMachine is a network of its own that has only loopback, like a machine early in its boot.
+type bootingMachine struct {
+	t     *testing.T
+	enter []string
+}
+
+func newBootingMachine(t *testing.T) bootingMachine {
+	nodetest.NeedPrograms(t, "unshare", "nsenter", "ip")
+	if out, err := exec.Command("unshare", "-rn", "true").CombinedOutput(); err != nil {
+		nodetest.Missing(t, "a network namespace: "+string(out))
+	}
+	holder := nodetest.StartProgram(t, "unshare", "-rn", "sh", "-c", "ip link set lo up && echo up && exec sleep 86400")
+	holder.Says("up")
+	return bootingMachine{t, []string{"-t", strconv.Itoa(holder.Cmd.Process.Pid), "-U", "-n", "--preserve-credentials"}}
+}
+
+func (m bootingMachine) start(args ...string) *nodetest.Process {
+	return nodetest.StartProgram(m.t, "nsenter", append(m.enter[:len(m.enter):len(m.enter)], args...)...)
+}
+
+func (m bootingMachine) gets(address string) {
+	if code := m.start("ip", "address", "add", address+"/32", "dev", "lo").Exit(); code != 0 {
+		m.t.Fatalf("ip has ended with %d", code)
+	}
+}
+
+func TestEachListenerWaitsForItsAddress(t *testing.T) {
+	t.Parallel()
+	m, onced := newBootingMachine(t), nodetest.Onced(t)
+	node := m.start(onced, "server", "--data-dir", t.TempDir(), "--insecure", "--http-addr", "192.0.2.1:4747", "--peer-addr", "192.0.2.2:4748")
+	node.Says("--http-addr 192.0.2.1:4747: this machine does not have the address 192.0.2.1")
+	m.gets("192.0.2.1")
+	node.Says("--peer-addr 192.0.2.2:4748: this machine does not have the address 192.0.2.2")
+	m.gets("192.0.2.2")
+	node.Says("cluster n1 ready")
+
+	gateway := m.start(onced, "gateway", "--endpoints", "http://192.0.2.1:4747", "--upstream", "http://127.0.0.1:8080",
+		"--listen", "192.0.2.3:4780", "--admin-listen", "192.0.2.4:4781")
+	gateway.Says("--listen 192.0.2.3:4780: this machine does not have the address")
+	m.gets("192.0.2.3")
+	gateway.Says("--admin-listen 192.0.2.4:4781: this machine does not have the address")
+	m.gets("192.0.2.4")
+	gateway.Says("gateway on 192.0.2.3:4780")
+}
+
+func TestAStartThatWaitsForItsAddressCanBeStopped(t *testing.T) {
+	t.Parallel()
+	m, onced := newBootingMachine(t), nodetest.Onced(t)
+	for why, args := range map[string][]string{
+		"the name n1.invalid does not resolve": {onced, "server", "--data-dir", t.TempDir(), "--insecure", "--http-addr", "n1.invalid:4747"},
+		"does not have the address":            {onced, "gateway", "--endpoints", "http://127.0.0.1:4747", "--upstream", "http://127.0.0.1:8080", "--listen", "192.0.2.3:4780"},
+	} {
+		p := m.start(args...)
+		p.Says(why)
+		p.Signal(syscall.SIGTERM)
+		if code := p.Exit(); code != 0 {
+			t.Errorf("%s has ended with %d: %s", args[1], code, p.Stderr.Tail())
+		}
+	}
+}
