@@ -46,7 +46,9 @@ func runningAt(t *testing.T, dir string, l net.Listener) (s cluster.Standing) {
 	t.Cleanup(func() { _ = closeNode(n, 0) })
 	nodetest.Eventually(t, "the cluster has an id", func() bool {
 		s, _ = cluster.StandingOf(dir)
-		return s.ClusterID != ""
+		// The file has it a moment before the node responds with it.
+		told := cluster.Survey(t.Context(), "n1", nil, []cluster.Member{{ID: "n2", Address: l.Addr().String()}})
+		return s.ClusterID != "" && len(told) == 1 && told[0].ClusterID == s.ClusterID
 	})
 	return s
 }
