@@ -40,9 +40,10 @@ term, and among those the one with the highest last entry. Acknowledged writes t
 were only on the lost disks are gone, so every namespace is held, as after
 onced backup restore.
 
-Also use it when only an old copy of the data is left, such as a snapshot of the disk.`,
-		Example: `  onced recover --config n1/onced.toml
-  onced recover --config n1/onced.toml --gone n2,n3
+Also use it when only an old copy of the data is left, such as a snapshot of the disk.
+See docs/lost-majority.md.`,
+		Example: `  onced recover --config /etc/onced/onced.toml
+  onced recover --config /etc/onced/onced.toml --gone n2,n3
   onced recover --data-dir /var/lib/onced`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -83,7 +84,7 @@ Also use it when only an old copy of the data is left, such as a snapshot of the
 func (a *app) warnOfDifference(index uint64) {
 	if index > 0 {
 		fmt.Fprintf(a.stderr, "warning: this disk's state differs from the leader's at index %d, so it may lack older keys too. "+
-			"Import everything that ran within the retention before you open a namespace: see \"A majority has halted\" in docs/backups.md\n", index)
+			"Import everything that ran within the retention before you open a namespace: see \"A majority has halted\" in docs/lost-majority.md\n", index)
 	}
 }
 
@@ -195,7 +196,7 @@ func unchanged(err error) error {
 // former one.
 func (a *app) nextSteps(cmd *cobra.Command, flags *reseedFlags, made cluster.NewCluster) error {
 	since := idem.Timestamp(made.UnknownAfter)
-	start := serverCommand(cmd, flags.config)
+	start := a.startCommand(cmd, flags.config)
 	if cmd.Name() == "recover" && flags.config == "" { // it needs no more than the data directory
 		start += " ... (as before)"
 	}
@@ -218,7 +219,7 @@ func (a *app) nextSteps(cmd *cobra.Command, flags *reseedFlags, made cluster.New
 		steps[i] = fmt.Sprintf("  %d  %s", i+1, step)
 	}
 	if cmd.Name() == "restore" {
-		steps = slices.Insert(steps, 1, "     if this is a drill:\tadd --archive '' to that, or it counts as the successor of a cluster that is down")
+		steps = slices.Insert(steps, 1, "     if this is a drill:\tgive the node --archive '', or it counts as the successor of a cluster that is down")
 	}
 	return table(a.stdout, steps...)
 }

@@ -57,8 +57,8 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 		Short: "Restore a backup or an archive as a new single-node cluster",
 		Long: `Restore a backup or an archive into an empty data directory, as a new single-node
 cluster. The other nodes then join with empty data directories. Every node of the former
-cluster must be stopped; the command checks this. Under systemd, run it as user onced
-with --data-dir /var/lib/onced.
+cluster must be stopped; the command checks this. Run it as the node's user, with the
+node's --config. See docs/restore.md.
 
 Of a directory of backups it restores the newest intact one, and says which. It looks
 at the files that have .onced in their names.

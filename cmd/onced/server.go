@@ -27,7 +27,8 @@ forms a single-node cluster.
 
 Each flag can also be an environment variable (--node-id: ONCED_NODE_ID) or a key in
 the TOML file of --config (node-id = "n1"). Flags override the environment, and the
-environment overrides the file.
+environment overrides the file. If the installed systemd unit runs that file, every
+command uses the unit's directories, /var/lib/onced and /var/lib/onced-backups.
 
 On SIGTERM or SIGINT the node shuts down gracefully. /readyz returns 503 for
 --drain-delay while it keeps serving, so that load balancers move away. Then it
@@ -75,7 +76,7 @@ disk is unresponsive, 78 refused to start.`,
 
 // serverConfig reads the settings of a node.
 func (a *app) serverConfig(cmd *cobra.Command, configFile string) (c server.Config, warnings []string, err error) {
-	values, warnings, err := loadSettings(cmd, serverSettings, configFile, a.environ)
+	values, warnings, err := loadSettings(cmd, serverSettings, configFile, a.nodeEnviron(configFile))
 	if err != nil {
 		return c, nil, err
 	}
@@ -102,7 +103,7 @@ func unlessStopped(err error) error {
 // addSources tells c where its settings came from.
 func (a *app) addSources(c *server.Config, cmd *cobra.Command, configFile string) {
 	configFile = cmp.Or(configFile, a.getenv("ONCED_CONFIG"))
-	for _, environ := range [][]string{nil, a.environ} {
+	for _, environ := range [][]string{nil, a.nodeEnviron(configFile)} {
 		if values, _, err := loadSettings(&cobra.Command{}, serverSettings, configFile, environ); err == nil {
 			c.Overridden = append(c.Overridden, values)
 		}

@@ -146,7 +146,7 @@ func (a *app) settingsOf(cmd *cobra.Command, configFile string) (map[string]stri
 	if configFile == "" {
 		configFile = a.getenv("ONCED_CONFIG")
 	}
-	values, warnings, err := loadSettings(cmd, serverSettings, configFile, a.environ)
+	values, warnings, err := loadSettings(cmd, serverSettings, configFile, a.nodeEnviron(configFile))
 	for _, w := range warnings {
 		fmt.Fprintf(a.stderr, "warning: %s\n", w)
 	}
@@ -187,7 +187,7 @@ var serverSettings = []setting{
 	{name: "peer-addr", value: "127.0.0.1:4748", usage: "host:port to listen on for other nodes"},
 	{name: "http-advertise", usage: "host:port or URL of the HTTP API to advertise to clients (default: --http-addr)"},
 	{name: "peer-advertise", usage: "host:port to advertise to other nodes (default: this node's entry in --cluster, or --peer-addr)"},
-	{name: "cluster", usage: "all nodes of the cluster, the same on each: n1=host:peerport,n2=host:peerport,... (default: this node alone)"},
+	{name: "cluster", usage: "all nodes at the first start, the same on each: n1=host:peerport,n2=host:peerport,...; for later changes see onced node (default: this node alone)"},
 	{name: "learners", usage: "ids in --cluster of non-voting replicas, which serve duplicates"},
 	{name: "join", usage: "join token from onced node add, to join the nodes in --cluster; ignored once this node has joined"},
 	{name: "witness-file", isPath: true, usage: "where this node records each node's progress; on a separate disk, it also detects a rollback of its own data (default: in --data-dir, with a copy in --backup-dir)"},

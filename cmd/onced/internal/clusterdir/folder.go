@@ -25,6 +25,7 @@ import (
 //	admin/         env.sh, which has the token of the first admin, and ca.crt
 //	clients/NAME/  client.crt, client.key and ca.crt
 //	removed/       former folders of nodes that were added again, and of the authority
+//	archive.env    if there is an archive; the folder of each added node has a copy
 //	encryption.keys  if responses are encrypted; each node's folder has a copy
 type Folder string
 
@@ -109,8 +110,10 @@ cluster = [%s]
 http-addr = %q
 http-advertise = %q
 peer-addr = %q
+# With the systemd unit, the node and all commands use /var/lib/onced instead.
 data-dir = "data"
 # A backup every hour, for two days. On another disk they outlive this one.
+# With the systemd unit, the node and all commands use /var/lib/onced-backups instead.
 backup-dir = "backups"
 %s`, p.ID, p.ID, strings.Join(list, ", "), p.listen(p.HTTP), p.At(p.HTTP), p.listen(p.Peer), more)
 }

@@ -1,7 +1,9 @@
 package clusterdir
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
@@ -9,6 +11,9 @@ import (
 	"github.com/onced/onced/internal/netaddr"
 	"github.com/onced/onced/internal/pki"
 )
+
+// archiveFile has the variables of the archive, for the systemd unit. The operator writes it.
+const archiveFile = "archive.env"
 
 // Join is what a new node needs to join a running cluster.
 type Join struct {
@@ -51,6 +56,13 @@ func (f Folder) AddNode(p Place, j Join, invite func() error) (former string, er
 		return "", err
 	}
 	p.giveKeys(files, "", keys)
+	archive, err := os.ReadFile(filepath.Join(string(f), archiveFile))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", failed(err)
+	}
+	if err == nil && !p.IsPod() {
+		files[archiveFile] = archive
+	}
 	fresh := filepath.Join(string(f), p.ID) + ".new"
 	defer func() {
 		_ = os.RemoveAll(fresh)
