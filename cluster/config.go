@@ -226,7 +226,7 @@ type memory struct {
 func newMemory() *memory { return &memory{store: storage.NewMemory()} }
 
 // checkAddress checks that the list of a first start has this node's address. After
-// the first start the list is no longer used, and the others follow a node that
+// the first start only Readdress uses the list, and the others follow a node that
 // moves.
 func (c Config) checkAddress() error {
 	for _, m := range c.Members {

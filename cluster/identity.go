@@ -79,6 +79,8 @@ type identity struct {
 	LogAhead fsm.Time `json:"logAheadUs,omitzero"`
 	// Successors were found in the archive. Unlike Successor, they can be overruled.
 	Successors []history.Birth `json:"successors,omitempty"`
+	// Readdressed is zero unless an operator has given the members new addresses.
+	Readdressed readdressing `json:"readdressed,omitzero"`
 
 	// The fields below are not in the file.
 	Knows    uint32   `json:"-"` // the highest feature level of this version

@@ -87,6 +87,9 @@ func (n *Node) changeMember(ctx context.Context) (did bool, err error) {
 			return did, err
 		}
 	}
+	if did, err = n.logAddresses(ctx, servers); did || err != nil {
+		return did, err
+	}
 	return n.moveMember(ctx, servers)
 }
 

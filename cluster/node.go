@@ -188,6 +188,7 @@ func (n *Node) open(ctx context.Context) (err error) {
 	round, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	if n.id.get().Initialised {
+		n.reportList()
 		if err := n.askWitnesses(round); err != nil {
 			return err
 		}
@@ -251,9 +252,13 @@ func (n *Node) join() error {
 	if err := checkSuccessor(n.id.get()); err != nil { // it may have called just now
 		return err
 	}
+	logs, snapshots, err := n.readdressedStores(timedLogStore{n.store.Logs, n})
+	if err != nil {
+		return err
+	}
 	var r *raft.Raft
-	err := storage.Recovered(func() (err error) { // raft panics on a hole in the log
-		r, err = raft.NewRaft(n.raftConfig(), timedFSM{n.fsm, &n.applies}, n.net.InParallel(timedLogStore{n.store.Logs, n}, n.raft.Load), n.store.Stable, n.store.Snapshots, n.net.RaftTransport())
+	err = storage.Recovered(func() (err error) { // raft panics on a hole in the log
+		r, err = raft.NewRaft(n.raftConfig(), timedFSM{n.fsm, &n.applies}, n.net.InParallel(logs, n.raft.Load), n.store.Stable, snapshots, n.net.RaftTransport())
 		return err
 	})
 	if err != nil {

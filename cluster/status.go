@@ -45,6 +45,9 @@ func (n *Node) Ready() []idem.Check {
 		if s := n.peers.silent(); s != "" {
 			noLeader += ": " + s
 		}
+		if s := n.silentButListed(); s != "" {
+			noLeader += "; " + s
+		}
 		noLeader = n.blameFullDisks(errors.New(noLeader)).Error()
 	}
 	live, _ := n.clock.isLive()
@@ -290,6 +293,7 @@ func (n *Node) learn(ctx context.Context) {
 			continue
 		}
 		n.roster.Store(membersTag(nodes))
+		n.SetWarnings("address", n.addressWarnings()...)
 		if have := n.id.get().ClusterID; have != "" && have != clusterID {
 			n.halt(&HaltError{ExitCode: ExitRefused, Err: fmt.Errorf("the data of %s belongs to cluster %s, its identity.json to %s: put the right disk back", n.cfg.NodeID, clusterID, have)})
 			return

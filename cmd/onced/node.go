@@ -27,7 +27,7 @@ To replace a node, add the new one and remove the old one, in either order.`,
 		Args:    cobra.ArbitraryArgs,
 		RunE:    groupRun,
 	}
-	cmd.AddCommand(a.nodeLsCommand(), a.nodeAddCommand(), a.nodeRemoveCommand(), a.nodeDrainCommand())
+	cmd.AddCommand(a.nodeLsCommand(), a.nodeAddCommand(), a.nodeRemoveCommand(), a.nodeDrainCommand(), a.nodeReaddressCommand())
 	return cmd
 }
 
@@ -200,7 +200,7 @@ func (a *app) addNode(cmd *cobra.Command, client *apiClient, f clusterdir.Folder
 	if former != "" {
 		former = "; the former one is in " + former
 	}
-	next := fmt.Sprintf("copy it to %s within an hour, and there: onced server --config %s/onced.toml", p.Host, p.ID)
+	next := fmt.Sprintf("copy it to %s within an hour, and start the node there as in docs/nodes.md, or with: onced server --config %s/onced.toml", p.Host, p.ID)
 	if p.IsPod() {
 		next = fmt.Sprintf("apply its Secret: onced init --secrets --dir %s | kubectl apply -f -\n  within an hour, start the pod %s, or delete it if it exists", f.Shell(), p.ID)
 	}

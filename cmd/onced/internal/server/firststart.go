@@ -38,6 +38,9 @@ func (c *Config) lookBeforeStart(ctx context.Context, certificates *pki.Source, 
 		if dir, _ := c.dataElsewhere(brief); dir != "" {
 			log.Warn("the settings name a second directory with data of this node, which is not used", "used", c.DataDir, "unused", dir)
 		}
+		if err := c.checkOriginal(ctx, certificates, own); err != nil {
+			return err
+		}
 		return c.checkTwins(ctx, certificates, own)
 	case c.newCluster || c.joinToken != "":
 		return nil
