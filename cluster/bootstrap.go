@@ -131,7 +131,7 @@ func (g *greeter) askAll(ctx context.Context, port *transport.Network, members [
 		wg.Go(func() {
 			reply, err := port.Handshake(ctx, m.Address)
 			if err != nil {
-				answers[i].waiting = m.ID + " does not answer: " + err.Error()
+				answers[i].waiting = m.ID + " does not respond: " + err.Error()
 				return
 			}
 			switch r := judgeFirstStart(self, m, reply); {

@@ -40,7 +40,7 @@ func TestFirstStart(t *testing.T) {
 		refused string // why n2 is refused for good
 	}{
 		{name: "all fresh", ready: true},
-		{name: "one down", down: true, waiting: "n3 does not answer: "},
+		{name: "one down", down: true, waiting: "n3 does not respond: "},
 		{
 			name: "crash window: the others have started and know this instance",
 			n1:   started("instance-n2"), n3: started("instance-n2"), ready: true,
@@ -48,7 +48,7 @@ func TestFirstStart(t *testing.T) {
 		{name: "crash window: one has started", n1: started("instance-n2"), ready: true},
 		{
 			name: "crash window, and one down",
-			n1:   started("instance-n2"), down: true, waiting: "n3 does not answer: ",
+			n1:   started("instance-n2"), down: true, waiting: "n3 does not respond: ",
 		},
 		{
 			name: "wiped",
@@ -271,7 +271,7 @@ func TestFirstStartAgainstASilentPeer(t *testing.T) {
 	}
 	found, err := nodes[0].greeter.askAll(t.Context(), nodes[0].net, members, true)
 	ready, waiting := found.ready, found.waiting
-	if ready || err != nil || len(waiting) != 1 || !strings.Contains(waiting[0], "n3 does not answer: no reply to the hello") {
+	if ready || err != nil || len(waiting) != 1 || !strings.Contains(waiting[0], "n3 does not respond: no reply to the hello") {
 		t.Fatal(ready, waiting, err)
 	}
 }

@@ -159,7 +159,7 @@ func (n *Node) checkRecords(ctx context.Context, f *fsm.Filling) error {
 
 func (n *Node) tellFilling(f *fsm.Filling) {
 	read, records := f.Progress()
-	n.log.Info("filling the filter for new keys", "read", read, "records", records)
+	n.log.Info("building the key filter", "read", read, "records", records)
 	if n.mayCacheFilters(records) {
 		return
 	}

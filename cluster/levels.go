@@ -142,7 +142,7 @@ func (p *peerMonitor) behind(level uint32) string {
 		id := string(s.ID)
 		switch h, ok := p.last(id); {
 		case !ok || h.missed:
-			todo = append(todo, fmt.Sprintf("start %s, which does not answer", id))
+			todo = append(todo, fmt.Sprintf("start %s, which does not respond", id))
 		case max(1, h.pong.Level) < level:
 			todo = append(todo, fmt.Sprintf("upgrade %s, which runs %s", id, h.pong.Version))
 		}

@@ -59,7 +59,7 @@ func needsUpgrade(t *testing.T, n *Node, key string, says ...string) {
 		if !errors.As(err, &e) || e.Code != idem.CodeUpgradeNeeded || e.Applied != idem.AppliedNo {
 			t.Fatalf("%s: %v, want %s", n.ID(), err, idem.CodeUpgradeNeeded)
 		}
-		if !strings.Contains(e.Detail, "does not answer") || patience.Err() != nil { // a busy machine misses pings
+		if !strings.Contains(e.Detail, "does not respond") || patience.Err() != nil { // a busy machine misses pings
 			break
 		}
 	}

@@ -166,7 +166,7 @@ func (p *peerMonitor) note(pong *peerpb.Pong, at time.Time) {
 	p.heard[pong.NodeId] = h
 	p.mu.Unlock()
 	if last.missed {
-		p.node.see(events.NodeBack, pong.NodeId+" answers again")
+		p.node.see(events.NodeBack, pong.NodeId+" responds again")
 	}
 }
 
@@ -181,7 +181,7 @@ func (p *peerMonitor) missed(id string) {
 	}
 	p.mu.Unlock()
 	if lost {
-		p.node.see(events.NodeLost, id+" does not answer")
+		p.node.see(events.NodeLost, id+" does not respond")
 	}
 }
 
@@ -215,7 +215,7 @@ func (p *peerMonitor) silent() string {
 	if len(ids) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%d of %d nodes do not answer: %s", len(ids), all, strings.Join(ids, ", "))
+	return fmt.Sprintf("%d of %d nodes do not respond: %s", len(ids), all, strings.Join(ids, ", "))
 }
 
 // pong returns this node's reply to a ping.

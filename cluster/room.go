@@ -78,7 +78,7 @@ func (w *snapshotWatch) warnings(lackedRoom bool, index uint64) []idem.Warning {
 		return nil
 	}
 	return []idem.Warning{{
-		Kind: snapshotLacksRoom, Summary: "no room to catch up",
+		Kind: snapshotLacksRoom, Summary: "too little space to catch up",
 		Detail: "the node needs a snapshot from the leader, which does not fit beside its own state",
 		Remedy: "free space on that disk or enlarge it, to three times the size of the state",
 	}}

@@ -109,7 +109,7 @@ filter_progress() {
 	local pod
 	for pod in $down; do
 		kubectl --namespace "$namespace" --request-timeout 30s logs "$pod" --container onced --tail 200 2>/dev/null |
-			grep 'filling the filter for new keys' | tail -n 1 || true
+			grep -e 'building the key filter' -e 'filling the filter for new keys' | tail -n 1 || true
 	done
 }
 

@@ -41,7 +41,7 @@ func (s *ClusterStatus) Assess() Health {
 	h := s.assessNodes()
 	for _, n := range s.Nodes {
 		if !n.Voter && n.Role == "unreachable" && !h.State.Failing() {
-			h.Detail += " " + n.ID + ", which has no vote, does not answer."
+			h.Detail += " " + n.ID + ", which has no vote, does not respond."
 		}
 	}
 	var named []string

@@ -38,7 +38,7 @@ func TestTheVerdictOnACluster(t *testing.T) {
 		says, never string
 	}{
 		{"leader follower follower", HealthOK, "Healthy. n1 leads, 3 of 3 nodes answer, 1 may be lost.", ""},
-		{"leader follower follower unreachable?", HealthOK, "1 may be lost. n4, which has no vote, does not answer.", ""},
+		{"leader follower follower unreachable?", HealthOK, "1 may be lost. n4, which has no vote, does not respond.", ""},
 		{"leader follower follower diskFull?", HealthOK, "Healthy.", ""},
 		{"leader follower diskFull", HealthDegraded, "the next loss stops all writes: free space on the full disk of n3. n1 leads.", ""},
 		{"leader follower follower follower unreachable", HealthDegraded, "1 more may be lost: bring back n5.", ""},

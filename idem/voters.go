@@ -24,7 +24,7 @@ func (n *NodeStatus) WhyNotCounted() string {
 func (n *NodeStatus) whyNoCommits() string {
 	switch {
 	case n.Role == "unreachable":
-		return n.ID + " does not answer"
+		return n.ID + " does not respond"
 	case n.Role == "diskFull":
 		return "the disk of " + n.ID + " is full"
 	case n.Sickness != "":

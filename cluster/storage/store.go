@@ -360,7 +360,7 @@ func (s *Store) openState() (*fsm.Machine, error) {
 	if err == nil && m.Index() < list[0].Index {
 		err = s.States.Install(r, func(sent *fsm.Machine) { m = sent })
 		if noSpace(err) {
-			return nil, Refusef("the disk of %s has no room to install a snapshot of %d MB (%w). Nothing is damaged: free space on that disk, or enlarge it", s.dir, list[0].Size/1e6, err)
+			return nil, Refusef("the disk of %s has too little free space to install a snapshot of %d MB (%w). Nothing is damaged: free space on that disk, or enlarge it", s.dir, list[0].Size/1e6, err)
 		}
 		if err != nil {
 			return nil, damagedState(s.dir, err)

@@ -106,7 +106,7 @@ func (a *app) saveBackup(ctx context.Context, client *apiClient, name string, c 
 	case errors.Is(from.err, io.ErrUnexpectedEOF), errors.Is(from.err, errSilent):
 		return failed(`the backup was cut off; for the cause, search the nodes' logs for "a backup was interrupted"`, from.err)
 	case errors.Is(err, syscall.ENOSPC):
-		return failed("there is no room for the backup", err)
+		return failed("there is no space for the backup", err)
 	case err != nil:
 		return failed("backup verification failed", err)
 	}

@@ -60,7 +60,7 @@ func TestB19_HalfABackupIsNone(t *testing.T) {
 		t.Errorf("to standard output: exit %d, %d of %d bytes, %s", got.code, len(got.stdout), len(whole), got.stderr)
 	}
 	if _, err := os.Stat("/dev/full"); err == nil {
-		if got := save("/dev/full"); got.code != exitInternal || !strings.Contains(got.stderr, "no room for the backup") {
+		if got := save("/dev/full"); got.code != exitInternal || !strings.Contains(got.stderr, "no space for the backup") {
 			t.Errorf("to a full disk: %+v", got)
 		}
 	}

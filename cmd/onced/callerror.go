@@ -66,7 +66,7 @@ func (a *app) callError(err error, c called, out output) error {
 		if errors.Is(u.Err, client.ErrWrongCluster) {
 			return &exitError{exitUnavailable, u.Err.Error(), hint}
 		}
-		return &exitError{exitUnavailable, fmt.Sprintf("no node answered: %v", u.Err), hint}
+		return &exitError{exitUnavailable, fmt.Sprintf("no node responded: %v", u.Err), hint}
 	}
 	p, ok := errors.AsType[*apicall.Refusal](err)
 	if !ok {

@@ -34,7 +34,7 @@ The directory ca/ holds the certificate authority: back it up, and keep it off t
 servers. Certificates expire after a year. --renew issues new ones for all nodes and
 clients, and --client issues one for a new client. Copy new certificates over the old
 ones: they are loaded within seconds, without a restart. --new-ca replaces the authority.
-Your own CA can sign instead. Both are described in docs/SECURITY.md.
+Your own CA can sign instead. Both are described in docs/certificates.md.
 
 For the Helm chart, give --kubernetes instead of nodes. --secrets prints the
 nodes' directories as Secrets; apply them again after --renew or onced node add.`,
@@ -151,7 +151,7 @@ func (a *app) initCluster(f clusterdir.Folder, nodes []clusterdir.Place, hosts [
 	list := strings.Join(folders, " ")
 	width := max(len(list), len("admin/"))
 	_, err = fmt.Fprintf(a.stdout, `made %s for cluster %s, certificates good until %s
-  %-*s  one folder a machine: copy it there, then: onced server --config %s/onced.toml
+  %-*s  one folder a machine: install it there as in docs/cluster.md, or run: onced server --config %s/onced.toml
   %-*s  for you, with the admin's token: . %s/admin/env.sh, then: onced node ls
   %-*s  signs certificates of this cluster: keep it off the servers
 `, f, made.Cluster, made.End.Format("2006-01-02"), width, list, nodes[0].ID, width, "admin/", f.Shell(), width, "ca/")
@@ -182,7 +182,7 @@ func (a *app) initAuthority(f clusterdir.Folder) error {
 	}
 	_, err = fmt.Fprintf(a.stdout, `made a new authority in %s; the former one is in %s
   nobody trusts it yet: add its ca.crt to that of every caller and node, and only then run: onced init --renew
-  see "Replace the CA" in docs/SECURITY.md
+  see "Replace the CA" in docs/certificates.md
 `, filepath.Join(string(f), "ca"), former)
 	return err
 }
@@ -193,7 +193,7 @@ func (a *app) initRenew(f clusterdir.Folder, hosts []string) error {
 		return err
 	}
 	_, err = fmt.Fprintf(a.stdout, `new certificates for %s, good until %s
-  copy each to where the old one is; no restart is needed
+  copy each to where the old one is; no restart is needed. See "Renew the certificates" in docs/cluster.md
 `, strings.Join(renewed, ", "), end.Format("2006-01-02"))
 	return err
 }

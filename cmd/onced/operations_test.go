@@ -55,7 +55,7 @@ func TestMessagesNameRealCommands(t *testing.T) {
 	}
 }
 
-// The metrics and checks that OPERATIONS.md tells to watch are there, and no
+// The metrics and checks that OPERATIONS.md and troubleshooting.md tell to watch are there, and no
 // check is left out.
 func TestOperationsNamesRealMetrics(t *testing.T) {
 	t.Parallel()
@@ -63,7 +63,11 @@ func TestOperationsNamesRealMetrics(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text := string(b)
+	checksPage, err := os.ReadFile(filepath.Join(filepath.Dir(operations), "troubleshooting.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	text := string(b) + string(checksPage)
 	// Two nodes, for the figures about peers.
 	endpoints, _ := startDev(t, "--nodes", "2", "--port", strconv.Itoa(freeBlock(t, 2)), "--data-dir", t.TempDir(), "--archive", t.TempDir())
 	if got := runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", endpoints[0]); got.code != exitOK {

@@ -102,7 +102,7 @@ func TestWatchKeepsTheLastPicture(t *testing.T) {
 	}
 	eventually(t, "the first picture", shown("order-0001"))
 	gone.Store(true)
-	eventually(t, "its age", shown(" OLD: no node answered"))
+	eventually(t, "its age", shown(" OLD: no node responded"))
 	last := stdout.String()
 	if !strings.Contains(last[strings.LastIndex(last, " OLD: "):], "order-0001") {
 		t.Errorf("the last picture is gone: %q", last)

@@ -23,6 +23,6 @@ func (t *telling) suspect(ctx context.Context, row outcomefile.Row, stored strin
 	if _, err := t.client.do(ctx, t.app, "GET", namespacePath(t.namespace, "records", stored), nil, 0); err != nil {
 		t.suspects = mostSuspects
 		t.warn(row, "the cluster does not know this key, and it looks like an effect id. With redrive, receivers get that id in place of the key. "+
-			`Importing it protects nothing: the retry would run again. See docs/backups.md, "Keys with redrive"`)
+			`Importing it protects nothing: the retry would run again. See docs/held-namespace.md, "Keys with redrive"`)
 	}
 }

@@ -29,7 +29,7 @@ groups:
         annotations:
           summary: "onced {{ $labels.job }}: no majority, nothing new may run"
           description: >-
-            No node that answers knows a leader. Callers get 503, and nobody runs anything twice; recorded outcomes are still
+            No node that responds knows a leader. Callers get 503, and nobody runs anything twice; recorded outcomes are still
             replayed. See who is missing with "onced node ls", and bring one of them back. If no node runs, their logs say why.
           runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncednomajority
 
@@ -81,7 +81,7 @@ groups:
           description: >-
             After a restore, or for an import, new work does not run there until a person has recorded what ran before and
             opened them. "onced status" names them.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncednamespaceheld
+          runbook_url: https://github.com/onced/onced/blob/main/docs/held-namespace.md
 
       - alert: OncedUncertainBurst
         expr: >-
@@ -105,9 +105,9 @@ groups:
         annotations:
           summary: "onced {{ $labels.job }}: a node has {{ $value | humanize }}B left on its disk"
           description: >-
-            New keys are refused below onced_disk_reserve_bytes, and all nodes hold the same data: the others are next. Make room,
+            New keys are refused below onced_disk_reserve_bytes, and all nodes hold the same data: the others are next. Free some space,
             or give it a larger disk. onced_disk_free_bytes shows which node it is.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#onceddiskfull
+          runbook_url: https://github.com/onced/onced/blob/main/docs/full-disk.md
 
       # A service with ordinary errors always has such a key, so this one only informs.
       - alert: OncedUncertainOld
@@ -131,7 +131,7 @@ groups:
           description: >-
             The key had needed an operator for {{ $value | humanizeDuration }} when a retry was refused. Every retry is refused
             until you resolve it. "onced uncertain" lists the keys.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#onceduncertainblocking
+          runbook_url: https://github.com/onced/onced/blob/main/docs/uncertain-key.md
 
       - alert: OncedUncertainOverdue
         expr: max by (job, namespace) (onced_oldest_uncertain_seconds and on (job, instance) onced_leader_known == 1) > 86400
@@ -142,7 +142,7 @@ groups:
           description: >-
             Its caller may have given up, although the work was done: a customer may have paid for an order that nobody ships.
             Settle the uncertain keys every day. "onced uncertain" lists them.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#onceduncertainoverdue
+          runbook_url: https://github.com/onced/onced/blob/main/docs/outage.md
 
       # Silent while OncedCanLoseNone or OncedNoMajority reports the same node. A node that
       # is no target, such as a Pending pod, is missed only by the others.
@@ -285,7 +285,7 @@ groups:
           description: >-
             After that no node and no caller can open a connection to its node. Make new ones with "onced init --renew", or find
             out why your own CA has not renewed it. No restart is needed.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedcertificateends
+          runbook_url: https://github.com/onced/onced/blob/main/docs/cluster.md#renew-the-certificates
 
       - alert: OncedCertificatesUnusable
         expr: count by (job) (onced_warning{kind="certificates_unusable"})

@@ -19,7 +19,7 @@ func (l *Loaded) Verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now t
 	}
 	leaf := chain[0]
 	name, named := NameIn(leaf)
-	holder := "a stranger"
+	holder := "an unauthenticated peer"
 	if named {
 		holder = string(name.Kind) + " " + name.ID
 	}

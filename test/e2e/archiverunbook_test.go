@@ -11,25 +11,10 @@ import (
 
 	"github.com/onced/onced/internal/archive"
 	"github.com/onced/onced/internal/archive/target/targettest"
-	"github.com/onced/onced/internal/lab/manual"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// The blocks of "Restore from the archive".
-const (
-	toChangeTheAddress = iota
-	toCopySettings
-	toInstallSettings
-	toRestoreTheArchive
-	toAddTheOthers
-	toImportAndOpen
-)
-
 const withArchive = "set -a; . ./onced-cluster/archive.env; set +a\n"
-
-func (s *site) archiveSteps(block int) string {
-	return blocks(s.t, backupsPage, "Restore from the archive")[block]
-}
 
 // replaced puts a value of the test in the place of an example of the page.
 func replaced(t *testing.T, text, example, value string) string {
@@ -42,13 +27,13 @@ func replaced(t *testing.T, text, example, value string) string {
 
 // turnOnTheArchive also turns scheduled backups off, and removes those that were written.
 func (s *site) turnOnTheArchive(url string) {
-	page := manual.Read(s.t, backupsPage).Section("Turn on the archive").Introduction().Commands()
+	page := blocks(s.t, archivePage, "Turn on the archive")
 	file := replaced(s.t, page[0], "s3://acme-onced/payments?region=eu-west-1", url)
 	file = replaced(s.t, file, "YOUR_KEY_ID", targettest.AccessKeyID)
 	file = replaced(s.t, file, "YOUR_SECRET", targettest.SecretKey+"\nAWS_EC2_METADATA_DISABLED=true\nONCED_BACKUP_EVERY=0")
 	s.shell(file)
+	s.do(page[1])
 	for i := range 3 {
-		s.asRoot(i, replaced(s.t, page[1], "10.0.0.1", fmt.Sprint("10.0.0.", i+1)))
 		s.asRoot(i, "rm -f /var/lib/onced-backups/*.onced")
 	}
 	s.awaitArchive()
@@ -78,7 +63,7 @@ func (s *site) loseEverything() {
 
 // restoreWith returns step 3, with further flags where the page wants them.
 func (s *site) restoreWith(flags string) string {
-	return replaced(s.t, s.archiveSteps(toRestoreTheArchive), "'\n", " "+flags+"'\n")
+	return step(s.t, restorePage, 3)[0] + replaced(s.t, blocks(s.t, restorePage, "From the archive")[0], "'\n", " "+flags+"'\n")
 }
 
 // restoreRefuses follows step 3 up to the start of the node, and returns what it has printed.
@@ -93,12 +78,11 @@ func (s *site) restoreRefuses(flags, why string) string {
 // must replay them without an import.
 func (s *site) finishRestore(known int) {
 	s.proc[0].Says("cluster n1 ready")
-	s.shell(s.archiveSteps(toAddTheOthers))
-	s.join(1, 2)
+	s.followSteps(restorePage, 4, 4)
 	s.says(s.shell(asAdmin+"onced status | sed -n 1p"), "HELD: ", "payments")
 	s.retryAll(true)
 	s.export(known)
-	s.shell(asAdmin + s.archiveSteps(toImportAndOpen))
+	s.followSteps(restorePage, 5, 5)
 	s.retryAll(false)
 }
 
@@ -112,7 +96,7 @@ func TestOperationsRestoresFromS3(t *testing.T) {
 	s.turnOnTheArchive(server.URL("payments") + "&region=us-east-1")
 	s.charge(s.gatewayURL(), 2)
 	s.awaitArchive()
-	s.says(s.shell(blocks(t, backupsPage, "Check the archive")[0]), "a restore reaches index", ": whole: cluster ")
+	s.says(s.shell(blocks(t, archivePage, "Check the archive")[0]), "a restore reaches index", ": whole: cluster ")
 	if metrics := s.metrics(0); strings.Contains(metrics, "onced_backup_") || strings.Contains(metrics, "onced_warning{") {
 		t.Errorf("without scheduled backups, an alert could fire:\n%s", metrics)
 	}
@@ -123,11 +107,11 @@ func TestOperationsRestoresFromS3(t *testing.T) {
 	s.charge(s.service, 3) // as if these had been decided after the last segment
 	s.refusesToStart(1, "onced backup restore")
 	for i := range 3 {
-		s.asRoot(i, "rm -r /etc/onced")
+		s.asRoot(i, "rm -r /etc/onced /etc/systemd")
 	}
 
-	s.shell(s.archiveSteps(toChangeTheAddress) + s.archiveSteps(toCopySettings))
-	s.asRoot(0, s.archiveSteps(toInstallSettings)+s.archiveSteps(toRestoreTheArchive))
+	s.followSteps(restorePage, 2, 2)
+	s.asRoot(0, s.restoreWith(""))
 	s.finishRestore(known)
 	s.finish()
 	s.awaitArchive() // the new machines archive too
@@ -152,21 +136,16 @@ func (s *site) clusterID() string {
 func TestRunbookUndoAMistake(t *testing.T) {
 	s, dir := startRunbookWithArchive(t)
 	former := s.clusterID()
-	page := blocks(t, backupsPage, "Undo a mistake")
 	s.shell(asAdmin + "onced ns rm payments --force")
 	s.awaitArchive()
-	out := s.shell(page[0])
+	out := s.do(step(t, deletedPage, 1)...)
 	mistake, err := time.Parse(time.RFC3339, regexp.MustCompile(`\d{4}-\S+Z`).FindString(out))
 	if err != nil {
 		t.Fatalf("%v in\n%s", err, out)
 	}
-	for _, p := range s.proc {
-		p.Kill()
-	}
+	s.followSteps(deletedPage, 2, 2)
 	before := mistake.Add(-time.Millisecond).Format(time.RFC3339Nano) // the page's second would also undo the charges
-	steps := s.restoreWith("--until " + before)
-	s.says(steps, replaced(t, page[1], "2026-12-17T13:00:00Z", before))
-	s.asRoot(0, steps)
+	s.do(replaced(t, step(t, deletedPage, 3)[0], "2026-12-17T13:00:00Z", before))
 	s.finishRestore(len(s.sent))
 	s.charge(s.gatewayURL(), 2)
 	s.awaitArchive()
@@ -188,7 +167,7 @@ func TestRunbookUndoAMistake(t *testing.T) {
 	if clusters, err := os.ReadDir(dir); err != nil || len(clusters) != 2 || clusters[0].Name() != s.clusterID() && clusters[1].Name() != s.clusterID() {
 		t.Errorf("after %q the archive has %v (%v)", left, clusters, err)
 	}
-	s.shell(blocks(t, backupsPage, "Check the archive")[0])
+	s.shell(blocks(t, archivePage, "Check the archive")[0])
 }
 
 // No node's copy of some segments is left.
@@ -214,7 +193,7 @@ func TestRunbookGapInTheArchive(t *testing.T) {
 	s.awaitArchive()
 	s.loseEverything()
 
-	check := strings.TrimSpace(blocks(t, backupsPage, "Check the archive")[0])
+	check := strings.TrimSpace(blocks(t, archivePage, "Check the archive")[0])
 	s.says(s.shell(check+" || echo exit $?"), "it needs --until", "exit 1")
 	until := regexp.MustCompile(`--until \d+`).FindString(s.restoreRefuses("", "never passes a gap"))
 	s.asRoot(0, s.restoreWith(until))
@@ -224,15 +203,16 @@ func TestRunbookGapInTheArchive(t *testing.T) {
 
 // The drill has every key, and writes nothing to the archive.
 func TestRunbookDrill(t *testing.T) {
+	const drillPage = "../../docs/drill.md"
 	s, dir := startRunbookWithArchive(t)
 	s.shell("mkdir 10.0.0.9; scp onced-cluster/archive.env 10.0.0.9:")
 	there := s.real("cd " + s.dir + "/10.0.0.9; export ONCED_HTTP_ADDR=10.0.0.9:4747 ONCED_PEER_ADDR=10.0.0.9:4748\n")
-	drill := replaced(t, blocks(t, backupsPage, "Practise a restore")[0], "onced server", "exec onced server")
+	drill := replaced(t, step(t, drillPage, 1)[0], "onced server", "exec onced server")
 	node := nodetest.StartProgram(t, "bash", "-ec", "PATH="+filepath.Dir(s.binary)+":"+os.Getenv("PATH")+"\n"+there+drill)
 	node.Says("cluster drill ready")
 
 	const ask = asAdmin + "unset ONCED_CA_FILE; export ONCED_ENDPOINTS=http://10.0.0.9:4747\n"
-	if out := s.shell(ask + "onced key ls -n payments"); strings.Count(out, "committed") != len(s.sent) {
+	if out := s.do(replaced(t, step(t, drillPage, 2)[0], "127.0.0.1", "10.0.0.9")); strings.Count(out, "committed") != len(s.sent) {
 		t.Errorf("the drill does not have %d keys:\n%s", len(s.sent), out)
 	}
 	if out := s.shell(ask + "onced node ls -o json"); strings.Contains(out, `"archive"`) {

@@ -47,7 +47,7 @@ func TestOnlyAnOperatorFoundsAManualCluster(t *testing.T) {
 	c := &manualNodes{nodetest.NewCluster(t, plan, nodetest.Onced(t)), t}
 	c.start(0).Says(waits)
 	c.start(1).Says(waits)
-	c.expect(c.Token, 3, "n3 does not answer", "bootstrap", "--wait", "1ms")
+	c.expect(c.Token, 3, "n3 does not respond", "bootstrap", "--wait", "1ms")
 
 	// The call above has left no permission behind.
 	c.start(2).Says(`knows no key: onced bootstrap"`)

@@ -87,14 +87,14 @@ func (m *machines) load() (end func()) {
 }
 
 // Certificates are replaced on all nodes under load, with the commands that
-// SECURITY.md prints: no call fails, and both ports show the new ones. A key that
+// cluster.md prints: no call fails, and both ports show the new ones. A key that
 // does not fit changes nothing.
 func TestCertificatesAreReplacedUnderLoad(t *testing.T) {
 	t.Parallel()
 	m, _ := startSecure(t)
 	end := m.load()
 	old := m.shown(0, "4747")
-	m.shell(blocks(t, securityPage, "Certificates")[0])
+	m.shell(blocks(t, clusterPage, "Renew the certificates")[0])
 	var now [3]string
 	for i := range 3 {
 		b, err := os.ReadFile(filepath.Join(m.home(i), fmt.Sprintf("n%d/tls/node.crt", i+1)))

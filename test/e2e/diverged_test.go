@@ -24,12 +24,9 @@ func TestRunbookStatesDiffer(t *testing.T) {
 	s.diverge()
 
 	s.binary = nodetest.Onced(t)
-	page := blocks(t, backupsPage, "A majority has halted")
-	for i := range 3 {
-		s.asRoot(i, page[0])
-	}
-	s.asRoot(0, page[1])
-	s.rebuild(0)
+	s.do(blocks(t, majorityPage, "A majority has halted")...)
+	s.asRoot(0, s.steps(toRecover))
+	s.rebuild(majorityPage, 3, 0)
 }
 
 // diverge charges until n2 and n3 have halted under the leader n1.

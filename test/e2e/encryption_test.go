@@ -308,7 +308,7 @@ func TestJoiningUnderSystemdLeavesNoKeyBesideASealedOne(t *testing.T) {
 	t.Parallel()
 	s := &site{machines: newMachines(t)}
 	steps := strings.NewReplacer("systemctl stop onced\n", "", "systemctl start onced\n", "").Replace(s.steps(toJoin))
-	for sealed, want := range map[string]string{"encryption.keys.cred": "", "other": "./etc/onced/encryption.keys\n./n3/encryption.keys\n"} {
+	for sealed, want := range map[string]string{"encryption.keys.cred": "", "other": "./etc/onced/encryption.keys\n"} {
 		s.asRoot(2, "rm -rf etc n3; mkdir -p n3 /etc/onced; touch n3/encryption.keys /etc/onced/"+sealed)
 		if got := s.asRoot(2, steps+"find . -name encryption.keys | sort"); got != want {
 			t.Errorf("beside %s: %q", sealed, got)

@@ -42,6 +42,7 @@ func TestTheRunbookForAnUnreadableWitness(t *testing.T) {
 
 	l.start()
 	value := regexp.MustCompile(`--trust-data (n1:\d+)`).FindStringSubmatch(l.proc.Says("the witness cannot be read"))[1]
+	l.proc.Says("node n1, API ") // the port opens after that line of the log
 	if ready := l.get(0, "/readyz?verbose"); ready.status != 503 || !strings.Contains(string(ready.raw), value) {
 		t.Errorf("/readyz says %s", ready)
 	}
@@ -52,7 +53,7 @@ func TestTheRunbookForAnUnreadableWitness(t *testing.T) {
 	if err := os.WriteFile(config, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	command := manual.Read(t, "../../docs/OPERATIONS.md").Section("An unreadable witness").Commands()[0]
+	command := manual.Read(t, "../../docs/old-copy.md").Section("An unreadable witness").Commands()[0]
 	l.serve(strings.Fields(strings.NewReplacer("onced.toml", config, "n1:4711", value).Replace(command))[2:]...)
 	l.must(409, l.reserve("order-0001"))
 	l.must(201, l.reserve("order-0003"))

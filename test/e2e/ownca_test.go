@@ -24,6 +24,7 @@ const (
 const (
 	toMakeCA = iota
 	toTrustBoth
+	toSwap
 	toDropOld
 )
 
@@ -59,14 +60,14 @@ $new -subj /CN=issuing -CA %[1]s.crt -CAkey %[1]s.key -keyout %[1]s-issuing.key 
 // ownCA types a block of "Your own CA".
 func (c *company) ownCA(block int) string {
 	c.t.Helper()
-	page := blocks(c.t, securityPage, "Your own CA")
+	page := blocks(c.t, certificatesPage, "Your own CA")
 	sign := fmt.Sprintf("sign() { openssl x509 -req -copy_extensions copy -days 3 -CA %s.crt -CAkey %[1]s.key; cat %[1]s.crt; }\n", c.ca+"-issuing")
 	return c.shell(asAdmin + "CLUSTER=" + c.cluster + "\n" + sign + page[toIssue] + page[block])
 }
 
-func (c *company) replaceCA(block int) { c.shell(blocks(c.t, securityPage, "Replace the CA")[block]) }
+func (c *company) replaceCA(block int) { c.shell(blocks(c.t, certificatesPage, "Replace the CA")[block]) }
 
-func (c *company) startNode(i int) { c.start(i, blocks(c.t, clusterPage, "Start a cluster")[1]) }
+func (c *company) startNode(i int) { c.start(i, inItsFolder(c.t)) }
 
 func (c *company) startAll() {
 	c.shell(c.firstSteps()[1])
@@ -124,7 +125,7 @@ func (c *company) prints(out string, all ...string) {
 	}
 }
 
-// A cluster of an outside CA is founded, loses a disk, and renews, as SECURITY.md says.
+// A cluster of an outside CA is founded, loses a disk, and renews, as certificates.md says.
 func TestOwnCA(t *testing.T) {
 	t.Parallel()
 	c := newCompany(t)
@@ -160,7 +161,7 @@ func TestTheCAIsReplacedUnderLoad(t *testing.T) {
 	end := c.callers()
 	c.shell("cp -r onced-cluster/n1/tls first")
 	c.replaceCA(toMakeCA)
-	c.changeCA(func() { c.shell(blocks(t, securityPage, "Certificates")[0]) })
+	c.changeCA(func() { c.replaceCA(toSwap) })
 	c.prints(c.shell(asAdmin+"unset ONCED_TOKEN; onced token ls --client-cert first/node.crt || echo refused"), "refused")
 	for _, name := range []string{"company", "next"} {
 		c.makeCA(name)

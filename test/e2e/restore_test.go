@@ -136,8 +136,7 @@ func TestRecoverOneOfThreeDisks(t *testing.T) {
 	c.othersEnd()
 }
 
-// The sections of backups.md on backups, a lost majority and a restore, as they are
-// printed.
+// The pages on backups, a lost majority and a restore, on nodes that run without systemd.
 func TestOperationsBackupsAndRestores(t *testing.T) {
 	t.Parallel()
 	m, _ := startSecure(t)
@@ -159,28 +158,25 @@ rclone() { if [ "$1" = rcat ]; then cat >uploaded; else cat uploaded; fi; }
 	for _, p := range m.proc {
 		p.Kill()
 	}
-	start := func(command string) {
+	start := func() {
 		t.Helper()
-		m.start(0, command)
+		m.start(0, inItsFolder(t))
 		m.proc[0].Says("cluster n1 ready, leader n1, can lose 0 nodes")
 	}
-	const there = "cd 10.0.0.1\n"
-	majority := blocks(t, backupsPage, "A lost majority")
-	if out := m.shell(there + majority[0]); !strings.Contains(out, "onced recover --config n1/onced.toml --gone n2,n3") {
+	if out := m.shell(withoutSystemd(step(t, majorityPage, 1)[0])); !strings.Contains(out, "onced recover --config n1/onced.toml --gone n2,n3") {
 		t.Errorf("it does not say how to go on:\n%s", out)
 	}
-	recover, server, _ := strings.Cut(majority[1], "\n")
-	m.shell(there + recover)
-	start(server)
+	if out := m.shell(withoutSystemd(step(t, majorityPage, 2)[0])); !strings.Contains(out, "onced server --config n1/onced.toml") {
+		t.Errorf("it does not say how to start the node:\n%s", out)
+	}
+	start()
 	m.proc[0].Kill()
 
-	pages := blocks(t, backupsPage, "Restore from a backup")
-	restore, server, _ := strings.Cut(pages[0], "\n")
-	m.shell("cp payments.onced 10.0.0.1\n" + there + "rm -r n1/data\n" + restore)
-	start(server)
-	m.shell("rm -r 10.0.0.2/n2/data 10.0.0.3/n3/data\n" + pages[1])
+	m.shell("cp payments.onced 10.0.0.1\n" + withoutSystemd(step(t, restorePage, 3)[0]+blocks(t, restorePage, "From a backup")[0]))
+	start()
+	m.shell("rm -r 10.0.0.2/n2/data 10.0.0.3/n3/data\n" + step(t, restorePage, 4)[0])
 	for i := 1; i < 3; i++ {
-		m.start(i, server)
+		m.start(i, inItsFolder(t))
 	}
 	nodetest.Eventually(t, "all three vote", func() bool { return strings.Contains(m.shell(env+"onced node ls"), "3 of 3 votes reachable") })
 	const reserve = "\nonced reserve -n payments order-0002 2>&1 || true"
@@ -191,7 +187,7 @@ rclone() { if [ "$1" = rcat ]; then cat >uploaded; else cat uploaded; fi; }
 		strings.Contains(out, "Healthy") || !strings.Contains(out, "\nonced_namespaces_held 2\n") {
 		t.Errorf("the hold does not show: %s", out)
 	}
-	out := m.shell(env + "printf 'key,verdict\\norder-0001,committed\\n' >ran.csv\n" + pages[2] + reserve + "\nonced reserve -n payments order-0001")
+	out := m.shell(env + "printf 'key,verdict\\norder-0001,committed\\n' >ran.csv\n" + step(t, restorePage, 5)[0] + reserve + "\nonced reserve -n payments order-0001")
 	if !strings.Contains(out, "reserved  order-0002") || !strings.Contains(out, "\nreplayed ") {
 		t.Errorf("after it was opened:\n%s", out)
 	}

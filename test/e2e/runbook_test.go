@@ -9,14 +9,22 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// The blocks of "Under systemd".
+// What an operator types on a machine.
 const (
 	toRestore = iota
 	toRecover
 	toJoin
 )
 
-func (s *site) steps(block int) string { return blocks(s.t, backupsPage, "Under systemd")[block] }
+func (s *site) steps(task int) string {
+	switch task {
+	case toRestore:
+		return step(s.t, restorePage, 3)[0] + blocks(s.t, restorePage, "From a backup")[0]
+	case toRecover:
+		return step(s.t, majorityPage, 1)[0] + step(s.t, majorityPage, 2)[0]
+	}
+	return step(s.t, lostDiskPage, 3)[0]
+}
 
 func startRunbook(t *testing.T) *site {
 	t.Parallel()
@@ -54,23 +62,15 @@ func (s *site) saveBackup() {
 	s.shell(blocks(s.t, backupsPage, "Save a backup")[0] + "for i in 1 2 3; do scp payments.onced 10.0.0.$i:; done")
 }
 
-func (s *site) join(nodes ...int) {
-	for _, i := range nodes {
-		s.asRoot(i, strings.ReplaceAll(s.steps(toJoin), "n3/", fmt.Sprintf("n%d/", i+1)))
-	}
-	nodetest.Eventually(s.t, "all three vote", func() bool { return strings.Contains(s.shell(asAdmin+"onced node ls"), "3 of 3 votes reachable") })
-}
-
-// rebuild goes from a new cluster of one to three open nodes. It knows so many charges.
-func (s *site) rebuild(known int) {
+// rebuild goes from a new cluster of one to three open nodes, with the step of a page that lets the
+// others join, and the next one. The cluster knows so many charges.
+func (s *site) rebuild(page string, joinStep, known int) {
 	s.proc[0].Says("cluster n1 ready")
-	page := blocks(s.t, backupsPage, "Restore from a backup")
-	s.shell(page[1])
-	s.join(1, 2)
+	s.followSteps(page, joinStep, joinStep)
 	s.says(s.shell(asAdmin+"onced status | sed -n 1p"), "HELD: payments, default.")
 	s.retryAll(true)
 	s.export(known)
-	s.shell(asAdmin + page[2])
+	s.followSteps(page, joinStep+1, joinStep+1)
 	s.finish()
 }
 
@@ -126,8 +126,7 @@ func TestRunbookLostNode(t *testing.T) {
 	s.charge(s.gatewayURL(), 2)
 	s.refusesSteps(2, toRestore, "still runs on n1, n2")
 	s.refusesToStart(2, "onced node remove n3")
-	s.shell(asAdmin + blocks(t, clusterPage, "Machines come and go")[1])
-	s.join(2)
+	s.followSteps(lostDiskPage, 2, 4)
 	s.finish()
 }
 
@@ -141,7 +140,7 @@ func TestRunbookLostMajority(t *testing.T) {
 	s.charge(s.gatewayURL(), 2) // only the lost disks have these
 	s.loseData(1)
 	s.proc[2].Kill()
-	s.asRoot(0, s.steps(toRecover))
+	s.says(s.asRoot(0, s.steps(toRecover)), "systemctl start onced")
 	s.proc[0].Says("cluster n1 ready")
 
 	// n3 was not wiped. Once it has met the new cluster, it stays out without it too.
@@ -150,7 +149,7 @@ func TestRunbookLostMajority(t *testing.T) {
 	s.refusesToStart(2, "was restored or recovered from that of this node")
 	s.says(s.asRoot(2, "onced recover --data-dir /var/lib/onced"), "has replaced this one", "--gone n1,n2")
 	s.startUnit(0)
-	s.rebuild(known)
+	s.rebuild(majorityPage, 3, known)
 }
 
 func TestRunbookLostCluster(t *testing.T) {
@@ -165,7 +164,7 @@ func TestRunbookLostCluster(t *testing.T) {
 	s.refusesToStart(0, "there are backups of cluster")
 
 	// Somebody restores n2 too, and at first to a directory that the unit does not read.
-	s.asRoot(1, "onced backup restore payments.onced --config /etc/onced/onced.toml")
+	s.asRoot(1, "onced backup restore payments.onced --config /etc/onced/onced.toml --data-dir /etc/onced/data")
 	s.refusesToStart(1, "which its settings name too")
 	s.asRoot(1, "mv /etc/onced/data/* /var/lib/onced")
 
@@ -173,5 +172,5 @@ func TestRunbookLostCluster(t *testing.T) {
 	s.proc[0].Says("cluster n1 ready")
 	s.refusesToStart(1, "from the same cluster as this node")
 	s.refusesSteps(2, toRestore, "has already replaced")
-	s.rebuild(known)
+	s.rebuild(restorePage, 4, known)
 }

@@ -56,6 +56,7 @@ func newMachines(t *testing.T) *machines {
 			t.Fatal(err)
 		}
 	}
+	m.shell("mkdir -p bin deploy/systemd; touch bin/onced deploy/systemd/onced.service") // for scp
 	return m
 }
 
@@ -72,15 +73,30 @@ func (m *machines) asPrinted(text string) string {
 	return strings.NewReplacer(m.net, "10.0.0.", m.far, "10.1.0.").Replace(text)
 }
 
+// remoteCommands stand in for scp, and for ssh HOST sudo -u onced. A node without the unit has its
+// own folder in the place of /etc/onced.
+const remoteCommands = `
+scp() {
+	local paths=() path
+	for path; do
+		[[ $path != *:* ]] || { mkdir -p "$machines/${path%%:*}"; path=$machines/${path/://}; }
+		paths+=("$path")
+	done
+	cp -r "${paths[@]}"
+}
+ssh() {
+	local settings=$machines/$1/etc/onced
+	[ -d "$settings" ] || settings=$(echo "$machines/$1"/n[0-9])
+	shift 4
+	"${@/#\/etc\/onced/$settings}"
+}
+`
+
 // shell types commands of a document at the administrator's machine.
 func (m *machines) shell(commands string) string {
 	m.t.Helper()
 	bin := cmp.Or(m.binary, nodetest.Onced(m.t))
-	cmd := exec.Command("bash", "-e", "-c", `scp() {
-	[ "$1" != -r ] || shift
-	cp -r "${@:1:$#-1}" "`+m.dir+`/${!#/://}"
-}
-`+m.real(commands))
+	cmd := exec.Command("bash", "-e", "-c", "machines="+m.dir+remoteCommands+m.real(commands))
 	cmd.Dir = m.dir
 	cmd.Env = []string{"PATH=" + filepath.Dir(bin) + ":" + os.Getenv("PATH"), "HOME=" + m.dir}
 	out, err := cmd.CombinedOutput()
@@ -122,12 +138,46 @@ func (m *machines) awaitBackups() {
 }
 
 const (
-	clusterPage  = "../../docs/cluster.md"
-	backupsPage  = "../../docs/backups.md"
-	securityPage = "../../docs/SECURITY.md"
+	archivePage      = "../../docs/archive.md"
+	backupsPage      = "../../docs/backups.md"
+	certificatesPage = "../../docs/certificates.md"
+	clusterPage      = "../../docs/cluster.md"
+	deletedPage      = "../../docs/deleted-namespace.md"
+	lostDiskPage     = "../../docs/lost-disk.md"
+	majorityPage     = "../../docs/lost-majority.md"
+	addressesPage    = "../../docs/new-addresses.md"
+	nodesPage        = "../../docs/nodes.md"
+	restorePage      = "../../docs/restore.md"
+	tokensPage       = "../../docs/tokens.md"
 )
 
-// startSecure starts a cluster as the first section of cluster.md says, and gives
+// step gives the commands under the heading of a page that begins with a number.
+func step(t *testing.T, page string, number int) []string {
+	t.Helper()
+	return manual.Read(t, page).Section(stepHeading(t, page, number)).Commands()
+}
+
+func stepHeading(t *testing.T, page string, number int) string {
+	t.Helper()
+	for _, heading := range manual.Read(t, page).Headings() {
+		if strings.HasPrefix(heading, fmt.Sprint(number, ". ")) {
+			return heading
+		}
+	}
+	t.Fatalf("%s has no step %d", page, number)
+	return ""
+}
+
+// inItsFolder is the command that starts n1 without systemd.
+func inItsFolder(t *testing.T) string { return blocks(t, clusterPage, "Without systemd")[0] }
+
+// withoutSystemd reads a block for the machine of n1 as the section "Without systemd" says.
+func withoutSystemd(block string) string {
+	return "cd 10.0.0.1\n" + strings.NewReplacer("/etc/onced", "n1", "/var/lib/onced", "n1/data",
+		"systemctl ", ": ", "sudo -u onced ", "", "-o onced -g onced ", "").Replace(block)
+}
+
+// startSecure starts a cluster as cluster.md says, without systemd, and gives
 // the commands that are for afterwards.
 func startSecure(t *testing.T) (m *machines, then string) {
 	t.Helper()
@@ -140,10 +190,10 @@ func startSecure(t *testing.T) (m *machines, then string) {
 		t.Errorf("init printed %s", out)
 	}
 	for i := range 3 {
-		m.start(i, typed[1])
+		m.start(i, inItsFolder(t))
 	}
 	m.awaitReady()
-	return m, strings.Join(typed[2:], "")
+	return m, typed[2] + blocks(t, "../../docs/OPERATIONS.md", "On call")[0]
 }
 
 // The first section of cluster.md starts a secure cluster, as it is printed.
@@ -193,7 +243,7 @@ func (m *machines) refusals(t *testing.T) {
 			t.Errorf("with %s: %s", what, out)
 		}
 	}
-	out := m.shell("cd 10.0.0.1\n" + blocks(t, securityPage, "Who may call")[0])
+	out := m.shell(withoutSystemd(blocks(t, tokensPage, "A lost admin token")[0]))
 	found := regexp.MustCompile(`onced_a_\S+`).FindString(out)
 	if found == "" {
 		t.Fatalf("no new token for the admin: %s", out)

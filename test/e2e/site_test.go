@@ -21,6 +21,7 @@ import (
 type site struct {
 	*machines
 	service string
+	guard   *nodetest.Process // the gateway
 
 	mu       sync.Mutex
 	ledger   []sentKey // what the service has run
@@ -37,10 +38,9 @@ func startSite(t *testing.T) *site { return startSiteWith(t, nodetest.Onced(t)) 
 func startSiteWith(t *testing.T, binary string) *site {
 	s := &site{machines: newMachines(t)}
 	s.binary = binary
-	s.shell(blocks(t, clusterPage, "Start a cluster")[0])
-	for i := range 3 {
-		s.asRoot(i, fmt.Sprintf("mkdir etc && mv n%d /etc/onced\nsystemctl start onced", i+1))
-	}
+	page := blocks(t, clusterPage, "Start a cluster")
+	s.shell(page[0])
+	s.do(page[1])
 	s.awaitReady()
 	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.mu.Lock()
@@ -57,9 +57,18 @@ func (s *site) gatewayURL() string { return "http://" + s.host(0) + ":4780" }
 
 func (s *site) startGateway() {
 	s.shell(asAdmin + "onced ns set payments --caller header:X-User-Id")
-	nodetest.StartProgram(s.t, "bash", "-c", `cd "$0"; `+asAdmin+`exec "$@"`, s.dir, nodetest.Onced(s.t), "gateway", "--namespace", "payments",
+	s.restartGateway()
+}
+
+// restartGateway gives the gateway the endpoints that env.sh has now.
+func (s *site) restartGateway() {
+	if s.guard != nil {
+		s.guard.Kill()
+	}
+	s.guard = nodetest.StartProgram(s.t, "bash", "-c", `cd "$0"; `+asAdmin+`exec "$@"`, s.dir, nodetest.Onced(s.t), "gateway", "--namespace", "payments",
 		"--listen", s.host(0)+":4780", "--admin-listen", s.host(0)+":4781", "--upstream", s.service,
-		"--caller", "header:X-User-Id", "--trusted-proxies", "127.0.0.0/8").Says("gateway on")
+		"--caller", "header:X-User-Id", "--trusted-proxies", "127.0.0.0/8")
+	s.guard.Says("gateway on")
 }
 
 // paths moves the absolute paths of a text into machine i.
@@ -70,13 +79,20 @@ func (s *site) paths(i int, text string) string {
 // asRoot types commands on machine i. The test stands in for systemctl, and has one user.
 func (s *site) asRoot(i int, commands string) (out string) {
 	s.t.Helper()
-	oneUser := strings.NewReplacer("sudo -u onced ", "", "-o onced -g onced ", "", "chown -R onced:", "test -d")
+	oneUser := strings.NewReplacer("sudo -u onced ", "", "-o onced -g onced ", "", "chown -R onced:", "test -d",
+		"install -m 755 onced /usr/local/bin/", "test -e onced", "useradd ", ": ")
 	for line := range strings.Lines(commands) {
 		switch strings.TrimSpace(line) {
+		case "systemctl enable onced", "systemctl disable onced":
+		case "install -m 644 onced.service /etc/systemd/system/":
+			s.asRoot(i, "test -e onced.service && mkdir -p /etc/systemd/system")
+			if err := os.WriteFile(s.paths(i, "/etc/systemd/system/onced.service"), []byte(s.unit(i)), 0o600); err != nil {
+				s.t.Fatal(err)
+			}
 		case "systemctl stop onced":
-			s.proc[i].Kill()
+			s.stopUnit(i)
 		case "systemctl restart onced":
-			s.proc[i].Kill()
+			s.stopUnit(i)
 			s.startUnit(i)
 		case "systemctl start onced":
 			s.startUnit(i)
@@ -87,14 +103,26 @@ func (s *site) asRoot(i int, commands string) (out string) {
 	return out
 }
 
-// startUnit starts node i with the command, environment and directories of the unit.
-func (s *site) startUnit(i int) {
+// unit returns the systemd unit as machine i has it.
+func (s *site) unit(i int) string {
 	unit, err := os.ReadFile("../../deploy/systemd/onced.service")
 	if err != nil {
 		s.t.Fatal(err)
 	}
+	return s.paths(i, string(unit))
+}
+
+func (s *site) stopUnit(i int) {
+	if p := s.on[s.host(i)]; p != nil {
+		p.Kill()
+	}
+}
+
+// startUnit starts node i with the command, environment and directories of the unit.
+func (s *site) startUnit(i int) {
+	unit := s.unit(i)
 	values := func(name string) (all []string) {
-		for _, m := range regexp.MustCompile("(?m)^"+name+"=(.*)$").FindAllStringSubmatch(s.paths(i, string(unit)), -1) {
+		for _, m := range regexp.MustCompile("(?m)^"+name+"=(.*)$").FindAllStringSubmatch(unit, -1) {
 			all = append(all, strings.Fields(m[1])...)
 		}
 		return all
@@ -106,7 +134,11 @@ func (s *site) startUnit(i int) {
 	// The last arguments are the node's command. The file is optional, and its variables win.
 	const start = `set -a; [ ! -e "$0" ] || . "$0"; exec "$@"`
 	file := strings.TrimPrefix(values("EnvironmentFile")[0], "-")
-	s.proc[i] = nodetest.StartProgram(s.t, "env", slices.Concat(values("Environment"), []string{"sh", "-c", start, file}, values("ExecStart"))...)
+	p := nodetest.StartProgram(s.t, "env", slices.Concat(values("Environment"), []string{nodetest.PatientRaft, "sh", "-c", start, file}, values("ExecStart"))...)
+	s.on[s.host(i)] = p
+	if i < len(s.proc) {
+		s.proc[i] = p
+	}
 }
 
 // post sends a key until the answer is final, and returns its status and body.

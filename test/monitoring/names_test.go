@@ -71,7 +71,7 @@ func panels(t *testing.T) []panel {
 // Each alert says what it means, and has a link to an explanation that exists.
 func TestEachAlertIsExplained(t *testing.T) {
 	t.Parallel()
-	const page = "https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#"
+	const page = "https://github.com/onced/onced/blob/main/docs/"
 	handbook := read(t, "../../docs/OPERATIONS.md")
 	var alerts []string
 	for _, r := range rules(t) {
@@ -85,7 +85,12 @@ func TestEachAlertIsExplained(t *testing.T) {
 		if r.Annotations["summary"] == "" || r.Annotations["description"] == "" {
 			t.Errorf("%s says nothing", r.Alert)
 		}
-		if link := r.Annotations["runbook_url"]; link != page+strings.ToLower(r.Alert) {
+		// The link leads to the alert's section, or straight to the page that this section names.
+		_, section, _ := strings.Cut(handbook, "### "+r.Alert+"\n")
+		section, _, _ = strings.Cut(section, "\n#")
+		link, _ := strings.CutPrefix(r.Annotations["runbook_url"], page)
+		own := link == "OPERATIONS.md#"+strings.ToLower(r.Alert)
+		if !strings.HasPrefix(r.Annotations["runbook_url"], page) || !own && !strings.Contains(section, "]("+link+")") {
 			t.Errorf("%s leads to %s", r.Alert, link)
 		}
 	}

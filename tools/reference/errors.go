@@ -61,7 +61,7 @@ const exitCodes = `## Exit codes
 |---|---|---|
 | 0 | stopped by a signal, gracefully | nothing |
 | 1 | an internal error, or the HTTP port failed | read the last line, restart, report it |
-| 70 | halted: damaged data, an unknown log entry, or a state that differs from the leader's | keep its data: see [A damaged node](../OPERATIONS.md#a-damaged-node) |
+| 70 | halted: damaged data, an unknown log entry, or a state that differs from the leader's | keep its data: see [A damaged node](../troubleshooting.md#a-damaged-node) |
 | 71 | the disk failed or hung, or a leadership transfer is stuck | repair the disk if the last line blames it, and restart |
 | 78 | refused to start: wrong settings, a busy port, or a data directory that is in use, another node's, emptied or an old copy. Or the node was removed, or its cluster was restored elsewhere | correct what the last line names. Never fix it with an empty directory |
 | 130 | a second signal | nothing is lost |`

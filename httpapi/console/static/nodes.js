@@ -17,7 +17,7 @@ const clock = (n) => (alive(n) ? `${n.clockOffsetMs > 0 ? '+' : ''}${n.clockOffs
 
 // stopping is the node's own check before a stop. A node of 0.2.0 does not tell.
 function stopping(n) {
-  if (n.role === 'unreachable') return 'does not answer';
+  if (n.role === 'unreachable') return 'does not respond';
   if (n.safeToStop === undefined) return '–';
   return n.safeToStop ? 'yes' : 'no: writes would stop';
 }

@@ -48,8 +48,8 @@ const ofCluster = {
   leader: ['ok', 'A leader was elected'],
   leader_dropped: ['bad', 'A leader was dropped'],
   no_leader: ['bad', 'No leader'],
-  node_lost: ['bad', 'A node does not answer'],
-  node_back: ['ok', 'A node answers again'],
+  node_lost: ['bad', 'A node does not respond'],
+  node_back: ['ok', 'A node responds again'],
   namespace: ['', 'A namespace was changed'],
 };
 export const keyKinds = Object.keys(ofKey);

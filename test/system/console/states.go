@@ -136,7 +136,7 @@ func (f *fake) silence(id, role string) {
 	}
 	q := &f.cluster.Quorum
 	q.Reachable--
-	f.happens(idem.Event{Kind: "node_lost", Detail: id + " does not answer"})
+	f.happens(idem.Event{Kind: "node_lost", Detail: id + " does not respond"})
 }
 
 // find makes a lost node answer again.
@@ -150,7 +150,7 @@ func (f *fake) find(id string) {
 	}
 	q := &f.cluster.Quorum
 	q.Reachable++
-	f.happens(idem.Event{Kind: "node_back", Detail: id + " answers again"})
+	f.happens(idem.Event{Kind: "node_back", Detail: id + " responds again"})
 }
 
 // add adds a key that was reserved some time ago.

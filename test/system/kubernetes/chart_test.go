@@ -10,8 +10,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/onced/onced/internal/lab/manual"
 )
 
 func inRepository(script string) (string, error) {
@@ -180,7 +178,11 @@ func TestNoCommandWaitsInSilence(t *testing.T) {
 	waits := regexp.MustCompile(`^(until|while) |kubectl .*\b(delete (pod|pvc|node|namespace|statefulset)|wait|drain|rollout status) `)
 	ends := regexp.MustCompile(`--timeout|--wait=false|--force|echo 'waiting for `)
 	seen := 0
-	for _, block := range manual.Read(t, filepath.Join(repository, "docs/kubernetes.md")).Commands() {
+	var blocks []string
+	for _, page := range pages(t) {
+		blocks = append(blocks, page.Commands()...)
+	}
+	for _, block := range blocks {
 		for line := range strings.Lines(block) {
 			if !waits.MatchString(line) {
 				continue
@@ -197,5 +199,23 @@ func TestNoCommandWaitsInSilence(t *testing.T) {
 	}
 	if seen < 10 {
 		t.Errorf("only %d commands wait", seen)
+	}
+}
+
+// The runbooks run only in the soak, so this notices earlier that a page has lost their blocks.
+func TestTheRunbooksFindTheirBlocks(t *testing.T) {
+	for heading, want := range map[string]int{
+		"Install": 1, "Call from another namespace": 2, "Upgrade": 1, "Renew the certificates": 1, "Uninstall": 1,
+		"Connect from your machine": 1, "From three nodes to five": 2, "Drain a machine": 1, "Enlarge the volumes": 1,
+		"Monitoring and network policy": 1, "From the manifest of 0.1.0": 1, "Turn on the archive": 2, "Upload backups": 1,
+		"A lost volume": 1, "A dead machine": 2, "Take the nodes offline": 1, recoverSection: 2, "Or restore from the archive": 4,
+		restoreSection: 4, "Then start again": 4,
+	} {
+		if got := len(commands(t, heading)); got != want {
+			t.Errorf("%q has %d blocks, and the tests expect %d", heading, got, want)
+		}
+	}
+	if commands(t, "Then start again")[1] != commands(t, "Connect from your machine")[0] {
+		t.Error("after a restore, the shell is connected in another way")
 	}
 }

@@ -181,7 +181,7 @@ func rollOutBesideAFullNode(o operator, s *shop) {
 
 // rollOutARepair begins with pods that all run, and of which none is ready.
 func rollOutARepair(o operator, s *shop) {
-	o.run(commands(o, "A lost majority, or all volumes")...)
+	o.run(commands(o, "Take the nodes offline")...)
 	o.until("all pods run", func() bool { n := o.nodes(); return n["onced-1"].Running && n["onced-2"].Running })
 	o.run("kubectl -n onced set env statefulset/onced ONCED_OFFLINE-", "deploy/rollout.sh onced")
 	s.repeatAll(o)

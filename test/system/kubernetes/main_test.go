@@ -1,6 +1,6 @@
 //go:build linux
 
-// Package e2e runs the commands of docs/kubernetes.md on the rig. Start it with deploy/test.sh.
+// Package e2e runs the commands of docs/kubernetes.md and its sibling pages on the rig. Start it with deploy/test.sh.
 package e2e
 
 import (
@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -169,12 +170,36 @@ func (o operator) untilHealthy(nodes int) {
 	})
 }
 
-// commands returns the sh blocks under a heading of the page.
+// pages returns the pages about Kubernetes.
+func pages(t testing.TB) (all []manual.Page) {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(repository, "docs/kubernetes*.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range files {
+		all = append(all, manual.Read(t, file))
+	}
+	return all
+}
+
+// commands returns the sh blocks under a heading. Pages that share the heading must have the same blocks.
 func commands(t testing.TB, heading string) (blocks []string) {
 	t.Helper()
-	page := manual.Read(t, filepath.Join(repository, "docs/kubernetes.md"))
-	for _, block := range page.Section(heading).Introduction().Commands() {
-		blocks = append(blocks, strings.TrimSuffix(block, "\n"))
+	for _, page := range pages(t) {
+		if !slices.Contains(page.Headings(), heading) {
+			continue
+		}
+		var found []string
+		for _, block := range page.Section(heading).Introduction().Commands() {
+			found = append(found, strings.TrimSuffix(block, "\n"))
+		}
+		if blocks == nil {
+			blocks = found
+		}
+		if found != nil && !slices.Equal(found, blocks) {
+			t.Fatalf("two pages have different commands under %q", heading)
+		}
 	}
 	if len(blocks) == 0 {
 		t.Fatalf("no commands under %q", heading)

@@ -249,14 +249,14 @@ const (
 // rebuild runs the runbook for a lost majority, with the blocks that make the new cluster.
 func rebuild(o operator, s *shop, blocks ...string) {
 	again := commands(o, "Then start again")
-	o.run(commands(o, "A lost majority, or all volumes")...)
+	o.run(commands(o, "Take the nodes offline")...)
 	for _, block := range blocks {
 		o.run(block)
 	}
 	o.run(again[0])
-	o.connected(again[1])
+	o.run(again[1], again[2])
 	o.write("ran.csv", s.ran())
-	o.connected(again[2])
+	o.run(again[1], again[3])
 }
 
 func loseTheMajority(o operator, s *shop) {

@@ -104,7 +104,7 @@ func (c *Config) wayOn(own cluster.Standing, old *cluster.OldCopyError, others [
 	switch b := c.newestBackupOf(own.ClusterID); {
 	case unread != nil: // any other way might forget outcomes that the archive has
 		where, last = "", fmt.Sprintf("find out whether the archive is newer (%v): onced backup inspect %s", unread, cmdline.Quote(c.archive.Target.String()))+
-			"\n  once it can be read, start this node again: it then says what to do. If the archive is lost for good, see \"An old copy of the data\" in docs/backups.md"
+			"\n  once it can be read, start this node again: it then says what to do. If the archive is lost for good, see docs/old-copy.md"
 	case archived > max(old.Has, best.Progress, b.Index):
 		last = "empty the data directory, and restore the archive, which is newer: onced backup restore " + cmdline.Quote(c.archive.Target.String()) + " --cluster-id " + own.ClusterID + c.Flags
 	case best.Progress > old.Has && best.Progress >= b.Index:

@@ -1,0 +1,101 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/onced/onced/internal/lab/manual"
+)
+
+var hostPattern = regexp.MustCompile(`10\.\d\.0\.\d+`)
+
+// do types blocks of a page, and returns what the last one has printed. A block that begins with
+// "# on HOSTS" runs on each of them, with that machine's folder and address, and the output is that of the first.
+func (s *site) do(blocks ...string) (printed string) {
+	s.t.Helper()
+	for _, block := range blocks {
+		place, commands, _ := strings.Cut(block, "\n")
+		if !strings.HasPrefix(place, "# on ") {
+			printed = s.shell(asAdmin + block)
+			continue
+		}
+		hosts := hostPattern.FindAllString(place, -1)
+		printed = s.asRoot(s.machineAt(hosts[0]), commands)
+		for _, host := range hosts[1:] {
+			s.asRoot(s.machineAt(host), forHost(commands, hosts[0], host))
+		}
+	}
+	return printed
+}
+
+// forHost puts the folder and the address of a host in the place of those of the first one.
+func forHost(commands, first, host string) (own string) {
+	folder := func(host string) string { return "n" + filepath.Ext(host)[1:] }
+	for line := range strings.Lines(commands) {
+		if !strings.Contains(line, "cluster = ") { // the same on all
+			line = strings.NewReplacer(first, host, folder(first), folder(host)).Replace(line)
+		}
+		own += line
+	}
+	return own
+}
+
+// machineAt returns the index of the machine that has an address of the documents.
+func (s *site) machineAt(host string) int {
+	home, err := filepath.EvalSymlinks(filepath.Join(s.dir, s.real(host)))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	number, _ := strconv.Atoi(filepath.Ext(home)[1:])
+	return number - 1
+}
+
+// giveAddress lets machine i be reached at a host of the documents.
+func (s *site) giveAddress(i int, host string) {
+	if err := os.Symlink(s.home(i), filepath.Join(s.dir, s.real(host))); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// follow does what a section says, in the order that it is printed. What the commands print is held
+// against the block that follows them.
+func (s *site) follow(page, section string) {
+	s.t.Helper()
+	printed := ""
+	for _, block := range manual.Read(s.t, page).Section(section).Blocks() {
+		switch block.Info {
+		case "sh":
+			printed = s.do(block.Text)
+		case "text":
+			if got, want := comparable(s.asPrinted(printed)), comparable(block.Text); !strings.HasPrefix(got, want) {
+				s.t.Errorf("%s: printed\n%s\nand not\n%s", section, got, want)
+			}
+		}
+	}
+}
+
+// followSteps follows the numbered sections of a page, from first to last.
+func (s *site) followSteps(page string, first, last int) {
+	s.t.Helper()
+	for number := first; number <= last; number++ {
+		s.follow(page, stepHeading(s.t, page, number))
+	}
+}
+
+// comparable leaves out what is different each time, and the width of columns.
+func comparable(printed string) string {
+	for pattern, with := range map[string]string{`leader \w+, term \d+`: "leader", `-\d{4}-\d\d-\d\d-\d{6}`: "-TIME", ` +`: " "} {
+		printed = regexp.MustCompile(pattern).ReplaceAllString(printed, with)
+	}
+	return printed
+}
+
+// listenAt lets the node on machine i listen on a host. A real node listens on all addresses of its
+// machine, but here each machine is one address.
+func (s *site) listenAt(i int, host string) {
+	s.asRoot(i, fmt.Sprintf(`sed -i -E 's/^(http|peer)-addr = "[0-9.]+/\1-addr = "%s/' /etc/onced/onced.toml`, host))
+}
