@@ -181,8 +181,8 @@ func (r *runner) countEffects(ctx context.Context, l *living) (err error) {
 	if len(doubles) > 0 {
 		err = errors.Join(err, fmt.Errorf("%d keys ran twice, such as %s", len(doubles), doubles[0]))
 	}
-	if len(l.failures) > 0 {
-		err = errors.Join(err, fmt.Errorf("%d of %d callers failed, the first with: %w", len(l.failures), l.stories, l.failures[0]))
+	if failed := len(l.failures); failed > 0 {
+		err = errors.Join(err, fmt.Errorf("%d of %d callers failed, the first at %w, and the last at %w", failed, l.stories, l.failures[0], l.failures[failed-1]))
 	}
 	return err
 }

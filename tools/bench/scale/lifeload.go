@@ -95,7 +95,7 @@ func (l *living) tell(ctx context.Context, s story, number int) {
 	defer l.mu.Unlock()
 	l.stories++
 	if err != nil {
-		l.failures = append(l.failures, err)
+		l.failures = append(l.failures, fmt.Errorf("%s: %w", time.Now().UTC().Format(time.TimeOnly), err))
 	}
 }
 
@@ -177,10 +177,13 @@ func (l *living) repeatKept(ctx context.Context, c *client.Client, key string) e
 	call := newCall()
 	call.Key = key
 	got, err := client.Do(ctx, c, call, l.work("again"))
-	if err == nil && got.Value == key {
-		return nil
+	if err != nil {
+		return expect(err, client.ErrExpired)
 	}
-	return expect(err, client.ErrExpired)
+	if got.Value != key {
+		return errors.New("it has run again")
+	}
+	return nil
 }
 
 // released gives a key back before its effect, and then runs it.
@@ -189,6 +192,7 @@ func (l *living) released(ctx context.Context, _ int) error {
 	_, err := client.Do(ctx, l.short, call, func(context.Context, client.Attempt) (string, error) {
 		return "", client.NotStarted(errors.New("connection refused"))
 	})
+	call.Wait = storyTime // a slow release goes on in the background
 	return errors.Join(expect(err, client.ErrNotStarted), l.do(ctx, l.short, call, call.Key))
 }
 
@@ -198,6 +202,7 @@ func (l *living) ended(ctx context.Context, call client.Call, cause, want error)
 		l.effects.add(call.Key)
 		return "", cause
 	})
+	call.Wait = storyTime // a slow report of doubt goes on in the background
 	return errors.Join(expect(first, want), expect(l.do(ctx, l.short, call, ""), want))
 }
 
