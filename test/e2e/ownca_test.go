@@ -65,7 +65,9 @@ func (c *company) ownCA(block int) string {
 	return c.shell(asAdmin + "CLUSTER=" + c.cluster + "\n" + sign + page[toIssue] + page[block])
 }
 
-func (c *company) replaceCA(block int) { c.shell(blocks(c.t, certificatesPage, "Replace the CA")[block]) }
+func (c *company) replaceCA(block int) {
+	c.shell(blocks(c.t, certificatesPage, "Replace the CA")[block])
+}
 
 func (c *company) startNode(i int) { c.start(i, inItsFolder(c.t)) }
 
