@@ -71,6 +71,18 @@ groups:
             {{ .Labels.outcome }} in {{ .Labels.namespace }};{{ end }} the runbook has what to do about each.
           runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedrefusing
 
+      # These callers get no response, so OncedRefusing does not count them.
+      - alert: OncedCrowded
+        expr: sum by (job) (rate(onced_connections_dropped_total[3m])) > 1
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "onced {{ $labels.job }}: keeps out {{ $value | humanize }} new connections a second"
+          description: >-
+            The nodes have no processor time to spare. Callers that need a new connection time out, and a commit that
+            gets none leaves its key uncertain. Give the nodes more cores, or find the service that opens so many.
+          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedcrowded
+
       # The leader's figure: a node that is cut off does not hear that one was opened.
       - alert: OncedNamespaceHeld
         expr: max by (job) (onced_namespaces_held and on (job, instance) onced_leader == 1) > 0

@@ -50,6 +50,7 @@ tests:
       - {series: 'onced_disk_free_bytes{job="one",instance="a"}', values: '2100000000x400'}
       - {series: 'onced_oldest_uncertain_seconds{job="one",instance="a",namespace="default"}', values: '890x400'}
       - {series: 'onced_applied_index{job="one",instance="a"}', values: '0+10000x400'}
+      - {series: 'onced_connections_dropped_total{job="one",instance="a"}', values: '0+14x400'}
       - {series: 'onced_leader_changes_total{job="one",instance="a"}', values: '1x210 2x10 3x10 4x400'}
       - {series: 'onced_request_duration_seconds_bucket{job="one",instance="a",operation="commit",le="0.1"}', values: '0+100x400'}
       - {series: 'onced_request_duration_seconds_bucket{job="one",instance="a",operation="commit",le="+Inf"}', values: '0+100x400'}
@@ -159,6 +160,19 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="OncedNodeDown",alertstate="firing",instance="b",job="pay",node="n2",severity="ticket"}', value: 1}
           - {labels: 'ALERTS{alertname="OncedNodeBehind",alertstate="firing",instance="c",job="pay",node="n3",severity="ticket"}', value: 1}
+
+  - name: OncedCrowded
+    interval: 15s
+    input_series:
+      - *up
+      - *info
+      - *ready
+      - *known
+      - {series: 'onced_connections_dropped_total{job="one",instance="a"}', values: '0+16x400'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 1h
+        exp_samples: [{labels: 'ALERTS{alertname="OncedCrowded",alertstate="firing",job="one",severity="page"}', value: 1}]
 
   - name: OncedRefusing
     interval: 15s

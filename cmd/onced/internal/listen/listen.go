@@ -46,6 +46,7 @@ type Port struct {
 	Flag, Address string
 	Patience      time.Duration // how long to wait while another process has the port
 	Say           func(string)  // is told what the start waits for
+	Config        net.ListenConfig
 }
 
 // Open listens on the port, once the machine has its address.
@@ -55,7 +56,7 @@ func (p Port) Open(ctx context.Context) (net.Listener, error) {
 	}
 	end := time.Now().Add(p.Patience)
 	for said := false; ; said = true {
-		l, err := net.Listen("tcp", p.Address)
+		l, err := p.Config.Listen(context.WithoutCancel(ctx), "tcp", p.Address)
 		if err == nil {
 			return l, nil
 		}

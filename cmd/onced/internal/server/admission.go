@@ -1,11 +1,21 @@
 package server
 
 import (
+	"net"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/onced/onced/httpapi/plainhttp"
 	"github.com/onced/onced/internal/admission"
 )
+
+// cheapAccepts leaves out what a listener would do for connections that may never be admitted.
+// The server turns keep-alive on for those that are.
+func cheapAccepts() net.ListenConfig {
+	config := net.ListenConfig{KeepAlive: -1}
+	config.SetMultipathTCP(false)
+	return config
+}
 
 // registerAdmission adds the metrics that show a crowded node.
 func registerAdmission(registry *prometheus.Registry, meter *admission.Meter, server *plainhttp.Server) {

@@ -44,7 +44,7 @@ func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) erro
 		return unlessStopped(err)
 	}
 	say := func(s string) { fmt.Fprintln(out, s) }
-	apiPort := listen.Port{Flag: "--http-addr", Address: c.httpAddr, Patience: c.PortPatience, Say: say}
+	apiPort := listen.Port{Flag: "--http-addr", Address: c.httpAddr, Patience: c.PortPatience, Say: say, Config: cheapAccepts()}
 	peerPort := listen.Port{Flag: "--peer-addr", Address: c.peerAddr, Patience: c.PortPatience, Say: say}
 	// The checks before the start ask other nodes, so they need the network.
 	for _, port := range []listen.Port{apiPort, peerPort} {
