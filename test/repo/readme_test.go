@@ -215,7 +215,7 @@ func (r *reader) rewrite() {
 // Each bold figure in the README's table of speed stands on the page that its row links to.
 func TestDocumentedSpeed(t *testing.T) {
 	t.Parallel()
-	rows := regexp.MustCompile(`(?m)^\|.*\| \[(?:measured|calculated)\]\((docs/\w+\.md)[#)].*$`).FindAllStringSubmatch(prose(t, readme), -1)
+	rows := regexp.MustCompile(`(?m)^\|.*\| \[(?:measured|calculated)\]\(([\w/]+\.md)[#)].*$`).FindAllStringSubmatch(prose(t, readme), -1)
 	if len(rows) < 3 {
 		t.Fatalf("the README has %d rows of figures", len(rows))
 	}
