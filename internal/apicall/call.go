@@ -91,7 +91,7 @@ func (s *Caller) try(ctx context.Context, p *pacer, r *Request, t *attemptLog, a
 		}
 	}
 	e := p.list[p.pos]
-	limit := s.tryLimit(time.Until(p.deadline), r.Wait, len(p.list) > 1)
+	limit := s.tryLimit(time.Until(p.deadline), r.Wait, len(p.list) > 1 && !e.liveness.isCrowded())
 	a, err := s.dispatch(ctx, e, r, p.deadline, limit)
 	t.unknown, t.crowded = t.unknown || r.Unsure, r.crowded
 	if err != nil {
@@ -166,11 +166,13 @@ func (s *Caller) try(ctx context.Context, p *pacer, r *Request, t *attemptLog, a
 	return false, problem
 }
 
-// tryLimit returns the timeout of a try, when left is what remains of the budget.
-func (s *Caller) tryLimit(left, wait time.Duration, several bool) time.Duration {
+// tryLimit returns the timeout of a try, when left is what remains of the budget. If the call may
+// move on, half of that is kept for the next node. It does not move on from a crowded node, where
+// that would waste the work of the first try and load the same cluster with a second.
+func (s *Caller) tryLimit(left, wait time.Duration, movesOn bool) time.Duration {
 	left -= wait
 	limit := min(s.TryTimeout, left)
-	if several {
+	if movesOn {
 		limit = min(limit, max(left/2, shortestTry))
 	}
 	return max(limit, time.Millisecond) + wait

@@ -172,7 +172,7 @@ func (l *lane) isOpen(claims bool, now time.Time) bool {
 		return false
 	}
 	at, same := l.lingered(claims)
-	return !now.Before(at) && l.hasRoom(claims, same)
+	return !now.Before(at) && l.hasRoom(claims, same) && (same == 0 || !l.e.liveness.isCrowded())
 }
 
 func (l *lane) hasRoom(claims bool, same int) bool {
@@ -180,7 +180,7 @@ func (l *lane) hasRoom(claims bool, same int) bool {
 }
 
 // due returns when the waiting tries of a kind leave. ok is false if there are none, or if a
-// request must end first.
+// request must end first. A crowded node gets a second request of a kind only if that is full.
 func (l *lane) due(claims bool) (at time.Time, ok bool) {
 	q := l.line(claims)
 	if q.riders.Len() == 0 {
@@ -192,6 +192,8 @@ func (l *lane) due(claims bool) (at time.Time, ok bool) {
 		return at, false
 	case same < fullFlights && q.isFull():
 		return time.Time{}, true
+	case same > 0 && l.e.liveness.isCrowded():
+		return at, false
 	}
 	// A node that decides nothing can still replay, so no try spends all its time here.
 	oldest := q.riders.Front().Value.(*rider)

@@ -54,6 +54,13 @@ func (l *liveness) expect() time.Duration {
 	return max(askAgain, suspectAfter-now.Sub(l.silent))
 }
 
+// isCrowded reports whether the node has said so lately.
+func (l *liveness) isCrowded() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return !l.crowded.IsZero() && time.Since(l.crowded) < crowdedRemembered
+}
+
 // isDeposed reports whether the node has just been replaced.
 func (l *liveness) isDeposed() bool {
 	l.mu.Lock()

@@ -15,7 +15,8 @@ import (
 const lateAnswer = 3 * time.Second
 
 // lateRemembered is how long single requests do that after a timeout at their endpoint. It takes a
-// goroutine for each, which makes a lone caller about a tenth slower. Batches always do it.
+// goroutine for each, which makes a lone caller about a tenth slower. Batches always do it, and so do
+// requests to a crowded node.
 const lateRemembered = time.Minute
 
 // send makes one try at e with the timeout limit. deadline is how long the caller waits
@@ -44,7 +45,7 @@ func (s *Caller) send(ctx context.Context, e *endpoint, r *Request, deadline tim
 	switch last := e.timedOut.Load(); {
 	case s.Connections == 0: // the connections are those of the program's own transport
 		a, err = s.exchange(ctx, s.http, e.base, s.Token.get(s.Log), header, r)
-	case r.batch || last != nil && time.Since(*last) < lateRemembered:
+	case r.batch || e.liveness.isCrowded() || last != nil && time.Since(*last) < lateRemembered:
 		a, err = s.outliving(ctx, e, header, *r)
 	default:
 		a, err = s.direct(ctx, e, header, r)

@@ -16,6 +16,9 @@ const (
 	// A choice holds for spreadFor to twice that. So clients return to the leader a few at a time,
 	// although it is no longer crowded once they have left.
 	spreadFor = 5 * time.Minute
+	// A choice to stay at the leader holds only for stayFor. It has the log to keep as well, so
+	// clients go on leaving it for as long as it is crowded.
+	stayFor = time.Second
 	// crowdedResponses is how many responses in a row must say so.
 	crowdedResponses = 2
 	// A client batches if it has sent a largeBatch within batchRemembered.
@@ -45,13 +48,17 @@ func (s *Caller) moveIfCrowded(e *endpoint, a *Answer) {
 		return
 	}
 	move := func(ctx context.Context) {
-		if to != e && !s.isNear(ctx, to, e) {
-			to = nil
+		switch {
+		case to == e && leads(a.Header):
+			s.endpoints.chosen(to, stayFor)
+		case to == e || s.isNear(ctx, to, e):
+			s.endpoints.chosen(to, spreadFor)
+		default:
+			s.endpoints.chosen(nil, 0)
 		}
-		s.endpoints.chosen(to)
 	}
 	if !s.Go(move) {
-		s.endpoints.chosen(nil)
+		s.endpoints.chosen(nil, 0)
 	}
 }
 
@@ -103,11 +110,11 @@ func (s *endpoints) choose(e *endpoint, a *Answer, members *discovery) *endpoint
 }
 
 // chosen ends a choice. to is nil if the chosen node is of no use.
-func (s *endpoints) chosen(to *endpoint) {
+func (s *endpoints) chosen(to *endpoint, holds time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if to != nil && s.has(to) {
-		s.spread = spread{to: to, until: time.Now().Add(spreadFor + rand.N(spreadFor))}
+		s.spread = spread{to: to, until: time.Now().Add(holds + rand.N(holds))}
 		s.leader, s.search.pause = nil, 0
 	}
 	s.endSearch()
