@@ -112,8 +112,8 @@ func WithBudget(d time.Duration) Option {
 
 // WithTryTimeout limits one try at one node. After that the next node is tried. With
 // several nodes a try gets at most half of the remaining budget, so that one silent
-// node cannot use up all of it. A try at a silent leader ends sooner, as soon as another
-// node names a new leader.
+// node cannot use up all of it, unless the node has just said that it is crowded. A try at a
+// silent leader ends sooner, as soon as another node names a new leader.
 func WithTryTimeout(d time.Duration) Option {
 	return positive("WithTryTimeout", d, func(c *config) { c.TryTimeout = d })
 }
@@ -245,14 +245,14 @@ func newConfig(opts []Option) (*config, error) {
 		return nil, invalid("WithCAFile, WithClientCertificate: " + err.Error())
 	}
 	c.Connections = apicall.ConnectionShare()
-	c.Transport = newTransport(certificates)
+	c.Transport = newTransport(certificates, c.namespace)
 	return c, nil
 }
 
 // newTransport returns a transport with a short dial timeout, so that an unreachable host
 // is left soon. It keeps every idle connection: the Caller limits the requests under way.
-func newTransport(certificates *pki.Source) *http.Transport {
-	t := apicall.NewTransport(certificates, 2*time.Second)
+func newTransport(certificates *pki.Source, namespace string) *http.Transport {
+	t := apicall.NewTransport(certificates, 2*time.Second, pki.NamespaceProtocol(namespace))
 	t.TLSHandshakeTimeout = 3 * time.Second
 	t.WriteBufferSize = 16 << 10
 	t.MaxIdleConns = 0

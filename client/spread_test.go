@@ -1,7 +1,10 @@
 package client_test
 
 import (
+	"context"
 	"fmt"
+	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -69,15 +72,23 @@ func TestClientsSpreadFromACrowdedLeaderAndStay(t *testing.T) {
 			t.Fatalf("while the leader has time, writes go to %v", counts)
 		}
 		f.crowded.Store(true)
-		chosen, counts := f.write(4)
+		first, counts := f.write(3)
 		if min(counts["n1"], counts["n2"], counts["n3"]) < 5 { // by chance less than once in a billion runs
+			t.Errorf("at first writes go to %v", counts)
+		}
+		chosen, counts := f.write(20)
+		for i := range first {
+			if first[i] != "n1" && chosen[i] != first[i] {
+				t.Errorf("client %d has moved from %s to %s", i, first[i], chosen[i])
+			}
+		}
+		if counts["n1"] > 10 {
 			t.Errorf("writes go to %v", counts)
 		}
-		for _, crowded := range []bool{true, false} {
-			f.crowded.Store(crowded)
-			if now, _ := f.write(12); fmt.Sprint(now) != fmt.Sprint(chosen) {
-				t.Errorf("the clients have moved from %v to %v", chosen, now)
-			}
+		f.crowded.Store(false)
+		chosen, _ = f.write(1)
+		if now, _ := f.write(12); fmt.Sprint(now) != fmt.Sprint(chosen) {
+			t.Errorf("the clients have moved from %v to %v", chosen, now)
 		}
 		time.Sleep(10 * time.Minute)
 		if _, counts := f.write(1); counts["n1"] != 90 {
@@ -132,6 +143,29 @@ func TestAClientThatBatchesStaysAtTheLeader(t *testing.T) {
 		callers.Wait()
 		if probes := f.w.calls("healthz"); len(probes) > 0 {
 			t.Errorf("the clients have looked at %v", hosts(probes))
+		}
+	})
+}
+
+// Each call takes 2 s of its 3, and the client makes one every 100 ms.
+func TestACrowdedNodeGetsNoRetriesAndNoSecondRequest(t *testing.T) {
+	surgeTest(t, func(t *testing.T, l *limited) {
+		h := httpapi.New(httpapi.Options{Node: l, Crowded: func() bool { return true }})
+		l.w.nodes = map[string]http.Handler{"n1": h}
+		l.w.fate = func(s sent, _ int) fate { return fate{refused: s.host != "n1"} }
+		mustReserve(t, l.c, "learns-of-the-crowd")
+		l.takes.Store(int64(2 * time.Second))
+		offer(8, 100*ms, func(i int) error {
+			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+			defer cancel()
+			if _, err := l.c.Reserve(ctx, client.ReserveRequest{Key: nth(i)}); err != nil && i == 0 {
+				t.Error(err)
+			}
+			return nil
+		})
+		early := slices.DeleteFunc(l.w.calls(""), func(s sent) bool { return s.at.Sub(l.w.calls("")[0].at) > 1900*ms })
+		if len(early) != 3 {
+			t.Errorf("before the first response, requests went to %v", hosts(early))
 		}
 	})
 }

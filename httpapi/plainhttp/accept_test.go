@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"testing"
 	"time"
 )
@@ -83,5 +84,36 @@ func TestACrowdedServerPacesOnlyNewConnections(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestACallCanBeDelayed(t *testing.T) {
+	t.Parallel()
+	steps := make(chan string, 8)
+	s := New(&http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { steps <- "handler" })})
+	s.BeforeRequest = func(path string) { steps <- "request " + path }
+	s.BeforeResponse = func(path string) { steps <- "response " + path }
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	go func() { _ = s.Serve(l) }()
+	defer s.Close()
+	for header, want := range map[string][]string{
+		"":          {"request /a", "handler", "response /a"},
+		"Te: x\r\n": {"request /a", "handler"}, // net/http serves this one
+	} {
+		c := dial(t, l.Addr().String())
+		_, _ = io.WriteString(c, "GET /a HTTP/1.1\r\nHost: x\r\n"+header+"\r\n")
+		if _, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil {
+			t.Fatal(err)
+		}
+		var got []string
+		for len(steps) > 0 {
+			got = append(got, <-steps)
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("with the header %q: %v, want %v", header, got, want)
+		}
 	}
 }

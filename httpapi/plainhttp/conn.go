@@ -239,8 +239,14 @@ func (c *conn) watchIfLong(now time.Time) bool {
 // the connection must be closed.
 func (c *conn) call() (ok bool) {
 	c.resp.reset()
+	if before := c.server.BeforeRequest; before != nil {
+		before(c.req.url.Path)
+	}
 	if !c.handle() {
 		return false
+	}
+	if before := c.server.BeforeResponse; before != nil {
+		before(c.req.url.Path)
 	}
 	last := c.last()
 	if c.resp.direct { // the header may have promised another request

@@ -86,6 +86,9 @@ func receive(s *http.Server) {
 			}
 			b.place.settle()
 			b.place.visit.Request(r)
+			if before := b.place.server.BeforeRequest; before != nil {
+				before(r.URL.Path)
+			}
 			if b.place.visit.Brief() {
 				w.Header().Set("Connection", "close")
 			}

@@ -42,6 +42,9 @@ type Server struct {
 	// Pause returns the time between two new connections of one kind of caller; 0 or nil: no
 	// limit. Open connections are not affected. Pause must be set before Serve.
 	Pause func() time.Duration
+	// BeforeRequest and BeforeResponse may delay a call while the processors are needed for
+	// other work. They may be nil, and must be set before Serve.
+	BeforeRequest, BeforeResponse func(path string)
 
 	http    *http.Server
 	handler http.Handler

@@ -1,7 +1,8 @@
 // Package admission decides when a new connection to a node's API may begin. To refuse a call costs
 // a node nearly as much as to decide it, and a plain HTTP caller repeats it at once. So a crowded
 // node limits its load by the connections that it admits, and the open ones keep working. A
-// connection that waits costs only its file descriptor.
+// connection that waits costs only its file descriptor. What the open connections send waits in
+// a Backlog, so that heartbeats do not wait behind it.
 package admission
 
 import (

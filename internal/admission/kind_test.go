@@ -34,6 +34,8 @@ func TestALibraryHasOneKind(t *testing.T) {
 		"default":    {},
 		"HTTP/2":     {NextProtos: []string{"h2", "http/1.1"}},
 		"HTTP/1.1":   {NextProtos: []string{"http/1.1"}},
+		"a shop":     {NextProtos: []string{"http/1.1", pki.NamespaceProtocol("shop")}},
+		"a mailer":   {NextProtos: []string{"http/1.1", pki.NamespaceProtocol("mail")}},
 		"one group":  {CurvePreferences: []tls.CurveID{tls.X25519}},
 		"TLS 1.2":    {MaxVersion: tls.VersionTLS12},
 		"only TLS 3": {MinVersion: tls.VersionTLS13},

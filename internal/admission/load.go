@@ -63,6 +63,7 @@ type Meter struct {
 	last atomic.Pointer[reading]
 
 	responses atomic.Int64
+	queued    atomic.Int64 // nanoseconds in a Backlog
 
 	mu            sync.Mutex // guards all below
 	sample        [1]metrics.Sample
@@ -108,6 +109,7 @@ func (m *Meter) read() *reading {
 // measure returns all waits since the process began.
 func (m *Meter) measure() (total waits) {
 	total.responses = float64(m.responses.Load())
+	total.seconds = time.Duration(m.queued.Load()).Seconds()
 	m.sample[0].Name = "/sched/latencies:seconds"
 	metrics.Read(m.sample[:])
 	histogram := m.sample[0].Value.Float64Histogram()

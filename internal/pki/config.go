@@ -3,6 +3,8 @@ package pki
 import (
 	"context"
 	"crypto/tls"
+	"fmt"
+	"hash/crc32"
 	"net"
 	"net/http"
 )
@@ -52,6 +54,12 @@ func (s *Source) ClientConfig() *tls.Config {
 // OperatorProtocol is offered as an application protocol (ALPN) by commands for operators, so that
 // a crowded node can tell them from other callers before the handshake. No server selects it.
 const OperatorProtocol = "onced-operator"
+
+// NamespaceProtocol is offered in the same way by clients, so that a flood in one namespace does not
+// keep the clients of others out. It is sent in clear, and so has only 16 bits of a checksum.
+func NamespaceProtocol(namespace string) string {
+	return fmt.Sprintf("onced-%04x", uint16(crc32.ChecksumIEEE([]byte(namespace))))
+}
 
 // Use makes t open each TLS connection with the certificates that s has then. A
 // failed handshake is an error of the dial: nothing of a request was sent. The application

@@ -22,8 +22,13 @@ func registerAdmission(registry *prometheus.Registry, meter *admission.Meter, se
 	registry.MustRegister(
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "onced_processor_wait_seconds",
-			Help: "Time that work has waited for a processor, for each response of about the last half second.",
-		}, func() float64 { return meter.Read().Wait.Seconds() }),
+			Help: "Time that work has waited for a processor, for each response of about the last half second. It is 0 unless the node is crowded.",
+		}, func() float64 {
+			if load := meter.Read(); load.Crowded() {
+				return load.Wait.Seconds()
+			}
+			return 0
+		}),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "onced_connections_waiting",
 			Help: "New connections to the API that the node has not admitted yet.",

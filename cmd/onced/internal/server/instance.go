@@ -102,6 +102,8 @@ func Open(ctx context.Context, c Options) (*Instance, error) {
 	i.server.PlaintextToo = c.httpPlaintext
 	i.server.MaxConns = mostCallers()
 	i.server.Pause = meter.Pause
+	backlog := &admission.Backlog{Meter: meter}
+	i.server.BeforeRequest, i.server.BeforeResponse = backlog.Request, backlog.Response
 	registerAdmission(registry, meter, i.server)
 	i.server.Streams = httpapi.Streams
 	go func() {
