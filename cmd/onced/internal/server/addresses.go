@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/internal/netaddr"
 	"github.com/onced/onced/internal/pki"
 )
@@ -45,7 +46,16 @@ func (c *Config) checkOriginal(ctx context.Context, certificates *pki.Source, ow
 	if was == "" || was == c.PeerAdvertise {
 		return nil
 	}
-	return c.refuseBesideOriginal(ctx, certificates, own, []cluster.Member{{ID: c.NodeID, Address: was}})
+	refusal := c.refuseBesideOriginal(ctx, certificates, own, []cluster.Member{{ID: c.NodeID, Address: was}})
+	if refusal == nil {
+		return nil
+	}
+	unlock, err := storage.Lock(c.DataDir)
+	if err != nil { // the running node has this very directory, which is no copy
+		return err
+	}
+	_ = unlock() // the process ends
+	return refusal
 }
 
 // refuseBesideOriginal returns an error if a member still runs at the address that it is said to have left.
