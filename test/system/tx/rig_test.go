@@ -204,10 +204,11 @@ server_round_robin = 1
 	free.Close()
 	must(0, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() })
-	eventually(t, "PgBouncer listens", func() bool {
-		conn, err := net.Dial("tcp", address.String())
-		return err == nil && conn.Close() == nil
-	})
+	// An open port is not enough: a process that another test is starting may still hold the listener.
+	server.Host = address.String()
+	db := must(sql.Open("pgx", server.String()))
+	defer db.Close()
+	eventually(t, "PgBouncer responds", func() bool { return db.PingContext(t.Context()) == nil })
 	return address.String()
 }
 
