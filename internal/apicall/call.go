@@ -166,9 +166,9 @@ func (s *Caller) try(ctx context.Context, p *pacer, r *Request, t *attemptLog, a
 	return false, problem
 }
 
-// tryLimit returns the timeout of a try, when left is what remains of the budget. If the call may
-// move on, half of that is kept for the next node. It does not move on from a crowded node, where
-// that would waste the work of the first try and load the same cluster with a second.
+// tryLimit returns the timeout of a try, when left is what remains of the budget. With movesOn,
+// half of that is kept for the next node. That is not done at a crowded node: an early retry
+// would waste the work of the first try, and load the same cluster with a second.
 func (s *Caller) tryLimit(left, wait time.Duration, movesOn bool) time.Duration {
 	left -= wait
 	limit := min(s.TryTimeout, left)
