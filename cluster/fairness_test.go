@@ -194,6 +194,22 @@ func TestMessagesThatWereGivenUpKeepNoneOut(t *testing.T) {
 	}
 }
 
+func TestEachFollowerHasItsOwnShare(t *testing.T) {
+	t.Parallel()
+	q := newFairQueue(maxWaiting)
+	messageOf := func(follower string) *proposal {
+		p := callOf("shop", "", opReserve, idem.MaxListItems)
+		p.forwarder = follower
+		return p
+	}
+	for q.push(messageOf("n2")) {
+		continue
+	}
+	if !q.push(messageOf("n3")) {
+		t.Error("the messages of n2 keep those of n3 out")
+	}
+}
+
 // Whatever is pushed, the queue stays bounded, hands out each proposal once, and ends empty.
 func TestTheQueueLosesNothing(t *testing.T) {
 	t.Parallel()

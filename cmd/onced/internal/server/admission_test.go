@@ -2,11 +2,13 @@ package server
 
 import (
 	"bufio"
+	"bytes"
 	"io"
 	"log/slog"
 	"net"
 	"net/http"
 	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -66,6 +68,15 @@ func TestACrowdedNodeSaysSoAndPacesNewClaims(t *testing.T) {
 		})
 	}
 	nodetest.Eventually(t, "a response that says so", probe)
+	open := send("GET /healthz")
+	go func() { _, _ = io.Copy(io.Discard, open) }()
+	stacks := make([]byte, 4<<20)
+	for _, queued := range []string{"(*Backlog).Request", "(*Backlog).Response"} {
+		nodetest.Eventually(t, "a goroutine in "+queued, func() bool {
+			_, _ = io.WriteString(open, strings.Repeat("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n", 4))
+			return bytes.Contains(stacks[:runtime.Stack(stacks, true)], []byte(queued))
+		})
+	}
 	nodetest.Eventually(t, "claims that wait while a probe does not", func() bool {
 		for range 10 {
 			send("POST /v1/namespaces/default/reserve")
