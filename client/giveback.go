@@ -209,7 +209,7 @@ func (u *unusedClaim) reserveAndRelease(ctx context.Context) error {
 		// With time of its own, because asking may have made the claim.
 		ctx, cancel := context.WithTimeout(ctx, c.settleTimeout)
 		defer cancel()
-		err = c.giveUp(ctx, res.Claim, "the answer to the claim was lost; nothing ran")
+		err = c.giveUp(ctx, res.Claim, "the response to the claim was lost; nothing ran")
 		if lostBy(err) {
 			return nil
 		}

@@ -105,9 +105,9 @@ func (p *Probe) doubts(found *Finding, rec *idem.Record, age time.Duration) stri
 	case found.Final:
 		return ""
 	case rec.EffectID != "":
-		return what + ", and it has an effect id: only a final answer counts"
+		return what + ", and it has an effect id: only a final response counts"
 	case rec.DoubtedAt == "":
-		return what + ", and its holder never said that it had stopped: only a final answer counts"
+		return what + ", and its holder never said that it had stopped: only a final response counts"
 	case p.FinalAfter <= 0:
 		return what + ", and it is not known for how long a request can be under way"
 	case age <= p.FinalAfter:

@@ -179,9 +179,9 @@ class Probe:
         if found.get("final") is True:
             return None
         if record.get("redrives") or record.get("effectId") and verdict == "not_applied":
-            return what + ", and that must hold for every attempt with its effect id: only a final answer counts"
+            return what + ", and that must hold for every attempt with its effect id: only a final response counts"
         if not record.get("doubtedAt"):
-            return what + ", and its holder never said that it had stopped: only a final answer counts"
+            return what + ", and its holder never said that it had stopped: only a final response counts"
         if self._final_after <= 0:
             return what + ", and it is not known for how long a request can be under way: see final_after"
         if age <= self._final_after:

@@ -30,7 +30,7 @@ _LAST_TRY = 1.0  # seconds that close spends on claims older than settle_timeout
 _UNDATED = timedelta(seconds=30)  # for which a reserve without a deadline may still arrive
 _OLD_CLUSTER = 60.0  # seconds for which abandon is not tried after the cluster did not know it
 _NAMED = 100  # keys in one line of the log
-_REASON = "the answer to the claim was lost; nothing ran"
+_REASON = "the response to the claim was lost; nothing ran"
 
 _queues: weakref.WeakSet[Unused] = weakref.WeakSet()
 

@@ -398,7 +398,7 @@ export class Cluster {
             if (body.outcome !== "reserved")
                 return;
             const [op, outcome] = body.redrives ? ["doubt", "doubted"] : ["release", "released"]; // a redrive cannot release
-            await this.settle(op, outcome, { key: body.record.key, token: body.token, reason: "the answer to the claim was lost; nothing ran" });
+            await this.settle(op, outcome, { key: body.record.key, token: body.token, reason: "the response to the claim was lost; nothing ran" });
         };
     }
 }

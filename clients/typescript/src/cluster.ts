@@ -395,7 +395,7 @@ export class Cluster {
       const { body } = await this.reserve(merged(reserve, { sentKey: undefined }), deadline, 0);
       if (body.outcome !== "reserved") return;
       const [op, outcome] = body.redrives ? ["doubt", "doubted"] : ["release", "released"]; // a redrive cannot release
-      await this.settle(op, outcome, { key: body.record.key, token: body.token, reason: "the answer to the claim was lost; nothing ran" });
+      await this.settle(op, outcome, { key: body.record.key, token: body.token, reason: "the response to the claim was lost; nothing ran" });
     };
   }
 }

@@ -98,8 +98,8 @@ function doubts({ verdict, final }: Finding, record: KeyRecord, age: number, fin
   if (verdict !== "failed" && verdict !== "not_applied") return "the service does not say what became of it";
   const what = verdict === "failed" ? "the service may mean the attempt before, which failed" : "the service has no trace of it yet";
   if (final === true) return undefined;
-  if (record.effectId && (verdict === "not_applied" || record.redrives)) return `${what}, and only a final answer covers every attempt with its effectId`;
-  if (!record.doubtedAt) return `${what}, and its holder never said that it had stopped: only a final answer counts`;
+  if (record.effectId && (verdict === "not_applied" || record.redrives)) return `${what}, and only a final response covers every attempt with its effectId`;
+  if (!record.doubtedAt) return `${what}, and its holder never said that it had stopped: only a final response counts`;
   if (!(finalAfter > 0)) return `${what}, and it is not known for how long a request can be under way: see finalAfter`;
   return age > finalAfter ? undefined : `${what}, and a request may still be under way`;
 }

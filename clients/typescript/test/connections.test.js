@@ -33,5 +33,5 @@ test("calls share one pool and one TLS context, until the certificates change", 
 
 test("a try that times out says so", async () => {
   const fetch = (_, { signal }) => new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
-  await assert.rejects(onced("http://onced.test", { fetch, budget: 10 }).get("order-0001"), /onced.test: no answer in time/);
+  await assert.rejects(onced("http://onced.test", { fetch, budget: 10 }).get("order-0001"), /onced.test: no response in time/);
 });

@@ -196,7 +196,7 @@ class Nodes {
         if (failures.misconfigured && !setting)
             return;
         failures.misconfigured = Boolean(setting);
-        const aborted = signal?.aborted ? "the call was aborted" : "no answer in time";
+        const aborted = signal?.aborted ? "the call was aborted" : "no response in time";
         const why = setting || (error.name === "AbortError" ? aborted : code ?? error.message);
         failures.last = (0, errors_js_1.refused)("idempotency_unavailable", `no node decided in time; ${node}: ${why}`, { cause: error });
     }
