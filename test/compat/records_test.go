@@ -13,6 +13,7 @@ import (
 
 const (
 	pay        = "namespaces/pay/"
+	forEver    = "namespaces/kept/"
 	payRequest = `"operation":"charge","request":{"b":[1.50,"é"],"a":1e2}`
 	payOutcome = `,"response":{"charge":"ch_1","amount":10.50,"password":"x"}`
 	redrive    = `,"redriveFor":"24h"`
@@ -120,6 +121,38 @@ func (s *site) makeRecords(seen *observed) {
 	claim("key-abandoned", "")
 	s.abandon("key-abandoned")
 	s.awaitStatus("key-abandoned", "released")
+	if level < 7 {
+		return
+	}
+	finish("doubt", "key-unbound", `,"reason":"timed out"`)
+	s.settle("resolve", "key-unbound", seen.Tokens["key-unbound"], `,"verdict":"not_applied","sure":true,"unbound":true,`+who)
+	s.makeKeptKeys()
+}
+
+// makeKeptKeys stores an outcome and a cancellation that a sweep has kept for ever.
+func (s *site) makeKeptKeys() {
+	s.call("PUT", "namespaces/kept", `{"ttl":"1ms","retention":"0s","keepForever":true}`)
+	token := s.call("POST", forEver+"reserve", `{"key":"key-paid",`+payRequest+`}`)["token"]
+	s.call("POST", forEver+"commit", fmt.Sprintf(`{"key":"key-paid","token":%q%s}`, token, payOutcome))
+	s.call("POST", forEver+"cancel", `{"key":"key-withdrawn","reason":"withdrawn"}`)
+	nodetest.Eventually(s.t, "a sweep has kept both keys", func() bool {
+		s.call("POST", "sweep", `{}`)
+		paid, withdrawn := s.call("GET", forEver+"records/key-paid", ""), s.call("GET", forEver+"records/key-withdrawn", "")
+		return paid["retainedUntil"] == nil && withdrawn["retainedUntil"] == nil
+	})
+}
+
+// useLevel7 checks that kept keys stay refused, and that an unbound key takes another request.
+func (s *site) useLevel7() {
+	s.call("POST", "sweep", `{}`)
+	for key, want := range map[string]idem.Code{"key-paid": idem.CodeKeyExpired, "key-withdrawn": idem.CodeCancelled} {
+		if got := s.ask("POST", forEver+"reserve", fmt.Sprintf(`{"key":%q,%s}`, key, payRequest)); got["code"] != string(want) {
+			s.t.Errorf("the kept %s does not get %s: %v", key, want, got)
+		}
+	}
+	if got := s.ask("POST", pay+"reserve", `{"key":"key-unbound","operation":"charge","request":"another card"}`); got["outcome"] != "reserved" {
+		s.t.Errorf("the unbound key refuses another request: %v", got)
+	}
 }
 
 // read returns all that the API shows of the stored data, by path.
@@ -215,6 +248,9 @@ func (s *site) useRecords(seen *observed) {
 		expect("key-sent", idem.CodeInFlight)
 		s.abandon("key-sent")
 		expect("key-sent", "reserved")
+	}
+	if s.release.since("0.5.0") {
+		s.useLevel7()
 	}
 	expect("key-cancelled", idem.CodeCancelled)
 	expect("key-expired", idem.CodeKeyExpired)

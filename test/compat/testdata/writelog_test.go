@@ -59,6 +59,9 @@ func TestWriteLog(t *testing.T) {
 	if Level >= 6 {
 		write(6, entryOfLevel6(t))
 	}
+	if Level >= 7 {
+		write(7, entryOfLevel7(t))
+	}
 	if err := os.WriteFile(os.Getenv("LOG_FILE"), out, 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -175,6 +178,42 @@ func entryOfLevel6(t *testing.T) func(*rand.Rand, *rig) *Entry {
 		default:
 			text = fmt.Sprintf(`op: OP_COMMIT token: %d outcome_digest: %q has_response: true response: "0123456789" clear_size: 4 encryption_key: 1`,
 				r.Token, pick(aHash, "hmac-0000000000000001-AAAAAAAAAAAAAAAAAAAAAA"))
+		}
+		return entryOf(t, g, key, text)
+	}
+}
+
+// entryOfLevel7 lets outcomes and cancellations outlive their retention under a policy that keeps
+// them now and then, and unbinds keys. The log rises to that level when it has records of level 6.
+func entryOfLevel7(t *testing.T) func(*rand.Rand, *rig) *Entry {
+	return func(rnd *rand.Rand, g *rig) *Entry {
+		pick := func(s ...string) string { return s[rnd.IntN(len(s))] }
+		g.pass(time.Duration(rnd.Int64N(int64(3 * time.Second))))
+		index := g.m.Index()
+		key := fmt.Sprint("order-", index/10)
+		if rnd.IntN(5) == 0 {
+			key = fmt.Sprint("order-", rnd.Uint64N(1+index/10))
+		}
+		r, known := g.m.Record("default", key)
+		text := fmt.Sprintf(`op: OP_RESERVE attempt_id: "%d" caller_epoch: 1 lease_us: 1000000 redrive_for_us: %s operation: %q`,
+			rnd.Uint32(), pick("0", "0", "10000000"), pick("pay", "pay", "pay by another card"))
+		switch n := rnd.IntN(20); {
+		case index == 0 || index == 155:
+			text = fmt.Sprint("op: OP_LEVEL level: ", 6+index/155)
+		case index == 1:
+			text = "op: OP_NAMESPACE_PUT policy {ttl_us: 20000000 retention_us: 20000000 lease_us: 1000000 max_lease_us: 10000000}"
+		case index == 156 || index == 400 || index == 500:
+			text = fmt.Sprintf("op: OP_NAMESPACE_PUT policy {keep_forever: %t}", index != 400)
+		case index%25 == 0:
+			text = "op: OP_SWEEP limit: 100"
+		case !known && n < 2:
+			text = "op: OP_CANCEL"
+		case !known || n < 9:
+		case n < 15:
+			text = fmt.Sprintf(`op: OP_RESOLVE token: %d verdict: VERDICT_NOT_APPLIED all_attempts: %t unbound: %t reason: "declined"`,
+				r.Token, rnd.IntN(3) > 0, index > 155 && rnd.IntN(3) > 0)
+		default:
+			text = fmt.Sprintf(`op: OP_%s token: %d outcome_digest: %q`, pick("COMMIT", "COMMIT", "FAIL", "RELEASE"), r.Token, pick(aHash, aHash, bHash))
 		}
 		return entryOf(t, g, key, text)
 	}
