@@ -25,6 +25,7 @@ build() {
 releases() {
 	scripts/released.sh e7d9c7e
 	scripts/released.sh 946f7a5
+	scripts/released.sh cb519185
 	scripts/released.sh "$(test/compat/releases.sh | tail -n 1)"
 	tools/migrate/build.sh
 }

@@ -11,7 +11,7 @@ import (
 // The commands and the gateway of 0.4.0, and with them its Go client, work with namespaces that
 // keep their keys for ever, and nothing that they can say turns that off.
 func TestReleasedProgramsWithKeptKeys(t *testing.T) {
-	eachBuiltRelease(t, func(r release) bool { return r.commit == "cb519185" }, func(t *testing.T, r release) {
+	eachRelease(t, func(r release) bool { return r.commit == "cb519185" }, func(t *testing.T, r release) {
 		released := r.onced(t)
 		s := newSite(t, r, nodetest.FreeBlock(t)).configure()
 		s.start(nodetest.Onced(t), 1, 2, 3)
