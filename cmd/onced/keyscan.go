@@ -158,6 +158,7 @@ func (s *keyScan) conclude(resumed bool) error {
 	default:
 		fmt.Fprintf(s.stderr, "no match for %s in the key, operation or request id of %s records\n", quote(s.text), grouped(s.scanned))
 		fmt.Fprintln(s.stderr, "  a guard may have stored the key as a digest; look it up with: onced key get --sent KEY --caller-id ID")
+		fmt.Fprintln(s.stderr, "  an operator sees the uncertain keys as they were sent with: onced uncertain")
 	}
 	return nil
 }

@@ -202,3 +202,11 @@ func grouped(n int64) string {
 	}
 	return s
 }
+
+// oneOrMany returns n, followed by the words that agree with it.
+func oneOrMany(n int, one, many string) string {
+	if n == 1 {
+		return "1 " + one
+	}
+	return grouped(int64(n)) + " " + many
+}

@@ -249,7 +249,8 @@ func (a *app) endOfBulk(err error, done *resolvedAll, c called) error {
 		return a.callError(err, c, output{})
 	}
 	if len(done.Refused) > 0 {
-		return &exitError{exitConflict, grouped(int64(len(done.Refused))) + " keys were not resolved, and are unchanged", "list the remaining keys: " + c.command("uncertain")}
+		left := oneOrMany(len(done.Refused), "key was not resolved, and is unchanged", "keys were not resolved, and are unchanged")
+		return &exitError{exitConflict, left, "list the remaining keys: " + c.command("uncertain")}
 	}
 	return nil
 }

@@ -93,10 +93,12 @@ To settle an uncertain key, use onced resolve instead.`,
 				return told
 			}
 			if err == nil && t.refused > 0 && dryRun {
-				return &exitError{exitConflict, fmt.Sprintf("%d outcomes would not be recorded", t.refused), ""}
+				return &exitError{exitConflict, oneOrMany(t.refused, "outcome", "outcomes") + " would not be recorded", ""}
 			}
 			if err == nil && t.refused > 0 {
-				return &exitError{exitConflict, fmt.Sprintf("%d outcomes were not recorded, and their keys are unchanged", t.refused), "inspect each key: " + called{namespace: namespace}.command("key get --sent KEY")}
+				left := oneOrMany(t.refused, "outcome was not recorded, and its key is unchanged", "outcomes were not recorded, and their keys are unchanged")
+				inspect := called{namespace: namespace}.command("key get --sent KEY")
+				return &exitError{exitConflict, left, "correct each row that is malformed, and inspect the other keys: " + inspect}
 			}
 			return err
 		},

@@ -219,6 +219,9 @@ func describeRules(rules []gateway.Rule) string {
 		if r.Mode == gateway.Observe {
 			does = r.Mode.String()
 		}
+		if !guards(r) {
+			does = "not guarded"
+		}
 		var instances []string
 		for _, u := range r.Upstreams {
 			instances = append(instances, u.String())

@@ -207,3 +207,14 @@ func TestLoad_NamesTheLineOfAnUnquotedDate(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestARouteWithoutMethodsIsDescribedAsNotGuarded(t *testing.T) {
+	c, err := loadText(t, "upstream = 'http://a.example'\n[[routes]]\npath = '/pay'\n[[routes]]\npath = '/*'\nmethods = []\n")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const want = "/pay -> http://a.example (replay), /* -> http://a.example (not guarded)"
+	if got := describeRules(c.rules); got != want {
+		t.Errorf("got %q", got)
+	}
+}

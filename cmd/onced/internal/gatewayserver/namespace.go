@@ -7,13 +7,15 @@ import (
 	"github.com/onced/onced/gateway"
 )
 
+// guards reports whether a rule guards any method. One that names none has the default methods.
+func guards(r gateway.Rule) bool { return r.Methods == nil || len(r.Methods) > 0 }
+
 // warnUnnamed warns of the routes that guard requests and name no namespace. A reload repeats the
 // warning only for other routes.
 func (g *gatewayProcess) warnUnnamed(rules []gateway.Rule) {
 	var paths []string
 	for _, r := range rules {
-		guards := r.Methods == nil || len(r.Methods) > 0
-		if r.Namespace == "" && guards {
+		if r.Namespace == "" && guards(r) {
 			paths = append(paths, cmp.Or(r.Path, "/*"))
 		}
 	}
