@@ -413,6 +413,32 @@ func TestRemoveCommand(t *testing.T) {
 	}
 }
 
+func TestRecoverAndRestoreSayThatTheyDoNotSeeTheArchiveOfTheService(t *testing.T) {
+	t.Parallel()
+	folder, url := t.TempDir(), t.TempDir()
+	config := folder + "/onced.toml"
+	write := func(file, text string) {
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	warns := func(want bool, environ []string, flags ...string) {
+		t.Helper()
+		for _, command := range [][]string{{"recover"}, {"backup", "restore", "-", "--dry-run"}} {
+			got := runCommand(t, environ, "", slices.Concat(command, []string{"--config", config}, flags)...)
+			if strings.Contains(got.stderr, "only the service reads "+folder+"/archive.env") != want {
+				t.Errorf("%s: want a warning: %t; %+v", command, want, got)
+			}
+		}
+	}
+	write(config, "data-dir = 'data'\n")
+	warns(false, nil)
+	write(folder+"/archive.env", "ONCED_ARCHIVE="+url+"\n")
+	warns(true, nil)
+	warns(false, []string{"ONCED_ARCHIVE=" + url})
+	warns(false, nil, "--archive", "")
+}
+
 func TestRecoverWarnsOfANewerArchiveBeforeItChangesAnything(t *testing.T) {
 	t.Parallel()
 	url, dataDir, stale := t.TempDir(), t.TempDir(), t.TempDir()

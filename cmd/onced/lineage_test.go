@@ -12,7 +12,7 @@ func TestCommandsKeepToTheirCluster(t *testing.T) {
 	t.Parallel()
 	kept, _ := startDev(t, "--nodes", "1", "--port", strconv.Itoa(freeBlock(t, 1)), "--data-dir", filepath.Join(t.TempDir(), "data"))
 	other, _ := startDev(t, "--nodes", "1", "--port", strconv.Itoa(freeBlock(t, 1)))
-	runCommand(t, nil, "", "status", "--endpoints", other[0]).endsWith(t, exitOK, "Lineage: dev\n")
+	runCommand(t, nil, "", "status", "--endpoints", other[0]).endsWith(t, exitOK, "Lineage: dev\nCluster id: ")
 	found := regexp.MustCompile(`Lineage: ([0-9a-f]{32})\n`).FindStringSubmatch(runCommand(t, nil, "", "status", "--endpoints", kept[0]).stdout)
 	if found == nil {
 		t.Fatal("the status of a cluster on disk has no lineage")

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -160,6 +162,9 @@ func (f *reseedFlags) reseed(a *app, cmd *cobra.Command) (c server.Config, r clu
 	a.addSources(&c, cmd, f.config)
 	f.look.Context, f.look.Config, f.look.Clock = cmd.Context(), c, r.Now
 	f.look.Warn = func(s string) { fmt.Fprintln(a.stderr, "warning:", s) }
+	if values["archive"] == "" && !cmd.Flag("archive").Changed {
+		f.warnOfUnreadArchive(cmp.Or(f.config, a.getenv("ONCED_CONFIG")))
+	}
 	r.NoHold, r.Approver, r.Forks = f.noHold, &f.look, &f.look
 	if f.notBefore != "" {
 		at, err := time.Parse(time.RFC3339, f.notBefore)
@@ -171,6 +176,21 @@ func (f *reseedFlags) reseed(a *app, cmd *cobra.Command) (c server.Config, r clu
 		}
 	}
 	return c, r, nil
+}
+
+// warnOfUnreadArchive warns if the service gets its archive from a file beside configFile. A shell
+// lacks those variables, so the command cannot see that the archive is newer.
+func (f *reseedFlags) warnOfUnreadArchive(configFile string) {
+	file, err := filepath.Abs(filepath.Join(filepath.Dir(configFile), clusterdir.ArchiveFile))
+	if configFile == "" || err != nil {
+		return
+	}
+	if _, err := os.Stat(file); err != nil {
+		return
+	}
+	inspect := ". " + cmdline.Quote(file) + `; onced backup inspect "$ONCED_ARCHIVE"`
+	f.look.Warn("the archive may be newer than this data, and is not checked, because only the service reads " + file +
+		". To see how far it reaches: (set -a; " + inspect + ")")
 }
 
 // unchanged returns the error of a restore or a recovery that was refused or has

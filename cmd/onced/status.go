@@ -102,6 +102,9 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reading *readin
 	a.printWarnings(cluster.Warnings)
 	if cluster.Lineage != "" {
 		fmt.Fprintf(a.stdout, "\nLineage: %s\n", cluster.Lineage)
+		if cluster.ClusterID != cluster.Lineage && cluster.ClusterID != "" { // as after a restore
+			fmt.Fprintf(a.stdout, "Cluster id: %s\n", cluster.ClusterID)
+		}
 	}
 	if cluster.Encryption != nil {
 		fmt.Fprintf(a.stdout, "\n%s\n", encryptionLine(cluster.Encryption))

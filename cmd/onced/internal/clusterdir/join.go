@@ -12,8 +12,8 @@ import (
 	"github.com/onced/onced/internal/pki"
 )
 
-// archiveFile has the variables of the archive, for the systemd unit. The operator writes it.
-const archiveFile = "archive.env"
+// ArchiveFile has the variables of the archive, for the systemd unit. The operator writes it.
+const ArchiveFile = "archive.env"
 
 // Join is what a new node needs to join a running cluster.
 type Join struct {
@@ -56,12 +56,12 @@ func (f Folder) AddNode(p Place, j Join, invite func() error) (former string, er
 		return "", err
 	}
 	p.giveKeys(files, "", keys)
-	archive, err := os.ReadFile(filepath.Join(string(f), archiveFile))
+	archive, err := os.ReadFile(filepath.Join(string(f), ArchiveFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", failed(err)
 	}
 	if err == nil && !p.IsPod() {
-		files[archiveFile] = archive
+		files[ArchiveFile] = archive
 	}
 	fresh := filepath.Join(string(f), p.ID) + ".new"
 	defer func() {
