@@ -116,7 +116,7 @@ for release in $releases; do
 	check "$release: Python exports" "$python" "$root/test/compat/exports.py" {"$released","$root"}/clients/python
 	check "$release: TypeScript exports" typescript_exports
 	languages=(python typescript)
-	if [ -d "$released/clients/java" ]; then
+	if [ -f "$released/scripts/java.sh" ]; then # 7e5fc75 has only the types of the Java client
 		languages+=(go java)
 		released_classes=$("$released/scripts/java.sh" classpath)
 		javac -encoding UTF-8 -cp "$released_classes" -d "$work/java-$release" test/compat/testdata/Calls.java
