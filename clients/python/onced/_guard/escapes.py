@@ -9,7 +9,7 @@ from typing import Any
 
 from ..errors import Failed, NotStarted, _note, _verdicts
 from .entry import raised_before
-from .thrown import _DISPATCHERS
+from .thrown import _DISPATCHERS, ungrouped
 
 #: the errors with which a handler chooses its response
 _HTTP_ERRORS = frozenset((
@@ -34,7 +34,7 @@ def note_escape(error: BaseException, handler: Any) -> None:
     if raised_before(error, handler):
         _verdicts.get([]).append(Early())
     elif not any(f"{kind.__module__}.{kind.__name__}" in _HTTP_ERRORS for kind in type(error).__mro__):
-        _verdicts.get([]).append(Escaped(type(error).__name__))
+        _verdicts.get([]).append(Escaped(type(ungrouped(error)).__name__))
 
 
 def note_asgi(error: BaseException | None, scope: Any) -> None:

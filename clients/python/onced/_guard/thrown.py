@@ -37,13 +37,18 @@ def escaped(noted: List[BaseException]) -> Optional[Error]:
     return verdict if isinstance(verdict, Error) and verdict.key is None else None
 
 
-def unwrapped(error: BaseException, noted: List[BaseException]) -> BaseException:
-    """Returns the verdict that older versions of Starlette wrap in exception groups, or error."""
+def ungrouped(error: BaseException) -> object:
+    """Returns the only error in the exception groups of older versions of Starlette, or error."""
     inner: Any = error
     while isinstance(getattr(inner, "exceptions", None), tuple) and len(inner.exceptions) == 1:
         inner, = inner.exceptions
+    return inner
+
+
+def unwrapped(error: BaseException, noted: List[BaseException]) -> BaseException:
+    """Returns the verdict that is in such a group, or error."""
     verdict = escaped(noted)
-    return verdict if verdict and verdict is inner else error
+    return verdict if verdict and verdict is ungrouped(error) else error
 
 
 def answer_in(error: Any) -> Optional[Response]:
