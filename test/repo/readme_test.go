@@ -29,7 +29,7 @@ var updatePages = flag.Bool("update", false, "write what the commands of README.
 
 const (
 	runCommand  = "go run ./cmd/onced dev"
-	testCommand = "go test ./... && go test -C test -timeout 30m ./..."
+	testCommand = "go test ./... && go test -C test -count=1 -timeout 30m ./..."
 	// The other pages say how to build the program, and then use it.
 	buildCommand = "go build -o bin/ ./cmd/onced"
 	devCommand   = "bin/onced dev"
