@@ -7,7 +7,7 @@ import (
 	"github.com/onced/onced/gateway"
 )
 
-// guards reports whether a rule guards any method. One that names none has the default methods.
+// guards reports whether a rule guards any method. A nil list means the default methods, and an empty one none.
 func guards(r gateway.Rule) bool { return r.Methods == nil || len(r.Methods) > 0 }
 
 // warnUnnamed warns of the routes that guard requests and name no namespace. A reload repeats the
