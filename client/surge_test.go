@@ -125,17 +125,23 @@ func TestOnlyAClusterThatStaysSlowGetsMoreConnections(t *testing.T) {
 	})
 }
 
+// The pauses between retries are random, so the count varies by a tenth. Each bound lies midway between
+// the fewest operations with the window and the most without it.
 func TestASurgeCostsOnlyItsExcess(t *testing.T) {
-	surgeTest(t, func(t *testing.T, l *limited) {
-		l.cost.Store(int64(5 * ms)) // 100 operations a second
-		call := func(i int) client.Call { return client.Call{Key: nth(i), ClaimTimeout: 2 * time.Second} }
-		if done := offer(3000, 2*ms, func(i int) error { return l.work(call(i), 0) }); done < 450 {
-			t.Errorf("%d operations in 6 s", done)
-		}
-		if done := offer(50, 20*ms, func(i int) error { return l.work(call(5000+i), 0) }); done < 50 {
-			t.Errorf("after the surge %d of 50 calls succeeded", done)
-		}
-	})
+	for timeout, least := range map[time.Duration]int{2 * time.Second: 325, 3 * time.Second: 450} {
+		t.Run(timeout.String(), func(t *testing.T) {
+			surgeTest(t, func(t *testing.T, l *limited) {
+				l.cost.Store(int64(5 * ms)) // 100 operations a second
+				call := func(i int) client.Call { return client.Call{Key: nth(i), ClaimTimeout: timeout} }
+				if done := offer(3000, 2*ms, func(i int) error { return l.work(call(i), 0) }); done < least {
+					t.Errorf("%d operations in 6 s", done)
+				}
+				if done := offer(50, 20*ms, func(i int) error { return l.work(call(5000+i), 0) }); done < 50 {
+					t.Errorf("after the surge %d of 50 calls succeeded", done)
+				}
+			})
+		})
+	}
 }
 
 func TestAClusterThatIsOnlySlowIsNotThrottled(t *testing.T) {
