@@ -413,10 +413,10 @@ func TestRemoveCommand(t *testing.T) {
 	}
 }
 
-func TestRecoverAndRestoreSayThatTheyDoNotSeeTheArchiveOfTheService(t *testing.T) {
+func TestCommandsSayThatTheyDoNotSeeTheArchiveOfTheService(t *testing.T) {
 	t.Parallel()
 	folder, url := t.TempDir(), t.TempDir()
-	config := folder + "/onced.toml"
+	config, port := folder+"/onced.toml", freeBlock(t, 1)
 	write := func(file, text string) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -429,6 +429,12 @@ func TestRecoverAndRestoreSayThatTheyDoNotSeeTheArchiveOfTheService(t *testing.T
 			if strings.Contains(got.stderr, "only the service reads "+folder+"/archive.env") != want {
 				t.Errorf("%s: want a warning: %t; %+v", command, want, got)
 			}
+		}
+		// A file is no data directory, so the node ends after its warnings.
+		server := []string{"server", "--config", config, "--data-dir", config, "--http-addr", fmt.Sprint("127.0.0.1:", port), "--peer-addr", fmt.Sprint("127.0.0.1:", port+1)}
+		got := runCommand(t, environ, "", slices.Concat(server, flags)...)
+		if strings.Contains(got.stderr, "does not archive, although "+folder+"/archive.env") != want {
+			t.Errorf("server: want a warning: %t; %+v", want, got)
 		}
 	}
 	write(config, "data-dir = 'data'\n")

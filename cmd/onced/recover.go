@@ -7,8 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -162,8 +160,8 @@ func (f *reseedFlags) reseed(a *app, cmd *cobra.Command) (c server.Config, r clu
 	a.addSources(&c, cmd, f.config)
 	f.look.Context, f.look.Config, f.look.Clock = cmd.Context(), c, r.Now
 	f.look.Warn = func(s string) { fmt.Fprintln(a.stderr, "warning:", s) }
-	if values["archive"] == "" && !cmd.Flag("archive").Changed {
-		f.warnOfUnreadArchive(cmp.Or(f.config, a.getenv("ONCED_CONFIG")))
+	if file := unreadArchiveFile(cmd, cmp.Or(f.config, a.getenv("ONCED_CONFIG")), values); file != "" {
+		f.look.Warn(uncheckedArchiveWarning(file))
 	}
 	r.NoHold, r.Approver, r.Forks = f.noHold, &f.look, &f.look
 	if f.notBefore != "" {
@@ -176,21 +174,6 @@ func (f *reseedFlags) reseed(a *app, cmd *cobra.Command) (c server.Config, r clu
 		}
 	}
 	return c, r, nil
-}
-
-// warnOfUnreadArchive warns if the service gets its archive from a file beside configFile. A shell
-// lacks those variables, so the command cannot see that the archive is newer.
-func (f *reseedFlags) warnOfUnreadArchive(configFile string) {
-	file, err := filepath.Abs(filepath.Join(filepath.Dir(configFile), clusterdir.ArchiveFile))
-	if configFile == "" || err != nil {
-		return
-	}
-	if _, err := os.Stat(file); err != nil {
-		return
-	}
-	inspect := ". " + cmdline.Quote(file) + `; onced backup inspect "$ONCED_ARCHIVE"`
-	f.look.Warn("the archive may be newer than this data, and is not checked, because only the service reads " + file +
-		". To see how far it reaches: (set -a; " + inspect + ")")
 }
 
 // unchanged returns the error of a restore or a recovery that was refused or has
@@ -220,9 +203,10 @@ func (a *app) nextSteps(cmd *cobra.Command, flags *reseedFlags, made cluster.New
 	if cmd.Name() == "recover" && flags.config == "" { // it needs no more than the data directory
 		start += " ... (as before)"
 	}
+	others := addOthers(flags.look.Outline, flags.look.Config.Members)
 	steps := []string{
 		"start it:\t" + start,
-		"add the others, with empty data:\t" + addOthers(flags.look.Outline, flags.look.Config.Members),
+		"add the others, with empty data:\t" + cmp.Or(others, "onced node add NAME=HOST"),
 	}
 	fmt.Fprintln(a.stdout, "UUIDv7 keys from before now get idempotency_key_expired if they have no record, whether they ran or not. Use a new key only if you know that the work was not done.")
 	if len(made.Held) > 0 {
@@ -237,6 +221,9 @@ func (a *app) nextSteps(cmd *cobra.Command, flags *reseedFlags, made cluster.New
 	}
 	for i, step := range steps {
 		steps[i] = fmt.Sprintf("  %d  %s", i+1, step)
+	}
+	if others != "" {
+		steps = slices.Insert(steps, 2, "     if they have moved:\tgive their new addresses, because these are the ones that they had")
 	}
 	if cmd.Name() == "restore" {
 		steps = slices.Insert(steps, 1, "     if this is a drill:\tgive the node --archive '', or it counts as the successor of a cluster that is down")
@@ -270,7 +257,7 @@ func addOthers(o cluster.Outline, configured []cluster.Member) string {
 		}
 		lines = append(lines, line)
 	}
-	return cmp.Or(strings.Join(lines, "; "), "onced node add NAME=HOST")
+	return strings.Join(lines, "; ")
 }
 
 // serverCommand returns the command line that starts the node with the settings that

@@ -115,6 +115,20 @@ func TestTheStepsAfterARestoreFitTheData(t *testing.T) {
 	runCommand(t, nil, "", "backup", "diff", file, dir).endsWith(t, exitOK, "order-0001")
 }
 
+func TestTheStepsAfterARestoreSayThatTheAddressesAreOld(t *testing.T) {
+	t.Parallel()
+	restore := func(flags ...string) ran {
+		args := append([]string{"backup", "restore", "-", "--data-dir", t.TempDir(), "--node-id", "n1"}, flags...)
+		return runCommand(t, nil, settledBackup(t, time.Now()), args...)
+	}
+	restore("--cluster", "n1=127.0.0.1:4748,n2=127.0.0.1:4758,n3=127.0.0.1:4768").endsWith(t, exitOK, "onced node add n2=", "if they have moved:")
+	alone := restore()
+	alone.endsWith(t, exitOK, "onced node add NAME=HOST")
+	if strings.Contains(alone.stdout, "moved") {
+		t.Errorf("a node without others: %+v", alone)
+	}
+}
+
 func TestAddOthers(t *testing.T) {
 	t.Parallel()
 	o := cluster.Outline{

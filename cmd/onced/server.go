@@ -83,6 +83,9 @@ func (a *app) serverConfig(cmd *cobra.Command, configFile string) (c server.Conf
 	if c, err = server.ParseConfig(values); err != nil {
 		return c, nil, err
 	}
+	if file := unreadArchiveFile(cmd, configFile, values); file != "" {
+		warnings = append(warnings, notArchivingWarning(file))
+	}
 	a.addSources(&c, cmd, configFile)
 	return c, warnings, nil
 }
