@@ -68,7 +68,7 @@ func summary(guard string, res result) string {
 	return strings.TrimSuffix(text, ";")
 }
 
-// prove makes the run with onced, and writes its row.
+// prove makes the run with onced, and replaces the page's table with its row.
 func prove(ctx context.Context, o options) error {
 	res, err := trial(ctx, o, "path", newOnced, verdict.passed)
 	if err != nil || o.document == "" {
@@ -76,9 +76,9 @@ func prove(ctx context.Context, o options) error {
 	}
 	of := func(paths ...string) verdict { return judge(res.orders, res.ledger, paths...) }
 	v := of(plain, redriven, tx)
-	return docblock.Chaos.WriteRow(o.document, "path",
+	return docblock.Chaos.Write(o.document, "path",
 		"| command | commit | operations | faults | double runs | lost effects | foreign answers | outcomes held | keys for an operator: plain | redriven | tx |\n"+
-			"|---|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|\n",
-		fmt.Sprintf("| `%s` | %s | %d | %d | %d | %d | %d | %d | %d | %d | %d |\n", o.command, o.commit, v.orders, res.faults,
-			len(v.found[doubleRun]), len(v.found[lostEffect]), len(v.found[foreign]), v.held, of(plain).listed, of(redriven).listed, of(tx).listed))
+			"|---|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|\n"+
+			fmt.Sprintf("| `%s` | %s | %d | %d | %d | %d | %d | %d | %d | %d | %d |\n", o.command, o.commit, v.orders, res.faults,
+				len(v.found[doubleRun]), len(v.found[lostEffect]), len(v.found[foreign]), v.held, of(plain).listed, of(redriven).listed, of(tx).listed))
 }
