@@ -7,4 +7,5 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 releases=$(test/compat/releases.sh)
 if [ "${SOME:-}" = 1 ]; then releases=$(tail -n 1 <<<"$releases"); fi
-scripts/named-tests.sh TestRollingUpgrade -C test -tags long ./e2e -count=1 -timeout 30m -upgrade.from "$releases"
+minutes=$((10 * $(wc -w <<<"$releases"))) # one release takes up to five on a busy machine
+scripts/named-tests.sh TestRollingUpgrade -C test -tags long ./e2e -count=1 -timeout "${minutes}m" -upgrade.from "$releases"
