@@ -35,6 +35,7 @@ func TestAnUnfinishedSearchNeverSaysNotFound(t *testing.T) {
 			return true
 		}
 		w.Header().Set("Onced-Node", "n1")
+		w.Header().Set("Onced-Leader", "n2")
 		w.WriteHeader(status)
 		code := map[int]idem.Code{404: idem.CodeRouteNotFound, 500: idem.CodeInternal}[status]
 		_ = json.NewEncoder(w).Encode(refusal{status, code, "it went wrong"}.problem())
