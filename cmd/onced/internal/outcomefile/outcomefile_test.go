@@ -100,7 +100,10 @@ func TestARowIsReadOrItsFaultIsNamed(t *testing.T) {
 }
 
 func TestALongRowEndsTheFileAtOnce(t *testing.T) {
-	for begin, filler := range map[string]string{header + `a,failed,"`: "b,failed,\n", header: "x", "\n{\"key\":\"": "x", "[\n{\"response\":[": "1234567,\n"} {
+	// The JSON decoder copies its buffer onto itself for each line. That costs nothing, except
+	// under the race detector, where short lines take minutes.
+	numbers := strings.Repeat("1234567,", 500) + "\n"
+	for begin, filler := range map[string]string{header + `a,failed,"`: "b,failed,\n", header: "x", "\n{\"key\":\"": "x", "[\n{\"response\":[": numbers} {
 		r := strings.NewReader(begin + strings.Repeat(filler, 3*maxRowBytes/len(filler)))
 		if got := read(r); !strings.HasPrefix(got, "END line 2: ") || !strings.Contains(got, "2 MiB") || r.Len() < maxRowBytes {
 			t.Errorf("%q: %.200q, with %d bytes left", begin, got, r.Len())
