@@ -169,7 +169,8 @@ func TestFlatUnderLoad(t *testing.T) {
 		var wg sync.WaitGroup
 		for c := range callers {
 			wg.Go(func() {
-				g := f.post("/x", fmt.Sprintf("order-%d-%05d", n, c), `{"a":1}`)
+				// A starved cluster refuses. A repeat would add to its load, and find the late claim.
+				g := f.sendOnce(http.MethodPost, "/x", fmt.Sprintf("order-%d-%05d", n, c), `{"a":1}`)
 				if g.status != 200 && g.status != 503 {
 					t.Errorf("answered %d %s (%v)", g.status, g.body, g.err)
 				}
