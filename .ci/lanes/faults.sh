@@ -2,7 +2,7 @@
 # The lane faults of .ci/run: mutants, the model, the simulation, faults on real processes, and
 # an hour without faults.
 
-# The machine beside its model, for five million operations, by two processes.
+# The machine beside its model, for about nine million operations, by two processes.
 model() {
 	local half halves=() bad=0
 	go test -c -o "$work/model" ./fsm
