@@ -15,8 +15,6 @@ shopt -s inherit_errexit
 work=$(mktemp -d)
 grace=20 # seconds in which a step may clean up after SIGTERM
 names=() kinds=() commands=() running=()
-trap 'trap "" INT TERM HUP; end_groups "${running[@]}"; rm -rf "$work"' EXIT
-trap 'exit 130' INT TERM HUP
 
 declare_step() { # KIND NAME COMMAND...
 	[[ $2 =~ ^(${STEPS:-.*})$ ]] || return 0
@@ -39,6 +37,22 @@ end_groups() {
 		kill -KILL -- "-$pid" 2>/dev/null || true
 	done
 }
+
+# clean_up: ends all that the run has started, and removes its files.
+clean_up() {
+	local pid
+	# A child that gets a signal just after its fork still has the runner's traps.
+	[ "$BASHPID" -eq $$ ] || return 0
+	trap '' INT TERM HUP
+	# A signal can come after a job has started, and before in_background has listed it.
+	for pid in $(jobs -p); do
+		[[ " ${running[*]} " = *" $pid "* ]] || running+=("$pid")
+	done
+	end_groups "${running[@]}"
+	rm -rf "$work"
+}
+trap clean_up EXIT
+trap 'exit 130' INT TERM HUP
 
 # in_background COMMAND...: starts it in a process group of its own, so that all of it can be ended.
 in_background() {

@@ -1,12 +1,15 @@
 package scripts_test
 
 import (
+	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/onced/onced/internal/lab/nodetest"
 )
@@ -19,10 +22,17 @@ func runSteps(t *testing.T, lane string, env ...string) (out string, passed bool
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command("bash", "-eu", "-c", `. "$0"`+"\n"+lane+"\nrun_steps", runner)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "bash", "-eu", "-c", `. "$0"`+"\n"+lane+"\nrun_steps", runner)
 	cmd.Dir = t.TempDir()
 	cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "SEED=1"}, env...)
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	cmd.WaitDelay = 5 * time.Minute
 	printed, err := cmd.CombinedOutput()
+	if ctx.Err() != nil {
+		t.Fatalf("the runner or one of its steps did not end:\n%s", printed)
+	}
 	return string(printed), err == nil
 }
 
@@ -97,10 +107,34 @@ func TestTheGateLetsAnInterruptedStepCleanUp(t *testing.T) {
 	out, passed := runSteps(t, `tidy() {
 	trap 'sleep 1; test -d "$work" && echo cleaned; exit' TERM
 	kill $$
-	while :; do sleep 0.1 || true; done
+	for _ in {1..600}; do sleep 0.1 || true; done
 }
 step tidy tidy`)
 	if passed || !strings.Contains(out, "cleaned") {
 		t.Errorf("passed is %t\n%s", passed, out)
+	}
+}
+
+// The DEBUG trap interrupts the runner before the first command that follows the start of a job.
+func TestTheGateEndsAStepThatHasJustStarted(t *testing.T) {
+	t.Parallel()
+	out, passed := runSteps(t, `mkfifo started
+exec 3>&1
+first slow sh -c 'echo >started; sleep 60; echo survived >&3'
+set -T
+trap 'if [[ $BASHPID = $$ && -n ${!:-} ]]; then trap - DEBUG; read -r <started; echo interrupted; kill $$; fi' DEBUG`)
+	if passed || !strings.Contains(out, "interrupted") || strings.Contains(out, "survived") {
+		t.Errorf("passed is %t\n%s", passed, out)
+	}
+}
+
+// The subshell ends with the runner's EXIT trap, like a child that gets a signal just after its fork.
+func TestOnlyTheGateItselfCleansUp(t *testing.T) {
+	t.Parallel()
+	out, passed := runSteps(t, `inherited=$(trap -p EXIT)
+(eval "$inherited")
+step later test -d "$work"`)
+	if !passed {
+		t.Error(out)
 	}
 }
