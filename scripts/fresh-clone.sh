@@ -6,8 +6,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 work=$(mktemp -d)
-cluster=
-trap '[ -z "$cluster" ] || kill -- "-$cluster"; rm -rf "$work"' EXIT
+trap 'for job in $(jobs -p); do kill -- "-$job" 2>/dev/null || true; done; rm -rf "$work"' EXIT
 git clone --quiet . "$work/onced"
 cd "$work/onced"
 
@@ -20,8 +19,7 @@ cluster=$!
 set +m
 deadline=$((SECONDS + 1200)) # it may have to compile everything
 until grep -qs ONCED_ENDPOINTS "$work/cluster.log"; do
-	kill -0 "$cluster" 2>/dev/null || cluster=
-	if [ -z "$cluster" ] || [ "$SECONDS" -gt "$deadline" ]; then
+	if ! kill -0 "$cluster" 2>/dev/null || [ "$SECONDS" -gt "$deadline" ]; then
 		cat "$work/cluster.log"
 		echo "fresh-clone: the development cluster did not start" >&2
 		exit 1
@@ -35,6 +33,5 @@ if [ "$(grep -c 'card charged' "$work/example")" -ne 2 ] || [ "$(sort -u "$work/
 	exit 1
 fi
 kill -- "-$cluster"
-cluster=
 
 bash -exc "$(block 3)"

@@ -22,8 +22,7 @@ fi
 if [ "$1" = --jars ]; then echo "$jars" && exit; fi
 
 dir=$(mktemp -d)
-broker=
-trap '[ -z "$broker" ] || { kill -KILL "$broker" && wait "$broker"; } 2>/dev/null || true; rm -rf "$dir"' EXIT
+trap '{ kill -KILL $(jobs -p) && wait; } 2>/dev/null || true; rm -rf "$dir"' EXIT
 trap 'exit 130' INT TERM HUP
 
 jvm=(java -Xmx512m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -cp "$jars/*"
@@ -55,7 +54,7 @@ start() { # PORT
 	broker=$!
 	local deadline=$((SECONDS + 180))
 	until grep -q 'Kafka Server started' "$dir/log"; do
-		kill -0 "$broker" 2>/dev/null || { broker= && return 1; }
+		kill -0 "$broker" 2>/dev/null || return 1
 		[ "$SECONDS" -lt "$deadline" ] || { cat "$dir/log" && echo "kafka.sh: the broker did not start in 180 s" && exit 1; } >&2
 		sleep 0.2
 	done

@@ -16,7 +16,7 @@ shift
 
 dir=$(mktemp -d)
 example=
-trap '[ -z "$example" ] || kill -TERM -- "-$example" 2>/dev/null || true; scripts/cluster.sh stop >/dev/null; rm -rf "$dir"' EXIT
+trap 'for job in ${example:-$(jobs -p)}; do kill -TERM -- "-$job" 2>/dev/null || true; done; scripts/cluster.sh stop >/dev/null; rm -rf "$dir"' EXIT
 trap 'exit 130' INT TERM HUP
 [ -n "${ONCED_BIN:-}" ] || go build -o "$dir/onced" ./cmd/onced
 export ONCED_BIN=${ONCED_BIN:-$dir/onced}

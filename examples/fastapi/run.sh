@@ -17,10 +17,11 @@ fi
 data=$(mktemp -d)
 finish() {
 	# The shop stops first, so that it can still record its outcomes.
-	for pid in $started; do kill "$pid" 2>/dev/null && wait "$pid" || true; done
+	local pid newest_first=
+	for pid in $(jobs -p); do newest_first="$pid $newest_first"; done
+	for pid in $newest_first; do kill "$pid" 2>/dev/null && wait "$pid" || true; done
 	rm -rf "$data"
 }
-started=
 trap finish EXIT
 trap exit INT TERM
 
@@ -30,7 +31,6 @@ start() {
 	shift 2
 	: >"$log"
 	"$@" >>"$log" 2>&1 &
-	started="$! $started"
 	until grep -q "$text" "$log"; do
 		kill -0 $! 2>/dev/null || {
 			cat "$log" >&2

@@ -14,8 +14,7 @@ if [ "${1:-}" != --inside ]; then
 fi
 
 dir=$(mktemp -d)
-cluster=
-trap '[ -z "$cluster" ] || { kill -KILL "$cluster" && wait "$cluster"; } 2>/dev/null || true; rm -rf "$dir"' EXIT
+trap '{ kill -KILL $(jobs -p) && wait; } 2>/dev/null || true; rm -rf "$dir"' EXIT
 trap 'exit 130' INT TERM HUP
 [ -n "${ONCED_BIN:-}" ] || go build -o "$dir/onced" ./cmd/onced
 : >"$dir/ready"

@@ -4,7 +4,7 @@ root=$PWD
 work=$(mktemp -d)
 failed=0
 server=
-trap 'stop_server; rm -rf "$work"' EXIT
+trap '{ kill $(jobs -p) && wait; } 2>/dev/null || true; rm -rf "$work"' EXIT
 export PYTHONDONTWRITEBYTECODE=1
 
 # serve PROGRAM: runs `PROGRAM dev` at $PORT, for all that follows.
