@@ -16,6 +16,7 @@ fi
 
 data=$(mktemp -d)
 finish() {
+	trap '' INT TERM HUP
 	# The shop stops first, so that it can still record its outcomes.
 	local pid newest_first=
 	for pid in $(jobs -p); do newest_first="$pid $newest_first"; done
@@ -23,14 +24,16 @@ finish() {
 	rm -rf "$data"
 }
 trap finish EXIT
-trap exit INT TERM
+trap 'exit 130' INT TERM HUP
 
 # start NAME TEXT COMMAND...: starts a program, and waits until it has printed TEXT.
 start() {
 	local log=$data/$1.log text=$2
 	shift 2
 	: >"$log"
-	"$@" >>"$log" 2>&1 &
+	set -m # a process group of its own, or Ctrl-C would stop all programs at once
+	"$@" </dev/null >>"$log" 2>&1 &
+	set +m
 	until grep -q "$text" "$log"; do
 		kill -0 $! 2>/dev/null || {
 			cat "$log" >&2

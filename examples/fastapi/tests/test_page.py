@@ -5,7 +5,6 @@ scripts/frameworks.sh current scripts/java.sh with python examples/fastapi/tests
 
 import os
 import re
-import signal
 import subprocess
 import sys
 import tempfile
@@ -14,6 +13,7 @@ import unittest
 from pathlib import Path
 
 import rig
+from run_script import RunScript
 
 BLOCKS = re.findall(r"^```(\w+)\n(.*?)^```$", (rig.ROOT / "docs/payments.md").read_text(), re.M | re.S)
 
@@ -34,22 +34,9 @@ class Page(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         cls.folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
-        cls.port = rig.free_ports(32)
-        cls.env = rig.environment(PORT=str(cls.port))
-        del cls.env["PYTHONPATH"]
-        cls.script = subprocess.Popen(blocks("sh")[0].split(), cwd=rig.ROOT, env=cls.env, stdout=subprocess.PIPE, text=True, start_new_session=True)
-        cls.addClassCleanup(cls.stop)
-        assert "Ctrl-C stops the shop.\n" in cls.script.stdout, "the shop did not start"
-
-    @classmethod
-    def stop(cls):
-        cls.script.terminate()
-        cls.script.communicate(timeout=rig.PATIENCE)
-        try:
-            os.killpg(cls.script.pid, signal.SIGKILL)
-        except ProcessLookupError:
-            return
-        raise AssertionError("the script left a process behind")
+        script = RunScript(*blocks("sh")[0].split())
+        cls.addClassCleanup(script.stop)
+        cls.port, cls.env = script.port, script.env
 
     def output(self, *command, **env):
         done = subprocess.run(command, cwd=rig.ROOT, env={**self.env, **env}, capture_output=True, text=True, timeout=5 * rig.PATIENCE)
