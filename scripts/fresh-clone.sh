@@ -13,10 +13,15 @@ cd "$work/onced"
 # block NUMBER: prints that block of shell commands of the README.
 block() { awk -v wanted="$1" '/^```/ { inside = ($0 == "```sh" && ++seen == wanted); next } inside' README.md; }
 
-set -m # a process group of its own, because `go run` has a child
-bash -c "$(block 1)" </dev/null >"$work/cluster.log" 2>&1 &
+# in_background COMMAND...: starts it in a process group of its own, so that its children end with it.
+in_background() {
+	set -m
+	"$@" </dev/null &
+	set +m
+}
+
+in_background bash -c "$(block 1)" >"$work/cluster.log" 2>&1
 cluster=$!
-set +m
 deadline=$((SECONDS + 1200)) # it may have to compile everything
 until grep -qs ONCED_ENDPOINTS "$work/cluster.log"; do
 	if ! kill -0 "$cluster" 2>/dev/null || [ "$SECONDS" -gt "$deadline" ]; then
@@ -27,11 +32,14 @@ until grep -qs ONCED_ENDPOINTS "$work/cluster.log"; do
 	sleep 0.5
 done
 
-bash -ec "$(block 2)" | tee "$work/example"
+in_background bash -ec "$(block 2)" >"$work/example"
+wait $!
+cat "$work/example"
 if [ "$(grep -c 'card charged' "$work/example")" -ne 2 ] || [ "$(sort -u "$work/example" | wc -l)" -ne 1 ]; then
 	echo "fresh-clone: the second call did not replay the first" >&2
 	exit 1
 fi
 kill -- "-$cluster"
 
-bash -exc "$(block 3)"
+in_background bash -exc "$(block 3)"
+wait $!
