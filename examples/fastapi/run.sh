@@ -16,7 +16,7 @@ fi
 
 data=$(mktemp -d)
 finish() {
-	trap '' INT TERM HUP
+	trap '' INT TERM HUP QUIT
 	# The shop stops first, so that it can still record its outcomes.
 	local pid newest_first=
 	for pid in $(jobs -p); do newest_first="$pid $newest_first"; done
@@ -24,7 +24,7 @@ finish() {
 	rm -rf "$data"
 }
 trap finish EXIT
-trap 'exit 130' INT TERM HUP
+trap 'exit 130' INT TERM HUP QUIT
 
 # start NAME TEXT COMMAND...: starts a program, and waits until it has printed TEXT.
 start() {
