@@ -7,14 +7,14 @@ import socket
 import unittest
 
 import rig
-from run_script import RunScript, listens
+from shop_script import ShopScript, listens
 
 JSON = {"Content-Type": "application/json"}
 
 
 class CtrlC(unittest.TestCase):
     def test_a_payment_in_flight_is_finished(self):
-        script = RunScript("examples/fastapi/run.sh")
+        script = ShopScript("examples/fastapi/run.sh")
         self.addCleanup(script.stop)
         ordering, paying = (http.client.HTTPConnection("127.0.0.1", script.port, timeout=rig.PATIENCE) for _ in range(2))
         self.addCleanup(ordering.close)

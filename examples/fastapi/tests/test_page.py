@@ -13,7 +13,7 @@ import unittest
 from pathlib import Path
 
 import rig
-from run_script import RunScript
+from shop_script import ShopScript
 
 BLOCKS = re.findall(r"^```(\w+)\n(.*?)^```$", (rig.ROOT / "docs/payments.md").read_text(), re.M | re.S)
 
@@ -34,7 +34,7 @@ class Page(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         cls.folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
-        script = RunScript(*blocks("sh")[0].split())
+        script = ShopScript(*blocks("sh")[0].split())
         cls.addClassCleanup(script.stop)
         cls.port, cls.env = script.port, script.env
 

@@ -13,7 +13,7 @@ def listens(port):
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-class RunScript:
+class ShopScript:
     def __init__(self, *command):
         self.port = rig.free_ports(32)
         self.env = rig.environment(PORT=str(self.port))
