@@ -49,6 +49,9 @@ func (s *site) live() *observed {
 	if !s.release.migrate {
 		run(s.t, program, "backup", "save", s.path("backup.onced"), "--endpoints", s.url(s.via), "--token-file", s.path("token"))
 	}
+	if s.release.exportsAudit() {
+		s.write("audit.jsonl", s.exportAudit(program, "audit.cursor"))
+	}
 	if s.release.archives() {
 		s.awaitArchive()
 	}
@@ -74,6 +77,9 @@ func (s *site) check(program string, seen *observed, nodes ...int) {
 	s.sameLineage(seen)
 	s.useRecords(seen)
 	s.retries(program, seen.Answers)
+	if s.release.exportsAudit() {
+		s.continueAuditExport(program)
+	}
 }
 
 // Callers that were given the lineage would refuse a cluster with another.
