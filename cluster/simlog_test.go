@@ -16,18 +16,18 @@ type simLog struct {
 	*storage.Log
 	t     *testing.T
 	rnd   *rand.Rand
-	disk  *vfs.MemFS
+	disk  *lazySyncFS
 	began bool
 }
 
 func newSimLog(t *testing.T, seed uint64) *simLog {
-	l := &simLog{t: t, rnd: rand.New(rand.NewPCG(seed, 9)), disk: vfs.NewCrashableMem()}
+	l := &simLog{t: t, rnd: rand.New(rand.NewPCG(seed, 9)), disk: newLazySyncFS(vfs.NewCrashableMem())}
 	l.open()
 	return l
 }
 
 func (l *simLog) reopen() {
-	l.disk = l.disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: l.rnd.IntN(101), RNG: l.rnd})
+	l.disk = l.disk.afterPowerCut(l.t, vfs.CrashCloneCfg{UnsyncedDataPercent: l.rnd.IntN(101), RNG: l.rnd})
 	_ = l.Close()
 	l.open()
 }
