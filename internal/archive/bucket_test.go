@@ -12,9 +12,7 @@ import (
 )
 
 func TestAWriterWithARealBucketArchivesOrNamesTheCause(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	targettest.SkipUnlessS3IsEnabled(t)
 	t.Run("SeaweedFS", func(t *testing.T) { archivesOrNamesTheCause(t, targettest.StartS3(t), "s3:PutObject") })
 	t.Run("rclone", func(t *testing.T) {
 		archivesOrNamesTheCause(t, targettest.StartRclone(t), "does not know the access key")

@@ -261,9 +261,7 @@ func TestMemoryDoesNotGrowWithABase(t *testing.T) {
 
 // S3 lists 1,000 objects on a page.
 func TestAnArchiveOfSeveralPagesOnS3(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	targettest.SkipUnlessS3IsEnabled(t)
 	t.Run("SeaweedFS", func(t *testing.T) { restoresSeveralPages(t, targettest.StartS3(t), targettest.ReaderKeyID) })
 	t.Run("rclone", func(t *testing.T) { restoresSeveralPages(t, targettest.StartRclone(t), targettest.AccessKeyID) })
 }

@@ -37,9 +37,7 @@ func bucketContract(t *testing.T, server *targettest.S3) {
 }
 
 func TestRclone(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	targettest.SkipUnlessS3IsEnabled(t)
 	server := targettest.StartRclone(t)
 	bucketContract(t, server)
 	for name, check := range map[string]func(*testing.T, *targettest.S3){
@@ -54,9 +52,7 @@ func TestRclone(t *testing.T) {
 }
 
 func TestS3(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	targettest.SkipUnlessS3IsEnabled(t)
 	server := targettest.StartS3(t)
 	bucketContract(t, server)
 	for name, check := range map[string]func(*testing.T, *targettest.S3){

@@ -2,6 +2,7 @@ package targettest
 
 import (
 	"errors"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -21,6 +22,15 @@ const (
 
 // S3 is a server on loopback that demands credentials.
 type S3 = locals3.Server
+
+// SkipUnlessS3IsEnabled skips the test without ONCED_TEST_S3=1. The main module's tests call it
+// before they start a server, because go test ./... must install nothing.
+func SkipUnlessS3IsEnabled(t testing.TB) {
+	t.Helper()
+	if os.Getenv("ONCED_TEST_S3") != "1" {
+		t.Skip("set ONCED_TEST_S3=1 to install and start real S3 servers")
+	}
+}
 
 // StartS3 starts SeaweedFS with an empty bucket, until the test ends. That takes some seconds,
 // so share it among subtests. The test is skipped if scripts/seaweedfs.sh cannot install it.
