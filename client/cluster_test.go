@@ -25,7 +25,10 @@ import (
 	"github.com/onced/onced/internal/memnode"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(nodetest.HTTPLinger)) }
+func TestMain(m *testing.M) {
+	nodetest.Together(4)
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(nodetest.HTTPLinger))
+}
 
 // cluster is the real state machine behind the real API, but without a log: each node
 // decides at once. Its clock is wrong by years, so that a client that relies on

@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/onced/onced/client"
@@ -90,6 +91,10 @@ func TestDo_OtherWorkNeverPassesInSilence(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
+	synctest.Test(t, checkRandomPairsOfRequests) // the client pauses between its tries
+}
+
+func checkRandomPairsOfRequests(t *testing.T) {
 	r := rand.New(rand.NewPCG(67, 1))
 	cluster := oncedtest.New(t)
 	outcomes := []error{nil, client.NotStarted(errors.New("closed")), errors.New("lost")} // committed, released, redrivable

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -26,6 +27,7 @@ func TestNoSuccessWithoutANode(t *testing.T) {
 	}))
 	defer elsewhere.Close()
 	dir := t.TempDir()
+	var mocks sync.WaitGroup // at once, because exec waits seconds for a node
 	for _, mock := range []struct {
 		status int
 		body   string
@@ -36,7 +38,16 @@ func TestNoSuccessWithoutANode(t *testing.T) {
 			fmt.Fprint(w, mock.body)
 		}))
 		defer proxy.Close()
-		for line := range strings.Lines(`reserve order-0001
+		mocks.Go(func() { checkThatNoCommandSucceeds(t, proxy.URL, dir, fmt.Sprint(mock)) })
+	}
+	mocks.Wait()
+	if left, _ := os.ReadDir(dir); len(left) > 0 {
+		t.Errorf("files were made: %v", left)
+	}
+}
+
+func checkThatNoCommandSucceeds(t *testing.T, endpoint, dir, mock string) {
+	for line := range strings.Lines(`reserve order-0001
 reserve order-0001 -o json
 commit order-0001 --token 1
 fail order-0001 --token 1 --error-code declined
@@ -74,21 +85,17 @@ status
 uncertain
 audit
 events`) {
-			args := strings.Fields(line)
-			if i := slices.Index(args, "FILE"); i >= 0 {
-				args[i] = filepath.Join(dir, "made")
-			}
-			got := runCommand(t, []string{"ONCED_ENDPOINTS=" + proxy.URL}, "key,verdict\norder-0001,committed\n", args...)
-			if got.code == exitOK || got.stdout != "" && !strings.HasPrefix(got.stdout, "recorded      0\n") || !strings.Contains(got.stderr, "no node of onced answered") {
-				t.Errorf("%v, answered %v: %+v", args, mock, got)
-			}
+		args := strings.Fields(line)
+		if i := slices.Index(args, "FILE"); i >= 0 {
+			args[i] = filepath.Join(dir, "made")
 		}
-		if got := runCommand(t, nil, "", "check", "ready", "--endpoints", proxy.URL); got.code != exitUnavailable {
-			t.Errorf("check, answered %v: %+v", mock, got)
+		got := runCommand(t, []string{"ONCED_ENDPOINTS=" + endpoint}, "key,verdict\norder-0001,committed\n", args...)
+		if got.code == exitOK || got.stdout != "" && !strings.HasPrefix(got.stdout, "recorded      0\n") || !strings.Contains(got.stderr, "no node of onced answered") {
+			t.Errorf("%v, answered %v: %+v", args, mock, got)
 		}
 	}
-	if left, _ := os.ReadDir(dir); len(left) > 0 {
-		t.Errorf("files were made: %v", left)
+	if got := runCommand(t, nil, "", "check", "ready", "--endpoints", endpoint); got.code != exitUnavailable {
+		t.Errorf("check, answered %v: %+v", mock, got)
 	}
 }
 

@@ -8,9 +8,12 @@ import (
 	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func TestMain(m *testing.M) {
+	nodetest.Together(6)
 	testscript.Main(m, map[string]func(){"onced": main})
 }
 
