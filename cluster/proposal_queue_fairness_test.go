@@ -14,6 +14,7 @@ import (
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 const (
@@ -219,7 +220,7 @@ func TestTheQueueLosesNothing(t *testing.T) {
 	}
 	t.Parallel()
 	const most = 200
-	for seed := range uint64(20) {
+	for seed := range nodetest.Rounds[uint64](3, 20, 20) {
 		r, q, waiting := rand.New(rand.NewPCG(seed, 0)), newFairProposalQueue(most), map[*proposal]bool{}
 		take := func() {
 			for _, p := range q.takeBatch(nil, 30, maxEntryBytes) {

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Unpacks a release from the git history, builds it, and prints the folder that holds
 # the binary `onced` and the tree `source`. Both are kept for the next call.
+# It exits with 3 if Git does not have the commit.
 # Usage: scripts/released.sh [--source] COMMIT     --source builds nothing
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -24,7 +25,7 @@ if [ ! -d "$folder/source" ]; then
 	if ! known && [ "$(git rev-parse --is-shallow-repository 2>/dev/null)" = true ]; then git fetch --quiet --unshallow; fi
 	if ! known; then
 		echo "released: commit $commit is not here: run this in a git clone of onced with its whole history" >&2
-		exit 1
+		exit 3
 	fi
 	mkdir "$work/source"
 	git archive "$commit" | tar -x -C "$work/source"
@@ -32,7 +33,7 @@ if [ ! -d "$folder/source" ]; then
 fi
 if [ $build = yes ] && [ ! -x "$folder/onced" ]; then
 	go build -C "$folder/source" -buildvcs=false -o "$work/onced" \
-		-ldflags "-X main.version=$commit -X github.com/onced/onced/internal/build.version=$commit" ./cmd/onced
+		-ldflags "-w -X main.version=$commit -X github.com/onced/onced/internal/build.version=$commit" ./cmd/onced
 	mv "$work/onced" "$folder/"
 fi
 echo "$folder"

@@ -21,7 +21,7 @@ import (
 
 var (
 	replicaFirst = flag.Int("replicas.first", 0, "first seed of TestReplicasAgreeOnRandomLogs")
-	replicaLogs  = flag.Int("replicas.logs", nodetest.Length(24, 100), "logs of TestReplicasAgreeOnRandomLogs")
+	replicaLogs  = flag.Int("replicas.logs", nodetest.Rounds(5, 24, 100), "logs of TestReplicasAgreeOnRandomLogs")
 )
 
 // TestReplicasAgreeOnRandomLogs applies each log to replicas with different histories. After every

@@ -64,7 +64,14 @@ func TestOldDataIsRecognised(t *testing.T) {
 
 const migrate = "../../bin/migrate/migrate"
 
+// needMigrationSources ends the test unless Git has the releases that the migration is built from.
+func needMigrationSources(t *testing.T) {
+	nodetest.ReleasedSource(t, "e7d9c7e")
+	nodetest.ReleasedSource(t, "946f7a5")
+}
+
 func TestMigration(t *testing.T) {
+	needMigrationSources(t)
 	run(t, "../../tools/migrate/build.sh")
 	withClock(t)
 	eachRelease(t, release.migrates, func(t *testing.T, r release) {

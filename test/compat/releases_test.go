@@ -1,13 +1,12 @@
 // Package compat checks the two promises against each release of releases.txt: its
 // programs keep working, and its data opens. Stored data is checked for every release.
-// Tests that build a release take three of them, and all with the tag long.
+// Tests that build a release take the newest, and all with ONCED_LONG=1.
 // scripts/compat.sh has the checks that need more than Go.
 package compat
 
 import (
 	_ "embed"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -50,12 +49,12 @@ func eachRelease(t *testing.T, wanted func(release) bool, test func(*testing.T, 
 	runFor(t, releases(), wanted, test)
 }
 
-// eachBuiltRelease is eachRelease for a test that needs the release's program. Without the
-// tag long it takes only the oldest two and the newest, because each build takes a minute.
+// eachBuiltRelease is eachRelease for a test that needs the release's program. Without
+// ONCED_LONG=1 it takes only the newest, because each build takes a minute.
 func eachBuiltRelease(t *testing.T, wanted func(release) bool, test func(*testing.T, release)) {
 	listed := releases()
-	some := []release{listed[0], listed[1], listed[len(listed)-1]}
-	runFor(t, nodetest.Length(some, listed), wanted, test)
+	newest := listed[len(listed)-1:]
+	runFor(t, nodetest.Length(newest, listed), wanted, test)
 }
 
 func runFor(t *testing.T, listed []release, wanted func(release) bool, test func(*testing.T, release)) {
@@ -68,7 +67,7 @@ func runFor(t *testing.T, listed []release, wanted func(release) bool, test func
 
 // onced returns the release's program, which lies beside its folder source.
 func (r release) onced(t *testing.T) string {
-	return filepath.Join(strings.TrimSpace(run(t, "../../scripts/released.sh", r.commit)), "onced")
+	return nodetest.ReleasedOnced(t, r.commit)
 }
 
 // run returns the output of a program that must succeed.

@@ -91,6 +91,7 @@ func (s *site) sameLineage(seen *observed) {
 
 func (s *site) migrateIfNeeded() {
 	if s.release.migrate {
+		needMigrationSources(s.t)
 		run(s.t, "../../scripts/migrate.sh", s.data(1), s.data(2), s.data(3))
 	}
 }

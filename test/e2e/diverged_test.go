@@ -3,9 +3,6 @@
 package e2e
 
 import (
-	"os/exec"
-	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -16,11 +13,7 @@ import (
 // The fault is a real one of 0.1.0: a node that was restarted sweeps differently.
 func TestRunbookStatesDiffer(t *testing.T) {
 	t.Parallel()
-	folder, err := exec.Command("../../scripts/released.sh", "d58780a").Output()
-	if err != nil {
-		t.Fatalf("build release 0.1.0: %v", err)
-	}
-	s := startSiteWith(t, filepath.Join(strings.TrimSpace(string(folder)), "onced"))
+	s := startSiteWith(t, nodetest.ReleasedOnced(t, "d58780a"))
 	s.diverge()
 
 	s.binary = nodetest.Onced(t)

@@ -3,8 +3,6 @@ package e2e
 import (
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -144,11 +142,7 @@ func TestAHistoryOfOneMerchant(t *testing.T) {
 // restored a copy, whose fork nobody knows.
 func TestAWitnessAndAnArchiveSurviveARollback(t *testing.T) {
 	t.Parallel()
-	folder, err := exec.Command("../../scripts/released.sh", "cb519185").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	older, newer := filepath.Join(strings.TrimSpace(string(folder)), "onced"), nodetest.Onced(t)
+	older, newer := nodetest.ReleasedOnced(t, "cb519185"), nodetest.Onced(t)
 	c := &merchant{t, t.TempDir(), map[string]int{}}
 	production, staging := c.newSite(), c.newSite()
 	serve := func(l *lone, program, key string) {

@@ -3,8 +3,6 @@ package e2e
 import (
 	"flag"
 	"fmt"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -24,11 +22,10 @@ var upgradeFrom = flag.String("upgrade.from", "cb519185 95900047", "the releases
 func TestRollingUpgrade(t *testing.T) {
 	for commit := range strings.FieldsSeq(*upgradeFrom) {
 		t.Run(commit, func(t *testing.T) {
-			folder, err := exec.Command("../../scripts/released.sh", commit).Output()
-			if err != nil {
-				t.Fatalf("scripts/released.sh %s: %v", commit, err)
+			if nodetest.Length(true, false) { // most of an upgrade is waiting for drains
+				t.Parallel()
 			}
-			upgrade(t, filepath.Join(strings.TrimSpace(string(folder)), "onced"), nodetest.Onced(t))
+			upgrade(t, nodetest.ReleasedOnced(t, commit), nodetest.Onced(t))
 		})
 	}
 }
@@ -36,7 +33,7 @@ func TestRollingUpgrade(t *testing.T) {
 func upgrade(t *testing.T, older, newer string) {
 	c := trioOf(t, nodetest.StartPlainClusterOf(t, older, drainDelay))
 	level := c.activeLevel()
-	load := startBalancedLoad(t, c.nodes, 8)
+	load := startBalancedLoad(t, c.nodes, nodetest.Length(4, 8))
 	for round, program := range []string{newer, older, newer} {
 		for i, m := range c.cluster.Members {
 			load.restart(c.cluster, m, program)

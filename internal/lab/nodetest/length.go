@@ -2,23 +2,36 @@ package nodetest
 
 import (
 	"flag"
+	"os"
 	"strconv"
 )
 
-// Length returns short, or long if the tests were built with the tag long. Use it for
-// the rounds or the duration of a test.
+// isLong reads a variable, because a build tag here would have every test compiled twice.
+func isLong() bool { return os.Getenv("ONCED_LONG") == "1" }
+
+// Length returns short, or long with ONCED_LONG=1. Use it for the rounds or the duration of a test.
 func Length[T any](short, long T) T {
-	if isLong {
+	if isLong() {
 		return long
 	}
 	return short
 }
 
+// Rounds is Length with a third value for the race detector, which makes a computation ten times
+// slower. Use it where further rounds try other inputs with the same goroutines. With
+// ONCED_LONG=1 the detector gets the full length.
+func Rounds[T any](underRaceDetector, short, long T) T {
+	if RaceDetector {
+		return Length(underRaceDetector, long)
+	}
+	return Length(short, long)
+}
+
 // Together lets up to n parallel tests of a package run at a time, because they wait
-// most of their time. The default is one for each processor, which the tag long keeps.
+// most of their time. The default is one for each processor, which ONCED_LONG=1 keeps.
 // Call it in TestMain; go test -parallel has precedence.
 func Together(n int) {
-	if !isLong {
+	if !isLong() {
 		_ = flag.Set("test.parallel", strconv.Itoa(n))
 	}
 }

@@ -1,5 +1,0 @@
-//go:build !long
-
-package nodetest
-
-const isLong = false

@@ -1,0 +1,45 @@
+package nodetest
+
+import (
+	"errors"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// exitWithoutHistory is the exit code of scripts/released.sh if Git does not have the commit.
+const exitWithoutHistory = 3
+
+// ReleasedOnced returns the path of the onced program of a release, and builds it if necessary.
+// Without Git's history it ends the test as Missing does.
+func ReleasedOnced(t testing.TB, commit string) string {
+	t.Helper()
+	return filepath.Join(releaseFolder(t, commit), "onced")
+}
+
+// ReleasedSource is ReleasedOnced for the release's source tree. It builds nothing.
+func ReleasedSource(t testing.TB, commit string) string {
+	t.Helper()
+	return filepath.Join(releaseFolder(t, "--source", commit), "source")
+}
+
+func releaseFolder(t testing.TB, args ...string) string {
+	t.Helper()
+	root, err := moduleRoot()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	cmd := exec.Command(filepath.Join(root, "scripts", "released.sh"), args...)
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+	folder, err := cmd.Output()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == exitWithoutHistory {
+		Missing(t, "a Git clone with its whole history")
+	}
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", cmd, err, &stderr)
+	}
+	return strings.TrimSpace(string(folder))
+}
