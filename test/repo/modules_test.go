@@ -1,6 +1,8 @@
 package repotest
 
 import (
+	"os"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -29,5 +31,28 @@ func TestModulesHaveTheSameVersions(t *testing.T) {
 	}
 	if !compared["github.com/hashicorp/raft"] {
 		t.Errorf("raft is not among the %d modules that were compared", len(compared))
+	}
+}
+
+// Each further version of a library has everything that imports it compiled and linted again.
+func TestSideModulesHaveTheSameVersions(t *testing.T) {
+	t.Parallel()
+	type requirement struct{ file, version string }
+	seen := map[string]requirement{}
+	for _, file := range []string{"test/system/go.mod", "tools/bench/go.mod", "deploy/go.mod"} {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, match := range regexp.MustCompile(`(?m)^\t(\S+) (v\S+)`).FindAllStringSubmatch(string(text), -1) {
+			path, version := match[1], match[2]
+			if other, shared := seen[path]; shared && other.version != version {
+				t.Errorf("%s has %s %s, and %s has %s: go get the higher one in both", file, path, version, other.file, other.version)
+			}
+			seen[path] = requirement{file, version}
+		}
+	}
+	if len(seen) == 0 {
+		t.Error("no requirement was found")
 	}
 }
