@@ -2,7 +2,7 @@
 # Tests the clients in all languages: the shared test cases, their own tests, the fakes
 # for unit tests, the recipes, the examples of the README, and finally a race of all
 # clients for the same keys. The HTTP guards have scripts/conformance.sh, and the
-# adapters of Tx scripts/transactions.sh. Java's own tests are in scripts/java.sh.
+# adapters of Tx scripts/transactions.sh. Java's own tests are in scripts/java.sh, and Go's in go test.
 # KEYS=1000 makes the race shorter. SET=oldest takes the oldest runtimes and
 # frameworks of scripts/frameworks.sh, and leaves out what does not depend on them.
 set -eu
@@ -60,7 +60,7 @@ check() {
 		if wait $!; then
 			echo "$name: ok, $((SECONDS - from)) s"
 		else
-			printf '%s: FAILED\n%s\n' "$name" "$(grep -v 'time=.* level=' "$tmp/$name.log" | tail -n 100)"
+			printf '%s: FAILED\n%s\n' "$name" "$(grep -v 'time=.* level=' "$tmp/$name.log")"
 			exit 1
 		fi
 	} &
@@ -142,11 +142,6 @@ oldest_python() {
 	done
 }
 
-go_tests() {
-	scripts/named-tests.sh TestVectors ./client -timeout 100s
-	go test ./oncedtest ./clients/recipes -timeout 100s
-}
-
 go build -o "$tmp/" ./cmd/onced ./clients/vectors
 go build -C test -o "$tmp/" ./clients/machine
 CLASSPATH=$(scripts/java.sh classpath)
@@ -156,7 +151,8 @@ vectors asyncio python clients/python/tests/vectors.py async
 vectors typescript node clients/typescript/test/vectors.js
 finished
 
-serve dev "$tmp/onced" dev --raft-multiplier 5 -o json
+port=$(cd conformance && python -c 'from outage import free_block; print(free_block())')
+serve dev "$tmp/onced" dev --port "$port" --raft-multiplier 5 -o json
 ONCED_ENDPOINTS=$(echo "$said" | grep -oE 'http://[0-9.:]+' | paste -sd ,)
 export ONCED_ENDPOINTS
 # Alone, because their bursts would delay the tests that have short leases.
@@ -165,7 +161,6 @@ check leaving-typescript node --test clients/typescript/test/leaving.js
 check burst-typescript node --test clients/typescript/test/burst.js
 finished
 if [ "$ONCED_FRAMEWORKS" = current ]; then
-	check go go_tests
 	check mypy mypy --cache-dir "$tmp/mypy" --config-file clients/python/pyproject.toml clients/python/{onced,oncedtest,tests/returned.py}
 	check examples examples
 	vectors other-languages ruby_ examples/ruby/vectors.rb

@@ -3,7 +3,7 @@
 # the Go, Python and TypeScript packages. Then it runs the released clients and today's,
 # against the released server and today's: those for Go and Java from 0.2.0 on. Java keeps
 # the API of test/compat/java-api.txt, and shares its records with the released clients.
-# SOME=1 takes only the oldest release and the newest.
+# SOME=1 takes only the newest release.
 # The tests in test/compat cover data, flags, routes, metrics and the gateway.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -108,7 +108,7 @@ java_and_released_clients() {
 
 check "Java API" "$root/test/compat/java-api.sh"
 releases=$(test/compat/releases.sh)
-if [ "${SOME:-}" = 1 ]; then releases=$(head -n 1 <<<"$releases" && tail -n 1 <<<"$releases"); fi
+if [ "${SOME:-}" = 1 ]; then releases=$(tail -n 1 <<<"$releases"); fi
 for release in $releases; do
 	folder=$(scripts/released.sh "$release")
 	released=$folder/source

@@ -11,7 +11,7 @@
 #   scripts/conformance.sh deploys          a function gains an optional field, three times under load
 #
 # GUARDS="flask hono" chooses services, ONCED_BIN a binary, and SET=oldest the oldest
-# frameworks. ONCED_LONG=1 adds all pairs, the releases before 0.2.0 and the slow controls, and
+# frameworks. ONCED_LONG=1 adds all pairs, the releases up to 0.2.0 and the slow controls, and
 # makes the outage last three minutes.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -47,6 +47,12 @@ stage() {
 	go build -C "$source" -ldflags=-s -o "$dir/go" "${go_files[@]}"
 }
 
+stage_release() { # VERSION [--source] COMMIT
+	local folder
+	folder=$(scripts/released.sh "${@:2}")
+	stage "$1" "$folder/source" "$folder/onced"
+}
+
 # service VERSION NAME: prints NAME=COMMAND.
 service() {
 	local gunicorn='SCRIPT_NAME=$PREFIX PYTHONPATH=python XDG_RUNTIME_DIR=$(mktemp -d) gunicorn --threads 16 --bind 127.0.0.1:$PORT'
@@ -69,14 +75,15 @@ has_release() { [[ $1 != express && $1 != next ]]; }
 suite() { python conformance/run.py --endpoints "$endpoint" "$@"; }
 
 guards() {
-	local name flags=(--differences conformance/differences.json ${ONCED_LONG:+--all-pairs})
+	local name version flags=(--differences conformance/differences.json ${ONCED_LONG:+--all-pairs})
 	for name in "${names[@]}"; do
 		flags+=("$(service current "$name")")
 		[ "$name" != gateway ] || flags+=(--proxy gateway)
 		[[ $name != gateway && $name != go ]] || flags+=(--extras "$name")
 		if [ -n "${ONCED_LONG:-}" ] && has_release "$name"; then flags+=(--release "$(service release "$name")"); fi
-		[[ $name = next || -z ${ONCED_LONG:-} ]] || flags+=(--release "$(service 0.1.0 "$name" | sed 's/=/@0.1.0=/')")
-		[ "$name" = next ] || flags+=(--release "$(service 0.2.0 "$name" | sed 's/=/@0.2.0=/')")
+		for version in ${ONCED_LONG:+0.1.0 0.2.0} newest; do
+			[ "$name" = next ] || flags+=(--release "$(service "$version" "$name" | sed "s/=/@$version=/")")
+		done
 		[ "$name" != next ] || (cd "$work/current/next" && node ../../node_modules/.bin/next build >"$work/next.log" 2>&1) || { cat "$work/next.log" && return 1; }
 	done
 	suite "${flags[@]}" --sdk "stripe-python=python '$work/current/python/stripe_charges.py'" --sdk "stripe-node=node '$work/current/stripe-charges.mjs'" "$@"
@@ -120,7 +127,7 @@ deploys() {
 	local version source command commands=()
 	for version in 0.2.0 current; do
 		source=$PWD
-		[ "$version" = current ] || source=$(scripts/released.sh 5d8e1df)/source
+		[ "$version" = current ] || source=$(scripts/released.sh --source 5d8e1df)/source
 		cp "$services"/deploys/payments.* "$work/$version"
 		go build -C "$source" -ldflags=-s -o "$work/$version/payments" "$services/deploys/main.go"
 	done
@@ -134,12 +141,14 @@ deploys() {
 cp -al "$NODE_PATH" "$work" 2>/dev/null || cp -a "$NODE_PATH" "$work"
 [ -n "${ONCED_BIN:-}" ] || go build -ldflags=-s -o "$work/onced" ./cmd/onced
 stage current "$PWD" "$(realpath "${ONCED_BIN:-$work/onced}")"
-old=$(scripts/released.sh "$release")
-stage release "$old/source" "$old/onced"
-old=$(scripts/released.sh d58780a)
-stage 0.1.0 "$old/source" "$old/onced"
-old=$(scripts/released.sh 5d8e1df)
-stage 0.2.0 "$old/source" "$old/onced"
+stage_release release "$release"
+stage_release newest "$(test/compat/releases.sh | tail -n 1)"
+if [ -n "${ONCED_LONG:-}" ]; then
+	stage_release 0.1.0 d58780a
+	stage_release 0.2.0 5d8e1df
+else
+	stage_release 0.2.0 --source 5d8e1df # deploys needs only its clients
+fi
 ln -s "$work/node_modules/express4" "$work/release/node_modules/express"
 
 port=$(cd conformance && python -c 'from harness.process import free_port; print(free_port())')

@@ -2,7 +2,7 @@
 # Checks the format of all Java, compiles the modules of clients/java with warnings as errors,
 # and runs their tests against a real onced and PostgreSQL. As root on Debian it installs a JDK and Maven if
 # they are missing.
-# Usage: scripts/java.sh                  everything
+# Usage: scripts/java.sh                  everything; ONCED_LONG=1 repeats the tests of onced-spring on Boot 4
 #        scripts/java.sh format           rewrites the sources in the usual format
 #        scripts/java.sh mvn ARGUMENT...  Maven in clients/java, as in: mvn -pl onced test -Dtest=OnceTest
 #        scripts/java.sh with COMMAND...  any command, with a JDK and Maven on the PATH
@@ -39,7 +39,7 @@ case ${1:-} in
 	spotless check || { echo "java.sh: to mend the format, run scripts/java.sh format" >&2 && exit 1; }
 	programs
 	maven verify
-	maven test -Pboot4 -pl onced-spring -am -Dtest='io/github/onced/spring/**/*Test' -Dsurefire.failIfNoSpecifiedTests=false
+	[ "${ONCED_LONG:-}" != 1 ] || maven test -Pboot4 -pl onced-spring -am -Dtest='io/github/onced/spring/**/*Test' -Dsurefire.failIfNoSpecifiedTests=false
 	;;
 format) spotless apply ;;
 mvn) programs && maven "${@:2}" ;;

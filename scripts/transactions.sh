@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Tests Tx in all languages, with every adapter, on a throw-away PostgreSQL and through
-# PgBouncer. ONCED_LONG=1 runs 300 races for each adapter instead of 20, and all
-# adapters through PgBouncer.
+# PgBouncer. ONCED_LONG=1 runs 300 races for each adapter instead of 20, all
+# adapters through PgBouncer, and also the clients of 0.1.0 and 0.2.0.
 # Usage: scripts/transactions.sh [FLAGS OF GO TEST]     such as -run 'Awkward/prisma' -v
 set -eu
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -27,4 +27,6 @@ classpath() {
 classpath boot3 test-compile
 classpath boot4 compile -Pboot4
 
-go test -C test/system/tx -count=1 -parallel 2 -timeout 40m . "$@"
+timeout=20m
+[ "${ONCED_LONG:-}" != 1 ] || timeout=80m
+go test -C test/system/tx -count=1 -parallel 3 -timeout "$timeout" . "$@"

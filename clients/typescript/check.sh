@@ -29,4 +29,4 @@ if [ "$ONCED_FRAMEWORKS" = current ]; then # the oldest set has no compiler
 	tsc --strict --noEmit --lib es2020 --module node16
 	tests+=("$tmp/recipes.test.js")
 fi
-node --test "${tests[@]}"
+node --test --test-concurrency=2 "${tests[@]}"

@@ -35,12 +35,16 @@ func TestThroughPgBouncer(t *testing.T) {
 
 // In each language, each released client finishes what a new one of the next language began, and the reverse.
 func TestRacesWithReleasedClients(t *testing.T) {
+	releases := []string{newestRelease}
+	if long {
+		releases = append(releases, release010, release020)
+	}
 	for old, today := range map[adapter]adapter{
 		{name: "database/sql", language: "go"}:              {name: "sqlalchemy+psycopg", language: "python"},
 		{name: "psycopg", language: "python", single: true}: {name: "prisma", language: "node"},
 		{name: "pg", language: "node"}:                      {name: "pgx", language: "go"},
 	} {
-		for _, release := range []string{release010, release020} {
+		for _, release := range releases {
 			old := old
 			old.release = release
 			name := old.language + " of " + release

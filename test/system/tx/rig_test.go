@@ -116,8 +116,9 @@ var (
 		return project + "/worker"
 	})
 	releasedGoWorkers = map[string]func() string{
-		release010: sync.OnceValue(func() string { return buildReleasedWorker(release010, "released") }),
-		release020: sync.OnceValue(func() string { return buildReleasedWorker(release020, "") }),
+		release010:    sync.OnceValue(func() string { return buildReleasedWorker(release010, "released") }),
+		release020:    sync.OnceValue(func() string { return buildReleasedWorker(release020, "") }),
+		newestRelease: sync.OnceValue(func() string { return buildReleasedWorker(newestRelease, "") }),
 	}
 	admin = sync.OnceValue(func() *sql.DB {
 		db := must(sql.Open("pgx", os.Getenv("ONCED_TEST_POSTGRES")))
@@ -127,6 +128,8 @@ var (
 )
 
 const release010, release020 = "d58780a", "5d8e1df"
+
+var newestRelease = output("sh", "-c", "../../compat/releases.sh | tail -n 1")
 
 func releasedSource(commit string) string {
 	return output(root+"/scripts/released.sh", "--source", commit) + "/source"
