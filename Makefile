@@ -1,9 +1,12 @@
-# What people type. Nothing here needs more than Go, but for lint, smoke and fuzz (bash),
+# What people type. Nothing here needs more than Go, but for test (bash and curl), lint, smoke and fuzz (bash),
 # race, mutants and release (bash and git) and generate (protoc 3.21 or newer).
 
 GO ?= go
 # The Go that go.mod names; GOTOOLCHAIN=local would ignore it.
 build: export GOTOOLCHAIN = $(shell sed -n 's/^toolchain //p' go.mod)
+
+# With the toolchain and the flags of the gate, so that both share what they compile.
+AS_GATE := . scripts/go-env.sh &&
 
 # How long each fuzz target runs.
 FUZZTIME ?= 20s
@@ -16,7 +19,7 @@ COUNT ?= 6
 BENCHED := ./idem ./fsm ./httpapi ./cluster
 BASELINE := bin/bench-baseline.txt
 
-.PHONY: build release quick test race lint smoke mutants fuzz bench bench-compare bench-baseline generate reference ci
+.PHONY: build release quick test test-packages race lint smoke mutants fuzz bench bench-compare bench-baseline generate reference ci
 
 build: ## bin/onced, and bin/onced-chaos, which tests it
 	$(GO) build -o bin/ ./cmd/onced ./cmd/onced-chaos
@@ -25,21 +28,24 @@ release: ## archives for four platforms and the clients' packages, in bin/releas
 	scripts/release.sh $(VERSION)
 
 quick: ## the packages' tests without the slow ones; make lint has vet
-	$(GO) test -short -vet=off ./...
+	$(AS_GATE) $(GO) test -short ./...
 
-test:
-	$(GO) test ./... && $(GO) test -C test -timeout 30m ./...
+test-packages:
+	$(AS_GATE) $(GO) test ./...
+
+test: test-packages ## also the real binary, the releases' data and the repository
+	$(AS_GATE) $(GO) test -C test -count=1 -timeout 25m ./...
 
 race:
 	STEPS=race .ci/run go
 
 lint:
-	scripts/lint-go.sh vet
-	@bad=$$($(GO) tool gofumpt -l .) && test -z "$$bad" || { echo "not formatted, run: go tool gofumpt -w ."; echo "$$bad"; exit 1; }
-	scripts/lint-go.sh staticcheck
+	$(AS_GATE) scripts/lint-go.sh vet
+	@$(AS_GATE) bad=$$($(GO) tool gofumpt -l .) && test -z "$$bad" || { echo "not formatted, run: go tool gofumpt -w ."; echo "$$bad"; exit 1; }
+	$(AS_GATE) scripts/lint-go.sh staticcheck
 
 smoke: ## three processes, the leader killed under load, a rolling restart
-	scripts/named-tests.sh 'TestKillLeader TestRollingRestart' -C test ./e2e -count=1
+	$(AS_GATE) scripts/named-tests.sh 'TestKillLeader TestRollingRestart' -C test ./e2e -count=1
 
 mutants: ## each safeguard taken out, and the test that notices
 	scripts/mutants.sh

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Follows the README's section "Start" in a fresh clone of this commit: the development cluster,
+# Follows the README's section "Start" in a copy of this commit without Git: the development cluster,
 # the example, and the test command. It sets no variable, so it needs the README's ports.
 # Usage: scripts/fresh-clone.sh
 set -euo pipefail
@@ -7,7 +7,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 work=$(mktemp -d)
 trap 'for job in $(jobs -p); do kill -- "-$job" 2>/dev/null || true; done; rm -rf "$work"' EXIT
-git clone --quiet . "$work/onced"
+git archive --prefix onced/ HEAD | tar -x -C "$work"
 cd "$work/onced"
 
 # block NUMBER: prints that block of shell commands of the README.
@@ -39,7 +39,6 @@ if [ "$(grep -c 'card charged' "$work/example")" -ne 2 ] || [ "$(sort -u "$work/
 	echo "fresh-clone: the second call did not replay the first" >&2
 	exit 1
 fi
-kill -- "-$cluster"
 
-in_background bash -exc "$(block 3)"
+in_background bash -exc "$(block 2 | grep ^export); $(block 3)" # in the second terminal, beside the cluster
 wait $!

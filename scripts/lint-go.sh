@@ -6,7 +6,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 case ${1:-} in
 vet) linter=(go vet) ;;
-staticcheck) linter=("$(go tool -n staticcheck)") ;;
+staticcheck) linter=(env GOGC=400 GOMEMLIMIT=4GiB "$(go tool -n staticcheck)") ;;
 *) echo "usage: scripts/lint-go.sh vet|staticcheck" >&2 && exit 2 ;;
 esac
 

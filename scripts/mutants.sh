@@ -14,6 +14,9 @@
 set -eu
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
+. scripts/go-env.sh
+export ONCED_TEST_S3=1
+
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 log=$tmp/log

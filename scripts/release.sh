@@ -35,10 +35,8 @@ out=$(cd "$out" && pwd)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-# Set explicitly, because containers have GOTOOLCHAIN=local, which ignores go.mod's
-# toolchain line.
-GOTOOLCHAIN=$(sed -n 's/^toolchain //p' go.mod)
-export GOTOOLCHAIN CGO_ENABLED=0 GOFLAGS="-trimpath -buildvcs=true"
+. scripts/go-env.sh
+GOFLAGS="$onced_go_flags -buildvcs=true" # none of this machine
 go build -o "$work/sbom" ./tools/sbom
 
 # The Go tool takes the version from the tag, and adds the commit if nothing has

@@ -29,7 +29,7 @@ var updatePages = flag.Bool("update", false, "write what the commands of README.
 
 const (
 	runCommand  = "go run ./cmd/onced dev"
-	testCommand = "go test ./... && go test -C test -count=1 -timeout 30m ./..."
+	testCommand = "go test ./..."
 	// The other pages say how to build the program, and then use it.
 	buildCommand = "go build -o bin/ ./cmd/onced"
 	devCommand   = "bin/onced dev"
@@ -123,7 +123,7 @@ func (r *reader) follow(f manual.Block, output *manual.Block) {
 	r.t.Helper()
 	command := strings.TrimSuffix(f.Text, "\n")
 	if command == testCommand {
-		return // this test is part of it
+		return // the gate runs it
 	}
 	want := ""
 	if output != nil {
