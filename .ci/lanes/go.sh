@@ -4,7 +4,7 @@
 # The tutorial is told with curl, and unauthenticated peers come with openssl. An outage is
 # settled with nginx, jq and PostgreSQL. The others make faults, as root.
 packages() {
-	scripts/packages.sh install curl=curl openssl=openssl gcc=gcc nginx=nginx-light jq=jq psql=postgresql
+	scripts/packages.sh install curl=curl openssl=openssl gcc=gcc make=make pgrep=procps nginx=nginx-light jq=jq psql=postgresql
 	[ "$EUID" -ne 0 ] || scripts/packages.sh install ip=iproute2 nft=nftables nsenter=util-linux mkfs.ext4=e2fsprogs xfs_io=xfsprogs strace=strace
 }
 
@@ -23,7 +23,6 @@ build() {
 
 # The tests would build these themselves, while others wait for an election.
 releases() {
-	scripts/released.sh e7d9c7e
 	scripts/released.sh 946f7a5
 	scripts/released.sh cb519185
 	scripts/released.sh "$(test/compat/releases.sh | tail -n 1)"
@@ -50,6 +49,7 @@ readme_tests() {
 
 # Packages go one after the other: what runs real processes wants the cores alone.
 long_tests() {
+	export ONCED_LONG=1 ONCED_TEST_S3=1
 	go test -tags long -p 1 -timeout 60m ./...
 	go test -C test -tags long -p 1 -timeout 120m ./...
 }
@@ -60,13 +60,23 @@ concurrent_packages() {
 		xargs dirname | sort -u | sed 's|^|./|'
 }
 
+# The detector needs cgo. With this tag pebble still has the product's zstd, and compiles no C one.
+race_flags=(-race -tags "pebblegozstd$(length '' ,long)")
+
 # The few tests that the detector cannot run skip themselves, by nodetest.RaceDetector.
+# Those with real S3 servers run only here.
 race() {
 	local list packages
 	list=$(if $soak; then go list ./...; else concurrent_packages; fi)
 	mapfile -t packages <<<"$list"
 	# By default each process waits a second at its exit, and the commands' tests start hundreds.
-	GORACE=atexit_sleep_ms=0 CGO_ENABLED=1 go test -race -tags "$(length '' long)" -timeout "$(length 20m 120m)" "${packages[@]}"
+	GORACE=atexit_sleep_ms=0 CGO_ENABLED=1 ONCED_LONG=$(length 0 1) ONCED_TEST_S3=1 \
+		go test "${race_flags[@]}" -timeout "$(length 20m 120m)" "${packages[@]}"
+}
+
+# go list -export compiles the tests, and links nothing.
+compile_for_race() {
+	concurrent_packages | CGO_ENABLED=1 xargs go list "${race_flags[@]}" -test -export >/dev/null
 }
 
 # Each platform compiles everything again.
@@ -77,8 +87,17 @@ other_platforms() {
 	done
 }
 
+go_test_commands+=(
+	["test"]="go test"
+	["real binary"]="go test -C test"
+	["grpc"]="go test -C test/system"
+	["checkout"]="go test -C test/system"
+	["race"]="ONCED_TEST_S3=1 $(length '' 'ONCED_LONG=1 ')go test ${race_flags[*]}"
+)
+
 first "s3 server" scripts/seaweedfs.sh
 first "second s3 server" scripts/rclone.sh
+aside "compile for race" compile_for_race
 aside "gofumpt" formatted
 aside "vet" scripts/lint-go.sh vet
 aside "staticcheck" scripts/lint-go.sh staticcheck
@@ -88,9 +107,10 @@ step "releases" releases
 await "s3 server"
 await "second s3 server"
 step "test" readme_tests
-step "race" race
+step "real binary" make test --assume-old=test-packages
 step "grpc" go test -C test/system ./grpc/...
 step "checkout" go test -C test/system -count=1 ./shops
+last "race" race
 if $soak; then
 	step "fresh clone" env -i "${callers_environment[@]}" scripts/fresh-clone.sh
 	step "long tests" long_tests

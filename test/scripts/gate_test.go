@@ -38,7 +38,7 @@ func runSteps(t *testing.T, lane string, env ...string) (out string, passed bool
 
 func TestTheGateFailsWithAnyKindOfStep(t *testing.T) {
 	t.Parallel()
-	for _, kind := range []string{"step", "beside", "first", "aside"} {
+	for _, kind := range []string{"step", "last", "beside", "first", "aside"} {
 		lane := "broken() { echo the cause; false; echo unreachable; }\n" + kind + " broken broken\nstep later true"
 		out, passed := runSteps(t, lane, "KEEP_GOING=1")
 		table := regexp.MustCompile(`(?m)^broken +` + kind + ` +FAILED .*\nlater +step +ok `)
@@ -60,6 +60,7 @@ func TestTheGateStopsAtAFailure(t *testing.T) {
 func TestTheGateKeepsTheOrderOfItsSteps(t *testing.T) {
 	t.Parallel()
 	out, passed := runSteps(t, `mkfifo pipe
+last final test -f written
 aside lint test -f downloaded
 first download touch downloaded
 await download
@@ -67,7 +68,7 @@ step use test -f downloaded
 beside writer sh -c 'echo >pipe && touch written'
 step reader cat pipe
 step after test -f written`)
-	if !passed || strings.Count(out, ": ok, ") != 6 {
+	if !passed || strings.Count(out, ": ok, ") != 7 {
 		t.Errorf("passed is %t\n%s", passed, out)
 	}
 }
@@ -95,7 +96,8 @@ func TestTheGateSeesEachWayToFail(t *testing.T) {
 func TestTheGateEndsWhatAStepLeavesBehind(t *testing.T) {
 	t.Parallel()
 	out, passed := runSteps(t, `grace=1
-step careless sh -c 'trap "" TERM; (sleep 60; echo survived) &'`)
+exec 3>&1
+step careless sh -c 'trap "" TERM; (sleep 60; echo survived >&3) &'`)
 	if !passed || strings.Contains(out, "survived") {
 		t.Errorf("passed is %t\n%s", passed, out)
 	}
